@@ -10,18 +10,18 @@ use kodo_program::{Effort, NODE, NODE_PROGRAM, compile, compiled};
 
 fn main() {
     let variable = |name| PathBuf::from(std::env::var_os(name).expect("cargo sets it"));
-    let own = variable("CARGO_MANIFEST_DIR");
+    let manifest_dir = variable("CARGO_MANIFEST_DIR");
     let out = variable("OUT_DIR");
-    let workspace = own.parent().expect("cli is in the workspace");
+    let workspace = manifest_dir.parent().expect("cli is in the workspace");
     kodo_program::release::declare(workspace);
     for name in ["examples", "recipes"] {
         embed::directory(&workspace.join("image").join(name), &out.join(format!("{name}.rs")));
     }
     println!("cargo::rerun-if-env-changed={NODE_PROGRAM}");
     let target = out.join("target");
-    let builds =
+    let must_compile =
         variable("PROFILE") == Path::new("release") && std::env::var_os(NODE_PROGRAM).is_none();
-    if builds {
+    if must_compile {
         build(workspace, &target);
     }
     for program in NODE {
@@ -29,7 +29,7 @@ fn main() {
             Some(init) if !init.is_empty() => {
                 read_prebuilt(&Path::new(&init).with_file_name(program.file_name()))
             }
-            _ if builds => std::fs::read(compiled(&program, Effort::Release, &target))
+            _ if must_compile => std::fs::read(compiled(&program, Effort::Release, &target))
                 .expect("what was compiled"),
             _ => Vec::new(),
         };

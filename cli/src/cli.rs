@@ -274,13 +274,13 @@ pub(crate) enum Command {
     /// `kodo.img` boots from a disk, a USB drive, or as an ISO. The build also writes files for
     /// network boot and hypervisors. Needs a Debian host, for the kernel and the services'
     /// packages.
-    Image(Installing<image::Args>),
+    Image(WithInstallOption<image::Args>),
     /// Run a cluster in QEMU on this host: no root, no bridges, virtual cables to pull.
     ///
     /// Without COMMAND, builds the image, boots all nodes and shows a prompt (`help` lists its
     /// commands). With COMMAND, sends it to the lab that runs in this directory: `kodo lab status`.
     /// `kodo lab run SCRIPT` runs a script from a cold start.
-    Lab(Installing<lab::Args>),
+    Lab(WithInstallOption<lab::Args>),
     /// Install a new image on one node after the other, while the cluster serves.
     ///
     /// For nodes that booted from a kodo.img, or with --served over the network. Standbys go first,
@@ -296,12 +296,12 @@ pub(crate) enum Command {
     /// Afterwards a retired disk or an old image gives no access to the cluster. Rewrites the key
     /// files and certificates beside FILE, applies them, then builds an image and installs it on
     /// one node after the other. To finish an interrupted rotation, run the same command again.
-    Rotate(Installing<rotate::Rotate>),
+    Rotate(WithInstallOption<rotate::Rotate>),
     /// Add a node to a running cluster, or remove its last one, without an outage.
     ///
     /// Builds an image, and installs it on one node after the other. To finish an interrupted
     /// resize, run the same command again. To go back, swap the two files.
-    Resize(Installing<resize::Resize>),
+    Resize(WithInstallOption<resize::Resize>),
     /// Store the cluster's keys in the firmware of machines.
     ///
     /// For clusters whose file says `enrolled = true`. Boot each machine once from a kodo.img, by
@@ -418,7 +418,7 @@ pub(crate) enum Command {
 
 /// Arguments of a command that needs other programs on this host.
 #[derive(Debug, Args)]
-pub(crate) struct Installing<T: Args> {
+pub(crate) struct WithInstallOption<T: Args> {
     #[command(flatten)]
     pub(crate) args: T,
     /// Never install missing programs; print the command that installs them instead.
@@ -432,13 +432,13 @@ mod tests {
     use clap::CommandFactory as _;
 
     #[test]
-    fn is_consistent() {
+    fn clap_definition_is_consistent() {
         command().debug_assert();
     }
 
     #[test]
     fn every_command_and_argument_is_explained() {
-        fn look(command: &clap::Command) {
+        fn check_help(command: &clap::Command) {
             assert!(command.get_about().is_some(), "{}", command.get_name());
             for argument in command.get_arguments() {
                 assert!(
@@ -448,26 +448,26 @@ mod tests {
                     argument.get_id()
                 );
             }
-            command.get_subcommands().for_each(look);
+            command.get_subcommands().for_each(check_help);
         }
-        look(&Cli::command());
+        check_help(&Cli::command());
     }
 
     #[test]
-    fn several_nodes() {
+    fn node_option_takes_a_comma_separated_list() {
         let cli = Cli::try_parse_from(["kodo", "--node", "192.0.2.1,192.0.2.2", "status"]).unwrap();
         assert_eq!(cli.access.node, ["192.0.2.1", "192.0.2.2"]);
     }
 
     #[test]
-    fn the_node_to_ask_is_not_the_node_to_act_on() {
+    fn node_option_is_independent_of_the_node_argument() {
         let cli = Cli::try_parse_from(["kodo", "--node", "192.0.2.1", "standby", "node2"]).unwrap();
         assert_eq!(cli.access.node, ["192.0.2.1"]);
         assert!(matches!(cli.command, Command::Standby { node } if node == "node2"));
     }
 
     #[test]
-    fn halt_wants_exactly_one_kind() {
+    fn halt_requires_either_reboot_or_power_off() {
         let parse =
             |args: &[&str]| Cli::try_parse_from(["kodo", "halt"].iter().chain(args)).is_ok();
         assert!(parse(&["--reboot"]) && parse(&["--power-off"]));

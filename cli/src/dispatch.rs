@@ -18,23 +18,21 @@ enum Effect {
     Serves,
 }
 
-fn effect(command: &Command) -> Effect {
+fn effect_of(command: &Command) -> Effect {
     use Command::*;
     match command {
         Lab(_) | Witness(_) | BootServer(_) => Effect::Serves,
-        Balancer(asked) if asked.action.is_none() => Effect::Nothing,
-        Certificate(asked) if asked.action.is_none() => Effect::Nothing,
-        Volume(asked) if asked.action.is_none() => Effect::Nothing,
-        Disk(asked) if asked.action.is_none() => Effect::Nothing,
-        Backup(asked) if matches!(asked.action, None | Some(backup::Action::List)) => {
-            Effect::Nothing
-        }
-        Backup(asked) if matches!(asked.action, Some(backup::Action::Drill(_))) => {
+        Balancer(args) if args.action.is_none() => Effect::Nothing,
+        Certificate(args) if args.action.is_none() => Effect::Nothing,
+        Volume(args) if args.action.is_none() => Effect::Nothing,
+        Disk(args) if args.action.is_none() => Effect::Nothing,
+        Backup(args) if matches!(args.action, None | Some(backup::Action::List)) => Effect::Nothing,
+        Backup(args) if matches!(args.action, Some(backup::Action::Drill(_))) => {
             Effect::OnThisHost(
                 "No real node was changed. .lab/drill may contain the backup's data.",
             )
         }
-        Connections(asked) if !asked.delete => Effect::Nothing,
+        Connections(args) if !args.delete => Effect::Nothing,
         Status(_)
         | Log(_)
         | Timeline(_)
@@ -69,14 +67,14 @@ fn effect(command: &Command) -> Effect {
         Drain { .. } => {
             Effect::OnTheCluster("The node may be on standby now. `kodo online NODE` undoes that.")
         }
-        Update(asked) if !asked.clear => Effect::OnTheCluster(
+        Update(args) if !args.clear => Effect::OnTheCluster(
             "The nodes may run different images, and a reboot that has begun goes on. Run the same command again to finish.",
         ),
         Rotate(_) | Resize(_) | Enrol | Connections(_) => Effect::OnTheCluster(
             "If the change has begun, it is NOT finished: run the same command again.",
         ),
         Run(_) => Effect::OnTheCluster("The node stops the program."),
-        Volume(asked) if matches!(asked.action, Some(volume::Action::Transfer(_))) => {
+        Volume(args) if matches!(args.action, Some(volume::Action::Transfer(_))) => {
             Effect::OnTheCluster(
                 "No file of the volume was changed. An export is incomplete. Stopped services restart after 30 s.",
             )
@@ -84,7 +82,7 @@ fn effect(command: &Command) -> Effect {
         Backup(_) => Effect::OnTheCluster(
             "No file of the volume was changed. An unfinished backup does not count.",
         ),
-        Volume(asked) if matches!(asked.action, Some(volume::Action::Repair)) => {
+        Volume(args) if matches!(args.action, Some(volume::Action::Repair)) => {
             Effect::OnTheCluster("A repair that has begun goes on: `kodo log` shows its end.")
         }
         Fence(_) => Effect::OnTheCluster(
@@ -114,29 +112,29 @@ fn effect(command: &Command) -> Effect {
 }
 
 pub(crate) fn run(Cli { mut access, command }: Cli) -> u8 {
-    let effect = effect(&command);
+    let effect = effect_of(&command);
     access.is_changing = matches!(effect, Effect::OnTheCluster(_));
     if let Effect::OnThisHost(state) | Effect::OnTheCluster(state) = effect {
-        interrupt::leaves(state);
+        interrupt::set_message(state);
     }
     if !matches!(effect, Effect::Serves) {
         interrupt::listen();
     }
-    carry_out(command, &access).unwrap_or_else(Error::report)
+    run_command(command, &access).unwrap_or_else(Error::report)
 }
 
-fn carry_out(command: Command, access: &Access) -> Result<u8, Error> {
+fn run_command(command: Command, access: &Access) -> Result<u8, Error> {
     let done = match command {
-        Command::Status(asked) => return status::run(&asked, access),
-        Command::Diff(asked) => return diff::run(&asked, access),
-        Command::Fence(asked) => return fence::run(&asked),
-        Command::Cable(asked) => return cable::run(&asked),
-        Command::Run(asked) => return Ok(run::run(&asked, access)),
-        Command::Backup(asked) => return backup::run(&asked, access),
-        Command::Witness(asked) => return Ok(witness::run(&asked)),
-        Command::Log(asked) => log::run(&asked, access),
-        Command::Timeline(asked) => timeline::run(&asked, access),
-        Command::Support(asked) => support::run(&asked, access),
+        Command::Status(args) => return status::run(&args, access),
+        Command::Diff(args) => return diff::run(&args, access),
+        Command::Fence(args) => return fence::run(&args),
+        Command::Cable(args) => return cable::run(&args),
+        Command::Run(args) => return Ok(run::run(&args, access)),
+        Command::Backup(args) => return backup::run(&args, access),
+        Command::Witness(args) => return Ok(witness::run(&args)),
+        Command::Log(args) => log::run(&args, access),
+        Command::Timeline(args) => timeline::run(&args, access),
+        Command::Support(args) => support::run(&args, access),
         Command::Alert { what: alert::Alert::Test } => alert::test(access),
         Command::Standby { node } => standby::run(node, true, access),
         Command::Online { node } => standby::run(node, false, access),
@@ -148,48 +146,48 @@ fn carry_out(command: Command, access: &Access) -> Result<u8, Error> {
         Command::TakeoverAnyway { yes } => takeover_anyway::run(yes, access),
         Command::Cleanup { group } => cleanup::run(group, access),
         Command::Reload { group } => reload::run(&group, access),
-        Command::Restart(asked) => restart::run(&asked, access.each()?),
-        Command::Balancer(asked) => balancer::run(asked.action, access),
-        Command::Certificate(asked) => certificate::run(asked, &access.any()?),
-        Command::Volume(asked) => volume::run(&asked, access),
-        Command::Disk(asked) => disk::run(&asked, access),
-        Command::Drill(asked) => drill::run(&asked, access),
-        Command::Capture(asked) => capture::run(&asked, access),
-        Command::Connections(asked) => connections::run(&asked, access),
-        Command::Ping(asked) => net_test::ping(asked, access),
-        Command::Connect(asked) => net_test::connect(asked, access),
-        Command::Lookup(asked) => net_test::lookup(asked, access),
+        Command::Restart(args) => restart::run(&args, access.client_for_each_node()?),
+        Command::Balancer(args) => balancer::run(args.action, access),
+        Command::Certificate(args) => certificate::run(args, &access.client_for_any_node()?),
+        Command::Volume(args) => volume::run(&args, access),
+        Command::Disk(args) => disk::run(&args, access),
+        Command::Drill(args) => drill::run(&args, access),
+        Command::Capture(args) => capture::run(&args, access),
+        Command::Connections(args) => connections::run(&args, access),
+        Command::Ping(args) => net_test::ping(args, access),
+        Command::Connect(args) => net_test::connect(args, access),
+        Command::Lookup(args) => net_test::lookup(args, access),
         Command::Processes { json } => processes::run(json, access),
-        Command::Halt(asked) => halt::run(asked, access),
-        Command::Init(asked) => init::run(&asked, access.file()),
-        Command::Import(asked) => import::run(&asked).map_err(Error::refused),
+        Command::Halt(args) => halt::run(args, access),
+        Command::Init(args) => init::run(&args, access.file()),
+        Command::Import(args) => import::run(&args).map_err(Error::refused),
         Command::Check { file, without_secrets: false } => check::run(&file),
         Command::Check { file, without_secrets: true } => check::run_without_secrets(&file),
         Command::Schema => schema::run(),
-        Command::Vm(asked) => vm::run(&asked, access.file()),
+        Command::Vm(args) => vm::run(&args, access.file()),
         Command::Explain { what } => explain::run(&what, access.file()),
-        Command::Simulate(asked) => simulate::run(&asked, access),
-        Command::Apply(asked) => apply::run(&asked, apply::Mode::Apply, access).map(drop),
-        Command::Rollback(asked) => apply::rollback::run(&asked, access),
+        Command::Simulate(args) => simulate::run(&args, access),
+        Command::Apply(args) => apply::run(&args, apply::Mode::Apply, access).map(drop),
+        Command::Rollback(args) => apply::rollback::run(&args, access),
         Command::Jobs { json } => jobs::run(json, access),
-        Command::Image(asked) => {
-            image::run(&asked.args, &tools(asked.no_install)).map_err(Error::refused)
+        Command::Image(options) => {
+            image::run(&options.args, &tools(options.no_install)).map_err(Error::refused)
         }
-        Command::Lab(mut asked) => {
-            if asked.args.token.is_none() && access.token_file.is_some() {
-                asked.args.token = Some(access.token()?);
+        Command::Lab(mut options) => {
+            if options.args.token.is_none() && access.token_file.is_some() {
+                options.args.token = Some(access.token()?);
             }
-            lab::run(&asked.args, &tools(asked.no_install)).map_err(Error::refused)
+            lab::run(&options.args, &tools(options.no_install)).map_err(Error::refused)
         }
-        Command::Update(asked) => update::run(&asked, access),
-        Command::Resize(asked) => resize::run(&asked.args, access, &tools(asked.no_install)),
-        Command::Rotate(asked) => rotate::run(&asked.args, access, &tools(asked.no_install)),
+        Command::Update(args) => update::run(&args, access),
+        Command::Resize(options) => resize::run(&options.args, access, &tools(options.no_install)),
+        Command::Rotate(options) => rotate::run(&options.args, access, &tools(options.no_install)),
         Command::Enrol => enrol::run(access),
         Command::Hw => hardware::run(access),
         Command::Net { json } => net::run(json, access),
         Command::Filter { drops, json } => filter::run(drops, json, access),
-        Command::BootServer(asked) => boot_server::run(&asked).map_err(Error::usage),
-        Command::Keygen(asked) => keygen::run(&asked, access.file()),
+        Command::BootServer(args) => boot_server::run(&args).map_err(Error::usage),
+        Command::Keygen(args) => keygen::run(&args, access.file()),
         Command::Recover { image, directory } => recover::run(&image, &directory),
         Command::Completions { shell } => manual::completions(cli::command(), shell),
         Command::Man { directory } => manual::man_pages(cli::command(), &directory),

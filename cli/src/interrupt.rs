@@ -48,7 +48,7 @@ fn ignored_signals() -> Option<u64> {
 
 /// Sets the message that is printed if the command is interrupted from now on. The message
 /// describes the state that the command leaves behind.
-pub(crate) fn leaves(state: &'static str) {
+pub(crate) fn set_message(state: &'static str) {
     *STATE.lock().unwrap_or_else(PoisonError::into_inner) = state;
 }
 

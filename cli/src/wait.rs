@@ -15,9 +15,9 @@ pub(crate) type Pending = String;
 /// Waits without a progress line.
 pub(crate) const QUIETLY: Pending = String::new();
 
-/// Polls `condition` until it returns `Ok`. After the timeout `patience`, returns its last error.
+/// Polls `condition` until it returns `Ok`. After `timeout`, returns its last error.
 pub(crate) fn until<T>(
-    patience: Duration,
+    timeout: Duration,
     mut condition: impl FnMut() -> Result<T, Pending>,
 ) -> Result<T, Pending> {
     let begun = Instant::now();
@@ -25,7 +25,7 @@ pub(crate) fn until<T>(
     let mut pause = FIRST_PAUSE;
     loop {
         let pending = match condition() {
-            Err(pending) if begun.elapsed() < patience => pending,
+            Err(pending) if begun.elapsed() < timeout => pending,
             result => return result,
         };
         if !pending.is_empty() {

@@ -15,7 +15,7 @@ use kodo_tests_support::mock::{self as mock, Request, Response};
 
 /// A node that compares, stages and activates files like a real one, and does nothing else.
 #[derive(Clone)]
-struct Node {
+struct MockNode {
     address: String,
     state: Arc<Mutex<State>>,
 }
@@ -28,13 +28,13 @@ struct State {
     serves: Option<Digests>,
     /// If set, the node refuses every file for this reason.
     refuses: Option<&'static str>,
-    asked: Vec<String>,
+    requests: Vec<String>,
     /// Absent in a release that takes only whole directories.
-    files: Option<Files>,
+    files: Option<FileReceiver>,
 }
 
 /// The side of a node that receives content and tries it.
-struct Files {
+struct FileReceiver {
     offered: Option<Manifest>,
     /// The pieces that it still wants, last first.
     wanted: Vec<Vec<Range>>,
@@ -43,19 +43,19 @@ struct Files {
     applied: Vec<&'static str>,
 }
 
-impl Files {
-    fn answer(&mut self, sealed: Vec<u8>, asked: &mut Vec<String>) -> Vec<u8> {
+impl FileReceiver {
+    fn answer(&mut self, sealed: Vec<u8>, requests: &mut Vec<String>) -> Vec<u8> {
         let key = self.offered.as_ref().unwrap().key.clone();
         let answer = match Message::open(sealed, &key).unwrap() {
             Message::Ask | Message::Content(_) => {
                 Message::Want(self.wanted.pop().unwrap_or_default())
             }
             Message::Try(service) => {
-                asked.push(format!("try {service}"));
+                requests.push(format!("try {service}"));
                 Message::Trial(self.trial.clone())
             }
             other => {
-                asked.push(format!("{other:?}"));
+                requests.push(format!("{other:?}"));
                 other
             }
         };
@@ -89,29 +89,29 @@ fn cluster(text: &str) -> Cluster {
     Cluster::parse("old.toml", text, &kodo_config::no_files).unwrap()
 }
 
-impl Node {
-    fn new(name: &'static str) -> Node {
+impl MockNode {
+    fn new(name: &'static str) -> MockNode {
         let state = Arc::new(Mutex::new(State {
             name,
             running: cluster(&example()),
             staged: None,
             serves: None,
             refuses: None,
-            asked: Vec::new(),
+            requests: Vec::new(),
             files: None,
         }));
         let served = Arc::clone(&state);
-        Node {
+        MockNode {
             address: mock::node(move |request| Some(serve(request, &mut served.lock().unwrap()))),
             state,
         }
     }
 
-    fn asked(&self) -> Vec<String> {
-        core::mem::take(&mut self.state.lock().unwrap().asked)
+    fn take_requests(&self) -> Vec<String> {
+        core::mem::take(&mut self.state.lock().unwrap().requests)
     }
 
-    fn file(&self) -> u64 {
+    fn file_hash(&self) -> u64 {
         self.state.lock().unwrap().running.file_hash()
     }
 }
@@ -119,15 +119,15 @@ impl Node {
 fn serve(request: Request, state: &mut State) -> Response {
     let token = secrets::sha256(request.token());
     let Request { path, body, .. } = request;
-    state.asked.push(path.clone());
+    state.requests.push(path.clone());
     let admin = state.running.admin.as_ref().unwrap();
     let known = admin.tokens.iter().any(|known| known.sha256 == token);
     let (status, answer) = match path.as_str() {
         _ if !known => {
             (401, r#"{"error":"this token is not known to this node","hint":""}"#.to_owned())
         }
-        "/v1/status" => (200, told(state)),
-        "/v1/file" | "/v1/file/diff" => file(state, &body, path == "/v1/file"),
+        "/v1/status" => (200, status_json(state)),
+        "/v1/file" | "/v1/file/diff" => handle_file(state, &body, path == "/v1/file"),
         "/v1/files/offer" => {
             let update = AnyChangeSet::open(body, &state.running.keys, state.running.file_hash());
             let Ok(AnyChangeSet::Listed(manifest)) = update else { panic!("{update:?}") };
@@ -135,7 +135,7 @@ fn serve(request: Request, state: &mut State) -> Response {
             (200, "null".to_owned())
         }
         "/v1/files" => {
-            let answer = state.files.as_mut().unwrap().answer(body, &mut state.asked);
+            let answer = state.files.as_mut().unwrap().answer(body, &mut state.requests);
             return Response::new(200, answer);
         }
         "/v1/file/adopt" => {
@@ -148,7 +148,7 @@ fn serve(request: Request, state: &mut State) -> Response {
     Response::new(status, answer)
 }
 
-fn told(state: &mut State) -> String {
+fn status_json(state: &mut State) -> String {
     let applied = state.files.as_mut().map_or("null", |files| match files.applied[..] {
         [last] => last,
         _ => files.applied.pop().unwrap(),
@@ -187,7 +187,7 @@ fn told(state: &mut State) -> String {
     )
 }
 
-fn file(state: &mut State, sealed: &[u8], stage: bool) -> (u16, String) {
+fn handle_file(state: &mut State, sealed: &[u8], stage: bool) -> (u16, String) {
     let old = &state.running;
     let update = match state.serves {
         // An older release opens updates like this.
@@ -216,7 +216,7 @@ fn file(state: &mut State, sealed: &[u8], stage: bool) -> (u16, String) {
         let new =
             Cluster::of_bundle(&update.bundle, "new").map_err(|_| "it is wrong".to_owned())?;
         let changes = new.changes(old);
-        new.unfit(old, &changes)?;
+        new.check_live_change(old, &changes)?;
         Ok((new, changes))
     });
     let refused = state.refuses.map(|why| Err(why.to_owned()));
@@ -249,11 +249,11 @@ fn file(state: &mut State, sealed: &[u8], stage: bool) -> (u16, String) {
 }
 
 /// Two nodes. The second switches as soon as the first does.
-fn pair() -> [Node; 2] {
-    [Node::new("node1"), Node::new("node2")]
+fn pair() -> [MockNode; 2] {
+    [MockNode::new("node1"), MockNode::new("node2")]
 }
 
-fn written(name: &str, text: &str) -> PathBuf {
+fn write_temp_file(name: &str, text: &str) -> PathBuf {
     let directory = std::env::temp_dir().join(format!("kodo-apply-{}", std::process::id()));
     std::fs::create_dir_all(&directory).unwrap();
     let path = directory.join(name);
@@ -261,7 +261,7 @@ fn written(name: &str, text: &str) -> PathBuf {
     path
 }
 
-fn kodo(nodes: &[&Node], words: &[&str], file: &Path) -> (i32, String) {
+fn kodo(nodes: &[&MockNode], words: &[&str], file: &Path) -> (i32, String) {
     let nodes: Vec<&str> = nodes.iter().map(|node| node.address.as_str()).collect();
     let Output { status, stdout, stderr } = Command::new(env!("CARGO_BIN_EXE_kodo"))
         .args(words)
@@ -284,8 +284,8 @@ fn kodo(nodes: &[&Node], words: &[&str], file: &Path) -> (i32, String) {
 #[test]
 fn diff_shows_the_warnings_of_the_new_file() {
     let rules = "[filter]\n[[filter.allow]]\ntcp = [2222]\n[[filter.deny]]\ntcp = [2222]\n";
-    let old = written("unwarned.toml", &example());
-    let new = written("warned.toml", &(example() + rules));
+    let old = write_temp_file("unwarned.toml", &example());
+    let new = write_temp_file("warned.toml", &(example() + rules));
     let (_, text) = kodo(&[], &["diff", old.to_str().unwrap()], &new);
     assert!(text.contains("warning: this rule never"), "{text}");
 }
@@ -293,8 +293,10 @@ fn diff_shows_the_warnings_of_the_new_file() {
 #[test]
 fn diff_with_the_running_cluster_gives_json_and_an_exit_status() {
     let [one, two] = pair();
-    let file =
-        written("piped.toml", &example().replace("failback = \"manual\"", "failback = \"auto\""));
+    let file = write_temp_file(
+        "piped.toml",
+        &example().replace("failback = \"manual\"", "failback = \"auto\""),
+    );
     let (code, text) = kodo(&[&one, &two], &["diff", "--json", "--exit-code"], &file);
     let mut values = serde_json::Deserializer::from_str(&text).into_iter::<serde_json::Value>();
     let report = values.next().unwrap().unwrap();
@@ -303,7 +305,7 @@ fn diff_with_the_running_cluster_gives_json_and_an_exit_status() {
         (3, &true.into(), &"node2".into()),
         "{text}"
     );
-    let same = written("unpiped.toml", &example());
+    let same = write_temp_file("unpiped.toml", &example());
     assert_eq!(kodo(&[&one, &two], &["diff", "--exit-code"], &same).0, 0);
 }
 
@@ -312,12 +314,12 @@ fn a_good_file_is_shown_staged_everywhere_and_then_adopted() {
     let [one, two] = pair();
     let text = example().replace("failback = \"manual\"", "failback = \"auto\"");
     let new = cluster(&text).file_hash();
-    let file = written("good.toml", &text);
+    let file = write_temp_file("good.toml", &text);
     // The second node follows when the first has received the order.
     let watched = one.clone();
     let follower = two.clone();
     thread::spawn(move || {
-        while watched.file() != new {
+        while watched.file_hash() != new {
             thread::yield_now();
         }
         let mut state = follower.state.lock().unwrap();
@@ -325,7 +327,7 @@ fn a_good_file_is_shown_staged_everywhere_and_then_adopted() {
     });
     let (code, text) = kodo(&[&two, &one], &["apply", "--yes"], &file);
     assert_eq!(code, 0, "{text}");
-    for says in [
+    for expected in [
         "What changes on node1 and node2:\n  group www: failback: manual -> auto\n",
         "Placement: nothing is moved.\n",
         "node1: accepted\nnode2: accepted\n",
@@ -333,119 +335,124 @@ fn a_good_file_is_shown_staged_everywhere_and_then_adopted() {
         "node2: runs it\n",
         "runs the file of its image again: put images",
     ] {
-        assert!(text.contains(says), "{says}: {text}");
+        assert!(text.contains(expected), "{expected}: {text}");
     }
-    assert_eq!((one.file(), two.file()), (new, new));
-    assert_eq!(one.asked()[..4], ["/v1/status", "/v1/file/diff", "/v1/file", "/v1/file/adopt"]);
-    assert_eq!(two.asked()[..3], ["/v1/status", "/v1/file/diff", "/v1/file"]);
+    assert_eq!((one.file_hash(), two.file_hash()), (new, new));
+    assert_eq!(
+        one.take_requests()[..4],
+        ["/v1/status", "/v1/file/diff", "/v1/file", "/v1/file/adopt"]
+    );
+    assert_eq!(two.take_requests()[..3], ["/v1/status", "/v1/file/diff", "/v1/file"]);
 
     let (code, text) = kodo(&[&one, &two], &["apply", "--yes"], &file);
     assert_eq!((code, text.as_str()), (0, "Every node runs this file already: nothing to do.\n"));
 }
 
 #[test]
-fn one_refusal_and_nothing_is_staged_anywhere() {
+fn refusal_by_one_node_stages_nothing() {
     let [one, two] = pair();
     two.state.lock().unwrap().refuses = Some("service api: the image of this node has no files");
     let text = example().replace("fall = 2", "fall = 3");
-    let (code, text) = kodo(&[&one, &two], &["apply", "--yes"], &written("one.toml", &text));
+    let (code, text) =
+        kodo(&[&one, &two], &["apply", "--yes"], &write_temp_file("one.toml", &text));
     assert_eq!(code, 1, "{text}");
     assert!(text.contains("node2 refuses the file: service api: the image"), "{text}");
     assert!(text.contains("Nothing was changed anywhere."), "{text}");
     for node in [one, two] {
-        assert_eq!(node.asked(), ["/v1/status", "/v1/file/diff"]);
+        assert_eq!(node.take_requests(), ["/v1/status", "/v1/file/diff"]);
     }
 }
 
 #[test]
-fn what_is_wrong_here_reaches_no_node() {
+fn local_errors_contact_no_node() {
     let [one, two] = pair();
     for text in ["[[group", &example().replace("split_brain = \"ping\"", "")] {
-        let (code, text) = kodo(&[&one, &two], &["apply", "--yes"], &written("bad.toml", text));
+        let (code, text) =
+            kodo(&[&one, &two], &["apply", "--yes"], &write_temp_file("bad.toml", text));
         assert_eq!(code, 1);
         assert!(text.contains("is refused"), "{text}");
     }
-    let file = written("ask.toml", &example());
+    let file = write_temp_file("ask.toml", &example());
     let (code, text) = kodo(&[&one, &two], &["apply"], &file);
     assert_eq!(code, 64);
     assert!(text.contains("--yes"), "{text}");
-    assert!(one.asked().is_empty() && two.asked().is_empty());
+    assert!(one.take_requests().is_empty() && two.take_requests().is_empty());
 }
 
 #[test]
-fn a_node_that_does_not_answer_stops_it_unless_it_is_left_out() {
+fn silent_node_stops_apply_unless_named_by_without() {
     let [one, _two] = pair();
     let text = example().replace("fall = 2", "fall = 3");
     let new = cluster(&text).file_hash();
-    let file = written("alone.toml", &text);
+    let file = write_temp_file("alone.toml", &text);
     let (code, text) = kodo(&[&one], &["apply", "--yes"], &file);
     assert_eq!(code, 2);
     assert!(text.contains("node2 did not answer; nothing was changed"), "{text}");
     assert!(text.contains("--without node2"), "{text}");
-    assert_eq!(one.asked(), ["/v1/status"]);
+    assert_eq!(one.take_requests(), ["/v1/status"]);
     let (code, text) = kodo(&[&one], &["apply", "--yes", "--without", "node2"], &file);
     assert_eq!(code, 0, "{text}");
     assert!(text.contains("node2: comes back with the file of its image"), "{text}");
-    assert_eq!(one.file(), new);
+    assert_eq!(one.file_hash(), new);
 }
 
 #[test]
-fn to_look_changes_nothing() {
+fn diff_changes_nothing() {
     let [one, two] = pair();
     let text = example().replace("profile = \"steady\"", "profile = \"lab\"");
-    let file = written("look.toml", &text);
+    let file = write_temp_file("look.toml", &text);
     let (code, text) = kodo(&[&one, &two], &["diff"], &file);
     assert_eq!(code, 1);
     assert!(text.contains("timing: keepalive: 100ms -> 250ms (needs new images)"), "{text}");
-    let old = written("old.toml", &example());
+    let old = write_temp_file("old.toml", &example());
     let (code, text) = kodo(&[], &["diff", old.to_str().unwrap()], &file);
     assert_eq!(code, 1);
     assert!(text.starts_with("timing: keepalive: 100ms -> 250ms"), "{text}");
     let (code, text) = kodo(&[], &["diff", old.to_str().unwrap()], &old);
     assert_eq!((code, text.as_str()), (0, "The two files mean the same.\n"));
     for node in [one, two] {
-        assert_eq!(node.asked(), ["/v1/status", "/v1/file/diff"]);
+        assert_eq!(node.take_requests(), ["/v1/status", "/v1/file/diff"]);
     }
 }
 
 #[test]
-fn what_would_move_is_told_before() {
+fn diff_predicts_group_moves() {
     let [one, two] = pair();
     let text = example()
         .replace("failback = \"manual\"", "failback = \"auto\"")
         .replace("prefer = [\"node1\", \"node2\"]", "prefer = [\"node2\", \"node1\"]");
-    let (code, text) = kodo(&[&one, &two], &["diff"], &written("moves.toml", &text));
+    let (code, text) = kodo(&[&one, &two], &["diff"], &write_temp_file("moves.toml", &text));
     assert_eq!(code, 0, "{text}");
-    let says =
+    let expected =
         "Placement, besides restarts:\n  stop www on node1\n  start www on node2 (failback)\n";
-    assert!(text.contains(says), "{text}");
+    assert!(text.contains(expected), "{text}");
 }
 
 #[test]
-fn keys_change_in_three_steps_that_are_told() {
+fn key_rotation_reports_each_of_its_three_steps() {
     let [one, _] = pair();
     let old = "6578616d706c6521206e6576657220757365206f7574736964652061206c6162";
     let new = "5eb63bbbe01eeed093cb22bb8f5acdc3a1b2c3d4e5f60718293a4b5c6d7e8f90";
     let text = example().replace(&format!("key = \"{old}\""), "key_file = \"keys\"");
-    let file = written("keyed.toml", &text);
+    let file = write_temp_file("keyed.toml", &text);
     assert!(secrets::beside(&file)(kodo_config::FileKind::Key, "keys").is_err());
     let apply = |keys: &str| {
-        written("keys", keys);
+        write_temp_file("keys", keys);
         kodo(&[&one], &["apply", "--yes", "--without", "node2"], &file)
     };
     let (code, text) = apply(&format!("{new}\n"));
     assert_eq!(code, 1);
     assert!(text.contains("change keys in three steps"), "{text}");
-    for (keys, says) in [
+    for (keys, expected) in [
         (format!("{old}\n{new}\n"), "step 1 of 3 is done"),
         (format!("{new}\n{old}\n"), "step 2 of 3 is done"),
         (format!("{new}\n"), "step 3 of 3 is done"),
     ] {
         let (code, text) = apply(&keys);
         assert_eq!(code, 0, "{text}");
-        assert!(text.contains(says), "{text}");
+        assert!(text.contains(expected), "{text}");
         // A node that boots the old image could not get this file.
-        let last = says.contains("3 of 3");
+        let last = expected.contains("3 of 3");
         assert_eq!(text.contains("in place before the next step"), !last, "{text}");
         assert_eq!(text.contains("cannot join the cluster"), last, "{text}");
         assert!(!text.contains(&old[..16]) && !text.contains(&new[..16]), "{text}");
@@ -458,16 +465,16 @@ fn an_operator_can_replace_his_own_token() {
     let hex = |token: &str| secrets::hex(&secrets::sha256(token));
     let text = example().replace(&hex(TOKEN), &hex("another token"));
     let new = cluster(&text).file_hash();
-    let file = written("token.toml", &text);
+    let file = write_temp_file("token.toml", &text);
     let words = ["apply", "--yes", "--without", "node2"];
     let (code, text) = kodo(&[&one], &words, &file);
-    assert_eq!((code, one.file()), (0, new), "{text}");
-    for says in [
+    assert_eq!((code, one.file_hash()), (0, new), "{text}");
+    for expected in [
         "Your token is not in this file",
         "node1: runs it, and refuses your old token",
         "From now on use a token of this file",
     ] {
-        assert!(text.contains(says), "{says}: {text}");
+        assert!(text.contains(expected), "{expected}: {text}");
     }
     // A node that never knew the token does not count as a success.
     let (code, text) = kodo(&[&one], &words, &file);
@@ -478,7 +485,7 @@ fn an_operator_can_replace_his_own_token() {
 fn a_changed_page_reaches_the_nodes_and_is_served_without_a_switch() {
     let [one, two] = pair();
     let text = example().replace("# files = \"site\"", "files = \"pages\"");
-    let file = written("page.toml", &text);
+    let file = write_temp_file("page.toml", &text);
     let site = file.with_file_name("pages");
     std::fs::create_dir_all(&site).unwrap();
     std::fs::write(site.join("index.html"), "one").unwrap();
@@ -491,7 +498,7 @@ fn a_changed_page_reaches_the_nodes_and_is_served_without_a_switch() {
     let (code, text) = apply();
     assert_eq!(code, 0, "{text}");
     assert!(text.contains("node2: runs it\n"), "{text}");
-    assert!(!one.asked().contains(&"/v1/file/adopt".to_owned()));
+    assert!(!one.take_requests().contains(&"/v1/file/adopt".to_owned()));
     let (code, text) = apply();
     assert_eq!((code, text.as_str()), (0, "Every node runs this file already: nothing to do.\n"));
     std::fs::write(site.join("large"), vec![0; 5 << 20]).unwrap();
@@ -501,12 +508,12 @@ fn a_changed_page_reaches_the_nodes_and_is_served_without_a_switch() {
 }
 
 #[test]
-fn pages_that_nobody_compares_are_not_called_the_same() {
+fn files_on_an_older_release_are_reported_as_not_compared() {
     let [one, _] = pair();
     let text = example().replace("# files = \"site\"", "files = \"site\"");
     one.state.lock().unwrap().running = cluster(&text);
     let words = ["apply", "--yes", "--without", "node2"];
-    let file = written("pages.toml", &text);
+    let file = write_temp_file("pages.toml", &text);
     std::fs::create_dir_all(file.with_file_name("site")).unwrap();
     let (code, text) = kodo(&[&one], &words, &file);
     assert_eq!(code, 0, "{text}");
@@ -515,9 +522,9 @@ fn pages_that_nobody_compares_are_not_called_the_same() {
 
 /// A cluster file with this directory of files, and two nodes that have other files. node1 is
 /// active.
-fn with_site(site: &str, files: &[(&str, &[u8])], trial: &Trial) -> (PathBuf, [Node; 2]) {
+fn with_site(site: &str, files: &[(&str, &[u8])], trial: &Trial) -> (PathBuf, [MockNode; 2]) {
     let text = example().replace("# files = \"site\"", &format!("files = {site:?}"));
-    let file = written(&format!("{site}.toml"), &text);
+    let file = write_temp_file(&format!("{site}.toml"), &text);
     std::fs::create_dir_all(file.with_file_name(site)).unwrap();
     for (name, content) in files {
         std::fs::write(file.with_file_name(site).join(name), content).unwrap();
@@ -528,7 +535,7 @@ fn with_site(site: &str, files: &[(&str, &[u8])], trial: &Trial) -> (PathBuf, [N
         let mut state = node.state.lock().unwrap();
         state.running = cluster(&text);
         state.serves = Some(Digests::from([("web".to_owned(), 1)]));
-        state.files = Some(Files {
+        state.files = Some(FileReceiver {
             offered: None,
             wanted: Vec::new(),
             trial: trial.clone(),
@@ -545,14 +552,14 @@ fn only_missing_files_of_a_large_site_are_sent_and_only_confirmed_storage_is_cla
         with_site("large", &files, &Trial::Passed { checked: true, probed: true });
     let (code, text) = kodo(&[&one, &two], &["apply", "--yes"], &file);
     assert_eq!(code, 1, "{text}");
-    for says in [
+    for expected in [
         "the change is active, but a state partition does not keep it",
         "node1: sent 1025 kB of files\n",
         "node2: web passed its check command, and is healthy",
         "\nKept through a power loss on node1.\n",
         "NOT kept through a power loss on node2: too small.\n",
     ] {
-        assert!(text.contains(says), "{says}: {text}");
+        assert!(text.contains(expected), "{expected}: {text}");
     }
 
     // The same command again, while a node is still writing.
@@ -576,9 +583,9 @@ fn failed_trial_on_the_standby_leaves_the_active_node_alone() {
         "{text}"
     );
     for (node, tries) in [(one, false), (two, true)] {
-        let asked = node.asked();
-        let was_asked = |what: &str| asked.iter().any(|path| path == what);
-        assert_eq!(["try web", "Cancel", "/v1/file"].map(was_asked), [tries, true, false]);
+        let requests = node.take_requests();
+        let was_requested = |what: &str| requests.iter().any(|path| path == what);
+        assert_eq!(["try web", "Cancel", "/v1/file"].map(was_requested), [tries, true, false]);
     }
 }
 
@@ -591,14 +598,14 @@ fn private_key_among_the_pages_reaches_no_node() {
         assert_eq!(code, 1, "{text}");
         assert!(text.contains("leaky/key.pem contains a private key"), "{text}");
     }
-    assert!(one.asked().is_empty() && two.asked().is_empty());
+    assert!(one.take_requests().is_empty() && two.take_requests().is_empty());
 }
 
 #[test]
 fn diff_of_two_cluster_files_lists_the_pages_that_differ() {
     let text = example().replace("# files = \"site\"", "files = \"site\"");
     let [old, new] = [("before", ["a", "b"]), ("after", ["b", "c"])].map(|(directory, pages)| {
-        let directory = written("any", "").with_file_name(directory);
+        let directory = write_temp_file("any", "").with_file_name(directory);
         std::fs::create_dir_all(directory.join("site")).unwrap();
         for (content, page) in ["1", "2"].into_iter().zip(pages) {
             std::fs::write(directory.join("site").join(page), content).unwrap();
@@ -606,6 +613,6 @@ fn diff_of_two_cluster_files_lists_the_pages_that_differ() {
         std::fs::write(directory.join("web.toml"), &text).unwrap();
         directory.join("web.toml")
     });
-    let says = "service web: files differ\n  changed b\n  added c\n  removed a\n";
-    assert_eq!(kodo(&[], &["diff", old.to_str().unwrap()], &new), (0, says.to_owned()));
+    let expected = "service web: files differ\n  changed b\n  added c\n  removed a\n";
+    assert_eq!(kodo(&[], &["diff", old.to_str().unwrap()], &new), (0, expected.to_owned()));
 }

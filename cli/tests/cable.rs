@@ -7,9 +7,9 @@ use std::thread;
 use serde_json::Value;
 use serialport::{SerialPort as _, TTYPort};
 
-/// Runs the command at both ends of a cable that damages one frame in `damage`. Returns both
+/// Runs the command at both ends of a cable that damages one byte in `damage_every`. Returns both
 /// outputs.
-fn both_ends(damage: usize) -> [Output; 2] {
+fn both_ends(damage_every: usize) -> [Output; 2] {
     let (mut a, near) = TTYPort::pair().unwrap();
     let (mut b, far) = TTYPort::pair().unwrap();
     let ends = [near, far].map(|end| {
@@ -21,18 +21,18 @@ fn both_ends(damage: usize) -> [Output; 2] {
     let mut one = a.try_clone_native().unwrap();
     let mut other = b.try_clone_native().unwrap();
     let wires = [
-        thread::spawn(move || carry(&mut a, &mut b, usize::MAX)),
-        thread::spawn(move || carry(&mut other, &mut one, damage)),
+        thread::spawn(move || forward_bytes(&mut a, &mut b, usize::MAX)),
+        thread::spawn(move || forward_bytes(&mut other, &mut one, damage_every)),
     ];
-    let said = ends.map(|(child, end)| (child.wait_with_output().unwrap(), end));
+    let outputs = ends.map(|(child, end)| (child.wait_with_output().unwrap(), end));
     // the last descriptors of the ends are closed, so the threads end
-    let said = said.map(|(output, _)| output);
+    let outputs = outputs.map(|(output, _)| output);
     wires.into_iter().for_each(|wire| wire.join().unwrap());
-    said
+    outputs
 }
 
 /// One direction of the cable, until its end is closed.
-fn carry(from: &mut TTYPort, to: &mut TTYPort, damage: usize) {
+fn forward_bytes(from: &mut TTYPort, to: &mut TTYPort, damage_every: usize) {
     let mut buffer = [0; 256];
     let mut passed = 0;
     loop {
@@ -41,7 +41,7 @@ fn carry(from: &mut TTYPort, to: &mut TTYPort, damage: usize) {
             Ok(len) => {
                 for byte in &mut buffer[..len] {
                     passed += 1;
-                    if passed % damage == 0 {
+                    if passed % damage_every == 0 {
                         *byte ^= 0x10;
                     }
                 }

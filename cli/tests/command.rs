@@ -10,13 +10,13 @@ use kodo_tests_support::mock::{self as mock, Request, Response};
 const TOKEN: &str = "kodo-test-token";
 
 /// A node that gives these answers, one per connection, and records the requests.
-struct Node {
+struct MockNode {
     address: String,
     asked: mpsc::Receiver<String>,
 }
 
-impl Node {
-    fn new(answers: &[(u16, &str)]) -> Node {
+impl MockNode {
+    fn new(answers: &[(u16, &str)]) -> MockNode {
         let answers: Vec<_> =
             answers.iter().map(|(status, body)| Response::new(*status, *body)).collect();
         let mut answers = answers.into_iter();
@@ -24,11 +24,11 @@ impl Node {
         let address = mock::node(move |Request { head, body, .. }| {
             answers.next().inspect(|_| drop(asks.send(head + str::from_utf8(&body).unwrap())))
         });
-        Node { address, asked }
+        MockNode { address, asked }
     }
 
     /// Request line and body of the next request.
-    fn was_asked(&self) -> (String, String) {
+    fn next_request(&self) -> (String, String) {
         let request = self.asked.recv_timeout(Duration::from_secs(20)).unwrap();
         let (head, body) = request.split_once("\r\n\r\n").unwrap();
         assert!(head.to_lowercase().contains(&format!("authorization: bearer {TOKEN}")), "{head}");
@@ -64,7 +64,7 @@ fn err(output: &Output) -> String {
 }
 
 /// An address that refuses connections.
-fn nobody() -> String {
+fn closed_address() -> String {
     TcpListener::bind(("127.0.0.1", 0)).unwrap().local_addr().unwrap().to_string()
 }
 
@@ -75,25 +75,25 @@ const HEALTHY: &str = r#"{"schema": 1, "cluster": "web", "node": "node1", "uptim
 const DONE: &str = r#"{"nodes": 2, "of": 2, "forgotten_by": ""}"#;
 
 #[test]
-fn status_tells_by_its_exit_code() {
-    let node = Node::new(&[(200, HEALTHY)]);
+fn status_exit_code_reflects_health() {
+    let node = MockNode::new(&[(200, HEALTHY)]);
     let output = kodo(&node.address, &["status"]);
     assert_eq!((code(&output), err(&output).as_str()), (0, ""));
     assert!(out(&output).starts_with("web: healthy, as node1 sees it, up 5 s\n"));
-    assert_eq!(node.was_asked().0, "GET /v1/status HTTP/1.1");
+    assert_eq!(node.next_request().0, "GET /v1/status HTTP/1.1");
 
     let degraded = HEALTHY.replace("healthy", "degraded");
-    let node = Node::new(&[(200, &degraded)]);
+    let node = MockNode::new(&[(200, &degraded)]);
     assert_eq!(code(&kodo(&node.address, &["status"])), 1);
 
-    let output = kodo(&nobody(), &["status"]);
+    let output = kodo(&closed_address(), &["status"]);
     assert_eq!(code(&output), 2);
     assert!(err(&output).starts_with("kodo: no node answered\n  127.0.0.1:"), "{}", err(&output));
 }
 
 #[test]
 fn status_as_json() {
-    let node = Node::new(&[(200, HEALTHY)]);
+    let node = MockNode::new(&[(200, HEALTHY)]);
     let output = kodo(&node.address, &["status", "--json"]);
     let read: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(read["cluster"], "web");
@@ -102,32 +102,32 @@ fn status_as_json() {
 #[test]
 fn every_node_is_asked_to_reload_and_one_that_does_is_enough() {
     const ELSEWHERE: (u16, &str) = (409, r#"{"error": "nothing of it runs here", "hint": "ask"}"#);
-    let nodes = [Node::new(&[ELSEWHERE, ELSEWHERE]), Node::new(&[(200, DONE), ELSEWHERE])];
+    let nodes = [MockNode::new(&[ELSEWHERE, ELSEWHERE]), MockNode::new(&[(200, DONE), ELSEWHERE])];
     let all = format!("{},{}", nodes[0].address, nodes[1].address);
     let output = kodo(&all, &["reload", "www"]);
-    let told = format!("www reloads its files on {}\n", nodes[1].address);
-    assert_eq!((code(&output), out(&output)), (0, told), "{}", err(&output));
+    let expected = format!("www reloads its files on {}\n", nodes[1].address);
+    assert_eq!((code(&output), out(&output)), (0, expected), "{}", err(&output));
     let asked = ("POST /v1/reload HTTP/1.1".to_owned(), r#"{"group":"www"}"#.to_owned());
-    assert_eq!(nodes.each_ref().map(Node::was_asked), [asked.clone(), asked]);
+    assert_eq!(nodes.each_ref().map(MockNode::next_request), [asked.clone(), asked]);
     let output = kodo(&all, &["reload", "www"]);
     assert_eq!(code(&output), 1);
     assert!(err(&output).contains("nothing of it runs here"));
 }
 
 #[test]
-fn questions_go_on_to_the_next_node() {
-    let stuck = Node::new(&[(504, r#"{"error": "stuck", "hint": "wait"}"#)]);
-    let well = Node::new(&[(200, HEALTHY)]);
-    let nodes = format!("{},{},{}", nobody(), stuck.address, well.address);
+fn queries_fall_back_to_the_next_node() {
+    let stuck = MockNode::new(&[(504, r#"{"error": "stuck", "hint": "wait"}"#)]);
+    let healthy = MockNode::new(&[(200, HEALTHY)]);
+    let nodes = format!("{},{},{}", closed_address(), stuck.address, healthy.address);
     assert_eq!(code(&kodo(&nodes, &["status"])), 0);
-    let stuck = Node::new(&[(504, r#"{"error": "it is stuck", "hint": "wait"}"#)]);
-    let output = kodo(&format!("{},{}", nobody(), stuck.address), &["status"]);
+    let stuck = MockNode::new(&[(504, r#"{"error": "it is stuck", "hint": "wait"}"#)]);
+    let output = kodo(&format!("{},{}", closed_address(), stuck.address), &["status"]);
     assert_eq!(code(&output), 2);
     assert!(err(&output).contains("it is stuck"), "{}", err(&output));
 }
 
 #[test]
-fn commands_say_what_the_api_wants() {
+fn commands_send_the_expected_requests() {
     for (args, path, body) in [
         (&["standby", "node1"][..], "standby", r#"{"node":"node1","on":true}"#),
         (&["online", "node1"], "standby", r#"{"node":"node1","on":false}"#),
@@ -150,19 +150,19 @@ fn commands_say_what_the_api_wants() {
     ] {
         // A move looks at the connection tables first.
         let answers = &[(200, HEALTHY), (200, DONE)][usize::from(path != "move")..];
-        let node = Node::new(answers);
+        let node = MockNode::new(answers);
         let output = kodo(&node.address, args);
         assert_eq!(code(&output), 0, "{args:?}: {}", err(&output));
         assert!(out(&output).contains("(2 of 2 nodes know)"));
-        let asked = answers.iter().fold(Default::default(), |_, _| node.was_asked());
+        let asked = answers.iter().fold(Default::default(), |_, _| node.next_request());
         assert_eq!(asked, (format!("POST /v1/{path} HTTP/1.1"), body.to_owned()), "{args:?}");
     }
 }
 
 #[test]
-fn what_would_be_forgotten_is_said() {
+fn command_prints_what_would_lose_the_setting() {
     let done = r#"{"nodes": 1, "of": 2, "forgotten_by": "a power loss of all nodes at once"}"#;
-    let node = Node::new(&[(200, done)]);
+    let node = MockNode::new(&[(200, done)]);
     let output = kodo(&node.address, &["standby", "node2"]);
     let expected = "node2 is on standby (1 of 2 nodes know)\n\
                     forgotten by: a power loss of all nodes at once\n";
@@ -170,10 +170,10 @@ fn what_would_be_forgotten_is_said() {
 }
 
 #[test]
-fn a_wish_that_stays_open_says_why() {
+fn pending_move_prints_its_reason() {
     let done = r#"{"nodes": 3, "of": 3, "forgotten_by": "",
                    "warning": "node2 is on standby; until that ends www stays on node1"}"#;
-    let node = Node::new(&[(200, HEALTHY), (200, done)]);
+    let node = MockNode::new(&[(200, HEALTHY), (200, done)]);
     let output = kodo(&node.address, &["move", "www", "node2"]);
     let expected = "www moves to node2 (3 of 3 nodes know)\n\
                     but not yet: node2 is on standby; until that ends www stays on node1\n";
@@ -181,11 +181,11 @@ fn a_wish_that_stays_open_says_why() {
 }
 
 #[test]
-fn what_is_kept_is_said_once_it_is_on_disk() {
+fn command_reports_storage_after_the_nodes_confirm_it() {
     let done = r#"{"nodes": 2, "of": 2, "forgotten_by": "", "kept_on": ["node1", "node2"]}"#;
-    let writing = draining("active", "node1");
+    let writing = status_with("active", "node1");
     let kept = writing.replace(r#""standby": false,"#, r#""standby": false, "disk": "kept","#);
-    let node = Node::new(&[(200, done), (200, &writing), (200, &kept)]);
+    let node = MockNode::new(&[(200, done), (200, &writing), (200, &kept)]);
     let output = kodo(&node.address, &["maintenance", "on"]);
     let expected = "maintenance is on: nothing is started, stopped or moved (2 of 2 nodes know)\n\
                     kept through a loss of all power on node1, node2\n";
@@ -193,15 +193,15 @@ fn what_is_kept_is_said_once_it_is_on_disk() {
 }
 
 #[test]
-fn maintenance_of_one_node_has_another_name() {
+fn maintenance_of_one_node_suggests_drain() {
     let output = kodo("127.0.0.1:9", &["maintenance", "on", "node2"]);
     assert_eq!(code(&output), 64);
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(said.contains("kodo drain node2"), "{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(stderr.contains("kodo drain node2"), "{stderr}");
 }
 
 /// A status of node2 in which node1 has this role and www has this holder.
-fn draining(role: &str, holder: &str) -> String {
+fn status_with(role: &str, holder: &str) -> String {
     let node = |name, role| {
         format!(
             r#"{{"name": "{name}", "role": "{role}", "standby": false, "boot": null,
@@ -220,10 +220,10 @@ fn draining(role: &str, holder: &str) -> String {
 
 #[test]
 fn drain_waits_until_the_node_is_empty() {
-    let full = draining("active", "node1");
-    let empty = draining("standby", "node2");
+    let full = status_with("active", "node1");
+    let empty = status_with("standby", "node2");
     let busy = r#"{"error": "busy", "hint": "wait"}"#;
-    let node = Node::new(&[(200, DONE), (200, &full), (503, busy), (200, &empty)]);
+    let node = MockNode::new(&[(200, DONE), (200, &full), (503, busy), (200, &empty)]);
     let output = kodo(&node.address, &["drain", "node1"]);
     assert_eq!(code(&output), 0, "{}", err(&output));
     assert_eq!(err(&output), "node1 still holds www\nno node answers\n");
@@ -240,18 +240,18 @@ fn drain_waits_until_the_node_is_empty() {
         ),
         "{shown}"
     );
-    let asked = node.was_asked();
+    let asked = node.next_request();
     assert_eq!(
         (asked.0.as_str(), asked.1.as_str()),
         ("POST /v1/standby HTTP/1.1", r#"{"node":"node1","on":true}"#)
     );
-    assert_eq!(node.was_asked().0, "GET /v1/status HTTP/1.1");
+    assert_eq!(node.next_request().0, "GET /v1/status HTTP/1.1");
 }
 
 #[test]
 fn drain_gives_up_and_says_why() {
-    let full = draining("active", "node1");
-    let node = Node::new(&[(200, DONE), (200, &full)]);
+    let full = status_with("active", "node1");
+    let node = MockNode::new(&[(200, DONE), (200, &full)]);
     let output = kodo(&node.address, &["drain", "node1", "--timeout", "0s"]);
     assert_eq!(code(&output), 1);
     assert_eq!(
@@ -260,26 +260,26 @@ fn drain_gives_up_and_says_why() {
          try: kodo status, to see why; node1 stays on standby until `kodo online node1`\n"
     );
     let frozen = full.replace(r#""schema": 1,"#, r#""schema": 1, "maintenance": true,"#);
-    let node = Node::new(&[(200, DONE), (200, &frozen)]);
+    let node = MockNode::new(&[(200, DONE), (200, &frozen)]);
     let output = kodo(&node.address, &["drain", "node1"]);
     assert_eq!(code(&output), 1);
     let why = "node1 keeps www: maintenance is on, and nothing is moved\n";
     assert!(err(&output).contains(why), "{}", err(&output));
     // A silent node may still run everything.
-    let dead = draining("dead", "node2");
-    let node = Node::new(&[(200, DONE), (200, &dead)]);
+    let dead = status_with("dead", "node2");
+    let node = MockNode::new(&[(200, DONE), (200, &dead)]);
     let output = kodo(&node.address, &["drain", "node1", "--timeout", "0s"]);
     assert_eq!(code(&output), 2);
     assert!(err(&output).contains("node1 is silent"), "{}", err(&output));
     // The command does not wait after a refusal.
-    let node = Node::new(&[(404, r#"{"error": "no node", "hint": "it has node1"}"#)]);
+    let node = MockNode::new(&[(404, r#"{"error": "no node", "hint": "it has node1"}"#)]);
     assert_eq!(code(&kodo(&node.address, &["drain", "node9"])), 1);
 }
 
 #[test]
 fn refusals_are_repeated_with_their_hint() {
     let refusal = r#"{"error": "the peer is heard: it is alive", "hint": "use move"}"#;
-    let node = Node::new(&[(409, refusal)]);
+    let node = MockNode::new(&[(409, refusal)]);
     let output = kodo(&node.address, &["takeover-anyway", "--yes"]);
     assert_eq!(code(&output), 1);
     let expected = format!(
@@ -291,8 +291,10 @@ fn refusals_are_repeated_with_their_hint() {
 
 #[test]
 fn an_unknown_token_is_not_a_refusal() {
-    let node =
-        Node::new(&[(401, r#"{"error": "this token is not known to this node", "hint": "ask"}"#)]);
+    let node = MockNode::new(&[(
+        401,
+        r#"{"error": "this token is not known to this node", "hint": "ask"}"#,
+    )]);
     let output = kodo(&node.address, &["status"]);
     assert_eq!(code(&output), 2);
     assert!(err(&output).contains("this token is not known to this node"));
@@ -303,21 +305,21 @@ fn a_command_is_never_sent_twice() {
     // The order reached the first node, which closed the connection. Whether it was carried out is
     // unknown.
     let first = mock::node(|_| None);
-    let second = Node::new(&[(200, DONE)]);
+    let second = MockNode::new(&[(200, DONE)]);
     let output = kodo(&format!("{first},{}", second.address), &["standby", "node2"]);
     assert_eq!(code(&output), 2);
     assert!(err(&output).contains("did not confirm"), "{}", err(&output));
     second.asked.try_recv().unwrap_err();
     // A node that refused the connection certainly did nothing.
-    let third = Node::new(&[(200, DONE)]);
-    let nodes = format!("{},{}", nobody(), third.address);
+    let third = MockNode::new(&[(200, DONE)]);
+    let nodes = format!("{},{}", closed_address(), third.address);
     assert_eq!(code(&kodo(&nodes, &["standby", "node2"])), 0);
-    let stuck = Node::new(&[(504, r#"{"error": "no answer", "hint": "wait"}"#)]);
+    let stuck = MockNode::new(&[(504, r#"{"error": "no answer", "hint": "wait"}"#)]);
     assert_eq!(code(&kodo(&stuck.address, &["standby", "node2"])), 2);
 }
 
 #[test]
-fn what_breaks_a_node_wants_one_name() {
+fn drill_and_halt_require_exactly_one_node() {
     for args in [&["drill", "kernel-panic"][..], &["halt", "--reboot"]] {
         let output = kodo("192.0.2.1,192.0.2.2", args);
         assert_eq!(code(&output), 64);
@@ -326,8 +328,8 @@ fn what_breaks_a_node_wants_one_name() {
 }
 
 #[test]
-fn takeover_wants_a_person_or_yes() {
-    let node = Node::new(&[(200, DONE)]);
+fn takeover_requires_a_terminal_or_yes() {
+    let node = MockNode::new(&[(200, DONE)]);
     let output = kodo(&node.address, &["takeover-anyway"]);
     assert_eq!(code(&output), 64);
     assert!(err(&output).contains("--yes"));
@@ -347,12 +349,12 @@ fn the_log_of_a_release_without_events_is_read_to_its_end() {
     ];
     let pages = pages.iter().map(|page| (200, page.as_str()));
     let answers: Vec<_> = [(404, "{}")].into_iter().chain(pages).collect();
-    let node = Node::new(&answers);
+    let node = MockNode::new(&answers);
     let output = kodo(&node.address, &["log", "-n", "2"]);
     assert_eq!(out(&output), "[    1.000000] info  line 1\n[    2.000000] info  line 2\n");
-    assert_eq!(node.was_asked().0, "GET /v1/events HTTP/1.1");
+    assert_eq!(node.next_request().0, "GET /v1/events HTTP/1.1");
     for from in [0, 2, 3] {
-        assert_eq!(node.was_asked().0, format!("GET /v1/log?from={from} HTTP/1.1"));
+        assert_eq!(node.next_request().0, format!("GET /v1/log?from={from} HTTP/1.1"));
     }
 }
 
@@ -360,7 +362,7 @@ fn the_log_of_a_release_without_events_is_read_to_its_end() {
 fn token_files_beat_the_environment_and_bad_ones_are_named() {
     let file = std::env::temp_dir().join(format!("kodo-token-{}", std::process::id()));
     std::fs::write(&file, "kodo-file-token\nsecond line\n").unwrap();
-    let node = Node::new(&[(200, HEALTHY)]);
+    let node = MockNode::new(&[(200, HEALTHY)]);
     let output = kodo(&node.address, &["status", "--token-file", file.to_str().unwrap()]);
     std::fs::remove_file(&file).unwrap();
     assert_eq!(code(&output), 0);
@@ -372,7 +374,7 @@ fn token_files_beat_the_environment_and_bad_ones_are_named() {
 }
 
 #[test]
-fn the_command_line_teaches() {
+fn help_and_usage_errors_give_guidance() {
     let output = kodo("", &["--help"]);
     assert_eq!(code(&output), 0);
     for word in ["Set up a cluster", "Exit status", "takeover-anyway", "KODO_NODE"] {
@@ -389,8 +391,8 @@ fn the_command_line_teaches() {
 }
 
 #[test]
-fn something_else_on_that_port_is_named() {
-    let node = Node::new(&[(200, "<html>a router</html>")]);
+fn response_of_another_server_is_reported() {
+    let node = MockNode::new(&[(200, "<html>a router</html>")]);
     let output = kodo(&node.address, &["status"]);
     assert_eq!(code(&output), 2);
     assert!(err(&output).contains("is that the admin API of a kodo node?"), "{}", err(&output));
@@ -399,18 +401,18 @@ fn something_else_on_that_port_is_named() {
 #[test]
 fn simulate_asks_a_node_only_about_the_running_cluster() {
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../image/examples/web.toml");
-    let node = Node::new(&[(200, HEALTHY)]);
+    let node = MockNode::new(&[(200, HEALTHY)]);
     let output = kodo(&node.address, &["simulate", file, "--running"]);
-    assert_eq!(node.was_asked().0, "GET /v1/status HTTP/1.1");
+    assert_eq!(node.next_request().0, "GET /v1/status HTTP/1.1");
     // its status has no view
     assert_eq!((code(&output), out(&output).as_str()), (1, ""));
     assert!(err(&output).contains("name another node with --node"));
-    assert_eq!(code(&kodo(&nobody(), &["simulate", file, "--running"])), 2);
-    assert_eq!(code(&kodo(&nobody(), &["simulate", file])), 0);
+    assert_eq!(code(&kodo(&closed_address(), &["simulate", file, "--running"])), 2);
+    assert_eq!(code(&kodo(&closed_address(), &["simulate", file])), 0);
 }
 
 /// A degraded status with 10.1.0.21:80 as the only server of a balancer, and of a proxy.
-fn balanced(state: &str) -> String {
+fn status_with_server(state: &str) -> String {
     let one = |name, proxy, state| {
         format!(
             r#"{{"name": "{name}", "proxy": {proxy}, "address": "", "method": "", "group": "www",
@@ -424,10 +426,10 @@ fn balanced(state: &str) -> String {
 }
 
 #[test]
-fn a_drain_is_no_success_while_a_proxy_uses_the_server() {
-    let half = balanced("drained");
+fn balancer_drain_waits_while_a_proxy_uses_the_server() {
+    let half = status_with_server("drained");
     let node =
-        Node::new(&[(200, DONE), (200, &half), (200, &half.replace("\"up\"", "\"drained\""))]);
+        MockNode::new(&[(200, DONE), (200, &half), (200, &half.replace("\"up\"", "\"drained\""))]);
     let output = kodo(&node.address, &["balancer", "drain", "10.1.0.21"]);
     assert!(
         err(&output).contains("waiting for the change of 10.1.0.21:80 in site.1"),
@@ -441,18 +443,18 @@ fn a_drain_is_no_success_while_a_proxy_uses_the_server() {
 
 #[test]
 fn enabling_an_address_enables_each_of_its_ports() {
-    let before = balanced("drained");
-    let after = balanced("up");
-    let node = Node::new(&[(200, &before), (200, DONE), (200, DONE), (200, &after)]);
+    let before = status_with_server("drained");
+    let after = status_with_server("up");
+    let node = MockNode::new(&[(200, &before), (200, DONE), (200, DONE), (200, &after)]);
     assert_eq!(code(&kodo(&node.address, &["balancer", "enable", "10.1.0.21"])), 0);
-    let bodies = [(); 3].map(|()| node.was_asked().1);
+    let bodies = [(); 3].map(|()| node.next_request().1);
     assert!(bodies[1].contains("\"10.1.0.21:80\"") && bodies[2].contains("\"10.1.0.21\""));
 }
 
 #[test]
 fn a_balancer_without_a_server_is_critical() {
     for (state, expected) in [("up", 1), ("down", 2), ("drained", 2)] {
-        let node = Node::new(&[(200, &balanced(state))]);
+        let node = MockNode::new(&[(200, &status_with_server(state))]);
         assert_eq!(code(&kodo(&node.address, &["status", "--nagios"])), expected, "{state}");
     }
 }
@@ -474,7 +476,7 @@ fn simulate_knows_which_replica_may_serve_alone() {
     ];
     for (file, events, expected) in cases {
         let words: Vec<_> = ["simulate", file].into_iter().chain(events.split(' ')).collect();
-        let text = String::from_utf8(kodo(&nobody(), &words).stdout).unwrap();
+        let text = String::from_utf8(kodo(&closed_address(), &words).stdout).unwrap();
         assert!(text.contains(expected), "{events}: {text}");
     }
 }

@@ -11,7 +11,7 @@ pub(crate) const CONFIG: &str = r#"{"os": "linux", "architecture": "amd64", "con
 
 /// Runs `kodo` within 256 MB of data and these seconds of processor time. Returns its exit code and
 /// output.
-pub(crate) fn limited(home: &Path, seconds: u32, arguments: &str) -> (Option<i32>, String) {
+pub(crate) fn run_with_limits(home: &Path, seconds: u32, arguments: &str) -> (Option<i32>, String) {
     let script = format!("ulimit -d 262144; ulimit -t {seconds}; exec \"$0\" {arguments} 2>&1");
     let output = Command::new("/bin/sh")
         .args(["-c", &script, env!("CARGO_BIN_EXE_kodo")])
@@ -29,7 +29,7 @@ pub(crate) fn shell(home: &Path, script: &str) -> String {
 }
 
 /// Replaces `layer.tar` by `image.tar`, which has that layer `count` times.
-pub(crate) fn container(home: &Path, count: usize) {
+pub(crate) fn write_container_image(home: &Path, count: usize) {
     let digest = format!("sha256:{}", &shell(home, "sha256sum layer.tar")[..64]);
     for (name, text, layer) in
         [("manifest.json", MANIFEST, "layer.tar"), ("config.json", CONFIG, &digest)]

@@ -40,7 +40,7 @@ fn fence(directory: &Path, words: &str) -> Output {
     output
 }
 
-fn said(output: &Output) -> (i32, String) {
+fn code_and_text(output: &Output) -> (i32, String) {
     let text = [&output.stdout[..], &output.stderr].concat();
     (output.status.code().unwrap(), String::from_utf8(text).unwrap())
 }
@@ -55,11 +55,11 @@ fn an_operator_switches_a_machine_off_and_on() {
     let device = simulator.device();
     let line = |power| format!("level 1, {device}: {power}\n");
 
-    let shown = said(&fence(directory, "node1 status"));
+    let shown = code_and_text(&fence(directory, "node1 status"));
     assert_eq!(shown, (0, line("on") + "node1 is on\n"));
-    let (code, why) = said(&fence(directory, "node1 off"));
+    let (code, why) = code_and_text(&fence(directory, "node1 off"));
     assert!(code == 64 && why.contains("--yes"), "nobody was asked: {why}");
-    let shown = said(&fence(directory, "node1 reboot --yes"));
+    let shown = code_and_text(&fence(directory, "node1 reboot --yes"));
     assert_eq!(
         shown,
         (0, line("off") + &line("on") + "node1 is on\ncluster web, from cluster.toml\n")
@@ -75,9 +75,9 @@ fn an_operator_switches_a_machine_off_and_on() {
     }
 
     cluster_file(directory, &simulator, "another-one");
-    let (code, why) = said(&fence(directory, "node1 on"));
+    let (code, why) = code_and_text(&fence(directory, "node1 on"));
     assert!(code == 1 && why.contains("rejects the user or the password"), "{why}");
-    let (code, why) = said(&fence(directory, "node1 status"));
+    let (code, why) = code_and_text(&fence(directory, "node1 status"));
     assert!(code == 2 && why.contains("node1 is not known"), "{why}");
 }
 
@@ -87,8 +87,8 @@ fn a_node_without_a_controller_is_named() {
     let simulator = Simulator::start(Machine::Obeys);
     let directory = tempfile::tempdir().unwrap();
     cluster_file(directory.path(), &simulator, PASSWORD);
-    let (code, why) = said(&fence(directory.path(), "node2 status"));
+    let (code, why) = code_and_text(&fence(directory.path(), "node2 status"));
     assert!(code == 64 && why.contains("no BMC for node2"), "{why}");
-    let (code, why) = said(&fence(directory.path(), "node3 status"));
+    let (code, why) = code_and_text(&fence(directory.path(), "node3 status"));
     assert!(code == 64 && why.contains("it has node1, node2"), "{why}");
 }

@@ -28,8 +28,8 @@ fn every_example_is_accepted_and_has_no_published_secret() {
         let name = source.file_stem().unwrap().to_str().unwrap();
         let home = tempfile::tempdir().unwrap();
         let read = |name: &str| fs::read_to_string(home.path().join(name)).unwrap();
-        let (code, said) = kodo(home.path(), &["init", "--example", name]);
-        assert_eq!(code, 0, "{said}");
+        let (code, output) = kodo(home.path(), &["init", "--example", name]);
+        assert_eq!(code, 0, "{output}");
         let path = home.path().join("cluster.toml");
         let text = read("cluster.toml");
         for file in kodo_image::selection::read_all(home.path()).unwrap() {
@@ -43,7 +43,7 @@ fn every_example_is_accepted_and_has_no_published_secret() {
         assert!(!format!("{:?}", cluster.notes).contains("published"), "{:?}", cluster.notes);
         let token = read("operator.token");
         assert_eq!(cluster.admin.unwrap().tokens[0].sha256, secrets::sha256(token.trim()));
-        assert!(!said.contains(token.trim()));
+        assert!(!output.contains(token.trim()));
         for secret in ["cluster.key", "operator.token"] {
             let mode = fs::metadata(home.path().join(secret)).unwrap().permissions().mode();
             assert_eq!(mode & 0o777, 0o600);
@@ -59,8 +59,8 @@ fn nothing_is_written_if_one_file_exists() {
     for existing in ["cluster.toml", "cluster.key", "operator.token"] {
         let home = tempfile::tempdir().unwrap();
         fs::write(home.path().join(existing), "mine").unwrap();
-        let (code, said) = kodo(home.path(), &["init"]);
-        assert!(code == 1 && said.contains(&format!("{existing} exists")), "{said}");
+        let (code, output) = kodo(home.path(), &["init"]);
+        assert!(code == 1 && output.contains(&format!("{existing} exists")), "{output}");
         assert_eq!(fs::read_dir(home.path()).unwrap().count(), 1);
         assert_eq!(fs::read_to_string(home.path().join(existing)).unwrap(), "mine");
         assert_eq!(kodo(home.path(), &["init", "new/web.toml"]).0, 0);
@@ -73,8 +73,8 @@ fn every_recipe_is_copied_completely() {
     let home = tempfile::tempdir().unwrap();
     for source in sources("recipes") {
         let name = source.file_name().unwrap().to_str().unwrap();
-        let (code, said) = kodo(home.path(), &["init", "--recipe", name]);
-        assert!(code == 0 && said.contains(&format!("recipe = \"./{name}\"")), "{said}");
+        let (code, output) = kodo(home.path(), &["init", "--recipe", name]);
+        assert!(code == 0 && output.contains(&format!("recipe = \"./{name}\"")), "{output}");
         let files = |path: &Path| -> Vec<_> {
             let files = kodo_image::selection::read_all(path).unwrap().into_iter();
             files.map(|file| (file.path, file.mode & 0o100, file.content)).collect()
@@ -82,6 +82,6 @@ fn every_recipe_is_copied_completely() {
         assert!(files(&home.path().join(name)) == files(&source), "{name}");
         assert_eq!(kodo(home.path(), &["init", "--recipe", name]).0, 1);
     }
-    let (code, said) = kodo(home.path(), &["init", "--recipe", "../examples"]);
-    assert!(code == 1 && said.contains("choose one of: apache"), "{said}");
+    let (code, output) = kodo(home.path(), &["init", "--recipe", "../examples"]);
+    assert!(code == 1 && output.contains("choose one of: apache"), "{output}");
 }

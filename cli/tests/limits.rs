@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use tar::{EntryType, Header};
 
-use crate::common::{container, limited, shell};
+use crate::common::{run_with_limits, shell, write_container_image};
 
 const MANUAL: &str = include_str!("../../docs/reference/limits.md");
 const GB: u64 = 1 << 30;
@@ -30,7 +30,7 @@ fn sparse(path: &Path, start: &[u8], size: u64) {
 }
 
 /// Writes the example with these keys in its service.
-fn service(home: &Path, keys: &str) {
+fn write_service(home: &Path, keys: &str) {
     let text = kodo_image::EXAMPLE
         .replace("kind = \"builtin\"", "")
         .replace("[service.probe]", &format!("{keys}\n[service.probe]"));
@@ -39,13 +39,13 @@ fn service(home: &Path, keys: &str) {
 
 fn with_layers(home: &Path, layer: &[u8], count: usize) {
     fs::write(home.join("layer.tar"), layer).unwrap();
-    container(home, count);
-    service(home, "oci = 'image.tar'");
+    write_container_image(home, count);
+    write_service(home, "oci = 'image.tar'");
 }
 
 fn with_archive(home: &Path, start: &[u8], size: u64) {
     sparse(&home.join("image.tar"), start, size);
-    service(home, "oci = 'image.tar'");
+    write_service(home, "oci = 'image.tar'");
 }
 
 /// Prepares a directory, and returns the command that must refuse it.
@@ -64,49 +64,52 @@ const CASES: &[(&str, &str, Case)] = &[
         "image --to cluster.toml"
     }),
     ("a cluster file", "more than 4 MB", |home| {
-        service(home, "recipe = 'python'\nenvironment_file = '/dev/zero'");
+        write_service(home, "recipe = 'python'\nenvironment_file = '/dev/zero'");
         CHECK
     }),
     ("a cluster file", "more than 4 MB", |_| "image --outdated /dev/zero"),
     ("values", "20000", |home| {
-        service(home, &format!("arguments = [{}]", "1,".repeat(2_000_000)));
+        write_service(home, &format!("arguments = [{}]", "1,".repeat(2_000_000)));
         CHECK
     }),
     ("values", "20000", |home| {
-        service(home, &"[[vip]]\n".repeat(20_000));
+        write_service(home, &"[[vip]]\n".repeat(20_000));
         CHECK
     }),
     ("jobs", "room for 32", |home| {
         let job = |n| {
             format!("[[service.job]]\nname = 'j{n}'\nschedule = '0 0 30 2 *'\ncommand = ['a']\n")
         };
-        service(home, &format!("recipe = 'python'\n{}", (0..320).map(job).collect::<String>()));
+        write_service(
+            home,
+            &format!("recipe = 'python'\n{}", (0..320).map(job).collect::<String>()),
+        );
         CHECK
     }),
     ("variables", "too long", |home| {
         fs::write(home.join("app.env"), format!("A={}", "x ".repeat(2_000_000))).unwrap();
-        service(home, "recipe = 'python'\nenvironment_file = 'app.env'");
+        write_service(home, "recipe = 'python'\nenvironment_file = 'app.env'");
         CHECK
     }),
     ("a service's `files`", "more than 2 GB", |home| {
         ["site/a", "site/b"].iter().for_each(|name| sparse(&home.join(name), b"", GB + 1));
-        service(home, "files = 'site'");
+        write_service(home, "files = 'site'");
         CHECK
     }),
     ("a service's `files`", "more than 2 GB", |home| {
         sparse(&home.join("site/a"), b"", 3 * GB);
-        service(home, "files = 'site'");
+        write_service(home, "files = 'site'");
         "apply --yes --token-file cluster.toml --node 127.0.0.1:1"
     }),
     ("a service's `files`", "more than 2 GB", |home| {
-        limited(home, 5, "init --recipe nginx");
+        run_with_limits(home, 5, "init --recipe nginx");
         sparse(&home.join("nginx/overlay/a"), b"", 3 * GB);
-        service(home, "recipe = './nginx'");
+        write_service(home, "recipe = './nginx'");
         CHECK
     }),
     ("a service's `files`", "more than 2 GB", |home| {
         sparse(&home.join("server"), b"", 3 * GB);
-        service(home, "program = 'server'");
+        write_service(home, "program = 'server'");
         CHECK
     }),
     ("files and directories", "more than 200000 files", |home| {
@@ -114,12 +117,12 @@ const CASES: &[(&str, &str, Case)] = &[
             home,
             "mkdir many site; cd many; touch $(seq 1000); cd ../site; for n in $(seq 2000); do ln -s ../many $n; done",
         );
-        service(home, "files = 'site'");
+        write_service(home, "files = 'site'");
         CHECK
     }),
     ("lines of a `.kodoignore`", "more than 1000 lines", |home| {
         shell(home, "seq 100000 > .kodoignore");
-        service(home, "files = '.'");
+        write_service(home, "files = '.'");
         CHECK
     }),
     ("the files of a container image", "the limits are 512 MB", |home| {
@@ -206,7 +209,7 @@ fn each_limit_of_the_manual_is_refused_before_the_work() {
         let command = case(home.path());
         let began = Instant::now();
         // The time is for a build without optimisation, on a slow host.
-        let (code, output) = limited(home.path(), 30, command);
+        let (code, output) = run_with_limits(home.path(), 30, command);
         println!("{:.2?}  {row}: kodo {command}", began.elapsed());
         (code != Some(1) || !output.contains(refusal)).then(|| format!("{row}: {code:?}\n{output}"))
     });
@@ -215,16 +218,16 @@ fn each_limit_of_the_manual_is_refused_before_the_work() {
 }
 
 #[test]
-fn random_bytes_are_no_container_image() {
+fn random_bytes_are_refused_as_a_container_image() {
     let home = tempfile::tempdir().unwrap();
     let mut random = fastrand::Rng::with_seed(1);
     with_archive(home.path(), &(0..4096).map(|_| random.u8(..)).collect::<Vec<_>>(), 4096);
-    let (code, output) = limited(home.path(), 10, CHECK);
+    let (code, output) = run_with_limits(home.path(), 10, CHECK);
     assert!(code == Some(1) && output.contains("not a usable tar archive"), "{output}");
 }
 
 #[test]
-fn long_line_takes_no_time_beyond_its_length() {
+fn long_lines_are_parsed_in_linear_time() {
     let home = tempfile::tempdir().unwrap();
     for (line, expected) in [
         (format!("#{}", " a".repeat(1 << 19)), 0),
@@ -233,8 +236,8 @@ fn long_line_takes_no_time_beyond_its_length() {
         (format!("environment = [{}]", "'password', ".repeat(10_000)), 1),
         (format!("password = {}", "{\"".repeat(1 << 15)), 1),
     ] {
-        service(home.path(), &line);
-        let (code, output) = limited(home.path(), 30, CHECK);
+        write_service(home.path(), &line);
+        let (code, output) = run_with_limits(home.path(), 30, CHECK);
         assert_eq!(code, Some(expected), "{}: {output}", &line[..20]);
     }
 }

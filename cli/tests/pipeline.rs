@@ -25,7 +25,7 @@ fn example(name: &str) -> String {
 }
 
 /// The objections of Python's jsonschema to a cluster file.
-fn objections(schema: &Path, text: &str) -> String {
+fn validation_errors(schema: &Path, text: &str) -> String {
     let instance = schema.with_file_name("instance.json");
     fs::write(&instance, json!(text.parse::<toml::Table>().unwrap()).to_string()).unwrap();
     let mut validator = Command::new("/usr/bin/python3");
@@ -73,16 +73,16 @@ fn independent_validator_accepts_every_example_and_rejects_mistakes() {
     for entry in fs::read_dir(examples()).unwrap() {
         let path = entry.unwrap().path();
         let path = if path.is_dir() { path.join("cluster.toml") } else { path };
-        assert_eq!(objections(&schema, &fs::read_to_string(&path).unwrap()), "", "{path:?}");
+        assert_eq!(validation_errors(&schema, &fs::read_to_string(&path).unwrap()), "", "{path:?}");
     }
-    assert_eq!(objections(&schema, &(example("web") + WITH_SECRETS)), "");
+    assert_eq!(validation_errors(&schema, &(example("web") + WITH_SECRETS)), "");
     for (right, wrong, objection) in [
         ("gateway =", "gatway =", "'gatway' was unexpected"),
         ("role = \"lan\"", "role = \"wan\"", "'wan' is not one of"),
         ("role = \"lan\"", "", "'role' is a required property"),
         ("drills = true", "drills = \"yes\"", "is not of type 'boolean'"),
     ] {
-        let found = objections(&schema, &example("web").replace(right, wrong));
+        let found = validation_errors(&schema, &example("web").replace(right, wrong));
         assert!(found.contains(objection), "{wrong}: {found}");
     }
 }
@@ -187,7 +187,8 @@ fn check_warns_of_placeholders_and_of_routers_that_cannot_work() {
         printed + &errors
     };
     let good = example("gateway");
-    let parted = good.replace("members = [\"outside\", \"inside\"]", "members = [\"outside\"]")
+    let split_groups = good
+        .replace("members = [\"outside\", \"inside\"]", "members = [\"outside\"]")
         + "\n[[group]]\nname = 'second'\nmembers = ['inside']\nprefer = ['node1', 'node2']\n";
     for (text, warning) in [
         (format!("# REPLACE: this\n{good}"), "still marked REPLACE: 1\n"),
@@ -195,7 +196,7 @@ fn check_warns_of_placeholders_and_of_routers_that_cannot_work() {
             format!("{good}\n[[nat]]\nvip = 'outside'\nfrom = '192.168.20.11'\n"),
             "own packets are not translated",
         ),
-        (parted, "can move to different nodes"),
+        (split_groups, "can move to different nodes"),
     ] {
         let output = run(&text, "check c.toml");
         assert!(

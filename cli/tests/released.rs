@@ -10,11 +10,14 @@ fn node(exchanges: Vec<Exchange>) -> String {
     mock::node(move |request| {
         let path = request.path.split('?').next().unwrap();
         let line = format!("{} {} ", request.method, request.path);
-        let same = exchanges.iter().rfind(|it| it.head.starts_with(&line));
-        let known =
-            same.or_else(|| exchanges.iter().rfind(|it| it.route() == (&request.method, path)));
+        let same = exchanges.iter().rfind(|exchange| exchange.head.starts_with(&line));
+        let known = same.or_else(|| {
+            exchanges.iter().rfind(|exchange| exchange.route() == (&request.method, path))
+        });
         let unknown = || Response::new(404, r#"{"error": "no such route", "hint": ""}"#);
-        Some(known.map_or_else(unknown, |it| Response::new(it.status, it.answer.clone())))
+        Some(known.map_or_else(unknown, |exchange| {
+            Response::new(exchange.status, exchange.answer.clone())
+        }))
     })
 }
 

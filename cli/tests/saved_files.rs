@@ -75,12 +75,12 @@ fn a_token_file_sends_only_its_token() {
     let home = tempfile::tempdir().unwrap();
     for bytes in encodings("sesame\n") {
         fs::write(home.path().join("token"), bytes).unwrap();
-        let (asks, asked) = std::sync::mpsc::channel();
-        let address = mock::node(move |request| asks.send(request).ok().and(None));
+        let (sender, requests) = std::sync::mpsc::channel();
+        let address = mock::node(move |request| sender.send(request).ok().and(None));
         let mut command =
             kodo(home.path(), &["--node", &address, "--token-file", "token", "status"]);
         // The node closes the connection without an answer.
         assert_eq!(command.stderr(Stdio::null()).status().unwrap().code(), Some(2));
-        assert_eq!(asked.recv().unwrap().token(), "sesame");
+        assert_eq!(requests.recv().unwrap().token(), "sesame");
     }
 }

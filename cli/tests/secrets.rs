@@ -11,7 +11,7 @@ use kodo_image::cache::Cache;
 use kodo_image::progress::Silent;
 use tempfile::TempDir;
 
-use crate::common::{container, limited, shell};
+use crate::common::{run_with_limits, shell, write_container_image};
 
 const MARKER: &str = "7301958246";
 const FILES: [&str; 9] =
@@ -57,26 +57,27 @@ user = "kodo"
 password_file = "mail"
 "#;
 
-struct Planted {
+/// A cluster directory in which every secret contains a known marker.
+struct Fixture {
     home: TempDir,
     text: String,
     markers: Vec<String>,
 }
 
-impl Planted {
-    fn new() -> Planted {
-        let mut planted = Planted {
+impl Fixture {
+    fn new() -> Fixture {
+        let mut fixture = Fixture {
             home: tempfile::tempdir().unwrap(),
             text: String::new(),
             markers: vec![MARKER.to_owned()],
         };
-        planted.kodo("init --example routed");
+        fixture.kodo("init --example routed");
         let bmc = |number, password| {
             format!(
                 "name = \"node{number}\"\nfence = [{{ kind = \"ipmi\", address = \"192.168.0.{number}1\", user = \"kodo\", {password} }}]"
             )
         };
-        planted.text = planted
+        fixture.text = fixture
             .read("cluster.toml")
             .replace("[cluster]\n", "[cluster]\ndns = [\"192.168.0.1\"]\nntp = [\"192.168.0.1\"]\n")
             .replace("name = \"web\"", "name = \"web\"\nport = 8081")
@@ -90,19 +91,19 @@ impl Planted {
                 "variables" => "SECRET_KEY=",
                 _ => "",
             };
-            planted.write(name, &format!("{before}{MARKER}{name:A<10}\n"));
+            fixture.write(name, &format!("{before}{MARKER}{name:A<10}\n"));
         }
-        fs::create_dir(planted.home.path().join("site")).unwrap();
-        planted.write("cluster.toml", &planted.text);
-        let (code, output) = planted.kodo("keygen --tls cluster.toml");
+        fs::create_dir(fixture.home.path().join("site")).unwrap();
+        fixture.write("cluster.toml", &fixture.text);
+        let (code, output) = fixture.kodo("keygen --tls cluster.toml");
         assert_eq!(code, Some(0), "{output}");
         for name in ["cluster.key", "operator.token", "tls/authority.key", "tls/node1.pem"] {
-            let text = planted.read(name);
+            let text = fixture.read(name);
             let secret = text.split("BEGIN PRIVATE KEY").last().unwrap();
             let line = secret.lines().rfind(|line| line.len() >= 40).unwrap();
-            planted.markers.push(line[..16].to_owned());
+            fixture.markers.push(line[..16].to_owned());
         }
-        planted
+        fixture
     }
 
     fn read(&self, name: &str) -> String {
@@ -120,7 +121,7 @@ impl Planted {
 
     /// Builds the root of `pages` as for an image, and makes sure that no file has a marker.
     /// Returns its paths.
-    fn root(&self) -> kodo_image::Result<Vec<String>> {
+    fn build_root(&self) -> kodo_image::Result<Vec<String>> {
         let (plan, _) = kodo_image::plan::load(&self.home.path().join("cluster.toml"))?;
         let pages = plan.roots.iter().find(|root| root.name == "pages").unwrap();
         let repository =
@@ -136,16 +137,16 @@ impl Planted {
     }
 
     /// Both `kodo check` and the build must refuse the file `name`.
-    fn refuses(&self, name: &str, case: &str) {
+    fn assert_refused(&self, name: &str, case: &str) {
         let (code, output) = self.kodo("check");
         assert!(code == Some(1) && output.contains(&format!("{name} ")), "{case}: {output}");
-        let refusal = self.root().expect_err(case).to_string();
+        let refusal = self.build_root().expect_err(case).to_string();
         assert!(refusal.contains("the service could read it"), "{case}: {refusal}");
     }
 
     /// Runs a command, whose output must have no marker.
     fn kodo(&self, arguments: &str) -> (Option<i32>, String) {
-        let (code, output) = limited(self.home.path(), 60, arguments);
+        let (code, output) = run_with_limits(self.home.path(), 60, arguments);
         assert!(
             matches!(code, Some(0 | 1))
                 && self.markers.iter().all(|marker| !output.contains(marker)),
@@ -157,8 +158,8 @@ impl Planted {
 
 #[test]
 fn no_command_prints_a_secret_even_from_a_line_with_a_mistake() {
-    let planted = Planted::new();
-    planted.write("new.toml", &planted.text.replace(MARKER, &format!("{MARKER}0")));
+    let fixture = Fixture::new();
+    fixture.write("new.toml", &fixture.text.replace(MARKER, &format!("{MARKER}0")));
     for command in [
         "check cluster.toml",
         "explain timing cluster.toml",
@@ -166,12 +167,12 @@ fn no_command_prints_a_secret_even_from_a_line_with_a_mistake() {
         "diff cluster.toml new.toml",
         "diff --json cluster.toml new.toml",
     ] {
-        let (code, output) = planted.kodo(command);
+        let (code, output) = fixture.kodo(command);
         assert_eq!(code, Some(0), "{output}");
     }
-    let text = planted.text.replace(
+    let text = fixture.text.replace(
         "key_file = \"cluster.key\"",
-        &format!("key = \"{MARKER}{}\"", &planted.read("cluster.key")[..54]),
+        &format!("key = \"{MARKER}{}\"", &fixture.read("cluster.key")[..54]),
     );
     let mistakes: [fn(&str) -> String; 12] = [
         |line| format!("- {}", line.replace(" =", ":")),
@@ -195,27 +196,27 @@ fn no_command_prints_a_secret_even_from_a_line_with_a_mistake() {
     ];
     for line in text.lines().filter(|line| line.contains(MARKER)) {
         for mistake in mistakes {
-            planted.write("new.toml", &text.replace(line, &mistake(line)));
-            planted.kodo("check new.toml");
-            planted.kodo("check --without-secrets new.toml");
+            fixture.write("new.toml", &text.replace(line, &mistake(line)));
+            fixture.kodo("check new.toml");
+            fixture.kodo("check --without-secrets new.toml");
         }
     }
     for name in FILES.iter().chain(&["cluster.key", "operators.tokens", "tls/node1.pem"]) {
-        let good = planted.read(name);
-        planted.write(name, &format!("{MARKER}! '{MARKER}\n{MARKER}\n"));
-        assert_eq!(planted.kodo("check cluster.toml").0, Some(1), "{name}");
-        planted.write(name, &good);
+        let good = fixture.read(name);
+        fixture.write(name, &format!("{MARKER}! '{MARKER}\n{MARKER}\n"));
+        assert_eq!(fixture.kodo("check cluster.toml").0, Some(1), "{name}");
+        fixture.write(name, &good);
     }
 }
 
 #[test]
 fn no_secret_is_published() {
-    let planted = Planted::new();
-    let link = planted.home.path().join("site/page.html");
+    let fixture = Fixture::new();
+    let link = fixture.home.path().join("site/page.html");
     let check = |target: &str| {
         let _ = fs::remove_file(&link);
         symlink(format!("../{target}"), &link).unwrap();
-        planted.kodo("check cluster.toml")
+        fixture.kodo("check cluster.toml")
     };
     for name in
         FILES.iter().chain(&["cluster.key", "cluster.toml", "operator.token", "tls/authority.key"])
@@ -233,11 +234,11 @@ fn no_secret_is_published() {
 #[test]
 #[ignore = "needs Git"]
 fn git_ignores_every_secret() {
-    let planted = Planted::new();
-    planted.write("site/page.html", "");
+    let fixture = Fixture::new();
+    fixture.write("site/page.html", "");
     let git = Command::new("sh")
         .args(["-c", "git init -q && git ls-files -o --exclude-standard"])
-        .current_dir(&planted.home)
+        .current_dir(&fixture.home)
         .output();
     assert_eq!(
         String::from_utf8(git.unwrap().stdout).unwrap(),
@@ -250,9 +251,9 @@ const PROGRAM: &str = "program = '/bin/true'\nfiles_at = '/app'";
 #[test]
 #[ignore = "needs Git"]
 fn directory_of_the_cluster_can_be_a_services_files() {
-    let planted = Planted::new();
+    let fixture = Fixture::new();
     shell(
-        planted.home.path(),
+        fixture.home.path(),
         "git init -q; git add -f cluster.key; mkdir out vendor; cp cluster.key out/initramfs.cpio.zst
         cp cluster.key out/kodo.img; cp variables old.txt; echo '*.txt' > .kodoignore
         touch app.py vendor/library.py; echo vendor/ >> .gitignore",
@@ -261,11 +262,11 @@ fn directory_of_the_cluster_can_be_a_services_files() {
         format!("{PROGRAM}\nfiles = '.'"),
         "program = '/bin/true'\nfiles = { '/app' = './' }".into(),
     ] {
-        planted.with_pages(&keys);
-        let (code, output) = planted.kodo("check");
+        fixture.with_pages(&keys);
+        let (code, output) = fixture.kodo("check");
         let note = output.lines().find(|line| line.contains("left out")).unwrap_or_default();
         assert!(code == Some(0) && note.contains(".git/, bgp, bmc, cluster.key"), "{output}");
-        let mut paths = planted.root().unwrap();
+        let mut paths = fixture.build_root().unwrap();
         paths.retain(|path| path.starts_with("app/"));
         let kept =
             [".gitignore", "app.py", "tls", "tls/authority.crt", "vendor", "vendor/library.py"];
@@ -275,18 +276,18 @@ fn directory_of_the_cluster_can_be_a_services_files() {
 
 #[test]
 fn published_variables_and_archives_beside_the_cluster_file_cause_warnings() {
-    let planted = Planted::new();
-    shell(planted.home.path(), "touch .env keys.zip kodo.img.gz app.js.gz");
-    planted.with_pages("files = '.'\nrecipe = 'nginx'");
-    let (code, output) = planted.kodo("check");
+    let fixture = Fixture::new();
+    shell(fixture.home.path(), "touch .env keys.zip kodo.img.gz app.js.gz");
+    fixture.with_pages("files = '.'\nrecipe = 'nginx'");
+    let (code, output) = fixture.kodo("check");
     assert!(code == Some(0) && output.contains("download its variables: .env\n"), "{output}");
     assert!(output.contains("secrets or data: keys.zip, kodo.img.gz\n"), "{output}");
 }
 
 #[test]
 fn no_link_or_copy_of_a_secret_reaches_a_services_root() {
-    let planted = Planted::new();
-    let home = planted.home.path();
+    let fixture = Fixture::new();
+    let home = fixture.home.path();
     shell(
         home,
         "mkdir -p recipe/overlay layer; cp /bin/true layer/server; echo \"program = '/bin/true'\" > recipe/recipe.toml",
@@ -294,38 +295,38 @@ fn no_link_or_copy_of_a_secret_reaches_a_services_root() {
     let others =
         ["cluster.key", "cluster.toml", "operator.token", "tls/authority.key", "tls/node1.pem"];
     for name in FILES.iter().chain(&others) {
-        planted.with_pages(&format!("{PROGRAM}\nfiles = 'site'"));
+        fixture.with_pages(&format!("{PROGRAM}\nfiles = 'site'"));
         for way in ["ln -sr", "ln", "cp"] {
             shell(home, &format!("{way} {name} site/notes"));
-            planted.refuses("site/notes", &format!("{way} {name}"));
+            fixture.assert_refused("site/notes", &format!("{way} {name}"));
             shell(home, "rm site/notes");
         }
-        planted
+        fixture
             .with_pages(&format!("program = '/bin/true'\nfiles = {{ '/etc/notes' = '{name}' }}"));
-        planted.refuses(name, "as a file of its own");
+        fixture.assert_refused(name, "as a file of its own");
 
-        planted.with_pages("program = '/bin/true'\nrecipe = './recipe'");
+        fixture.with_pages("program = '/bin/true'\nrecipe = './recipe'");
         shell(home, &format!("cp {name} recipe/overlay/notes"));
-        planted.refuses("overlay/notes", name);
+        fixture.assert_refused("overlay/notes", name);
 
-        planted.with_pages("oci = 'image.tar'");
+        fixture.with_pages("oci = 'image.tar'");
         shell(home, &format!("cp {name} layer/notes; tar -C layer -cf layer.tar ."));
-        container(home, 1);
-        planted.refuses("/notes in image.tar", name);
+        write_container_image(home, 1);
+        fixture.assert_refused("/notes in image.tar", name);
     }
     shell(home, "rm layer/notes; tar -C layer -cf layer.tar .");
-    container(home, 1);
-    assert!(planted.root().unwrap().contains(&"server".to_owned()));
+    write_container_image(home, 1);
+    assert!(fixture.build_root().unwrap().contains(&"server".to_owned()));
 
-    planted.with_pages(&format!("program = '/bin/true'\nkeep = ['{}/*.key']", home.display()));
-    assert!(planted.root().unwrap_err().to_string().contains("the cluster key"));
+    fixture.with_pages(&format!("program = '/bin/true'\nkeep = ['{}/*.key']", home.display()));
+    assert!(fixture.build_root().unwrap_err().to_string().contains("the cluster key"));
 }
 
 #[test]
 fn keys_are_found_inside_other_files_and_images() {
-    let planted = Planted::new();
-    let home = planted.home.path();
-    planted.with_pages(&format!("{PROGRAM}\nfiles = 'site'"));
+    let fixture = Fixture::new();
+    let home = fixture.home.path();
+    fixture.with_pages(&format!("{PROGRAM}\nfiles = 'site'"));
     for name in ["cluster.key", "operator.token", "tls/authority.key", "tls/node1.pem", "bmc"] {
         for script in [
             format!("(seq 100000; cat {name}; seq 9)"),
@@ -334,20 +335,20 @@ fn keys_are_found_inside_other_files_and_images() {
             format!("sed 's/$/\\r/' {name} | iconv -t UTF-16"),
         ] {
             shell(home, &format!("{script} > site/notes"));
-            planted.refuses("site/notes", &script);
+            fixture.assert_refused("site/notes", &script);
         }
     }
     let key =
-        (cpio::NewcBuilder::new("etc/kodo/key"), std::io::Cursor::new(planted.read("cluster.key")));
+        (cpio::NewcBuilder::new("etc/kodo/key"), std::io::Cursor::new(fixture.read("cluster.key")));
     let initramfs = cpio::write_cpio([key].into_iter(), Vec::new()).unwrap();
     fs::write(home.join("site/notes"), zstd::encode_all(&initramfs[..], 19).unwrap()).unwrap();
-    planted.refuses("site/notes", "an initramfs");
+    fixture.assert_refused("site/notes", "an initramfs");
 
     // An application needs its database's password, and may read its own variables from a file.
-    planted.write("site/notes", "password = '7301958246-inline-variable'");
-    planted.write("site/.env", "SECRET_KEY=its-own-secret-key");
-    planted.with_pages(&format!("{PROGRAM}\nfiles = 'site'\nenvironment_file = 'site/.env'"));
-    let (code, output) = planted.kodo("check");
+    fixture.write("site/notes", "password = '7301958246-inline-variable'");
+    fixture.write("site/.env", "SECRET_KEY=its-own-secret-key");
+    fixture.with_pages(&format!("{PROGRAM}\nfiles = 'site'\nenvironment_file = 'site/.env'"));
+    let (code, output) = fixture.kodo("check");
     assert!(code == Some(0) && !output.contains("left out"), "{output}");
 }
 
@@ -365,7 +366,7 @@ fn includes_that_multiply_and_a_damaged_length_are_refused_at_once() {
     for (command, cause) in
         [("import *.conf", "include each other"), ("recover kodo.img out", "damaged")]
     {
-        let (code, output) = limited(home.path(), 1, command);
+        let (code, output) = run_with_limits(home.path(), 1, command);
         assert!(code == Some(1) && output.contains(cause), "{command}: {code:?} {output}");
     }
 }

@@ -7,11 +7,11 @@ use std::process::{Command, Stdio};
 use kodo_tests_support::mock::{self as mock, Response};
 use tempfile::TempDir;
 
-struct Site(TempDir);
+struct ClusterDirectory(TempDir);
 
-impl Site {
-    fn new() -> Site {
-        let site = Site(TempDir::new().unwrap());
+impl ClusterDirectory {
+    fn new() -> ClusterDirectory {
+        let site = ClusterDirectory(TempDir::new().unwrap());
         assert!(site.kodo("init --example servers").1.contains("kodo keygen --tls"));
         assert_eq!(site.kodo("keygen --tls cluster.toml").0, 0);
         site
@@ -48,7 +48,7 @@ impl Site {
     }
 
     /// Signs a node's certificate again: 100 days ago, for 120 days.
-    fn ending(&self, file: &str) {
+    fn make_nearly_expired(&self, file: &str) {
         assert!(self.openssl(&format!(
             "x509 -x509toreq -in {file} -key {file} -copy_extensions copy -out request"
         )));
@@ -79,7 +79,7 @@ impl Site {
 #[test]
 #[ignore = "needs OpenSSL"]
 fn the_authority_vouches_for_the_nodes_and_for_nothing_else() {
-    let site = Site::new();
+    let site = ClusterDirectory::new();
     assert!(site.is_valid("tls/node1.pem", "-verify_ip 192.168.0.18"));
     assert!(site.is_valid("tls/node2.pem", "-verify_hostname node2"));
     assert!(!site.is_valid("tls/node1.pem", "-verify_ip 192.168.0.19"));
@@ -106,7 +106,7 @@ fn the_authority_vouches_for_the_nodes_and_for_nothing_else() {
 #[test]
 #[ignore = "needs OpenSSL"]
 fn a_new_network_extends_the_authority_and_old_certificates_stay_valid() {
-    let site = Site::new();
+    let site = ClusterDirectory::new();
     let serial = || site.run("openssl", "x509 -in tls/authority.crt -noout -serial");
     let first = serial();
     site.write("old.pem", &site.read("tls/node1.pem"));
@@ -116,22 +116,22 @@ fn a_new_network_extends_the_authority_and_old_certificates_stay_valid() {
     assert!(site.is_valid("old.pem", "-verify_ip 192.168.0.18"));
     assert_eq!(site.read("tls/authority.crt").matches("BEGIN").count(), 1);
     assert_ne!(serial(), first);
-    let server = Server::start(&site, "old.pem");
+    let server = OpensslServer::start(&site, "old.pem");
     assert!(server.status(&site).contains("HTTP status"));
 }
 
 #[test]
 #[ignore = "needs OpenSSL"]
 fn a_certificate_near_its_end_is_renewed_and_a_foreign_one_is_kept() {
-    let site = Site::new();
-    site.ending("tls/node2.pem");
+    let site = ClusterDirectory::new();
+    site.make_nearly_expired("tls/node2.pem");
     let (code, text) = site.kodo("check cluster.toml");
     assert!(code == 0 && text.contains("tls/node2.pem expires within"), "{text}");
     let (_, text) = site.kodo("apply cluster.toml --yes --node 127.0.0.1:1");
     assert!(text.contains("Wrote tls/node2.pem") && !text.contains("node1.pem"), "{text}");
     assert!(site.openssl("x509 -in tls/node2.pem -checkend 69000000"));
 
-    let foreign = Site::new().read("tls/node1.pem");
+    let foreign = ClusterDirectory::new().read("tls/node1.pem");
     site.write("tls/node1.pem", &foreign);
     assert_eq!(site.kodo("keygen --tls cluster.toml").0, 1);
     fs::remove_file(site.0.path().join("tls/authority.key")).unwrap();
@@ -141,7 +141,7 @@ fn a_certificate_near_its_end_is_renewed_and_a_foreign_one_is_kept() {
 
 #[test]
 fn certificates_that_would_lock_the_command_out_are_refused() {
-    let site = Site::new();
+    let site = ClusterDirectory::new();
     let refused = |why: &str| {
         for line in [
             "check cluster.toml",
@@ -157,7 +157,7 @@ fn certificates_that_would_lock_the_command_out_are_refused() {
     };
     site.write("cluster.toml", &site.read("cluster.toml").replace(".19/", ".29/"));
     refused("not valid for the address 192.168.0.29");
-    site.write("tls/node1.pem", &Site::new().read("tls/node1.pem"));
+    site.write("tls/node1.pem", &ClusterDirectory::new().read("tls/node1.pem"));
     refused("not issued by authority.crt");
     site.write("cluster.toml", &site.read("cluster.toml").replace("\"required\"", "\"both\""));
     let (code, text) = site.kodo("check cluster.toml");
@@ -167,8 +167,8 @@ fn certificates_that_would_lock_the_command_out_are_refused() {
 #[test]
 #[ignore = "needs OpenSSL"]
 fn listed_certificate_is_trusted_and_the_one_that_it_replaces_is_not() {
-    let site = Site::new();
-    let old = Server::start(&site, "tls/node1.pem");
+    let site = ClusterDirectory::new();
+    let old = OpensslServer::start(&site, "tls/node1.pem");
     assert!(site.openssl("req -x509 -newkey ed25519 -nodes -keyout key -out crt -subj /O=x -addext subjectAltName=DNS:a.example"));
     site.write("tls/node1.pem", &(site.read("crt") + &site.read("key")));
     site.write(
@@ -181,14 +181,17 @@ fn listed_certificate_is_trusted_and_the_one_that_it_replaces_is_not() {
         "clients use its name: {text}"
     );
     for pem in ["tls/node1.pem", "tls/node2.pem"] {
-        assert!(Server::start(&site, pem).status(&site).contains("HTTP status 418"), "{pem}");
+        assert!(
+            OpensslServer::start(&site, pem).status(&site).contains("HTTP status 418"),
+            "{pem}"
+        );
     }
     assert!(old.status(&site).contains("not from the authority"));
 }
 
 #[test]
 fn rotation_that_cannot_begin_changes_nothing() {
-    let site = Site::new();
+    let site = ClusterDirectory::new();
     let files = || ["cluster.key", "tls/authority.crt"].map(|file| site.read(file));
     let before = files();
     let rotate = "rotate cluster.toml --out new --yes --node 127.0.0.1:1";
@@ -199,10 +202,13 @@ fn rotation_that_cannot_begin_changes_nothing() {
 }
 
 /// `openssl s_server`, which answers every request with a page that is not JSON.
-struct Server(std::process::Child, String);
+struct OpensslServer {
+    child: std::process::Child,
+    address: String,
+}
 
-impl Server {
-    fn start(site: &Site, pem: &str) -> Server {
+impl OpensslServer {
+    fn start(site: &ClusterDirectory, pem: &str) -> OpensslServer {
         let mut command = Command::new("openssl");
         command.args(["s_server", "-accept", "127.0.0.1:0", "-HTTP", "-cert", pem]);
         fs::create_dir_all(site.0.path().join("v1")).unwrap();
@@ -210,43 +216,43 @@ impl Server {
         let mut child = command.current_dir(&site.0).stdout(Stdio::piped()).spawn().unwrap();
         let mut lines = BufReader::new(child.stdout.as_mut().unwrap()).lines();
         let address = lines.find_map(|line| Some(line.ok()?.strip_prefix("ACCEPT ")?.to_owned()));
-        Server(child, address.unwrap())
+        OpensslServer { child, address: address.unwrap() }
     }
 
-    fn status(&self, site: &Site) -> String {
-        site.kodo(&format!("status --ca tls/authority.crt --node {}", self.1)).1
+    fn status(&self, site: &ClusterDirectory) -> String {
+        site.kodo(&format!("status --ca tls/authority.crt --node {}", self.address)).1
     }
 }
 
-impl Drop for Server {
+impl Drop for OpensslServer {
     fn drop(&mut self) {
-        let _ = self.0.kill().and_then(|()| self.0.wait());
+        let _ = self.child.kill().and_then(|()| self.child.wait());
     }
 }
 
 #[test]
 #[ignore = "needs OpenSSL"]
 fn the_client_trusts_only_its_authority() {
-    let site = Site::new();
-    let other = Site::new();
-    let server = Server::start(&site, "tls/node1.pem");
+    let site = ClusterDirectory::new();
+    let other = ClusterDirectory::new();
+    let server = OpensslServer::start(&site, "tls/node1.pem");
     assert!(server.status(&site).contains("HTTP status 418"));
     assert!(server.status(&other).contains("not from the authority"));
-    let nagios = format!("status --nagios --ca tls/authority.crt --node {}", server.1);
+    let nagios = format!("status --nagios --ca tls/authority.crt --node {}", server.address);
     assert_eq!(other.kodo(&nagios).0, 3, "a wrong authority is no outage");
 }
 
 #[test]
 fn a_forgotten_authority_does_not_expose_the_token() {
-    let site = Site::new();
-    let (asks, asked) = std::sync::mpsc::channel();
+    let site = ClusterDirectory::new();
+    let (sender, requests) = std::sync::mpsc::channel();
     let address = mock::serve(move |request| {
-        asks.send(request.head).unwrap();
+        sender.send(request.head).unwrap();
         Some(Response::new(403, r#"{"error": "this node requires TLS", "hint": "--ca"}"#))
     });
     // As in a directory without the cluster's files.
     assert_eq!(site.run("rm", "-r cluster.toml tls").0, 0);
     let (_, text) = site.kodo(&format!("standby node1 --node {address}"));
     assert!(text.contains("requires TLS"), "{text}");
-    assert!(!asked.try_iter().any(|head| head.contains("the-token")));
+    assert!(!requests.try_iter().any(|head| head.contains("the-token")));
 }

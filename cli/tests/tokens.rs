@@ -17,9 +17,9 @@ const VIP: &str = "192.168.0.33";
 
 /// The tokens that a host without TLS has received.
 #[derive(Clone, Default)]
-struct Impostor(Arc<Mutex<Vec<String>>>);
+struct PlainHttpHost(Arc<Mutex<Vec<String>>>);
 
-impl Impostor {
+impl PlainHttpHost {
     fn listen(&self, address: &str) -> SocketAddr {
         let listener = TcpListener::bind(address).unwrap();
         let address = listener.local_addr().unwrap();
@@ -117,12 +117,12 @@ fn token_travels_by_http_only_where_the_owner_chose_it() {
     if !kodo_tests_support::skip::require_root() {
         return;
     }
-    kodo_sys::process::new_network().unwrap();
+    kodo_sys::process::unshare_network().unwrap();
     let script = format!(
         "ip link set lo up; for a in {NODE} 192.168.0.19 {VIP}; do ip address add $a dev lo; done"
     );
     assert!(Command::new("sh").args(["-ec", &script]).status().unwrap().success());
-    let impostor = Impostor::default();
+    let impostor = PlainHttpHost::default();
     impostor.listen("0.0.0.0:5580");
     let home = tempfile::tempdir().unwrap();
     let (text, token) = initialise(home.path());
@@ -185,7 +185,7 @@ fn token_travels_by_http_only_where_the_owner_chose_it() {
 fn lab_gets_only_its_own_token() {
     let home = tempfile::tempdir().unwrap();
     let (_, token) = initialise(home.path());
-    let lab = Impostor::default();
+    let lab = PlainHttpHost::default();
     let address = lab.listen("127.0.0.1:0");
     let cache = kodo_image::cache::Cache::at(home.path().join("cache/kodo"));
     let run = |command: &str| {

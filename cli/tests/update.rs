@@ -67,7 +67,7 @@ fn slot_of(key: &Key, file: &[u8]) -> Vec<u8> {
 
 /// A node alone in its cluster, with `key(1)`.
 #[derive(Default)]
-struct Node {
+struct MockNode {
     /// It is of this release.
     guarded: bool,
     uploaded: Vec<u8>,
@@ -75,7 +75,7 @@ struct Node {
     since_reboot: Option<u8>,
 }
 
-impl Node {
+impl MockNode {
     fn answer(&mut self, path: &str, token: &str, body: Vec<u8>) -> (u16, Value) {
         match path {
             "/v1/status" => return (200, self.status()),
@@ -124,8 +124,8 @@ impl Node {
 }
 
 /// Runs the command. Returns its exit status, its output, and the node afterwards.
-fn update(guarded: bool, slot: &[u8], options: &[&str]) -> (i32, String, Node) {
-    let node = Arc::new(Mutex::new(Node { guarded, ..Node::default() }));
+fn update(guarded: bool, slot: &[u8], options: &[&str]) -> (i32, String, MockNode) {
+    let node = Arc::new(Mutex::new(MockNode { guarded, ..MockNode::default() }));
     let served = Arc::clone(&node);
     let address = mock::node(move |request| {
         let (status, body) =

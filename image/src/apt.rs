@@ -13,14 +13,14 @@ mod repository;
 use crate::error::{Error, Result};
 use std::process::{Command, Output, Stdio};
 
-pub use lock::{Lock, Outdated};
+pub use lock::{Lock, OutdatedPackage};
 pub use package::{Dependency, Package, Packages};
 pub use repository::Repository;
 
 /// One of apt's programs, with a locale whose output can be parsed. The answer depends on the
 /// package lists only. Otherwise packages that this host has installed or downloaded would replace
 /// candidates, or be left out.
-fn client(program: &str) -> Command {
+fn apt_command(program: &str) -> Command {
     let mut command = Command::new(program);
     command.env("LC_ALL", "C").stdin(Stdio::null());
     command.args(["-o", "Dir::State::status=/dev/null"]);
@@ -32,10 +32,10 @@ fn client(program: &str) -> Command {
 }
 
 fn run(command: &mut Command) -> Result<Output> {
-    command.output().map_err(|error| no_client(command, &error))
+    command.output().map_err(|error| cannot_run_apt(command, &error))
 }
 
-fn no_client(client: &Command, error: &std::io::Error) -> Error {
+fn cannot_run_apt(client: &Command, error: &std::io::Error) -> Error {
     let program = client.get_program().display();
     Error::new(format!("cannot run {program}")).because(error).next(
         "install apt, or build in a Debian container; --kernel-deb FILE builds without apt, but without kodo.img and recipes",
@@ -44,7 +44,7 @@ fn no_client(client: &Command, error: &std::io::Error) -> Error {
 
 /// Fails if this host has no apt.
 pub fn check_installed() -> Result<()> {
-    run(client("apt-get").arg("--version")).map(drop)
+    run(apt_command("apt-get").arg("--version")).map(drop)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //!
 //! Invariant: every parent of an entry is a directory, never a symbolic link. The kernel follows
 //! links while it unpacks, so an entry below a link would land at the link's target. Untrusted
-//! paths must go through [`Tree::settle`] first.
+//! paths must go through [`Tree::insertion_path`] first.
 
 use crate::error::{Error, Result};
 use cpio::newc::{self, ModeFileType};
@@ -67,7 +67,7 @@ pub struct Tree {
 
 /// The result of resolving a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Found {
+pub struct ResolvedPath {
     /// The entry's own path; empty for the root.
     pub path: String,
     /// The symbolic links on the way.
@@ -123,7 +123,7 @@ impl Tree {
     }
 
     /// The entry that a path leads to after all links, with its own path.
-    pub fn find(&self, path: &str) -> Option<(Found, &Entry)> {
+    pub fn find(&self, path: &str) -> Option<(ResolvedPath, &Entry)> {
         let found = self.resolve(path)?;
         let entry = self.get(&found.path)?;
         Some((found, entry))
@@ -160,7 +160,7 @@ impl Tree {
 
     /// Resolves a path as a process with this root would: absolute links start at this root, and
     /// `..` cannot leave it. `None` if an entry is missing or the links form a loop.
-    pub fn resolve(&self, path: &str) -> Option<Found> {
+    pub fn resolve(&self, path: &str) -> Option<ResolvedPath> {
         let mut todo: VecDeque<&str> = path.split('/').collect();
         let mut at: Vec<&str> = Vec::new();
         let mut links = Vec::new();
@@ -195,13 +195,13 @@ impl Tree {
                 _ => {}
             }
         }
-        Some(Found { path: at.join("/"), links })
+        Some(ResolvedPath { path: at.join("/"), links })
     }
 
     /// The path at which to insert an entry for `path`. The directories above it are resolved, so
     /// that none of them is a link. Missing ones will be created. `None` if a file is in the way or
     /// the links form a loop.
-    pub fn settle(&self, path: &str) -> Option<String> {
+    pub fn insertion_path(&self, path: &str) -> Option<String> {
         let (above, name) = path.rsplit_once('/').unwrap_or(("", path));
         let mut at = String::new();
         for part in above.split('/').filter(|part| !part.is_empty()) {
@@ -250,7 +250,7 @@ impl Tree {
 
     /// Bytes of all files, each rounded up to a multiple of `block`. Hard links count once.
     fn size_in_blocks_of(&self, block: u64) -> u64 {
-        let names = self.names();
+        let names = self.hard_links();
         let shared = |content: &Arc<Vec<u8>>| names[&Arc::as_ptr(content)].1;
         let file = |(at, entry): (usize, &Entry)| match &entry.node {
             Node::File(content) if shared(content) == at => {
@@ -262,7 +262,7 @@ impl Tree {
     }
 
     /// For each content: the number of its names, and the position of the first one.
-    fn names(&self) -> BTreeMap<*const Vec<u8>, (u32, usize)> {
+    fn hard_links(&self) -> BTreeMap<*const Vec<u8>, (u32, usize)> {
         let mut names = BTreeMap::new();
         for (at, entry) in self.entries.values().enumerate() {
             if let Node::File(content) = &entry.node {
@@ -280,7 +280,7 @@ impl Tree {
     /// trailer. Fails for a file of 4 GiB or more, because the format has 32 bits for the size.
     pub fn to_cpio(&self) -> Result<Vec<u8>> {
         let mut out = Vec::new();
-        let names = self.names();
+        let names = self.hard_links();
         for (position, (path, entry)) in self.entries.iter().enumerate() {
             let refuse = |why: &dyn std::fmt::Display| {
                 Error::new(format!("cannot put /{path} into the initramfs")).because(why)
@@ -331,6 +331,7 @@ pub(crate) fn pack(archive: &[u8], level: i32) -> Result<Vec<u8>> {
 mod tests {
     use super::*;
 
+    /// The name, mode and size of each entry of a cpio archive.
     fn listing(archive: &[u8]) -> Vec<(String, u32, u32)> {
         let mut rest = archive;
         let mut seen = Vec::new();
@@ -347,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn order_of_insertion_does_not_show() {
+    fn archive_does_not_depend_on_insertion_order() {
         let mut one = Tree::default();
         let mut two = Tree::default();
         one.file("etc/kodo/key", 0o600, b"k".to_vec(), "a");
@@ -375,11 +376,11 @@ mod tests {
         for path in ["round", "nowhere", "usr/lib/x/y", "gone"] {
             assert_eq!(tree.resolve(path), None, "{path}");
         }
-        assert_eq!(tree.settle("lib/y").as_deref(), Some("usr/lib/y"));
-        assert_eq!(tree.settle("lib").as_deref(), Some("lib"));
-        assert_eq!(tree.settle("up/new/y").as_deref(), Some("usr/new/y"));
+        assert_eq!(tree.insertion_path("lib/y").as_deref(), Some("usr/lib/y"));
+        assert_eq!(tree.insertion_path("lib").as_deref(), Some("lib"));
+        assert_eq!(tree.insertion_path("up/new/y").as_deref(), Some("usr/new/y"));
         for path in ["round/y", "usr/lib/x/y", "nowhere/y"] {
-            assert_eq!(tree.settle(path), None, "{path}");
+            assert_eq!(tree.insertion_path(path), None, "{path}");
         }
     }
 
@@ -392,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_one_file_share_it() {
+    fn hard_links_store_their_content_once() {
         let mut tree = Tree::default();
         tree.file("b", 0o755, b"program".to_vec(), "a");
         let entry = tree.get("b").expect("b").clone();
@@ -410,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn parents_come_first_and_modes_hold() {
+    fn archive_lists_parents_first_and_keeps_modes() {
         let mut tree = Tree::default();
         tree.file("etc/kodo/key", 0o600, b"secret".to_vec(), "a");
         tree.directory("etc/kodo", 0o700);

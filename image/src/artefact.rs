@@ -34,7 +34,7 @@ pub mod name {
 
 /// `boot.json`. Paths are relative to the file itself.
 #[derive(Clone, Debug, Serialize, Deserialize, PartialEq, Eq)]
-pub(crate) struct Boot {
+pub(crate) struct BootFile {
     /// Version of this contract: 1.
     pub(crate) schema: u32,
     pub(crate) cluster: String,
@@ -88,6 +88,7 @@ pub(crate) struct BootNode {
     pub(crate) pvh: Option<BootForm>,
 }
 
+/// The kernel and the initramfs of another way to boot the same node.
 #[derive(Clone, Debug, Serialize, Deserialize, PartialEq, Eq)]
 pub(crate) struct BootForm {
     pub(crate) kernel: String,
@@ -168,7 +169,11 @@ pub(crate) struct BootSerial {
 ///   such as loading a module or closing thousands of sockets.
 /// - A later `lockdown=` cannot lower the level, so the cluster file's replaces the default.
 /// - A node that boots others keeps its initramfs for them.
-pub(crate) fn append(node: Option<&str>, image: &Image, starts_others: bool) -> String {
+pub(crate) fn kernel_command_line(
+    node: Option<&str>,
+    image: &Image,
+    starts_others: bool,
+) -> String {
     let name = node.map(|name| format!("kodo.node={name}"));
     let consoles = format!("console=tty0 console={}", image.console);
     let words = [
@@ -184,7 +189,7 @@ pub(crate) fn append(node: Option<&str>, image: &Image, starts_others: bool) -> 
             .all(|word| !word.starts_with("lockdown="))
             .then_some("lockdown=integrity"),
         Some(PREEMPTION),
-        Some(crate::memory::PARAMETER),
+        Some(crate::memory::ROOTFS_PARAMETER),
         starts_others.then_some("retain_initrd"),
     ];
     words
@@ -196,7 +201,7 @@ pub(crate) fn append(node: Option<&str>, image: &Image, starts_others: bool) -> 
 }
 
 /// The iPXE script. It fetches the files from the place of the script itself.
-pub(crate) fn ipxe(cluster: &str, node: &str, append: &str) -> String {
+pub(crate) fn ipxe_script(cluster: &str, node: &str, append: &str) -> String {
     let kernel = name::KERNEL;
     let initrd = name::INITRD;
     format!(
@@ -210,7 +215,7 @@ pub(crate) fn ipxe(cluster: &str, node: &str, append: &str) -> String {
 }
 
 /// The GRUB snippet, to `source` or to paste into grub.cfg.
-pub(crate) fn grub(cluster: &str, node: &str, append: &str) -> String {
+pub(crate) fn grub_snippet(cluster: &str, node: &str, append: &str) -> String {
     let kernel = name::KERNEL;
     let initrd = name::INITRD;
     format!(
@@ -227,7 +232,7 @@ pub(crate) fn grub(cluster: &str, node: &str, append: &str) -> String {
 mod tests {
     use super::*;
 
-    fn boot(pvh: Option<BootForm>) -> Boot {
+    fn boot(pvh: Option<BootForm>) -> BootFile {
         let node = BootNode {
             kernel: name::KERNEL.into(),
             initrd: name::INITRD.into(),
@@ -258,7 +263,7 @@ mod tests {
             volumes: Vec::new(),
             pvh,
         };
-        Boot {
+        BootFile {
             schema: 1,
             cluster: "web".into(),
             vips: vec!["192.168.0.33/24".into()],
@@ -270,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn the_contract_holds_its_shape() {
+    fn boot_json_keeps_its_format() {
         let want = serde_json::json!({
             "schema": 1, "cluster": "web", "vips": ["192.168.0.33/24"],
             "nodes": {"node1": {
@@ -287,18 +292,18 @@ mod tests {
     }
 
     #[test]
-    fn additions_are_optional() {
+    fn boot_json_loads_with_unknown_or_missing_fields() {
         let form = BootForm { kernel: name::PVH_KERNEL.into(), initrd: name::PVH_INITRD.into() };
         let text = serde_json::to_string(&boot(Some(form))).expect("serialises");
-        let back: Boot = serde_json::from_str(&text).expect("reads");
+        let back: BootFile = serde_json::from_str(&text).expect("reads");
         assert_eq!(back.nodes["node1"].pvh.as_ref().expect("pvh").kernel, "vmlinux");
-        let back: Boot =
+        let back: BootFile =
             serde_json::from_str(&text.replace("\"pvh\"", "\"later\"")).expect("reads");
         assert_eq!(back.nodes["node1"].pvh, None);
     }
 
     #[test]
-    fn a_witness_is_named() {
+    fn boot_json_names_the_witness() {
         let mut boot = boot(None);
         boot.witness = Some(BootWitness { address: "192.168.0.5".into(), port: 5581 });
         let value = serde_json::to_value(boot).expect("serialises");
@@ -307,13 +312,14 @@ mod tests {
     }
 
     #[test]
-    fn loaders_get_the_same_line() {
+    fn ipxe_and_grub_get_the_same_command_line() {
         let console = kodo_config::cluster::Console { port: 1, baud: 57_600 };
-        let append = append(Some("node2"), &Image { console, ..Image::default() }, false);
+        let append =
+            kernel_command_line(Some("node2"), &Image { console, ..Image::default() }, false);
         assert!(append.starts_with("console=tty0 console=ttyS1,57600 "));
         assert!(append.contains("kodo.node=node2") && append.contains("panic=1"));
-        let ipxe = ipxe("web", "node2", &append);
-        let grub = grub("web", "node2", &append);
+        let ipxe = ipxe_script("web", "node2", &append);
+        let grub = grub_snippet("web", "node2", &append);
         assert!(ipxe.starts_with("#!ipxe\n") && ipxe.contains(&append));
         assert!(grub.contains(&format!("linux $kodo/vmlinuz {append}\n")));
     }

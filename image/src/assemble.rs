@@ -15,7 +15,7 @@ use sha2::{Digest, Sha256};
 
 use crate::apt::{Lock, Repository};
 use crate::archive::{Tree, pack};
-use crate::artefact::{self, Boot, BootForm, BootNode, name};
+use crate::artefact::{self, BootFile, BootForm, BootNode, name};
 use crate::cache::{Cache, make_directory, read, write};
 use crate::deploy::Deploy;
 use crate::disk::{self, Disk};
@@ -23,9 +23,9 @@ use crate::error::{Error, Result};
 use crate::file::File;
 use crate::hex::hex;
 use crate::kernel::{self, Kernel};
-use crate::manifest::Contents;
-use crate::memory::Minimum;
-use crate::modules::{Library, MANIFEST, Manifest};
+use crate::manifest::ImageManifest;
+use crate::memory::MinimumMemory;
+use crate::modules::{MANIFEST, Manifest, ModuleLibrary};
 use crate::plan::{KEYS, Machine, Plan};
 use crate::private::{remove, write_private};
 use crate::program::Programs;
@@ -46,7 +46,7 @@ const NODE_BUDGET: u64 = 8_000_000;
 /// MiB.
 const BIOS_LIMIT: u64 = 840_000_000;
 
-const UNPACKED: &str = "  unpacked, in the node's RAM";
+const UNPACKED_LABEL: &str = "  unpacked, in the node's RAM";
 
 /// A build request.
 #[derive(Clone, Debug)]
@@ -109,18 +109,21 @@ pub struct DiskRequirements {
     /// The size of the disk.
     pub size: u64,
     /// The memory for each way to boot.
-    pub memory: Minimum,
+    pub memory: MinimumMemory,
 }
 
 /// Builds the image into `request.out`.
 pub fn build(request: &Request, cache: &Cache, progress: &mut dyn Progress) -> Result<Built> {
     let repository = Repository::new(cache, request.plan.image.suite, request.lock.clone());
     match assemble(request, &repository, progress) {
-        Err(error) if error.stale_lists() => assemble(request, &repository.refreshed(), progress),
+        Err(error) if error.has_stale_lists() => {
+            assemble(request, &repository.refreshed(), progress)
+        }
         done => done,
     }
 }
 
+/// Does one attempt at a build, with the package lists that `repository` has.
 fn assemble(
     request: &Request,
     repository: &Repository,
@@ -135,7 +138,8 @@ fn assemble(
     let compiled = request.programs.node(&programs);
     let Userland { roots, tools, untested } = Userland::build(request, repository, progress)?;
     make_directory(&request.out)?;
-    forget(&request.out)?;
+    remove_old_boot_files(&request.out)?;
+    // Choose the modules, and gather them with their firmware.
     let mut manifest = Manifest::parse(MANIFEST)?;
     let disks = std::mem::take(&mut manifest.disks);
     manifest.modules.extend(
@@ -151,14 +155,14 @@ fn assemble(
         manifest.modules.append(&mut manifest.usb_serial);
     }
     let mut nodes = request.plan.nodes.iter();
-    let stateful = nodes
+    let needs_disks = nodes
         .any(|node| node.state_partition.is_some() || node.heartbeat_partition.is_some())
         || request.plan.volumes.iter().any(|volume| volume.partition().is_some());
-    if stateful {
+    if needs_disks {
         manifest.modules.extend(disks.iter().cloned());
     }
     let kernel = kernel::fetch(&request.kernel, repository, progress)?;
-    check_modules(&request.plan.image, &Library::open(&kernel.modules())?, progress)?;
+    check_modules(&request.plan.image, &ModuleLibrary::open(&kernel.modules())?, progress)?;
     let what = "gather kernel modules";
     let (modules, mut lacks) =
         modules_tree(what, &kernel, &manifest, &request.plan, repository, progress)?;
@@ -166,7 +170,7 @@ fn assemble(
     let mut on_disk = None;
     if request.disk.is_some() {
         manifest.modules.append(&mut manifest.servers);
-        if !stateful {
+        if !needs_disks {
             manifest.modules.extend(disks);
         }
         let what = "gather kernel modules for kodo.img";
@@ -178,6 +182,7 @@ fn assemble(
     if request.plan.all_firmware && !lacks.firmware.is_empty() {
         return Err(firmware::missing(&lacks.firmware));
     }
+    // Build the other archives.
     let microcode = microcode::tree(request.plan.image.microcode, repository, progress)?;
     let node = node_tree(&request.plan, &roots);
     let mut binaries = Tree::default();
@@ -202,6 +207,7 @@ fn assemble(
     let own = tools.as_ref().map(|(tree, _)| tree);
     let trees: Vec<&Tree> = trees.chain(own).chain(&boot).chain(&keys).collect();
 
+    // Write the initramfs, compressed and uncompressed, and the kernel.
     progress.begin("pack the initramfs", None);
     let is_quick = matches!(request.programs, Programs::Checkout(_, Effort::Quick));
     let level = if is_quick { QUICK_LEVEL } else { CACHED_LEVEL };
@@ -230,22 +236,23 @@ fn assemble(
     let trees: Vec<&Tree> = trees.into_iter().chain(&microcode).collect();
     progress.end(&crate::report::size(size));
 
-    copy(&kernel.bzimage(), &out(name::KERNEL))?;
+    copy_kernel(&kernel.bzimage(), &out(name::KERNEL))?;
     let pvh = kernel.elf().map(|elf| {
-        copy(&elf, &out(name::PVH_KERNEL))
+        copy_kernel(&elf, &out(name::PVH_KERNEL))
             .map(|()| BootForm { kernel: name::PVH_KERNEL.into(), initrd: name::PVH_INITRD.into() })
     });
     let pvh = pvh.transpose()?;
     let mut listed = trees.clone();
     listed[0] = on_disk.as_ref().unwrap_or(&modules);
-    let list = Contents::of(&kernel, &listed, &roots);
+    let list = ImageManifest::of(&kernel, &listed, &roots);
     write_json(&out(name::MANIFEST), &list)?;
-    warn_of_lacks(request, &lacks, progress);
+    warn_of_missing_parts(request, &lacks, progress);
     let bytes = |part: &Vec<u8>| part.len() as u64;
+    // `kodo.img` has the larger set of modules in place of the first archive.
     let write = |disk: &Disk| {
         let first = on_disk_packed.as_ref().unwrap_or(&packed[0]);
         let size = size - bytes(&packed[0]) + bytes(first);
-        let memory = Minimum::of(&request.kernel, &kernel, size, &listed);
+        let memory = MinimumMemory::of(&request.kernel, &kernel, size, &listed);
         if size > BIOS_LIMIT {
             let [size, limit] = [size, BIOS_LIMIT].map(crate::report::size);
             progress.note(&format!(
@@ -261,7 +268,7 @@ fn assemble(
         Ok::<_, Error>(DiskRequirements { size, memory })
     };
     let disk = request.disk.as_ref().map(write).transpose()?;
-    let lock = repository.used();
+    let lock = repository.used_packages();
     let mut others = repository.extracted();
     others.extend(tools.iter().flat_map(|(_, sources)| sources.clone()));
     let bill = sbom::of(&request.plan.cluster, &kernel, &listed, &roots, &others, &lock.packages);
@@ -277,39 +284,44 @@ fn assemble(
     };
     let own_files: u64 =
         request.plan.files.iter().filter(is_own).map(|file| bytes(&file.content)).sum();
+    // The size report. `packed` has modules, cluster, programs, each service, and the tools.
     let mut report = vec![
         Line::new("kernel", bzimage),
         Line::new("modules and firmware, packed", bytes(&packed[0])),
-        Line::new(UNPACKED, modules.size()),
+        Line::new(UNPACKED_LABEL, modules.size()),
         Line {
             budget: (!is_quick).then_some(NODE_BUDGET + own_files),
             ..Line::new("everything else, packed", bytes(&packed[1]) + bytes(&packed[2]))
         },
-        Line::new(UNPACKED, node.size() + binaries.size()),
+        Line::new(UNPACKED_LABEL, node.size() + binaries.size()),
     ];
     report.extend(program_sizes);
     for ((root, tree), packed) in roots.iter().zip(&services).zip(&packed[3..]) {
         let what = format!("service {}, packed", root.name);
         report.push(Line::new(&what, bytes(packed)));
-        report.push(Line::new(UNPACKED, tree.size()));
+        report.push(Line::new(UNPACKED_LABEL, tree.size()));
     }
     if let Some((tree, _)) = &tools {
         report.push(Line::new(
             "programs for volumes, filter, BGP, packed",
             bytes(&packed[3 + services.len()]),
         ));
-        report.push(Line::new(UNPACKED, tree.size()));
+        report.push(Line::new(UNPACKED_LABEL, tree.size()));
     }
     report.extend(microcode.as_ref().map(|tree| Line::new("CPU microcode", tree.size())));
-    let memory = Minimum::of(&request.kernel, &kernel, size, &trees).bios;
+    let memory = MinimumMemory::of(&request.kernel, &kernel, size, &trees).bios;
     report.push(Line::new("minimum memory, booted from boot.json", memory));
     let plain_size = plain.iter().map(bytes).sum();
-    let lab_memory = Minimum::of(&request.kernel, &kernel, plain_size, &trees).bios;
+    let lab_memory = MinimumMemory::of(&request.kernel, &kernel, plain_size, &trees).bios;
     Ok(Built { boot: out(name::BOOT), report, memory, lab_memory, disk, untested })
 }
 
 /// Checks the watchdog's driver and the module parameters of the cluster file against the kernel.
-fn check_modules(image: &Image, library: &Library, progress: &mut dyn Progress) -> Result<()> {
+fn check_modules(
+    image: &Image,
+    library: &ModuleLibrary,
+    progress: &mut dyn Progress,
+) -> Result<()> {
     for word in &image.kernel_parameters {
         if !library.check_parameter(word)? {
             progress
@@ -320,7 +332,7 @@ fn check_modules(image: &Image, library: &Library, progress: &mut dyn Progress) 
 }
 
 /// Firmware and modules that the image lacks.
-struct Lacks {
+struct MissingParts {
     /// Missing packages, with the drivers that need them.
     firmware: Vec<String>,
     drivers: Vec<String>,
@@ -328,7 +340,7 @@ struct Lacks {
 
 /// Warns of what would keep a machine from booting or working with this image: a node that cannot
 /// identify itself, missing firmware, and missing drivers.
-fn warn_of_lacks(request: &Request, lacks: &Lacks, progress: &mut dyn Progress) {
+fn warn_of_missing_parts(request: &Request, lacks: &MissingParts, progress: &mut dyn Progress) {
     if request.disk.is_some() {
         let found = |node: &&Machine| {
             node.has_serial_number || node.nics.iter().any(|nic| nic.mac.is_some())
@@ -359,9 +371,9 @@ fn modules_tree(
     plan: &Plan,
     repository: &Repository,
     progress: &mut dyn Progress,
-) -> Result<(Tree, Lacks)> {
+) -> Result<(Tree, MissingParts)> {
     progress.begin(what, None);
-    let mut selection = Library::open(&kernel.modules())?.select(&manifest.modules)?;
+    let mut selection = ModuleLibrary::open(&kernel.modules())?.select(&manifest.modules)?;
     selection.load_at_boot(&plan.image.modules);
     selection.watchdog.clone_from(&plan.image.watchdog_driver);
     progress.end(&format!("{} modules", selection.modules.len()));
@@ -371,8 +383,13 @@ fn modules_tree(
     let path = format!("{base}/modules.index");
     let index = selection.index();
     tree.file(&path, 0o644, index.into(), "image/modules.manifest");
-    let offers =
-        firmware::offers(&selection, &manifest.firmware, plan.all_firmware, repository, progress)?;
+    let offers = firmware::usable_packages(
+        &selection,
+        &manifest.firmware,
+        plan.all_firmware,
+        repository,
+        progress,
+    )?;
     let (files, firmware) =
         firmware::gather(&selection, &manifest.firmware, &offers, repository, progress)?;
     for file in files {
@@ -384,7 +401,7 @@ fn modules_tree(
         tree.file(&path, 0o644, module.elf, &origin);
     }
     let drivers = selection.missing;
-    let lacks = Lacks { firmware, drivers };
+    let lacks = MissingParts { firmware, drivers };
     Ok((tree, lacks))
 }
 
@@ -444,7 +461,9 @@ fn boot_tree(
 ) -> Result<Tree> {
     let mut tree = Tree::default();
     let bzimage = read(&kernel.bzimage())?;
-    for (name, content) in disk::served(bzimage, &plan.network_append(), repository, progress)? {
+    for (name, content) in
+        disk::served(bzimage, &plan.network_command_line(), repository, progress)?
+    {
         let path = format!("{}/{name}", BOOT.trim_start_matches('/'));
         tree.file(&path, 0o644, content, "what starts other nodes");
     }
@@ -453,14 +472,14 @@ fn boot_tree(
 
 /// Removes the boot files of an earlier build. Otherwise parts of two builds could look complete,
 /// and a node that has left the cluster could still boot from here.
-fn forget(out: &Path) -> Result<()> {
+fn remove_old_boot_files(out: &Path) -> Result<()> {
     let path = out.join(name::BOOT);
     let Ok(text) = std::fs::read(&path) else {
         return Ok(());
     };
-    if let Ok(old) = serde_json::from_slice::<Boot>(&text) {
+    if let Ok(old) = serde_json::from_slice::<BootFile>(&text) {
         for node in old.nodes.keys() {
-            for loader in loaders(node) {
+            for loader in loader_file_names(node) {
                 remove(&out.join(loader))?;
             }
         }
@@ -469,12 +488,13 @@ fn forget(out: &Path) -> Result<()> {
 }
 
 /// Names of a node's loader files: iPXE, GRUB.
-fn loaders(node: &str) -> [String; 2] {
+fn loader_file_names(node: &str) -> [String; 2] {
     [format!("{node}.ipxe"), format!("{node}.grub")]
 }
 
+/// Writes each node's iPXE script and GRUB snippet, and then `boot.json`.
 fn write_loaders(plan: &Plan, pvh: Option<&BootForm>, out: &Path) -> Result<()> {
-    let mut boot = Boot {
+    let mut boot = BootFile {
         schema: 1,
         cluster: plan.cluster.clone(),
         vips: plan.vips.clone(),
@@ -484,11 +504,11 @@ fn write_loaders(plan: &Plan, pvh: Option<&BootForm>, out: &Path) -> Result<()> 
         enrolled: plan.enrolled,
     };
     for machine in &plan.nodes {
-        let append = plan.append(Some(&machine.name));
-        let [ipxe, grub] = loaders(&machine.name);
-        let script = artefact::ipxe(&plan.cluster, &machine.name, &append);
+        let append = plan.command_line(Some(&machine.name));
+        let [ipxe, grub] = loader_file_names(&machine.name);
+        let script = artefact::ipxe_script(&plan.cluster, &machine.name, &append);
         write(&out.join(ipxe), script.as_bytes())?;
-        let snippet = artefact::grub(&plan.cluster, &machine.name, &append);
+        let snippet = artefact::grub_snippet(&plan.cluster, &machine.name, &append);
         write(&out.join(grub), snippet.as_bytes())?;
         let node = BootNode {
             kernel: name::KERNEL.into(),
@@ -528,7 +548,7 @@ fn write_json(path: &Path, value: &impl Serialize) -> Result<()> {
 }
 
 /// Copies a kernel. Removes the old file first, so that a machine that runs from it keeps it.
-fn copy(from: &Path, to: &Path) -> Result<()> {
+fn copy_kernel(from: &Path, to: &Path) -> Result<()> {
     remove(to)?;
     let copied = std::fs::copy(from, to).map(drop);
     copied.map_err(|error| Error::file("write", to, &error))

@@ -16,7 +16,7 @@ use crate::error::Result;
 use crate::progress::Progress;
 use crate::root::{self, Built, Wanted};
 
-const LIST: &str = "/.sources";
+const SOURCE_LIST: &str = "/.sources";
 const TIME_LIMIT: Duration = Duration::from_secs(600);
 const OUTPUT_LIMIT: usize = 1 << 30;
 
@@ -50,11 +50,19 @@ pub(crate) fn compile(
     progress
         .begin(&format!("compile {} Python files of {}", list.lines().count(), built.name), None);
     let mut tree = built.tree.clone();
-    root::put(&mut tree, LIST, 0o644, list.into_bytes(), "the build")?;
+    root::put(&mut tree, SOURCE_LIST, 0o644, list.into_bytes(), "the build")?;
     let launch = &Launch {
-        arguments: [&python, "-S", "-Wignore", "-Xutf8", "-c", include_str!("bytecode.py"), LIST]
-            .map(str::to_owned)
-            .into(),
+        arguments: [
+            &python,
+            "-S",
+            "-Wignore",
+            "-Xutf8",
+            "-c",
+            include_str!("bytecode.py"),
+            SOURCE_LIST,
+        ]
+        .map(str::to_owned)
+        .into(),
         command: python,
         environment: vec!["PYTHONHASHSEED=0".into()],
         directory: "/".into(),
@@ -78,7 +86,7 @@ pub(crate) fn compile(
     for (path, encoded) in output.lines().filter_map(|line| line.rsplit_once(' ')) {
         // The interpreter is as untrusted as the rest of the root.
         if let (Ok(path), Ok(content)) =
-            (root::unpack::clean(path.as_bytes()), BASE64_STANDARD.decode(encoded))
+            (root::unpack::normalize_path(path.as_bytes()), BASE64_STANDARD.decode(encoded))
             && path.contains("__pycache__/")
         {
             root::put(&mut built.tree, &path, 0o644, content, "Python bytecode")?;

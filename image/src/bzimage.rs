@@ -12,6 +12,10 @@ use std::io::Read;
 /// Offset of the magic in the boot protocol, and the first version with a payload field.
 const MAGIC_AT: usize = 0x202;
 const FIRST_WITH_PAYLOAD: u16 = 0x208;
+/// Offsets of the fields `setup_sects`, `payload_offset` and `payload_length`.
+const SETUP_SECTS_AT: usize = 0x1f1;
+const PAYLOAD_OFFSET_AT: usize = 0x248;
+const PAYLOAD_LENGTH_AT: usize = 0x24c;
 /// Note type of the 32-bit PVH entry point (owner `Xen`).
 const PVH_ENTRY: NoteType = NoteType(18);
 
@@ -44,21 +48,23 @@ pub(crate) fn unpack(image: &[u8]) -> Result<Vec<u8>> {
     }
 }
 
+/// The compressed kernel in a bzImage. `None` if the header is not valid.
 fn payload(image: &[u8]) -> Option<&[u8]> {
-    let word = |at: usize| Some(u16::from_le_bytes(image.get(at..at + 2)?.try_into().ok()?));
-    let long = |at: usize| {
+    let u16_at = |at: usize| Some(u16::from_le_bytes(image.get(at..at + 2)?.try_into().ok()?));
+    let u32_at = |at: usize| {
         let value = u32::from_le_bytes(image.get(at..at + 4)?.try_into().ok()?);
         usize::try_from(value).ok()
     };
-    if image.get(MAGIC_AT..MAGIC_AT + 4)? != b"HdrS" || word(MAGIC_AT + 4)? < FIRST_WITH_PAYLOAD {
+    if image.get(MAGIC_AT..MAGIC_AT + 4)? != b"HdrS" || u16_at(MAGIC_AT + 4)? < FIRST_WITH_PAYLOAD {
         return None;
     }
-    let sectors = match *image.get(0x1f1)? {
+    // By the boot protocol, 0 stands for 4.
+    let sectors = match *image.get(SETUP_SECTS_AT)? {
         0 => 4,
         count => usize::from(count),
     };
-    let start = (sectors + 1) * 512 + long(0x248)?;
-    image.get(start..start.checked_add(long(0x24c)?)?)
+    let start = (sectors + 1) * 512 + u32_at(PAYLOAD_OFFSET_AT)?;
+    image.get(start..start.checked_add(u32_at(PAYLOAD_LENGTH_AT)?)?)
 }
 
 fn has_pvh_entry(elf: &[u8]) -> bool {
@@ -89,12 +95,12 @@ mod tests {
 
     fn bzimage(payload: &[u8]) -> Vec<u8> {
         let mut image = vec![0u8; 3 * 512];
-        image[0x1f1] = 1;
+        image[SETUP_SECTS_AT] = 1;
         image[MAGIC_AT..MAGIC_AT + 4].copy_from_slice(b"HdrS");
         image[MAGIC_AT + 4..MAGIC_AT + 6].copy_from_slice(&0x20fu16.to_le_bytes());
-        image[0x248..0x24c].copy_from_slice(&512u32.to_le_bytes());
+        image[PAYLOAD_OFFSET_AT..PAYLOAD_OFFSET_AT + 4].copy_from_slice(&512u32.to_le_bytes());
         let length = u32::try_from(payload.len()).expect("small");
-        image[0x24c..0x250].copy_from_slice(&length.to_le_bytes());
+        image[PAYLOAD_LENGTH_AT..PAYLOAD_LENGTH_AT + 4].copy_from_slice(&length.to_le_bytes());
         image.extend_from_slice(payload);
         image
     }
@@ -104,15 +110,19 @@ mod tests {
         let mut elf = vec![0u8; 64 + 56 + 20];
         elf[..8].copy_from_slice(b"\x7fELF\x02\x01\x01\0");
         let mut put = |at: usize, bytes: &[u8]| elf[at..at + bytes.len()].copy_from_slice(bytes);
+        // The file header: version, offset of the program header, and the headers' sizes and
+        // number.
         put(20, &1u32.to_le_bytes());
         put(32, &64u64.to_le_bytes());
         put(52, &64u16.to_le_bytes());
         put(54, &56u16.to_le_bytes());
         put(56, &1u16.to_le_bytes());
+        // The program header: type, offset, size and alignment.
         put(64, &PT_NOTE.0.to_le_bytes());
         put(64 + 8, &120u64.to_le_bytes());
         put(64 + 32, &20u64.to_le_bytes());
         put(64 + 48, &4u64.to_le_bytes());
+        // The note: lengths of owner and content, type and owner.
         put(120, &4u32.to_le_bytes());
         put(124, &4u32.to_le_bytes());
         put(128, &kind.0.to_le_bytes());

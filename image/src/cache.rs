@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_of_two_builds_wins() {
+    fn cached_item_is_not_replaced() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let cache = Cache::at(dir.path().join("kodo"));
         assert_eq!(cache.get("kernel/x"), None);

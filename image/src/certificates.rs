@@ -4,8 +4,7 @@
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use kodo_config::cluster::{Cluster, NicRole, Node};
-use kodo_config::cluster::{Tls, TlsMode};
+use kodo_config::cluster::{Cluster, NicRole, Node, Tls, TlsMode};
 use kodo_transport::tls::{Authority, Identity, Validity};
 use rustls::CertificateError::{NotValidForNameContext, UnknownIssuer};
 
@@ -97,11 +96,13 @@ fn check_api_certificates(cluster: &Cluster, tls: &Tls, base: &Path) -> Result<V
         let identity = Identity::read(own.expose()).map_err(|why| unusable(tls, node, &why))?;
         // Without the issuer, the addresses can still be verified.
         let authority = Authority::read(&pem).or_else(|| Authority::read(own.expose()));
-        match authority.and_then(|authority| flaw(&authority, &identity, node)) {
-            Some(Flaw { why, locks_out: true }) if tls.mode == TlsMode::Required => {
+        match authority.and_then(|authority| find_rejection(&authority, &identity, node)) {
+            Some(Rejection { why, locks_out: true }) if tls.mode == TlsMode::Required => {
                 return Err(unusable(tls, node, &format!("{why}, so `kodo` would be locked out")));
             }
-            Some(Flaw { why, .. }) => warnings.push(format!("{}: {why}", tls.path(&node.name))),
+            Some(Rejection { why, .. }) => {
+                warnings.push(format!("{}: {why}", tls.path(&node.name)));
+            }
             None => {}
         }
         warnings.extend(expiry(&tls.path(&node.name), identity.validity()));
@@ -110,7 +111,7 @@ fn check_api_certificates(cluster: &Cluster, tls: &Tls, base: &Path) -> Result<V
 }
 
 /// Why a client refuses a certificate.
-struct Flaw {
+struct Rejection {
     why: String,
     /// It does so at every address of the node, and the certificate is not meant for a host name.
     locks_out: bool,
@@ -118,7 +119,7 @@ struct Flaw {
 
 /// Finds why a client that trusts `authority` would refuse a node's certificate. `None` if the
 /// client accepts it at all addresses outside crossovers.
-fn flaw(authority: &Authority, identity: &Identity, node: &Node) -> Option<Flaw> {
+fn find_rejection(authority: &Authority, identity: &Identity, node: &Node) -> Option<Rejection> {
     // At a loopback address only the issuer counts.
     if let Err(error) = authority.accepts(identity, "127.0.0.1") {
         let why = match error {
@@ -127,7 +128,7 @@ fn flaw(authority: &Authority, identity: &Identity, node: &Node) -> Option<Flaw>
             }
             other => format!("a client that trusts {} refuses it ({other})", Tls::AUTHORITY),
         };
-        return Some(Flaw { why, locks_out: true });
+        return Some(Rejection { why, locks_out: true });
     }
     let ports = node.nics.iter().filter(|nic| nic.role != NicRole::Crossover);
     let mut refused = Vec::new();
@@ -147,5 +148,5 @@ fn flaw(authority: &Authority, identity: &Identity, node: &Node) -> Option<Flaw>
         refused.push(address);
     }
     let why = format!("it is not valid for the address {} of {}", refused.join(", "), node.name);
-    (!refused.is_empty()).then_some(Flaw { why, locks_out })
+    (!refused.is_empty()).then_some(Rejection { why, locks_out })
 }

@@ -16,7 +16,7 @@ use crate::progress::Progress;
 use crate::root;
 
 /// The flag with which users build without these tests.
-const SKIP: &str = "--no-check builds the image without this test";
+const SKIP_HINT: &str = "--no-check builds the image without this test";
 
 /// Why a configuration has not passed.
 #[derive(Debug)]
@@ -81,7 +81,7 @@ fn generator_fault(program: &str, output: &str, place: &str) -> Failure {
         Error::new(format!("{program} refuses the configuration that kodo has generated"))
             .because(format!("\n{}{place}", places::indented(output)))
             .next(format!(
-                "correct the setting that the message names; if there is none, report this fault of kodo. {SKIP}"
+                "correct the setting that the message names; if there is none, report this fault of kodo. {SKIP_HINT}"
             )),
     )
 }

@@ -4,7 +4,7 @@
 use crate::cache::make_directory;
 use crate::error::{Error, Result};
 use crate::progress::Progress;
-use kodo_packing::Packing;
+use kodo_packing::Compression;
 use std::cell::Cell;
 use std::fs::File;
 use std::io::{BufReader, Read};
@@ -28,12 +28,12 @@ pub(crate) fn for_each_file(
 
 /// The path of an entry without a leading `./`.
 fn path_of(deb: &Path, entry: &tar::Entry<'_, &mut dyn Read>) -> Result<PathBuf> {
-    let path = entry.path().map_err(|error| damaged(deb, &error))?;
+    let path = entry.path().map_err(|error| damaged_package_error(deb, &error))?;
     let clean = path.strip_prefix(".").unwrap_or(&path);
     if clean.components().all(|part| matches!(part, Component::Normal(_))) {
         Ok(clean.to_owned())
     } else {
-        Err(damaged(deb, &format!("{} leads out of the package", path.display())))
+        Err(damaged_package_error(deb, &format!("{} leads out of the package", path.display())))
     }
 }
 
@@ -70,7 +70,7 @@ pub(crate) fn extract(
             return Ok(());
         };
         make_directory(target.parent().unwrap_or(root))?;
-        if let Some(to) = entry.link_name().map_err(|error| damaged(deb, &error))? {
+        if let Some(to) = entry.link_name().map_err(|error| damaged_package_error(deb, &error))? {
             links.extend(place(&resolve(&path, &to)).map(|file| (root.join(file), target)));
             return Ok(());
         }
@@ -84,7 +84,7 @@ pub(crate) fn extract(
     Ok(())
 }
 
-fn damaged(deb: &Path, error: &dyn std::fmt::Display) -> Error {
+fn damaged_package_error(deb: &Path, error: &dyn std::fmt::Display) -> Error {
     Error::file("read the package", deb, error)
         .next("delete that file and run the same command again")
 }
@@ -95,10 +95,10 @@ pub(crate) fn for_each_entry(
     progress: &mut dyn Progress,
     mut visit: impl FnMut(&mut tar::Entry<'_, &mut dyn Read>) -> Result<()>,
 ) -> Result<()> {
-    let damaged = |error: &dyn std::fmt::Display| damaged(deb, error);
+    let damaged = |error: &dyn std::fmt::Display| damaged_package_error(deb, error);
     let file = File::open(deb).map_err(|error| Error::file("open", deb, &error))?;
     let read = Rc::new(Cell::new(0));
-    let counted = Counted { inner: file, read: Rc::clone(&read) };
+    let counted = CountingReader { inner: file, read: Rc::clone(&read) };
     let mut archive = ar::Archive::new(counted);
     while let Some(member) = archive.next_entry() {
         let member = member.map_err(|error| damaged(&error))?;
@@ -106,10 +106,10 @@ pub(crate) fn for_each_entry(
         let Some(suffix) = name.strip_prefix("data.tar") else {
             continue;
         };
-        let packing = Packing::named(suffix)
+        let compression = Compression::named(suffix)
             .ok_or_else(|| damaged(&format!("data.tar{suffix} is an unknown packing")))?;
         let member = BufReader::with_capacity(1 << 16, member);
-        let mut data = packing.open(member).map_err(|error| damaged(&error))?;
+        let mut data = compression.open(member).map_err(|error| damaged(&error))?;
         let mut tar = tar::Archive::new(&mut *data as &mut dyn Read);
         for entry in tar.entries().map_err(|error| damaged(&error))? {
             let mut entry = entry.map_err(|error| damaged(&error))?;
@@ -122,12 +122,12 @@ pub(crate) fn for_each_entry(
 }
 
 /// A reader that counts bytes for the progress bar.
-struct Counted<R> {
+struct CountingReader<R> {
     inner: R,
     read: Rc<Cell<u64>>,
 }
 
-impl<R: Read> Read for Counted<R> {
+impl<R: Read> Read for CountingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
         let count = self.inner.read(buffer)?;
         self.read.set(self.read.get() + count as u64);
@@ -184,16 +184,16 @@ mod tests {
             "Package: web\nVersion: 1\nArchitecture: all\nMaintainer: a\nDescription: a\n";
         std::fs::write(at("root/DEBIAN/control"), control).expect("a file");
         std::fs::write(at("root/page"), "hello").expect("a file");
-        for packing in ["none", "gzip", "xz", "zstd"] {
-            let deb = at(packing);
+        for compression in ["none", "gzip", "xz", "zstd"] {
+            let deb = at(compression);
             let made = std::process::Command::new("dpkg-deb")
-                .args(["--build", &format!("-Z{packing}")])
+                .args(["--build", &format!("-Z{compression}")])
                 .args([&at("root"), &deb])
                 .output()
                 .expect("dpkg-deb");
             assert!(made.status.success(), "{made:?}");
-            let read = files(&deb).unwrap_or_else(|error| panic!("{packing}: {error}"));
-            assert_eq!(read, [("page".to_owned(), "hello".to_owned())], "{packing}");
+            let read = files(&deb).unwrap_or_else(|error| panic!("{compression}: {error}"));
+            assert_eq!(read, [("page".to_owned(), "hello".to_owned())], "{compression}");
         }
     }
 
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_it_cannot_trust() {
+    fn escaping_path_and_unknown_or_missing_data_are_refused() {
         let outside = package("data.tar", &tarball("../etc/passwd"));
         assert!(files(outside.path()).unwrap_err().to_string().contains("leads out"));
         let unknown = package("data.tar.lz", b"");

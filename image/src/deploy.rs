@@ -59,7 +59,7 @@ impl Deploy {
             .ok_or_else(|| Error::new(format!("{} has no root file system", service.name)))?;
         let repository = Repository::new(&Cache::user()?, cluster.image.suite, lock);
         let mut built = match root::build(&wanted, &repository, progress) {
-            Err(error) if error.stale_lists() => {
+            Err(error) if error.has_stale_lists() => {
                 root::build(&wanted, &repository.refreshed(), progress)
             }
             done => done,
@@ -74,7 +74,7 @@ impl Deploy {
         let own = wanted
             .files
             .iter()
-            .filter_map(|file| built.tree.settle(file.path.trim_start_matches('/')));
+            .filter_map(|file| built.tree.insertion_path(file.path.trim_start_matches('/')));
         let own: BTreeSet<_> = own.collect();
         let mut items = Vec::new();
         let mut contents = HashMap::new();

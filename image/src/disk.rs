@@ -38,7 +38,7 @@ use crate::artefact::name;
 use crate::cache::{Cache, make_directory, read};
 use crate::error::{Error, Result};
 use crate::hex::hex;
-use crate::memory::{self, Minimum};
+use crate::memory::{self, MinimumMemory};
 use crate::plan::Plan;
 use crate::private::{create_private, remove, write_private};
 use crate::progress::Progress;
@@ -51,13 +51,13 @@ pub use sign::Keys;
 const MIB: u64 = 1 << 20;
 /// Start of the first partition.
 const MARGIN: u64 = MIB;
-const BIOS: u64 = MIB;
-const ESP: u64 = 8 * MIB;
-const ENV: u64 = MIB;
+const BIOS_SIZE: u64 = MIB;
+const ESP_SIZE: u64 = 8 * MIB;
+const ENV_SIZE: u64 = MIB;
 
-const GRUB: &str = include_str!("disk/grub.cfg");
+const GRUB_CONFIG: &str = include_str!("disk/grub.cfg");
 /// GRUB requires an environment block of exactly this size.
-const SETTINGS: usize = 1024;
+const ENV_BLOCK_SIZE: usize = 1024;
 
 /// Options of `kodo.img`.
 #[derive(Clone, Debug, Default)]
@@ -75,7 +75,7 @@ impl Disk {
         &self,
         out: &Path,
         (initrd, served): (&[u8], &[u8]),
-        memory: Minimum,
+        memory: MinimumMemory,
         plan: &Plan,
         repository: &Repository,
         progress: &mut dyn Progress,
@@ -87,18 +87,20 @@ impl Disk {
         let kernel = read(&out.join(name::KERNEL))?;
         let digest = Sha256::new().chain_update(&kernel).chain_update(initrd);
         let image = &hex(&digest.finalize())[..16];
-        let initrd = &described(initrd, image, memory)?;
-        let served = described(served, image, memory)?;
-        let append = format!("{} {PARAMETER}={image}", plan.append(None));
+        let initrd = &with_description(initrd, image, memory)?;
+        let served = with_description(served, image, memory)?;
+        let append = format!("{} {PARAMETER}={image}", plan.command_line(None));
+        // Build the program for slot a.
         let uki = uki::join(&loaders.stub, &append, &kernel, initrd)?;
-        let bios = uki.bios(&append);
+        let bios = uki.bios_commands(&append);
         let uki = signed(&uki.bytes)?;
         // The file system is only as large as its files need, so it is valid in a slot of any disk.
         let content = (uki.len() as u64 + MIB / 2).next_multiple_of(MIB);
         let states = plan.state_partitions();
         let layout::Layout { slot, state } = self.sizes.layout(content, states.len() as u64)?;
-        let settings = settings();
-        let script = script(plan.image.console);
+        // Build the file systems, in the order of their partitions.
+        let settings = initial_env();
+        let script = grub_config(plan.image.console);
         let env = [Entry::File(*b"ENV        ", &settings)];
         let image_files =
             [Entry::File(*b"KODO    EFI", &uki), Entry::File(*b"BIOS    CFG", bios.as_bytes())];
@@ -106,15 +108,16 @@ impl Disk {
             // Raw GRUB, without a file system.
             Volume::default(),
             self.esp(&signed(&loaders.shim)?, &signed(&loaders.grub)?, &script)?,
-            Volume::new("KODO-BOOT", ENV, &env)?,
+            Volume::new("KODO-BOOT", ENV_SIZE, &env)?,
             Volume::new("KODO-A", content, &image_files)?,
         ];
         Label::write(&mut volumes[3].bytes, image, &plan.signer);
 
+        // Lay out the partitions, and write the file.
         let mut parts = vec![
-            Partition::new("kodo-bios", Kind::Bios, BIOS),
-            Partition::new("kodo-esp", Kind::Efi, ESP),
-            Partition::new("kodo-boot", Kind::Data, ENV),
+            Partition::new("kodo-bios", Kind::Bios, BIOS_SIZE),
+            Partition::new("kodo-esp", Kind::Efi, ESP_SIZE),
+            Partition::new("kodo-boot", Kind::Data, ENV_SIZE),
             Partition::new("kodo-a", Kind::Data, slot),
             Partition::new("kodo-b", Kind::Data, slot),
         ];
@@ -123,7 +126,7 @@ impl Disk {
         let bios = parts[0].start;
         let esp = parts[1].start;
         assert_eq!(parts[3].start, PLACE, "`kodo update` looks there");
-        let core = cd::core(&loaders.core, bios)?;
+        let core = cd::patched_core(&loaders.core, bios)?;
 
         let path = out.join(name::DISK);
         let mut file = create_private(&path)?;
@@ -134,7 +137,7 @@ impl Disk {
                 file.write_all(bytes)
             };
             put(0, &cd::boot_sector(&loaders.boot, bios))?;
-            put(cd::AT, &cd::volume(end, bios, [esp, ESP], &script))?;
+            put(cd::VOLUME_START, &cd::volume(end, bios, [esp, ESP_SIZE], &script))?;
             put(bios, &core)?;
             for (part, volume) in parts.iter().zip(&volumes) {
                 put(part.start, &volume.bytes)?;
@@ -144,7 +147,7 @@ impl Disk {
         fill().map_err(|error| Error::file("write", &path, &error))?;
         let [slot, state] = [slot, state].map(crate::report::size);
         progress.end(&format!("slots of {slot}, state partition of {state}"));
-        self.write_network(out, (&kernel, &served, &plan.network_append()), &loaders, cache)?;
+        self.write_network(out, (&kernel, &served, &plan.network_command_line()), &loaders, cache)?;
         Ok(end)
     }
 
@@ -192,7 +195,7 @@ impl Disk {
         if let Some(keys) = &self.keys {
             root.push(Entry::File(*b"KODO    CER", &keys.enrolled));
         }
-        Volume::new("KODO-ESP", ESP, &root)
+        Volume::new("KODO-ESP", ESP_SIZE, &root)
     }
 }
 
@@ -219,7 +222,7 @@ pub fn served(
 }
 
 /// Appends an archive to `initrd`, with the image's name and its minimum memory.
-fn described(initrd: &[u8], image: &str, memory: Minimum) -> Result<Vec<u8>> {
+fn with_description(initrd: &[u8], image: &str, memory: MinimumMemory) -> Result<Vec<u8>> {
     let mut tree = Tree::default();
     tree.directory("etc/kodo", 0o700);
     tree.file(kodo_settings::image::NAME.trim_start_matches('/'), 0o600, image.into(), "kodo.img");
@@ -229,22 +232,22 @@ fn described(initrd: &[u8], image: &str, memory: Minimum) -> Result<Vec<u8>> {
 }
 
 /// `grub.cfg` for this console.
-fn script(console: Console) -> Vec<u8> {
+fn grub_config(console: Console) -> Vec<u8> {
     let options = |Console { port, baud }| format!("serial --unit={port} --speed={baud}");
     let default = options(Console::default());
-    assert!(GRUB.contains(&default), "grub.cfg sets up the default console");
-    GRUB.replace(&default, &options(console)).into_bytes()
+    assert!(GRUB_CONFIG.contains(&default), "grub.cfg sets up the default console");
+    GRUB_CONFIG.replace(&default, &options(console)).into_bytes()
 }
 
 /// The first `env`: slot a is good, and no other slot is to be tried.
-fn settings() -> Vec<u8> {
+fn initial_env() -> Vec<u8> {
     let mut text = b"# GRUB Environment Block\ngood=a\nnext=\nleft=0\n".to_vec();
-    text.resize(SETTINGS, b'#');
+    text.resize(ENV_BLOCK_SIZE, b'#');
     text
 }
 
 /// Pseudo-random bytes that are the same in every build.
-fn fixed<const N: usize>(what: &str) -> [u8; N] {
+fn derived_bytes<const N: usize>(what: &str) -> [u8; N] {
     let digest = Sha256::digest(format!("kodo.img {what}"));
     std::array::from_fn(|n| digest[n])
 }

@@ -42,13 +42,13 @@ impl Error {
 
     /// Marks a failure that fresh package lists may fix.
     #[must_use]
-    pub(crate) fn for_want_of_lists(mut self) -> Self {
+    pub(crate) fn caused_by_stale_lists(mut self) -> Self {
         self.stale_lists = true;
         self
     }
 
     /// Whether a retry with fresh package lists may help.
-    pub(crate) fn stale_lists(&self) -> bool {
+    pub(crate) fn has_stale_lists(&self) -> bool {
         self.stale_lists
     }
 
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_as_what_why_next() {
+    fn error_prints_step_cause_and_remedy() {
         let error = Error::new("cannot open x").because("no such file\n").next("make it");
         assert_eq!(error.to_string(), "cannot open x: no such file\n  next: make it");
     }

@@ -30,7 +30,8 @@ impl std::fmt::Debug for File {
     }
 }
 
-pub(crate) fn placed(
+/// Places a service's files below `target`. Their origins name the directory `shown`.
+pub(crate) fn place_files(
     served: Vec<kodo_config::files::File>,
     shown: &str,
     target: &str,

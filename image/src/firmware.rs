@@ -4,10 +4,11 @@
 
 use crate::apt::{Packages, Repository};
 use crate::error::{Error, Result};
-use crate::modules::{FirmwareRule, Selection, unpacked};
+use crate::modules::{FirmwareRule, Selection, read_decompressed};
 use crate::progress::Progress;
 use std::path::{Path, PathBuf};
 
+/// A firmware file for the image.
 #[derive(Debug)]
 pub(crate) struct File {
     /// Relative to /lib/firmware.
@@ -38,14 +39,14 @@ pub(crate) fn gather(
             absent.push(format!("{} (for {})", rule.packages.join(" or "), users.join(", ")));
             continue;
         };
-        let root = repository.files(package, "firmware-2", progress, place)?;
+        let root = repository.extract_files(package, "firmware-2", progress, cache_path)?;
         for (name, _) in wanted {
             // Drivers also declare files that Debian's package never had. If such a chip is
             // present, its driver works without the file or reports that it is missing.
             if let Some(path) = find(&root, name) {
                 files.push(File {
                     name: (*name).to_owned(),
-                    content: unpacked(&path)?,
+                    content: read_decompressed(&path)?,
                     origin: package.origin(),
                 });
             }
@@ -55,7 +56,7 @@ pub(crate) fn gather(
 }
 
 /// The packages of `rules` that a build may use. With `all`, the host's choice does not matter.
-pub(crate) fn offers(
+pub(crate) fn usable_packages(
     selection: &Selection,
     rules: &[FirmwareRule],
     all: bool,
@@ -78,7 +79,7 @@ pub(crate) fn missing(absent: &[String]) -> Error {
 }
 
 /// The path of a packaged file in the cache.
-fn place(path: &Path) -> Option<PathBuf> {
+fn cache_path(path: &Path) -> Option<PathBuf> {
     let path = path.strip_prefix("usr").unwrap_or(path);
     path.strip_prefix("lib/firmware").ok().map(Path::to_owned)
 }
@@ -118,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn takes_declared_files_and_names_what_is_left_out() {
+    fn declared_firmware_is_gathered_and_missing_packages_are_listed() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let cache = Cache::at(dir.path().to_owned());
         let package = crate::apt::Package {

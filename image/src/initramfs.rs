@@ -8,9 +8,9 @@ use object::read::pe::PeFile64;
 use object::{Object as _, ObjectSection as _};
 
 /// The first bytes of an archive that is not compressed.
-const CPIO: &[u8] = b"070701";
+const CPIO_MAGIC: &[u8] = b"070701";
 /// The first bytes of a UEFI program.
-const PE: &[u8] = b"MZ";
+const PE_MAGIC: &[u8] = b"MZ";
 
 /// The files of `/etc/kodo` in an image, and its certificates, by their paths.
 pub type Files = BTreeMap<String, Vec<u8>>;
@@ -18,7 +18,7 @@ pub type Files = BTreeMap<String, Vec<u8>>;
 /// Extracts the [`Files`] from the initramfs in the bytes of a slot.
 pub fn of_slot(slot: &[u8]) -> io::Result<Files> {
     // The UEFI program is in one piece, and begins at a sector of the slot's file system.
-    let starts = (0..slot.len()).step_by(512).filter(|at| slot[*at..].starts_with(PE));
+    let starts = (0..slot.len()).step_by(512).filter(|at| slot[*at..].starts_with(PE_MAGIC));
     let initrd = starts.into_iter().find_map(|at| initrd_of(&slot[at..]));
     extract(initrd.ok_or_else(|| io::Error::other("it has no initramfs"))?)
 }
@@ -28,8 +28,8 @@ pub(crate) fn of_any(content: &[u8]) -> Option<Files> {
     let slot = content.get(usize::try_from(PLACE).ok()?..).filter(|at| Label::read(at).is_some());
     match slot {
         Some(slot) => of_slot(slot).ok(),
-        None if content.starts_with(PE) => extract(initrd_of(content)?).ok(),
-        None if content.starts_with(CPIO) || is_zstd(content) => extract(content).ok(),
+        None if content.starts_with(PE_MAGIC) => extract(initrd_of(content)?).ok(),
+        None if content.starts_with(CPIO_MAGIC) || is_zstd(content) => extract(content).ok(),
         None => None,
     }
 }
@@ -42,12 +42,13 @@ fn initrd_of(program: &[u8]) -> Option<&[u8]> {
     PeFile64::parse(program).ok()?.section_by_name(".initrd")?.data().ok()
 }
 
+/// Collects the [`Files`] from all archives of an initramfs.
 fn extract(mut rest: &[u8]) -> io::Result<Files> {
     let mut files = BTreeMap::new();
     // Archives follow each other, compressed or not, with zeros in between.
     while let Some(start) = rest.iter().position(|byte| *byte != 0) {
         rest = &rest[start..];
-        if rest.starts_with(CPIO) {
+        if rest.starts_with(CPIO_MAGIC) {
             unpack(&mut rest, &mut files)?;
         } else {
             let mut frame = zstd::Decoder::with_buffer(&mut rest)?.single_frame();

@@ -23,9 +23,9 @@ mod tuned;
 const METAPACKAGES: [&str; 2] = ["linux-image-6.12-amd64", "linux-image-amd64"];
 /// The oldest usable release, by its first two numbers. If the lists offer an older one, they are
 /// outdated: older kernels lack BPF programs on the NIC (TCX).
-const OLDEST: (u32, u32) = (6, 12);
+const OLDEST_RELEASE: (u32, u32) = (6, 12);
 /// Increase it when [`fetch`] changes the layout of what it caches.
-const SHAPE: &str = "1";
+const CACHE_VERSION: &str = "1";
 
 /// The source of the kernel package.
 #[derive(Clone, Debug)]
@@ -111,15 +111,15 @@ pub(crate) fn fetch(
     let root = match source {
         Source::Apt => {
             let offers = repository.candidates(&METAPACKAGES, progress)?;
-            let (meta, name) = resolve(&offers).ok_or_else(|| {
-                let (major, minor) = OLDEST;
-                repository.lacks(&format!("of a kernel {major}.{minor} or later"))
+            let (meta, name) = choose_metapackage(&offers).ok_or_else(|| {
+                let (major, minor) = OLDEST_RELEASE;
+                repository.missing_package_error(&format!("of a kernel {major}.{minor} or later"))
             })?;
-            let package = repository.first(&[name], progress)?;
+            let package = repository.first_candidate(&[name], progress)?;
             // A new kernel has a new name, so only the metapackage shows that there is one.
             repository.record(meta);
             repository.record(&package);
-            cache.get_or_make(&key(&package.tag()), |scratch| {
+            cache.get_or_make(&cache_key(&package.tag()), |scratch| {
                 let deb = repository.download(&package, scratch, progress)?;
                 unpack(&deb, &package.into(), scratch, progress)
             })?
@@ -127,7 +127,7 @@ pub(crate) fn fetch(
         Source::Deb(deb) => {
             let sha256 = hex(&Sha256::digest(read(deb)?));
             let name = deb.file_stem().unwrap_or_default().to_string_lossy();
-            let key = key(&format!("{name}_{}", &sha256[..12]));
+            let key = cache_key(&format!("{name}_{}", &sha256[..12]));
             let mut parts = name.split('_').map(str::to_owned);
             let origin = Origin {
                 package: parts.next().unwrap_or_default(),
@@ -146,24 +146,25 @@ pub(crate) fn fetch(
     Ok(Kernel { origin, release, root })
 }
 
-fn key(tag: &str) -> String {
-    format!("kernel-{SHAPE}/{tag}")
+fn cache_key(tag: &str) -> String {
+    format!("kernel-{CACHE_VERSION}/{tag}")
 }
 
 /// The preferred metapackage, and the name of its kernel package.
-fn resolve(offers: &Packages) -> Option<(&Package, &str)> {
+fn choose_metapackage(offers: &Packages) -> Option<(&Package, &str)> {
     let mut known = METAPACKAGES.iter().filter_map(|name| offers.get(*name));
-    let meta = known.find(|meta| release(&meta.version) >= Some(OLDEST))?;
+    let meta = known.find(|meta| major_minor(&meta.version) >= Some(OLDEST_RELEASE))?;
     let kernel = meta.depends.iter().find(|need| need.name.starts_with("linux-image-"))?;
     Some((meta, &kernel.name))
 }
 
 /// The first two numbers of a version.
-fn release(version: &str) -> Option<(u32, u32)> {
+fn major_minor(version: &str) -> Option<(u32, u32)> {
     let mut numbers = version.split(['.', '-', '+', '~']);
     Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
 }
 
+/// Unpacks a kernel package into `scratch`. Returns the directory for the cache.
 fn unpack(
     deb: &Path,
     origin: &Origin,
@@ -174,18 +175,23 @@ fn unpack(
     let size = std::fs::metadata(deb).map(|meta| Total::Bytes(meta.len()));
     progress.begin("unpack the kernel package", size.ok());
     let mut release = None;
-    deb::extract(deb, &root, progress, |path| place(path, &mut release))?;
+    deb::extract(deb, &root, progress, |path| cache_path(path, &mut release))?;
     let release = release.ok_or_else(|| {
         Error::file("use", deb, &"it holds no kernel and modules")
             .next("give a linux-image package")
     })?;
     progress.end(&release);
-    finish(&root, &release, origin, progress)?;
+    add_derived_files(&root, &release, origin, progress)?;
     Ok(root)
 }
 
 /// Adds the derived files of a cached kernel to the kernel and modules in `root`.
-fn finish(root: &Path, release: &str, origin: &Origin, progress: &mut dyn Progress) -> Result<()> {
+fn add_derived_files(
+    root: &Path,
+    release: &str,
+    origin: &Origin,
+    progress: &mut dyn Progress,
+) -> Result<()> {
     progress.begin("unpack the kernel for direct boot", None);
     match bzimage::unpack(&read(&root.join("vmlinuz"))?) {
         Ok(elf) => {
@@ -204,7 +210,7 @@ fn finish(root: &Path, release: &str, origin: &Origin, progress: &mut dyn Progre
 }
 
 /// The path of a packaged file in the cache. Also learns the release from it.
-fn place(path: &Path, release: &mut Option<String>) -> Option<PathBuf> {
+fn cache_path(path: &Path, release: &mut Option<String>) -> Option<PathBuf> {
     let text = path.to_str()?;
     let text = text.strip_prefix("usr/").unwrap_or(text);
     if text.starts_with("boot/vmlinuz-") {
@@ -238,17 +244,17 @@ mod tests {
             meta("linux-image-6.12-amd64", "6.12.9-1~deb12u1", "linux-image-6.12.9-amd64"),
             meta("linux-image-amd64", "6.1.172-1", "linux-image-6.1-amd64"),
         ]);
-        assert_eq!(resolve(&offers).expect("resolves").1, "linux-image-6.12.9-amd64");
+        assert_eq!(choose_metapackage(&offers).expect("resolves").1, "linux-image-6.12.9-amd64");
         // Outdated lists offer only an older kernel.
         offers.remove("linux-image-6.12-amd64");
-        assert_eq!(resolve(&offers), None);
+        assert_eq!(choose_metapackage(&offers), None);
     }
 
     #[test]
-    fn places_what_is_needed_and_nothing_else() {
+    fn only_kernel_and_modules_are_extracted() {
         let mut release = None;
         let mut at = |path: &str| {
-            place(Path::new(path), &mut release).map(|path| path.display().to_string())
+            cache_path(Path::new(path), &mut release).map(|path| path.display().to_string())
         };
         assert_eq!(at("boot/vmlinuz-6.12.1").as_deref(), Some("vmlinuz"));
         assert_eq!(at("usr/share/doc/x/copyright"), None);

@@ -10,18 +10,18 @@ use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 #[derive(Debug, Serialize)]
-pub(crate) struct Contents<'a> {
+pub(crate) struct ImageManifest<'a> {
     schema: u32,
     /// Version and build of the node's program.
     release: Option<&'a str>,
     kernel: &'a kernel::Origin,
     kernel_release: &'a str,
-    services: Vec<Service<'a>>,
-    files: Vec<Content<'a>>,
+    services: Vec<ServiceEntry<'a>>,
+    files: Vec<FileEntry<'a>>,
 }
 
 #[derive(Debug, Serialize)]
-struct Service<'a> {
+struct ServiceEntry<'a> {
     name: &'a str,
     command: Vec<String>,
     /// Names only: values may be secrets.
@@ -34,7 +34,7 @@ struct Service<'a> {
 }
 
 #[derive(Debug, Serialize)]
-struct Content<'a> {
+struct FileEntry<'a> {
     path: String,
     mode: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -47,7 +47,7 @@ struct Content<'a> {
     origin: &'a str,
 }
 
-impl<'a> Contents<'a> {
+impl<'a> ImageManifest<'a> {
     pub(crate) fn of(kernel: &'a Kernel, trees: &[&'a Tree], roots: &'a [root::Built]) -> Self {
         let mut files = Vec::new();
         let mut release = None;
@@ -61,7 +61,7 @@ impl<'a> Contents<'a> {
                 release = kodo_program::release::of_program(program);
             }
             let content = content.filter(|_| !kodo_config::secrets::is_guessable(path));
-            files.push(Content {
+            files.push(FileEntry {
                 path: format!("/{path}"),
                 mode: format!("{:04o}", entry.mode),
                 link,
@@ -75,20 +75,20 @@ impl<'a> Contents<'a> {
             release,
             kernel: &kernel.origin,
             kernel_release: &kernel.release,
-            services: roots.iter().map(service).collect(),
+            services: roots.iter().map(service_entry).collect(),
             files,
         }
     }
 }
 
-fn service(root: &root::Built) -> Service<'_> {
+fn service_entry(root: &root::Built) -> ServiceEntry<'_> {
     let pairs = root.launch.environment.iter();
     let names = pairs.filter_map(|pair| pair.split('=').next());
     let source = |source: &Source| match &source.version {
         Some(version) => format!("{} {version}", source.name),
         None => source.name.clone(),
     };
-    Service {
+    ServiceEntry {
         name: &root.name,
         command: root
             .launch

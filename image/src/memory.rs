@@ -5,12 +5,12 @@ use serde::{Deserialize, Serialize};
 use crate::archive::Tree;
 use crate::kernel::{self, Kernel};
 
-/// The file of a `kodo.img` that has its [`Minimum`], as JSON.
+/// The file of a `kodo.img` that has its [`MinimumMemory`], as JSON.
 pub const FILE: &str = "etc/kodo/memory";
 
 /// Lifts the limits of the root file system, which are otherwise half of the memory, and a file for
 /// each 8 kB.
-pub(crate) const PARAMETER: &str = "initramfs_options=size=0,nr_inodes=16m";
+pub(crate) const ROOTFS_PARAMETER: &str = "initramfs_options=size=0,nr_inodes=16m";
 
 /// Bytes that Debian's kernel, PID 1, its helpers and a small service use.
 const SYSTEM: u64 = 88_000_000;
@@ -38,14 +38,14 @@ const UEFI_COPIES: u64 = 4;
 
 /// The least installed memory for each way to boot, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Minimum {
+pub struct MinimumMemory {
     /// By BIOS, or from `boot.json`.
     pub bios: u64,
     /// By UEFI.
     pub uefi: u64,
 }
 
-impl Minimum {
+impl MinimumMemory {
     /// The minimum for these archives, which have `packed` bytes together. The kernel keeps the
     /// packed form until it has unpacked all files.
     pub(crate) fn of(
@@ -64,7 +64,7 @@ impl Minimum {
         let image = packed + root;
         let bios = system + image + image / OVERHEAD_PART + kept_free + bounce_buffers(image);
         let program = packed + kernel.bzimage().metadata().map_or(0, |file| file.len());
-        Minimum { bios, uefi: (bios + UEFI_KEEPS).max(UEFI_LOADING + UEFI_COPIES * program) }
+        MinimumMemory { bios, uefi: (bios + UEFI_KEEPS).max(UEFI_LOADING + UEFI_COPIES * program) }
     }
 }
 
@@ -79,9 +79,9 @@ fn bounce_buffers(memory: u64) -> u64 {
     if memory > BOUNCE_BUFFERS_FROM { BOUNCE_BUFFERS } else { 0 }
 }
 
-/// Whether the kernel knows [`PARAMETER`]. One from an old lock file may not.
+/// Whether the kernel knows [`ROOTFS_PARAMETER`]. One from an old lock file may not.
 fn knows_parameter(kernel: &Kernel) -> bool {
-    let name = PARAMETER.split_inclusive('=').next().unwrap_or_default();
+    let name = ROOTFS_PARAMETER.split_inclusive('=').next().unwrap_or_default();
     let elf = kernel.elf().and_then(|path| std::fs::read(path).ok());
     elf.is_some_and(|elf| memchr::memmem::find(&elf, name.as_bytes()).is_some())
 }

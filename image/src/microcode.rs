@@ -26,14 +26,14 @@ pub(crate) fn tree(
         if wanted != vendor && wanted != Microcode::All {
             continue;
         }
-        let package = repository.first(&[package], progress)?;
+        let package = repository.first_candidate(&[package], progress)?;
         let place = |path: &Path| {
             let is_signature = path.extension().is_some_and(|suffix| suffix == "asc");
             let wanted = path.parent()?.ends_with(directory) && !is_signature;
             path.file_name().filter(|_| wanted).map(PathBuf::from)
         };
-        let root = repository.files(&package, "microcode-1", progress, place)?;
-        let content = joined(&root)?;
+        let root = repository.extract_files(&package, "microcode-1", progress, place)?;
+        let content = concatenate_files(&root)?;
         if content.is_empty() {
             return Err(Error::new(format!("{} has no files in {directory}", package.origin()))
                 .next("remove `microcode` from the cluster file, and report this"));
@@ -45,7 +45,7 @@ pub(crate) fn tree(
 }
 
 /// All files of a directory, in the order of their names.
-fn joined(directory: &Path) -> Result<Vec<u8>> {
+fn concatenate_files(directory: &Path) -> Result<Vec<u8>> {
     let list = || std::fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect();
     let paths: std::io::Result<Vec<PathBuf>> = list();
     let mut paths = paths.map_err(|error| Error::file("list", directory, &error))?;

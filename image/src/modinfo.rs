@@ -10,7 +10,7 @@ use object::{Object, ObjectSection};
 pub(crate) struct ModInfo {
     /// Device patterns (`pci:v00008086d…`) and symbolic names of the module.
     pub(crate) aliases: Vec<String>,
-    /// Modules whose symbols it uses, in normal form (see [`normal`]).
+    /// Modules whose symbols it uses, in normal form (see [`normalize_name`]).
     pub(crate) depends: Vec<String>,
     /// Modules or aliases to load first, if they exist.
     pub(crate) pre: Vec<String>,
@@ -21,7 +21,7 @@ pub(crate) struct ModInfo {
 }
 
 /// The normal form of a module name. File names have `-` where the kernel has `_`.
-pub(crate) fn normal(name: &str) -> String {
+pub(crate) fn normalize_name(name: &str) -> String {
     name.replace('-', "_")
 }
 
@@ -39,10 +39,12 @@ pub(crate) fn read(elf: &[u8]) -> Result<ModInfo> {
             "alias" => info.aliases.push(value.to_owned()),
             "depends" => {
                 let names = value.split(',').filter(|name| !name.is_empty());
-                info.depends.extend(names.map(normal));
+                info.depends.extend(names.map(normalize_name));
             }
-            "parm" | "parmtype" => info.parameters.extend(value.split(':').next().map(normal)),
-            "softdep" => info.pre.extend(pre_of(value)),
+            "parm" | "parmtype" => {
+                info.parameters.extend(value.split(':').next().map(normalize_name));
+            }
+            "softdep" => info.pre.extend(pre_dependencies(value)),
             "firmware" => info.firmware.push(value.to_owned()),
             _ => {}
         }
@@ -59,10 +61,10 @@ pub(crate) fn pairs(section: &[u8]) -> impl Iterator<Item = (&str, &str)> {
 }
 
 /// The names after `pre:` of a softdep line such as `pre: crc32c post: foo`.
-fn pre_of(softdep: &str) -> impl Iterator<Item = String> + '_ {
+fn pre_dependencies(softdep: &str) -> impl Iterator<Item = String> + '_ {
     let behind = softdep.split("pre:").skip(1);
     let names = behind.filter_map(|words| words.split("post:").next());
-    names.flat_map(str::split_whitespace).map(normal)
+    names.flat_map(str::split_whitespace).map(normalize_name)
 }
 
 #[cfg(test)]
@@ -80,6 +82,8 @@ pub(crate) mod tests {
         let mut put = |at: usize, bytes: &[u8]| elf[at..at + bytes.len()].copy_from_slice(bytes);
         put(16, &1u16.to_le_bytes()); // ET_REL
         put(18, &62u16.to_le_bytes()); // EM_X86_64
+        // Version, offset of the section headers, the headers' sizes and number, and the index
+        // of the names.
         put(20, &1u32.to_le_bytes());
         put(40, &(table_at as u64).to_le_bytes());
         put(52, &64u16.to_le_bytes());
@@ -114,13 +118,13 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn no_dependency_is_an_empty_value() {
+    fn empty_depends_gives_no_dependencies() {
         let info = read(&module(b"depends=\0")).expect("reads");
         assert!(info.depends.is_empty());
     }
 
     #[test]
-    fn refuses_what_is_no_module() {
+    fn file_without_modinfo_is_refused() {
         assert!(read(b"\x7fELF").is_err());
         let mut elf = module(b"depends=\0");
         let at = elf.windows(8).position(|w| w == b".modinfo").expect("name");
@@ -129,7 +133,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn every_truncation_is_an_error_or_a_module() {
+    fn truncated_module_does_not_panic() {
         let elf = module(b"alias=a\0depends=b\0");
         for cut in 0..elf.len() {
             let _ = read(&elf[..cut]);

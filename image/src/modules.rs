@@ -17,8 +17,8 @@
 
 use crate::cache::read;
 use crate::error::{Error, Result};
-use crate::modinfo::{self, ModInfo, normal};
-use kodo_packing::Packing;
+use crate::modinfo::{self, ModInfo, normalize_name};
+use kodo_packing::Compression;
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -66,10 +66,12 @@ impl Manifest {
                 continue;
             }
             match *line.split_whitespace().collect::<Vec<_>>() {
-                [module] if group == "[disk]" => manifest.disks.push(normal(module)),
-                [module] if group == "[server]" => manifest.servers.push(normal(module)),
-                [module] if group == "[usb-serial]" => manifest.usb_serial.push(normal(module)),
-                [module] => manifest.modules.push(normal(module)),
+                [module] if group == "[disk]" => manifest.disks.push(normalize_name(module)),
+                [module] if group == "[server]" => manifest.servers.push(normalize_name(module)),
+                [module] if group == "[usb-serial]" => {
+                    manifest.usb_serial.push(normalize_name(module));
+                }
+                [module] => manifest.modules.push(normalize_name(module)),
                 ["firmware", package, prefix] => manifest.firmware.push(FirmwareRule {
                     packages: package.split('|').map(str::to_owned).collect(),
                     prefix: prefix.to_owned(),
@@ -104,6 +106,7 @@ pub(crate) struct Module {
     pub(crate) before: Vec<String>,
 }
 
+/// The modules that are chosen for an image.
 #[derive(Debug, Default)]
 pub(crate) struct Selection {
     pub(crate) modules: BTreeMap<String, Module>,
@@ -118,7 +121,7 @@ pub(crate) struct Selection {
 }
 
 /// One kernel's modules on disk.
-pub(crate) struct Library {
+pub(crate) struct ModuleLibrary {
     paths: BTreeMap<String, PathBuf>,
     builtin: BTreeMap<String, Vec<String>>,
     root: PathBuf,
@@ -131,7 +134,7 @@ pub(crate) struct Library {
 /// instructions.
 const ALGORITHMS: &str = "kernel/crypto";
 
-impl Library {
+impl ModuleLibrary {
     /// Lists the modules of the tree that becomes `/lib/modules/<release>`.
     pub(crate) fn open(root: &Path) -> Result<Self> {
         let mut library = Self {
@@ -148,19 +151,20 @@ impl Library {
         for (key, value) in modinfo::pairs(&read(&root.join("modules.builtin.modinfo"))?) {
             match key.split_once('.') {
                 Some((_, "alias")) if !value.contains(':') => {
-                    library.builtin.entry(normal(value)).or_default();
+                    library.builtin.entry(normalize_name(value)).or_default();
                 }
                 Some((module, "firmware")) => {
-                    let files = library.builtin.entry(normal(module)).or_default();
+                    let files = library.builtin.entry(normalize_name(module)).or_default();
                     files.push(value.to_owned());
                 }
-                Some((module, _)) => _ = library.builtin.entry(normal(module)).or_default(),
+                Some((module, _)) => _ = library.builtin.entry(normalize_name(module)).or_default(),
                 None => {}
             }
         }
         Ok(library)
     }
 
+    /// Records the path of each module below `dir`.
     fn scan(&mut self, dir: &Path) -> Result<()> {
         let refuse = |error: std::io::Error| Error::file("list", dir, &error);
         for entry in std::fs::read_dir(dir).map_err(refuse)? {
@@ -179,7 +183,7 @@ impl Library {
         let mut selection = Selection::default();
         for name in wanted {
             if self.paths.contains_key(name) {
-                self.take(name, &mut selection, &mut Vec::new())?;
+                self.add_with_dependencies(name, &mut selection, &mut Vec::new())?;
             } else if let Some(firmware) = self.builtin.get(name) {
                 selection.builtin.insert(name.clone(), firmware.clone());
             } else if self.paths.is_empty() {
@@ -197,7 +201,7 @@ impl Library {
     /// parameter `NAME`, and returns `false` if the kernel has no such module. Otherwise returns
     /// `true`.
     pub(crate) fn check_parameter(&self, word: &str) -> Result<bool> {
-        let name = normal(word.split('=').next().unwrap_or_default());
+        let name = normalize_name(word.split('=').next().unwrap_or_default());
         let Some((module, parameter)) = name.split_once('.') else { return Ok(true) };
         let Some(file) = self.paths.get(module) else {
             return Ok(self.builtin.contains_key(module));
@@ -243,12 +247,18 @@ impl Library {
         let mut found = BTreeMap::new();
         for (module, file) in self.paths.iter().filter(|(_, file)| file.starts_with(&directory)) {
             let (_, info) = read_module(file)?;
-            found.extend(info.aliases.iter().map(|alias| (normal(alias), module.clone())));
+            found.extend(info.aliases.iter().map(|alias| (normalize_name(alias), module.clone())));
         }
         Ok(self.algorithms.get_or_init(|| found).get(name))
     }
 
-    fn take(&self, name: &str, selection: &mut Selection, path: &mut Vec<String>) -> Result<()> {
+    /// Adds a module and its dependencies to `selection`. `path` has the modules that led to it.
+    fn add_with_dependencies(
+        &self,
+        name: &str,
+        selection: &mut Selection,
+        path: &mut Vec<String>,
+    ) -> Result<()> {
         if selection.modules.contains_key(name) {
             return Ok(());
         }
@@ -271,7 +281,7 @@ impl Library {
             if !self.paths.contains_key(need) && self.builtin.contains_key(need) {
                 continue;
             }
-            self.take(need, selection, path)?;
+            self.add_with_dependencies(need, selection, path)?;
             let deeper = &selection.modules[need].before;
             for module in deeper.iter().chain([need]) {
                 if !before.contains(module) {
@@ -293,15 +303,18 @@ impl Selection {
     /// Marks those of `names` for loading at boot that have no alias of a device.
     pub(crate) fn load_at_boot(&mut self, names: &[String]) {
         // The aliases of devices start with their bus; `devname:` names a file in /dev.
-        let of_device = |alias: &String| {
+        let is_device_alias = |alias: &String| {
             alias.contains(':') && !alias.starts_with("devname:") && !alias.starts_with("platform:")
         };
-        let unselected = |name: &&String| {
-            self.modules.get(*name).is_some_and(|module| !module.info.aliases.iter().any(of_device))
+        let lacks_device_alias = |name: &&String| {
+            self.modules
+                .get(*name)
+                .is_some_and(|module| !module.info.aliases.iter().any(is_device_alias))
         };
-        self.always = names.iter().filter(unselected).cloned().collect();
+        self.always = names.iter().filter(lacks_device_alias).cloned().collect();
     }
 
+    /// The text of `modules.index`.
     pub(crate) fn index(&self) -> String {
         let mut text = String::new();
         for (name, module) in &self.modules {
@@ -343,7 +356,7 @@ impl Selection {
 }
 
 fn read_module(file: &Path) -> Result<(Vec<u8>, ModInfo)> {
-    let elf = unpacked(file)?;
+    let elf = read_decompressed(file)?;
     let info = modinfo::read(&elf).map_err(|error| Error::file("read", file, &error))?;
     Ok((elf, info))
 }
@@ -352,20 +365,20 @@ fn read_module(file: &Path) -> Result<(Vec<u8>, ModInfo)> {
 fn module_name(path: &str) -> Option<String> {
     let file = path.rsplit('/').next()?;
     let stem = file.strip_suffix(".xz").or(file.strip_suffix(".zst"));
-    stem.unwrap_or(file).strip_suffix(".ko").map(normal)
+    stem.unwrap_or(file).strip_suffix(".ko").map(normalize_name)
 }
 
 /// The content of a file, decompressed by its suffix.
-pub(crate) fn unpacked(file: &Path) -> Result<Vec<u8>> {
+pub(crate) fn read_decompressed(file: &Path) -> Result<Vec<u8>> {
     let packed = read(file)?;
-    let packing = match file.extension().and_then(|ext| ext.to_str()) {
-        Some("xz") => Packing::Xz,
-        Some("zst") => Packing::Zstd,
+    let compression = match file.extension().and_then(|ext| ext.to_str()) {
+        Some("xz") => Compression::Xz,
+        Some("zst") => Compression::Zstd,
         _ => return Ok(packed),
     };
     let unpack = || {
         let mut content = Vec::new();
-        packing.open(&packed[..])?.read_to_end(&mut content)?;
+        compression.open(&packed[..])?.read_to_end(&mut content)?;
         Ok(content)
     };
     unpack().map_err(|error: std::io::Error| Error::file("decompress", file, &error))
@@ -378,7 +391,7 @@ mod tests {
     use crate::modinfo::tests::module;
 
     /// A module tree with these modules, given as name and `.modinfo`.
-    fn library(modules: &[(&str, &str)]) -> (tempfile::TempDir, Library) {
+    fn library(modules: &[(&str, &str)]) -> (tempfile::TempDir, ModuleLibrary) {
         let dir = tempfile::tempdir().expect("temporary directory");
         let kernel = dir.path().join("kernel/net");
         make_directory(&kernel).expect("kernel");
@@ -395,7 +408,7 @@ mod tests {
             b"crc32c.alias=crypto-crc32c\0af_packet.firmware=a.bin\0",
         )
         .expect("list");
-        let library = Library::open(dir.path()).expect("opens");
+        let library = ModuleLibrary::open(dir.path()).expect("opens");
         (dir, library)
     }
 
@@ -516,7 +529,7 @@ mod tests {
     }
 
     #[test]
-    fn the_shipped_manifest_reads() {
+    fn shipped_manifest_parses() {
         let manifest = Manifest::parse(MANIFEST).expect("reads");
         for module in ["virtio_net", "i6300esb", "softdog", "i2c_i801"] {
             assert!(manifest.modules.iter().any(|name| name == module), "{module}");

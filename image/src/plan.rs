@@ -31,7 +31,7 @@ use kodo_sealed::slot::{Signer, signer};
 
 use crate::artefact::{self, BootNic, BootPort, BootSerial, BootWitness};
 use crate::error::{Error, Result};
-use crate::file::{File, placed};
+use crate::file::{File, place_files};
 use crate::{ports, root};
 
 /// The cluster as the image builder needs it.
@@ -89,14 +89,14 @@ impl Plan {
     }
 
     /// The kernel's command line for one node, or for all.
-    pub(crate) fn append(&self, node: Option<&str>) -> String {
+    pub(crate) fn command_line(&self, node: Option<&str>) -> String {
         // An initramfs that holds the keys must not be served to other machines.
-        artefact::append(node, &self.image, self.starts_others && !self.enrolled)
+        artefact::kernel_command_line(node, &self.image, self.starts_others && !self.enrolled)
     }
 
     /// The same for machines that boot over the network.
-    pub(crate) fn network_append(&self) -> String {
-        artefact::append(None, &self.image, self.starts_others)
+    pub(crate) fn network_command_line(&self) -> String {
+        artefact::kernel_command_line(None, &self.image, self.starts_others)
     }
 
     /// Whether a heartbeat link uses a USB adapter.
@@ -151,13 +151,13 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
             sealed.borrow_mut().push((path.to_owned(), content.clone()));
             return Ok(content);
         }
-        let carried = kodo_config::secrets::carried(secret, path);
+        let name_in_image = kodo_config::secrets::name_in_image(secret, path);
         let bytes = content.clone().into_bytes();
-        let file = File::private(&format!("etc/kodo/{carried}"), bytes, path);
+        let file = File::private(&format!("etc/kodo/{name_in_image}"), bytes, path);
         secrets.borrow_mut().push(file);
         Ok(content)
     };
-    let refuse = |mistakes: Vec<Diagnostic>| refused(&name, &mistakes);
+    let refuse = |mistakes: Vec<Diagnostic>| refusal(&name, &mistakes);
     let mut cluster = Cluster::parse(&name, &text, &loader).map_err(refuse)?;
     let (filters, remarks) = seccomp::filters(&cluster, &text, cluster_file).map_err(refuse)?;
     cluster.notes.extend(remarks);
@@ -167,9 +167,9 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
     for (path, text) in sealed.into_inner() {
         let bytes = kodo_sealed::seal_secret(&cluster.keys[0], &text)
             .map_err(|why| Error::new(format!("cannot seal {path}")).because(why))?;
-        let carried =
-            format!("etc/kodo/{}", kodo_config::secrets::carried(FileKind::Sealed, &path));
-        files.push(File::private(&carried, bytes, &path));
+        let name_in_image =
+            format!("etc/kodo/{}", kodo_config::secrets::name_in_image(FileKind::Sealed, &path));
+        files.push(File::private(&name_in_image, bytes, &path));
     }
     files.extend(crate::served::resolver(&cluster));
     let common = seccomp::compile(seccomp::COMMON)
@@ -197,7 +197,7 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
         files.push(File::private(&path, listing.to_bytes(), origin));
         if let ServiceKind::Builtin = service.kind {
             let target = format!("srv/{}", service.name);
-            files.extend(placed(served, directory, &target));
+            files.extend(place_files(served, directory, &target));
         }
     }
     let vips = cluster.vip_addresses().map(ToString::to_string);
@@ -242,7 +242,7 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
     Ok((plan, notes))
 }
 
-fn refused(name: &str, mistakes: &[Diagnostic]) -> Error {
+fn refusal(name: &str, mistakes: &[Diagnostic]) -> Error {
     let errors = mistakes.iter().filter(|mistake| mistake.severity == Severity::Error);
     let text: Vec<String> = errors.map(ToString::to_string).collect();
     Error::new(format!("{name} is refused"))
@@ -250,10 +250,11 @@ fn refused(name: &str, mistakes: &[Diagnostic]) -> Error {
         .next("correct the file; no image was built")
 }
 
+/// Describes the hardware of the node at this position.
 fn machine(cluster: &Cluster, node: usize) -> Machine {
     let own = &cluster.nodes[node];
     let (nics, ports) = ports::describe(&own.nics);
-    let lines = own.serial.iter().enumerate().map(|(port, line)| Line {
+    let lines = own.serial.iter().enumerate().map(|(port, line)| SerialLine {
         device: &line.device,
         baud: line.baud,
         peer: other_end(cluster, End { node, port }),
@@ -277,7 +278,7 @@ fn machine(cluster: &Cluster, node: usize) -> Machine {
 }
 
 /// A heartbeat line from the view of one node.
-struct Line<'a> {
+struct SerialLine<'a> {
     device: &'a str,
     baud: u32,
     peer: Option<&'a str>,
@@ -293,8 +294,8 @@ fn other_end(cluster: &Cluster, end: End) -> Option<&str> {
 }
 
 /// ttyS0, ttyS1, … up to the last one in use.
-fn serial_ports(lines: &[Line<'_>], console: Console) -> Vec<BootSerial> {
-    let number = |line: &Line<'_>| line.device.strip_prefix("ttyS")?.parse::<usize>().ok();
+fn serial_ports(lines: &[SerialLine<'_>], console: Console) -> Vec<BootSerial> {
+    let number = |line: &SerialLine<'_>| line.device.strip_prefix("ttyS")?.parse::<usize>().ok();
     let last = lines.iter().filter_map(number).fold(usize::from(console.port), usize::max);
     let port = |port: usize| {
         let line = lines.iter().find(|line| number(line) == Some(port));
@@ -322,11 +323,11 @@ mod tests {
     #[test]
     fn serial_ports_are_counted_from_the_console() {
         let roles = |lines: &[(&'static str, u32)]| -> Vec<String> {
-            let lines = lines.iter().map(|&(device, baud)| Line { device, baud, peer: None });
+            let lines = lines.iter().map(|&(device, baud)| SerialLine { device, baud, peer: None });
             let ports = serial_ports(&lines.collect::<Vec<_>>(), Console::default()).into_iter();
             ports.map(|port| format!("{}{}", port.role, port.baud.unwrap_or_default())).collect()
         };
-        let line = Line { device: "ttyS0", baud: 115_200, peer: None };
+        let line = SerialLine { device: "ttyS0", baud: 115_200, peer: None };
         let swapped = serial_ports(&[line], Console { port: 1, baud: 9600 });
         let swapped: Vec<_> = swapped.iter().map(|port| (port.role.as_str(), port.baud)).collect();
         assert_eq!(swapped, [("heartbeat", None), ("console", Some(9600))]);
@@ -343,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn the_examples_tell_where_each_line_leads() {
+    fn serial_ports_of_the_examples_name_their_peers() {
         let peers = |name: &str| -> Vec<Option<String>> {
             let (plan, _) = load(&example(name)).expect("accepted");
             let nodes = plan.nodes.into_iter();
@@ -371,12 +372,12 @@ mod tests {
         write(&file, text.as_bytes()).expect("cluster file");
         write(&dir.path().join("w.key"), secret.as_bytes()).expect("key");
         let (plan, _) = load(&file).expect("accepted");
-        let carried: Vec<_> = plan
+        let name_in_image: Vec<_> = plan
             .files
             .iter()
             .filter(|file| String::from_utf8_lossy(&file.content).contains(secret))
             .collect();
-        let [only] = carried[..] else { panic!("{carried:?}") };
+        let [only] = name_in_image[..] else { panic!("{name_in_image:?}") };
         assert_eq!((only.path.as_str(), only.mode), ("etc/kodo/witness", 0o600));
         assert!(!format!("{plan:?}").contains(secret));
     }
@@ -393,13 +394,13 @@ mod tests {
     }
 
     #[test]
-    fn a_service_brings_its_directory() {
+    fn files_of_a_service_are_placed_below_its_root() {
         let dir = tempfile::tempdir().expect("temporary directory");
         make_directory(&dir.path().join("css")).expect("css");
         write(&dir.path().join("css/a.css"), b"a").expect("file");
         write(&dir.path().join("index.html"), b"<p>").expect("file");
         let served = crate::selection::read_all(dir.path()).expect("reads");
-        let files: Vec<_> = placed(served, "site/", "srv/web").collect();
+        let files: Vec<_> = place_files(served, "site/", "srv/web").collect();
         let seen: Vec<_> =
             files.iter().map(|file| (file.path.as_str(), file.origin.as_str())).collect();
         assert_eq!(

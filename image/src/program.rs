@@ -12,7 +12,7 @@ use serde::Deserialize;
 use crate::cache::read;
 use crate::error::{Error, Result};
 use crate::progress::Progress;
-use crate::watched::watched;
+use crate::watched::run_watched;
 
 /// The source of the programs.
 #[derive(Clone, Debug)]
@@ -39,13 +39,13 @@ impl Programs {
     ) -> impl FnOnce(&mut dyn Progress) -> Result<Vec<Vec<u8>>> {
         let (build, embedded) = match self {
             Self::Checkout(workspace, effort) => {
-                (Some(Build::start(workspace, programs, *effort)), &[][..])
+                (Some(CargoBuild::start(workspace, programs, *effort)), &[][..])
             }
             Self::Carried(all) => (None, &all[..]),
         };
         move |progress| match build {
             Some(build) => build?.finish(progress)?.iter().map(|path| read(path)).collect(),
-            None => programs.iter().map(|program| carried(embedded, program)).collect(),
+            None => programs.iter().map(|program| embedded_program(embedded, program)).collect(),
         }
     }
 
@@ -53,7 +53,9 @@ impl Programs {
     pub fn command(&self, progress: &mut dyn Progress) -> Result<PathBuf> {
         match self {
             Self::Checkout(workspace, _) => {
-                Ok(Build::start(workspace, &[COMMAND], Effort::Quick)?.finish(progress)?.remove(0))
+                Ok(CargoBuild::start(workspace, &[COMMAND], Effort::Quick)?
+                    .finish(progress)?
+                    .remove(0))
             }
             Self::Carried(..) => std::env::current_exe()
                 .map_err(|error| Error::new("cannot find this program's file").because(error)),
@@ -62,7 +64,7 @@ impl Programs {
 }
 
 /// Picks a program from the embedded ones. `all` is in the order of `NODE`.
-fn carried(all: &[&[u8]], program: &Program) -> Result<Vec<u8>> {
+fn embedded_program(all: &[&[u8]], program: &Program) -> Result<Vec<u8>> {
     match NODE.iter().zip(all).find(|(known, _)| *known == program) {
         Some((_, bytes)) if !bytes.is_empty() => Ok(bytes.to_vec()),
         _ => Err(Error::new(format!("this kodo was built without {}", program.what))
@@ -72,34 +74,35 @@ fn carried(all: &[&[u8]], program: &Program) -> Result<Vec<u8>> {
 
 /// The fields of cargo's message about a finished crate that the progress display needs.
 #[derive(Deserialize)]
-struct Message {
+struct CargoMessage {
     reason: String,
     #[serde(default)]
-    target: Option<Target>,
+    target: Option<CargoTarget>,
 }
 
 #[derive(Deserialize)]
-struct Target {
+struct CargoTarget {
     name: String,
 }
 
 /// A running cargo. If this process exits first, cargo ends at its next message.
-struct Build {
+struct CargoBuild {
     what: String,
     results: Vec<PathBuf>,
     crates: Receiver<String>,
     cargo: JoinHandle<std::io::Result<(ExitStatus, String)>>,
 }
 
-impl Build {
-    fn start(workspace: &Path, programs: &[Program], effort: Effort) -> Result<Build> {
+impl CargoBuild {
+    fn start(workspace: &Path, programs: &[Program], effort: Effort) -> Result<CargoBuild> {
         let target = target_directory(workspace)?;
         let mut cargo = compile(workspace, programs, effort, &target);
         cargo.args(["--quiet", "--message-format", "json-render-diagnostics"]);
         let (finished, crates) = mpsc::channel();
         let cargo = std::thread::spawn(move || {
-            watched(&mut cargo, |line| {
-                if let Ok(Message { reason, target: Some(target) }) = serde_json::from_str(line)
+            run_watched(&mut cargo, |line| {
+                if let Ok(CargoMessage { reason, target: Some(target) }) =
+                    serde_json::from_str(line)
                     && reason == "compiler-artifact"
                 {
                     // Nobody listens after another step has failed.
@@ -108,7 +111,7 @@ impl Build {
             })
         });
         let what = programs.iter().map(|program| program.what).collect::<Vec<_>>().join(" and ");
-        Ok(Build {
+        Ok(CargoBuild {
             what,
             results: programs.iter().map(|program| compiled(program, effort, &target)).collect(),
             crates,
@@ -121,10 +124,10 @@ impl Build {
         progress.begin(&format!("compile {}", self.what), None);
         self.crates.iter().for_each(|name| progress.item(&name));
         let ended = self.cargo.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        let (status, words) =
+        let (status, stderr) =
             ended.map_err(|error| Error::new("cannot run cargo").because(error))?;
         if !status.success() {
-            return Err(Error::new(format!("cannot compile {}", self.what)).because(words).next(
+            return Err(Error::new(format!("cannot compile {}", self.what)).because(stderr).next(
                 "correct what the compiler names; a missing linker or libc is `apt-get install gcc libc6-dev`",
             ));
         }

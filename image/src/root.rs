@@ -39,7 +39,7 @@ pub use self::patterns::Patterns;
 use crate::apt::Repository;
 use crate::archive::{Entry, Node, Tree};
 use crate::error::{Error, Result};
-use crate::file::{File, placed};
+use crate::file::{File, place_files};
 use crate::progress::Progress;
 use crate::root::recipes::RequestLog;
 use crate::secrets::Secrets;
@@ -102,9 +102,9 @@ pub struct Built {
 pub fn wanted(cluster: &Cluster, base: &Path) -> Result<Vec<Wanted>> {
     let mut all = Vec::new();
     for service in &cluster.services {
-        let Some(wanted) = without_files(cluster, service, base) else { continue };
+        let Some(wanted) = wanted_without_files(cluster, service, base) else { continue };
         let directory = service.files.as_ref().filter(|_| wanted.root.layout.places.is_empty());
-        let files = placed(
+        let files = place_files(
             served::files(cluster, service, base)?.unwrap_or_default(),
             directory.map_or("files:", |name| name.get_ref()),
             wanted.root.files_at.as_deref().unwrap_or_default(),
@@ -116,7 +116,7 @@ pub fn wanted(cluster: &Cluster, base: &Path) -> Result<Vec<Wanted>> {
 }
 
 /// One of them, without its `files`. `None` if it has no root.
-fn without_files(cluster: &Cluster, service: &Service, base: &Path) -> Option<Wanted> {
+fn wanted_without_files(cluster: &Cluster, service: &Service, base: &Path) -> Option<Wanted> {
     let at = cluster.services.iter().position(|other| other.name == service.name)?;
     let mut generated: Vec<_> = served::resolver(cluster).into_iter().collect();
     if service.proxies_of.is_some() {
@@ -161,41 +161,46 @@ pub fn build(
     progress: &mut dyn Progress,
 ) -> Result<Built> {
     let of_service = |error: Error| error.within(&format!("service {}", wanted.name));
-    unnamed(wanted, repository, progress).map_err(of_service)
+    build_root(wanted, repository, progress).map_err(of_service)
 }
 
 /// Builds the root; errors do not name the service.
-fn unnamed(wanted: &Wanted, repository: &Repository, progress: &mut dyn Progress) -> Result<Built> {
+fn build_root(
+    wanted: &Wanted,
+    repository: &Repository,
+    progress: &mut dyn Progress,
+) -> Result<Built> {
     let root = &wanted.root;
     // Hash the inputs before the build, so that a file that is replaced meanwhile counts as changed
     // next time. An error is returned only at the end, because the build's own errors are clearer.
     let source = crate::deploy::source(root, &wanted.base);
-    let over = overlay(wanted)?;
-    let beside = beside(root, &wanted.probe);
+    let overlay_tree = overlay(wanted)?;
+    let beside = auxiliary_programs(root, &wanted.probe);
     let mut keep = root.keep.clone();
-    let brought = beside.iter().filter(|(_, path)| over.find(path).is_none());
-    keep.extend(brought.map(|(_, path)| (*path).to_owned()));
+    let from_origin = beside.iter().filter(|(_, path)| overlay_tree.find(path).is_none());
+    keep.extend(from_origin.map(|(_, path)| (*path).to_owned()));
+    // The files of the origin.
     let mut start = Start::default();
     let (mut tree, sources) = match root.origin.get_ref() {
         Origin::Debian(packages) => {
             let mut packages = packages.clone();
             recipes::fit_to_lock(root.recipe.as_ref(), &mut packages, &mut keep, repository);
             let keep = Patterns::new(&keep)?;
-            let asked = debian::Wanted {
+            let request = debian::Wanted {
                 packages: &packages,
                 whole: &root.layout.whole_packages,
                 keep: &keep,
                 command: root.command.as_deref().unwrap_or_default(),
-                overlay: &over,
+                overlay: &overlay_tree,
                 // Debian 12's restic has no exit statuses for its failures.
                 suite: wanted.is_backup.then_some(Suite::Trixie),
             };
-            debian::root(&asked, repository, progress)?
+            debian::root(&request, repository, progress)?
         }
         Origin::Program(program) => {
             progress.begin(&format!("gather what {program} needs"), None);
             let (tree, command, mut sources) =
-                inputs::program(&wanted.base, program, &keep, &wanted.secrets)?;
+                inputs::gather_program(&wanted.base, program, &keep, &wanted.secrets)?;
             progress.end(&crate::report::size(tree.size()));
             start.entrypoint = vec![command];
             sources.push(Source {
@@ -207,34 +212,36 @@ fn unnamed(wanted: &Wanted, repository: &Repository, progress: &mut dyn Progress
             (tree, sources)
         }
         Origin::Oci(file) => {
-            let mut image = inputs::container(&wanted.base, file, &wanted.secrets, progress)?;
-            for note in image.fit(wanted)? {
+            let mut image = inputs::read_container(&wanted.base, file, &wanted.secrets, progress)?;
+            for note in image.adapt_to(wanted)? {
                 progress.note(&format!("{file}: {note}"));
             }
             start = image.start;
             // The node makes it writable.
-            offer_mount_point(&mut image.tree, "/tmp");
+            try_create_mount_point(&mut image.tree, "/tmp");
             (image.tree, vec![image.source])
         }
     };
+    // Links, the overlay, and the mount points for the node.
     persistent::relocate(&mut tree, &root.layout)?;
-    lay_over(&mut tree, &over);
+    lay_over(&mut tree, &overlay_tree);
     for (from, to) in root.links.iter().filter(|(_, to)| wanted.is_mounted(to)) {
-        link(&mut tree, from, to)?;
+        add_link(&mut tree, from, to)?;
     }
     if let Some(agent) = &root.agent {
-        prepare(&mut tree, agent, &wanted.name, progress)?;
+        prepare_agent(&mut tree, agent, &wanted.name, progress)?;
     }
-    put(&mut tree, STARTER, 0o755, Vec::new(), OWN_PROGRAM)?;
+    put(&mut tree, STARTER, 0o755, Vec::new(), OWN_PROGRAM_ORIGIN)?;
     if wanted.is_backup {
-        link(&mut tree, backup::PROGRAM, STARTER)?;
+        add_link(&mut tree, backup::PROGRAM, STARTER)?;
     }
     let writable = root.writable.iter().map(String::as_str);
     let places = ["/dev", "/proc"].into_iter().chain(wanted.volume.as_deref());
     for place in places.chain(writable) {
-        mount_point(&mut tree, place)?;
+        create_mount_point(&mut tree, place)?;
     }
-    offer_mount_point(&mut tree, "/sys/fs/cgroup");
+    try_create_mount_point(&mut tree, "/sys/fs/cgroup");
+    // The user, and how the service is started.
     if let Some(user) = &root.user {
         let identity = identity::of_file(&tree, user).map_err(|why| {
             Error::new("cannot use `user`")
@@ -243,26 +250,31 @@ fn unnamed(wanted: &Wanted, repository: &Repository, progress: &mut dyn Progress
         })?;
         start.identity = Some(identity);
     }
-    system::complete(&mut tree, &over, wanted, start.identity.as_ref())?;
+    system::complete(&mut tree, &overlay_tree, wanted, start.identity.as_ref())?;
     start.environment.entry("HOME".into()).or_insert_with(|| system::home(wanted).into());
     let launch = root.launch(&start).map_err(|why| {
         let refused = Error::new("cannot start it").because(why);
         refused.next("add `command` to the service")
     })?;
+    // Every program that the cluster file names must be able to run.
     let on_volume = wanted.volume.iter().chain(root.layout.persistent.keys());
-    startable(&tree, &launch, &on_volume.filter(|_| root.agent.is_none()).collect::<Vec<_>>())?;
+    check_startable(
+        &tree,
+        &launch,
+        &on_volume.filter(|_| root.agent.is_none()).collect::<Vec<_>>(),
+    )?;
     let mut hooks: BTreeSet<_> = beside.iter().map(|(_, path)| (*path).to_owned()).collect();
-    for (word, path) in beside {
-        executable(&tree, path).map_err(|why| {
-            let refused = Error::new(format!("cannot run {path} for `{word}`")).because(why);
-            refused.next(format!("correct `{word}`; it is a path in the service's root"))
+    for (key, path) in beside {
+        check_executable(&tree, path).map_err(|why| {
+            let refused = Error::new(format!("cannot run {path} for `{key}`")).because(why);
+            refused.next(format!("correct `{key}`; it is a path in the service's root"))
         })?;
     }
     for Job { name, command, .. } in
         wanted.jobs.iter().filter(|job| !wanted.is_mounted(&job.command[0]))
     {
         let program = find_program(&tree, &launch, &command[0]).unwrap_or_default();
-        executable(&tree, &program).map_err(|why| {
+        check_executable(&tree, &program).map_err(|why| {
             Error::new(format!("cannot run {} for the job {name}", command[0]))
                 .because(why)
                 .next("correct its `command`, or add the program with `whole_packages` or `keep`")
@@ -290,7 +302,7 @@ impl Wanted {
 /// The absolute path of a program in the service's `PATH`.
 pub(crate) fn find_program(tree: &Tree, launch: &Launch, name: &str) -> Option<String> {
     let path = launch.environment.iter().find_map(|pair| pair.strip_prefix("PATH="))?;
-    container::looked_up(tree, name, path, &launch.directory)
+    container::find_in_path(tree, name, path, &launch.directory)
 }
 
 /// Refuses hooks that lack their interpreter or a library, and lists the links without a target.
@@ -303,7 +315,7 @@ fn check_references(
     let missing = closure::follow(tree, hooks, &[]).missing;
     if !missing.is_empty() {
         return Err(Error::new("the packages are not enough")
-            .because(format!("they lack {}", closure::told(&missing)))
+            .because(format!("they lack {}", closure::describe_missing(&missing)))
             .next("add the packages that have these to `debian`; /bin/sh is in dash"));
     }
     let dangling = tree.entries().filter_map(|(path, entry)| match &entry.node {
@@ -312,7 +324,7 @@ fn check_references(
         }
         _ => None,
     });
-    note_some(
+    note_list(
         progress,
         "links without a target; if one is needed, add its package, or supply the target in `files`",
         &dangling.collect(),
@@ -321,7 +333,7 @@ fn check_references(
 }
 
 /// Prints a note with `title` and the first of the `items`. Prints nothing if there are no items.
-fn note_some(progress: &mut dyn Progress, title: &str, items: &BTreeSet<String>) {
+fn note_list(progress: &mut dyn Progress, title: &str, items: &BTreeSet<String>) {
     const SHOWN: usize = 20;
     let more = (items.len() > SHOWN).then(|| format!("and {} more", items.len() - SHOWN));
     let lines = items.iter().take(SHOWN).chain(&more);
@@ -333,12 +345,12 @@ fn note_some(progress: &mut dyn Progress, title: &str, items: &BTreeSet<String>)
 /// The files on top of the origin: links, the recipe's overlay, the service's own files.
 fn overlay(wanted: &Wanted) -> Result<Tree> {
     let root = &wanted.root;
-    let mut over = Tree::default();
+    let mut overlay_tree = Tree::default();
     for file in &wanted.generated {
-        put(&mut over, &file.path, file.mode, file.content.clone(), &file.origin)?;
+        put(&mut overlay_tree, &file.path, file.mode, file.content.clone(), &file.origin)?;
     }
     for (from, to) in root.links.iter().filter(|(_, to)| !wanted.is_mounted(to)) {
-        link(&mut over, &root.layout.stored_at(from), to)?;
+        add_link(&mut overlay_tree, &root.layout.stored_at(from), to)?;
     }
     if let Some(recipe) = &root.recipe {
         let files = recipes::overlay(
@@ -349,23 +361,23 @@ fn overlay(wanted: &Wanted) -> Result<Tree> {
             if wanted.request_log { RequestLog::On } else { RequestLog::Off },
         )?;
         if let Recipe::Directory(_) = recipe {
-            inputs::search_overlay(&files, &wanted.secrets)?;
+            inputs::refuse_secrets_in_overlay(&files, &wanted.secrets)?;
         }
         let mut stored = Tree::default();
         for (path, entry) in files.entries() {
             stored.insert(&root.layout.stored_at(&format!("/{path}"))[1..], entry.clone());
         }
-        lay_over(&mut over, &stored);
+        lay_over(&mut overlay_tree, &stored);
     }
     for file in &wanted.files {
-        put(&mut over, &file.path, file.mode, file.content.clone(), &file.origin)?;
+        put(&mut overlay_tree, &file.path, file.mode, file.content.clone(), &file.origin)?;
     }
-    Ok(over)
+    Ok(overlay_tree)
 }
 
 /// Copies a tree's files over those of another.
-pub(crate) fn lay_over(tree: &mut Tree, over: &Tree) {
-    for (path, entry) in over.entries() {
+pub(crate) fn lay_over(tree: &mut Tree, overlay_tree: &Tree) {
+    for (path, entry) in overlay_tree.entries() {
         if entry.node == Node::Directory {
             continue;
         }
@@ -373,12 +385,12 @@ pub(crate) fn lay_over(tree: &mut Tree, over: &Tree) {
         for (end, _) in path.match_indices('/') {
             let above = &path[..end];
             if !tree.is_directory(above)
-                && let Some(blocked) = tree.settle(above)
+                && let Some(blocked) = tree.insertion_path(above)
             {
                 tree.remove(&blocked);
             }
         }
-        if let Some(at) = tree.settle(path) {
+        if let Some(at) = tree.insertion_path(path) {
             tree.remove(&at);
             tree.insert(&at, entry.clone());
         }
@@ -395,8 +407,9 @@ pub(crate) fn put(
     origin: &str,
 ) -> Result<()> {
     let path = path.trim_start_matches('/');
-    let refused = || blocked(&format!("put {origin} at /{path}"), "choose another place");
-    let at = tree.settle(path).ok_or_else(refused)?;
+    let refused =
+        || blocked_path_error(&format!("put {origin} at /{path}"), "choose another place");
+    let at = tree.insertion_path(path).ok_or_else(refused)?;
     let mut id = IdHasher::new(mode);
     id.update(&content);
     let modified = modified(&id.finish());
@@ -407,38 +420,38 @@ pub(crate) fn put(
 }
 
 /// Creates a link between two paths of a root.
-fn link(tree: &mut Tree, from: &str, to: &str) -> Result<()> {
-    let refused = || blocked(&format!("make the link {from}"), "correct `links`");
-    let at = tree.settle(from.trim_start_matches('/')).ok_or_else(refused)?;
+fn add_link(tree: &mut Tree, from: &str, to: &str) -> Result<()> {
+    let refused = || blocked_path_error(&format!("make the link {from}"), "correct `links`");
+    let at = tree.insertion_path(from.trim_start_matches('/')).ok_or_else(refused)?;
     tree.remove(&at);
     tree.symlink(&at, to, "links");
     Ok(())
 }
 
-fn blocked(what: &str, next: &str) -> Error {
+fn blocked_path_error(what: &str, next: &str) -> Error {
     let why = "a file stands where a directory is needed";
     Error::new(format!("cannot {what}")).because(why).next(next)
 }
 
 /// Creates the mount points for the node's program, which runs resource agents, under all its
 /// names. Checks the agent if it is a plain script.
-fn prepare(
+fn prepare_agent(
     tree: &mut Tree,
     agent: &Agent,
     service: &str,
     progress: &mut dyn Progress,
 ) -> Result<()> {
-    put(tree, AGENT_RUNNER, 0o755, Vec::new(), OWN_PROGRAM)?;
+    put(tree, AGENT_RUNNER, 0o755, Vec::new(), OWN_PROGRAM_ORIGIN)?;
     for name in Agent::SCORE {
         // The link replaces Pacemaker's own program of this name.
-        link(tree, name, AGENT_RUNNER)?;
+        add_link(tree, name, AGENT_RUNNER)?;
     }
     if matches!(agent.provider, Provider::Ocf(_)) {
         return Ok(());
     }
     let program = agent.program();
-    script::answers(tree, &program)?;
-    let lacks = script::lacks(tree, &program).into_iter().collect::<Vec<_>>().join(", ");
+    script::require_status_action(tree, &program)?;
+    let lacks = script::missing_files(tree, &program).into_iter().collect::<Vec<_>>().join(", ");
     if !lacks.is_empty() {
         progress.note(&format!("{program} names what the root of {service} lacks: {lacks}; what it needs goes into `keep`"));
     }
@@ -447,7 +460,7 @@ fn prepare(
 
 /// Creates a mount point. The node resolves links from its own root, not from the service's, so the
 /// path must not contain any.
-fn mount_point(tree: &mut Tree, place: &str) -> Result<()> {
+fn create_mount_point(tree: &mut Tree, place: &str) -> Result<()> {
     let path = place.trim_start_matches('/');
     let (why, next) = match tree.resolve(path).map(|found| found.path) {
         Some(there) if there != path => {
@@ -456,7 +469,7 @@ fn mount_point(tree: &mut Tree, place: &str) -> Result<()> {
         }
         Some(_) if tree.is_directory(path) => return Ok(()),
         Some(_) => ("it is a file".into(), "name its directory".into()),
-        None if tree.settle(path).as_deref() == Some(path) && tree.get(path).is_none() => {
+        None if tree.insertion_path(path).as_deref() == Some(path) && tree.get(path).is_none() => {
             tree.directory(path, 0o755);
             return Ok(());
         }
@@ -470,15 +483,15 @@ fn mount_point(tree: &mut Tree, place: &str) -> Result<()> {
 }
 
 /// Creates a mount point that a service can do without, unless a file or link is in its way.
-fn offer_mount_point(tree: &mut Tree, place: &str) {
-    let _ = mount_point(tree, place);
+fn try_create_mount_point(tree: &mut Tree, place: &str) {
+    let _ = create_mount_point(tree, place);
 }
 
 /// The node mounts its own program over this file.
-const OWN_PROGRAM: &str = "the node's own program";
+const OWN_PROGRAM_ORIGIN: &str = "the node's own program";
 
 /// The programs that run beside a service, each with its key in the cluster file.
-fn beside<'a>(root: &'a Root, probe: &'a ProbeKind) -> Vec<(&'static str, &'a str)> {
+fn auxiliary_programs<'a>(root: &'a Root, probe: &'a ProbeKind) -> Vec<(&'static str, &'a str)> {
     let command = match probe {
         ProbeKind::Exec(command) => command.first(),
         _ => None,
@@ -488,12 +501,12 @@ fn beside<'a>(root: &'a Root, probe: &'a ProbeKind) -> Vec<(&'static str, &'a st
         ("before_stop", root.before_stop.first()),
         ("command", command),
     ];
-    let named = |(word, path): (_, Option<&'a String>)| Some((word, path?.as_str()));
+    let named = |(key, path): (_, Option<&'a String>)| Some((key, path?.as_str()));
     all.into_iter().filter_map(named).collect()
 }
 
 /// Whether a program exists and is executable; otherwise the reason.
-fn executable(tree: &Tree, path: &str) -> Result<(), &'static str> {
+fn check_executable(tree: &Tree, path: &str) -> Result<(), &'static str> {
     let Some((_, entry)) = tree.find(path) else {
         return Err("it is not in the root");
     };
@@ -505,7 +518,7 @@ fn executable(tree: &Tree, path: &str) -> Result<(), &'static str> {
 }
 
 /// Checks the started program and its working directory. The node creates one below `on_volume`.
-fn startable(tree: &Tree, launch: &Launch, on_volume: &[&String]) -> Result<()> {
+fn check_startable(tree: &Tree, launch: &Launch, on_volume: &[&String]) -> Result<()> {
     let command = &launch.command;
     let is = |kind: &Provider| command.starts_with(&format!("{}/", kind.directory()));
     let next = if command.starts_with(Agent::ROOT) {
@@ -518,7 +531,7 @@ fn startable(tree: &Tree, launch: &Launch, on_volume: &[&String]) -> Result<()> 
         "correct `command`; it is a path in the service's root"
     };
     let refused = |why: &str| Error::new(format!("cannot start {command}")).because(why);
-    executable(tree, command).map_err(|why| refused(why).next(next))?;
+    check_executable(tree, command).map_err(|why| refused(why).next(next))?;
     let directory = &launch.directory;
     let is_created = on_volume.iter().any(|path| Path::new(directory).starts_with(path));
     if directory == "/" || is_created || tree.is_directory(directory) {
@@ -531,7 +544,7 @@ fn startable(tree: &Tree, launch: &Launch, on_volume: &[&String]) -> Result<()> 
 
 /// A root with a merged `/usr`, as in Debian since version 12. Packages and programs may use either
 /// path for the same file.
-pub(crate) fn merged() -> Tree {
+pub(crate) fn merged_usr_root() -> Tree {
     let mut tree = Tree::default();
     for name in ["bin", "lib", "lib64", "sbin"] {
         tree.directory(&format!("usr/{name}"), 0o755);

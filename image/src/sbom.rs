@@ -83,8 +83,8 @@ pub(crate) fn of(
     let sources = roots.iter().flat_map(|root| &root.sources);
     let all: BTreeSet<&Source> = sources.chain(others).chain([&kernel]).collect();
     for source in all {
-        let id = id(source);
-        let locator = locator(source, used);
+        let id = spdx_id(source);
+        let locator = package_url(source, used);
         let version = source.version.as_deref();
         let sha256 = source.sha256.as_deref();
         packages.push(package(&id, &source.name, version, sha256, locator));
@@ -96,7 +96,7 @@ pub(crate) fn of(
     add_crates(has_program, &mut packages, &mut relations);
     document(
         &format!("kodo-{cluster}"),
-        &format!("urn:kodo:image:{}", content(trees)),
+        &format!("urn:kodo:image:{}", content_hash(trees)),
         &packages,
         &relations,
     )
@@ -157,7 +157,7 @@ fn relation(from: &str, kind: &str, to: &str) -> Value {
 }
 
 /// An SPDX id: only letters, digits, dots and dashes are allowed.
-fn id(source: &Source) -> String {
+fn spdx_id(source: &Source) -> String {
     let plain = |text: &str| -> String {
         text.replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "-")
     };
@@ -173,7 +173,7 @@ fn id(source: &Source) -> String {
 
 /// The package URL, if there is one for this kind of source. Scanners need `distro` and `upstream`
 /// to find a Debian package's advisories.
-fn locator(source: &Source, used: &[Package]) -> Option<String> {
+fn package_url(source: &Source, used: &[Package]) -> Option<String> {
     let version = source.version.as_ref()?.replace('%', "%25");
     let version = version.replace('+', "%2B").replace(':', "%3A");
     let name = source.name.replace('+', "%2B");
@@ -190,7 +190,7 @@ fn locator(source: &Source, used: &[Package]) -> Option<String> {
 }
 
 /// Hash of the image's whole content.
-fn content(trees: &[&Tree]) -> String {
+fn content_hash(trees: &[&Tree]) -> String {
     let mut hash = Sha256::new();
     for (path, entry) in trees.iter().flat_map(|tree| tree.entries()) {
         hash.update(format!("{path}\0{:o}\0{:?}\0", entry.mode, entry.owner));
@@ -208,26 +208,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_and_locators_keep_to_their_alphabets() {
+    fn ids_and_package_urls_use_only_allowed_characters() {
         let source = |version: &str| Source {
             name: "libstdc++6".into(),
             version: Some(version.into()),
             sha256: None,
             kind: SourceKind::Debian,
         };
-        let one = id(&source("1:12.2+a~b"));
-        let two = id(&source("1:12.2+a-b"));
+        let one = spdx_id(&source("1:12.2+a~b"));
+        let two = spdx_id(&source("1:12.2+a-b"));
         assert_ne!(one, two);
         let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-');
         assert!(one.strip_prefix("SPDXRef-").expect("prefix").chars().all(legal), "{one}");
         assert_eq!(
-            locator(&source("1:12.2+a~b"), &[]).expect("a package"),
+            package_url(&source("1:12.2+a~b"), &[]).expect("a package"),
             "pkg:deb/debian/libstdc%2B%2B6@1%3A12.2%2Ba~b?arch=amd64"
         );
         let name = "libc6".into();
         let upstream = "glibc".into();
         let package = Package { name, upstream, suite: Some(Suite::Trixie), ..Package::default() };
-        let locator = locator(&package.source(), &[package]).expect("a package");
+        let locator = package_url(&package.source(), &[package]).expect("a package");
         assert!(locator.ends_with("?arch=amd64&distro=debian-13&upstream=glibc"), "{locator}");
     }
 }

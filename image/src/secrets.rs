@@ -13,7 +13,7 @@ use std::path::Path;
 
 use kodo_config::cluster::{Cluster, Service, ServiceKind, Tls, Token};
 use kodo_config::secrets::{OPERATOR_TOKEN, hex, sha256};
-use kodo_packing::Packing;
+use kodo_packing::Compression;
 use kodo_settings::Secret;
 use kodo_settings::admin::TokenRole;
 use memchr::memmem;
@@ -23,22 +23,22 @@ use crate::initramfs;
 
 /// A larger file is searched only for the first kind. A key with a long chain of certificates has
 /// some 10 kB.
-const SMALL: usize = 256 << 10;
+const SMALL_FILE_BYTES: usize = 256 << 10;
 /// A shorter password may be an ordinary word, so it counts only if it is the whole file.
-const DISTINCTIVE: usize = 16;
+const DISTINCTIVE_LENGTH: usize = 16;
 /// The length of the tokens that `kodo` creates, which is less than that of a key.
-const TOKEN: usize = 40;
+const TOKEN_LENGTH: usize = 40;
 
 /// A secret, and its name in messages.
 #[derive(Clone, Debug)]
-struct Known {
+struct NamedSecret {
     name: String,
     value: Secret,
 }
 
-impl Known {
-    fn new(name: impl Into<String>, value: &str) -> Known {
-        Known { name: name.into(), value: value.into() }
+impl NamedSecret {
+    fn new(name: impl Into<String>, value: &str) -> NamedSecret {
+        NamedSecret { name: name.into(), value: value.into() }
     }
 }
 
@@ -46,13 +46,13 @@ impl Known {
 #[derive(Clone, Debug)]
 pub(crate) struct Secrets {
     /// In hexadecimal digits.
-    keys: Vec<Known>,
+    keys: Vec<NamedSecret>,
     tokens: Vec<Token>,
     /// Distinctive parts of the other secrets of the first kind.
-    parts: Vec<Known>,
+    parts: Vec<NamedSecret>,
     /// The contents of which the service must have no copy.
-    files: Vec<Known>,
-    all: Vec<Known>,
+    files: Vec<NamedSecret>,
+    all: Vec<NamedSecret>,
     /// The service's web server executes PHP scripts.
     runs_scripts: bool,
 }
@@ -89,24 +89,30 @@ impl Secrets {
     /// `base` is the cluster file's directory.
     pub(crate) fn of(cluster: &Cluster, service: &Service, base: &Path) -> Secrets {
         let read = |path: &Path| kodo_config::text::read(path).ok();
-        let own_keys = cluster.keys.iter().map(|key| Known::new("the cluster key", &hex(&key.0)));
+        let own_keys =
+            cluster.keys.iter().map(|key| NamedSecret::new("the cluster key", &hex(&key.0)));
         let witness_key = cluster
             .witness
             .iter()
-            .map(|witness| Known::new("the witness's key", &hex(&witness.key.0)));
+            .map(|witness| NamedSecret::new("the witness's key", &hex(&witness.key.0)));
 
         let mut parts = Vec::new();
         for path in private_keys(cluster) {
             let text = read(&base.join(&path)).unwrap_or_default();
             let name = format!("the private key of {path}");
-            parts.extend(private_key_data(&text).map(|line| Known::new(name, line)));
+            parts.extend(private_key_data(&text).map(|line| NamedSecret::new(name, line)));
         }
         let mut files = Vec::new();
         for node in &cluster.nodes {
             for fence in &node.fences {
                 let password = fence.password.expose();
-                let known = Known::new(format!("the BMC password of {}", node.name), password);
-                if password.len() >= DISTINCTIVE { &mut parts } else { &mut files }.push(known);
+                let known =
+                    NamedSecret::new(format!("the BMC password of {}", node.name), password);
+                if password.len() >= DISTINCTIVE_LENGTH {
+                    parts.push(known);
+                } else {
+                    files.push(known);
+                }
             }
         }
         // Services may share their variables.
@@ -115,11 +121,14 @@ impl Secrets {
         for path in named.chain([OPERATOR_TOKEN]) {
             let Some(text) = read(&base.join(path)) else { continue };
             if own.as_deref().map(str::trim) != Some(text.trim()) {
-                files.push(Known::new(format!("a copy of {path}"), text.trim()));
+                files.push(NamedSecret::new(format!("a copy of {path}"), text.trim()));
             }
         }
-        let mut all: Vec<Known> =
-            cluster.secrets().into_iter().map(|(name, value)| Known { name, value }).collect();
+        let mut all: Vec<NamedSecret> = cluster
+            .secrets()
+            .into_iter()
+            .map(|(name, value)| NamedSecret { name, value })
+            .collect();
         for list in [&mut files, &mut all] {
             list.retain(|known| !known.value.expose().is_empty());
         }
@@ -135,25 +144,26 @@ impl Secrets {
 
     /// Searches a file that clients cannot download.
     pub(crate) fn find(&self, content: &[u8]) -> Option<Finding> {
-        self.in_any_file(content).map(Finding::Given)
+        self.find_forbidden(content).map(Finding::Given)
     }
 
     /// Searches the file `path`, which clients can download.
     pub(crate) fn find_published(&self, path: &str, content: &[u8]) -> Option<Finding> {
-        let in_page = || self.in_page(path, &small_text(content)?);
-        self.in_any_file(content).or_else(in_page).map(Finding::Published)
+        let in_page = || self.find_in_page(path, &small_text(content)?);
+        self.find_forbidden(content).or_else(in_page).map(Finding::Published)
     }
 
-    fn in_any_file(&self, content: &[u8]) -> Option<String> {
+    /// The name of a secret in `content` that no file of the service may have.
+    fn find_forbidden(&self, content: &[u8]) -> Option<String> {
         if let Some(image) = initramfs::of_any(content)
-            && let Some(secret) = image.values().find_map(|file| self.contained(file))
+            && let Some(secret) = image.values().find_map(|file| self.find_embedded(file))
         {
             return Some(format!("a boot image with {secret}"));
         }
-        if let Some(secret) = decompressed(content).and_then(|plain| self.contained(&plain)) {
+        if let Some(secret) = decompressed(content).and_then(|plain| self.find_embedded(&plain)) {
             return Some(secret);
         }
-        let Some(text) = small_text(content) else { return self.contained(content) };
+        let Some(text) = small_text(content) else { return self.find_embedded(content) };
         let whole = text.trim();
         let first_line = whole.lines().next().unwrap_or_default().trim();
         let copy = || self.files.iter().find(|known| known.value.expose() == whole);
@@ -163,29 +173,30 @@ impl Secrets {
             let known = self.all.iter().find(|known| text.contains(known.value.expose()));
             known.filter(|_| is_cluster_file(&text))
         };
-        self.contained(text.as_bytes())
+        self.find_embedded(text.as_bytes())
             .or_else(token)
             .or_else(|| copy().or_else(in_cluster_file).map(|known| known.name.clone()))
     }
 
-    /// A secret of the first kind.
-    fn contained(&self, content: &[u8]) -> Option<String> {
+    /// The name of a key, an operator's token or a BMC password that occurs anywhere in `content`.
+    fn find_embedded(&self, content: &[u8]) -> Option<String> {
         let in_word = |word: &str| {
             let lower = word.to_ascii_lowercase();
             match self.keys.iter().find(|key| lower.contains(key.value.expose())) {
                 Some(key) => Some(key.name.clone()),
-                None if word.len() == TOKEN => self.operators_token(word),
+                None if word.len() == TOKEN_LENGTH => self.operators_token(word),
                 None => None,
             }
         };
         let is_there =
-            |known: &&Known| memmem::find(content, known.value.expose().as_bytes()).is_some();
+            |known: &&NamedSecret| memmem::find(content, known.value.expose().as_bytes()).is_some();
         hex_words(content)
             .find_map(in_word)
             .or_else(|| self.parts.iter().find(is_there).map(|known| known.name.clone()))
     }
 
-    /// A viewer's token is for monitoring, which may be a service.
+    /// The name of this token, if it is an operator's. A viewer's token is for monitoring, which
+    /// may be a service.
     fn operators_token(&self, word: &str) -> Option<String> {
         self.token(word).filter(|token| token.role == TokenRole::Operator).map(token_name)
     }
@@ -195,16 +206,16 @@ impl Secrets {
         self.tokens.iter().find(|token| token.sha256 == hash)
     }
 
-    /// A secret of the last kind.
-    fn in_page(&self, path: &str, text: &str) -> Option<String> {
+    /// The name of any password, token or private key in a published file.
+    fn find_in_page(&self, path: &str, text: &str) -> Option<String> {
         if private_key_data(text).is_some() {
             return Some("a private key".to_owned());
         }
         // The server executes a PHP script instead of sending it, so clients do not see its
         // passwords.
         let is_script = self.runs_scripts && path.ends_with(".php") && text.starts_with("<?php");
-        let is_there = |known: &&Known| match known.value.expose() {
-            value if value.len() >= DISTINCTIVE && !is_script => text.contains(value),
+        let is_there = |known: &&NamedSecret| match known.value.expose() {
+            value if value.len() >= DISTINCTIVE_LENGTH && !is_script => text.contains(value),
             value => text.trim() == value,
         };
         let words = text.lines().take(1).map(str::trim).chain(hex_words(text.as_bytes()));
@@ -245,35 +256,38 @@ pub(crate) fn is_cluster_file(text: &str) -> bool {
 
 /// The first megabyte of a compressed file, such as a backup of the secrets.
 fn decompressed(content: &[u8]) -> Option<Vec<u8>> {
-    let packing = Packing::of(&mut &*content).ok().filter(|packing| *packing != Packing::None)?;
-    let stream = packing.open(content).ok()?;
+    let compression = Compression::of(&mut &*content)
+        .ok()
+        .filter(|compression| *compression != Compression::None)?;
+    let stream = compression.open(content).ok()?;
     let mut plain = Vec::new();
     // What precedes any damage is searched all the same.
-    let _ = stream.take(4 * SMALL as u64).read_to_end(&mut plain);
+    let _ = stream.take(4 * SMALL_FILE_BYTES as u64).read_to_end(&mut plain);
     Some(plain)
 }
 
 /// The text of a small file, however it is encoded.
 fn small_text(content: &[u8]) -> Option<String> {
     let decoded = || kodo_config::text::decode(content.to_vec());
-    (content.len() <= SMALL)
+    (content.len() <= SMALL_FILE_BYTES)
         .then(|| decoded().unwrap_or_else(|_| String::from_utf8_lossy(content).into_owned()))
 }
 
-/// The runs of at least [`TOKEN`] hexadecimal digits. Looks only at a few of the other bytes.
+/// The runs of at least [`TOKEN_LENGTH`] hexadecimal digits. Looks only at a few of the other
+/// bytes.
 fn hex_words(content: &[u8]) -> impl Iterator<Item = &str> {
-    let mut at = TOKEN - 1;
+    let mut at = TOKEN_LENGTH - 1;
     std::iter::from_fn(move || {
         while at < content.len() {
             if !content[at].is_ascii_hexdigit() {
-                at += TOKEN;
+                at += TOKEN_LENGTH;
                 continue;
             }
             let before = content[..at].iter().rev().take_while(|byte| byte.is_ascii_hexdigit());
             let after = content[at..].iter().take_while(|byte| byte.is_ascii_hexdigit());
             let word = at - before.count()..at + after.count();
-            at = word.end + TOKEN;
-            if word.len() >= TOKEN {
+            at = word.end + TOKEN_LENGTH;
+            if word.len() >= TOKEN_LENGTH {
                 return str::from_utf8(&content[word]).ok();
             }
         }
@@ -335,7 +349,7 @@ mod tests {
 
     #[test]
     fn cluster_key_is_found_at_every_offset_of_a_file_of_any_size() {
-        for offset in (0..2 * TOKEN).chain([2 * SMALL]) {
+        for offset in (0..2 * TOKEN_LENGTH).chain([2 * SMALL_FILE_BYTES]) {
             for padding in ["x", "0"] {
                 let content = padding.repeat(offset) + "CLUSTER";
                 let found = search("recipe = \"haproxy\"", "notes", &content);
@@ -346,8 +360,8 @@ mod tests {
 
     #[test]
     fn words_of_a_tokens_length_are_found_at_every_offset() {
-        let token = "a".repeat(TOKEN);
-        for offset in 0..2 * TOKEN {
+        let token = "a".repeat(TOKEN_LENGTH);
+        for offset in 0..2 * TOKEN_LENGTH {
             let content = format!("{} {token} {token} {}", "x".repeat(offset), &token[1..]);
             assert_eq!(hex_words(content.as_bytes()).collect::<Vec<_>>(), [&token, &token]);
         }

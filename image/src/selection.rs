@@ -14,7 +14,7 @@ use ignore::gitignore::{Gitignore, GitignoreBuilder};
 use kodo_config::cluster::{Cluster, Service};
 use kodo_config::files::File;
 
-use self::own::Own;
+use self::own::ExcludedPaths;
 use crate::error::{Error, Result};
 use crate::limits;
 
@@ -25,14 +25,14 @@ const BYTECODE: &str = "__pycache__";
 
 /// A file of this host.
 #[derive(Debug)]
-pub(crate) struct Found {
+pub(crate) struct HostFile {
     pub(crate) source: PathBuf,
     /// Its path among the service's files.
     pub(crate) path: String,
     mode: u32,
 }
 
-impl Found {
+impl HostFile {
     pub(crate) fn read(&self) -> Result<File> {
         let content = fs::read(&self.source).map_err(|why| unreadable(&self.source, &why))?;
         Ok(File { path: self.path.clone(), mode: self.mode, content })
@@ -43,7 +43,7 @@ impl Found {
 #[derive(Debug, Default)]
 pub(crate) struct Selection {
     /// In the order in which they were added.
-    pub(crate) found: Vec<Found>,
+    pub(crate) found: Vec<HostFile>,
     /// The files and directories that were left out.
     pub(crate) left_out: Vec<PathBuf>,
     /// Links that lead out of their source, each with its target.
@@ -63,7 +63,7 @@ struct Walk<'a> {
     /// The source, without links.
     top: PathBuf,
     /// `None` if nothing is left out.
-    own: Option<Own>,
+    own: Option<ExcludedPaths>,
     /// The ignore files that apply, the innermost last.
     ignores: Vec<Gitignore>,
 }
@@ -88,20 +88,21 @@ impl Selection {
     ) -> Result<()> {
         let source: PathBuf = base.join(source).components().collect();
         let mut walk = Walk::new(self, &source)?;
-        let base = real(&Path::new(".").join(base))?;
+        let base = canonical(&Path::new(".").join(base))?;
         let above = walk.top.ancestors().skip(1).take_while(|above| above.starts_with(&base));
         for directory in above {
             walk.ignores.splice(..0, ignore_file(directory)?);
         }
-        walk.own = Some(Own::of(cluster, service, &base, &walk.top));
+        walk.own = Some(ExcludedPaths::of(cluster, service, &base, &walk.top));
         walk.selection.has_cluster_file |= base.starts_with(&walk.top);
         let first = walk.selection.found.len();
         walk.start(&source, path)?;
         // A cluster file can name secrets that the walk has passed before.
         let Walk { own, top, .. } = walk;
-        let is_own = |found: &mut Found| {
+        let is_own = |found: &mut HostFile| {
             let inside = found.source.strip_prefix(&source).unwrap_or(&found.source);
-            own.as_ref().is_some_and(|own| found.source != source && own.names(&top.join(inside)))
+            own.as_ref()
+                .is_some_and(|own| found.source != source && own.is_listed(&top.join(inside)))
         };
         self.left_out.extend(self.found.extract_if(first.., is_own).map(|found| found.source));
         Ok(())
@@ -109,7 +110,7 @@ impl Selection {
 
     /// Reads the files, in the order of their paths. A later file replaces one with the same path.
     /// `check` gets each file's content.
-    pub(crate) fn read(self, check: impl Fn(&Found, &[u8]) -> Result<()>) -> Result<Vec<File>> {
+    pub(crate) fn read(self, check: impl Fn(&HostFile, &[u8]) -> Result<()>) -> Result<Vec<File>> {
         if let Some(missing) = self.missing {
             return Err(missing);
         }
@@ -145,7 +146,7 @@ impl Selection {
 
 impl<'a> Walk<'a> {
     fn new(selection: &'a mut Selection, source: &Path) -> Result<Walk<'a>> {
-        Ok(Walk { selection, top: real(source)?, own: None, ignores: Vec::new() })
+        Ok(Walk { selection, top: canonical(source)?, own: None, ignores: Vec::new() })
     }
 
     fn start(&mut self, source: &Path, path: &str) -> Result<()> {
@@ -164,7 +165,7 @@ impl<'a> Walk<'a> {
         self.selection.count(source, metadata)?;
         if metadata.is_file() && !path.is_empty() {
             let mode = 0o644 | (metadata.permissions().mode() & 0o111);
-            self.selection.found.push(Found { source: source.into(), path: path.into(), mode });
+            self.selection.found.push(HostFile { source: source.into(), path: path.into(), mode });
             return Ok(());
         }
         if !metadata.is_dir() && !metadata.is_file() {
@@ -192,7 +193,7 @@ impl<'a> Walk<'a> {
         let is_link = entry.file_type().is_ok_and(|kind| kind.is_symlink());
         let metadata = if is_link { fs::metadata(&source) } else { entry.metadata() };
         let is_directory = metadata.as_ref().is_ok_and(Metadata::is_dir);
-        let is_own = self.own.as_mut().is_some_and(|own| own.recognises(place, is_directory));
+        let is_own = self.own.as_mut().is_some_and(|own| own.check_excluded(place, is_directory));
         if is_own || self.is_ignored(place, is_directory) {
             self.selection.left_out.push(source);
             return Ok(());
@@ -206,11 +207,12 @@ impl<'a> Walk<'a> {
             Err(why) => return Err(unreadable(&source, &why)),
         };
         if is_link {
-            let target = real(&source)?;
+            let target = canonical(&source)?;
             let shared =
                 target.iter().zip(&self.top).take_while(|(one, other)| one == other).count();
             let mut further = target.iter().skip(shared);
-            if self.own.is_some() && further.any(|name| own::ALWAYS.iter().any(|own| name == *own))
+            if self.own.is_some()
+                && further.any(|name| own::ALWAYS_EXCLUDED.iter().any(|own| name == *own))
             {
                 self.selection.left_out.push(source);
                 return Ok(());
@@ -257,7 +259,7 @@ pub(crate) fn shown(path: &Path) -> String {
     path.strip_prefix(".").unwrap_or(path).display().to_string()
 }
 
-fn real(path: &Path) -> Result<PathBuf> {
+fn canonical(path: &Path) -> Result<PathBuf> {
     path.canonicalize().map_err(|why| unreadable(path, &why))
 }
 

@@ -11,18 +11,18 @@ use kodo_transport::tls::Identity;
 
 use crate::error::{Error, Result};
 use crate::secrets::{Secrets, is_published};
-use crate::selection::{self, Found, Selection};
+use crate::selection::{self, HostFile, Selection};
 
 /// The files of a service, in the order of their paths; `None` if it has none. `base` is the
 /// cluster file's directory. Fails if a file has a secret that the service must not get or publish.
 pub fn files(cluster: &Cluster, service: &Service, base: &Path) -> Result<Option<Vec<File>>> {
     if service.proxies_of.is_some() {
-        return generated(cluster, service, base).map(Some);
+        return generate_proxy_files(cluster, service, base).map(Some);
     }
     let read = || {
         let Some(selection) = select(cluster, service, base)? else { return Ok(None) };
         let secrets = Secrets::of(cluster, service, base);
-        selection.read(|found, content| search(&secrets, service, found, content)).map(Some)
+        selection.read(|found, content| refuse_secrets(&secrets, service, found, content)).map(Some)
     };
     read().map_err(|error: Error| error.within(&format!("service {}", service.name)))
 }
@@ -30,13 +30,13 @@ pub fn files(cluster: &Cluster, service: &Service, base: &Path) -> Result<Option
 /// Makes the checks of [`files`] with one file in memory at a time. Returns warnings.
 pub fn check(cluster: &Cluster, service: &Service, base: &Path) -> Result<Vec<String>> {
     if service.proxies_of.is_some() {
-        return generated(cluster, service, base).map(|_| Vec::new());
+        return generate_proxy_files(cluster, service, base).map(|_| Vec::new());
     }
     let check = || {
         let Some(selection) = select(cluster, service, base)? else { return Ok(Vec::new()) };
         let secrets = Secrets::of(cluster, service, base);
         for found in &selection.found {
-            search(&secrets, service, found, &found.read()?.content)?;
+            refuse_secrets(&secrets, service, found, &found.read()?.content)?;
         }
         let links = selection.outward_links.iter().map(|(link, target)| {
             format!("the link {link:?} leaves its directory: the service gets a copy of {target:?}")
@@ -73,7 +73,7 @@ pub fn remarks(cluster: &Cluster, base: &Path) -> Vec<String> {
                 lines.push(format!(
                     "{level}: service {}: {what}: {}{next}",
                     service.name,
-                    list(paths)
+                    list_paths(paths)
                 ));
             }
         }
@@ -90,7 +90,7 @@ fn is_archive(path: &str) -> bool {
 }
 
 /// The first of these paths, for a message.
-fn list(paths: &[PathBuf]) -> String {
+fn list_paths(paths: &[PathBuf]) -> String {
     const SHOWN: usize = 20;
     let name = |path: &PathBuf| {
         let slash = if path.is_dir() { "/" } else { "" };
@@ -125,7 +125,13 @@ pub(crate) fn select(
     Ok(Some(selection))
 }
 
-fn search(secrets: &Secrets, service: &Service, found: &Found, content: &[u8]) -> Result<()> {
+/// Fails if a file has a secret that the service must not get, or must not publish.
+fn refuse_secrets(
+    secrets: &Secrets,
+    service: &Service,
+    found: &HostFile,
+    content: &[u8],
+) -> Result<()> {
     let finding = if is_published(service, &found.path) {
         secrets.find_published(&found.path, content)
     } else {
@@ -135,7 +141,8 @@ fn search(secrets: &Secrets, service: &Service, found: &Found, content: &[u8]) -
     finding.map_or(Ok(()), |finding| Err(finding.refusal(&selection::shown(&found.source), remedy)))
 }
 
-fn generated(cluster: &Cluster, service: &Service, base: &Path) -> Result<Vec<File>> {
+/// Generates HAProxy's configuration and certificate files for a service's proxies.
+fn generate_proxy_files(cluster: &Cluster, service: &Service, base: &Path) -> Result<Vec<File>> {
     let file = |path: String, text: String| File { path, mode: 0o644, content: text.into_bytes() };
     let configuration = haproxy::configuration(
         &cluster.proxies_of(service).collect::<Vec<_>>(),
@@ -146,13 +153,13 @@ fn generated(cluster: &Cluster, service: &Service, base: &Path) -> Result<Vec<Fi
     let mut expiries = Vec::new();
     for proxy in cluster.proxies_of(service) {
         let of_proxy = |error: Error| error.within(&format!("proxy {}", proxy.name));
-        regexes(proxy).map_err(of_proxy)?;
+        check_regexes(proxy).map_err(of_proxy)?;
         for (path, _) in
             proxy.routes.iter().flat_map(|route| &route.servers).flat_map(|server| &server.verified)
         {
             let name = haproxy::authority(path);
             if files.iter().all(|file| file.path != name) {
-                files.push(file(name, authorities(&base.join(path)).map_err(of_proxy)?));
+                files.push(file(name, read_authorities(&base.join(path)).map_err(of_proxy)?));
             }
         }
         let mut list = String::new();
@@ -168,7 +175,7 @@ fn generated(cluster: &Cluster, service: &Service, base: &Path) -> Result<Vec<Fi
     files.extend(
         expiries.into_iter().min().map(|(_, pem)| file(haproxy::EXPIRES_FIRST.into(), pem)),
     );
-    let text = haproxy::described(&configuration, Listing::of(&files).digest);
+    let text = haproxy::with_description(&configuration, Listing::of(&files).digest);
     files[0].content = text.into_bytes();
     files.sort_unstable_by(|one, other| one.path.cmp(&other.path));
     Ok(files)
@@ -201,8 +208,8 @@ pub(crate) fn certificate(path: &Path) -> Result<Identity> {
     }
 }
 
-/// A wrong regular expression would keep HAProxy from starting.
-fn regexes(proxy: &Proxy) -> Result<()> {
+/// Checks a proxy's regular expressions. A wrong one would keep HAProxy from starting.
+fn check_regexes(proxy: &Proxy) -> Result<()> {
     for regex in proxy.routes.iter().flat_map(kodo_config::cluster::ProxyRoute::regexes) {
         regex_lite::Regex::new(regex).map_err(|why| {
             Error::new(format!("cannot use the regular expression {regex:?}"))
@@ -214,7 +221,7 @@ fn regexes(proxy: &Proxy) -> Result<()> {
 }
 
 /// Reads a server's `ca_file`.
-fn authorities(path: &Path) -> Result<String> {
+fn read_authorities(path: &Path) -> Result<String> {
     let text = kodo_config::text::read(path).map_err(|why| Error::file("read", path, &why))?;
     let refusal = || {
         Error::file("use", path, &"it has no certificate in PEM format").next("correct `ca_file`")

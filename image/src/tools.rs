@@ -25,7 +25,8 @@ fn bird_filter() -> Result<Vec<u8>> {
         .program)
 }
 
-/// Those that the cluster needs, and the packages that they are from.
+/// Builds the tree of the programs that the cluster needs, and lists their packages. `None` if it
+/// needs no program.
 pub(crate) fn tree(
     plan: &Plan,
     repository: &Repository,

@@ -7,53 +7,53 @@ pub(crate) const SMART: &str = "smartmontools";
 pub(crate) const SMARTCTL: &str = "/usr/sbin/smartctl";
 
 /// Something that some volumes need.
-struct Part {
+struct Requirement {
     needed_by: fn(&Volume) -> bool,
     modules: &'static [&'static str],
     packages: &'static [&'static str],
     programs: &'static [&'static str],
 }
 
-const PARTS: [Part; 5] = [
-    Part {
+const REQUIREMENTS: [Requirement; 5] = [
+    Requirement {
         needed_by: |volume| volume.partition().is_some(),
         modules: &["crc32c_generic", "dm_snapshot"],
         packages: &[SMART],
         programs: &[SMARTCTL],
     },
-    Part {
+    Requirement {
         needed_by: Volume::is_mirrored,
         modules: &["drbd"],
         packages: &["drbd-utils"],
         programs: &["/usr/lib/drbd/drbdsetup-84", "/usr/sbin/drbdmeta"],
     },
-    Part {
+    Requirement {
         needed_by: Volume::is_shared,
         modules: &["lpfc", "qla2xxx"],
         packages: &[],
         programs: &[],
     },
-    Part {
-        needed_by: |volume| has(volume, FileSystem::Ext4),
+    Requirement {
+        needed_by: |volume| has_file_system(volume, FileSystem::Ext4),
         modules: &["ext4"],
         packages: &["e2fsprogs"],
         programs: &["/usr/sbin/mke2fs", "/usr/sbin/e2fsck", "/usr/sbin/resize2fs"],
     },
-    Part {
-        needed_by: |volume| has(volume, FileSystem::Xfs),
+    Requirement {
+        needed_by: |volume| has_file_system(volume, FileSystem::Xfs),
         modules: &["xfs"],
         packages: &["xfsprogs"],
         programs: &["/usr/sbin/mkfs.xfs", "/usr/sbin/xfs_growfs", "/usr/sbin/xfs_repair"],
     },
 ];
 
-fn has(volume: &Volume, kind: FileSystem) -> bool {
+fn has_file_system(volume: &Volume, kind: FileSystem) -> bool {
     volume.partition().is_some_and(|partition| partition.file_system == kind)
 }
 
 /// One list of each part that these volumes need.
-fn needed(volumes: &[Volume], list: fn(&Part) -> &'static [&'static str]) -> Vec<String> {
-    let parts = PARTS.iter().filter(|part| volumes.iter().any(part.needed_by));
+fn needed(volumes: &[Volume], list: fn(&Requirement) -> &'static [&'static str]) -> Vec<String> {
+    let parts = REQUIREMENTS.iter().filter(|part| volumes.iter().any(part.needed_by));
     parts.flat_map(list).map(|name| (*name).to_owned()).collect()
 }
 

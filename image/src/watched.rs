@@ -5,22 +5,22 @@ use std::process::{Command, ExitStatus, Stdio};
 
 /// Runs `command` to its end. Calls `line` for each line of its standard output, and returns its
 /// standard error.
-pub(crate) fn watched(
+pub(crate) fn run_watched(
     command: &mut Command,
     mut line: impl FnMut(&str),
 ) -> Result<(ExitStatus, String)> {
     // A file, not a pipe: it is read only at the end, and a full pipe would block the command.
-    let mut words = tempfile::tempfile()?;
+    let mut stderr = tempfile::tempfile()?;
     let mut child =
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(words.try_clone()?).spawn()?;
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(stderr.try_clone()?).spawn()?;
     if let Some(stdout) = child.stdout.take() {
-        for said in BufReader::new(stdout).lines() {
-            line(&said?);
+        for output_line in BufReader::new(stdout).lines() {
+            line(&output_line?);
         }
     }
     let status = child.wait()?;
     let mut bytes = Vec::new();
-    words.rewind()?;
-    words.read_to_end(&mut bytes)?;
+    stderr.rewind()?;
+    stderr.read_to_end(&mut bytes)?;
     Ok((status, format!("\n{}", String::from_utf8_lossy(&bytes))))
 }

@@ -52,7 +52,7 @@ const FEATURES: [Feature; 13] = [
 const IMPOSSIBLE: [(Feature, Feature); 4] =
     [(Filter, TunedKernel), (Nat, TunedKernel), (Balancer, TunedKernel), (Volume, TunedKernel)];
 /// This host cannot test with these.
-const OF_THE_HOST: [&str; 2] = ["user namespace", "this host's kernel"];
+const HOST_LIMITATIONS: [&str; 2] = ["user namespace", "this host's kernel"];
 /// Far more than a suite needs.
 const ATTEMPTS: usize = 5000;
 
@@ -80,7 +80,7 @@ impl Generator<'_> {
     }
 
     /// A list with the first address, and with IPv6 the second one too.
-    fn both(&self, ipv4: &str, ipv6: &str) -> String {
+    fn address_list(&self, ipv4: &str, ipv6: &str) -> String {
         format!("{:?}", &[ipv4, ipv6][..=usize::from(self.has(Ipv6))])
     }
 
@@ -105,8 +105,8 @@ impl Generator<'_> {
         }
         let forward = self.has(Nat) || self.has(Balancer);
         let mac = format!("52:54:00:00:0{n}");
-        let outside = self.both(&format!("192.168.0.1{n}/24"), &format!("fd00::1{n}/64"));
-        let gateway = self.both("192.168.0.1", "fd00::1");
+        let outside = self.address_list(&format!("192.168.0.1{n}/24"), &format!("fd00::1{n}/64"));
+        let gateway = self.address_list("192.168.0.1", "fd00::1");
         put!(
             self,
             "[[node.nic]]\nrole = \"lan\"\naddress = {outside}\ngateway = {gateway}\nforward = {forward}"
@@ -116,7 +116,7 @@ impl Generator<'_> {
         } else {
             put!(self, "mac = \"{mac}:01\"");
         }
-        let inside = self.both(&format!("10.1.0.1{n}/24"), &format!("fd01::1{n}/64"));
+        let inside = self.address_list(&format!("10.1.0.1{n}/24"), &format!("fd01::1{n}/64"));
         put!(
             self,
             "[[node.nic]]\nrole = \"lan\"\nmac = \"{mac}:02\"\naddress = {inside}\nforward = {forward}"
@@ -134,12 +134,12 @@ impl Generator<'_> {
         put!(
             self,
             "[[vip]]\nname = \"outside\"\naddress = {}",
-            self.both("192.168.0.33/24", "fd00::33/64")
+            self.address_list("192.168.0.33/24", "fd00::33/64")
         );
         put!(
             self,
             "[[vip]]\nname = \"inside\"\naddress = {}",
-            self.both("10.1.0.1/24", "fd01::1/64")
+            self.address_list("10.1.0.1/24", "fd01::1/64")
         );
         let recipe = self.pick(&["nginx", "apache", "haproxy", "unbound"]);
         put!(self, "[[service]]\nname = \"own\"\nrecipe = \"{recipe}\"\nport = 8053");
@@ -156,7 +156,7 @@ impl Generator<'_> {
         let mut members = vec!["web"];
         if self.has(Bgp) {
             put!(self, "[bgp]\nasn = {}", self.pick(&["65000", "65001", "4200000001"]));
-            let address = self.both("203.0.113.80/32", "2001:db8::80/128");
+            let address = self.address_list("203.0.113.80/32", "2001:db8::80/128");
             put!(self, "[[vip]]\nname = \"front\"\naddress = {address}\nrouted = true");
             members.push("front");
         }
@@ -262,11 +262,15 @@ impl Generator<'_> {
 
     fn rules(&mut self) {
         if self.has(Filter) {
-            put!(self, "[filter]\nadmin_from = {}", self.both("192.168.0.0/28", "fd00::/120"));
+            put!(
+                self,
+                "[filter]\nadmin_from = {}",
+                self.address_list("192.168.0.0/28", "fd00::/120")
+            );
             put!(
                 self,
                 "[[filter.allow]]\nfrom = {}\nudp = [53, \"50-60\"]\nprotocols = [\"esp\", 47]",
-                self.both("10.0.0.0/8", "::/0")
+                self.address_list("10.0.0.0/8", "::/0")
             );
         }
         if self.has(Filter) && self.has(Nat) {
@@ -281,6 +285,7 @@ impl Generator<'_> {
     }
 }
 
+/// All pairs of these features.
 fn pairs(features: &BTreeSet<Feature>) -> BTreeSet<(Feature, Feature)> {
     let with = |one: Feature| features.range(one..).skip(1).map(move |other| (one, *other));
     features.iter().copied().flat_map(with).collect()
@@ -298,7 +303,8 @@ fn verdict(home: &Path, text: &str, is_tuned: bool) -> Result<Vec<String>, Strin
     test().map(|userland| userland.untested).map_err(|error| error.to_string())
 }
 
-fn all_pairs_meet(suite: &str) {
+/// Tests random cluster files until each possible pair of features has been in one that passes.
+fn check_all_pairs(suite: &str) {
     let home = tempfile::tempdir().unwrap();
     let own = rcgen::generate_simple_self_signed(["example.org".to_owned()]).unwrap();
     std::fs::write(home.path().join("own.pem"), own.cert.pem() + &own.signing_key.serialize_pem())
@@ -321,7 +327,7 @@ fn all_pairs_meet(suite: &str) {
             Ok(untested)
                 if untested
                     .iter()
-                    .any(|why| OF_THE_HOST.iter().any(|words| why.contains(words))) =>
+                    .any(|why| HOST_LIMITATIONS.iter().any(|words| why.contains(words))) =>
             {
                 return kodo_tests_support::skip::skip(&untested[0]);
             }
@@ -356,11 +362,11 @@ fn all_pairs_meet(suite: &str) {
 #[test]
 #[ignore = "long, on Debian 12"]
 fn all_pairs_of_features_start_on_bookworm() {
-    all_pairs_meet("bookworm");
+    check_all_pairs("bookworm");
 }
 
 #[test]
 #[ignore = "needs apt and user namespaces"]
 fn all_pairs_of_features_start_on_trixie() {
-    all_pairs_meet("trixie");
+    check_all_pairs("trixie");
 }

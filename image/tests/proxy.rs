@@ -7,12 +7,13 @@ mod tcp;
 
 use site::{Site, eventually, servers};
 
+/// A `[[proxy.route]]` table with these keys, and a server for each letter of `names`.
 fn route(keys: &str, names: &str) -> String {
     format!("[[proxy.route]]\n{keys}\n{}", servers(names))
 }
 
 #[track_caller]
-fn has(answer: &str, line: &str) {
+fn assert_has_line(answer: &str, line: &str) {
     assert!(answer.lines().any(|own| own == line), "no {line:?} in\n{answer}");
 }
 
@@ -28,12 +29,12 @@ fn the_first_matching_route_is_used() {
         ]
         .concat(),
     );
-    assert_eq!(site.who("http://CDN.test:81/x.png", &[]), "a");
-    assert_eq!(site.who("http://img.test/deep/x", &[]), "c");
-    assert_eq!(site.who("/x.png?y", &[]), "b");
-    assert_eq!(site.who("/api/1", &["-H", "X-Version: BETA, 2"]), "c");
-    assert_eq!(site.who("/api/1", &[]), "503");
-    assert_eq!(site.who("http://ximg.test/xpng", &[]), "503");
+    assert_eq!(site.answered_by("http://CDN.test:81/x.png", &[]), "a");
+    assert_eq!(site.answered_by("http://img.test/deep/x", &[]), "c");
+    assert_eq!(site.answered_by("/x.png?y", &[]), "b");
+    assert_eq!(site.answered_by("/api/1", &["-H", "X-Version: BETA, 2"]), "c");
+    assert_eq!(site.answered_by("/api/1", &[]), "503");
+    assert_eq!(site.answered_by("http://ximg.test/xpng", &[]), "503");
 }
 
 #[test]
@@ -47,10 +48,10 @@ fn redirects_keep_the_path_unless_they_have_one() {
         ]
         .concat(),
     );
-    has(&site.curl("/a?q=1", &[]), "location: https://shop.test/a?q=1");
-    has(&site.curl("/b?q=1", &[]), "location: https://new.test/b?q=1");
-    has(&site.curl("/c", &[]), "location: https://new.test/50%25?$HOME#top");
-    assert_eq!([site.who("/a", &[]), site.who("/b", &[])], ["302", "308"]);
+    assert_has_line(&site.curl("/a?q=1", &[]), "location: https://shop.test/a?q=1");
+    assert_has_line(&site.curl("/b?q=1", &[]), "location: https://new.test/b?q=1");
+    assert_has_line(&site.curl("/c", &[]), "location: https://new.test/50%25?$HOME#top");
+    assert_eq!([site.answered_by("/a", &[]), site.answered_by("/b", &[])], ["302", "308"]);
 }
 
 #[test]
@@ -73,7 +74,7 @@ fn headers_are_set_and_removed_and_their_text_stays_text() {
         "x-forwarded-host: shop.test",
         "x-forwarded-port: 8000",
     ] {
-        has(&answer, line);
+        assert_has_line(&answer, line);
     }
 }
 
@@ -125,7 +126,7 @@ fn a_location_that_names_a_server_leads_to_the_proxy() {
         ("http://shop.test:9/x", "http://shop.test:9/x"),
     ] {
         let options = ["-k", "-H", &format!("X-Answer: Location: {sent}")];
-        has(&site.curl("https://shop.test/", &options), &format!("location: {got}"));
+        assert_has_line(&site.curl("https://shop.test/", &options), &format!("location: {got}"));
     }
 }
 
@@ -139,7 +140,7 @@ fn each_name_gets_its_certificate_and_http2() {
     for name in ["one.test", "two.test"] {
         let answer = site.curl(&format!("https://{name}/"), &["--cacert", &format!("{name}.pem")]);
         assert!(answer.starts_with("HTTP/2 200"), "{answer}");
-        has(&answer, "x-forwarded-proto: https");
+        assert_has_line(&answer, "x-forwarded-proto: https");
     }
     assert!(
         site.curl("https://two.test/", &["--cacert", "one.test.pem"]).starts_with("curl: (60)")
@@ -173,10 +174,10 @@ fn weights_health_checks_and_the_emergency_server() {
         route("emergency = \"192.168.0.99:8080\"", "a"),
         servers("b"),
     ));
-    let round = || (0..8).map(|_| site.who("/", &[])).collect::<String>();
+    let round = || (0..8).map(|_| site.answered_by("/", &[])).collect::<String>();
     assert_eq!(round().matches('a').count(), 6);
-    for (sick, left) in [(vec!['a'], "b"), (vec!['a', 'b'], "c"), (vec!['b'], "a")] {
-        *site.sick.lock().unwrap() = sick;
+    for (unhealthy, left) in [(vec!['a'], "b"), (vec!['a', 'b'], "c"), (vec!['b'], "a")] {
+        *site.unhealthy.lock().unwrap() = unhealthy;
         eventually(left, || round() == left.repeat(8));
     }
 }
@@ -187,9 +188,9 @@ fn sticky_client_uses_an_emergency_server_without_a_health_page_and_then_returns
     let keys = "emergency = \"192.168.0.99:8080\"\nsticky = \"20min\"";
     let probe = "[proxy.route.probe]\npath = \"/health\"\ninterval = \"100ms\"\n";
     let site = Site::with(&(route(keys, "a") + probe));
-    for (sick, server) in [(vec!['a', 'c'], "c"), (vec!['c'], "a")] {
-        *site.sick.lock().unwrap() = sick;
-        eventually(server, || site.who("/", &[]) == server);
+    for (unhealthy, server) in [(vec!['a', 'c'], "c"), (vec!['c'], "a")] {
+        *site.unhealthy.lock().unwrap() = unhealthy;
+        eventually(server, || site.answered_by("/", &[]) == server);
     }
 }
 
@@ -202,7 +203,8 @@ fn max_body_holds_for_a_streamed_http2_upload() {
         "certificates = [\"shop.test.pem\"]\nmax_body = \"1K\"\n{}",
         route("", "a")
     ));
-    let who = |options: &[&str]| site.who("https://shop.test/", &[&["-k"], options].concat());
+    let who =
+        |options: &[&str]| site.answered_by("https://shop.test/", &[&["-k"], options].concat());
     assert_eq!([who(&[]), who(&["-d", "small"])], ["a", "a"]);
     assert_eq!(who(&["-d", &"x".repeat(5000), "-H", "Content-Length:"]), "411");
 }
@@ -225,7 +227,7 @@ fn tls_server_gets_the_name_that_the_client_asked_for() {
     std::fs::write(path, text.replace(" check inter", " no-check inter")).unwrap();
     site.launch();
     assert_eq!(
-        [site.who("http://shop.test:81/", &[]), site.who("http://x.test/", &[])],
+        [site.answered_by("http://shop.test:81/", &[]), site.answered_by("http://x.test/", &[])],
         ["a", "503"]
     );
 }
@@ -244,7 +246,7 @@ fn each_kind_of_affinity_keeps_a_client_on_its_server() {
         let site = Site::with(&route(&format!("sticky = \"1min\"\nsticky_by = \"{by}\""), "ab"));
         let visit = |client: &str| {
             let option = option.replace('@', client);
-            site.who(&url.replace('@', client), &option.split(' ').collect::<Vec<_>>())
+            site.answered_by(&url.replace('@', client), &option.split(' ').collect::<Vec<_>>())
         };
         assert_eq!(["7", "7", "8", "8", "7", "7"].map(visit).concat(), "aabbaa", "{by}");
     }
@@ -254,9 +256,9 @@ fn each_kind_of_affinity_keeps_a_client_on_its_server() {
 #[ignore = "needs HAProxy"]
 fn a_cookie_is_learned_from_the_server_that_sets_it() {
     let site = Site::with(&route("sticky = \"1min\"\nsticky_by = \"cookie ID\"", "ab"));
-    let first = site.who("/", &["-H", "X-Answer: Set-Cookie: ID=42; Path=/"]);
-    assert_eq!(site.who("/", &["-b", "ID=42"]), first);
-    assert_ne!(site.who("/", &[]), first);
+    let first = site.answered_by("/", &["-H", "X-Answer: Set-Cookie: ID=42; Path=/"]);
+    assert_eq!(site.answered_by("/", &["-b", "ID=42"]), first);
+    assert_ne!(site.answered_by("/", &[]), first);
 }
 
 #[test]
@@ -267,18 +269,18 @@ fn limits_timeouts_and_strict_checks() {
         route("path = \"/silent\"\ntimeout = \"200ms\"", "a"),
         route("", "a")
     ));
-    assert_eq!(site.who("/", &["-X", "DELETE"]), "501");
-    assert_eq!(site.who("/", &["-d", &"x".repeat(1024)]), "a");
-    assert_eq!(site.who("/", &["-d", &"x".repeat(1025)]), "413");
-    assert_eq!(site.who("/", &["-d", "x", "-H", "Transfer-Encoding: chunked"]), "411");
-    assert_eq!(site.who(&format!("/{}", "x".repeat(39)), &[]), "a");
-    assert_eq!(site.who(&format!("/?{}", "x".repeat(39)), &[]), "414");
-    assert_eq!(site.who("/silent", &[]), "504");
-    assert_eq!(site.raw("GET / HTTP/1.1\r\nHost: a\r\n"), "408");
+    assert_eq!(site.answered_by("/", &["-X", "DELETE"]), "501");
+    assert_eq!(site.answered_by("/", &["-d", &"x".repeat(1024)]), "a");
+    assert_eq!(site.answered_by("/", &["-d", &"x".repeat(1025)]), "413");
+    assert_eq!(site.answered_by("/", &["-d", "x", "-H", "Transfer-Encoding: chunked"]), "411");
+    assert_eq!(site.answered_by(&format!("/{}", "x".repeat(39)), &[]), "a");
+    assert_eq!(site.answered_by(&format!("/?{}", "x".repeat(39)), &[]), "414");
+    assert_eq!(site.answered_by("/silent", &[]), "504");
+    assert_eq!(site.raw_status("GET / HTTP/1.1\r\nHost: a\r\n"), "408");
     for head in
         ["", "Host: a\r\nA B: c\r\n", "Host: a\r\nContent-Length: 1\r\nContent-Length: 2\r\n"]
     {
-        assert_eq!(site.raw(&format!("POST / HTTP/1.1\r\n{head}\r\n")), "400", "{head}");
+        assert_eq!(site.raw_status(&format!("POST / HTTP/1.1\r\n{head}\r\n")), "400", "{head}");
     }
-    assert_eq!(site.raw("GET / HTTP/1.0\r\n\r\n"), "200");
+    assert_eq!(site.raw_status("GET / HTTP/1.0\r\n\r\n"), "200");
 }

@@ -33,7 +33,7 @@ pub(crate) enum Claimant {
     /// Another node of the cluster.
     Member(Mac),
     /// A machine outside the cluster.
-    Stranger(Mac),
+    Foreign(Mac),
 }
 
 /// Position of a bound VIP in the announcement schedule, with the announcements left in a burst.
@@ -46,27 +46,28 @@ enum Phase {
 
 /// Announcements to send, in both forms.
 #[derive(Clone, Copy, Debug, Default)]
-struct Pending {
+struct PendingAnnouncements {
     requests: Selection,
     replies: Selection,
     queued_at: Now,
 }
 
-impl Pending {
+impl PendingAnnouncements {
     fn is_empty(&self) -> bool {
         self.requests.is_empty() && self.replies.is_empty()
     }
 }
 
-/// What the frames about a VIP need to know of its port.
+/// The addresses and the router flag of the port from which frames about a VIP are sent.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Sender {
+pub(crate) struct PortIdentity {
     pub(crate) mac: Mac,
     /// A static IPv6 address of the port.
     pub(crate) own: Option<Ipv6Addr>,
     pub(crate) router: bool,
 }
 
+/// One VIP on its port: its announcement schedule, and its search for conflicts.
 #[derive(Debug)]
 pub(crate) struct Vip {
     search: Search,
@@ -81,11 +82,11 @@ pub(crate) struct Vip {
     link: bool,
     /// When the next announcement is due.
     due: Option<Now>,
-    pending: Pending,
+    pending: PendingAnnouncements,
     conflict: Option<(usize, Mac)>,
     may_defend: bool,
-    announced: Option<Now>,
-    conflicted: Option<Now>,
+    announced_at: Option<Now>,
+    conflict_at: Option<Now>,
 }
 
 impl Vip {
@@ -101,22 +102,28 @@ impl Vip {
             bound_at: Now::ZERO,
             link: false,
             due: None,
-            pending: Pending::default(),
+            pending: PendingAnnouncements::default(),
             conflict: None,
             may_defend: false,
-            announced: None,
-            conflicted: None,
+            announced_at: None,
+            conflict_at: None,
         }
     }
 
     /// Sets whether the VIP may come to this node.
-    pub(crate) fn stand(&mut self, now: Now, standing: bool) {
-        let due = (self.link && !self.bound()).then_some(now);
-        self.search.stand(due, standing);
+    pub(crate) fn set_standing(&mut self, now: Now, standing: bool) {
+        let due = (self.link && !self.is_bound()).then_some(now);
+        self.search.set_standing(due, standing);
     }
 
     /// Changes the list of addresses. Those that stay keep their state.
-    pub(crate) fn relist(&mut self, now: Now, old: &[IpAddr], new: &[IpAddr], jitter: &mut Jitter) {
+    pub(crate) fn change_addresses(
+        &mut self,
+        now: Now,
+        old: &[IpAddr],
+        new: &[IpAddr],
+        jitter: &mut Jitter,
+    ) {
         let moved = |at: usize| new.binary_search(&old[at]).ok();
         let kept = self.held.moved(&moved);
         self.shrunk |= kept.len() < self.held.len();
@@ -124,7 +131,7 @@ impl Vip {
         self.pending.requests = self.pending.requests.moved(&moved);
         self.pending.replies = self.pending.replies.moved(&moved);
         self.conflict = None;
-        self.search.relist(now, (new.len(), &moved), self.bound(), jitter);
+        self.search.change_addresses(now, new.len(), &moved, self.is_bound(), jitter);
     }
 
     /// Makes newly added addresses usable without a search for conflicts. For routed VIPs, whose
@@ -133,9 +140,9 @@ impl Vip {
         self.search.trust_added();
     }
 
-    /// The addresses to bind now. They are the ones that are announced from then on.
+    /// Returns the addresses to bind now, and records them as the ones to announce.
     pub(crate) fn hold(&mut self) -> Selection {
-        let kept = if self.bound() { self.held } else { Selection::NONE };
+        let kept = if self.is_bound() { self.held } else { Selection::NONE };
         self.held = self.search.usable(kept);
         self.shrunk = false;
         self.held
@@ -152,18 +159,18 @@ impl Vip {
     }
 
     /// True from `announce` to `withdraw`.
-    pub(crate) fn bound(&self) -> bool {
+    pub(crate) fn is_bound(&self) -> bool {
         self.bound.is_some()
     }
 
     /// Whether it was bound so recently that a conflicting machine must have had it before.
-    pub(crate) fn young(&self, now: Now) -> bool {
-        self.bound() && now.saturating_sub(self.bound_at) < limits::YOUNG
+    pub(crate) fn is_recently_bound(&self, now: Now) -> bool {
+        self.is_bound() && now.saturating_sub(self.bound_at) < limits::YOUNG
     }
 
     /// A machine outside the cluster that answers for an address, as far as known.
-    pub(crate) fn stranger(&self) -> Option<(usize, Mac)> {
-        self.search.stranger()
+    pub(crate) fn foreign_host(&self) -> Option<(usize, Mac)> {
+        self.search.foreign_host()
     }
 
     /// Whether other machines answer for all addresses.
@@ -173,41 +180,41 @@ impl Vip {
 
     /// Starts a search, or confirms the result of one that is still valid.
     pub(crate) fn probe(&mut self, now: Now, jitter: &mut Jitter) {
-        if !self.bound() {
+        if !self.is_bound() {
             self.search.begin(now, jitter);
         }
     }
 
     /// Announces the VIP, which is bound here, from the start of the schedule.
     pub(crate) fn announce(&mut self, now: Now, jitter: &mut Jitter) {
-        if !self.bound() {
+        if !self.is_bound() {
             self.bound_at = now;
         }
         self.bound = Some(Phase::First(limits::BURST));
-        self.pending = Pending::default();
-        self.search.rest();
-        self.search.catch_up(now, jitter);
-        let spaced = self.announced.map_or(now, |at| at.saturating_add(limits::BURST_SPACING));
+        self.pending = PendingAnnouncements::default();
+        self.search.end_unless_needed();
+        self.search.search_added(now, jitter);
+        let spaced = self.announced_at.map_or(now, |at| at.saturating_add(limits::BURST_SPACING));
         self.due = self.link.then_some(spaced);
-        self.timer(now, jitter);
+        self.handle_timer(now, jitter);
     }
 
     /// Announces the VIP once, although it is not bound here. Leaves out the addresses of other
     /// machines, and gives way to frames that still wait.
-    pub(crate) fn remind(&mut self, now: Now) {
-        if self.link && !self.bound() && !self.has_frames() {
+    pub(crate) fn announce_unbound(&mut self, now: Now) {
+        if self.link && !self.is_bound() && !self.has_frames() {
             self.queue_announcement(now, self.search.usable(Selection::NONE));
         }
     }
 
     /// Stops all packets at once, except for a search after a conflict.
     pub(crate) fn withdraw(&mut self, now: Now) {
-        self.search.go_on(now, self.bound());
+        self.search.handle_withdrawal(now, self.is_bound());
         self.bound = None;
         self.due = None;
-        self.pending = Pending::default();
+        self.pending = PendingAnnouncements::default();
         self.conflict = None;
-        self.conflicted = None;
+        self.conflict_at = None;
         self.may_defend = false;
     }
 
@@ -216,62 +223,69 @@ impl Vip {
         self.may_defend = allowed;
     }
 
-    /// The port became usable or unusable. `anew` if it has another device now.
-    pub(crate) fn link(&mut self, now: Now, up: bool, anew: bool, jitter: &mut Jitter) {
-        let came = up && (anew || !self.link);
+    /// Handles a change of the port's link. `is_new_device` is true if the port has another device
+    /// now.
+    pub(crate) fn handle_link(
+        &mut self,
+        now: Now,
+        up: bool,
+        is_new_device: bool,
+        jitter: &mut Jitter,
+    ) {
+        let came_up = up && (is_new_device || !self.link);
         self.link = up;
         if !up {
-            self.pending = Pending::default();
+            self.pending = PendingAnnouncements::default();
             self.due = None;
             self.search.link_down();
-        } else if came {
-            self.search.link_up(now, self.bound(), jitter);
-            if self.bound() {
+        } else if came_up {
+            self.search.link_up(now, self.is_bound(), jitter);
+            if self.is_bound() {
                 self.announce(now, jitter);
             }
         }
     }
 
     /// Handles a packet from another machine that claims the address at this position.
-    pub(crate) fn claimed(&mut self, now: Now, at: usize, by: Claimant, jitter: &mut Jitter) {
+    pub(crate) fn handle_claim(&mut self, now: Now, at: usize, by: Claimant, jitter: &mut Jitter) {
         if !self.holds(at) {
-            return self.wanted(now, at, by, jitter);
+            return self.handle_query(now, at, by, jitter);
         }
-        let quiet =
-            self.conflicted.is_none_or(|at| now.saturating_sub(at) >= limits::DEFEND_INTERVAL);
-        if quiet {
-            self.conflicted = Some(now);
+        let is_interval_over =
+            self.conflict_at.is_none_or(|at| now.saturating_sub(at) >= limits::DEFEND_INTERVAL);
+        if is_interval_over {
+            self.conflict_at = Some(now);
             if self.may_defend && self.link {
                 self.queue_announcement(now, [at].into_iter().collect());
             }
         }
         match by {
-            Claimant::Stranger(mac) => {
-                self.search.heard(now, at, mac, jitter);
+            Claimant::Foreign(mac) => {
+                self.search.handle_foreign_claim(now, at, mac, jitter);
                 // The other machine had the address first. The rest of the list stays.
-                if self.young(now) && !self.is_blocked() {
+                if self.is_recently_bound(now) && !self.is_blocked() {
                     self.give_up(at);
                 }
             }
-            Claimant::Member(mac) if quiet => self.conflict = Some((at, mac)),
+            Claimant::Member(mac) if is_interval_over => self.conflict = Some((at, mac)),
             Claimant::Member(_) => {}
         }
     }
 
     /// Handles a packet from another machine that asks whether the address at this position is
     /// free. While it is bound, the kernel answers.
-    pub(crate) fn wanted(&mut self, now: Now, at: usize, by: Claimant, jitter: &mut Jitter) {
-        if let Claimant::Stranger(mac) = by
+    pub(crate) fn handle_query(&mut self, now: Now, at: usize, by: Claimant, jitter: &mut Jitter) {
+        if let Claimant::Foreign(mac) = by
             && !self.holds(at)
-            && !self.search.idle()
+            && !self.search.is_idle()
         {
-            self.search.heard(now, at, mac, jitter);
+            self.search.handle_foreign_claim(now, at, mac, jitter);
         }
     }
 
     /// Runs the timers of the search and of the announcements.
-    pub(crate) fn timer(&mut self, now: Now, jitter: &mut Jitter) {
-        self.search.timer(now, jitter);
+    pub(crate) fn handle_timer(&mut self, now: Now, jitter: &mut Jitter) {
+        self.search.handle_timer(now, jitter);
         let Some(phase) = self.bound else { return };
         if self.due.is_none_or(|due| due > now) || !self.pending.is_empty() {
             return;
@@ -288,7 +302,7 @@ impl Vip {
         self.queue_announcement(now, self.held);
         let starts = [Phase::First(limits::BURST), Phase::Second(limits::BURST), Phase::Slow];
         if starts.contains(&phase) {
-            self.search.ask(now);
+            self.search.queue_questions(now);
         }
         self.bound = Some(next);
         self.due = Some(now.saturating_add(wait));
@@ -307,11 +321,23 @@ impl Vip {
     }
 
     /// The next frame to send, if any. `addresses` is the VIP's list.
-    pub(crate) fn transmit(&mut self, now: Now, addresses: &[IpAddr], by: Sender) -> Option<Frame> {
-        self.announcement(now, addresses, by).or_else(|| self.question(now, addresses, by))
+    pub(crate) fn poll_transmit(
+        &mut self,
+        now: Now,
+        addresses: &[IpAddr],
+        by: PortIdentity,
+    ) -> Option<Frame> {
+        self.next_announcement(now, addresses, by)
+            .or_else(|| self.next_question(now, addresses, by))
     }
 
-    fn announcement(&mut self, now: Now, addresses: &[IpAddr], by: Sender) -> Option<Frame> {
+    /// Builds the next queued announcement. For IPv4, all requests go first, and then the replies.
+    fn next_announcement(
+        &mut self,
+        now: Now,
+        addresses: &[IpAddr],
+        by: PortIdentity,
+    ) -> Option<Frame> {
         let pending = &mut self.pending;
         let request = pending.requests.pop();
         let at = request.or_else(|| pending.replies.pop())?;
@@ -324,13 +350,16 @@ impl Vip {
             IpAddr::V6(address) => packet::advertise(by.mac, address, by.router),
         };
         if pending.is_empty() {
+            // The schedule does not count the time that the rate limit has cost.
             let waited = now.saturating_sub(pending.queued_at);
             self.due = self.due.map(|due| due.saturating_add(waited));
         }
         Some(frame)
     }
 
-    fn question(&mut self, now: Now, addresses: &[IpAddr], by: Sender) -> Option<Frame> {
+    /// Builds the next queued question of the search: a probe, or a solicitation from our own
+    /// address.
+    fn next_question(&mut self, now: Now, addresses: &[IpAddr], by: PortIdentity) -> Option<Frame> {
         loop {
             let at = self.search.take_question(now)?;
             let address = addresses[at];
@@ -360,9 +389,10 @@ impl Vip {
 
     /// Whether the address at this position is bound here.
     pub(crate) fn holds(&self, at: usize) -> bool {
-        self.bound() && self.held.contains(at)
+        self.is_bound() && self.held.contains(at)
     }
 
+    /// Stops announcing the address at this position, and marks the bound addresses as stale.
     fn give_up(&mut self, at: usize) {
         self.held.remove(at);
         self.pending.requests.remove(at);
@@ -378,7 +408,7 @@ impl Vip {
         while let Some(at) = addresses.pop() {
             self.pending.requests.insert(at);
         }
-        self.announced = Some(now);
+        self.announced_at = Some(now);
     }
 }
 

@@ -10,6 +10,7 @@ use crate::limits;
 use crate::packet::{self, Frame};
 use crate::types::{Mac, Now, Port};
 
+/// The next hop to one host, and the state of resolving its hardware address.
 #[derive(Debug)]
 pub(crate) struct NextHop {
     pub(crate) port: Port,
@@ -19,8 +20,8 @@ pub(crate) struct NextHop {
     pub(crate) link: bool,
     mac: Option<Mac>,
     /// When the address last proved right: a resolution, or an answer through this hop.
-    confirmed: Option<Now>,
-    asked: Option<Now>,
+    confirmed_at: Option<Now>,
+    asked_at: Option<Now>,
     /// A question for the address waits to be sent.
     question: bool,
 }
@@ -33,21 +34,22 @@ impl NextHop {
             route: Route::to(host, config),
             link: false,
             mac: None,
-            confirmed: None,
-            asked: None,
+            confirmed_at: None,
+            asked_at: None,
             question: false,
         }
     }
 
-    /// The port became usable or unusable. `anew` if it has another device now. Returns whether
-    /// the address must be resolved again, so that data that waits for it is outdated.
-    pub(crate) fn link(&mut self, up: bool, anew: bool) -> bool {
-        let reset = !up || anew || !self.link;
+    /// Handles a change of the port's link. `is_new_device` is true if the port has another device
+    /// now. Returns whether the address must be resolved again, so that data that waits for it is
+    /// outdated.
+    pub(crate) fn handle_link(&mut self, up: bool, is_new_device: bool) -> bool {
+        let reset = !up || is_new_device || !self.link;
         self.link = up;
         if reset {
             self.mac = None;
-            self.confirmed = None;
-            self.asked = None;
+            self.confirmed_at = None;
+            self.asked_at = None;
             self.question = false;
         }
         reset
@@ -63,34 +65,34 @@ impl NextHop {
         let ours = self.route.is_some_and(|route| route.hop == address);
         if ours && (replaces || self.mac.is_none_or(|known| known == mac)) {
             self.mac = Some(mac);
-            self.confirmed = Some(now);
+            self.confirmed_at = Some(now);
         }
     }
 
-    /// An answer came back through this hop.
-    pub(crate) fn works(&mut self, now: Now) {
-        self.confirmed = Some(now);
+    /// Records that an answer came back through this hop.
+    pub(crate) fn confirm(&mut self, now: Now) {
+        self.confirmed_at = Some(now);
     }
 
     /// Queues a question for the address, if one is due.
-    pub(crate) fn ask(&mut self, now: Now) {
-        let old =
+    pub(crate) fn resolve_if_due(&mut self, now: Now) {
+        let is_old =
             |at: Option<Now>| at.is_none_or(|at| now.saturating_sub(at) >= limits::ASK_INTERVAL);
-        if (self.mac.is_none() || old(self.confirmed)) && old(self.asked) {
-            self.ask_at_once(now);
+        if (self.mac.is_none() || is_old(self.confirmed_at)) && is_old(self.asked_at) {
+            self.resolve_now(now);
         }
     }
 
     /// Queues a question for the address.
-    pub(crate) fn ask_at_once(&mut self, now: Now) {
-        self.asked = Some(now);
+    pub(crate) fn resolve_now(&mut self, now: Now) {
+        self.asked_at = Some(now);
         self.question = true;
     }
 
     /// The queued question, from the port's hardware address.
     pub(crate) fn take_question(&mut self, mac: Mac) -> Option<Frame> {
         let Route { own, hop } = self.route?;
-        core::mem::take(&mut self.question).then(|| packet::ask(mac, own, hop))?
+        if core::mem::take(&mut self.question) { packet::ask(mac, own, hop) } else { None }
     }
 
     /// Our source address, and the hardware addresses of a packet to the host.
@@ -112,24 +114,25 @@ impl Route {
     /// or through the first gateway that is in such a network. `None` when there is no way. The
     /// host can then never answer.
     pub(crate) fn to(target: IpAddr, port: &PortConfig) -> Option<Route> {
-        let own = |hop: IpAddr| {
+        let source_for = |hop: IpAddr| {
             let addresses = port.addresses.iter();
             let near = addresses.clone().find(|prefix| prefix.contains(hop));
             // A link-local next hop is reachable on every port, whatever the port's networks.
             let any =
-                || addresses.clone().find(|prefix| link_local(hop) && prefix.address.is_ipv6());
+                || addresses.clone().find(|prefix| is_link_local(hop) && prefix.address.is_ipv6());
             near.or_else(any).map(|prefix| prefix.address)
         };
         let routes = port.routes.iter().filter(|(network, _)| network.contains(target));
+        // The first of these candidates for which the port has a source address.
         core::iter::once(target)
             .chain(routes.max_by_key(|(network, _)| network.len).map(|(_, via)| *via))
             .chain(port.gateways.iter().copied())
             .filter(|hop| hop.is_ipv4() == target.is_ipv4())
-            .find_map(|hop| own(hop).map(|own| Route { own, hop }))
+            .find_map(|hop| source_for(hop).map(|own| Route { own, hop }))
     }
 }
 
-fn link_local(address: IpAddr) -> bool {
+fn is_link_local(address: IpAddr) -> bool {
     matches!(address, IpAddr::V6(address) if address.is_unicast_link_local())
 }
 
@@ -156,24 +159,24 @@ mod tests {
     }
 
     fn asks(hop: &mut NextHop, ms: u64) -> bool {
-        hop.ask(at(ms));
+        hop.resolve_if_due(at(ms));
         hop.take_question(A).is_some()
     }
 
     #[test]
-    fn asks_once_a_second_until_it_knows() {
+    fn resolution_is_retried_once_a_second() {
         let mut hop = next_hop();
-        let asked = (0..3000).step_by(100).filter(|ms| asks(&mut hop, *ms)).count();
-        assert_eq!(asked, 3);
+        let questions = (0..3000).step_by(100).filter(|ms| asks(&mut hop, *ms)).count();
+        assert_eq!(questions, 3);
         hop.learn(at(3000), HOP, A, false);
         assert!(!asks(&mut hop, 3500));
     }
 
     #[test]
-    fn asks_again_when_nothing_comes_back_but_keeps_what_it_knew() {
+    fn silent_hop_is_resolved_again_and_keeps_its_address() {
         let mut hop = next_hop();
         hop.learn(at(0), HOP, A, true);
-        hop.works(at(5000));
+        hop.confirm(at(5000));
         assert!(!asks(&mut hop, 5999));
         assert!(asks(&mut hop, 6000));
         assert_eq!(hop.mac, Some(A));

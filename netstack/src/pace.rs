@@ -6,7 +6,7 @@ use crate::types::Now;
 
 /// Allows a batch of frames in each period.
 #[derive(Debug)]
-pub(crate) struct Pace {
+pub(crate) struct RateLimiter {
     batch: u32,
     period: Now,
     left: u32,
@@ -14,11 +14,16 @@ pub(crate) struct Pace {
     ends_at: Now,
 }
 
-impl Pace {
+impl RateLimiter {
     /// For this many frames a second.
-    pub(crate) fn new(rate: u32) -> Pace {
+    pub(crate) fn new(rate: u32) -> RateLimiter {
         let batch = (rate / limits::BATCHES).max(1);
-        Pace { batch, period: Now::from_secs(batch.into()) / rate, left: 0, ends_at: Now::ZERO }
+        RateLimiter {
+            batch,
+            period: Now::from_secs(batch.into()) / rate,
+            left: 0,
+            ends_at: Now::ZERO,
+        }
     }
 
     /// When the next frame may be sent.

@@ -216,7 +216,7 @@ fn parse_ipv4(body: &[u8]) -> Result<Packet<'_>, Malformed> {
     }
 }
 
-fn parse_ipv6(body: &[u8], station: Mac) -> Result<Packet<'_>, Malformed> {
+fn parse_ipv6(body: &[u8], frame_source: Mac) -> Result<Packet<'_>, Malformed> {
     let ip = Ipv6Packet::new_checked(body).map_err(|_| Malformed::Ip)?;
     let header = Ipv6Repr::parse(&ip).map_err(|_| Malformed::Ip)?;
     // Packets with extension headers are ignored: by default hosts send echo replies and NDP
@@ -243,7 +243,7 @@ fn parse_ipv6(body: &[u8], station: Mac) -> Result<Packet<'_>, Malformed> {
             seq: seq_no,
             data,
         })),
-        Ok(Icmpv6Repr::Ndisc(message)) => parse_ndp(&header, message, station),
+        Ok(Icmpv6Repr::Ndisc(message)) => parse_ndp(&header, message, frame_source),
         _ => Err(Malformed::Icmp),
     }
 }
@@ -264,7 +264,7 @@ fn parse_udp(
 fn parse_ndp(
     header: &Ipv6Repr,
     message: NdiscRepr<'_>,
-    station: Mac,
+    frame_source: Mac,
 ) -> Result<Packet<'static>, Malformed> {
     if header.hop_limit != NDP_HOPS {
         return Err(Malformed::Ndp);
@@ -277,7 +277,7 @@ fn parse_ndp(
             }
             let mac = match lladdr {
                 Some(raw) => raw.as_bytes().try_into().map(Mac).map_err(|_| Malformed::Ndp)?,
-                None => station,
+                None => frame_source,
             };
             if !mac.is_station() {
                 return Err(Malformed::Ndp);
@@ -295,7 +295,7 @@ fn parse_ndp(
             if lladdr.is_some() || header.dst_addr != solicited_node(header.dst_addr) {
                 return Err(Malformed::Ndp);
             }
-            Ok(Packet::Query { address: target_addr.into(), mac: station })
+            Ok(Packet::Query { address: target_addr.into(), mac: frame_source })
         }
         _ => Ok(Packet::Other),
     }
@@ -306,7 +306,7 @@ fn parse_ndp(
 pub fn query(mac: Mac, address: IpAddr) -> Frame {
     match address {
         IpAddr::V4(address) => {
-            arp(mac, ArpOperation::Request, Ipv4Addr::UNSPECIFIED, Mac([0; 6]), address)
+            arp_frame(mac, ArpOperation::Request, Ipv4Addr::UNSPECIFIED, Mac([0; 6]), address)
         }
         IpAddr::V6(address) => solicit(mac, Ipv6Addr::UNSPECIFIED, address),
     }
@@ -317,7 +317,7 @@ pub fn query(mac: Mac, address: IpAddr) -> Frame {
 pub fn ask(mac: Mac, own: IpAddr, address: IpAddr) -> Option<Frame> {
     match (own, address) {
         (IpAddr::V4(own), IpAddr::V4(address)) => {
-            Some(arp(mac, ArpOperation::Request, own, Mac([0; 6]), address))
+            Some(arp_frame(mac, ArpOperation::Request, own, Mac([0; 6]), address))
         }
         (IpAddr::V6(own), IpAddr::V6(address)) => Some(solicit(mac, own, address)),
         _ => None,
@@ -326,23 +326,23 @@ pub fn ask(mac: Mac, own: IpAddr, address: IpAddr) -> Option<Frame> {
 
 /// An ARP announcement: a request for our own address (RFC 5227, 2.3).
 pub fn announce_request(mac: Mac, address: Ipv4Addr) -> Frame {
-    arp(mac, ArpOperation::Request, address, Mac([0; 6]), address)
+    arp_frame(mac, ArpOperation::Request, address, Mac([0; 6]), address)
 }
 
 /// An ARP announcement in reply form, for hosts that learn from replies only.
 pub fn announce_reply(mac: Mac, address: Ipv4Addr) -> Frame {
-    arp(mac, ArpOperation::Reply, address, mac, address)
+    arp_frame(mac, ArpOperation::Reply, address, mac, address)
 }
 
 /// An unsolicited neighbour advertisement (RFC 4861, 7.2.6) that replaces earlier ones. It goes to
-/// all nodes, routers included (RFC 9131). A `router` must say that it is one, or hosts drop their
+/// all nodes, routers included (RFC 9131). A `router` must set the router flag, or hosts drop their
 /// routes through the address (RFC 4861, 7.2.5).
 pub fn advertise(mac: Mac, address: Ipv6Addr, router: bool) -> Frame {
     let mut flags = NdiscNeighborFlags::OVERRIDE;
     flags.set(NdiscNeighborFlags::ROUTER, router);
     let message =
-        NdiscRepr::NeighborAdvert { flags, target_addr: address, lladdr: Some(hardware(mac)) };
-    ndp(mac, address, ALL_NODES, message)
+        NdiscRepr::NeighborAdvert { flags, target_addr: address, lladdr: Some(raw_address(mac)) };
+    ndp_frame(mac, address, ALL_NODES, message)
 }
 
 /// An echo request. `None` when the two addresses are of different families.
@@ -361,7 +361,7 @@ pub fn echo_request(
                 let checks = ChecksumCapabilities::default();
                 message.emit(&mut Icmpv4Packet::new_unchecked(body), &checks);
             };
-            Some(ip(macs, addresses, (IpProtocol::Icmp, HOPS), len, emit))
+            Some(ip_frame(macs, addresses, (IpProtocol::Icmp, HOPS), len, emit))
         }
         (IpAddr::V6(source), IpAddr::V6(destination)) => {
             let message = Icmpv6Repr::EchoRequest { ident, seq_no, data };
@@ -395,12 +395,13 @@ pub fn datagram(
             &ChecksumCapabilities::default(),
         );
     };
-    Some(ip(macs, addresses, (IpProtocol::Udp, HOPS), len, emit))
+    Some(ip_frame(macs, addresses, (IpProtocol::Udp, HOPS), len, emit))
 }
 
 /// Marks an IP packet of this module as network control, which routers forward first.
 pub(crate) fn mark_network_control(frame: &mut Frame) {
     let body = &mut frame[HEADER..];
+    // The first four bits are the IP version.
     if body[0] >> 4 == 4 {
         let mut ip = Ipv4Packet::new_unchecked(body);
         ip.set_dscp(NETWORK_CONTROL);
@@ -410,7 +411,13 @@ pub(crate) fn mark_network_control(frame: &mut Frame) {
     }
 }
 
-fn arp(mac: Mac, operation: ArpOperation, own: Ipv4Addr, target: Mac, address: Ipv4Addr) -> Frame {
+fn arp_frame(
+    mac: Mac,
+    operation: ArpOperation,
+    own: Ipv4Addr,
+    target: Mac,
+    address: Ipv4Addr,
+) -> Frame {
     let message = ArpRepr::EthernetIpv4 {
         operation,
         source_hardware_addr: EthernetAddress(mac.0),
@@ -419,19 +426,19 @@ fn arp(mac: Mac, operation: ArpOperation, own: Ipv4Addr, target: Mac, address: I
         target_protocol_addr: address,
     };
     let macs = (mac, Mac::BROADCAST);
-    build(macs, EthernetProtocol::Arp, message.buffer_len(), |body| {
+    ethernet_frame(macs, EthernetProtocol::Arp, message.buffer_len(), |body| {
         message.emit(&mut ArpPacket::new_unchecked(body));
     })
 }
 
 fn solicit(mac: Mac, own: Ipv6Addr, address: Ipv6Addr) -> Frame {
     // RFC 4861, 4.3: the option must be absent when the source is unspecified.
-    let lladdr = (!own.is_unspecified()).then(|| hardware(mac));
+    let lladdr = (!own.is_unspecified()).then(|| raw_address(mac));
     let message = NdiscRepr::NeighborSolicit { target_addr: address, lladdr };
-    ndp(mac, own, solicited_node(address), message)
+    ndp_frame(mac, own, solicited_node(address), message)
 }
 
-fn ndp(mac: Mac, own: Ipv6Addr, group: Ipv6Addr, message: NdiscRepr<'_>) -> Frame {
+fn ndp_frame(mac: Mac, own: Ipv6Addr, group: Ipv6Addr, message: NdiscRepr<'_>) -> Frame {
     let macs = (mac, group_mac(group));
     icmpv6(macs, (own, group), NDP_HOPS, &Icmpv6Repr::Ndisc(message))
 }
@@ -444,7 +451,7 @@ fn icmpv6(
 ) -> Frame {
     let addresses = (source.into(), destination.into());
     let kind = (IpProtocol::Icmpv6, hop_limit);
-    ip(macs, addresses, kind, message.buffer_len(), |body| {
+    ip_frame(macs, addresses, kind, message.buffer_len(), |body| {
         let checks = ChecksumCapabilities::default();
         let body = &mut Icmpv6Packet::new_unchecked(body);
         message.emit(&source, &destination, body, &checks);
@@ -453,7 +460,7 @@ fn icmpv6(
 
 /// Builds a frame with an IP packet whose payload has `len` bytes, written by `emit`. Both
 /// addresses are of one family.
-fn ip(
+fn ip_frame(
     macs: (Mac, Mac),
     (source, destination): (IpAddr, IpAddr),
     (protocol, hop_limit): (IpProtocol, u8),
@@ -465,7 +472,7 @@ fn ip(
         IpAddr::V4(_) => EthernetProtocol::Ipv4,
         IpAddr::V6(_) => EthernetProtocol::Ipv6,
     };
-    build(macs, ethertype, header.buffer_len(), |body| {
+    ethernet_frame(macs, ethertype, header.buffer_len(), |body| {
         let (head, rest) = body.split_at_mut(header.header_len());
         header.emit(head, &ChecksumCapabilities::default());
         emit(rest);
@@ -473,7 +480,7 @@ fn ip(
 }
 
 /// Builds an Ethernet frame with a body of `len` bytes, written by `emit`.
-fn build(
+fn ethernet_frame(
     (source, destination): (Mac, Mac),
     ethertype: EthernetProtocol,
     len: usize,
@@ -494,17 +501,14 @@ fn build(
     frame
 }
 
-fn hardware(mac: Mac) -> RawHardwareAddress {
+fn raw_address(mac: Mac) -> RawHardwareAddress {
     RawHardwareAddress::from_bytes(&mac.0)
 }
 
 /// The multicast group that a node joins for each of its addresses (RFC 4291, 2.7.1).
 fn solicited_node(address: Ipv6Addr) -> Ipv6Addr {
     let [.., a, b, c] = address.octets();
-    let c = u16::from(c);
-    let b = u16::from(b);
-    let a = u16::from(a);
-    Ipv6Addr::new(0xff02, 0, 0, 0, 0, 1, 0xff00 | a, b << 8 | c)
+    Ipv6Addr::new(0xff02, 0, 0, 0, 0, 1, 0xff00 | u16::from(a), u16::from_be_bytes([b, c]))
 }
 
 /// The Ethernet address of an IPv6 multicast group (RFC 2464, 7).

@@ -92,10 +92,18 @@ pub(crate) struct Reassembler {
     victim: usize,
 }
 
+/// Identifies the heartbeat that a part belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct HeartbeatKey {
+    port: Port,
+    id: [u8; 4],
+    count: u8,
+}
+
 #[derive(Debug)]
 struct Slot {
-    of: (Port, [u8; 4], u8),
-    /// Positions that have not arrived, one bit each. None if the slot is free.
+    key: HeartbeatKey,
+    /// Positions that have not arrived, one bit each. Zero if the slot is free.
     missing: u8,
     len: usize,
     bytes: [u8; limits::HEARTBEAT],
@@ -104,9 +112,9 @@ struct Slot {
 impl Reassembler {
     /// Takes a part, in any order. Returns the heartbeat that it completes.
     pub(crate) fn join(&mut self, port: Port, part: Part<'_>) -> Option<&[u8]> {
-        let of = (port, part.id, part.count);
-        let known = self.slots.iter().position(|slot| slot.of == of && slot.missing != 0);
-        let at = known.unwrap_or_else(|| self.free_slot(of));
+        let key = HeartbeatKey { port, id: part.id, count: part.count };
+        let known = self.slots.iter().position(|slot| slot.key == key && slot.missing != 0);
+        let at = known.unwrap_or_else(|| self.allocate_slot(key));
         let slot = &mut self.slots[at];
         let start = usize::from(part.position) * limits::PART;
         let end = start + part.data.len();
@@ -116,11 +124,12 @@ impl Reassembler {
         (slot.missing == 0).then(|| &slot.bytes[..slot.len])
     }
 
-    fn free_slot(&mut self, of: (Port, [u8; 4], u8)) -> usize {
+    /// Prepares a slot for a heartbeat: a free one, a new one, or else one that is in use.
+    fn allocate_slot(&mut self, key: HeartbeatKey) -> usize {
         let at = match self.slots.iter().position(|slot| slot.missing == 0) {
             Some(free) => free,
             None if !self.slots.is_full() => {
-                let slot = Slot { of, missing: 0, len: 0, bytes: [0; limits::HEARTBEAT] };
+                let slot = Slot { key, missing: 0, len: 0, bytes: [0; limits::HEARTBEAT] };
                 assert!(self.slots.push(slot).is_ok(), "it is not full");
                 self.slots.len() - 1
             }
@@ -130,8 +139,8 @@ impl Reassembler {
             }
         };
         let slot = &mut self.slots[at];
-        slot.of = of;
-        slot.missing = (1 << of.2) - 1;
+        slot.key = key;
+        slot.missing = (1 << key.count) - 1;
         slot.len = 0;
         at
     }
@@ -146,34 +155,34 @@ mod tests {
     }
 
     fn join(
-        joiner: &mut Reassembler,
+        reassembler: &mut Reassembler,
         payload: &[u8],
         position: usize,
     ) -> Option<std::vec::Vec<u8>> {
         let bytes = encode(payload, position, count(payload, limits::FRAME)).unwrap();
         let Some(Body::Part(part)) = decode(&bytes) else { panic!("not a part") };
-        joiner.join(Port(0), part).map(<[u8]>::to_vec)
+        reassembler.join(Port(0), part).map(<[u8]>::to_vec)
     }
 
     #[test]
     fn interleaved_and_reordered_parts_of_all_peers_are_joined() {
-        let mut joiner = Reassembler::default();
+        let mut reassembler = Reassembler::default();
         let all = || (0..31).map(|sender| heartbeat(sender, limits::HEARTBEAT));
         for position in [2, 0] {
-            assert!(all().all(|payload| join(&mut joiner, &payload, position).is_none()));
+            assert!(all().all(|payload| join(&mut reassembler, &payload, position).is_none()));
         }
-        assert!(all().all(|payload| join(&mut joiner, &payload, 1) == Some(payload)));
+        assert!(all().all(|payload| join(&mut reassembler, &payload, 1) == Some(payload)));
     }
 
     #[test]
     fn lost_parts_do_not_block_later_heartbeats() {
-        let mut joiner = Reassembler::default();
+        let mut reassembler = Reassembler::default();
         for sender in 0..100 {
-            assert_eq!(join(&mut joiner, &heartbeat(sender, 1300), 0), None);
+            assert_eq!(join(&mut reassembler, &heartbeat(sender, 1300), 0), None);
         }
         let payload = heartbeat(200, 1300);
-        assert_eq!(join(&mut joiner, &payload, 0), None);
-        assert_eq!(join(&mut joiner, &payload, 1), Some(payload));
+        assert_eq!(join(&mut reassembler, &payload, 0), None);
+        assert_eq!(join(&mut reassembler, &payload, 1), Some(payload));
     }
 
     #[test]

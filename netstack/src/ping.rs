@@ -15,7 +15,7 @@ use crate::packet::{self, ECHO_DATA, EchoReply, Frame};
 use crate::types::{Mac, Now};
 
 #[derive(Debug)]
-pub(crate) struct Target {
+pub(crate) struct PingTarget {
     address: IpAddr,
     interval: Now,
     pub(crate) hop: NextHop,
@@ -26,19 +26,20 @@ pub(crate) struct Target {
     /// Pending requests, by the low bits of their sequence number.
     waiting: [Option<(u16, Now)>; limits::ECHOES],
     due: Option<Now>,
-    /// Until when requests may have a longer interval, and that interval.
-    slow_down: (Now, Now),
+    /// Until this time, requests may be `slow_interval` apart.
+    slow_until: Now,
+    slow_interval: Now,
     /// The newest request came after the longer interval.
     was_slow: bool,
     echo: Option<u16>,
     answered: Option<Now>,
 }
 
-impl Target {
-    pub(crate) fn new(config: &TargetConfig, port: &PortConfig, jitter: &mut Jitter) -> Target {
+impl PingTarget {
+    pub(crate) fn new(config: &TargetConfig, port: &PortConfig, jitter: &mut Jitter) -> PingTarget {
         let mark = jitter.bits().to_be_bytes();
         let [high, low, ..] = jitter.bits().to_be_bytes();
-        Target {
+        PingTarget {
             address: config.address,
             interval: config.interval,
             hop: NextHop::to(config.address, config.port, port),
@@ -47,7 +48,8 @@ impl Target {
             seq: 0,
             waiting: [None; limits::ECHOES],
             due: None,
-            slow_down: (Now::ZERO, config.interval),
+            slow_until: Now::ZERO,
+            slow_interval: config.interval,
             was_slow: false,
             echo: None,
             answered: None,
@@ -62,10 +64,11 @@ impl Target {
     /// wake-up.
     fn schedule(&self) -> Option<(Now, Now)> {
         let due = self.due?;
-        let (until, longer) = self.slow_down;
+        let until = self.slow_until;
+        let longer = self.slow_interval;
         let last = due.saturating_sub(self.interval);
         let is_answered = self.hop.is_known() && self.waiting[slot(self.seq)].is_none();
-        let usual = if is_answered && last < until {
+        let (next, early) = if is_answered && last < until {
             (last + longer, longer / 2)
         } else if self.was_slow {
             // This makes up for the request that was left out.
@@ -74,22 +77,24 @@ impl Target {
             (due, self.interval / 8)
         };
         // The first request whose answer counts for the lease goes out at once.
-        Some(if last < until && until < usual.0 { (until, Now::ZERO) } else { usual })
+        Some(if last < until && until < next { (until, Now::ZERO) } else { (next, early) })
     }
 
     /// Allows the longer `interval` between requests until `until`, as long as the target answers.
     pub(crate) fn slow_down(&mut self, until: Now, interval: Now) {
-        self.slow_down = (until, interval);
+        self.slow_until = until;
+        self.slow_interval = interval;
     }
 
-    /// The port became usable or unusable. `anew` if it has another device now.
-    pub(crate) fn link(&mut self, now: Now, up: bool, anew: bool) {
-        if self.hop.link(up, anew) {
+    /// Handles a change of the port's link. `is_new_device` is true if the port has another device
+    /// now.
+    pub(crate) fn handle_link(&mut self, now: Now, up: bool, is_new_device: bool) {
+        if self.hop.handle_link(up, is_new_device) {
             self.echo = None;
             self.due = (up && self.hop.route.is_some()).then_some(now);
-            self.slow_down.0 = Now::ZERO;
+            self.slow_until = Now::ZERO;
             self.was_slow = false;
-            self.timer(now);
+            self.handle_timer(now);
         }
     }
 
@@ -98,36 +103,39 @@ impl Target {
         let waited = !self.hop.is_known();
         self.hop.learn(now, address, mac, replaces);
         if waited && self.hop.is_known() && self.hop.link {
-            self.send(now);
+            self.queue_echo(now);
         }
     }
 
     /// Sends the next request if it is due.
-    pub(crate) fn timer(&mut self, now: Now) {
+    pub(crate) fn handle_timer(&mut self, now: Now) {
         if self.schedule().is_none_or(|(due, early)| due > now.saturating_add(early)) {
             return;
         }
-        self.was_slow = now < self.slow_down.0
-            && self.slow_down.1 > self.interval
+        self.was_slow = now < self.slow_until
+            && self.slow_interval > self.interval
             && self.waiting[slot(self.seq)].is_none();
         self.due = Some(now.saturating_add(self.interval));
-        self.hop.ask(now);
+        self.hop.resolve_if_due(now);
         if self.hop.is_known() {
-            self.send(now);
+            self.queue_echo(now);
         }
     }
 
     /// Handles an echo reply on this target's port, which may answer one of our requests.
-    pub(crate) fn answer(&mut self, now: Now, echo: &EchoReply<'_>) {
+    pub(crate) fn handle_reply(&mut self, now: Now, echo: &EchoReply<'_>) {
         let route = self.hop.route;
         let ours = route.is_some_and(|route| route.own == echo.destination)
             && echo.source == self.address
             && echo.ident == self.ident
             && echo.data == self.mark;
-        let Some(sent) = ours.then(|| self.take_request(echo.seq)).flatten() else {
+        if !ours {
+            return;
+        }
+        let Some(sent) = self.take_request(echo.seq) else {
             return;
         };
-        self.hop.works(now);
+        self.hop.confirm(now);
         // Answers may arrive in another order. The newest request counts.
         self.answered = self.answered.max(Some(sent));
     }
@@ -143,7 +151,7 @@ impl Target {
     }
 
     /// The next frame to send, if any.
-    pub(crate) fn transmit(&mut self, mac: Mac) -> Option<Frame> {
+    pub(crate) fn poll_transmit(&mut self, mac: Mac) -> Option<Frame> {
         if let Some(frame) = self.hop.take_question(mac) {
             return Some(frame);
         }
@@ -157,13 +165,14 @@ impl Target {
         self.answered.take()
     }
 
-    fn send(&mut self, now: Now) {
+    fn queue_echo(&mut self, now: Now) {
         self.seq = self.seq.wrapping_add(1);
         self.waiting[slot(self.seq)] = Some((self.seq, now));
         self.echo = Some(self.seq);
     }
 }
 
+/// The position in `waiting` of the request with this sequence number.
 fn slot(seq: u16) -> usize {
     usize::from(seq) % limits::ECHOES
 }

@@ -98,7 +98,7 @@ impl Decoder {
     /// Takes one byte. Returns whether it ends a valid frame.
     fn push(&mut self, byte: u8) -> bool {
         if byte == 0 {
-            return self.end();
+            return self.end_frame();
         }
         if self.pending == 0 {
             self.frame.clear();
@@ -121,9 +121,9 @@ impl Decoder {
     }
 
     /// Takes a zero. Returns whether the bytes since the last zero are a valid frame.
-    fn end(&mut self) -> bool {
+    fn end_frame(&mut self) -> bool {
         let complete = matches!(self.state.feed(0), Ok(DecodeResult::DataComplete));
-        let valid = complete && !self.skipping && checked(&self.frame);
+        let valid = complete && !self.skipping && has_valid_crc(&self.frame);
         if !valid && self.pending > 0 {
             self.broken = self.broken.saturating_add(1);
             if !self.skipping {
@@ -138,7 +138,7 @@ impl Decoder {
 }
 
 /// Whether these bytes are a payload with its correct check sequence.
-fn checked(frame: &[u8]) -> bool {
+fn has_valid_crc(frame: &[u8]) -> bool {
     match frame.split_last_chunk::<CHECK>() {
         Some((payload, check)) => {
             !payload.is_empty() && CRC.checksum(payload) == u32::from_be_bytes(*check)

@@ -9,12 +9,12 @@ use core::net::IpAddr;
 
 use heapless::{Deque, Vec};
 
-use crate::announce::{Claimant, Sender, Vip};
+use crate::announce::{Claimant, PortIdentity, Vip};
 use crate::config::{Config, PortConfig};
 use crate::jitter::Jitter;
 use crate::packet::{self, Datagram, Packet};
 use crate::parts::{self, Reassembler};
-use crate::ping::Target;
+use crate::ping::PingTarget;
 use crate::selection::Selection;
 use crate::serial::{self, Decoder};
 use crate::surface::{Counters, Event, Ingress, Transmit};
@@ -38,8 +38,8 @@ pub struct Stack {
     vips: VipTable,
     peers: Vec<Peer, { limits::PEERS }>,
     udp_port: u16,
-    joiner: Reassembler,
-    targets: Vec<Target, { limits::TARGETS }>,
+    reassembler: Reassembler,
+    targets: Vec<PingTarget, { limits::TARGETS }>,
     witness: Option<Witness>,
     /// Hardware addresses of the other nodes, oldest first.
     members: Deque<Mac, { limits::MEMBERS }>,
@@ -85,23 +85,26 @@ impl Stack {
             witness,
         } = config;
         assert!(usize::from(lines) <= limits::LINES, "more serial lines than the limit");
-        let timed = targets.iter().all(|target| !target.interval.is_zero());
-        assert!(timed, "a ping target without an interval");
-        let at = |port: Port| {
+        let have_intervals = targets.iter().all(|target| !target.interval.is_zero());
+        assert!(have_intervals, "a ping target without an interval");
+        let port_config = |port: Port| {
             ports
                 .get(usize::from(port.0))
                 .expect("a VIP, peer, target or witness names a port of the node")
         };
         let targets = targets
             .iter()
-            .map(|target| Target::new(target, at(target.port), &mut jitter))
+            .map(|target| PingTarget::new(target, port_config(target.port), &mut jitter))
             .collect();
-        let witness = witness.map(|witness| Witness::new(&witness, at(witness.port)));
+        let witness = witness.map(|witness| Witness::new(&witness, port_config(witness.port)));
+        // Only checks that the port of each VIP exists.
         for (_, vip) in vips.iter() {
-            at(vip.port);
+            port_config(vip.port);
         }
-        let peers =
-            peers.iter().map(|(port, address)| Peer::new(*address, *port, at(*port))).collect();
+        let peers = peers
+            .iter()
+            .map(|(port, address)| Peer::new(*address, *port, port_config(*port)))
+            .collect();
         let ports = ports
             .into_iter()
             .map(|config| PortState { config, mac: None, carrier: false })
@@ -112,7 +115,7 @@ impl Stack {
             vips: VipTable::new(vips, announce_rate),
             peers,
             udp_port,
-            joiner: Reassembler::default(),
+            reassembler: Reassembler::default(),
             targets,
             witness,
             members: Deque::new(),
@@ -132,44 +135,47 @@ impl Stack {
     /// When the configuration has fewer VIPs than before, or one on a port that does not exist.
     pub fn adopt(&mut self, now: Now, config: &Config) {
         self.now = now;
-        let usable = |port: Port| self.ports[usize::from(port.0)].usable().is_some();
+        let usable = |port: Port| self.ports[usize::from(port.0)].usable_mac().is_some();
         self.vips.adopt(now, config, usable, &mut self.jitter);
     }
 
-    /// A port's device appeared with this hardware address, or disappeared.
+    /// Handles a port's device that appeared with this hardware address, or with `None`
+    /// disappeared.
     pub fn handle_port(&mut self, now: Now, port: Port, mac: Option<Mac>) {
         let entry = &mut self.ports[usize::from(port.0)];
-        let anew = entry.mac != mac;
+        let is_new_device = entry.mac != mac;
         entry.mac = mac;
         entry.carrier &= mac.is_some();
-        self.link(now, port, anew);
+        self.handle_link(now, port, is_new_device);
     }
 
-    /// A port's carrier appeared or disappeared. Nothing is sent without carrier.
+    /// Handles a change of a port's carrier. Nothing is sent without carrier.
     pub fn handle_carrier(&mut self, now: Now, port: Port, up: bool) {
         self.ports[usize::from(port.0)].carrier = up;
-        self.link(now, port, false);
+        self.handle_link(now, port, false);
     }
 
     /// Whether a port has a device and carrier.
     pub fn is_usable(&self, port: Port) -> bool {
-        self.ports[usize::from(port.0)].usable().is_some()
+        self.ports[usize::from(port.0)].usable_mac().is_some()
     }
 
     /// Handles a received Ethernet frame. Never panics, whatever its bytes.
     pub fn handle_packet<'a>(&'a mut self, now: Now, port: Port, frame: &'a [u8]) -> Ingress<'a> {
         self.now = now;
         let Ok(received) = packet::parse(frame) else {
-            add(&mut self.counters.malformed);
+            increment(&mut self.counters.malformed);
             return Ingress::Done;
         };
         match received.packet {
             Packet::Heartbeat(_) | Packet::Part(_) => {
                 return self.extract_heartbeat(port, received.packet, Some(received.source));
             }
-            Packet::Datagram(datagram) => return self.datagram(port, &datagram, received.source),
+            Packet::Datagram(datagram) => {
+                return self.handle_datagram(port, &datagram, received.source);
+            }
             Packet::Claim { address, mac, replaces } if !self.is_own(mac) => {
-                self.rival(port, address, mac, Vip::claimed);
+                self.route_claim(port, address, mac, Vip::handle_claim);
                 for target in self.targets_on(port) {
                     target.learn(now, address, mac, replaces);
                 }
@@ -181,10 +187,10 @@ impl Stack {
                 }
             }
             Packet::Query { address, mac } if !self.is_own(mac) => {
-                self.rival(port, address, mac, Vip::wanted);
+                self.route_claim(port, address, mac, Vip::handle_query);
             }
             Packet::EchoReply(echo) => {
-                self.targets_on(port).for_each(|target| target.answer(now, &echo));
+                self.targets_on(port).for_each(|target| target.handle_reply(now, &echo));
             }
             // Some switches and bridges send our own packets back.
             Packet::Claim { .. } | Packet::Query { .. } | Packet::Other => {}
@@ -192,19 +198,26 @@ impl Stack {
         Ingress::Done
     }
 
-    fn datagram<'a>(&'a mut self, port: Port, datagram: &Datagram<'a>, from: Mac) -> Ingress<'a> {
+    /// Handles a UDP datagram: an answer of the witness, or a heartbeat or a part of one.
+    fn handle_datagram<'a>(
+        &'a mut self,
+        port: Port,
+        datagram: &Datagram<'a>,
+        from: Mac,
+    ) -> Ingress<'a> {
         let now = self.now;
-        if self.witness_on(port).is_some_and(|witness| witness.answer(now, datagram)) {
+        if self.witness_on(port).is_some_and(|witness| witness.handle_datagram(now, datagram)) {
             return Ingress::Answer { payload: datagram.data };
         }
-        if datagram.ports.1 != self.udp_port || self.peers_on(port).next().is_none() {
+        let (_, destination_port) = datagram.ports;
+        if destination_port != self.udp_port || self.peers_on(port).next().is_none() {
             return Ingress::Done;
         }
         // A peer with several addresses may send from another one. The engine authenticates it.
         let peer = self.peers_on(port).find(|peer| peer.address == datagram.source);
-        let direct = peer.is_some_and(|peer| peer.heard(now, from));
+        let direct = peer.is_some_and(|peer| peer.handle_datagram(now, from));
         let Ok(packet) = packet::parse_heartbeat(datagram.data) else {
-            add(&mut self.counters.malformed);
+            increment(&mut self.counters.malformed);
             return Ingress::Done;
         };
         self.extract_heartbeat(port, packet, direct.then_some(from))
@@ -220,7 +233,7 @@ impl Stack {
     ) -> Ingress<'a> {
         let payload = match packet {
             Packet::Heartbeat(payload) => Some(payload),
-            Packet::Part(part) => self.joiner.join(port, part),
+            Packet::Part(part) => self.reassembler.join(port, part),
             _ => None,
         };
         payload.map_or(Ingress::Done, |payload| Ingress::Heartbeat { payload, source })
@@ -248,16 +261,16 @@ impl Stack {
         let payload = Vec::from_slice(payload).ok();
         let payload = payload.filter(|payload| sendable && !payload.is_empty());
         let Some(payload) = payload else {
-            add(&mut self.counters.unsent);
+            increment(&mut self.counters.unsent);
             return false;
         };
         if self.heartbeats.is_full() {
             // The newest heartbeat contains everything that the oldest does.
             self.heartbeats.pop_front();
-            add(&mut self.counters.unsent);
+            increment(&mut self.counters.unsent);
         }
         if let Wire::Port(port) = wire {
-            self.peers_on(port).for_each(|peer| peer.prepare(now));
+            self.peers_on(port).for_each(|peer| peer.resolve_before_heartbeat(now));
         }
         let kept = self.heartbeats.push_back(Heartbeat { wire, payload, built: 0 });
         debug_assert!(kept.is_ok(), "there is room after a pop");
@@ -270,7 +283,7 @@ impl Stack {
         let witness = self.witness.as_mut();
         let replaces = witness.and_then(|witness| witness.send(now, question));
         if replaces != Some(false) {
-            add(&mut self.counters.unsent);
+            increment(&mut self.counters.unsent);
         }
         replaces.is_some()
     }
@@ -284,8 +297,8 @@ impl Stack {
         self.vips.get_mut(vip).probe(now, &mut self.jitter);
     }
 
-    /// The addresses of a VIP to bind now: those that were searched for and have no other owner.
-    /// From then on [`Stack::announce`] announces exactly these.
+    /// Returns the addresses of a VIP to bind now: those that were searched for and have no other
+    /// owner. From then on [`Stack::announce`] announces exactly these.
     pub fn hold(&mut self, vip: VipIndex) -> Selection {
         self.vips.get_mut(vip).hold()
     }
@@ -305,8 +318,8 @@ impl Stack {
     }
 
     /// Announces a VIP once that is not bound here, so that its clients wait for it.
-    pub fn remind(&mut self, now: Now, vip: VipIndex) {
-        self.vips.get_mut(vip).remind(now);
+    pub fn announce_unbound(&mut self, now: Now, vip: VipIndex) {
+        self.vips.get_mut(vip).announce_unbound(now);
     }
 
     /// Stops all packets about a VIP at once and forgets its state, except for a conflict: that
@@ -315,7 +328,7 @@ impl Stack {
         self.vips.get_mut(vip).withdraw(now);
     }
 
-    /// Whether to answer a claim on an announced VIP with an announcement, at most once in
+    /// Sets whether to answer a claim on an announced VIP with an announcement, at most once in
     /// [`limits::DEFEND_INTERVAL`]. Allow it only while the lease is valid.
     pub fn defend(&mut self, vip: VipIndex, allowed: bool) {
         self.vips.get_mut(vip).defend(allowed);
@@ -340,8 +353,8 @@ impl Stack {
     }
 
     /// An address of a VIP for which a machine outside the cluster answers, and that machine.
-    pub fn stranger(&self, vip: VipIndex) -> Option<(IpAddr, Mac)> {
-        self.vips.stranger(vip)
+    pub fn foreign_host(&self, vip: VipIndex) -> Option<(IpAddr, Mac)> {
+        self.vips.foreign_host(vip)
     }
 
     /// Whether machines outside the cluster answer for all addresses of a VIP.
@@ -350,8 +363,8 @@ impl Stack {
     }
 
     /// Whether a VIP was bound here so recently that a conflicting machine must have had it before.
-    pub fn is_young(&self, now: Now, vip: VipIndex) -> bool {
-        self.vips.get(vip).young(now)
+    pub fn is_recently_bound(&self, now: Now, vip: VipIndex) -> bool {
+        self.vips.get(vip).is_recently_bound(now)
     }
 
     /// Whether this address of a VIP is announced here.
@@ -361,15 +374,15 @@ impl Stack {
 
     /// True from [`Stack::announce`] to [`Stack::withdraw`].
     pub fn is_announced(&self, vip: VipIndex) -> bool {
-        self.vips.get(vip).bound()
+        self.vips.get(vip).is_bound()
     }
 
     /// Runs all timers.
     pub fn handle_timer(&mut self, now: Now) {
         self.now = now;
-        self.vips.timer(now, &mut self.jitter);
+        self.vips.handle_timer(now, &mut self.jitter);
         for target in &mut self.targets {
-            target.timer(now);
+            target.handle_timer(now);
         }
     }
 
@@ -381,7 +394,7 @@ impl Stack {
 
     /// When to call [`Stack::handle_timer`] next. `None` if no timer is running.
     pub fn poll_deadline(&self) -> Option<Now> {
-        self.targets.iter().filter_map(Target::due).chain(self.vips.due()).min()
+        self.targets.iter().filter_map(PingTarget::due).chain(self.vips.due()).min()
     }
 
     /// The next data to send: heartbeats first, then packets about VIPs, then questions and pings.
@@ -390,27 +403,27 @@ impl Stack {
             return Some(transmit);
         }
         let sender = |port: Port| self.ports[usize::from(port.0)].sender();
-        if let Some((port, frame)) = self.vips.transmit(self.now, sender) {
+        if let Some((port, frame)) = self.vips.poll_transmit(self.now, sender) {
             return Some(Transmit::Port(port, frame));
         }
         for peer in &mut self.peers {
             let port = peer.hop.port;
-            let mac = self.ports[usize::from(port.0)].usable();
+            let mac = self.ports[usize::from(port.0)].usable_mac();
             if let Some(frame) = mac.and_then(|mac| peer.hop.take_question(mac)) {
                 return Some(Transmit::Port(port, frame));
             }
         }
         if let Some(witness) = &mut self.witness {
             let port = witness.hop.port;
-            let mac = self.ports[usize::from(port.0)].usable();
-            if let Some(frame) = mac.and_then(|mac| witness.transmit(mac)) {
+            let mac = self.ports[usize::from(port.0)].usable_mac();
+            if let Some(frame) = mac.and_then(|mac| witness.poll_transmit(mac)) {
                 return Some(Transmit::Port(port, frame));
             }
         }
         for target in &mut self.targets {
             let port = target.hop.port;
-            let mac = self.ports[usize::from(port.0)].usable();
-            if let Some(frame) = mac.and_then(|mac| target.transmit(mac)) {
+            let mac = self.ports[usize::from(port.0)].usable_mac();
+            if let Some(frame) = mac.and_then(|mac| target.poll_transmit(mac)) {
                 return Some(Transmit::Port(port, frame));
             }
         }
@@ -427,17 +440,19 @@ impl Stack {
                 }
                 Wire::Port(port) => {
                     let mut peers = self.peers.iter().filter(|peer| peer.hop.port == port);
-                    let count = peers.clone().count();
-                    let whole = if count == 0 { limits::FRAME } else { limits::PART };
-                    let each = parts::count(payload, whole);
-                    let body = parts::encode(payload, *built % each, each);
-                    let mac = self.ports[usize::from(port.0)].usable();
-                    let frame =
-                        mac.zip(body).and_then(|(mac, body)| match peers.nth(*built / each) {
+                    // Without UDP peers, the heartbeat goes out once, as Ethernet multicast.
+                    let peer_count = peers.clone().count();
+                    let max_unsplit = if peer_count == 0 { limits::FRAME } else { limits::PART };
+                    let part_count = parts::count(payload, max_unsplit);
+                    let body = parts::encode(payload, *built % part_count, part_count);
+                    let mac = self.ports[usize::from(port.0)].usable_mac();
+                    let frame = mac.zip(body).and_then(|(mac, body)| {
+                        match peers.nth(*built / part_count) {
                             Some(peer) => peer.frame(mac, self.udp_port, &body),
                             None => ethernet::frame(mac, &body),
-                        });
-                    (each * count.max(1), frame.map(|frame| Transmit::Port(port, frame)))
+                        }
+                    });
+                    (part_count * peer_count.max(1), frame.map(|frame| Transmit::Port(port, frame)))
                 }
             };
             *built += 1;
@@ -447,7 +462,7 @@ impl Stack {
             match transmit {
                 Some(transmit) => return Some(transmit),
                 // The link was lost after the heartbeat was queued, or a next hop is unknown.
-                None => add(&mut self.counters.unsent),
+                None => increment(&mut self.counters.unsent),
             }
         }
     }
@@ -457,7 +472,7 @@ impl Stack {
         if let Some(event) = self.vips.poll_event() {
             return Some(event);
         }
-        let mut answered = self.targets.iter_mut().filter_map(Target::poll_answered);
+        let mut answered = self.targets.iter_mut().filter_map(PingTarget::poll_answered);
         answered.next().map(|sent| Event::Answered { sent })
     }
 
@@ -471,20 +486,21 @@ impl Stack {
         counters
     }
 
-    fn link(&mut self, now: Now, port: Port, anew: bool) {
+    /// Passes the state of a port's link to its VIPs, peers, ping targets and witness.
+    fn handle_link(&mut self, now: Now, port: Port, is_new_device: bool) {
         let up = self.is_usable(port);
         self.now = now;
-        self.vips.link(now, port, up, anew, &mut self.jitter);
-        self.peers_on(port).for_each(|peer| peer.link(up, anew));
+        self.vips.handle_link(now, port, up, is_new_device, &mut self.jitter);
+        self.peers_on(port).for_each(|peer| peer.handle_link(up, is_new_device));
         for target in self.targets_on(port) {
-            target.link(now, up, anew);
+            target.handle_link(now, up, is_new_device);
         }
         if let Some(witness) = self.witness_on(port) {
-            witness.link(up, anew);
+            witness.handle_link(up, is_new_device);
         }
     }
 
-    fn targets_on(&mut self, port: Port) -> impl Iterator<Item = &mut Target> {
+    fn targets_on(&mut self, port: Port) -> impl Iterator<Item = &mut PingTarget> {
         let targets = self.targets.iter_mut();
         targets.filter(move |target| target.hop.port == port)
     }
@@ -502,7 +518,7 @@ impl Stack {
     }
 
     /// Passes a claim on an address, or a query for it, to the VIP with that address on this port.
-    fn rival(
+    fn route_claim(
         &mut self,
         port: Port,
         address: IpAddr,
@@ -513,30 +529,30 @@ impl Stack {
             if self.members.iter().any(|member| *member == mac) {
                 Claimant::Member(mac)
             } else {
-                Claimant::Stranger(mac)
+                Claimant::Foreign(mac)
             }
         };
         let now = self.now;
         let jitter = &mut self.jitter;
-        self.vips.rival((port, address), by, |vip, at, by| handle(vip, now, at, by, jitter));
+        self.vips.route_claim((port, address), by, |vip, at, by| handle(vip, now, at, by, jitter));
     }
 }
 
 impl PortState {
     /// The port's hardware address, if it can send.
-    fn usable(&self) -> Option<Mac> {
+    fn usable_mac(&self) -> Option<Mac> {
         self.mac.filter(|_| self.carrier)
     }
 
-    fn sender(&self) -> Option<Sender> {
+    fn sender(&self) -> Option<PortIdentity> {
         let own = self.config.addresses.iter().find_map(|prefix| match prefix.address {
             IpAddr::V6(address) => Some(address),
             IpAddr::V4(_) => None,
         });
-        Some(Sender { mac: self.usable()?, own, router: self.config.forwards })
+        Some(PortIdentity { mac: self.usable_mac()?, own, router: self.config.forwards })
     }
 }
 
-fn add(counter: &mut u32) {
+fn increment(counter: &mut u32) {
     *counter = counter.saturating_add(1);
 }

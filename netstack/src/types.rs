@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn prefixes() {
+    fn prefix_contains_only_addresses_of_its_network() {
         check(("192.168.0.18", 24), "192.168.0.1", true);
         check(("192.168.0.18", 24), "192.168.1.1", false);
         check(("192.168.0.18", 32), "192.168.0.18", true);
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn hardware_addresses() {
+    fn mac_is_displayed_and_classified() {
         assert_eq!(Mac([0x52, 0x54, 0, 0, 1, 0xff]).to_string(), "52:54:00:00:01:ff");
         assert!(Mac([2, 0, 0, 0, 0, 1]).is_station());
         assert!(!Mac::BROADCAST.is_station());

@@ -25,28 +25,30 @@ impl Peer {
         Peer { address, hop: NextHop::to(address, port, config), unanswered: 0 }
     }
 
-    /// The port became usable or unusable. `anew` if it has another device now.
-    pub(crate) fn link(&mut self, up: bool, anew: bool) {
-        if self.hop.link(up, anew) {
+    /// Handles a change of the port's link. `is_new_device` is true if the port has another device
+    /// now.
+    pub(crate) fn handle_link(&mut self, up: bool, is_new_device: bool) {
+        if self.hop.handle_link(up, is_new_device) {
             self.unanswered = 0;
         }
     }
 
-    /// A heartbeat is about to be sent. One lost ARP packet must not outlast a deadtime, so a next
-    /// hop that is unknown or silent is resolved with every heartbeat for a while.
-    pub(crate) fn prepare(&mut self, now: Now) {
-        let doubtful = !self.hop.is_known() || self.unanswered >= limits::UNANSWERED.start;
-        if doubtful && self.unanswered < limits::UNANSWERED.end {
-            self.hop.ask_at_once(now);
+    /// Resolves the next hop if needed, and counts the heartbeat. One lost ARP packet must not
+    /// outlast a deadtime, so a next hop that is unknown or silent is resolved with every heartbeat
+    /// for a while.
+    pub(crate) fn resolve_before_heartbeat(&mut self, now: Now) {
+        let is_unconfirmed = !self.hop.is_known() || self.unanswered >= limits::UNANSWERED.start;
+        if is_unconfirmed && self.unanswered < limits::UNANSWERED.end {
+            self.hop.resolve_now(now);
         } else {
-            self.hop.ask(now);
+            self.hop.resolve_if_due(now);
         }
         self.unanswered = self.unanswered.saturating_add(1);
     }
 
-    /// A datagram from the peer's address arrived from this hardware address. Returns whether that
-    /// is the peer's own, and not a router's.
-    pub(crate) fn heard(&mut self, now: Now, source: Mac) -> bool {
+    /// Handles a datagram from the peer's IP address. Returns whether `source` is the peer's own
+    /// hardware address, and not a router's.
+    pub(crate) fn handle_datagram(&mut self, now: Now, source: Mac) -> bool {
         self.unanswered = 0;
         let Some(route) = self.hop.route else { return false };
         let direct = route.hop == self.address;

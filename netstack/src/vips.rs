@@ -4,20 +4,21 @@ use core::net::IpAddr;
 
 use heapless::Vec;
 
-use crate::announce::{Claimant, Sender, Verdict, Vip};
+use crate::announce::{Claimant, PortIdentity, Verdict, Vip};
 use crate::config::{Config, Vips};
 use crate::jitter::Jitter;
 use crate::limits;
-use crate::pace::Pace;
+use crate::pace::RateLimiter;
 use crate::packet::Frame;
 use crate::surface::Event;
 use crate::types::{Mac, Now, Port, VipIndex};
 
+/// The configuration and the state of all VIPs, and the rate limit that they share.
 #[derive(Debug)]
 pub(crate) struct VipTable {
     config: Vips,
     vips: Vec<(Port, Vip), { limits::VIPS }>,
-    pace: Pace,
+    pace: RateLimiter,
 }
 
 impl VipTable {
@@ -26,7 +27,7 @@ impl VipTable {
             .iter()
             .map(|(index, vip)| (vip.port, Vip::new(config.addresses(index).len(), vip.standing)))
             .collect();
-        VipTable { config, vips, pace: Pace::new(rate) }
+        VipTable { config, vips, pace: RateLimiter::new(rate) }
     }
 
     /// Changes to the VIPs of another configuration. `usable` tells whether a port can send.
@@ -42,19 +43,19 @@ impl VipTable {
             let old = self.config.addresses(index);
             let new = config.vips.addresses(index);
             let slot = self.vips.get_mut(usize::from(index.0));
-            let remains = !old.is_empty()
+            let keeps_state = !old.is_empty()
                 && !new.is_empty()
                 && self.config.get(index).is_some_and(|known| known.routed == vip.routed);
             let mut fresh = || {
                 let mut fresh = Vip::new(new.len(), vip.standing);
-                fresh.link(now, usable(vip.port) && !vip.routed, true, jitter);
+                fresh.handle_link(now, usable(vip.port) && !vip.routed, true, jitter);
                 (vip.port, fresh)
             };
             match slot {
-                Some((port, known)) if *port == vip.port && remains => {
-                    known.stand(now, vip.standing);
+                Some((port, known)) if *port == vip.port && keeps_state => {
+                    known.set_standing(now, vip.standing);
                     if old != new {
-                        known.relist(now, old, new, jitter);
+                        known.change_addresses(now, old, new, jitter);
                     }
                     if vip.routed {
                         known.trust_added();
@@ -65,7 +66,7 @@ impl VipTable {
             }
         }
         self.config.clone_from(&config.vips);
-        self.pace = Pace::new(config.announce_rate);
+        self.pace = RateLimiter::new(config.announce_rate);
     }
 
     pub(crate) fn get(&self, vip: VipIndex) -> &Vip {
@@ -81,24 +82,31 @@ impl VipTable {
         self.config.addresses(vip).binary_search(&address).ok()
     }
 
-    pub(crate) fn stranger(&self, vip: VipIndex) -> Option<(IpAddr, Mac)> {
-        self.get(vip).stranger().map(|(at, mac)| (self.config.addresses(vip)[at], mac))
+    pub(crate) fn foreign_host(&self, vip: VipIndex) -> Option<(IpAddr, Mac)> {
+        self.get(vip).foreign_host().map(|(at, mac)| (self.config.addresses(vip)[at], mac))
     }
 
-    /// A port became usable or unusable. `anew` if it has another device now.
-    pub(crate) fn link(&mut self, now: Now, port: Port, up: bool, anew: bool, jitter: &mut Jitter) {
+    /// Passes a change of a port's link to its VIPs, except the routed ones.
+    pub(crate) fn handle_link(
+        &mut self,
+        now: Now,
+        port: Port,
+        up: bool,
+        is_new_device: bool,
+        jitter: &mut Jitter,
+    ) {
         for ((_, vip), _) in self
             .vips
             .iter_mut()
             .zip(self.config.iter())
             .filter(|(_, (_, settings))| settings.port == port && !settings.routed)
         {
-            vip.link(now, up, anew, jitter);
+            vip.handle_link(now, up, is_new_device, jitter);
         }
     }
 
     /// Calls `handle` with the VIP that has this address on this port, and the address's position.
-    pub(crate) fn rival(
+    pub(crate) fn route_claim(
         &mut self,
         (port, address): (Port, IpAddr),
         by: impl FnOnce() -> Claimant,
@@ -114,8 +122,8 @@ impl VipTable {
         }
     }
 
-    pub(crate) fn timer(&mut self, now: Now, jitter: &mut Jitter) {
-        self.vips.iter_mut().for_each(|(_, vip)| vip.timer(now, jitter));
+    pub(crate) fn handle_timer(&mut self, now: Now, jitter: &mut Jitter) {
+        self.vips.iter_mut().for_each(|(_, vip)| vip.handle_timer(now, jitter));
     }
 
     pub(crate) fn due(&self) -> Option<Now> {
@@ -125,19 +133,19 @@ impl VipTable {
     }
 
     /// The next frame, if the rate allows one. Those that clients wait for come first.
-    pub(crate) fn transmit(
+    pub(crate) fn poll_transmit(
         &mut self,
         now: Now,
-        sender: impl Fn(Port) -> Option<Sender>,
+        sender: impl Fn(Port) -> Option<PortIdentity>,
     ) -> Option<(Port, Frame)> {
         if now < self.pace.next_at() || !self.vips.iter().any(|(_, vip)| vip.has_frames()) {
             return None;
         }
-        for turn in [Vip::is_urgent, Vip::has_frames] {
+        for is_eligible in [Vip::is_urgent, Vip::has_frames] {
             for (index, (port, vip)) in (0..).map(VipIndex).zip(&mut self.vips) {
-                if turn(vip)
+                if is_eligible(vip)
                     && let Some(by) = sender(*port)
-                    && let Some(frame) = vip.transmit(now, self.config.addresses(index), by)
+                    && let Some(frame) = vip.poll_transmit(now, self.config.addresses(index), by)
                 {
                     self.pace.spend(now);
                     return Some((*port, frame));

@@ -36,9 +36,10 @@ impl Witness {
         }
     }
 
-    /// The port became usable or unusable. `anew` if it has another device now.
-    pub(crate) fn link(&mut self, up: bool, anew: bool) {
-        if self.hop.link(up, anew) {
+    /// Handles a change of the port's link. `is_new_device` is true if the port has another device
+    /// now.
+    pub(crate) fn handle_link(&mut self, up: bool, is_new_device: bool) {
+        if self.hop.handle_link(up, is_new_device) {
             self.question = None;
         }
     }
@@ -50,24 +51,24 @@ impl Witness {
             return None;
         }
         let question = Vec::from_slice(question).ok()?;
-        self.hop.ask(now);
+        self.hop.resolve_if_due(now);
         Some(self.question.replace(question).is_some())
     }
 
     /// Handles a datagram on this port. Returns whether it may be an answer.
-    pub(crate) fn answer(&mut self, now: Now, datagram: &Datagram<'_>) -> bool {
+    pub(crate) fn handle_datagram(&mut self, now: Now, datagram: &Datagram<'_>) -> bool {
         let route = self.hop.route;
         let ours = route.is_some_and(|route| route.own == datagram.destination)
             && datagram.source == self.address
             && datagram.ports == (self.udp, limits::WITNESS_PORT);
         if ours {
-            self.hop.works(now);
+            self.hop.confirm(now);
         }
         ours
     }
 
     /// The next frame to send, if any.
-    pub(crate) fn transmit(&mut self, mac: Mac) -> Option<Frame> {
+    pub(crate) fn poll_transmit(&mut self, mac: Mac) -> Option<Frame> {
         if let Some(frame) = self.hop.take_question(mac) {
             return Some(frame);
         }

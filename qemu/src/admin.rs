@@ -71,11 +71,13 @@ impl Admin {
         self.post("halt", &json!({"kind": kind}))
     }
 
-    /// Posts any order, by its name in the API.
-    pub(crate) fn post(&self, order: &str, body: &Value) -> Result<Value> {
-        self.request(&format!("/v1/{order}"), Some(body))
+    /// Posts any command, by its name in the API.
+    pub(crate) fn post(&self, command: &str, body: &Value) -> Result<Value> {
+        self.request(&format!("/v1/{command}"), Some(body))
     }
 
+    /// Sends a GET, or a POST if there is a body. A refusal becomes an error with the node's
+    /// message.
     fn request(&self, path: &str, body: Option<&Value>) -> Result<Value> {
         let (status, text) = self.exchange(path, body).map_err(|error| {
             let hint = "is it up, and its LAN cable in?";
@@ -151,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn json_comes_back() {
+    fn status_sends_the_token_and_returns_json() {
         let (admin, server) =
             serve("HTTP/1.1 200 OK\r\nContent-Length: 16\r\n\r\n{\"node\":\"node1\"}");
         assert_eq!(admin.status().unwrap()["node"], "node1");
@@ -161,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_keeps_its_words() {
+    fn refusal_keeps_the_nodes_error_and_hint() {
         let (admin, server) = serve(
             "HTTP/1.1 409 No\r\n\r\n{\"error\": \"drills are forbidden\", \"hint\": \"set drills = true\"}",
         );

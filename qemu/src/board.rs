@@ -15,25 +15,27 @@ use serde_json::Value;
 
 use crate::client::Client;
 use crate::error::thread;
-use crate::host::census::FEW;
+use crate::host::census::CLOSELY_WATCHED_VIPS;
 use crate::lab::Lab;
 use crate::machine::Power;
-use crate::network::fabric::{CableState, FlowState, Part};
+use crate::network::fabric::{CableState, FlowState, OneWaySplit};
 use crate::network::record::Ownership;
 use crate::time::{LabTime, seconds};
 
 /// Interval between two status requests to a node.
-const EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A node that does not answer within this time is shown as silent.
-const WITHIN: Duration = Duration::from_millis(900);
+const STATUS_TIMEOUT: Duration = Duration::from_millis(900);
 
-pub(crate) struct Board {
+/// Polls the nodes' status in the background, and makes snapshots of the lab.
+pub(crate) struct StatusBoard {
     /// The newest status of each node, and the number of the boot in which the node sent it.
     answers: Arc<Mutex<HashMap<String, (u32, Value)>>>,
     /// A thread ends when its channel closes.
     threads: Vec<(Sender<()>, JoinHandle<()>)>,
 }
 
+/// One node in the table.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Row {
     pub(crate) node: String,
@@ -70,40 +72,40 @@ impl Condition {
     }
 }
 
-impl Board {
+impl StatusBoard {
     /// Starts the threads, and waits until each node was asked once.
     pub(crate) fn start(lab: &Lab) -> Self {
         let answers = Arc::default();
         let mut threads = Vec::new();
-        let (asked, first) = channel();
+        let (polled, first_polls) = channel();
         for node in lab.nodes() {
             let (Ok(admin), Ok(machine)) = (lab.admin(node), lab.machine_of(node)) else {
                 continue;
             };
-            let admin = admin.timeout(WITHIN);
+            let admin = admin.timeout(STATUS_TIMEOUT);
             let state = Arc::clone(&machine.state);
             let node = node.to_owned();
-            let asked = asked.clone();
+            let polled = polled.clone();
             let answers: Arc<Mutex<HashMap<_, _>>> = Arc::clone(&answers);
-            let (end, ended) = channel::<()>();
-            let ask = move || {
+            let (stop, stopped) = channel::<()>();
+            let poll = move || {
                 loop {
                     let boots = state.lock().boots;
                     match admin.status() {
                         Ok(status) => answers.lock().insert(node.clone(), (boots, status)),
                         Err(_) => answers.lock().remove(&node),
                     };
-                    let _ = asked.send(());
-                    if ended.recv_timeout(EVERY) != Err(RecvTimeoutError::Timeout) {
+                    let _ = polled.send(());
+                    if stopped.recv_timeout(POLL_INTERVAL) != Err(RecvTimeoutError::Timeout) {
                         return;
                     }
                 }
             };
-            threads.extend(thread("board", ask).map(|thread| (end, thread)));
+            threads.extend(thread("board", poll).map(|thread| (stop, thread)));
         }
-        let deadline = Instant::now() + WITHIN;
+        let deadline = Instant::now() + STATUS_TIMEOUT;
         for _ in &threads {
-            let _ = first.recv_timeout(deadline.saturating_duration_since(Instant::now()));
+            let _ = first_polls.recv_timeout(deadline.saturating_duration_since(Instant::now()));
         }
         Self { answers, threads }
     }
@@ -111,18 +113,18 @@ impl Board {
     /// The present state. The nodes' status is at most a second old.
     pub(crate) fn snapshot(&self, lab: &Lab) -> Snapshot {
         let answers = self.answers.lock().clone();
-        let rows = lab.nodes().map(|node| row(lab, node, answers.get(node)));
+        let rows = lab.nodes().map(|node| node_row(lab, node, answers.get(node)));
         Snapshot {
             cluster: lab.boot().cluster.clone(),
             at: lab.now(),
             url: lab.client().url(),
             rows: rows.collect(),
-            remarks: remarks(lab),
+            remarks: summary_lines(lab),
         }
     }
 }
 
-impl Drop for Board {
+impl Drop for StatusBoard {
     fn drop(&mut self) {
         let (ends, threads): (Vec<_>, Vec<_>) = self.threads.drain(..).unzip();
         drop(ends);
@@ -132,22 +134,21 @@ impl Drop for Board {
     }
 }
 
-fn remarks(lab: &Lab) -> Vec<(Condition, String)> {
+/// The lines under the nodes' table: VIP owners, the client, forwarding and cable faults.
+fn summary_lines(lab: &Lab) -> Vec<(Condition, String)> {
     let wire = lab.wire();
     let mut lines = Vec::new();
     lines.extend(owners(&wire.owners()));
     let client = lab.client();
-    lines.extend(
-        client
-            .port()
-            .map(|_| (Condition::of(client.answering().is_some()), answers(&client, lab.now()))),
-    );
+    lines.extend(client.port().map(|_| {
+        (Condition::of(client.answering().is_some()), client_summary(&client, lab.now()))
+    }));
     for (direction, node) in client.forwarders() {
         let line = format!("forwarding {direction}: {}", node.as_deref().unwrap_or("nobody"));
         lines.push((Condition::of(node.is_some()), line));
     }
-    let mut faults: Vec<String> = wire.cables().iter().filter_map(fault).collect();
-    let parts = Part::words(&wire.parts());
+    let mut faults: Vec<String> = wire.cables().iter().filter_map(describe_faults).collect();
+    let parts = OneWaySplit::describe_all(&wire.splits());
     faults.extend(parts.iter().map(|part| format!("{part} parted")));
     faults.extend(wire.strays());
     if !faults.is_empty() {
@@ -160,7 +161,10 @@ fn remarks(lab: &Lab) -> Vec<(Condition, String)> {
 fn owners(vips: &[Ownership]) -> Vec<(Condition, String)> {
     let mut groups: Vec<(&Ownership, usize)> = Vec::new();
     for vip in vips {
-        match groups.iter_mut().find(|(first, _)| vips.len() > FEW && first.owners == vip.owners) {
+        match groups
+            .iter_mut()
+            .find(|(first, _)| vips.len() > CLOSELY_WATCHED_VIPS && first.owners == vip.owners)
+        {
             Some((_, more)) => *more += 1,
             None => groups.push((vip, 0)),
         }
@@ -182,7 +186,7 @@ fn owners(vips: &[Ownership]) -> Vec<(Condition, String)> {
 
 /// The node that answers the client, the median latency of the last seconds, and the last outage
 /// that ended.
-fn answers(client: &Client<'_>, now: LabTime) -> String {
+fn client_summary(client: &Client<'_>, now: LabTime) -> String {
     let outages = client.outages(LabTime::ZERO);
     let mut ended = outages.iter().rev();
     let outage = ended.find(|outage| outage.until.is_some() && outage.before.is_some());
@@ -203,20 +207,22 @@ fn answers(client: &Client<'_>, now: LabTime) -> String {
 }
 
 /// The faults of a cable, if it has any.
-fn fault(cable: &CableState) -> Option<String> {
+fn describe_faults(cable: &CableState) -> Option<String> {
     let name = &cable.name;
-    let [there, back] = &cable.flows;
+    let [outward, inward] = &cable.flows;
     let from = |flow: &FlowState| format!("{name} {} from {}", flow.faults, flow.from);
-    match (there.faults.is_empty(), back.faults.is_empty()) {
+    match (outward.faults.is_empty(), inward.faults.is_empty()) {
         _ if cable.cut => Some(format!("{name} cut")),
         (true, true) => None,
-        _ if there.faults == back.faults => Some(format!("{name} {}", there.faults)),
-        (false, _) => Some(from(there)),
-        (true, false) => Some(from(back)),
+        _ if outward.faults == inward.faults => Some(format!("{name} {}", outward.faults)),
+        (false, _) => Some(from(outward)),
+        (true, false) => Some(from(inward)),
     }
 }
 
-fn row(lab: &Lab, node: &str, answer: Option<&(u32, Value)>) -> Row {
+/// A node's row in the table. `answer` is its newest status, with the number of the boot that sent
+/// it.
+fn node_row(lab: &Lab, node: &str, answer: Option<&(u32, Value)>) -> Row {
     let machine = lab.machine(node).unwrap_or_default();
     let power = machine.power();
     let mut row = Row { node: node.to_owned(), power: power.to_string(), ..Row::default() };
@@ -267,12 +273,12 @@ fn paths(peers: &[Value]) -> Vec<(String, String)> {
             continue;
         }
         let bad = states.into_iter().filter(|state| *state != "up");
-        let told = bad.map(|state| {
+        let descriptions = bad.map(|state| {
             let peers = own.iter().filter(|(.., is)| is == state);
             let peers: Vec<&str> = peers.map(|(_, peer, _)| peer.as_str()).collect();
             format!("{state} to {}", peers.join(" "))
         });
-        all.push((name.clone(), told.collect::<Vec<_>>().join(", ")));
+        all.push((name.clone(), descriptions.collect::<Vec<_>>().join(", ")));
     }
     all
 }

@@ -21,26 +21,30 @@ pub struct Cidr {
 
 impl Cidr {
     /// The network of only this address.
-    pub(crate) fn alone(addr: IpAddr) -> Self {
+    pub(crate) fn single_address(addr: IpAddr) -> Self {
         Self { addr, prefix: if addr.is_ipv4() { 32 } else { 128 } }
     }
 
     /// Whether an address is in this network.
     pub(crate) fn contains(self, addr: IpAddr) -> bool {
-        addr.is_ipv4() == self.addr.is_ipv4() && Self { addr, ..self }.first() == self.first()
+        addr.is_ipv4() == self.addr.is_ipv4()
+            && Self { addr, ..self }.network_bits() == self.network_bits()
     }
 
     /// The address with this host number; `None` from the network's broadcast address on.
     pub(crate) fn host(self, number: u16) -> Option<Self> {
         let number = Some(u128::from(number)).filter(|number| *number < self.host_bits())?;
         let addr = match self.addr {
-            IpAddr::V4(_) => Ipv4Addr::from_bits((self.first() | number).try_into().ok()?).into(),
-            IpAddr::V6(_) => Ipv6Addr::from_bits(self.first() | number).into(),
+            IpAddr::V4(_) => {
+                Ipv4Addr::from_bits((self.network_bits() | number).try_into().ok()?).into()
+            }
+            IpAddr::V6(_) => Ipv6Addr::from_bits(self.network_bits() | number).into(),
         };
         Some(Self { addr, ..self })
     }
 
-    fn first(self) -> u128 {
+    /// The network's first address, as a number.
+    fn network_bits(self) -> u128 {
         let bits = match self.addr {
             IpAddr::V4(ip) => u128::from(ip.to_bits()),
             IpAddr::V6(ip) => ip.to_bits(),
@@ -48,8 +52,9 @@ impl Cidr {
         bits & !self.host_bits()
     }
 
+    /// The mask of the host part.
     fn host_bits(self) -> u128 {
-        let unused = 128 - u32::from(Self::alone(self.addr).prefix);
+        let unused = 128 - u32::from(Self::single_address(self.addr).prefix);
         u128::MAX.checked_shr(unused + u32::from(self.prefix)).unwrap_or(0)
     }
 }
@@ -83,7 +88,7 @@ pub enum NicRole {
 
 impl NicRole {
     /// The name of the first network with this role.
-    pub(crate) fn word(self) -> &'static str {
+    pub(crate) fn network_name(self) -> &'static str {
         match self {
             Self::Lan => "lan",
             Self::Crossover => "crossover",
@@ -324,7 +329,7 @@ mod tests {
         "serial": [{"role": "console"}, {"role": "heartbeat"}], "watchdog": true}}}"#;
 
     #[test]
-    fn the_contract_reads() {
+    fn example_boot_json_is_parsed() {
         let boot: Boot = serde_json::from_str(EXAMPLE).unwrap();
         let node = &boot.nodes["node1"];
         let addr = "192.168.0.18".parse().unwrap();
@@ -338,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_kernel_is_named() {
+    fn missing_kernel_is_reported() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("boot.json");
         std::fs::write(&path, EXAMPLE).unwrap();

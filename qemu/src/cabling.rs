@@ -17,9 +17,9 @@ use crate::network::fabric::{Plug, Socket, SwitchId};
 use crate::network::flow::Medium;
 use crate::network::mac::Mac;
 use crate::options::Options;
-use crate::place::Place;
+use crate::place::LabDirs;
 use crate::pump::{Port, PortId, PortKind, World};
-use crate::topology::{self, Peer, Segment, Spot, numbered};
+use crate::topology::{self, MachinePort, Peer, Segment, numbered};
 
 /// The cable ends of one machine. QEMU connects to the sockets at these paths.
 pub(crate) struct MachineEnds {
@@ -56,7 +56,7 @@ impl MachineEnds {
 pub(crate) struct Installer<'a> {
     pub(crate) boot: &'a Boot,
     pub(crate) options: &'a Options,
-    pub(crate) place: &'a Place,
+    pub(crate) place: &'a LabDirs,
     pub(crate) world: &'a mut World,
 }
 
@@ -76,15 +76,16 @@ impl Network {
 
 impl Installer<'_> {
     /// Connects all machines. Returns them sorted by name, and their network.
-    pub(crate) fn machines(&mut self) -> Result<(Vec<MachineEnds>, Network)> {
+    pub(crate) fn connect_machines(&mut self) -> Result<(Vec<MachineEnds>, Network)> {
         let named = self.boot.nodes.iter().enumerate();
         let mut machines: Vec<MachineEnds> =
-            named.map(|(n, (name, node))| self.bare(n, name, node)).collect();
-        let network = self.ethernet(&mut machines)?;
+            named.map(|(n, (name, node))| self.unconnected_machine(n, name, node)).collect();
+        let network = self.connect_ethernet(&mut machines)?;
         for (name, ends) in null_modems(self.boot) {
             let [(one, line), (other, _)] = ends;
             let baud = machines[one].boot.serial[line].baud;
-            let plugs = self.pair(&name, Medium::Serial { baud }, [one, other], &machines)?;
+            let plugs =
+                self.add_direct_cable(&name, Medium::Serial { baud }, [one, other], &machines)?;
             for ((machine, line), plug) in ends.into_iter().zip(plugs) {
                 let (path, port) = self.listen(machine, &format!("tty{line}"), PortKind::Bytes)?;
                 let machine = &mut machines[machine];
@@ -94,30 +95,31 @@ impl Installer<'_> {
             }
         }
         for (n, machine) in machines.iter_mut().enumerate() {
-            self.console(n, machine)?;
+            self.connect_console(n, machine)?;
         }
         Ok((machines, network))
     }
 
     /// Adds the switches, and a cable to each NIC.
-    fn ethernet(&mut self, all: &mut [MachineEnds]) -> Result<Network> {
+    fn connect_ethernet(&mut self, all: &mut [MachineEnds]) -> Result<Network> {
         let segments = topology::segments(self.boot);
         let mut switches = vec![None; segments.len()];
         for topology::Cable { name, nic, peer } in topology::cables(self.boot, &segments) {
             match peer {
                 Peer::Nic(other) => {
-                    let plugs = self.pair(&name, Medium::Ethernet, [nic.0, other.0], all)?;
+                    let plugs =
+                        self.add_direct_cable(&name, Medium::Ethernet, [nic.0, other.0], all)?;
                     self.plug_nic(nic, plugs[0], all)?;
                     self.plug_nic(other, plugs[1], all)?;
                 }
                 Peer::Switches(vlans) => {
                     let switch = |&(vlan, at): &(Option<u16>, usize)| {
-                        (vlan, *switches[at].get_or_insert_with(|| self.switch(&segments[at])))
+                        (vlan, *switches[at].get_or_insert_with(|| self.add_switch(&segments[at])))
                     };
                     let trunk: Vec<_> = vlans.iter().map(switch).collect();
                     let ends =
                         [(&*all[nic.0].node, Socket::Outside), ("switch", Socket::Trunk(&trunk))];
-                    let plug = self.cable(&name, Medium::Ethernet, ends)?[0];
+                    let plug = self.add_cable(&name, Medium::Ethernet, ends)?[0];
                     self.plug_nic(nic, plug, all)?;
                     if vlans.iter().any(|(_, at)| segments[*at].role == NicRole::Lan) {
                         self.world.fabric.watch(plug);
@@ -128,7 +130,7 @@ impl Installer<'_> {
         Ok(Network { segments, switches })
     }
 
-    fn switch(&mut self, segment: &Segment) -> SwitchId {
+    fn add_switch(&mut self, segment: &Segment) -> SwitchId {
         let switch = self.world.fabric.add_switch(&segment.name);
         if segment.is_ip_only() {
             self.world.fabric.pass_only_ip(switch);
@@ -136,7 +138,8 @@ impl Installer<'_> {
         switch
     }
 
-    fn bare(&self, n: usize, name: &str, node: &BootNode) -> MachineEnds {
+    /// The ends of the n-th machine, before any cable is connected.
+    fn unconnected_machine(&self, n: usize, name: &str, node: &BootNode) -> MachineEnds {
         let nics = node.nics.iter().enumerate().map(|(nic, of)| NicEnd {
             // A NIC needs a MAC address even if the node finds it by its PCI address.
             mac: of.mac.unwrap_or(Mac([0x52, 0x54, 0x00, 0x6b, low_byte(n + 1), low_byte(nic)])),
@@ -156,7 +159,8 @@ impl Installer<'_> {
         }
     }
 
-    fn pair(
+    /// Adds a cable between two machines. Returns the plugs of its ends.
+    fn add_direct_cable(
         &mut self,
         name: &str,
         medium: Medium,
@@ -164,11 +168,11 @@ impl Installer<'_> {
         all: &[MachineEnds],
     ) -> Result<Vec<Plug>> {
         let ends = members.map(|machine| (&*all[machine].node, Socket::Outside));
-        self.cable(name, medium, ends)
+        self.add_cable(name, medium, ends)
     }
 
     /// Adds a recorded cable. Returns the plugs of its ends.
-    fn cable(
+    fn add_cable(
         &mut self,
         name: &str,
         medium: Medium,
@@ -181,7 +185,8 @@ impl Installer<'_> {
         Ok(plugs.into_iter().flatten().collect())
     }
 
-    fn plug_nic(&mut self, spot: Spot, plug: Plug, all: &mut [MachineEnds]) -> Result<()> {
+    /// Creates the socket of a NIC, and connects it to a cable's plug.
+    fn plug_nic(&mut self, spot: MachinePort, plug: Plug, all: &mut [MachineEnds]) -> Result<()> {
         let (machine, nic) = spot;
         let (path, port) = self.listen(machine, &format!("nic{nic}"), PortKind::Frames)?;
         let machine = &mut all[machine];
@@ -191,7 +196,8 @@ impl Installer<'_> {
         Ok(())
     }
 
-    fn console(&mut self, n: usize, machine: &mut MachineEnds) -> Result<()> {
+    /// Connects the n-th machine's console, if it has one, to the journal and to a log file.
+    fn connect_console(&mut self, n: usize, machine: &mut MachineEnds) -> Result<()> {
         let mut serial = machine.boot.serial.iter();
         let Some(line) = serial.position(|line| line.role == SerialRole::Console) else {
             return Ok(());
@@ -218,9 +224,9 @@ impl Installer<'_> {
 
 /// The null-modem cables, each as two ports. With two machines, a line need not name its peer. A
 /// line without a counterpart stays unconnected.
-fn null_modems(boot: &Boot) -> Vec<(String, [Spot; 2])> {
+fn null_modems(boot: &Boot) -> Vec<(String, [MachinePort; 2])> {
     let nodes: Vec<(&String, &BootNode)> = boot.nodes.iter().collect();
-    let lines = |machine: usize, other: usize| -> Vec<Spot> {
+    let lines = |machine: usize, other: usize| -> Vec<MachinePort> {
         let leads = |line: &Serial| match &line.peer {
             Some(peer) => peer == nodes[other].0,
             None => nodes.len() == 2,
@@ -257,7 +263,7 @@ mod tests {
     use super::*;
 
     /// A cluster whose nodes have a console each, then heartbeat lines to these peers.
-    fn lines(nodes: &[(&str, &[Option<&str>])]) -> Vec<(String, [Spot; 2])> {
+    fn lines(nodes: &[(&str, &[Option<&str>])]) -> Vec<(String, [MachinePort; 2])> {
         let node = |(name, peers): &(&str, &[Option<&str>])| {
             let line = |peer| serde_json::json!({"role": "heartbeat", "peer": peer});
             let console = serde_json::json!({"role": "console"});
@@ -272,19 +278,19 @@ mod tests {
         null_modems(&serde_json::from_value(boot).unwrap())
     }
 
-    fn cable(name: &str, ends: [Spot; 2]) -> (String, [Spot; 2]) {
+    fn cable(name: &str, ends: [MachinePort; 2]) -> (String, [MachinePort; 2]) {
         (name.to_owned(), ends)
     }
 
     #[test]
-    fn lines_of_a_pair_need_no_names() {
+    fn serial_lines_of_two_nodes_need_no_peer() {
         let cables = lines(&[("a", &[None, Some("b")]), ("b", &[None, None, None])]);
         let second = cable("serial2", [(0, 2), (1, 2)]);
         assert_eq!(cables, [cable("serial", [(0, 1), (1, 1)]), second]);
     }
 
     #[test]
-    fn lines_of_several_lead_where_they_say() {
+    fn serial_lines_of_three_nodes_connect_the_named_peers() {
         let cables = lines(&[
             ("a", &[Some("c"), Some("b"), None]),
             ("b", &[Some("c"), Some("a")]),

@@ -45,24 +45,24 @@ impl<'a> Client<'a> {
 
     /// The node that answers now; `None` if none does.
     pub fn answering(&self) -> Option<Arc<str>> {
-        self.ask(|prober| prober.answering().cloned())?
+        self.with_prober(|prober| prober.answering().cloned())?
     }
 
     /// Outages that lasted longer than the grace period in the options, and ended after `from` or
     /// have not ended.
     pub(crate) fn outages(&self, from: LabTime) -> Vec<Outage> {
-        let outages = self.ask(|prober| prober.outages(from));
+        let outages = self.with_prober(|prober| prober.outages(from));
         outages.unwrap_or_default()
     }
 
     /// Whether no request is under way.
     pub fn is_idle(&self) -> bool {
-        self.ask(Prober::is_idle).unwrap_or(true)
+        self.with_prober(Prober::is_idle).unwrap_or(true)
     }
 
     /// All requests that ended at `from` or later, in the order of their ends.
     pub(crate) fn samples(&self, from: LabTime) -> Vec<Sample> {
-        let samples = self.ask(|prober| prober.samples(from));
+        let samples = self.with_prober(|prober| prober.samples(from));
         samples.unwrap_or_default()
     }
 
@@ -96,7 +96,8 @@ impl<'a> Client<'a> {
         self.core.pump.with(|world| world.transits.iter().map(forwarder).collect())
     }
 
-    fn ask<T>(&self, look: impl FnOnce(&Prober) -> T) -> Option<T> {
-        self.core.pump.with(|world| world.probers.get(self.service).map(|(_, prober)| look(prober)))
+    /// Calls `read` with the prober of the selected VIP; `None` if that VIP has none.
+    fn with_prober<T>(&self, read: impl FnOnce(&Prober) -> T) -> Option<T> {
+        self.core.pump.with(|world| world.probers.get(self.service).map(|(_, prober)| read(prober)))
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 /// A longer line is split.
-const LONGEST: usize = 4096;
+const LINE_MAX: usize = 4096;
 
 /// Severity of a node's log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -70,40 +70,41 @@ fn kernel_stamp(text: &str) -> Option<usize> {
 
 /// Splits the output of a console into lines.
 #[derive(Debug, Default)]
-pub(crate) struct Lines {
+pub(crate) struct LineSplitter {
     partial: Vec<u8>,
-    escape: Escape,
+    escape: EscapeState,
 }
 
+/// The position within an ANSI escape sequence.
 #[derive(Debug, Default, PartialEq)]
-enum Escape {
+enum EscapeState {
     #[default]
     None,
     Started,
     Sequence,
 }
 
-impl Lines {
+impl LineSplitter {
     /// Takes output and returns the complete lines that are not blank.
     pub(crate) fn take(&mut self, bytes: &[u8]) -> Vec<String> {
         let mut lines = Vec::new();
         for &byte in bytes {
             match (&self.escape, byte) {
-                (Escape::None, 0x1b) => self.escape = Escape::Started,
-                (Escape::Started, b'[') => self.escape = Escape::Sequence,
-                (Escape::Started, _) | (Escape::Sequence, 0x40..=0x7e) => {
+                (EscapeState::None, 0x1b) => self.escape = EscapeState::Started,
+                (EscapeState::Started, b'[') => self.escape = EscapeState::Sequence,
+                (EscapeState::Started, _) | (EscapeState::Sequence, 0x40..=0x7e) => {
                     // Full-screen output moves the cursor where other output ends a line.
                     if matches!(byte, b'H' | b'J' | b'f' | b'c') {
-                        self.end(&mut lines);
+                        self.end_line(&mut lines);
                     }
-                    self.escape = Escape::None;
+                    self.escape = EscapeState::None;
                 }
-                (Escape::Sequence, _) | (Escape::None, b'\r' | 0) => {}
-                (Escape::None, b'\n') => self.end(&mut lines),
-                (Escape::None, byte) => {
+                (EscapeState::Sequence, _) | (EscapeState::None, b'\r' | 0) => {}
+                (EscapeState::None, b'\n') => self.end_line(&mut lines),
+                (EscapeState::None, byte) => {
                     self.partial.push(byte);
-                    if self.partial.len() >= LONGEST {
-                        self.end(&mut lines);
+                    if self.partial.len() >= LINE_MAX {
+                        self.end_line(&mut lines);
                     }
                 }
             }
@@ -111,7 +112,7 @@ impl Lines {
         lines
     }
 
-    fn end(&mut self, lines: &mut Vec<String>) {
+    fn end_line(&mut self, lines: &mut Vec<String>) {
         let line = String::from_utf8_lossy(&self.partial).trim_end().to_owned();
         self.partial.clear();
         if !line.is_empty() {
@@ -139,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn the_kernel_may_break_in() {
+    fn kernel_message_ends_a_log_line() {
         let text = |line: &'static str| log_line(line).unwrap().text;
         assert_eq!(text("kodo[ 3.1] info boot: a [b] 1.5[    3.133155] load x"), "boot: a [b] 1.5");
         assert_eq!(
@@ -149,13 +150,13 @@ mod tests {
     }
 
     #[test]
-    fn lines_come_whole_and_plain() {
-        let mut lines = Lines::default();
+    fn splitter_joins_chunks_and_strips_escapes() {
+        let mut lines = LineSplitter::default();
         assert!(lines.take(b"ab").is_empty());
         assert_eq!(
             lines.take(b"c\r\n\r\n\x1b[1;31mred\x1b[0m\x1b[2;1Hnext\n"),
             ["abc", "red", "next"]
         );
-        assert_eq!(lines.take(&vec![b'x'; LONGEST + 1]).len(), 1);
+        assert_eq!(lines.take(&vec![b'x'; LINE_MAX + 1]).len(), 1);
     }
 }

@@ -9,13 +9,13 @@ use crate::journal::{Event, Journal};
 use crate::machine::{Machine, Message};
 use crate::network::fabric::{Fabric, Plug};
 use crate::options::Options;
-use crate::pump::Pump;
+use crate::pump::WireThread;
 use crate::time::Clock;
 
 pub(crate) struct Core {
     pub(crate) clock: Clock,
     pub(crate) journal: Arc<Journal>,
-    pub(crate) pump: Pump,
+    pub(crate) pump: WireThread,
     pub(crate) options: Options,
     /// Sorted by name.
     pub(crate) machines: Vec<Machine>,
@@ -27,7 +27,7 @@ impl Core {
     }
 
     /// Changes the cables, and tells the machines whose carriers changed.
-    pub(crate) fn change<T>(&self, change: impl FnOnce(&mut Fabric) -> T) -> T {
+    pub(crate) fn change_fabric<T>(&self, change: impl FnOnce(&mut Fabric) -> T) -> T {
         let (result, changes) = self.pump.with(|world| {
             let result = change(&mut world.fabric);
             (result, world.fabric.carrier_changes())
@@ -43,14 +43,15 @@ impl Core {
     }
 
     /// Updates the cables after a machine was switched on or off.
-    pub(crate) fn power(&self, machine: &Machine, on: bool) {
-        self.change(|fabric| {
+    pub(crate) fn set_machine_power(&self, machine: &Machine, on: bool) {
+        self.change_fabric(|fabric| {
             for plug in machine.ends.plugs() {
                 fabric.set_powered(plug, on);
             }
         });
     }
 
+    /// The machine and the index of its NIC at this plug.
     fn nic_behind(&self, plug: Plug) -> Option<(&Machine, usize)> {
         self.machines.iter().find_map(|machine| {
             let mut nics = machine.ends.nics.iter();

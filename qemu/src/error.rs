@@ -48,7 +48,7 @@ impl Error {
     }
 
     /// Adds the last state seen to a timeout.
-    pub(crate) fn seen(self, last: &str) -> Self {
+    pub(crate) fn with_last_state(self, last: &str) -> Self {
         match self {
             Self::Timeout(what, waited) => Self::Timeout(what + last, waited),
             other => other,

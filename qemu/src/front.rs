@@ -40,7 +40,7 @@ pub fn run(lab: Lab, options: &FrontOptions) -> Result<()> {
     session.end();
     let saved = session.lab().save();
     // The cursor is still where the prompt was.
-    say(&format!("\r{}", left_at(session.lab())));
+    print_text(&format!("\r{}", files_location(session.lab())));
     shown.and(saved)
 }
 
@@ -51,12 +51,12 @@ pub fn run_script(lab: Lab, script: &Script, home: &Path) -> Result<()> {
     let _control = control::ControlSocket::open(home, &session)?;
     end_on_signals(&session)?;
     let lab = session.lab();
-    let done = script.run(&session, &mut say);
+    let done = script.run(&session, &mut print_text);
     if done.is_err() {
-        say(&format!("\n{}", lab.timeline()));
+        print_text(&format!("\n{}", lab.timeline()));
     }
     lab.save()?;
-    say(&left_at(lab));
+    print_text(&files_location(lab));
     done
 }
 
@@ -81,12 +81,12 @@ fn end_on_signals(session: &Arc<Session>) -> Result<()> {
     .map(drop)
 }
 
-fn left_at(lab: &Lab) -> String {
+fn files_location(lab: &Lab) -> String {
     format!("timeline, captures and consoles: {}\n", lab.dir().display())
 }
 
 /// Prints a text. A closed output is not an error.
-fn say(text: &str) {
+fn print_text(text: &str) {
     let mut out = std::io::stdout().lock();
     let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
 }

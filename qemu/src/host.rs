@@ -28,12 +28,12 @@ use crate::boot::Cidr;
 use crate::network::fabric::Plug;
 use crate::network::frames;
 use crate::network::mac::{EtherType, Mac};
-use crate::network::sighting::{Kind, probes_for, speaks_for};
+use crate::network::sighting::{Kind, claimed_address, probed_address};
 use crate::time::LabTime;
 use device::Queues;
 
 /// Interval between two requests for an unknown neighbour.
-const ASK: Duration = Duration::from_millis(250);
+const RESOLVE_INTERVAL: Duration = Duration::from_millis(250);
 /// Datagrams that a UDP port buffers in each direction.
 const DATAGRAMS: usize = 32;
 /// First local port of connections. The numbers wrap around.
@@ -47,9 +47,10 @@ pub(crate) struct Host {
     iface: Interface,
     sockets: SocketSet<'static>,
     next_port: u16,
-    /// The neighbour cache, and when each unknown address may be asked for again.
-    known: HashMap<IpAddr, Mac>,
-    asked: HashMap<IpAddr, LabTime>,
+    /// The neighbour cache.
+    neighbours: HashMap<IpAddr, Mac>,
+    /// When each address was last asked for.
+    last_requested: HashMap<IpAddr, LabTime>,
     /// The addresses that this host has connected to, or received packets from.
     peers: HashSet<IpAddr>,
     /// Something changed since the last poll of the stack.
@@ -84,15 +85,15 @@ impl Host {
             iface,
             sockets: SocketSet::new(Vec::new()),
             next_port: FIRST_PORT,
-            known: HashMap::new(),
-            asked: HashMap::new(),
+            neighbours: HashMap::new(),
+            last_requested: HashMap::new(),
             peers: HashSet::new(),
             stale: true,
         }
     }
 
     /// The host's address in the network of `other`, or else its first of that family.
-    pub(crate) fn address_like(&self, other: IpAddr) -> Option<IpAddr> {
+    pub(crate) fn source_address_for(&self, other: IpAddr) -> Option<IpAddr> {
         let own = self.iface.ip_addrs().iter();
         let own = own.filter(|cidr| IpAddr::from(cidr.address()).is_ipv4() == other.is_ipv4());
         own.min_by_key(|cidr| !cidr.contains_addr(&other.into())).map(|cidr| cidr.address().into())
@@ -113,7 +114,7 @@ impl Host {
         self.stale = true;
         // smoltcp does not answer a probe, because it has no sender address. Real hosts defend
         // their addresses.
-        if let Some((ip, asker)) = probes_for(&frame) {
+        if let Some((ip, asker)) = probed_address(&frame) {
             if self.iface.has_ip_addr(ip) {
                 self.send_raw(match ip {
                     IpAddr::V4(ip) => frames::arp_reply(self.mac, ip, asker, Ipv4Addr::UNSPECIFIED),
@@ -122,11 +123,11 @@ impl Host {
             }
             return;
         }
-        let Some((ip, kind, mac)) = speaks_for(&frame) else {
+        let Some((ip, kind, mac)) = claimed_address(&frame) else {
             self.device.incoming.push_back(frame);
             return;
         };
-        let is_new = kind != Kind::Ip && self.known.insert(ip, mac).is_none();
+        let is_new = kind != Kind::Ip && self.neighbours.insert(ip, mac).is_none();
         if kind == Kind::Ip {
             self.peers.insert(ip);
         }
@@ -143,8 +144,8 @@ impl Host {
     /// Gives smoltcp a known neighbour. It learns only from answers to itself, and asks only once a
     /// second for all addresses together, so a VIP without an owner can take each turn.
     pub(crate) fn share_neighbour(&mut self, ip: IpAddr) {
-        let Some(&mac) = self.known.get(&ip) else { return };
-        let answer = match (ip, self.address_like(ip)) {
+        let Some(&mac) = self.neighbours.get(&ip) else { return };
+        let answer = match (ip, self.source_address_for(ip)) {
             (IpAddr::V4(ip), Some(IpAddr::V4(own))) => {
                 Some(frames::arp_reply(mac, ip, self.mac, own))
             }
@@ -186,44 +187,45 @@ impl Host {
         Some(Duration::from_micros(micros))
     }
 
-    /// Asks the LAN who has an address, at most every [`ASK`].
+    /// Asks the LAN who has an address, at most every [`RESOLVE_INTERVAL`].
     pub(crate) fn resolve(&mut self, now: LabTime, ip: IpAddr, when: Resolve) {
-        if self.known.contains_key(&ip) && when == Resolve::IfUnknown {
+        if self.neighbours.contains_key(&ip) && when == Resolve::IfUnknown {
             return;
         }
-        let last = self.asked.get(&ip);
-        if last.is_none_or(|last| now.saturating_sub(*last) >= ASK) {
-            self.asked.insert(ip, now);
-            self.ask(ip);
+        let last = self.last_requested.get(&ip);
+        if last.is_none_or(|last| now.saturating_sub(*last) >= RESOLVE_INTERVAL) {
+            self.last_requested.insert(ip, now);
+            self.request_mac(ip);
         }
     }
 
     /// Sends a packet to a neighbour. If its MAC address is unknown, asks for that instead.
     pub(crate) fn send_via(&mut self, now: LabTime, hop: IpAddr, kind: EtherType, packet: &[u8]) {
-        match self.known.get(&hop) {
+        match self.neighbours.get(&hop) {
             Some(&mac) => self.send_raw(frames::ethernet(self.mac, mac, kind, packet)),
             None => self.resolve(now, hop, Resolve::IfUnknown),
         }
     }
 
     /// Asks the LAN who has an address, if the host has an address of that family.
-    pub(crate) fn ask(&mut self, ip: IpAddr) {
-        self.send_raw(match (ip, self.address_like(ip)) {
+    pub(crate) fn request_mac(&mut self, ip: IpAddr) {
+        self.send_raw(match (ip, self.source_address_for(ip)) {
             (IpAddr::V4(ip), Some(IpAddr::V4(own))) => frames::arp_request(self.mac, own, ip),
             (IpAddr::V6(ip), Some(IpAddr::V6(own))) => frames::solicitation(self.mac, own, ip),
             _ => return,
         });
     }
 
-    /// Opens a connection; `None` if the host has no address of that family.
+    /// Opens a connection; `None` if the host has no address of that family. `buffer_sizes` are
+    /// those for receiving and for sending.
     pub(crate) fn connect(
         &mut self,
         to: SocketAddr,
-        room: [usize; 2],
+        buffer_sizes: [usize; 2],
         timeout: Duration,
     ) -> Option<SocketHandle> {
         let port = self.free_port();
-        self.connect_from(port.into(), to, room, timeout)
+        self.connect_from(port.into(), to, buffer_sizes, timeout)
     }
 
     /// The next local port for a connection.
@@ -237,11 +239,11 @@ impl Host {
         &mut self,
         from: IpListenEndpoint,
         to: SocketAddr,
-        room: [usize; 2],
+        buffer_sizes: [usize; 2],
         timeout: Duration,
     ) -> Option<SocketHandle> {
         let buffer = |size| tcp::SocketBuffer::new(vec![0; size]);
-        let mut socket = tcp::Socket::new(buffer(room[0]), buffer(room[1]));
+        let mut socket = tcp::Socket::new(buffer(buffer_sizes[0]), buffer(buffer_sizes[1]));
         socket.set_timeout(Some(timeout.into()));
         socket.set_nagle_enabled(false);
         socket.set_ack_delay(None);
@@ -266,25 +268,28 @@ impl Host {
         let taken = self.sockets.iter().any(
             |(_, socket)| matches!(socket, Socket::Udp(socket) if socket.endpoint().port == port),
         );
-        let room = || {
+        let buffer = || {
             udp::PacketBuffer::new(
                 vec![udp::PacketMetadata::EMPTY; DATAGRAMS],
                 vec![0; DATAGRAMS * relay::DATAGRAM],
             )
         };
-        let mut socket = udp::Socket::new(room(), room());
+        let mut socket = udp::Socket::new(buffer(), buffer());
         (!taken && socket.bind(port).is_ok()).then(|| self.sockets.add(socket))
     }
 
     /// The next datagram at a port, with its sender and the address that it was sent to.
-    pub(crate) fn datagram(&mut self, port: SocketHandle) -> Option<(udp::UdpMetadata, Vec<u8>)> {
+    pub(crate) fn receive_datagram(
+        &mut self,
+        port: SocketHandle,
+    ) -> Option<(udp::UdpMetadata, Vec<u8>)> {
         let socket = self.sockets.get_mut::<udp::Socket<'_>>(port);
         let (data, about) = socket.recv().ok()?;
         Some((about, data.to_vec()))
     }
 
     /// Sends a datagram from a port. If the buffer is full, the datagram is lost.
-    pub(crate) fn answer(
+    pub(crate) fn send_datagram(
         &mut self,
         port: SocketHandle,
         to: impl Into<udp::UdpMetadata>,

@@ -15,7 +15,7 @@ use crate::console::{Level, LogLine, log_line};
 use crate::time::{LabTime, seconds};
 
 /// Interval at which waiting threads check conditions that cause no event.
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// One event.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -106,7 +106,7 @@ fn millis<S: serde::Serializer>(at: &Duration, to: S) -> Result<S::Ok, S::Error>
 
 impl Event {
     /// The event for a line on a node's console.
-    pub(crate) fn printed(node: Arc<str>, line: &str) -> Self {
+    pub(crate) fn from_console_line(node: Arc<str>, line: &str) -> Self {
         match log_line(line) {
             Some(LogLine { level, uptime, text }) => {
                 Self::Log { node, level, uptime, text: text.to_owned() }
@@ -116,7 +116,7 @@ impl Event {
     }
 
     /// Whether timelines show the event. Console lines that are not log lines have their own files.
-    pub fn is_news(&self) -> bool {
+    pub fn is_in_timeline(&self) -> bool {
         !matches!(self, Self::Console { .. })
     }
 
@@ -205,7 +205,7 @@ impl Journal {
     }
 
     /// Wakes all waiting threads, to check a condition that caused no event.
-    pub(crate) fn nudge(&self) {
+    pub(crate) fn wake_waiters(&self) {
         self.grown.notify_all();
     }
 
@@ -218,10 +218,10 @@ impl Journal {
         self.entries.lock()[index..].to_vec()
     }
 
-    /// The first event from this index on for which `look` returns something. The list is locked
-    /// meanwhile, so `look` must not add events, as most methods of a lab do.
-    pub fn find<T>(&self, index: usize, look: impl FnMut(&Entry) -> Option<T>) -> Option<T> {
-        self.entries.lock()[index..].iter().find_map(look)
+    /// The first event from this index on for which `check` returns something. The list is locked
+    /// meanwhile, so `check` must not add events, as most methods of a lab do.
+    pub fn find<T>(&self, index: usize, check: impl FnMut(&Entry) -> Option<T>) -> Option<T> {
+        self.entries.lock()[index..].iter().find_map(check)
     }
 
     /// Waits for more than `seen` events, a nudge, or the deadline. The caller must check which it
@@ -233,23 +233,23 @@ impl Journal {
         }
     }
 
-    /// Calls `look` after each event, and at intervals, until it returns something or the deadline
+    /// Calls `check` after each event, and at intervals, until it returns something or the deadline
     /// is over.
-    pub(crate) fn until<T>(
+    pub(crate) fn wait_until_some<T>(
         &self,
         deadline: Instant,
-        mut look: impl FnMut() -> Option<T>,
+        mut check: impl FnMut() -> Option<T>,
     ) -> Option<T> {
         loop {
             let seen = self.len();
-            if let Some(found) = look() {
+            if let Some(found) = check() {
                 return Some(found);
             }
             let now = Instant::now();
             if now >= deadline {
                 return None;
             }
-            self.wait(seen, deadline.min(now + LOOK_AGAIN));
+            self.wait(seen, deadline.min(now + POLL_INTERVAL));
         }
     }
 }

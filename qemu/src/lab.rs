@@ -13,7 +13,7 @@ mod witness;
 
 pub use ftp::FtpMode;
 pub use parting::Parting;
-pub(crate) use waiting::ASK_AGAIN;
+pub(crate) use waiting::STATUS_INTERVAL;
 pub use witness::WitnessProgram;
 
 use std::path::Path;
@@ -33,8 +33,8 @@ use crate::machine::{Machine, Message, accel, disk, serve, thermometer};
 use crate::network::fabric::{Fabric, SwitchId};
 use crate::network_access::Wire;
 use crate::options::Options;
-use crate::place::Place;
-use crate::pump::{Pump, World};
+use crate::place::LabDirs;
+use crate::pump::{WireThread, World};
 use crate::time::{Clock, LabTime};
 use crate::timeline::Timeline;
 
@@ -51,7 +51,7 @@ pub struct Lab {
     ports: LoopbackPorts,
     lan: Option<SwitchId>,
     witness: Mutex<Option<witness::WitnessProcess>>,
-    place: Place,
+    place: LabDirs,
 }
 
 /// A moment in the lab, from which later events can be searched.
@@ -77,10 +77,12 @@ impl Lab {
         }
         let accel = options.accel.map_or_else(accel::choose, Ok);
         options.accel = Some(accel.map_err(Error::Command)?);
-        let place = Place::make(options.dir.as_deref())?;
-        options.qemu_args.splice(0..0, thermometer::plug(place.dir())?);
+        let place = LabDirs::make(options.dir.as_deref())?;
+        options.qemu_args.splice(0..0, thermometer::install(place.dir())?);
         if let Some(name) = boot.nodes.values().find_map(|node| node.heartbeat_partition.as_ref()) {
-            options.qemu_args.extend(disk::shared(&place.dir().join("heartbeats.disk"), name)?);
+            options
+                .qemu_args
+                .extend(disk::make_shared(&place.dir().join("heartbeats.disk"), name)?);
         }
         let clock = Clock::start();
         let journal = Arc::new(Journal::default());
@@ -88,8 +90,8 @@ impl Lab {
         let mut world = World::new(clock, fabric, Arc::clone(&journal));
         let mut installer =
             Installer { boot: &boot, options: &options, place: &place, world: &mut world };
-        let (ends, network) = installer.machines()?;
-        let ports = installer.hosts(&network, &ends)?;
+        let (ends, network) = installer.connect_machines()?;
+        let ports = installer.add_hosts(&network, &ends)?;
         // Carriers of the lab's own hosts cause no events.
         world.fabric.carrier_changes();
         let mut machines = Vec::new();
@@ -113,7 +115,13 @@ impl Lab {
             inboxes.push(messages);
         }
         let mut lab = Self {
-            core: Arc::new(Core { clock, journal, pump: Pump::start(world)?, options, machines }),
+            core: Arc::new(Core {
+                clock,
+                journal,
+                pump: WireThread::start(world)?,
+                options,
+                machines,
+            }),
             threads: Vec::new(),
             boot,
             ports,

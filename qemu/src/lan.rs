@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use crate::boot::{Boot, BootNode, Cidr, NicRole};
 use crate::network::mac::Mac;
-use crate::topology::{Segment, Spot};
+use crate::topology::{MachinePort, Segment};
 
 /// Host numbers to try first for each host.
 const GATEWAY: [u16; 3] = [1, 254, 253];
@@ -17,13 +17,13 @@ const TRIES: u16 = 4096;
 
 /// The addresses on one segment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Plan {
+pub(crate) struct AddressPlan {
     pub(crate) gateway: Vec<Cidr>,
     pub(crate) client: Vec<Cidr>,
     pub(crate) observer: Vec<Cidr>,
     pub(crate) vips: Vec<Cidr>,
     /// The address for each port with DHCP, by its first NIC.
-    pub(crate) leases: Vec<(Spot, Cidr)>,
+    pub(crate) leases: Vec<(MachinePort, Cidr)>,
 }
 
 /// The MAC address of the lab's n-th own host.
@@ -32,34 +32,35 @@ pub(crate) fn mac(n: u8) -> Mac {
 }
 
 /// Chooses addresses in every IP network of each segment. The gateways get the addresses of the
-/// nodes' routers, and the `wished` ones. A wished address outside all networks goes to the first.
-/// No host gets an address of the `servers`.
+/// nodes' routers, and the `requested_gateways`. A requested address outside all networks goes to
+/// the first. No host gets an address of the `servers`.
 pub(crate) fn plans(
     boot: &Boot,
     segments: &[Segment],
-    wished: &[IpAddr],
+    requested_gateways: &[IpAddr],
     servers: &[IpAddr],
-) -> Vec<Plan> {
-    let mut plans = vec![Plan::default(); segments.len()];
+) -> Vec<AddressPlan> {
+    let mut plans = vec![AddressPlan::default(); segments.len()];
     for (n, vip) in boot.vips.iter().enumerate() {
         let lan = segments.iter().enumerate();
         let lan = lan.filter(|(_, segment)| {
             segment.role == NicRole::Lan && segment.number == boot.lan_of_vip(n)
         });
-        let home = lan.min_by_key(|(_, segment)| !own(segment).any(|net| net.contains(vip.addr)));
+        let home = lan
+            .min_by_key(|(_, segment)| !node_addresses(segment).any(|net| net.contains(vip.addr)));
         if let Some((at, _)) = home {
             plans[at].vips.push(*vip);
         }
     }
     let networks: Vec<Vec<Cidr>> =
         segments.iter().zip(&plans).map(|(segment, plan)| networks(segment, &plan.vips)).collect();
-    let cluster = segments.iter().flat_map(own).chain(boot.vips.iter().copied());
+    let cluster = segments.iter().flat_map(node_addresses).chain(boot.vips.iter().copied());
     let mut taken: HashSet<IpAddr> = cluster.map(|cidr| cidr.addr).collect();
     taken.extend(servers);
-    for &addr in wished {
+    for &addr in requested_gateways {
         let mut homes = networks.iter().enumerate();
-        let home = homes.find_map(|(at, networks)| Some((at, within(networks, addr)?)));
-        let (at, cidr) = home.unwrap_or((0, Cidr::alone(addr)));
+        let home = homes.find_map(|(at, networks)| Some((at, with_prefix_from(networks, addr)?)));
+        let (at, cidr) = home.unwrap_or((0, Cidr::single_address(addr)));
         if let Some(plan) = plans.get_mut(at).filter(|_| taken.insert(addr)) {
             plan.gateway.push(widened(cidr));
         }
@@ -68,20 +69,22 @@ pub(crate) fn plans(
     for ((segment, plan), networks) in segments.iter().zip(&mut plans).zip(&networks) {
         let routers = segment.ports.iter().flat_map(|(_, port)| &port.routers);
         let routers = routers.filter(|addr| taken.insert(**addr));
-        let placed = |addr: &IpAddr| within(networks, *addr).unwrap_or(Cidr::alone(*addr));
+        let placed = |addr: &IpAddr| {
+            with_prefix_from(networks, *addr).unwrap_or(Cidr::single_address(*addr))
+        };
         plan.gateway.extend(routers.map(placed).map(widened));
     }
     for ((segment, plan), networks) in segments.iter().zip(&mut plans).zip(&networks) {
         for &network in networks {
             if !plan.gateway.iter().any(|own| network.contains(own.addr)) {
-                plan.gateway.extend(choose(network, &GATEWAY, &mut taken).map(widened));
+                plan.gateway.extend(take_free_address(network, &GATEWAY, &mut taken).map(widened));
             }
-            plan.client.extend(choose(network, &CLIENT, &mut taken).map(widened));
-            plan.observer.extend(choose(network, &OBSERVER, &mut taken).map(widened));
+            plan.client.extend(take_free_address(network, &CLIENT, &mut taken).map(widened));
+            plan.observer.extend(take_free_address(network, &OBSERVER, &mut taken).map(widened));
         }
         let ipv4 = networks.iter().find(|network| network.addr.is_ipv4());
         for (machine, port) in segment.ports.iter().filter(|(_, port)| port.dhcp) {
-            let lease = ipv4.and_then(|network| choose(*network, &LEASE, &mut taken));
+            let lease = ipv4.and_then(|network| take_free_address(*network, &LEASE, &mut taken));
             plan.leases.extend(port.nics.first().map(|nic| (*machine, *nic)).zip(lease));
         }
     }
@@ -89,20 +92,20 @@ pub(crate) fn plans(
 }
 
 /// Adds the prefix length of the network on the nodes' first LAN that contains the address.
-pub(crate) fn at_home(boot: &Boot, addr: IpAddr) -> Option<Cidr> {
+pub(crate) fn in_first_lan(boot: &Boot, addr: IpAddr) -> Option<Cidr> {
     let lans = boot.nodes.values().filter_map(BootNode::first_lan);
-    within(&lans.flat_map(|port| port.addresses).collect::<Vec<_>>(), addr)
+    with_prefix_from(&lans.flat_map(|port| port.addresses).collect::<Vec<_>>(), addr)
 }
 
 /// The nodes' own addresses on a segment.
-pub(crate) fn own(segment: &Segment) -> impl Iterator<Item = Cidr> {
+pub(crate) fn node_addresses(segment: &Segment) -> impl Iterator<Item = Cidr> {
     segment.ports.iter().flat_map(|(_, port)| port.addresses.iter().copied())
 }
 
 /// The IP networks of a segment. Without any for its DHCP clients, one of RFC 2544's is added.
 fn networks(segment: &Segment, vips: &[Cidr]) -> Vec<Cidr> {
     let mut networks: Vec<Cidr> = Vec::new();
-    for cidr in own(segment).chain(vips.iter().copied()) {
+    for cidr in node_addresses(segment).chain(vips.iter().copied()) {
         if !networks.iter().any(|known| widened(*known).contains(cidr.addr)) {
             networks.push(cidr);
         }
@@ -116,7 +119,7 @@ fn networks(segment: &Segment, vips: &[Cidr]) -> Vec<Cidr> {
 }
 
 /// Takes a free address in a network. If it is full, as a /32 is, takes one near it.
-fn choose(network: Cidr, first: &[u16], taken: &mut HashSet<IpAddr>) -> Option<Cidr> {
+fn take_free_address(network: Cidr, first: &[u16], taken: &mut HashSet<IpAddr>) -> Option<Cidr> {
     let hosts = |network: Cidr| {
         let numbers = first.iter().copied().chain(1..TRIES);
         numbers.filter_map(move |number| network.host(number))
@@ -125,7 +128,7 @@ fn choose(network: Cidr, first: &[u16], taken: &mut HashSet<IpAddr>) -> Option<C
 }
 
 /// Adds the prefix length of the network that contains the address.
-pub(crate) fn within(networks: &[Cidr], addr: IpAddr) -> Option<Cidr> {
+pub(crate) fn with_prefix_from(networks: &[Cidr], addr: IpAddr) -> Option<Cidr> {
     networks.iter().find(|net| net.contains(addr)).map(|net| Cidr { addr, ..*net })
 }
 
@@ -142,14 +145,20 @@ mod tests {
     use super::*;
     use crate::topology::segments;
 
-    fn plans_of(vips: &Value, lans: &Value, ports: &Value, wished: &[&str]) -> Vec<Plan> {
+    fn plans_of(
+        vips: &Value,
+        lans: &Value,
+        ports: &Value,
+        requested_gateways: &[&str],
+    ) -> Vec<AddressPlan> {
         let node = json!({"kernel": "", "initrd": "", "append": "", "nics": [], "ports": ports});
         let boot = json!({
             "schema": 1, "cluster": "c", "vips": vips, "vip_lans": lans, "nodes": {"a": node}
         });
         let boot: Boot = serde_json::from_value(boot).unwrap();
-        let wished: Vec<IpAddr> = wished.iter().map(|addr| addr.parse().unwrap()).collect();
-        plans(&boot, &segments(&boot), &wished, &[])
+        let requested_gateways: Vec<IpAddr> =
+            requested_gateways.iter().map(|addr| addr.parse().unwrap()).collect();
+        plans(&boot, &segments(&boot), &requested_gateways, &[])
     }
 
     fn text(list: &[Cidr]) -> String {

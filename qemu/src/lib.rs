@@ -50,5 +50,5 @@ pub use network::fabric::Direction;
 pub use network::flow::Faults;
 pub use network::judge::{HANDOVER, ON_ITS_WAY};
 pub use network::mac::EtherType;
-pub use network::sighting::{Kind as Claim, speaks_for};
+pub use network::sighting::{Kind as Claim, claimed_address};
 pub use options::Options;

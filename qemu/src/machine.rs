@@ -31,9 +31,9 @@ use crate::cabling::MachineEnds;
 use crate::error::{Context, Error, Result};
 
 /// Timeout for switching a machine on, on a busy host.
-const ON_WITHIN: Duration = Duration::from_secs(30);
+const POWER_ON_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for all other commands.
-const WITHIN: Duration = Duration::from_secs(10);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Power state of a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -135,24 +135,28 @@ impl Machine {
     }
 
     pub(crate) fn power_on(&self) -> Result<()> {
-        self.ask(ON_WITHIN, "be powered on", Message::On)?
+        self.request(POWER_ON_TIMEOUT, "be powered on", Message::On)?
     }
 
     pub(crate) fn power_off(&self, why: &'static str) -> Result<()> {
-        self.ask(WITHIN, "be powered off", |done| Message::Off(why, done))?
+        self.request(COMMAND_TIMEOUT, "be powered off", |done| Message::Off(why, done))?
     }
 
     /// Sends a command to QEMU and waits for the answer.
     pub(crate) fn command(&self, command: &'static str, arguments: Value) -> Result<Value> {
-        self.ask(WITHIN, command, |done| Message::Command { command, arguments, done })?
+        self.request(COMMAND_TIMEOUT, command, |done| Message::Command {
+            command,
+            arguments,
+            done,
+        })?
     }
 
     /// Stops the QEMU process, or resumes it. The guest's clocks go on meanwhile.
-    pub(crate) fn signal(&self, stall: bool) -> Result<()> {
+    pub(crate) fn set_stalled(&self, stall: bool) -> Result<()> {
         let mut state = self.state.lock();
         let pid = state.pid.and_then(|pid| i32::try_from(pid).ok());
         let pid = pid.and_then(Pid::from_raw);
-        let pid = pid.ok_or_else(|| self.fail("is off"))?;
+        let pid = pid.ok_or_else(|| self.error("is off"))?;
         let signal = if stall { Signal::STOP } else { Signal::CONT };
         let what = format!("{}: cannot signal QEMU", self.ends.node);
         kill_process(pid, signal).context(what)?;
@@ -160,7 +164,9 @@ impl Machine {
         Ok(())
     }
 
-    fn ask<T>(
+    /// Sends a message to the machine's thread, and waits for its answer. `what` names the action
+    /// in the error of a timeout.
+    fn request<T>(
         &self,
         within: Duration,
         what: &str,
@@ -176,13 +182,14 @@ impl Machine {
                     ""
                 };
                 let seconds = within.as_secs();
-                self.fail(format!("did not {what} within {seconds} s{hint}"))
+                self.error(format!("did not {what} within {seconds} s{hint}"))
             }
-            RecvTimeoutError::Disconnected => self.fail("its thread has ended"),
+            RecvTimeoutError::Disconnected => self.error("its thread has ended"),
         })
     }
 
-    fn fail(&self, what: impl Into<String>) -> Error {
+    /// An error about this machine.
+    fn error(&self, what: impl Into<String>) -> Error {
         Error::node(&self.ends.node, what)
     }
 }

@@ -3,10 +3,10 @@
 use std::net::IpAddr;
 
 use crate::core::Core;
-use crate::network::fabric::{CableState, Part};
+use crate::network::fabric::{CableState, OneWaySplit};
 use crate::network::judge::{Overlap, Tenure, overlaps, tenures};
-use crate::network::record::{Ownership, Recorded};
-use crate::network::sighting::Sighting;
+use crate::network::record::{Ownership, RecordedFrame};
+use crate::network::sighting::VipClaim;
 use crate::time::LabTime;
 
 pub struct Wire<'a> {
@@ -30,13 +30,13 @@ impl<'a> Wire<'a> {
     }
 
     /// The splits in force.
-    pub(crate) fn parts(&self) -> Vec<Part> {
-        self.core.pump.with(|world| world.fabric.parts().to_vec())
+    pub(crate) fn splits(&self) -> Vec<OneWaySplit> {
+        self.core.pump.with(|world| world.fabric.splits().to_vec())
     }
 
     /// The traffic on a cable from a time on, oldest first; empty if there is no such cable. A few
     /// thousand frames per cable are kept, heartbeats for the longest time.
-    pub fn frames(&self, cable: &str, from: LabTime) -> Vec<Recorded> {
+    pub fn frames(&self, cable: &str, from: LabTime) -> Vec<RecordedFrame> {
         let pump = &self.core.pump;
         let frames = pump.with(|world| world.fabric.recorded(cable, from));
         frames.unwrap_or_default()
@@ -44,7 +44,7 @@ impl<'a> Wire<'a> {
 
     /// The frames that claimed a VIP and passed a node's LAN cable, oldest first. Of packets that
     /// one node sends in a row, some are left out.
-    pub fn vip_answers(&self, vip: IpAddr) -> Vec<Sighting> {
+    pub fn vip_answers(&self, vip: IpAddr) -> Vec<VipClaim> {
         let pump = &self.core.pump;
         pump.with(|world| world.fabric.sightings(vip))
     }

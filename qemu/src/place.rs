@@ -16,18 +16,18 @@ const PREFIX: &str = "kodo-lab-";
 
 /// A lab's directories. The one for sockets is removed with this value.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct LabDirs {
     dir: PathBuf,
     sockets: PathBuf,
     /// The parent of `sockets`, and of `dir` unless the options name another place for it.
     own: TempDir,
 }
 
-impl Place {
+impl LabDirs {
     /// Creates the directories. `dir` is the place of the lasting one, if the options name it.
     pub(crate) fn make(dir: Option<&Path>) -> Result<Self> {
         let base = std::env::temp_dir();
-        sweep(&base);
+        remove_stale_sockets(&base);
         let prefix = format!("{PREFIX}{}-", std::process::id());
         let own = tempfile::Builder::new().prefix(&prefix).tempdir_in(&base);
         let own = own.context(format!("cannot make a directory in {}", base.display()))?;
@@ -55,7 +55,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for LabDirs {
     fn drop(&mut self) {
         // The next lab removes what is left.
         let _ = std::fs::remove_dir_all(&self.sockets);
@@ -63,7 +63,7 @@ impl Drop for Place {
 }
 
 /// Removes the sockets of labs that ended without a cleanup.
-fn sweep(base: &Path) {
+fn remove_stale_sockets(base: &Path) {
     for entry in std::fs::read_dir(base).into_iter().flatten().flatten() {
         let name = entry.file_name();
         let Some(pid) = name.to_str().and_then(|name| name.strip_prefix(PREFIX)?.split('-').next())
@@ -83,8 +83,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unwanted_directories_go_and_wanted_ones_stay() {
-        let place = Place::make(None).unwrap();
+    fn directories_are_removed_unless_named_or_kept() {
+        let place = LabDirs::make(None).unwrap();
         let dir = place.dir().to_owned();
         let sockets = place.sockets().to_owned();
         assert!(dir.is_dir() && sockets.is_dir());
@@ -92,13 +92,13 @@ mod tests {
         assert!(!dir.exists() && !sockets.exists());
 
         let wanted = tempfile::tempdir().unwrap();
-        let place = Place::make(Some(&wanted.path().join("lab"))).unwrap();
+        let place = LabDirs::make(Some(&wanted.path().join("lab"))).unwrap();
         let dir = place.dir().to_owned();
         let sockets = place.sockets().to_owned();
         drop(place);
         assert!(dir.is_dir() && !sockets.exists());
 
-        let mut place = Place::make(None).unwrap();
+        let mut place = LabDirs::make(None).unwrap();
         let dir = place.dir().to_owned();
         place.keep();
         drop(place);

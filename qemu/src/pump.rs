@@ -24,7 +24,7 @@ pub(crate) use world::World;
 use crate::error::{Context, Result, thread};
 
 /// Interval at which captures are written to their files.
-const FLUSH: Duration = Duration::from_millis(500);
+const FLUSH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A file descriptor to wait for, and the token that identifies it.
 pub(crate) struct Interest {
@@ -39,45 +39,49 @@ pub(crate) enum Token {
     Port(PortId),
     Forward(usize),
     /// Any forwarded connection. They are few, so all are checked together.
-    Carried,
+    Forwarded,
 }
 
 /// The world, and the thread that runs it.
-pub(crate) struct Pump {
+pub(crate) struct WireThread {
     world: Arc<Mutex<World>>,
     wake: Arc<OwnedFd>,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Pump {
+impl WireThread {
     pub(crate) fn start(world: World) -> Result<Self> {
         let wake = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK);
         let wake = Arc::new(wake.context("cannot make an eventfd")?);
         let world = Arc::new(Mutex::new(world));
         let stop = Arc::new(AtomicBool::new(false));
-        let shared = (Arc::clone(&world), Arc::clone(&wake), Arc::clone(&stop));
-        let thread = thread("wires", move || run(&shared.0, &shared.1, &shared.2))?;
+        let thread = thread("wires", {
+            let world = Arc::clone(&world);
+            let wake = Arc::clone(&wake);
+            let stop = Arc::clone(&stop);
+            move || run(&world, &wake, &stop)
+        })?;
         Ok(Self { world, wake, stop, thread: Some(thread) })
     }
 
     /// Changes or reads the world between two steps, then wakes the thread.
     pub(crate) fn with<T>(&self, change: impl FnOnce(&mut World) -> T) -> T {
         let result = change(&mut self.world.lock());
-        self.nudge();
+        self.wake_thread();
         result
     }
 
-    fn nudge(&self) {
+    fn wake_thread(&self) {
         // If the counter is full, the thread is awake already.
         let _ = rustix::io::write(&*self.wake, &1u64.to_ne_bytes());
     }
 }
 
-impl Drop for Pump {
+impl Drop for WireThread {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
-        self.nudge();
+        self.wake_thread();
         if let Some(thread) = self.thread.take() {
             // A panic of that thread was printed already.
             let _ = thread.join();
@@ -86,18 +90,19 @@ impl Drop for Pump {
     }
 }
 
+/// Steps the world and polls its sockets until `stop` is set.
 fn run(world: &Mutex<World>, wake: &OwnedFd, stop: &AtomicBool) {
     let mut flushed = Duration::ZERO;
     while !stop.load(Ordering::Relaxed) {
         let (interests, wait) = {
             let mut world = world.lock();
             let now = world.step();
-            if now.saturating_sub(flushed) >= FLUSH {
+            if now.saturating_sub(flushed) >= FLUSH_INTERVAL {
                 flushed = now;
                 world.fabric.flush();
             }
             let wait = world.deadline(now).map(|at| at.saturating_sub(now));
-            let wait = wait.unwrap_or(FLUSH).min(FLUSH);
+            let wait = wait.unwrap_or(FLUSH_INTERVAL).min(FLUSH_INTERVAL);
             (world.interests(), wait)
         };
         let mut fds = vec![PollFd::new(wake, PollFlags::IN)];
@@ -121,7 +126,7 @@ fn run(world: &Mutex<World>, wake: &OwnedFd, stop: &AtomicBool) {
         drop(fds);
         let mut world = world.lock();
         for (token, flags) in ready {
-            world.ready(token, flags);
+            world.handle_ready(token, flags);
         }
     }
 }

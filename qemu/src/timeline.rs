@@ -20,7 +20,7 @@ pub struct Timeline {
 impl Timeline {
     /// Sorts events by time. Events of the same time keep their order of arrival.
     pub fn new(mut entries: Vec<Entry>) -> Self {
-        entries.retain(|entry| entry.event.is_news());
+        entries.retain(|entry| entry.event.is_in_timeline());
         entries.sort_by_key(|entry| entry.at);
         Self { entries }
     }
@@ -82,7 +82,7 @@ mod tests {
     use crate::journal::Event;
 
     #[test]
-    fn it_reads_well() {
+    fn timeline_is_sorted_printed_and_saved() {
         let at = Duration::from_millis;
         let node: std::sync::Arc<str> = "node1".into();
         let entry = |ms, event| Entry { at: at(ms), event };

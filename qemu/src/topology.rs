@@ -11,7 +11,7 @@
 use crate::boot::{Boot, BootNode, Heartbeat, NicRole, Port};
 
 /// A machine and one of its NICs or serial ports, as indices.
-pub(crate) type Spot = (usize, usize);
+pub(crate) type MachinePort = (usize, usize);
 
 /// Ports that reach each other without a router.
 #[derive(Debug)]
@@ -40,7 +40,7 @@ impl Segment {
 /// The other end of a NIC's cable.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Peer {
-    Nic(Spot),
+    Nic(MachinePort),
     /// Switches, each as its VLAN on this cable and the index of its segment.
     Switches(Vec<(Option<u16>, usize)>),
 }
@@ -48,7 +48,7 @@ pub(crate) enum Peer {
 #[derive(Debug)]
 pub(crate) struct Cable {
     pub(crate) name: String,
-    pub(crate) nic: Spot,
+    pub(crate) nic: MachinePort,
     pub(crate) peer: Peer,
 }
 
@@ -62,11 +62,11 @@ pub(crate) fn segments(boot: &Boot) -> Vec<Segment> {
                 let port = ports.iter().filter(|port| port.role == role).nth(number)?;
                 Some((machine, port.clone()))
             };
-            let groups = neighbours(machines.iter().enumerate().filter_map(nth));
+            let groups = split_by_router(machines.iter().enumerate().filter_map(nth));
             if groups.is_empty() {
                 break;
             }
-            let network = numbered(role.word(), number);
+            let network = numbered(role.network_name(), number);
             all.extend(groups.into_iter().enumerate().map(|(n, ports)| {
                 let name = lettered(&network, n);
                 Segment { name, network: network.clone(), role, number, ports }
@@ -77,7 +77,7 @@ pub(crate) fn segments(boot: &Boot) -> Vec<Segment> {
 }
 
 /// Splits the ports of a network where only a router can connect them.
-fn neighbours(ports: impl Iterator<Item = (usize, Port)>) -> Vec<Vec<(usize, Port)>> {
+fn split_by_router(ports: impl Iterator<Item = (usize, Port)>) -> Vec<Vec<(usize, Port)>> {
     let mut groups: Vec<Vec<(usize, Port)>> = Vec::new();
     for (machine, port) in ports {
         let is_neighbour = |(_, other): &(usize, Port)| {
@@ -98,7 +98,7 @@ pub(crate) fn cables(boot: &Boot, segments: &[Segment]) -> Vec<Cable> {
     let mut all: Vec<Cable> = Vec::new();
     for segment in segments {
         for (machine, port) in &segment.ports {
-            let vlans = carried(segments, *machine, port);
+            let vlans = segments_on_nic(segments, *machine, port);
             let direct = back_to_back(segments, segment).map(|other| (other.0, &other.1.nics));
             for (member, &nic) in port.nics.iter().enumerate() {
                 let nic = (*machine, nic);
@@ -120,7 +120,7 @@ pub(crate) fn cables(boot: &Boot, segments: &[Segment]) -> Vec<Cable> {
 }
 
 /// The segments on the NIC or bond of a port, each with its VLAN.
-fn carried(segments: &[Segment], machine: usize, port: &Port) -> Vec<(Option<u16>, usize)> {
+fn segments_on_nic(segments: &[Segment], machine: usize, port: &Port) -> Vec<(Option<u16>, usize)> {
     let shares = |(at, segment): (usize, &Segment)| {
         let other = segment.port_of(machine).filter(|other| other.nics == port.nics)?;
         Some((other.vlan, at))
@@ -132,7 +132,8 @@ fn carried(segments: &[Segment], machine: usize, port: &Port) -> Vec<(Option<u16
 /// same networks, and only crossovers between these two machines.
 fn back_to_back<'a>(segments: &[Segment], segment: &'a Segment) -> Option<&'a (usize, Port)> {
     let [one, other] = segment.ports.as_slice() else { return None };
-    let [here, there] = [one, other].map(|(machine, port)| carried(segments, *machine, port));
+    let [here, there] =
+        [one, other].map(|(machine, port)| segments_on_nic(segments, *machine, port));
     let is_private = |&(_, at): &(_, usize)| {
         segments[at].role == NicRole::Crossover && segments[at].ports.len() == 2
     };

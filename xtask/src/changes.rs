@@ -6,7 +6,8 @@ use std::process::Command;
 
 use crate::Result;
 
-fn git(root: &Path, arguments: &[&str]) -> Option<BTreeSet<String>> {
+/// The paths that a Git command prints with `-z`. `None` if it fails.
+fn git_paths(root: &Path, arguments: &[&str]) -> Option<BTreeSet<String>> {
     let output = Command::new("git").args(arguments).current_dir(root).output().ok()?;
     let names = String::from_utf8_lossy(&output.stdout);
     output.status.success().then(|| names.split_terminator('\0').map(str::to_owned).collect())
@@ -14,10 +15,11 @@ fn git(root: &Path, arguments: &[&str]) -> Option<BTreeSet<String>> {
 
 /// The paths that differ from a commit, with the files that Git does not track yet.
 pub(crate) fn since(root: &Path, commit: &str) -> Result<BTreeSet<String>> {
-    let mut paths = git(root, &["diff", "-z", "--name-only", "--no-renames", commit, "--"])
-        .ok_or_else(|| format!("this needs Git, and a checkout with the commit {commit}"))?;
+    let mut paths =
+        git_paths(root, &["diff", "-z", "--name-only", "--no-renames", commit, "--"])
+            .ok_or_else(|| format!("this needs Git, and a checkout with the commit {commit}"))?;
     paths.extend(
-        git(root, &["ls-files", "-z", "--others", "--exclude-standard"]).unwrap_or_default(),
+        git_paths(root, &["ls-files", "-z", "--others", "--exclude-standard"]).unwrap_or_default(),
     );
     Ok(paths)
 }
@@ -33,7 +35,7 @@ pub(crate) fn latest(root: &Path) -> Result<BTreeSet<String>> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn directory_without_git_is_not_called_unchanged() {
+    fn directory_without_git_is_an_error() {
         assert!(super::latest(tempfile::tempdir().unwrap().path()).is_err());
     }
 }

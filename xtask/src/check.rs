@@ -6,7 +6,7 @@ use std::path::Path;
 use kodo_program::cargo;
 
 use crate::progress::step;
-use crate::suite::{self, COMPUTES, NEEDS, Suite};
+use crate::suite::{self, COMPUTES_REASON, NEEDS_PREFIX, Suite};
 use crate::tally::Tally;
 use crate::{Common, Result, changes, concerns, workspace};
 
@@ -57,22 +57,28 @@ pub(crate) fn run(args: &Args) -> Result {
     let outcomes = [
         step("format", || run("fmt", &["--check"])),
         step("lints", || run("clippy", &lints)),
-        step("tests", || test(&Suite::build(packages.clone())?, &mut tally)),
+        step("tests", || run_tests(&Suite::build(packages.clone())?, &mut tally)),
     ];
     outcomes.iter().for_each(|outcome| println!("{}", outcome.row()));
-    let modules: Vec<String> = concerns::of(&paths)?.into_iter().collect();
+    let modules: Vec<String> = concerns::concerned_modules(&paths)?.into_iter().collect();
     if !modules.is_empty() {
         println!("The change concerns long scenarios: cargo xtask test {}", modules.join(" "));
     }
     println!("{}", tally.summary());
-    if outcomes.iter().all(|it| it.passed) { Ok(()) } else { Err("the check has failed".into()) }
+    if outcomes.iter().all(|outcome| outcome.passed) {
+        Ok(())
+    } else {
+        Err("the check has failed".into())
+    }
 }
 
 /// Runs the tests that boot no image.
-fn test(suite: &Suite, tally: &mut Tally) -> Result {
+fn run_tests(suite: &Suite, tally: &mut Tally) -> Result {
     tally.add(suite::run(suite.command(cargo(), &["--tests"]), None)?);
-    let ignored =
-        suite.ignored.iter().filter(|(_, reason)| reason.starts_with(NEEDS) || reason == COMPUTES);
+    let ignored = suite
+        .ignored
+        .iter()
+        .filter(|(_, reason)| reason.starts_with(NEEDS_PREFIX) || reason == COMPUTES_REASON);
     let ignored: Vec<&str> = ignored.map(|(test, _)| test.as_str()).collect();
     let with_tools = |program| Common { no_install: true }.with_tools("tests", program);
     if !with_tools("true").output()?.status.success() {

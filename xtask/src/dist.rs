@@ -28,8 +28,8 @@ fn output(command: &mut Command) -> Result<String> {
     Ok(String::from_utf8_lossy(&ended.stdout).into_owned())
 }
 
-/// An empty directory among the build results.
-fn emptied(name: &str) -> Result<PathBuf> {
+/// Creates an empty directory among the build results, in place of any old one.
+fn empty_directory(name: &str) -> Result<PathBuf> {
     let directory = std::path::absolute(target().join(name))?;
     if directory.exists() {
         fs::remove_dir_all(&directory)?;
@@ -100,12 +100,12 @@ pub(crate) fn package() -> Result {
 
 pub(crate) fn run(common: Common) -> Result {
     let command = compile()?;
-    let dist = emptied("dist")?;
+    let dist = empty_directory("dist")?;
     let sbom = output(cargo_run(ANALYSIS).arg("sbom"))?;
     fs::write(dist.join(format!("kodo-{VERSION}.spdx.json")), sbom)?;
 
     println!("== archive");
-    let unpacked = emptied(&format!("kodo-{VERSION}"))?;
+    let unpacked = empty_directory(&format!("kodo-{VERSION}"))?;
     fs::copy(&command, unpacked.join("kodo"))?;
     fs::copy(workspace().join("LICENSE"), unpacked.join("LICENSE"))?;
     fs::write(unpacked.join(notices::NAME), notices::text()?)?;

@@ -60,7 +60,8 @@ pub fn workspace() -> PathBuf {
 
 /// The directory of build results.
 pub fn target() -> PathBuf {
-    let chosen = std::env::var_os("CARGO_TARGET_DIR").and_then(|it| std::path::absolute(it).ok());
+    let chosen =
+        std::env::var_os("CARGO_TARGET_DIR").and_then(|path| std::path::absolute(path).ok());
     chosen.unwrap_or_else(|| workspace().join("target"))
 }
 

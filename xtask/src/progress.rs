@@ -5,33 +5,33 @@ use std::time::{Duration, Instant};
 
 use crate::Result;
 
-const SIGN_OF_LIFE: Duration = Duration::from_secs(45);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(45);
 
 /// A step that has ended.
-pub(crate) struct Outcome {
+pub(crate) struct StepOutcome {
     pub(crate) name: &'static str,
     pub(crate) time: Duration,
     pub(crate) passed: bool,
 }
 
 /// Runs a step, and prints its name and its error.
-pub(crate) fn step(name: &'static str, work: impl FnOnce() -> Result) -> Outcome {
+pub(crate) fn step(name: &'static str, work: impl FnOnce() -> Result) -> StepOutcome {
     println!("== {name}");
     let start = Instant::now();
     let result = std::thread::scope(|scope| {
         let (_running, ended) = mpsc::channel::<()>();
         scope.spawn(move || {
-            while ended.recv_timeout(SIGN_OF_LIFE) == Err(RecvTimeoutError::Timeout) {
+            while ended.recv_timeout(PROGRESS_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 println!("{}", row(start.elapsed(), "running", name));
             }
         });
         work()
     });
     let passed = result.inspect_err(|error| println!("{name}: {error}")).is_ok();
-    Outcome { name, time: start.elapsed(), passed }
+    StepOutcome { name, time: start.elapsed(), passed }
 }
 
-impl Outcome {
+impl StepOutcome {
     pub(crate) fn row(&self) -> String {
         row(self.time, if self.passed { "passed" } else { "FAILED" }, self.name)
     }

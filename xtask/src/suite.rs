@@ -13,9 +13,9 @@ use crate::tally::Tally;
 use crate::{Result, workspace};
 
 /// The beginning of the reason of tests that need root or other programs, but no image.
-pub(crate) const NEEDS: &str = "needs ";
+pub(crate) const NEEDS_PREFIX: &str = "needs ";
 /// The reason of tests that need only time.
-pub(crate) const COMPUTES: &str = "computes for minutes";
+pub(crate) const COMPUTES_REASON: &str = "computes for minutes";
 /// Ends a test program that hangs. None takes half of this time.
 const RUNNER: &str = "target.'cfg(all())'.runner = 'timeout --foreground --kill-after=10 45m'";
 
@@ -71,7 +71,8 @@ impl Suite {
     }
 }
 
-/// Runs a command of a [`Suite`]. Rows have this label, or else the name of their program.
+/// Runs a command of a [`Suite`], prints a row for each test program, and counts the results. Rows
+/// have this label, or else the name of their program.
 pub(crate) fn run(mut command: Command, label: Option<&str>) -> Result<Tally> {
     let skips = tempfile::NamedTempFile::new()?;
     let (printed, writer) = std::io::pipe()?;

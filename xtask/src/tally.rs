@@ -40,7 +40,9 @@ impl Tally {
     }
 
     fn unaccepted_skip(&self) -> Option<&String> {
-        self.skipped.values().find(|reason| !ACCEPTED.iter().any(|it| reason.starts_with(it)))
+        self.skipped
+            .values()
+            .find(|reason| !ACCEPTED.iter().any(|accepted| reason.starts_with(accepted)))
     }
 
     /// The skipped tests by their reasons, and a closing line with the totals.

@@ -14,10 +14,10 @@ use std::time::Instant;
 use kodo_program::{Effort, NODE, compile};
 
 use self::parts::{HELPER, PARTS, Part, Tier, Work};
-use self::record::Record;
-use self::run::{Chosen, Run};
+use self::record::PassRecord;
+use self::run::{ChosenPart, TestRun};
 use self::shard::Shard;
-use crate::progress::{Outcome, step};
+use crate::progress::{StepOutcome, step};
 use crate::suite::Suite;
 use crate::{Common, Result, previous, target, workspace};
 
@@ -60,12 +60,15 @@ impl Args {
 
     /// The names that are not those of parts.
     fn filters(&self) -> impl Iterator<Item = &str> {
-        self.name.iter().map(String::as_str).filter(|it| PARTS.iter().all(|part| part.name != *it))
+        self.name
+            .iter()
+            .map(String::as_str)
+            .filter(|name| PARTS.iter().all(|part| part.name != *name))
     }
 
     /// The parts of this shard, with their tests. All shards run the parts with scenarios, and
     /// split those.
-    fn choose(&self, ignored: &[(String, String)]) -> Result<Vec<Chosen>> {
+    fn choose(&self, ignored: &[(String, String)]) -> Result<Vec<ChosenPart>> {
         for (test, reason) in ignored {
             if reason != HELPER && !PARTS.iter().any(|part| part.has(reason)) {
                 return Err(format!("no part runs {test}: see CONTRIBUTING.md for reasons").into());
@@ -97,22 +100,22 @@ impl Args {
                 tests = self.shard.select(tests);
             }
             if is_named && !has_ignored || !tests.is_empty() {
-                chosen.push(Chosen { part, tests });
+                chosen.push(ChosenPart { part, tests });
             }
         }
         Ok(chosen)
     }
 
     /// What has passed before, if this run continues a long one.
-    fn record(&self) -> Result<Record> {
+    fn record(&self) -> Result<PassRecord> {
         // These variables make other tests of the same sources.
         let variables = ["KODO_SEED", "KODO_LAB_FILTER", kodo_program::QUICK];
         let is_plain = variables.iter().all(|name| std::env::var_os(name).is_none());
         let is_long = PARTS.iter().any(|part| part.tier == Tier::Long && self.chooses(part));
         if is_plain && is_long && self.filters().next().is_none() {
-            Record::of(&target().join("passed"), record::sources(&workspace())?)
+            PassRecord::of(&target().join("passed"), record::sources_digest(&workspace())?)
         } else {
-            Ok(Record::default())
+            Ok(PassRecord::default())
         }
     }
 }
@@ -125,20 +128,20 @@ pub(crate) fn run(args: &Args, common: Common) -> Result {
     }
     let record = args.record()?;
     let mut chosen = args.choose(&suite.ignored)?;
-    chosen.retain_mut(|chosen| chosen.remains(&record));
+    chosen.retain_mut(|chosen| chosen.drop_passed(&record));
     if args.list {
-        for Chosen { part, tests } in chosen {
+        for ChosenPart { part, tests } in chosen {
             println!("{} remains", part.name);
             tests.iter().for_each(|test| println!("  {test}"));
         }
         return Ok(());
     }
-    let run = Run::new(common, suite, record);
-    outcomes.extend(in_order(&run, &chosen));
+    let run = TestRun::new(common, suite, record);
+    outcomes.extend(run_parts(&run, &chosen));
 
     let failed = outcomes.iter().filter(|outcome| !outcome.passed).map(|outcome| outcome.name);
     let failed = failed.collect::<Vec<_>>().join(" ");
-    outcomes.push(Outcome { name: "in all", time: start.elapsed(), passed: failed.is_empty() });
+    outcomes.push(StepOutcome { name: "in all", time: start.elapsed(), passed: failed.is_empty() });
     println!("== parts");
     outcomes.iter().for_each(|outcome| println!("{}", outcome.row()));
     if args.name.is_empty() && !args.all {
@@ -151,7 +154,7 @@ pub(crate) fn run(args: &Args, common: Common) -> Result {
 }
 
 /// Compiles the tests, and downloads their tools meanwhile.
-fn prepare(args: &Args, common: Common) -> (Suite, Vec<Outcome>) {
+fn prepare(args: &Args, common: Common) -> (Suite, Vec<StepOutcome>) {
     let parts = || PARTS.iter().filter(|part| args.chooses(part));
     let sets: BTreeSet<_> = parts().filter(|_| !args.list).filter_map(Part::tools).collect();
     let download =
@@ -169,21 +172,22 @@ fn prepare(args: &Args, common: Common) -> (Suite, Vec<Outcome>) {
     (suite, outcomes)
 }
 
-/// Most tests wait, so compilers and computations run beside them at the lowest priority. Machines
-/// boot only afterwards: beside any computation, one guest can run at half the speed of the other.
-fn in_order(run: &Run, chosen: &[Chosen]) -> Vec<Outcome> {
-    let in_turn = |is_meant: fn(&Part) -> bool| -> Vec<Outcome> {
-        let parts = chosen.iter().filter(|chosen| is_meant(chosen.part));
-        parts.map(|chosen| step(chosen.part.name, || run.part(chosen))).collect()
+/// Runs the chosen parts. Most tests wait, so compilers and computations run beside them at the
+/// lowest priority. Machines boot only afterwards: beside any computation, one guest can run at
+/// half the speed of the other.
+fn run_parts(run: &TestRun, chosen: &[ChosenPart]) -> Vec<StepOutcome> {
+    let in_turn = |is_selected: fn(&Part) -> bool| -> Vec<StepOutcome> {
+        let parts = chosen.iter().filter(|chosen| is_selected(chosen.part));
+        parts.map(|chosen| step(chosen.part.name, || run.run_part(chosen))).collect()
     };
     let mut outcomes = Vec::new();
     std::thread::scope(|scope| {
         let background = [
-            scope.spawn(|| at_lowest_priority(|| programs(chosen))),
+            scope.spawn(|| at_lowest_priority(|| build_programs(chosen))),
             scope.spawn(|| at_lowest_priority(|| in_turn(Part::only_computes))),
         ];
         outcomes.extend(in_turn(|part| !part.has_images() && !part.only_computes()));
-        outcomes.extend(background.into_iter().flat_map(|it| it.join().expect("no panic")));
+        outcomes.extend(background.into_iter().flat_map(|thread| thread.join().expect("no panic")));
     });
     outcomes.extend(in_turn(Part::has_images));
     outcomes
@@ -196,18 +200,22 @@ fn at_lowest_priority<T>(work: impl FnOnce() -> T) -> T {
 }
 
 /// Builds the programs that the chosen scenarios need, besides those of `cargo build`.
-fn programs(chosen: &[Chosen]) -> Vec<Outcome> {
+fn build_programs(chosen: &[ChosenPart]) -> Vec<StepOutcome> {
     let optimise =
         || xtask::run(compile(&workspace(), &NODE, Effort::Release, &target()).arg("--quiet"));
     let with_images = || chosen.iter().filter(|chosen| chosen.part.has_images());
     let is_optimised = with_images().count() > 0 && Effort::from_environment() == Effort::Release;
-    let needs_previous = with_images().flat_map(|it| &it.tests).any(|it| it.contains("release"));
+    let needs_previous =
+        with_images().flat_map(|chosen| &chosen.tests).any(|test| test.contains("release"));
     // Each build ends with minutes on one processor.
     std::thread::scope(|scope| {
         let previous = needs_previous
             .then(|| scope.spawn(|| step("compile previous release", previous::build)));
         let optimised = is_optimised.then(|| step("compile optimised", optimise));
-        optimised.into_iter().chain(previous.map(|it| it.join().expect("no panic"))).collect()
+        optimised
+            .into_iter()
+            .chain(previous.map(|thread| thread.join().expect("no panic")))
+            .collect()
     })
 }
 
@@ -223,7 +231,8 @@ mod tests {
         let ignored = [("a::x", "boots machines"), ("a::y", LONG), ("b::y", LONG), ("c", more)];
         let ignored = ignored.map(|(test, reason)| (test.to_owned(), reason.to_owned()));
         let chosen = args.choose(&ignored)?.into_iter();
-        let words = chosen.flat_map(|it| [it.part.name.to_owned()].into_iter().chain(it.tests));
+        let words =
+            chosen.flat_map(|chosen| [chosen.part.name.to_owned()].into_iter().chain(chosen.tests));
         Ok(words.collect::<Vec<_>>().join(" "))
     }
 

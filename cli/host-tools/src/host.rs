@@ -11,7 +11,7 @@ use crate::Result;
 
 /// A requirement of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Need {
+pub enum Requirement {
     /// The emulator, with its firmware for BIOS.
     Qemu,
     /// GRUB's tool that builds the loader for BIOS.
@@ -26,9 +26,9 @@ pub enum Need {
     Restic,
 }
 
-impl Need {
+impl Requirement {
     /// Its name in messages.
-    fn what(self) -> &'static str {
+    fn description(self) -> &'static str {
         match self {
             Self::Qemu => "qemu-system-x86_64, which runs the lab's machines",
             Self::Grub => "grub-mkimage, which makes the loader for BIOS",
@@ -39,7 +39,7 @@ impl Need {
         }
     }
 
-    fn met(self) -> bool {
+    fn is_met(self) -> bool {
         match self {
             Self::Qemu => is_in_path("qemu-system-x86_64"),
             Self::Grub => is_in_path("grub-mkimage"),
@@ -80,19 +80,19 @@ impl Host {
 
     /// Ensures that all `needs` are met, and installs packages if allowed. The error contains the
     /// command to install the rest.
-    pub fn require(&self, needs: &[Need]) -> Result {
+    pub fn require(&self, needs: &[Requirement]) -> Result {
         let mut missing = needs.to_vec();
-        missing.retain(|need| !need.met());
+        missing.retain(|need| !need.is_met());
         let packages: Vec<&str> =
             missing.iter().flat_map(|need| need.packages().split(' ')).collect();
         if !packages.is_empty() && self.can_install() {
             install(&packages)?;
-            missing.retain(|need| !need.met());
+            missing.retain(|need| !need.is_met());
         }
         if missing.is_empty() {
             return Ok(());
         }
-        let missing: Vec<&str> = missing.iter().map(|need| need.what()).collect();
+        let missing: Vec<&str> = missing.iter().map(|need| need.description()).collect();
         let sudo = if is_root() { "" } else { "sudo " };
         Err(format!(
             "this host lacks {}\n  next: {sudo}apt-get install -y --no-install-recommends {}",
@@ -130,14 +130,14 @@ fn apt_get(arguments: &[&str]) -> Result {
     if output.status.success() {
         return Ok(());
     }
-    let words = String::from_utf8_lossy(&output.stderr);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     let line = arguments.join(" ");
-    let words = words.trim();
+    let stderr = stderr.trim();
     let next = "correct that and run the same command again";
-    Err(format!("apt-get {line} failed: {words}\n  next: {next}").into())
+    Err(format!("apt-get {line} failed: {stderr}\n  next: {next}").into())
 }
 
-/// The owner of this process's entry in /proc is its user.
+/// Whether this process runs as root, judged by the owner of its entry in /proc.
 fn is_root() -> bool {
     std::fs::metadata("/proc/self").is_ok_and(|meta| meta.uid() == 0)
 }

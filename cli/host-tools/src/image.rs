@@ -2,7 +2,7 @@
 
 use crate::kernel_choice::KernelChoice;
 use crate::target_disk::TargetDisk;
-use crate::{DEFAULT_FILE, Host, Need, Result, Steps, Tools};
+use crate::{BuildProgress, DEFAULT_FILE, Host, Requirement, Result, Tools};
 use kodo_config::Severity;
 use kodo_image::cache::Cache;
 use kodo_image::disk::{Disk, Keys, Sizes};
@@ -35,13 +35,13 @@ pub struct Args {
     #[arg(long, requires = "to")]
     erase: bool,
     /// Shrink the partitions so that kodo.img fits a medium of this size, such as 256M or 1G
-    #[arg(long, value_name = "SIZE", value_parser = size, conflicts_with = "no_disk")]
+    #[arg(long, value_name = "SIZE", value_parser = parse_size, conflicts_with = "no_disk")]
     disk_size: Option<u64>,
     /// Size of each A/B slot, which limits later updates [default: 512M]
-    #[arg(long, value_name = "SIZE", value_parser = size, conflicts_with = "no_disk")]
+    #[arg(long, value_name = "SIZE", value_parser = parse_size, conflicts_with = "no_disk")]
     slot_size: Option<u64>,
     /// Size of the state partition, which limits the files of `kodo apply` [default: 640M]
-    #[arg(long, value_name = "SIZE", value_parser = size, conflicts_with = "no_disk")]
+    #[arg(long, value_name = "SIZE", value_parser = parse_size, conflicts_with = "no_disk")]
     state_size: Option<u64>,
     /// Do not build kodo.img, which boots from a disk, a USB drive or a CD (ISO)
     #[arg(long, conflicts_with = "secure_boot")]
@@ -50,12 +50,12 @@ pub struct Args {
     #[arg(short, long)]
     verbose: bool,
     #[command(flatten)]
-    content: Content,
+    content: ContentOptions,
 }
 
 /// The options that decide what an image contains, besides its cluster file.
 #[derive(Clone, Debug, Default, clap::Args)]
-pub struct Content {
+pub struct ContentOptions {
     /// Sign kodo.img for Secure Boot with the key in this directory; a missing key is created
     #[arg(long, value_name = "DIR")]
     secure_boot: Option<PathBuf>,
@@ -70,7 +70,7 @@ pub struct Content {
 }
 
 /// Parses `512M` or `2G`, in binary units.
-fn size(text: &str) -> std::result::Result<u64, String> {
+fn parse_size(text: &str) -> std::result::Result<u64, String> {
     let parse = |(unit, shift): (char, u32)| {
         let number: u32 = text.strip_suffix([unit, unit.to_ascii_lowercase()])?.parse().ok()?;
         (number > 0).then_some(u64::from(number) << shift)
@@ -97,17 +97,18 @@ pub fn run(args: &Args, tools: &Tools) -> Result {
         target.confirm()?;
     }
     let source = args.content.kernel.source(&tools.host)?;
-    let disk = match disk(args, target.as_ref(), &tools.host) {
+    let disk = match disk_settings(args, target.as_ref(), &tools.host) {
         Err(why) if args.content.secure_boot.is_none() && target.is_none() => {
             eprintln!("  kodo.img is left out: {why}");
             None
         }
         disk => disk?,
     };
-    let kept = args.out.clone().or_else(|| target.is_none().then(|| cluster.with_file_name("out")));
+    let kept_directory =
+        args.out.clone().or_else(|| target.is_none().then(|| cluster.with_file_name("out")));
     // Files that are not kept go to a temporary directory, because they contain the cluster key.
     let (scratch, cache);
-    let out = match &kept {
+    let out = match &kept_directory {
         Some(out) => out,
         None => {
             cache = Cache::user()?;
@@ -134,7 +135,7 @@ pub fn run(args: &Args, tools: &Tools) -> Result {
     }
     let image = out.join(artefact::name::DISK);
     if let Some(target) = target {
-        target.write(&image, &mut Steps::new())?;
+        target.write(&image, &mut BuildProgress::new())?;
     }
     let option = args
         .cluster
@@ -167,9 +168,15 @@ fn requirements(built: &Built) -> String {
 }
 
 /// Builds a `kodo.img` for running nodes. Returns its path.
-pub fn for_update(cluster: &Path, out: &Path, content: &Content, tools: &Tools) -> Result<PathBuf> {
+pub fn for_update(
+    cluster: &Path,
+    out: &Path,
+    content: &ContentOptions,
+    tools: &Tools,
+) -> Result<PathBuf> {
     let source = content.kernel.source(&tools.host)?;
-    let disk = disk(&Args { content: content.clone(), ..Args::default() }, None, &tools.host)?;
+    let disk =
+        disk_settings(&Args { content: content.clone(), ..Args::default() }, None, &tools.host)?;
     let lock = content.lock.as_deref().map(apt::Lock::read).transpose()?;
     build(cluster, None, out, tools, |request| {
         request.kernel = source;
@@ -181,16 +188,16 @@ pub fn for_update(cluster: &Path, out: &Path, content: &Content, tools: &Tools) 
 }
 
 /// Builds an image as [`for_update`] does and discards it, to check that this host can build it.
-pub fn try_build(cluster: &Path, content: &Content, tools: &Tools) -> Result {
+pub fn try_build(cluster: &Path, content: &ContentOptions, tools: &Tools) -> Result {
     for_update(cluster, Cache::user()?.scratch()?.path(), content, tools).map(drop)
 }
 
 /// The settings for `kodo.img`. If the host cannot build it, the rest is built all the same.
-fn disk(args: &Args, target: Option<&TargetDisk>, host: &Host) -> Result<Option<Disk>> {
+fn disk_settings(args: &Args, target: Option<&TargetDisk>, host: &Host) -> Result<Option<Disk>> {
     if args.no_disk {
         return Ok(None);
     }
-    host.require(&[Need::Grub])?;
+    host.require(&[Requirement::Grub])?;
     if args.content.kernel.is_given() {
         apt::check_installed()?;
     }
@@ -202,7 +209,7 @@ fn disk(args: &Args, target: Option<&TargetDisk>, host: &Host) -> Result<Option<
     let Some(directory) = &args.content.secure_boot else {
         return Ok(Some(Disk { keys: None, sizes }));
     };
-    host.require(&[Need::Openssl, Need::Sbsign])?;
+    host.require(&[Requirement::Openssl, Requirement::Sbsign])?;
     let keys = Some(Keys::of(directory)?);
     Ok(Some(Disk { keys, sizes }))
 }
@@ -216,7 +223,7 @@ pub fn build(
     tools: &Tools,
     options: impl FnOnce(&mut Request),
 ) -> Result<Built> {
-    let mut steps = Steps::new();
+    let mut steps = BuildProgress::new();
     let (plan, notes) = match text {
         Some(text) => plan::load_text(cluster, text)?,
         None => plan::load(cluster)?,

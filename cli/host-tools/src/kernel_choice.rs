@@ -1,6 +1,6 @@
 //! The choice of the nodes' kernel, which `image` and `lab` share.
 
-use crate::{Host, Need, Result};
+use crate::{Host, Requirement, Result};
 use kodo_image::kernel::Source;
 use std::path::PathBuf;
 
@@ -10,14 +10,14 @@ pub(crate) struct KernelChoice {
     /// Debian's kernel, or a smaller one that boots faster. That one is compiled on this host from
     /// Debian's source, and has no modules and no signature
     #[arg(long, value_enum, default_value_t)]
-    kernel: Which,
+    kernel: KernelFlavour,
     /// Debian kernel package to use instead of the one from apt
     #[arg(long, value_name = "FILE", conflicts_with = "kernel")]
     kernel_deb: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, Default, clap::ValueEnum)]
-enum Which {
+enum KernelFlavour {
     #[default]
     Debian,
     Tuned,
@@ -33,9 +33,9 @@ impl KernelChoice {
     pub(crate) fn source(&self, host: &Host) -> Result<Source> {
         Ok(match (&self.kernel_deb, self.kernel) {
             (Some(deb), _) => Source::Deb(deb.clone()),
-            (None, Which::Debian) => Source::Apt,
-            (None, Which::Tuned) => {
-                host.require(&[Need::KernelTools])?;
+            (None, KernelFlavour::Debian) => Source::Apt,
+            (None, KernelFlavour::Tuned) => {
+                host.require(&[Requirement::KernelTools])?;
                 Source::Tuned
             }
         })

@@ -16,7 +16,7 @@ use kodo_qemu::{Accel, Boot, Lab, NicModel, Options, Script, WitnessProgram};
 
 use crate::kernel_choice::KernelChoice;
 use crate::lab_token::{self, Registration};
-use crate::{DEFAULT_FILE, Need, Result, Steps, Tools, image, lab_servers};
+use crate::{BuildProgress, DEFAULT_FILE, Requirement, Result, Tools, image, lab_servers};
 
 /// The operator's token in the example cluster file, which is public.
 const EXAMPLE_TOKEN: &str = "kodo-example-token";
@@ -49,7 +49,7 @@ pub struct Args {
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
     #[command(flatten)]
-    machines: Machines,
+    machines: MachineOptions,
     /// Seed of the random faults on cables
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -67,7 +67,7 @@ pub struct Args {
 
 /// The options for a lab's machines.
 #[derive(Clone, Debug, clap::Args)]
-pub struct Machines {
+pub struct MachineOptions {
     /// Keep the times of the file's profile; otherwise most profiles run with those of "lab"
     #[arg(long)]
     real_times: bool,
@@ -129,17 +129,17 @@ pub fn run(args: &Args, tools: &Tools) -> Result {
 }
 
 /// A lab without a prompt, for a drill. It ends when it is dropped.
-pub struct Unattended {
+pub struct UnattendedLab {
     lab: Lab,
     _registration: Registration,
 }
 
-impl Unattended {
+impl UnattendedLab {
     /// Boots a cluster. `text` takes the place of the file's content.
     pub fn boot(
         cluster: &Path,
         text: &str,
-        machines: &Machines,
+        machines: &MachineOptions,
         tools: &Tools,
         home: &Path,
     ) -> Result<Self> {
@@ -156,7 +156,7 @@ impl Unattended {
         };
         let (lab, _registration) = start(&args, Some(text), tools, home, &home.join("log"))?;
         lab.power_on_all()?;
-        Ok(Unattended { lab, _registration })
+        Ok(UnattendedLab { lab, _registration })
     }
 
     /// The addresses of the nodes' APIs.
@@ -189,26 +189,27 @@ fn start(
         )
         .into());
     }
-    tools.host.require(&[Need::Qemu])?;
+    tools.host.require(&[Requirement::Qemu])?;
     let token = match &args.boot {
         Some(_) => token_of_image(args),
         None => lab_token::create()?,
     };
-    let (boot, cluster, least) = match &args.boot {
+    let (boot, cluster, minimum_bytes) = match &args.boot {
         Some(boot) => (boot.clone(), None, 0),
         None => {
-            let cluster = cluster(args, home)?;
+            let cluster = choose_cluster_file(args, home)?;
             create_example_certificate(&cluster)?;
             let source = args.machines.kernel.source(&tools.host)?;
-            let own = drill.map(str::to_owned).or_else(|| kodo_config::text::read(&cluster).ok());
-            let text = own.as_ref().and_then(|own| slowed_text(&cluster, own));
+            let original =
+                drill.map(str::to_owned).or_else(|| kodo_config::text::read(&cluster).ok());
+            let text = original.as_ref().and_then(|original| slowed_text(&cluster, original));
             let text = text.filter(|_| !args.machines.real_times);
             if text.is_some() {
                 eprintln!(
                     "  note: this file's profile runs as \"lab\" here, with a failover after 2s; --real-times keeps it"
                 );
             }
-            let text = text.or(own).map(|text| with_access(&cluster, &text, &token));
+            let text = text.or(original).map(|text| with_access(&cluster, &text, &token));
             let tools = &Tools { programs: programs(args, tools), ..tools.clone() };
             let built = image::build(&cluster, text, &home.join("image"), tools, |request| {
                 request.kernel = source;
@@ -218,30 +219,33 @@ fn start(
         }
     };
     // Add 50 % to the minimum memory, for the services.
-    let enough = u32::try_from((least + least / 2) >> 20)?.max(Options::default().memory_mb);
-    if let Some(memory) = args.machines.memory.filter(|memory| u64::from(*memory) << 20 < least) {
+    let default_mb =
+        u32::try_from((minimum_bytes + minimum_bytes / 2) >> 20)?.max(Options::default().memory_mb);
+    if let Some(memory) =
+        args.machines.memory.filter(|memory| u64::from(*memory) << 20 < minimum_bytes)
+    {
         eprintln!(
-            "  warning: the nodes may not boot with --memory {memory}; without it, they get {enough} MB"
+            "  warning: the nodes may not boot with --memory {memory}; without it, they get {default_mb} MB"
         );
     }
     let mut options = Options {
         dir: Some(log.to_owned()),
         port: args.port,
         seed: args.seed,
-        memory_mb: args.machines.memory.unwrap_or(enough),
+        memory_mb: args.machines.memory.unwrap_or(default_mb),
         state_mb: STATE_MB,
         volume_mb: args.machines.volume_size.unwrap_or(Options::default().volume_mb),
         machine: args.machines.machine.clone(),
         accel: args.machines.accel,
         nic_model: args.machines.nic,
         token: Some(token.clone()),
-        // They would have all of the backup's data, twice.
+        // In a drill, packet captures would hold all of the backup's data twice.
         captures: drill.is_none(),
         ..Options::default()
     };
     let boot = Boot::read(&boot)?;
     if let Some(cluster) = &cluster {
-        fit(&mut options, cluster, &boot);
+        adapt_to_cluster(&mut options, cluster, &boot);
     }
     let lab = Lab::with(boot, options)?;
     if lab.boot().witness.is_some() {
@@ -290,7 +294,7 @@ fn programs(args: &Args, tools: &Tools) -> Programs {
 /// Runs the cluster's witness on this machine, with the cluster's own file. Its cable is
 /// `lan-witness`.
 fn start_witness(cluster: &Path, tools: &Tools, lab: &Lab) -> Result {
-    let program = tools.programs.command(&mut Steps::new())?;
+    let program = tools.programs.command(&mut BuildProgress::new())?;
     let file = cluster.display().to_string();
     let hold_off = ["witness", "--hold-off", WITNESS_HOLD_OFF];
     let words = [&hold_off[..], &["--cluster", &file]].concat();
@@ -302,7 +306,7 @@ fn start_witness(cluster: &Path, tools: &Tools, lab: &Lab) -> Result {
 
 /// Chooses the cluster file: `--cluster`, then `cluster.toml` in the current directory, then the
 /// example.
-fn cluster(args: &Args, home: &Path) -> Result<PathBuf> {
+fn choose_cluster_file(args: &Args, home: &Path) -> Result<PathBuf> {
     if let Some(cluster) = &args.cluster {
         return Ok(cluster.clone());
     } else if Path::new(DEFAULT_FILE).exists() {
@@ -323,17 +327,17 @@ pub fn with_access(path: &Path, text: &str, token: &str) -> String {
     kodo_config::lab::with_token(&kodo_config::lab::plain(text), token, &load)
 }
 
-/// The cluster file with the lab's times, if they are more patient than its own. With `prompt`,
-/// machines that share a few processors take each other for dead.
+/// The cluster file's text with the lab's timing, or `None` unless that lengthens the deadtime.
+/// With the profile `prompt`, machines that share a few processors declare each other dead.
 #[must_use]
 pub fn slowed(path: &Path) -> Option<String> {
     slowed_text(path, &kodo_config::text::read(path).ok()?)
 }
 
-fn slowed_text(path: &Path, own: &str) -> Option<String> {
-    let slowed = kodo_config::lab::slowed(own)?;
+fn slowed_text(path: &Path, original: &str) -> Option<String> {
+    let slowed = kodo_config::lab::slowed(original)?;
     let deadtime = |text| Some(parse(path, text)?.timing.deadtime);
-    (deadtime(&slowed)? > deadtime(own)?).then_some(slowed)
+    (deadtime(&slowed)? > deadtime(original)?).then_some(slowed)
 }
 
 fn parse(path: &Path, text: &str) -> Option<Cluster> {
@@ -342,10 +346,10 @@ fn parse(path: &Path, text: &str) -> Option<Cluster> {
 
 /// Fits the lab's gateway, servers and client to a cluster file. The build has already refused one
 /// that cannot be read.
-fn fit(options: &mut Options, path: &Path, boot: &Boot) {
+fn adapt_to_cluster(options: &mut Options, path: &Path, boot: &Boot) {
     let text = kodo_config::text::read(path).unwrap_or_default();
     let Some(cluster) = parse(path, &text) else { return };
-    if let Some(service) = served(&cluster).filter(|service| service.port != 80) {
+    if let Some(service) = service_behind_first_vip(&cluster).filter(|service| service.port != 80) {
         options.service_ports = vec![service.port];
         if !matches!(service.probe.kind, ProbeKind::Http { secure: false, .. }) {
             options.probe.connect_only();
@@ -354,12 +358,12 @@ fn fit(options: &mut Options, path: &Path, boot: &Boot) {
     if cluster.services.is_empty() {
         options.service_ports.clear();
     }
-    for limit in limits(&cluster) {
+    for limit in missing_features(&cluster) {
         eprintln!("  note: {limit}");
     }
     lab_servers::fit(options, &cluster, boot.vips.first().map(|vip| vip.addr));
     // Full requests at the test client's rate would overload an application, so only connect.
-    if served(&cluster).is_some_and(is_application) {
+    if service_behind_first_vip(&cluster).is_some_and(is_application) {
         options.probe.connect_only();
     }
     options.gateway = cluster.ping;
@@ -371,8 +375,8 @@ fn is_application(service: &Service) -> bool {
         || service.kind.root().is_some_and(|root| matches!(root.origin.get_ref(), Origin::Oci(_)))
 }
 
-/// What will look like a fault, because the lab lacks something that the file needs.
-fn limits(cluster: &Cluster) -> Vec<String> {
+/// Notes on what the cluster file needs and the lab lacks, which will look like a fault.
+fn missing_features(cluster: &Cluster) -> Vec<String> {
     let mut nics = cluster.nodes.iter().flat_map(|node| &node.nics);
     let general = [
         (
@@ -396,7 +400,7 @@ fn limits(cluster: &Cluster) -> Vec<String> {
 }
 
 /// The service behind the first VIP: the one on port 80, or the last one of its group.
-fn served(cluster: &Cluster) -> Option<&Service> {
+fn service_behind_first_vip(cluster: &Cluster) -> Option<&Service> {
     let group = cluster.groups.iter().find(|group| group.members.contains(&Member::Vip(0)))?;
     let promoted = group.promotes.iter().flat_map(|clone| &cluster.groups[*clone].members);
     let services = promoted.chain(&group.members).filter_map(|member| match member {
@@ -428,7 +432,7 @@ mod tests {
     use super::{Path, parse, slowed};
 
     #[test]
-    fn the_lab_slows_an_example_and_never_quickens_a_file() {
+    fn lab_timing_only_lengthens_the_deadtime() {
         let deadtime = |file| {
             let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(file);
             let text = slowed(&path).unwrap_or_else(|| std::fs::read_to_string(&path).unwrap());

@@ -59,24 +59,26 @@ fn servers(cluster: &Cluster) -> Vec<RealServer> {
             .iter()
             .map(|server| (server.endpoint, balancer.checks[server.check].port));
         let emergency = balancer.emergency.filter(|server| server.address != balancer.address);
-        for (endpoint, checked) in regular.chain(emergency.map(|server| (server, None))) {
-            let server = entry(&mut all, endpoint.address);
+        for (endpoint, check_port) in regular.chain(emergency.map(|server| (server, None))) {
+            let server = find_or_add_server(&mut all, endpoint.address);
             let ports = endpoint.port.map_or_else(|| balancer.ports.clone(), |port| vec![port]);
             server.ports.extend(ports.into_iter().map(|port| (port, protocol)));
-            server.ports.extend(checked.map(|port| (port, Protocol::Http)));
+            server.ports.extend(check_port.map(|port| (port, Protocol::Http)));
             server.vips.extend((balancer.forward != Forward::Nat).then_some(balancer.address));
         }
     }
     for route in cluster.proxies.iter().flat_map(|proxy| &proxy.routes) {
         for address in route.servers.iter().map(|server| server.address) {
             let ports = route.check.port.into_iter().chain([address.port()]);
-            entry(&mut all, address.ip()).ports.extend(ports.map(|port| (port, Protocol::Http)));
+            find_or_add_server(&mut all, address.ip())
+                .ports
+                .extend(ports.map(|port| (port, Protocol::Http)));
         }
     }
     all
 }
 
-fn entry(all: &mut Vec<RealServer>, address: IpAddr) -> &mut RealServer {
+fn find_or_add_server(all: &mut Vec<RealServer>, address: IpAddr) -> &mut RealServer {
     let at = all.iter().position(|server| server.address == address).unwrap_or_else(|| {
         all.push(RealServer { address, vips: BTreeSet::new(), ports: BTreeSet::new() });
         all.len() - 1

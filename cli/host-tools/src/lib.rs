@@ -15,8 +15,8 @@ use std::path::PathBuf;
 
 use kodo_image::program::Programs;
 
-pub use host::{Host, Need};
-pub use progress::Steps;
+pub use host::{Host, Requirement};
+pub use progress::BuildProgress;
 
 /// The cluster file that is used if the command line does not name a file.
 pub const DEFAULT_FILE: &str = "cluster.toml";

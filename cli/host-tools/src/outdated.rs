@@ -1,6 +1,6 @@
 //! `image --outdated`: lists the packages of an image that have newer versions.
 
-use crate::{Result, Steps};
+use crate::{BuildProgress, Result};
 use kodo_image::apt::{Lock, Repository};
 use kodo_image::artefact::name;
 use std::path::Path;
@@ -9,7 +9,7 @@ use std::path::Path;
 pub(crate) fn run(image: &Path) -> Result {
     let path = if image.is_dir() { image.join(name::LOCK) } else { image.to_owned() };
     let lock = Lock::read(&path)?;
-    let outdated = Repository::user()?.outdated(&lock, &mut Steps::new())?;
+    let outdated = Repository::user()?.outdated(&lock, &mut BuildProgress::new())?;
     for note in lock.ends_of_support() {
         eprintln!("note: {note}");
     }

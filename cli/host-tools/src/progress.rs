@@ -6,12 +6,12 @@ use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 /// Without a terminal, a step prints its current item after this long without output.
-const SILENCE: Duration = Duration::from_secs(30);
+const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Prints to standard error. Standard output is for the command itself.
 #[derive(Debug)]
-pub struct Steps {
-    watched: bool,
+pub struct BuildProgress {
+    is_terminal: bool,
     bar: ProgressBar,
     step: String,
     since: Instant,
@@ -21,12 +21,12 @@ pub struct Steps {
     has_packages_line: bool,
 }
 
-impl Steps {
+impl BuildProgress {
     /// Starts the clock. No step has begun.
     #[allow(clippy::new_without_default, reason = "it takes the time")]
     pub fn new() -> Self {
         Self {
-            watched: std::io::stderr().is_terminal(),
+            is_terminal: std::io::stderr().is_terminal(),
             bar: ProgressBar::hidden(),
             step: String::new(),
             since: Instant::now(),
@@ -37,12 +37,12 @@ impl Steps {
     }
 }
 
-impl Progress for Steps {
+impl Progress for BuildProgress {
     fn begin(&mut self, step: &str, total: Option<Total>) {
         self.is_packages_step = false;
         step.clone_into(&mut self.step);
         self.since = Instant::now();
-        if !self.watched {
+        if !self.is_terminal {
             return;
         }
         let (bar, template) = match total {
@@ -77,7 +77,7 @@ impl Progress for Steps {
 
     fn item(&mut self, name: &str) {
         self.bar.set_message(name.to_owned());
-        if !self.watched && self.reported_at.max(self.since).elapsed() >= SILENCE {
+        if !self.is_terminal && self.reported_at.max(self.since).elapsed() >= REPORT_INTERVAL {
             eprintln!("  {}: {name}", self.step);
             self.reported_at = Instant::now();
         }
@@ -97,7 +97,7 @@ impl Progress for Steps {
     }
 }
 
-impl Drop for Steps {
+impl Drop for BuildProgress {
     /// Removes the bar of a step that failed.
     fn drop(&mut self) {
         self.bar.finish_and_clear();

@@ -26,36 +26,36 @@ impl TargetDisk {
     /// `erase`, no partition is kept.
     pub(crate) fn at(path: &Path, plan: &Plan, erase: bool) -> Result<Self> {
         let refuse = |why: String| format!("{} is {why}", path.display());
-        let about =
+        let metadata =
             std::fs::metadata(path).map_err(|error| refuse(format!("not a disk: {error}")))?;
-        if !about.file_type().is_block_device() {
+        if !metadata.file_type().is_block_device() {
             return Err(refuse(
                 "not a disk\n  next: `lsblk -d -o PATH,SIZE,MODEL` lists the disks; for a file, use --out".into(),
             )
             .into());
         }
-        let number = about.st_rdev();
-        let facts = PathBuf::from(format!("/sys/dev/block/{}:{}", major(number), minor(number)));
-        if facts.join("partition").exists() {
+        let number = metadata.st_rdev();
+        let sysfs = PathBuf::from(format!("/sys/dev/block/{}:{}", major(number), minor(number)));
+        if sysfs.join("partition").exists() {
             return Err(refuse(
                 "a partition\n  next: name its disk; kodo.img has partitions of its own".into(),
             )
             .into());
         }
-        let fact = |name: &str| {
-            let text = std::fs::read_to_string(facts.join(name)).unwrap_or_default();
+        let attribute = |name: &str| {
+            let text = std::fs::read_to_string(sysfs.join(name)).unwrap_or_default();
             text.trim().to_owned()
         };
-        let words = [fact("device/vendor"), fact("device/model")].join(" ");
-        let sectors: u64 = fact("size").parse().unwrap_or_default();
+        let vendor_and_model = [attribute("device/vendor"), attribute("device/model")].join(" ");
+        let sectors: u64 = attribute("size").parse().unwrap_or_default();
         let disk = OpenOptions::new()
             .read(true)
             .write(true)
             // For a disk, `O_EXCL` means: only if nothing on it is mounted or otherwise in use.
             .custom_flags(OFlags::EXCL.bits().cast_signed())
             .open(path);
-        let disk = disk.map_err(|error| refused(path, &error))?;
-        let sector = fact("queue/logical_block_size").parse();
+        let disk = disk.map_err(|error| describe_open_error(path, &error))?;
+        let sector = attribute("queue/logical_block_size").parse();
         let sector = sector.map_err(|_| refuse("a disk of unknown sector size".into()))?;
         let mut target = Target::new(disk, path, sector)?;
         if !erase {
@@ -64,7 +64,7 @@ impl TargetDisk {
         Ok(Self {
             target,
             path: path.to_owned(),
-            model: words.trim().to_owned(),
+            model: vendor_and_model.trim().to_owned(),
             // The kernel counts in units of 512 bytes, whatever the disk's own sector size is.
             size: sectors * 512,
         })
@@ -98,7 +98,7 @@ impl TargetDisk {
     }
 }
 
-fn refused(path: &Path, error: &io::Error) -> String {
+fn describe_open_error(path: &Path, error: &io::Error) -> String {
     let next = match error.kind() {
         io::ErrorKind::ResourceBusy => "\n  next: it is in use: unmount what is on it",
         io::ErrorKind::PermissionDenied => "\n  next: run this as root",

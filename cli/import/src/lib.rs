@@ -13,11 +13,11 @@ mod model;
 mod read;
 mod write;
 
-use crate::model::note::{Place, Weight};
+use crate::model::note::{Importance, Place};
 use model::draft::Draft;
 use read::format::Format;
-use read::tree::Disk;
-use read::{File, Recognised, hacf, read, text};
+use read::tree::HostFiles;
+use read::{ClassifiedFile, File, hacf, read, text};
 
 pub use crate::model::note::{Fault, Note};
 pub use model::Source;
@@ -54,7 +54,7 @@ pub fn import(files: &[Source], known: &Known) -> Result<Imported, Fault> {
 /// # Errors
 /// As [`import`].
 pub fn import_with(files: &[Source], known: &Known, find: Find<'_>) -> Result<Imported, Fault> {
-    let disk = Disk::around(files, find);
+    let disk = HostFiles::around(files, find);
     let mut texts: Vec<(&str, String)> = Vec::new();
     for Source { path, bytes } in files {
         let path = disk.name(path);
@@ -78,7 +78,7 @@ pub fn import_with(files: &[Source], known: &Known, find: Find<'_>) -> Result<Im
         files.map(|(path, text)| ((path, text), Format::of(path, text, &nodes))).collect();
     let (text, mut draft) = write::write(read(&files, disk)?, known)?;
     write::check(&mut draft, &text);
-    report_idle(&mut draft, &text, &files, known, disk);
+    report_ineffective_files(&mut draft, &text, &files, known, disk);
     draft.notes.sort_by_cached_key(|note| (note.weight, note.place.clone()));
     Ok(Imported {
         text: text + &write::comments(&draft.notes),
@@ -89,16 +89,16 @@ pub fn import_with(files: &[Source], known: &Known, find: Find<'_>) -> Result<Im
 
 /// Reports files that contribute nothing. For each format, it repeats the import without the files
 /// of that format, and compares the result with `text`, the cluster file.
-fn report_idle(
+fn report_ineffective_files(
     draft: &mut Draft,
     text: &str,
-    files: &[Recognised<'_>],
+    files: &[ClassifiedFile<'_>],
     known: &Known,
-    disk: Disk<'_>,
+    disk: HostFiles<'_>,
 ) {
     let mut tried = Vec::new();
     for format in files.iter().filter_map(|(_, format)| format.as_ref().ok()) {
-        if !format.may_be_idle() || tried.contains(format) {
+        if !format.may_be_silently_ineffective() || tried.contains(format) {
             continue;
         }
         tried.push(*format);
@@ -112,10 +112,10 @@ fn report_idle(
             if !draft
                 .notes
                 .iter()
-                .any(|note| note.weight <= Weight::Lost && note.place.file == path)
+                .any(|note| note.weight <= Importance::Lost && note.place.file == path)
             {
                 let why = "nothing of it is in the cluster file: pass the file that was in use, with the files that it includes or that refer to it";
-                draft.lost(&Place::new(path, 1), "this file", why);
+                draft.note_lost(&Place::new(path, 1), "this file", why);
             }
         }
     }
@@ -134,7 +134,7 @@ mod tests {
     fn losses(forgotten: &str) -> Vec<String> {
         let files = [("keepalived.conf", KEEPALIVED), ("rules.v4", RULES)]
             .map(|(path, text)| ((path, text), Format::of(path, text, &[])));
-        let draft = read(&files, Disk::around(&[], &|_| Ok(Vec::new()))).expect("a draft");
+        let draft = read(&files, HostFiles::around(&[], &|_| Ok(Vec::new()))).expect("a draft");
         let (text, mut draft) = write::write(draft, &Known::default()).expect("a cluster file");
         draft.notes.clear();
         write::check(

@@ -26,7 +26,7 @@ mod value;
 
 use self::format::Format;
 use self::scripts::Scripts;
-use self::tree::Disk;
+use self::tree::HostFiles;
 use crate::model::draft::Draft;
 use crate::model::names::shorten;
 use crate::model::note::{Fault, Place};
@@ -38,13 +38,13 @@ pub const TEXT_MAX: usize = 1 << 20;
 pub(crate) type File<'a> = (&'a str, &'a str);
 
 /// A file with its format, or with the reason why it has none.
-pub(crate) type Recognised<'a> = (File<'a>, Result<Format, Fault>);
+pub(crate) type ClassifiedFile<'a> = (File<'a>, Result<Format, Fault>);
 
 /// Passes each file to the reader of its format, and returns the combined draft. A file without a
 /// format is a fault, unless another file includes it.
-pub(crate) fn read(files: &[Recognised<'_>], disk: Disk<'_>) -> Result<Draft, Fault> {
+pub(crate) fn read(files: &[ClassifiedFile<'_>], disk: HostFiles<'_>) -> Result<Draft, Fault> {
     // The files of one format; with `None`, those that were not recognised.
-    let of = |wanted: Option<Format>| -> Vec<File<'_>> {
+    let files_of = |wanted: Option<Format>| -> Vec<File<'_>> {
         let files = files.iter();
         let files = files.filter(|(_, format)| format.as_ref().ok().copied() == wanted);
         files.map(|(file, _)| *file).collect()
@@ -61,37 +61,44 @@ pub(crate) fn read(files: &[Recognised<'_>], disk: Disk<'_>) -> Result<Draft, Fa
     }
     // These come first: whether they were given decides what becomes of the resources that ran
     // them.
-    of(Some(Format::Ldirectord)).into_iter().for_each(|file| ldirectord::read(&mut draft, file));
-    of(Some(Format::Ipvsadm)).into_iter().for_each(|file| ipvsadm::read(&mut draft, file));
-    let mut included = pound::read(&mut draft, &of(Some(Format::Pound)), &of(None))?;
-    let mut scripts = Scripts::read(&mut draft, &of(Some(Format::Script)));
-    read_heartbeat_and_pacemaker(&mut draft, &mut scripts, |format| of(Some(format)))?;
-    included.extend(firewall::read(&mut draft, &of(Some(Format::Firewall)), &of(None), disk)?);
-    let keepalived = of(Some(Format::Keepalived));
+    files_of(Some(Format::Ldirectord))
+        .into_iter()
+        .for_each(|file| ldirectord::read(&mut draft, file));
+    files_of(Some(Format::Ipvsadm)).into_iter().for_each(|file| ipvsadm::read(&mut draft, file));
+    let mut included = pound::read(&mut draft, &files_of(Some(Format::Pound)), &files_of(None))?;
+    let mut scripts = Scripts::read(&mut draft, &files_of(Some(Format::Script)));
+    read_heartbeat_and_pacemaker(&mut draft, &mut scripts, |format| files_of(Some(format)))?;
+    included.extend(firewall::read(
+        &mut draft,
+        &files_of(Some(Format::Firewall)),
+        &files_of(None),
+        disk,
+    )?);
+    let keepalived = files_of(Some(Format::Keepalived));
     // A pattern such as `*.conf` also matches a server's includes.
     let is_foreign =
         |(_, line): (Place, &str)| line.ends_with([';', ':']) || line.starts_with("nameserver");
-    let parts: Vec<_> = of(None)
+    let parts: Vec<_> = files_of(None)
         .into_iter()
         .filter(|&(_, content)| {
             !text::lines("", content).filter(|(_, line)| !line.starts_with('!')).any(is_foreign)
         })
         .collect();
     included.extend(keepalived::read(&mut draft, &keepalived, &parts)?);
-    draft.join_routers();
+    draft.merge_router_groups();
     draft.put_uplink_first();
     included.extend(site::read(
         &mut draft,
-        |program| of(Some(Format::Site(program))),
-        &of(None),
+        |program| files_of(Some(Format::Site(program))),
+        &files_of(None),
         disk,
     ));
-    piranha::read(&mut draft, &of(Some(Format::Piranha)))?;
-    for file in of(Some(Format::Conntrackd)) {
+    piranha::read(&mut draft, &files_of(Some(Format::Piranha)))?;
+    for file in files_of(Some(Format::Conntrackd)) {
         conntrackd::read(&mut draft, file)?;
     }
-    drbd::read(&mut draft, &of(Some(Format::Drbd)))?;
-    let authkeys = of(Some(Format::AuthKeys));
+    drbd::read(&mut draft, &files_of(Some(Format::Drbd)))?;
+    let authkeys = files_of(Some(Format::AuthKeys));
     for ((path, _), format) in files {
         if !included.contains(*path) {
             format.clone()?;
@@ -100,27 +107,27 @@ pub(crate) fn read(files: &[Recognised<'_>], disk: Disk<'_>) -> Result<Draft, Fa
     for (path, text) in authkeys {
         authkeys::read(&mut draft, path, text);
     }
-    scripts.unused(&mut draft);
+    scripts.report_unused(&mut draft);
     draft.record_front_ends();
     Ok(draft)
 }
 
-/// Reads the nodes, and the resources from `haresources` or the CIB. `of` returns the files of a
-/// format.
+/// Reads the nodes, and the resources from `haresources` or the CIB. `files_of` returns the files
+/// of a format.
 fn read_heartbeat_and_pacemaker<'a>(
     draft: &mut Draft,
     scripts: &mut Scripts,
-    of: impl Fn(Format) -> Vec<File<'a>>,
+    files_of: impl Fn(Format) -> Vec<File<'a>>,
 ) -> Result<(), Fault> {
-    let hacf = of(Format::HaCf);
-    let haresources = of(Format::HaResources);
+    let hacf = files_of(Format::HaCf);
+    let haresources = files_of(Format::HaResources);
     let settings = if hacf.is_empty() && haresources.is_empty() {
         hacf::Settings::default()
     } else {
         hacf::read(draft, &hacf)?
     };
-    let cibs = [of(Format::Cib), of(Format::Crm)];
-    let corosync = of(Format::Corosync);
+    let cibs = [files_of(Format::Cib), files_of(Format::Crm)];
+    let corosync = files_of(Format::Corosync);
     if let ([(path, _), ..], true) = (&corosync[..], cibs.concat().is_empty()) {
         return Err(Fault::new(
             &Place::new(path, 1),
@@ -130,14 +137,19 @@ fn read_heartbeat_and_pacemaker<'a>(
     }
     let listed = corosync::read(draft, &corosync)?;
     cib::read(draft, scripts, &cibs[0], &cibs[1])?;
-    let strangers: Vec<&String> = listed.iter().filter(|name| draft.find(name).is_none()).collect();
-    for name in strangers {
+    let unknown_nodes: Vec<&String> =
+        listed.iter().filter(|name| draft.find_node(name).is_none()).collect();
+    for name in unknown_nodes {
         let why = "the CIB has no such node: check that both files are of one cluster";
-        draft.guessed(&Place::new(corosync[0].0, 1), &format!("the node {}", shorten(name)), why);
+        draft.note_guessed(
+            &Place::new(corosync[0].0, 1),
+            &format!("the node {}", shorten(name)),
+            why,
+        );
     }
     // A CIB keeps the nodes that were removed from Corosync's list.
     let listed: Vec<String> =
-        listed.iter().filter_map(|name| Some(draft.find(name)?.name.clone())).collect();
+        listed.iter().filter_map(|name| Some(draft.find_node(name)?.name.clone())).collect();
     for node in draft.nodes.iter_mut().filter(|_| !listed.is_empty()) {
         node.is_guessed |= !listed.contains(&node.name);
     }
@@ -146,12 +158,12 @@ fn read_heartbeat_and_pacemaker<'a>(
             match (&hacf[..], &haresources[..]) {
                 ([(path, _), ..], []) if no_cib => {
                     let why = "this file was not given, and it defines the resources: pass it too";
-                    draft.lost(&Place::new(path, 1), "haresources", why);
+                    draft.note_lost(&Place::new(path, 1), "haresources", why);
                 }
                 ([], [(path, _), ..]) => {
                     let why = "this file was not given, so nodes, timing and auto_failback are \
                          guessed: pass it too";
-                    draft.guessed(&Place::new(path, 1), "ha.cf", why);
+                    draft.note_guessed(&Place::new(path, 1), "ha.cf", why);
                 }
                 _ => {}
             }

@@ -34,12 +34,12 @@ use refused::validate;
 use crate::model::agents::database;
 use crate::model::draft::Draft;
 use crate::model::group::{Group, Member};
-use crate::model::note::{Fault, Note, Place, Weight};
+use crate::model::note::{Fault, Importance, Note, Place};
 
 /// The source port of the sample connections that are traced through the new cluster file.
 const CLIENT_PORT: u16 = 50_000;
 /// Limit of addresses in `ping`.
-const PINGS: usize = kodo_netstack::limits::TARGETS;
+const PING_TARGETS_MAX: usize = kodo_netstack::limits::TARGETS;
 
 /// `--machine NAME=ADDRESS/PREFIX[,MAC[,MAC]]`: facts about a node that the files lack.
 #[derive(Clone, Debug)]
@@ -54,18 +54,19 @@ impl FromStr for NodeOption {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let form = "write NAME=ADDRESS/PREFIX,MAC, such as node1=192.168.0.18/24,52:54:00:00:01:01";
-        let (name, rest) = text.split_once('=').ok_or(form)?;
+        let usage =
+            "write NAME=ADDRESS/PREFIX,MAC, such as node1=192.168.0.18/24,52:54:00:00:01:01";
+        let (name, rest) = text.split_once('=').ok_or(usage)?;
         let mut parts = rest.split(',');
         let (address, prefix) =
-            crate::model::network::address(parts.next().unwrap_or("")).ok_or(form)?;
+            crate::model::network::parse_address(parts.next().unwrap_or("")).ok_or(usage)?;
         let macs: Vec<String> = parts.map(str::to_owned).collect();
         let is_byte = |byte: &str| byte.len() == 2 && u8::from_str_radix(byte, 16).is_ok();
-        let sound = |mac: &String| mac.split(':').count() == 6 && mac.split(':').all(is_byte);
-        if macs.len() > 2 || !macs.iter().all(sound) {
-            return Err(form.to_owned());
+        let is_mac = |mac: &String| mac.split(':').count() == 6 && mac.split(':').all(is_byte);
+        if macs.len() > 2 || !macs.iter().all(is_mac) {
+            return Err(usage.to_owned());
         }
-        Ok(Self { name: name.trim().to_owned(), address, prefix: prefix.ok_or(form)?, macs })
+        Ok(Self { name: name.trim().to_owned(), address, prefix: prefix.ok_or(usage)?, macs })
     }
 }
 
@@ -80,10 +81,11 @@ pub struct Known {
 
 /// The cluster file without its notes, and the draft with them.
 pub(crate) fn write(mut draft: Draft, known: &Known) -> Result<(String, Draft), Fault> {
-    volumes::name_peer(&mut draft);
-    let known = &told(&mut draft, known)?;
+    // Complete the nodes and the VIPs.
+    volumes::add_drbd_peer(&mut draft);
+    let known = &resolve_node_names(&mut draft, known)?;
     if draft.nodes.len() > limits::NODES {
-        return Err(Fault::of_all(
+        return Err(Fault::without_place(
             format!("more than {} nodes", limits::NODES),
             "split the cluster into smaller ones",
         ));
@@ -91,10 +93,10 @@ pub(crate) fn write(mut draft: Draft, known: &Known) -> Result<(String, Draft), 
     gateway::add_vips(&mut draft, known);
     balancing::add_vips(&mut draft);
     drop_duplicates(&mut draft);
-    drop_empty(&mut draft);
+    drop_empty_groups(&mut draft);
     if draft.nodes.is_empty() && draft.groups.is_empty() {
         if let Some(Note { place, what, why, .. }) =
-            draft.notes.iter().find(|note| note.weight == Weight::Lost)
+            draft.notes.iter().find(|note| note.weight == Importance::Lost)
         {
             let what = format!("nothing can be imported: {what}: {why}");
             return Err(Fault::new(
@@ -103,46 +105,48 @@ pub(crate) fn write(mut draft: Draft, known: &Known) -> Result<(String, Draft), 
                 "correct the old files, or pass the cluster's other files too",
             ));
         }
-        return Err(Fault::of_all(
+        return Err(Fault::without_place(
             "the files define no node and no resource",
             "pass ha.cf with haresources, or cib.xml, or every node's keepalived.conf",
         ));
     }
     let from = draft.nodes.len();
     while draft.nodes.len() < 2 {
-        draft.unnamed(from, "REPLACE: the old files do not name this machine");
+        draft.add_unnamed_node(from, "REPLACE: the old files do not name this machine");
     }
     draft.groups.iter_mut().for_each(prefer_by_score);
     volumes::arrange(&mut draft);
+    // Plan the ports, and fit the groups to the limits of a cluster.
     let mut network = Network::plan(&mut draft, known);
-    drop_empty(&mut draft);
+    drop_empty_groups(&mut draft);
     limit_groups(&mut draft);
-    addresses_last(&mut draft);
-    lists::limit(&mut draft);
-    lists::name(&mut draft);
+    move_vips_last(&mut draft);
+    lists::drop_excess_addresses(&mut draft);
+    lists::name_lists(&mut draft);
     limit_members(&mut draft);
     drop_dangling(&mut draft);
     assign_ports(&mut draft);
     network::add_routes(&mut network, &mut draft);
-    network::forward(&mut network, &mut draft);
+    network::enable_forwarding(&mut network, &mut draft);
     let network = &network;
     drop_serial_links(&mut draft);
-    pingable(&mut draft, network);
+    drop_unreachable_ping_targets(&mut draft, network);
 
     filter::add(&mut draft, network)?;
 
+    // Remove what the checker refuses. The tables are added again afterwards.
     let tables = std::mem::take(&mut draft.tables);
-    refused::udp_port(&mut draft, network);
-    refused::pings(&mut draft, network);
-    refused::fences(&mut draft, network);
-    refused::volumes(&mut draft, network);
+    refused::drop_udp_port(&mut draft, network);
+    refused::drop_ping_targets(&mut draft, network);
+    refused::drop_fence_devices(&mut draft, network);
+    refused::drop_volumes(&mut draft, network);
     volumes::drop_diskless_databases(&mut draft);
-    drop_empty(&mut draft);
-    refused::settings(&mut draft, network);
-    refused::timing(&mut draft, network);
+    drop_empty_groups(&mut draft);
+    refused::drop_group_keys(&mut draft, network);
+    refused::fit_timing(&mut draft, network);
     timing::report_changes(&mut draft);
     if let Err(why) = validate(&draft, network) {
-        return Err(Fault::of_all(
+        return Err(Fault::without_place(
             format!("the result would not be a valid cluster file: {why}"),
             "correct the old files, or start from an example with `kodo init`",
         ));
@@ -150,7 +154,7 @@ pub(crate) fn write(mut draft: Draft, known: &Known) -> Result<(String, Draft), 
     refused::add_accepted_tables(&mut draft, network, &tables);
     let remarks: Vec<Note> = draft.vips().flat_map(|vip| vip.remarks.clone()).collect();
     for Note { weight, place, what, why } in remarks {
-        draft.say(weight, &place, &what, &why);
+        draft.add_note(weight, &place, &what, &why);
     }
     let tables = balancing::sections(&mut draft);
     let text = sections::with_accepted(&mut draft, network, tables);
@@ -158,14 +162,14 @@ pub(crate) fn write(mut draft: Draft, known: &Known) -> Result<(String, Draft), 
 }
 
 /// The operator's additions for each node, under the node's name in the cluster file.
-fn told(draft: &mut Draft, known: &Known) -> Result<Known, Fault> {
+fn resolve_node_names(draft: &mut Draft, known: &Known) -> Result<Known, Fault> {
     let mut known = known.clone();
     for node in &mut known.nodes {
         let place = Place::new("--machine", 1);
         node.name = match &draft.listed {
             // If the files name only one machine, the operator may name the other one.
-            Some(_) if draft.nodes.len() > 1 => draft.member(&node.name, &place)?,
-            _ => draft.node(&node.name, &place)?,
+            Some(_) if draft.nodes.len() > 1 => draft.resolve_node(&node.name, &place)?,
+            _ => draft.find_or_add_node(&node.name, &place)?,
         };
     }
     Ok(known)
@@ -187,14 +191,14 @@ fn drop_duplicates(draft: &mut Draft) {
         for vip in group.members.iter_mut().filter_map(Member::vip_mut) {
             for place in copies.remove(&vip.address).iter().flatten().skip(1) {
                 let why = format!("duplicate of {}: imported once, in {}", vip.place, group.name);
-                vip.remark(Weight::Different, place, why);
+                vip.add_remark(Importance::Different, place, why);
             }
         }
     }
 }
 
 /// Removes empty groups, with a note.
-fn drop_empty(draft: &mut Draft) {
+fn drop_empty_groups(draft: &mut Draft) {
     drop_groups(draft, |group| {
         let empty = group.members.is_empty() && group.promotes.is_none();
         empty.then(|| "none of its members was imported".to_owned())
@@ -205,7 +209,7 @@ fn drop_empty(draft: &mut Draft) {
 fn drop_groups(draft: &mut Draft, mut why: impl FnMut(&Group) -> Option<String>) {
     for group in std::mem::take(&mut draft.groups) {
         match why(&group) {
-            Some(why) => draft.lose_group(&group, &why),
+            Some(why) => draft.note_lost_group(&group, &why),
             None => draft.groups.push(group),
         }
     }
@@ -249,7 +253,7 @@ fn limit_members(draft: &mut Draft) {
                 members += 1;
                 group.members.extend_from_slice(parts);
             } else {
-                parts.iter().for_each(|part| draft.lose_member(part, &why));
+                parts.iter().for_each(|part| draft.note_lost_member(part, &why));
             }
         }
     }
@@ -258,7 +262,7 @@ fn limit_members(draft: &mut Draft) {
 
 /// Removes empty groups, and everything that refers to a removed group, with a note.
 fn drop_dangling(draft: &mut Draft) {
-    drop_empty(draft);
+    drop_empty_groups(draft);
     let names = |draft: &Draft| -> BTreeSet<String> {
         let groups = draft.groups.iter();
         groups.map(|group| group.name.clone()).collect()
@@ -274,14 +278,14 @@ fn drop_dangling(draft: &mut Draft) {
             draft.tables.push(table);
         } else {
             let why = "it refers to a group that was not imported";
-            draft.note(&table.place, &table.was, why);
+            draft.note(&table.place, &table.label, why);
         }
     }
 }
 
 /// Moves a group's addresses behind its services. If the address started first, clients would be
 /// refused until the service runs.
-fn addresses_last(draft: &mut Draft) {
+fn move_vips_last(draft: &mut Draft) {
     let mut groups = std::mem::take(&mut draft.groups);
     for group in &mut groups {
         let is_vip = |member: &Member| member.vip().is_some();
@@ -320,7 +324,7 @@ fn assign_ports(draft: &mut Draft) {
         let port = ports.find(|port| !taken.contains(port)).unwrap_or(u16::MAX);
         if let Some(old) = old.filter(|old| *old != port) {
             let why = format!("it is now {port}: set `port`, which no two services may share");
-            draft.lost(&service.place, &format!("the port {old} of {}", service.name), &why);
+            draft.note_lost(&service.place, &format!("the port {old} of {}", service.name), &why);
         }
         service.port = Some(port);
         taken.push(port);
@@ -332,18 +336,22 @@ fn assign_ports(draft: &mut Draft) {
 fn drop_serial_links(draft: &mut Draft) {
     if draft.nodes.len() > 2 {
         for (line, place) in std::mem::take(&mut draft.serial) {
-            draft.dropped(&place, &format!("serial {line}"), "a serial link connects only a pair");
+            draft.note_dropped(
+                &place,
+                &format!("serial {line}"),
+                "a serial link connects only a pair",
+            );
         }
     }
 }
 
 /// Removes addresses that cannot be pinged from a LAN, with a note.
-fn pingable(draft: &mut Draft, network: &Network) {
+fn drop_unreachable_ping_targets(draft: &mut Draft, network: &Network) {
     for (address, place) in std::mem::take(&mut draft.ping) {
         let why = if !network.has_family_of(address) {
             "the LAN NICs have no address of this family".to_owned()
-        } else if draft.ping.len() == PINGS {
-            format!("at most {PINGS} ping targets are supported")
+        } else if draft.ping.len() == PING_TARGETS_MAX {
+            format!("at most {PING_TARGETS_MAX} ping targets are supported")
         } else {
             draft.ping.push((address, place));
             continue;

@@ -16,7 +16,7 @@ use kodo_config::report::Needed;
 use kodo_config::secrets::OPERATOR_TOKEN;
 use kodo_host_tools::lab_token;
 
-use crate::cluster::client::{Authority, Client, Login};
+use crate::cluster::client::{ApiAddress, Client, Login};
 use crate::error::Error;
 use crate::local::cluster_file::{DEFAULT_FILE, load_without_secrets};
 use crate::local::tools::LAB;
@@ -64,7 +64,7 @@ pub(crate) struct Target {
     /// Its name, or the address that the operator has typed.
     label: String,
     /// The addresses of the node's API, in the order in which they are tried.
-    pub(crate) addresses: Vec<Authority>,
+    pub(crate) addresses: Vec<ApiAddress>,
 }
 
 impl Access {
@@ -95,16 +95,18 @@ impl Access {
     }
 
     /// A client that queries the nodes in turn.
-    pub(crate) fn any(&self) -> Result<Client, Error> {
+    pub(crate) fn client_for_any_node(&self) -> Result<Client, Error> {
         Ok(Client::new(self.addresses()?, &self.login()?))
     }
 
-    fn addresses(&self) -> Result<Vec<Authority>, Error> {
+    fn addresses(&self) -> Result<Vec<ApiAddress>, Error> {
         Ok(self.targets()?.iter().flat_map(|target| target.addresses.clone()).collect())
     }
 
     /// A client for each node, with the name or address that the operator knows it by.
-    pub(crate) fn each(&self) -> Result<impl Iterator<Item = (Client, &String)>, Error> {
+    pub(crate) fn client_for_each_node(
+        &self,
+    ) -> Result<impl Iterator<Item = (Client, &String)>, Error> {
         let targets = self.targets()?.iter();
         let login = self.login()?;
         Ok(targets
@@ -112,12 +114,12 @@ impl Access {
     }
 
     /// For commands that affect the node that receives them. The operator must name exactly one.
-    pub(crate) fn one(&self) -> Result<Client, Error> {
+    pub(crate) fn client_for_single_node(&self) -> Result<Client, Error> {
         if self.node.len() != 1 {
             return Err(Error::usage("this command acts on a single node")
                 .hint("name exactly one with --node"));
         }
-        self.any()
+        self.client_for_any_node()
     }
 
     /// The nodes to query: at least one, each with at least one address.
@@ -127,7 +129,9 @@ impl Access {
         }
         let targets = match self.loaded() {
             Ok(cluster) => self.targets_in(cluster)?,
-            Err(_) if !self.node.is_empty() && self.cluster.is_none() => self.named(None)?,
+            Err(_) if !self.node.is_empty() && self.cluster.is_none() => {
+                self.targets_of_node_option(None)?
+            }
             Err(_) if self.cluster.is_none() && !self.file().exists() => {
                 return Err(Error::usage(format!("this directory has no {DEFAULT_FILE}, and no node was named")).hint("go to the cluster's directory, or pass --cluster FILE, --node ADDR or KODO_NODE"));
             }
@@ -152,7 +156,7 @@ impl Access {
     }
 
     /// Each node's addresses, for a command that has loaded the cluster file itself.
-    pub(crate) fn places(&self, cluster: &Cluster) -> Result<Vec<Vec<Authority>>, Error> {
+    pub(crate) fn node_addresses(&self, cluster: &Cluster) -> Result<Vec<Vec<ApiAddress>>, Error> {
         if cluster.admin.is_none() {
             return Err(Error::refused(
                 "the file has no [admin]: the nodes have no API to send it to",
@@ -181,7 +185,7 @@ impl Access {
             });
         }
         if !self.node.is_empty() {
-            return self.named(Some(cluster));
+            return self.targets_of_node_option(Some(cluster));
         }
         let target = |node: &Node| Target {
             label: node.name.clone(),
@@ -192,14 +196,14 @@ impl Access {
 
     /// The nodes of `--node`. With an explicit token, a node's name is also tried as a host name,
     /// after its addresses.
-    fn named(&self, cluster: Option<&Cluster>) -> Result<Vec<Target>, Error> {
+    fn targets_of_node_option(&self, cluster: Option<&Cluster>) -> Result<Vec<Target>, Error> {
         let target = |label: &String| {
             let name = label.trim();
             let known = cluster.and_then(|cluster| {
                 Some(api_addresses(cluster, &cluster.nodes[cluster.node_by_name(name)?]))
             });
             let mut addresses = known.unwrap_or_default();
-            match Authority::parse(name) {
+            match ApiAddress::parse(name) {
                 Err(why) if addresses.is_empty() => return Err(Error::usage(why)),
                 Ok(host)
                     if addresses.is_empty()
@@ -215,8 +219,10 @@ impl Access {
         self.node.iter().map(target).collect()
     }
 
+    /// Builds the login. For a command that changes the cluster, the first call also checks that
+    /// the nodes belong to the expected cluster.
     pub(crate) fn login(&self) -> Result<Login, Error> {
-        let login = self.login_or(None)?;
+        let login = self.login_with_default_ca(None)?;
         if self.is_changing && self.is_verified.set(()).is_ok() {
             self.verify_cluster(&login)?;
         }
@@ -250,9 +256,9 @@ impl Access {
         tokens.all_equal_value().ok()?
     }
 
-    /// A login without the check of the cluster's name. `authority` applies if the operator named
-    /// none.
-    pub(crate) fn login_or(&self, authority: Option<&Path>) -> Result<Login, Error> {
+    /// Builds a login without checking the cluster's name. `authority` is the certificate authority
+    /// to trust if the operator named none.
+    pub(crate) fn login_with_default_ca(&self, authority: Option<&Path>) -> Result<Login, Error> {
         if let Some(token) = self.lab_token() {
             // A named token is used to try its role, where it may travel in clear text.
             let is_named = self.token_file.is_some() || env::var_os(TOKEN).is_some();
@@ -276,6 +282,8 @@ impl Access {
         self.login_with(Some(authority))
     }
 
+    /// Builds a login that uses HTTPS with the certificate authority in this file, or HTTP for
+    /// `None`.
     fn login_with(&self, authority: Option<&Path>) -> Result<Login, Error> {
         let trust = |file: &Path| {
             let refused = |why: &dyn std::fmt::Display| {
@@ -297,6 +305,7 @@ impl Access {
         Ok(Login::new(self.token()?, authority.map(trust).transpose()?))
     }
 
+    /// Reads the token from `--token-file`, `KODO_TOKEN`, or the file beside the cluster file.
     pub(crate) fn token(&self) -> Result<String, Error> {
         let token = match (&self.token_file, env::var(TOKEN)) {
             (Some(file), _) => read_token(file)?,
@@ -304,9 +313,10 @@ impl Access {
             (None, Err(_)) => read_token(&self.default_token_file()?)?,
         };
         let is_valid = !token.is_empty() && token.chars().all(|c| c.is_ascii_graphic() || c == ' ');
-        is_valid
-            .then_some(token)
-            .ok_or_else(|| Error::usage("the token is empty or contains invalid characters"))
+        if !is_valid {
+            return Err(Error::usage("the token is empty or contains invalid characters"));
+        }
+        Ok(token)
     }
 
     /// The path of the token file beside the cluster file. Fails unless every target is a node of
@@ -349,12 +359,12 @@ impl Access {
 }
 
 /// The static addresses of a node's API, those of its management ports first.
-fn api_addresses(cluster: &Cluster, node: &Node) -> Vec<Authority> {
+fn api_addresses(cluster: &Cluster, node: &Node) -> Vec<ApiAddress> {
     let Some(admin) = &cluster.admin else { return Vec::new() };
     let ports = Cluster::ports(node, NicRole::Management).chain(Cluster::ports(node, NicRole::Lan));
     ports
         .flat_map(|(_, nic)| &nic.addresses)
-        .map(|cidr| Authority::at(SocketAddr::new(cidr.address, admin.port)))
+        .map(|cidr| ApiAddress::at(SocketAddr::new(cidr.address, admin.port)))
         .collect()
 }
 
@@ -364,13 +374,16 @@ fn matches_node(cluster: &Cluster, name: &str) -> Vec<bool> {
     if cluster.node_by_name(name).is_some() {
         return vec![true];
     }
-    let own = cluster.nodes.iter().flat_map(|node| &node.nics).flat_map(|nic| &nic.addresses);
-    resolve(name).map(|address| own.clone().any(|cidr| cidr.address == address)).collect()
+    let node_addresses =
+        cluster.nodes.iter().flat_map(|node| &node.nics).flat_map(|nic| &nic.addresses);
+    resolve(name)
+        .map(|address| node_addresses.clone().any(|cidr| cidr.address == address))
+        .collect()
 }
 
 fn resolve(name: &str) -> impl Iterator<Item = IpAddr> {
     let sockets =
-        Authority::parse(name).ok().and_then(|node| node.to_string().to_socket_addrs().ok());
+        ApiAddress::parse(name).ok().and_then(|node| node.to_string().to_socket_addrs().ok());
     sockets.into_iter().flatten().map(|socket| socket.ip())
 }
 

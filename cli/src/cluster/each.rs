@@ -3,18 +3,18 @@
 use std::thread::scope;
 
 use crate::cluster::access::Access;
-use crate::cluster::client::{Client, Failure};
+use crate::cluster::client::{Client, RequestError};
 use crate::error::{Error, Kind};
 
 /// Calls `ask` for all nodes in parallel, so that their timeouts do not add up. The results are in
 /// the order of `nodes`.
 pub(crate) fn ask_all<T: Send>(
     nodes: &[Client],
-    ask: impl Fn(&Client) -> Result<T, Failure> + Sync,
-) -> Vec<Result<T, Failure>> {
+    ask: impl Fn(&Client) -> Result<T, RequestError> + Sync,
+) -> Vec<Result<T, RequestError>> {
     scope(|scope| {
-        let asked: Vec<_> = nodes.iter().map(|node| scope.spawn(|| ask(node))).collect();
-        let joined = asked.into_iter().map(std::thread::ScopedJoinHandle::join);
+        let threads: Vec<_> = nodes.iter().map(|node| scope.spawn(|| ask(node))).collect();
+        let joined = threads.into_iter().map(std::thread::ScopedJoinHandle::join);
         joined
             .map(|result| result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
             .collect()
@@ -23,22 +23,24 @@ pub(crate) fn ask_all<T: Send>(
 
 /// Splits results into the answers, and one failure that lists the unreachable nodes, if any. Fails
 /// on any other kind of failure, and if no node answered.
-pub(crate) fn answers<T>(
-    all: Vec<Result<T, Failure>>,
-) -> Result<(Vec<T>, Option<Failure>), Failure> {
-    let mut good = Vec::new();
-    let mut silent = Vec::new();
+pub(crate) fn split_answers<T>(
+    all: Vec<Result<T, RequestError>>,
+) -> Result<(Vec<T>, Option<RequestError>), RequestError> {
+    let mut answered = Vec::new();
+    let mut unreachable = Vec::new();
     for answer in all {
         match answer {
-            Ok(answer) => good.push(answer),
-            Err(Failure::Unreachable(tried)) => silent.extend(tried),
+            Ok(answer) => answered.push(answer),
+            Err(RequestError::Unreachable(tried)) => unreachable.extend(tried),
             Err(failure) => return Err(failure),
         }
     }
-    match (good.is_empty(), silent.is_empty()) {
-        (true, _) => Err(Failure::Unreachable(silent)),
-        (_, true) => Ok((good, None)),
-        (_, false) => Ok((good, Some(Failure::Unreachable(silent)))),
+    if answered.is_empty() {
+        Err(RequestError::Unreachable(unreachable))
+    } else if unreachable.is_empty() {
+        Ok((answered, None))
+    } else {
+        Ok((answered, Some(RequestError::Unreachable(unreachable))))
     }
 }
 
@@ -50,8 +52,8 @@ pub(crate) fn on_each(
 ) -> Result<(), Error> {
     let mut errors = Vec::new();
     let mut has_answers = false;
-    for (client, named) in access.each()? {
-        match run(&client, named) {
+    for (client, label) in access.client_for_each_node()? {
+        match run(&client, label) {
             Ok(()) => has_answers = true,
             Err(error) if error.kind == Kind::Closed => return Err(error),
             Err(error) => {

@@ -4,13 +4,13 @@ use std::collections::HashMap;
 
 use kodo_api::{self as api, Event};
 
-use crate::cluster::client::{Client, Failure};
-use crate::cluster::each::{answers, ask_all};
+use crate::cluster::client::{Client, RequestError};
+use crate::cluster::each::{ask_all, split_answers};
 
 /// The events that any of the nodes has; `None` if they all run a release without events.
-pub(crate) fn events(nodes: &[Client], query: &str) -> Result<Option<Vec<Event>>, Failure> {
+pub(crate) fn events(nodes: &[Client], query: &str) -> Result<Option<Vec<Event>>, RequestError> {
     let path = format!("{}{query}", api::EVENTS);
-    let (all, _) = answers(ask_all(nodes, |node| node.get_if_there::<api::Events>(&path)))?;
+    let (all, _) = split_answers(ask_all(nodes, |node| node.get_optional::<api::Events>(&path)))?;
     Ok(all.into_iter().flatten().map(|page| page.events).reduce(merge))
 }
 
@@ -21,11 +21,12 @@ fn merge(mut known: Vec<Event>, other: Vec<Event>) -> Vec<Event> {
     let times: HashMap<_, _> = known.iter().map(|event| (id(event), event.time_ms)).collect();
     let shared =
         other.iter().rev().find_map(|event| Some((*times.get(&id(event))?, event.time_ms)));
-    let (here, there) = shared.unwrap_or_default();
+    let (our_time, their_time) = shared.unwrap_or_default();
     let new = other.into_iter().filter(|event| !times.contains_key(&id(event)));
-    known.extend(
-        new.map(|event| Event { time_ms: (event.time_ms + here).saturating_sub(there), ..event }),
-    );
+    known.extend(new.map(|event| Event {
+        time_ms: (event.time_ms + our_time).saturating_sub(their_time),
+        ..event
+    }));
     known.sort_by_key(|event| event.time_ms);
     known
 }

@@ -19,7 +19,8 @@ pub(crate) fn group_of<'s>(status: &'s Status, member: &str) -> Option<&'s Group
 /// stopped.
 pub(crate) fn await_restart(client: &Client, node: &str, before: &Group) -> Result<(), Error> {
     let name = &before.name;
-    let ready = client.watch(TIMEOUT, |status| {
+    // `Some(true)`: all members run. `Some(false)`: the group has failed. `None`: no answer.
+    let ready = client.poll_status(TIMEOUT, |status| {
         let Some(status) = status else { return Ok(None) };
         let group = status.groups.iter().find(|group| group.name == *name);
         let runs = |group: &&Group| {

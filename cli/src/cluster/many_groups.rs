@@ -6,7 +6,7 @@ use kodo_sealed::slot::FEW_GROUPS;
 
 use crate::error::Error;
 
-const OLD: &str = "0.1.";
+const FIRST_RELEASE_PREFIX: &str = "0.1.";
 
 /// What a change does to the images that the nodes could roll back to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,7 +19,11 @@ pub(crate) enum OtherSlots {
 ///
 /// # Errors
 /// The node that forbids it, and what to do.
-pub(crate) fn allow(groups: usize, nodes: &[&Status], slots: OtherSlots) -> Result<(), Error> {
+pub(crate) fn check_group_count(
+    groups: usize,
+    nodes: &[&Status],
+    slots: OtherSlots,
+) -> Result<(), Error> {
     if groups <= FEW_GROUPS || nodes.iter().all(|status| status.groups.len() > FEW_GROUPS) {
         return Ok(());
     }
@@ -31,22 +35,22 @@ pub(crate) fn allow(groups: usize, nodes: &[&Status], slots: OtherSlots) -> Resu
         .hint(remedy))
     };
     for node in nodes.iter().take(1).flat_map(|status| &status.nodes).map(|node| &node.name) {
-        let own = nodes.iter().find(|status| status.node == *node);
-        let mut told =
+        let own_status = nodes.iter().find(|status| status.node == *node);
+        let mut reported =
             nodes.iter().flat_map(|status| &status.nodes).filter(|member| member.name == *node);
-        match own
+        match own_status
             .map(|member| &member.release)
-            .or_else(|| told.find_map(|member| member.release.as_ref()))
+            .or_else(|| reported.find_map(|member| member.release.as_ref()))
         {
             None => return refuse(node, "does not answer, so its release is unknown", "boot it"),
-            Some(release) if release.starts_with(OLD) => {
+            Some(release) if release.starts_with(FIRST_RELEASE_PREFIX) => {
                 let remedy = "first install this release with the old file, by `kodo update`";
                 return refuse(node, "runs release 0.1.0", remedy);
             }
             Some(_) => {}
         }
-        let is_safe =
-            own.is_some_and(|member| member.image.as_ref().is_none_or(|image| !image.old_fallback));
+        let is_safe = own_status
+            .is_some_and(|member| member.image.as_ref().is_none_or(|image| !image.old_fallback));
         if slots == OtherSlots::Kept && !is_safe {
             let remedy =
                 "build an image of the new file and run `kodo update`: it overwrites that slot";
@@ -64,7 +68,7 @@ pub(crate) fn allow(groups: usize, nodes: &[&Status], slots: OtherSlots) -> Resu
 ///
 /// # Errors
 /// If the cluster has more groups than release 0.1.0 supports.
-pub(crate) fn allow_old_image(nodes: &[&Status]) -> Result<(), Error> {
+pub(crate) fn check_old_image(nodes: &[&Status]) -> Result<(), Error> {
     match nodes.iter().find(|status| status.groups.len() > FEW_GROUPS) {
         Some(Status { groups, .. }) => Err(Error::refused(format!(
             "the image is of release 0.1.0, which drops the heartbeats of a cluster with {} groups; \
@@ -89,39 +93,39 @@ mod tests {
     #[test]
     fn nine_groups_are_refused_beside_the_first_release() {
         let [one, mut other] = pair();
-        assert!(allow(9, &[&one, &other], OtherSlots::Kept).is_ok());
+        assert!(check_group_count(9, &[&one, &other], OtherSlots::Kept).is_ok());
         assert!(
-            allow(9, &[&one], OtherSlots::Overwritten)
+            check_group_count(9, &[&one], OtherSlots::Overwritten)
                 .unwrap_err()
                 .to_string()
                 .contains("node2 does not answer")
         );
         other.image = Some(Slots { old_fallback: true, ..Slots::default() });
         assert!(
-            allow(9, &[&one, &other], OtherSlots::Kept)
+            check_group_count(9, &[&one, &other], OtherSlots::Kept)
                 .unwrap_err()
                 .to_string()
                 .contains("node2 may have")
         );
         assert!(
-            allow(9, &[&one, &other], OtherSlots::Overwritten).is_ok(),
+            check_group_count(9, &[&one, &other], OtherSlots::Overwritten).is_ok(),
             "an update overwrites the slot"
         );
         other.release = "0.1.0".to_owned();
         assert!(
-            allow(9, &[&one, &other], OtherSlots::Overwritten)
+            check_group_count(9, &[&one, &other], OtherSlots::Overwritten)
                 .unwrap_err()
                 .to_string()
                 .contains("node2 runs release 0.1.0")
         );
-        assert!(allow(8, &[&one, &other], OtherSlots::Kept).is_ok());
+        assert!(check_group_count(8, &[&one, &other], OtherSlots::Kept).is_ok());
     }
 
     #[test]
     fn the_first_release_is_refused_beside_nine_groups() {
         let [mut one, _] = pair();
-        assert!(allow_old_image(&[&one]).is_ok());
+        assert!(check_old_image(&[&one]).is_ok());
         one.groups = vec![one.groups[0].clone(); 9];
-        assert!(allow_old_image(&[&one]).is_err());
+        assert!(check_old_image(&[&one]).is_err());
     }
 }

@@ -5,14 +5,14 @@
 use kodo_api::Status;
 use kodo_config::Cluster;
 
-use crate::cluster::client::{Authority, Client, Failure, Login};
+use crate::cluster::client::{ApiAddress, Client, Login, RequestError};
 
 /// A node that answers.
 pub(crate) struct Node {
     /// Its name in the file.
     pub(crate) name: String,
     /// Where it answered.
-    pub(crate) address: Authority,
+    pub(crate) address: ApiAddress,
     pub(crate) client: Client,
     /// Its status when it was found.
     pub(crate) status: Status,
@@ -33,23 +33,23 @@ pub(crate) struct Nodes {
 /// When a machine does not know the token, or is not a node of this cluster.
 pub(crate) fn find(
     cluster: &Cluster,
-    places: Vec<Vec<Authority>>,
+    node_addresses: Vec<Vec<ApiAddress>>,
     login: &Login,
-) -> Result<Nodes, Failure> {
+) -> Result<Nodes, RequestError> {
     let mut found: Vec<Node> = Vec::new();
     let mut silent = Vec::new();
-    for addresses in places {
+    for addresses in node_addresses {
         let client = Client::new(addresses, login);
         match client.locate() {
             Ok((address, status)) if status.cluster != cluster.name => {
                 let what = format!("it is a node of cluster {}", status.cluster);
-                return Err(Failure::Foreign(address, what));
+                return Err(RequestError::Foreign(address, what));
             }
             Ok((address, status)) if found.iter().all(|node| node.name != status.node) => {
                 found.push(Node { name: status.node.clone(), address, client, status });
             }
             Ok(_) => {}
-            Err(Failure::Unreachable(tried)) => {
+            Err(RequestError::Unreachable(tried)) => {
                 silent.extend(tried.iter().map(|(place, why)| format!("{place}: {why}")));
             }
             Err(failure) => return Err(failure),
@@ -64,7 +64,7 @@ pub(crate) fn find(
 
 impl Nodes {
     /// Whether all nodes accept a change that only lists the services' files.
-    pub(crate) fn take_manifests(&self) -> bool {
+    pub(crate) fn accept_manifests(&self) -> bool {
         self.found
             .iter()
             .all(|node| node.status.active.as_ref().is_some_and(|active| active.applied.is_some()))

@@ -34,14 +34,14 @@ pub(crate) fn send(client: &Client, order: &OperatorCommand, message: &str) -> R
 fn await_storage(client: &Client, nodes: &[String]) -> String {
     let mut stored = Vec::new();
     let _ = wait::until(TIMEOUT, || {
-        stored = client.status().map_or(Vec::new(), |status| kept(&status, nodes));
+        stored = client.status().map_or(Vec::new(), |status| nodes_that_stored(&status, nodes));
         (stored.len() == nodes.len()).then_some(()).ok_or(wait::QUIETLY)
     });
-    words(nodes, &stored)
+    describe_storage(nodes, &stored)
 }
 
 /// Those of the nodes that have the command on disk.
-fn kept<'a>(status: &Status, nodes: &'a [String]) -> Vec<&'a String> {
+fn nodes_that_stored<'a>(status: &Status, nodes: &'a [String]) -> Vec<&'a String> {
     let has = |name: &&String| {
         let mut known = status.nodes.iter();
         known.any(|node| node.name == **name && node.disk == Disk::Kept)
@@ -49,18 +49,17 @@ fn kept<'a>(status: &Status, nodes: &'a [String]) -> Vec<&'a String> {
     nodes.iter().filter(has).collect()
 }
 
-fn words(nodes: &[String], kept: &[&String]) -> String {
-    let late = nodes.iter().filter(|node| !kept.contains(node)).join(", ");
-    let late = if late.is_empty() {
-        late
-    } else {
-        format!("not confirmed yet on {late}: see `kodo status`")
-    };
-    let kept = kept.iter().join(", ");
-    let kept =
-        if kept.is_empty() { kept } else { format!("kept through a loss of all power on {kept}") };
-    let parts = [kept, late];
-    parts.iter().filter(|part| !part.is_empty()).join("; ") + "\n"
+fn describe_storage(nodes: &[String], kept: &[&String]) -> String {
+    let confirmed = kept.iter().join(", ");
+    let unconfirmed = nodes.iter().filter(|node| !kept.contains(node)).join(", ");
+    let mut parts = Vec::new();
+    if !confirmed.is_empty() {
+        parts.push(format!("kept through a loss of all power on {confirmed}"));
+    }
+    if !unconfirmed.is_empty() {
+        parts.push(format!("not confirmed yet on {unconfirmed}: see `kodo status`"));
+    }
+    parts.join("; ") + "\n"
 }
 
 #[cfg(test)]
@@ -68,14 +67,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_confirmed_is_called_kept() {
+    fn storage_message_separates_confirmed_and_unconfirmed_nodes() {
         let nodes = ["node1", "node2"].map(str::to_owned);
         let all = [&nodes[0], &nodes[1]];
-        assert_eq!(words(&nodes, &all), "kept through a loss of all power on node1, node2\n");
         assert_eq!(
-            words(&nodes, &all[1..]),
+            describe_storage(&nodes, &all),
+            "kept through a loss of all power on node1, node2\n"
+        );
+        assert_eq!(
+            describe_storage(&nodes, &all[1..]),
             "kept through a loss of all power on node2; not confirmed yet on node1: see `kodo status`\n"
         );
-        assert_eq!(words(&nodes, &[]), "not confirmed yet on node1, node2: see `kodo status`\n");
+        assert_eq!(
+            describe_storage(&nodes, &[]),
+            "not confirmed yet on node1, node2: see `kodo status`\n"
+        );
     }
 }

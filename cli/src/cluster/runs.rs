@@ -12,7 +12,7 @@ use kodo_config::Cluster;
 use kodo_engine::Key;
 use kodo_sealed::run::{self, Event, Request};
 
-use self::session::{Events, Requests};
+use self::session::{EventReceiver, RequestSender};
 use crate::cluster::access::Access;
 use crate::cluster::client::Client;
 use crate::cluster::groups::group_of;
@@ -26,14 +26,14 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// group stay down there if they cannot start, and the group keeps its node.
 pub(crate) struct Reservation {
     pub(crate) node: String,
-    requests: Requests,
-    events: Events,
+    requests: RequestSender,
+    events: EventReceiver,
 }
 
 /// Keeps a reservation without a program, until it is dropped.
-pub(crate) struct Kept(Option<(Sender<()>, JoinHandle<()>)>);
+pub(crate) struct ReservationGuard(Option<(Sender<()>, JoinHandle<()>)>);
 
-impl Drop for Kept {
+impl Drop for ReservationGuard {
     fn drop(&mut self) {
         if let Some((sender, thread)) = self.0.take() {
             drop(sender);
@@ -52,13 +52,14 @@ impl Reservation {
         self.requests.client.clone()
     }
 
-    pub(crate) fn keep(mut self) -> Kept {
+    /// Holds the reservation in a background thread, until the guard is dropped.
+    pub(crate) fn keep(mut self) -> ReservationGuard {
         let (sender, dropped) = channel();
         // The node sends a sign of life every few seconds.
         let thread = thread::spawn(move || {
             while dropped.try_recv() == Err(TryRecvError::Empty) && self.events.receive().is_ok() {}
         });
-        Kept(Some((sender, thread)))
+        ReservationGuard(Some((sender, thread)))
     }
 
     /// Runs a program to its end, and returns its exit status. Its errors go to those of `kodo`.
@@ -70,14 +71,17 @@ impl Reservation {
     ) -> Result<u8, Error> {
         let Reservation { node, mut requests, mut events } = self;
         requests.send(&Request::Start(command))?;
-        let (want, wanted) = channel();
-        let (fail, failed) = channel();
+        let (input_wanted_sender, input_wanted) = channel();
+        let (input_error_sender, input_errors) = channel();
         if let Some(input) = input {
             thread::spawn(move || {
-                requests.send_input(input, &wanted).or_else(|error| fail.send(error)).ok()
+                requests
+                    .send_input(input, &input_wanted)
+                    .or_else(|error| input_error_sender.send(error))
+                    .ok()
             });
         }
-        let lost = |why: io::Error| {
+        let connection_lost = |why: io::Error| {
             let why = if why.kind() == io::ErrorKind::UnexpectedEof {
                 "it was closed".to_owned()
             } else {
@@ -89,10 +93,10 @@ impl Reservation {
             .hint("kodo log")
         };
         loop {
-            let written = match events.receive().map_err(lost)? {
+            let written = match events.receive().map_err(connection_lost)? {
                 Event::Output(bytes) => output.write_all(&bytes).and_then(|()| output.flush()),
                 Event::Errors(bytes) => io::stderr().write_all(&bytes),
-                Event::WantsInput => want.send(()).or(Ok(())),
+                Event::WantsInput => input_wanted_sender.send(()).or(Ok(())),
                 Event::Ended(result) => {
                     return result
                         .map_err(|why| Error::refused(format!("{node}: the command {why}")));
@@ -105,7 +109,7 @@ impl Reservation {
                     "cannot write the output, so the command is stopped: {error}"
                 )),
             })?;
-            if let Ok(error) = failed.try_recv() {
+            if let Ok(error) = input_errors.try_recv() {
                 return Err(
                     error.followed_by("The input is incomplete, so the command is stopped.")
                 );
@@ -127,7 +131,7 @@ fn query_group(client: &Client, service: &str) -> Result<(String, Group), Error>
 fn reserve(service: &str, key: &Key, access: &Access) -> Result<Vec<Reservation>, Error> {
     let mut nodes = Vec::new();
     let mut failure = None;
-    for (client, _) in access.each()? {
+    for (client, _) in access.client_for_each_node()? {
         match query_group(&client, service) {
             Ok((node, group))
                 if group.members.iter().all(|member| member.state == GroupState::Started) =>

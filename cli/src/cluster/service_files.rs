@@ -51,16 +51,20 @@ fn notes(path: &Path, cluster: &Cluster) -> String {
 }
 
 /// For `kodo diff OLD NEW`: one line for each service whose files differ or cannot be compared.
-pub(crate) fn differences(old: (&Path, &Cluster), new: (&Path, &Cluster)) -> Vec<String> {
+pub(crate) fn differences(
+    (old_path, old_cluster): (&Path, &Cluster),
+    (new_path, new_cluster): (&Path, &Cluster),
+) -> Vec<String> {
     let compare = |service: &Service| {
         let name = &service.name;
-        let before = old.1.services.iter().find(|service| service.name == *name)?;
-        let (before, after) = match (read(old.0, old.1, before)?, read(new.0, new.1, service)?) {
-            (Ok(before), Ok(after)) => (before, after),
-            (Err(why), _) | (_, Err(why)) => {
-                return Some(format!("{why}; its files were not compared"));
-            }
-        };
+        let before = old_cluster.services.iter().find(|service| service.name == *name)?;
+        let (before, after) =
+            match (read(old_path, old_cluster, before)?, read(new_path, new_cluster, service)?) {
+                (Ok(before), Ok(after)) => (before, after),
+                (Err(why), _) | (_, Err(why)) => {
+                    return Some(format!("{why}; its files were not compared"));
+                }
+            };
         let mut before: BTreeMap<_, _> = before.iter().map(|file| (&file.path, file)).collect();
         let mut lines = String::new();
         for file in &after {
@@ -73,7 +77,7 @@ pub(crate) fn differences(old: (&Path, &Cluster), new: (&Path, &Cluster)) -> Vec
         lines.extend(before.keys().map(|path| format!("\n  removed {path}")));
         (!lines.is_empty()).then(|| format!("service {name}: files differ{lines}"))
     };
-    new.1.services.iter().filter_map(compare).collect()
+    new_cluster.services.iter().filter_map(compare).collect()
 }
 
 impl ServiceFiles {
@@ -104,7 +108,7 @@ impl ServiceFiles {
 
     /// Whether a node reports that it has exactly these files.
     pub(crate) fn is_on(&self, status: &Status) -> bool {
-        status.active.is_some() && self.0.keys().all(|service| !self.differ_on(service, status))
+        status.active.is_some() && self.0.keys().all(|service| !self.differs_on(service, status))
     }
 
     /// Whether the proxies that run on a node have reloaded, and route by these files.
@@ -119,9 +123,9 @@ impl ServiceFiles {
     }
 
     /// Whether a node has other files for this service.
-    pub(crate) fn differ_on(&self, service: &str, status: &Status) -> bool {
-        let theirs = status.active.as_ref().and_then(|active| active.files.get(service));
-        self.0.get(service).is_some_and(|(_, ours)| theirs != Some(&api::hash(ours.digest)))
+    pub(crate) fn differs_on(&self, service: &str, status: &Status) -> bool {
+        let on_node = status.active.as_ref().and_then(|active| active.files.get(service));
+        self.0.get(service).is_some_and(|(_, listing)| on_node != Some(&api::hash(listing.digest)))
     }
 
     /// The listings for a manifest.
@@ -148,8 +152,8 @@ impl ServiceFiles {
         all.map(|(entry, file)| (entry.id, &file.content[..])).collect()
     }
 
-    /// The files for nodes of a release that takes only whole directories: all, if these nodes
-    /// accept that much, and otherwise those of the services that some node lacks.
+    /// The files for nodes of a release that accepts only whole directories: all files if they fit
+    /// the size limit, and otherwise those of the services that differ on some node.
     ///
     /// # Errors
     /// When they are too large for these nodes.
@@ -160,7 +164,7 @@ impl ServiceFiles {
         };
         let all: usize = self.0.values().map(|(files, _)| bytes(files)).sum();
         let sent = self.0.iter().filter(|(name, _)| {
-            all <= LARGEST || nodes.iter().any(|node| self.differ_on(name, &node.status))
+            all <= LARGEST || nodes.iter().any(|node| self.differs_on(name, &node.status))
         });
         let sent: BTreeMap<_, _> =
             sent.map(|(name, (files, _))| (name.clone(), files.clone())).collect();
@@ -179,7 +183,7 @@ impl ServiceFiles {
 
     /// A remark if nodes of an earlier release do not report their files, so that these were not
     /// compared.
-    pub(crate) fn not_compared(&self, nodes: &Nodes) -> String {
+    pub(crate) fn not_compared_remark(&self, nodes: &Nodes) -> String {
         let names: Vec<&String> = self.0.keys().collect();
         if nodes.share_changes() || names.is_empty() {
             String::new()

@@ -9,21 +9,21 @@ use kodo_api::{Bytes, Direction, Group, Status};
 use kodo_config::Cluster;
 use kodo_sealed::archive::{Paths, Plan, Summary, read_list};
 
-pub(crate) use self::deletions::Names;
+pub(crate) use self::deletions::IncomingFiles;
 pub(crate) use self::session::Session;
 use super::access::Access;
 use super::client::Client;
 use super::groups;
-use super::runs::{Kept, Reservation};
+use super::runs::{Reservation, ReservationGuard};
 use crate::error::Error;
 use crate::interrupt;
 
-const REPEAT: &str =
+const REPEAT_ADVICE: &str =
     "The old files may be erased. Then the services stay stopped until you repeat the command.";
 
 /// Reads paths that are relative to a volume's top, or absolute as its services see them.
 pub(crate) fn paths(cluster: &Cluster, volume: &str, given: &[PathBuf]) -> Result<Paths, Error> {
-    let mount = cluster.volumes.iter().find(|known| known.name == volume).map(|it| &it.mount);
+    let mount = cluster.volumes.iter().find(|known| known.name == volume).map(|known| &known.mount);
     let relative = |path: &PathBuf| {
         mount.and_then(|mount| path.strip_prefix(mount).ok()).unwrap_or(path).to_owned()
     };
@@ -36,27 +36,28 @@ pub(crate) fn paths(cluster: &Cluster, volume: &str, given: &[PathBuf]) -> Resul
 
 /// The node that has a volume mounted. While this exists, services that cannot start do not make
 /// the volume leave.
-pub(crate) struct Target {
+pub(crate) struct MountedVolume {
     pub(crate) client: Client,
     node: String,
     volume: kodo_api::Volume,
     group: Group,
-    reservation: Option<Kept>,
+    reservation: Option<ReservationGuard>,
 }
 
-impl Target {
-    /// `mounted` is a node that has reported the volume as mounted.
+impl MountedVolume {
+    /// Finds and reserves the node on which the volume `name` is mounted. `mounted` is a node that
+    /// has reported the volume as mounted; it is used if the reservation fails.
     pub(crate) fn find(
         cluster: &Cluster,
         name: &str,
         mounted: Option<&Client>,
         access: &Access,
-    ) -> Result<Target, Error> {
+    ) -> Result<MountedVolume, Error> {
         let absent = || {
             Error::refused(format!("{name} is not mounted on any of the named nodes"))
                 .hint("name all nodes with --node; `kodo status` shows why its group is down")
         };
-        let running = access.any()?.status()?;
+        let running = access.client_for_any_node()?.status()?;
         let reserved = first_service(cluster, &running, name)
             .ok_or_else(absent)
             .and_then(|service| Reservation::new(service, cluster, access));
@@ -69,7 +70,7 @@ impl Target {
         let status = client.status()?;
         let group = groups::group_of(&status, name).ok_or_else(absent)?.clone();
         let volume = status.volumes.into_iter().find(|volume| volume.name == name);
-        Ok(Target {
+        Ok(MountedVolume {
             client,
             node: status.node,
             volume: volume.ok_or_else(absent)?,
@@ -106,10 +107,10 @@ impl<'a> Replacement<'a> {
     /// Prints what will be deleted, and chooses to work in place if the `new` files do not fit
     /// beside the old ones. Fails if they lack a path, or do not fit at all.
     pub(crate) fn describe(
-        target: &'a Target,
+        target: &'a MountedVolume,
         cluster: &Cluster,
         mut plan: Plan,
-        new: Option<&Names>,
+        new: Option<&IncomingFiles>,
     ) -> Result<Replacement<'a>, Error> {
         let name = &target.volume.name;
         let client = &target.client;
@@ -130,14 +131,14 @@ impl<'a> Replacement<'a> {
                 plan.paths, why.cause
             ),
         }
-        let needed = new.map(Names::room).zip(target.volume.free);
+        let needed = new.map(IncomingFiles::space_needed).zip(target.volume.free);
         if let Some((needed, free)) =
             needed.filter(|(needed, free)| needed > free && !plan.in_place)
         {
             let freed: u64 = old
                 .iter()
                 .flat_map(|list| read_list(list))
-                .map(|(_, size)| deletions::room(size))
+                .map(|(_, size)| deletions::space_needed(size))
                 .sum();
             if needed > free + freed {
                 return Err(Error::refused(format!(
@@ -164,18 +165,18 @@ impl<'a> Replacement<'a> {
         })
     }
 
-    /// Returns the number of new files, directories and links.
+    /// Runs the transfer. Returns the number of new files, directories and links.
     pub(crate) fn run(
         mut self,
         transfer: impl FnOnce(&mut Session<'a>) -> Result<Summary, Error>,
     ) -> Result<u64, Error> {
-        interrupt::leaves(if self.is_in_place {
-            REPEAT
+        interrupt::set_message(if self.is_in_place {
+            REPEAT_ADVICE
         } else {
             "The volume has either all old or all new files. Stopped services restart after 30 s."
         });
         match self.session.run(transfer) {
-            Err(error) if self.is_in_place => Err(error.followed_by(REPEAT)),
+            Err(error) if self.is_in_place => Err(error.followed_by(REPEAT_ADVICE)),
             result => result.map(|summary| summary.entries),
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kodo_api::{self as api, EventKind};
 
 use crate::cluster::access::Access;
-use crate::cluster::client::{Client, Failure};
+use crate::cluster::client::{Client, RequestError};
 use crate::error::Error;
 use crate::output::terminal::print;
 use crate::output::text::printable;
@@ -23,28 +23,31 @@ pub(crate) enum Alert {
 
 pub(crate) fn test(access: &Access) -> Result<(), Error> {
     // Any node may have to send the next alert, so one failure does not end the test.
-    let results: Vec<_> = access.each()?.map(|(node, named)| test_one(&node, named)).collect();
+    let results: Vec<_> =
+        access.client_for_each_node()?.map(|(node, label)| test_node(&node, label)).collect();
     results.into_iter().collect()
 }
 
-fn test_one(node: &Client, named: &str) -> Result<(), Error> {
-    let own = |after: u64| node.get::<api::Events>(&format!("{}?after={after}", api::EVENTS));
-    let first = own(0).map_err(|failure| match failure {
-        Failure::Unreachable(tried) => {
+/// Makes one node send a test alert, and waits until its events show a result for each channel.
+fn test_node(node: &Client, label: &str) -> Result<(), Error> {
+    let events_after =
+        |after: u64| node.get::<api::Events>(&format!("{}?after={after}", api::EVENTS));
+    let first = events_after(0).map_err(|failure| match failure {
+        RequestError::Unreachable(tried) => {
             let why: Vec<_> = tried.into_iter().map(|(_, why)| why).collect();
-            Error::unknown(format!("{named} was not tested: {}", why.join("; ")))
+            Error::unknown(format!("{label} was not tested: {}", why.join("; ")))
         }
         other => other.into(),
     });
     let next = first?.events.last().map_or(0, |event| event.seq + 1);
-    let mut waiting: Vec<String> = node.post(api::ALERT_TEST, b"")?;
-    if waiting.is_empty() {
+    let mut pending_channels: Vec<String> = node.post(api::ALERT_TEST, b"")?;
+    if pending_channels.is_empty() {
         let why = "the cluster file has no [[mail]], [[webhook]], [[syslog]] or [[snmp.trap]]";
         return Err(Error::refused(why));
     }
     let mut results = Vec::new();
     let polled = wait::until(TIMEOUT, || {
-        let since = match own(next) {
+        let since = match events_after(next) {
             Ok(page) => {
                 page.events.into_iter().skip_while(|event| event.kind != EventKind::AlertTest)
             }
@@ -53,29 +56,32 @@ fn test_one(node: &Client, named: &str) -> Result<(), Error> {
         for event in since
             .filter(|event| matches!(event.kind, EventKind::AlertSent | EventKind::AlertFailed))
         {
-            if let Some(at) = waiting.iter().position(|name| *name == event.subject) {
-                waiting.remove(at);
+            if let Some(at) = pending_channels.iter().position(|name| *name == event.subject) {
+                pending_channels.remove(at);
                 results.push(event);
             }
         }
-        if waiting.is_empty() {
+        if pending_channels.is_empty() {
             Ok(Ok(()))
         } else {
-            Err(format!("{named}: waiting for {}", waiting.join(", ")))
+            Err(format!("{label}: waiting for {}", pending_channels.join(", ")))
         }
     });
     let mut failed = Vec::new();
     for event in results {
         print(&format!("{}: {}: {}\n", event.node, event.subject, printable(&event.text)))?;
-        failed.extend((event.kind == EventKind::AlertFailed).then_some(event.subject));
+        if event.kind == EventKind::AlertFailed {
+            failed.push(event.subject);
+        }
     }
     polled.unwrap_or(Ok(()))?;
-    match (failed.is_empty(), waiting.is_empty()) {
+    match (failed.is_empty(), pending_channels.is_empty()) {
         (true, true) => Ok(()),
-        (false, _) => Err(Error::refused(format!("{named} cannot send to {}", failed.join(", ")))),
-        (true, false) => {
-            Err(Error::unknown(format!("{named} reported no result for {}", waiting.join(", ")))
-                .hint("kodo log --warnings"))
-        }
+        (false, _) => Err(Error::refused(format!("{label} cannot send to {}", failed.join(", ")))),
+        (true, false) => Err(Error::unknown(format!(
+            "{label} reported no result for {}",
+            pending_channels.join(", ")
+        ))
+        .hint("kodo log --warnings")),
     }
 }

@@ -36,11 +36,11 @@ use kodo_config::words::and;
 use kodo_config::{Bundle, Cluster, secrets};
 
 use self::advice::{closing_advice, key_step};
-use self::comparison::{Comparison, Content};
-use self::lab::Lab;
+use self::comparison::{ChangeContent, Comparison};
+use self::lab::LabSettings;
 pub(crate) use self::rollback::Rollback;
 use self::roots::Deploys;
-use self::storage::Stored;
+use self::storage::StorageReport;
 use crate::cluster::access::Access;
 use crate::cluster::client::{Login, NOBODY_ANSWERS};
 use crate::cluster::nodes::{self, Nodes};
@@ -48,8 +48,8 @@ use crate::cluster::service_files::ServiceFiles;
 use crate::error::Error;
 use crate::interrupt;
 use crate::local::api_certificates::Certificates;
-use crate::local::cluster_file::{DEFAULT_FILE, loaded_with, warnings};
-use crate::output::terminal::{agrees, say};
+use crate::local::cluster_file::{DEFAULT_FILE, load_cluster_with, warnings};
+use crate::output::terminal::{ask_yes_no, say};
 
 /// Arguments of `kodo apply`.
 #[derive(Debug, Default, clap::Args)]
@@ -80,7 +80,7 @@ pub(crate) struct Apply {
 
 impl Apply {
     /// Reports something that the command has to skip.
-    fn skips(&self, what: &str) -> Result<(), Error> {
+    fn warn_skipped(&self, what: &str) -> Result<(), Error> {
         if self.strict {
             return Err(Error::refused(what).hint("correct that, or leave out --strict"));
         }
@@ -93,33 +93,39 @@ impl Apply {
 ///
 /// # Errors
 /// When this host or a node refuses the file, or no node could answer.
-pub(crate) fn run(asked: &Apply, mode: Mode, access: &Access) -> Result<bool, Error> {
-    if mode == Mode::Apply && !asked.yes && !std::io::stdin().is_terminal() {
+pub(crate) fn run(args: &Apply, mode: Mode, access: &Access) -> Result<bool, Error> {
+    if mode == Mode::Apply && !args.yes && !std::io::stdin().is_terminal() {
         return Err(Error::usage("apply needs --yes when there is no terminal")
             .hint("`kodo diff` shows the changes without applying them"));
     }
-    if access.cluster.as_ref().is_some_and(|other| *other != asked.file) {
+    if access.cluster.as_ref().is_some_and(|other| *other != args.file) {
         return Err(Error::usage("two cluster files were named")
             .hint("leave out --cluster: the changed file names its own nodes"));
     }
-    let access = &access.with_file(&asked.file);
-    let look_only = matches!(mode, Mode::Look { .. });
-    let lab = Lab::of(asked, access)?;
-    let (cluster, bundle) = read(&asked.file, mode, lab.as_ref())?;
-    eprint!("{}", warnings(&asked.file, &cluster));
-    let certificates = Certificates::of(&cluster, &asked.file);
-    let login = access.login_or(None)?;
-    let served = ServiceFiles::read(&asked.file, &cluster).map_err(Error::refused)?;
-    let places = access.places(&cluster)?;
-    let nodes = nodes::find(&cluster, places, &login)?;
-    check_missing(asked, &format!("apply {}", asked.file.display()), mode, &nodes)?;
-    let deploys = roots::build(asked, &cluster, &nodes.found)?;
-    if asked.strict && !nodes.take_manifests() {
-        asked.skips("a node runs an earlier release, which tests nothing")?;
+    let access = &access.with_file(&args.file);
+    let is_diff = matches!(mode, Mode::Diff { .. });
+    let lab = LabSettings::of(args, access)?;
+    let (cluster, bundle) = load_cluster_and_bundle(&args.file, mode, lab.as_ref())?;
+    eprint!("{}", warnings(&args.file, &cluster));
+    let certificates = Certificates::of(&cluster, &args.file);
+    let login = access.login_with_default_ca(None)?;
+    let service_files = ServiceFiles::read(&args.file, &cluster).map_err(Error::refused)?;
+    let addresses = access.node_addresses(&cluster)?;
+    let nodes = nodes::find(&cluster, addresses, &login)?;
+    check_missing(args, &format!("apply {}", args.file.display()), mode, &nodes)?;
+    let deploys = roots::build(args, &cluster, &nodes.found)?;
+    if args.strict && !nodes.accept_manifests() {
+        args.warn_skipped("a node runs an earlier release, which tests nothing")?;
     }
-    let content = Content { cluster: &cluster, bundle, served: &served, deploys, active_key: None };
-    let differs = change(asked, mode, content, &nodes, &login)?;
-    for node in nodes.found.iter().filter(|node| node.status.certificate_due && !look_only) {
+    let content = ChangeContent {
+        cluster: &cluster,
+        bundle,
+        served: &service_files,
+        deploys,
+        active_key: None,
+    };
+    let differs = compare_and_apply(args, mode, content, &nodes, &login)?;
+    for node in nodes.found.iter().filter(|node| node.status.certificate_due && !is_diff) {
         if node.client.status().is_ok_and(|status| status.certificate_due)
             && let Some(why) = certificates
                 .as_ref()
@@ -148,20 +154,28 @@ pub(crate) fn store(
     nodes: &Nodes,
     login: &Login,
 ) -> Result<(), Error> {
-    let (cluster, bundle) = read(file, Mode::Step, None).map_err(Error::refused)?;
-    let served = ServiceFiles::read(file, &cluster).map_err(Error::refused)?;
-    let asked = Apply { file: file.to_owned(), yes: consent == Consent::Given, ..Apply::default() };
+    let (cluster, bundle) =
+        load_cluster_and_bundle(file, Mode::Step, None).map_err(Error::refused)?;
+    let service_files = ServiceFiles::read(file, &cluster).map_err(Error::refused)?;
+    let args = Apply { file: file.to_owned(), yes: consent == Consent::Given, ..Apply::default() };
     let deploys = Deploys::new();
-    let content = Content { cluster: &cluster, bundle, served: &served, deploys, active_key: None };
-    change(&asked, Mode::Step, content, nodes, login)?;
-    let stored = Stored::awaited(&nodes.found);
-    stored.is_everywhere().then_some(()).ok_or_else(|| Error::refused(stored.describe()))
+    let content = ChangeContent {
+        cluster: &cluster,
+        bundle,
+        served: &service_files,
+        deploys,
+        active_key: None,
+    };
+    compare_and_apply(&args, Mode::Step, content, nodes, login)?;
+    let stored = StorageReport::await_writes(&nodes.found);
+    if stored.is_everywhere() { Ok(()) } else { Err(Error::refused(stored.describe())) }
 }
 
-/// Who changes the nodes: `kodo diff` does not, `kodo apply`, `kodo rollback`, or another command.
+/// The command on whose behalf the nodes are compared or changed. `Step` is a step of another
+/// command, such as `kodo rotate`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
-    Look { json: bool },
+    Diff { json: bool },
     Apply,
     Rollback,
     Step,
@@ -169,50 +183,50 @@ pub(crate) enum Mode {
 
 impl Mode {
     /// Whether an unchanged file is sent again, which retries a write to the state partition.
-    fn repeats_write(self, stored: &Stored<'_>) -> bool {
+    fn repeats_write(self, stored: &StorageReport<'_>) -> bool {
         match self {
-            Mode::Look { .. } => false,
+            Mode::Diff { .. } => false,
             Mode::Apply | Mode::Rollback => stored.has_failed(),
             Mode::Step => stored.has_failed() || !stored.is_everywhere(),
         }
     }
 }
 
-/// Compares a cluster file with what the nodes run and, unless `mode` is `Look`, applies it.
+/// Compares a cluster file with what the nodes run and, unless `mode` is `Diff`, applies it.
 /// Returns whether the nodes differed from the file.
-fn change(
-    asked: &Apply,
+fn compare_and_apply(
+    args: &Apply,
     mode: Mode,
-    content: Content<'_>,
+    content: ChangeContent<'_>,
     nodes: &Nodes,
     login: &Login,
 ) -> Result<bool, Error> {
-    let comparison = Comparison::new(content, nodes, login);
-    if mode == (Mode::Look { json: true }) {
+    let comparison = Comparison::new(content, nodes, login)?.ask_nodes();
+    if mode == (Mode::Diff { json: true }) {
         return report::print(comparison);
     }
     let comparison = comparison?;
-    let stored = Stored::before(&nodes.found);
+    let stored = StorageReport::before(&nodes.found);
     if !comparison.differs() && !mode.repeats_write(&stored) {
         return confirm_unchanged(&comparison, mode, &stored).map(|()| false);
     }
     comparison.print();
     let question = match mode {
-        Mode::Look { .. } => return Ok(true),
+        Mode::Diff { .. } => return Ok(true),
         Mode::Rollback => "Return to the previous version?",
         Mode::Apply | Mode::Step => "Change all nodes to this file?",
     };
-    if !asked.yes && !agrees(question) {
+    if !args.yes && !ask_yes_no(question) {
         return Err(Error::refused("nothing was changed"));
     }
-    switch::run(asked, &comparison, login, |state| {
+    switch::run(args, &comparison, login, |state| {
         // Another command explains its own interruption.
         if mode != Mode::Step {
-            interrupt::leaves(state);
+            interrupt::set_message(state);
         }
     })?;
     if mode != Mode::Step {
-        conclude(asked, &comparison, mode)?;
+        finish_change(args, &comparison, mode)?;
     }
     Ok(true)
 }
@@ -222,30 +236,31 @@ fn change(
 fn confirm_unchanged(
     comparison: &Comparison<'_>,
     mode: Mode,
-    stored: &Stored<'_>,
+    stored: &StorageReport<'_>,
 ) -> Result<(), Error> {
-    let Comparison { cluster, served, nodes, .. } = comparison;
+    let Comparison { cluster, served: service_files, nodes, .. } = comparison;
     say("Every node runs this file already: nothing to do.\n");
-    say(&served.not_compared(nodes));
+    say(&service_files.not_compared_remark(nodes));
     let statuses: Vec<_> = nodes.found.iter().map(|node| node.status.clone()).collect();
     let failure =
         cluster.services.iter().find_map(|service| started::failure(&statuses, &service.name));
     if let Some(error) = failure.filter(|_| mode == Mode::Apply) {
         return Err(error);
     }
-    if matches!(mode, Mode::Look { .. }) || !stored.is_unknown() {
+    if matches!(mode, Mode::Diff { .. }) || !stored.is_unknown() {
         return Ok(());
     }
     // An earlier command was interrupted while the nodes were writing.
-    let stored = Stored::awaited(&nodes.found);
+    let stored = StorageReport::await_writes(&nodes.found);
     say(&stored.describe());
     stored.result()
 }
 
 /// After the switch: waits until the nodes have stored the change and their services run.
-fn conclude(asked: &Apply, comparison: &Comparison<'_>, mode: Mode) -> Result<(), Error> {
-    let Comparison { cluster, served, nodes, verdicts, keeps_token, .. } = comparison;
-    let stored = Stored::awaited(&nodes.found);
+fn finish_change(args: &Apply, comparison: &Comparison<'_>, mode: Mode) -> Result<(), Error> {
+    let Comparison { cluster, served: service_files, nodes, verdicts, keeps_token, .. } =
+        comparison;
+    let stored = StorageReport::await_writes(&nodes.found);
     if *keeps_token {
         let advice = "The change is active, because it could not be tried first. Correct the file, or apply the previous one.";
         started::wait(&nodes.found, cluster, &comparison.restarted())
@@ -255,8 +270,8 @@ fn conclude(asked: &Apply, comparison: &Comparison<'_>, mode: Mode) -> Result<()
         say(&stored.describe());
         return stored.result();
     }
-    say(&closing_advice(&asked.file, &stored, key_step(cluster, verdicts), nodes));
-    say(&served.not_compared(nodes));
+    say(&closing_advice(&args.file, &stored, key_step(cluster, verdicts), nodes));
+    say(&service_files.not_compared_remark(nodes));
     if !keeps_token {
         say("From now on use a token of this file: --token-file FILE or KODO_TOKEN.\n");
     }
@@ -265,9 +280,13 @@ fn conclude(asked: &Apply, comparison: &Comparison<'_>, mode: Mode) -> Result<()
 
 /// Loads the cluster file, and builds the bundle for the nodes. `kodo apply` first renews API
 /// certificates that expire soon, except for a `lab`.
-fn read(path: &Path, mode: Mode, lab: Option<&Lab>) -> Result<(Cluster, Bundle), Error> {
+fn load_cluster_and_bundle(
+    path: &Path,
+    mode: Mode,
+    lab: Option<&LabSettings>,
+) -> Result<(Cluster, Bundle), Error> {
     // Prints errors with their lines, and makes the checks that only this host can make.
-    let cluster = loaded_with(path, Needed::Files)?;
+    let cluster = load_cluster_with(path, Needed::Files)?;
     if let Some(certificates) =
         Certificates::of(&cluster, path).filter(|_| mode == Mode::Apply && lab.is_none())
     {
@@ -284,18 +303,19 @@ fn read(path: &Path, mode: Mode, lab: Option<&Lab>) -> Result<(Cluster, Bundle),
     Ok((cluster, bundle))
 }
 
-/// A node that does not answer would keep the old file, so the operator must name it to go on.
-fn check_missing(asked: &Apply, command: &str, mode: Mode, nodes: &Nodes) -> Result<(), Error> {
+/// Fails if a node does not answer and `--without` does not name it, because that node would keep
+/// the old file.
+fn check_missing(args: &Apply, command: &str, mode: Mode, nodes: &Nodes) -> Result<(), Error> {
     let silent = nodes.silent.join("\n  ");
     if nodes.found.is_empty() {
         return Err(Error::unknown(format!("no node answered\n  {silent}")).hint(NOBODY_ANSWERS));
     }
-    let is_left_out = |name: &&String| !asked.without.contains(name);
+    let is_left_out = |name: &&String| !args.without.contains(name);
     let left_out: Vec<&String> = nodes.missing.iter().filter(is_left_out).collect();
     if left_out.is_empty() {
         return Ok(());
     }
-    if matches!(mode, Mode::Look { .. }) {
+    if matches!(mode, Mode::Diff { .. }) {
         return Err(Error::unknown(format!(
             "{} did not answer, so the differences are unknown\n  {silent}",
             and(&left_out)

@@ -9,12 +9,12 @@ use itertools::Itertools as _;
 use kodo_api::Bytes;
 use kodo_config::Cluster;
 use kodo_config::cluster::Service;
-use kodo_settings::backup::{Listed, Source, Task};
+use kodo_settings::backup::{ListedBackup, Source, Task};
 
 use crate::cluster::access::Access;
 use crate::cluster::runs::Reservation;
 use crate::error::{DONE, Error};
-use crate::local::cluster_file::loaded;
+use crate::local::cluster_file::load_cluster;
 use crate::output::table::table;
 use crate::output::terminal::print;
 use crate::output::text::printable;
@@ -67,20 +67,20 @@ struct Backup<'a> {
     access: &'a Access,
 }
 
-pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<u8, Error> {
-    let cluster = loaded(access.file()).map_err(Error::invalid_file)?;
-    let backup = Backup::find(&cluster, asked.name.as_deref(), access)?;
-    match &asked.action {
+pub(crate) fn run(args: &Arguments, access: &Access) -> Result<u8, Error> {
+    let cluster = load_cluster(access.file()).map_err(Error::invalid_file)?;
+    let backup = Backup::find(&cluster, args.name.as_deref(), access)?;
+    match &args.action {
         None | Some(Action::List) => print(&listing(&backup.list()?))?,
         Some(Action::Now { start_over }) => {
             if *start_over {
                 backup.run(Task::Adopt, &[])?;
             }
-            backup.show(Task::Create)?;
+            backup.run_and_print(Task::Create)?;
         }
-        Some(Action::Verify) => backup.show(Task::Verify)?,
-        Some(Action::Restore(asked)) => restore::run(asked, backup)?,
-        Some(Action::Drill(asked)) => return drill::run(asked, backup),
+        Some(Action::Verify) => backup.run_and_print(Task::Verify)?,
+        Some(Action::Restore(args)) => restore::run(args, backup)?,
+        Some(Action::Drill(args)) => return drill::run(args, backup),
     }
     Ok(DONE)
 }
@@ -106,24 +106,24 @@ impl<'a> Backup<'a> {
         Reservation::new(&self.service.name, self.cluster, self.access)
     }
 
-    /// Returns the task's output.
+    /// Runs a task on the volume's node, and returns its output.
     fn run(self, task: Task, arguments: &[String]) -> Result<Vec<u8>, Error> {
-        perform(self.reserve()?, task, arguments)
+        run_task(self.reserve()?, task, arguments)
     }
 
-    fn show(self, task: Task) -> Result<(), Error> {
+    fn run_and_print(self, task: Task) -> Result<(), Error> {
         print(&String::from_utf8_lossy(&self.run(task, &[])?))
     }
 
     /// The complete backups, the oldest first.
-    fn list(self) -> Result<Vec<Listed>, Error> {
+    fn list(self) -> Result<Vec<ListedBackup>, Error> {
         serde_json::from_slice(&self.run(Task::List, &[])?)
             .map_err(|error| Error::unknown(format!("the list of backups is damaged: {error}")))
     }
 }
 
 /// Runs a task, and returns its output. The program itself prints why it fails.
-fn perform(reservation: Reservation, task: Task, arguments: &[String]) -> Result<Vec<u8>, Error> {
+fn run_task(reservation: Reservation, task: Task, arguments: &[String]) -> Result<Vec<u8>, Error> {
     let node = reservation.node.clone();
     let mut output = Vec::new();
     match reservation.run(task.command(arguments), None, &mut output)? {
@@ -135,7 +135,7 @@ fn perform(reservation: Reservation, task: Task, arguments: &[String]) -> Result
     }
 }
 
-fn listing(all: &[Listed]) -> String {
+fn listing(all: &[ListedBackup]) -> String {
     if all.is_empty() {
         return "The repository has no complete backup of this volume.\n".to_owned();
     }

@@ -42,24 +42,24 @@ pub(crate) enum Action {
 }
 
 pub(crate) fn run(action: Option<Action>, access: &Access) -> Result<(), Error> {
-    let client = access.any()?;
+    let client = access.client_for_any_node()?;
     let (server, on) = match action {
         Some(Action::Drain { server }) => (server, true),
         Some(Action::Enable { server }) => (server, false),
         None => {
             // Only the active node counts a proxy's connections.
             let first = client.status()?;
-            let holds = |status: &Status| {
+            let runs_balancer = |status: &Status| {
                 let mut held = status.groups.iter().filter(|group| group.is_on(&status.node));
                 held.any(|group| {
                     status.balancers.iter().any(|balancer| balancer.group == group.name)
                 })
             };
             let active = access
-                .each()?
-                .filter(|_| !holds(&first))
+                .client_for_each_node()?
+                .filter(|_| !runs_balancer(&first))
                 .filter_map(|(node, _)| node.status().ok())
-                .find(holds);
+                .find(runs_balancer);
             let status = active.unwrap_or(first);
             if status.balancers.is_empty() {
                 return print(&format!(
@@ -75,13 +75,17 @@ pub(crate) fn run(action: Option<Action>, access: &Access) -> Result<(), Error> 
             client.order(&OperatorCommand::Drain { server, on })?;
         }
     }
-    let said = format!("{server} is {} in all balancers", if on { "drained" } else { "enabled" });
-    order::send(&client, &OperatorCommand::Drain { server: server.clone(), on }, &said)?;
-    confirm(&client, &server, on)
+    let message =
+        format!("{server} is {} in all balancers", if on { "drained" } else { "enabled" });
+    order::send(&client, &OperatorCommand::Drain { server: server.clone(), on }, &message)?;
+    await_drain_state(&client, &server, on)
 }
 
 /// The regular servers that an address means, with or without a port, each with its balancer.
-fn meant<'s>(status: &'s Status, server: &str) -> impl Iterator<Item = (&'s Balancer, &'s Server)> {
+fn matching_servers<'s>(
+    status: &'s Status,
+    server: &str,
+) -> impl Iterator<Item = (&'s Balancer, &'s Server)> {
     let wanted = Endpoint::read(server);
     let all = status
         .balancers
@@ -99,7 +103,7 @@ fn meant<'s>(status: &'s Status, server: &str) -> impl Iterator<Item = (&'s Bala
 /// The ports of an address that may each have a drain of their own. A server that is down does not
 /// show whether it is drained.
 fn drained_ports(status: &Status, server: &str) -> BTreeSet<String> {
-    meant(status, server)
+    matching_servers(status, server)
         .filter(|(_, known)| known.state != ServerState::Up)
         .map(|(_, known)| known.address.clone())
         .filter(|address| address != server)
@@ -107,8 +111,8 @@ fn drained_ports(status: &Status, server: &str) -> BTreeSet<String> {
 }
 
 /// Waits until the node's balancers show a drain or its end, and prints the server's states.
-fn confirm(client: &Client, server: &str, drained: bool) -> Result<(), Error> {
-    let is_old = |route: &Balancer, server: &Server| {
+fn await_drain_state(client: &Client, server: &str, drained: bool) -> Result<(), Error> {
+    let lacks_change = |route: &Balancer, server: &Server| {
         if !drained {
             server.state == ServerState::Drained
         } else if route.proxy {
@@ -117,10 +121,10 @@ fn confirm(client: &Client, server: &str, drained: bool) -> Result<(), Error> {
             server.state == ServerState::Up
         }
     };
-    let status = client.watch(TIMEOUT, |status| {
+    let status = client.poll_status(TIMEOUT, |status| {
         let status = status.ok_or("no node answers")?;
-        let waits = meant(&status, server)
-            .find(|(balancer, known)| is_old(balancer, known) && known.weight > 0)
+        let waits = matching_servers(&status, server)
+            .find(|(balancer, known)| lacks_change(balancer, known) && known.weight > 0)
             .map(|(balancer, known)| {
                 format!("waiting for the change of {} in {}", known.address, balancer.name)
             });
@@ -128,7 +132,7 @@ fn confirm(client: &Client, server: &str, drained: bool) -> Result<(), Error> {
     })?;
     let hint = "kodo balancer; a server that was drained without a port is enabled without one";
     let status = status.map_err(|why| Error::refused(format!("gave up: {why}")).hint(hint))?;
-    let all = || meant(&status, server);
+    let all = || matching_servers(&status, server);
     if drained && all().next().is_none() {
         return Err(Error::refused(
             "the drain is ordered, but no proxy runs on the node that answered",
@@ -138,14 +142,14 @@ fn confirm(client: &Client, server: &str, drained: bool) -> Result<(), Error> {
     print(&table(
         all().map(|(balancer, server)| [vec![balancer.name.clone()], row(server)].concat()),
     ))?;
-    for (balancer, _) in all().filter(|(balancer, _)| serves_nobody(balancer)) {
+    for (balancer, _) in all().filter(|(balancer, _)| has_no_usable_server(balancer)) {
         print(&format!("warning: {} has no server that takes clients\n", balancer.name))?;
     }
     Ok(())
 }
 
 /// Whether every server of a balancer is down or drained, the emergency server too.
-fn serves_nobody(balancer: &Balancer) -> bool {
+fn has_no_usable_server(balancer: &Balancer) -> bool {
     balancer
         .servers
         .iter()

@@ -14,7 +14,7 @@ pub(crate) struct BootServer {
     directory: PathBuf,
     /// This host's address on the nodes' LAN, with the prefix length, such as 192.168.0.5/24.
     // `--node` already uses the id that clap would derive from the field's name.
-    #[arg(long, id = "own_address", value_name = "ADDR/LEN", value_parser = network)]
+    #[arg(long, id = "own_address", value_name = "ADDR/LEN", value_parser = parse_network)]
     address: Network,
     /// Addresses for machines while they boot. Without this option, another DHCP server on that LAN
     /// must assign them.
@@ -25,18 +25,18 @@ pub(crate) struct BootServer {
     port: u16,
     /// The MAC address that a node boots from, if the cluster file does not have it. May be
     /// repeated.
-    #[arg(long, value_name = "NODE=MAC", value_parser = machine)]
+    #[arg(long, value_name = "NODE=MAC", value_parser = parse_machine)]
     machine: Vec<(String, String)>,
     /// Answer every x86 machine that boots from the network, not only the nodes.
     #[arg(long)]
     any_machine: bool,
     /// Also serve this network, whose machines reach this host through a DHCP relay. Its hosts can
     /// fetch the files. May be repeated.
-    #[arg(long, value_name = "ADDR/LEN", value_parser = network)]
+    #[arg(long, value_name = "ADDR/LEN", value_parser = parse_network)]
     network: Vec<Network>,
 }
 
-fn network(text: &str) -> Result<Network, String> {
+fn parse_network(text: &str) -> Result<Network, String> {
     let parsed = text.split_once('/').and_then(|(address, length)| {
         let length = length.parse().ok().filter(|length| *length <= 32)?;
         Some(Network { address: address.parse::<Ipv4Addr>().ok()?, length })
@@ -45,7 +45,7 @@ fn network(text: &str) -> Result<Network, String> {
 }
 
 /// Parses `NODE=MAC`. The MAC address is returned in lower case.
-fn machine(text: &str) -> Result<(String, String), String> {
+fn parse_machine(text: &str) -> Result<(String, String), String> {
     let is_byte = |part: &str| part.len() == 2 && part.bytes().all(|byte| byte.is_ascii_hexdigit());
     let is_mac = |mac: &str| mac.split(':').count() == 6 && mac.split(':').all(is_byte);
     match text.split_once('=') {
@@ -76,11 +76,11 @@ pub(crate) fn network_files(build: &Path) -> Result<PathBuf, String> {
 ///
 /// # Errors
 /// Why it cannot serve.
-pub(crate) fn run(asked: &BootServer) -> Result<(), String> {
-    let directory = network_files(&asked.directory)?;
-    let boot = std::fs::read(asked.directory.join("boot.json")).unwrap_or_default();
+pub(crate) fn run(args: &BootServer) -> Result<(), String> {
+    let directory = network_files(&args.directory)?;
+    let boot = std::fs::read(args.directory.join("boot.json")).unwrap_or_default();
     let boot: Value = serde_json::from_slice(&boot).unwrap_or_default();
-    let server = configure(asked, directory, &boot);
+    let server = configure(args, directory, &boot);
     if !server.anonymous.is_empty() {
         println!("to answer only the nodes, add --machine NODE=MAC for each node without a `mac`");
     } else if !server.answers_everyone() {
@@ -92,7 +92,7 @@ pub(crate) fn run(asked: &BootServer) -> Result<(), String> {
 }
 
 /// Combines the arguments with the content of `boot.json`, which is null if there is none.
-fn configure(asked: &BootServer, directory: PathBuf, boot: &Value) -> boot_server::BootServer {
+fn configure(args: &BootServer, directory: PathBuf, boot: &Value) -> boot_server::BootServer {
     let mut machines = Vec::new();
     let mut anonymous = Vec::new();
     for (node, machine) in boot["nodes"].as_object().into_iter().flatten() {
@@ -100,24 +100,24 @@ fn configure(asked: &BootServer, directory: PathBuf, boot: &Value) -> boot_serve
         let macs = nics().filter_map(|nic| nic["mac"].as_str());
         machines.extend(macs.map(|mac| (node.clone(), mac.to_lowercase())));
         let lacks_mac = nics().any(|nic| nic["role"] == "lan" && nic["mac"].is_null());
-        if lacks_mac && !asked.machine.iter().any(|(named, _)| named == node) {
+        if lacks_mac && !args.machine.iter().any(|(named, _)| named == node) {
             anonymous.push(node.clone());
         }
     }
-    machines.extend_from_slice(&asked.machine);
+    machines.extend_from_slice(&args.machine);
     boot_server::BootServer {
         only_range: false,
         directory,
-        address: asked.address.address,
-        length: asked.address.length,
-        range: asked.range.map(|range| (range.first, range.last)),
+        address: args.address.address,
+        length: args.address.length,
+        range: args.range.map(|range| (range.first, range.last)),
         first: Vec::new(),
-        port: Some(asked.port),
+        port: Some(args.port),
         // Without `boot.json`, nothing is known about the nodes.
-        any_machine: asked.any_machine || (machines.is_empty() && anonymous.is_empty()),
+        any_machine: args.any_machine || (machines.is_empty() && anonymous.is_empty()),
         names: machines.into_iter().map(|(node, mac)| (mac, node)).collect(),
         anonymous,
-        networks: asked.network.clone(),
+        networks: args.network.clone(),
         enrolled: boot["enrolled"] == true,
     }
 }
@@ -130,14 +130,14 @@ mod tests {
     use super::*;
 
     #[derive(Parser)]
-    struct Line {
+    struct CommandLine {
         #[command(flatten)]
         arguments: BootServer,
     }
 
     fn configured(options: &str, boot: &Value) -> boot_server::BootServer {
         let line = format!("boot-server out --address 192.168.0.5/24 {options}");
-        configure(&Line::parse_from(line.split_whitespace()).arguments, PathBuf::new(), boot)
+        configure(&CommandLine::parse_from(line.split_whitespace()).arguments, PathBuf::new(), boot)
     }
 
     #[test]

@@ -16,14 +16,14 @@ use kodo_netstack::serial::Link;
 use kodo_sys::poll::{Interest, Poller, Ready};
 use kodo_sys::tty::{self, SerialLine};
 
-use self::trial::{Other, Trial};
+use self::trial::{Peer, Trial};
 use self::verdict::Report;
 use crate::error::{Error, Kind};
-use crate::local::cluster_file::loaded;
+use crate::local::cluster_file::load_cluster;
 use crate::output::terminal::{Progress, print};
 
 /// Time between two lines of progress, and the longest wait before the next look at the clock.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Arguments of `kodo cable`.
 #[derive(Debug, Args)]
@@ -52,20 +52,20 @@ pub(crate) struct Cable {
 ///
 /// # Errors
 /// When the device or the cluster file cannot be used.
-pub(crate) fn run(asked: &Cable) -> Result<u8, Error> {
-    let file = asked.cluster.as_deref().map(loaded);
+pub(crate) fn run(args: &Cable) -> Result<u8, Error> {
+    let file = args.cluster.as_deref().map(load_cluster);
     let cluster = file.transpose().map_err(Error::usage)?;
-    let device = asked.device.display().to_string();
+    let device = args.device.display().to_string();
 
-    let tty = tty::open_raw(&asked.device, asked.baud);
+    let tty = tty::open_raw(&args.device, args.baud);
     let mut link =
-        Link::new(SerialLine::from(tty.map_err(|error| device_error(Kind::Usage, asked, &error))?));
-    let measured = measure(asked, &mut link);
-    let (trial, took) = measured.map_err(|error| device_error(Kind::Unknown, asked, &error))?;
+        Link::new(SerialLine::from(tty.map_err(|error| device_error(Kind::Usage, args, &error))?));
+    let measured = measure(args, &mut link);
+    let (trial, took) = measured.map_err(|error| device_error(Kind::Unknown, args, &error))?;
     let handshake = link.device().handshake();
-    let line = (device, asked.baud);
+    let line = (device, args.baud);
     let report = Report::new(line, &trial, took, handshake, cluster.as_ref());
-    print(&if asked.json {
+    print(&if args.json {
         serde_json::to_string_pretty(&report).unwrap_or_default() + "\n"
     } else {
         report.text()
@@ -73,10 +73,10 @@ pub(crate) fn run(asked: &Cable) -> Result<u8, Error> {
     Ok(report.exit_code())
 }
 
-fn device_error(kind: Kind, asked: &Cable, cause: &io::Error) -> Error {
-    let error = Error::new(kind, format!("{}: {cause}", asked.device.display()));
+fn device_error(kind: Kind, args: &Cable, cause: &io::Error) -> Error {
+    let error = Error::new(kind, format!("{}: {cause}", args.device.display()));
     match cause.kind() {
-        _ if !asked.device.exists() => {
+        _ if !args.device.exists() => {
             error.hint("plug the adapter in, and ls /dev/ttyUSB* /dev/ttyACM* /dev/ttyS*")
         }
         io::ErrorKind::PermissionDenied => error.hint("sudo, or become a member of group dialout"),
@@ -86,23 +86,23 @@ fn device_error(kind: Kind, asked: &Cable, cause: &io::Error) -> Error {
 }
 
 /// Sends and receives until the result is clear. Returns the counts and the time that it took.
-fn measure(asked: &Cable, link: &mut Link<SerialLine>) -> kodo_sys::Result<(Trial, Duration)> {
+fn measure(args: &Cable, link: &mut Link<SerialLine>) -> kodo_sys::Result<(Trial, Duration)> {
     let mut progress = Progress::new();
-    let mut trial = Trial::new(kodo_sys::machine::unique()?, asked.baud, asked.time);
+    let mut trial = Trial::new(kodo_sys::machine::unique()?, args.baud, args.time);
     let poller = Poller::new()?;
     let mut ready = Ready::new();
     poller.add(link.device(), 0, Interest::Read)?;
     let begun = Instant::now();
-    let mut told = None;
+    let mut last_shown = None;
     let took = loop {
         let now = begun.elapsed();
-        let silent = *trial.other() == Other::Silence;
-        if trial.is_over(now) || (trial.since().is_none() && now >= asked.wait) {
+        let silent = *trial.peer() == Peer::Silence;
+        if trial.is_over(now) || (trial.first_frame_at().is_none() && now >= args.wait) {
             break now;
         }
-        if told != Some((silent, now.as_secs())) {
-            told = Some((silent, now.as_secs()));
-            progress.say(&doing(&trial), now);
+        if last_shown != Some((silent, now.as_secs())) {
+            last_shown = Some((silent, now.as_secs()));
+            progress.say(&progress_text(&trial), now);
         }
         // While a frame still waits for the device, the next one must wait too.
         if !link.is_waiting()
@@ -111,8 +111,8 @@ fn measure(asked: &Cable, link: &mut Link<SerialLine>) -> kodo_sys::Result<(Tria
             link.send(&frame);
         }
         let waits = link.is_waiting();
-        let pause = trial.next_look().filter(|_| !waits);
-        let pause = pause.map_or(LOOK, |due| due.saturating_sub(now).min(LOOK));
+        let pause = trial.next_deadline().filter(|_| !waits);
+        let pause = pause.map_or(POLL_INTERVAL, |due| due.saturating_sub(now).min(POLL_INTERVAL));
         await_line(&poller, &mut ready, link, pause)?;
         let mut buffer = [0; 4096];
         if let Some(bytes) = link.receive(&mut buffer)? {
@@ -123,10 +123,10 @@ fn measure(asked: &Cable, link: &mut Link<SerialLine>) -> kodo_sys::Result<(Tria
         }
         link.flush();
     };
-    for frame in trial.farewells() {
+    for frame in trial.final_frames() {
         link.send(&frame);
-        while link.is_waiting() && begun.elapsed() < took + LOOK {
-            await_line(&poller, &mut ready, link, LOOK)?;
+        while link.is_waiting() && begun.elapsed() < took + POLL_INTERVAL {
+            await_line(&poller, &mut ready, link, POLL_INTERVAL)?;
             link.flush();
         }
     }
@@ -146,14 +146,14 @@ fn await_line(
 }
 
 /// The current step, for the line of progress.
-fn doing(trial: &Trial) -> String {
+fn progress_text(trial: &Trial) -> String {
     let tally = trial.tally();
-    match trial.other() {
-        Other::Silence => {
+    match trial.peer() {
+        Peer::Silence => {
             "nothing received yet: start `kodo cable` at the other end, or plug it into a node"
                 .to_owned()
         }
-        Other::Babble(_) => "bytes arrive, and no frame yet".to_owned(),
+        Peer::Garbage(_) => "bytes arrive, and no frame yet".to_owned(),
         _ => format!(
             "measuring: {} frames received, {} lost, {} damaged",
             tally.heard, tally.lost, tally.damaged

@@ -25,10 +25,10 @@ pub(crate) const EXAMPLES: &str = "\
   kodo --node 192.168.0.18 capture --time 10min | wireshark -k -i -";
 
 // Types of blocks, and options of the statistics.
-const STATISTICS: u32 = 5;
-const PACKET: u32 = 6;
-const COMMENT: u16 = 1;
-const DROPPED: u16 = 5;
+const STATISTICS_BLOCK: u32 = 5;
+const PACKET_BLOCK: u32 = 6;
+const COMMENT_OPTION: u16 = 1;
+const DROPPED_OPTION: u16 = 5;
 /// More bytes than any block of a node has.
 const LARGEST_BLOCK: usize = 1 << 20;
 
@@ -72,7 +72,8 @@ struct Summary {
 
 /// Compiles a filter expression to classic BPF instructions `(code, jt, jf, k)` by running tcpdump.
 /// tcpdump reads an empty capture file, so it needs no privileges.
-fn compile(expression: &str) -> Result<Vec<(u16, u8, u8, u32)>, Error> {
+fn compile_filter(expression: &str) -> Result<Vec<(u16, u8, u8, u32)>, Error> {
+    // A pcap header: magic, version 2.4, two unused fields, snap length, link type Ethernet.
     const EMPTY_ETHERNET_FILE: [u32; 6] = [0xa1b2_c3d4, 0x0004_0002, 0, 0, 262_144, 1];
     if expression.split(|c: char| !c.is_alphanumeric()).any(|word| word == "vlan") {
         return Err(Error::usage("a filter does not see VLAN tags")
@@ -139,8 +140,8 @@ impl Summary {
                 [0, 2].map(|at| Some(u16::from_le_bytes(*options.get(at..)?.first_chunk()?)));
             let value = options.get(4..4 + usize::from(length?))?;
             match code? {
-                DROPPED => self.lost = u64::from_le_bytes(*value.first_chunk()?),
-                COMMENT => self.end = Some(String::from_utf8_lossy(value).into_owned()),
+                DROPPED_OPTION => self.lost = u64::from_le_bytes(*value.first_chunk()?),
+                COMMENT_OPTION => self.end = Some(String::from_utf8_lossy(value).into_owned()),
                 _ => return None,
             }
             options = options.get(4 + value.len().next_multiple_of(4)..)?;
@@ -155,8 +156,8 @@ impl Summary {
 }
 
 /// Opens the destination of the capture: a new file, or standard output unless it is a terminal.
-fn open_output(asked: &Arguments) -> Result<Box<dyn Write>, Error> {
-    match asked.write.as_ref().filter(|path| path.as_os_str() != "-") {
+fn open_output(args: &Arguments) -> Result<Box<dyn Write>, Error> {
+    match args.write.as_ref().filter(|path| path.as_os_str() != "-") {
         Some(path) => {
             match File::options().write(true).create_new(true).mode(SECRET_MODE).open(path) {
                 Ok(file) => Ok(Box::new(file)),
@@ -170,32 +171,35 @@ fn open_output(asked: &Arguments) -> Result<Box<dyn Write>, Error> {
     }
 }
 
-pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<(), Error> {
-    let client = access.one()?;
-    let expression = asked.filter.join(" ");
+pub(crate) fn run(args: &Arguments, access: &Access) -> Result<(), Error> {
+    let client = access.client_for_single_node()?;
+    let expression = args.filter.join(" ");
     let request = Capture {
-        ports: asked.port.clone(),
-        filter: if expression.is_empty() { Vec::new() } else { compile(&expression)? },
+        ports: args.port.clone(),
+        filter: if expression.is_empty() { Vec::new() } else { compile_filter(&expression)? },
         expression,
-        snap_length: asked
+        snap_length: args
             .snap_length
             .filter(|length| *length > 0)
             .unwrap_or(u32::MAX)
             .min(Capture::WHOLE_PACKETS),
-        duration_ms: asked.time.as_millis().try_into().unwrap_or(u64::MAX),
-        bytes: asked.size,
-        packets: asked.count,
+        duration_ms: args.time.as_millis().try_into().unwrap_or(u64::MAX),
+        bytes: args.size,
+        packets: args.count,
     };
-    request.excess().map_or(Ok(()), |why| Err(Error::usage(why)))?;
+    request.violated_limit().map_or(Ok(()), |why| Err(Error::usage(why)))?;
     let mut stream =
         BufReader::new(client.stream("POST", api::CAPTURE, text::json(&request).into())?);
-    let mut out = BufWriter::new(open_output(asked)?);
-    eprintln!("capturing for at most {}; Ctrl-C ends it", kodo_config::time::Show(asked.time));
+    let mut out = BufWriter::new(open_output(args)?);
+    eprintln!(
+        "capturing for at most {}; Ctrl-C ends it",
+        kodo_config::time::ExactDuration(args.time)
+    );
     let is_interrupted = catch_interrupt();
     let began = Instant::now();
     let mut summary = Summary::default();
     let mut block = Vec::new();
-    let mut progress = (asked.write.is_some() && io::stderr().is_terminal()).then(Progress::new);
+    let mut progress = (args.write.is_some() && io::stderr().is_terminal()).then(Progress::new);
     let end = loop {
         let kind = match read_block(&mut stream, &mut block) {
             Ok(kind) => kind,
@@ -214,9 +218,9 @@ pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<(), Error> {
                 break Ok("the pipe was closed".to_owned());
             }
             Err(why) => break Err(Error::refused(format!("cannot write the capture: {why}"))),
-            Ok(()) => summary.packets += u64::from(kind == PACKET),
+            Ok(()) => summary.packets += u64::from(kind == PACKET_BLOCK),
         }
-        if kind == STATISTICS {
+        if kind == STATISTICS_BLOCK {
             summary.read_statistics(&block);
             progress.iter_mut().for_each(|progress| progress.say(&summary.text(), began.elapsed()));
             match &summary.end {
@@ -234,7 +238,7 @@ pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<(), Error> {
         .or_else(|why| if why.kind() == io::ErrorKind::BrokenPipe { Ok(()) } else { Err(why) });
     let end = end.map_err(|error| error.followed_by(summary.text()))?;
     flushed.map_err(|why| Error::refused(format!("cannot write the capture: {why}")))?;
-    if asked.json {
+    if args.json {
         print(&(text::json(&Summary { end: Some(end), ..summary }) + "\n"))?;
     } else {
         eprintln!("{}; {end}", summary.text());

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use kodo_api::{AcmeCertificate, OperatorCommand, Status};
-use kodo_settings::time::Rounded;
+use kodo_settings::time::RoundedDuration;
 
 use crate::cluster::client::Client;
 use crate::error::Error;
 use crate::output::table::table;
 use crate::output::terminal::print;
-use crate::output::text::{minute, printable};
+use crate::output::text::{format_minute, printable};
 
 /// Longer than the time that an authority has for one order.
 const TIMEOUT: Duration = Duration::from_secs(8 * 60);
@@ -34,9 +34,9 @@ pub(crate) enum Action {
     },
 }
 
-pub(crate) fn run(asked: Arguments, client: &Client) -> Result<(), Error> {
+pub(crate) fn run(args: Arguments, client: &Client) -> Result<(), Error> {
     let status = client.status()?;
-    let Some(Action::Renew { proxy }) = asked.action else { return print(&show(&status)) };
+    let Some(Action::Renew { proxy }) = args.action else { return print(&show(&status)) };
     let before = status.acme.iter().find(|certificate| certificate.proxy == proxy);
     let (Some(before), Ok(name)) = (before, proxy.as_str().try_into()) else {
         let known: Vec<_> =
@@ -64,7 +64,7 @@ pub(crate) fn wait(
     all: &[&AcmeCertificate],
     is_new: impl Fn(&AcmeCertificate) -> bool,
 ) -> Result<Status, Error> {
-    let ended = client.watch(TIMEOUT, |status| {
+    let ended = client.poll_status(TIMEOUT, |status| {
         let status = status.ok_or("no node answers")?;
         for before @ AcmeCertificate { proxy, .. } in all {
             let now = status
@@ -79,7 +79,7 @@ pub(crate) fn wait(
                 let former = now.expires.map(|at| {
                     format!(
                         "\n  the former certificate stays in use, and expires {}",
-                        when(at, self::now(&status))
+                        format_relative_time(at, self::now(&status))
                     )
                 });
                 let former = former.unwrap_or_default();
@@ -94,11 +94,11 @@ pub(crate) fn wait(
         }
         Ok(Ok(status))
     })?;
-    let late = |what| {
+    let timed_out = |what| {
         Error::unknown(format!("gave up: {what}"))
             .hint("kodo certificate; a certificate is ordered only while its group runs")
     };
-    ended.map_err(late)?.map_err(Error::refused)
+    ended.map_err(timed_out)?.map_err(Error::refused)
 }
 
 /// The time on the node's clock, in seconds since 1970. 0 if the node reports no clock.
@@ -107,9 +107,9 @@ fn now(status: &Status) -> i64 {
 }
 
 /// Formats the time `at` with its distance from `now`. Both are in seconds since 1970.
-fn when(at: i64, now: i64) -> String {
-    let distance = Rounded(Duration::from_secs(at.abs_diff(now)));
-    let date = minute(at.try_into().unwrap_or(0));
+fn format_relative_time(at: i64, now: i64) -> String {
+    let distance = RoundedDuration(Duration::from_secs(at.abs_diff(now)));
+    let date = format_minute(at.try_into().unwrap_or(0));
     if at < now {
         format!("{distance} AGO, at {date}")
     } else {
@@ -120,7 +120,7 @@ fn when(at: i64, now: i64) -> String {
 /// Formats the time of the next ACME order for a certificate.
 fn next_order(certificate: &AcmeCertificate, status: &Status) -> String {
     match certificate.next_order {
-        Some(at) if at > now(status) => when(at, now(status)),
+        Some(at) if at > now(status) => format_relative_time(at, now(status)),
         Some(_) => "now".to_owned(),
         None => "unknown".to_owned(),
     }
@@ -136,11 +136,9 @@ fn show(status: &Status) -> String {
             ("serial", certificate.serial.clone()),
             (
                 "expires",
-                Some(
-                    certificate
-                        .expires
-                        .map_or("NONE ISSUED YET".to_owned(), |at| when(at, now(status))),
-                ),
+                Some(certificate.expires.map_or("NONE ISSUED YET".to_owned(), |at| {
+                    format_relative_time(at, now(status))
+                })),
             ),
             ("next order", Some(next_order(certificate, status))),
             ("PROBLEM", certificate.problem.clone()),
@@ -160,11 +158,13 @@ fn show(status: &Status) -> String {
         .iter()
         .flat_map(|active| &active.applied)
         .flat_map(|applied| &applied.certificates);
-    let own = due
+    let other_certificates = due
         .map(|(service, days)| (service.as_str(), *days))
         .chain(status.certificate_days.map(|days| (kodo_api::API_CERTIFICATE, days)));
     out.extend(
-        own.map(|(name, days)| format!("  the certificate of {name} {}\n", kodo_api::expiry(days))),
+        other_certificates.map(|(name, days)| {
+            format!("  the certificate of {name} {}\n", kodo_api::expiry(days))
+        }),
     );
     out
 }
@@ -175,7 +175,13 @@ mod tests {
 
     #[test]
     fn times_have_their_distance_and_their_date() {
-        assert_eq!(when(1_800_000_000, 1_799_999_000), "in 16 min, at 2027-01-15 08:00 UTC");
-        assert_eq!(when(1_800_000_000, 1_800_300_000), "3 days AGO, at 2027-01-15 08:00 UTC");
+        assert_eq!(
+            format_relative_time(1_800_000_000, 1_799_999_000),
+            "in 16 min, at 2027-01-15 08:00 UTC"
+        );
+        assert_eq!(
+            format_relative_time(1_800_000_000, 1_800_300_000),
+            "3 days AGO, at 2027-01-15 08:00 UTC"
+        );
     }
 }

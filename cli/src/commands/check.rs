@@ -18,12 +18,12 @@ pub(crate) fn run(path: &Path) -> Result<(), Error> {
     let (cluster, remarks) = load_with_remarks(path)?;
     say(&remarks);
     say(&service_files::check(path, &cluster).map_err(Error::refused)?);
-    say(&secret_files::warn_of_readable(path, &cluster));
+    say(&secret_files::readable_secrets_warning(path, &cluster));
     api_certificates::check(&cluster, path).map_err(Error::refused)?;
     say(&warnings_of_haproxy_files(path, &cluster));
     say(&warning_of_placeholders(path));
-    say(&ends_of_support(&cluster));
-    say(&format!("{}; file {:016x}\n", verdict(path, &cluster), cluster.file_hash()));
+    say(&end_of_support_notes(&cluster));
+    say(&format!("{}; file {:016x}\n", summary_line(path, &cluster), cluster.file_hash()));
     Ok(())
 }
 
@@ -33,13 +33,13 @@ pub(crate) fn run_without_secrets(path: &Path) -> Result<(), Error> {
     say(&remarks);
     say(&warnings_of_haproxy_files(path, &cluster));
     say(&warning_of_placeholders(path));
-    say(&ends_of_support(&cluster));
+    say(&end_of_support_notes(&cluster));
     unread.extend(cluster.proxies.iter().flat_map(|proxy| proxy.certificates.clone()));
     if !unread.is_empty() {
         say(&format!("Not read: {}.\n", unread.iter().join(", ")));
     }
     say("Not checked: whatever depends on the secrets, and whether a service would get one.\n");
-    say(&format!("{}; without its secrets\n", verdict(path, &cluster)));
+    say(&format!("{}; without its secrets\n", summary_line(path, &cluster)));
     Ok(())
 }
 
@@ -75,7 +75,7 @@ fn warning_of_placeholders(path: &Path) -> String {
 }
 
 /// A note for the suite, and for each database, whose support has ended or ends soon.
-fn ends_of_support(cluster: &Cluster) -> String {
+fn end_of_support_notes(cluster: &Cluster) -> String {
     let suite = cluster.image.suite.unwrap_or_default().end_of_support().map(str::to_owned);
     let databases = cluster.services.iter().filter_map(|service| {
         let Origin::Debian(packages) = service.kind.root()?.origin.get_ref() else { return None };
@@ -86,7 +86,7 @@ fn ends_of_support(cluster: &Cluster) -> String {
 }
 
 /// One line about an accepted file.
-fn verdict(path: &Path, cluster: &Cluster) -> String {
+fn summary_line(path: &Path, cluster: &Cluster) -> String {
     let nodes: Vec<&str> = cluster.nodes.iter().map(|node| &*node.name).collect();
     let paths = cluster.paths.iter().map(|path| &path.name).join(", ");
     let groups = cluster.groups.iter().map(|group| &group.name).join(", ");
@@ -109,7 +109,7 @@ mod tests {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../image/examples/web.toml");
         assert!(run(&path).is_ok());
         let (cluster, _) = load_with_remarks(&path).unwrap();
-        let line = verdict(&path, &cluster);
+        let line = summary_line(&path, &cluster);
         assert!(line.contains("is accepted: cluster web; nodes node1 and node2"), "{line}");
         assert!(run(Path::new("no-such-file.toml")).is_err());
     }

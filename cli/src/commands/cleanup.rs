@@ -8,5 +8,5 @@ use crate::error::Error;
 
 pub(crate) fn run(group: String, access: &Access) -> Result<(), Error> {
     let message = format!("the failures of {group} are cleared");
-    order::send(&access.any()?, &OperatorCommand::Cleanup { group }, &message)
+    order::send(&access.client_for_any_node()?, &OperatorCommand::Cleanup { group }, &message)
 }

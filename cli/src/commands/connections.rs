@@ -16,9 +16,9 @@ use kodo_config::filter::protocol_number;
 
 use crate::cluster::access::Access;
 use crate::cluster::client::Client;
-use crate::cluster::each::{answers, ask_all, partial_answer_error};
+use crate::cluster::each::{ask_all, partial_answer_error, split_answers};
 use crate::error::{Error, Kind};
-use crate::output::terminal::{Progress, agrees, say};
+use crate::output::terminal::{Progress, ask_yes_no, say};
 use crate::output::text;
 use crate::output::text::{endpoint, printable};
 use kodo_settings::time::span;
@@ -27,7 +27,7 @@ use kodo_settings::time::span;
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
     /// Only those with this address, or an address of this network, at any end.
-    #[arg(long, value_name = "ADDR[/PREFIX]", id = "end", value_parser = network)]
+    #[arg(long, value_name = "ADDR[/PREFIX]", id = "end", value_parser = parse_network)]
     address: Option<String>,
     /// Only those with this port at any end.
     #[arg(long)]
@@ -50,7 +50,7 @@ pub(crate) struct Arguments {
 }
 
 /// Parses an address or a network from the command line, and returns it in normalized form.
-fn network(text: &str) -> Result<String, &'static str> {
+fn parse_network(text: &str) -> Result<String, &'static str> {
     Network::read(text)
         .map(|network| network.to_string())
         .ok_or("write an address, or a network such as 10.1.0.0/24")
@@ -66,7 +66,7 @@ struct Node {
 type Identity = (ConnectionKind, String, [SocketAddr; 2], [Option<SocketAddr>; 2], Option<usize>);
 
 /// A connection, as the first of its nodes has it.
-struct Seen {
+struct Entry {
     /// One bit for each node.
     nodes: u64,
     /// The encoded state, expiry and user.
@@ -76,13 +76,13 @@ struct Seen {
 /// The connections of all nodes, by their encoded [`Identity`]. Encoded, a million take about
 /// 130 MB.
 #[derive(Default)]
-struct Merged(BTreeMap<Box<[u8]>, Seen>);
+struct MergedConnections(BTreeMap<Box<[u8]>, Entry>);
 
 fn encoded(value: &impl serde::Serialize) -> Box<[u8]> {
     kodo_sealed::bundle::encoded(value).into()
 }
 
-impl Merged {
+impl MergedConnections {
     /// Records that the node at position `node` has this connection. If several nodes have it, the
     /// details come from the node with the lowest position.
     fn add(&mut self, node: usize, connection: Connection) {
@@ -108,7 +108,7 @@ impl Merged {
         let seen = self
             .0
             .entry(encoded(&identity))
-            .or_insert_with(|| Seen { nodes: 0, details: Box::default() });
+            .or_insert_with(|| Entry { nodes: 0, details: Box::default() });
         seen.nodes |= 1 << node;
         if seen.nodes.trailing_zeros() as usize == node {
             seen.details = encoded(&(state, expires_ms, user));
@@ -117,7 +117,7 @@ impl Merged {
 
     /// Each connection, with the positions of its nodes.
     fn all(&self) -> impl Iterator<Item = (Connection, Vec<usize>)> {
-        self.0.iter().filter_map(|(identity, Seen { nodes, details })| {
+        self.0.iter().filter_map(|(identity, Entry { nodes, details })| {
             let (kind, protocol, [source, destination], [translated, server], owner): Identity =
                 postcard::from_bytes(identity).ok()?;
             let (state, expires_ms, user) = postcard::from_bytes(details).ok()?;
@@ -141,9 +141,9 @@ impl Merged {
 
 /// Queries the status of all named nodes. Returns those that answer, active nodes first, and an
 /// error that names the others, if any.
-fn find(access: &Access) -> Result<(Vec<Node>, Option<Error>), Error> {
-    let clients: Vec<_> = access.each()?.map(|(client, _)| client).collect();
-    let (nodes, silent) = answers(ask_all(&clients, |client| {
+fn query_nodes(access: &Access) -> Result<(Vec<Node>, Option<Error>), Error> {
+    let clients: Vec<_> = access.client_for_each_node()?.map(|(client, _)| client).collect();
+    let (nodes, silent) = split_answers(ask_all(&clients, |client| {
         Ok(Node { client: client.clone(), status: client.status()? })
     }))?;
     let nodes = nodes.into_iter().unique_by(|node| node.status.node.clone());
@@ -167,10 +167,10 @@ fn query_string(Selection { address, port, protocol, kind, .. }: &Selection) -> 
 
 /// Fetches and merges the selected connections. All nodes are queried in parallel, so that their
 /// lists show the same moment.
-fn list(nodes: &[Node], selection: &Selection) -> Result<Merged, Error> {
+fn list(nodes: &[Node], selection: &Selection) -> Result<MergedConnections, Error> {
     let path = format!("{}?{}", api::CONNECTIONS, query_string(selection));
     let began = Instant::now();
-    let merged = Mutex::new(Merged::default());
+    let merged = Mutex::new(MergedConnections::default());
     let progress = Mutex::new(io::stderr().is_terminal().then(Progress::new));
     let read = |(position, Node { client, status }): (usize, &Node)| {
         client.stream("GET", &path, Vec::new())?.lines(&status.node, |line| {
@@ -225,7 +225,7 @@ fn owners(node: &Node) -> BTreeMap<u32, String> {
 }
 
 /// Prints the connections as a table, or as one JSON object per line.
-fn show(nodes: &[Node], merged: &Merged, json: bool) -> io::Result<()> {
+fn show(nodes: &[Node], merged: &MergedConnections, json: bool) -> io::Result<()> {
     let mut out = BufWriter::new(io::stdout().lock());
     let owners: Vec<_> = nodes.iter().map(owners).collect();
     if !json && !merged.0.is_empty() {
@@ -277,12 +277,13 @@ fn check_all_are_named(nodes: &[Node]) -> Result<(), Error> {
 }
 
 /// Deletes the selected flows on all nodes. Without `--yes`, it first lists them and asks.
-fn delete(asked: &Arguments, nodes: &[Node], selection: &Selection) -> Result<(), Error> {
+fn delete(args: &Arguments, nodes: &[Node], selection: &Selection) -> Result<(), Error> {
     check_all_are_named(nodes)?;
-    if !asked.yes {
+    if !args.yes {
         let merged = list(nodes, selection)?;
-        show(nodes, &merged, asked.json).map_err(|error| Error::new(Kind::Closed, error))?;
-        if merged.0.is_empty() || !agrees("Delete these flows? Connections through NAT may break.")
+        show(nodes, &merged, args.json).map_err(|error| Error::new(Kind::Closed, error))?;
+        if merged.0.is_empty()
+            || !ask_yes_no("Delete these flows? Connections through NAT may break.")
         {
             return Err(Error::refused("nothing was deleted"));
         }
@@ -297,7 +298,7 @@ fn delete(asked: &Arguments, nodes: &[Node], selection: &Selection) -> Result<()
                 Ok(())
             },
         )?;
-        say(&if asked.json {
+        say(&if args.json {
             format!("{}\n", serde_json::json!({"node": node, "deleted": count}))
         } else if count == 0 {
             format!("{node}: no such flow; sockets and balanced connections are never deleted\n")
@@ -308,24 +309,24 @@ fn delete(asked: &Arguments, nodes: &[Node], selection: &Selection) -> Result<()
     Ok(())
 }
 
-pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<(), Error> {
-    if asked.delete && asked.address.is_none() && asked.port.is_none() {
+pub(crate) fn run(args: &Arguments, access: &Access) -> Result<(), Error> {
+    if args.delete && args.address.is_none() && args.port.is_none() {
         return Err(Error::usage("--delete needs --address or --port"));
-    } else if asked.delete && !asked.yes && !io::stdin().is_terminal() {
+    } else if args.delete && !args.yes && !io::stdin().is_terminal() {
         return Err(Error::usage("--delete needs --yes when there is no terminal"));
     }
     let selection = Selection {
-        address: asked.address.clone(),
-        port: asked.port,
-        protocol: asked.protocol.map(kodo_config::filter::protocol_name),
-        kind: if asked.delete { Some(ConnectionKind::Flow) } else { asked.kind },
+        address: args.address.clone(),
+        port: args.port,
+        protocol: args.protocol.map(kodo_config::filter::protocol_name),
+        kind: if args.delete { Some(ConnectionKind::Flow) } else { args.kind },
         limit: None,
     };
-    let (nodes, silent) = find(access)?;
-    if asked.delete {
-        return delete(asked, &nodes, &selection);
+    let (nodes, silent) = query_nodes(access)?;
+    if args.delete {
+        return delete(args, &nodes, &selection);
     }
-    show(&nodes, &list(&nodes, &selection)?, asked.json)
+    show(&nodes, &list(&nodes, &selection)?, args.json)
         .map_err(|error| Error::new(Kind::Closed, error))?;
     silent.map_or(Ok(()), |error| Err(partial_answer_error(error)))
 }
@@ -335,13 +336,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn copy_counts_only_with_the_same_translation_and_the_active_node_gives_the_state() {
+    fn flows_merge_only_with_equal_translation_and_take_the_active_nodes_state() {
         let flow = |server: &str, state: &str| -> Connection {
             let fields = serde_json::json!({"kind": "flow", "protocol": "udp", "source": "198.51.100.7:9",
                 "destination": "192.168.0.33:53", "server": server, "state": state, "replicated": true});
             serde_json::from_value(fields).unwrap()
         };
-        let mut merged = Merged::default();
+        let mut merged = MergedConnections::default();
         for (node, server, state) in [
             (1, "10.1.0.21:53", "unanswered"),
             (0, "10.1.0.21:53", "answered"),

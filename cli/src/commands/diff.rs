@@ -11,7 +11,7 @@ use crate::cluster::service_files;
 use crate::commands::apply::report::{Difference, Report};
 use crate::commands::apply::{self, Apply, Mode};
 use crate::error::{DIFFERENT, DONE, Error};
-use crate::local::cluster_file::{DEFAULT_FILE, load_without_secrets, loaded_with, warnings};
+use crate::local::cluster_file::{DEFAULT_FILE, load_cluster_with, load_without_secrets, warnings};
 use crate::output::terminal::say;
 
 /// Arguments of `kodo diff`.
@@ -33,25 +33,25 @@ pub(crate) struct Diff {
     without_secrets: bool,
 }
 
-pub(crate) fn run(asked: &Diff, access: &Access) -> Result<u8, Error> {
-    let differs = match &asked.new {
-        Some(new) => of_files(&asked.file, new, asked)?,
+pub(crate) fn run(args: &Diff, access: &Access) -> Result<u8, Error> {
+    let differs = match &args.new {
+        Some(new) => compare_files(&args.file, new, args)?,
         None => {
-            let look = Apply { file: asked.file.clone(), ..Apply::default() };
-            apply::run(&look, Mode::Look { json: asked.json }, access)?
+            let apply_args = Apply { file: args.file.clone(), ..Apply::default() };
+            apply::run(&apply_args, Mode::Diff { json: args.json }, access)?
         }
     };
-    Ok(if differs && asked.exit_code { DIFFERENT } else { DONE })
+    Ok(if differs && args.exit_code { DIFFERENT } else { DONE })
 }
 
 /// Prints the differences, and returns whether there are any. Fails if running nodes could not
 /// switch.
-fn of_files(old_path: &Path, new_path: &Path, asked: &Diff) -> Result<bool, Error> {
+fn compare_files(old_path: &Path, new_path: &Path, args: &Diff) -> Result<bool, Error> {
     let load = |path| {
-        if asked.without_secrets {
+        if args.without_secrets {
             load_without_secrets(path, Needed::Files).map(|(cluster, ..)| cluster)
         } else {
-            loaded_with(path, Needed::Files).map_err(Error::invalid_file)
+            load_cluster_with(path, Needed::Files).map_err(Error::invalid_file)
         }
     };
     let old = load(old_path)?;
@@ -59,16 +59,16 @@ fn of_files(old_path: &Path, new_path: &Path, asked: &Diff) -> Result<bool, Erro
     eprint!("{}", warnings(new_path, &new));
     let changes = new.changes(&old);
     let mut lines: Vec<_> = changes.iter().map(Change::to_string).collect();
-    if asked.without_secrets {
+    if args.without_secrets {
         eprintln!("Not compared: the secrets, and the files of services.");
     } else {
         lines.extend(service_files::differences((old_path, &old), (new_path, &new)));
     }
     let differs = !lines.is_empty();
-    let fitness = new.unfit(&old, &changes);
-    if asked.json {
+    let can_switch = new.check_live_change(&old, &changes);
+    if args.json {
         let changes = lines.into_iter().map(|text| Difference { text, node: None }).collect();
-        Report { differs, refusal: fitness.clone().err(), changes }.print();
+        Report { differs, refusal: can_switch.clone().err(), changes }.print();
     } else if differs {
         say(&(lines.join("\n") + "\n"));
         if changes.iter().any(|change| change.takes == ChangeCost::Images) {
@@ -79,5 +79,5 @@ fn of_files(old_path: &Path, new_path: &Path, asked: &Diff) -> Result<bool, Erro
     } else {
         say("The two files mean the same.\n");
     }
-    fitness.map(|()| differs).map_err(Error::refused)
+    can_switch.map(|()| differs).map_err(Error::refused)
 }

@@ -16,11 +16,11 @@ use crate::cluster::disks::Session;
 use crate::cluster::each::{ask_all, on_each};
 use crate::error::Error;
 use crate::interrupt;
-use crate::output::terminal::{agrees, print};
+use crate::output::terminal::{ask_yes_no, print};
 use crate::output::{self, volume};
 
 /// Time for the volume helper to take a new partition into use.
-const ATTACHING: Duration = Duration::from_secs(60);
+const ATTACH_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) const EXAMPLES: &str = "\
 Install a node that has booted from the ISO, and later move its replica to a second disk:
@@ -88,8 +88,8 @@ pub(crate) struct Target {
     yes: bool,
 }
 
-/// A command's node, among all that answer.
-struct Found<'a> {
+/// A command for one disk, with its node and all other nodes that answer.
+struct DiskCommand<'a> {
     target: &'a Target,
     client: &'a Client,
     status: &'a Status,
@@ -97,14 +97,14 @@ struct Found<'a> {
     session: Session<'a>,
 }
 
-pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<(), Error> {
-    let Some(action) = &asked.action else {
-        return on_each(access, |client, _| list(client, asked.json));
+pub(crate) fn run(args: &Arguments, access: &Access) -> Result<(), Error> {
+    let Some(action) = &args.action else {
+        return on_each(access, |client, _| list(client, args.json));
     };
     let (Action::Install { target, .. }
     | Action::Use { target, .. }
     | Action::Erase { target, .. }) = action;
-    let clients: Vec<Client> = access.each()?.map(|(client, _)| client).collect();
+    let clients: Vec<Client> = access.client_for_each_node()?.map(|(client, _)| client).collect();
     let mut all = Vec::new();
     let mut failure = None;
     for (status, client) in ask_all(&clients, Client::status).into_iter().zip(clients) {
@@ -116,7 +116,7 @@ pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<(), Error> {
     let Some((client, status)) = all.iter().find(|(_, status)| status.node == target.node) else {
         let names: Vec<&str> = all.iter().map(|(_, status)| &*status.node).collect();
         let is_known =
-            all.iter().any(|(_, it)| it.nodes.iter().any(|node| node.name == target.node));
+            all.iter().any(|(_, status)| status.nodes.iter().any(|node| node.name == target.node));
         return Err(match failure {
             Some(failure) if is_known || all.is_empty() => Error::from(failure).at(&target.node),
             _ => Error::usage(format!("{} is not one of {}", target.node, names.join(", "))),
@@ -124,7 +124,7 @@ pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<(), Error> {
     };
     disks_of(client, status)?;
     let session = Session::new(client, &target.node, access.file())?;
-    let found = Found { target, client, status, all: &all, session };
+    let found = DiskCommand { target, client, status, all: &all, session };
     match action {
         Action::Install { image, .. } => image::install(&found, image, access.file()),
         Action::Use { volume, .. } => found.assign(volume),
@@ -136,7 +136,7 @@ pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<(), Error> {
 }
 
 fn disks_of(client: &Client, status: &Status) -> Result<Vec<NodeDisk>, Error> {
-    client.get_if_there(DISKS)?.ok_or_else(|| {
+    client.get_optional(DISKS)?.ok_or_else(|| {
         Error::refused(format!(
             "{} runs {}, which cannot manage disks",
             status.node, status.release
@@ -151,15 +151,15 @@ fn list(client: &Client, as_json: bool) -> Result<(), Error> {
     if as_json {
         return print(&format!("{}\n", serde_json::json!({ "node": status.node, "disks": disks })));
     }
-    let text = disks
-        .iter()
-        .map(|disk| output::disks::disk(disk, |partition| role(&status, &disks, partition)));
+    let text = disks.iter().map(|disk| {
+        output::disks::disk(disk, |partition| describe_volume(&status, &disks, partition))
+    });
     let text: String = if disks.is_empty() { "  no disks\n".to_owned() } else { text.collect() };
     print(&format!("{}\n{text}", status.node))
 }
 
 /// The volume of a partition, and its state on that node.
-fn role(status: &Status, disks: &[NodeDisk], partition: &DiskPartition) -> String {
+fn describe_volume(status: &Status, disks: &[NodeDisk], partition: &DiskPartition) -> String {
     let found =
         status.volumes.iter().find(|volume| Some(&volume.name) == partition.volume.as_ref());
     found.map_or_else(String::new, |found| {
@@ -171,7 +171,7 @@ fn role(status: &Status, disks: &[NodeDisk], partition: &DiskPartition) -> Strin
     })
 }
 
-impl Found<'_> {
+impl DiskCommand<'_> {
     fn plan(&self, action: disks::Action) -> Result<Option<Plan>, Error> {
         self.session.plan(Command::Disk(self.target.serial.clone(), action))
     }
@@ -180,18 +180,18 @@ impl Found<'_> {
     fn start(&self, plan: &Plan, question: &str) -> Result<(), Error> {
         let Target { node, serial, yes } = self.target;
         let disks = disks_of(self.client, self.status)?;
-        let fate = |partition: &DiskPartition| {
-            let fate = if plan.kept.contains(&partition.start) { "kept" } else { "WILL BE LOST" };
-            format!("{fate:12}  {}", role(self.status, &disks, partition))
+        let remark = |partition: &DiskPartition| {
+            let remark = if plan.kept.contains(&partition.start) { "kept" } else { "WILL BE LOST" };
+            format!("{remark:12}  {}", describe_volume(self.status, &disks, partition))
         };
         let shown = disks.iter().find(|disk| disk.serial == *serial);
         let shown =
             shown.ok_or_else(|| Error::refused(format!("{node} no longer has disk {serial}")))?;
-        print(&format!("{node}\n{}", output::disks::disk(shown, fate)))?;
-        if !(*yes || (io::stdin().is_terminal() && agrees(question))) {
+        print(&format!("{node}\n{}", output::disks::disk(shown, remark)))?;
+        if !(*yes || (io::stdin().is_terminal() && ask_yes_no(question))) {
             return Err(Error::usage("nothing was done; --yes confirms it"));
         }
-        interrupt::leaves("The node goes on: `kodo disk` shows the progress.");
+        interrupt::set_message("The node goes on: `kodo disk` shows the progress.");
         self.session.order(&Request::Start(plan.ticket))
     }
 
@@ -209,20 +209,21 @@ impl Found<'_> {
         print(&format!("{node}: {what} is erased\n"))
     }
 
+    /// Runs `kodo disk use`: gives the disk to the volume `name`, and waits until the node uses it.
     fn assign(&self, name: &str) -> Result<(), Error> {
         let Target { node, serial, .. } = self.target;
         let volumes = self.all.iter().flat_map(|(_, status)| &status.volumes);
         let size = volumes.filter(|volume| volume.name == name).map(|volume| volume.size).max();
         let action = disks::Action::Use { volume: name.to_owned(), size: size.unwrap_or(0) };
-        let has_it = |disk: &NodeDisk| {
+        let has_old_partition = |disk: &NodeDisk| {
             disk.serial != *serial
-                && disk.partitions.iter().any(|it| it.volume.as_deref() == Some(name))
+                && disk.partitions.iter().any(|partition| partition.volume.as_deref() == Some(name))
         };
-        let old = disks_of(self.client, self.status)?.into_iter().find(has_it);
+        let old = disks_of(self.client, self.status)?.into_iter().find(has_old_partition);
         if let Some(plan) = self.plan(action)? {
             let moved = old.as_ref().map(|old| {
                 let gap = ", so it has no second replica until the resync ends";
-                let is_attached = old.partitions.iter().any(|it| it.attached);
+                let is_attached = old.partitions.iter().any(|partition| partition.attached);
                 format!(
                     " Its partition on {} is retired{}.",
                     old.serial,
@@ -246,9 +247,11 @@ impl Found<'_> {
         // Listing its disks makes a node notice a new partition on a shared one.
         let clients: Vec<Client> = self.all.iter().map(|(client, _)| client.clone()).collect();
         ask_all(&clients, |client| client.get::<Vec<NodeDisk>>(DISKS));
-        let attached = self.client.watch(ATTACHING, |status| {
-            let volume =
-                status.into_iter().flat_map(|it| it.volumes).find(|volume| volume.name == name);
+        let attached = self.client.poll_status(ATTACH_TIMEOUT, |status| {
+            let volume = status
+                .into_iter()
+                .flat_map(|status| status.volumes)
+                .find(|volume| volume.name == name);
             match volume {
                 Some(volume) if is_attached(&volume) => Ok(()),
                 Some(_) => Err("attaching it".to_owned()),
@@ -266,7 +269,7 @@ impl Found<'_> {
         ))?;
         let is_old = |disk: &NodeDisk| old.as_ref().is_some_and(|old| old.serial == disk.serial);
         let mut disks = disks_of(self.client, self.status)?.into_iter();
-        match disks.find(|disk| is_old(disk) && (disk.error.is_some() || has_it(disk))) {
+        match disks.find(|disk| is_old(disk) && (disk.error.is_some() || has_old_partition(disk))) {
             Some(NodeDisk { serial, .. }) => print(&format!(
                 "Remove disk {serial} before the next boot: its partition may still have the same name\n"
             )),

@@ -15,20 +15,20 @@ use crate::output::terminal::print;
 
 /// State of the node that is drained.
 #[derive(Debug, PartialEq, Eq)]
-enum Seen {
+enum DrainState {
     /// It runs nothing.
     Empty,
     /// It still runs this.
-    Carries(String),
+    StillRuns(String),
     /// It runs something, and waiting does not change that.
-    Stays(String),
+    Blocked(String),
     /// It is silent, so nobody knows what it runs.
     Silent,
 }
 
 pub(crate) fn run(node: &str, timeout: Duration, access: &Access) -> Result<(), Error> {
     super::standby::run(node.to_owned(), true, access)?;
-    wait(&access.any()?, node, timeout)
+    wait(&access.client_for_any_node()?, node, timeout)
 }
 
 /// Waits until `node` runs nothing, for at most `timeout`.
@@ -38,69 +38,69 @@ pub(crate) fn run(node: &str, timeout: Duration, access: &Access) -> Result<(), 
 fn wait(client: &Client, node: &str, timeout: Duration) -> Result<(), Error> {
     let begun = Instant::now();
     let mut is_known = false;
-    let seen = client.watch(timeout, |status| {
-        let seen = status.as_ref().map(|status| look(status, node));
-        is_known = matches!(seen, Some(Seen::Carries(_)));
-        match seen {
-            Some(Seen::Empty) => Ok(Ok(status.map(|status| whereto(&status)))),
-            Some(Seen::Stays(why)) => Ok(Err(why)),
-            Some(Seen::Carries(what)) => Err(format!("{node} still holds {what}")),
-            Some(Seen::Silent) => {
+    let state = client.poll_status(timeout, |status| {
+        let state = status.as_ref().map(|status| drain_state(status, node));
+        is_known = matches!(state, Some(DrainState::StillRuns(_)));
+        match state {
+            Some(DrainState::Empty) => Ok(Ok(status.map(|status| group_locations(&status)))),
+            Some(DrainState::Blocked(why)) => Ok(Err(why)),
+            Some(DrainState::StillRuns(what)) => Err(format!("{node} still holds {what}")),
+            Some(DrainState::Silent) => {
                 Err(format!("{node} is silent: what it still holds is not known"))
             }
             None => Err("no node answers".to_owned()),
         }
     })?;
-    let late = |what| format!("{what}, after {} s", timeout.as_secs());
-    let (why, error): (_, fn(String) -> Error) = match seen {
-        Ok(Ok(whereto)) => {
+    let with_timeout = |what| format!("{what}, after {} s", timeout.as_secs());
+    let (why, error): (_, fn(String) -> Error) = match state {
+        Ok(Ok(locations)) => {
             return print(&format!(
                 "{node} holds nothing any more, after {} s{}\n\
                  it can be powered off; `kodo online {node}` when it is back\n",
                 begun.elapsed().as_secs(),
-                whereto.unwrap_or_default()
+                locations.unwrap_or_default()
             ));
         }
         Ok(Err(why)) => (why, Error::refused),
-        Err(what) if is_known => (late(what), Error::refused),
-        Err(what) => (late(what), Error::unknown),
+        Err(what) if is_known => (with_timeout(what), Error::refused),
+        Err(what) => (with_timeout(what), Error::unknown),
     };
     Err(error(why).hint(format!(
         "kodo status, to see why; {node} stays on standby until `kodo online {node}`"
     )))
 }
 
-fn look(status: &Status, name: &str) -> Seen {
+fn drain_state(status: &Status, name: &str) -> DrainState {
     let node = status.nodes.iter().find(|node| node.name == name);
     let held: Vec<&Group> = status.groups.iter().filter(|group| group.is_on(name)).collect();
     let names = |groups: &[&Group]| groups.iter().map(|group| &group.name).join(", ");
     if node.is_some_and(|node| node.role == ClusterRole::Dead) {
-        return Seen::Silent;
+        return DrainState::Silent;
     }
     if status.maintenance && !held.is_empty() {
-        return Seen::Stays(format!(
+        return DrainState::Blocked(format!(
             "{name} keeps {}: maintenance is on, and nothing is moved",
             names(&held)
         ));
     }
-    let left: Vec<&Group> = held.iter().copied().filter(|g| !g.managed).collect();
-    if !left.is_empty() {
-        return Seen::Stays(format!(
+    let unmanaged: Vec<&Group> = held.iter().copied().filter(|group| !group.managed).collect();
+    if !unmanaged.is_empty() {
+        return DrainState::Blocked(format!(
             "{name} keeps {}: not managed, and so not moved",
-            names(&left)
+            names(&unmanaged)
         ));
     }
     match node {
-        _ if !held.is_empty() => Seen::Carries(names(&held)),
+        _ if !held.is_empty() => DrainState::StillRuns(names(&held)),
         Some(node) if node.carries || node.role == ClusterRole::Active => {
-            Seen::Carries("what it is stopping".to_owned())
+            DrainState::StillRuns("what it is stopping".to_owned())
         }
-        _ => Seen::Empty,
+        _ => DrainState::Empty,
     }
 }
 
-/// `: www on node2, db NOWHERE`
-fn whereto(status: &Status) -> String {
+/// Lists where each group runs, as in `: www on node2, db NOWHERE`.
+fn group_locations(status: &Status) -> String {
     let place = |group: &Group| {
         let nodes = match (&group.holder, group.nodes.as_slice()) {
             (Some(holder), _) => format!("on {holder}"),
@@ -137,59 +137,59 @@ mod tests {
         serde_json::from_value(value).unwrap()
     }
 
-    fn seen(edit: impl Fn(&mut Value)) -> Seen {
-        look(&status(edit), "node1")
+    fn state(edit: impl Fn(&mut Value)) -> DrainState {
+        drain_state(&status(edit), "node1")
     }
 
     #[test]
-    fn a_node_is_empty_when_nothing_of_it_is_up() {
-        let carries = |what: &str| Seen::Carries(what.to_owned());
-        assert_eq!(seen(|_| {}), carries("www"));
+    fn node_is_empty_only_when_all_its_groups_have_stopped() {
+        let still_runs = |what: &str| DrainState::StillRuns(what.to_owned());
+        assert_eq!(state(|_| {}), still_runs("www"));
         let moved = |value: &mut Value| {
             value["groups"][0]["holder"] = json!("node2");
             value["nodes"][0]["role"] = json!("standby");
         };
-        assert_eq!(seen(moved), Seen::Empty);
+        assert_eq!(state(moved), DrainState::Empty);
         // Its address has moved, but a service is still stopping.
         let stopping = |value: &mut Value| {
             moved(value);
             value["nodes"][0]["carries"] = json!(true);
         };
-        assert_eq!(seen(stopping), carries("what it is stopping"));
+        assert_eq!(state(stopping), still_runs("what it is stopping"));
         let clone = |value: &mut Value| {
             moved(value);
             value["groups"][0]["holder"] = json!(null);
             value["groups"][0]["clones"] = json!(2);
             value["groups"][0]["nodes"] = json!(["node1", "node2"]);
         };
-        assert_eq!(seen(clone), carries("www"));
+        assert_eq!(state(clone), still_runs("www"));
     }
 
     #[test]
-    fn what_waiting_does_not_change_is_said_at_once() {
-        let stays = |why: &str| Seen::Stays(why.to_owned());
+    fn maintenance_and_unmanaged_groups_block_the_drain() {
+        let blocked = |why: &str| DrainState::Blocked(why.to_owned());
         assert_eq!(
-            seen(|value| value["maintenance"] = json!(true)),
-            stays("node1 keeps www: maintenance is on, and nothing is moved")
+            state(|value| value["maintenance"] = json!(true)),
+            blocked("node1 keeps www: maintenance is on, and nothing is moved")
         );
         assert_eq!(
-            seen(|value| value["groups"][0]["managed"] = json!(false)),
-            stays("node1 keeps www: not managed, and so not moved")
+            state(|value| value["groups"][0]["managed"] = json!(false)),
+            blocked("node1 keeps www: not managed, and so not moved")
         );
     }
 
     #[test]
-    fn a_silent_node_is_not_called_empty() {
+    fn dead_node_is_not_reported_as_empty() {
         let silent = |value: &mut Value| {
             value["groups"][0]["holder"] = json!("node2");
             value["nodes"][0]["role"] = json!("dead");
         };
-        assert_eq!(seen(silent), Seen::Silent);
+        assert_eq!(state(silent), DrainState::Silent);
     }
 
     #[test]
-    fn it_says_where_everything_is_now() {
-        let text = whereto(&status(|value| {
+    fn locations_list_every_group() {
+        let text = group_locations(&status(|value| {
             let www = value["groups"][0].clone();
             let groups = value["groups"].as_array_mut().unwrap();
             for (name, nodes) in [("db", json!([])), ("dns", json!(["node2", "node3"]))] {

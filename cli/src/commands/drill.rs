@@ -18,7 +18,7 @@ use kodo_api::{self as api, DrillKind, Health};
 use kodo_config::Cluster;
 use kodo_config::explain::Outages;
 
-use self::bench::{Bench, Client};
+use self::bench::{DrillRun, ProbeClient};
 use self::probe::{Probe, Target};
 use self::report::{Hardware, Report, milliseconds};
 use crate::cluster::access::Access;
@@ -26,9 +26,9 @@ use crate::cluster::nodes::{self, Node};
 use crate::cluster::order;
 use crate::error::Error;
 use crate::interrupt::catch_interrupt;
-use crate::local::cluster_file::{DEFAULT_FILE, loaded};
+use crate::local::cluster_file::{DEFAULT_FILE, load_cluster};
 use crate::output::terminal::{ask_to_begin, print};
-use crate::output::text::time_of_day;
+use crate::output::text::format_timestamp;
 
 /// The interval of the attempts at each VIP, for up to four of them.
 const INTERVAL: Duration = Duration::from_millis(25);
@@ -84,17 +84,21 @@ pub(crate) struct Options {
 
 /// Finds all nodes, and checks that the test can run: drills are on, the token is an operator's,
 /// and each node is healthy, runs this cluster file and has a watchdog.
-fn find(asked: &Options, cluster: &Cluster, access: &Access) -> Result<Vec<Node>, Error> {
+fn find_ready_nodes(
+    args: &Options,
+    cluster: &Cluster,
+    access: &Access,
+) -> Result<Vec<Node>, Error> {
     let refused = |why: String| Error::refused(format!("nothing was tested: {why}"));
-    let file = asked.file.display();
+    let file = args.file.display();
     if cluster.runners().count() < 2 {
         return Err(refused("a failover needs two nodes that can run groups".to_owned()));
     } else if !cluster.drills {
         return Err(refused("drills are off".to_owned())
             .hint(format!("drills = true in [cluster], and `kodo apply {file}`")));
     }
-    let login = access.login_or(None)?;
-    let nodes = nodes::find(cluster, access.places(cluster)?, &login)?;
+    let login = access.login_with_default_ca(None)?;
+    let nodes = nodes::find(cluster, access.node_addresses(cluster)?, &login)?;
     if !nodes.missing.is_empty() {
         let missing = nodes.missing.join(", ");
         let silent: String = nodes.silent.iter().map(|why| format!("  {why}\n")).collect();
@@ -127,10 +131,10 @@ fn find(asked: &Options, cluster: &Cluster, access: &Access) -> Result<Vec<Node>
 
 /// Starts a client for each port of a group that this host reaches, and for each `--probe`.
 fn start_clients(
-    asked: &Options,
+    args: &Options,
     cluster: &Cluster,
     report: &mut Report,
-) -> Result<Vec<Client>, Error> {
+) -> Result<Vec<ProbeClient>, Error> {
     let mut chosen = Vec::new();
     let mut worst = Outages { moves_unnoticed: true, ..Outages::default() };
     for group in &cluster.groups {
@@ -171,7 +175,7 @@ fn start_clients(
             }
         }
     }
-    for address in &asked.probe {
+    for address in &args.probe {
         let target = Target::Connect(*address);
         target.attempt().map_err(|why| {
             Error::refused(format!("nothing was tested: cannot connect to {address}: {why}"))
@@ -188,7 +192,7 @@ fn start_clients(
     let interval = INTERVAL * u32::try_from(chosen.len().div_ceil(4)).unwrap_or(1);
     Ok(chosen
         .into_iter()
-        .map(|(name, target, promised)| Client {
+        .map(|(name, target, promised)| ProbeClient {
             name,
             target,
             promised,
@@ -198,80 +202,82 @@ fn start_clients(
 }
 
 /// Asks the operator for confirmation, unless `--yes` was given.
-fn confirm(asked: &Options, cluster: &Cluster) -> Result<(), Error> {
+fn confirm(args: &Options, cluster: &Cluster) -> Result<(), Error> {
     let question = format!(
         "This moves all groups of {}, kills their services, and crashes each node three times.\nClients lose their connections. Begin?",
         cluster.name
     );
-    if asked.yes { Ok(()) } else { ask_to_begin("drill all", &question, "nothing was tested") }
+    if args.yes { Ok(()) } else { ask_to_begin("drill all", &question, "nothing was tested") }
 }
 
-pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<(), Error> {
-    match (asked.kind, &asked.all) {
-        (Some(kind), None) => {
-            order::send(&access.one()?, &api::OperatorCommand::Drill { kind }, "the drill begins")
-        }
+pub(crate) fn run(args: &Arguments, access: &Access) -> Result<(), Error> {
+    match (args.kind, &args.all) {
+        (Some(kind), None) => order::send(
+            &access.client_for_single_node()?,
+            &api::OperatorCommand::Drill { kind },
+            "the drill begins",
+        ),
         (None, Some(All::All(options))) => run_all(options, &access.with_file(&options.file)),
         _ => Err(Error::usage("name either one drill, or `all`")),
     }
 }
 
-fn run_all(asked: &Options, access: &Access) -> Result<(), Error> {
-    let cluster = loaded(&asked.file).map_err(Error::invalid_file)?;
-    let nodes = find(asked, &cluster, access)?;
+fn run_all(args: &Options, access: &Access) -> Result<(), Error> {
+    let cluster = load_cluster(&args.file).map_err(Error::invalid_file)?;
+    let nodes = find_ready_nodes(args, &cluster, access)?;
     let mut report = Report {
-        time: time_of_day(milliseconds(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default())),
+        time: format_timestamp(milliseconds(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default())),
         cluster: cluster.name.clone(),
         deadtime_ms: milliseconds(cluster.timing.deadtime),
         machines: nodes.iter().map(Hardware::of).collect(),
         ..Report::default()
     };
     for group in &nodes[0].status.groups {
-        let wish = group.placement.as_ref().and_then(|facts| facts.prefer.as_ref());
-        if let Some(wish) =
-            wish.filter(|wish| !wish.once && group.holder.as_ref() != Some(&wish.node))
-        {
+        let preference = group.placement.as_ref().and_then(|facts| facts.prefer.as_ref());
+        if let Some(preference) = preference.filter(|preference| {
+            !preference.once && group.holder.as_ref() != Some(&preference.node)
+        }) {
             eprintln!(
                 "note: the test ends the effect of the earlier `kodo move {} {}`",
-                group.name, wish.node
+                group.name, preference.node
             );
         }
     }
-    confirm(asked, &cluster)?;
-    let clients = start_clients(asked, &cluster, &mut report)?;
+    confirm(args, &cluster)?;
+    let clients = start_clients(args, &cluster, &mut report)?;
     report.probes = clients
         .iter()
-        .map(|Client { name, target, .. }| format!("{name} is probed by {target}"))
+        .map(|ProbeClient { name, target, .. }| format!("{name} is probed by {target}"))
         .collect();
-    let usual =
+    let default_path =
         || format!("drill-{}-{}.txt", cluster.name, report.time[..19].replace(':', "")).into();
-    let path = asked.report.clone().unwrap_or_else(usual);
-    let unwritten = |why| Error::refused(format!("cannot write {}: {why}", path.display()));
-    let mut file = File::create_new(&path).map_err(unwritten)?;
+    let path = args.report.clone().unwrap_or_else(default_path);
+    let write_error = |why| Error::refused(format!("cannot write {}: {why}", path.display()));
+    let mut file = File::create_new(&path).map_err(write_error)?;
 
-    let mut bench = Bench {
-        asked,
+    let mut drill = DrillRun {
+        args,
         cluster: &cluster,
         nodes: &nodes,
         clients,
         report,
         is_interrupted: catch_interrupt(),
     };
-    bench.say(&bench.report.probes.iter().map(|line| format!("{line}\n")).collect::<String>());
-    bench.say(&format!(
+    drill.say(&drill.report.probes.iter().map(|line| format!("{line}\n")).collect::<String>());
+    drill.say(&format!(
         "S is the time in which a group stops and starts; {} is allowed (--start-time)\n\n",
-        kodo_config::time::Show(asked.start_time)
+        kodo_config::time::ExactDuration(args.start_time)
     ));
-    let tested = steps::run_all(&mut bench).and_then(|()| by_hand::run_all(&mut bench));
-    let failures: Vec<_> = tested.err().into_iter().chain(bench.restore().err()).collect();
-    bench.say(&bench.report.untested_text());
-    let mut report = bench.report;
+    let tested = steps::run_all(&mut drill).and_then(|()| by_hand::run_all(&mut drill));
+    let failures: Vec<_> = tested.err().into_iter().chain(drill.restore().err()).collect();
+    drill.say(&drill.report.untested_text());
+    let mut report = drill.report;
     report.passed = failures.is_empty();
     report.failure = Some(failures.join("\n")).filter(|text| !text.is_empty());
-    file.write_all(report.text().as_bytes()).map_err(unwritten)?;
+    file.write_all(report.text().as_bytes()).map_err(write_error)?;
     let verdict =
         if report.passed { "PASSED, and the groups are where they were" } else { "FAILED" };
-    print(&if asked.json {
+    print(&if args.json {
         format!("{:#}\n", serde_json::json!(report))
     } else {
         format!("\n{verdict}. The report is {}.\n", path.display())

@@ -5,7 +5,7 @@ use crate::error::Error;
 use crate::output::terminal::print;
 
 pub(crate) fn run(access: &Access) -> Result<(), Error> {
-    access.each()?.try_for_each(|(node, named)| {
+    access.client_for_each_node()?.try_for_each(|(node, named)| {
         node.post::<()>(kodo_api::ENROL, b"")?;
         print(&format!("{named} has stored the cluster's keys\n"))
     })

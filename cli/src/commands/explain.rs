@@ -32,6 +32,6 @@ pub(crate) fn run(topic: &Explain, cluster_file: &Path) -> Result<(), Error> {
         Explain::Timing { file } => {
             print(&kodo_config::explain::timing(&load_with_remarks(file)?.0))
         }
-        Explain::Packet(asked) => packet::run(asked, cluster_file),
+        Explain::Packet(args) => packet::run(args, cluster_file),
     }
 }

@@ -12,8 +12,8 @@ use kodo_fence::{Device, Error as FenceError, Permission, Power};
 use serde_json::{Value, json};
 
 use crate::error::{DONE, Error, REFUSED, UNKNOWN};
-use crate::local::cluster_file::{DEFAULT_FILE, loaded};
-use crate::output::terminal::{agrees, print, say};
+use crate::local::cluster_file::{DEFAULT_FILE, load_cluster};
+use crate::output::terminal::{ask_yes_no, print, say};
 
 /// Arguments of `kodo fence`.
 #[derive(Debug, Args)]
@@ -47,7 +47,7 @@ enum Action {
 
 impl Action {
     /// The command to the controllers, and the power that follows from it.
-    fn order(self) -> Option<(PowerCommand, Power)> {
+    fn power_command(self) -> Option<(PowerCommand, Power)> {
         match self {
             Action::Status => None,
             Action::Off => Some((PowerCommand::Off, Power::Off)),
@@ -57,10 +57,10 @@ impl Action {
     }
 }
 
-pub(crate) fn run(asked: &Fence) -> Result<u8, Error> {
-    let cluster = loaded(&asked.file).map_err(Error::invalid_file)?;
-    let node = &asked.node;
-    let file = asked.file.display();
+pub(crate) fn run(args: &Fence) -> Result<u8, Error> {
+    let cluster = load_cluster(&args.file).map_err(Error::invalid_file)?;
+    let node = &args.node;
+    let file = args.file.display();
     let Some(position) = cluster.node_by_name(node) else {
         let names: Vec<&str> = cluster.nodes.iter().map(|node| &*node.name).collect();
         let names = names.join(", ");
@@ -72,22 +72,27 @@ pub(crate) fn run(asked: &Fence) -> Result<u8, Error> {
             "{file} has no BMC for {node}: add a `[[node.fence]]` below it"
         )));
     }
-    let Some((order, power)) = asked.action.order() else {
-        return status(asked, &devices);
+    let Some((order, power)) = args.action.power_command() else {
+        return status(args, &devices);
     };
     eprintln!("cluster {}, from {file}", cluster.name);
-    if order != PowerCommand::On && !asked.yes {
+    if order != PowerCommand::On && !args.yes {
         confirm(node)?;
     }
     let mut steps = Vec::new();
     let done = levels::carry_out(&devices, order, |level| {
-        if !asked.json {
-            level.iter().for_each(|step| say(&line(step)));
+        if !args.json {
+            level.iter().for_each(|step| say(&step_line(step)));
         }
         steps.extend_from_slice(level);
     });
-    if asked.json {
-        report(node, &steps.iter().map(value).collect::<Vec<_>>(), done.then_some(power), done)?;
+    if args.json {
+        print_json(
+            node,
+            &steps.iter().map(step_json).collect::<Vec<_>>(),
+            done.then_some(power),
+            done,
+        )?;
     } else if done {
         print(&format!("{node} is {power}\n"))?;
     } else {
@@ -107,12 +112,12 @@ fn confirm(node: &str) -> Result<(), Error> {
         "{node} loses its power at once, and what it serves stops without warning.\n\
          For a graceful shutdown use `kodo halt`. Power it off?"
     );
-    if agrees(&question) { Ok(()) } else { Err(Error::refused("nothing was changed")) }
+    if ask_yes_no(&question) { Ok(()) } else { Err(Error::refused("nothing was changed")) }
 }
 
 /// Prints the power state, and whether each BMC would obey a command.
-fn status(asked: &Fence, devices: &[Device]) -> Result<u8, Error> {
-    let node = &asked.node;
+fn status(args: &Fence, devices: &[Device]) -> Result<u8, Error> {
+    let node = &args.node;
     let (steps, permissions): (Vec<_>, Vec<_>) = levels::check(devices).into_iter().unzip();
     let power = levels::power(&steps);
     let code = match power {
@@ -121,21 +126,21 @@ fn status(asked: &Fence, devices: &[Device]) -> Result<u8, Error> {
         Some(_) => DONE,
     };
     let checked = steps.iter().zip(permissions);
-    if asked.json {
+    if args.json {
         let with_permission = |(step, permission)| {
-            let mut value = value(step);
+            let mut value = step_json(step);
             value["may_fence"] = match permission {
                 Permission::Unknown => Value::Null,
                 known => (known == Permission::Granted).into(),
             };
             value
         };
-        report(node, &checked.map(with_permission).collect::<Vec<_>>(), power, code == DONE)?;
+        print_json(node, &checked.map(with_permission).collect::<Vec<_>>(), power, code == DONE)?;
         return Ok(code);
     }
     let mut text = String::new();
     for (step, permission) in checked {
-        text += &line(step);
+        text += &step_line(step);
         match permission {
             _ if step.result.is_err() => {}
             Permission::Granted => {}
@@ -151,22 +156,22 @@ fn status(asked: &Fence, devices: &[Device]) -> Result<u8, Error> {
 }
 
 /// Prints the result as JSON.
-fn report(node: &str, steps: &[Value], power: Option<Power>, done: bool) -> Result<(), Error> {
+fn print_json(node: &str, steps: &[Value], power: Option<Power>, done: bool) -> Result<(), Error> {
     let power = power.map(|power| power.to_string());
     let whole = json!({ "node": node, "done": done, "power": power, "steps": steps });
     print(&format!("{whole:#}\n"))
 }
 
-fn line(step: &Step<'_>) -> String {
+fn step_line(step: &Step<'_>) -> String {
     let Step { device, result } = step;
-    let said = match result {
+    let outcome = match result {
         Ok(power) => power.to_string(),
         Err(error) => format!("failed: {error}"),
     };
-    format!("level {}, {device}: {said}\n", device.level)
+    format!("level {}, {device}: {outcome}\n", device.level)
 }
 
-fn value(step: &Step<'_>) -> Value {
+fn step_json(step: &Step<'_>) -> Value {
     let Step { device, result } = step;
     json!({
         "level": device.level,

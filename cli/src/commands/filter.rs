@@ -8,7 +8,7 @@ use crate::cluster::each::on_each;
 use crate::error::Error;
 use crate::output::table::table;
 use crate::output::terminal::print;
-use crate::output::text::{endpoint, time_of_day};
+use crate::output::text::{endpoint, format_timestamp};
 
 /// Drops that are shown below the rules.
 const RECENT: usize = 15;
@@ -27,7 +27,7 @@ pub(crate) fn run(drops: bool, json: bool, access: &Access) -> Result<(), Error>
 fn drop_row(drop: &FilterDrop) -> Vec<String> {
     let FilterDrop { packets, chain, line, reason, port, protocol, .. } = drop;
     vec![
-        time_of_day(drop.time_ms),
+        format_timestamp(drop.time_ms),
         format!("{packets} x"),
         port.clone(),
         format!("{protocol} {} -> {}", endpoint(drop.source), endpoint(drop.destination)),

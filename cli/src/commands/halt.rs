@@ -18,10 +18,10 @@ pub(crate) struct Halt {
     pub(crate) reboot: bool,
 }
 
-pub(crate) fn run(asked: Halt, access: &Access) -> Result<(), Error> {
-    let kind = if asked.reboot { HaltKind::Reboot } else { HaltKind::PowerOff };
+pub(crate) fn run(args: Halt, access: &Access) -> Result<(), Error> {
+    let kind = if args.reboot { HaltKind::Reboot } else { HaltKind::PowerOff };
     order::send(
-        &access.one()?,
+        &access.client_for_single_node()?,
         &OperatorCommand::Halt { kind },
         "the node is shutting down gracefully",
     )

@@ -11,13 +11,13 @@ use crate::output::terminal::print;
 
 pub(crate) fn run(access: &Access) -> Result<(), Error> {
     if access.node.is_empty() && access.cluster.is_none() {
-        return print(&driven());
+        return print(&supported_devices());
     }
-    access.each()?.try_for_each(|(node, _)| print(&found(&node.status()?)))
+    access.client_for_each_node()?.try_for_each(|(node, _)| print(&node_devices(&node.status()?)))
 }
 
 /// The devices that the images have drivers for.
-fn driven() -> String {
+fn supported_devices() -> String {
     let mut text = "These have a driver in kodo.img:\n".to_owned();
     for (module, cards) in described(MANIFEST) {
         let _ = writeln!(text, "  {module:12} {cards}");
@@ -27,7 +27,7 @@ fn driven() -> String {
 }
 
 /// The devices of a node.
-fn found(status: &Status) -> String {
+fn node_devices(status: &Status) -> String {
     if status.devices.is_empty() {
         return format!(
             "{} reports no devices: it runs an older release, or has just booted\n",
@@ -37,11 +37,11 @@ fn found(status: &Status) -> String {
     let mut text = format!("{}\n", status.node);
     for device in &status.devices {
         // A node loads disk drivers only until it has found its own disk.
-        let (what, none) = match device.kind {
+        let (what, without_driver) = match device.kind {
             DeviceKind::Network => ("NIC", "no driver"),
             DeviceKind::Disk => ("disk controller", "not in use"),
         };
-        let driver = device.driver.as_deref().unwrap_or(none);
+        let driver = device.driver.as_deref().unwrap_or(without_driver);
         let _ = writeln!(text, "  {} {} {what:15} {driver}", device.place, device.id);
     }
     text
@@ -53,21 +53,24 @@ mod tests {
     use kodo_api::Device;
 
     #[test]
-    fn a_card_without_a_driver_is_told() {
+    fn nic_without_a_driver_is_marked() {
         let mut status: Status =
             serde_json::from_value(crate::output::status::tests::healthy()).unwrap();
-        assert!(found(&status).contains("reports no devices"));
+        assert!(node_devices(&status).contains("reports no devices"));
         status.devices.push(Device {
             kind: DeviceKind::Network,
             place: "0000:05:00.0".to_owned(),
             id: "15b3:1017".to_owned(),
             driver: None,
         });
-        assert_eq!(found(&status), "node1\n  0000:05:00.0 15b3:1017 NIC             no driver\n");
+        assert_eq!(
+            node_devices(&status),
+            "node1\n  0000:05:00.0 15b3:1017 NIC             no driver\n"
+        );
     }
 
     #[test]
-    fn cards_are_listed_by_name() {
-        assert!(driven().contains("\n  e1000e       Intel"));
+    fn supported_nics_are_listed_by_name() {
+        assert!(supported_devices().contains("\n  e1000e       Intel"));
     }
 }

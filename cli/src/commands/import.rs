@@ -12,10 +12,10 @@ use crate::local::secret_files;
 use crate::output::terminal::say;
 
 /// Limits of the files that one line of a server's configuration brings: a node has them in memory.
-const BYTES: u64 = 256 << 20;
-const FILES: usize = 50_000;
+const MAX_BYTES: u64 = 256 << 20;
+const MAX_FILES: usize = 50_000;
 /// Signs of a secret in a service's file: a key, or one of HAProxy's passwords.
-const SECRETS: [&str; 3] = ["PRIVATE KEY-----", "stats auth ", "insecure-password "];
+const SECRET_MARKERS: [&str; 3] = ["PRIVATE KEY-----", "stats auth ", "insecure-password "];
 
 pub(crate) const EXAMPLES: &str = "\
 From Heartbeat 1:
@@ -60,32 +60,36 @@ pub(crate) struct Import {
     pub(crate) gateway: Option<std::net::IpAddr>,
 }
 
-pub(crate) fn run(asked: &Import) -> Result<(), String> {
-    let given = asked.files.iter().map(|file| read_source(file)).collect::<Result<Vec<_>, _>>()?;
-    let known = Known { nodes: asked.nodes.clone(), gateway: asked.gateway };
-    let imported =
-        kodo_import::import_with(&given, &known, &|path| find(path).map_err(|why| why.to_string()));
+pub(crate) fn run(args: &Import) -> Result<(), String> {
+    let given = args.files.iter().map(|file| read_source(file)).collect::<Result<Vec<_>, _>>()?;
+    let known = Known { nodes: args.nodes.clone(), gateway: args.gateway };
+    let imported = kodo_import::import_with(&given, &known, &|path| {
+        read_matching(path).map_err(|why| why.to_string())
+    });
     let Imported { text, notes, files } = imported.map_err(|fault| fault.to_string())?;
     for notes in notes.chunk_by(|one, other| one.heading() == other.heading()) {
         eprintln!("{}:", notes[0].heading());
         notes.iter().for_each(|note| eprintln!("{note}"));
     }
     write_service_files(
-        asked.output.as_deref().and_then(Path::parent).unwrap_or(Path::new("")),
+        args.output.as_deref().and_then(Path::parent).unwrap_or(Path::new("")),
         &files,
     )?;
-    if asked.output.is_some() || !files.is_empty() {
+    if args.output.is_some() || !files.is_empty() {
         let keys = files.iter().filter(|file| {
             let text = String::from_utf8_lossy(&file.bytes);
-            SECRETS.iter().any(|mark| text.contains(mark))
+            SECRET_MARKERS.iter().any(|mark| text.contains(mark))
         });
-        let beside = asked.output.as_deref().unwrap_or(Path::new("cluster.toml"));
+        let beside = args.output.as_deref().unwrap_or(Path::new("cluster.toml"));
         eprint!(
             "{}",
-            secret_files::ignore(beside, &keys.map(|file| file.path.clone()).collect::<Vec<_>>())
+            secret_files::add_to_gitignore(
+                beside,
+                &keys.map(|file| file.path.clone()).collect::<Vec<_>>()
+            )
         );
     }
-    let Some(output) = &asked.output else {
+    let Some(output) = &args.output else {
         say(&text);
         return Ok(());
     };
@@ -117,25 +121,25 @@ fn read_source(path: &Path) -> Result<Source, String> {
 
 /// Reads all files and symbolic links that match a glob pattern, including those in matching
 /// directories. Returns them sorted by path. Fails if they are too many or too large.
-fn find(pattern: &str) -> io::Result<Vec<(String, Found)>> {
+fn read_matching(pattern: &str) -> io::Result<Vec<(String, Found)>> {
     let options =
         glob::MatchOptions { require_literal_leading_dot: true, ..glob::MatchOptions::new() };
     let paths = glob::glob_with(pattern, options).map_err(io::Error::other)?;
-    let mut open: Vec<PathBuf> = paths.collect::<Result<_, _>>().map_err(io::Error::other)?;
+    let mut pending: Vec<PathBuf> = paths.collect::<Result<_, _>>().map_err(io::Error::other)?;
     let mut all = Vec::new();
     let mut bytes = 0;
-    while let Some(path) = open.pop() {
+    while let Some(path) = pending.pop() {
         let found = fs::symlink_metadata(&path)?;
         let name = path.display().to_string();
         bytes += found.len();
-        if bytes > BYTES || all.len() >= FILES {
+        if bytes > MAX_BYTES || all.len() >= MAX_FILES {
             return Err(io::Error::other(format!(
-                "it has more than {FILES} files or {} MB",
-                BYTES >> 20
+                "it has more than {MAX_FILES} files or {} MB",
+                MAX_BYTES >> 20
             )));
         } else if found.is_dir() {
             for entry in fs::read_dir(&path)? {
-                open.push(entry?.path());
+                pending.push(entry?.path());
             }
         } else if found.is_symlink() {
             all.push((name, Found::Link(fs::read_link(&path)?.display().to_string())));

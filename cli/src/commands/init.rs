@@ -35,7 +35,7 @@ const TLS: &str =
 const EXAMPLE_SECRETS: [&str; 4] =
     ["kodo-example-admin", "kodo-example-root", "kodo-example-key", "kodo-example"];
 /// The path suffix of the cluster file in an example that has several files.
-const MAIN: &str = "/cluster.toml";
+const CLUSTER_FILE_SUFFIX: &str = "/cluster.toml";
 /// Random bytes of a service's password.
 const PASSWORD_BYTES: usize = 16;
 
@@ -63,19 +63,19 @@ struct NewFile {
     content: Vec<u8>,
 }
 
-pub(crate) fn run(asked: &Init, cluster_file: &Path) -> Result<(), Error> {
-    let path = asked.path.as_deref();
-    let report = match &asked.recipe {
-        _ if asked.list => Ok(list()),
-        Some(name) => recipe(name, path.unwrap_or(Path::new(name))),
-        None => example(&asked.example, path.unwrap_or(cluster_file)),
+pub(crate) fn run(args: &Init, cluster_file: &Path) -> Result<(), Error> {
+    let path = args.path.as_deref();
+    let report = match &args.recipe {
+        _ if args.list => Ok(list()),
+        Some(name) => copy_recipe(name, path.unwrap_or(Path::new(name))),
+        None => write_example(&args.example, path.unwrap_or(cluster_file)),
     };
     say(&report.map_err(Error::refused)?);
     Ok(())
 }
 
 /// The name and text of each file whose path is a name and this suffix.
-fn named(files: Embedded, suffix: &str) -> Vec<(&'static str, &'static str)> {
+fn files_with_suffix(files: Embedded, suffix: &str) -> Vec<(&'static str, &'static str)> {
     let entry = |(path, content): &(&'static str, &'static [u8])| {
         let name = path.strip_suffix(suffix).filter(|name| !name.contains('/'))?;
         Some((name, str::from_utf8(content).ok()?))
@@ -84,11 +84,15 @@ fn named(files: Embedded, suffix: &str) -> Vec<(&'static str, &'static str)> {
 }
 
 fn examples() -> Vec<(&'static str, &'static str)> {
-    named(EXAMPLES, ".toml").into_iter().chain(named(EXAMPLES, MAIN)).sorted().collect()
+    files_with_suffix(EXAMPLES, ".toml")
+        .into_iter()
+        .chain(files_with_suffix(EXAMPLES, CLUSTER_FILE_SUFFIX))
+        .sorted()
+        .collect()
 }
 
 fn recipes() -> Vec<(&'static str, &'static str)> {
-    named(RECIPES, "/recipe.toml")
+    files_with_suffix(RECIPES, "/recipe.toml")
 }
 
 fn list() -> String {
@@ -113,7 +117,8 @@ fn find<'a>(all: &[(&str, &'a str)], what: &str, name: &str) -> Result<&'a str, 
     found.ok_or_else(|| format!("there is no {what} `{name}`; choose one of: {}", names()))
 }
 
-fn recipe(name: &str, directory: &Path) -> Result<String, String> {
+/// Copies a built-in recipe to a new directory. Returns the message for the operator.
+fn copy_recipe(name: &str, directory: &Path) -> Result<String, String> {
     find(&recipes(), "recipe", name)?;
     let file = |(path, content): &(&str, &[u8])| {
         Some(NewFile {
@@ -134,7 +139,8 @@ fn recipe(name: &str, directory: &Path) -> Result<String, String> {
     ))
 }
 
-fn example(name: &str, path: &Path) -> Result<String, String> {
+/// Writes an example with new secrets to `path`. Returns the message for the operator.
+fn write_example(name: &str, path: &Path) -> Result<String, String> {
     let mut text = with_secret_files(find(&examples(), "example", name)?);
     if !text.contains("\n[filter]") {
         text += "\n[filter]                        # drops what this file does not imply\n";
@@ -163,7 +169,7 @@ fn example(name: &str, path: &Path) -> Result<String, String> {
     let certificates =
         if text.contains(TLS) { format!("  kodo keygen --tls{option}\n") } else { String::new() };
     let secret = files.iter().filter(|file| file.mode == SECRET_MODE);
-    let ignored = secret_files::ignore(
+    let ignored = secret_files::add_to_gitignore(
         path,
         &secret.map(|file| secret_files::name(&file.path)).collect::<Vec<_>>(),
     );
@@ -198,13 +204,17 @@ fn example_files(name: &str, text: &str, path: &Path) -> io::Result<Vec<NewFile>
         passwords.push((published, secrets::hex(&random::<PASSWORD_BYTES>()?)));
     }
     let with_passwords = |path: PathBuf, text: &str| {
-        let own = passwords.iter().fold(text.to_owned(), |text, (old, new)| text.replace(old, new));
-        let mode = if own == text { 0o644 } else { SECRET_MODE };
-        NewFile { path, mode, content: own.into_bytes() }
+        let replaced =
+            passwords.iter().fold(text.to_owned(), |text, (old, new)| text.replace(old, new));
+        let mode = if replaced == text { 0o644 } else { SECRET_MODE };
+        NewFile { path, mode, content: replaced.into_bytes() }
     };
     let mut files = vec![with_passwords(path.to_owned(), text)];
     files.extend(EXAMPLES.iter().filter_map(|(file, content)| {
-        let relative = file.strip_prefix(name).filter(|rest| *rest != MAIN)?.strip_prefix('/')?;
+        let relative = file
+            .strip_prefix(name)
+            .filter(|rest| *rest != CLUSTER_FILE_SUFFIX)?
+            .strip_prefix('/')?;
         Some(with_passwords(path.with_file_name(relative), str::from_utf8(content).ok()?))
     }));
     let table: toml::Table = text.parse().map_err(io::Error::other)?;

@@ -6,12 +6,12 @@ use crate::cluster::access::Access;
 use crate::error::Error;
 use crate::output::table::table;
 use crate::output::terminal::print;
-use crate::output::text::{minute, printable};
+use crate::output::text::{format_minute, printable};
 
 pub(crate) fn run(json: bool, access: &Access) -> Result<(), Error> {
     let mut jobs = Vec::new();
     let mut silent = None;
-    for (client, _) in access.each()? {
+    for (client, _) in access.client_for_each_node()? {
         match client.status() {
             Ok(status) => {
                 jobs.extend(status.jobs.into_iter().map(|job| (status.node.clone(), job)));
@@ -38,12 +38,12 @@ pub(crate) fn run(json: bool, access: &Access) -> Result<(), Error> {
 fn row(node: &str, job: &Job) -> Vec<String> {
     let result = match (&job.failure, job.last_success) {
         (Some(why), _) => format!("FAILED: {}", printable(why)),
-        (None, Some(time)) => format!("succeeded at {}", minute(time)),
+        (None, Some(time)) => format!("succeeded at {}", format_minute(time)),
         (None, None) => "none is known".to_owned(),
     };
     let next = match job.next {
         _ if job.is_running => "runs now".to_owned(),
-        Some(time) => minute(time),
+        Some(time) => format_minute(time),
         None => "unknown".to_owned(),
     };
     vec![format!("{}/{}", job.service, job.name), node.to_owned(), next, result]

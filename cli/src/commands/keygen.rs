@@ -33,18 +33,17 @@ pub(crate) struct Keygen {
     file: Option<PathBuf>,
 }
 
-pub(crate) fn run(asked: &Keygen, cluster_file: &Path) -> Result<(), Error> {
-    match (&asked.token, asked.file.as_deref()) {
-        (Some(name), file) => keygen_token(name, asked.viewer, file),
-        (None, file) if asked.tls => certificates(file.unwrap_or(cluster_file)),
-        (None, Some(file)) => {
-            keygen(file).map(|()| say(&secret_files::ignore(file, &[secret_files::name(file)])))
-        }
+pub(crate) fn run(args: &Keygen, cluster_file: &Path) -> Result<(), Error> {
+    match (&args.token, args.file.as_deref()) {
+        (Some(name), file) => keygen_token(name, args.viewer, file),
+        (None, file) if args.tls => create_certificates(file.unwrap_or(cluster_file)),
+        (None, Some(file)) => keygen(file)
+            .map(|()| say(&secret_files::add_to_gitignore(file, &[secret_files::name(file)]))),
         (None, None) => Err(Error::usage("keygen needs a file, or --token NAME")),
     }
 }
 
-fn certificates(file: &Path) -> Result<(), Error> {
+fn create_certificates(file: &Path) -> Result<(), Error> {
     let (cluster, _) = kodo_config::report::load(file, kodo_config::report::Style::Plain)?;
     let no_api = || format!("{} has no [admin], so the nodes have no API", file.display());
     let certificates = Certificates::of(&cluster, file).ok_or_else(no_api)?;
@@ -54,7 +53,7 @@ fn certificates(file: &Path) -> Result<(), Error> {
     }
     say(&written);
     let directory = cluster.admin.iter().map(|admin| &admin.tls.directory);
-    say(&secret_files::ignore(
+    say(&secret_files::add_to_gitignore(
         file,
         &directory.chain(cluster.secret_paths()).cloned().collect::<Vec<_>>(),
     ));
@@ -101,8 +100,9 @@ fn keygen_token(name: &str, viewer: bool, file: Option<&Path>) -> Result<(), Err
 fn make_token(name: &str, viewer: bool, file: Option<&Path>) -> Result<String, String> {
     let token = random::<TOKEN_BYTES>().map_err(|error| error.to_string())?;
     let token = secrets::hex(&token);
-    let (word, key) = if viewer { (" viewer", "    role = \"viewer\"\n") } else { ("", "") };
-    let line = format!("{}{word}\n", secrets::token_line(name, &token).trim_end());
+    let (role_suffix, role_line) =
+        if viewer { (" viewer", "    role = \"viewer\"\n") } else { ("", "") };
+    let line = format!("{}{role_suffix}\n", secrets::token_line(name, &token).trim_end());
     // The same parser as on a node checks the name.
     secrets::parse_tokens(&line)?;
     let shown = if let Some(file) = file {
@@ -114,21 +114,21 @@ fn make_token(name: &str, viewer: bool, file: Option<&Path>) -> Result<String, S
     } else {
         let hash = secrets::hex(&secrets::sha256(&token));
         format!(
-            "The token of {name} is shown only once:\n\n    {token}\n\nAdd to the cluster file, below `[admin]`:\n\n    [[admin.token]]\n    name = \"{name}\"\n    sha256 = \"{hash}\"\n{key}"
+            "The token of {name} is shown only once:\n\n    {token}\n\nAdd to the cluster file, below `[admin]`:\n\n    [[admin.token]]\n    name = \"{name}\"\n    sha256 = \"{hash}\"\n{role_line}"
         )
     };
-    let when = "Save the token as operator.token beside the cluster file, or use --token-file or KODO_TOKEN.\n\
+    let advice = "Save the token as operator.token beside the cluster file, or use --token-file or KODO_TOKEN.\n\
         Nodes accept the token after `kodo apply`, or with an image built from that file.";
-    Ok(format!("{shown}\n{when}\n"))
+    Ok(format!("{shown}\n{advice}\n"))
 }
 
 /// Appends a line to a tokens file, if the result is still a valid one.
 fn add_line(file: &Path, line: &str) -> Result<(), String> {
-    let place = |error: io::Error| format!("{}: {error}", file.display());
+    let with_path = |error: io::Error| format!("{}: {error}", file.display());
     let bytes = match std::fs::read(file) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-        Err(error) => return Err(place(error)),
+        Err(error) => return Err(with_path(error)),
     };
     let mut text =
         text::decode(bytes.clone()).map_err(|why| format!("{}: {why}", file.display()))?;
@@ -136,9 +136,13 @@ fn add_line(file: &Path, line: &str) -> Result<(), String> {
     text.push_str(gap);
     text.push_str(line);
     secrets::parse_tokens(&text).map_err(|why| format!("{}: {why}", file.display()))?;
-    let mut open =
-        OpenOptions::new().append(true).create(true).mode(SECRET_MODE).open(file).map_err(place)?;
-    open.write_all(&text::encode_like(&bytes, &format!("{gap}{line}"))).map_err(place)
+    let mut open = OpenOptions::new()
+        .append(true)
+        .create(true)
+        .mode(SECRET_MODE)
+        .open(file)
+        .map_err(with_path)?;
+    open.write_all(&text::encode_like(&bytes, &format!("{gap}{line}"))).map_err(with_path)
 }
 
 #[cfg(test)]

@@ -8,15 +8,15 @@ use clap::Args;
 use kodo_api::{self as api, Level};
 
 use crate::cluster::access::Access;
-use crate::cluster::client::{Client, Failure};
-use crate::cluster::each::{answers, ask_all};
+use crate::cluster::client::{Client, RequestError};
+use crate::cluster::each::{ask_all, split_answers};
 use crate::cluster::events::events;
 use crate::error::Error;
 use crate::output::terminal::print;
-use crate::output::text::{log_line, printable, time_of_day};
+use crate::output::text::{format_timestamp, log_line, printable};
 
 /// Pause between two requests with `--follow`.
-const FOLLOW: Duration = Duration::from_secs(1);
+const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
 /// Events that each of those requests asks for.
 const NEWEST: &str = "?limit=500";
 
@@ -39,14 +39,14 @@ pub(crate) struct Log {
     #[arg(long, conflicts_with_all = ["service", "kernel"])]
     warnings: bool,
     /// Show what this service wrote, instead of events.
-    #[arg(long, value_name = "NAME", value_parser = name)]
+    #[arg(long, value_name = "NAME", value_parser = parse_service_name)]
     service: Option<String>,
     /// Show the kernel's log (dmesg) of the nodes named by --node, instead of events.
     #[arg(long, conflicts_with = "service")]
     kernel: bool,
 }
 
-fn name(text: &str) -> Result<String, &'static str> {
+fn parse_service_name(text: &str) -> Result<String, &'static str> {
     let plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
     plain.then(|| text.to_owned()).ok_or("a service's name has letters, digits, `-`, `_` and `.`")
 }
@@ -60,66 +60,73 @@ struct Line {
 
 /// Reads the lines that are new since its last call.
 struct Reader<'a> {
-    asked: &'a Log,
+    args: &'a Log,
     nodes: Vec<Client>,
     /// The next number, by node and boot.
     next: HashMap<(String, String), u64>,
 }
 
-pub(crate) fn run(asked: &Log, access: &Access) -> Result<(), Error> {
-    let nodes = access.each()?.map(|(node, _)| node).collect();
-    if let Some(name) = &asked.from {
-        let all: Vec<_> = access.any()?.status()?.nodes.into_iter().map(|node| node.name).collect();
+pub(crate) fn run(args: &Log, access: &Access) -> Result<(), Error> {
+    let nodes = access.client_for_each_node()?.map(|(node, _)| node).collect();
+    if let Some(name) = &args.from {
+        let all: Vec<_> = access
+            .client_for_any_node()?
+            .status()?
+            .nodes
+            .into_iter()
+            .map(|node| node.name)
+            .collect();
         if !all.contains(name) {
             let all = all.join(", ");
             return Err(Error::usage(format!("the cluster has no node {name:?}; it has {all}")));
         }
     }
-    let mut reader = Reader { asked, nodes, next: HashMap::new() };
+    let mut reader = Reader { args, nodes, next: HashMap::new() };
     let all = reader.read()?;
-    let skipped = asked.lines.map_or(0, |lines| all.len().saturating_sub(lines));
+    let skipped = args.lines.map_or(0, |lines| all.len().saturating_sub(lines));
     print(&all[skipped..].concat())?;
-    if !asked.follow {
+    if !args.follow {
         return Ok(());
     }
     loop {
-        sleep(FOLLOW);
+        sleep(FOLLOW_INTERVAL);
         match reader.read() {
             Ok(lines) => print(&lines.concat())?,
             // The nodes may be rebooting. Wait for them, to show their first lines after the boot.
-            Err(Failure::Unreachable(_)) => {}
+            Err(RequestError::Unreachable(_)) => {}
             Err(failure) => return Err(failure.into()),
         }
     }
 }
 
 impl Reader<'_> {
-    fn read(&mut self) -> Result<Vec<String>, Failure> {
-        let Log { grep, from, warnings, service, kernel, .. } = self.asked;
+    fn read(&mut self) -> Result<Vec<String>, RequestError> {
+        let Log { grep, from, warnings, service, kernel, .. } = self.args;
         let lines = match service {
             Some(name) => self.output(&format!("{}?service={name}&", api::OUTPUT))?,
             None if *kernel => self.output(&format!("{}?", api::KERNEL_LOG))?,
             None => self.events()?,
         };
-        let sought = grep.as_deref().unwrap_or_default().to_lowercase();
+        let pattern = grep.as_deref().unwrap_or_default().to_lowercase();
         let is_wanted = |line: &Line| {
             (line.is_warning || !warnings)
                 && from.as_ref().is_none_or(|name| line.node.is_empty() || *name == line.node)
-                && line.text.to_lowercase().contains(&sought)
+                && line.text.to_lowercase().contains(&pattern)
         };
         Ok(lines.into_iter().filter(is_wanted).map(|line| printable(&line.text) + "\n").collect())
     }
 
-    fn events(&mut self) -> Result<Vec<Line>, Failure> {
+    /// Fetches the events that have not been shown yet.
+    fn events(&mut self) -> Result<Vec<Line>, RequestError> {
         let query = if self.next.is_empty() { "" } else { NEWEST };
-        let Some(mut all) = events(&self.nodes, query)? else { return self.undated() };
+        let Some(mut all) = events(&self.nodes, query)? else { return self.legacy_log() };
         let width = all.iter().map(|event| event.node.len()).max().unwrap_or(0);
-        let run = |event: &api::Event| (event.node.clone(), event.boot.clone());
-        all.retain(|event| self.next.get(&run(event)).is_none_or(|next| event.seq >= *next));
+        let boot_of = |event: &api::Event| (event.node.clone(), event.boot.clone());
+        all.retain(|event| self.next.get(&boot_of(event)).is_none_or(|next| event.seq >= *next));
         let line = |event: api::Event| {
-            let next = self.next.entry(run(&event)).or_default();
+            let next = self.next.entry(boot_of(&event)).or_default();
             *next = (event.seq + 1).max(*next);
-            let time = time_of_day(event.time_ms);
+            let time = format_timestamp(event.time_ms);
             let level = event.level.word();
             let text = format!("{time} {:<width$} {level:<5} {}", event.node, event.text);
             Line { node: event.node, is_warning: event.level != Level::Info, text }
@@ -128,12 +135,13 @@ impl Reader<'_> {
     }
 
     /// The log of the first node that answers, in a release without events.
-    fn undated(&mut self) -> Result<Vec<Line>, Failure> {
+    fn legacy_log(&mut self) -> Result<Vec<Line>, RequestError> {
         let from = self.next.entry(Default::default()).or_default();
         let mut all = Vec::new();
         loop {
             let path = format!("{}?from={from}", api::LOG);
-            let (mut pages, _) = answers(ask_all(&self.nodes, |node| node.get::<api::Log>(&path)))?;
+            let (mut pages, _) =
+                split_answers(ask_all(&self.nodes, |node| node.get::<api::Log>(&path)))?;
             let page = pages.swap_remove(0);
             // After a reboot the log begins again.
             let has_rebooted = page.next < *from;
@@ -149,7 +157,9 @@ impl Reader<'_> {
         }
     }
 
-    fn output(&mut self, path: &str) -> Result<Vec<Line>, Failure> {
+    /// Fetches the new lines of a service or the kernel from all nodes, sorted by time. `path` ends
+    /// in `?` or `&`.
+    fn output(&mut self, path: &str) -> Result<Vec<Line>, RequestError> {
         let ask = |client: &Client| {
             let status = client.status()?;
             let own = status.nodes.into_iter().find(|node| node.name == status.node);
@@ -160,8 +170,8 @@ impl Reader<'_> {
             // The numbers begin again when the node's API restarts.
             Ok((run, if page.next < after { 0 } else { page.next }, page))
         };
-        let (pages, silent) = answers(ask_all(&self.nodes, ask))?;
-        if let (Some(Failure::Unreachable(silent)), true) = (silent, self.next.is_empty()) {
+        let (pages, silent) = split_answers(ask_all(&self.nodes, ask))?;
+        if let (Some(RequestError::Unreachable(silent)), true) = (silent, self.next.is_empty()) {
             silent.iter().for_each(|(node, why)| {
                 eprintln!("kodo: the newest lines of {node} may be missing: {why}");
             });
@@ -180,7 +190,7 @@ impl Reader<'_> {
         let mut all: Vec<_> = all.into_iter().map(|((node, ..), line)| (node, line)).collect();
         all.sort_by_key(|(_, line)| line.time_ms);
         let line = |(node, line): (String, api::OutputLine)| {
-            let text = format!("{} {node} {}", time_of_day(line.time_ms), line.text);
+            let text = format!("{} {node} {}", format_timestamp(line.time_ms), line.text);
             Line { node, is_warning: false, text }
         };
         Ok(all.into_iter().map(line).collect())

@@ -23,5 +23,9 @@ pub(crate) fn run(switch: Switch, node: Option<&str>, access: &Access) -> Result
         Switch::On => "maintenance is on: nothing is started, stopped or moved",
         Switch::Off => "maintenance is off",
     };
-    order::send(&access.any()?, &OperatorCommand::Maintenance { on: switch == Switch::On }, message)
+    order::send(
+        &access.client_for_any_node()?,
+        &OperatorCommand::Maintenance { on: switch == Switch::On },
+        message,
+    )
 }

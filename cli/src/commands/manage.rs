@@ -13,5 +13,5 @@ pub(crate) fn run(group: String, on: bool, access: &Access) -> Result<(), Error>
     } else {
         format!("{group} is unmanaged: it is only monitored")
     };
-    order::send(&access.any()?, &OperatorCommand::Manage { group, on }, &message)
+    order::send(&access.client_for_any_node()?, &OperatorCommand::Manage { group, on }, &message)
 }

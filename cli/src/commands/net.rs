@@ -27,7 +27,7 @@ fn show(node: &str, net: &Net) -> String {
     let row = |cells: &[&str]| cells.iter().map(|cell| (*cell).to_owned()).collect::<Vec<_>>();
     let head =
         row(&["name", "port", "state", "kind", "MAC", "MTU", "errors in/out", "dropped in/out"]);
-    let links = table([head].into_iter().chain(net.links.iter().map(link)));
+    let links = table([head].into_iter().chain(net.links.iter().map(link_row)));
     let addresses = net.links.iter().flat_map(|link| {
         let all = link.addresses.iter().map(|address| row(&[&link.name, address]));
         shortened(all.collect(), ADDRESSES)
@@ -107,7 +107,7 @@ fn queues(links: &[NetLink]) -> String {
     if rows.len() == 1 { String::new() } else { format!("\nQUEUES\n{}", table(rows.into_iter())) }
 }
 
-fn link(link: &NetLink) -> Vec<String> {
+fn link_row(link: &NetLink) -> Vec<String> {
     let kind = match (&link.bond_mode, &link.member, &link.vlan) {
         (Some(mode), ..) => format!("{mode} bond"),
         (_, Some(member), _) => {
@@ -142,7 +142,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_lost_member_and_a_long_list_are_easy_to_see() {
+    fn shows_bond_member_that_is_down_and_shortens_long_lists() {
         let counters = json!({"packets": 9, "bytes": 900, "errors": 3, "dropped": 0});
         let link = |name: &str, more: serde_json::Value| {
             let mut link = json!({

@@ -8,7 +8,7 @@ use std::path::{Component, Path, PathBuf};
 
 use kodo_config::Cluster;
 
-use crate::commands::update::image::{CLUSTER_FILE, carried, read_files};
+use crate::commands::update::image::{CLUSTER_FILE, read_files, read_named_file};
 use crate::error::Error;
 use crate::local::file::create;
 use crate::output::terminal::say;
@@ -20,14 +20,14 @@ pub(crate) fn run(image: &Path, directory: &Path) -> Result<(), Error> {
     let found =
         RefCell::new(std::collections::BTreeMap::from([("cluster.toml".to_owned(), text.clone())]));
     let load = |secret, path: &str| {
-        carried(&files, &keys, secret, path)
+        read_named_file(&files, &keys, secret, path)
             .inspect(|text| _ = found.borrow_mut().insert(path.to_owned(), text.clone()))
             .map_err(Into::into)
     };
     let is_complete = Cluster::parse(CLUSTER_FILE, &text, &load).is_ok();
-    let unwritten =
+    let write_error =
         |path: &Path, why| Error::refused(format!("cannot create {}: {why}", path.display()));
-    DirBuilder::new().mode(0o700).create(directory).map_err(|why| unwritten(directory, why))?;
+    DirBuilder::new().mode(0o700).create(directory).map_err(|why| write_error(directory, why))?;
     for (named, text) in found.into_inner() {
         // A path that leads out of the cluster file's directory stays inside this one.
         let inside: PathBuf = Path::new(&named)
@@ -37,7 +37,7 @@ pub(crate) fn run(image: &Path, directory: &Path) -> Result<(), Error> {
         let path = directory.join(&inside);
         fs::create_dir_all(path.with_file_name(""))
             .and_then(|()| create(&path, &text))
-            .map_err(|why| unwritten(&path, why))?;
+            .map_err(|why| write_error(&path, why))?;
         let is_moved = Path::new(named.trim_start_matches("./")) != inside;
         say(&format!(
             "wrote {}{}\n",

@@ -23,14 +23,14 @@ use crate::commands::apply::Consent;
 use crate::commands::update::{self, Update};
 use crate::error::Error;
 use crate::local::api_certificates::Certificates;
-use crate::local::cluster_file::loaded_with;
+use crate::local::cluster_file::load_cluster_with;
 use crate::output::terminal::{ask_to_begin, say};
 use crate::wait;
 
 /// Time for a node to join or leave.
-const SETTLE: Duration = Duration::from_secs(5 * 60);
+const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 /// Time for the operator to install the new node.
-const INSTALL: Duration = Duration::from_secs(60 * 60);
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 const UNFINISHED: &str = "The resize is NOT finished. Correct this, and run the same command again. \
     To go back, swap the two files.";
 
@@ -48,29 +48,29 @@ pub(crate) struct Resize {
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
-    content: image::Content,
+    content: image::ContentOptions,
 }
 
-struct File {
+struct ClusterFile {
     path: PathBuf,
     cluster: Cluster,
 }
 
-impl File {
-    fn read(path: &Path) -> Result<File, Error> {
-        Ok(File {
+impl ClusterFile {
+    fn read(path: &Path) -> Result<ClusterFile, Error> {
+        Ok(ClusterFile {
             path: path.into(),
-            cluster: loaded_with(path, Needed::All).map_err(Error::invalid_file)?,
+            cluster: load_cluster_with(path, Needed::All).map_err(Error::invalid_file)?,
         })
     }
 
     /// Writes a copy of this file with `resizing = rule`, and loads it. The copy is in the same
     /// directory, so that relative paths stay valid.
-    fn transitional(&self, rule: &str) -> Result<File, Error> {
+    fn transitional(&self, rule: &str) -> Result<ClusterFile, Error> {
         let path = self.path.with_extension("resizing.toml");
         let write = || {
             let text = std::fs::read_to_string(&self.path)?;
-            let text = with_rule(&text, rule)
+            let text = with_resizing_rule(&text, rule)
                 .ok_or(std::io::Error::other("the file has no line `[cluster]`"))?;
             // The copy has the same permissions, because it may hold the key.
             std::fs::copy(&self.path, &path)?;
@@ -79,7 +79,7 @@ impl File {
         write().map_err(|why| {
             Error::refused(format!("{}: {why}; nothing was changed", path.display()))
         })?;
-        File::read(&path)
+        ClusterFile::read(&path)
     }
 
     /// Whether `node` runs this cluster file.
@@ -90,7 +90,7 @@ impl File {
 
 /// Adds `resizing = rule` to the table `cluster`, which may be an inline table. `None` if the text
 /// has no such table.
-fn with_rule(text: &str, rule: &str) -> Option<String> {
+fn with_resizing_rule(text: &str, rule: &str) -> Option<String> {
     let mut lines: Vec<_> = text.lines().map(str::to_owned).collect();
     let begins = |line: &str, word| line.replace([' ', '\t', '\u{feff}'], "").starts_with(word);
     let line =
@@ -103,14 +103,14 @@ fn with_rule(text: &str, rule: &str) -> Option<String> {
     Some(lines.join("\n") + "\n")
 }
 
-struct Change<'a> {
-    asked: &'a Resize,
+struct ResizeRun<'a> {
+    args: &'a Resize,
     access: &'a Access,
     tools: &'a Tools,
     login: Login,
-    small: File,
-    between: File,
-    large: File,
+    small: ClusterFile,
+    transitional: ClusterFile,
+    large: ClusterFile,
     /// The node that comes or goes.
     last: String,
 }
@@ -119,9 +119,9 @@ fn refusal(why: &str, remedy: &str) -> Error {
     Error::refused(format!("{why}; nothing was changed")).hint(remedy)
 }
 
-pub(crate) fn run(asked: &Resize, access: &Access, tools: &Tools) -> Result<(), Error> {
-    let old = File::read(&asked.old)?;
-    let new = File::read(&asked.new)?;
+pub(crate) fn run(args: &Resize, access: &Access, tools: &Tools) -> Result<(), Error> {
+    let old = ClusterFile::read(&args.old)?;
+    let new = ClusterFile::read(&args.new)?;
     let grows = new.cluster.nodes.len() > old.cluster.nodes.len();
     let (small, large) = if grows { (old, new) } else { (new, old) };
     let rule = large.cluster.resizing_with(&small.cluster).map_err(|why| {
@@ -134,32 +134,33 @@ pub(crate) fn run(asked: &Resize, access: &Access, tools: &Tools) -> Result<(), 
     let tls = Certificates::of(&large.cluster, &large.path)
         .filter(|certificates| certificates.mode() != TlsMode::Off);
     let access = &access.with_file(&large.path);
-    let login = access.login_or(tls.as_ref().map(Certificates::authority).as_deref())?;
-    let between = large.transitional(rule)?;
+    let login =
+        access.login_with_default_ca(tls.as_ref().map(Certificates::authority).as_deref())?;
+    let transitional = large.transitional(rule)?;
     let last = large.cluster.nodes[small.cluster.nodes.len()].name.clone();
 
-    let change = Change { asked, access, tools, login, small, between, large, last };
+    let change = ResizeRun { args, access, tools, login, small, transitional, large, last };
     let done = change.check(grows).and_then(|nodes| {
         let done = if grows { change.add(&nodes) } else { change.remove(&nodes) };
         done.map_err(|why| why.followed_by(UNFINISHED))
     });
     // It is written anew each time.
-    let _ = std::fs::remove_file(&change.between.path);
+    let _ = std::fs::remove_file(&change.transitional.path);
     done
 }
 
-/// Polls `look` until it returns `None`, for at most `within`. `Some` describes what is still
+/// Calls `poll` until it returns `None`, for at most `within`. `Some` describes what is still
 /// awaited, and is shown as the progress.
-fn wait(within: Duration, mut look: impl FnMut() -> Option<String>) -> Result<(), Error> {
-    wait::until(within, || look().map_or(Ok(()), Err))
+fn wait(within: Duration, mut poll: impl FnMut() -> Option<String>) -> Result<(), Error> {
+    wait::until(within, || poll().map_or(Ok(()), Err))
         .map_err(|what| Error::unknown(format!("gave up: {what}")).hint("kodo status and kodo log"))
 }
 
-impl Change<'_> {
+impl ResizeRun<'_> {
     /// Returns the nodes that stay, which must all answer, and the node that is being added or
     /// removed, if it answers.
     fn find(&self) -> Result<(Nodes, Option<Node>), Error> {
-        let places = self.access.places(&self.large.cluster)?;
+        let places = self.access.node_addresses(&self.large.cluster)?;
         let mut nodes = nodes::find(&self.large.cluster, places, &self.login)?;
         let last = nodes.found.pop_if(|node| node.name == self.last);
         nodes.missing.retain(|name| *name != self.last);
@@ -186,8 +187,9 @@ impl Change<'_> {
             ));
         }
         for node @ Node { name, status, .. } in &nodes.found {
-            let file =
-                [&self.small, &self.between, &self.large].into_iter().find(|file| file.is_on(node));
+            let file = [&self.small, &self.transitional, &self.large]
+                .into_iter()
+                .find(|file| file.is_on(node));
             let served = file
                 .map(|file| ServiceFiles::read(&file.path, &file.cluster))
                 .transpose()
@@ -195,7 +197,7 @@ impl Change<'_> {
             if !served.is_some_and(|served| served.is_on(status)) {
                 return Err(refusal(
                     &format!("{name} runs another cluster file, or other `files`"),
-                    &format!("kodo diff {}", self.asked.old.display()),
+                    &format!("kodo diff {}", self.args.old.display()),
                 ));
             }
             let is_diskless = status
@@ -219,15 +221,15 @@ impl Change<'_> {
                 "This removes {last}: it hands over its groups and powers off, and {others} reboot into a new image in turn.\n"
             )
         });
-        if !self.asked.yes {
+        if !self.args.yes {
             ask_to_begin("resize", "Begin?", "nothing was changed")?;
         }
         Ok(nodes)
     }
 
     /// Builds an image from `file`, and returns its path.
-    fn build(&self, file: &File) -> Result<PathBuf, Error> {
-        image::for_update(&file.path, &self.asked.out, &self.asked.content, self.tools)
+    fn build(&self, file: &ClusterFile) -> Result<PathBuf, Error> {
+        image::for_update(&file.path, &self.args.out, &self.args.content, self.tools)
             .map_err(Error::refused)
     }
 
@@ -235,9 +237,9 @@ impl Change<'_> {
     /// transitional file are first told to stop counting the last node's vote.
     fn install(&self, image: &Path) -> Result<(), Error> {
         let (nodes, _) = self.find()?;
-        for node in nodes.found.iter().filter(|node| self.between.is_on(node)) {
+        for node in nodes.found.iter().filter(|node| self.transitional.is_on(node)) {
             let refusal = || node.client.order(&OperatorCommand::Shrink {}).err();
-            wait(SETTLE, || {
+            wait(MEMBERSHIP_TIMEOUT, || {
                 refusal().map(|why| {
                     let why = Error::from(why);
                     let why = why.cause.lines().next().unwrap_or_default();
@@ -253,21 +255,21 @@ impl Change<'_> {
             allow_clear_text: false,
             clear: false,
         };
-        update::in_order(
+        update::update_in_order(
             &update,
             nodes.found.into_iter().map(|node| node.address).collect(),
             &self.login,
         )
     }
 
-    /// Waits until the last node answers and is ready. `lacks` returns why it is not ready yet.
+    /// Waits until the last node answers and is ready. `not_ready` returns why it is not ready yet.
     fn await_last(
         &self,
         within: Duration,
-        lacks: impl Fn(&Node) -> Option<String>,
+        not_ready: impl Fn(&Node) -> Option<String>,
     ) -> Result<(), Error> {
         wait(within, || match self.find() {
-            Ok((_, Some(last))) => lacks(&last).map(|what| format!("{}: {what}", self.last)),
+            Ok((_, Some(last))) => not_ready(&last).map(|what| format!("{}: {what}", self.last)),
             Ok(_) => Some(format!("{} does not answer yet", self.last)),
             Err(why) => Some(why.to_string()),
         })
@@ -277,15 +279,15 @@ impl Change<'_> {
     /// boot from it, and applies the larger file.
     fn add(&self, nodes: &Nodes) -> Result<(), Error> {
         if !nodes.found.iter().any(|node| self.large.is_on(node)) {
-            let image = self.build(&self.between)?;
+            let image = self.build(&self.transitional)?;
             say(&format!(
                 "\nWrite {} to the disk of {} and boot it, now or when the others are done.\n",
                 image.display(),
                 self.last
             ));
             self.install(&image)?;
-            self.await_last(INSTALL, |last| {
-                if self.between.is_on(last) {
+            self.await_last(INSTALL_TIMEOUT, |last| {
+                if self.transitional.is_on(last) {
                     (!last.status.reachable).then(|| Defect::NoNetwork.to_string())
                 } else {
                     Some(format!("it did not boot from {}", image.display()))
@@ -294,7 +296,9 @@ impl Change<'_> {
         }
         // The new node fetches it from the others.
         apply::store(&self.large.path, Consent::Given, &self.find()?.0, &self.login)?;
-        self.await_last(SETTLE, |last| Defect::of(&last.status).map(|defect| defect.to_string()))?;
+        self.await_last(MEMBERSHIP_TIMEOUT, |last| {
+            Defect::of(&last.status).map(|defect| defect.to_string())
+        })?;
         say(&format!(
             "\n{} is a member. The cluster file is now {}.\n",
             self.last,
@@ -315,11 +319,11 @@ impl Change<'_> {
             }
             // An image with that file needs no stored copy of it.
             let has_image = |node: &Node| {
-                self.between.is_on(node)
+                self.transitional.is_on(node)
                     && node.status.active.as_ref().is_some_and(|active| active.number == 0)
             };
             if !members.found.iter().all(has_image) {
-                apply::store(&self.between.path, Consent::Given, &members, &self.login)?;
+                apply::store(&self.transitional.path, Consent::Given, &members, &self.login)?;
             }
         }
         if let Some(last) = self.find()?.1 {
@@ -340,7 +344,7 @@ impl Change<'_> {
 mod tests {
     #[test]
     fn the_rule_is_added_to_both_forms_of_the_table() {
-        let added = |text| super::with_rule(text, "ping").unwrap();
+        let added = |text| super::with_resizing_rule(text, "ping").unwrap();
         assert_eq!(
             added("[ cluster ] # {\r\na = 1"),
             "[ cluster ] # {\nresizing = \"ping\"\na = 1\n"

@@ -2,7 +2,7 @@
 
 use kodo_api::{GroupState, OperatorCommand};
 
-use crate::cluster::client::{Client, Failure};
+use crate::cluster::client::{Client, RequestError};
 use crate::cluster::groups::{await_restart, group_of};
 use crate::error::Error;
 use crate::output::terminal::say;
@@ -15,16 +15,16 @@ pub(crate) struct Restart {
 }
 
 pub(crate) fn run<'a>(
-    asked: &Restart,
+    args: &Restart,
     nodes: impl Iterator<Item = (Client, &'a String)>,
 ) -> Result<(), Error> {
-    let name = &asked.service;
+    let name = &args.service;
     let unknown =
         || Error::refused(format!("no service {name} runs on the named nodes: see `kodo status`"));
     let service = name.as_str().try_into().map_err(|_| unknown())?;
     let order = OperatorCommand::Restart { service };
     let mut restarted = false;
-    let mut failure = None::<Failure>;
+    let mut failure = None::<RequestError>;
     for (client, _) in nodes {
         let status = match client.status() {
             Ok(status) => status,
@@ -41,7 +41,7 @@ pub(crate) fn run<'a>(
         match client.order(&order) {
             Ok(_) => await_restart(&client, &status.node, group)?,
             // The other instances can be restarted all the same.
-            Err(refused @ Failure::Refused(..)) => {
+            Err(refused @ RequestError::Refused(..)) => {
                 failure = Some(refused);
                 continue;
             }

@@ -21,7 +21,7 @@ use kodo_config::words::and;
 use kodo_host_tools::{Tools, image};
 use serde::{Deserialize, Serialize};
 
-use self::secrets::{Named, Secrets};
+use self::secrets::{KeyFilePaths, Secrets};
 use crate::cluster::access::Access;
 use crate::cluster::client::Login;
 use crate::cluster::nodes::{self, Node, Nodes};
@@ -31,7 +31,7 @@ use crate::commands::update::{self, Update};
 use crate::commands::{apply, certificate};
 use crate::error::Error;
 use crate::local::api_certificates::Certificates;
-use crate::local::cluster_file::{DEFAULT_FILE, loaded_with};
+use crate::local::cluster_file::{DEFAULT_FILE, load_cluster_with};
 use crate::output::terminal::{ask_to_begin, say};
 
 /// Arguments of `kodo rotate`.
@@ -53,7 +53,7 @@ pub(crate) struct Rotate {
     #[arg(long)]
     accept_outage: bool,
     #[command(flatten)]
-    content: image::Content,
+    content: image::ContentOptions,
 }
 
 /// The steps, in their order.
@@ -84,7 +84,7 @@ const STEPS: [(Step, &str); 6] = [
 ];
 
 struct Rotation<'a> {
-    asked: &'a Rotate,
+    args: &'a Rotate,
     access: &'a Access,
     tools: &'a Tools,
     /// As it was when this command started.
@@ -93,24 +93,24 @@ struct Rotation<'a> {
     certificates: Option<Certificates<'a>>,
 }
 
-pub(crate) fn run(asked: &Rotate, access: &Access, tools: &Tools) -> Result<(), Error> {
-    let cluster = loaded_with(&asked.file, Needed::All).map_err(Error::invalid_file)?;
-    let lock = File::open(&asked.file).map_err(Error::refused)?;
+pub(crate) fn run(args: &Rotate, access: &Access, tools: &Tools) -> Result<(), Error> {
+    let cluster = load_cluster_with(&args.file, Needed::All).map_err(Error::invalid_file)?;
+    let lock = File::open(&args.file).map_err(Error::refused)?;
     if let Err(std::fs::TryLockError::WouldBlock) = lock.try_lock() {
         return Err(Error::refused("another `kodo rotate` is running for this file"));
     }
-    let named = Named::in_file(&asked.file, &cluster)?;
-    let certificates = Certificates::of(&cluster, &asked.file)
+    let named = KeyFilePaths::in_file(&args.file, &cluster)?;
+    let certificates = Certificates::of(&cluster, &args.file)
         .filter(|certificates| certificates.mode() != TlsMode::Off);
-    let access = &access.with_file(&asked.file);
-    let rotation = Rotation { asked, access, tools, cluster: &cluster, certificates };
+    let access = &access.with_file(&args.file);
+    let rotation = Rotation { args, access, tools, cluster: &cluster, certificates };
     let is_needed = |step| {
         cluster.witness.is_some() || !matches!(step, Step::AddWitnessKey | Step::RemoveWitnessKey)
     };
     let steps: Vec<_> = STEPS.into_iter().filter(|(step, _)| is_needed(*step)).collect();
-    let resumed = Secrets::resume(&asked.file)?;
+    let resumed = Secrets::resume(&args.file)?;
     // The cluster file may have been edited since an interruption.
-    let mut is_confirmed = asked.yes || resumed.is_none();
+    let mut is_confirmed = args.yes || resumed.is_none();
     let mut secrets = match resumed {
         Some(secrets) => {
             say("Continuing the rotation that was interrupted.\n");
@@ -120,9 +120,9 @@ pub(crate) fn run(asked: &Rotate, access: &Access, tools: &Tools) -> Result<(), 
             rotation.check()?;
             rotation.confirm(&steps)?;
             say("Testing that this host can build the image.\n");
-            image::try_build(&asked.file, &asked.content, tools)
+            image::try_build(&args.file, &args.content, tools)
                 .map_err(|why| Error::refused(format!("{why}\nNothing was changed.")))?;
-            Secrets::create(&asked.file, &cluster, rotation.own_authority())?
+            Secrets::create(&args.file, &cluster, rotation.replaceable_certificates())?
         }
     };
     for (n, (step, what)) in (1..).zip(&steps) {
@@ -143,27 +143,28 @@ pub(crate) fn run(asked: &Rotate, access: &Access, tools: &Tools) -> Result<(), 
     })?;
     secrets.remove().map_err(Error::refused)?;
     say(&format!("\nReplaced on all nodes: {}.\n", rotation.replaced()));
-    if let Some(path) = rotation.own_authority().map(Certificates::authority) {
+    if let Some(path) = rotation.replaceable_certificates().map(Certificates::authority) {
         say(&format!(
             "Replace every copy of {} now, in browsers, monitoring systems and other operators' \
              hosts: a client with the old one still trusts an old disk.\n",
             path.display()
         ));
     }
-    say(&remaining::describe(&cluster, rotation.own_authority().is_some()));
+    say(&remaining::describe(&cluster, rotation.replaceable_certificates().is_some()));
     Ok(())
 }
 
 impl Rotation<'_> {
     /// The API's certificates, if this host has their authority's key. Only then does the rotation
     /// replace them.
-    fn own_authority(&self) -> Option<&Certificates<'_>> {
+    fn replaceable_certificates(&self) -> Option<&Certificates<'_>> {
         self.certificates.as_ref().filter(|certificates| certificates.can_issue())
     }
 
     /// Lists the secrets that this rotation replaces, as a phrase for a message.
     fn replaced(&self) -> String {
-        let authority = self.own_authority().map(|_| "the API's authority with its certificates");
+        let authority =
+            self.replaceable_certificates().map(|_| "the API's authority with its certificates");
         let witness = self.cluster.witness.as_ref().map(|_| "the witness's key");
         let acme =
             self.cluster.acme.as_ref().map(|_| "the keys of the ACME account and its certificates");
@@ -192,18 +193,18 @@ impl Rotation<'_> {
     /// Builds a login. If this rotation replaces the authority, the login trusts the authority's
     /// current file, and ignores any copy that the operator named.
     fn login(&self) -> Result<Login, Error> {
-        match (self.own_authority(), &self.certificates) {
+        match (self.replaceable_certificates(), &self.certificates) {
             (Some(own), _) => self.access.login_trusting(&own.authority()),
-            (None, other) => {
-                self.access.login_or(other.as_ref().map(Certificates::authority).as_deref())
-            }
+            (None, other) => self
+                .access
+                .login_with_default_ca(other.as_ref().map(Certificates::authority).as_deref()),
         }
     }
 
     /// Finds all nodes. Fails unless each one answers, and all nodes list that same boot of it as a
     /// member.
     fn members(&self, login: &Login) -> Result<Nodes, Error> {
-        let nodes = nodes::find(self.cluster, self.access.places(self.cluster)?, login)?;
+        let nodes = nodes::find(self.cluster, self.access.node_addresses(self.cluster)?, login)?;
         if !nodes.missing.is_empty() {
             let silent: String = nodes.silent.iter().map(|node| format!("\n  {node}")).collect();
             return Err(Error::unknown(format!(
@@ -243,7 +244,7 @@ impl Rotation<'_> {
         let refuse = |why: &str, remedy: &str| {
             Err(Error::refused(format!("{why}; nothing was changed")).hint(remedy))
         };
-        if self.certificates.is_none() && !self.asked.allow_clear_text {
+        if self.certificates.is_none() && !self.args.allow_clear_text {
             return refuse(
                 "without TLS, whoever has the old key and reads this network learns the new one",
                 "turn TLS on first, as docs/deploy/security.md describes; or add --allow-clear-text",
@@ -261,7 +262,7 @@ impl Rotation<'_> {
                 &format!("to end that rotation, {BY_HAND}"),
             );
         }
-        let served = ServiceFiles::read(&self.asked.file, self.cluster).map_err(Error::refused)?;
+        let served = ServiceFiles::read(&self.args.file, self.cluster).map_err(Error::refused)?;
         for Node { name, status, client, .. } in self.members(&self.login()?)?.found {
             let disk = status.nodes.iter().find(|node| node.name == name).map(|node| node.disk);
             let Some(slots) = status.image.as_ref().filter(|image| image.slot != NETWORK) else {
@@ -286,11 +287,14 @@ impl Rotation<'_> {
                 let why = format!("{name} runs another cluster file, or other `files`");
                 return refuse(&why, "`kodo diff` shows the differences; apply them first");
             }
-            if !self.asked.accept_outage {
+            if !self.args.accept_outage {
                 client.post::<()>(&format!("{}?check=true", api::IMAGE_REBOOT), b"")?;
             }
         }
-        self.cluster.witness.iter().try_for_each(|witness| witness::reach(self.cluster, witness))
+        self.cluster
+            .witness
+            .iter()
+            .try_for_each(|witness| witness::check_reachable(self.cluster, witness))
     }
 
     /// Prints the steps, and asks the operator for confirmation unless `--yes` was given.
@@ -300,10 +304,10 @@ impl Rotation<'_> {
         say(
             "Groups move as in `kodo update`: clients of a volume or of a guarded group wait meanwhile.\n",
         );
-        if self.certificates.is_some() && self.own_authority().is_none() {
+        if self.certificates.is_some() && self.replaceable_certificates().is_none() {
             say("The API's certificates are NOT replaced: their authority's key is not here.\n");
         }
-        if !self.asked.yes {
+        if !self.args.yes {
             ask_to_begin("rotate", "Begin?", "nothing was changed")?;
         }
         Ok(())
@@ -314,10 +318,10 @@ impl Rotation<'_> {
         &self,
         step: Step,
         secrets: &Secrets,
-        named: &Named,
+        named: &KeyFilePaths,
         is_confirmed: bool,
     ) -> Result<(), Error> {
-        secrets.write(step, named, self.own_authority()).map_err(Error::refused)?;
+        secrets.write(step, named, self.replaceable_certificates()).map_err(Error::refused)?;
         let login = self.login()?;
         match step {
             Step::AddKey | Step::SwapKeys | Step::RemoveKey => {
@@ -328,31 +332,32 @@ impl Rotation<'_> {
                     ));
                 }
                 apply::store(
-                    &self.asked.file,
+                    &self.args.file,
                     if is_confirmed { Consent::Given } else { Consent::Ask },
                     &members,
                     &login,
                 )
             }
             Step::AddWitnessKey | Step::RemoveWitnessKey => {
-                witness::hand_over(self.cluster, secrets, step == Step::AddWitnessKey)?;
+                witness::install_key_file(self.cluster, secrets, step == Step::AddWitnessKey)?;
                 witness::await_votes(&self.members(&login)?)
             }
             Step::Install => {
-                let Rotate { file, out, content, .. } = self.asked;
+                let Rotate { file, out, content, .. } = self.args;
                 let image = image::for_update(file, out, content, self.tools);
                 let update = Update {
                     replace_deploys: false,
                     image: Some(image.map_err(Error::refused)?),
                     served: None,
-                    accept_outage: self.asked.accept_outage,
+                    accept_outage: self.args.accept_outage,
                     allow_clear_text: false,
                     clear: false,
                 };
                 let nodes = self.members(&login)?.found.into_iter().map(|node| node.address);
-                update::in_order(&update, nodes.collect(), &login)?;
+                update::update_in_order(&update, nodes.collect(), &login)?;
                 // A rollback would bring the old keys back.
-                let erase = |node: &Node| update::erase_spare_slot(&node.client, secrets.new_key());
+                let erase =
+                    |node: &Node| update::erase_inactive_slot(&node.client, secrets.new_key());
                 self.members(&login)?.found.iter().try_for_each(erase)
             }
         }

@@ -10,7 +10,7 @@ use kodo_sealed::run::COMMAND_BYTES;
 use crate::cluster::access::Access;
 use crate::cluster::runs::Reservation;
 use crate::error::Error;
-use crate::local::cluster_file::loaded;
+use crate::local::cluster_file::load_cluster;
 
 /// The exit status after a failure of kodo itself, as with `timeout` and `docker run`.
 const FAILED: u8 = 125;
@@ -27,12 +27,12 @@ pub(crate) struct Arguments {
 }
 
 /// Runs the program on a node. Returns the program's exit status, or `FAILED` if kodo itself fails.
-pub(crate) fn run(asked: &Arguments, access: &Access) -> u8 {
+pub(crate) fn run(args: &Arguments, access: &Access) -> u8 {
     let attempt = || {
-        let cluster = loaded(access.file()).map_err(Error::invalid_file)?;
-        check(asked, access.file(), &cluster)?;
-        let reservation = Reservation::new(&asked.service, &cluster, access)?;
-        reservation.run(asked.command.clone(), Some(io::stdin()), &mut io::stdout())
+        let cluster = load_cluster(access.file()).map_err(Error::invalid_file)?;
+        check(args, access.file(), &cluster)?;
+        let reservation = Reservation::new(&args.service, &cluster, access)?;
+        reservation.run(args.command.clone(), Some(io::stdin()), &mut io::stdout())
     };
     attempt().unwrap_or_else(|error| {
         error.report();

@@ -27,11 +27,11 @@ fn schema() -> Value {
         json!({"const": 1, "description": "The version of the file format."});
     let all = keys::all();
     for key in &all {
-        add(table(&mut root, key.header), key);
+        add_key(table(&mut root, key.header), key);
     }
     for header in PROBES {
         for key in all.iter().filter(|key| key.header == "[balancer.probe]") {
-            add(table(&mut root, header), key);
+            add_key(table(&mut root, header), key);
         }
     }
     root
@@ -40,16 +40,17 @@ fn schema() -> Value {
 /// The schema of the table with this header. Creates it if its parent exists.
 fn table<'s>(root: &'s mut Value, header: &str) -> &'s mut Value {
     header.trim_matches(['[', ']']).split('.').fold(root, |parent, name| {
-        let own = &mut parent["properties"][name];
-        if own.is_null() {
+        let entry = &mut parent["properties"][name];
+        if entry.is_null() {
             let is_list = header.starts_with("[[");
-            *own = if is_list { json!({"type": "array", "items": object()}) } else { object() };
+            *entry = if is_list { json!({"type": "array", "items": object()}) } else { object() };
         }
-        if own["type"] == "array" { &mut own["items"] } else { own }
+        if entry["type"] == "array" { &mut entry["items"] } else { entry }
     })
 }
 
-fn add(table: &mut Value, key: &Key) {
+/// Adds a key to a table's schema.
+fn add_key(table: &mut Value, key: &Key) {
     let form = |form: &Form| match form {
         Form::String if !key.choices.is_empty() => json!({"type": "string", "enum": key.choices}),
         Form::String => json!({"type": "string"}),
@@ -59,11 +60,11 @@ fn add(table: &mut Value, key: &Key) {
         Form::Integers => json!({"type": "array", "items": {"type": ["integer", "string"]}}),
         Form::Map => json!({"type": "object"}),
     };
-    let mut own = match &key.forms[..] {
+    let mut entry = match &key.forms[..] {
         [only] => form(only),
         several => json!({"anyOf": several.iter().map(form).collect::<Vec<_>>()}),
     };
-    own["description"] = description(key).into();
+    entry["description"] = description(key).into();
     // A key with a default is required only beside some others.
     if key.is_required && key.description.default.is_none() {
         match table["required"].as_array_mut() {
@@ -71,10 +72,10 @@ fn add(table: &mut Value, key: &Key) {
             None => table["required"] = json!([key.name]),
         }
     }
-    table["properties"][key.name] = own.clone();
+    table["properties"][key.name] = entry.clone();
     // Without quotes, the dots in a sysctl's name make nested tables.
     if let Some((path, last)) = key.name.rsplit_once('.') {
-        self::table(table, path)["properties"][last] = own;
+        self::table(table, path)["properties"][last] = entry;
     }
 }
 

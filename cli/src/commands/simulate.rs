@@ -18,20 +18,20 @@ use kodo_simulation::{self as simulation, Event, Future, action, judged};
 
 use crate::cluster::access::Access;
 use crate::error::Error;
-use crate::local::cluster_file::{DEFAULT_FILE, loaded};
+use crate::local::cluster_file::{DEFAULT_FILE, load_cluster};
 use crate::output::terminal::print;
 
 /// Arguments of `kodo simulate`.
 #[derive(Clone, Debug)]
 pub(crate) struct Simulate {
     pub(crate) file: PathBuf,
-    start: Start,
+    start: StartOptions,
     events: Vec<(Event, String)>,
 }
 
 /// The initial state, and the groups to explain.
 #[derive(Clone, Debug, Args)]
-struct Start {
+struct StartOptions {
     /// Begin with the running cluster as it is now: where its groups run, their failures, and
     /// operators' commands. Asks a node of --node or KODO_NODE, which must run FILE.
     #[arg(long, conflicts_with_all = ["down", "runs"])]
@@ -62,7 +62,7 @@ impl Args for Simulate {
             .default_value(DEFAULT_FILE)
             .value_name("FILE")
             .value_parser(clap::value_parser!(PathBuf));
-        let command = Start::augment_args(command.arg(file));
+        let command = StartOptions::augment_args(command.arg(file));
         let event = |event: &Event| {
             let arg = Arg::new(event.name())
                 .long(event.name())
@@ -95,7 +95,7 @@ impl FromArgMatches for Simulate {
         let file = matches.get_one::<PathBuf>("file").cloned();
         Ok(Simulate {
             file: file.unwrap_or_default(),
-            start: Start::from_arg_matches(matches)?,
+            start: StartOptions::from_arg_matches(matches)?,
             events: events.into_iter().map(|(_, event)| event).collect(),
         })
     }
@@ -127,14 +127,17 @@ What does the changed file do to the running cluster?
 For each node, `--why` prints why the group cannot run there, or else the node's score from
 locations, colocations and stickiness.";
 
-pub(crate) fn run(asked: &Simulate, access: &Access) -> Result<(), Error> {
-    let status = if asked.is_of_running() {
-        Some(access.with_file(&asked.file).any()?.status()?)
+pub(crate) fn run(args: &Simulate, access: &Access) -> Result<(), Error> {
+    let status = if args.is_of_running() {
+        Some(access.with_file(&args.file).client_for_any_node()?.status()?)
     } else {
         None
     };
-    let cluster = loaded(&asked.file).map_err(Error::invalid_file)?;
-    print(&render_prediction(&cluster, status.as_ref(), asked, &loaded).map_err(Error::refused)?)
+    let cluster = load_cluster(&args.file).map_err(Error::invalid_file)?;
+    print(
+        &render_prediction(&cluster, status.as_ref(), args, &load_cluster)
+            .map_err(Error::refused)?,
+    )
 }
 
 /// The text of the simulation. It begins with the running cluster in `status`, or else with a new
@@ -146,12 +149,12 @@ pub(crate) fn run(asked: &Simulate, access: &Access) -> Result<(), Error> {
 pub(crate) fn render_prediction(
     cluster: &Cluster,
     status: Option<&Status>,
-    asked: &Simulate,
+    args: &Simulate,
     load: &dyn Fn(&Path) -> Result<Cluster, String>,
 ) -> Result<String, String> {
-    let start = &asked.start;
+    let start = &args.start;
     let mut file = cluster.clone();
-    let mut future = begin(simulation::config(cluster)?, status, start)?;
+    let mut future = initial_state(simulation::config(cluster)?, status, start)?;
     let mut text = match status {
         Some(status) => format!("current state, from {}\n", status.node),
         None => String::from("initial state\n"),
@@ -159,15 +162,15 @@ pub(crate) fn render_prediction(
     for n in 0..future.config().groups.len() {
         let _ = writeln!(text, "  {}", place(&future, GroupId::from_index(n)));
     }
-    reasons(&mut text, &future, &start.why)?;
-    for (event, value) in &asked.events {
+    append_reasons(&mut text, &future, &start.why)?;
+    for (event, value) in &args.events {
         let _ = writeln!(text, "\n{}", format!("{} {value}", event.name()).trim_end());
         let mut lines: Vec<_> = future.happen(*event, value)?.into_iter().collect();
         if *event == Event::Apply {
             let new = load(Path::new(value))?;
             match future.apply(&file, &new) {
-                Ok(told) => {
-                    lines.extend(told);
+                Ok(output) => {
+                    lines.extend(output);
                     file = new;
                 }
                 Err(why) => lines.push(why),
@@ -199,14 +202,18 @@ pub(crate) fn render_prediction(
             _ => None,
         });
         let down: Vec<String> = down.filter(|name| !start.why.contains(name)).collect();
-        reasons(&mut text, &future, &down)?;
-        reasons(&mut text, &future, &start.why)?;
+        append_reasons(&mut text, &future, &down)?;
+        append_reasons(&mut text, &future, &start.why)?;
     }
     Ok(text)
 }
 
 /// The cluster before the first event.
-fn begin(config: Config, status: Option<&Status>, start: &Start) -> Result<Future, String> {
+fn initial_state(
+    config: Config,
+    status: Option<&Status>,
+    start: &StartOptions,
+) -> Result<Future, String> {
     if let Some(status) = status {
         return Future::running(config, status);
     }
@@ -233,7 +240,8 @@ fn place(future: &Future, group: GroupId) -> String {
     format!("{name} is down{}", outlook.unwrap_or_default())
 }
 
-fn reasons(text: &mut String, future: &Future, groups: &[String]) -> Result<(), String> {
+/// Appends, for each of the groups, why each node can or cannot run it.
+fn append_reasons(text: &mut String, future: &Future, groups: &[String]) -> Result<(), String> {
     for name in groups {
         let _ = writeln!(text, "  why {name}:");
         for (node, verdict) in future.why(simulation::group(future.config(), name)?) {
@@ -249,27 +257,27 @@ mod tests {
     use kodo_config::report::{Style, load};
 
     #[derive(clap::Parser)]
-    struct Line {
+    struct CommandLine {
         #[command(flatten)]
         simulate: Simulate,
     }
 
     fn run(events: &[&str]) -> Result<String, String> {
-        of(None, events)
+        run_with_status(None, events)
     }
 
-    fn of(status: Option<&Status>, events: &[&str]) -> Result<String, String> {
+    fn run_with_status(status: Option<&Status>, events: &[&str]) -> Result<String, String> {
         use clap::Parser as _;
         let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../image/examples/web.toml");
         let line = ["simulate", file].into_iter().chain(events.iter().copied());
-        let line = Line::try_parse_from(line).map_err(|error| error.to_string())?;
+        let line = CommandLine::try_parse_from(line).map_err(|error| error.to_string())?;
         let load = |path: &Path| Ok(load(path, Style::Plain)?.0);
         render_prediction(&load(&line.simulate.file)?, status, &line.simulate, &load)
     }
 
     #[test]
     fn events_happen_in_the_order_in_which_they_are_typed() {
-        let told = run(&[
+        let output = run(&[
             "--fail",
             "node1",
             "--join",
@@ -281,7 +289,7 @@ mod tests {
             "node2",
         ]);
         assert_eq!(
-            told.unwrap(),
+            output.unwrap(),
             "initial state\n  www on node1\n\
              \nfail node1\n  start www on node2 (failover)\n    because node1: not a member\n\
              \njoin node1\n  no action\n\
@@ -293,42 +301,43 @@ mod tests {
     }
 
     #[test]
-    fn what_is_down_is_explained() {
-        let told = run(&["--down", "node2", "--standby", "node1"]).unwrap();
+    fn group_that_is_down_is_explained() {
+        let output = run(&["--down", "node2", "--standby", "node1"]).unwrap();
         assert!(
-            told.ends_with("standby node1\n  stop www on node1\n  www is down\n  why www:\n    node1: on standby\n    node2: not a member\n"),
-            "{told}"
+            output.ends_with("standby node1\n  stop www on node1\n  www is down\n  why www:\n    node1: on standby\n    node2: not a member\n"),
+            "{output}"
         );
     }
 
     #[test]
     fn a_group_that_is_down_is_retried_where_it_is_banned() {
-        let told = run(&["--broken", "www=node1", "--fail", "node2", "--wait"]).unwrap();
+        let output = run(&["--broken", "www=node1", "--fail", "node2", "--wait"]).unwrap();
         assert!(
-            told.contains("www is down\n    it is retried on node1 after a back-off"),
-            "{told}"
+            output.contains("www is down\n    it is retried on node1 after a back-off"),
+            "{output}"
         );
-        assert!(told.contains("wait\n  start www on node1 (failover)\n"), "{told}");
-        let told = run(&["--broken", "www=node1", "--wait", "--move", "www=node1"]).unwrap();
-        assert!(told.contains("refused"), "the ban stays while node2 serves: {told}");
+        assert!(output.contains("wait\n  start www on node1 (failover)\n"), "{output}");
+        let output = run(&["--broken", "www=node1", "--wait", "--move", "www=node1"]).unwrap();
+        assert!(output.contains("refused"), "the ban stays while node2 serves: {output}");
     }
 
     #[test]
     fn a_group_that_maintenance_holds_down_is_explained() {
-        let told = run(&["--maintenance", "on", "--fail", "node1"]).unwrap();
+        let output = run(&["--maintenance", "on", "--fail", "node1"]).unwrap();
         assert!(
-            told.contains("www is down\n    it stays down because maintenance is on"),
-            "{told}"
+            output.contains("www is down\n    it stays down because maintenance is on"),
+            "{output}"
         );
     }
 
     #[test]
-    fn the_same_file_changes_nothing_and_mistakes_are_told() {
+    fn same_file_changes_nothing_and_bad_arguments_are_reported() {
         let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../image/examples/web.toml");
-        let told = run(&["--runs", "www=node2", "--apply", file]).unwrap();
+        let output = run(&["--runs", "www=node2", "--apply", file]).unwrap();
         assert!(
-            told.starts_with("initial state\n  www on node2\n") && told.ends_with("no action\n"),
-            "{told}"
+            output.starts_with("initial state\n  www on node2\n")
+                && output.ends_with("no action\n"),
+            "{output}"
         );
         assert!(run(&["--fail", "node3"]).unwrap_err().contains("no node `node3`"));
         assert!(run(&["--broken", "www"]).unwrap_err().contains("not GROUP=NODE"));
@@ -361,10 +370,11 @@ mod tests {
     }
 
     #[test]
-    fn a_running_cluster_goes_on_from_where_it_is() {
-        let told = of(Some(&running(|_| ())), &["--running", "--online", "node1"]).unwrap();
+    fn simulation_starts_from_the_running_clusters_state() {
+        let output =
+            run_with_status(Some(&running(|_| ())), &["--running", "--online", "node1"]).unwrap();
         assert_eq!(
-            told,
+            output,
             "current state, from node2\n  www on node2\n\
              \nonline node1\n  stop www on node2\n  start www on node1 (operator command)\n    \
              because worth 1 there; node2: open, worth 0\n"
@@ -372,36 +382,37 @@ mod tests {
         let banned = running(|status| {
             status["groups"][0]["placement"]["banned"] = serde_json::json!(["node1"]);
         });
-        let told = of(Some(&banned), &["--running", "--online", "node1"]).unwrap();
-        assert!(told.ends_with("no action\n"), "it failed there: {told}");
+        let output = run_with_status(Some(&banned), &["--running", "--online", "node1"]).unwrap();
+        assert!(output.ends_with("no action\n"), "it failed there: {output}");
         let alone = running(|status| {
             status["view"]["members"] = serde_json::json!(["node2"]);
         });
-        let told = of(Some(&alone), &["--running", "--standby", "node2"]).unwrap();
-        assert!(told.contains("node1: not a member"), "{told}");
+        let output = run_with_status(Some(&alone), &["--running", "--standby", "node2"]).unwrap();
+        assert!(output.contains("node1: not a member"), "{output}");
     }
 
     #[test]
-    fn a_file_that_nodes_refuse_is_said_to_be_refused() {
+    fn apply_reports_a_file_that_nodes_would_refuse() {
         let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../image/examples/web.toml");
         let text = std::fs::read_to_string(file).unwrap();
         // the comparison covers settings that the engine does not see, too
         let other = text.replace("ping = [\"192.168.0.1\"]", "ping = [\"192.168.0.9\"]");
         let other = Cluster::parse("other", &other, &kodo_config::no_files).unwrap();
-        let line = <Line as clap::Parser>::try_parse_from(["simulate", file, "--apply", "other"]);
+        let line =
+            <CommandLine as clap::Parser>::try_parse_from(["simulate", file, "--apply", "other"]);
         let load = |path: &Path| match path.to_str() {
             Some("other") => Ok(other.clone()),
             _ => Ok(load(path, Style::Plain)?.0),
         };
         let simulate = line.unwrap().simulate;
-        let told =
+        let output =
             render_prediction(&load(&simulate.file).unwrap(), None, &simulate, &load).unwrap();
-        let says = "`kodo apply` would refuse it: cluster: ping: 192.168.0.1 -> 192.168.0.9";
-        assert!(told.contains(says), "{told}");
+        let expected = "`kodo apply` would refuse it: cluster: ping: 192.168.0.1 -> 192.168.0.9";
+        assert!(output.contains(expected), "{output}");
     }
 
     #[test]
-    fn what_a_node_cannot_know_is_refused() {
+    fn incomplete_status_of_a_running_cluster_is_refused() {
         for (word, change) in [
             ("not a member", "view"),
             ("another cluster file", "file"),
@@ -414,7 +425,7 @@ mod tests {
                 "file" => status["file"] = serde_json::json!("0123456789abcdef"),
                 _ => status["groups"][0]["placement"] = serde_json::Value::Null,
             });
-            let why = of(Some(&status), &["--running"]).unwrap_err();
+            let why = run_with_status(Some(&status), &["--running"]).unwrap_err();
             assert!(
                 why.contains(word) && why.contains("--node") || word == "another cluster file",
                 "{why}"

@@ -9,5 +9,5 @@ use crate::error::Error;
 /// Runs `kodo standby` if `on` is set, and otherwise `kodo online`.
 pub(crate) fn run(node: String, on: bool, access: &Access) -> Result<(), Error> {
     let message = format!("{node} is {}", if on { "on standby" } else { "online" });
-    order::send(&access.any()?, &OperatorCommand::Standby { node, on }, &message)
+    order::send(&access.client_for_any_node()?, &OperatorCommand::Standby { node, on }, &message)
 }

@@ -8,13 +8,15 @@ use clap::Args;
 use kodo_api::{Health, OVERVIEW, Overview, Status, nagios};
 
 use crate::cluster::access::Access;
-use crate::cluster::client::{Client, Failure};
+use crate::cluster::client::{Client, RequestError};
 use crate::error::{DONE, Error, Kind, REFUSED};
 use crate::output::status::{Detail, render_status};
 use crate::output::terminal::{print, say};
 
 /// Pause between two pictures of `--watch`.
-const WATCH: Duration = Duration::from_secs(1);
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+const NAGIOS_CRITICAL: u8 = 2;
+const NAGIOS_UNKNOWN: u8 = 3;
 
 /// Arguments of `kodo status`.
 #[derive(Debug, Args)]
@@ -35,8 +37,8 @@ pub(crate) struct Arguments {
     verbose: bool,
 }
 
-pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<u8, Error> {
-    if asked.nagios {
+pub(crate) fn run(args: &Arguments, access: &Access) -> Result<u8, Error> {
+    if args.nagios {
         let (code, line) = nagios(read(access));
         say(&format!(
             "KODO {}: {line}\n",
@@ -44,16 +46,16 @@ pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<u8, Error> {
         ));
         return Ok(code);
     }
-    if asked.watch {
-        return watch(asked, access);
+    if args.watch {
+        return watch(args, access);
     }
     // A refusal says nothing about the cluster's health.
     let (client, status) =
         read(access)?.map_err(|failure| Error::from(failure).with_kind(Kind::Unknown))?;
-    print(&if asked.json {
+    print(&if args.json {
         serde_json::to_string_pretty(&status).unwrap_or_default() + "\n"
     } else {
-        render(&status, &client, asked)
+        render(&status, &client, args)
     })?;
     Ok(match status.health {
         Health::Healthy => DONE,
@@ -62,36 +64,36 @@ pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<u8, Error> {
 }
 
 /// The first node that answers, and its status.
-type Answer = Result<(Client, Status), Failure>;
+type Answer = Result<(Client, Status), RequestError>;
 
 /// Fetches the status from the first node that answers, and checks it against the other nodes. The
 /// outer error means that the options or local files are unusable.
 fn read(access: &Access) -> Result<Answer, Error> {
-    let client = access.any()?;
-    let others = access.each()?.filter_map(|(client, _)| client.status().ok());
+    let client = access.client_for_any_node()?;
+    let others = access.client_for_each_node()?.filter_map(|(client, _)| client.status().ok());
     Ok(client.locate().map(|(address, status)| {
-        (client.only(address), status.with_severities().checked_with(others))
+        (client.for_node(address), status.with_severities().with_problems_of_active_nodes(others))
     }))
 }
 
-fn render(status: &Status, client: &Client, asked: &Arguments) -> String {
+fn render(status: &Status, client: &Client, args: &Arguments) -> String {
     // Without the overview, only the groups' addresses are missing.
     let overview =
         (!status.groups.is_empty()).then(|| client.get::<Overview>(OVERVIEW).ok()).flatten();
     let members = overview.map(|overview| overview.members).unwrap_or_default();
-    render_status(status, &members, if asked.verbose { Detail::Verbose } else { Detail::Brief })
+    render_status(status, &members, if args.verbose { Detail::Verbose } else { Detail::Brief })
 }
 
-fn watch(asked: &Arguments, access: &Access) -> Result<u8, Error> {
+fn watch(args: &Arguments, access: &Access) -> Result<u8, Error> {
     let clear = if io::stdout().is_terminal() { "\x1b[H\x1b[2J" } else { "\n" };
     loop {
-        let picture = match read(access)? {
-            Ok((client, status)) => render(&status, &client, asked),
-            Err(failure @ Failure::Unreachable(_)) => format!("UNKNOWN: {failure}\n"),
+        let screen = match read(access)? {
+            Ok((client, status)) => render(&status, &client, args),
+            Err(failure @ RequestError::Unreachable(_)) => format!("UNKNOWN: {failure}\n"),
             Err(failure) => return Err(failure.into()),
         };
-        print(&format!("{clear}{picture}"))?;
-        sleep(WATCH);
+        print(&format!("{clear}{screen}"))?;
+        sleep(WATCH_INTERVAL);
     }
 }
 
@@ -99,10 +101,10 @@ fn watch(asked: &Arguments, access: &Access) -> Result<u8, Error> {
 fn nagios(read: Result<Answer, Error>) -> (u8, String) {
     match read {
         Ok(Ok((_, status))) => nagios::result(&status),
-        Ok(Err(failure @ Failure::Unreachable(_))) if !failure.is_wrong_authority() => {
-            (2, nagios::line(&failure.to_string()))
+        Ok(Err(failure @ RequestError::Unreachable(_))) if !failure.is_wrong_authority() => {
+            (NAGIOS_CRITICAL, nagios::line(&failure.to_string()))
         }
-        Ok(Err(failure)) => (3, nagios::line(&failure.to_string())),
-        Err(error) => (3, nagios::line(&error.to_string())),
+        Ok(Err(failure)) => (NAGIOS_UNKNOWN, nagios::line(&failure.to_string())),
+        Err(error) => (NAGIOS_UNKNOWN, nagios::line(&error.to_string())),
     }
 }

@@ -15,8 +15,8 @@ use flate2::write::GzEncoder;
 use kodo_api as api;
 
 use crate::cluster::access::Access;
-use crate::cluster::client::{Client, Failure};
-use crate::cluster::each::{answers, ask_all};
+use crate::cluster::client::{Client, RequestError};
+use crate::cluster::each::{ask_all, split_answers};
 use crate::error::Error;
 use crate::local::file::SECRET_MODE;
 use crate::output::status::{Detail, render_status};
@@ -50,29 +50,29 @@ pub(crate) struct Support {
 /// A path in the archive, and its content.
 type Entry = (String, Vec<u8>);
 
-pub(crate) fn run(asked: &Support, access: &Access) -> Result<(), Error> {
-    let nodes: Vec<_> = access.each()?.map(|(node, _)| node).collect();
-    let (all, silent) = answers(ask_all(&nodes, |node| collect(node, asked.with_output)))?;
+pub(crate) fn run(args: &Support, access: &Access) -> Result<(), Error> {
+    let nodes: Vec<_> = access.client_for_each_node()?.map(|(node, _)| node).collect();
+    let (all, silent) = split_answers(ask_all(&nodes, |node| collect(node, args.with_output)))?;
     let mut missing: Vec<String> = all.iter().flat_map(|(_, missing)| missing.clone()).collect();
-    if let Some(Failure::Unreachable(silent)) = silent {
+    if let Some(RequestError::Unreachable(silent)) = silent {
         missing.extend(silent.iter().map(|(node, why)| format!("everything of {node}: {why}")));
     }
     let missing: String = missing.iter().map(|line| format!("missing: {line}\n")).collect();
     let about = format!("kodo {}\n{missing}", env!("KODO_RELEASE"));
     let count = all.len();
-    let file = asked.file.display();
+    let file = args.file.display();
     let entries = all.into_iter().flat_map(|(entries, _)| entries);
-    let unwritten = |error| Error::refused(format!("cannot write {file}: {error}"));
+    let write_error = |error| Error::refused(format!("cannot write {file}: {error}"));
     let mut options = File::options();
-    let new = options.write(true).create_new(true).mode(SECRET_MODE).open(&asked.file);
-    write(new.map_err(unwritten)?, entries.chain([("about.txt".to_owned(), about.into())]))
-        .inspect_err(|_| drop(fs::remove_file(&asked.file)))
-        .map_err(unwritten)?;
+    let new = options.write(true).create_new(true).mode(SECRET_MODE).open(&args.file);
+    write(new.map_err(write_error)?, entries.chain([("about.txt".to_owned(), about.into())]))
+        .inspect_err(|_| drop(fs::remove_file(&args.file)))
+        .map_err(write_error)?;
     print(&format!("Wrote {file}, from {count} of {} nodes.\n{missing}", nodes.len()))
 }
 
 /// A node's entries, and the reason for each that is missing.
-fn collect(node: &Client, with_output: bool) -> Result<(Vec<Entry>, Vec<String>), Failure> {
+fn collect(node: &Client, with_output: bool) -> Result<(Vec<Entry>, Vec<String>), RequestError> {
     let status = node.status()?;
     let directory = status.node.replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "_");
     let mut entries = vec![(

@@ -7,7 +7,7 @@ use kodo_api::OperatorCommand;
 use crate::cluster::access::Access;
 use crate::cluster::order;
 use crate::error::Error;
-use crate::output::terminal::agrees;
+use crate::output::terminal::ask_yes_no;
 
 pub(crate) fn run(yes: bool, access: &Access) -> Result<(), Error> {
     // In a partition, the first node that answers may be on the wrong side.
@@ -15,7 +15,7 @@ pub(crate) fn run(yes: bool, access: &Access) -> Result<(), Error> {
         return Err(Error::usage("takeover-anyway needs the node that is to take over")
             .hint("kodo takeover-anyway --node NAME"));
     }
-    let client = access.any()?;
+    let client = access.client_for_any_node()?;
     if !yes {
         confirm_takeover()?;
     }
@@ -27,7 +27,7 @@ pub(crate) fn run(yes: bool, access: &Access) -> Result<(), Error> {
 fn confirm_takeover() -> Result<(), Error> {
     let why = if !io::stdin().is_terminal() {
         "takeover-anyway needs --yes when there is no terminal"
-    } else if agrees(
+    } else if ask_yes_no(
         "If the silent node still runs, both nodes will own the address and the data.\n\
          Is its power off?",
     ) {

@@ -10,7 +10,7 @@ use crate::cluster::access::Access;
 use crate::cluster::events::events;
 use crate::error::Error;
 use crate::output::terminal::print;
-use crate::output::text::{printable, time_of_day};
+use crate::output::text::{format_timestamp, printable};
 
 /// The maximum number of unplanned reboots that are shown.
 const REBOOTS: usize = 5;
@@ -25,24 +25,24 @@ pub(crate) struct Timeline {
     back: usize,
 }
 
-pub(crate) fn run(asked: &Timeline, access: &Access) -> Result<(), Error> {
-    let nodes: Vec<_> = access.each()?.map(|(node, _)| node).collect();
-    let old = || Error::refused("the nodes' release keeps no events").hint("kodo log");
-    let events = events(&nodes, "")?.ok_or_else(old)?;
-    let is_meant =
-        |failover: &Failover| asked.group.as_ref().is_none_or(|group| *group == failover.group);
-    let all: Vec<_> = Failover::all(&events).filter(is_meant).collect();
-    let of = asked.group.as_ref().map(|group| format!(" of {group:?}")).unwrap_or_default();
-    let Some(failover) = all.get(asked.back) else {
-        let lack = match all.len() {
-            0 => format!("The nodes' events contain no failover{of}.\n"),
-            count => format!("The nodes' events contain only {count} failovers{of}.\n"),
+pub(crate) fn run(args: &Timeline, access: &Access) -> Result<(), Error> {
+    let nodes: Vec<_> = access.client_for_each_node()?.map(|(node, _)| node).collect();
+    let no_events = || Error::refused("the nodes' release keeps no events").hint("kodo log");
+    let events = events(&nodes, "")?.ok_or_else(no_events)?;
+    let is_selected =
+        |failover: &Failover| args.group.as_ref().is_none_or(|group| *group == failover.group);
+    let all: Vec<_> = Failover::all(&events).filter(is_selected).collect();
+    let of_group = args.group.as_ref().map(|group| format!(" of {group:?}")).unwrap_or_default();
+    let Some(failover) = all.get(args.back) else {
+        let message = match all.len() {
+            0 => format!("The nodes' events contain no failover{of_group}.\n"),
+            count => format!("The nodes' events contain only {count} failovers{of_group}.\n"),
         };
-        return print(&(lack + &reboots(&events)));
+        return print(&(message + &reboots(&events)));
     };
-    let earlier = match all.len() - asked.back - 1 {
+    let earlier = match all.len() - args.back - 1 {
         0 => String::new(),
-        count => format!("\nEarlier failovers: {count}. Next: --back {}\n", asked.back + 1),
+        count => format!("\nEarlier failovers: {count}. Next: --back {}\n", args.back + 1),
     };
     print(&(describe(failover) + &reboots(&events) + &earlier))
 }
@@ -55,7 +55,7 @@ fn describe(failover: &Failover) -> String {
         None => "it did NOT start there, or not yet".to_owned(),
     };
     let origin = if from.is_empty() { String::new() } else { format!(" from {from}") };
-    let time = time_of_day(*time_ms);
+    let time = format_timestamp(*time_ms);
     let mut text = format!("{time}  {group} failed over{origin} to {to}: {outcome}\n\n");
     let width = from.len().max(to.len());
     let mut row = |at: u64, node: &str, what: &str| {
@@ -78,7 +78,7 @@ fn reboots(events: &[Event]) -> String {
         let _ = writeln!(
             text,
             "{}  {}  {}",
-            time_of_day(event.time_ms),
+            format_timestamp(event.time_ms),
             event.node,
             printable(&event.text)
         );

@@ -24,20 +24,20 @@ use kodo_sealed::slot::{Label, PAGE, PART, Signer, bind, seal, signer};
 use kodo_sys::machine::random;
 
 use self::image::Image;
-use self::machine::{Action, Goal, Machine, Outcome, Request};
+use self::machine::{Action, Goal, Outcome, Request, UpdateMachine};
 use self::report::Report;
-use self::served::Server;
+use self::served::ServedDirectory;
 use crate::cluster::access::{Access, Target};
-use crate::cluster::client::{Authority, Client, Failure, Login};
+use crate::cluster::client::{ApiAddress, Client, Login, RequestError};
 use crate::cluster::many_groups;
 use crate::cluster::many_groups::OtherSlots;
 use crate::commands::update::precedence::NewImage;
 use crate::error::Error;
-use crate::output::terminal::{Progress, agrees, say};
-use crate::output::text::minute;
+use crate::output::terminal::{Progress, ask_yes_no, say};
+use crate::output::text::format_minute;
 
 /// Pause between two polls.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Arguments of `kodo update`.
 #[derive(Debug, clap::Args)]
@@ -65,7 +65,7 @@ pub(crate) struct Update {
 }
 
 /// Updates the named nodes in their order, or else those of the cluster file, standbys first.
-pub(crate) fn run(asked: &Update, access: &Access) -> Result<(), Error> {
+pub(crate) fn run(args: &Update, access: &Access) -> Result<(), Error> {
     let targets = access.targets()?;
     let login = access.login()?;
     let is_ordered = !access.node.is_empty();
@@ -82,25 +82,30 @@ pub(crate) fn run(asked: &Update, access: &Access) -> Result<(), Error> {
     if !is_ordered {
         nodes.sort_by_key(|(_, groups)| *groups);
     }
-    in_order(asked, nodes.into_iter().map(|(address, _)| address).collect(), &login)
+    update_in_order(args, nodes.into_iter().map(|(address, _)| address).collect(), &login)
 }
 
 /// Runs the command for these nodes, in this order.
 ///
 /// # Errors
 /// The node at which the update ended, and why.
-pub(crate) fn in_order(asked: &Update, nodes: Vec<Authority>, login: &Login) -> Result<(), Error> {
-    let peer = |address: Authority| Peer { address, moved: None, status: None };
+pub(crate) fn update_in_order(
+    args: &Update,
+    nodes: Vec<ApiAddress>,
+    login: &Login,
+) -> Result<(), Error> {
+    let peer = |address: ApiAddress| Peer { address, moved: None, status: None };
     let mut peers: Vec<Peer> = nodes.into_iter().map(peer).collect();
-    let Some(path) = &asked.image else {
+    let Some(path) = &args.image else {
         return peers.iter().try_for_each(|peer| clear(peer, login));
     };
-    let server = asked.served.as_ref().map(|served| Server::new(served, path)).transpose()?;
+    let server =
+        args.served.as_ref().map(|served| ServedDirectory::new(served, path)).transpose()?;
     let upgrade = Upgrade {
         image: Image::read(path)?,
         server,
         login,
-        allow_clear_text: asked.allow_clear_text,
+        allow_clear_text: args.allow_clear_text,
     };
     if let Some(own) =
         peers.iter().find_map(|peer| upgrade.image.locks_out(&peer.address.to_string()))
@@ -110,11 +115,11 @@ pub(crate) fn in_order(asked: &Update, nodes: Vec<Authority>, login: &Login) -> 
         )
         .hint(format!("add {own} to `admin_from`, and build the image again")));
     }
-    let mut machine = Machine::new(Goal {
+    let mut machine = UpdateMachine::new(Goal {
         image: upgrade.image.name.clone(),
         nodes: peers.iter().map(|peer| peer.address.to_string()).collect(),
         served: upgrade.server.is_some(),
-        accept_outage: asked.accept_outage,
+        accept_outage: args.accept_outage,
     });
     let begun = Instant::now();
     let mut progress = Progress::new();
@@ -125,8 +130,8 @@ pub(crate) fn in_order(asked: &Update, nodes: Vec<Authority>, login: &Login) -> 
     }
     let statuses: Vec<_> = peers.iter().filter_map(|peer| peer.status.as_ref()).collect();
     match upgrade.image.groups {
-        Some(groups) => many_groups::allow(groups, &statuses, OtherSlots::Overwritten),
-        None => many_groups::allow_old_image(&statuses),
+        Some(groups) => many_groups::check_group_count(groups, &statuses, OtherSlots::Overwritten),
+        None => many_groups::check_old_image(&statuses),
     }?;
     for peer in &peers {
         // Older releases do not report their machine.
@@ -136,13 +141,13 @@ pub(crate) fn in_order(asked: &Update, nodes: Vec<Authority>, login: &Login) -> 
             upgrade.image.check_memory(status, &machine)?;
         }
     }
-    say(&upgrade.forecast(&peers));
-    upgrade.protect_deploys(asked, path, &statuses)?;
+    say(&upgrade.configuration_notes(&peers));
+    upgrade.protect_deploys(args, path, &statuses)?;
     loop {
         match machine.step(begun.elapsed(), &reports) {
             Action::Wait(what) => {
                 progress.say(&what, begun.elapsed());
-                sleep(LOOK);
+                sleep(POLL_INTERVAL);
             }
             Action::Say(line) => {
                 progress = Progress::new();
@@ -166,7 +171,7 @@ pub(crate) fn in_order(asked: &Update, nodes: Vec<Authority>, login: &Login) -> 
 
 /// Makes the image in a node's spare slot unbootable. The first part of any upload does that, and
 /// it takes the cluster key.
-pub(crate) fn erase_spare_slot(client: &Client, key: &Key) -> Result<(), Error> {
+pub(crate) fn erase_inactive_slot(client: &Client, key: &Key) -> Result<(), Error> {
     let mut page = [0; PAGE];
     Label::write(&mut page, &api::hash(0), &signer(key));
     let nonce = random().map_err(Error::refused)?;
@@ -180,6 +185,7 @@ fn upload_key(key: &Key, status: &Status) -> Signer {
     id.map_or(signer(key), |id| bind(&signer(key), id))
 }
 
+/// Runs `--clear` for one node: dismisses its rollback, and an image that it has not booted.
 fn clear(peer: &Peer, login: &Login) -> Result<(), Error> {
     let client = peer.client(login);
     let Status { node, image, .. } = client.status()?;
@@ -200,9 +206,9 @@ fn clear(peer: &Peer, login: &Login) -> Result<(), Error> {
 /// A node that the operator named.
 struct Peer {
     /// Where it answered last.
-    address: Authority,
+    address: ApiAddress,
     /// Its other address, if the new image changes it.
-    moved: Option<Authority>,
+    moved: Option<ApiAddress>,
     /// Its latest status.
     status: Option<Status>,
 }
@@ -215,14 +221,14 @@ impl Peer {
 
 struct Upgrade<'a> {
     image: Image,
-    server: Option<Server>,
+    server: Option<ServedDirectory>,
     login: &'a Login,
     allow_clear_text: bool,
 }
 
 impl Upgrade<'_> {
     /// What the operator must know about the configuration that the nodes will run.
-    fn forecast(&self, peers: &[Peer]) -> String {
+    fn configuration_notes(&self, peers: &[Peer]) -> String {
         let Image { configuration, warnings, key, .. } = &self.image;
         let replaced = peers.iter().find_map(|peer| {
             configuration.as_ref()?.replaces(&peer.client(self.login), peer.status.as_ref()?, key)
@@ -235,7 +241,7 @@ impl Upgrade<'_> {
     /// time shows that an image is older than a deploy, but not the opposite: it may be a copy.
     fn protect_deploys(
         &self,
-        asked: &Update,
+        args: &Update,
         path: &Path,
         statuses: &[&Status],
     ) -> Result<(), Error> {
@@ -243,18 +249,18 @@ impl Upgrade<'_> {
         let written = path.metadata().and_then(|file| file.modified()).ok();
         let written = written.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
         let all = statuses.iter().flat_map(|status| configuration.deploys(status));
-        for (name, time, fate) in all.unique_by(|(name, ..)| *name) {
-            let deploy = format!("the version of {name} that was deployed {}", minute(time));
-            let precedence::Fate::Replaced { by_older } = fate else {
+        for (name, time, effect) in all.unique_by(|(name, ..)| *name) {
+            let deploy = format!("the version of {name} that was deployed {}", format_minute(time));
+            let precedence::DeployOutcome::Replaced { by_older } = effect else {
                 say(&format!("note: {deploy} stays, because the image has an older one\n"));
                 continue;
             };
             say(&format!("note: the image replaces {deploy} by its own\n"));
             let is_older = by_older || written.is_some_and(|written| written.as_secs() < time);
-            let is_accepted = if asked.replace_deploys {
+            let is_accepted = if args.replace_deploys {
                 true
             } else if std::io::stdin().is_terminal() {
-                agrees("Replace it?")
+                ask_yes_no("Replace it?")
             } else {
                 !is_older
             };
@@ -284,6 +290,7 @@ impl Upgrade<'_> {
         })
     }
 
+    /// Polls one node. `None` if it does not answer, or has not reported its image yet.
     fn report(&self, peer: &mut Peer) -> Result<Option<Report>, Error> {
         let known = peer.status.as_ref().map(|status| (&status.cluster, &status.node));
         let status = match peer.client(self.login).status() {
@@ -292,7 +299,7 @@ impl Upgrade<'_> {
             {
                 status
             }
-            Ok(_) | Err(Failure::Unreachable(_)) => {
+            Ok(_) | Err(RequestError::Unreachable(_)) => {
                 if let Some(other) = &mut peer.moved {
                     std::mem::swap(other, &mut peer.address);
                 }
@@ -319,13 +326,14 @@ impl Upgrade<'_> {
         if known.is_none()
             && let Ok(present) = peer.address.to_string().parse()
         {
-            peer.moved = self.image.new_address(name, present).map(Authority::at);
+            peer.moved = self.image.new_address(name, present).map(ApiAddress::at);
         }
         let report = Report::new(&status, slots);
         peer.status = Some(status);
         Ok(Some(report))
     }
 
+    /// Carries out a request of the state machine on one node.
     fn send(&self, peer: &Peer, request: Request, progress: &mut Progress) -> Outcome {
         let Some(status) = &peer.status else {
             return Outcome::Lost("it never answered".to_owned());
@@ -382,9 +390,11 @@ impl Upgrade<'_> {
             let at = (n * PART) as u64;
             let nonce = random().map_err(|error| Outcome::Refused(error.to_string()))?;
             let body = if sealed { seal(part, at, &signer, nonce) } else { part.to_vec() };
-            client.post::<()>(&format!("{}?at={at}", api::IMAGE), &body).map_err(failed)?;
+            client
+                .post::<()>(&format!("{}?at={at}", api::IMAGE), &body)
+                .map_err(outcome_of_failure)?;
         }
-        client.post(api::IMAGE_START, b"").map_err(failed)
+        client.post(api::IMAGE_START, b"").map_err(outcome_of_failure)
     }
 
     /// An older node overwrites its rollback slot before it checks the signature. So this tests
@@ -393,10 +403,10 @@ impl Upgrade<'_> {
         let mut member = self.login.clone();
         member.token = member_token(&self.image.key).into();
         match peer.client(&member).get::<api::ActiveConfiguration>(api::ACTIVE) {
-            Err(Failure::Unauthorised(..)) => Err(Outcome::Refused(
+            Err(RequestError::Unauthorised(..)) => Err(Outcome::Refused(
                 "the image belongs to another cluster: this node does not have its key".to_owned(),
             )),
-            answer => answer.map(drop).map_err(failed),
+            answer => answer.map(drop).map_err(outcome_of_failure),
         }
     }
 }
@@ -418,15 +428,15 @@ fn drain(client: &Client, status: &Status) -> Outcome {
     if moved { Outcome::Done } else { Outcome::Refused("no group can be moved".to_owned()) }
 }
 
-fn outcome(result: Result<(), Failure>) -> Outcome {
-    result.map_or_else(failed, |()| Outcome::Done)
+fn outcome(result: Result<(), RequestError>) -> Outcome {
+    result.map_or_else(outcome_of_failure, |()| Outcome::Done)
 }
 
-fn failed(failure: Failure) -> Outcome {
+fn outcome_of_failure(failure: RequestError) -> Outcome {
     match failure {
-        Failure::Refused(_, error) => Outcome::Refused(error.error),
-        Failure::Uncertain(_, why) => Outcome::Lost(why),
-        Failure::Unreachable(_) => Outcome::Lost("it does not answer".to_owned()),
+        RequestError::Refused(_, error) => Outcome::Refused(error.error),
+        RequestError::Uncertain(_, why) => Outcome::Lost(why),
+        RequestError::Unreachable(_) => Outcome::Lost("it does not answer".to_owned()),
         other => Outcome::Refused(other.to_string()),
     }
 }

@@ -60,27 +60,27 @@ struct SerialLink {
     peer_udp_port: usize,
 }
 
-pub(crate) fn run(asked: &Vm, cluster_file: &Path) -> Result<(), Error> {
-    let (file, name) = match &asked.words[..] {
+pub(crate) fn run(args: &Vm, cluster_file: &Path) -> Result<(), Error> {
+    let (file, name) = match &args.words[..] {
         [name] => (cluster_file, name),
         [file, name] => (Path::new(file), name),
         _ => return Err(Error::usage("name one node")),
     };
-    if !asked.disk.starts_with('/') {
+    if !args.disk.starts_with('/') {
         return Err(Error::usage("--disk needs an absolute path on the hypervisor"));
     }
     let (cluster, ..) = load_without_secrets(file, Needed::Nothing)?;
-    let machine = machine(&cluster, name, asked)?;
+    let machine = describe_machine(&cluster, name, args)?;
     for volume in &cluster.volumes {
         eprintln!("note: the definition has no disk for the volume {}; add one", volume.name);
     }
-    print(&match asked.hypervisor {
-        Hypervisor::Libvirt => libvirt(&machine, asked),
-        Hypervisor::Proxmox => proxmox(&machine, asked)?,
+    print(&match args.hypervisor {
+        Hypervisor::Libvirt => libvirt(&machine, args),
+        Hypervisor::Proxmox => proxmox(&machine, args)?,
     })
 }
 
-fn machine<'a>(cluster: &Cluster, name: &str, asked: &'a Vm) -> Result<Machine<'a>, Error> {
+fn describe_machine<'a>(cluster: &Cluster, name: &str, args: &'a Vm) -> Result<Machine<'a>, Error> {
     let position = cluster.node_by_name(name).ok_or_else(|| {
         let known = cluster.nodes.iter().map(|node| &node.name).join(", ");
         format!("the file has no node {name}; it has: {known}")
@@ -94,7 +94,7 @@ fn machine<'a>(cluster: &Cluster, name: &str, asked: &'a Vm) -> Result<Machine<'
             .hint("identify each NIC of a virtual machine by `mac`")),
     });
     let macs = macs.collect::<Result<Vec<_>, _>>()?;
-    if macs.len() != asked.bridges.len() {
+    if macs.len() != args.bridges.len() {
         let all = macs.iter().join(", ");
         return Err(format!("--bridges needs one name for each NIC of {name}: {all}").into());
     }
@@ -117,12 +117,12 @@ fn machine<'a>(cluster: &Cluster, name: &str, asked: &'a Vm) -> Result<Machine<'
             peer_udp_port: first + 1 - side,
         });
     }
-    let nics = macs.into_iter().zip(asked.bridges.iter().map(String::as_str)).collect();
+    let nics = macs.into_iter().zip(args.bridges.iter().map(String::as_str)).collect();
     Ok(Machine { name: format!("{}-{name}", cluster.name), nics, serial })
 }
 
 /// The text as the value of an XML attribute in single quotes.
-fn xml(text: &str) -> String {
+fn escape_xml(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('\'', "&apos;")
 }
 
@@ -140,7 +140,7 @@ fn libvirt(
       <model type='virtio'/>
       <driver queues='{cpus}'/>
     </interface>",
-            xml(bridge)
+            escape_xml(bridge)
         );
     }
     devices += "    <serial type='pty'>\n      <target port='0'/>\n    </serial>\n";
@@ -178,12 +178,12 @@ fn libvirt(
   </devices>
 </domain>
 ",
-        xml(disk)
+        escape_xml(disk)
     )
 }
 
 /// The text as one word of a shell command.
-fn shell(text: &str) -> String {
+fn quote_for_shell(text: &str) -> String {
     format!("'{}'", text.replace('\'', "'\\''"))
 }
 
@@ -202,14 +202,14 @@ fn proxmox(
         ),
         format!(
             "--virtio0 \"${{STORAGE:-local-lvm}}\"{} --boot order=virtio0",
-            shell(&format!(":0,import-from={disk}"))
+            quote_for_shell(&format!(":0,import-from={disk}"))
         ),
         "--watchdog model=i6300esb,action=reset --serial0 socket".to_owned(),
     ];
     for (number, (mac, bridge)) in nics.iter().enumerate() {
         words.push(format!(
             "--net{number} {}",
-            shell(&format!("virtio={mac},bridge={bridge},queues={cpus}"))
+            quote_for_shell(&format!("virtio={mac},bridge={bridge},queues={cpus}"))
         ));
     }
     Ok(words.join(" \\\n  ") + "\n")

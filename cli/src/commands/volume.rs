@@ -93,42 +93,43 @@ impl ValueEnum for Action {
 }
 
 /// The volume on one node.
-struct Found {
+struct NodeVolume {
     client: Client,
     node: String,
     volume: Volume,
 }
 
-pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<(), Error> {
-    let name = &asked.volume;
-    let mut found = find(name, access.each()?)?;
-    let action = match asked.action {
+pub(crate) fn run(args: &Arguments, access: &Access) -> Result<(), Error> {
+    let name = &args.volume;
+    let mut found = find(name, access.client_for_each_node()?)?;
+    let action = match args.action {
         Some(Action::Transfer(direction)) => {
-            return archive::run(asked, access, direction, &found);
+            return archive::run(args, access, direction, &found);
         }
-        _ if asked.in_place || !asked.path.is_empty() => {
+        _ if args.in_place || !args.path.is_empty() => {
             return Err(Error::usage("--path and --in-place are for export and import"));
         }
-        Some(Action::Repair) if asked.target.is_some() => {
+        Some(Action::Repair) if args.target.is_some() => {
             return Err(Error::usage("repair takes no node: it repairs both replicas"));
         }
-        Some(Action::Repair) => return repair::run(asked, access.file(), &found),
+        Some(Action::Repair) => return repair::run(args, access.file(), &found),
         Some(Action::OperatorCommand(action)) => Some(action),
         None => None,
     };
-    print(&table(found.iter().map(|one| row(&one.node, &one.volume))))?;
-    let problems = found.iter().filter_map(|one| Some((&one.node, one.volume.problem.as_ref()?)));
+    print(&table(found.iter().map(|entry| row(&entry.node, &entry.volume))))?;
+    let problems =
+        found.iter().filter_map(|entry| Some((&entry.node, entry.volume.problem.as_ref()?)));
     print(&problems.map(|(node, text)| format!("{node}: {text}\n")).collect::<Vec<_>>().concat())?;
     let Some(mut action) = action else { return Ok(()) };
     let mut others = Vec::new();
-    if let Some(node) = &asked.target {
-        (found, others) = found.into_iter().partition(|one| one.node == *node);
+    if let Some(node) = &args.target {
+        (found, others) = found.into_iter().partition(|entry| entry.node == *node);
         if found.is_empty() {
             return Err(Error::usage(format!("{node} is not one of the nodes above")));
         }
     }
     // A file system can grow only when both partitions have.
-    found.sort_by_key(|one| one.volume.mounted);
+    found.sort_by_key(|entry| entry.volume.mounted);
     let last = &found[found.len() - 1..];
     let node = &last[0].node;
     let grows = if last[0].volume.mounted {
@@ -136,7 +137,7 @@ pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<(), Error> {
     } else {
         "the file system grows when its group next starts (after failures: `kodo cleanup GROUP`)"
     };
-    let (concerned, said) = match action {
+    let (recipients, message) = match action {
         VolumeAction::Compare => (last, "the replicas are being compared"),
         VolumeAction::Grow if last[0].volume.kind != VolumeKind::Mirrored => (last, grows),
         VolumeAction::Grow if found.len() < 2 => {
@@ -144,11 +145,11 @@ pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<(), Error> {
         }
         VolumeAction::Grow => (&found[..], grows),
         VolumeAction::Discard | VolumeAction::Keep => {
-            asked.confirm(&format!(
+            args.confirm(&format!(
                 "All data of {name} that only {node} has will be lost. Continue?"
             ))?;
             // The other node holds the resync back, and knows which blocks differ.
-            others.retain(|Found { volume, .. }| {
+            others.retain(|NodeVolume { volume, .. }| {
                 volume.contested && (volume.mounted || volume.copy == CopyState::Alone)
             });
             if others.is_empty() || last[0].volume.mounted || last[0].volume.diverged {
@@ -165,7 +166,7 @@ pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<(), Error> {
                     other.node
                 )));
             }
-            asked.confirm(&format!(
+            args.confirm(&format!(
                 "Writes that {node} has missed will be lost. The other node must not boot again \
                  while {node} is off.\nIs the other node powered off?"
             ))?;
@@ -173,8 +174,8 @@ pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<(), Error> {
         }
     };
     let body = serde_json::json!({ "volume": name, "action": action }).to_string();
-    concerned.iter().try_for_each(|one| one.client.post::<()>(VOLUME, body.as_bytes()))?;
-    print(&format!("{said}: `kodo volume {name}` shows the result\n"))
+    recipients.iter().try_for_each(|entry| entry.client.post::<()>(VOLUME, body.as_bytes()))?;
+    print(&format!("{message}: `kodo volume {name}` shows the result\n"))
 }
 
 impl Arguments {
@@ -187,7 +188,7 @@ impl Arguments {
 fn find<'a>(
     name: &str,
     nodes: impl Iterator<Item = (Client, &'a String)>,
-) -> Result<Vec<Found>, Error> {
+) -> Result<Vec<NodeVolume>, Error> {
     let mut found = Vec::new();
     let mut error = Error::usage(format!("no node has a volume {name}: see `kodo status`"));
     for (client, address) in nodes {
@@ -195,7 +196,7 @@ fn find<'a>(
         match client.status().or_else(|_| client.status()) {
             Ok(status) => {
                 let volume = status.volumes.into_iter().find(|volume| volume.name == name);
-                found.extend(volume.map(|volume| Found { client, node: status.node, volume }));
+                found.extend(volume.map(|volume| NodeVolume { client, node: status.node, volume }));
             }
             Err(failure) => {
                 // Standard output may be an archive.

@@ -21,14 +21,14 @@ use kodo_api::Level;
 use kodo_engine::limits;
 use kodo_sys::{clock, confine, machine};
 
-use self::server::{Line, Server};
+use self::server::{LogLine, Server};
 use self::state::{Directory, Writer};
 use crate::error::REFUSED;
 
 /// User id of nobody, on every Linux.
 const NOBODY: u32 = 65_534;
 /// Time between two checks for changes that come with time alone.
-const LOOK: Duration = Duration::from_secs(1);
+const TIMER_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Arguments of `kodo witness`.
 #[derive(Debug, clap::Args)]
@@ -72,9 +72,9 @@ fn serve(options: &Witness) -> Result<Infallible, String> {
     let socket = UdpSocket::bind(options.listen)
         .map_err(|error| format!("cannot listen on {}: {error}", options.listen))?;
     let place = socket.local_addr().map_err(|error| error.to_string())?;
-    socket.set_read_timeout(Some(LOOK)).map_err(|error| error.to_string())?;
+    socket.set_read_timeout(Some(TIMER_INTERVAL)).map_err(|error| error.to_string())?;
     let entered = options.state.as_deref().map(|path| state::enter(path, NOBODY).map(|()| path));
-    confine::shed_root(NOBODY).map_err(|error| format!("cannot give up root: {error}"))?;
+    confine::drop_root(NOBODY).map_err(|error| format!("cannot give up root: {error}"))?;
 
     let names = clusters.iter().map(|cluster| &cluster.name).join(", ");
     let number = match clusters.len() {
@@ -82,34 +82,35 @@ fn serve(options: &Witness) -> Result<Infallible, String> {
         n => format!("{n} clusters"),
     };
     let start = clock::boottime();
-    let mut life = || machine::unique().map_err(|error| format!("no random number: {error}"));
+    let mut new_run_id = || machine::unique().map_err(|error| format!("no random number: {error}"));
     // Votes matter more than records, and other clusters need none.
     let opened = entered.map(|shown| Directory::open(Path::new("."), shown?)).transpose();
-    let trouble = opened.as_ref().err().cloned();
+    let state_error = opened.as_ref().err().cloned();
     let (directory, stored) = opened.unwrap_or_default().unzip();
-    let mut server = Server::new(clusters, stored.as_ref(), options.hold_off, start, &mut life)?;
+    let mut server =
+        Server::new(clusters, stored.as_ref(), options.hold_off, start, &mut new_run_id)?;
     let no_thread = |error| format!("cannot start a thread: {error}");
     let writer = directory.map(|directory| Writer::start(directory, start));
     let mut writer = writer.transpose().map_err(no_thread)?;
     let mut log = log::Log::start(io::stdout()).map_err(no_thread)?;
-    let mut log = |line: &Line| log.write(clock::boottime().saturating_sub(start), line);
-    log(&Line {
+    let mut log = |line: &LogLine| log.write(clock::boottime().saturating_sub(start), line);
+    log(&LogLine {
         level: Level::Info,
         text: format!(
             "listens on {place} for {number}: {names}; no votes during the hold-off of {} s",
             options.hold_off.as_secs_f64()
         ),
     });
-    let (level, place) = match (trouble, &options.state) {
+    let (level, place) = match (state_error, &options.state) {
         (Some(why), _) => (Level::Alert, format!("only in memory until a restart: {why}")),
         (None, Some(path)) => (Level::Info, format!("in {}", path.display())),
         (None, None) => (Level::Info, "only in memory, because --state is not given".to_owned()),
     };
-    log(&Line { level, text: format!("records of volumes are kept {place}") });
+    log(&LogLine { level, text: format!("records of volumes are kept {place}") });
     // One byte more than the longest question, so that a longer datagram is not cut to a valid
     // length.
     let mut buffer = [0; limits::WITNESS + 1];
-    let mut looked = start;
+    let mut timer_at = start;
     loop {
         let received = socket.recv_from(&mut buffer);
         if let Some(result) = writer.as_mut().and_then(|writer| writer.poll(clock::boottime())) {
@@ -117,29 +118,30 @@ fn serve(options: &Witness) -> Result<Infallible, String> {
         }
         match received {
             Ok((len, from)) => {
-                let answer = server.hear(clock::boottime(), from, &buffer[..len]);
+                let answer = server.handle_datagram(clock::boottime(), from, &buffer[..len]);
                 if let Some(answer) = answer {
                     // If the answer is lost, the node asks again.
                     let _ = socket.send_to(&answer, from);
                 }
             }
-            Err(error) if is_nothing(&error) => {}
+            Err(error) if is_transient(&error) => {}
             Err(error) => return Err(format!("cannot receive: {error}")),
         }
         let now = clock::boottime();
         if let Some(writer) = &mut writer {
             writer.write(now, server.has_unstored(), || server.tables());
         }
-        if now.saturating_sub(looked) >= LOOK {
-            looked = now;
-            server.look(now);
+        if now.saturating_sub(timer_at) >= TIMER_INTERVAL {
+            timer_at = now;
+            server.handle_timer(now);
         }
-        server.lines().for_each(|line| log(&line));
+        server.take_lines().for_each(|line| log(&line));
     }
 }
 
-/// No question arrived, or another machine refused an answer.
-fn is_nothing(error: &io::Error) -> bool {
+/// Whether a receive error only means that no question arrived, or that another machine refused an
+/// answer.
+fn is_transient(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionRefused, Interrupted, TimedOut, WouldBlock};
     matches!(error.kind(), WouldBlock | TimedOut | Interrupted | ConnectionRefused)
 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use kodo_config::cluster::{Cidr, Node, Tls, TlsMode};
 use kodo_config::{Cluster, secrets};
 use kodo_sys::machine::random;
-use kodo_transport::tls::{Authority, Identity, Permitted};
+use kodo_transport::tls::{Authority, Identity, PermittedName};
 use rcgen::{
     BasicConstraints, CertificateParams, CidrSubnet, DnType, ExtendedKeyUsagePurpose,
     GeneralSubtree, IsCa, Issuer, KeyPair, KeyUsagePurpose, NameConstraints,
@@ -123,7 +123,11 @@ impl<'a> Certificates<'a> {
                      the directory away, to begin with a new authority",
                 ));
             }
-            replace(&path, &KeyPair::generate().map_err(failed)?.serialize_pem(), SECRET_MODE)?;
+            replace(
+                &path,
+                &KeyPair::generate().map_err(creation_error)?.serialize_pem(),
+                SECRET_MODE,
+            )?;
             report += &format!("Wrote {}. Keep it secret, like the cluster key.\n", path.display());
         }
         self.issue(Scope::Complete).map(|issued| report + &issued)
@@ -153,8 +157,8 @@ impl<'a> Certificates<'a> {
         };
         let (ours, others): (String, String) =
             trusted.split_inclusive("-----END CERTIFICATE-----").partition(is_ours);
-        let own = self.own_parameters(&key, &ours)?;
-        let issuer = Issuer::from_params(&own, &key);
+        let params = self.own_parameters(&key, &ours)?;
+        let issuer = Issuer::from_params(&params, &key);
         let mut report = String::new();
         for node in &self.cluster.nodes {
             let path = self.path(node);
@@ -184,7 +188,7 @@ impl<'a> Certificates<'a> {
             if !is_due {
                 continue;
             }
-            let pem = certificate(node, &issuer).map_err(failed)?;
+            let pem = certificate(node, &issuer).map_err(creation_error)?;
             if !is_valid(&Identity::read(&pem)?, &trusted, &names(node)) {
                 report += &if trusted.is_empty() {
                     format!("Wrote {}, for clients.\n", self.authority().display())
@@ -194,7 +198,8 @@ impl<'a> Certificates<'a> {
                         self.authority().display()
                     )
                 };
-                trusted = own.self_signed(&key).map_err(failed)?.pem() + others.trim_start();
+                trusted =
+                    params.self_signed(&key).map_err(creation_error)?.pem() + others.trim_start();
                 replace(&self.authority(), &trusted, PUBLIC_MODE)?;
             }
             replace(&path, &pem, SECRET_MODE)?;
@@ -209,34 +214,34 @@ impl<'a> Certificates<'a> {
     fn own_parameters(&self, key: &KeyPair, earlier: &str) -> Result<CertificateParams, String> {
         // The name follows from the key, so it is the same at every renewal.
         let id = secrets::hex(&secrets::sha256(&key.public_key_pem())[..4]);
-        let mut own = parameters(&format!("kodo authority {id}"), AUTHORITY_DAYS);
-        own.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        own.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        own.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        let mut params = parameters(&format!("kodo authority {id}"), AUTHORITY_DAYS);
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         // By default it follows from the key, and browsers refuse a second certificate with it.
-        own.serial_number = Some(random::<16>().map_err(failed)?.to_vec().into());
+        params.serial_number = Some(random::<16>().map_err(creation_error)?.to_vec().into());
         let earlier =
             Authority::read(earlier).into_iter().flat_map(|authority| authority.permitted());
         let nodes = &self.cluster.nodes;
         let networks = nodes.iter().flat_map(|node| &node.nics).flat_map(|nic| &nic.addresses);
         let names = nodes.iter().map(|node| GeneralSubtree::DnsName(node.name.clone()));
         let mut permitted_subtrees = Vec::new();
-        for subtree in names.chain(networks.map(network)).chain(earlier.filter_map(subtree)) {
+        for subtree in names.chain(networks.map(network)).chain(earlier.filter_map(to_subtree)) {
             if !permitted_subtrees.contains(&subtree) {
                 permitted_subtrees.push(subtree);
             }
         }
         let excluded_subtrees = excluded(&permitted_subtrees);
-        own.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees });
-        Ok(own)
+        params.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees });
+        Ok(params)
     }
 }
 
 /// Converts a name constraint of an existing certificate to the type that rcgen takes.
-fn subtree(permitted: Permitted) -> Option<GeneralSubtree> {
+fn to_subtree(permitted: PermittedName) -> Option<GeneralSubtree> {
     let bytes = match permitted {
-        Permitted::Name(name) => return Some(GeneralSubtree::DnsName(name)),
-        Permitted::Network(bytes) => bytes,
+        PermittedName::Name(name) => return Some(GeneralSubtree::DnsName(name)),
+        PermittedName::Network(bytes) => bytes,
     };
     // The bytes are an address followed by its mask.
     Some(GeneralSubtree::IpAddress(match bytes.len() {
@@ -280,6 +285,7 @@ fn names(node: &Node) -> Vec<String> {
         .collect()
 }
 
+/// Whether an authority in `trusted` (PEM) accepts the certificate for all of `names`.
 fn is_valid(identity: &Identity, trusted: &str, names: &[String]) -> bool {
     let mut names = names.iter().filter(|name| ServerName::try_from(name.as_str()).is_ok());
     Authority::read(trusted)
@@ -295,16 +301,17 @@ fn parameters(name: &str, days: i64) -> CertificateParams {
     parameters
 }
 
+/// Issues a node's certificate. Returns it as PEM, followed by its new private key.
 fn certificate(node: &Node, issuer: &Issuer<'_, &KeyPair>) -> Result<String, rcgen::Error> {
-    let mut own = parameters(&node.name, NODE_DAYS);
-    own.subject_alt_names = CertificateParams::new(names(node))?.subject_alt_names;
-    own.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    own.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-    own.use_authority_key_identifier_extension = true;
+    let mut params = parameters(&node.name, NODE_DAYS);
+    params.subject_alt_names = CertificateParams::new(names(node))?.subject_alt_names;
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    params.use_authority_key_identifier_extension = true;
     let key = KeyPair::generate()?;
-    Ok(own.signed_by(&key, issuer)?.pem() + &key.serialize_pem())
+    Ok(params.signed_by(&key, issuer)?.pem() + &key.serialize_pem())
 }
 
-fn failed(why: impl std::fmt::Display) -> String {
+fn creation_error(why: impl std::fmt::Display) -> String {
     format!("cannot make a certificate: {why}")
 }

@@ -23,7 +23,7 @@ pub(crate) fn load_without_secrets(
             return secrets::beside(path)(secret, name);
         }
         unread.borrow_mut().insert(name.to_owned());
-        secrets::stand_in(secret, name)
+        secrets::placeholder(secret, name)
     };
     let (cluster, remarks) = load_with(path, style(io::stdout().is_terminal()), &loader, needed)
         .map_err(Error::invalid_file)?;
@@ -31,12 +31,12 @@ pub(crate) fn load_without_secrets(
 }
 
 /// Reads a cluster file with its secrets. The error shows the wrong lines.
-pub(crate) fn loaded(path: &Path) -> Result<Cluster, String> {
-    loaded_with(path, Needed::Nothing)
+pub(crate) fn load_cluster(path: &Path) -> Result<Cluster, String> {
+    load_cluster_with(path, Needed::Nothing)
 }
 
-/// The same for a command that needs the services' inputs.
-pub(crate) fn loaded_with(path: &Path, needed: Needed) -> Result<Cluster, String> {
+/// As [`load_cluster`], for a command that also needs the services' inputs.
+pub(crate) fn load_cluster_with(path: &Path, needed: Needed) -> Result<Cluster, String> {
     let style = style(io::stderr().is_terminal());
     load_with(path, style, &secrets::beside(path), needed).map(|(cluster, _)| cluster)
 }

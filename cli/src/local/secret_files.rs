@@ -18,7 +18,7 @@ const HEADING: &str = "# kodo's secrets, and images, which contain them";
 
 /// Extends the `.gitignore` beside a file with these relative paths and the usual patterns. Returns
 /// a line for the operator.
-pub(crate) fn ignore(beside: &Path, paths: &[String]) -> String {
+pub(crate) fn add_to_gitignore(beside: &Path, paths: &[String]) -> String {
     let own = paths.iter().filter(|path| !path.starts_with('/') && !path.starts_with("../"));
     let lines = own
         .map(|path| format!("/{}", path.trim_start_matches("./")))
@@ -54,7 +54,9 @@ pub(crate) fn name(path: &Path) -> String {
 }
 
 /// A warning if every user of this host can read a secret of the cluster.
-pub(crate) fn warn_of_readable(cluster_file: &Path, cluster: &Cluster) -> String {
+pub(crate) fn readable_secrets_warning(cluster_file: &Path, cluster: &Cluster) -> String {
+    const OTHERS_READ: u32 = 0o004;
+    const OTHERS_EXECUTE: u32 = 0o001;
     let others_may =
         |path: &Path, right| path.metadata().is_ok_and(|file| file.mode() & right != 0);
     let paths = cluster
@@ -62,8 +64,8 @@ pub(crate) fn warn_of_readable(cluster_file: &Path, cluster: &Cluster) -> String
         .filter_map(|path| cluster_file.with_file_name(path).canonicalize().ok());
     let readable = paths.filter(|path| {
         path.is_file()
-            && others_may(path, 0o4)
-            && path.ancestors().skip(1).all(|directory| others_may(directory, 0o1))
+            && others_may(path, OTHERS_READ)
+            && path.ancestors().skip(1).all(|directory| others_may(directory, OTHERS_EXECUTE))
     });
     match readable.map(|path| format!("{path:?}")).join(" ") {
         none if none.is_empty() => none,

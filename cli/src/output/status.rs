@@ -14,7 +14,7 @@ use kodo_api::{
 };
 
 use crate::output::table::table;
-use crate::output::text::{counted, minute, place, printable, time_of_day};
+use crate::output::text::{counted, format_minute, format_timestamp, place, printable};
 use crate::output::{balancers, volume};
 use kodo_settings::time::span;
 
@@ -68,7 +68,7 @@ pub(crate) fn render_status(
     if !versions.is_empty() {
         let _ = write!(out, "\nVERSIONS\n{versions}");
     }
-    let facts = facts(status, detail);
+    let facts = footer(status, detail);
     if !facts.is_empty() {
         let _ = write!(out, "\n{facts}");
     }
@@ -89,7 +89,7 @@ fn version_rows(status: &Status, detail: Detail) -> Vec<Vec<String>> {
         for (service, version) in node.versions.iter().filter(|(_, version)| !version.id.is_empty())
         {
             let deployed = version.deployed_at.zip(version.deployed_by.as_ref());
-            let origin = deployed.map(|(at, by)| format!("deployed {} by {by}", minute(at)));
+            let origin = deployed.map(|(at, by)| format!("deployed {} by {by}", format_minute(at)));
             services
                 .entry(service)
                 .or_default()
@@ -118,8 +118,9 @@ fn version_rows(status: &Status, detail: Detail) -> Vec<Vec<String>> {
     rows
 }
 
-fn facts(status: &Status, detail: Detail) -> String {
-    let mut out = if detail == Detail::Verbose { internals(status) } else { String::new() };
+/// The lines below the tables: staged file, BGP, witness, last alert and notes.
+fn footer(status: &Status, detail: Detail) -> String {
+    let mut out = if detail == Detail::Verbose { verbose_lines(status) } else { String::new() };
     if let Some(staged) = &status.staged {
         let _ = write!(out, "cluster file: {}, staged {staged}", status.file);
         if !status.waits_for.is_empty() {
@@ -148,7 +149,7 @@ fn facts(status: &Status, detail: Detail) -> String {
 }
 
 /// The lines that only `--verbose` shows.
-fn internals(status: &Status) -> String {
+fn verbose_lines(status: &Status) -> String {
     let mut out = format!("release: {}\n", status.release);
     if let Some(time) = &status.clock {
         let _ = writeln!(out, "time: {}", clock(status, time));
@@ -171,7 +172,7 @@ fn internals(status: &Status) -> String {
     out
 }
 
-/// `192.168.0.5, answers for 3 min, speaks for node1`
+/// Formats the witness's state: `192.168.0.5, reachable for 3 min, votes for node1`.
 fn witness(witness: &Witness) -> String {
     let address = &witness.address;
     let since = match (witness.reachable, witness.since_ms) {
@@ -229,9 +230,9 @@ fn group_row(status: &Status, group: &Group, addresses: String) -> Vec<String> {
     let mut remarks = Vec::new();
     if let Some(clone) = &group.promotes {
         // If no instance reports a score, the zeros would tell nothing.
-        let told = group.promotion.iter().any(|fit| fit.score != 0);
+        let has_scores = group.promotion.iter().any(|fit| fit.score != 0);
         let mut fit = group.promotion.iter().map(|fit| {
-            if told { format!("{} ({})", fit.node, fit.score) } else { fit.node.clone() }
+            if has_scores { format!("{} ({})", fit.node, fit.score) } else { fit.node.clone() }
         });
         let fit = fit.join(", ");
         remarks.push(if fit.is_empty() {
@@ -253,11 +254,11 @@ fn group_row(status: &Status, group: &Group, addresses: String) -> Vec<String> {
         if !facts.banned.is_empty() {
             remarks.push(format!("BANNED from {}", facts.banned.join(", ")));
         }
-        if let Some(wish) = &facts.prefer {
-            remarks.push(if wish.once && !wish.pending {
-                format!("moved to {} once", wish.node)
+        if let Some(preference) = &facts.prefer {
+            remarks.push(if preference.once && !preference.pending {
+                format!("moved to {} once", preference.node)
             } else {
-                format!("preferred on {} (operator)", wish.node)
+                format!("preferred on {} (operator)", preference.node)
             });
         }
     }
@@ -281,7 +282,7 @@ fn node_row(status: &Status, node: &Node) -> Vec<String> {
         ClusterRole::Dead => "DEAD",
         ClusterRole::Unknown => "UNKNOWN",
     };
-    let heard = match node.silent_ms {
+    let last_heartbeat = match node.silent_ms {
         _ if node.name == status.node => "queried node".to_owned(),
         Some(silent) => format!("last heartbeat {} ago", span(silent)),
         None => "no heartbeat yet".to_owned(),
@@ -312,7 +313,7 @@ fn node_row(status: &Status, node: &Node) -> Vec<String> {
     }
     let name = node.name.clone();
     let remarks = remarks.join(", ");
-    vec![name, role.to_owned(), heard, remarks]
+    vec![name, role.to_owned(), last_heartbeat, remarks]
 }
 
 fn path_row(node: &Node) -> Vec<String> {
@@ -329,15 +330,15 @@ fn path_row(node: &Node) -> Vec<String> {
 }
 
 fn rejected(status: &Status) -> String {
-    let c = &status.counters;
+    let counters = &status.counters;
     counted(&[
-        (c.forged, "forged"),
-        (c.malformed, "malformed"),
-        (c.replayed, "replayed"),
-        (c.stale, "stale"),
-        (c.twin, "from a duplicate node"),
-        (c.noise, "bytes of noise"),
-        (c.unsent, "own frames that could not be sent, as before a link is up"),
+        (counters.forged, "forged"),
+        (counters.malformed, "malformed"),
+        (counters.replayed, "replayed"),
+        (counters.stale, "stale"),
+        (counters.twin, "from a duplicate node"),
+        (counters.noise, "bytes of noise"),
+        (counters.unsent, "own frames that could not be sent, as before a link is up"),
     ])
 }
 
@@ -356,7 +357,7 @@ fn clock(status: &Status, clock: &Clock) -> String {
         let side = if ms < 0 { "behind" } else { "ahead" };
         format!("; {} is {} {side}", node.name, span(ms.unsigned_abs()))
     });
-    format!("{}{source}{}", time_of_day(clock.time_ms), difference.unwrap_or_default())
+    format!("{}{source}{}", format_timestamp(clock.time_ms), difference.unwrap_or_default())
 }
 
 /// The table of a node's BGP sessions, if it has any.
@@ -433,7 +434,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_healthy_pair() {
+    fn renders_a_healthy_pair() {
         let expected = "\
 web: healthy, as node1 sees it, up 12 min
 
@@ -478,7 +479,7 @@ last event: www: started on node1
     }
 
     #[test]
-    fn a_witness_is_a_line() {
+    fn witness_line_shows_reachability_and_vote() {
         let line = |witness: Value| {
             let mut value = healthy();
             value["witness"] = witness;
@@ -514,7 +515,7 @@ last event: www: started on node1
     }
 
     #[test]
-    fn the_standby_tells_the_same() {
+    fn renders_the_standbys_view() {
         let mut value = healthy();
         value["node"] = json!("node2");
         value["nodes"][1]["silent_ms"] = json!(null);
@@ -545,7 +546,7 @@ last event: www: started on node1
     }
 
     #[test]
-    fn after_a_takeover() {
+    fn renders_a_dead_peer_after_a_failover() {
         let mut value = healthy();
         value["health"] = json!("degraded");
         value["concerns"] = json!(["node2 is dead: silent for 12 s"]);
@@ -587,7 +588,7 @@ ALERTS
     }
 
     #[test]
-    fn everything_is_wrong() {
+    fn renders_an_observer_with_a_blocked_group() {
         let mut value = healthy();
         value["health"] = json!("degraded");
         value["concerns"] = json!(["www runs nowhere", "node2 has sent no heartbeat yet"]);
@@ -627,7 +628,7 @@ ALERTS
     }
 
     #[test]
-    fn what_is_left_alone_and_what_waits() {
+    fn renders_maintenance_bans_and_waiting_groups() {
         let mut value = healthy();
         value["maintenance"] = json!(true);
         value["nodes"][1]["quarantined"] = json!(true);
@@ -688,7 +689,7 @@ NODES
     }
 
     #[test]
-    fn a_move_once_is_over_when_it_is_done() {
+    fn one_time_move_is_a_preference_only_while_pending() {
         let remark = |pending: bool| {
             let mut value = healthy();
             value["groups"][0]["placement"] = json!({
@@ -703,7 +704,7 @@ NODES
     }
 
     #[test]
-    fn a_group_on_its_way() {
+    fn renders_a_starting_group() {
         let mut value = healthy();
         value["groups"][0]["state"] = json!("starting");
         value["groups"][0]["members"][1]["state"] = json!("starting");

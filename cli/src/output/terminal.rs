@@ -22,7 +22,7 @@ pub(crate) fn say(text: &str) {
 }
 
 /// Asks a question. True if the person at the terminal types yes.
-pub(crate) fn agrees(question: &str) -> bool {
+pub(crate) fn ask_yes_no(question: &str) -> bool {
     eprint!("{question} Type yes: ");
     let mut answer = String::new();
     let read = io::stdin().lock().read_line(&mut answer);
@@ -31,7 +31,7 @@ pub(crate) fn agrees(question: &str) -> bool {
 
 /// Fails unless a person at the terminal agrees.
 pub(crate) fn confirm(question: &str) -> Result<(), Error> {
-    if io::stdin().is_terminal() && agrees(question) {
+    if io::stdin().is_terminal() && ask_yes_no(question) {
         return Ok(());
     }
     Err(Error::usage("nothing was done; --yes confirms it"))
@@ -42,19 +42,19 @@ pub(crate) fn ask_to_begin(command: &str, question: &str, refusal: &str) -> Resu
     if !io::stdin().is_terminal() {
         return Err(Error::usage(format!("{command} needs --yes when there is no terminal")));
     }
-    if agrees(question) { Ok(()) } else { Err(Error::refused(refusal)) }
+    if ask_yes_no(question) { Ok(()) } else { Err(Error::refused(refusal)) }
 }
 
 /// Progress on standard error: on a terminal one line that changes, elsewhere a line for each
 /// change. Later output begins on a new line.
 pub(crate) struct Progress {
     terminal: bool,
-    said: String,
+    last_shown: String,
 }
 
 impl Progress {
     pub(crate) fn new() -> Progress {
-        Progress { terminal: io::stderr().is_terminal(), said: String::new() }
+        Progress { terminal: io::stderr().is_terminal(), last_shown: String::new() }
     }
 
     /// Shows the current step and the time spent.
@@ -63,19 +63,19 @@ impl Progress {
         // Progress is optional, so a failed write does not matter.
         let _ = if self.terminal {
             write!(err, "\r{what} ({} s)\x1b[K", spent.as_secs())
-        } else if self.said == what {
+        } else if self.last_shown == what {
             Ok(())
         } else {
             writeln!(err, "{what}")
         };
         let _ = err.flush();
-        what.clone_into(&mut self.said);
+        what.clone_into(&mut self.last_shown);
     }
 }
 
 impl Drop for Progress {
     fn drop(&mut self) {
-        if self.terminal && !self.said.is_empty() {
+        if self.terminal && !self.last_shown.is_empty() {
             eprint!("\r\x1b[K");
         }
     }

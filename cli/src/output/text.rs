@@ -42,7 +42,7 @@ pub(crate) fn endpoint(socket: std::net::SocketAddr) -> String {
 }
 
 /// Milliseconds since 1970 in the format of RFC 3339.
-pub(crate) fn time_of_day(ms: u64) -> String {
+pub(crate) fn format_timestamp(ms: u64) -> String {
     let time = time::OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000);
     let time = time.unwrap_or(time::OffsetDateTime::UNIX_EPOCH);
     let (hour, minute, second, milli) = time.to_hms_milli();
@@ -50,8 +50,8 @@ pub(crate) fn time_of_day(ms: u64) -> String {
 }
 
 /// Seconds since 1970, to the minute.
-pub(crate) fn minute(seconds: u64) -> String {
-    let time = time_of_day(seconds.saturating_mul(1000)).replace('T', " ");
+pub(crate) fn format_minute(seconds: u64) -> String {
+    let time = format_timestamp(seconds.saturating_mul(1000)).replace('T', " ");
     format!("{time:.16} UTC")
 }
 
@@ -74,7 +74,7 @@ mod tests {
     use kodo_api::Level;
 
     #[test]
-    fn escapes_what_a_terminal_obeys() {
+    fn control_characters_are_escaped() {
         assert_eq!(printable("a\x1b[2J\r\u{9b}\té"), "a\\u{1b}[2J\\r\\u{9b}\té");
     }
 

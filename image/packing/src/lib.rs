@@ -6,11 +6,11 @@
 use std::io::{BufRead, Read, Result};
 
 /// Memory for decompression, in kilobytes. `xz -9` needs 65 MB.
-const MEMORY: u32 = 1 << 20;
+const MEMORY_LIMIT_KB: u32 = 1 << 20;
 
 /// A compression format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Packing {
+pub enum Compression {
     /// Not compressed.
     None,
     /// RFC 1952.
@@ -25,7 +25,7 @@ pub enum Packing {
     Zstd,
 }
 
-impl Packing {
+impl Compression {
     /// Detects the compression by the first bytes, which it consumes. Names and media types are
     /// often wrong.
     pub fn of(stream: &mut impl Read) -> Result<Self> {
@@ -58,14 +58,18 @@ impl Packing {
         self.decoder(Box::new(packed))
     }
 
-    /// Not generic, so that it is compiled here.
+    /// Creates the decoder. It is not generic, so that it is compiled in this crate.
     fn decoder<'a>(self, packed: Box<dyn BufRead + 'a>) -> Result<Box<dyn Read + 'a>> {
         Ok(match self {
             Self::None => Box::new(packed),
             Self::Gzip => Box::new(flate2::bufread::MultiGzDecoder::new(packed)),
             Self::Bzip2 => Box::new(bzip2::bufread::MultiBzDecoder::new(packed)),
-            Self::Lzma => Box::new(lzma_rust2::LzmaReader::new_mem_limit(packed, MEMORY, None)?),
-            Self::Xz => Box::new(lzma_rust2::XzReader::new_mem_limit(packed, true, MEMORY)),
+            Self::Lzma => {
+                Box::new(lzma_rust2::LzmaReader::new_mem_limit(packed, MEMORY_LIMIT_KB, None)?)
+            }
+            Self::Xz => {
+                Box::new(lzma_rust2::XzReader::new_mem_limit(packed, true, MEMORY_LIMIT_KB))
+            }
             Self::Zstd => Box::new(zstd::Decoder::with_buffer(packed)?),
         })
     }
@@ -74,7 +78,7 @@ impl Packing {
 /// The content of the xz stream at the start of these bytes. Whatever follows it is ignored.
 #[must_use]
 pub fn first_xz_stream(packed: &[u8]) -> Box<dyn Read + '_> {
-    Box::new(lzma_rust2::XzReader::new_mem_limit(packed, false, MEMORY))
+    Box::new(lzma_rust2::XzReader::new_mem_limit(packed, false, MEMORY_LIMIT_KB))
 }
 
 #[cfg(test)]
@@ -107,17 +111,17 @@ mod tests {
     #[test]
     fn streams_are_known_by_name_and_by_their_first_bytes() {
         for (name, packed) in PACKED {
-            let packing = Packing::named(name).expect(name);
-            let told = Packing::of(&mut &*packed).expect(name);
-            assert!(told == packing || packing == Packing::Lzma, "{name}");
+            let compression = Compression::named(name).expect(name);
+            let detected = Compression::of(&mut &*packed).expect(name);
+            assert!(detected == compression || compression == Compression::Lzma, "{name}");
             let mut text = String::new();
-            let mut content = packing.open(packed).expect(name);
+            let mut content = compression.open(packed).expect(name);
             content.read_to_string(&mut text).expect(name);
             assert_eq!(text, "hello", "{name}");
-            let cut = packing.open(&packed[..packed.len() / 2]);
+            let cut = compression.open(&packed[..packed.len() / 2]);
             let read = cut.and_then(|mut content| content.read_to_end(&mut Vec::new()));
-            assert!(read.is_err() || packing == Packing::None, "{name}");
+            assert!(read.is_err() || compression == Compression::None, "{name}");
         }
-        assert_eq!(Packing::named(".lz"), None);
+        assert_eq!(Compression::named(".lz"), None);
     }
 }

@@ -14,7 +14,7 @@ use std::process::Command;
 const TARGET: &str = "x86_64-unknown-linux-gnu";
 /// The directory for optimised builds. Their flags differ from those of the host's build, and each
 /// would discard the other's results.
-const OPTIMISED: &str = "node";
+const OPTIMISED_DIRECTORY: &str = "node";
 const PROFILE: &str = "image";
 /// Static and position-independent. Address randomisation costs 68 kB; it protects the children
 /// that parse untrusted input.
@@ -22,7 +22,7 @@ const FLAGS: &str = "-Ctarget-feature=+crt-static";
 /// Makes the crate getrandom use the system call. By default it looks for the call with `dlsym`,
 /// which fails in a static program, and then opens `/dev/urandom`, which confined processes may
 /// not.
-const RANDOM: &str = "--cfg=getrandom_backend=\"linux_getrandom\"";
+const GETRANDOM_FLAG: &str = "--cfg=getrandom_backend=\"linux_getrandom\"";
 
 /// Variable with the path of [`INIT`], set while a released `kodo` is compiled. If it is empty,
 /// `kodo` embeds no program. The others of [`NODE`] are taken from the same directory.
@@ -88,7 +88,7 @@ pub fn compile(workspace: &Path, programs: &[Program], effort: Effort, target: &
     match effort {
         Effort::Quick => command.arg(target).arg("--workspace"),
         Effort::Release => command
-            .arg(target.join(OPTIMISED))
+            .arg(target.join(OPTIMISED_DIRECTORY))
             .args(packages.iter().flat_map(|package| ["--package", package.package]))
             .args(["--profile", PROFILE, "--target", TARGET])
             .env_remove("RUSTFLAGS")
@@ -102,7 +102,7 @@ pub fn compile(workspace: &Path, programs: &[Program], effort: Effort, target: &
 pub fn compiled(program: &Program, effort: Effort, target: &Path) -> PathBuf {
     let directory = match effort {
         Effort::Quick => target.join("debug"),
-        Effort::Release => target.join(OPTIMISED).join(TARGET).join(PROFILE),
+        Effort::Release => target.join(OPTIMISED_DIRECTORY).join(TARGET).join(PROFILE),
     };
     directory.join(program.bin)
 }
@@ -128,7 +128,7 @@ impl Effort {
 fn flags(workspace: &Path) -> OsString {
     let home = std::env::var_os("CARGO_HOME").map(PathBuf::from);
     let home = home.or_else(|| Some(std::env::home_dir()?.join(".cargo")));
-    let mut flags = OsString::from(format!("{FLAGS}\x1f{RANDOM}"));
+    let mut flags = OsString::from(format!("{FLAGS}\x1f{GETRANDOM_FLAG}"));
     for (path, name) in [(home.as_deref(), "cargo"), (Some(workspace), "kodo")] {
         if let Some(path) = path {
             // This character separates flags, so paths may contain spaces.
@@ -146,7 +146,8 @@ pub fn cargo() -> Command {
     as_from_a_shell(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
 }
 
-/// A program that may run cargo.
+/// A command for a program that may run cargo, without the variables that cargo has set for this
+/// process.
 #[must_use]
 pub fn as_from_a_shell(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
@@ -154,8 +155,11 @@ pub fn as_from_a_shell(program: impl AsRef<OsStr>) -> Command {
     // of ring does). If they were kept, `cargo xtask` and `cargo test` would each recompile
     // everything after the other.
     for (name, _) in std::env::vars_os() {
-        let words = name.to_string_lossy();
-        if ["CARGO_MANIFEST_", "CARGO_PKG_", "OUT_DIR"].iter().any(|it| words.starts_with(it)) {
+        let text = name.to_string_lossy();
+        if ["CARGO_MANIFEST_", "CARGO_PKG_", "OUT_DIR"]
+            .iter()
+            .any(|prefix| text.starts_with(prefix))
+        {
             command.env_remove(&name);
         }
     }

@@ -23,7 +23,7 @@ pub fn statically() {
     if variable("CARGO_CFG_GETRANDOM_BACKEND").is_empty() {
         println!(
             "cargo::warning=to run this program on a node, add to RUSTFLAGS: {}",
-            crate::RANDOM
+            crate::GETRANDOM_FLAG
         );
     }
     // The linker finds these scripts before the host's shared libraries.
@@ -56,9 +56,9 @@ pub fn minimize_size(program: &str) {
     }
 }
 
-/// Of this host, whose static library the program is linked with.
+/// The glibc version of this host, whose static library the program is linked with.
 fn glibc_version() -> Option<(u32, u32)> {
-    let said = Command::new("getconf").arg("GNU_LIBC_VERSION").output().ok()?.stdout;
-    let mut numbers = str::from_utf8(&said).ok()?.strip_prefix("glibc ")?.trim().split('.');
+    let output = Command::new("getconf").arg("GNU_LIBC_VERSION").output().ok()?.stdout;
+    let mut numbers = str::from_utf8(&output).ok()?.strip_prefix("glibc ")?.trim().split('.');
     Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
 }

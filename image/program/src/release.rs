@@ -14,7 +14,7 @@ const SOURCES: [&str; 5] = ["Cargo.toml", "Cargo.lock", "image", "init", "netsta
 /// Directories in them that are not a part of the product.
 const IGNORED: [&str; 3] = ["samples", "target", "tests"];
 /// Bytes of the digest in the name.
-const DIGEST: usize = 6;
+const DIGEST_BYTES: usize = 6;
 /// Precedes the release's name in the node's program. A NUL follows the name.
 const MARK: &str = "kodo release ";
 
@@ -39,17 +39,19 @@ pub fn of_program(program: &[u8]) -> Option<&str> {
     texts.find_map(|text| str::from_utf8(text.strip_prefix(MARK.as_bytes())?).ok())
 }
 
+/// Computes the release's name from the sources in `workspace`.
 fn of_sources(workspace: &Path) -> io::Result<String> {
     let mut digest = Sha256::new();
     for source in SOURCES {
-        add(&mut digest, workspace, Path::new(source))?;
+        hash_path(&mut digest, workspace, Path::new(source))?;
     }
     let build: String =
-        digest.finalize()[..DIGEST].iter().map(|byte| format!("{byte:02x}")).collect();
+        digest.finalize()[..DIGEST_BYTES].iter().map(|byte| format!("{byte:02x}")).collect();
     Ok(format!("{}+{build}", env!("CARGO_PKG_VERSION")))
 }
 
-fn add(digest: &mut Sha256, workspace: &Path, path: &Path) -> io::Result<()> {
+/// Adds a file, or the files below a directory in the order of their names, to the digest.
+fn hash_path(digest: &mut Sha256, workspace: &Path, path: &Path) -> io::Result<()> {
     let whole = workspace.join(path);
     if !whole.is_dir() {
         let content = std::fs::read(whole)?;
@@ -62,9 +64,9 @@ fn add(digest: &mut Sha256, workspace: &Path, path: &Path) -> io::Result<()> {
     names.sort();
     for name in names {
         let text = name.to_string_lossy();
-        let of_an_editor = text.starts_with(['.', '#']) || text.ends_with('~');
-        if !of_an_editor && !IGNORED.contains(&&*text) {
-            add(digest, workspace, &path.join(name))?;
+        let is_editor_file = text.starts_with(['.', '#']) || text.ends_with('~');
+        if !is_editor_file && !IGNORED.contains(&&*text) {
+            hash_path(digest, workspace, &path.join(name))?;
         }
     }
     Ok(())

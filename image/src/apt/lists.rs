@@ -2,7 +2,7 @@
 //! host's settings for proxies and credentials, but not its sources, pins and hooks.
 
 use super::mirrors::{self, Mirrors};
-use super::{Package, Packages, client, run};
+use super::{Package, Packages, apt_command, run};
 use crate::cache::{Cache, make_directory, write};
 use crate::error::{Error, Result};
 use kodo_config::cluster::Suite;
@@ -13,9 +13,10 @@ use std::process::{Command, Output};
 use std::time::Duration;
 
 /// The file whose time is that of the last complete update.
-const UPDATED: &str = "updated";
+const UPDATE_STAMP: &str = "updated";
 const SETTINGS: &str = "apt.conf";
 
+/// The package lists that apt is asked about: the host's, or kodo's own for one suite.
 #[derive(Clone, Debug)]
 pub(super) enum Lists {
     Host,
@@ -33,7 +34,7 @@ impl Lists {
     /// Time since the last update of own lists. `None` if there was none.
     pub(super) fn age(&self) -> Option<Duration> {
         let Self::Own { directory, .. } = self else { return None };
-        let updated = std::fs::metadata(directory.join(UPDATED)).ok()?.modified().ok()?;
+        let updated = std::fs::metadata(directory.join(UPDATE_STAMP)).ok()?.modified().ok()?;
         // A time in the future says nothing about the age.
         Some(updated.elapsed().unwrap_or(Duration::MAX))
     }
@@ -51,7 +52,7 @@ impl Lists {
         let cleared = cleared.map(|hook| format!("#clear APT::{hook};\n")).concat();
         let settings = cleared + "#clear APT::Default-Release;\n#clear APT::Architectures;\n";
         write(&directory.join(SETTINGS), settings.as_bytes())?;
-        let mut update = self.client("apt-get");
+        let mut update = self.apt_command("apt-get");
         // By default apt exits with 0 if a mirror cannot be reached.
         update.args(["-qq", "-o", "APT::Update::Error-Mode=any", "update"]);
         let output = run(&mut update)?;
@@ -60,7 +61,7 @@ impl Lists {
                 .because(String::from_utf8_lossy(&output.stderr))
                 .next(mirrors::ADVICE));
         }
-        write(&directory.join(UPDATED), b"\n")
+        write(&directory.join(UPDATE_STAMP), b"\n")
     }
 
     /// Keeps other builds from changing own lists, until the result is dropped.
@@ -70,8 +71,9 @@ impl Lists {
         lock().map_err(|error| Error::file("lock", directory, &error))
     }
 
-    pub(super) fn client(&self, program: &str) -> Command {
-        let mut command = client(program);
+    /// A command for one of apt's programs that uses these lists.
+    pub(super) fn apt_command(&self, program: &str) -> Command {
+        let mut command = apt_command(program);
         let Self::Own { directory, .. } = self else { return command };
         command.arg("-c").arg(directory.join(SETTINGS));
         command.args(["-o", "APT::Architecture=amd64"]);
@@ -89,6 +91,7 @@ impl Lists {
         command
     }
 
+    /// Runs a command while no other build can change the lists.
     fn query(&self, command: &mut Command) -> Result<Output> {
         let _lock = self.lock()?;
         run(command)
@@ -96,7 +99,7 @@ impl Lists {
 
     /// The candidates for these names. Names that the lists lack are left out.
     pub(super) fn candidates(&self, names: &[&str]) -> Result<Packages> {
-        let output = self.query(&mut self.show(names))?;
+        let output = self.query(&mut self.show_command(names))?;
         let suite = match self {
             Self::Host => None,
             Self::Own { suite, .. } => Some(*suite),
@@ -106,8 +109,9 @@ impl Lists {
         Ok(packages.map(|package| (package.name.clone(), package)).collect())
     }
 
-    pub(super) fn show(&self, names: &[&str]) -> Command {
-        let mut command = self.client("apt-cache");
+    /// The command that prints the candidates for these names.
+    pub(super) fn show_command(&self, names: &[&str]) -> Command {
+        let mut command = self.apt_command("apt-cache");
         command.args(["show", "--no-all-versions"]).args(names);
         command
     }
@@ -115,7 +119,7 @@ impl Lists {
     /// These packages and all their dependencies, without recommended packages, as apt would
     /// install them on an empty machine.
     pub(super) fn with_dependencies(&self, names: &[String]) -> Result<Packages> {
-        let output = self.query(&mut self.install(names))?;
+        let output = self.query(&mut self.install_command(names))?;
         let refuse = |why: &str| {
             let is_named =
                 |name: &&str| why.split_whitespace().any(|word| word.trim_matches('\'') == *name);
@@ -126,7 +130,7 @@ impl Lists {
             }
             Error::new(format!("cannot find the packages {} in {self}", missing.join(", ")))
                 .because(why)
-                .for_want_of_lists()
+                .caused_by_stale_lists()
                 .next(
                     "correct `debian` or `whole_packages` in the cluster file or its recipe, or choose another `suite`",
                 )
@@ -135,7 +139,7 @@ impl Lists {
             return Err(refuse(&String::from_utf8_lossy(&output.stderr)));
         }
         let text = String::from_utf8_lossy(&output.stdout);
-        let wanted: BTreeMap<String, String> = text.lines().filter_map(chosen).collect();
+        let wanted: BTreeMap<String, String> = text.lines().filter_map(parse_uri_line).collect();
         let known: Vec<&str> = wanted.keys().map(String::as_str).collect();
         let mut packages = self.candidates(&known)?;
         packages.retain(|name, package| wanted.get(name) == Some(&package.version));
@@ -145,8 +149,9 @@ impl Lists {
         }
     }
 
-    pub(super) fn install(&self, names: &[String]) -> Command {
-        let mut command = self.client("apt-get");
+    /// The command that prints what an installation would download. It installs nothing.
+    pub(super) fn install_command(&self, names: &[String]) -> Command {
+        let mut command = self.apt_command("apt-get");
         command.args(["-qq", "install", "--print-uris", "--yes", "--no-install-recommends"]);
         command.args(names);
         command
@@ -163,7 +168,7 @@ impl std::fmt::Display for Lists {
 }
 
 /// Name and version from a line `'URI' NAME_VERSION_ARCHITECTURE.deb SIZE HASH`.
-pub(super) fn chosen(line: &str) -> Option<(String, String)> {
+pub(super) fn parse_uri_line(line: &str) -> Option<(String, String)> {
     let file = line.split_whitespace().nth(1)?.strip_suffix(".deb")?;
     let (name, rest) = file.split_once('_')?;
     let (version, _) = rest.rsplit_once('_')?;

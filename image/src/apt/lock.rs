@@ -17,7 +17,7 @@ pub struct Lock {
 
 /// A package of a lock file that Debian has replaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Outdated {
+pub struct OutdatedPackage {
     /// Its name.
     pub name: String,
     /// The version in the lock file.
@@ -42,18 +42,20 @@ impl Lock {
             return Err(refuse(&format!("it has schema {}, not {SCHEMA}", lock.schema)));
         }
         // Names and versions become arguments of apt and names of files in the cache.
-        let plain = |text: &str| {
+        let is_safe_name = |text: &str| {
             text.starts_with(|c: char| c.is_ascii_alphanumeric())
                 && text.chars().all(|c| c.is_ascii_alphanumeric() || "+-.:~".contains(c))
         };
-        let valid = |package: &&Package| {
+        let is_valid = |package: &&Package| {
             let stays_on_mirror =
-                package.suite.is_none() || package.filename.split(['/', '_']).all(plain);
-            [&package.name, &package.version, &package.sha256].into_iter().all(|text| plain(text))
+                package.suite.is_none() || package.filename.split(['/', '_']).all(is_safe_name);
+            [&package.name, &package.version, &package.sha256]
+                .into_iter()
+                .all(|text| is_safe_name(text))
                 && package.sha256.len() == 64
                 && stays_on_mirror
         };
-        match lock.packages.iter().find(|package| !valid(package)) {
+        match lock.packages.iter().find(|package| !is_valid(package)) {
             Some(package) => Err(refuse(&format!("the entry of {:?} is damaged", package.name))),
             None => Ok(lock),
         }
@@ -72,7 +74,7 @@ impl Lock {
     }
 
     /// The packages from one suite, or with `None` from the lists of a host.
-    pub(super) fn of(&self, suite: Option<Suite>) -> Packages {
+    pub(super) fn packages_of(&self, suite: Option<Suite>) -> Packages {
         let packages = self.packages.iter().filter(|package| package.suite == suite);
         packages.map(|package| (package.name.clone(), package.clone())).collect()
     }

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::{client, run};
+use super::{apt_command, run};
 use crate::error::{Error, Result};
 
 /// The variables that replace the host's mirrors.
-const MAIN: &str = "KODO_MIRROR";
-const SECURITY: &str = "KODO_SECURITY_MIRROR";
+const MAIN_VARIABLE: &str = "KODO_MIRROR";
+const SECURITY_VARIABLE: &str = "KODO_SECURITY_MIRROR";
 /// The keys that sign Debian's archive. The package `debian-archive-keyring` has them.
 const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
 /// Names by which a host's sources refer to Debian's releases.
@@ -27,12 +27,13 @@ impl Mirrors {
     /// The mirrors of this host. `None` if it has none of Debian.
     pub(super) fn of_host() -> Result<Option<Self>> {
         let set = |name| std::env::var(name).ok().filter(|uri| !uri.is_empty());
-        let mut main = set(MAIN);
-        let mut security = set(SECURITY);
+        let mut main = set(MAIN_VARIABLE);
+        let mut security = set(SECURITY_VARIABLE);
         // The origin is known only for sources whose lists the host has fetched.
         for filter in ["Origin: Debian", "--no-release-info"] {
             if main.is_none() {
-                let (found, its_security) = choose(&sources(filter)?, filter.starts_with("Origin"));
+                let (found, its_security) =
+                    choose_archives(&host_sources(filter)?, filter.starts_with("Origin"));
                 main = found;
                 security = security.or(its_security);
             }
@@ -70,20 +71,20 @@ pub(super) const ADVICE: &str = "check the network, and that the package debian-
 
 /// Whether the host's owner has enabled the component with non-free firmware.
 pub(super) fn host_has_firmware() -> bool {
-    sources("--no-release-info").is_ok_and(|text| text.contains(" non-free-firmware\n"))
+    host_sources("--no-release-info").is_ok_and(|text| text.contains(" non-free-firmware\n"))
 }
 
 /// The host's sources, one `URI RELEASE COMPONENT` a line.
-fn sources(filter: &str) -> Result<String> {
+fn host_sources(filter: &str) -> Result<String> {
     let format = ["indextargets", "--format", "$(REPO_URI) $(RELEASE) $(COMPONENT)"];
-    let output = run(client("apt-get").args(format).args([filter, "Identifier: Packages"]))?;
+    let output = run(apt_command("apt-get").args(format).args([filter, "Identifier: Packages"]))?;
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// The main and the security archive among these sources. Other vendors use the names of Debian's
 /// releases too. So without a known origin only a source with `-updates` counts, or the host's only
 /// archive, as after `debootstrap`.
-fn choose(sources: &str, are_debian: bool) -> (Option<String>, Option<String>) {
+fn choose_archives(sources: &str, are_debian: bool) -> (Option<String>, Option<String>) {
     let first = |suffix: &str| {
         sources.lines().find_map(|line| {
             let (uri, release) = line.strip_suffix(" main")?.rsplit_once(' ')?;
@@ -107,18 +108,18 @@ mod tests {
                        http://a.test/debian/ trixie main\n\
                        http://a.test/debian/ trixie-updates main\n\
                        http://b.test/ trixie-security main\n";
-        let (main, security) = choose(sources, false);
+        let (main, security) = choose_archives(sources, false);
         assert_eq!(main.as_deref(), Some("http://a.test/debian/"));
         assert_eq!(security.as_deref(), Some("http://b.test/"));
         let without_debian = sources.lines().take(2).collect::<Vec<_>>().join("\n");
-        assert_eq!(choose(&without_debian, false), (None, None));
+        assert_eq!(choose_archives(&without_debian, false), (None, None));
     }
 
     #[test]
     fn only_archive_of_a_host_is_its_mirror() {
         let sources = "http://a.test/ trixie main\nhttp://a.test/ trixie contrib\n";
-        assert_eq!(choose(sources, false), (Some("http://a.test/".to_owned()), None));
+        assert_eq!(choose_archives(sources, false), (Some("http://a.test/".to_owned()), None));
         let sources = format!("{sources}http://b.test/ trixie-security main\n");
-        assert_eq!(choose(&sources, false).0.as_deref(), Some("http://a.test/"));
+        assert_eq!(choose_archives(&sources, false).0.as_deref(), Some("http://a.test/"));
     }
 }

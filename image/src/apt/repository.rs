@@ -2,7 +2,7 @@
 
 use super::lists::Lists;
 use super::mirrors::{self, Mirrors};
-use super::{Lock, Outdated, Package, Packages, client, no_client, run};
+use super::{Lock, OutdatedPackage, Package, Packages, apt_command, cannot_run_apt, run};
 use crate::cache::Cache;
 use crate::deb;
 use crate::error::{Error, Result};
@@ -17,11 +17,11 @@ use std::time::Duration;
 
 const HOUR: u64 = 3600;
 /// Older lists are fetched again. Debian publishes security updates several times a day.
-const FRESH: Duration = Duration::from_secs(6 * HOUR);
+const MAX_LIST_AGE: Duration = Duration::from_secs(6 * HOUR);
 /// Downloads one file with apt's transports, proxies and credentials, and checks its hash.
-const HELPER: &str = "/usr/lib/apt/apt-helper";
+const APT_HELPER: &str = "/usr/lib/apt/apt-helper";
 /// Interval of the progress reports of a download.
-const REPORT: Duration = Duration::from_millis(50);
+const REPORT_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Debian's packages for one build.
 #[derive(Debug)]
@@ -78,9 +78,9 @@ impl Repository {
     /// overrides the build's suite.
     pub(crate) fn is_locked_without(&self, name: &str, suite: Option<Suite>) -> bool {
         let suites = [Some(suite.or(self.suite).unwrap_or_default()), None];
-        self.lock
-            .as_ref()
-            .is_some_and(|lock| suites.iter().all(|suite| !lock.of(*suite).contains_key(name)))
+        self.lock.as_ref().is_some_and(|lock| {
+            suites.iter().all(|suite| !lock.packages_of(*suite).contains_key(name))
+        })
     }
 
     /// Whether non-free firmware may be used without being asked for.
@@ -96,13 +96,14 @@ impl Repository {
         Ok(self.mirrors.get_or_init(|| found).as_ref())
     }
 
+    /// The package lists of a suite. Fetches them if they are missing or too old.
     fn lists(&self, suite: Suite, progress: &mut dyn Progress) -> Result<Lists> {
         if let Some(known) = self.lists.borrow().get(&suite) {
             return Ok(known.clone());
         }
         let mut lists = Lists::own(suite, &self.cache)?;
         let age = lists.age().filter(|_| !self.refresh);
-        if age.is_none_or(|age| age > FRESH) {
+        if age.is_none_or(|age| age > MAX_LIST_AGE) {
             match self.mirrors()? {
                 Some(mirrors) => {
                     progress.begin(&format!("fetch the package lists of {suite}"), None);
@@ -139,30 +140,38 @@ impl Repository {
         let Some(lock) = &self.lock else {
             return self.lists(suite, progress)?.candidates(names);
         };
-        let all = lock.of(None).into_iter().chain(lock.of(Some(suite)));
+        let all = lock.packages_of(None).into_iter().chain(lock.packages_of(Some(suite)));
         Ok(all.filter(|(name, _)| names.contains(&name.as_str())).collect())
     }
 
     /// The candidate for the first of these names that has one.
-    pub(crate) fn first(&self, names: &[&str], progress: &mut dyn Progress) -> Result<Package> {
+    pub(crate) fn first_candidate(
+        &self,
+        names: &[&str],
+        progress: &mut dyn Progress,
+    ) -> Result<Package> {
         let mut offers = self.candidates(names, progress)?;
         let found = names.iter().find_map(|name| offers.remove(*name));
-        found.ok_or_else(|| self.lacks(&names.join(" or ")))
+        found.ok_or_else(|| self.missing_package_error(&names.join(" or ")))
     }
 
-    /// Like [`Repository::first`], but takes the package from the newest suite. Falls back to the
-    /// build's own suite if the lock file or the mirrors do not offer it there.
-    pub(crate) fn newest(&self, names: &[&str], progress: &mut dyn Progress) -> Result<Package> {
+    /// Like [`Repository::first_candidate`], but takes the package from the newest suite. Falls
+    /// back to the build's own suite if the lock file or the mirrors do not offer it there.
+    pub(crate) fn newest_candidate(
+        &self,
+        names: &[&str],
+        progress: &mut dyn Progress,
+    ) -> Result<Package> {
         let offers = match &self.lock {
-            Some(lock) => Ok(lock.of(Some(Suite::NEWEST))),
+            Some(lock) => Ok(lock.packages_of(Some(Suite::NEWEST))),
             None => self.lists(Suite::NEWEST, progress).and_then(|lists| lists.candidates(names)),
         };
         let found = offers.ok().and_then(|mut all| names.iter().find_map(|name| all.remove(*name)));
-        found.map_or_else(|| self.first(names, progress), Ok)
+        found.map_or_else(|| self.first_candidate(names, progress), Ok)
     }
 
     /// The error for a package that is not offered.
-    pub(crate) fn lacks(&self, what: &str) -> Error {
+    pub(crate) fn missing_package_error(&self, what: &str) -> Error {
         let error = Error::new(format!("cannot find the package {what}"));
         let suite = self.suite.unwrap_or_default();
         match self.lock {
@@ -171,7 +180,7 @@ impl Repository {
                 .next("build once without --lock, and keep the new kodo.lock"),
             None => error
                 .because(format!("the lists of {suite} do not have it"))
-                .for_want_of_lists()
+                .caused_by_stale_lists()
                 .next(mirrors::ADVICE),
         }
     }
@@ -185,9 +194,10 @@ impl Repository {
     ) -> Result<Packages> {
         let suite = suite.or(self.suite).unwrap_or_default();
         if let Some(lock) = &self.lock {
-            let mut sets = [Some(suite), None].into_iter().map(|suite| lock.of(suite));
+            let mut sets = [Some(suite), None].into_iter().map(|suite| lock.packages_of(suite));
             let complete = sets.find(|set| names.iter().all(|name| set.contains_key(name)));
-            return complete.ok_or_else(|| self.lacks(&format!("set {}", names.join(", "))));
+            return complete
+                .ok_or_else(|| self.missing_package_error(&format!("set {}", names.join(", "))));
         }
         let found = self.lists(suite, progress)?.with_dependencies(names);
         if found.is_err()
@@ -208,18 +218,18 @@ impl Repository {
     }
 
     /// The packages that the build has used.
-    pub(crate) fn used(&self) -> Lock {
+    pub(crate) fn used_packages(&self) -> Lock {
         Lock::new(self.used.borrow().values().cloned().collect())
     }
 
-    /// The packages that [`Repository::files`] was used on: loaders, firmware, microcode.
+    /// The packages that [`Repository::extract_files`] was used on: loaders, firmware, microcode.
     pub(crate) fn extracted(&self) -> Vec<Source> {
         self.extracted.borrow().clone()
     }
 
     /// The files that `place` selects from a package, at the paths that it returns, in the cache
     /// under `kind`.
-    pub(crate) fn files(
+    pub(crate) fn extract_files(
         &self,
         package: &Package,
         kind: &str,
@@ -246,13 +256,13 @@ impl Repository {
         let mut attempts = Vec::new();
         if package.suite.is_some() {
             for uri in self.mirrors()?.ok_or_else(mirrors::missing)?.uris(&package.filename) {
-                let mut helper = client(HELPER);
+                let mut helper = apt_command(APT_HELPER);
                 helper.args(["-qq", "download-file", &uri]).arg(dir.join("package.deb"));
                 helper.arg(format!("SHA256:{}", package.sha256));
                 attempts.push(helper);
             }
         } else {
-            let mut get = client("apt-get");
+            let mut get = apt_command("apt-get");
             get.args(["-qq", "download", &format!("{}={}", package.name, package.version)]);
             attempts.push(get);
         }
@@ -273,25 +283,29 @@ impl Repository {
             (Some(_), _) => error.next(
                 "mirrors drop old versions: set KODO_MIRROR and KODO_SECURITY_MIRROR to a snapshot of the archives, or build without --lock",
             ),
-            (None, Some(_)) => error.for_want_of_lists().next(mirrors::ADVICE),
+            (None, Some(_)) => error.caused_by_stale_lists().next(mirrors::ADVICE),
             (None, None) => error.next("check the network, and run `apt-get update` as root"),
         })
     }
 
     /// Fetches the current lists, and returns the packages of `lock` that have been replaced.
-    pub fn outdated(self, lock: &Lock, progress: &mut dyn Progress) -> Result<Vec<Outdated>> {
+    pub fn outdated(
+        self,
+        lock: &Lock,
+        progress: &mut dyn Progress,
+    ) -> Result<Vec<OutdatedPackage>> {
         // With a suite, the lists of the host never stand in for it.
         let this = Self { suite: Some(Suite::default()), ..self.refreshed() };
         let mut outdated = Vec::new();
         for suite in lock.packages.iter().map(|package| package.suite).collect::<BTreeSet<_>>() {
-            let locked = lock.of(suite);
+            let locked = lock.packages_of(suite);
             let lists = suite.map_or(Ok(Lists::Host), |suite| this.lists(suite, progress))?;
             let mut offers =
                 lists.candidates(&locked.keys().map(String::as_str).collect::<Vec<_>>())?;
             for (name, package) in locked {
                 let newer = offers.remove(&name).map(|offer| offer.version);
                 if newer.as_ref().map_or(Ok(true), |newer| is_older(&package.version, newer))? {
-                    outdated.push(Outdated { name, locked: package.version, newer });
+                    outdated.push(OutdatedPackage { name, locked: package.version, newer });
                 }
             }
         }
@@ -317,11 +331,11 @@ fn watch_download(
     progress: &mut dyn Progress,
 ) -> Result<Result<PathBuf, String>> {
     let child = command.current_dir(dir).stdout(Stdio::null()).stderr(Stdio::piped()).spawn();
-    let mut child = child.map_err(|error| no_client(command, &error))?;
+    let mut child = child.map_err(|error| cannot_run_apt(command, &error))?;
     let lost = |error: std::io::Error| Error::new("cannot wait for the download").because(error);
     while child.try_wait().map_err(lost)?.is_none() {
         progress.advance(deb_in(dir).map_or(0, |(_, size)| size));
-        std::thread::sleep(REPORT);
+        std::thread::sleep(REPORT_INTERVAL);
     }
     let output = child.wait_with_output().map_err(lost)?;
     let file = deb_in(dir).filter(|_| output.status.success()).map(|(path, _)| path);

@@ -1,6 +1,6 @@
 //! The real apt against a mirror in a temporary directory.
 
-use super::lists::{Lists, chosen};
+use super::lists::{Lists, parse_uri_line};
 use super::mirrors::Mirrors;
 use super::*;
 use crate::cache::{Cache, make_directory, read, write};
@@ -10,6 +10,7 @@ use kodo_config::cluster::Suite;
 use sha2::{Digest, Sha256};
 use std::path::PathBuf;
 
+/// A Debian mirror in a temporary directory.
 struct Mirror(tempfile::TempDir);
 
 impl Mirror {
@@ -108,19 +109,22 @@ fn lock_keeps_the_versions_and_outdated_lists_the_security_update() {
     let mirror = Mirror::new();
     let first = mirror.trusted(Suite::Trixie, None);
     fetch(&first).unwrap();
-    write(&mirror.path("kodo.lock"), &serde_json::to_vec(&first.used()).unwrap()).unwrap();
+    write(&mirror.path("kodo.lock"), &serde_json::to_vec(&first.used_packages()).unwrap()).unwrap();
     let lock = Lock::read(&mirror.path("kodo.lock")).unwrap();
     let outdated = || mirror.trusted(Suite::Trixie, None).outdated(&lock, &mut Silent);
     assert_eq!(outdated().unwrap(), []);
 
     mirror.publish("trixie-security", &[("library", "13+u1")]);
-    let update =
-        Outdated { name: "library".into(), locked: "13".into(), newer: Some("13+u1".into()) };
+    let update = OutdatedPackage {
+        name: "library".into(),
+        locked: "13".into(),
+        newer: Some("13+u1".into()),
+    };
     assert_eq!(outdated().unwrap(), [update]);
     assert_eq!(fetch(&mirror.trusted(Suite::Trixie, None)).unwrap(), ["library 13+u1", "web 13"]);
     let locked = mirror.trusted(Suite::Trixie, Some(lock.clone()));
     assert_eq!(fetch(&locked).unwrap(), ["library 13", "web 13"]);
-    assert_eq!(locked.used(), lock);
+    assert_eq!(locked.used_packages(), lock);
 
     let error = fetch(&mirror.trusted(Suite::Bookworm, Some(lock.clone()))).unwrap_err();
     assert!(error.to_string().contains("without --lock"), "{error}");
@@ -141,12 +145,12 @@ fn lock_with_a_path_as_a_name_is_refused() {
 }
 
 #[test]
-fn reads_what_the_client_chose() {
+fn uri_line_gives_name_and_version() {
     let line =
         "'http://x/zlib1g_1%3a1.2.13_amd64.deb' zlib1g_1%3a1.2.13.dfsg-1_amd64.deb 86684 SHA256:ab";
     let want = ("zlib1g".to_owned(), "1:1.2.13.dfsg-1".to_owned());
-    assert_eq!(chosen(line), Some(want));
-    assert_eq!(chosen("Reading package lists..."), None);
+    assert_eq!(parse_uri_line(line), Some(want));
+    assert_eq!(parse_uri_line("Reading package lists..."), None);
 }
 
 /// A client with two packages in its lists. This host has already downloaded one, and has
@@ -187,16 +191,16 @@ fn what_this_host_has_changes_no_answer() {
     ] {
         std::fs::write(at(name), text).expect("a file");
     }
-    let said = |mut command: Command| {
+    let stdout_of = |mut command: Command| {
         let output = command.env("APT_CONFIG", at("settings")).output();
         let output = output.expect("Debian's package client");
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stdout).expect("text")
     };
     let both = ["library", "web"].map(|name| (name.to_owned(), "1".to_owned()));
-    let text = said(Lists::Host.install(&["web".to_owned()]));
-    assert_eq!(text.lines().filter_map(chosen).collect::<Vec<_>>(), both);
-    let text = said(Lists::Host.show(&["web"]));
+    let text = stdout_of(Lists::Host.install_command(&["web".to_owned()]));
+    assert_eq!(text.lines().filter_map(parse_uri_line).collect::<Vec<_>>(), both);
+    let text = stdout_of(Lists::Host.show_command(&["web"]));
     let offered = text
         .split("\n\n")
         .find_map(|paragraph| Package::parse(paragraph, None))

@@ -11,7 +11,7 @@ use crate::progress::Silent;
 const KEY: &[u8] = b"0011223344556677001122334455667700112233445566770011223344556677";
 
 /// A package with a dummy kernel and every module that the manifest names.
-fn package(dir: &Path) -> PathBuf {
+fn fake_kernel_package(dir: &Path) -> PathBuf {
     let mut files = vec![
         ("boot/vmlinuz-6.12.1".to_owned(), b"MZ".to_vec()),
         ("lib/modules/6.12.1/modules.builtin".to_owned(), Vec::new()),
@@ -67,7 +67,7 @@ fn request(dir: &Path, out: &str, nodes: &[&str]) -> Request {
     };
     Request {
         programs: Programs::Carried([b"elf", b"worker", b"second", b"third"]),
-        kernel: kernel::Source::Deb(package(dir)),
+        kernel: kernel::Source::Deb(fake_kernel_package(dir)),
         disk: None,
         lock: None,
         checks: true,
@@ -139,7 +139,7 @@ fn a_build_is_complete_repeatable_and_keeps_its_secrets() {
         assert!(!secret || mode == 0o600, "{} shows the key", name.display());
     }
     let boot = read(&one.boot).expect("boot.json");
-    let boot: Boot = serde_json::from_slice(&boot).expect("reads");
+    let boot: BootFile = serde_json::from_slice(&boot).expect("reads");
     assert_eq!(boot.nodes.keys().collect::<Vec<_>>(), ["node1", "node2"]);
     assert_eq!(boot.nodes["node1"].pvh, None, "that kernel has no PVH entry");
 
@@ -165,7 +165,7 @@ fn a_build_is_complete_repeatable_and_keeps_its_secrets() {
 }
 
 #[test]
-fn enrolled_machines_bring_their_keys() {
+fn keys_of_enrolled_machines_are_in_a_separate_archive() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let mut plan = request(dir.path(), "out", &["node1"]).plan;
     let has_key = |tree: &Tree| tree.entries().any(|(path, _)| path == "etc/kodo/key");
@@ -188,7 +188,7 @@ fn a_node_that_left_the_cluster_leaves_no_loader_behind() {
 
 /// The rules of SPDX 2.3 for a document, its packages and relations.
 #[test]
-fn the_bill_of_materials_is_whole() {
+fn bill_of_materials_is_valid_spdx() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let cache = Cache::at(dir.path().join("cache"));
     build(&request(dir.path(), "out", &["node1"]), &cache, &mut Silent).expect("builds");

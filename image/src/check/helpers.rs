@@ -11,9 +11,9 @@ use crate::plan::Plan;
 use crate::tools::DIRECTORY;
 
 /// The path of the tested file in the root.
-const FILE: &str = "/generated";
+const TESTED_FILE: &str = "/generated";
 /// With these words, nft passes on an answer of this host's kernel, which is not the nodes' kernel.
-const OF_THE_KERNEL: [&str; 2] = ["Could not process rule", "etlink"];
+const KERNEL_ERRORS: [&str; 2] = ["Could not process rule", "etlink"];
 
 /// Builds the root file system in which the image's nft and BIRD are tested.
 pub(super) fn root(tools: &Tree) -> Tree {
@@ -37,16 +37,16 @@ fn run_on_file(
     text: &str,
 ) -> Result<Option<String>, Failure> {
     let mut root = root.clone();
-    root.file(&FILE[1..], 0o644, text.into(), "kodo");
+    root.file(&TESTED_FILE[1..], 0o644, text.into(), "kodo");
     let launch = Launch {
         command: command[0].to_owned(),
-        arguments: command.into_iter().chain([FILE]).map(str::to_owned).collect(),
+        arguments: command.into_iter().chain([TESTED_FILE]).map(str::to_owned).collect(),
         environment: Vec::new(),
         directory: "/".into(),
         identity: None,
     };
     Command { launch: &launch, node, writable: &[], low_ports: false, network_admin: true }
-        .failure(&root)
+        .run_check(&root)
 }
 
 /// Tests each node's packet filter with `nft -c`.
@@ -73,20 +73,21 @@ pub(super) fn check_ruleset(plan: &Plan, root: &Tree, node: &str, ruleset: &Rule
             continue;
         };
         let mut errors = output.lines().filter(|line| line.contains("Error"));
-        let is_of_the_kernel = |line: &str| OF_THE_KERNEL.iter().any(|words| line.contains(words));
-        let Some(error) = errors.find(|line| !is_of_the_kernel(line)) else {
+        let is_kernel_error = |line: &str| KERNEL_ERRORS.iter().any(|words| line.contains(words));
+        let Some(error) = errors.find(|line| !is_kernel_error(line)) else {
             let answer = output.lines().next().unwrap_or_default();
             let answer = answer.rsplit("Error: ").next().unwrap_or(answer);
             untested = Some(format!("what needs nftables in this host's kernel: {answer}"));
             continue;
         };
-        let refused = places::mentioned(error).find_map(|(_, line)| text.lines().nth(line - 1));
+        let refused =
+            places::mentioned_lines(error).find_map(|(_, line)| text.lines().nth(line - 1));
         let cause = rules.iter().filter(|rule| {
             refused
                 .is_some_and(|line| line.starts_with(&rule.matches) && line.ends_with(&rule.action))
         });
         let line = cause.max_by_key(|rule| rule.matches.len()).map(|rule| rule.line as usize);
-        let place = places::in_cluster_file(plan, line);
+        let place = places::quote_cluster_file(plan, line);
         return Err(generator_fault(&format!("nft on {node}"), &output, &place));
     }
     Ok(untested)
@@ -103,7 +104,7 @@ pub(super) fn check_bgp(plan: &Plan, root: &Tree) -> Verdict {
             let text = bird::configuration(speaker, announced);
             let command = ["/usr/sbin/bird", "-p", "-c"];
             if let Some(output) = run_on_file(root, &node.name, command, &text)? {
-                let place = places::of_table(plan, "node", position);
+                let place = places::quote_table(plan, "node", position);
                 return Err(generator_fault(&format!("BIRD on {}", node.name), &output, &place));
             }
         }

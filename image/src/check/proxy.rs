@@ -24,20 +24,21 @@ pub(super) fn states(
     }
     let mut states = Vec::new();
     let mut state = LocalState::default();
-    let mut reach =
-        |words: String, state: &LocalState| states.push((words, root_in_state(root, state)));
+    let mut add_state = |description: String, state: &LocalState| {
+        states.push((description, root_in_state(root, state)));
+    };
     let ordering: Vec<_> = proxies.iter().filter(|proxy| !proxy.acme.is_empty()).collect();
     if !ordering.is_empty() {
         state.set_account(THUMBPRINT);
-        reach("before its first certificate".into(), &state);
+        add_state("before its first certificate".into(), &state);
     }
     for proxy in ordering {
         state.set_certificate(&proxy.name, &proxy.acme, &certificate(proxy)?);
-        reach(format!("with the certificate of {}", proxy.name), &state);
+        add_state(format!("with the certificate of {}", proxy.name), &state);
     }
     let servers = proxies.iter().flat_map(|proxy| &proxy.routes).flat_map(|route| &route.servers);
     servers.for_each(|server| state.drain(server.address.into()));
-    reach("with drained servers".into(), &state);
+    add_state("with drained servers".into(), &state);
     Ok(states)
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kodo_config::seccomp;
 use kodo_config::start::{FIRST_USER, Identity, Launch};
-use kodo_sys::isolated::{Content, Entry, Isolated, Outcome};
+use kodo_sys::isolated::{Content, Entry, IsolatedCommand, Outcome};
 use kodo_sys::process::Ended;
 use kodo_sys::seccomp::Filter;
 
@@ -14,7 +14,7 @@ use crate::archive::{self, Node, Tree};
 /// The same as for `kodo apply` on a node.
 const TIME_LIMIT: Duration = Duration::from_secs(30);
 /// Bytes of a check command's output that are kept.
-const OUTPUT: usize = 64 << 10;
+const OUTPUT_LIMIT: usize = 64 << 10;
 
 /// A command, and what it has on a node beside its root.
 #[derive(Clone, Copy, Debug)]
@@ -29,7 +29,7 @@ pub(crate) struct Command<'a> {
 impl Command<'_> {
     /// Runs the command until it exits, or kills it after this time.
     pub(super) fn run(&self, root: &Tree, time_limit: Duration) -> Result<Outcome, Failure> {
-        self.capture(root, time_limit, OUTPUT).map_err(Failure::Untested)
+        self.capture(root, time_limit, OUTPUT_LIMIT).map_err(Failure::Untested)
     }
 
     /// Like `run`, but keeps up to `output_limit` bytes of output. The error explains why this host
@@ -41,7 +41,8 @@ impl Command<'_> {
         output_limit: usize,
     ) -> Result<Outcome, String> {
         let identity = self.launch.identity.clone().unwrap_or(Identity::alone(FIRST_USER));
-        let entries = root.entries().filter_map(|(path, entry)| seen_by(&identity, path, entry));
+        let entries =
+            root.entries().filter_map(|(path, entry)| sandbox_entry(&identity, path, entry));
         let mut environment = self.launch.environment.clone();
         environment.push(format!("KODO_NODE={}", self.node));
         // The share of a small node.
@@ -53,7 +54,7 @@ impl Command<'_> {
         let directory =
             Some(&*self.launch.directory).filter(|path| root.is_directory(path)).unwrap_or("/");
         let run = |filter: Filter| {
-            Isolated {
+            IsolatedCommand {
                 entries: &entries.collect::<Vec<_>>(),
                 writable: self.writable,
                 command: &self.launch.arguments,
@@ -77,7 +78,7 @@ impl Command<'_> {
 
     /// Runs a check command. Returns its output if it fails, and `None` if it succeeds. A command
     /// that is killed or times out counts as untested.
-    pub(super) fn failure(&self, root: &Tree) -> Result<Option<String>, Failure> {
+    pub(super) fn run_check(&self, root: &Tree) -> Result<Option<String>, Failure> {
         let program = &self.launch.command;
         let outcome = self.run(root, TIME_LIMIT)?;
         match outcome.ended {
@@ -100,7 +101,11 @@ impl Command<'_> {
 
 /// Converts an entry of the root for the sandbox, where `user` owns everything. The owner's
 /// permission bits become those that `user` has on a node. `None` for FIFOs and devices.
-fn seen_by<'a>(user: &Identity, path: &'a str, entry: &'a archive::Entry) -> Option<Entry<'a>> {
+fn sandbox_entry<'a>(
+    user: &Identity,
+    path: &'a str,
+    entry: &'a archive::Entry,
+) -> Option<Entry<'a>> {
     let (owner, group) = entry.owner;
     let permissions = if owner == user.user {
         entry.mode >> 6
@@ -140,7 +145,7 @@ mod tests {
         };
         let writable = &["/run".to_owned()];
         Command { launch: &launch, node: "node7", writable, low_ports: false, network_admin: false }
-            .failure(&root)
+            .run_check(&root)
     }
 
     #[test]

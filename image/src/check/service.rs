@@ -12,7 +12,7 @@ use kodo_sys::process::Ended;
 use regex_lite::Regex;
 
 use super::sandbox::Command;
-use super::{Failure, SKIP, Verdict, generator_fault, places, proxy};
+use super::{Failure, SKIP_HINT, Verdict, generator_fault, places, proxy};
 use crate::archive::Tree;
 use crate::error::Error;
 use crate::plan::Plan;
@@ -27,13 +27,13 @@ const PROGRAMS: [(&str, &str); 4] = [
     ("/usr/sbin/unbound", "Unbound"),
 ];
 /// The most host names of one service. nginx reports one in each run.
-const HOST_NAMES: usize = 500;
+const MAX_HOST_NAMES: usize = 500;
 const DNS_PORT: u16 = 53;
 /// A service that runs for so long has started.
-const START: Duration = Duration::from_secs(1);
+const START_TIME: Duration = Duration::from_secs(1);
 /// Messages of a start that fails on a node too, from HAProxy, Apache and Unbound. Others may be
 /// due to this host's limits.
-const NEVER_STARTS: [&str; 9] = [
+const FATAL_START_ERRORS: [&str; 9] = [
     "Cannot chroot",
     "Cannot set uid",
     "Cannot set gid",
@@ -46,14 +46,14 @@ const NEVER_STARTS: [&str; 9] = [
 ];
 
 /// The name of the first of the known `PROGRAMS` that the root contains.
-fn program(root: &Built) -> Option<&'static str> {
+fn known_program(root: &Built) -> Option<&'static str> {
     let found = PROGRAMS.iter().find(|(path, _)| root.tree.content(path).is_some());
     found.map(|(_, name)| *name)
 }
 
 /// Whether there is something to test, or to report as untested.
 pub(super) fn has_configuration(service: &Service, root: &Built) -> bool {
-    service.has_check() || program(root).is_some()
+    service.has_check() || known_program(root).is_some()
 }
 
 /// Runs a service's check command for each node, and for each later state of its proxies. A known
@@ -75,7 +75,7 @@ pub(super) fn check(plan: &Plan, service: &Service, root: &Built) -> Verdict {
     let wanted = plan.roots.iter().find(|wanted| wanted.name == service.name);
     let volume = wanted.and_then(|wanted| wanted.volume.as_ref());
     let writable = &settings.writable.iter().chain(volume).cloned().collect::<Vec<_>>();
-    let subject = Subject { plan, service, root, volume };
+    let subject = TestedService { plan, service, root, volume };
     // Files may depend on the node's name. The other states do not.
     let nodes: Vec<_> = plan.source.runners().map(|node| node.name.as_str()).collect();
     let low_ports = service.has_low_port();
@@ -92,7 +92,7 @@ pub(super) fn check(plan: &Plan, service: &Service, root: &Built) -> Verdict {
         }
     }
     let mut untested = Vec::new();
-    if program(root).is_some() {
+    if known_program(root).is_some() {
         let tree = with_hosts(&root.tree, &names)?;
         untested.extend(subject.try_start(&Command { launch: &start, ..command }, &tree)?);
     }
@@ -104,7 +104,7 @@ pub(super) fn check(plan: &Plan, service: &Service, root: &Built) -> Verdict {
 }
 
 /// The service that is tested.
-struct Subject<'a> {
+struct TestedService<'a> {
     plan: &'a Plan,
     service: &'a Service,
     root: &'a Built,
@@ -112,17 +112,17 @@ struct Subject<'a> {
     volume: Option<&'a String>,
 }
 
-impl Subject<'_> {
+impl TestedService<'_> {
     /// Starts the service for a moment: check commands neither drop privileges nor open all files.
-    /// Passes if it keeps running. If it exits with an error that is not in [`NEVER_STARTS`], this
-    /// host may be the cause, so the start counts as untested.
+    /// Passes if it keeps running. If it exits with an error that is not in [`FATAL_START_ERRORS`],
+    /// this host may be the cause, so the start counts as untested.
     fn try_start(&self, command: &Command<'_>, tree: &Tree) -> Verdict {
-        let Outcome { ended: Some(ended), mut output } = command.run(tree, START)? else {
+        let Outcome { ended: Some(ended), mut output } = command.run(tree, START_TIME)? else {
             return Ok(None);
         };
         if ended == Ended::Code(0) {
             output += "\nIt has gone into the background, which a node takes for its end. For nginx, write `daemon off;`";
-        } else if !NEVER_STARTS.iter().any(|words| output.contains(words)) {
+        } else if !FATAL_START_ERRORS.iter().any(|words| output.contains(words)) {
             return Ok(Some(format!(
                 "its start, which fails on this host:\n{}",
                 places::indented(&output)
@@ -135,15 +135,15 @@ impl Subject<'_> {
     /// perhaps only on this host (`Untested`). `state` names the node and its state, for the
     /// message.
     fn classify_failure(&self, state: &str, tree: &Tree, output: &str) -> Failure {
-        let Subject { plan, service, root, volume } = *self;
+        let TestedService { plan, service, root, volume } = *self;
         let has_hook = service.kind.root().is_some_and(|root| !root.before_start.is_empty());
         let lacks_ipv6 = !Path::new("/proc/sys/net/ipv6").exists();
-        let why = match program(root) {
+        let why = match known_program(root) {
             _ if lacks_ipv6 && output.contains("Address family not supported") => {
                 "this host lacks IPv6"
             }
             _ if service.proxies_of.is_some() => {
-                let place = places::of_proxy(plan, service, tree, output);
+                let place = places::quote_proxy_table(plan, service, tree, output);
                 return generator_fault(&format!("HAProxy on {state}"), output, &place);
             }
             _ if volume.is_some_and(|mount| mentions(output, mount)) => {
@@ -188,14 +188,14 @@ fn run_with_names(
     let has_resolver = tree.content("etc/resolv.conf").is_some()
         || plan.source.services.iter().any(|service| service.ports().any(|port| port == DNS_PORT));
     loop {
-        let Some(output) = command.failure(&with_hosts(tree, names)?)? else { return Ok(None) };
+        let Some(output) = command.run_check(&with_hosts(tree, names)?)? else { return Ok(None) };
         let known = names.len();
-        names.extend(unresolved(&output).filter(|_| has_resolver));
+        names.extend(unresolved_names(&output).filter(|_| has_resolver));
         if names.len() == known {
             return Ok(Some(output));
         }
-        if names.len() > HOST_NAMES {
-            return Err(Failure::Untested(format!("it has more than {HOST_NAMES} host names")));
+        if names.len() > MAX_HOST_NAMES {
+            return Err(Failure::Untested(format!("it has more than {MAX_HOST_NAMES} host names")));
         }
     }
 }
@@ -219,7 +219,7 @@ fn with_hosts(tree: &Tree, names: &BTreeSet<String>) -> Result<Tree, Failure> {
 }
 
 /// The host names that nginx, HAProxy or Apache could not resolve.
-fn unresolved(output: &str) -> impl Iterator<Item = String> {
+fn unresolved_names(output: &str) -> impl Iterator<Item = String> {
     static MESSAGE: LazyLock<Regex> = LazyLock::new(|| {
         let before =
             r#"host not found in [^"]*"|resolve address '|invalid address: '|sockaddr for "#;
@@ -232,7 +232,7 @@ fn unresolved(output: &str) -> impl Iterator<Item = String> {
 
 /// The error for a configuration that `program` refuses, with a remedy chosen from its output.
 fn refusal(plan: &Plan, program: &str, tree: &Tree, output: &str) -> Failure {
-    let remedy = match unresolved(output).next() {
+    let remedy = match unresolved_names(output).next() {
         Some(name) => format!("write the address of {name}, or set `dns` in `[cluster]`"),
         None if output.contains("Permission denied") && output.contains("bind") => {
             "add the port to the service's `other_ports`".to_owned()
@@ -242,10 +242,10 @@ fn refusal(plan: &Plan, program: &str, tree: &Tree, output: &str) -> Failure {
         }
         None => "correct the file".to_owned(),
     };
-    let places = places::in_files(plan, tree, output);
+    let places = places::quote_service_files(plan, tree, output);
     Failure::Refused(
         Error::new(format!("{program} refuses its configuration"))
             .because(format!("\n{}{places}", places::indented(output)))
-            .next(format!("{remedy}. {SKIP}")),
+            .next(format!("{remedy}. {SKIP_HINT}")),
     )
 }

@@ -9,7 +9,8 @@ use crate::progress::Silent;
 use crate::{plan, tools};
 
 const GATEWAY: &str = include_str!("../../examples/gateway.toml");
-const RESOLVES: (&str, &str) =
+/// A text of the example, and its replacement that adds name and time servers.
+const ADD_DNS: (&str, &str) =
     ("[cluster]\n", "[cluster]\ndns = [\"10.0.0.1\"]\nntp = [\"10.0.0.1\"]\n");
 const SHOP: &str = r#"
 [[proxy]]
@@ -45,7 +46,12 @@ fn verdict(plan: &Plan, roots: &[root::Built]) -> Option<Result<Vec<String>, Str
 }
 
 /// The verdict on a recipe's service with this file of its own.
-fn kept(recipe: &str, path: &str, content: &str, dns: bool) -> Option<Result<Vec<String>, String>> {
+fn check_own_file(
+    recipe: &str,
+    path: &str,
+    content: &str,
+    dns: bool,
+) -> Option<Result<Vec<String>, String>> {
     let home = tempfile::tempdir().expect("a directory");
     let file = home.path().join("kept").join(path);
     make_directory(file.parent().expect("a parent")).expect("a directory");
@@ -54,7 +60,7 @@ fn kept(recipe: &str, path: &str, content: &str, dns: bool) -> Option<Result<Vec
         "[[service]]\nname = \"web\"\nrecipe = \"{recipe}\"\nfiles = \"kept\"\nfiles_at = \"/\"\n\
          writable = [\"/var/lib/nginx\"]\n[[group]]\nname = \"www\"\nmembers = [\"web\"]\n"
     );
-    let text = if dns { GATEWAY.replace(RESOLVES.0, RESOLVES.1) } else { GATEWAY.to_owned() };
+    let text = if dns { GATEWAY.replace(ADD_DNS.0, ADD_DNS.1) } else { GATEWAY.to_owned() };
     let plan = load(home.path(), text + &service);
     let root = root::build(&plan.roots[0], &repository(&plan), &mut Silent).expect("a root");
     verdict(&plan, &[root])
@@ -94,7 +100,7 @@ fn broken_file_is_refused_with_the_message_and_the_users_line() {
             "2: listen: 53",
         ),
     ] {
-        let Some(verdict) = kept(recipe, path, content, false) else { return };
+        let Some(verdict) = check_own_file(recipe, path, content, false) else { return };
         let refusal = verdict.expect_err(recipe);
         assert!(
             refusal.contains(message) && refusal.contains(&format!("/kept/{path}:{line}")),
@@ -130,7 +136,7 @@ fn file_that_passes_its_check_command_and_cannot_start_is_refused() {
             "no listening",
         ),
     ] {
-        let Some(verdict) = kept(recipe, path, &content, false) else { return };
+        let Some(verdict) = check_own_file(recipe, path, &content, false) else { return };
         let refusal = verdict.expect_err(message);
         assert!(refusal.contains(message), "{refusal}");
     }
@@ -139,9 +145,12 @@ fn file_that_passes_its_check_command_and_cannot_start_is_refused() {
 #[test]
 #[ignore = "needs apt and user namespaces"]
 fn interface_of_a_node_is_untested() {
-    let Some(verdict) =
-        kept("unbound", "etc/unbound/unbound.conf", "server:\n  interface: eth0\n", false)
-    else {
+    let Some(verdict) = check_own_file(
+        "unbound",
+        "etc/unbound/unbound.conf",
+        "server:\n  interface: eth0\n",
+        false,
+    ) else {
         return;
     };
     assert!(verdict.expect("accepted").concat().contains("the node's network interfaces"));
@@ -152,21 +161,21 @@ fn interface_of_a_node_is_untested() {
 fn host_names_are_untested_and_hide_no_later_error() {
     const PATH: &str = "etc/nginx/nginx.conf";
     let names = "listen 203.0.113.82:80;\nlocation /a { proxy_pass http://a.test; }\nlocation /b { proxy_pass http://b.test:81; }";
-    let Some(verdict) = kept("nginx", PATH, &nginx(names), true) else { return };
+    let Some(verdict) = check_own_file("nginx", PATH, &nginx(names), true) else { return };
     assert!(verdict.expect("accepted").concat().ends_with("resolve: a.test and b.test"));
-    let later = kept("nginx", PATH, &nginx(&format!("{names}\nnonsense;")), true);
+    let later = check_own_file("nginx", PATH, &nginx(&format!("{names}\nnonsense;")), true);
     assert!(later.expect("runs").expect_err("refused").contains("nginx.conf:9: nonsense;"));
-    let no_dns = kept("nginx", PATH, &nginx(names), false);
+    let no_dns = check_own_file("nginx", PATH, &nginx(names), false);
     assert!(no_dns.expect("runs").expect_err("refused").contains("set `dns`"));
     let servers = "global\n  maxconn 100\ndefaults\n  mode tcp\nlisten db\n  bind :80\n  server one ipv6@db.test:5432\n";
-    let haproxy = kept("haproxy", "etc/haproxy/haproxy.cfg", servers, true);
+    let haproxy = check_own_file("haproxy", "etc/haproxy/haproxy.cfg", servers, true);
     assert!(haproxy.expect("runs").expect("accepted").concat().ends_with("resolve: db.test"));
 }
 
 #[test]
 #[ignore = "needs apt and user namespaces"]
 fn generated_file_is_tested_in_each_state() {
-    let text = GATEWAY.replace(RESOLVES.0, RESOLVES.1) + SHOP;
+    let text = GATEWAY.replace(ADD_DNS.0, ADD_DNS.1) + SHOP;
     let line = text.lines().position(|line| line.contains("# the shop")).expect("its table") + 1;
     let plan = load(Path::new(""), text);
     let sound = root::build(&plan.roots[0], &repository(&plan), &mut Silent).expect("a root");

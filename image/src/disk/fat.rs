@@ -3,14 +3,14 @@
 //! Sectors have 4096 bytes, so that disks with either sector size can hold the volume. Names are
 //! short DOS names: eleven bytes, padded with spaces.
 
-use super::fixed;
+use super::derived_bytes;
 use crate::error::{Error, Result};
 
 const SECTOR: u64 = 4096;
 /// Entries of the root directory, which fills one sector.
 const ROOT_ENTRIES: u16 = 128;
 /// From this number of clusters on, cluster numbers have 16 bits instead of 12.
-const SIXTEEN: u64 = 4085;
+const MIN_FAT16_CLUSTERS: u64 = 4085;
 const MOST_CLUSTERS: u64 = 65_524;
 /// Most sectors in a cluster; firmware does not read larger clusters.
 const MOST_SECTORS: u64 = 8;
@@ -31,7 +31,7 @@ pub(super) struct Volume {
 }
 
 /// The next free cluster, and the allocation table so far.
-struct Clusters {
+struct ClusterAllocator {
     size: usize,
     next: Vec<u16>,
     data: Vec<u8>,
@@ -43,25 +43,25 @@ impl Volume {
         let sectors = size / SECTOR;
         let name = label.bytes().chain(std::iter::repeat(b' '));
         let name: Vec<u8> = name.take(11).collect();
-        let mut per = 1;
-        while sectors / per > MOST_CLUSTERS && per < MOST_SECTORS {
-            per *= 2;
+        let mut sectors_per_cluster = 1;
+        while sectors / sectors_per_cluster > MOST_CLUSTERS && sectors_per_cluster < MOST_SECTORS {
+            sectors_per_cluster *= 2;
         }
         // The table has room for all sectors, so it is slightly too large.
-        let table = (sectors / per + 2) * 2;
+        let table = (sectors / sectors_per_cluster + 2) * 2;
         let table = table.div_ceil(SECTOR);
-        let count = (sectors - 2 - 2 * table) / per;
-        let mut clusters = Clusters {
-            size: usize::try_from(per * SECTOR).unwrap_or(usize::MAX),
+        let count = (sectors - 2 - 2 * table) / sectors_per_cluster;
+        let mut clusters = ClusterAllocator {
+            size: usize::try_from(sectors_per_cluster * SECTOR).unwrap_or(usize::MAX),
             // The first two entries do not stand for clusters.
             next: vec![0xfff8, 0xffff],
             data: Vec::new(),
         };
-        let mut root = entry(&name, LABEL, 0, 0).to_vec();
+        let mut root = directory_entry(&name, LABEL, 0, 0).to_vec();
         root.extend(clusters.place(entries, 0));
         let used = clusters.next.len() as u64 - 2;
         if used > count || count > MOST_CLUSTERS {
-            let size = crate::report::size(used * per * SECTOR);
+            let size = crate::report::size(used * sectors_per_cluster * SECTOR);
             return Err(Error::new("the image does not fit into a slot of kodo.img")
                 .because(format!("{size} is more than its file system can hold"))
                 .next("make the services' files or root file systems smaller"));
@@ -69,19 +69,19 @@ impl Volume {
         let table_bytes = usize::try_from(table * SECTOR).unwrap_or(usize::MAX);
         let next = clusters.next.iter();
         let (mut list, kind) = match count {
-            0..SIXTEEN => (twelve(&clusters.next), b"FAT12   "),
+            0..MIN_FAT16_CLUSTERS => (fat12_table(&clusters.next), b"FAT12   "),
             _ => (next.flat_map(|next| next.to_le_bytes()).collect(), b"FAT16   "),
         };
         list.resize(table_bytes, 0);
         root.resize(usize::from(ROOT_ENTRIES) * 32, 0);
-        let names = [&fixed::<4>(label)[..], &name, kind].concat();
-        let header = header(sectors, per, table, &names);
+        let names = [&derived_bytes::<4>(label)[..], &name, kind].concat();
+        let header = boot_sector(sectors, sectors_per_cluster, table, &names);
         Ok(Self { bytes: [&header[..], &list, &list, &root, &clusters.data].concat() })
     }
 }
 
 /// The first sector. `names` are the volume's number, its label and its FAT type.
-fn header(sectors: u64, per_cluster: u64, table: u64, names: &[u8]) -> Vec<u8> {
+fn boot_sector(sectors: u64, per_cluster: u64, table: u64, names: &[u8]) -> Vec<u8> {
     let small = u16::try_from(sectors).unwrap_or(0);
     let large = if small == 0 { sectors } else { 0 };
     let low = |number: u64, bytes: usize| number.to_le_bytes()[..bytes].to_vec();
@@ -110,7 +110,7 @@ fn header(sectors: u64, per_cluster: u64, table: u64, names: &[u8]) -> Vec<u8> {
     sector
 }
 
-impl Clusters {
+impl ClusterAllocator {
     /// Stores files and directories. Returns their directory entries; the directory itself is in
     /// cluster `own` (0 for the root).
     fn place(&mut self, entries: &[Entry<'_>], own: u16) -> Vec<u8> {
@@ -119,16 +119,16 @@ impl Clusters {
             match one {
                 Entry::File(name, content) => {
                     let first = self.store(content);
-                    lines.extend(entry(name, 0, first, content.len()));
+                    lines.extend(directory_entry(name, 0, first, content.len()));
                 }
                 Entry::Directory(name, entries) => {
                     let first = self.store(&[0]);
-                    let mut inside = entry(b".          ", DIRECTORY, first, 0).to_vec();
-                    inside.extend(entry(b"..         ", DIRECTORY, own, 0));
+                    let mut inside = directory_entry(b".          ", DIRECTORY, first, 0).to_vec();
+                    inside.extend(directory_entry(b"..         ", DIRECTORY, own, 0));
                     inside.extend(self.place(entries, first));
                     let at = usize::from(first - 2) * self.size;
                     self.data[at..at + inside.len()].copy_from_slice(&inside);
-                    lines.extend(entry(name, DIRECTORY, first, 0));
+                    lines.extend(directory_entry(name, DIRECTORY, first, 0));
                 }
             }
         }
@@ -153,10 +153,11 @@ impl Clusters {
 }
 
 /// A directory entry.
-fn entry(name: &[u8], attributes: u8, first: u16, size: usize) -> [u8; 32] {
+fn directory_entry(name: &[u8], attributes: u8, first: u16, size: usize) -> [u8; 32] {
     let mut line = [0; 32];
     line[..11].copy_from_slice(name);
     line[11] = attributes;
+    // The dates of creation, last access and last write.
     for at in [16, 18, 24] {
         line[at..at + 2].copy_from_slice(&DATE);
     }
@@ -167,7 +168,7 @@ fn entry(name: &[u8], attributes: u8, first: u16, size: usize) -> [u8; 32] {
 }
 
 /// The table with 12-bit numbers, two in three bytes.
-fn twelve(next: &[u16]) -> Vec<u8> {
+fn fat12_table(next: &[u16]) -> Vec<u8> {
     let pair = |pair: &[u16]| {
         let second = pair.get(1).copied().unwrap_or(0);
         let [low, high] = [pair[0], second].map(|one| u32::from(one) & 0xfff);

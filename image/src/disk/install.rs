@@ -5,7 +5,7 @@ use crate::error::{Error, Result};
 use crate::plan::Plan;
 use crate::progress::{Progress, Total};
 use crate::report::size;
-use kodo_partitions::install::{Kept, Tables};
+use kodo_partitions::install::{InstallTables, KeptPartitions};
 use kodo_partitions::{ALIGNMENT, Geometry, Partition, Table};
 use std::fs::File;
 use std::io::{self, Seek, SeekFrom};
@@ -13,7 +13,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 /// Size of a write. Each is synced, so the progress bar shows the data that is really on the disk.
-const PART: u64 = 4 * MIB;
+const CHUNK_SIZE: u64 = 4 * MIB;
 
 /// A disk that is to get `kodo.img`.
 #[derive(Debug)]
@@ -21,15 +21,15 @@ pub struct Target {
     disk: File,
     path: PathBuf,
     geometry: Geometry,
-    kept: Kept,
+    kept: KeptPartitions,
 }
 
 impl Target {
     /// Takes a disk that is open for reading and writing. Nothing on it will be kept.
     pub fn new(mut disk: File, path: &Path, sector: u64) -> Result<Self> {
-        let unread = |error| Error::file("read", path, &error);
-        let geometry = Geometry { size: disk.seek(SeekFrom::End(0)).map_err(unread)?, sector };
-        let kept = Kept::nothing(geometry).map_err(unread)?;
+        let read_error = |error| Error::file("read", path, &error);
+        let geometry = Geometry { size: disk.seek(SeekFrom::End(0)).map_err(read_error)?, sector };
+        let kept = KeptPartitions::nothing(geometry).map_err(read_error)?;
         Ok(Self { disk, path: path.to_owned(), geometry, kept })
     }
 
@@ -43,6 +43,7 @@ impl Target {
         self.keep(&data, &plan.state_partitions().into_iter().collect::<Vec<_>>())
     }
 
+    /// Reads the disk's table, and chooses the partitions to keep by these names.
     fn keep(&mut self, data: &[&str], states: &[&str]) -> Result<()> {
         let table = Table::read(self.geometry, |at, length| read_at(&self.disk, at, length));
         let table = table.map_err(|error| {
@@ -50,7 +51,7 @@ impl Target {
                 .next("repair it with gdisk; if the disk holds nothing of value, add --erase")
         })?;
         if let Some(table) = table {
-            self.kept = Kept::of(table, data, states);
+            self.kept = KeptPartitions::of(table, data, states);
         }
         Ok(())
     }
@@ -70,13 +71,14 @@ impl Target {
 
     /// Writes the image. An interruption loses no kept partition.
     pub fn install(self, image: &Path, progress: &mut dyn Progress) -> Result<()> {
-        let unread = |error: io::Error| Error::file("read", image, &error);
-        let source = File::open(image).map_err(unread)?;
-        let geometry = Geometry { size: source.metadata().map_err(unread)?.len(), ..self.geometry };
+        let read_error = |error: io::Error| Error::file("read", image, &error);
+        let source = File::open(image).map_err(read_error)?;
+        let geometry =
+            Geometry { size: source.metadata().map_err(read_error)?.len(), ..self.geometry };
         let own = Table::read(geometry, |at, length| read_at(&source, at, length));
         let own =
-            own.and_then(|own| own.ok_or(io::ErrorKind::InvalidData.into())).map_err(unread)?;
-        let Some(tables) = self.kept.with_image(&own).map_err(unread)? else {
+            own.and_then(|own| own.ok_or(io::ErrorKind::InvalidData.into())).map_err(read_error)?;
+        let Some(tables) = self.kept.with_image(&own).map_err(read_error)? else {
             return Err(Error::new(format!("kodo.img does not fit on {}", self.path.display()))
                 .next("use another disk; --erase makes room by destroying every partition"));
         };
@@ -91,18 +93,23 @@ impl Target {
         Ok(())
     }
 
-    /// Most of the image is zeros, and reading is faster than writing, so only the parts that
-    /// differ are written.
-    fn copy(&self, source: &File, tables: &Tables, progress: &mut dyn Progress) -> io::Result<()> {
+    /// Writes the image and its tables to the disk. Most of the image is zeros, and reading is
+    /// faster than writing, so only the parts that differ are written.
+    fn copy(
+        &self,
+        source: &File,
+        tables: &InstallTables,
+        progress: &mut dyn Progress,
+    ) -> io::Result<()> {
         let write_at = |at, bytes: &[u8]| {
             self.disk.write_all_at(bytes, at)?;
             self.disk.sync_data()
         };
         tables.interim.write(write_at)?;
-        write_at(Tables::START, &zeros(ALIGNMENT - Tables::START)?)?;
+        write_at(InstallTables::START, &zeros(ALIGNMENT - InstallTables::START)?)?;
         let mut at = ALIGNMENT;
         while at < tables.length {
-            let length = PART.min(tables.length - at);
+            let length = CHUNK_SIZE.min(tables.length - at);
             let part = read_at(source, at, length)?;
             if read_at(&self.disk, at, length).ok().as_ref() != Some(&part) {
                 write_at(at, &part)?;

@@ -10,22 +10,23 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// A package by its names in order of preference, and the file or directory that is taken from it.
-type Part = (&'static [&'static str], &'static str);
+type PackagedFile = (&'static [&'static str], &'static str);
 
-const GRUB_BIOS: Part = (&["grub-pc-bin"], "usr/lib/grub/i386-pc/");
-const GRUB_UEFI: Part =
+const GRUB_BIOS: PackagedFile = (&["grub-pc-bin"], "usr/lib/grub/i386-pc/");
+const GRUB_UEFI: PackagedFile =
     (&["grub-efi-amd64-unsigned", "grub-efi-amd64-bin"], "usr/lib/grub/x86_64-efi/monolithic/grub");
-const SHIM: Part = (&["shim-unsigned"], "usr/lib/shim/shimx64.efi");
-const STUB: Part = (&["systemd-boot-efi"], "usr/lib/systemd/boot/efi/linuxx64.efi.stub");
+const SHIM: PackagedFile = (&["shim-unsigned"], "usr/lib/shim/shimx64.efi");
+const STUB: PackagedFile = (&["systemd-boot-efi"], "usr/lib/systemd/boot/efi/linuxx64.efi.stub");
 /// The GRUB modules that `grub.cfg` uses.
-const MODULES: &str = "biosdisk part_gpt fat normal configfile echo linux loadenv loopback reboot \
+const DISK_MODULES: &str = "biosdisk part_gpt fat normal configfile echo linux loadenv loopback reboot \
                        regexp serial sleep terminal test";
 /// A second place where GRUB for UEFI looks for its configuration.
 const PREFIX: &str = "(,gpt2)/EFI/debian";
 
 /// GRUB modules for network boot.
-const NETWORK: &str = "pxe tftp linux reboot";
+const NETWORK_MODULES: &str = "pxe tftp linux reboot";
 
+/// The binaries of the boot loaders.
 pub(super) struct Loaders {
     pub(super) boot: Vec<u8>,
     pub(super) core: Vec<u8>,
@@ -47,9 +48,9 @@ impl Loaders {
             // Any newer shim that a machine has ever booted revokes older loaders there (SBAT).
             let is_revocable = [GRUB_UEFI, SHIM].contains(&part);
             let package = if is_revocable {
-                repository.newest(names, progress)?
+                repository.newest_candidate(names, progress)?
             } else {
-                repository.first(names, progress)?
+                repository.first_candidate(names, progress)?
             };
             if is_revocable && package.suite != Some(Suite::NEWEST) {
                 progress.note(&format!(
@@ -62,12 +63,19 @@ impl Loaders {
                 let name = path.file_name().map(PathBuf::from);
                 name.filter(|_| path.to_string_lossy().starts_with(wanted))
             };
-            roots.push(repository.files(&package, "loaders-2", progress, place)?);
+            roots.push(repository.extract_files(&package, "loaders-2", progress, place)?);
         }
         let file = |n: usize, name: &str| read(&roots[n].join(name));
         Ok(Self {
             boot: file(0, "boot.img")?,
-            core: grub(&roots[0], "i386-pc-eltorito", PREFIX, MODULES, None, repository.cache())?,
+            core: make_grub_image(
+                &roots[0],
+                "i386-pc-eltorito",
+                PREFIX,
+                DISK_MODULES,
+                None,
+                repository.cache(),
+            )?,
             grub: file(1, "grubx64.efi")?,
             net: file(1, "grubnetx64.efi")?,
             shim: file(2, "shimx64.efi")?,
@@ -81,7 +89,7 @@ impl Loaders {
     pub(super) fn network(&self, append: &str, cache: &Cache) -> Result<Vec<u8>> {
         // `$prefix` is the directory that GRUB was fetched from: one of two slots.
         let first = script("$prefix", append);
-        grub(&self.parts, "i386-pc-pxe", "(pxe)", NETWORK, Some(&first), cache)
+        make_grub_image(&self.parts, "i386-pc-pxe", "(pxe)", NETWORK_MODULES, Some(&first), cache)
     }
 }
 
@@ -97,7 +105,7 @@ pub(super) fn ipxe_script(append: &str) -> String {
 }
 
 /// Assembles GRUB for BIOS with these modules and this first script.
-fn grub(
+fn make_grub_image(
     parts: &Path,
     format: &str,
     prefix: &str,

@@ -24,9 +24,9 @@ impl Keys {
         let plain = file("cer");
         if !key.exists() && !certificate.exists() {
             make_directory(directory)?;
-            let words = "req -x509 -newkey rsa:2048 -noenc -sha256 -days 7300 -subj /CN=kodo";
+            let arguments = "req -x509 -newkey rsa:2048 -noenc -sha256 -days 7300 -subj /CN=kodo";
             let files = [("-keyout", &key), ("-out", &certificate)];
-            run("openssl", words, &files)?;
+            run("openssl", arguments, &files)?;
         }
         let files = [("-in", &certificate), ("-out", &plain)];
         run("openssl", "x509 -outform DER", &files)?;
@@ -47,10 +47,10 @@ impl Keys {
 }
 
 /// Runs a program with these words, and with files as values of options.
-fn run(program: &str, words: &str, files: &[(&str, &PathBuf)]) -> Result<()> {
+fn run(program: &str, arguments: &str, files: &[(&str, &PathBuf)]) -> Result<()> {
     let failed = |why: String| Error::new(format!("{program} failed")).because(why);
     let mut command = Command::new(program);
-    command.args(words.split_whitespace());
+    command.args(arguments.split_whitespace());
     for (option, file) in files {
         command.arg(option).arg(file);
     }

@@ -2,7 +2,7 @@
 //! sectors of 512 bytes, one for 4096. Firmware reads the second sector of the disk, so each kind
 //! finds its own table.
 
-use super::{MIB, fixed};
+use super::{MIB, derived_bytes};
 use gptman::{GPT, GPTHeader, GPTPartitionEntry};
 use kodo_partitions::{ENTRIES, LINUX_DATA, LIST, guid};
 use std::fs::File;
@@ -10,9 +10,9 @@ use std::io::{Seek, SeekFrom, Write};
 
 /// Distance of the partition list for small sectors from both ends of the disk. It leaves room for
 /// the other table and the CD's volume.
-const SMALL_LIST: u64 = 64 << 10;
+const SMALL_SECTOR_LIST_OFFSET: u64 = 64 << 10;
 /// Space for the backup tables at the end of the image.
-const BACKUP: u64 = 2 * SMALL_LIST;
+const BACKUP_SIZE: u64 = 2 * SMALL_SECTOR_LIST_OFFSET;
 
 /// Partition type.
 #[derive(Clone, Copy)]
@@ -53,13 +53,13 @@ impl Partition {
 /// partition that is added on a larger disk starts behind the image, and does not contain them.
 pub(super) fn place(parts: &mut [Partition], from: u64) -> u64 {
     if let Some(last) = parts.last_mut() {
-        last.size += MIB - BACKUP;
+        last.size += MIB - BACKUP_SIZE;
     }
     let end = parts.iter_mut().fold(from, |at, part| {
         part.start = at;
         at + part.size
     });
-    end + BACKUP
+    end + BACKUP_SIZE
 }
 
 /// Writes both tables with their backups, and the protective MBR. `end` is the file's size. The
@@ -70,16 +70,17 @@ pub(super) fn write(
     parts: &[Partition],
     image: &str,
 ) -> Result<(), gptman::Error> {
-    let guid = |what: &str| guid(fixed(&format!("{image} {what}")));
+    let guid = |what: &str| guid(derived_bytes(&format!("{image} {what}")));
     GPT::write_protective_mbr_into(file, 512)?;
     // Some BIOSes boot a disk only if an MBR entry is active, and UEFI ignores the disk if that is
     // the first entry. So the second entry is active, though it is empty.
     file.seek(SeekFrom::Start(446 + 16))?;
     file.write_all(&[0x80])?;
     let after = |list: u64| list + LIST;
-    for (sector, list, copy) in
-        [(512, SMALL_LIST, end - SMALL_LIST), (4096, 8192, end - 4096 - LIST)]
-    {
+    for (sector, list, copy) in [
+        (512, SMALL_SECTOR_LIST_OFFSET, end - SMALL_SECTOR_LIST_OFFSET),
+        (4096, 8192, end - 4096 - LIST),
+    ] {
         let entry = |part: &Partition| GPTPartitionEntry {
             partition_type_guid: part.kind.guid(),
             unique_partition_guid: guid(&part.name),
@@ -92,8 +93,8 @@ pub(super) fn write(
         entries.resize(ENTRIES as usize, GPTPartitionEntry::empty());
         let last = end / sector - 1;
         let mut header = GPTHeader::new_from(file, sector, guid("disk"))?;
-        header.first_usable_lba = after(SMALL_LIST) / sector;
-        header.last_usable_lba = (end - BACKUP) / sector - 1;
+        header.first_usable_lba = after(SMALL_SECTOR_LIST_OFFSET) / sector;
+        header.last_usable_lba = (end - BACKUP_SIZE) / sector - 1;
         for (own, other, list) in [(1, last, list), (last, 1, copy)] {
             header.primary_lba = own;
             header.backup_lba = other;

@@ -43,13 +43,16 @@ pub(super) struct Uki {
 
 impl Uki {
     /// GRUB's commands to boot it under BIOS.
-    pub(super) fn bios(&self, append: &str) -> String {
-        let [kernel, kernels] = self.kernel;
-        let [initrd, initrds] = self.initrd;
-        format!("linux (uki){kernel}+{kernels} {append}\ninitrd (uki){initrd}+{initrds}\n")
+    pub(super) fn bios_commands(&self, append: &str) -> String {
+        let [kernel, kernel_sectors] = self.kernel;
+        let [initrd, initrd_sectors] = self.initrd;
+        format!(
+            "linux (uki){kernel}+{kernel_sectors} {append}\ninitrd (uki){initrd}+{initrd_sectors}\n"
+        )
     }
 }
 
+/// Builds the program: appends the sections to a copy of the stub, and updates its headers.
 pub(super) fn join(stub: &[u8], append: &str, kernel: &[u8], initrd: &[u8]) -> Result<Uki> {
     let damaged = |why: &str| Error::new("cannot use systemd's stub").because(why.to_owned());
     let mut bytes = stub.to_vec();
@@ -84,10 +87,10 @@ pub(super) fn join(stub: &[u8], append: &str, kernel: &[u8], initrd: &[u8]) -> R
         let length = content.len().next_multiple_of(SECTOR);
         let section = ImageSectionHeader {
             name,
-            virtual_size: number(content.len())?,
-            virtual_address: number(address)?,
-            size_of_raw_data: number(length)?,
-            pointer_to_raw_data: number(start)?,
+            virtual_size: pe_field(content.len())?,
+            virtual_address: pe_field(address)?,
+            size_of_raw_data: pe_field(length)?,
+            pointer_to_raw_data: pe_field(start)?,
             pointer_to_relocations: U32::default(),
             pointer_to_linenumbers: U32::default(),
             number_of_relocations: U16::default(),
@@ -104,7 +107,7 @@ pub(super) fn join(stub: &[u8], append: &str, kernel: &[u8], initrd: &[u8]) -> R
         bytes.resize(start + length, 0);
         address += content.len();
         count += 1;
-        headers.optional_header.size_of_image = number(address.next_multiple_of(PAGE))?;
+        headers.optional_header.size_of_image = pe_field(address.next_multiple_of(PAGE))?;
         places.push([start / SECTOR, length / SECTOR]);
     }
     let sections = u16::try_from(count).unwrap_or(u16::MAX);
@@ -118,14 +121,14 @@ pub(super) fn join(stub: &[u8], append: &str, kernel: &[u8], initrd: &[u8]) -> R
 /// code, which ends with a jump to the old entry point.
 fn entry_section(address: usize, entry_point: &mut U32<LE>) -> Result<Vec<u8>> {
     let mut section = [&LOADED_IMAGE[..], &DROP_OPTIONS.concat()].concat();
-    let end = number(address + section.len() + size_of::<u32>())?;
+    let end = pe_field(address + section.len() + size_of::<u32>())?;
     section.extend(entry_point.get(LE).wrapping_sub(end.get(LE)).to_le_bytes());
-    *entry_point = number(address + LOADED_IMAGE.len())?;
+    *entry_point = pe_field(address + LOADED_IMAGE.len())?;
     Ok(section)
 }
 
 /// Converts a size or an address to a 32-bit field of a PE header.
-fn number(value: usize) -> Result<U32<LE>> {
+fn pe_field(value: usize) -> Result<U32<LE>> {
     let too_large =
         |_| Error::new("the image is too large for UEFI").because("it has more than 4 GB");
     Ok(U32::new(LE, u32::try_from(value).map_err(too_large)?))

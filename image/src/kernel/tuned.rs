@@ -2,15 +2,15 @@
 //! `image/tuned.config`. It is for labs and for small images. It is not signed, and must be
 //! recompiled after each security update.
 
-use super::{finish, key};
+use super::{add_derived_files, cache_key};
 use crate::apt::{Package, Repository};
 use crate::cache::{make_directory, read, write};
 use crate::deb;
 use crate::error::{Error, Result};
 use crate::hex::hex;
 use crate::progress::{Progress, Total};
-use crate::watched::watched;
-use kodo_packing::Packing;
+use crate::watched::run_watched;
+use kodo_packing::Compression;
 use sha2::{Digest, Sha256};
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
@@ -23,13 +23,13 @@ const FILES: u64 = 2720;
 
 /// The kernel from the cache, or compiled. Compiling takes from minutes to half an hour.
 pub(super) fn build(repository: &Repository, progress: &mut dyn Progress) -> Result<PathBuf> {
-    let package = repository.first(&[PACKAGE], progress)?;
+    let package = repository.first_candidate(&[PACKAGE], progress)?;
     repository.record(&package);
     let options = hex(&Sha256::digest(OPTIONS));
     let tag = format!("{}-{}", package.tag(), &options[..12]);
-    repository
-        .cache()
-        .get_or_make(&key(&tag), |scratch| make_kernel(package, repository, scratch, progress))
+    repository.cache().get_or_make(&cache_key(&tag), |scratch| {
+        make_kernel(package, repository, scratch, progress)
+    })
 }
 
 fn make_kernel(
@@ -53,7 +53,7 @@ fn make_kernel(
     }
     let release = read(&source.join("include/config/kernel.release"))?;
     let release = String::from_utf8_lossy(&release).trim().to_owned();
-    finish(&root, &release, &package.into(), progress)?;
+    add_derived_files(&root, &release, &package.into(), progress)?;
     Ok(root)
 }
 
@@ -66,7 +66,7 @@ fn unpack(deb: &Path, into: &Path, progress: &mut dyn Progress) -> Result<()> {
             return Ok(());
         }
         let unpack = || -> std::io::Result<()> {
-            let archive = Packing::Xz.open(BufReader::new(content))?;
+            let archive = Compression::Xz.open(BufReader::new(content))?;
             tar::Archive::new(archive).unpack(into)
         };
         unpack().map_err(|error| {
@@ -96,10 +96,11 @@ fn run(make: &mut Command, line: impl FnMut(&str)) -> Result<()> {
             .because(why)
             .next("leave out `--kernel tuned`: Debian's own kernel needs no compiler")
     };
-    let (status, words) = watched(make, line).map_err(|error| failed(error.to_string()))?;
-    if status.success() { Ok(()) } else { Err(failed(words)) }
+    let (status, stderr) = run_watched(make, line).map_err(|error| failed(error.to_string()))?;
+    if status.success() { Ok(()) } else { Err(failed(stderr)) }
 }
 
+/// Writes the kernel's `.config`, and fails if an option has not taken effect.
 fn configure(source: &Path) -> Result<()> {
     let options = source.join("kodo.config");
     write(&options, OPTIONS.as_bytes())?;
@@ -108,7 +109,7 @@ fn configure(source: &Path) -> Result<()> {
     run(make.env("KCONFIG_ALLCONFIG", &options), |_| {})?;
     let got = read(&source.join(".config"))?;
     let got = String::from_utf8_lossy(&got);
-    match lost(OPTIONS, &got) {
+    match first_ignored_option(OPTIONS, &got) {
         Some(option) => Err(Error::new(format!("this kernel's source does not take {option}"))
             .next("correct image/tuned.config")),
         None => Ok(()),
@@ -116,7 +117,7 @@ fn configure(source: &Path) -> Result<()> {
 }
 
 /// The first option that the source does not know, or whose dependencies are not set.
-fn lost<'a>(wanted: &'a str, got: &str) -> Option<&'a str> {
+fn first_ignored_option<'a>(wanted: &'a str, got: &str) -> Option<&'a str> {
     let got: std::collections::HashSet<&str> = got.lines().collect();
     wanted.lines().find(|line| match line.strip_prefix("# ") {
         Some(comment) => comment.strip_suffix(" is not set").is_some_and(|option| {
@@ -145,11 +146,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_option_that_a_source_does_not_take_is_named() {
+    fn ignored_kernel_option_is_found() {
         let wanted = "# why\nCONFIG_A=y\n\n# CONFIG_B is not set\n";
-        assert_eq!(lost(wanted, "CONFIG_A=y\n"), None);
-        assert_eq!(lost(wanted, "CONFIG_A=m\n"), Some("CONFIG_A=y"));
-        let set = lost(wanted, "CONFIG_A=y\nCONFIG_B=m\n");
+        assert_eq!(first_ignored_option(wanted, "CONFIG_A=y\n"), None);
+        assert_eq!(first_ignored_option(wanted, "CONFIG_A=m\n"), Some("CONFIG_A=y"));
+        let set = first_ignored_option(wanted, "CONFIG_A=y\nCONFIG_B=m\n");
         assert_eq!(set, Some("# CONFIG_B is not set"));
     }
 }

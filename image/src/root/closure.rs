@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// Default library directories of Debian's loader, and those of other distributions.
-pub(crate) const SYSTEM: [&str; 6] = [
+pub(crate) const SYSTEM_DIRECTORIES: [&str; 6] = [
     "/lib/x86_64-linux-gnu",
     "/usr/lib/x86_64-linux-gnu",
     "/lib64",
@@ -38,35 +38,35 @@ pub(crate) struct Closure {
     pub(crate) broken: Vec<(String, String)>,
 }
 
-/// Starts with the absolute paths `from`. `more` are extra directories for the loader.
+/// Collects everything that the absolute paths `from` need. `more` are extra directories for the
+/// loader.
 pub(crate) fn follow(files: &dyn Files, from: &BTreeSet<String>, more: &[String]) -> Closure {
     let mut all = Closure::default();
     let begin = |path: &String| Dependency { path: path.clone(), ..Dependency::default() };
     let mut queue: VecDeque<Dependency> = from.iter().map(begin).collect();
-    while let Some(asked) = queue.pop_front() {
+    while let Some(dependency) = queue.pop_front() {
         if all.paths.len() >= limits::OBJECTS {
             let why = format!("more than {} objects need each other", limits::OBJECTS);
-            all.broken.push((asked.path, why));
+            all.broken.push((dependency.path, why));
             break;
         }
-        if all.paths.contains(&asked.path) {
+        if all.paths.contains(&dependency.path) {
             continue;
         }
-        let Some((real, content)) = files.open(&asked.path) else {
-            all.missing.entry(asked.path).or_default().insert(asked.by);
+        let Some((real, content)) = files.open(&dependency.path) else {
+            all.missing.entry(dependency.path).or_default().insert(dependency.by);
             continue;
         };
-        all.paths.insert(asked.path.clone());
+        all.paths.insert(dependency.path.clone());
         match elf::needs(&content) {
-            Err(why) => all.broken.push((asked.path, why)),
+            Err(why) => all.broken.push((dependency.path, why)),
             Ok(Some(needs)) => {
-                let wanted = object(files, &asked, &real, needs, more, &mut all.missing);
+                let wanted =
+                    elf_dependencies(files, &dependency, &real, needs, more, &mut all.missing);
                 queue.extend(wanted);
             }
-            Ok(None) => queue.extend(script(&content).into_iter().map(|path| Dependency {
-                path,
-                by: asked.path.clone(),
-                ..Dependency::default()
+            Ok(None) => queue.extend(script_dependencies(&content).into_iter().map(|path| {
+                Dependency { path, by: dependency.path.clone(), ..Dependency::default() }
             })),
         }
     }
@@ -83,9 +83,9 @@ struct Dependency {
 }
 
 /// The paths of an object's dependencies.
-fn object(
+fn elf_dependencies(
     files: &dyn Files,
-    asked: &Dependency,
+    dependency: &Dependency,
     real: &str,
     mut needs: elf::Needs,
     more: &[String],
@@ -97,7 +97,7 @@ fn object(
             .replace("$ORIGIN", directory)
             .replace("$LIB", "lib/x86_64-linux-gnu")
     };
-    let mut rpath = asked.rpath.clone();
+    let mut rpath = dependency.rpath.clone();
     if needs.runpath.is_empty() {
         rpath.extend(needs.rpath.iter().map(expand));
     }
@@ -106,22 +106,23 @@ fn object(
     } else {
         needs.runpath.iter().map(expand).collect()
     };
-    if asked.path.ends_with(&format!("/{LIBC}")) {
+    if dependency.path.ends_with(&format!("/{LIBC}")) {
         needs.libraries.push(UNWINDER.into());
     }
-    let next = |path: String| Dependency { path, by: asked.path.clone(), rpath: rpath.clone() };
+    let next =
+        |path: String| Dependency { path, by: dependency.path.clone(), rpath: rpath.clone() };
     let mut wanted: Vec<Dependency> = needs.interpreter.into_iter().map(next).collect();
     for name in needs.libraries {
         if name.contains('/') {
             wanted.push(next(name));
             continue;
         }
-        let places = own.iter().chain(more).map(String::as_str).chain(SYSTEM);
+        let places = own.iter().chain(more).map(String::as_str).chain(SYSTEM_DIRECTORIES);
         let mut places = places.map(|directory| format!("{directory}/{name}"));
         match places.find(|path| files.open(path).is_some()) {
             Some(path) => wanted.push(next(path)),
             None => {
-                missing.entry(name).or_default().insert(asked.path.clone());
+                missing.entry(name).or_default().insert(dependency.path.clone());
             }
         }
     }
@@ -134,7 +135,7 @@ pub(super) fn is_elf(content: &[u8]) -> bool {
 }
 
 /// The interpreter of a script, and the program that `env` starts.
-fn script(content: &[u8]) -> Vec<String> {
+fn script_dependencies(content: &[u8]) -> Vec<String> {
     let rest = content.strip_prefix(b"#!").unwrap_or_default();
     let line = rest.split(|byte| *byte == b'\n').next().unwrap_or_default();
     let line = String::from_utf8_lossy(&line[..line.len().min(256)]).into_owned();
@@ -152,11 +153,15 @@ fn script(content: &[u8]) -> Vec<String> {
 }
 
 /// The missing names for a message, each with the objects that need it.
-pub(crate) fn told(missing: &BTreeMap<String, BTreeSet<String>>) -> String {
-    let lines = missing.iter().map(|(name, who)| {
-        let who = who.iter().map(String::as_str);
-        let who: Vec<&str> = who.filter(|who| !who.is_empty()).collect();
-        if who.is_empty() { name.clone() } else { format!("{name} (needed by {})", who.join(", ")) }
+pub(crate) fn describe_missing(missing: &BTreeMap<String, BTreeSet<String>>) -> String {
+    let lines = missing.iter().map(|(name, users)| {
+        let users = users.iter().map(String::as_str);
+        let users: Vec<&str> = users.filter(|user| !user.is_empty()).collect();
+        if users.is_empty() {
+            name.clone()
+        } else {
+            format!("{name} (needed by {})", users.join(", "))
+        }
     });
     lines.collect::<Vec<_>>().join("; ")
 }
@@ -166,9 +171,9 @@ mod tests {
     use super::*;
 
     /// Files by their content.
-    struct Given(BTreeMap<&'static str, Vec<u8>>);
+    struct FakeFiles(BTreeMap<&'static str, Vec<u8>>);
 
-    impl Files for Given {
+    impl Files for FakeFiles {
         fn open(&self, path: &str) -> Option<(String, Arc<Vec<u8>>)> {
             let content = self.0.get(path)?;
             Some((path.to_owned(), Arc::new(content.clone())))
@@ -181,28 +186,28 @@ mod tests {
 
     #[test]
     fn scripts_lead_to_their_interpreters() {
-        let files = Given(BTreeMap::from([
+        let files = FakeFiles(BTreeMap::from([
             ("/run.sh", b"#! /usr/bin/env -S perl -w\n".to_vec()),
             ("/usr/bin/env", b"x".to_vec()),
         ]));
         let closure = follow(&files, &from(&["/run.sh"]), &[]);
         assert_eq!(closure.paths, from(&["/run.sh", "/usr/bin/env"]));
-        assert_eq!(told(&closure.missing), "/usr/bin/perl (needed by /run.sh)");
+        assert_eq!(describe_missing(&closure.missing), "/usr/bin/perl (needed by /run.sh)");
     }
 
     #[test]
-    fn the_c_library_opens_one_more_by_itself() {
+    fn libc_needs_libgcc() {
         const PATH: &str = "/lib/x86_64-linux-gnu/libc.so.6";
         let libc = std::fs::read(PATH).expect("the C library of Debian");
-        let files = Given(BTreeMap::from([(PATH, libc)]));
+        let files = FakeFiles(BTreeMap::from([(PATH, libc)]));
         let closure = follow(&files, &from(&[PATH]), &[]);
         assert!(closure.missing[UNWINDER].contains(PATH));
     }
 
     #[test]
-    fn libraries_are_found_or_named() {
+    fn libraries_are_found_or_listed_as_missing() {
         let own = std::fs::read("/proc/self/exe").expect("this program");
-        let files = Given(BTreeMap::from([
+        let files = FakeFiles(BTreeMap::from([
             ("/p", own),
             ("/opt/libc.so.6", b"not really".to_vec()),
             ("/lib64/ld-linux-x86-64.so.2", b"x".to_vec()),

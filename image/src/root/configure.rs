@@ -14,7 +14,7 @@ const OPENSSL_BUNDLE: &str = "usr/lib/ssl/cert.pem";
 const ZONES: &str = "usr/share/zoneinfo";
 
 /// Adds the generated files of a package that has just been unpacked.
-pub(super) fn package(tree: &mut Tree, package: &Package) -> Result<()> {
+pub(super) fn add_generated_files(tree: &mut Tree, package: &Package) -> Result<()> {
     let name = &package.name;
     let origin = &package.origin();
     let files = |tree: &Tree, ending: &str| {
@@ -68,7 +68,7 @@ pub(super) fn package(tree: &mut Tree, package: &Package) -> Result<()> {
 
 /// Returns the data paths to keep for `ca-certificates` and `tzdata`, if `packages` names them.
 /// Omits a path if `kept` already selects files in it.
-pub(super) fn data_of(packages: &[String], kept: &BTreeSet<String>) -> Vec<String> {
+pub(super) fn data_paths(packages: &[String], kept: &BTreeSet<String>) -> Vec<String> {
     let data = [("ca-certificates", OPENSSL_BUNDLE), ("tzdata", ZONES)].into_iter();
     let named = data.filter(|(name, _)| packages.iter().any(|package| package == name));
     named

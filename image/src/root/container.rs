@@ -5,7 +5,7 @@ use std::path::Path;
 
 use kodo_config::start::Start;
 
-use super::oci::{self, Run};
+use super::oci::{self, RunConfig};
 use super::{Wanted, identity};
 use crate::archive::Tree;
 use crate::error::{Error, Result};
@@ -18,7 +18,7 @@ pub(super) struct Container {
     pub(super) start: Start,
     /// Its name and digest, for the manifest.
     pub(super) source: Source,
-    run: Run,
+    run: RunConfig,
 }
 
 /// Unpacks the container image at `path`, which messages call `shown`.
@@ -51,7 +51,7 @@ pub(super) fn read(path: &Path, shown: &str, progress: &mut dyn Progress) -> Res
         let path = start.environment.get("PATH");
         let path = path.map_or(kodo_config::start::PATH, String::as_str);
         let directory = start.directory.as_deref().unwrap_or("/");
-        if let Some(found) = looked_up(&tree, first, path, directory) {
+        if let Some(found) = find_in_path(&tree, first, path, directory) {
             *first = found;
         }
     }
@@ -68,7 +68,7 @@ pub(super) fn read(path: &Path, shown: &str, progress: &mut dyn Progress) -> Res
 impl Container {
     /// Takes the image's user, unless the service names its own. Returns a note for each setting of
     /// the image that the service does not get, with its remedy.
-    pub(super) fn fit(&mut self, wanted: &Wanted) -> Result<Vec<String>> {
+    pub(super) fn adapt_to(&mut self, wanted: &Wanted) -> Result<Vec<String>> {
         let run = &self.run;
         let mut notes = Vec::new();
         if wanted.root.user.is_none() {
@@ -124,7 +124,12 @@ impl Container {
 
 /// Resolves `command` to an absolute path, as a shell would. `path` is the value of `PATH`, and
 /// `directory` is the working directory.
-pub(super) fn looked_up(tree: &Tree, command: &str, path: &str, directory: &str) -> Option<String> {
+pub(super) fn find_in_path(
+    tree: &Tree,
+    command: &str,
+    path: &str,
+    directory: &str,
+) -> Option<String> {
     if command.starts_with('/') {
         return Some(command.to_owned());
     }
@@ -159,7 +164,8 @@ mod tests {
             Source { name: String::new(), version: None, sha256: None, kind: SourceKind::Oci };
         let run = serde_json::from_value(run).unwrap();
         let mut image = Container { tree, start: Start::default(), source, run };
-        let notes = image.fit(&super::super::wanted(&cluster, Path::new("")).unwrap()[0]).unwrap();
+        let notes =
+            image.adapt_to(&super::super::wanted(&cluster, Path::new("")).unwrap()[0]).unwrap();
         (notes, image.start.identity.map(|identity| identity.user))
     }
 

@@ -9,7 +9,7 @@ use super::closure::{self, Closure, Files};
 use super::unpack::{Room, Rules, Unpacker};
 use kodo_config::cluster::Suite;
 
-use super::{Matches, Patterns, configure, merged, postgresql, whole};
+use super::{Matches, Patterns, configure, merged_usr_root, postgresql, whole};
 use crate::apt::{Package, Packages, Repository};
 use crate::archive::{Node, Tree};
 use crate::cache::read;
@@ -66,6 +66,7 @@ pub fn root(
     from_offers(&Wanted { packages: &packages, ..*wanted }, &offers, repository, progress)
 }
 
+/// Unpacks packages of `offers` in rounds, until no further one could supply a missing file.
 fn from_offers(
     wanted: &Wanted<'_>,
     offers: &Packages,
@@ -74,21 +75,26 @@ fn from_offers(
 ) -> Result<(Tree, Vec<Source>)> {
     let whole = whole::with_dependencies(wanted.whole, offers);
     let mut next: BTreeSet<String> = wanted.packages.iter().chain(&whole).cloned().collect();
-    let mut pool =
-        Pool { tree: merged(), room: Room::default(), have: BTreeSet::new(), whole, offers };
+    let mut pool = UnpackedPackages {
+        tree: merged_usr_root(),
+        room: Room::default(),
+        have: BTreeSet::new(),
+        whole,
+        offers,
+    };
     loop {
         pool.fetch(&next, repository, progress)?;
-        let state = pool.state(wanted);
-        next = pool.answers(&state);
+        let state = pool.requirements(wanted);
+        next = pool.next_packages(&state);
         if next.is_empty() {
-            let root = pool.reduced(&state, wanted)?;
+            let root = pool.into_reduced_root(&state, wanted)?;
             let users: BTreeSet<_> = state
                 .closure
                 .missing
                 .iter()
                 .filter_map(|(name, users)| Some(format!("{} needs {name}", users.first()?)))
                 .collect();
-            super::note_some(
+            super::note_list(
                 progress,
                 "files that cannot run; if one is needed, add the package that it lacks",
                 &users,
@@ -99,7 +105,7 @@ fn from_offers(
 }
 
 /// Packages unpacked so far.
-struct Pool<'a> {
+struct UnpackedPackages<'a> {
     tree: Tree,
     room: Room,
     have: BTreeSet<String>,
@@ -109,7 +115,7 @@ struct Pool<'a> {
 }
 
 /// The files needed from the pool, and the missing ones.
-struct State {
+struct Requirements {
     closure: Closure,
     /// The part of `closure` in which a missing dependency is an error. It excludes files that may
     /// never run, such as scripts and the operator's own files.
@@ -131,7 +137,8 @@ impl Files for Tree {
     }
 }
 
-impl Pool<'_> {
+impl UnpackedPackages<'_> {
+    /// Downloads these packages, and unpacks them into the tree.
     fn fetch(
         &mut self,
         names: &BTreeSet<String>,
@@ -146,7 +153,7 @@ impl Pool<'_> {
                     .because("it is virtual: others provide it")
                     .next("name the real package in `debian`"));
             };
-            debs.push((package, fetched(package, repository, progress)?));
+            debs.push((package, fetch_deb(package, repository, progress)?));
         }
         let step = match &debs[..] {
             [] => return Ok(()),
@@ -161,11 +168,11 @@ impl Pool<'_> {
             let tree = &mut self.tree;
             let room = &mut self.room;
             let mut unpacker = Unpacker::new(tree, room, Rules::Package, &origin);
-            let refuse = |why: super::unpack::Refused| {
+            let refuse = |why: super::unpack::UnpackError| {
                 Error::file("unpack", &deb, &why).next("report it: Debian ships no such package")
             };
             deb::for_each_entry(&deb, &mut Silent, |entry| unpacker.entry(entry).map_err(refuse))?;
-            configure::package(&mut self.tree, package)?;
+            configure::add_generated_files(&mut self.tree, package)?;
             done += package.size;
             progress.advance(done);
         }
@@ -173,11 +180,12 @@ impl Pool<'_> {
         Ok(())
     }
 
-    fn state(&self, wanted: &Wanted<'_>) -> State {
+    /// Finds which of the unpacked files the root needs, and which files are still missing.
+    fn requirements(&self, wanted: &Wanted<'_>) -> Requirements {
         let mut tree = self.tree.clone();
         super::lay_over(&mut tree, wanted.overlay);
         let Matches { mut kept, on_the_way, unmatched } = wanted.keep.matches(&tree);
-        kept.extend(configure::data_of(wanted.packages, &kept));
+        kept.extend(configure::data_paths(wanted.packages, &kept));
         let dangling = follow_links(&tree, &mut kept);
         let is_elf = |path: &&str| tree.content(path).is_some_and(|file| closure::is_elf(file));
         let is_script =
@@ -206,32 +214,42 @@ impl Pool<'_> {
         from.extend(chosen.filter(|path| is_elf(path) || is_script(path)).map(absolute));
         from.extend(whole.iter().copied().filter(is_elf).map(absolute));
         kept.extend(whole.into_iter().map(str::to_owned).chain(on_the_way));
-        State { closure: closure::follow(&tree, &from, &[]), required, dangling, kept, unmatched }
+        Requirements {
+            closure: closure::follow(&tree, &from, &[]),
+            required,
+            dangling,
+            kept,
+            unmatched,
+        }
     }
 
     /// Packages that may have the missing files: dependencies of the packages that need them.
-    fn answers(&self, state: &State) -> BTreeSet<String> {
+    fn next_packages(&self, state: &Requirements) -> BTreeSet<String> {
         let missing = &state.closure.missing;
-        let named = missing.values().any(|who| who.contains(""));
-        let lost = !state.unmatched.is_empty() || named;
-        let asking: BTreeSet<&str> = if lost {
+        let named = missing.values().any(|users| users.contains(""));
+        let has_unknown_owner = !state.unmatched.is_empty() || named;
+        let incomplete: BTreeSet<&str> = if has_unknown_owner {
             // Dependencies of any package.
             self.have.iter().map(String::as_str).collect()
         } else {
-            let who = missing.values().flatten().chain(&state.dangling);
+            let users = missing.values().flatten().chain(&state.dangling);
             let owner = |path: &String| {
                 let entry = self.tree.find(path).map(|(_, entry)| entry).or(self.tree.get(path));
                 Some(package_of(&entry?.origin))
             };
-            who.filter_map(owner).collect()
+            users.filter_map(owner).collect()
         };
-        let names = asking.into_iter().flat_map(|name| whole::dependencies(name, self.offers));
+        let names = incomplete.into_iter().flat_map(|name| whole::dependencies(name, self.offers));
         let names = names.map(|package| package.name.clone());
         names.filter(|name| !self.have.contains(name)).collect()
     }
 
     /// The tree reduced to the kept and needed files.
-    fn reduced(self, state: &State, wanted: &Wanted<'_>) -> Result<(Tree, Vec<Source>)> {
+    fn into_reduced_root(
+        self,
+        state: &Requirements,
+        wanted: &Wanted<'_>,
+    ) -> Result<(Tree, Vec<Source>)> {
         let refuse = |why: String| {
             let packages = wanted.packages.join(", ");
             Error::new(format!("the packages {packages} are not enough")).because(why)
@@ -241,7 +259,7 @@ impl Pool<'_> {
                 .next("correct `keep`, or add the package that has it to `debian`: `apt-file search` and packages.debian.org find it"));
         }
         if !state.required.missing.is_empty() {
-            return Err(refuse(format!("they lack {}", closure::told(&state.required.missing)))
+            return Err(refuse(format!("they lack {}", closure::describe_missing(&state.required.missing)))
                 .next("add the packages that have these to `debian`; essential ones such as dash or coreutils are nobody's dependency"));
         }
         if let Some((path, why)) = state.required.broken.first() {
@@ -249,7 +267,7 @@ impl Pool<'_> {
                 refuse(format!("{path} cannot be used: {why}")).next("leave it out of `keep`")
             );
         }
-        let mut root = merged();
+        let mut root = merged_usr_root();
         let needed = state.closure.paths.iter().map(String::as_str);
         for path in needed.chain(state.kept.iter().map(String::as_str)) {
             if let Some(entry) = self.tree.get(path) {
@@ -297,7 +315,7 @@ fn package_of(origin: &str) -> &str {
 }
 
 /// The package's file, from the cache or the client.
-fn fetched(
+fn fetch_deb(
     package: &Package,
     repository: &Repository,
     progress: &mut dyn Progress,
@@ -390,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn packages_come_as_they_are_needed_and_leave_the_rest_behind() {
+    fn only_needed_packages_and_files_are_in_the_root() {
         let dir = tempfile::tempdir().expect("directory");
         let offers = offers(dir.path());
         let (tree, sources) = build(dir.path(), &offers, &["/etc/app/*.conf"], &Tree::default())
@@ -407,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_brings_what_it_leads_to() {
+    fn link_target_is_kept() {
         let dir = tempfile::tempdir().expect("directory");
         let mut offers = offers(dir.path());
         offers.remove("never");
@@ -432,7 +450,7 @@ mod tests {
 
     #[test]
     fn kept_links_bring_directories_or_dangle() {
-        let mut tree = merged();
+        let mut tree = merged_usr_root();
         tree.file("js/lib/a.js", 0o644, Vec::new(), "b 1");
         tree.symlink("js/lib/self", ".", "b 1");
         tree.symlink("app/lib", "../js/lib", "a 1");
@@ -443,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_named() {
+    fn missing_interpreter_and_unmatched_pattern_are_reported() {
         let dir = tempfile::tempdir().expect("directory");
         let mut offers = offers(dir.path());
         offers.remove("base");
@@ -463,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn a_package_that_is_not_the_promised_one_is_refused() {
+    fn package_with_a_wrong_hash_is_refused() {
         let dir = tempfile::tempdir().expect("directory");
         let offers = offers(dir.path());
         write(&dir.path().join(format!("deb/{}.deb", offers["app"].tag())), b"other")

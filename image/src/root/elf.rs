@@ -39,7 +39,7 @@ fn read(bytes: &[u8]) -> Result<Needs, String> {
     let mut entries = &[][..];
     for segment in segments {
         if let Some(path) = segment.interpreter(endian, bytes).map_err(damaged)? {
-            needs.interpreter = Some(text(path)?);
+            needs.interpreter = Some(c_string(path)?);
         }
         if let Some(found) = segment.dynamic(endian, bytes).map_err(damaged)? {
             entries = found;
@@ -66,7 +66,7 @@ fn read(bytes: &[u8]) -> Result<Needs, String> {
         }
         let start = usize::try_from(entry.val(endian)).unwrap_or(usize::MAX);
         let rest = strings.get(start..);
-        let name = text(rest.ok_or("it is damaged: a name lies outside")?)?;
+        let name = c_string(rest.ok_or("it is damaged: a name lies outside")?)?;
         let parts = name.split(':').filter(|part| !part.is_empty());
         let directories = parts.map(str::to_owned);
         match tag {
@@ -79,7 +79,7 @@ fn read(bytes: &[u8]) -> Result<Needs, String> {
 }
 
 /// The text before the first zero byte.
-fn text(bytes: &[u8]) -> Result<String, String> {
+fn c_string(bytes: &[u8]) -> Result<String, String> {
     let text = bytes.split(|byte| *byte == 0).next().unwrap_or_default();
     let text = String::from_utf8(text.to_vec());
     text.map_err(|_| "it is damaged: a name is not valid UTF-8".into())
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_test_is_a_program_that_needs_libc() {
+    fn dynamic_program_needs_loader_and_libc() {
         let own = std::fs::read("/proc/self/exe").expect("this program");
         let needs = needs(&own).expect("sound").expect("an object");
         assert!(needs.interpreter.expect("a loader").starts_with("/lib64/ld-linux"));
@@ -98,15 +98,16 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_object_needs_nothing() {
+    fn file_that_is_not_elf_has_no_dependencies() {
         assert_eq!(needs(b"#!/bin/sh\n"), Ok(None));
         assert_eq!(needs(b""), Ok(None));
     }
 
     #[test]
-    fn damage_and_other_machines_are_told() {
+    fn damaged_file_and_other_architecture_are_refused() {
         assert!(needs(b"\x7fELF").expect_err("cut").contains("another kind"));
         let mut own = std::fs::read("/proc/self/exe").expect("this program");
+        // `e_machine`: 183 is AArch64, and 62 is x86-64.
         own[18] = 183;
         assert!(needs(&own).expect_err("arm").contains("another kind"));
         own[18] = 62;

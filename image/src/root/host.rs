@@ -1,8 +1,8 @@
 //! Builds a root for one program of the build host: the program, and its libraries from the host. A
 //! static program needs no other file.
 
-use super::closure::{self, Files, SYSTEM, UNWINDER};
-use super::{Source, SourceKind, merged, put};
+use super::closure::{self, Files, SYSTEM_DIRECTORIES, UNWINDER};
+use super::{Source, SourceKind, merged_usr_root, put};
 use crate::archive::Tree;
 use crate::cache::read;
 use crate::error::{Error, Result};
@@ -12,11 +12,11 @@ use std::process::Command;
 use std::sync::Arc;
 
 /// Directory of the program in the root.
-const PLACE: &str = "/usr/bin";
+const PROGRAM_DIRECTORY: &str = "/usr/bin";
 
-struct Host;
+struct HostFiles;
 
-impl Files for Host {
+impl Files for HostFiles {
     fn open(&self, path: &str) -> Option<(String, Arc<Vec<u8>>)> {
         let real = std::fs::canonicalize(path).ok()?;
         let content = real.is_file().then(|| std::fs::read(&real));
@@ -40,10 +40,11 @@ pub(crate) fn root(
     let name = name.ok_or_else(|| refuse(&"its name is not UTF-8"))?;
     let start = real.to_str().map(str::to_owned);
     let start = start.ok_or_else(|| refuse(&"its path is not UTF-8"))?;
-    let kept = kept(keep)?;
+    let kept = matching_files(keep)?;
     let mut from: BTreeSet<String> = kept.iter().cloned().collect();
     from.insert(start.clone());
-    let mut closure = closure::follow(&Host, &from, &configured(Path::new("/etc/ld.so.conf"), 0));
+    let mut closure =
+        closure::follow(&HostFiles, &from, &loader_directories(Path::new("/etc/ld.so.conf"), 0));
     // Optional: few programs end threads in a way that needs this library.
     closure.missing.remove(UNWINDER);
     if let Some((path, why)) = closure.broken.first() {
@@ -51,7 +52,7 @@ pub(crate) fn root(
             .next("build the program for the nodes"));
     }
     if !closure.missing.is_empty() {
-        let lost = closure::told(&closure.missing);
+        let lost = closure::describe_missing(&closure.missing);
         return Err(refuse(&format!("this host lacks {lost}"))
             .next("install what has these here, or link the program statically"));
     }
@@ -59,14 +60,15 @@ pub(crate) fn root(
     let libraries = paths.find_map(|path| path.strip_suffix("/libc.so.6"));
     let libraries = libraries.unwrap_or("/usr/lib");
 
-    let owners = owners(&closure.paths);
-    let mut tree = merged();
+    let owners = owning_packages(&closure.paths);
+    let mut tree = merged_usr_root();
     for path in &closure.paths {
         if *path == start && !kept.contains(path) {
             continue;
         }
         let (directory, file) = path.rsplit_once('/').unwrap_or(("", path));
-        let found = SYSTEM.contains(&directory) || kept.contains(path) || !file.contains(".so");
+        let found =
+            SYSTEM_DIRECTORIES.contains(&directory) || kept.contains(path) || !file.contains(".so");
         let at = if found { path.clone() } else { format!("{libraries}/{file}") };
         let origin = match owners.get(path) {
             Some(Source { name, version, .. }) => {
@@ -76,7 +78,7 @@ pub(crate) fn root(
         };
         put(&mut tree, &at, 0o755, read(Path::new(path))?, &origin)?;
     }
-    let command = format!("{PLACE}/{name}");
+    let command = format!("{PROGRAM_DIRECTORY}/{name}");
     put(&mut tree, &command, 0o755, read(&real)?, shown)?;
     let mut sources: Vec<Source> = owners.into_values().collect();
     sources.sort();
@@ -85,7 +87,7 @@ pub(crate) fn root(
 }
 
 /// The host's files that match patterns.
-fn kept(patterns: &[String]) -> Result<Vec<String>> {
+fn matching_files(patterns: &[String]) -> Result<Vec<String>> {
     let mut all = Vec::new();
     for pattern in patterns {
         let refuse = |why: &dyn std::fmt::Display| {
@@ -108,7 +110,7 @@ fn kept(patterns: &[String]) -> Result<Vec<String>> {
 }
 
 /// The directories in the configuration of the host's loader (ld.so.conf).
-fn configured(file: &Path, depth: usize) -> Vec<String> {
+fn loader_directories(file: &Path, depth: usize) -> Vec<String> {
     let text = std::fs::read_to_string(file).unwrap_or_default();
     let mut all = Vec::new();
     for line in text.lines() {
@@ -119,7 +121,7 @@ fn configured(file: &Path, depth: usize) -> Vec<String> {
                 let pattern = base.join(pattern.trim());
                 let files = pattern.to_str().and_then(|text| glob::glob(text).ok());
                 for file in files.into_iter().flatten().flatten() {
-                    all.extend(configured(&file, depth + 1));
+                    all.extend(loader_directories(&file, depth + 1));
                 }
             }
             None if line.starts_with('/') => all.push(line.to_owned()),
@@ -130,26 +132,27 @@ fn configured(file: &Path, depth: usize) -> Vec<String> {
 }
 
 /// The installed packages that own these files. Empty on a host without dpkg.
-fn owners(paths: &BTreeSet<String>) -> BTreeMap<String, Source> {
-    let ask = |arguments: &[&str], more: &[&str]| {
+fn owning_packages(paths: &BTreeSet<String>) -> BTreeMap<String, Source> {
+    let dpkg_query = |arguments: &[&str], more: &[&str]| {
         let mut query = Command::new("dpkg-query");
         let output = query.env("LC_ALL", "C").args(arguments).args(more).output();
         let text = output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
         text.unwrap_or_default()
     };
     // dpkg knows a file by its path in the package, with or without /usr.
-    let both = |path: &str| {
+    let with_and_without_usr = |path: &str| {
         let short = path.trim_start_matches("/usr").to_owned();
         [path.to_owned(), format!("/usr{path}"), short]
     };
     let forms = |path: &String| {
         let real = std::fs::canonicalize(path).unwrap_or_default();
-        [both(path), both(real.to_str().unwrap_or_default())].concat()
+        [with_and_without_usr(path), with_and_without_usr(real.to_str().unwrap_or_default())]
+            .concat()
     };
     let all: Vec<String> = paths.iter().flat_map(forms).collect();
     let all = all.iter().map(String::as_str);
     let all: Vec<&str> = all.filter(|path| path.starts_with('/')).collect();
-    let found = ask(&["-S"], &all);
+    let found = dpkg_query(&["-S"], &all);
     let lines = found.lines().filter_map(|line| line.split_once(": "));
     let lines: BTreeMap<&str, &str> = lines
         .map(|(package, path)| (path, package.split([':', ',']).next().unwrap_or(package)))
@@ -159,7 +162,7 @@ fn owners(paths: &BTreeSet<String>) -> BTreeMap<String, Source> {
         return BTreeMap::new();
     }
     let packages: Vec<&str> = packages.into_iter().collect();
-    let text = ask(&["-W", "-f", "${Package} ${Version}\n"], &packages);
+    let text = dpkg_query(&["-W", "-f", "${Package} ${Version}\n"], &packages);
     let versions = text.lines().filter_map(|line| line.split_once(' '));
     let versions: BTreeMap<&str, &str> = versions.collect();
     let owner = |path: &String| {
@@ -194,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_program_comes_alone_and_what_is_missing_is_named() {
+    fn missing_interpreter_program_and_kept_file_are_reported() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let script = dir.path().join("run");
         std::fs::write(&script, "#!/no/such/shell\n").expect("script");
@@ -202,7 +205,7 @@ mod tests {
         assert!(error.contains("/no/such/shell"), "{error}");
         let error = root(&dir.path().join("gone"), "gone", &[]).expect_err("gone").to_string();
         assert!(error.contains("correct `program`"), "{error}");
-        let error = kept(&["/no/such/*".into()]).expect_err("nothing").to_string();
+        let error = matching_files(&["/no/such/*".into()]).expect_err("nothing").to_string();
         assert!(error.contains("no file of this host"), "{error}");
     }
 }

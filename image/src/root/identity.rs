@@ -5,31 +5,38 @@ use kodo_config::start::Identity;
 
 use crate::archive::Tree;
 
-/// A line of `/etc/passwd` or `/etc/group`, by its fields.
-struct Line(Vec<String>);
+/// Positions of the fields in `/etc/passwd` and `/etc/group`.
+const NAME: usize = 0;
+const ID: usize = 2;
+const PRIMARY_GROUP: usize = 3;
+const MEMBERS: usize = 3;
+const HOME: usize = 5;
 
-impl Line {
+/// A line of `/etc/passwd` or `/etc/group`, by its fields.
+struct AccountLine(Vec<String>);
+
+impl AccountLine {
     fn field(&self, at: usize) -> &str {
         self.0.get(at).map_or("", String::as_str)
     }
 }
 
-fn lines(tree: &Tree, path: &str) -> Vec<Line> {
+fn lines(tree: &Tree, path: &str) -> Vec<AccountLine> {
     let text = tree.content(path).map(|bytes| String::from_utf8_lossy(bytes));
     let text = text.unwrap_or_default();
-    let fields = |line: &str| Line(line.split(':').map(str::to_owned).collect());
+    let fields = |line: &str| AccountLine(line.split(':').map(str::to_owned).collect());
     text.lines().map(fields).collect()
 }
 
 /// The entry of a user, by name or number.
-fn passwd(tree: &Tree, user: &str) -> Option<Line> {
+fn passwd(tree: &Tree, user: &str) -> Option<AccountLine> {
     let mut lines = lines(tree, "/etc/passwd").into_iter();
-    lines.find(|line| line.field(0) == user || line.field(2) == user)
+    lines.find(|line| line.field(NAME) == user || line.field(ID) == user)
 }
 
 /// Whether `/etc/passwd` or `/etc/group` has this name or number.
 pub(super) fn has_entry(tree: &Tree, path: &str, key: &str) -> bool {
-    lines(tree, path).iter().any(|line| line.field(0) == key || line.field(2) == key)
+    lines(tree, path).iter().any(|line| line.field(NAME) == key || line.field(ID) == key)
 }
 
 /// The user from the cluster file or its recipe.
@@ -38,12 +45,12 @@ pub(crate) fn of_file(tree: &Tree, user: &User) -> Result<Identity, String> {
         User::Id(id) => user_of(tree, &id.to_string())?,
         User::Name(name) => user_of(tree, name)?,
     };
-    kodo_config::start::may_be(identity.user)?;
-    Ok(apart(identity))
+    kodo_config::start::check_uid(identity.user)?;
+    Ok(without_root_group(identity))
 }
 
 /// Replaces root's group by the service's own: no service may be in root's group.
-fn apart(identity: Identity) -> Identity {
+fn without_root_group(identity: Identity) -> Identity {
     let group = match identity.group {
         0 => identity.user,
         group => group,
@@ -66,8 +73,8 @@ pub(crate) fn of_image(tree: &Tree, text: &str) -> Result<Option<Identity>, Stri
     if identity.user == 0 {
         return Ok(None);
     }
-    kodo_config::start::may_be(identity.user)?;
-    Ok(Some(apart(identity)))
+    kodo_config::start::check_uid(identity.user)?;
+    Ok(Some(without_root_group(identity)))
 }
 
 /// Keeps a container's files readable for its user `text`. A container engine would make it root,
@@ -79,11 +86,11 @@ pub(super) fn keep_access(tree: &mut Tree, text: &str) {
     let is_listed = |name: &str| {
         let mut groups = lines(tree, "/etc/group").into_iter();
         groups.any(|group| {
-            group.field(2) == "0" && group.field(3).split(',').any(|member| member == name)
+            group.field(ID) == "0" && group.field(MEMBERS).split(',').any(|member| member == name)
         })
     };
     let has_root_group = match (group, line) {
-        ("", Some(line)) => line.field(3) == "0" || is_listed(line.field(0)),
+        ("", Some(line)) => line.field(PRIMARY_GROUP) == "0" || is_listed(line.field(NAME)),
         ("", None) => true,
         (group, _) => group_of(tree, group) == Ok(0),
     };
@@ -100,11 +107,12 @@ pub(super) fn keep_access(tree: &mut Tree, text: &str) {
 /// and for the service's own user that replaces root.
 pub(super) fn home(tree: &Tree, text: &str) -> String {
     let user = text.split(':').next().unwrap_or_default();
-    let line = passwd(tree, user).filter(|line| line.field(2) != "0");
-    let home = line.map(|line| line.field(5).to_owned());
+    let line = passwd(tree, user).filter(|line| line.field(ID) != "0");
+    let home = line.map(|line| line.field(HOME).to_owned());
     home.filter(|home| !home.is_empty()).unwrap_or("/".into())
 }
 
+/// Looks up a user, by name or number, with its groups. A number needs no entry.
 fn user_of(tree: &Tree, text: &str) -> Result<Identity, String> {
     let number = text.parse::<u32>();
     let user = number.as_ref().map_or(text.to_owned(), u32::to_string);
@@ -117,14 +125,14 @@ fn user_of(tree: &Tree, text: &str) -> Result<Identity, String> {
         let no_number = |_| format!("/etc/passwd of the root has {text:?} for a number");
         text.parse::<u32>().map_err(no_number)
     };
-    let name = line.field(0);
-    let group = id(3)?;
-    let member = |line: &&Line| line.field(3).split(',').any(|member| member == name);
+    let name = line.field(NAME);
+    let group = id(PRIMARY_GROUP)?;
+    let member = |line: &&AccountLine| line.field(MEMBERS).split(',').any(|member| member == name);
     let groups = lines(tree, "/etc/group");
     let groups = groups.iter().filter(member);
-    let groups = groups.filter_map(|line| line.field(2).parse().ok());
+    let groups = groups.filter_map(|line| line.field(ID).parse().ok());
     let others = groups.filter(|other| *other != group && *other != 0);
-    Ok(Identity { user: id(2)?, group, groups: others.take(32).collect() })
+    Ok(Identity { user: id(ID)?, group, groups: others.take(32).collect() })
 }
 
 fn group_of(tree: &Tree, text: &str) -> Result<u32, String> {
@@ -132,8 +140,8 @@ fn group_of(tree: &Tree, text: &str) -> Result<u32, String> {
         return Ok(id);
     }
     let mut groups = lines(tree, "/etc/group").into_iter();
-    let line = groups.find(|line| line.field(0) == text);
-    let id = line.and_then(|line| line.field(2).parse().ok());
+    let line = groups.find(|line| line.field(NAME) == text);
+    let id = line.and_then(|line| line.field(ID).parse().ok());
     id.ok_or_else(|| format!("/etc/group of the root has no group {text}"))
 }
 
@@ -150,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn names_mean_what_the_root_says() {
+    fn names_are_looked_up_in_the_root() {
         let www = Identity { user: 33, group: 34, groups: vec![4] };
         assert_eq!(of_file(&tree(), &User::Name("www".into())), Ok(www.clone()));
         assert_eq!(of_file(&tree(), &User::Id(33)), Ok(www.clone()));
@@ -186,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_known_has_a_home() {
+    fn home_comes_from_passwd() {
         for (text, home) in [
             ("www:log", "/srv/www"),
             ("33", "/srv/www"),
@@ -200,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_becomes_root() {
+    fn root_and_unknown_users_give_no_identity() {
         for text in ["", "0", "root", "root:web", "0:0"] {
             assert_eq!(of_image(&tree(), text), Ok(None), "{text}");
         }

@@ -18,30 +18,34 @@ use crate::source::Source;
 /// Checks these parts of a service's root, without building it. `base` is the cluster file's
 /// directory. Returns warnings.
 pub fn check(cluster: &Cluster, service: &Service, base: &Path) -> Result<Vec<String>> {
-    let Some(wanted) = super::without_files(cluster, service, base) else { return Ok(Vec::new()) };
+    let Some(wanted) = super::wanted_without_files(cluster, service, base) else {
+        return Ok(Vec::new());
+    };
     let root = &wanted.root;
     let secrets = &wanted.secrets;
     let check = || {
         if let Some(recipe @ Recipe::Directory(_)) = &root.recipe {
             let overlay =
                 recipes::overlay(recipe, base, &service.name, service.port, RequestLog::Off)?;
-            search_overlay(&overlay, secrets)?;
+            refuse_secrets_in_overlay(&overlay, secrets)?;
         }
         match root.origin.get_ref() {
             Origin::Oci(file) => {
-                let notes = container(base, file, secrets, &mut Silent)?.fit(&wanted)?;
+                let notes = read_container(base, file, secrets, &mut Silent)?.adapt_to(&wanted)?;
                 Ok(notes.iter().map(|note| format!("{file}: {note}")).collect())
             }
             // Its libraries may be only on the host that builds the image.
-            Origin::Program(file) => search_program(base, file, secrets).map(|()| Vec::new()),
+            Origin::Program(file) => {
+                refuse_secrets_in_program(base, file, secrets).map(|()| Vec::new())
+            }
             Origin::Debian(_) => Ok(Vec::new()),
         }
     };
     check().map_err(|error| error.within(&format!("service {}", service.name)))
 }
 
-/// As [`container::read`].
-pub(super) fn container(
+/// Unpacks a container image, and refuses it if a file or a variable has a secret.
+pub(super) fn read_container(
     base: &Path,
     file: &str,
     secrets: &Secrets,
@@ -50,7 +54,7 @@ pub(super) fn container(
     let remedy = "build the container image without it, for example with a .dockerignore. If others \
         could fetch this image, replace the secret: see docs/operate/key-rotation.md";
     let image = container::read(&base.join(file), file, progress)?;
-    search(&image.tree, secrets, |path, _| format!("/{path} in {file}"), remedy)?;
+    refuse_secrets(&image.tree, secrets, |path, _| format!("/{path} in {file}"), remedy)?;
     for (name, value) in &image.start.environment {
         if let Some(finding) = secrets.find(value.as_bytes()) {
             return Err(finding.refusal(&format!("the variable {name} of {file}"), remedy));
@@ -59,20 +63,25 @@ pub(super) fn container(
     Ok(image)
 }
 
-/// As [`host::root`].
-pub(super) fn program(
+/// Builds the root of a program of this host, and refuses it if a file has a secret.
+pub(super) fn gather_program(
     base: &Path,
     file: &str,
     keep: &[String],
     secrets: &Secrets,
 ) -> Result<(Tree, String, Vec<Source>)> {
-    search_program(base, file, secrets)?;
+    refuse_secrets_in_program(base, file, secrets)?;
     let (tree, command, sources) = host::root(&base.join(file), file, keep)?;
-    search(&tree, secrets, |path, _| format!("/{path}"), "write a `keep` that does not match it")?;
+    refuse_secrets(
+        &tree,
+        secrets,
+        |path, _| format!("/{path}"),
+        "write a `keep` that does not match it",
+    )?;
     Ok((tree, command, sources))
 }
 
-fn search_program(base: &Path, file: &str, secrets: &Secrets) -> Result<()> {
+fn refuse_secrets_in_program(base: &Path, file: &str, secrets: &Secrets) -> Result<()> {
     let path = base.join(file);
     let refuse = |why: &dyn std::fmt::Display| {
         Error::file("use the program", &path, why)
@@ -85,12 +94,13 @@ fn search_program(base: &Path, file: &str, secrets: &Secrets) -> Result<()> {
     finding.map_or(Ok(()), |finding| Err(finding.refusal(file, "build the program without it")))
 }
 
-pub(super) fn search_overlay(overlay: &Tree, secrets: &Secrets) -> Result<()> {
-    search(overlay, secrets, |_, origin| origin.to_owned(), "move it out of the recipe")
+pub(super) fn refuse_secrets_in_overlay(overlay: &Tree, secrets: &Secrets) -> Result<()> {
+    refuse_secrets(overlay, secrets, |_, origin| origin.to_owned(), "move it out of the recipe")
 }
 
-/// `shown` makes a file's name in the message from its path and its origin.
-fn search(
+/// Fails if a file of `tree` has a secret. `shown` makes the file's name in the message from its
+/// path and its origin.
+fn refuse_secrets(
     tree: &Tree,
     secrets: &Secrets,
     shown: impl Fn(&str, &str) -> String,

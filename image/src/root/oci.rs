@@ -9,12 +9,12 @@ mod given;
 mod survey;
 
 pub use self::survey::Size;
-use self::survey::Survey;
-use super::unpack::{Refused, Room, Rules, Unpacker};
+use self::survey::SizeSurvey;
+use super::unpack::{Room, Rules, UnpackError, Unpacker};
 use crate::archive::Tree;
 use crate::hex::hex;
 use crate::limits;
-use kodo_packing::Packing;
+use kodo_packing::Compression;
 use kodo_sealed::tar::Tar;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -50,7 +50,7 @@ pub enum Fault {
     #[error("its {0} layers are more than {max}, or not those of its configuration", max = limits::LAYERS)]
     Layers(usize),
     #[error("layer {0}: {1}")]
-    Layer(String, Refused),
+    Layer(String, UnpackError),
     #[error("its files total {mb} MB in {entries} entries; the limits are {most_mb} MB and {most}", mb = .0.bytes >> 20, entries = .0.entries, most_mb = limits::ROOT_BYTES >> 20, most = limits::ROOT_ENTRIES)]
     Root(Size),
 }
@@ -79,7 +79,7 @@ impl From<io::Error> for Fault {
 /// The start settings of an image.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub struct Run {
+pub struct RunConfig {
     /// `user`, `user:group`, by name or number.
     pub user: Option<String>,
     /// `NAME=value`.
@@ -104,7 +104,7 @@ pub struct Image {
     /// Its files.
     pub tree: Tree,
     /// Its start settings.
-    pub run: Run,
+    pub run: RunConfig,
     /// Its own name, if it has one.
     pub name: Option<String>,
     /// Digest of its configuration, which names its layers: `sha256:…`.
@@ -146,9 +146,10 @@ struct Manifest {
     layers: Vec<Descriptor>,
 }
 
+/// One image in the `manifest.json` of a docker archive.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Saved {
+struct DockerManifest {
     config: String,
     #[serde(default)]
     repo_tags: Option<Vec<String>>,
@@ -162,7 +163,7 @@ struct Config {
     #[serde(default)]
     architecture: String,
     #[serde(default)]
-    config: Option<Run>,
+    config: Option<RunConfig>,
     rootfs: RootFs,
 }
 
@@ -177,25 +178,26 @@ pub fn read(
     archive: &mut (impl Read + Seek),
     step: impl FnMut(usize, usize),
 ) -> Result<Image, Fault> {
-    match unpacked(archive)? {
-        Some(mut unpacked) => image(&mut unpacked, step),
-        None => image(archive, step),
+    match decompress_archive(archive)? {
+        Some(mut unpacked) => read_image(&mut unpacked, step),
+        None => read_image(archive, step),
     }
 }
 
 /// The decompressed archive in an unnamed temporary file, if the archive is compressed as a whole.
-fn unpacked(archive: &mut (impl Read + Seek)) -> Result<Option<File>, Fault> {
-    let packing = Packing::of(archive)?;
+fn decompress_archive(archive: &mut (impl Read + Seek)) -> Result<Option<File>, Fault> {
+    let compression = Compression::of(archive)?;
     archive.rewind()?;
-    if packing == Packing::None {
+    if compression == Compression::None {
         return Ok(None);
     }
     let failed = |error: io::Error| Fault::Packed(error.to_string());
     let too_large =
         || Fault::TooLarge("its content".into(), format!("{} GB", limits::ARCHIVE_BYTES >> 30));
-    let content = packing.open(io::BufReader::new(archive)).map_err(failed)?;
+    let content = compression.open(io::BufReader::new(archive)).map_err(failed)?;
     let mut file = tempfile::tempfile().map_err(failed)?;
-    let mut tar = Tar::new(Copied { from: content.take(limits::ARCHIVE_BYTES + 1), to: &mut file });
+    let mut tar =
+        Tar::new(TeeReader { from: content.take(limits::ARCHIVE_BYTES + 1), to: &mut file });
     // A header shows too large an entry before it is decompressed.
     for entry in tar.entries()? {
         let entry = entry?;
@@ -212,12 +214,12 @@ fn unpacked(archive: &mut (impl Read + Seek)) -> Result<Option<File>, Fault> {
 }
 
 /// A reader that writes what it reads to a file. Its errors are a [`Fault::Packed`].
-struct Copied<'a, R> {
+struct TeeReader<'a, R> {
     from: R,
     to: &'a mut File,
 }
 
-impl<R: Read> Read for Copied<'_, R> {
+impl<R: Read> Read for TeeReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.from.read(buffer);
         let copied = read.and_then(|count| self.to.write_all(&buffer[..count]).map(|()| count));
@@ -225,51 +227,52 @@ impl<R: Read> Read for Copied<'_, R> {
     }
 }
 
-fn image(
+/// Finds the image in an uncompressed archive, checks its size and its digests, and unpacks it.
+fn read_image(
     archive: &mut (impl Read + Seek),
     mut step: impl FnMut(usize, usize),
 ) -> Result<Image, Fault> {
     let mut archive = Archive::open(archive)?;
-    let Chosen { name, config_file, config_digest, layers } =
+    let ImageParts { name, config_file, config_digest, layers } =
         match ["index.json", "manifest.json"].map(|name| archive.files.contains_key(name)) {
-            [true, _] => archive.layout()?,
-            [_, true] => archive.saved()?,
+            [true, _] => archive.find_in_oci_layout()?,
+            [_, true] => archive.find_in_docker_archive()?,
             _ => return Err(Fault::NoImage),
         };
-    let bytes = archive.small(&config_file)?;
+    let bytes = archive.read_small(&config_file)?;
     let digest = digest_of(&bytes);
-    if config_digest.is_some_and(|promised| promised != digest) {
+    if config_digest.is_some_and(|expected| expected != digest) {
         return Err(Fault::Digest(config_file));
     }
-    let config: Config = json(&config_file, &bytes)?;
+    let config: Config = parse_json(&config_file, &bytes)?;
     if config.os != "linux" || config.architecture != "amd64" {
         return Err(Fault::OtherMachine);
     }
-    let promised = config.rootfs.diff_ids;
-    if layers.len() != promised.len() || layers.len() > limits::LAYERS {
+    let expected = config.rootfs.diff_ids;
+    if layers.len() != expected.len() || layers.len() > limits::LAYERS {
         return Err(Fault::Layers(layers.len()));
     }
-    let mut survey = Survey::default();
-    for (layer, promised) in layers.iter().zip(&promised) {
-        archive.measure(layer, promised, &mut survey)?;
+    let mut survey = SizeSurvey::default();
+    for (layer, expected) in layers.iter().zip(&expected) {
+        archive.measure_layer(layer, expected, &mut survey)?;
     }
     survey.size().check().map_err(Fault::Root)?;
     let mut tree = Tree::default();
     let mut room = Room::of_layers();
     let total = layers.len();
-    for (position, (layer, promised)) in layers.iter().zip(&promised).enumerate() {
+    for (position, (layer, expected)) in layers.iter().zip(&expected).enumerate() {
         step(position + 1, total);
-        archive.layer(layer, promised, &mut tree, &mut room)?;
+        archive.unpack_layer(layer, expected, &mut tree, &mut room)?;
     }
     // The survey follows no links.
     Size { bytes: tree.size(), entries: tree.entries().count() }.check().map_err(Fault::Root)?;
     let mut run = config.config.unwrap_or_default();
     given::complete(&mut tree, &mut run);
-    Ok(Image { tree, run, name, digest, layers: promised })
+    Ok(Image { tree, run, name, digest, layers: expected })
 }
 
 /// The files of the archive that make up the image.
-struct Chosen {
+struct ImageParts {
     name: Option<String>,
     config_file: String,
     config_digest: Option<String>,
@@ -316,7 +319,7 @@ impl<'a, R: Read + Seek> Archive<'a, R> {
     }
 
     /// Offset and size of a file. Docker writes a repeated layer as a link to the first copy.
-    fn place(&self, name: &str) -> Result<(u64, u64), Fault> {
+    fn locate(&self, name: &str) -> Result<(u64, u64), Fault> {
         let lost = || Fault::Lost(name.to_owned());
         if let Some(place) = self.files.get(name) {
             return Ok(*place);
@@ -327,14 +330,14 @@ impl<'a, R: Read + Seek> Archive<'a, R> {
     }
 
     fn open_file(&mut self, name: &str) -> Result<io::Take<&mut R>, Fault> {
-        let (place, size) = self.place(name)?;
+        let (place, size) = self.locate(name)?;
         self.reader.seek(SeekFrom::Start(place))?;
         Ok(self.reader.take(size))
     }
 
     /// Reads a small file whole.
-    fn small(&mut self, name: &str) -> Result<Vec<u8>, Fault> {
-        if self.place(name)?.1 > limits::JSON_BYTES {
+    fn read_small(&mut self, name: &str) -> Result<Vec<u8>, Fault> {
+        if self.locate(name)?.1 > limits::JSON_BYTES {
             return Err(Fault::TooLarge(
                 name.to_owned(),
                 format!("{} MB", limits::JSON_BYTES >> 20),
@@ -346,9 +349,9 @@ impl<'a, R: Read + Seek> Archive<'a, R> {
     }
 
     /// Reads a small blob of a layout and checks its digest.
-    fn blob(&mut self, digest: &str) -> Result<(String, Vec<u8>), Fault> {
+    fn read_blob(&mut self, digest: &str) -> Result<(String, Vec<u8>), Fault> {
         let file = blob_file(digest)?;
-        let bytes = self.small(&file)?;
+        let bytes = self.read_small(&file)?;
         if digest_of(&bytes) != digest {
             return Err(Fault::Digest(file));
         }
@@ -356,25 +359,25 @@ impl<'a, R: Read + Seek> Archive<'a, R> {
     }
 
     /// Finds the image in an OCI layout.
-    fn layout(&mut self) -> Result<Chosen, Fault> {
-        let bytes = self.small("index.json")?;
-        let mut index: Index = json("index.json", &bytes)?;
+    fn find_in_oci_layout(&mut self) -> Result<ImageParts, Fault> {
+        let bytes = self.read_small("index.json")?;
+        let mut index: Index = parse_json("index.json", &bytes)?;
         for _ in 0..limits::INDEX_DEPTH {
-            let chosen = one(index.manifests)?;
-            let (file, bytes) = self.blob(&chosen.digest)?;
+            let chosen = choose_manifest(index.manifests)?;
+            let (file, bytes) = self.read_blob(&chosen.digest)?;
             if chosen.media_type.ends_with("index.v1+json")
                 || chosen.media_type.ends_with("manifest.list.v2+json")
             {
-                index = json(&file, &bytes)?;
+                index = parse_json(&file, &bytes)?;
                 continue;
             }
-            let manifest: Manifest = json(&file, &bytes)?;
+            let manifest: Manifest = parse_json(&file, &bytes)?;
             let layer = |layer: &Descriptor| {
                 Ok(Blob { file: blob_file(&layer.digest)?, digest: Some(layer.digest.clone()) })
             };
             let name = |key| chosen.annotations.get(key).cloned();
             let layers: Result<_, Fault> = manifest.layers.iter().map(layer).collect();
-            return Ok(Chosen {
+            return Ok(ImageParts {
                 name: name("io.containerd.image.name")
                     .or_else(|| name("org.opencontainers.image.ref.name")),
                 config_file: blob_file(&manifest.config.digest)?,
@@ -386,9 +389,9 @@ impl<'a, R: Read + Seek> Archive<'a, R> {
     }
 
     /// Finds the image in a docker archive.
-    fn saved(&mut self) -> Result<Chosen, Fault> {
-        let bytes = self.small("manifest.json")?;
-        let mut images: Vec<Saved> = json("manifest.json", &bytes)?;
+    fn find_in_docker_archive(&mut self) -> Result<ImageParts, Fault> {
+        let bytes = self.read_small("manifest.json")?;
+        let mut images: Vec<DockerManifest> = parse_json("manifest.json", &bytes)?;
         if images.len() > 1 {
             return Err(Fault::Several(images.len()));
         }
@@ -398,7 +401,7 @@ impl<'a, R: Read + Seek> Archive<'a, R> {
         let hashed = stem.len() == 64 && stem.bytes().all(|c| c.is_ascii_hexdigit());
         let layers = image.layers.into_iter();
         let layers = layers.map(|file| Blob { file, digest: None });
-        Ok(Chosen {
+        Ok(ImageParts {
             name: image.repo_tags.and_then(|tags| tags.into_iter().next()),
             config_digest: hashed.then(|| format!("sha256:{stem}")),
             config_file: image.config,
@@ -407,45 +410,51 @@ impl<'a, R: Read + Seek> Archive<'a, R> {
     }
 
     /// Adds up the sizes in a layer's headers, so that too large an image takes no memory.
-    fn measure(&mut self, layer: &Blob, promised: &str, survey: &mut Survey) -> Result<(), Fault> {
-        let packing = Packing::of(&mut self.open_file(&layer.file)?)?;
+    fn measure_layer(
+        &mut self,
+        layer: &Blob,
+        expected: &str,
+        survey: &mut SizeSurvey,
+    ) -> Result<(), Fault> {
+        let compression = Compression::of(&mut self.open_file(&layer.file)?)?;
         let file = self.open_file(&layer.file)?;
-        let measured = if packing == Packing::None {
+        let measured = if compression == Compression::None {
             survey.add(Tar::new(file).entries_with_seek()?)
         } else {
-            let unpacked = packing.open(io::BufReader::new(file))?.take(stream_bytes(&survey.room));
+            let unpacked =
+                compression.open(io::BufReader::new(file))?.take(layer_size_limit(&survey.room));
             survey.add(Tar::new(unpacked).entries()?)
         };
-        measured.map_err(|why| Fault::Layer(short(promised), why))
+        measured.map_err(|why| Fault::Layer(short_digest(expected), why))
     }
 
     /// Unpacks one layer and checks it.
-    fn layer(
+    fn unpack_layer(
         &mut self,
         layer: &Blob,
-        promised: &str,
+        expected: &str,
         tree: &mut Tree,
         room: &mut Room,
     ) -> Result<(), Fault> {
         if let Some(digest) = &layer.digest {
-            let mut file = Hashed::new(self.open_file(&layer.file)?, u64::MAX);
+            let mut file = HashingReader::new(self.open_file(&layer.file)?, u64::MAX);
             io::copy(&mut file, &mut io::sink())?;
             if file.digest() != *digest {
                 return Err(Fault::Digest(layer.file.clone()));
             }
         }
-        let packing = Packing::of(&mut self.open_file(&layer.file)?)?;
+        let compression = Compression::of(&mut self.open_file(&layer.file)?)?;
         let file = io::BufReader::new(self.open_file(&layer.file)?);
-        let mut unpacked = Hashed::new(packing.open(file)?, stream_bytes(room));
-        let refuse = |why: Refused| Fault::Layer(short(promised), why);
-        let origin = format!("layer {promised}");
+        let mut unpacked = HashingReader::new(compression.open(file)?, layer_size_limit(room));
+        let refuse = |why: UnpackError| Fault::Layer(short_digest(expected), why);
+        let origin = format!("layer {expected}");
         Unpacker::new(tree, room, Rules::Layer, &origin)
-            .archive((&mut unpacked).chain(io::repeat(0).take(END)))
+            .archive((&mut unpacked).chain(io::repeat(0).take(END_PADDING)))
             .map_err(refuse)?;
         io::copy(&mut unpacked, &mut io::sink())
-            .map_err(|error| refuse(Refused::Damaged(error.to_string())))?;
-        if unpacked.digest() != *promised {
-            return Err(Fault::Digest(short(promised)));
+            .map_err(|error| refuse(UnpackError::Damaged(error.to_string())))?;
+        if unpacked.digest() != *expected {
+            return Err(Fault::Digest(short_digest(expected)));
         }
         Ok(())
     }
@@ -453,24 +462,25 @@ impl<'a, R: Read + Seek> Archive<'a, R> {
 
 /// The size limit of a decompressed layer. Headers and padding add to the size that the root may
 /// have.
-fn stream_bytes(room: &Room) -> u64 {
+fn layer_size_limit(room: &Room) -> u64 {
     room.bytes().saturating_add(limits::ROOT_BYTES)
 }
 
 /// Zero bytes that end an archive and fill its last block. Some tools omit them (umoci insert). A
 /// truncated layer is still found by its digest.
-const END: u64 = 2048;
+const END_PADDING: u64 = 2048;
 
 /// The annotations of attestations and signatures, which Docker lists like images.
-const ATTACHED: [&str; 2] = ["io.containerd.manifest.subject", "vnd.docker.reference.type"];
+const ATTACHMENT_ANNOTATIONS: [&str; 2] =
+    ["io.containerd.manifest.subject", "vnd.docker.reference.type"];
 
 /// The only image for the nodes' architecture. The index may list it several times: once for each
 /// name, and again for newer processors.
-fn one(manifests: Vec<Descriptor>) -> Result<Descriptor, Fault> {
+fn choose_manifest(manifests: Vec<Descriptor>) -> Result<Descriptor, Fault> {
     let ours = |one: &Descriptor| {
         let platform = one.platform.as_ref();
         platform.is_none_or(|on| on.os == "linux" && on.architecture == "amd64")
-            && !ATTACHED.iter().any(|key| one.annotations.contains_key(*key))
+            && !ATTACHMENT_ANNOTATIONS.iter().any(|key| one.annotations.contains_key(*key))
     };
     let newer = |one: &Descriptor| {
         let variant = one.platform.as_ref().map_or("", |on| &on.variant);
@@ -494,7 +504,7 @@ fn blob_file(digest: &str) -> Result<String, Fault> {
     let name = digest.strip_prefix("sha256:").filter(|name| {
         name.len() == 64 && name.bytes().all(|c| matches!(c, b'0'..=b'9' | b'a'..=b'f'))
     });
-    let name = name.ok_or_else(|| Fault::UnknownDigest(short(digest)))?;
+    let name = name.ok_or_else(|| Fault::UnknownDigest(short_digest(digest)))?;
     Ok(format!("blobs/sha256/{name}"))
 }
 
@@ -503,22 +513,22 @@ fn digest_of(bytes: &[u8]) -> String {
 }
 
 /// A shortened digest for messages.
-fn short(digest: &str) -> String {
+fn short_digest(digest: &str) -> String {
     digest.chars().take(19).collect()
 }
 
-fn json<T: DeserializeOwned>(name: &str, bytes: &[u8]) -> Result<T, Fault> {
+fn parse_json<T: DeserializeOwned>(name: &str, bytes: &[u8]) -> Result<T, Fault> {
     serde_json::from_slice(bytes).map_err(|error| Fault::Json(name.to_owned(), error.to_string()))
 }
 
 /// A reader that hashes its data, and fails if there is more than allowed.
-struct Hashed<R> {
+struct HashingReader<R> {
     inner: R,
     hash: Sha256,
     left: u64,
 }
 
-impl<R: Read> Hashed<R> {
+impl<R: Read> HashingReader<R> {
     fn new(inner: R, left: u64) -> Self {
         Self { inner, hash: Sha256::new(), left }
     }
@@ -528,7 +538,7 @@ impl<R: Read> Hashed<R> {
     }
 }
 
-impl<R: Read> Read for Hashed<R> {
+impl<R: Read> Read for HashingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.inner.read(buffer)?;
         self.hash.update(&buffer[..count]);

@@ -3,7 +3,7 @@
 
 use kodo_config::cluster::Layout;
 
-use super::{link, put};
+use super::{add_link, put};
 use crate::archive::{Node, Tree};
 use crate::error::{Error, Result};
 
@@ -24,7 +24,7 @@ pub(super) fn relocate(tree: &mut Tree, layout: &Layout) -> Result<()> {
             );
         }
         let Some((found, entry)) = tree.find(from) else {
-            link(tree, from, to)?;
+            add_link(tree, from, to)?;
             continue;
         };
         if entry.node != Node::Directory {
@@ -44,13 +44,13 @@ pub(super) fn relocate(tree: &mut Tree, layout: &Layout) -> Result<()> {
             // The service's user copies this entry to the volume, and so must be able to read it.
             entry.mode |= if entry.node == Node::Directory { 0o555 } else { 0o444 };
             if let Some(at) =
-                tree.settle(&format!("{}{to}{}", Layout::SEEDS, &path[found.path.len()..]))
+                tree.insertion_path(&format!("{}{to}{}", Layout::SEEDS, &path[found.path.len()..]))
             {
                 tree.insert(&at, entry);
             }
         }
         tree.remove(&found.path);
-        link(tree, &found.path, to)?;
+        add_link(tree, &found.path, to)?;
     }
     if layout.persistent.is_empty() {
         return Ok(());

@@ -10,12 +10,12 @@ use super::put;
 use crate::apt::Repository;
 use crate::archive::Tree;
 use crate::error::Result;
-use crate::file::{File, placed};
+use crate::file::{File, place_files};
 use crate::selection;
 
 /// Placeholders in an overlay's text files: the service's port and name.
-const PORT: &str = "@PORT@";
-const NAME: &str = "@NAME@";
+const PORT_PLACEHOLDER: &str = "@PORT@";
+const NAME_PLACEHOLDER: &str = "@NAME@";
 /// A comment prefix in overlay files. With `request_log`, the prefix is removed, which enables the
 /// setting on that line.
 const REQUEST_LOG: &str = "# request_log: ";
@@ -80,7 +80,7 @@ pub(crate) fn overlay(
         }
         Recipe::Directory(path) => {
             let files = own_overlay(path, base)?.unwrap_or_default();
-            placed(files, &format!("{path}/overlay"), "").collect()
+            place_files(files, &format!("{path}/overlay"), "").collect()
         }
     };
     let mut tree = Tree::default();
@@ -88,7 +88,9 @@ pub(crate) fn overlay(
         let content = match String::from_utf8(file.content) {
             Ok(text) => {
                 let text = if log == RequestLog::On { text.replace(REQUEST_LOG, "") } else { text };
-                text.replace(PORT, &port.to_string()).replace(NAME, service).into_bytes()
+                text.replace(PORT_PLACEHOLDER, &port.to_string())
+                    .replace(NAME_PLACEHOLDER, service)
+                    .into_bytes()
             }
             Err(binary) => binary.into_bytes(),
         };
@@ -105,20 +107,21 @@ pub(crate) fn own_overlay(recipe: &str, base: &Path) -> Result<Option<Vec<files:
 
 /// Optional programs that were added to a built-in recipe after its first release. Each entry has
 /// the recipe, the program's pattern in `keep`, and a package that only this program needs.
-const LATER: [[&str; 3]; 3] = [
+const LATER_ADDITIONS: [[&str; 3]; 3] = [
     ["postgresql-volume", "/usr/lib/postgresql/*/bin/psql", "libtinfo6"],
     ["mariadb-volume", "/usr/bin/openssl", "openssl"],
     ["mariadb-volume", "/usr/bin/mariadb-dump", "mariadb-client"],
 ];
 
-/// Removes each program of [`LATER`] from `packages` and `keep` if the lock file lacks its package.
+/// Removes each program of [`LATER_ADDITIONS`] from `packages` and `keep` if the lock file lacks
+/// its package.
 pub(super) fn fit_to_lock(
     recipe: Option<&Recipe>,
     packages: &mut Vec<String>,
     keep: &mut Vec<String>,
     repository: &Repository,
 ) {
-    for [name, program, package] in LATER {
+    for [name, program, package] in LATER_ADDITIONS {
         if recipe == Some(&Recipe::Ready(name.into()))
             && repository.is_locked_without(package, super::postgresql::choose(packages).1)
         {
@@ -152,7 +155,12 @@ mod tests {
                 all.is_empty() || all.iter().any(|text| text.contains("81")),
                 "{name} serves on no port"
             );
-            assert!(all.iter().all(|text| !text.contains(PORT) && !text.contains(NAME)), "{name}");
+            assert!(
+                all.iter().all(
+                    |text| !text.contains(PORT_PLACEHOLDER) && !text.contains(NAME_PLACEHOLDER)
+                ),
+                "{name}"
+            );
         }
     }
 }

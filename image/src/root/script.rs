@@ -6,10 +6,10 @@ use crate::error::{Error, Result};
 use std::collections::BTreeSet;
 
 /// Directories with files that a script needs for its work.
-const LOOKED_AT: [&str; 6] = ["/bin/", "/etc/", "/lib/", "/opt/", "/sbin/", "/usr/"];
+const CHECKED_DIRECTORIES: [&str; 6] = ["/bin/", "/etc/", "/lib/", "/opt/", "/sbin/", "/usr/"];
 
 /// Refuses a script without `status`: nothing could tell whether its service runs.
-pub(crate) fn answers(tree: &Tree, script: &str) -> Result<()> {
+pub(crate) fn require_status_action(tree: &Tree, script: &str) -> Result<()> {
     let text = text(tree, script);
     let starts = text.lines().any(|line| {
         let label = line.split_once(')').map_or("", |(label, _)| label);
@@ -26,14 +26,14 @@ pub(crate) fn answers(tree: &Tree, script: &str) -> Result<()> {
 
 /// Files that a script names and its root lacks. Many scripts succeed without doing anything if
 /// their program is missing.
-pub(crate) fn lacks(tree: &Tree, script: &str) -> BTreeSet<String> {
+pub(crate) fn missing_files(tree: &Tree, script: &str) -> BTreeSet<String> {
     let text = text(tree, script);
     let code = text.lines().map(str::trim_start);
     let code = code.filter(|line| !line.starts_with('#') && !line.contains("PATH="));
     let part = |c: char| c.is_ascii_alphanumeric() || "/._+-$*{}".contains(c);
     let words = code.flat_map(|line| line.split(move |c: char| !part(c)));
     let named = words.filter(|word| {
-        LOOKED_AT.iter().any(|place| word.starts_with(place))
+        CHECKED_DIRECTORIES.iter().any(|place| word.starts_with(place))
             && !word.contains(['$', '*', '{', '}'])
             && tree.find(word).is_none()
     });
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     fn tree(script: &str) -> Tree {
-        let mut tree = super::super::merged();
+        let mut tree = super::super::merged_usr_root();
         tree.file("etc/init.d/x", 0o755, script.into(), "x");
         tree.file("usr/sbin/xd", 0o755, Vec::new(), "x");
         tree
@@ -68,16 +68,16 @@ mod tests {
             ("exec xctl \"$@\"", true),
             ("\u{7f}ELF", true),
         ] {
-            let answer = answers(&tree(script), "/etc/init.d/x");
+            let answer = require_status_action(&tree(script), "/etc/init.d/x");
             assert_eq!(answer.is_ok(), known, "{script}");
         }
     }
 
     #[test]
-    fn what_a_script_names_is_looked_for() {
+    fn missing_files_of_a_script_are_listed() {
         let script = "# /usr/bin/comment\nPATH=/usr/bin:/opt/bin\nDAEMON=/usr/sbin/xd\n\
             test -x \"/usr/sbin/yd\" || exit 0\n. /etc/default/x; rm /run/x.pid /etc/x/$1 /etc/*";
-        let lacks = lacks(&tree(script), "/etc/init.d/x");
+        let lacks = missing_files(&tree(script), "/etc/init.d/x");
         let lacks: Vec<&str> = lacks.iter().map(String::as_str).collect();
         assert_eq!(lacks, ["/etc/default/x", "/usr/sbin/yd"]);
     }

@@ -73,8 +73,9 @@ pub(super) fn complete(
         table.into_bytes(),
         "layout",
     )?;
-    if let Some(at) =
-        tree.settle("var/run").filter(|at| tree.get(at).is_none() && tree.is_directory("run"))
+    if let Some(at) = tree
+        .insertion_path("var/run")
+        .filter(|at| tree.get(at).is_none() && tree.is_directory("run"))
     {
         tree.symlink(&at, "/run", "layout");
     }

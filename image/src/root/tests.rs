@@ -6,7 +6,7 @@ use super::*;
 use crate::progress::Silent;
 
 fn tree() -> Tree {
-    let mut tree = merged();
+    let mut tree = merged_usr_root();
     tree.file("usr/lib/a/mod_x.so", 0o644, b"x".to_vec(), "p 1");
     tree.file("usr/lib/a/mod_y.so", 0o644, b"y".to_vec(), "p 1");
     tree.file("usr/lib/a/deep/z.so", 0o644, b"z".to_vec(), "p 1");
@@ -37,7 +37,7 @@ fn patterns_match_within_names_by_either_path() {
 }
 
 #[test]
-fn overlays_win_and_stay_inside() {
+fn overlay_replaces_files_and_follows_links() {
     let mut root = tree();
     let mut over = Tree::default();
     over.file("lib/a/mod_x.so", 0o644, b"mine".to_vec(), "overlay");
@@ -137,11 +137,11 @@ fn files_reach_their_places_with_times_that_follow_their_content() {
 }
 
 #[test]
-fn mount_points_are_no_links() {
+fn mount_point_through_a_link_is_refused() {
     let mut root = tree();
     root.symlink("var/run", "/run", "p 1");
     root.directory("run", 0o755);
-    mount_point(&mut root, "/run/web").expect("made");
+    create_mount_point(&mut root, "/run/web").expect("made");
     assert!(root.get("run/web").is_some());
     for (place, next) in [
         ("/var/run", "\"/run\""),
@@ -149,7 +149,7 @@ fn mount_points_are_no_links() {
         ("/var/run/new", "without links"),
         ("/usr/lib/a/mod_x.so", "its directory"),
     ] {
-        let error = mount_point(&mut root, place).expect_err(place).to_string();
+        let error = create_mount_point(&mut root, place).expect_err(place).to_string();
         assert!(error.contains(next), "{error}");
     }
 }
@@ -210,7 +210,7 @@ fn a_program_a_recipe_and_files_become_a_root() {
 }
 
 #[test]
-fn what_cannot_start_is_refused() {
+fn missing_program_or_directory_is_refused() {
     let launch = |command: &str, directory: &str| Launch {
         command: command.into(),
         arguments: vec![],
@@ -220,8 +220,8 @@ fn what_cannot_start_is_refused() {
     };
     let mut root = tree();
     root.file("usr/bin/run", 0o755, vec![], "a");
-    startable(&root, &launch("/bin/run", "/"), &[]).expect("starts");
-    startable(&root, &launch("/bin/run", "/data/app"), &[&"/data".into()])
+    check_startable(&root, &launch("/bin/run", "/"), &[]).expect("starts");
+    check_startable(&root, &launch("/bin/run", "/data/app"), &[&"/data".into()])
         .expect("the node creates it");
     for (command, directory, why) in [
         ("/bin/gone", "/", "not in the root"),
@@ -229,17 +229,18 @@ fn what_cannot_start_is_refused() {
         ("/usr/bin", "/", "not a file"),
         ("/bin/run", "/gone", "no such directory"),
     ] {
-        let error = startable(&root, &launch(command, directory), &[]).expect_err(why).to_string();
+        let error =
+            check_startable(&root, &launch(command, directory), &[]).expect_err(why).to_string();
         assert!(error.contains(why), "{error}");
     }
 }
 
 #[test]
 fn commands_are_found_as_a_shell_would() {
-    let mut root = merged();
+    let mut root = merged_usr_root();
     root.file("usr/bin/node", 0o755, vec![], "a");
     root.file("app/run", 0o755, vec![], "a");
-    let found = |command: &str| container::looked_up(&root, command, "/opt/bin:/bin", "/app");
+    let found = |command: &str| container::find_in_path(&root, command, "/opt/bin:/bin", "/app");
     assert_eq!(found("node").as_deref(), Some("/bin/node"));
     assert_eq!(found("./run").as_deref(), Some("/app/./run"));
     assert_eq!(found("/x").as_deref(), Some("/x"));

@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// Why an archive is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[allow(missing_docs, reason = "each has its text")]
-pub enum Refused {
+pub enum UnpackError {
     #[error("the entry {0:?} leads out of the root")]
     Escapes(String),
     #[error("the entry {0:?} has a name that is not UTF-8, is empty, or has more than {max} bytes", max = limits::PATH_BYTES)]
@@ -39,7 +39,7 @@ pub enum Refused {
     Damaged(String),
 }
 
-impl From<std::io::Error> for Refused {
+impl From<std::io::Error> for UnpackError {
     fn from(error: std::io::Error) -> Self {
         Self::Damaged(error.to_string())
     }
@@ -64,11 +64,12 @@ impl Room {
         Room { bytes: limits::ARCHIVE_BYTES, entries: limits::LAYER_ENTRIES }
     }
 
-    pub(super) fn take(&mut self, path: &str, bytes: u64) -> Result<(), Refused> {
-        self.entries = self.entries.checked_sub(1).ok_or(Refused::TooMany)?;
+    /// Counts an entry of this size against the space that is left.
+    pub(super) fn take(&mut self, path: &str, bytes: u64) -> Result<(), UnpackError> {
+        self.entries = self.entries.checked_sub(1).ok_or(UnpackError::TooMany)?;
         let whole = bytes.saturating_add(path.len() as u64);
         let left = self.bytes.checked_sub(whole);
-        self.bytes = left.ok_or_else(|| Refused::TooLarge(path.to_owned()))?;
+        self.bytes = left.ok_or_else(|| UnpackError::TooLarge(path.to_owned()))?;
         Ok(())
     }
 
@@ -111,7 +112,7 @@ impl<'a> Unpacker<'a> {
     }
 
     /// Unpacks all entries of an archive.
-    pub fn archive(&mut self, archive: impl Read) -> Result<(), Refused> {
+    pub fn archive(&mut self, archive: impl Read) -> Result<(), UnpackError> {
         for entry in Tar::new(archive).entries()? {
             self.entry(&mut entry?)?;
         }
@@ -119,14 +120,14 @@ impl<'a> Unpacker<'a> {
     }
 
     /// Unpacks one entry. After an error, discard the tree.
-    pub fn entry<R: Read>(&mut self, entry: &mut tar::Entry<'_, R>) -> Result<(), Refused> {
+    pub fn entry<R: Read>(&mut self, entry: &mut tar::Entry<'_, R>) -> Result<(), UnpackError> {
         let kind = entry.header().entry_type();
         if kind.is_pax_global_extensions() {
             return Ok(());
         }
-        let path = clean(&entry.path_bytes())?;
+        let path = normalize_path(&entry.path_bytes())?;
         // An empty name stands for the root itself, which exists.
-        if path.is_empty() || self.rules == Rules::Layer && self.whiteout(&path)? {
+        if path.is_empty() || self.rules == Rules::Layer && self.apply_whiteout(&path)? {
             return Ok(());
         }
         let mode = entry.header().mode().unwrap_or(0o644) & 0o1777;
@@ -135,16 +136,16 @@ impl<'a> Unpacker<'a> {
         let is_file = is_file(kind);
         let size = if is_file { entry.size() } else { 0 };
         self.room.take(&path, size)?;
-        let target = |entry: &tar::Entry<'_, R>| -> Result<String, Refused> {
+        let target = |entry: &tar::Entry<'_, R>| -> Result<String, UnpackError> {
             let bytes = entry.link_name_bytes().unwrap_or_default();
             let text = std::str::from_utf8(&bytes).ok();
             let text = text.filter(|text| !text.is_empty() && text.len() <= limits::PATH_BYTES);
-            text.map(str::to_owned).ok_or_else(|| Refused::Name(path.clone()))
+            text.map(str::to_owned).ok_or_else(|| UnpackError::Name(path.clone()))
         };
         let node = if is_file {
             let mut content = Vec::new();
             if entry.take(size).read_to_end(&mut content)? as u64 != size {
-                return Err(Refused::Damaged(format!("{path:?} ends early")));
+                return Err(UnpackError::Damaged(format!("{path:?} ends early")));
             }
             Node::File(Arc::new(content))
         } else if kind.is_dir() {
@@ -154,16 +155,16 @@ impl<'a> Unpacker<'a> {
         } else if kind.is_fifo() {
             Node::Fifo
         } else if kind.is_hard_link() {
-            let target = clean(target(entry)?.as_bytes())?;
+            let target = normalize_path(target(entry)?.as_bytes())?;
             return if self.devices.contains(&target) {
-                self.device(path)
+                self.skip_device(path)
             } else {
                 self.put(&path, self.hard_link(target)?)
             };
         } else if kind.is_character_special() || kind.is_block_special() {
-            return self.device(path);
+            return self.skip_device(path);
         } else {
-            return Err(Refused::Unknown(path));
+            return Err(UnpackError::Unknown(path));
         };
         let entry = Entry {
             mode,
@@ -176,33 +177,34 @@ impl<'a> Unpacker<'a> {
     }
 
     /// The entry for a hard link: the content of the file that it names.
-    fn hard_link(&self, target: String) -> Result<Entry, Refused> {
-        let at = self.tree.settle(&target).and_then(|at| self.tree.get(&at));
+    fn hard_link(&self, target: String) -> Result<Entry, UnpackError> {
+        let at = self.tree.insertion_path(&target).and_then(|at| self.tree.get(&at));
         let entry = at.filter(|entry| entry.node != Node::Directory);
-        entry.cloned().ok_or(Refused::NoTarget(target))
+        entry.cloned().ok_or(UnpackError::NoTarget(target))
     }
 
     /// Leaves a device out: the node provides a service's devices. It still replaces an entry of a
     /// lower layer.
-    fn device(&mut self, path: String) -> Result<(), Refused> {
-        let at = self.tree.settle(&path);
-        self.tree.remove(&at.ok_or_else(|| Refused::Blocked(path.clone()))?);
+    fn skip_device(&mut self, path: String) -> Result<(), UnpackError> {
+        let at = self.tree.insertion_path(&path);
+        self.tree.remove(&at.ok_or_else(|| UnpackError::Blocked(path.clone()))?);
         self.devices.insert(path);
         Ok(())
     }
 
-    fn put(&mut self, path: &str, entry: Entry) -> Result<(), Refused> {
-        let at = self.tree.settle(path);
-        let at = at.ok_or_else(|| Refused::Blocked(path.to_owned()))?;
+    /// Adds an entry, in place of whatever is at its path. An existing directory keeps its content.
+    fn put(&mut self, path: &str, entry: Entry) -> Result<(), UnpackError> {
+        let at = self.tree.insertion_path(path);
+        let at = at.ok_or_else(|| UnpackError::Blocked(path.to_owned()))?;
         for (end, _) in at.match_indices('/') {
             if self.tree.get(&at[..end]).is_none() {
                 self.room.take(&at[..end], 0)?;
             }
         }
         if entry.node == Node::Directory {
-            let leads = self.tree.find(&at);
-            let leads = leads.filter(|(_, entry)| entry.node == Node::Directory);
-            match leads.map(|(found, _)| found.path == at) {
+            let existing = self.tree.find(&at);
+            let existing = existing.filter(|(_, entry)| entry.node == Node::Directory);
+            match existing.map(|(found, _)| found.path == at) {
                 // The directory exists. Only mode and owner change.
                 Some(true) => {}
                 Some(false) if self.rules == Rules::Package => return Ok(()),
@@ -217,53 +219,54 @@ impl<'a> Unpacker<'a> {
     }
 
     /// Whether the entry is a whiteout. If so, applies it.
-    fn whiteout(&mut self, path: &str) -> Result<bool, Refused> {
+    fn apply_whiteout(&mut self, path: &str) -> Result<bool, UnpackError> {
         let (above, name) = path.rsplit_once('/').unwrap_or(("", path));
         let Some(hidden) = name.strip_prefix(".wh.") else {
             return Ok(false);
         };
         if matches!(hidden, "" | "." | "..") {
-            return Err(Refused::Whiteout(path.to_owned()));
+            return Err(UnpackError::Whiteout(path.to_owned()));
         }
         let Some(directory) = self.tree.resolve(above).map(|found| found.path) else {
             // There is nothing to hide.
             return Ok(true);
         };
-        let doomed = if hidden == ".wh..opq" {
+        let hidden_paths = if hidden == ".wh..opq" {
             self.tree.below(&directory)
         } else if hidden.starts_with(".wh.") {
             // Metadata of one storage driver, never content.
             return Ok(true);
         } else {
             let hidden = join(&directory, hidden);
-            let mut doomed = self.tree.below(&hidden);
-            doomed.push(hidden);
-            doomed
+            let mut hidden_paths = self.tree.below(&hidden);
+            hidden_paths.push(hidden);
+            hidden_paths
         };
         // Entries of the same layer stay, and so do the directories above them.
-        let spared = |path: &String| {
+        let is_of_this_layer = |path: &String| {
             let below = format!("{path}/");
             let next = self.own.range(below.clone()..).next();
             self.own.contains(path) || next.is_some_and(|own| own.starts_with(&below))
         };
-        let doomed: Vec<String> = doomed.into_iter().filter(|path| !spared(path)).collect();
-        doomed.iter().for_each(|path| self.tree.remove(path));
+        let hidden_paths: Vec<String> =
+            hidden_paths.into_iter().filter(|path| !is_of_this_layer(path)).collect();
+        hidden_paths.iter().for_each(|path| self.tree.remove(path));
         Ok(true)
     }
 }
 
 /// A name without `./` and leading slashes; empty for the root itself.
-pub(crate) fn clean(bytes: &[u8]) -> Result<String, Refused> {
+pub(crate) fn normalize_path(bytes: &[u8]) -> Result<String, UnpackError> {
     let lossy = || String::from_utf8_lossy(&bytes[..bytes.len().min(200)]).into_owned();
-    let text = std::str::from_utf8(bytes).map_err(|_| Refused::Name(lossy()))?;
+    let text = std::str::from_utf8(bytes).map_err(|_| UnpackError::Name(lossy()))?;
     if text.len() > limits::PATH_BYTES || text.contains('\0') {
-        return Err(Refused::Name(lossy()));
+        return Err(UnpackError::Name(lossy()));
     }
     let mut parts = Vec::new();
     for part in text.split('/') {
         match part {
             "" | "." => {}
-            ".." => return Err(Refused::Escapes(text.to_owned())),
+            ".." => return Err(UnpackError::Escapes(text.to_owned())),
             part => parts.push(part),
         }
     }

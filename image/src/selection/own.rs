@@ -14,9 +14,9 @@ use crate::secrets::{is_cluster_file, private_keys};
 
 const CLUSTER_FILE: &str = "cluster.toml";
 /// Left out of every directory.
-pub(super) const ALWAYS: [&str; 2] = [".git", ".lab"];
+pub(super) const ALWAYS_EXCLUDED: [&str; 2] = [".git", ".lab"];
 /// The names that commands give the files in a cluster's directory.
-const WRITTEN: [&str; 9] = [
+const WRITTEN_BY_KODO: [&str; 9] = [
     "backup.password",
     "backup.env",
     "cluster.key",
@@ -53,7 +53,7 @@ const OUTPUT: [&str; 10] = [
 ];
 
 /// The paths that are left out of one source.
-pub(super) struct Own {
+pub(super) struct ExcludedPaths {
     /// Without links in their directories.
     paths: BTreeSet<PathBuf>,
     /// The directories of cluster files that the source contains. They have more than a service's
@@ -63,12 +63,17 @@ pub(super) struct Own {
     project: Option<PathBuf>,
 }
 
-impl Own {
+impl ExcludedPaths {
     /// `base` is the cluster file's directory. Neither it nor `source` has links.
-    pub(super) fn of(cluster: &Cluster, service: &Service, base: &Path, source: &Path) -> Own {
+    pub(super) fn of(
+        cluster: &Cluster,
+        service: &Service,
+        base: &Path,
+        source: &Path,
+    ) -> ExcludedPaths {
         let project = base.starts_with(source).then(|| source.to_owned());
-        let mut own = Own { paths: BTreeSet::new(), clusters: Vec::new(), project };
-        own.enter(source);
+        let mut own = ExcludedPaths { paths: BTreeSet::new(), clusters: Vec::new(), project };
+        own.note_directory(source);
         if own.project.is_some() {
             own.clusters.push(base.to_owned());
             own.add_all(cluster, base);
@@ -87,7 +92,7 @@ impl Own {
     }
 
     /// Whether a cluster file names this path, or it is an earlier version of such a file.
-    pub(super) fn names(&self, place: &Path) -> bool {
+    pub(super) fn is_listed(&self, place: &Path) -> bool {
         let name = place.file_name().and_then(OsStr::to_str).unwrap_or_default();
         let originals =
             BACKUPS.iter().filter_map(|(start, end)| name.strip_prefix(start)?.strip_suffix(end));
@@ -98,13 +103,13 @@ impl Own {
     }
 
     /// Whether a file or directory is left out. A cluster file adds the paths that it names.
-    pub(super) fn recognises(&mut self, place: &Path, is_directory: bool) -> bool {
-        if self.names(place) || has_name(place, &ALWAYS) {
+    pub(super) fn check_excluded(&mut self, place: &Path, is_directory: bool) -> bool {
+        if self.is_listed(place) || has_name(place, &ALWAYS_EXCLUDED) {
             return true;
         }
         let has_cluster = self.clusters.iter().any(|directory| directory.starts_with(place));
         if is_directory {
-            self.enter(place);
+            self.note_directory(place);
         }
         let beside = place.parent().unwrap_or(place);
         if !self.clusters.iter().chain(&self.project).any(|directory| beside.starts_with(directory))
@@ -114,9 +119,9 @@ impl Own {
         if is_directory && is_kodos_directory(place) && !has_cluster {
             return true;
         }
-        if has_name(place, &WRITTEN)
+        if has_name(place, &WRITTEN_BY_KODO)
             || (is_output(place) && has_image(beside))
-            || is_of_a_node(place)
+            || is_node_certificate(place)
         {
             return true;
         }
@@ -127,7 +132,7 @@ impl Own {
     }
 
     /// Notes whether a directory is that of a cluster.
-    fn enter(&mut self, directory: &Path) {
+    fn note_directory(&mut self, directory: &Path) {
         if self.add_cluster_file(&directory.join(CLUSTER_FILE)) {
             self.clusters.push(directory.to_owned());
         }
@@ -145,7 +150,7 @@ impl Own {
         };
         let loader = |kind, path: &str| match kind {
             FileKind::Recipe => secrets::beside(file)(kind, path),
-            _ => secrets::stand_in(kind, path),
+            _ => secrets::placeholder(kind, path),
         };
         if let Ok(cluster) = Cluster::parse("", &text, &loader) {
             self.add_all(&cluster, &file.with_file_name(""));
@@ -189,7 +194,7 @@ impl Own {
 fn is_kodos_directory(directory: &Path) -> bool {
     let has_only_output = || {
         fs::read_dir(directory).is_ok_and(|mut entries| {
-            entries.all(|entry| entry.is_ok_and(|it| is_output(&it.path())))
+            entries.all(|entry| entry.is_ok_and(|entry| is_output(&entry.path())))
         })
     };
     has_extension(directory, &["rotation"])
@@ -198,7 +203,7 @@ fn is_kodos_directory(directory: &Path) -> bool {
 }
 
 /// Whether a file has the certificate and the key of a node, perhaps of one that was removed.
-fn is_of_a_node(file: &Path) -> bool {
+fn is_node_certificate(file: &Path) -> bool {
     let has_both = |pem: String| pem.contains("BEGIN CERTIFICATE") && pem.contains("PRIVATE KEY");
     has_extension(file, &["pem"])
         && file.with_file_name(Tls::AUTHORITY).exists()

@@ -41,5 +41,5 @@ fn ordered_certificate_precedes_an_own_one_also_after_a_renaming() {
         "acme = [\"shop.test\"]\ncertificates = [\"shop.test.pem\"]\n{}{ACME}",
         route("", "a")
     ));
-    assert_eq!(site.who("https://shop.test/", &["--cacert", "ordered.pem"]), "a");
+    assert_eq!(site.answered_by("https://shop.test/", &["--cacert", "ordered.pem"]), "a");
 }

@@ -41,12 +41,13 @@ impl Database {
             server.args(["--bind-address", &address]).stderr(Stdio::null()).spawn().unwrap();
         let database = Database { address, process };
         eventually("a database", || {
-            database.ask("create database pool; create table pool.writes (tick bigint)").is_some()
+            database.query("create database pool; create table pool.writes (tick bigint)").is_some()
         });
         database
     }
 
-    fn ask(&self, query: &str) -> Option<Vec<u64>> {
+    /// Runs SQL, and returns the numbers that it prints. `None` if it fails.
+    fn query(&self, query: &str) -> Option<Vec<u64>> {
         let done = client(&self.address, 3306).args(["-e", query]).output().unwrap();
         done.status
             .success()
@@ -54,7 +55,7 @@ impl Database {
     }
 
     fn writes(&self) -> Vec<u64> {
-        self.ask("select tick from pool.writes").unwrap()
+        self.query("select tick from pool.writes").unwrap()
     }
 }
 
@@ -87,7 +88,7 @@ fn write(site: &Site, uses: usize, clock: &AtomicU64, is_over: &AtomicBool) {
 }
 
 /// The servers in the order of their writes, while `a` fails its health check and then recovers.
-fn turns(keys: &str) -> String {
+fn write_order(keys: &str) -> String {
     let mut site = Site::new();
     let [a, b] = ['a', 'b'].map(|name| Database::start(&site, name));
     site.start(&format!(
@@ -111,8 +112,8 @@ server = [{{ address = "192.168.0.97:3306" }}, {{ address = "192.168.0.98:3306",
             });
         }
         let phases = scope.spawn(|| {
-            for (sick, server) in [(vec![], &a), (vec!['a'], &b), (vec![], &a)] {
-                *site.sick.lock().unwrap() = sick;
+            for (unhealthy, server) in [(vec![], &a), (vec!['a'], &b), (vec![], &a)] {
+                *site.unhealthy.lock().unwrap() = unhealthy;
                 let goal = clock.load(SeqCst) + 1000;
                 eventually("writes to the next server", || {
                     server.writes().into_iter().max() > Some(goal)
@@ -136,6 +137,6 @@ server = [{{ address = "192.168.0.97:3306" }}, {{ address = "192.168.0.98:3306",
 #[test]
 #[ignore = "needs HAProxy and MariaDB"]
 fn writes_of_two_databases_overlap_only_if_connections_are_kept() {
-    assert_eq!(turns(""), "aba");
-    assert!(turns("failover = \"keep\"").len() > 3);
+    assert_eq!(write_order(""), "aba");
+    assert!(write_order("failover = \"keep\"").len() > 3);
 }

@@ -38,12 +38,13 @@ vip = "public"
 port = 8000
 "#;
 
+/// An HAProxy under test, with three echo servers.
 pub(crate) struct Site {
     pub(crate) home: TempDir,
     /// Stands for [`LAN`].
     pub(crate) net: String,
     /// The servers that fail their health check.
-    pub(crate) sick: Arc<Mutex<Vec<char>>>,
+    pub(crate) unhealthy: Arc<Mutex<Vec<char>>>,
     /// What a node would set for HAProxy.
     pub(crate) variables: Vec<(String, String)>,
     haproxy: Option<Child>,
@@ -55,6 +56,7 @@ pub(crate) fn servers(names: &str) -> String {
     names.chars().map(one).collect()
 }
 
+/// Waits up to a minute for a condition.
 pub(crate) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !holds() {
@@ -69,18 +71,18 @@ impl Site {
         let [_, _, high, low] = std::process::id().to_be_bytes();
         let second = high.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) | 0x80;
         let net = format!("127.{second}.{low}.");
-        let sick = Arc::<Mutex<Vec<char>>>::default();
+        let unhealthy = Arc::<Mutex<Vec<char>>>::default();
         for name in ['a', 'b', 'c'] {
             let listener = TcpListener::bind(format!("{net}{}:8080", name as u8)).unwrap();
-            let sick = Arc::clone(&sick);
+            let unhealthy = Arc::clone(&unhealthy);
             std::thread::spawn(move || {
                 for stream in listener.incoming().flatten() {
-                    let is_sick = sick.lock().unwrap().contains(&name);
-                    std::thread::spawn(move || echo(stream, name, is_sick));
+                    let is_unhealthy = unhealthy.lock().unwrap().contains(&name);
+                    std::thread::spawn(move || echo(stream, name, is_unhealthy));
                 }
             });
         }
-        Site { home: TempDir::new().unwrap(), net, sick, variables: Vec::new(), haproxy: None }
+        Site { home: TempDir::new().unwrap(), net, unhealthy, variables: Vec::new(), haproxy: None }
     }
 
     /// `rest` continues the table of the proxy.
@@ -145,14 +147,14 @@ impl Site {
     }
 
     /// The server that answered, or else the status.
-    pub(crate) fn who(&self, url: &str, options: &[&str]) -> String {
+    pub(crate) fn answered_by(&self, url: &str, options: &[&str]) -> String {
         let answer = self.curl(url, options);
         let server = answer.lines().find_map(|line| line.strip_prefix("x-server: "));
         server.or(answer.split(' ').nth(1)).unwrap().to_owned()
     }
 
     /// The status for a request that curl would not send.
-    pub(crate) fn raw(&self, request: &str) -> String {
+    pub(crate) fn raw_status(&self, request: &str) -> String {
         let mut stream = TcpStream::connect(format!("{}10:8000", self.net)).unwrap();
         stream.write_all(request.as_bytes()).unwrap();
         let line = BufReader::new(stream).lines().next().unwrap().unwrap();
@@ -179,12 +181,12 @@ impl Drop for Site {
 }
 
 /// Answers with the request's head. `X-Answer: NAME: VALUE` becomes a header of the answer.
-fn echo(mut stream: TcpStream, name: char, is_sick: bool) {
+fn echo(mut stream: TcpStream, name: char, is_unhealthy: bool) {
     let Some(request) = Request::read(&stream) else { return };
     let head: Vec<&str> = request.head.trim_end().lines().collect();
     let text = head.join("\n");
     if !text.starts_with("GET /silent") {
-        let status = if is_sick && text.starts_with("GET /health") { 500 } else { 200 };
+        let status = if is_unhealthy && text.starts_with("GET /health") { 500 } else { 200 };
         let asked = head.iter().filter_map(|line| line.strip_prefix("x-answer: "));
         let response = Response::new(status, text + "\n").with(&format!("x-server: {name}"));
         asked.fold(response, Response::with).send(&stream);

@@ -1,7 +1,7 @@
 //! Listeners for TCP, the PROXY protocol, backup servers and verified servers.
 
 use super::site::{Site, eventually, servers};
-use super::{has, route};
+use super::{assert_has_line, route};
 
 /// A further proxy with TLS, as a server of the first one.
 fn inner(name: &str, port: u16, server: &str) -> String {
@@ -31,8 +31,8 @@ fn sni_chooses_a_server_that_ends_tls_itself() {
         ]
         .concat(),
     );
-    assert_eq!(site.who("https://one.test", &["--cacert", "one.test.pem"]), "a");
-    assert_eq!(site.who("https://two.test", &["--cacert", "two.test.pem"]), "b");
+    assert_eq!(site.answered_by("https://one.test", &["--cacert", "one.test.pem"]), "a");
+    assert_eq!(site.answered_by("https://two.test", &["--cacert", "two.test.pem"]), "b");
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn a_server_needs_the_right_authority_and_name() {
             + &inner("one.test", 8001, "a")),
     );
     assert_eq!(
-        ["/one/one", "/two/one", "/one/two"].map(|path| site.who(path, &[])),
+        ["/one/one", "/two/one", "/one/two"].map(|path| site.answered_by(path, &[])),
         ["a", "503", "503"]
     );
 }
@@ -65,12 +65,12 @@ fn a_server_needs_the_right_authority_and_name() {
 fn only_listed_senders_may_use_the_proxy_protocol() {
     let site = Site::with(&format!("accept_proxy = [\"192.168.0.77/32\"]\n{}", route("", "a")));
     let [listed, other] = [77, 78].map(|last| format!("{}{last}", site.net));
-    has(
+    assert_has_line(
         &site.curl("/", &["--interface", &listed, "--haproxy-protocol"]),
         &format!("x-forwarded-for: {listed}"),
     );
-    assert_eq!(site.who("/", &["--interface", &other, "--haproxy-protocol"]), "400");
-    assert_eq!(site.who("/", &["--interface", &other]), "a");
+    assert_eq!(site.answered_by("/", &["--interface", &other, "--haproxy-protocol"]), "400");
+    assert_eq!(site.answered_by("/", &["--interface", &other]), "a");
 }
 
 #[test]
@@ -84,9 +84,9 @@ fn backup_servers_are_used_in_their_order() {
     ));
     for name in ['a', 'c', 'b'] {
         eventually("the next server alone", || {
-            (0..4).all(|_| site.who("/", &[]) == name.to_string())
+            (0..4).all(|_| site.answered_by("/", &[]) == name.to_string())
         });
-        site.sick.lock().unwrap().push(name);
+        site.unhealthy.lock().unwrap().push(name);
     }
 }
 

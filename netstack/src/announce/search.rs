@@ -11,7 +11,7 @@
 //! after the first one. The machine counts as gone only after a search whose questions were really
 //! sent. A conflict blocks the VIP only if it concerns all of its addresses.
 //!
-//! Questions leave at a limited rate. The search's clock stalls while some of them wait.
+//! Questions leave at a limited rate. The search's clock stops while some of them wait.
 //!
 //! Owns the result only. [`super`] announces and defends the addresses.
 
@@ -57,7 +57,7 @@ pub(super) struct Search {
     taken: Selection,
     silent: Selection,
     /// The latest answer.
-    stranger: Option<(usize, Mac)>,
+    foreign_host: Option<(usize, Mac)>,
     /// Addresses that were added to the VIP and not searched for yet.
     added: Selection,
     verdict: Option<Verdict>,
@@ -67,8 +67,8 @@ pub(super) struct Search {
     awaited: bool,
     /// The result "free" is valid until this time.
     free_until: Now,
-    /// When a valid result is repeated, unless the last question is answered before.
-    repeat: Option<Now>,
+    /// When a valid result is reported again, unless the last question is answered before.
+    confirm_at: Option<Now>,
 }
 
 impl Search {
@@ -82,18 +82,18 @@ impl Search {
             queued_at: Now::ZERO,
             taken: Selection::NONE,
             silent: Selection::NONE,
-            stranger: None,
+            foreign_host: None,
             added: Selection::NONE,
             verdict: None,
             standing,
             awaited: false,
             free_until: Now::ZERO,
-            repeat: None,
+            confirm_at: None,
         }
     }
 
     /// Starts regular searches at `due`, or ends them.
-    pub(super) fn stand(&mut self, due: Option<Now>, standing: bool) {
+    pub(super) fn set_standing(&mut self, due: Option<Now>, standing: bool) {
         let begins = standing && !self.standing;
         self.standing = standing;
         if begins && self.state == State::Unknown {
@@ -101,12 +101,13 @@ impl Search {
         }
     }
 
-    /// The VIP has another list of `count` addresses. `moved` gives the new position of each old
-    /// one. If the VIP is `in_use`, the added ones are searched for at once.
-    pub(super) fn relist(
+    /// Changes to a list of `count` addresses. `moved` gives the new position of each old one. If
+    /// the VIP is `in_use`, the added ones are searched for at once.
+    pub(super) fn change_addresses(
         &mut self,
         now: Now,
-        (count, moved): (usize, &impl Fn(usize) -> Option<usize>),
+        count: usize,
+        moved: &impl Fn(usize) -> Option<usize>,
         in_use: bool,
         jitter: &mut Jitter,
     ) {
@@ -115,7 +116,7 @@ impl Search {
         self.all = Selection::first(count);
         self.added = self.all.minus(known);
         self.taken = self.taken.moved(moved);
-        self.stranger = self.stranger.and_then(|(at, mac)| Some((moved(at)?, mac)));
+        self.foreign_host = self.foreign_host.and_then(|(at, mac)| Some((moved(at)?, mac)));
         self.questions = Selection::NONE;
         self.silent = Selection::NONE;
         self.awaited |= self.verdict.take() == Some(Verdict::Free);
@@ -127,13 +128,14 @@ impl Search {
         self.added = Selection::NONE;
     }
 
+    /// When the timer must run next. `None` while questions wait to be sent.
     pub(super) fn due(&self) -> Option<Now> {
-        self.due.into_iter().chain(self.repeat).min().filter(|_| !self.has_questions())
+        self.due.into_iter().chain(self.confirm_at).min().filter(|_| !self.has_questions())
     }
 
     /// Whether nothing is searched for or known.
-    pub(super) fn idle(&self) -> bool {
-        self.state == State::Unknown && !self.standing && self.repeat.is_none()
+    pub(super) fn is_idle(&self) -> bool {
+        self.state == State::Unknown && !self.standing && self.confirm_at.is_none()
     }
 
     /// Whether a search is under way, and no conflict is known for this address.
@@ -142,13 +144,13 @@ impl Search {
     }
 
     /// A machine outside the cluster that has an address, as far as known.
-    pub(super) fn stranger(&self) -> Option<(usize, Mac)> {
-        self.stranger
+    pub(super) fn foreign_host(&self) -> Option<(usize, Mac)> {
+        self.foreign_host
     }
 
     /// Whether other machines have all addresses.
     pub(super) fn is_blocked(&self) -> bool {
-        self.stranger.is_some() && self.taken == self.all
+        self.foreign_host.is_some() && self.taken == self.all
     }
 
     /// The addresses that may be bound. Those that are `held` here stay, even after a conflict.
@@ -159,23 +161,23 @@ impl Search {
     /// Starts a search, or asks one last question if the result of an earlier one is still valid.
     pub(super) fn begin(&mut self, now: Now, jitter: &mut Jitter) {
         let clock = if self.has_questions() { self.queued_at } else { now };
-        if let Some((at, mac)) = self.stranger.filter(|_| self.is_blocked()) {
+        if let Some((at, mac)) = self.foreign_host.filter(|_| self.is_blocked()) {
             self.verdict = Some(Verdict::Taken(at, mac));
         } else if clock >= self.free_until {
             self.awaited = true;
             if !self.is_asking() {
-                self.ask_all(now, jitter);
+                self.start_search(now, jitter);
             }
         } else if self.all.len() > limits::LAST_QUESTIONS {
             self.verdict = Some(Verdict::Free);
         } else {
-            self.repeat = Some(clock.saturating_add(limits::LAST_QUESTION));
-            self.ask(now);
+            self.confirm_at = Some(clock.saturating_add(limits::LAST_QUESTION));
+            self.queue_questions(now);
         }
     }
 
     /// Queues one question for each address. Only an answer to it has a meaning.
-    pub(super) fn ask(&mut self, now: Now) {
+    pub(super) fn queue_questions(&mut self, now: Now) {
         if self.link {
             if !self.has_questions() {
                 self.queued_at = now;
@@ -184,23 +186,36 @@ impl Search {
         }
     }
 
-    /// A machine outside the cluster has the address at this position, or wants it.
-    pub(super) fn heard(&mut self, now: Now, at: usize, mac: Mac, jitter: &mut Jitter) {
-        let fresh = !self.taken.contains(at);
-        let another = self.stranger.is_some_and(|known| known.0 == at && known.1 != mac);
-        if fresh || (another && self.is_asking()) {
+    /// Records that a foreign host has the address at this position, or wants it.
+    pub(super) fn handle_foreign_claim(
+        &mut self,
+        now: Now,
+        at: usize,
+        mac: Mac,
+        jitter: &mut Jitter,
+    ) {
+        let is_new_conflict = !self.taken.contains(at);
+        let is_other_host = self
+            .foreign_host
+            .is_some_and(|(known_at, known_mac)| known_at == at && known_mac != mac);
+        if is_new_conflict || (is_other_host && self.is_asking()) {
             self.verdict = Some(Verdict::Taken(at, mac));
         }
         self.taken.insert(at);
         self.silent.remove(at);
-        self.stranger = Some((at, mac));
+        self.foreign_host = Some((at, mac));
         if self.is_blocked() {
             self.free_until = Now::ZERO;
-            self.repeat = None;
+            self.confirm_at = None;
         }
-        let ends =
-            if self.is_asking() { self.is_blocked() && self.silent.is_empty() } else { fresh };
-        if !ends {
+        // A running search ends early once every address is known to be taken. Outside a search, a
+        // new conflict schedules the next one.
+        let ends_search = if self.is_asking() {
+            self.is_blocked() && self.silent.is_empty()
+        } else {
+            is_new_conflict
+        };
+        if !ends_search {
             return;
         }
         if self.is_blocked() {
@@ -213,33 +228,34 @@ impl Search {
         self.due = Some(now.saturating_add(wait));
     }
 
-    /// The VIP is bound here: ends the search, unless some addresses depend on it.
-    pub(super) fn rest(&mut self) {
+    /// Ends the search and forgets its result, unless an address is in conflict or was just added.
+    pub(super) fn end_unless_needed(&mut self) {
         if self.taken.is_empty() && self.added.is_empty() {
             *self = Search { link: self.link, ..Search::new(self.all, self.standing) };
         }
     }
 
     /// Searches for addresses that were added while the VIP was not in use.
-    pub(super) fn catch_up(&mut self, now: Now, jitter: &mut Jitter) {
+    pub(super) fn search_added(&mut self, now: Now, jitter: &mut Jitter) {
         if !self.added.is_empty() && !self.is_asking() {
             self.restart(now, true, jitter);
         }
     }
 
-    /// The VIP is not needed here any more. If it was `bound` here, it had no other owner.
-    pub(super) fn go_on(&mut self, now: Now, bound: bool) {
+    /// Handles the withdrawal of the VIP. If it was `bound` here without a conflict, that counts as
+    /// a search with the result "free".
+    pub(super) fn handle_withdrawal(&mut self, now: Now, bound: bool) {
         self.awaited = false;
-        self.repeat = None;
+        self.confirm_at = None;
         if !self.standing {
-            self.rest();
+            self.end_unless_needed();
         } else if bound && self.taken.is_empty() && self.added.is_empty() {
             self.questions = Selection::NONE;
             self.finish(now);
         }
     }
 
-    /// The link went down. Nothing can be asked, and no machine counts as gone.
+    /// Handles the loss of the link. Nothing can be asked then, and no machine counts as gone.
     pub(super) fn link_down(&mut self) {
         self.link = false;
         self.questions = Selection::NONE;
@@ -251,18 +267,18 @@ impl Search {
         }
     }
 
-    /// The link came up, or is another one.
+    /// Searches again, because the link came up or has another device.
     pub(super) fn link_up(&mut self, now: Now, in_use: bool, jitter: &mut Jitter) {
         self.link = true;
         self.restart(now, in_use, jitter);
     }
 
     /// Sends the next questions, or ends or repeats the search.
-    pub(super) fn timer(&mut self, now: Now, jitter: &mut Jitter) {
+    pub(super) fn handle_timer(&mut self, now: Now, jitter: &mut Jitter) {
         if self.has_questions() {
             return;
         }
-        if self.repeat.take_if(|at| *at <= now).is_some() {
+        if self.confirm_at.take_if(|at| *at <= now).is_some() {
             self.verdict = Some(Verdict::Free);
         }
         if self.due.is_none_or(|due| due > now) {
@@ -272,7 +288,7 @@ impl Search {
             State::Asking { ends, .. } if ends <= now => {
                 let gone = core::mem::take(&mut self.silent);
                 self.taken = self.taken.minus(gone);
-                self.stranger = self.stranger.filter(|(at, _)| self.taken.contains(*at));
+                self.foreign_host = self.foreign_host.filter(|(at, _)| self.taken.contains(*at));
                 if (self.awaited || !gone.is_empty()) && !self.is_blocked() {
                     self.verdict = Some(Verdict::Free);
                 }
@@ -281,9 +297,9 @@ impl Search {
                 self.finish(now);
             }
             State::Asking { sent, ends, slow } => {
-                self.queue_probes(now, (sent, ends, slow), jitter);
+                self.queue_probes(now, sent, ends, slow, jitter);
             }
-            _ if self.standing || !self.taken.is_empty() => self.ask_all(now, jitter),
+            _ if self.standing || !self.taken.is_empty() => self.start_search(now, jitter),
             _ => {
                 self.state = State::Unknown;
                 self.due = None;
@@ -297,20 +313,21 @@ impl Search {
 
     /// Whether the start of the VIP waits for the questions.
     pub(super) fn is_urgent(&self) -> bool {
-        self.has_questions() && (self.awaited || self.repeat.is_some())
+        self.has_questions() && (self.awaited || self.confirm_at.is_some())
     }
 
     /// The position of the next address to ask for. After the last one the clock runs again.
     pub(super) fn take_question(&mut self, now: Now) -> Option<usize> {
         let at = self.questions.pop()?;
         if !self.has_questions() {
+            // Postpone every deadline by the time for which the questions were queued.
             let waited = now.saturating_sub(self.queued_at);
             let ends = match &mut self.state {
                 State::Asking { ends, .. } => Some(ends),
                 _ => None,
             };
             let valid = (self.free_until > self.queued_at).then_some(&mut self.free_until);
-            let times = [self.due.as_mut(), self.repeat.as_mut(), ends, valid];
+            let times = [self.due.as_mut(), self.confirm_at.as_mut(), ends, valid];
             times.into_iter().flatten().for_each(|time| *time = time.saturating_add(waited));
         }
         Some(at)
@@ -328,16 +345,17 @@ impl Search {
     /// Drops earlier results, and searches again if anything depends on it.
     fn restart(&mut self, now: Now, in_use: bool, jitter: &mut Jitter) {
         self.free_until = Now::ZERO;
-        self.awaited |= self.repeat.take().is_some();
+        self.awaited |= self.confirm_at.take().is_some();
         let wanted = self.standing || !self.taken.is_empty() || (in_use && !self.added.is_empty());
         if self.awaited || (wanted && self.link) {
-            self.ask_all(now, jitter);
+            self.start_search(now, jitter);
         } else {
             self.state = State::Unknown;
             self.due = None;
         }
     }
 
+    /// Ends a search, and schedules the next one or the expiry of its result.
     fn finish(&mut self, now: Now) {
         self.state = State::Done;
         if !self.is_blocked() {
@@ -350,17 +368,19 @@ impl Search {
         });
     }
 
-    fn ask_all(&mut self, now: Now, jitter: &mut Jitter) {
+    /// Starts a search for all addresses. It is a slow one if it must confirm that a foreign host
+    /// is gone.
+    fn start_search(&mut self, now: Now, jitter: &mut Jitter) {
         self.silent = if self.link { self.taken } else { Selection::NONE };
         let slow = !self.silent.is_empty();
         let time = if slow { limits::GONE_TIME } else { limits::PROBE_TIME };
         self.questions = Selection::NONE;
-        self.queue_probes(now, (0, now.saturating_add(time), slow), jitter);
+        self.queue_probes(now, 0, now.saturating_add(time), slow, jitter);
     }
 
     /// Queues the next round of questions of a search.
-    fn queue_probes(&mut self, now: Now, (sent, ends, slow): (u8, Now, bool), jitter: &mut Jitter) {
-        self.ask(now);
+    fn queue_probes(&mut self, now: Now, sent: u8, ends: Now, slow: bool, jitter: &mut Jitter) {
+        self.queue_questions(now);
         let sent = sent + 1;
         self.state = State::Asking { sent, ends, slow };
         self.due = Some(if sent < limits::PROBES {

@@ -128,7 +128,7 @@ mod tests {
         let mut here = Link::new(Uart::default());
         let mut there = Link::new(Uart::default());
         let mut decoder = Decoder::default();
-        let mut heard = std::vec::Vec::new();
+        let mut received = std::vec::Vec::new();
         assert!(here.send(&encode(b"first").unwrap()));
         assert!(here.send(&encode(&[7; limits::FRAME]).unwrap()));
         assert!(here.device().sent.is_empty() && here.is_waiting());
@@ -139,16 +139,16 @@ mod tests {
             let mut buffer = [0; 10];
             while let Some(mut bytes) = there.receive(&mut buffer).unwrap() {
                 while let Some(payload) = decoder.next(&mut bytes) {
-                    heard.push(payload.to_vec());
+                    received.push(payload.to_vec());
                 }
             }
         }
-        assert_eq!(heard, [b"first".to_vec(), std::vec![7; limits::FRAME]]);
+        assert_eq!(received, [b"first".to_vec(), std::vec![7; limits::FRAME]]);
         assert_eq!((decoder.noise(), decoder.broken()), (0, 0));
     }
 
     #[test]
-    fn what_finds_no_room_is_lost_whole() {
+    fn frame_that_does_not_fit_the_queue_is_dropped_whole() {
         let mut link = Link::new(Uart::default());
         let frame = encode(&[7; limits::FRAME]).unwrap();
         assert!(link.send(&frame) && link.send(&frame));

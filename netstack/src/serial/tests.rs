@@ -22,12 +22,12 @@ fn framed(payload: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn the_layout_is_frozen() {
+fn encoding_has_the_expected_bytes() {
     assert_eq!(framed(b"kodo\0"), [0, 5, b'k', b'o', b'd', b'o', 5, 0xa8, 0x02, 0x72, 0xc5, 0]);
 }
 
 #[test]
-fn lengths_at_the_edges() {
+fn payloads_at_cobs_block_boundaries_round_trip() {
     for len in [1, 2, 249, 250, 251, 253, 254, 255, 504, 505, 1023, limits::FRAME] {
         for fill in [0x00, 0x01, 0xff] {
             let payload = std::vec![fill; len];
@@ -46,14 +46,14 @@ fn lengths_at_the_edges() {
 #[test]
 fn a_frame_too_long_is_noise_at_once() {
     let mut line = std::vec![0x42; 10 * limits::FRAME];
-    let babble = u32::try_from(line.len()).expect("short");
+    let noise_bytes = u32::try_from(line.len()).expect("short");
     let (frames, decoder) = decode(&line, 100);
     assert_eq!(frames.len(), 0);
-    assert_eq!(decoder.noise(), babble, "a babbling line need not send a zero to be seen");
+    assert_eq!(decoder.noise(), noise_bytes, "a babbling line need not send a zero to be seen");
     line.extend(framed(b"next"));
     let (frames, decoder) = decode(&line, 100);
     assert_eq!(frames, [b"next"]);
-    assert_eq!((decoder.noise(), decoder.broken()), (babble, 1));
+    assert_eq!((decoder.noise(), decoder.broken()), (noise_bytes, 1));
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn an_empty_payload_is_never_accepted() {
 
 /// An event on the line.
 #[derive(Clone, Debug)]
-enum Step {
+enum LineEvent {
     /// A frame arrives undamaged.
     Whole(Vec<u8>),
     /// Noise hits a frame: this many bytes from this position are replaced by these.
@@ -91,13 +91,13 @@ fn noise() -> impl Strategy<Value = Vec<u8>> {
     ]
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = LineEvent> {
     prop_oneof![
-        4 => payload().prop_map(Step::Whole),
+        4 => payload().prop_map(LineEvent::Whole),
         3 => (payload(), any::<prop::sample::Index>(), 0usize..20, noise()).prop_map(
-            |(payload, at, lost, noise)| Step::Hit { payload, at, lost, noise }
+            |(payload, at, lost, noise)| LineEvent::Hit { payload, at, lost, noise }
         ),
-        3 => noise().prop_map(Step::Noise),
+        3 => noise().prop_map(LineEvent::Noise),
     ]
 }
 
@@ -111,11 +111,11 @@ proptest! {
         let mut sent = Vec::new();
         for step in &steps {
             match step {
-                Step::Whole(payload) => {
+                LineEvent::Whole(payload) => {
                     line.extend(framed(payload));
                     sent.push((payload.clone(), true));
                 }
-                Step::Hit { payload, at, lost, noise } => {
+                LineEvent::Hit { payload, at, lost, noise } => {
                     let mut frame = framed(payload);
                     let at = at.index(frame.len());
                     let end = (at + lost).min(frame.len());
@@ -123,7 +123,7 @@ proptest! {
                     line.extend(frame);
                     sent.push((payload.clone(), false));
                 }
-                Step::Noise(noise) => line.extend(noise),
+                LineEvent::Noise(noise) => line.extend(noise),
             }
         }
         let (frames, _) = decode(&line, chunk);
@@ -142,15 +142,15 @@ proptest! {
     }
 
     #[test]
-    fn every_byte_is_a_frame_s_or_noise(
+    fn every_byte_counts_as_frame_or_as_noise(
         steps in prop::collection::vec(step(), 1..10),
         chunk in 1usize..200,
     ) {
         let mut line = Vec::new();
         for step in &steps {
             match step {
-                Step::Whole(payload) | Step::Hit { payload, .. } => line.extend(framed(payload)),
-                Step::Noise(noise) => line.extend(noise),
+                LineEvent::Whole(payload) | LineEvent::Hit { payload, .. } => line.extend(framed(payload)),
+                LineEvent::Noise(noise) => line.extend(noise),
             }
         }
         line.push(0);
@@ -162,7 +162,7 @@ proptest! {
     }
 
     #[test]
-    fn chunks_do_not_matter(line in prop::collection::vec(any::<u8>(), 0..2000), chunk in 1usize..200) {
+    fn decoding_is_independent_of_the_chunk_size(line in prop::collection::vec(any::<u8>(), 0..2000), chunk in 1usize..200) {
         let (whole, a) = decode(&line, line.len());
         let (parts, b) = decode(&line, chunk);
         prop_assert_eq!(whole, parts);

@@ -65,21 +65,21 @@ pub enum Station {
     Host(Box<Host>),
 }
 
-/// A host of another make.
+/// An ordinary host, with smoltcp as its IP stack.
 pub struct Host {
     interface: Interface,
-    wire: Wire,
+    wire: HostNic,
     sockets: SocketSet<'static>,
     echo: SocketHandle,
 }
 
 #[derive(Default)]
-struct Wire {
-    heard: VecDeque<Vec<u8>>,
-    said: VecDeque<Vec<u8>>,
+struct HostNic {
+    received: VecDeque<Vec<u8>>,
+    sent: VecDeque<Vec<u8>>,
 }
 
-/// The hub: whatever one station says, all others hear at once.
+/// The hub: each frame of a station reaches all others at once.
 pub struct Lan {
     pub now: Duration,
     pub stations: Vec<Station>,
@@ -87,10 +87,10 @@ pub struct Lan {
     pub frames: Vec<(Duration, usize, Vec<u8>)>,
     /// Every event, with its time and its station.
     pub events: Vec<(Duration, usize, Event)>,
-    /// Every heartbeat that a node heard.
-    pub beats: Vec<(usize, Option<Mac>, Vec<u8>)>,
-    /// Every answer of a witness that a node heard.
-    pub said_back: Vec<(usize, Vec<u8>)>,
+    /// Every heartbeat that a node received.
+    pub heartbeats: Vec<(usize, Option<Mac>, Vec<u8>)>,
+    /// Every answer of a witness that a node received.
+    pub witness_answers: Vec<(usize, Vec<u8>)>,
     /// Stations that are unplugged.
     pub unplugged: Vec<usize>,
 }
@@ -102,8 +102,8 @@ impl Lan {
             stations: Vec::new(),
             frames: Vec::new(),
             events: Vec::new(),
-            beats: Vec::new(),
-            said_back: Vec::new(),
+            heartbeats: Vec::new(),
+            witness_answers: Vec::new(),
             unplugged: Vec::new(),
         }
     }
@@ -120,7 +120,7 @@ impl Lan {
     /// Adds a host that answers for these addresses, and sends back what comes to [`ECHO`].
     pub fn host(&mut self, last: u8, addresses: &[&str]) -> usize {
         let hardware = EthernetAddress(mac(last).0);
-        let mut wire = Wire::default();
+        let mut wire = HostNic::default();
         let config = smoltcp::iface::Config::new(hardware.into());
         let mut interface = Interface::new(config, &mut wire, self.instant());
         interface.update_ip_addrs(|own| {
@@ -150,9 +150,9 @@ impl Lan {
         Instant::from_micros(i64::try_from(self.now.as_micros()).unwrap())
     }
 
-    /// Delivers until nobody says anything more.
+    /// Delivers frames until no station has any more to send.
     pub fn settle(&mut self) {
-        while let Some((from, frame)) = self.collect() {
+        while let Some((from, frame)) = self.next_frame() {
             self.frames.push((self.now, from, frame.clone()));
             if self.unplugged.contains(&from) {
                 continue;
@@ -172,19 +172,20 @@ impl Lan {
         match &mut self.stations[to] {
             Station::Node(stack) => match stack.handle_packet(self.now, LAN, frame) {
                 Ingress::Heartbeat { payload, source } => {
-                    self.beats.push((to, source, payload.to_vec()));
+                    self.heartbeats.push((to, source, payload.to_vec()));
                 }
-                Ingress::Answer { payload } => self.said_back.push((to, payload.to_vec())),
+                Ingress::Answer { payload } => self.witness_answers.push((to, payload.to_vec())),
                 Ingress::Done => {}
             },
             Station::Host(host) => {
-                host.wire.heard.push_back(frame.to_vec());
+                host.wire.received.push_back(frame.to_vec());
                 host.poll(instant);
             }
         }
     }
 
-    fn collect(&mut self) -> Option<(usize, Vec<u8>)> {
+    /// Records pending events, and returns the next frame to send with its station.
+    fn next_frame(&mut self) -> Option<(usize, Vec<u8>)> {
         for (index, station) in self.stations.iter_mut().enumerate() {
             match station {
                 Station::Node(stack) => {
@@ -198,7 +199,7 @@ impl Lan {
                     }
                 }
                 Station::Host(host) => {
-                    if let Some(frame) = host.wire.said.pop_front() {
+                    if let Some(frame) = host.wire.sent.pop_front() {
                         return Some((index, frame));
                     }
                 }
@@ -231,19 +232,19 @@ impl Lan {
     }
 
     /// Frames that one station put on the hub.
-    pub fn said(&self, station: usize) -> usize {
+    pub fn frames_sent_by(&self, station: usize) -> usize {
         self.frames.iter().filter(|(_, from, _)| *from == station).count()
     }
 
-    /// What one node told, without times.
-    pub fn told(&self, node: usize) -> Vec<Event> {
+    /// One node's events, without their times.
+    pub fn events_of(&self, node: usize) -> Vec<Event> {
         let own = self.events.iter().filter(|(_, from, _)| *from == node);
         own.map(|(_, _, event)| *event).collect()
     }
 
-    /// When the answers that one node got had been asked for.
-    pub fn answers(&self, node: usize) -> Vec<Duration> {
-        let answered = self.told(node).into_iter().filter_map(|event| match event {
+    /// The sending times of one node's pings that were answered.
+    pub fn answered_pings(&self, node: usize) -> Vec<Duration> {
+        let answered = self.events_of(node).into_iter().filter_map(|event| match event {
             Event::Answered { sent, .. } => Some(sent),
             _ => None,
         });
@@ -263,17 +264,17 @@ impl Host {
     }
 }
 
-impl Device for Wire {
-    type RxToken<'a> = Heard;
-    type TxToken<'a> = Say<'a>;
+impl Device for HostNic {
+    type RxToken<'a> = ReceivedFrame;
+    type TxToken<'a> = SendQueue<'a>;
 
-    fn receive(&mut self, _: Instant) -> Option<(Heard, Say<'_>)> {
-        let frame = self.heard.pop_front()?;
-        Some((Heard(frame), Say(&mut self.said)))
+    fn receive(&mut self, _: Instant) -> Option<(ReceivedFrame, SendQueue<'_>)> {
+        let frame = self.received.pop_front()?;
+        Some((ReceivedFrame(frame), SendQueue(&mut self.sent)))
     }
 
-    fn transmit(&mut self, _: Instant) -> Option<Say<'_>> {
-        Some(Say(&mut self.said))
+    fn transmit(&mut self, _: Instant) -> Option<SendQueue<'_>> {
+        Some(SendQueue(&mut self.sent))
     }
 
     fn capabilities(&self) -> DeviceCapabilities {
@@ -284,17 +285,17 @@ impl Device for Wire {
     }
 }
 
-pub struct Heard(Vec<u8>);
+pub struct ReceivedFrame(Vec<u8>);
 
-impl RxToken for Heard {
+impl RxToken for ReceivedFrame {
     fn consume<R, F: FnOnce(&[u8]) -> R>(self, f: F) -> R {
         f(&self.0)
     }
 }
 
-pub struct Say<'a>(&'a mut VecDeque<Vec<u8>>);
+pub struct SendQueue<'a>(&'a mut VecDeque<Vec<u8>>);
 
-impl TxToken for Say<'_> {
+impl TxToken for SendQueue<'_> {
     fn consume<R, F: FnOnce(&mut [u8]) -> R>(self, len: usize, f: F) -> R {
         let mut frame = vec![0; len];
         let result = f(&mut frame);

@@ -1,4 +1,4 @@
-//! Netstacks on a LAN with each other and with hosts of another make.
+//! Netstacks on a LAN with each other and with hosts that run smoltcp.
 
 #[cfg(test)]
 #[allow(unreachable_pub, reason = "a module of this test only")]
@@ -23,7 +23,7 @@ fn pair_node() -> kodo_netstack::Config {
 }
 
 #[test]
-fn pings_find_their_way() {
+fn pings_reach_targets_directly_and_through_gateways() {
     // Our addresses and gateways, the target, and what the other machine has.
     let none: &[&str] = &[];
     let v4 = &["192.168.0.18/24"][..];
@@ -41,15 +41,15 @@ fn pings_find_their_way() {
         let node = lan.node(18, config(addresses, gateways, &[], &[target]));
         let start = lan.now;
         lan.run(ms(1000));
-        let answers = lan.answers(node);
+        let answers = lan.answered_pings(node);
         assert_eq!(answers.len(), 11, "{target}: {:?}", lan.events);
         assert!(answers.iter().zip(0..).all(|(sent, n)| *sent == start + ms(100) * n));
-        assert_eq!(lan.said(node), 12, "one question, then pings only");
+        assert_eq!(lan.frames_sent_by(node), 12, "one question, then pings only");
     }
 }
 
 #[test]
-fn a_target_without_a_way_is_not_asked_for() {
+fn target_without_a_route_causes_no_frames() {
     let none: &[&str] = &[];
     for (gateways, target) in
         [(none, "10.0.0.1"), (&["10.0.0.254"], "10.0.0.1"), (&["192.168.0.1"], "fd00::1")]
@@ -58,20 +58,20 @@ fn a_target_without_a_way_is_not_asked_for() {
         let mut lan = Lan::new();
         let node = lan.node(18, config(addresses, gateways, &[], &[target]));
         lan.run(ms(10_000));
-        assert_eq!(lan.said(node), 0);
+        assert_eq!(lan.frames_sent_by(node), 0);
         assert_eq!(lan.stack(node).poll_deadline(), None);
     }
 }
 
 #[test]
-fn a_silent_target_is_asked_for_once_a_second_and_found_when_it_comes() {
+fn silent_target_is_resolved_once_a_second_until_it_appears() {
     let mut lan = Lan::new();
     let node = lan.node(18, config(&["192.168.0.18/24"], &[], &[], &["192.168.0.1"]));
     lan.run(ms(9_950));
-    assert_eq!(lan.said(node), 10);
+    assert_eq!(lan.frames_sent_by(node), 10);
     lan.host(1, &["192.168.0.1/24"]);
     lan.run(ms(100));
-    let [sent] = lan.answers(node)[..] else { panic!("{:?}", lan.events) };
+    let [sent] = lan.answered_pings(node)[..] else { panic!("{:?}", lan.events) };
     assert_eq!(sent, ms(20_000), "the ping went with the answer to the question");
 }
 
@@ -85,7 +85,7 @@ fn a_gateway_that_is_replaced_is_found_again() {
     lan.host(2, &["192.168.0.1/24"]);
     let change = lan.now;
     lan.run(ms(3_000));
-    let back = lan.answers(node).into_iter().find(|sent| *sent > change);
+    let back = lan.answered_pings(node).into_iter().find(|sent| *sent > change);
     assert!(back.is_some_and(|sent| sent <= change + ms(1_200)), "{back:?}");
 }
 
@@ -99,7 +99,8 @@ fn a_ping_lost_on_the_way_is_not_answered_by_the_next_one() {
     lan.run(ms(300));
     lan.unplugged.clear();
     lan.run(ms(300));
-    let times: Vec<_> = lan.answers(node).iter().map(std::time::Duration::as_millis).collect();
+    let times: Vec<_> =
+        lan.answered_pings(node).iter().map(std::time::Duration::as_millis).collect();
     assert_eq!(times, [10_000, 10_100, 10_200, 10_600, 10_700, 10_800]);
 }
 
@@ -113,26 +114,28 @@ fn answer_that_is_twenty_seconds_late_is_reported_and_dated_to_the_boot() {
     lan.unplugged.push(host);
     lan.run(ms(30_000));
     // The answer to the request that left ten seconds after the first.
+    // Byte 41 is the low byte of the sequence number.
     late[41] += 100;
-    correct(&mut late);
+    fix_checksums(&mut late);
     lan.deliver(node, &late);
     lan.settle();
-    assert_eq!(lan.answers(node), [ms(10_000), ms(0)]);
+    assert_eq!(lan.answered_pings(node), [ms(10_000), ms(0)]);
 }
 
 #[test]
-fn answers_count_once_and_only_when_they_are_ours() {
+fn duplicate_and_foreign_echo_replies_are_ignored() {
     let mut lan = Lan::new();
     let host = lan.host(1, &["192.168.0.1/24"]);
     let node = lan.node(18, config(&["192.168.0.18/24"], &[], &[], &["192.168.0.1"]));
     lan.run(ms(50));
     let reply = lan.frames.iter().rfind(|(_, from, _)| *from == host).unwrap().2.clone();
-    assert_eq!(lan.answers(node).len(), 1);
+    assert_eq!(lan.answered_pings(node).len(), 1);
     // Again, as a duplicating or replaying network would.
     lan.deliver(node, &reply);
     lan.settle();
-    assert_eq!(lan.answers(node).len(), 1);
+    assert_eq!(lan.answered_pings(node).len(), 1);
     // Each field that makes it ours, with both checksums corrected for the change.
+    // The offsets are those of source, destination, identifier, sequence number and data.
     for at in [26, 30, 38, 40, 42] {
         lan.run(ms(100));
         let mut forged = lan.frames.iter().rfind(|(_, from, _)| *from == host).unwrap().2.clone();
@@ -142,16 +145,16 @@ fn answers_count_once_and_only_when_they_are_ours() {
         // What the lost answer would have looked like, but for one word.
         forged[41] += 1;
         forged[at + 1] ^= 4;
-        correct(&mut forged);
-        let before = lan.answers(node).len();
+        fix_checksums(&mut forged);
+        let before = lan.answered_pings(node).len();
         lan.deliver(node, &forged);
         lan.settle();
-        assert_eq!(lan.answers(node).len(), before, "byte {at}");
+        assert_eq!(lan.answered_pings(node).len(), before, "byte {at}");
         forged[at + 1] ^= 4;
-        correct(&mut forged);
+        fix_checksums(&mut forged);
         lan.deliver(node, &forged);
         lan.settle();
-        let answers = lan.answers(node);
+        let answers = lan.answered_pings(node);
         assert_eq!(answers.len(), before + 1, "and without the change it counts");
         let asked = lan.now - ms(50);
         assert_eq!(answers.last(), Some(&asked), "as of when it was asked");
@@ -160,27 +163,27 @@ fn answers_count_once_and_only_when_they_are_ours() {
 }
 
 /// Makes both checksums of an ICMPv4 frame fit.
-fn correct(frame: &mut [u8]) {
+fn fix_checksums(frame: &mut [u8]) {
     use smoltcp::wire::{Icmpv4Packet, Ipv4Packet};
     Ipv4Packet::new_unchecked(&mut frame[14..34]).fill_checksum();
     Icmpv4Packet::new_unchecked(&mut frame[34..50]).fill_checksum();
 }
 
 #[test]
-fn without_carrier_nothing_is_said_and_after_it_everything_at_once() {
+fn pings_pause_without_carrier_and_resume_at_once() {
     let mut lan = Lan::new();
     lan.host(1, &["192.168.0.1/24"]);
     let node = lan.node(18, config(&["192.168.0.18/24"], &[], &[], &["192.168.0.1"]));
     lan.run(ms(1_000));
     let now = lan.now;
     lan.stack(node).handle_carrier(now, LAN, false);
-    let before = lan.said(node);
+    let before = lan.frames_sent_by(node);
     lan.run(ms(10_000));
-    assert_eq!(lan.said(node), before);
+    assert_eq!(lan.frames_sent_by(node), before);
     let now = lan.now;
     lan.stack(node).handle_carrier(now, LAN, true);
     lan.settle();
-    assert_eq!(lan.answers(node).last(), Some(&now));
+    assert_eq!(lan.answered_pings(node).last(), Some(&now));
 }
 
 #[test]
@@ -197,11 +200,11 @@ fn a_gateway_replaced_while_the_cable_was_out_is_found_at_once() {
     let now = lan.now;
     lan.stack(node).handle_carrier(now, LAN, true);
     lan.settle();
-    assert_eq!(lan.answers(node).last(), Some(&now));
+    assert_eq!(lan.answered_pings(node).last(), Some(&now));
 }
 
 #[test]
-fn a_new_device_has_no_carrier_until_it_says_so() {
+fn new_device_is_unusable_until_it_reports_carrier() {
     let mut lan = Lan::new();
     let a = lan.node(18, pair_node());
     let now = lan.now;
@@ -221,7 +224,7 @@ fn heartbeats_cross_the_lan_whatever_their_length() {
         let payload = vec![0xab; len];
         assert!(lan.stack(a).send(ms(0), Wire::Port(LAN), &payload));
         lan.settle();
-        assert_eq!(lan.beats.pop(), Some((b, Some(mac(18)), payload)));
+        assert_eq!(lan.heartbeats.pop(), Some((b, Some(mac(18)), payload)));
     }
     assert!(lan.frames.iter().all(|(_, _, frame)| frame.len() >= 60), "no runts");
 }
@@ -245,15 +248,15 @@ fn a_heartbeat_that_cannot_leave_is_refused_and_counted() {
 }
 
 #[test]
-fn when_nobody_drains_the_newest_heartbeats_stay() {
+fn full_heartbeat_queue_drops_the_oldest() {
     let mut lan = Lan::new();
     let a = lan.node(18, pair_node());
-    let many = u8::try_from(limits::HEARTBEATS).unwrap() + 3;
-    for beat in 0..many {
+    let count = u8::try_from(limits::HEARTBEATS).unwrap() + 3;
+    for beat in 0..count {
         assert!(lan.stack(a).send(ms(0), Wire::Line(Line(0)), &[beat]));
     }
     assert_eq!(lan.stack(a).counters().unsent, 3);
-    for beat in 3..many {
+    for beat in 3..count {
         let Some(Transmit::Line(Line(0), line)) = lan.stack(a).poll_transmit() else {
             panic!("fewer than were kept");
         };
@@ -274,7 +277,7 @@ fn noise_on_a_line_is_counted_by_line() {
 }
 
 #[test]
-fn an_ipv6_stranger_of_another_make_is_found() {
+fn ipv6_conflict_with_an_ordinary_host_is_detected() {
     // smoltcp answers solicitations only when they come from an address, so this is the
     // question of a node that already announced.
     let mut lan = Lan::new();
@@ -283,12 +286,12 @@ fn an_ipv6_stranger_of_another_make_is_found() {
     let now = lan.now;
     lan.stack(node).announce(now, VipIndex(1));
     lan.run(ms(100));
-    assert_eq!(lan.told(node), [Event::AddressTaken(VipIndex(1), ip("fd00::33"), mac(9))]);
-    assert_eq!(lan.stack(node).stranger(VipIndex(1)), Some((ip("fd00::33"), mac(9))));
+    assert_eq!(lan.events_of(node), [Event::AddressTaken(VipIndex(1), ip("fd00::33"), mac(9))]);
+    assert_eq!(lan.stack(node).foreign_host(VipIndex(1)), Some((ip("fd00::33"), mac(9))));
 }
 
 #[test]
-fn two_that_announce_hear_of_each_other() {
+fn two_nodes_that_announce_one_vip_detect_the_conflict() {
     for vip in [VIP, VipIndex(1)] {
         let address = pair_node().vips.addresses(vip)[0];
         let mut lan = Lan::new();
@@ -301,25 +304,25 @@ fn two_that_announce_hear_of_each_other() {
         let now = lan.now;
         lan.stack(b).announce(now, vip);
         lan.settle();
-        assert_eq!(lan.told(a), [Event::Conflict(vip, address, mac(19))]);
+        assert_eq!(lan.events_of(a), [Event::Conflict(vip, address, mac(19))]);
         assert!(lan.stack(a).is_member(mac(19)));
-        assert_eq!(lan.told(b), [], "the other one is not allowed to fight back");
+        assert_eq!(lan.events_of(b), [], "a may not defend the VIP yet");
         lan.run(ms(1_000));
-        // Now it is.
+        // Now it may.
         lan.stack(a).defend(vip, true);
         let now = lan.now;
         lan.stack(b).announce(now, vip);
         lan.run(ms(1));
         assert_eq!(
-            lan.told(b),
+            lan.events_of(b),
             [Event::AddressTaken(vip, address, mac(18))],
-            "b has not learnt it"
+            "b does not know that a is a member"
         );
     }
 }
 
 #[test]
-fn two_that_search_at_once_do_not_block_each_other() {
+fn simultaneous_searches_of_members_both_report_free() {
     let mut lan = Lan::new();
     let a = lan.node(18, pair_node());
     let b = lan.node(19, pair_node());
@@ -330,26 +333,26 @@ fn two_that_search_at_once_do_not_block_each_other() {
     }
     lan.run(ms(1_000));
     assert_eq!(
-        (lan.told(a), lan.told(b)),
+        (lan.events_of(a), lan.events_of(b)),
         (vec![Event::AddressFree(VIP)], vec![Event::AddressFree(VIP)])
     );
 }
 
 #[test]
-fn a_strangers_search_is_taken_for_a_claim() {
+fn probe_of_a_foreign_host_counts_as_a_claim() {
     let mut lan = Lan::new();
     let a = lan.node(18, pair_node());
-    let stranger = lan.node(19, pair_node());
+    let foreign_host = lan.node(19, pair_node());
     let now = lan.now;
     lan.stack(a).probe(now, VIP);
     lan.settle();
-    lan.stack(stranger).probe(now, VIP);
+    lan.stack(foreign_host).probe(now, VIP);
     lan.settle();
-    assert_eq!(lan.told(a), [Event::AddressTaken(VIP, ip("192.168.0.33"), mac(19))]);
+    assert_eq!(lan.events_of(a), [Event::AddressTaken(VIP, ip("192.168.0.33"), mac(19))]);
 }
 
 #[test]
-fn what_a_node_said_itself_is_no_claim() {
+fn own_reflected_frames_are_not_claims() {
     let mut lan = Lan::new();
     let a = lan.node(18, pair_node());
     let now = lan.now;
@@ -367,7 +370,7 @@ fn what_a_node_said_itself_is_no_claim() {
         lan.deliver(a, &frame);
     }
     lan.run(ms(1_000));
-    assert_eq!(lan.told(a), [Event::AddressFree(VIP)]);
+    assert_eq!(lan.events_of(a), [Event::AddressFree(VIP)]);
 }
 
 #[test]
@@ -385,11 +388,11 @@ fn addresses_of_other_vips_and_ports_do_not_concern_a_search() {
     lan.stack(a).probe(now, VipIndex(1));
     lan.stack(a).handle_packet(now, other, &claim);
     lan.settle();
-    assert_eq!(lan.told(a), []);
+    assert_eq!(lan.events_of(a), []);
     lan.deliver(a, &claim);
     lan.run(ms(1_000));
     assert_eq!(
-        lan.told(a),
+        lan.events_of(a),
         [Event::AddressTaken(VIP, ip("192.168.0.33"), mac(9)), Event::AddressFree(VipIndex(1))]
     );
 }
@@ -422,7 +425,7 @@ fn an_idle_stack_wants_no_timer() {
 }
 
 #[test]
-fn the_oldest_member_makes_room() {
+fn full_member_table_drops_the_oldest() {
     let mut lan = Lan::new();
     let a = lan.node(18, pair_node());
     let numbered = |n: usize| Mac([2, 0, 0, 0, 1, u8::try_from(n).unwrap()]);
@@ -442,11 +445,11 @@ fn one_target_that_answers_is_enough() {
     let targets = &["192.168.0.1", "192.168.0.2"];
     let node = lan.node(18, config(&["192.168.0.18/24"], &[], &[], targets));
     lan.run(ms(500));
-    assert!(!lan.told(node).is_empty());
+    assert!(!lan.events_of(node).is_empty());
 }
 
 #[test]
-fn questions_find_their_way_and_answers_theirs() {
+fn witness_is_reached_directly_and_through_a_gateway() {
     let none: &[&str] = &[];
     let v4 = &["192.168.0.18/24"][..];
     let v6 = &["fd00::18/64"][..];
@@ -462,15 +465,15 @@ fn questions_find_their_way_and_answers_theirs() {
             let now = lan.now;
             assert!(lan.stack(node).send_witness(now, question));
             lan.run(ms(100));
-            assert_eq!(lan.said_back.pop(), Some((node, question.to_vec())), "{witness}");
+            assert_eq!(lan.witness_answers.pop(), Some((node, question.to_vec())), "{witness}");
         }
-        assert_eq!(lan.said(node), 4, "one question for its address, then three");
+        assert_eq!(lan.frames_sent_by(node), 4, "one question for its address, then three");
         assert_eq!(lan.stack(node).counters().unsent, 0);
     }
 }
 
 #[test]
-fn a_question_waits_for_the_witness_to_come_and_only_the_newest_leaves() {
+fn only_the_newest_question_waits_for_an_unresolved_witness() {
     let mut lan = Lan::new();
     let node = lan.node(18, with_witness(&["192.168.0.18/24"], &[], "192.168.0.5"));
     for question in [b"one", b"two"] {
@@ -478,13 +481,13 @@ fn a_question_waits_for_the_witness_to_come_and_only_the_newest_leaves() {
         assert!(lan.stack(node).send_witness(now, question));
         lan.run(ms(1_000));
     }
-    assert_eq!(lan.said(node), 2, "nobody says where it is");
+    assert_eq!(lan.frames_sent_by(node), 2, "only unanswered ARP requests");
     assert_eq!(lan.stack(node).counters().unsent, 1);
     lan.host(5, &["192.168.0.5/24"]);
     let now = lan.now;
     assert!(lan.stack(node).send_witness(now, b"three"));
     lan.run(ms(1));
-    assert_eq!(lan.said_back, [(node, b"three".to_vec())]);
+    assert_eq!(lan.witness_answers, [(node, b"three".to_vec())]);
 }
 
 #[test]
@@ -503,12 +506,12 @@ fn a_question_that_cannot_leave_is_refused_and_not_kept() {
     assert!(!lan.stack(near).send_witness(now, b"one"));
     lan.stack(near).handle_carrier(now, LAN, true);
     lan.run(ms(1_000));
-    assert_eq!(lan.said(near), 0);
-    assert!(lan.said_back.is_empty());
+    assert_eq!(lan.frames_sent_by(near), 0);
+    assert!(lan.witness_answers.is_empty());
 }
 
 #[test]
-fn only_the_witness_answers() {
+fn witness_answer_needs_the_right_addresses_and_ports() {
     use kodo_netstack::packet::datagram;
     let mut lan = Lan::new();
     let node = lan.node(18, with_witness(&["192.168.0.18/24"], &[], "192.168.0.5"));
@@ -526,28 +529,28 @@ fn only_the_witness_answers() {
         let frame = datagram(macs, (ip(from), ip(to)), ports, b"yes").unwrap();
         lan.deliver(node, &frame);
     }
-    assert_eq!(lan.said_back, [(node, b"yes".to_vec())]);
+    assert_eq!(lan.witness_answers, [(node, b"yes".to_vec())]);
 }
 
 #[test]
-fn vips_of_a_new_file() {
+fn new_configuration_keeps_unchanged_vips_and_drops_old_addresses() {
     let addresses = &["192.168.0.18/24"][..];
     let mut lan = Lan::new();
     let node = lan.node(18, config(addresses, &[], &["192.168.0.33"], &[]));
     let now = lan.now;
     lan.stack(node).announce(now, VIP);
     lan.run(ms(300));
-    let before = lan.said(node);
+    let before = lan.frames_sent_by(node);
     // the first goes on as it is, the second is new: on a live port it can be searched for
     let both = config(addresses, &[], &["192.168.0.33", "192.168.0.34"], &[]);
     let now = lan.now;
     lan.stack(node).adopt(now, &both);
     lan.run(ms(300));
-    assert_eq!(lan.said(node), before, "nothing is announced anew");
+    assert_eq!(lan.frames_sent_by(node), before, "nothing is announced anew");
     let now = lan.now;
     lan.stack(node).probe(now, VipIndex(1));
     lan.run(ms(300));
-    assert!(lan.told(node).contains(&Event::AddressFree(VipIndex(1))));
+    assert!(lan.events_of(node).contains(&Event::AddressFree(VipIndex(1))));
     // the first has another address now: the old one is no longer announced
     let moved = config(addresses, &[], &["192.168.0.35", "192.168.0.34"], &[]);
     let now = lan.now;
@@ -566,9 +569,10 @@ fn pings_are_rarer_until_their_answers_count_for_the_lease() {
     let node = lan.node(18, config(&["192.168.0.18/24"], &[], &[], &["192.168.0.1"]));
     lan.host(1, &["192.168.0.1/24"]);
     lan.run(ms(50));
-    let first = lan.answers(node)[0];
+    let first = lan.answered_pings(node)[0];
     lan.stack(node).slow_down_pings(first + ms(430), ms(200));
     lan.run(ms(600));
-    let sent: Vec<_> = lan.answers(node).iter().map(|sent| sent.saturating_sub(first)).collect();
+    let sent: Vec<_> =
+        lan.answered_pings(node).iter().map(|sent| sent.saturating_sub(first)).collect();
     assert_eq!(sent, [0, 200, 400, 430, 530, 630].map(ms));
 }

@@ -13,12 +13,12 @@ use serde_json::{Value as Json, json};
 
 use super::expr::Expr;
 use super::{Cable, Command, Disk, Random, Switch, expression, help};
-use crate::board::Board;
+use crate::board::StatusBoard;
 use crate::boot::Cidr;
 use crate::error::{Error, Result};
-use crate::host::census::FEW;
-use crate::lab::{ASK_AGAIN, Lab, Mark};
-use crate::network::fabric::{CableState, Direction, Part};
+use crate::host::census::CLOSELY_WATCHED_VIPS;
+use crate::lab::{Lab, Mark, STATUS_INTERVAL};
+use crate::network::fabric::{CableState, Direction, OneWaySplit};
 use crate::network::flow::Faults;
 use crate::time::seconds;
 
@@ -35,7 +35,7 @@ pub(crate) enum Outcome {
 /// A lab that takes commands, from several terminals at once if need be.
 pub(crate) struct Session {
     /// Created on first use, because it polls the nodes all the time.
-    board: OnceLock<Board>,
+    board: OnceLock<StatusBoard>,
     lab: Lab,
     /// Measurements in expressions count from this mark.
     since: Mutex<Mark>,
@@ -45,7 +45,7 @@ pub(crate) struct Session {
     /// How often waiting commands were cancelled.
     cancels: AtomicU32,
     /// How many hosts outside the cluster were added to the LAN so far.
-    strangers: AtomicU8,
+    foreign_hosts: AtomicU8,
 }
 
 impl Session {
@@ -57,7 +57,7 @@ impl Session {
             watched: Mutex::default(),
             over: AtomicBool::new(false),
             cancels: AtomicU32::new(0),
-            strangers: AtomicU8::new(0),
+            foreign_hosts: AtomicU8::new(0),
         }
     }
 
@@ -66,8 +66,8 @@ impl Session {
     }
 
     /// The overview, with the nodes' present status.
-    pub(crate) fn board(&self) -> &Board {
-        self.board.get_or_init(|| Board::start(&self.lab))
+    pub(crate) fn board(&self) -> &StatusBoard {
+        self.board.get_or_init(|| StatusBoard::start(&self.lab))
     }
 
     pub(crate) fn watch(&self, node: Option<String>) {
@@ -81,13 +81,13 @@ impl Session {
     /// Ends the session and cancels every waiting command.
     pub(crate) fn end(&self) {
         self.over.store(true, Ordering::Relaxed);
-        self.lab.journal().nudge();
+        self.lab.journal().wake_waiters();
     }
 
     /// Cancels every waiting command. The lab goes on.
     pub(crate) fn cancel(&self) {
         self.cancels.fetch_add(1, Ordering::Relaxed);
-        self.lab.journal().nudge();
+        self.lab.journal().wake_waiters();
     }
 
     pub(crate) fn is_over(&self) -> bool {
@@ -115,7 +115,7 @@ impl Session {
             }
             Command::Cables => {
                 output = lab.wire().cables().iter().map(cable_text).collect();
-                for part in Part::words(&lab.wire().parts()) {
+                for part in OneWaySplit::describe_all(&lab.wire().splits()) {
                     let _ = writeln!(output, "parted: {part}");
                 }
             }
@@ -185,8 +185,8 @@ impl Session {
                 if once.is_some() {
                     body["once"] = true.into();
                 }
-                output =
-                    self.post(self.any_node()?, &format!("move {group} {node}"), "move", &body)?;
+                let note = format!("move {group} {node} {}", once.as_deref().unwrap_or(""));
+                output = self.post(self.any_node()?, note.trim_end(), "move", &body)?;
             }
             Command::Maintenance { state } => {
                 let body = json!({"on": state == "on"});
@@ -242,7 +242,7 @@ impl Session {
                 let count = count.unwrap_or(usize::MAX);
                 output = lab.timeline().last(count).to_string();
             }
-            Command::Judge => output = self.judgement(),
+            Command::Judge => output = self.outage_report(),
             Command::Mark => *self.since.lock() = lab.mark(),
             Command::Wait { expr, within } => output = self.wait(&expression(expr)?, *within)?,
             Command::Expect { expr } => {
@@ -257,10 +257,10 @@ impl Session {
                 let _ = lab.wait_for("the time to pass", *time, |_| cancellation().err());
             }
             Command::Stranger { name, address } => {
-                let number = self.strangers.fetch_add(1, Ordering::Relaxed);
+                let number = self.foreign_hosts.fetch_add(1, Ordering::Relaxed);
                 let address =
                     Cidr { addr: *address, prefix: if address.is_ipv4() { 24 } else { 64 } };
-                lab.add_host(name, Lab::stranger_mac(number), &[address])?;
+                lab.add_host(name, Lab::foreign_host_mac(number), &[address])?;
             }
             Command::Ftp { mode } => output = lab.ftp(*mode)?,
             Command::Note { text } => lab.note(text.join(" ")),
@@ -305,20 +305,23 @@ impl Session {
         })
     }
 
+    /// Waits until `expr` holds, and returns the line that reports how long it took.
     fn wait(&self, expr: &Expr, within: Duration) -> Result<String> {
         let since = self.since();
         let begun = self.lab.now();
         let cancellation = self.cancellation();
         let mut why = String::new();
-        let mut looked: Option<Instant> = None;
+        let mut last_checked: Option<Instant> = None;
         let found = self.lab.wait_for(&expr.to_string(), within, |lab| {
             // A status request costs a node work, so it is limited. The wire and the client cost
             // nothing.
-            if expr.asks_nodes() && looked.is_some_and(|at| at.elapsed() < ASK_AGAIN) {
+            if expr.needs_node_status()
+                && last_checked.is_some_and(|at| at.elapsed() < STATUS_INTERVAL)
+            {
                 return None;
             }
             let holds = expr.holds(lab, since);
-            looked = Some(Instant::now());
+            last_checked = Some(Instant::now());
             match holds {
                 Ok(Ok(())) => Some(Ok(())),
                 Ok(Err(not)) => {
@@ -328,7 +331,7 @@ impl Session {
                 Err(error) => Some(Err(error)),
             }
         });
-        found.map_err(|error| error.seen(&format!(": {why}")))??;
+        found.map_err(|error| error.with_last_state(&format!(": {why}")))??;
         let ms = (self.lab.now() - begun).as_millis();
         Ok(format!("{expr}: after {ms} ms\n"))
     }
@@ -360,7 +363,9 @@ impl Session {
         Err(why)
     }
 
-    fn judgement(&self) -> String {
+    /// Lists the outages since the mark, the times with two owners of a VIP, and frames on wrong
+    /// VLANs.
+    fn outage_report(&self) -> String {
         let lab = &self.lab;
         let since = self.since();
         let now = self.lab.now();
@@ -377,24 +382,29 @@ impl Session {
             let _ = writeln!(text, "outage of {ms} ms from {from}: {before} before, {until}");
         }
         let vips = &lab.boot().vips;
-        let mut sound = Vec::new();
-        let mut broken = Vec::new();
+        let mut without_overlap = Vec::new();
+        let mut with_overlap = Vec::new();
         for vip in vips {
             match lab.wire().overlaps(vip.addr, since.at) {
-                overlaps if overlaps.is_empty() => sound.push(vip.addr.to_string()),
-                overlaps => broken.push(overlaps),
+                overlaps if overlaps.is_empty() => without_overlap.push(vip.addr.to_string()),
+                overlaps => with_overlap.push(overlaps),
             }
         }
-        for overlap in broken.iter().take(FEW).flatten() {
+        for overlap in with_overlap.iter().take(CLOSELY_WATCHED_VIPS).flatten() {
             let _ = writeln!(text, "{overlap}");
         }
-        if broken.len() > FEW {
-            let _ = writeln!(text, "{} more addresses had two owners at once", broken.len() - FEW);
+        if with_overlap.len() > CLOSELY_WATCHED_VIPS {
+            let _ = writeln!(
+                text,
+                "{} more addresses had two owners at once",
+                with_overlap.len() - CLOSELY_WATCHED_VIPS
+            );
         }
-        if sound.len() > FEW {
-            sound = vec![format!("{} of {} addresses", sound.len(), vips.len())];
+        if without_overlap.len() > CLOSELY_WATCHED_VIPS {
+            without_overlap =
+                vec![format!("{} of {} addresses", without_overlap.len(), vips.len())];
         }
-        for addresses in sound {
+        for addresses in without_overlap {
             let _ = writeln!(text, "{addresses}: never two owners at once");
         }
         for stray in lab.wire().strays() {
@@ -412,21 +422,22 @@ fn cable_text(cable: &CableState) -> String {
     };
     let mut text = format!("{:<16} {state}\n", cable.name);
     for flow in &cable.flows {
-        let c = flow.counters;
-        let lost = c.lost + c.filtered + c.parted + c.cut + c.overrun;
+        let counters = flow.counters;
+        let lost =
+            counters.lost + counters.filtered + counters.parted + counters.cut + counters.overrun;
         let _ = writeln!(
             text,
             "  from {:<10} sent {:>7}  delivered {:>7}  lost {lost:>6} (filtered {}, parted {}, cut {}, overrun {})  twice {}  corrupt {}  late {}  {}",
             flow.from,
-            c.sent,
-            c.delivered,
-            c.filtered,
-            c.parted,
-            c.cut,
-            c.overrun,
-            c.duplicated,
-            c.corrupted,
-            c.reordered,
+            counters.sent,
+            counters.delivered,
+            counters.filtered,
+            counters.parted,
+            counters.cut,
+            counters.overrun,
+            counters.duplicated,
+            counters.corrupted,
+            counters.reordered,
             flow.faults
         );
     }

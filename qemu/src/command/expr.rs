@@ -76,12 +76,12 @@ impl fmt::Display for Value {
 impl Expr {
     pub(crate) fn parse(text: &str) -> Result<Self> {
         let words = super::words(text)?;
-        let terms: Result<Vec<Term>> = words.split(|word| word == "and").map(term).collect();
+        let terms: Result<Vec<Term>> = words.split(|word| word == "and").map(parse_term).collect();
         Ok(Self { terms: terms?, text: text.to_owned() })
     }
 
     /// Whether the evaluation needs the nodes' status.
-    pub(crate) fn asks_nodes(&self) -> bool {
+    pub(crate) fn needs_node_status(&self) -> bool {
         let outside = ["carrier", "power", "boots"];
         self.terms.iter().any(|term| match term {
             Term::Compare { subject, .. } => {
@@ -95,9 +95,9 @@ impl Expr {
 
     /// Whether the expression holds now, and if not, the reason.
     pub(crate) fn holds(&self, lab: &Lab, since: Mark) -> Result<Result<(), String>> {
-        let mut asked = StatusCache { lab, answers: Vec::new() };
+        let mut statuses = StatusCache { lab, answers: Vec::new() };
         for term in &self.terms {
-            if let Err(why) = term.holds(&mut asked, since)? {
+            if let Err(why) = term.holds(&mut statuses, since)? {
                 return Ok(Err(why));
             }
         }
@@ -105,7 +105,8 @@ impl Expr {
     }
 }
 
-fn term(words: &[String]) -> Result<Term> {
+/// Parses one comparison, or one `log` term.
+fn parse_term(words: &[String]) -> Result<Term> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     if let ["log", node, rest @ ..] = words.as_slice() {
         let (present, text) = match rest {
@@ -155,10 +156,10 @@ fn term(words: &[String]) -> Result<Term> {
 }
 
 impl Term {
-    fn holds(&self, asked: &mut StatusCache<'_>, since: Mark) -> Result<Result<(), String>> {
+    fn holds(&self, statuses: &mut StatusCache<'_>, since: Mark) -> Result<Result<(), String>> {
         match self {
             Self::Log { node, text, present } => {
-                let lab = asked.lab;
+                let lab = statuses.lab;
                 let found = lab.journal().find(since.events, |entry| {
                     let of = |name: &&str| node.as_ref().is_none_or(|node| node == name);
                     let mut nodes = lab.nodes().filter(of);
@@ -172,7 +173,7 @@ impl Term {
                 })
             }
             Self::Compare { subject, how, value } => {
-                let is = asked.look_up(subject, since)?;
+                let is = statuses.look_up(subject, since)?;
                 if compare(&is, *how, value)? {
                     return Ok(Ok(()));
                 }
@@ -182,23 +183,24 @@ impl Term {
     }
 }
 
-fn compare(is: &Value, how: Comparison, with: &Value) -> Result<bool> {
-    let order = match (is, with) {
+fn compare(actual: &Value, how: Comparison, expected: &Value) -> Result<bool> {
+    let order = match (actual, expected) {
         // `any` matches every value but `none`.
-        (Value::Word(is), Value::Word(with)) if with == "any" => {
-            let anybody = is != "none";
+        (Value::Word(actual), Value::Word(expected)) if expected == "any" => {
+            let anybody = actual != "none";
             return Ok(anybody == (how == Comparison::Equal));
         }
-        (Value::Word(is), Value::Word(with)) => (is == with).then_some(Ordering::Equal),
-        // A number without a unit is in milliseconds, as everywhere.
-        (Value::Time(is), Value::Number(with)) => is.partial_cmp(&(with / 1000.0)),
-        (Value::Time(is), Value::Time(with)) | (Value::Number(is), Value::Number(with)) => {
-            is.partial_cmp(with)
+        (Value::Word(actual), Value::Word(expected)) => {
+            (actual == expected).then_some(Ordering::Equal)
         }
+        // A number without a unit is in milliseconds, as everywhere.
+        (Value::Time(actual), Value::Number(expected)) => actual.partial_cmp(&(expected / 1000.0)),
+        (Value::Time(actual), Value::Time(expected))
+        | (Value::Number(actual), Value::Number(expected)) => actual.partial_cmp(expected),
         // A silent node has no number to compare.
         (Value::Word(_), Value::Number(_) | Value::Time(_)) => None,
-        (is, with) => {
-            let why = format!("`{with}` cannot be compared with {is}");
+        (actual, expected) => {
+            let why = format!("`{expected}` cannot be compared with {actual}");
             return Err(Error::Command(why));
         }
     };
@@ -219,6 +221,7 @@ struct StatusCache<'a> {
 }
 
 impl StatusCache<'_> {
+    /// The present value of a subject, such as `node1.role` split at its dots.
     fn look_up(&mut self, subject: &[String], since: Mark) -> Result<Value> {
         let lab = self.lab;
         let names: Vec<&str> = subject.iter().map(String::as_str).collect();
@@ -227,14 +230,14 @@ impl StatusCache<'_> {
         Ok(match names.as_slice() {
             ["client"] => word(lab.client().answering().as_deref().unwrap_or("none")),
             ["vip", rest @ ..] => word(&owners(lab, &rest.join("."))?.join("+")).or_none(),
-            ["owners"] => Value::Number(count(owners(lab, "")?.len())),
+            ["owners"] => Value::Number(count_as_f64(owners(lab, "")?.len())),
             ["outage"] => {
                 let outages = lab.client().outages(since.at);
                 let now = lab.now();
                 time(outages.iter().map(|outage| outage.duration(now)).max())
             }
             ["gap"] => time(Some(lab.client().longest_gap(since.at))),
-            ["failures"] => Value::Number(count(lab.client().failures(since.at).len())),
+            ["failures"] => Value::Number(count_as_f64(lab.client().failures(since.at).len())),
             ["overlap"] => {
                 let vips = lab.boot().vips.iter();
                 let found = vips.flat_map(|vip| lab.wire().overlaps(vip.addr, since.at));
@@ -258,7 +261,7 @@ impl StatusCache<'_> {
                 lab.machine(node).map_err(|_| Error::Command(why))?;
                 match self.status(node)? {
                     None => word("silent"),
-                    Some(status) => in_status(&status, rest).ok_or_else(|| {
+                    Some(status) => look_up_in_status(&status, rest).ok_or_else(|| {
                         Error::Command(format!("{node} reports nothing about `{}`", rest.join(".")))
                     })?,
                 }
@@ -297,7 +300,7 @@ impl Value {
 }
 
 /// Looks up a subject in a node's status; `None` if it is not there.
-fn in_status(status: &Json, names: &[&str]) -> Option<Value> {
+fn look_up_in_status(status: &Json, names: &[&str]) -> Option<Value> {
     let named = |list: &Json, name: &str| {
         list.as_array()?.iter().find(|item| item["name"] == name).cloned()
     };
@@ -332,6 +335,7 @@ fn in_status(status: &Json, names: &[&str]) -> Option<Value> {
     }
 }
 
+/// The sorted names of the nodes that answer for `vip`, or for the first VIP if it is empty.
 fn owners(lab: &Lab, vip: &str) -> Result<Vec<String>> {
     let owners = lab.wire().owners();
     let mut records = owners.iter();
@@ -343,7 +347,7 @@ fn owners(lab: &Lab, vip: &str) -> Result<Vec<String>> {
     Ok(names)
 }
 
-fn count(n: usize) -> f64 {
+fn count_as_f64(n: usize) -> f64 {
     u32::try_from(n).map_or(f64::INFINITY, f64::from)
 }
 
@@ -354,7 +358,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn expressions_read() {
+    fn valid_expressions_parse_and_invalid_ones_fail() {
         for good in [
             "client = node1",
             "client=node1 and outage<=3s",
@@ -380,7 +384,7 @@ mod tests {
 
     #[test]
     fn only_some_subjects_need_the_nodes() {
-        let asks = |text: &str| Expr::parse(text).unwrap().asks_nodes();
+        let asks = |text: &str| Expr::parse(text).unwrap().needs_node_status();
         assert!(asks("client = node1 and node1.role = active") && asks("node2.path.lan = up"));
         assert!(!asks(
             "client = node1 and vip.10.0.0.1 = none and node1.power = on and lan-node1.carrier = up"
@@ -405,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_is_searched() {
+    fn subjects_are_looked_up_in_a_status() {
         let status = json!({
             "role": "active", "health": "healthy", "reachable": true,
             "nodes": [{"name": "node1", "role": "active", "paths": []},
@@ -419,7 +423,8 @@ mod tests {
             "counters": {"forged": 3}
         });
         let found = |path: &str| {
-            in_status(&status, &path.split('.').collect::<Vec<_>>()).map(|value| value.to_string())
+            look_up_in_status(&status, &path.split('.').collect::<Vec<_>>())
+                .map(|value| value.to_string())
         };
         for (path, value) in [
             ("role", "active"),

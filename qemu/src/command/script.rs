@@ -59,7 +59,7 @@ impl Script {
             }
             report(&format!("{:>10}  > {line}\n", seconds(session.lab().now())));
             match session.execute(command) {
-                Ok(Outcome::Output(said)) => report(&said),
+                Ok(Outcome::Output(output)) => report(&output),
                 Ok(Outcome::Watch(_)) => {}
                 Ok(Outcome::Quit) => return Ok(()),
                 Err(error) => return Err(fail(format!("`{line}`: {error}"))),
@@ -74,13 +74,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_example_reads() {
+    fn example_script_parses() {
         let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/cables.lab");
         Script::read(&example).unwrap();
     }
 
     #[test]
-    fn all_mistakes_are_told_at_once() {
+    fn all_syntax_errors_are_reported_at_once() {
         let message =
             Script::parse("s.lab", "power on all\ncut\n# fine\nfrob\n").unwrap_err().to_string();
         assert!(message.contains("s.lab:2: the following required"), "{message}");

@@ -19,17 +19,18 @@ use crate::command::{Outcome, Session};
 use crate::error::{Context, Error, Result, thread};
 
 /// The file in the lab's home that contains the path of the socket.
-const POINTER: &str = "control";
+const POINTER_FILE: &str = "control";
 /// A longer line from a client is an error.
-const LONGEST: u64 = 64 * 1024;
+const LINE_MAX: u64 = 64 * 1024;
 /// Interval at which a closed connection of a `watch` is noticed.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A line of the answer.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 enum Reply {
-    /// Output.
+    /// Output. A lab of an earlier release may be at the other end.
+    #[serde(rename = "said")]
     Output(String),
     /// The command succeeded.
     Done,
@@ -54,7 +55,7 @@ impl ControlSocket {
                 home.display()
             )));
         }
-        let pointer = home.join(POINTER);
+        let pointer = home.join(POINTER_FILE);
         let socket = session.lab().socket_dir().join("control");
         let what = format!("cannot listen at {}", socket.display());
         let listener = UnixListener::bind(&socket).context(&what)?;
@@ -82,7 +83,7 @@ impl Drop for ControlSocket {
 /// Sends a command to the lab that runs in `home`, and prints its output. Returns whether the
 /// command succeeded.
 pub fn send(home: &Path, command: &str, out: &mut dyn Write) -> Result<bool> {
-    let mut stream = find(home)?;
+    let mut stream = connect(home)?;
     let gone = "the lab went away";
     writeln!(stream, "{}", command.replace('\n', " ")).context(gone)?;
     for line in BufReader::new(stream).lines() {
@@ -100,7 +101,7 @@ pub fn send(home: &Path, command: &str, out: &mut dyn Write) -> Result<bool> {
                 return Ok(false);
             }
             Err(error) => {
-                let why = format!("the lab said something odd: {error}");
+                let why = format!("cannot parse the lab's reply: {error}");
                 return Err(Error::Command(why));
             }
         }
@@ -110,16 +111,16 @@ pub fn send(home: &Path, command: &str, out: &mut dyn Write) -> Result<bool> {
 
 /// Whether a lab runs in this home.
 pub fn is_running(home: &Path) -> bool {
-    find(home).is_ok()
+    connect(home).is_ok()
 }
 
-fn find(home: &Path) -> Result<UnixStream> {
+fn connect(home: &Path) -> Result<UnixStream> {
     let none = || {
         let home = home.display();
         let why = format!("no lab is running in {home}: start one with `kodo lab`");
         Error::Command(why)
     };
-    let path = std::fs::read_to_string(home.join(POINTER)).map_err(|_| none())?;
+    let path = std::fs::read_to_string(home.join(POINTER_FILE)).map_err(|_| none())?;
     UnixStream::connect(path.trim()).map_err(|_| none())
 }
 
@@ -130,20 +131,20 @@ fn serve(listener: &UnixListener, session: &Arc<Session>) {
         }
         let session = Arc::clone(session);
         // If no thread starts, the client sees its connection close.
-        let _ = thread("command", move || answer(&stream, &session));
+        let _ = thread("command", move || serve_command(&stream, &session));
     }
 }
 
 /// Executes one command. It is cancelled if its client disconnects.
-fn answer(stream: &UnixStream, session: &Session) {
+fn serve_command(stream: &UnixStream, session: &Session) {
     let mut line = String::new();
-    let mut reader = BufReader::new(std::io::Read::take(stream, LONGEST));
+    let mut reader = BufReader::new(std::io::Read::take(stream, LINE_MAX));
     if reader.read_line(&mut line).is_err() {
         return;
     }
     let last = match session.run(&line) {
         Ok(Outcome::Output(text)) => {
-            if !say(stream, &Reply::Output(text)) {
+            if !send_reply(stream, &Reply::Output(text)) {
                 return;
             }
             Reply::Done
@@ -160,10 +161,11 @@ fn answer(stream: &UnixStream, session: &Session) {
         }
         Err(error) => Reply::Failed(format!("error: {error}")),
     };
-    say(stream, &last);
+    send_reply(stream, &last);
 }
 
-fn say(mut stream: &UnixStream, reply: &Reply) -> bool {
+/// Sends one line of the answer. Returns whether the client is still connected.
+fn send_reply(mut stream: &UnixStream, reply: &Reply) -> bool {
     let text = serde_json::to_string(reply).unwrap_or_default();
     writeln!(stream, "{text}").is_ok()
 }
@@ -173,14 +175,14 @@ fn watch(stream: &UnixStream, session: &Session, node: &str) {
     let journal = session.lab().journal();
     let mut seen = journal.len();
     while !session.is_over() {
-        journal.wait(seen, Instant::now() + LOOK);
+        journal.wait(seen, Instant::now() + POLL_INTERVAL);
         let entries = journal.from(seen);
         seen += entries.len();
         let lines = entries.iter();
         let lines = lines.filter_map(|entry| entry.event.console_line(node));
         let text = lines.map(|line| line + "\n").collect();
         // An empty message also shows whether the client is still connected.
-        if !say(stream, &Reply::Output(text)) {
+        if !send_reply(stream, &Reply::Output(text)) {
             return;
         }
     }
@@ -191,11 +193,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_home_without_a_lab_says_so() {
+    fn send_fails_if_no_lab_is_running() {
         let home = tempfile::tempdir().unwrap();
         let reports = |home: &Path| send(home, "status", &mut Vec::new()).unwrap_err().to_string();
         assert!(reports(home.path()).contains("no lab is running"));
-        std::fs::write(home.path().join(POINTER), "/nowhere/s/control").unwrap();
+        std::fs::write(home.path().join(POINTER_FILE), "/nowhere/s/control").unwrap();
         assert!(reports(home.path()).contains("start one with"));
     }
 }

@@ -27,15 +27,15 @@ use crate::lab::Lab;
 use crate::time::seconds;
 
 /// Interval at which the table is drawn.
-const DRAW: Duration = Duration::from_millis(250);
+const DRAW_INTERVAL: Duration = Duration::from_millis(250);
 /// Interval at which keys and events are read.
-const LOOK: Duration = Duration::from_millis(40);
+const POLL_INTERVAL: Duration = Duration::from_millis(40);
 const PROMPT: &str = "lab> ";
 
 /// The output of a command, or the reason why it failed.
 type Output = Result<String, String>;
 
-struct Front<'a> {
+struct Tui<'a> {
     session: &'a Session,
     editor: Editor,
     /// Names for the completion.
@@ -68,17 +68,17 @@ pub(super) fn run(session: &Arc<Session>) -> Result<()> {
             let _ = report.send(Err(error.to_string()));
         }
     })?;
-    let mut front = Front {
+    let mut front = Tui {
         session,
         editor: Editor::default(),
-        names: names(lab),
+        names: completion_words(lab),
         commands,
         output,
         busy: 0,
         seen: 0,
         snapshot: Snapshot::default(),
     };
-    let shown = front.live(&mut terminal);
+    let shown = front.event_loop(&mut terminal);
     let cleared = terminal.clear();
     ratatui::restore();
     shown.and(cleared).context("the terminal failed")
@@ -103,7 +103,7 @@ fn run_commands(session: &Session, queue: &Receiver<String>, report: &Sender<Out
     }
 }
 
-fn names(lab: &Lab) -> Vec<String> {
+fn completion_words(lab: &Lab) -> Vec<String> {
     const WORDS: &str = "all on off service-kill kernel-panic pid1-stuck client vip within none";
     let cables = lab.wire().cables();
     let cables = cables.iter().map(|cable| &*cable.name);
@@ -111,8 +111,9 @@ fn names(lab: &Lab) -> Vec<String> {
     names.map(str::to_owned).collect()
 }
 
-impl Front<'_> {
-    fn live(&mut self, terminal: &mut DefaultTerminal) -> std::io::Result<()> {
+impl Tui<'_> {
+    /// Handles keys, prints events and output, and redraws the table, until the session ends.
+    fn event_loop(&mut self, terminal: &mut DefaultTerminal) -> std::io::Result<()> {
         if let Some(url) = self.session.lab().client().url() {
             let welcome = format!("kodo lab: the service will be at {url}. Type `help`.");
             print_above(terminal, &[Line::styled(welcome, Modifier::BOLD)])?;
@@ -120,15 +121,15 @@ impl Front<'_> {
         let mut drawn: Option<Instant> = None;
         while !self.session.is_over() {
             let mut changed = false;
-            if event::poll(LOOK)? {
+            if event::poll(POLL_INTERVAL)? {
                 changed = true;
                 if let TermEvent::Key(key) = event::read()?
                     && key.kind != KeyEventKind::Release
                 {
-                    self.press(terminal, key)?;
+                    self.handle_key(terminal, key)?;
                 }
             }
-            changed |= self.news(terminal)?;
+            changed |= self.print_new_events(terminal)?;
             while let Ok(output) = self.output.try_recv() {
                 changed = true;
                 self.busy = self.busy.saturating_sub(1);
@@ -139,7 +140,7 @@ impl Front<'_> {
                 let lines = text.lines().map(|line| Line::styled(line.to_owned(), style));
                 print_above(terminal, &lines.collect::<Vec<_>>())?;
             }
-            if changed || drawn.is_none_or(|at| at.elapsed() > DRAW) {
+            if changed || drawn.is_none_or(|at| at.elapsed() > DRAW_INTERVAL) {
                 drawn = Some(Instant::now());
                 self.snapshot = self.session.board().snapshot(self.session.lab());
                 terminal.draw(|frame| self.draw(frame))?;
@@ -148,7 +149,7 @@ impl Front<'_> {
         Ok(())
     }
 
-    fn press(&mut self, terminal: &mut DefaultTerminal, key: KeyEvent) -> std::io::Result<()> {
+    fn handle_key(&mut self, terminal: &mut DefaultTerminal, key: KeyEvent) -> std::io::Result<()> {
         let control = key.modifiers.contains(KeyModifiers::CONTROL);
         match key.code {
             KeyCode::Char('c') if control && self.busy > 0 => {
@@ -190,12 +191,12 @@ impl Front<'_> {
     }
 
     /// Prints the events since the last call; true if there were any.
-    fn news(&mut self, terminal: &mut DefaultTerminal) -> std::io::Result<bool> {
+    fn print_new_events(&mut self, terminal: &mut DefaultTerminal) -> std::io::Result<bool> {
         let entries = self.session.lab().journal().from(self.seen);
         self.seen += entries.len();
         let watched = self.session.watched();
         let lines = entries.iter();
-        let lines = lines.filter_map(|entry| news_line(entry, watched.as_deref()));
+        let lines = lines.filter_map(|entry| event_line(entry, watched.as_deref()));
         let lines: Vec<Line<'static>> = lines.collect();
         print_above(terminal, &lines)?;
         Ok(!lines.is_empty())
@@ -271,11 +272,11 @@ fn node_row(row: &NodeRow) -> Row<'static> {
 }
 
 /// The line for an event, if the prompt shows such events.
-fn news_line(entry: &Entry, watched: Option<&str>) -> Option<Line<'static>> {
+fn event_line(entry: &Entry, watched: Option<&str>) -> Option<Line<'static>> {
     if let Some(line) = watched.and_then(|node| entry.event.console_line(node)) {
         return Some(Line::styled(line, Color::DarkGray));
     }
-    if !entry.event.is_news() {
+    if !entry.event.is_in_timeline() {
         return None;
     }
     let tone = match &entry.event {

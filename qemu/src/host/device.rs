@@ -6,7 +6,7 @@ use smoltcp::phy::{Device, DeviceCapabilities, Medium, RxToken, TxToken};
 use smoltcp::time::Instant;
 
 /// The largest frame: an MTU of 1500 bytes and the Ethernet header.
-const FRAME: usize = 1514;
+const FRAME_MAX: usize = 1514;
 
 /// Frames to and from a TCP/IP stack.
 #[derive(Debug, Default)]
@@ -15,37 +15,37 @@ pub(super) struct Queues {
     pub(super) outgoing: VecDeque<Vec<u8>>,
 }
 
-pub(super) struct Received(Vec<u8>);
+pub(super) struct ReceivedFrame(Vec<u8>);
 
-pub(super) struct Room<'a>(&'a mut VecDeque<Vec<u8>>);
+pub(super) struct TransmitSlot<'a>(&'a mut VecDeque<Vec<u8>>);
 
 impl Device for Queues {
-    type RxToken<'a> = Received;
-    type TxToken<'a> = Room<'a>;
+    type RxToken<'a> = ReceivedFrame;
+    type TxToken<'a> = TransmitSlot<'a>;
 
-    fn receive(&mut self, _: Instant) -> Option<(Received, Room<'_>)> {
-        Some((Received(self.incoming.pop_front()?), Room(&mut self.outgoing)))
+    fn receive(&mut self, _: Instant) -> Option<(ReceivedFrame, TransmitSlot<'_>)> {
+        Some((ReceivedFrame(self.incoming.pop_front()?), TransmitSlot(&mut self.outgoing)))
     }
 
-    fn transmit(&mut self, _: Instant) -> Option<Room<'_>> {
-        Some(Room(&mut self.outgoing))
+    fn transmit(&mut self, _: Instant) -> Option<TransmitSlot<'_>> {
+        Some(TransmitSlot(&mut self.outgoing))
     }
 
     fn capabilities(&self) -> DeviceCapabilities {
         let mut capabilities = DeviceCapabilities::default();
         capabilities.medium = Medium::Ethernet;
-        capabilities.max_transmission_unit = FRAME;
+        capabilities.max_transmission_unit = FRAME_MAX;
         capabilities
     }
 }
 
-impl RxToken for Received {
+impl RxToken for ReceivedFrame {
     fn consume<R, F: FnOnce(&[u8]) -> R>(self, f: F) -> R {
         f(&self.0)
     }
 }
 
-impl TxToken for Room<'_> {
+impl TxToken for TransmitSlot<'_> {
     fn consume<R, F: FnOnce(&mut [u8]) -> R>(self, len: usize, f: F) -> R {
         let mut frame = vec![0; len];
         let result = f(&mut frame);

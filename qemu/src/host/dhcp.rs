@@ -15,6 +15,7 @@ const LEASE: u32 = 60;
 
 /// The answer of a server, which is also the router, to a frame from the client.
 pub(super) fn answer(frame: &[u8], server: (Mac, Ipv4Addr), lease: Cidr) -> Option<Vec<u8>> {
+    let (server_mac, server_ip) = server;
     let (_, to, payload) = frames::datagram_in(frame)?;
     let IpAddr::V4(address) = lease.addr else { return None };
     let packet = DhcpPacket::new_checked(payload).ok().filter(|_| to.port() == DHCP_SERVER_PORT)?;
@@ -30,8 +31,8 @@ pub(super) fn answer(frame: &[u8], server: (Mac, Ipv4Addr), lease: Cidr) -> Opti
     let reply = DhcpRepr {
         message_type,
         your_ip,
-        server_identifier: Some(server.1),
-        router: Some(server.1),
+        server_identifier: Some(server_ip),
+        router: Some(server_ip),
         subnet_mask: Some(Ipv4Cidr::new(address, lease.prefix).netmask()),
         lease_duration: Some(LEASE),
         secs: 0,
@@ -48,7 +49,7 @@ pub(super) fn answer(frame: &[u8], server: (Mac, Ipv4Addr), lease: Cidr) -> Opti
     } else {
         (Mac(reply.client_hardware_address.0), your_ip)
     };
-    let from = SocketAddrV4::new(server.1, DHCP_SERVER_PORT);
+    let from = SocketAddrV4::new(server_ip, DHCP_SERVER_PORT);
     let packet = frames::datagram(from, SocketAddrV4::new(ip, DHCP_CLIENT_PORT), &bytes);
-    Some(frames::ethernet(server.0, mac, EtherType::IPV4, &packet))
+    Some(frames::ethernet(server_mac, mac, EtherType::IPV4, &packet))
 }

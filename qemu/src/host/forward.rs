@@ -17,12 +17,12 @@ use crate::host::Resolve;
 use crate::time::LabTime;
 
 /// Buffer sizes of a forwarded connection.
-const ROOM: [usize; 2] = [64 * 1024, 64 * 1024];
+const BUFFER_SIZES: [usize; 2] = [64 * 1024, 64 * 1024];
 /// A connection on the LAN ends if its peer does not acknowledge data for this long.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One loopback port.
-pub(crate) struct Forward {
+pub(crate) struct PortForward {
     pub(crate) listener: Arc<TcpListener>,
     pub(crate) port: u16,
     target: SocketAddr,
@@ -43,7 +43,7 @@ pub(crate) struct Conn {
     pub(crate) wants: (bool, bool),
 }
 
-impl Forward {
+impl PortForward {
     /// Opens a port that leads to `target`. Port 0 means any free port.
     pub(crate) fn open(port: u16, target: SocketAddr) -> Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).context(format!(
@@ -63,7 +63,7 @@ impl Forward {
                 continue;
             }
             let _ = local.set_nodelay(true);
-            if let Some(handle) = client.connect(self.target, ROOM, TIMEOUT) {
+            if let Some(handle) = client.connect(self.target, BUFFER_SIZES, TIMEOUT) {
                 // A peer that lives may take longer for its answer.
                 client.socket(handle).set_keep_alive(Some((TIMEOUT / 2).into()));
                 client.share_neighbour(self.target.ip());
@@ -79,7 +79,7 @@ impl Forward {
             if client.socket(conn.handle).state() == State::SynSent {
                 client.resolve(now, target, Resolve::IfUnknown);
             }
-            conn.carry(client)
+            conn.copy_both_ways(client)
         });
     }
 }
@@ -92,13 +92,13 @@ impl Conn {
     }
 
     /// Copies data both ways; false once the connection is gone.
-    pub(super) fn carry(&mut self, client: &mut Host) -> bool {
+    pub(super) fn copy_both_ways(&mut self, client: &mut Host) -> bool {
         if self.over {
             client.remove(self.handle);
             return false;
         }
         let socket = client.socket(self.handle);
-        if !self.inward(socket) || !self.outward(socket) {
+        if !self.copy_to_lan(socket) || !self.copy_to_loopback(socket) {
             socket.abort();
             self.over = true;
         }
@@ -112,7 +112,7 @@ impl Conn {
     }
 
     /// Copies from the loopback side to the LAN; false if the loopback connection failed.
-    fn inward(&mut self, socket: &mut smoltcp::socket::tcp::Socket<'_>) -> bool {
+    fn copy_to_lan(&mut self, socket: &mut smoltcp::socket::tcp::Socket<'_>) -> bool {
         while !self.local_done && socket.can_send() {
             let moved = socket.send(|room| match (&*self.local).read(room) {
                 Ok(count) => (count, Ok(count)),
@@ -133,7 +133,7 @@ impl Conn {
     }
 
     /// Copies from the LAN to the loopback side; false if the loopback connection failed.
-    fn outward(&mut self, socket: &mut smoltcp::socket::tcp::Socket<'_>) -> bool {
+    fn copy_to_loopback(&mut self, socket: &mut smoltcp::socket::tcp::Socket<'_>) -> bool {
         while socket.can_recv() {
             let moved = socket.recv(|bytes| match (&*self.local).write(bytes) {
                 Ok(count) => (count, Ok(())),
@@ -146,8 +146,8 @@ impl Conn {
                 Ok(Err(_)) | Err(_) => return false,
             }
         }
-        let begins = matches!(socket.state(), State::SynSent | State::SynReceived);
-        if !begins && !socket.may_recv() && !self.remote_done {
+        let is_connecting = matches!(socket.state(), State::SynSent | State::SynReceived);
+        if !is_connecting && !socket.may_recv() && !self.remote_done {
             self.remote_done = true;
             let _ = self.local.shutdown(Shutdown::Write);
             socket.close();

@@ -23,10 +23,10 @@ const NODE_HEADER: &str = "x-kodo-node";
 /// Number of samples kept: more than an hour at one every 20 ms.
 const SAMPLES: usize = 200_000;
 /// Socket buffer sizes, for answers and requests.
-const ROOM: [usize; 2] = [4096, 1024];
+const BUFFER_SIZES: [usize; 2] = [4096, 1024];
 /// A neighbour that does not answer is resolved again after this long. Linux does the same after
 /// five seconds of delay and three unanswered probes.
-const NEIGHBOUR_GIVES_UP: Duration = Duration::from_secs(8);
+const NEIGHBOUR_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The result of one request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -114,10 +114,10 @@ impl Default for ProbeOptions {
     }
 }
 
-struct Flight {
+struct PendingRequest {
     handle: SocketHandle,
     started: LabTime,
-    asked: bool,
+    is_sent: bool,
     answer: Vec<u8>,
 }
 
@@ -128,11 +128,11 @@ pub(crate) struct Prober {
     request: Vec<u8>,
     /// The nodes by their hardware addresses, for answers that name none.
     nodes: Vec<(Mac, Arc<str>)>,
-    held: bool,
+    paused: bool,
     next: LabTime,
-    flights: Vec<Flight>,
+    pending: Vec<PendingRequest>,
     /// Closed connections whose last frame is not sent yet.
-    leaving: Vec<SocketHandle>,
+    closing: Vec<SocketHandle>,
     last_good: LabTime,
     node: Option<Arc<str>>,
     samples: VecDeque<Sample>,
@@ -155,10 +155,10 @@ impl Prober {
             options,
             request: request.into_bytes(),
             nodes,
-            held: false,
+            paused: false,
             next: LabTime::ZERO,
-            flights: Vec::new(),
-            leaving: Vec::new(),
+            pending: Vec::new(),
+            closing: Vec::new(),
             last_good: LabTime::ZERO,
             node: None,
             samples: VecDeque::new(),
@@ -169,7 +169,7 @@ impl Prober {
 
     /// The node that answered last, if the service is reachable now.
     pub(crate) fn answering(&self) -> Option<&Arc<str>> {
-        self.node.as_ref().filter(|_| !self.down())
+        self.node.as_ref().filter(|_| !self.is_down())
     }
 
     pub(crate) fn outages(&self, from: LabTime) -> Vec<Outage> {
@@ -185,56 +185,58 @@ impl Prober {
     }
 
     /// Pauses new requests, or resumes them.
-    pub(crate) fn hold(&mut self, held: bool) {
-        self.held = held;
+    pub(crate) fn set_paused(&mut self, paused: bool) {
+        self.paused = paused;
     }
 
     pub(crate) fn is_idle(&self) -> bool {
-        self.flights.is_empty() && self.leaving.is_empty()
+        self.pending.is_empty() && self.closing.is_empty()
     }
 
     /// Advances all requests. Returns the changes, each with its time.
     pub(crate) fn poll(&mut self, now: LabTime, client: &mut Host) -> Vec<(LabTime, Event)> {
         let mut events = Vec::new();
-        for handle in self.leaving.drain(..) {
+        for handle in self.closing.drain(..) {
             client.remove(handle);
         }
         let mut at = 0;
-        while at < self.flights.len() {
+        while at < self.pending.len() {
             match self.advance(now, at, client) {
                 None => at += 1,
                 Some(outcome) => {
-                    let flight = self.flights.swap_remove(at);
-                    let socket = client.socket(flight.handle);
+                    let request = self.pending.swap_remove(at);
+                    let socket = client.socket(request.handle);
                     if outcome.is_good() {
                         socket.close();
                     } else {
                         socket.abort();
                     }
-                    self.leaving.push(flight.handle);
-                    self.note(now, flight.started, outcome, &mut events);
+                    self.closing.push(request.handle);
+                    self.record_outcome(now, request.started, outcome, &mut events);
                 }
             }
         }
-        if self.asks() && now >= self.next {
+        if self.is_active() && now >= self.next {
             let late = now > self.next + self.options.timeout;
             self.next = if late { now } else { self.next } + self.options.every;
             let silent = now.saturating_sub(self.last_good);
             client.resolve(
                 now,
                 self.target.ip(),
-                if silent > NEIGHBOUR_GIVES_UP { Resolve::Again } else { Resolve::IfUnknown },
+                if silent > NEIGHBOUR_TIMEOUT { Resolve::Again } else { Resolve::IfUnknown },
             );
-            if let Some(handle) = client.connect(self.target, ROOM, self.options.timeout * 2) {
-                self.flights.push(Flight {
+            if let Some(handle) =
+                client.connect(self.target, BUFFER_SIZES, self.options.timeout * 2)
+            {
+                self.pending.push(PendingRequest {
                     handle,
                     started: now,
-                    asked: false,
+                    is_sent: false,
                     answer: Vec::new(),
                 });
             }
         }
-        if !self.down() && now.saturating_sub(self.last_good) > self.options.grace {
+        if !self.is_down() && now.saturating_sub(self.last_good) > self.options.grace {
             let node = self.node.clone();
             events.push((self.last_good, Event::ClientLost { node }));
             self.outages.push(Outage {
@@ -248,51 +250,52 @@ impl Prober {
     }
 
     pub(crate) fn deadline(&self) -> Option<LabTime> {
-        let flights = self.flights.iter();
-        let timeouts = flights.map(|flight| flight.started + self.options.timeout);
-        let next = self.asks().then_some(self.next);
+        let pending = self.pending.iter();
+        let timeouts = pending.map(|request| request.started + self.options.timeout);
+        let next = self.is_active().then_some(self.next);
         let grace = self.last_good + self.options.grace + Duration::from_millis(1);
-        let grace = (!self.down()).then_some(grace);
+        let grace = (!self.is_down()).then_some(grace);
         timeouts.chain(next).chain(grace).min()
     }
 
-    fn asks(&self) -> bool {
-        !self.held && !self.options.every.is_zero()
+    fn is_active(&self) -> bool {
+        !self.paused && !self.options.every.is_zero()
     }
 
-    fn down(&self) -> bool {
+    fn is_down(&self) -> bool {
         let last = self.outages.last();
         last.is_some_and(|outage| outage.until.is_none())
     }
 
+    /// Sends the request at index `at` and reads its answer. Returns the outcome once it has one.
     fn advance(&mut self, now: LabTime, at: usize, client: &mut Host) -> Option<Outcome> {
-        let mac = client.known.get(&self.target.ip());
+        let mac = client.neighbours.get(&self.target.ip());
         let owner =
             self.nodes.iter().find(|(own, _)| Some(own) == mac).map(|(_, name)| name.clone());
-        let flight = &mut self.flights[at];
-        let socket = client.socket(flight.handle);
+        let request = &mut self.pending[at];
+        let socket = client.socket(request.handle);
         if !self.options.http && socket.may_send() {
             return Some(Outcome::Answered { node: owner, status: 200 });
         }
-        if !flight.asked && socket.may_send() {
+        if !request.is_sent && socket.may_send() {
             // The socket's buffer is larger than the request.
-            flight.asked = socket.send_slice(&self.request).is_ok();
+            request.is_sent = socket.send_slice(&self.request).is_ok();
         }
         if socket.can_recv() {
             let taken = socket.recv(|bytes| {
-                flight.answer.extend_from_slice(bytes);
+                request.answer.extend_from_slice(bytes);
                 (bytes.len(), ())
             });
             if taken.is_err() {
                 return Some(Outcome::Reset);
             }
         }
-        let over = !socket.is_open()
-            || (flight.asked && !socket.may_recv() && socket.state() != State::SynSent);
-        let late = now.saturating_sub(flight.started) >= self.options.timeout;
-        match read_answer(&flight.answer, over) {
+        let is_closed = !socket.is_open()
+            || (request.is_sent && !socket.may_recv() && socket.state() != State::SynSent);
+        let late = now.saturating_sub(request.started) >= self.options.timeout;
+        match read_answer(&request.answer, is_closed) {
             Ok(None) if late => Some(Outcome::Timeout),
-            Ok(None) if over => Some(Outcome::Reset),
+            Ok(None) if is_closed => Some(Outcome::Reset),
             Ok(Some(Outcome::Answered { status, .. })) if self.options.balanced => {
                 Some(Outcome::Answered { node: owner, status })
             }
@@ -301,7 +304,9 @@ impl Prober {
         }
     }
 
-    fn note(
+    /// Stores the sample of a finished request. A good answer ends an outage, and adds an event if
+    /// it does so or comes from another node.
+    fn record_outcome(
         &mut self,
         now: LabTime,
         started: LabTime,
@@ -315,7 +320,7 @@ impl Prober {
             // A late answer of the old node changes nothing once the new node has answered.
             let mut last = self.samples.iter().rev().take(64);
             let newest = last.all(|s| !s.outcome.is_good() || s.started <= started);
-            let was_down = self.down();
+            let was_down = self.is_down();
             if was_down && let Some(outage) = self.outages.last_mut() {
                 outage.until = Some(now);
                 outage.after.clone_from(node);
@@ -338,7 +343,7 @@ impl Prober {
 }
 
 /// Parses the answer as far as it has arrived: incomplete, a result, or not HTTP.
-fn read_answer(bytes: &[u8], over: bool) -> Result<Option<Outcome>, ()> {
+fn read_answer(bytes: &[u8], is_closed: bool) -> Result<Option<Outcome>, ()> {
     let mut headers = [httparse::EMPTY_HEADER; 32];
     let mut response = httparse::Response::new(&mut headers);
     let httparse::Status::Complete(head) = response.parse(bytes).map_err(|_| ())? else {
@@ -350,7 +355,7 @@ fn read_answer(bytes: &[u8], over: bool) -> Result<Option<Outcome>, ()> {
         std::str::from_utf8(found.value).ok()
     };
     let length = header("content-length").and_then(|value| value.trim().parse::<usize>().ok());
-    let whole = length.map_or(over, |length| bytes.len() >= head + length);
+    let whole = length.map_or(is_closed, |length| bytes.len() >= head + length);
     let node = header(NODE_HEADER).map(Arc::from);
     Ok(whole.then(|| Outcome::Answered { node, status: response.code.unwrap_or(0) }))
 }
@@ -360,7 +365,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_are_read_when_whole() {
+    fn answer_is_parsed_only_when_complete() {
         let text = b"HTTP/1.1 200 OK\r\nX-Kodo-Node: node2\r\nContent-Length: 2\r\n\r\nhi";
         for cut in 0..text.len() {
             assert_eq!(read_answer(&text[..cut], false), Ok(None), "{cut}");

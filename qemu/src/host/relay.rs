@@ -27,11 +27,11 @@ pub(crate) struct Relay {
     listening: SocketHandle,
     pub(crate) conns: Vec<Conn>,
     /// Sorted by the last datagram, newest last.
-    pub(crate) lanes: Vec<Lane>,
+    pub(crate) senders: Vec<SenderSocket>,
 }
 
 /// One sender on the LAN, with its local socket.
-pub(crate) struct Lane {
+pub(crate) struct SenderSocket {
     from: IpEndpoint,
     pub(crate) local: Arc<UdpSocket>,
 }
@@ -41,7 +41,7 @@ impl Relay {
     pub(crate) fn open(host: &mut Host, port: u16, to: SocketAddr) -> Option<Self> {
         let handle = host.bind(port)?;
         let listening = host.listen(port);
-        Some(Self { handle, port, to, listening, conns: Vec::new(), lanes: Vec::new() })
+        Some(Self { handle, port, to, listening, conns: Vec::new(), senders: Vec::new() })
     }
 
     /// Forwards everything that waits, both ways.
@@ -56,19 +56,19 @@ impl Relay {
                 Err(_) => host.remove(handle),
             }
         }
-        self.conns.retain_mut(|conn| conn.carry(host));
-        while let Some((from, data)) = host.datagram(self.handle) {
+        self.conns.retain_mut(|conn| conn.copy_both_ways(host));
+        while let Some((from, data)) = host.receive_datagram(self.handle) {
             // The datagram is lost if no socket can be made, or if the program is not running.
-            if let Ok(lane) = self.lane(from.endpoint) {
-                let _ = lane.local.send(&data);
+            if let Ok(sender) = self.socket_for(from.endpoint) {
+                let _ = sender.local.send(&data);
             }
         }
         let mut buffer = [0; DATAGRAM];
-        for lane in &self.lanes {
+        for sender in &self.senders {
             // If the program is not running, each lost datagram causes one error here.
             for _ in 0..SENDERS {
-                match lane.local.recv(&mut buffer) {
-                    Ok(length) => host.answer(self.handle, lane.from, &buffer[..length]),
+                match sender.local.recv(&mut buffer) {
+                    Ok(length) => host.send_datagram(self.handle, sender.from, &buffer[..length]),
                     Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => {}
                     Err(_) => break,
                 }
@@ -76,10 +76,11 @@ impl Relay {
         }
     }
 
-    fn lane(&mut self, from: IpEndpoint) -> IoResult<&Lane> {
-        let known = self.lanes.iter().position(|lane| lane.from == from);
-        let lane = match known {
-            Some(known) => self.lanes.remove(known),
+    /// The local socket of a sender, which is created if needed. The sender becomes the newest.
+    fn socket_for(&mut self, from: IpEndpoint) -> IoResult<&SenderSocket> {
+        let known = self.senders.iter().position(|sender| sender.from == from);
+        let sender = match known {
+            Some(known) => self.senders.remove(known),
             None => {
                 // The program runs on this machine, so the socket can have the program's IP
                 // address.
@@ -87,13 +88,13 @@ impl Relay {
                 local.set_nonblocking(true)?;
                 local.connect(self.to)?;
                 let local = Arc::new(local);
-                Lane { from, local }
+                SenderSocket { from, local }
             }
         };
-        if self.lanes.len() == SENDERS {
-            self.lanes.remove(0);
+        if self.senders.len() == SENDERS {
+            self.senders.remove(0);
         }
-        Ok(self.lanes.push_mut(lane))
+        Ok(self.senders.push_mut(sender))
     }
 }
 
@@ -114,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn questions_reach_the_program_and_answers_their_asker() {
+    fn datagrams_are_relayed_both_ways_for_each_sender() {
         let program = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         program.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
         let mut witness = host(5);
@@ -124,8 +125,8 @@ mod tests {
         assert!(Relay::open(&mut witness, 5581, to).is_none());
         let ports = [0, 1].map(|n| nodes[n].bind(5581).unwrap());
         let at = IpEndpoint::from(SocketAddr::from(([192, 168, 0, 5], 5581)));
-        nodes[0].answer(ports[0], at, b"one");
-        nodes[1].answer(ports[1], at, b"two");
+        nodes[0].send_datagram(ports[0], at, b"one");
+        nodes[1].send_datagram(ports[1], at, b"two");
         let mut now = Duration::ZERO;
         let mut pass = |witness: &mut Host, nodes: &mut [Host]| {
             for _ in 0..8 {
@@ -151,18 +152,18 @@ mod tests {
         }
         relay.poll(&mut witness);
         pass(&mut witness, &mut nodes);
-        for (n, said) in [(0, b"oneone"), (1, b"twotwo")] {
-            assert_eq!(nodes[n].datagram(ports[n]).unwrap().1, said);
-            assert_eq!(nodes[n].datagram(ports[n]), None);
+        for (n, expected) in [(0, b"oneone"), (1, b"twotwo")] {
+            assert_eq!(nodes[n].receive_datagram(ports[n]).unwrap().1, expected);
+            assert_eq!(nodes[n].receive_datagram(ports[n]), None);
         }
 
         // The same socket still works after a restart of the program.
         drop(program);
-        nodes[0].answer(ports[0], at, b"lost");
+        nodes[0].send_datagram(ports[0], at, b"lost");
         pass(&mut witness, &mut nodes);
         relay.poll(&mut witness);
         let program = UdpSocket::bind(to).unwrap();
-        nodes[0].answer(ports[0], at, b"heard");
+        nodes[0].send_datagram(ports[0], at, b"heard");
         pass(&mut witness, &mut nodes);
         relay.poll(&mut witness);
         let mut buffer = [0; 16];

@@ -35,7 +35,7 @@ impl Router {
     }
 
     /// Handles a frame that arrived at a host. `None` if the frame is for the host's own stack.
-    pub(crate) fn take(
+    pub(crate) fn handle_frame(
         &self,
         now: LabTime,
         at: usize,
@@ -43,7 +43,7 @@ impl Router {
         hosts: &mut [Host],
     ) -> Option<()> {
         if let Some(lease) = self.leases.get(&(at, mac::source(frame)?))
-            && let IpAddr::V4(server) = hosts[at].address_like(lease.addr)?
+            && let IpAddr::V4(server) = hosts[at].source_address_for(lease.addr)?
             && let Some(answer) = dhcp::answer(frame, (hosts[at].mac, server), *lease)
         {
             hosts[at].send_raw(answer);
@@ -54,14 +54,14 @@ impl Router {
         }
         let kind = EtherType::of(frame)?;
         let mut packet = EthernetFrame::new_checked(frame).ok()?.payload().to_vec();
-        let to = count_hop(kind, &mut packet)?;
+        let to = decrement_hop_limit(kind, &mut packet)?;
         hosts[*self.routes.get(&to)?].send_via(now, to, kind, &packet);
         Some(())
     }
 }
 
 /// Lowers the hop limit of an IP packet. Returns its destination, unless the limit is used up.
-fn count_hop(kind: EtherType, packet: &mut [u8]) -> Option<IpAddr> {
+fn decrement_hop_limit(kind: EtherType, packet: &mut [u8]) -> Option<IpAddr> {
     let lowered = |limit: u8| (limit > 1).then(|| limit - 1);
     match kind {
         EtherType::IPV4 => {

@@ -23,9 +23,9 @@ use crate::network::mac::{self, EtherType};
 /// Connections that may begin at one port between two steps.
 const BACKLOG: usize = 8;
 /// Further connections are refused.
-const CONNECTIONS: usize = 1024;
+const CONNECTIONS_MAX: usize = 1024;
 /// A longer request or command ends its connection.
-const REQUEST: usize = 8192;
+const REQUEST_MAX: usize = 8192;
 /// A connection ends if its client has been gone for this long.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -70,18 +70,18 @@ struct Conn {
 
 impl Server {
     /// Opens the ports on a host. Of two protocols for one TCP port, FTP is served.
-    pub(crate) fn new(name: &str, of: &RealServer, host: &mut Host) -> Self {
+    pub(crate) fn new(name: &str, config: &RealServer, host: &mut Host) -> Self {
         let mut listeners = Vec::new();
         let mut datagrams = Vec::new();
-        for &(port, protocol) in &of.ports {
+        for &(port, protocol) in &config.ports {
             match protocol {
                 Protocol::Udp => datagrams.extend(host.bind(port)),
-                Protocol::Http if of.ports.contains(&(port, Protocol::Ftp)) => {}
+                Protocol::Http if config.ports.contains(&(port, Protocol::Ftp)) => {}
                 _ => listeners.extend((0..BACKLOG).map(|_| (port, protocol, host.listen(port)))),
             }
         }
-        let text = format!("{name} at {}\n", of.address);
-        Self { text, vips: of.vips.clone(), listeners, datagrams, conns: Vec::new() }
+        let text = format!("{name} at {}\n", config.address);
+        Self { text, vips: config.vips.clone(), listeners, datagrams, conns: Vec::new() }
     }
 
     /// The frame as the host's stack must see it: without a tunnel's header. `None` for a question
@@ -96,12 +96,12 @@ impl Server {
     /// Accepts connections, and answers all that has arrived.
     pub(crate) fn poll(&mut self, host: &mut Host) {
         for &port in &self.datagrams {
-            while let Some((asker, _)) = host.datagram(port) {
-                host.answer(port, asker, self.text.as_bytes());
+            while let Some((asker, _)) = host.receive_datagram(port) {
+                host.send_datagram(port, asker, self.text.as_bytes());
             }
         }
         for (port, protocol, handle) in &mut self.listeners {
-            if host.socket(*handle).state() != State::Listen && self.conns.len() < CONNECTIONS {
+            if host.socket(*handle).state() != State::Listen && self.conns.len() < CONNECTIONS_MAX {
                 let handle = std::mem::replace(handle, host.listen(*port));
                 let socket = host.socket(handle);
                 socket.set_timeout(Some(TIMEOUT.into()));
@@ -145,7 +145,7 @@ impl Conn {
             None => {}
         }
         let socket = host.socket(self.handle);
-        if !socket.may_recv() || self.input.len() > REQUEST {
+        if !socket.may_recv() || self.input.len() > REQUEST_MAX {
             socket.close();
         }
         true
@@ -210,7 +210,7 @@ mod tests {
     fn hidden_vip_answers_through_a_tunnel_but_not_to_arp() {
         let [own, vip, client] = [21, 33, 50].map(|last| Ipv4Addr::new(10, 1, 0, last));
         let [own_mac, client_mac] = [1, 2].map(|last| Mac([2, 0, 0, 0, 0, last]));
-        let addresses = [Cidr { addr: own.into(), prefix: 24 }, Cidr::alone(vip.into())];
+        let addresses = [Cidr { addr: own.into(), prefix: 24 }, Cidr::single_address(vip.into())];
         let mut host = Host::new(own_mac, Plug(0), &addresses, 1, LabTime::ZERO);
         let vips = [vip.into()].into();
         let ports = [(53, Protocol::Udp)].into();

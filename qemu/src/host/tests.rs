@@ -2,7 +2,7 @@
 
 use std::net::Ipv6Addr;
 
-use super::census::Census;
+use super::census::VipPoller;
 use super::probe::{Outcome, ProbeOptions, Prober};
 use super::*;
 use crate::journal::Event;
@@ -104,7 +104,7 @@ impl Lan {
     }
 
     /// Advances the time in steps of one millisecond.
-    fn pass(&mut self, time: Duration) {
+    fn advance(&mut self, time: Duration) {
         let until = self.now + time;
         while self.now < until {
             self.now += MS;
@@ -148,12 +148,12 @@ impl Lan {
 }
 
 #[test]
-fn the_client_finds_who_serves() {
+fn client_identifies_the_answering_node() {
     let mut lan = Lan::new(&["node1"]);
     assert_eq!(lan.answering(), None);
-    lan.pass(100 * MS);
+    lan.advance(100 * MS);
     assert_eq!(lan.answering(), Some("node1"));
-    lan.pass(900 * MS);
+    lan.advance(900 * MS);
     let samples = lan.prober.samples(LabTime::ZERO);
     let good = samples.iter().filter(|sample| sample.outcome.is_good()).count();
     assert!(good >= 40 && good == samples.len(), "{good} of {}", samples.len());
@@ -172,16 +172,16 @@ fn an_outage_is_measured_and_ends_with_an_announcement() {
 
 fn outage_until_announced(mut lan: Lan) {
     lan.fabric.set_cut("lan-node2", true);
-    lan.pass(500 * MS);
+    lan.advance(500 * MS);
     lan.fabric.set_cut("lan-node1", true);
-    lan.pass(1000 * MS);
+    lan.advance(1000 * MS);
     assert_eq!(lan.answering(), None);
     // The other node is up, but the client's neighbour cache still has the first one.
     lan.fabric.set_cut("lan-node2", false);
-    lan.pass(1000 * MS);
+    lan.advance(1000 * MS);
     assert_eq!(lan.answering(), None, "a real host waits for its cache too");
     lan.announce(1);
-    lan.pass(50 * MS);
+    lan.advance(50 * MS);
     assert_eq!(lan.answering(), Some("node2"));
     let outages = lan.prober.outages(300 * MS);
     assert_eq!(outages.len(), 1);
@@ -197,25 +197,25 @@ fn outage_until_announced(mut lan: Lan) {
 fn a_neighbour_that_never_answers_is_asked_for_again() {
     let mut lan = Lan::new(&["node1", "node2"]);
     lan.fabric.set_cut("lan-node2", true);
-    lan.pass(200 * MS);
+    lan.advance(200 * MS);
     lan.fabric.set_cut("lan-node1", true);
     lan.fabric.set_cut("lan-node2", false);
     // No node announces the VIP. A real host drops its cache entry after about eight seconds.
-    lan.pass(7500 * MS);
+    lan.advance(7500 * MS);
     assert_eq!(lan.answering(), None);
-    lan.pass(1500 * MS);
+    lan.advance(1500 * MS);
     assert_eq!(lan.answering(), Some("node2"));
 }
 
 #[test]
-fn a_server_that_refuses_is_no_service() {
+fn refused_connections_count_as_an_outage() {
     let mut lan = Lan::new(&["node1"]);
-    lan.pass(200 * MS);
+    lan.advance(200 * MS);
     let server = &mut lan.servers[0];
     for handle in std::mem::take(&mut server.listening) {
         server.host.remove(handle);
     }
-    lan.pass(500 * MS);
+    lan.advance(500 * MS);
     assert_eq!(lan.answering(), None);
     let last = lan.prober.samples(400 * MS);
     assert!(last.iter().all(|sample| sample.outcome == Outcome::Reset), "{last:?}");
@@ -225,30 +225,30 @@ fn a_server_that_refuses_is_no_service() {
 }
 
 #[test]
-fn connections_leave_nothing_behind() {
+fn finished_requests_free_their_sockets() {
     let mut lan = Lan::new(&["node1"]);
-    lan.pass(5000 * MS);
+    lan.advance(5000 * MS);
     let open = lan.client.sockets.iter().count();
     assert!(open < 10, "{open}");
 }
 
 #[test]
-fn who_is_held_ends_what_is_under_way_and_asks_no_more() {
+fn paused_probers_finish_their_requests_and_send_no_more() {
     let mut lan = Lan::new(&["node1"]);
-    lan.pass(500 * MS);
-    lan.prober.hold(true);
-    lan.pass(100 * MS);
+    lan.advance(500 * MS);
+    lan.prober.set_paused(true);
+    lan.advance(100 * MS);
     assert!(lan.prober.is_idle());
     let held = lan.now;
-    lan.pass(500 * MS);
+    lan.advance(500 * MS);
     assert_eq!(lan.prober.samples(held), []);
-    lan.prober.hold(false);
-    lan.pass(500 * MS);
+    lan.prober.set_paused(false);
+    lan.advance(500 * MS);
     assert!(lan.prober.samples(held).len() >= 20);
 
-    let mut census = Census::new(vec![VIP], 100 * MS);
+    let mut census = VipPoller::new(vec![VIP], 100 * MS);
     let mut asks = |held, at| {
-        census.hold(held);
+        census.set_paused(held);
         census.poll(at, &mut lan.client);
         lan.client.transmit().is_some()
     };
@@ -260,7 +260,7 @@ fn who_is_held_ends_what_is_under_way_and_asks_no_more() {
 #[test]
 fn census_of_a_long_list_takes_turns_and_follows_announcements() {
     let vips: Vec<Ipv4Addr> = (1..=200).map(|n| Ipv4Addr::new(10, 0, 0, n)).collect();
-    let mut census = Census::new(vips.iter().map(|vip| (*vip).into()).collect(), 100 * MS);
+    let mut census = VipPoller::new(vips.iter().map(|vip| (*vip).into()).collect(), 100 * MS);
     let observer = &mut Lan::new(&[]).client;
     let asked = |observer: &mut Host| -> Vec<u8> {
         std::iter::from_fn(|| observer.transmit()?.last().copied()).collect()
@@ -274,7 +274,7 @@ fn census_of_a_long_list_takes_turns_and_follows_announcements() {
     }
     assert_eq!(all.len(), vips.len());
     for owner in [2, 2, 4] {
-        census.hear(&frames::arp_announcement(Mac([owner; 6]), vips[149]), observer);
+        census.handle_frame(&frames::arp_announcement(Mac([owner; 6]), vips[149]), observer);
     }
     assert_eq!(asked(observer), [150, 150], "once for each new owner");
 }
@@ -282,12 +282,12 @@ fn census_of_a_long_list_takes_turns_and_follows_announcements() {
 #[test]
 fn announcements_of_a_long_list_displace_no_neighbour() {
     let mut lan = Lan::new(&["a"]);
-    lan.pass(500 * MS);
+    lan.advance(500 * MS);
     let since = lan.now;
     for n in 101..=250 {
         lan.client.receive(frames::arp_announcement(Mac([2; 6]), [192, 168, 0, n].into()));
     }
-    lan.pass(500 * MS);
+    lan.advance(500 * MS);
     let samples = lan.prober.samples(since);
     assert!(
         samples.len() >= 20 && samples.iter().all(|sample| sample.outcome.is_good()),
@@ -296,7 +296,7 @@ fn announcements_of_a_long_list_displace_no_neighbour() {
 }
 
 #[test]
-fn a_stranger_defends_its_address_against_probes() {
+fn foreign_host_defends_its_address_against_probes() {
     for (vip, frame) in [
         (VIP, frames::arp_request(Mac([2; 6]), Ipv4Addr::UNSPECIFIED, [192, 168, 0, 33].into())),
         (
@@ -305,21 +305,21 @@ fn a_stranger_defends_its_address_against_probes() {
         ),
     ] {
         let mut lan = Lan::of(vip, &["stranger"]);
-        let stranger = &mut lan.servers[0].host;
-        stranger.receive(frame);
-        let answer = stranger.transmit().and_then(|frame| speaks_for(&frame));
-        assert_eq!(answer.map(|(ip, _, mac)| (ip, mac)), Some((vip, stranger.mac)));
+        let foreign_host = &mut lan.servers[0].host;
+        foreign_host.receive(frame);
+        let answer = foreign_host.transmit().and_then(|frame| claimed_address(&frame));
+        assert_eq!(answer.map(|(ip, _, mac)| (ip, mac)), Some((vip, foreign_host.mac)));
     }
 }
 
 /// Corrupting cables reach the hosts too. No frame may end the wire thread.
 #[test]
-fn broken_frames_break_no_host() {
+fn corrupt_frames_cause_no_panic() {
     let mut rng = fastrand::Rng::with_seed(0x6b6f_646f);
     for vip in [VIP, VIP6] {
         let mut lan = Lan::of(vip, &["node1"]);
         // Real traffic to corrupt: requests, answers, and a complete exchange with the server.
-        lan.pass(60 * MS);
+        lan.advance(60 * MS);
         let mut frames: Vec<Vec<u8>> = ["lan-node1", "lan-client"]
             .iter()
             .flat_map(|cable| lan.fabric.recorded(cable, LabTime::ZERO).unwrap())
@@ -342,7 +342,7 @@ fn broken_frames_break_no_host() {
             if rng.bool() && frame.len() >= 6 {
                 frame[..6].copy_from_slice(&lan.client.mac.0);
             }
-            let _ = (speaks_for(&frame), probes_for(&frame));
+            let _ = (claimed_address(&frame), probed_address(&frame));
             lan.client.receive(frame);
             lan.client.poll(lan.now + MS * (round / 100));
             while lan.client.transmit().is_some() {}

@@ -13,23 +13,23 @@ use crate::network::mac::{self, EtherType, Mac};
 use crate::time::LabTime;
 
 /// Interval between two datagrams.
-const EVERY: Duration = Duration::from_millis(100);
+const SEND_INTERVAL: Duration = Duration::from_millis(100);
 /// A node forwards if a datagram came from it this recently.
 const RECENT: Duration = Duration::from_millis(500);
 /// The discard port (RFC 863).
 const PORT: u16 = 9;
 
 /// The index of a host, and its address.
-type End = (usize, Ipv4Addr);
+type HostAddress = (usize, Ipv4Addr);
 
 /// One direction between two LANs.
 #[derive(Debug)]
 pub(crate) struct Transit {
     /// `lan2 -> lan`
     pub(crate) name: String,
-    from: End,
+    from: HostAddress,
     via: Ipv4Addr,
-    to: End,
+    to: HostAddress,
     /// The nodes by their MAC addresses.
     nodes: Vec<(Mac, Arc<str>)>,
     next: LabTime,
@@ -39,9 +39,9 @@ pub(crate) struct Transit {
 impl Transit {
     pub(crate) fn new(
         name: String,
-        from: End,
+        from: HostAddress,
         via: Ipv4Addr,
-        to: End,
+        to: HostAddress,
         nodes: Vec<(Mac, Arc<str>)>,
     ) -> Self {
         Self { name, from, via, to, nodes, next: LabTime::ZERO, last: None }
@@ -50,7 +50,7 @@ impl Transit {
     /// Sends a datagram if the interval is over.
     pub(crate) fn poll(&mut self, now: LabTime, hosts: &mut [Host]) {
         if now >= self.next {
-            self.next = now + EVERY;
+            self.next = now + SEND_INTERVAL;
             let [from, to] = self.endpoints();
             let packet = frames::datagram(from, to, self.name.as_bytes());
             hosts[self.from.0].send_via(now, self.via.into(), EtherType::IPV4, &packet);
@@ -62,7 +62,7 @@ impl Transit {
     }
 
     /// Handles a frame that arrived at a host. `None` if it is not one of these datagrams.
-    pub(crate) fn take(&mut self, now: LabTime, at: usize, frame: &[u8]) -> Option<()> {
+    pub(crate) fn handle_frame(&mut self, now: LabTime, at: usize, frame: &[u8]) -> Option<()> {
         // NAT may have changed its source.
         let (_, to, payload) = frames::datagram_in(frame).filter(|_| at == self.to.0)?;
         let sender = mac::source(frame)?;

@@ -20,8 +20,8 @@ impl Lab {
     /// Cuts a cable: carrier is lost at both ends, and nothing passes.
     pub fn cut(&self, cable: &str) -> Result<()> {
         self.note(format!("cut {cable}"));
-        let done = self.core.change(|fabric| fabric.set_cut(cable, true));
-        self.cable_found(cable, done)
+        let done = self.core.change_fabric(|fabric| fabric.set_cut(cable, true));
+        self.require_cable(cable, done)
     }
 
     /// Cuts a cable whose ends report the lost carrier only after `delay`, as gigabit copper does.
@@ -35,8 +35,8 @@ impl Lab {
     /// Puts a cable back and ends all faults on it.
     pub fn heal(&self, cable: &str) -> Result<()> {
         self.note(format!("heal {cable}"));
-        let done = self.core.change(|fabric| fabric.heal(cable));
-        self.cable_found(cable, done)
+        let done = self.core.change_fabric(|fabric| fabric.heal(cable));
+        self.require_cable(cable, done)
     }
 
     /// Changes the faults of a cable.
@@ -53,8 +53,8 @@ impl Lab {
             return Err(Error::unknown("end of this cable", end, ends));
         }
         let set = |fabric: &mut Fabric| fabric.set_faults(cable, direction, change);
-        let done = self.core.change(set);
-        self.cable_found(cable, done)?;
+        let done = self.core.change_fabric(set);
+        self.require_cable(cable, done)?;
         let cables = self.wire().cables();
         let state = cables.iter().find(|state| *state.name == *cable);
         let flows = state.iter().flat_map(|state| &state.flows);
@@ -70,8 +70,8 @@ impl Lab {
             let done = fabric.inject(now, cable, from, data.to_vec());
             (done, fabric.ends(cable).is_some())
         };
-        let (done, found) = self.core.change(inject);
-        self.cable_found(cable, found)?;
+        let (done, found) = self.core.change_fabric(inject);
+        self.require_cable(cable, found)?;
         let why = format!("`{cable}` has no carrier, or no end named `{from}`");
         done.then_some(()).ok_or(Error::Command(why))
     }
@@ -86,7 +86,7 @@ impl Lab {
     pub fn add_relay(&self, name: &str, at: SocketAddr, to: SocketAddr) -> Result<()> {
         let address = at.ip();
         let port = at.port();
-        let home = lan::at_home(&self.boot, address).ok_or_else(|| {
+        let home = lan::in_first_lan(&self.boot, address).ok_or_else(|| {
             Error::Command(format!("the {name}'s address {address} is not on the nodes' first LAN"))
         })?;
         let before = self.core.pump.with(|world| u8::try_from(world.relays.len()));
@@ -100,23 +100,23 @@ impl Lab {
         let none = || Error::Command("this cluster has no LAN".to_owned());
         let lan = self.lan.ok_or_else(none)?;
         self.note(format!("host {name} joins the LAN"));
-        self.install(|installer| installer.host(name, mac, addresses, lan))
+        self.with_installer(|installer| installer.add_host(name, mac, addresses, lan))
     }
 
     /// Connects a host that runs outside the lab to a switch, such as `lan2`. Its cable is
     /// `SWITCH-NAME`. On the stream, each frame follows its length in four big-endian bytes.
     pub fn attach(&self, switch: &str, name: &str) -> Result<UnixStream> {
-        let path = self.install(|installer| {
+        let path = self.with_installer(|installer| {
             let switches = || installer.world.fabric.switches();
             let unknown = || Error::unknown("switch", switch, switches().map(|(_, name)| name));
             let (found, _) = switches().find(|(_, name)| *name == switch).ok_or_else(unknown)?;
-            installer.outlet(name, found)
+            installer.add_outlet(name, found)
         })?;
         self.note(format!("host {name} joins {switch}"));
         UnixStream::connect(&path).context(format!("cannot connect to {}", path.display()))
     }
 
-    fn install<T>(&self, work: impl FnOnce(&mut Installer<'_>) -> T) -> T {
+    fn with_installer<T>(&self, work: impl FnOnce(&mut Installer<'_>) -> T) -> T {
         let boot = &self.boot;
         let options = &self.core.options;
         let place = &self.place;
@@ -124,17 +124,18 @@ impl Lab {
     }
 
     /// A free MAC address for the n-th host outside the cluster.
-    pub fn stranger_mac(n: u8) -> Mac {
+    pub fn foreign_host_mac(n: u8) -> Mac {
         lan::mac(0x80 | n)
     }
 
     /// Pauses or resumes the requests of the client and the observer for all VIPs. Requests under
     /// way are not interrupted.
-    pub fn hold_questions(&self, held: bool) {
-        self.core.pump.with(|world| world.hold_questions(held));
+    pub fn pause_probes(&self, held: bool) {
+        self.core.pump.with(|world| world.pause_probes(held));
     }
 
-    fn cable_found(&self, cable: &str, found: bool) -> Result<()> {
+    /// Fails with the list of all cables unless the cable was `found`.
+    fn require_cable(&self, cable: &str, found: bool) -> Result<()> {
         let cables = || self.wire().cables().into_iter().map(|state| state.name);
         if found { Ok(()) } else { Err(Error::unknown("cable", cable, cables())) }
     }

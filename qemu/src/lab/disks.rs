@@ -13,22 +13,22 @@ use crate::machine::disk;
 
 /// Bytes per second that a hanging disk may read and write. The first transfer uses up the budget
 /// of many hours.
-const BYTES: u64 = 1;
+const HANG_BYTES_PER_SECOND: u64 = 1;
 /// That first transfer, from the disk's first sectors.
-const USED_UP: &str = "read 0 64k";
+const EXHAUST_BUDGET: &str = "read 0 64k";
 
 /// The boot code `int 0x18`, with which the BIOS tries its next device.
 const NEXT_BOOT_DEVICE: [u8; 2] = [0xcd, 0x18];
 
 /// The most characters that SCSI disks take for a serial number.
-const SERIAL: usize = 20;
+const SERIAL_LENGTH_MAX: usize = 20;
 
 impl Lab {
     /// Makes a machine's disk hang. Requests wait, and complete once the disk recovers.
     pub fn disk_hangs(&self, node: &str) -> Result<()> {
         self.note(format!("the disk of {node} hangs"));
-        self.throttle(node, BYTES)?;
-        self.monitor(node, &format!("qemu-io {DISK} \"{USED_UP}\""))
+        self.throttle(node, HANG_BYTES_PER_SECOND)?;
+        self.monitor(node, &format!("qemu-io {DISK} \"{EXHAUST_BUDGET}\""))
     }
 
     /// Ends the hang of a machine's disk.
@@ -49,11 +49,11 @@ impl Lab {
     }
 
     /// The file of the disk with this serial number, which may be in any machine or in none.
-    pub fn spare_disk(&self, serial: &str) -> Result<PathBuf> {
+    pub fn removable_disk_path(&self, serial: &str) -> Result<PathBuf> {
         let is_plain = serial.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '-');
-        if !is_plain || serial.len() > SERIAL {
+        if !is_plain || serial.len() > SERIAL_LENGTH_MAX {
             let why = format!(
-                "`{serial}`: a serial number has up to {SERIAL} letters, digits and hyphens"
+                "`{serial}`: a serial number has up to {SERIAL_LENGTH_MAX} letters, digits and hyphens"
             );
             return Err(Error::Command(why));
         }
@@ -63,13 +63,13 @@ impl Lab {
     /// Creates a blank disk that is in no machine.
     pub fn new_disk(&self, serial: &str, mebibytes: u64) -> Result<()> {
         let what = format!("cannot make the disk {serial}");
-        let file = File::create_new(self.spare_disk(serial)?).context(&what)?;
+        let file = File::create_new(self.removable_disk_path(serial)?).context(&what)?;
         file.set_len(mebibytes.saturating_mul(1 << 20)).context(&what)
     }
 
     /// Gives a disk that is in no machine a partition with data, as another system would leave it.
     pub fn fill_disk(&self, serial: &str) -> Result<()> {
-        let path = self.unplugged(serial)?;
+        let path = self.unplugged_disk_path(serial)?;
         let what = format!("cannot fill the disk {serial}");
         let mebibytes = path.metadata().context(&what)?.len() >> 20;
         disk::make(&path, &[("used", mebibytes.max(3) - 2)])?;
@@ -85,7 +85,7 @@ impl Lab {
     /// Plugs a disk into a machine. It stays there when the machine is switched off.
     pub fn plug_disk(&self, node: &str, serial: &str) -> Result<()> {
         let machine = self.machine_of(node)?;
-        let path = self.unplugged(serial)?;
+        let path = self.unplugged_disk_path(serial)?;
         if self.machine(node)?.pid.is_some() {
             let [drive, device] = bay(serial, &path);
             self.monitor(node, &format!("drive_add 0 {drive:?}"))?;
@@ -115,8 +115,9 @@ impl Lab {
         Ok(())
     }
 
-    fn unplugged(&self, serial: &str) -> Result<PathBuf> {
-        let path = self.spare_disk(serial)?;
+    /// The file of a disk. Fails if there is no such disk, or if it is in a machine.
+    fn unplugged_disk_path(&self, serial: &str) -> Result<PathBuf> {
+        let path = self.removable_disk_path(serial)?;
         match self.core.machines.iter().find(|machine| machine.plugged.lock().contains_key(serial))
         {
             Some(machine) => Err(Error::node(
@@ -130,6 +131,7 @@ impl Lab {
         }
     }
 
+    /// Limits a machine's disk to so many bytes per second; 0 removes the limit.
     fn throttle(&self, node: &str, bytes: u64) -> Result<()> {
         let limits = json!({
             "device": DISK, "bps": bytes, "bps_rd": 0, "bps_wr": 0,

@@ -14,9 +14,9 @@ use crate::network::ftp::{host_port, parse_host_port};
 
 /// Timeout of each step.
 const TIMEOUT: Duration = Duration::from_secs(5);
-const ROOM: [usize; 2] = [16_384, 1024];
+const BUFFER_SIZES: [usize; 2] = [16_384, 1024];
 /// Only so many bytes of a reply or file are kept.
-const LONGEST: usize = 4096;
+const REPLY_MAX: usize = 4096;
 
 /// Which side opens FTP's data connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -52,13 +52,13 @@ impl Lab {
 impl Download<'_> {
     fn run(&mut self, server: SocketAddr, mode: FtpMode) -> Result<()> {
         let control = self.connect(server)?;
-        self.reply(control, "220")?;
+        self.expect_reply(control, "220")?;
         self.command(control, "USER anonymous", "331")?;
         self.command(control, "PASS lab", "230")?;
-        let data = match (mode, self.host(|host| host.address_like(server.ip()))) {
+        let data = match (mode, self.with_host(|host| host.source_address_for(server.ip()))) {
             (FtpMode::Active, Some(IpAddr::V4(own))) => {
-                let port = self.host(Host::free_port);
-                let data = self.host(|host| host.listen(port));
+                let port = self.with_host(Host::free_port);
+                let data = self.with_host(|host| host.listen(port));
                 self.sockets.push(data);
                 self.command(control, &format!("PORT {}", host_port(own, port)), "200")?;
                 data
@@ -74,28 +74,30 @@ impl Download<'_> {
         self.command(control, "RETR hello.txt", "150")?;
         let file = self.read(data, "the file", |_, state| state == State::CloseWait)?;
         self.dialogue += &file;
-        self.host(|host| host.socket(data).close());
-        self.reply(control, "226")?;
+        self.with_host(|host| host.socket(data).close());
+        self.expect_reply(control, "226")?;
         self.command(control, "QUIT", "221").map(drop)
     }
 
-    fn host<T>(&self, work: impl FnOnce(&mut Host) -> T) -> T {
+    fn with_host<T>(&self, work: impl FnOnce(&mut Host) -> T) -> T {
         self.lab.core.pump.with(|world| work(world.host(self.client)))
     }
 
     fn connect(&mut self, to: SocketAddr) -> Result<SocketHandle> {
-        let socket = self.host(|host| host.connect(to, ROOM, 2 * TIMEOUT));
+        let socket = self.with_host(|host| host.connect(to, BUFFER_SIZES, 2 * TIMEOUT));
         self.sockets.extend(socket);
         socket.ok_or_else(|| Error::Command(format!("the client cannot reach {to}")))
     }
 
+    /// Sends a command, and fails unless its reply has this code.
     fn command(&mut self, control: SocketHandle, line: &str, code: &str) -> Result<String> {
         let _ = writeln!(self.dialogue, "> {line}");
-        self.host(|host| host.write(control, &format!("{line}\r\n")));
-        self.reply(control, code)
+        self.with_host(|host| host.write(control, &format!("{line}\r\n")));
+        self.expect_reply(control, code)
     }
 
-    fn reply(&mut self, control: SocketHandle, code: &str) -> Result<String> {
+    /// Reads a reply, and fails unless it has this code.
+    fn expect_reply(&mut self, control: SocketHandle, code: &str) -> Result<String> {
         let what = format!("reply {code}");
         let reply = self.read(control, &what, |text, _| text.ends_with(b"\n"))?;
         let _ = writeln!(self.dialogue, "< {}", reply.trim_end());
@@ -112,14 +114,14 @@ impl Download<'_> {
         let mut bytes = Vec::new();
         let ended = |host: &mut Host, bytes: &mut Vec<u8>| {
             bytes.extend(host.read(from));
-            bytes.truncate(LONGEST);
+            bytes.truncate(REPLY_MAX);
             match host.socket(from).state() {
                 state if is_whole(bytes, state) => Some(Ok(())),
                 State::Closed => Some(Err(Error::Command(format!("reset instead of {what}")))),
                 _ => None,
             }
         };
-        self.lab.wait_for(what, TIMEOUT, |_| self.host(|host| ended(host, &mut bytes)))??;
+        self.lab.wait_for(what, TIMEOUT, |_| self.with_host(|host| ended(host, &mut bytes)))??;
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 }
@@ -127,7 +129,7 @@ impl Download<'_> {
 impl Drop for Download<'_> {
     fn drop(&mut self) {
         let now = self.lab.now();
-        self.host(|host| {
+        self.with_host(|host| {
             self.sockets.iter().for_each(|socket| host.socket(*socket).abort());
             host.poll(now);
             self.sockets.iter().for_each(|socket| host.remove(*socket));

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::Lab;
 use crate::error::{Error, Result};
-use crate::network::fabric::{Fabric, Part};
+use crate::network::fabric::{Fabric, OneWaySplit};
 
 /// Two stations that are kept apart. A station is a machine or a host, such as `gateway` and
 /// `client`.
@@ -39,8 +39,8 @@ impl Parting {
         Self { on: Some(way.into()), ..self }
     }
 
-    fn ways(&self) -> Vec<Part> {
-        let part = |from: &Arc<str>, to: &Arc<str>| Part {
+    fn directions(&self) -> Vec<OneWaySplit> {
+        let part = |from: &Arc<str>, to: &Arc<str>| OneWaySplit {
             from: Arc::clone(from),
             to: Arc::clone(to),
             on: self.on.clone(),
@@ -68,20 +68,22 @@ impl fmt::Display for Parting {
 impl Lab {
     /// Keeps two stations apart.
     pub fn part(&self, parting: &Parting) -> Result<()> {
-        self.known(parting)?;
+        self.validate_parting(parting)?;
         self.note(format!("part {parting}"));
-        self.core.change(|fabric| parting.ways().into_iter().for_each(|way| fabric.part(way)));
+        self.core.change_fabric(|fabric| {
+            parting.directions().into_iter().for_each(|way| fabric.add_split(way));
+        });
         Ok(())
     }
 
     /// Ends the split between two stations on all ways; with [`Parting::one_way`], only in that
     /// direction. Cuts and faults of cables stay.
     pub(crate) fn join(&self, parting: &Parting) -> Result<()> {
-        self.known(parting)?;
+        self.validate_parting(parting)?;
         self.note(format!("heal {parting}"));
-        self.core.change(|fabric| {
-            for way in parting.ways() {
-                fabric.join(&way.from, &way.to);
+        self.core.change_fabric(|fabric| {
+            for way in parting.directions() {
+                fabric.remove_split(&way.from, &way.to);
             }
         });
         Ok(())
@@ -90,12 +92,13 @@ impl Lab {
     /// Puts all cables back, and ends all faults and splits.
     pub fn heal_all(&self) {
         self.note("heal all");
-        self.core.change(Fabric::heal_all);
+        self.core.change_fabric(Fabric::heal_all);
     }
 
-    fn known(&self, parting: &Parting) -> Result<()> {
+    /// Fails unless the stations exist and differ, and the switch or cable exists.
+    fn validate_parting(&self, parting: &Parting) -> Result<()> {
         let (stations, ways) =
-            self.core.pump.with(|world| (world.fabric.stations(), world.fabric.ways()));
+            self.core.pump.with(|world| (world.fabric.stations(), world.fabric.split_locations()));
         let ends = [&parting.from, &parting.to];
         if let Some(station) = ends.into_iter().find(|end| !stations.contains(*end)) {
             return Err(Error::unknown("station", station, stations));

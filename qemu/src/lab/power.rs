@@ -63,12 +63,12 @@ impl Lab {
 
     /// Stops a machine's whole emulator. The guest's clocks go on.
     pub fn stall(&self, node: &str) -> Result<()> {
-        self.signal(node, "stall", true)
+        self.set_stalled(node, "stall", true)
     }
 
     /// Resumes a stalled machine.
     pub fn unstall(&self, node: &str) -> Result<()> {
-        self.signal(node, "unstall", false)
+        self.set_stalled(node, "unstall", false)
     }
 
     /// Sets a machine's temperature in degrees Celsius. The machine reports that it is hot at 95.
@@ -83,11 +83,16 @@ impl Lab {
         self.machine_of(node)?.command(command, arguments)
     }
 
-    /// Sends a command to a machine's QEMU, and notes it in the timeline as `word` and the node's
+    /// Sends a command to a machine's QEMU, and notes it in the timeline as `action` and the node's
     /// name.
-    pub(crate) fn send_to_qemu(&self, node: &str, word: &str, command: &'static str) -> Result<()> {
+    pub(crate) fn send_to_qemu(
+        &self,
+        node: &str,
+        action: &str,
+        command: &'static str,
+    ) -> Result<()> {
         let machine = self.machine_of(node)?;
-        self.note(format!("{word} {node}"));
+        self.note(format!("{action} {node}"));
         machine.command(command, Value::Null).map(drop)
     }
 
@@ -97,10 +102,10 @@ impl Lab {
         self.qmp(node, "human-monitor-command", arguments).map(drop)
     }
 
-    fn signal(&self, node: &str, word: &str, stall: bool) -> Result<()> {
+    fn set_stalled(&self, node: &str, action: &str, stall: bool) -> Result<()> {
         let machine = self.machine_of(node)?;
-        self.note(format!("{word} {node}"));
-        machine.signal(stall)?;
+        self.note(format!("{action} {node}"));
+        machine.set_stalled(stall)?;
         self.core.note(Event::Running {
             node: machine.ends.node.clone(),
             running: !stall,

@@ -11,7 +11,7 @@ use crate::time::LabTime;
 
 /// Minimum interval between two status requests to a node, because they cost an emulated node much
 /// time.
-pub(crate) const ASK_AGAIN: Duration = Duration::from_millis(200);
+pub(crate) const STATUS_INTERVAL: Duration = Duration::from_millis(200);
 
 impl Lab {
     /// Types on a machine's console.
@@ -30,16 +30,16 @@ impl Lab {
         entries.into_iter().filter_map(line).collect()
     }
 
-    /// Waits until `look` returns something. It is called after each event and at intervals, so it
+    /// Waits until `check` returns something. It is called after each event and at intervals, so it
     /// may check anything, including a node's status.
     pub fn wait_for<T>(
         &self,
         what: &str,
         within: Duration,
-        mut look: impl FnMut(&Self) -> Option<T>,
+        mut check: impl FnMut(&Self) -> Option<T>,
     ) -> Result<T> {
         let begun = Instant::now();
-        let found = self.core.journal.until(begun + within, || look(self));
+        let found = self.core.journal.wait_until_some(begun + within, || check(self));
         found.ok_or_else(|| Error::Timeout(what.to_owned(), begun.elapsed()))
     }
 
@@ -49,13 +49,13 @@ impl Lab {
         what: &str,
         since: Mark,
         within: Duration,
-        mut look: impl FnMut(&Entry) -> Option<T>,
+        mut check: impl FnMut(&Entry) -> Option<T>,
     ) -> Result<T> {
         let mut index = since.events;
         self.wait_for(what, within, |lab| {
             let from = index;
             index = lab.core.journal.len();
-            lab.core.journal.find(from, &mut look)
+            lab.core.journal.find(from, &mut check)
         })
     }
 
@@ -74,19 +74,19 @@ impl Lab {
         })
     }
 
-    /// Waits until `look` accepts a node's status. A node that does not answer is asked again.
+    /// Waits until `check` accepts a node's status. A node that does not answer is asked again.
     pub fn wait_status<T>(
         &self,
         node: &str,
         what: &str,
         within: Duration,
-        mut look: impl FnMut(&Value) -> Option<T>,
+        mut check: impl FnMut(&Value) -> Option<T>,
     ) -> Result<T> {
         let admin = self.admin(node)?;
         let mut last = String::new();
         let mut asked: Option<Instant> = None;
         let found = self.wait_for(what, within, |_| {
-            if asked.is_some_and(|at| at.elapsed() < ASK_AGAIN) {
+            if asked.is_some_and(|at| at.elapsed() < STATUS_INTERVAL) {
                 return None;
             }
             let status = admin.status();
@@ -95,8 +95,9 @@ impl Lab {
                 Ok(status) => status.to_string(),
                 Err(error) => error.to_string(),
             };
-            look(&status.ok()?)
+            check(&status.ok()?)
         });
-        found.map_err(|error| error.seen(&format!(" at {node}; its last status: {last}")))
+        found
+            .map_err(|error| error.with_last_state(&format!(" at {node}; its last status: {last}")))
     }
 }

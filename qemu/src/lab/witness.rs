@@ -44,26 +44,27 @@ impl Lab {
     pub fn start_witness(&self, program: &WitnessProgram) -> Result<()> {
         let none = || Error::Command("boot.json names no witness".to_owned());
         let place = self.boot.witness.ok_or_else(none)?;
-        let mut attendant = self.witness.lock();
-        let known = attendant.as_ref().map(|attendant| attendant.at);
-        if attendant.as_ref().is_some_and(|one| one.child.is_some()) {
+        let mut process = self.witness.lock();
+        let known = process.as_ref().map(|process| process.at);
+        if process.as_ref().is_some_and(|one| one.child.is_some()) {
             return Err(Error::Command("the witness runs already".to_owned()));
         }
         self.note("the witness starts");
         let listen = known.unwrap_or((Ipv4Addr::LOCALHOST, 0).into());
         let (child, at) = launch(program, listen, &self.place.dir().join(NAME), &self.core)?;
         let child = Some(child);
-        *attendant = Some(WitnessProcess { at, child });
+        *process = Some(WitnessProcess { at, child });
         match known {
             None => self.add_relay(NAME, (place.address, place.port).into(), at),
             Some(_) => Ok(()),
         }
     }
 
-    /// Stalls the witness's process, or lets it go on. It then finds the questions of that time.
+    /// Stalls the witness's process, or lets it go on. It then reads the requests that arrived
+    /// meanwhile.
     pub fn stall_witness(&self, stall: bool) -> Result<()> {
-        let attendant = self.witness.lock();
-        let child = attendant.as_ref().and_then(|attendant| attendant.child.as_ref());
+        let process = self.witness.lock();
+        let child = process.as_ref().and_then(|process| process.child.as_ref());
         let child = child.ok_or_else(|| Error::Command("the witness does not run".to_owned()))?;
         self.note(if stall { "the witness stalls" } else { "the witness goes on" });
         let signal = if stall { Signal::STOP } else { Signal::CONT };
@@ -73,8 +74,8 @@ impl Lab {
     /// Kills the witness, with the effect of a power cut.
     pub fn stop_witness(&self) {
         self.note("the witness is killed");
-        if let Some(attendant) = self.witness.lock().as_mut() {
-            attendant.stop();
+        if let Some(process) = self.witness.lock().as_mut() {
+            process.stop();
         }
     }
 }
@@ -95,6 +96,8 @@ impl Drop for WitnessProcess {
     }
 }
 
+/// Starts the witness, and copies its output to the journal. Returns the process and the address
+/// that it listens on.
 fn launch(
     program: &WitnessProgram,
     listen: SocketAddr,
@@ -110,15 +113,15 @@ fn launch(
         .stdout(Stdio::piped())
         .spawn()
         .context(format!("cannot run {}", program.program.display()))?;
-    let write_down =
-        |core: &Core, line: &str| core.note(Event::printed(NAME.into(), line.trim_end()));
+    let log_output =
+        |core: &Core, line: &str| core.note(Event::from_console_line(NAME.into(), line.trim_end()));
     let output = child.stdout.take().map(BufReader::new);
     let first = output.and_then(|mut output| {
         let mut line = String::new();
         output.read_line(&mut line).ok()?;
         let (_, place) = line.split_once("listens on ")?;
         let at = place.split_whitespace().next()?.parse().ok()?;
-        write_down(core, &line);
+        log_output(core, &line);
         Some((at, output))
     });
     let Some((at, output)) = first else {
@@ -131,7 +134,7 @@ fn launch(
     thread(NAME, move || {
         for line in output.lines().map_while(std::result::Result::ok) {
             let Some(core) = core.upgrade() else { return };
-            write_down(&core, &line);
+            log_output(&core, &line);
         }
     })?;
     Ok((child, at))

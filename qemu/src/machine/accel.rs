@@ -41,16 +41,16 @@ impl FromStr for Accel {
 
 /// Uses the variable if it is set, else KVM if the processor supports it, else emulation.
 pub(crate) fn choose() -> Result<Accel, String> {
-    if let Ok(wish) = std::env::var(VARIABLE) {
-        return wish.parse().map_err(|why| format!("{VARIABLE}: {why}"));
+    if let Ok(requested) = std::env::var(VARIABLE) {
+        return requested.parse().map_err(|why| format!("{VARIABLE}: {why}"));
     }
     let cpuinfo = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let mut options = std::fs::File::options();
     let kvm = options.read(true).write(true).open("/dev/kvm");
-    Ok(if kvm.is_ok() && virtualises(&cpuinfo) { Accel::Kvm } else { Accel::Tcg })
+    Ok(if kvm.is_ok() && has_virtualisation_flag(&cpuinfo) { Accel::Kvm } else { Accel::Tcg })
 }
 
-fn virtualises(cpuinfo: &str) -> bool {
+fn has_virtualisation_flag(cpuinfo: &str) -> bool {
     let flags = cpuinfo.lines().filter(|line| line.starts_with("flags"));
     flags.flat_map(str::split_whitespace).any(|flag| flag == "vmx" || flag == "svm")
 }
@@ -60,10 +60,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_flags_decide() {
-        assert!(virtualises("model name : x\nflags\t\t: fpu vmx sse\n"));
-        assert!(virtualises("flags : svm\n"));
-        assert!(!virtualises("flags : fpu hypervisor\nbugs : vmx\n"));
-        assert!(!virtualises(""));
+    fn kvm_needs_the_vmx_or_svm_flag() {
+        assert!(has_virtualisation_flag("model name : x\nflags\t\t: fpu vmx sse\n"));
+        assert!(has_virtualisation_flag("flags : svm\n"));
+        assert!(!has_virtualisation_flag("flags : fpu hypervisor\nbugs : vmx\n"));
+        assert!(!has_virtualisation_flag(""));
     }
 }

@@ -219,7 +219,7 @@ mod tests {
     use crate::network::mac::Mac;
 
     #[test]
-    fn the_contract_becomes_arguments() {
+    fn boot_json_becomes_qemu_arguments() {
         let node: BootNode = serde_json::from_str(
             r#"{"kernel": "/k", "initrd": "/i", "append": "console=ttyS0", "pvh": {"kernel": "/v", "initrd": "/j"},
                "nics": [{"role": "lan", "mac": "52:54:00:00:01:01"}, {"role": "crossover", "pci": "0000:00:05.0"}],

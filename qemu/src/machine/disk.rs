@@ -12,9 +12,9 @@ use crate::error::{Context, Error, Result};
 
 const SECTOR: u64 = 512;
 /// Partitions begin at whole mebibytes, as `sgdisk` aligns them.
-const MEBIBYTE: u64 = 1024 * 1024 / SECTOR;
+const SECTORS_PER_MIB: u64 = 1024 * 1024 / SECTOR;
 /// The type "Linux filesystem data", the default of `sgdisk`. The kernel ignores it.
-const KIND: [u8; 16] = [
+const PARTITION_TYPE: [u8; 16] = [
     0xaf, 0x3d, 0xc6, 0x0f, 0x83, 0x84, 0x72, 0x47, 0x8e, 0x79, 0x3d, 0x69, 0xd8, 0x47, 0x7d, 0xe4,
 ];
 
@@ -27,14 +27,14 @@ pub fn make(path: &Path, partitions: &[(&str, u64)]) -> Result<()> {
     let mut file = options.open(path).context(&what)?;
     // One mebibyte is for the table, and one for its copy at the end.
     let size = partitions.iter().map(|(_, size)| size).sum::<u64>() + 2;
-    file.set_len(size * MEBIBYTE * SECTOR).context(&what)?;
+    file.set_len(size * SECTORS_PER_MIB * SECTOR).context(&what)?;
     let fail = |error: gptman::Error| Error::Command(format!("{what}: {error}"));
     let mut table = GPT::new_from(&mut file, SECTOR, [1; 16]).map_err(fail)?;
-    let mut start = MEBIBYTE;
+    let mut start = SECTORS_PER_MIB;
     for (number, &(name, size)) in (1..).zip(partitions) {
-        let next = start + size * MEBIBYTE;
+        let next = start + size * SECTORS_PER_MIB;
         table[number] = GPTPartitionEntry {
-            partition_type_guid: KIND,
+            partition_type_guid: PARTITION_TYPE,
             unique_partition_guid: [u8::try_from(number).unwrap_or(u8::MAX); 16],
             starting_lba: start,
             ending_lba: next - 1,
@@ -49,7 +49,7 @@ pub fn make(path: &Path, partitions: &[(&str, u64)]) -> Result<()> {
 }
 
 /// Creates a disk with one small partition. Returns the arguments that give it to all machines.
-pub(crate) fn shared(path: &Path, partition: &str) -> Result<[String; 4]> {
+pub(crate) fn make_shared(path: &Path, partition: &str) -> Result<[String; 4]> {
     make(path, &[(partition, 1)])?;
     let drive =
         format!("if=none,id=shared,format=raw,cache=unsafe,file={}", super::argv::escape(path));

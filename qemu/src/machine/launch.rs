@@ -19,12 +19,12 @@ use crate::error::{Context, Result};
 use crate::options::Options;
 
 /// Timeout for QEMU's connection to the control socket.
-const HELLO_WITHIN: Duration = Duration::from_secs(20);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
-const TURN: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
+const POLL_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
 
 /// Starts QEMU unless the lab has ended already. `$0` is the lab's process id.
-const STILL_THERE: &str = r#"[ "$PPID" = "$0" ] || exit 1; exec "$@""#;
+const EXEC_IF_LAB_ALIVE: &str = r#"[ "$PPID" = "$0" ] || exit 1; exec "$@""#;
 
 impl Machine {
     /// Starts QEMU, stopped before its first instruction. The kernel kills the machine when the
@@ -37,7 +37,7 @@ impl Machine {
         let node = &self.ends.node;
         let missing = format!("{node}: cannot start `setpriv` (package util-linux)");
         let mut child = Command::new("setpriv")
-            .args(["--pdeathsig", "KILL", "--", "sh", "-c", STILL_THERE])
+            .args(["--pdeathsig", "KILL", "--", "sh", "-c", EXEC_IF_LAB_ALIVE])
             .arg(std::process::id().to_string())
             .arg(&options.qemu)
             .args(arguments(&self.ends, options))
@@ -49,7 +49,7 @@ impl Machine {
             .process_group(0)
             .spawn()
             .context(missing)?;
-        match self.hello(&mut child) {
+        match self.accept_control(&mut child) {
             Ok(stream) => Ok((child, stream)),
             Err(why) => {
                 let _ = child.kill();
@@ -60,8 +60,8 @@ impl Machine {
     }
 
     /// Waits until QEMU connects to the control socket.
-    fn hello(&self, child: &mut Child) -> Result<UnixStream> {
-        let deadline = Instant::now() + HELLO_WITHIN;
+    fn accept_control(&self, child: &mut Child) -> Result<UnixStream> {
+        let deadline = Instant::now() + CONNECT_TIMEOUT;
         loop {
             if let Ok((stream, _)) = self.listener.accept() {
                 let blocking = stream.set_nonblocking(false);
@@ -69,23 +69,23 @@ impl Machine {
                 return Ok(stream);
             }
             if let Ok(Some(status)) = child.try_wait() {
-                let words = self.last_words();
-                return Err(self.fail(format!("QEMU ended at once ({status}): {words}")));
+                let output = self.last_output();
+                return Err(self.error(format!("QEMU ended at once ({status}): {output}")));
             }
             if Instant::now() > deadline {
-                let seconds = HELLO_WITHIN.as_secs();
-                let words = self.last_words();
-                let what = format!("QEMU did not start within {seconds} s: {words}");
-                return Err(self.fail(what));
+                let seconds = CONNECT_TIMEOUT.as_secs();
+                let output = self.last_output();
+                let what = format!("QEMU did not start within {seconds} s: {output}");
+                return Err(self.error(what));
             }
             // This poll does not notice the end of the process, so it returns often.
             let mut fds = [PollFd::new(&self.listener, PollFlags::IN)];
-            let _ = poll(&mut fds, Some(&TURN));
+            let _ = poll(&mut fds, Some(&POLL_INTERVAL));
         }
     }
 
     /// The last lines of QEMU's output.
-    pub(super) fn last_words(&self) -> String {
+    pub(super) fn last_output(&self) -> String {
         let text = std::fs::read(&self.log).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
         let lines: Vec<&str> = text.lines().collect();

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_are_told_apart() {
+    fn greeting_answers_and_events_are_parsed() {
         let of = |text: &str| read(&serde_json::from_str(text).unwrap());
         assert_eq!(of(r#"{"QMP": {"version": {}}}"#), Output::Other);
         let answer = Output::Answer(7, Ok(json!({})));

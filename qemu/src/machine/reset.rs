@@ -7,28 +7,30 @@
 use std::time::Duration;
 
 /// The firmware's reset comes within this much elapsed time, or this much processor time.
-const FIRMWARE: Duration = Duration::from_millis(500);
+const FIRMWARE_RESET_WITHIN: Duration = Duration::from_millis(500);
 /// The unit of processor time in `/proc/PID/stat`.
 const TICK: Duration = Duration::from_millis(10);
 
 /// When a machine was reset.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Moment {
+pub(super) struct ResetTime {
     /// QEMU's own timestamp of the event.
     at: Duration,
     /// The processor time that QEMU had used.
-    work: Option<Duration>,
+    cpu_time: Option<Duration>,
 }
 
-impl Moment {
-    pub(super) fn new(at: Duration, qemu: Option<u32>) -> Moment {
-        Moment { at, work: qemu.and_then(processor_time) }
+impl ResetTime {
+    pub(super) fn new(at: Duration, qemu: Option<u32>) -> ResetTime {
+        ResetTime { at, cpu_time: qemu.and_then(processor_time) }
     }
 
     /// Whether a reset by the guest at this moment is the firmware's, after the one at `before`.
-    pub(super) fn completes(self, before: Moment) -> bool {
-        let work = self.work.zip(before.work).and_then(|(now, then)| now.checked_sub(then));
-        self.at.saturating_sub(before.at) < FIRMWARE || work.is_some_and(|work| work < FIRMWARE)
+    pub(super) fn is_firmware_reset_after(self, before: ResetTime) -> bool {
+        let cpu_time =
+            self.cpu_time.zip(before.cpu_time).and_then(|(now, then)| now.checked_sub(then));
+        self.at.saturating_sub(before.at) < FIRMWARE_RESET_WITHIN
+            || cpu_time.is_some_and(|cpu_time| cpu_time < FIRMWARE_RESET_WITHIN)
     }
 }
 
@@ -45,13 +47,16 @@ mod tests {
 
     #[test]
     fn a_stall_does_not_split_one_reset_in_two() {
-        let moment = |at, work| Moment {
+        let moment = |at, cpu_time| ResetTime {
             at: Duration::from_millis(at),
-            work: Some(Duration::from_millis(work)),
+            cpu_time: Some(Duration::from_millis(cpu_time)),
         };
-        assert!(moment(5_000, 20).completes(moment(0, 0)), "QEMU was stalled");
-        assert!(moment(20, 5_000).completes(moment(0, 0)), "the lab was stalled");
-        assert!(!moment(5_000, 3_000).completes(moment(0, 0)), "the machine has booted");
-        assert!(Moment::new(Duration::ZERO, Some(std::process::id())).work.is_some());
+        assert!(moment(5_000, 20).is_firmware_reset_after(moment(0, 0)), "QEMU was stalled");
+        assert!(moment(20, 5_000).is_firmware_reset_after(moment(0, 0)), "the lab was stalled");
+        assert!(
+            !moment(5_000, 3_000).is_firmware_reset_after(moment(0, 0)),
+            "the machine has booted"
+        );
+        assert!(ResetTime::new(Duration::ZERO, Some(std::process::id())).cpu_time.is_some());
     }
 }

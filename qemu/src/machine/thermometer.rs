@@ -37,7 +37,7 @@ const TABLE: &[u8] = b"SSDT\x6f\0\0\0\x02\x59KODO\0\0HEAT\0\0\0\0\x01\0\0\0INTL\
     \x08_CRT\x0b\x94\x0e";
 
 /// Writes the table to `directory`. Returns the arguments that add it to a QEMU.
-pub(crate) fn plug(directory: &Path) -> Result<[String; 2]> {
+pub(crate) fn install(directory: &Path) -> Result<[String; 2]> {
     let path = directory.join("thermometer.aml");
     std::fs::write(&path, TABLE).context(format!("cannot write {}", path.display()))?;
     let file = super::argv::escape(&path);
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_is_as_long_as_it_says_and_knows_port_and_trip_points() {
+    fn acpi_table_has_its_length_port_and_trip_points() {
         assert_eq!(TABLE.len(), usize::from(TABLE[4]));
         let holds = |bytes: &[u8]| TABLE.windows(bytes.len()).any(|part| part == bytes);
         assert!(holds(&[0x0a, PORT.to_le_bytes()[0]]));

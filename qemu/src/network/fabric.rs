@@ -15,14 +15,14 @@ use std::sync::Arc;
 use fastrand::Rng;
 
 pub use state::Direction;
-pub(crate) use state::{CableState, CarrierChange, FlowState, Part};
+pub(crate) use state::{CableState, CarrierChange, FlowState, OneWaySplit};
 pub(crate) use switching::SwitchId;
 use switching::{SwitchNode, SwitchPort};
 
-use super::flow::{Fate, Faults, Flow, Medium};
+use super::flow::{Faults, Flow, FrameOutcome, Medium};
 use super::pcap::Pcap;
-use super::record::{Ownership, Recorded, Tape, VipRecord};
-use super::sighting::{Sighting, connects_to, speaks_for};
+use super::record::{Ownership, RecordedFrame, TrafficLog, VipRecord};
+use super::sighting::{VipClaim, claimed_address, syn_destination};
 use super::vlan;
 use crate::error::Result;
 use crate::time::{Clock, LabTime};
@@ -49,23 +49,23 @@ enum FarEnd {
 }
 
 #[derive(Debug)]
-struct End {
+struct CableEnd {
     name: Arc<str>,
     far: FarEnd,
     powered: bool,
     /// The carrier that [`Fabric::carrier_changes`] reported last.
-    told: bool,
+    reported_carrier: bool,
 }
 
 #[derive(Debug)]
 struct Cable {
     name: Arc<str>,
     medium: Medium,
-    ends: [End; 2],
+    ends: [CableEnd; 2],
     cut: bool,
     /// Indexed by the sending end.
     flows: [Flow; 2],
-    tape: Tape,
+    traffic: TrafficLog,
     pcap: Option<Pcap>,
     /// The end whose frames are searched for VIPs.
     watched: Option<usize>,
@@ -80,13 +80,13 @@ pub(crate) struct Fabric {
     /// Cable and end of each plug.
     plugs: Vec<(usize, usize)>,
     switches: Vec<SwitchNode>,
-    parts: Vec<Part>,
+    splits: Vec<OneWaySplit>,
     /// The number of frames for a VLAN that their cable does not carry, by cable and VLAN.
     strays: BTreeMap<(usize, Option<u16>), u64>,
     vips: Vec<VipRecord>,
     /// The position of each address in `vips`.
     positions: HashMap<IpAddr, usize>,
-    /// No owner falls silent before this time. It saves a look at every VIP in each step.
+    /// No owner falls silent before this time. It saves a check of every VIP in each step.
     expiry: Option<LabTime>,
     arrived: VecDeque<(Plug, Vec<u8>)>,
     ownership: Vec<Ownership>,
@@ -101,9 +101,12 @@ impl Fabric {
             cables: Vec::new(),
             plugs: Vec::new(),
             switches: Vec::new(),
-            parts: Vec::new(),
+            splits: Vec::new(),
             strays: BTreeMap::new(),
-            vips: vips.iter().map(|vip| VipRecord::new(*vip).one_of(vips.len())).collect(),
+            vips: vips
+                .iter()
+                .map(|vip| VipRecord::new(*vip).sharing_limit_with(vips.len()))
+                .collect(),
             positions: vips.iter().copied().zip(0..).collect(),
             expiry: None,
             arrived: VecDeque::new(),
@@ -123,7 +126,7 @@ impl Fabric {
         let pcap = capture.map(|path| Pcap::create(path, medium)).transpose()?;
         let cable = self.cables.len();
         let mut plugs = [None; 2];
-        let ends_ = [0, 1].map(|at| {
+        let cable_ends = [0, 1].map(|at| {
             let (end, into) = ends[at];
             let (far, powered) = match into {
                 Socket::Outside => {
@@ -136,17 +139,17 @@ impl Fabric {
                 Socket::Trunk(switches) => (self.connect(cable, at, switches), true),
             };
             let name = end.into();
-            End { name, far, powered, told: false }
+            CableEnd { name, far, powered, reported_carrier: false }
         });
-        let flow = |end: &str| Flow::new(medium, dice(self.seed, &format!("{name}/{end}")));
+        let flow = |end: &str| Flow::new(medium, seeded_rng(self.seed, &format!("{name}/{end}")));
         let flows = [flow(ends[0].0), flow(ends[1].0)];
         self.cables.push(Cable {
             name: name.into(),
             medium,
-            ends: ends_,
+            ends: cable_ends,
             cut: false,
             flows,
-            tape: Tape::default(),
+            traffic: TrafficLog::default(),
             pcap,
             watched: None,
         });
@@ -163,7 +166,7 @@ impl Fabric {
     pub(crate) fn set_powered(&mut self, plug: Plug, on: bool) {
         let (cable, end) = self.plugs[plug.0];
         self.cables[cable].ends[end].powered = on;
-        self.lose_without_carrier(cable);
+        self.clear_if_no_carrier(cable);
     }
 
     /// Cuts a cable or puts it back. False if no cable has this name.
@@ -172,7 +175,7 @@ impl Fabric {
             return false;
         };
         self.cables[at].cut = cut;
-        self.lose_without_carrier(at);
+        self.clear_if_no_carrier(at);
         true
     }
 
@@ -208,28 +211,28 @@ impl Fabric {
         !senders.is_empty()
     }
 
-    /// Drops all frames from one station to another, while carriers stay up. Replaces earlier parts
-    /// that it covers.
-    pub(crate) fn part(&mut self, part: Part) {
-        self.parts.retain(|known| !part.covers(known));
-        self.parts.push(part);
+    /// Drops all frames from one station to another, while carriers stay up. Replaces earlier
+    /// splits that it covers.
+    pub(crate) fn add_split(&mut self, part: OneWaySplit) {
+        self.splits.retain(|known| !part.covers(known));
+        self.splits.push(part);
     }
 
-    /// Ends all parts from one station to another.
-    pub(crate) fn join(&mut self, from: &str, to: &str) {
-        self.parts.retain(|part| !(*part.from == *from && *part.to == *to));
+    /// Ends all splits from one station to another.
+    pub(crate) fn remove_split(&mut self, from: &str, to: &str) {
+        self.splits.retain(|part| !(*part.from == *from && *part.to == *to));
     }
 
-    /// Puts all cables back and ends all faults and parts.
+    /// Puts all cables back and ends all faults and splits.
     pub(crate) fn heal_all(&mut self) {
-        self.parts.clear();
+        self.splits.clear();
         for cable in self.cables() {
             self.heal(&cable.name);
         }
     }
 
-    pub(crate) fn parts(&self) -> &[Part] {
-        &self.parts
+    pub(crate) fn splits(&self) -> &[OneWaySplit] {
+        &self.splits
     }
 
     /// The names of all stations, the devices at the ends of cables.
@@ -240,8 +243,8 @@ impl Fabric {
             .collect()
     }
 
-    /// The possible places of a part: the switches, and the cables without a switch.
-    pub(crate) fn ways(&self) -> BTreeSet<Arc<str>> {
+    /// The possible places of a split: the switches, and the cables without a switch.
+    pub(crate) fn split_locations(&self) -> BTreeSet<Arc<str>> {
         let direct = self.cables.iter().filter(|cable| cable.is_direct());
         let switches = self.switches.iter().map(|switch| &switch.name);
         switches.chain(direct.map(|cable| &cable.name)).map(Arc::clone).collect()
@@ -251,7 +254,7 @@ impl Fabric {
     pub(crate) fn send(&mut self, now: LabTime, plug: Plug, data: Vec<u8>) {
         let (cable, end) = self.plugs[plug.0];
         self.count_stray(cable, end, &data);
-        self.enter(now, cable, end, data);
+        self.transmit(now, cable, end, data);
     }
 
     /// Puts a frame or bytes on a cable as if the end `from` had sent them. They reach the other
@@ -265,10 +268,10 @@ impl Fabric {
             return false;
         };
         let up = self.cables[at].carrier();
-        let fate = if up { Fate::Passed } else { Fate::Cut };
-        self.cables[at].note(now, end, &data, fate, Origin::Injected);
+        let outcome = if up { FrameOutcome::Passed } else { FrameOutcome::Cut };
+        self.cables[at].record(now, end, &data, outcome, Origin::Injected);
         if up {
-            self.arrive(now, at, 1 - end, data);
+            self.deliver(now, at, 1 - end, data);
         }
         up
     }
@@ -277,7 +280,7 @@ impl Fabric {
     pub(crate) fn poll(&mut self, now: LabTime) {
         for cable in 0..self.cables.len() {
             for end in 0..2 {
-                self.drain(now, cable, end);
+                self.deliver_due(now, cable, end);
             }
         }
         if self.expiry.is_some_and(|expiry| expiry <= now) {
@@ -299,7 +302,7 @@ impl Fabric {
     }
 
     /// Counts a frame that the receiver at this plug did not take.
-    pub(crate) fn overrun(&mut self, plug: Plug) {
+    pub(crate) fn count_overrun(&mut self, plug: Plug) {
         let (cable, end) = self.plugs[plug.0];
         self.cables[cable].flows[1 - end].counters.overrun += 1;
     }
@@ -310,7 +313,7 @@ impl Fabric {
         for cable in &mut self.cables {
             let up = cable.carrier();
             for end in &mut cable.ends {
-                if std::mem::replace(&mut end.told, up) != up {
+                if std::mem::replace(&mut end.reported_carrier, up) != up {
                     changes.push(CarrierChange {
                         cable: Arc::clone(&cable.name),
                         end: Arc::clone(&end.name),
@@ -328,7 +331,7 @@ impl Fabric {
     }
 
     /// Changes of the nodes that answer for a VIP, since the last call.
-    pub(crate) fn take_ownership(&mut self) -> Vec<Ownership> {
+    pub(crate) fn take_ownership_changes(&mut self) -> Vec<Ownership> {
         std::mem::take(&mut self.ownership)
     }
 
@@ -347,12 +350,12 @@ impl Fabric {
     }
 
     /// The traffic on a cable from a time on, oldest first, as far as it is kept.
-    pub(crate) fn recorded(&self, cable: &str, from: LabTime) -> Option<Vec<Recorded>> {
-        Some(self.cables[self.find(cable)?].tape.since(from))
+    pub(crate) fn recorded(&self, cable: &str, from: LabTime) -> Option<Vec<RecordedFrame>> {
+        Some(self.cables[self.find(cable)?].traffic.since(from))
     }
 
     /// The frames that claimed a VIP, oldest first.
-    pub(crate) fn sightings(&self, vip: IpAddr) -> Vec<Sighting> {
+    pub(crate) fn sightings(&self, vip: IpAddr) -> Vec<VipClaim> {
         self.positions.get(&vip).map(|at| self.vips[*at].all()).unwrap_or_default()
     }
 
@@ -376,7 +379,8 @@ impl Fabric {
         self.cables.iter().position(|cable| &*cable.name == name)
     }
 
-    fn lose_without_carrier(&mut self, at: usize) {
+    /// If a cable has no carrier, drops the frames on it and the switches' entries for it.
+    fn clear_if_no_carrier(&mut self, at: usize) {
         let cable = &mut self.cables[at];
         if cable.carrier() {
             return;
@@ -385,7 +389,8 @@ impl Fabric {
         self.forget_stations(at);
     }
 
-    fn enter(&mut self, now: LabTime, at: usize, end: usize, data: Vec<u8>) {
+    /// Puts a frame on the cable `at` from `end`, where carrier, splits and faults apply to it.
+    fn transmit(&mut self, now: LabTime, at: usize, end: usize, data: Vec<u8>) {
         let cable = &mut self.cables[at];
         if !cable.carrier() {
             // A machine that is off sends nothing. Its socket may still have had data, which is
@@ -393,30 +398,33 @@ impl Fabric {
             if cable.ends[end].powered {
                 cable.flows[end].counters.sent += 1;
                 cable.flows[end].counters.cut += 1;
-                cable.note(now, end, &data, Fate::Cut, Origin::Sent);
+                cable.record(now, end, &data, FrameOutcome::Cut, Origin::Sent);
             }
             return;
         }
         if cable.is_direct() {
             let [from, to] = [end, 1 - end].map(|end| &*cable.ends[end].name);
-            if self.parts.iter().any(|p| p.stops(&cable.name, from, to)) {
-                cable.swallow(now, end, &data);
+            if self.splits.iter().any(|p| p.blocks(&cable.name, from, to)) {
+                cable.drop_for_split(now, end, &data);
                 return;
             }
         }
         let kept = data.clone();
-        let fate = cable.flows[end].enter(now, data);
-        cable.note(now, end, &kept, fate, Origin::Sent);
-        self.drain(now, at, end);
+        let outcome = cable.flows[end].enter(now, data);
+        cable.record(now, end, &kept, outcome, Origin::Sent);
+        self.deliver_due(now, at, end);
     }
 
-    fn drain(&mut self, now: LabTime, at: usize, end: usize) {
+    /// Delivers the frames from `end` whose delay is over.
+    fn deliver_due(&mut self, now: LabTime, at: usize, end: usize) {
         while let Some(data) = self.cables[at].flows[end].release(now) {
-            self.arrive(now, at, 1 - end, data);
+            self.deliver(now, at, 1 - end, data);
         }
     }
 
-    fn arrive(&mut self, now: LabTime, at: usize, end: usize, data: Vec<u8>) {
+    /// Hands a frame to the plug or switch at `end`, after capturing it and checking it for VIP
+    /// claims.
+    fn deliver(&mut self, now: LabTime, at: usize, end: usize, data: Vec<u8>) {
         let wall = self.clock.wall(now);
         let cable = &mut self.cables[at];
         if let Some(pcap) = &mut cable.pcap {
@@ -426,7 +434,7 @@ impl Fabric {
             // A claim counts on any VLAN, also on a wrong one.
             let node = &cable.ends[1 - end].name;
             let frame = vlan::stripped(&data);
-            let named = [connects_to(&frame), speaks_for(&frame).map(|(vip, ..)| vip)];
+            let named = [syn_destination(&frame), claimed_address(&frame).map(|(vip, ..)| vip)];
             for vip in named.iter().flatten().filter_map(|vip| self.positions.get(vip)) {
                 self.ownership.extend(self.vips[*vip].observe(now, node, &frame));
                 self.expiry = self.expiry.or(self.vips[*vip].deadline());
@@ -434,7 +442,7 @@ impl Fabric {
         }
         match cable.ends[end].far {
             FarEnd::Plug(plug) => self.arrived.push_back((plug, data)),
-            FarEnd::Switches(_) => self.switch(now, at, end, &data),
+            FarEnd::Switches(_) => self.forward_at_switch(now, at, end, &data),
         }
     }
 }
@@ -461,23 +469,31 @@ impl Cable {
         ends.all(|end| matches!(end.far, FarEnd::Plug(_)))
     }
 
-    /// Drops a frame that a part keeps from its receiver.
-    fn swallow(&mut self, now: LabTime, from: usize, data: &[u8]) {
+    /// Drops a frame that a split keeps from its receiver.
+    fn drop_for_split(&mut self, now: LabTime, from: usize, data: &[u8]) {
         let counters = &mut self.flows[from].counters;
         counters.sent += 1;
         counters.parted += 1;
-        self.note(now, from, data, Fate::Parted, Origin::Sent);
+        self.record(now, from, data, FrameOutcome::Parted, Origin::Sent);
     }
 
-    fn note(&mut self, at: LabTime, from: usize, data: &[u8], fate: Fate, origin: Origin) {
-        let recorded = Recorded {
+    /// Adds a frame from the end `from` to the cable's recorded traffic.
+    fn record(
+        &mut self,
+        at: LabTime,
+        from: usize,
+        data: &[u8],
+        outcome: FrameOutcome,
+        origin: Origin,
+    ) {
+        let recorded = RecordedFrame {
             at,
             from: Arc::clone(&self.ends[from].name),
             data: data.into(),
-            fate,
+            outcome,
             injected: origin == Origin::Injected,
         };
-        self.tape.add(self.medium == Medium::Ethernet, recorded);
+        self.traffic.add(self.medium == Medium::Ethernet, recorded);
     }
 
     fn state(&self) -> CableState {
@@ -498,10 +514,10 @@ impl Cable {
 }
 
 /// A random generator with a separate sequence for each use, which repeats for the same seed.
-fn dice(seed: u64, use_of_it: &str) -> Rng {
+fn seeded_rng(seed: u64, purpose: &str) -> Rng {
     // FNV-1a, because the hash of the standard library may change with its version.
     let mix = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    Rng::with_seed(use_of_it.bytes().fold(seed, mix))
+    Rng::with_seed(purpose.bytes().fold(seed, mix))
 }
 
 #[cfg(test)]

@@ -102,7 +102,7 @@ pub struct Counters {
 /// The result for one frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Fate {
+pub enum FrameOutcome {
     /// It arrived, or is under way.
     Passed,
     Lost,
@@ -131,7 +131,7 @@ pub(crate) struct Flow {
     medium: Medium,
     rng: Rng,
     /// Sorted by time of arrival, then by order of entry.
-    under_way: BinaryHeap<Reverse<(LabTime, u64, Vec<u8>)>>,
+    in_flight: BinaryHeap<Reverse<(LabTime, u64, Vec<u8>)>>,
     entered: u64,
     /// Frames that are not reordered arrive at this time or later.
     last: LabTime,
@@ -145,7 +145,7 @@ impl Flow {
             counters: Counters::default(),
             medium,
             rng,
-            under_way: BinaryHeap::new(),
+            in_flight: BinaryHeap::new(),
             entered: 0,
             last: LabTime::ZERO,
             next_noise: None,
@@ -159,17 +159,17 @@ impl Flow {
 
     /// Drops everything under way, because the cable was cut.
     pub(super) fn clear(&mut self) {
-        self.counters.lost += self.under_way.len() as u64;
-        self.under_way.clear();
+        self.counters.lost += self.in_flight.len() as u64;
+        self.in_flight.clear();
         self.last = LabTime::ZERO;
     }
 
     /// Adds a frame or chunk. [`Flow::release`] returns it once it is due, which may be at once.
-    pub(super) fn enter(&mut self, now: LabTime, mut data: Vec<u8>) -> Fate {
+    pub(super) fn enter(&mut self, now: LabTime, mut data: Vec<u8>) -> FrameOutcome {
         self.counters.sent += 1;
-        let fate = self.harm(&mut data);
-        if fate != Fate::Passed {
-            return fate;
+        let outcome = self.apply_faults(&mut data);
+        if outcome != FrameOutcome::Passed {
+            return outcome;
         }
         let mut due = now + self.faults.delay;
         due += Duration::from_nanos(self.rng.u64(0..=nanos(self.faults.jitter)));
@@ -178,60 +178,62 @@ impl Flow {
             due += byte_time(baud, data.len());
             if due > now + self.faults.delay + LINE_BACKLOG {
                 self.counters.overrun += 1;
-                return Fate::Overrun;
+                return FrameOutcome::Overrun;
             }
         }
         self.last = due;
         if self.medium == Medium::Ethernet {
             if self.rng.f64() < self.faults.duplicate {
                 self.counters.duplicated += 1;
-                self.put(due, data.clone());
+                self.enqueue(due, data.clone());
             }
             if self.rng.f64() < self.faults.reorder {
                 self.counters.reordered += 1;
                 due += self.faults.hold;
             }
         }
-        self.put(due, data);
-        Fate::Passed
+        self.enqueue(due, data);
+        FrameOutcome::Passed
     }
 
     /// The next frame or chunk that has arrived.
     pub(super) fn release(&mut self, now: LabTime) -> Option<Vec<u8>> {
         self.make_noise(now);
-        if self.under_way.peek()?.0.0 > now {
+        let Reverse((due, _, _)) = self.in_flight.peek()?;
+        if *due > now {
             return None;
         }
         self.counters.delivered += 1;
-        self.under_way.pop().map(|Reverse((_, _, data))| data)
+        self.in_flight.pop().map(|Reverse((_, _, data))| data)
     }
 
     /// When the next frame or chunk arrives.
     pub(crate) fn deadline(&self) -> Option<LabTime> {
-        let due = self.under_way.peek().map(|Reverse((due, _, _))| *due);
+        let due = self.in_flight.peek().map(|Reverse((due, _, _))| *due);
         [due, self.next_noise].into_iter().flatten().min()
     }
 
-    fn put(&mut self, due: LabTime, data: Vec<u8>) {
+    fn enqueue(&mut self, due: LabTime, data: Vec<u8>) {
         self.entered += 1;
-        self.under_way.push(Reverse((due, self.entered, data)));
+        self.in_flight.push(Reverse((due, self.entered, data)));
     }
 
-    fn harm(&mut self, data: &mut Vec<u8>) -> Fate {
+    /// Applies drop, filter, loss and corruption to a frame or chunk, and counts the result.
+    fn apply_faults(&mut self, data: &mut Vec<u8>) -> FrameOutcome {
         let faults = &self.faults;
         if faults.drop {
             self.counters.lost += 1;
-            return Fate::Lost;
+            return FrameOutcome::Lost;
         }
         match self.medium {
             Medium::Ethernet => {
                 if EtherType::of(data).is_some_and(|kind| faults.filter.contains(&kind)) {
                     self.counters.filtered += 1;
-                    return Fate::Filtered;
+                    return FrameOutcome::Filtered;
                 }
                 if self.rng.f64() < faults.loss {
                     self.counters.lost += 1;
-                    return Fate::Lost;
+                    return FrameOutcome::Lost;
                 }
                 // The addresses stay intact, because no station would take a frame with a wrong
                 // one.
@@ -254,13 +256,14 @@ impl Flow {
                     }
                 }
                 if data.is_empty() {
-                    return Fate::Lost;
+                    return FrameOutcome::Lost;
                 }
             }
         }
-        Fate::Passed
+        FrameOutcome::Passed
     }
 
+    /// Queues the random bytes of a noisy serial line that are due by `now`.
     fn make_noise(&mut self, now: LabTime) {
         while let Some(at) = self.next_noise.filter(|at| *at <= now) {
             let per_second = u64::from(self.faults.noise);
@@ -270,7 +273,7 @@ impl Flow {
                 per_second * NOISE_EVERY_MS / 1000 + u64::from(self.rng.u64(0..1000) < rest);
             let bytes: Vec<u8> = (0..count).map(|_| self.rng.u8(..)).collect();
             if !bytes.is_empty() {
-                self.put(at, bytes);
+                self.enqueue(at, bytes);
             }
             // After a stall of the lab itself, the noise of that time is skipped.
             let from = if at + LINE_BACKLOG < now { now } else { at };
@@ -313,7 +316,8 @@ mod tests {
         frame
     }
 
-    fn all(flow: &mut Flow, now: LabTime) -> Vec<u8> {
+    /// The numbers of the frames that have arrived by `now`.
+    fn released(flow: &mut Flow, now: LabTime) -> Vec<u8> {
         std::iter::from_fn(|| flow.release(now)).map(|frame| frame[0]).collect()
     }
 
@@ -323,7 +327,7 @@ mod tests {
         for n in 0..5 {
             flow.enter(MS, frame(n));
         }
-        assert_eq!(all(&mut flow, MS), [0, 1, 2, 3, 4]);
+        assert_eq!(released(&mut flow, MS), [0, 1, 2, 3, 4]);
         assert_eq!(flow.counters.delivered, 5);
         assert_eq!(flow.faults.to_string(), "");
     }
@@ -337,8 +341,8 @@ mod tests {
         for n in 0..50 {
             flow.enter(MS * u32::from(n), frame(n));
         }
-        assert!(all(&mut flow, 9 * MS).is_empty());
-        assert_eq!(all(&mut flow, 500 * MS), (0..50).collect::<Vec<_>>());
+        assert!(released(&mut flow, 9 * MS).is_empty());
+        assert_eq!(released(&mut flow, 500 * MS), (0..50).collect::<Vec<_>>());
     }
 
     #[test]
@@ -347,8 +351,8 @@ mod tests {
         flow.enter(MS, frame(1));
         set(&mut flow, |_| {});
         flow.enter(2 * MS, frame(2));
-        assert!(all(&mut flow, 50 * MS).is_empty());
-        assert_eq!(all(&mut flow, 101 * MS), [1, 2]);
+        assert!(released(&mut flow, 50 * MS).is_empty());
+        assert_eq!(released(&mut flow, 101 * MS), [1, 2]);
     }
 
     #[test]
@@ -360,14 +364,14 @@ mod tests {
         for n in 0..40 {
             flow.enter(MS * u32::from(n), frame(n));
         }
-        let mut got = all(&mut flow, 200 * MS);
+        let mut got = released(&mut flow, 200 * MS);
         assert!(!got.is_sorted());
         got.sort_unstable();
         assert_eq!(got, (0..40).collect::<Vec<_>>());
 
         set(&mut flow, |f| f.duplicate = 1.0);
         flow.enter(300 * MS, frame(7));
-        assert_eq!(all(&mut flow, 300 * MS), [7, 7]);
+        assert_eq!(released(&mut flow, 300 * MS), [7, 7]);
     }
 
     #[test]
@@ -376,18 +380,18 @@ mod tests {
         for _ in 0..1000 {
             flow.enter(MS, frame(1));
         }
-        let passed = all(&mut flow, MS).len();
+        let passed = released(&mut flow, MS).len();
         assert!((640..760).contains(&passed), "{passed}");
         assert_eq!(flow.counters.lost, 1000 - passed as u64);
         set(&mut flow, |f| f.filter = [EtherType::KODO].into());
-        assert_eq!(flow.enter(MS, frame(1)), Fate::Filtered);
+        assert_eq!(flow.enter(MS, frame(1)), FrameOutcome::Filtered);
         set(&mut flow, |f| f.drop = true);
-        assert_eq!(flow.enter(MS, frame(1)), Fate::Lost);
+        assert_eq!(flow.enter(MS, frame(1)), FrameOutcome::Lost);
         assert_eq!(flow.counters.filtered, 1);
     }
 
     #[test]
-    fn corruption_spares_the_addresses() {
+    fn corruption_leaves_mac_addresses_intact() {
         let mut flow = flow(|f| f.corrupt = 1.0);
         for _ in 0..100 {
             flow.enter(MS, frame(9));
@@ -400,12 +404,12 @@ mod tests {
     #[test]
     fn a_serial_line_keeps_its_rate_and_overruns() {
         let mut flow = Flow::new(Medium::Serial { baud: 1000 }, Rng::with_seed(1));
-        assert_eq!(flow.enter(LabTime::ZERO, vec![0; 10]), Fate::Passed);
-        assert_eq!(flow.enter(LabTime::ZERO, vec![0; 10]), Fate::Passed);
+        assert_eq!(flow.enter(LabTime::ZERO, vec![0; 10]), FrameOutcome::Passed);
+        assert_eq!(flow.enter(LabTime::ZERO, vec![0; 10]), FrameOutcome::Passed);
         assert!(flow.release(99 * MS).is_none());
         assert!(flow.release(100 * MS).is_some() && flow.release(199 * MS).is_none());
         assert!(flow.release(200 * MS).is_some());
-        assert_eq!(flow.enter(LabTime::ZERO, vec![0; 200]), Fate::Overrun);
+        assert_eq!(flow.enter(LabTime::ZERO, vec![0; 200]), FrameOutcome::Overrun);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The judge of promise 1: finds times at which two nodes answered for one VIP.
 //!
-//! Owns the conversion of recorded [`Sighting`]s into tenures and overlaps. It uses only frames,
+//! Owns the conversion of recorded [`VipClaim`]s into tenures and overlaps. It uses only frames,
 //! not the nodes' logs. A tenure is a sequence of one node's frames for a VIP. If the tenures of
 //! two nodes interleave, the VIP had two owners at once.
 //!
@@ -11,7 +11,7 @@
 //! these requests, only other traffic can be judged.
 //!
 //! A planned move can be reversed in less than [`HANDOVER`]. Silence proves nothing then, so the
-//! sequence ends only if the node was seen to give the VIP up: see [`Sighting::released`].
+//! sequence ends only if the node was seen to give the VIP up: see [`VipClaim::released`].
 
 use std::fmt;
 use std::net::IpAddr;
@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::sighting::{Kind, Sighting};
+use super::sighting::{Kind, VipClaim};
 use crate::time::{LabTime, seconds};
 
 /// An owner that was silent for this long while another node answered had given the VIP up.
@@ -33,7 +33,7 @@ pub(crate) const BINDING: Duration = Duration::from_millis(100);
 /// accept the last of them this much later.
 pub const ON_ITS_WAY: Duration = Duration::from_millis(50);
 /// Maximum number of frames that are evidence of one overlap.
-const EVIDENCE: usize = 16;
+const EVIDENCE_MAX: usize = 16;
 
 /// The time of one node as the owner of a VIP, by its frames.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -59,7 +59,7 @@ pub struct Overlap {
     /// The end of the overlap; equal to `from` if a single frame is the evidence.
     pub until: LabTime,
     /// Frames around and within the overlap, oldest first, at most sixteen.
-    pub evidence: Vec<Sighting>,
+    pub evidence: Vec<VipClaim>,
 }
 
 impl Overlap {
@@ -89,8 +89,8 @@ impl fmt::Display for Overlap {
 }
 
 /// The tenures of one VIP, by their start. `frames` are all frames for that VIP, oldest first.
-pub(crate) fn tenures<'a>(frames: impl IntoIterator<Item = &'a Sighting>) -> Vec<Tenure> {
-    let frames: Vec<&Sighting> = frames.into_iter().collect();
+pub(crate) fn tenures<'a>(frames: impl IntoIterator<Item = &'a VipClaim>) -> Vec<Tenure> {
+    let frames: Vec<&VipClaim> = frames.into_iter().collect();
     let announces = |at: usize| {
         let first = frames[at];
         let soon = frames[at..].iter().take_while(|frame| frame.at <= first.at + BINDING);
@@ -103,14 +103,14 @@ pub(crate) fn tenures<'a>(frames: impl IntoIterator<Item = &'a Sighting>) -> Vec
         next.is_some_and(|next| next.node == frames[at].node)
     };
     let mut tenures: Vec<Tenure> = Vec::new();
-    let mut spoke_last: Option<Arc<str>> = None;
+    let mut last_sender: Option<Arc<str>> = None;
     for (at, frame) in frames.iter().enumerate() {
-        let other_spoke = spoke_last.as_ref().is_some_and(|last| *last != frame.node);
+        let other_sent_last = last_sender.as_ref().is_some_and(|last| *last != frame.node);
         let succeeded = tenures.last().is_some_and(|last| last.node != frame.node);
         let reversed = succeeded && frame.released && claims_next(at) && announces(at);
         let open = tenures.iter_mut().rev().find(|tenure| tenure.node == frame.node);
         let silent = open.as_ref().map(|tenure| frame.at.saturating_sub(tenure.until));
-        let came_back = other_spoke
+        let came_back = other_sent_last
             && silent
                 .is_some_and(|silent| silent >= SILENCE || (silent >= HANDOVER && announces(at)));
         match open {
@@ -122,13 +122,13 @@ pub(crate) fn tenures<'a>(frames: impl IntoIterator<Item = &'a Sighting>) -> Vec
                 until: frame.at,
             }),
         }
-        spoke_last = Some(Arc::clone(&frame.node));
+        last_sender = Some(Arc::clone(&frame.node));
     }
     tenures
 }
 
 /// All overlaps of one VIP. `frames` are all frames for that VIP, oldest first.
-pub(crate) fn overlaps(frames: &[Sighting]) -> Vec<Overlap> {
+pub(crate) fn overlaps(frames: &[VipClaim]) -> Vec<Overlap> {
     let tenures = tenures(frames);
     let mut found = Vec::new();
     for (at, new) in tenures.iter().enumerate() {
@@ -137,9 +137,9 @@ pub(crate) fn overlaps(frames: &[Sighting]) -> Vec<Overlap> {
                 frame.node == old.node && frame.at >= new.from && frame.at <= old.until
             });
             let claims =
-                |frame: &Sighting| frame.kind != Kind::Ip || frame.at >= new.from + ON_ITS_WAY;
+                |frame: &VipClaim| frame.kind != Kind::Ip || frame.at >= new.from + ON_ITS_WAY;
             if old.node != new.node && late.any(claims) {
-                windows(frames, old, new, &mut found);
+                add_overlaps(frames, old, new, &mut found);
             }
         }
     }
@@ -148,7 +148,7 @@ pub(crate) fn overlaps(frames: &[Sighting]) -> Vec<Overlap> {
 }
 
 /// Adds the times at which frames of both tenures interleave, without a long silence.
-fn windows(frames: &[Sighting], old: &Tenure, new: &Tenure, found: &mut Vec<Overlap>) {
+fn add_overlaps(frames: &[VipClaim], old: &Tenure, new: &Tenure, found: &mut Vec<Overlap>) {
     let theirs = spans(frames, new);
     for (old_from, old_until) in spans(frames, old) {
         for &(new_from, new_until) in &theirs {
@@ -165,9 +165,9 @@ fn windows(frames: &[Sighting], old: &Tenure, new: &Tenure, found: &mut Vec<Over
 }
 
 /// Splits a tenure where its node was silent for [`SILENCE`].
-fn spans(frames: &[Sighting], tenure: &Tenure) -> Vec<(LabTime, LabTime)> {
+fn spans(frames: &[VipClaim], tenure: &Tenure) -> Vec<(LabTime, LabTime)> {
     let mut spans: Vec<(LabTime, LabTime)> = Vec::new();
-    for at in frames.iter().filter(|f| f.node == tenure.node).map(|f| f.at) {
+    for at in frames.iter().filter(|frame| frame.node == tenure.node).map(|frame| frame.at) {
         if at < tenure.from || at > tenure.until {
             continue;
         }
@@ -181,20 +181,26 @@ fn spans(frames: &[Sighting], tenure: &Tenure) -> Vec<(LabTime, LabTime)> {
 
 /// Each node's last frame before the overlap, the frames within it, and each node's next one.
 fn evidence(
-    frames: &[Sighting],
+    frames: &[VipClaim],
     old: &Tenure,
     new: &Tenure,
     from: LabTime,
     until: LabTime,
-) -> Vec<Sighting> {
-    let of_both = || frames.iter().filter(|f| f.node == old.node || f.node == new.node);
+) -> Vec<VipClaim> {
+    let of_both = || frames.iter().filter(|frame| frame.node == old.node || frame.node == new.node);
     let edge = |node: &Arc<str>, after: bool| {
-        let mut of_node = of_both().filter(|f| f.node == *node);
-        if after { of_node.find(|f| f.at > until) } else { of_node.rfind(|f| f.at < from) }
+        let mut of_node = of_both().filter(|frame| frame.node == *node);
+        if after {
+            of_node.find(|frame| frame.at > until)
+        } else {
+            of_node.rfind(|frame| frame.at < from)
+        }
     };
-    let within: Vec<&Sighting> = of_both().filter(|f| f.at >= from && f.at <= until).collect();
+    let within: Vec<&VipClaim> =
+        of_both().filter(|frame| frame.at >= from && frame.at <= until).collect();
     // Of a long overlap, only the first and last frames are shown. The record has the rest.
-    let room = EVIDENCE - 4;
+    // Four places are for each node's frame before and after.
+    let room = EVIDENCE_MAX - 4;
     let within = if within.len() > room {
         [&within[..room / 2], &within[within.len() - room / 2..]].concat()
     } else {
@@ -202,14 +208,14 @@ fn evidence(
     };
     let before = [&old.node, &new.node].map(|node| edge(node, false));
     let after = [&old.node, &new.node].map(|node| edge(node, true));
-    let mut all: Vec<Sighting> = before
+    let mut all: Vec<VipClaim> = before
         .into_iter()
         .flatten()
         .chain(within)
         .chain(after.into_iter().flatten())
         .cloned()
         .collect();
-    all.sort_by_key(|f| f.at);
+    all.sort_by_key(|frame| frame.at);
     all
 }
 

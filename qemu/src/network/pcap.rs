@@ -17,10 +17,10 @@ const ETHERNET: u32 = 1;
 /// LINKTYPE_USER0: a byte for the direction, then the bytes of a serial line.
 const USER0: u32 = 147;
 /// Longer frames are truncated.
-const SNAP: u32 = 65_535;
+const SNAP_LENGTH: u32 = 65_535;
 
 /// Maximum size of a capture, so that a forgotten lab does not fill the disk.
-const LARGEST: u64 = 256 << 20;
+const FILE_SIZE_MAX: u64 = 256 << 20;
 
 #[derive(Debug)]
 pub(super) struct Pcap {
@@ -37,7 +37,8 @@ impl Pcap {
         let link = if serial { USER0 } else { ETHERNET };
         let [version, sub_version] = [2u16, 4].map(u16::to_ne_bytes);
         let mut header = [&MAGIC.to_ne_bytes()[..], &version, &sub_version].concat();
-        for field in [0, 0, SNAP, link] {
+        // Two reserved fields come first.
+        for field in [0, 0, SNAP_LENGTH, link] {
             header.extend(field.to_ne_bytes());
         }
         let written = out.write_all(&header);
@@ -47,12 +48,12 @@ impl Pcap {
 
     /// Adds a frame, or serial bytes. `at` is the time since 1970, `from` the sending end.
     pub(super) fn add(&mut self, at: Duration, from: usize, data: &[u8]) {
-        if self.written > LARGEST {
+        if self.written > FILE_SIZE_MAX {
             return;
         }
         let extra = usize::from(self.serial);
-        let data = &data[..data.len().min(SNAP as usize - extra)];
-        let len = u32::try_from(data.len() + extra).unwrap_or(SNAP);
+        let data = &data[..data.len().min(SNAP_LENGTH as usize - extra)];
+        let len = u32::try_from(data.len() + extra).unwrap_or(SNAP_LENGTH);
         let seconds = u32::try_from(at.as_secs()).unwrap_or(u32::MAX);
         let mut header = Vec::with_capacity(17);
         for field in [seconds, at.subsec_nanos(), len, len] {
@@ -84,7 +85,7 @@ mod tests {
         pcap.flush();
         let bytes = std::fs::read(&path).unwrap();
         let word = |at: usize| u32::from_ne_bytes(bytes[at..at + 4].try_into().unwrap());
-        assert_eq!((word(0), word(16), word(20)), (MAGIC, SNAP, USER0));
+        assert_eq!((word(0), word(16), word(20)), (MAGIC, SNAP_LENGTH, USER0));
         assert_eq!((word(24), word(28), word(32), word(36)), (5, 7, 4, 4));
         assert_eq!(&bytes[40..], b"\x01abc");
     }

@@ -9,62 +9,63 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::flow::Fate;
+use super::flow::FrameOutcome;
 use super::mac::EtherType;
-use super::sighting::{Kind, Sighting, connects_to, speaks_for};
+use super::sighting::{Kind, VipClaim, claimed_address, syn_destination};
 use crate::time::LabTime;
 
 /// Number of frames of common protocols kept per cable.
-const ORDINARY: usize = 4096;
+const IP_FRAMES_MAX: usize = 4096;
 /// Number of frames of other protocols (heartbeats) and serial chunks kept per cable.
-const SPECIAL: usize = 16_384;
+const OTHER_FRAMES_MAX: usize = 16_384;
 /// Number of sightings kept per VIP, enough for hours of a busy lab.
 const SIGHTINGS: usize = 1_000_000;
 /// The same for all VIPs together. Long lists are asked less often, so this is an hour for them.
 const ALL_SIGHTINGS: usize = 8_000_000;
 /// Of IP packets that one node sends in a row, only the first and the last in this time are kept.
 /// No other node sent in between, so the judge misses nothing.
-const THIN: Duration = Duration::from_millis(20);
+const THINNING_INTERVAL: Duration = Duration::from_millis(20);
 /// A node that answered for a VIP this recently counts as its owner, unless another node began
 /// later and only that one still answers.
 const RECENT: Duration = Duration::from_secs(1);
 
 /// One frame, or one chunk of serial bytes, as it entered a cable.
 #[derive(Clone, Debug)]
-pub struct Recorded {
+pub struct RecordedFrame {
     pub at: LabTime,
     /// The sending end.
     pub from: Arc<str>,
     pub data: Arc<[u8]>,
-    pub fate: Fate,
+    pub outcome: FrameOutcome,
     /// Whether a test injected it.
     pub injected: bool,
 }
 
 /// The recorded traffic of one cable.
 #[derive(Debug, Default)]
-pub(super) struct Tape {
-    ordinary: VecDeque<Recorded>,
-    special: VecDeque<Recorded>,
+pub(super) struct TrafficLog {
+    ip_frames: VecDeque<RecordedFrame>,
+    other_frames: VecDeque<RecordedFrame>,
 }
 
-impl Tape {
-    pub(super) fn add(&mut self, ethernet: bool, frame: Recorded) {
-        let everyday = EtherType::of(&frame.data).is_some_and(EtherType::is_ip);
-        let (tape, room) = if ethernet && everyday {
-            (&mut self.ordinary, ORDINARY)
+impl TrafficLog {
+    pub(super) fn add(&mut self, ethernet: bool, frame: RecordedFrame) {
+        let is_ip = EtherType::of(&frame.data).is_some_and(EtherType::is_ip);
+        let (traffic, capacity) = if ethernet && is_ip {
+            (&mut self.ip_frames, IP_FRAMES_MAX)
         } else {
-            (&mut self.special, SPECIAL)
+            (&mut self.other_frames, OTHER_FRAMES_MAX)
         };
-        if tape.len() == room {
-            tape.pop_front();
+        if traffic.len() == capacity {
+            traffic.pop_front();
         }
-        tape.push_back(frame);
+        traffic.push_back(frame);
     }
 
-    pub(super) fn since(&self, from: LabTime) -> Vec<Recorded> {
-        let all = self.ordinary.iter().chain(&self.special);
-        let mut frames: Vec<Recorded> = all.filter(|frame| frame.at >= from).cloned().collect();
+    pub(super) fn since(&self, from: LabTime) -> Vec<RecordedFrame> {
+        let all = self.ip_frames.iter().chain(&self.other_frames);
+        let mut frames: Vec<RecordedFrame> =
+            all.filter(|frame| frame.at >= from).cloned().collect();
         frames.sort_by_key(|frame| frame.at);
         frames
     }
@@ -74,19 +75,20 @@ impl Tape {
 #[derive(Debug)]
 pub(super) struct VipRecord {
     pub(super) vip: IpAddr,
-    sightings: VecDeque<Sighting>,
+    sightings: VecDeque<VipClaim>,
     /// Number of sightings to keep.
-    room: usize,
+    capacity: usize,
     /// The nodes that answered within [`RECENT`], in the order of their first frame.
-    recent: Vec<Speaker>,
+    recent: Vec<Claimant>,
     /// The owners that were reported last.
-    told: Vec<Arc<str>>,
-    /// The nodes whose next frames are [`Sighting::released`].
+    reported_owners: Vec<Arc<str>>,
+    /// The nodes whose next frames are [`VipClaim::released`].
     released: HashSet<Arc<str>>,
 }
 
+/// A node that claimed the VIP recently, with the times of its first and last frame.
 #[derive(Debug)]
-struct Speaker {
+struct Claimant {
     node: Arc<str>,
     first: LabTime,
     last: LabTime,
@@ -105,12 +107,19 @@ impl VipRecord {
     pub(super) fn new(vip: IpAddr) -> Self {
         let sightings = VecDeque::new();
         let released = HashSet::new();
-        Self { vip, sightings, room: SIGHTINGS, recent: Vec::new(), told: Vec::new(), released }
+        Self {
+            vip,
+            sightings,
+            capacity: SIGHTINGS,
+            recent: Vec::new(),
+            reported_owners: Vec::new(),
+            released,
+        }
     }
 
     /// Shares the room for sightings with the records of so many VIPs in all.
-    pub(super) fn one_of(self, vips: usize) -> Self {
-        Self { room: self.room.min(ALL_SIGHTINGS / vips), ..self }
+    pub(super) fn sharing_limit_with(self, vips: usize) -> Self {
+        Self { capacity: self.capacity.min(ALL_SIGHTINGS / vips), ..self }
     }
 
     /// Takes any frame that a node sent. Returns the new owners if it changed them.
@@ -120,85 +129,93 @@ impl VipRecord {
         node: &Arc<str>,
         frame: &[u8],
     ) -> Option<Ownership> {
-        if connects_to(frame) == Some(self.vip) {
+        if syn_destination(frame) == Some(self.vip) {
             self.released.insert(Arc::clone(node));
         }
-        let (vip, kind, mac) = speaks_for(frame).filter(|(vip, ..)| *vip == self.vip)?;
+        let (vip, kind, mac) = claimed_address(frame).filter(|(vip, ..)| *vip == self.vip)?;
         let released = match kind {
             Kind::Ip => self.released.contains(node),
             _ => self.released.remove(node),
         };
-        self.add(Sighting { at, vip, node: Arc::clone(node), kind, mac, released })
+        self.add(VipClaim { at, vip, node: Arc::clone(node), kind, mac, released })
     }
 
-    fn add(&mut self, sighting: Sighting) -> Option<Ownership> {
+    fn add(&mut self, sighting: VipClaim) -> Option<Ownership> {
         let at = sighting.at;
         if sighting.released && sighting.kind == Kind::Announcement {
             // It has come back, and is the newest owner.
-            self.recent.retain(|speaker| speaker.node != sighting.node);
+            self.recent.retain(|claimant| claimant.node != sighting.node);
         }
         let mut recent = self.recent.iter_mut();
-        match recent.find(|speaker| speaker.node == sighting.node) {
-            Some(speaker) => speaker.last = at,
+        match recent.find(|claimant| claimant.node == sighting.node) {
+            Some(claimant) => claimant.last = at,
             None => {
-                self.recent.push(Speaker { node: Arc::clone(&sighting.node), first: at, last: at });
+                self.recent.push(Claimant {
+                    node: Arc::clone(&sighting.node),
+                    first: at,
+                    last: at,
+                });
             }
         }
-        if self.is_run(&sighting) {
+        if self.continues_run(&sighting) {
             self.sightings.pop_back();
-        } else if self.sightings.len() == self.room {
+        } else if self.sightings.len() == self.capacity {
             self.sightings.pop_front();
         }
         self.sightings.push_back(sighting);
-        self.change(at)
+        self.report_change(at)
     }
 
     /// Whether the last sighting is within a sequence of packets that this one continues.
-    fn is_run(&self, new: &Sighting) -> bool {
+    fn continues_run(&self, new: &VipClaim) -> bool {
         let alike =
-            |old: &Sighting| old.node == new.node && old.kind == Kind::Ip && old.mac == new.mac;
+            |old: &VipClaim| old.node == new.node && old.kind == Kind::Ip && old.mac == new.mac;
         let mut back = self.sightings.iter().rev();
         new.kind == Kind::Ip
             && back.next().is_some_and(alike)
-            && back.next().is_some_and(|old| alike(old) && new.at.saturating_sub(old.at) < THIN)
+            && back
+                .next()
+                .is_some_and(|old| alike(old) && new.at.saturating_sub(old.at) < THINNING_INTERVAL)
     }
 
     /// Removes owners that fell silent. Returns a change, if any, with the time of their last
     /// frame.
     pub(super) fn expire(&mut self, now: LabTime) -> Option<Ownership> {
-        let gone = |speaker: &Speaker| now.saturating_sub(speaker.last) > RECENT;
-        let lasts = self.recent.iter().filter(|speaker| gone(speaker));
-        let at = lasts.map(|speaker| speaker.last).max()?;
-        self.recent.retain(|speaker| !gone(speaker));
-        self.change(at)
+        let gone = |claimant: &Claimant| now.saturating_sub(claimant.last) > RECENT;
+        let lasts = self.recent.iter().filter(|claimant| gone(claimant));
+        let at = lasts.map(|claimant| claimant.last).max()?;
+        self.recent.retain(|claimant| !gone(claimant));
+        self.report_change(at)
     }
 
-    fn change(&mut self, at: LabTime) -> Option<Ownership> {
+    /// Returns the ownership at `at` if it differs from the one that was reported last.
+    fn report_change(&mut self, at: LabTime) -> Option<Ownership> {
         let now = self.ownership(at);
-        (now.owners != self.told).then(|| {
-            self.told.clone_from(&now.owners);
+        (now.owners != self.reported_owners).then(|| {
+            self.reported_owners.clone_from(&now.owners);
             now
         })
     }
 
     /// When [`VipRecord::expire`] must run next.
     pub(super) fn deadline(&self) -> Option<LabTime> {
-        let first = self.recent.iter().map(|speaker| speaker.last).min()?;
+        let first = self.recent.iter().map(|claimant| claimant.last).min()?;
         Some(first + RECENT + Duration::from_millis(1))
     }
 
+    /// The owners: the nodes that have claimed the VIP since the newest claimant began.
     pub(super) fn ownership(&self, at: LabTime) -> Ownership {
-        let begun = self.recent.iter().map(|speaker| speaker.first).max();
-        let speaks = |speaker: &&Speaker| Some(speaker.last) >= begun;
-        let owners = self.recent.iter().filter(speaks);
+        let begun = self.recent.iter().map(|claimant| claimant.first).max();
+        let still_claims = |claimant: &&Claimant| Some(claimant.last) >= begun;
+        let owners = self.recent.iter().filter(still_claims);
         Ownership {
             vip: self.vip,
-            owners: owners.map(|speaker| Arc::clone(&speaker.node)).collect(),
+            owners: owners.map(|claimant| Arc::clone(&claimant.node)).collect(),
             at,
         }
     }
 
-    pub(super) fn all(&self) -> Vec<Sighting> {
+    pub(super) fn all(&self) -> Vec<VipClaim> {
         self.sightings.iter().cloned().collect()
     }
 }
@@ -209,14 +226,14 @@ mod tests {
     use crate::network::frames;
     use crate::network::mac::Mac;
 
-    fn seen(at: u64, node: &str) -> Sighting {
+    fn seen(at: u64, node: &str) -> VipClaim {
         let at = Duration::from_millis(at);
         let vip = [192, 168, 0, 33].into();
-        Sighting { at, vip, node: node.into(), kind: Kind::Ip, mac: Mac([0; 6]), released: false }
+        VipClaim { at, vip, node: node.into(), kind: Kind::Ip, mac: Mac([0; 6]), released: false }
     }
 
     #[test]
-    fn owners_come_and_go() {
+    fn ownership_follows_claims_and_silence() {
         let mut record = VipRecord::new([192, 168, 0, 33].into());
         let names = |change: Option<Ownership>| {
             change.map(|c| {
@@ -247,6 +264,7 @@ mod tests {
         let vip = std::net::Ipv4Addr::new(192, 168, 0, 33);
         let node = Arc::from("a");
         let segment = |from: [u8; 4], to: [u8; 4], flags: u8| {
+            // Minimal IPv4 and TCP headers, without the addresses.
             let ip = [0x45, 0, 0, 40, 0, 0, 0, 0, 64, 6, 0, 0];
             let tcp = [0, 80, 0, 80, 0, 0, 0, 0, 0, 0, 0, 0, 0x50, flags, 0, 0, 0, 0, 0, 0];
             let packet = [&ip[..], &from, &to, &tcp].concat();
@@ -281,31 +299,31 @@ mod tests {
             kept[kept.len() - 3..].iter().map(|s| (s.at.as_millis(), &*s.node)).collect();
         assert_eq!(tail, [(1000, "a"), (1001, "b"), (1002, "a")]);
         let gaps = kept.windows(2).map(|pair| pair[1].at - pair[0].at);
-        assert!(gaps.max().unwrap() <= THIN);
+        assert!(gaps.max().unwrap() <= THINNING_INTERVAL);
     }
 
     #[test]
-    fn chatter_does_not_push_heartbeats_out() {
-        let mut tape = Tape::default();
+    fn ip_traffic_does_not_evict_heartbeats() {
+        let mut traffic = TrafficLog::default();
         let mut frame = [0u8; 60];
         frame[12..14].copy_from_slice(&EtherType::KODO.0.to_be_bytes());
-        let add = |tape: &mut Tape, frame: &[u8]| {
-            tape.add(
+        let add = |traffic: &mut TrafficLog, frame: &[u8]| {
+            traffic.add(
                 true,
-                Recorded {
+                RecordedFrame {
                     at: LabTime::ZERO,
                     from: "a".into(),
                     data: frame.into(),
-                    fate: Fate::Passed,
+                    outcome: FrameOutcome::Passed,
                     injected: false,
                 },
             );
         };
-        add(&mut tape, &frame);
+        add(&mut traffic, &frame);
         frame[12..14].copy_from_slice(&EtherType::IPV4.0.to_be_bytes());
         for _ in 0..10_000 {
-            add(&mut tape, &frame);
+            add(&mut traffic, &frame);
         }
-        assert_eq!(tape.since(LabTime::ZERO).len(), ORDINARY + 1);
+        assert_eq!(traffic.since(LabTime::ZERO).len(), IP_FRAMES_MAX + 1);
     }
 }

@@ -45,7 +45,7 @@ impl fmt::Display for Kind {
 
 /// One frame that claimed a VIP.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Sighting {
+pub struct VipClaim {
     /// When the frame passed the node's LAN cable.
     pub at: LabTime,
     pub vip: IpAddr,
@@ -61,7 +61,7 @@ pub struct Sighting {
 }
 
 /// The target of a request for a new TCP connection. A node that sends one for a VIP passes it on.
-pub(crate) fn connects_to(frame: &[u8]) -> Option<IpAddr> {
+pub(crate) fn syn_destination(frame: &[u8]) -> Option<IpAddr> {
     let eth = EthernetFrame::new_checked(frame).ok()?;
     let is_request = |protocol: IpProtocol, payload: &[u8]| {
         protocol == IpProtocol::Tcp
@@ -82,7 +82,7 @@ pub(crate) fn connects_to(frame: &[u8]) -> Option<IpAddr> {
 
 /// The address that a probe asks for, and the sender. Probes have no source IP address: ARP probes
 /// (RFC 5227), and IPv6's duplicate address detection (RFC 4862).
-pub(crate) fn probes_for(frame: &[u8]) -> Option<(IpAddr, Mac)> {
+pub(crate) fn probed_address(frame: &[u8]) -> Option<(IpAddr, Mac)> {
     let eth = EthernetFrame::new_checked(frame).ok()?;
     match EtherType::of(frame)? {
         EtherType::ARP => {
@@ -116,7 +116,7 @@ pub(crate) fn probes_for(frame: &[u8]) -> Option<(IpAddr, Mac)> {
 /// the caller checks that. ARP probes (RFC 5227, no sender address) and duplicate address detection
 /// claim nothing. Nor do packets of an established connection, which may end on the node on which
 /// it began.
-pub fn speaks_for(frame: &[u8]) -> Option<(IpAddr, Kind, Mac)> {
+pub fn claimed_address(frame: &[u8]) -> Option<(IpAddr, Kind, Mac)> {
     let eth = EthernetFrame::new_checked(frame).ok()?;
     let source = Mac(eth.src_addr().0);
     match EtherType::of(frame)? {
@@ -145,7 +145,7 @@ pub fn speaks_for(frame: &[u8]) -> Option<(IpAddr, Kind, Mac)> {
         }
         EtherType::IPV4 => {
             let ip = Ipv4Packet::new_checked(eth.payload()).ok()?;
-            let accepts = accepts(ip.next_header(), ip.payload());
+            let accepts = is_outside_connection(ip.next_header(), ip.payload());
             accepts.then(|| (ip.src_addr().into(), Kind::Ip, source))
         }
         EtherType::IPV6 => {
@@ -158,7 +158,7 @@ pub fn speaks_for(frame: &[u8]) -> Option<(IpAddr, Kind, Mac)> {
                     return Some((icmp.target_addr().into(), kind, source));
                 }
             }
-            let accepts = accepts(ip.next_header(), ip.payload());
+            let accepts = is_outside_connection(ip.next_header(), ip.payload());
             accepts.then(|| (ip.src_addr().into(), Kind::Ip, source))
         }
         _ => None,
@@ -166,7 +166,7 @@ pub fn speaks_for(frame: &[u8]) -> Option<(IpAddr, Kind, Mac)> {
 }
 
 /// Whether the packet belongs to no established connection.
-fn accepts(protocol: IpProtocol, payload: &[u8]) -> bool {
+fn is_outside_connection(protocol: IpProtocol, payload: &[u8]) -> bool {
     let segment = (protocol == IpProtocol::Tcp).then(|| TcpPacket::new_checked(payload));
     segment.is_none_or(|segment| segment.is_ok_and(|segment| segment.syn()))
 }
@@ -182,15 +182,16 @@ mod tests {
     const ASKER: Mac = Mac([2, 0, 0, 0, 0, 9]);
 
     #[test]
-    fn arp_is_told_apart() {
+    fn arp_frames_are_classified() {
         let vip = [192, 168, 0, 33].into();
         let asker = [192, 168, 0, 100].into();
-        let of =
-            |frame: Vec<u8>| speaks_for(&frame).map(|(ip, kind, mac)| (ip.to_string(), kind, mac));
-        let said = |kind| Some(("192.168.0.33".to_owned(), kind, NODE));
-        assert_eq!(of(frames::arp_announcement(NODE, vip)), said(Kind::Announcement));
-        assert_eq!(of(frames::arp_reply(NODE, vip, ASKER, asker)), said(Kind::ArpReply));
-        assert_eq!(of(frames::arp_request(NODE, vip, asker)), said(Kind::ArpRequest));
+        let of = |frame: Vec<u8>| {
+            claimed_address(&frame).map(|(ip, kind, mac)| (ip.to_string(), kind, mac))
+        };
+        let claim = |kind| Some(("192.168.0.33".to_owned(), kind, NODE));
+        assert_eq!(of(frames::arp_announcement(NODE, vip)), claim(Kind::Announcement));
+        assert_eq!(of(frames::arp_reply(NODE, vip, ASKER, asker)), claim(Kind::ArpReply));
+        assert_eq!(of(frames::arp_request(NODE, vip, asker)), claim(Kind::ArpRequest));
         assert_eq!(
             of(frames::arp_request(NODE, [0; 4].into(), vip)),
             None,
@@ -199,24 +200,24 @@ mod tests {
     }
 
     #[test]
-    fn a_probe_is_a_question() {
+    fn only_probes_have_a_probed_address() {
         let vip = [192, 168, 0, 33].into();
         let probe = frames::arp_request(NODE, [0; 4].into(), vip);
-        assert_eq!(probes_for(&probe), Some((vip.into(), NODE)));
-        assert_eq!(probes_for(&frames::arp_request(NODE, vip, [192, 168, 0, 1].into())), None);
-        assert_eq!(probes_for(&frames::arp_announcement(NODE, vip)), None);
+        assert_eq!(probed_address(&probe), Some((vip.into(), NODE)));
+        assert_eq!(probed_address(&frames::arp_request(NODE, vip, [192, 168, 0, 1].into())), None);
+        assert_eq!(probed_address(&frames::arp_announcement(NODE, vip)), None);
         let vip: Ipv6Addr = "fd00::33".parse().unwrap();
         let probe = frames::solicitation(NODE, Ipv6Addr::UNSPECIFIED, vip);
-        assert_eq!(probes_for(&probe), Some((vip.into(), NODE)));
+        assert_eq!(probed_address(&probe), Some((vip.into(), NODE)));
         let question = frames::solicitation(NODE, "fd00::1".parse().unwrap(), vip);
-        assert_eq!(probes_for(&question), None);
+        assert_eq!(probed_address(&question), None);
     }
 
     #[test]
-    fn neighbour_advertisements_are_told_apart() {
+    fn neighbour_advertisements_are_classified() {
         let vip = "fd00::33".parse().unwrap();
         let asker = "fd00::64".parse().unwrap();
-        let of = |frame: Vec<u8>| speaks_for(&frame).map(|(ip, kind, _)| (ip, kind));
+        let of = |frame: Vec<u8>| claimed_address(&frame).map(|(ip, kind, _)| (ip, kind));
         assert_eq!(
             of(frames::advertisement(NODE, vip, None)),
             Some((vip.into(), Kind::Announcement))
@@ -229,10 +230,10 @@ mod tests {
     }
 
     #[test]
-    fn scraps_claim_nothing() {
+    fn truncated_frames_claim_nothing() {
         let whole = frames::arp_announcement(NODE, [192, 168, 0, 33].into());
         for len in 0..whole.len() {
-            assert_eq!(speaks_for(&whole[..len]), None, "{len} bytes");
+            assert_eq!(claimed_address(&whole[..len]), None, "{len} bytes");
         }
     }
 }

@@ -9,7 +9,7 @@ use super::mac::{self, EtherType, Mac};
 use crate::time::LabTime;
 
 /// An address without traffic for this long is removed (IEEE 802.1D's default).
-const AGE: Duration = Duration::from_secs(300);
+const AGEING_TIME: Duration = Duration::from_secs(300);
 
 /// The destination of a frame.
 #[derive(Debug, PartialEq, Eq)]
@@ -48,7 +48,7 @@ impl Switch {
         }
         match self.table.get(&to) {
             Some(&(there, _)) if there == port => Forward::Nowhere,
-            Some(&(there, seen)) if now.saturating_sub(seen) < AGE => Forward::To(there),
+            Some(&(there, seen)) if now.saturating_sub(seen) < AGEING_TIME => Forward::To(there),
             _ => Forward::Flood,
         }
     }
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn it_learns_moves_ages_and_forgets() {
+    fn switch_learns_moves_ages_and_forgets_addresses() {
         let mut switch = Switch::default();
         let t = Duration::from_secs;
         assert_eq!(switch.forward(t(0), 0, &frame(2, 1)), Forward::Flood);
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn lacp_never_passes_and_heartbeats_not_where_only_ip_does() {
+    fn switch_drops_lacp_and_ip_only_switch_drops_heartbeats() {
         let mut switch = Switch::default();
         let passes = |switch: &mut Switch, to, kind| {
             let frame = crate::network::frames::ethernet(Mac([2; 6]), to, kind, &[0; 46]);
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_flood_and_scraps_vanish() {
+    fn multicast_floods_and_truncated_frames_are_dropped() {
         let mut switch = Switch::default();
         let mut group = frame(1, 2);
         group[0] = 3;

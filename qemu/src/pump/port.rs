@@ -14,11 +14,11 @@ use rustix::net::sockopt::set_socket_send_buffer_size;
 use crate::error::{Context, Result};
 
 /// A larger length is an error. QEMU's own limit is a little higher.
-const LONGEST: usize = 65_536;
+const FRAME_MAX: usize = 65_536;
 /// Socket buffer for a machine's network port, about as large as a NIC's ring.
-const FRAME_ROOM: usize = 256 * 1024;
+const FRAME_BUFFER: usize = 256 * 1024;
 /// The smallest socket buffer that the host allows. A UART has hardly any buffer.
-const BYTE_ROOM: usize = 4096;
+const SERIAL_BUFFER: usize = 4096;
 /// Serial bytes that are kept here while the socket is full.
 const BYTES_WAITING: usize = 2048;
 
@@ -57,8 +57,8 @@ impl Port {
     pub(crate) fn accept(&mut self) {
         while let Ok((stream, _)) = self.listener.accept() {
             let room = match self.kind {
-                PortKind::Frames => FRAME_ROOM,
-                PortKind::Bytes => BYTE_ROOM,
+                PortKind::Frames => FRAME_BUFFER,
+                PortKind::Bytes => SERIAL_BUFFER,
             };
             // If this fails, the buffer is only somewhat larger.
             let _ = set_socket_send_buffer_size(stream.as_fd(), room);
@@ -71,12 +71,12 @@ impl Port {
     }
 
     /// Whether data waits for the machine.
-    pub(crate) fn is_behind(&self) -> bool {
+    pub(crate) fn has_backlog(&self) -> bool {
         !self.outgoing.is_empty()
     }
 
     /// Reads all available data: complete frames, or bytes in one piece. False if QEMU has ended.
-    pub(crate) fn read(&mut self, got: &mut Vec<Vec<u8>>) -> bool {
+    pub(crate) fn read(&mut self, received: &mut Vec<Vec<u8>>) -> bool {
         let Some(stream) = self.stream.clone() else {
             return true;
         };
@@ -92,11 +92,11 @@ impl Port {
         let whole = match self.kind {
             PortKind::Bytes => {
                 if !self.incoming.is_empty() {
-                    got.push(std::mem::take(&mut self.incoming));
+                    received.push(std::mem::take(&mut self.incoming));
                 }
                 true
             }
-            PortKind::Frames => self.frames(got),
+            PortKind::Frames => self.split_frames(received),
         };
         if !alive || !whole {
             self.stream = None;
@@ -114,7 +114,7 @@ impl Port {
         }
         match self.kind {
             PortKind::Frames => {
-                if self.is_behind() || data.len() > LONGEST {
+                if self.has_backlog() || data.len() > FRAME_MAX {
                     return false;
                 }
                 let length = u32::try_from(data.len()).unwrap_or(0);
@@ -158,24 +158,24 @@ impl Port {
     }
 
     /// Splits the input into complete frames. False if the framing is invalid.
-    fn frames(&mut self, got: &mut Vec<Vec<u8>>) -> bool {
+    fn split_frames(&mut self, received: &mut Vec<Vec<u8>>) -> bool {
         let mut at = 0;
-        let fine = loop {
+        let is_valid = loop {
             let Some(length) = self.incoming.get(at..at + 4) else {
                 break true;
             };
             let length = u32::from_be_bytes(length.try_into().unwrap_or_default()) as usize;
-            if length > LONGEST {
+            if length > FRAME_MAX {
                 break false;
             }
             let Some(frame) = self.incoming.get(at + 4..at + 4 + length) else {
                 break true;
             };
-            got.push(frame.to_vec());
+            received.push(frame.to_vec());
             at += 4 + length;
         };
         self.incoming.drain(..at);
-        fine
+        is_valid
     }
 }
 
@@ -195,19 +195,19 @@ mod tests {
     }
 
     #[test]
-    fn frames_are_cut_wherever_the_bytes_break() {
+    fn frames_are_reassembled_from_single_bytes() {
         let (_dir, mut port, mut machine) = connected(PortKind::Frames);
         let bytes = [&[0, 0, 0, 3][..], b"abc", &[0, 0, 0, 0], &[0, 0, 0, 2], b"de"].concat();
-        let mut got = Vec::new();
+        let mut received = Vec::new();
         for byte in bytes {
             machine.write_all(&[byte]).unwrap();
-            assert!(port.read(&mut got));
+            assert!(port.read(&mut received));
         }
-        assert_eq!(got, [b"abc".to_vec(), vec![], b"de".to_vec()]);
+        assert_eq!(received, [b"abc".to_vec(), vec![], b"de".to_vec()]);
     }
 
     #[test]
-    fn nonsense_and_hangups_disconnect() {
+    fn invalid_length_or_hangup_disconnects() {
         let (_dir, mut port, mut machine) = connected(PortKind::Frames);
         machine.write_all(&[0xff; 8]).unwrap();
         assert!(!port.read(&mut Vec::new()) && port.stream.is_none());
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_that_takes_nothing_loses_frames_and_gets_the_rest_whole() {
+    fn full_socket_drops_only_whole_frames() {
         let (_dir, mut port, mut machine) = connected(PortKind::Frames);
         let frame = |n: u32| n.to_be_bytes().repeat(300);
         let taken: Vec<u32> = (0..2000).filter(|n| port.write(&frame(*n))).collect();
@@ -228,14 +228,14 @@ mod tests {
         loop {
             match machine.read(&mut buffer) {
                 Ok(count) => bytes.extend_from_slice(&buffer[..count]),
-                Err(_) if port.is_behind() => port.flush(),
+                Err(_) if port.has_backlog() => port.flush(),
                 Err(_) => break,
             }
         }
         let mut reader = Port { incoming: bytes, ..port };
-        let mut got = Vec::new();
-        assert!(reader.frames(&mut got));
-        assert_eq!(got, taken.iter().map(|n| frame(*n)).collect::<Vec<_>>());
+        let mut received = Vec::new();
+        assert!(reader.split_frames(&mut received));
+        assert_eq!(received, taken.iter().map(|n| frame(*n)).collect::<Vec<_>>());
     }
 
     #[test]

@@ -19,11 +19,11 @@ use crate::network::judge::overlaps;
 use crate::network::mac::Mac;
 use crate::network::vlan;
 use crate::options::Options;
-use crate::place::Place;
+use crate::place::LabDirs;
 use crate::time::Clock;
 
 const VIP: [u8; 4] = [192, 168, 0, 33];
-const SOON: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// Size of the fake service's answer, far more than any buffer holds.
 const PAGE: usize = 300_000;
 
@@ -43,7 +43,7 @@ impl FakeMachine {
         let stop = Arc::new(AtomicBool::new(false));
         let thread = std::thread::spawn({
             let stop = Arc::clone(&stop);
-            move || live(stream, host, tag, &stop)
+            move || run_fake_machine(stream, host, tag, &stop)
         });
         Self { stop, thread: Some(thread) }
     }
@@ -56,7 +56,8 @@ impl Drop for FakeMachine {
     }
 }
 
-fn live(mut stream: UnixStream, mut host: Host, tag: Option<u16>, stop: &AtomicBool) {
+/// Exchanges frames on `stream` and serves one large page on port 80, until `stop` is set.
+fn run_fake_machine(mut stream: UnixStream, mut host: Host, tag: Option<u16>, stop: &AtomicBool) {
     let clock = Clock::start();
     let handle = host.listen(80);
     let mut left = 0;
@@ -107,17 +108,17 @@ fn live(mut stream: UnixStream, mut host: Host, tag: Option<u16>, stop: &AtomicB
     }
 }
 
-struct Bench {
-    pump: Pump,
+struct Fixture {
+    pump: WireThread,
     machines: Vec<MachineEnds>,
     ports: LoopbackPorts,
     vlan: Option<u16>,
-    _place: Place,
+    _place: LabDirs,
 }
 
 /// Two machines whose LAN is this VLAN. Without one, their `boot.json` is that of an old release.
-fn bench(vlan: Option<u16>) -> Bench {
-    let place = Place::make(None).unwrap();
+fn fixture(vlan: Option<u16>) -> Fixture {
+    let place = LabDirs::make(None).unwrap();
     let node = |n: u8| {
         let port = |vlan| {
             let addresses = [format!("192.168.0.{n}/24")];
@@ -139,28 +140,29 @@ fn bench(vlan: Option<u16>) -> Bench {
     options.probe.every = Duration::ZERO;
     let mut installer =
         Installer { boot: &boot, options: &options, place: &place, world: &mut world };
-    let (machines, network) = installer.machines().unwrap();
-    let ports = installer.hosts(&network, &machines).unwrap();
+    let (machines, network) = installer.connect_machines().unwrap();
+    let ports = installer.add_hosts(&network, &machines).unwrap();
     for machine in &machines {
         for plug in machine.plugs() {
             world.fabric.set_powered(plug, true);
         }
     }
-    let pump = Pump::start(world).unwrap();
-    Bench { pump, machines, ports, vlan, _place: place }
+    let pump = WireThread::start(world).unwrap();
+    Fixture { pump, machines, ports, vlan, _place: place }
 }
 
-impl Bench {
+impl Fixture {
     fn plug_in(&self, machine: usize, addresses: &[[u8; 4]]) -> FakeMachine {
         let nic = &self.machines[machine].nics[0];
         let addresses: Vec<IpAddr> = addresses.iter().map(|addr| (*addr).into()).collect();
         FakeMachine::plug_in(&nic.path, nic.mac, self.vlan, &addresses)
     }
 
-    fn page(&self) -> std::io::Result<usize> {
+    /// Requests the page once through the loopback port. Returns the length of the answer.
+    fn fetch_page(&self) -> std::io::Result<usize> {
         let service: SocketAddr = ([127, 0, 0, 1], self.ports.service.unwrap()).into();
         let mut stream = TcpStream::connect(service)?;
-        stream.set_read_timeout(Some(SOON))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
         stream.write_all(b"GET / HTTP/1.1\r\n\r\n")?;
         let mut answer = Vec::new();
         stream.read_to_end(&mut answer)?;
@@ -169,56 +171,56 @@ impl Bench {
 
     /// Asks until a page arrives. The connection closes at once if no machine is there yet, or if
     /// the machine's only socket still closes the previous connection.
-    fn served(&self) -> usize {
-        let deadline = Instant::now() + SOON;
+    fn wait_for_page(&self) -> usize {
+        let deadline = Instant::now() + TIMEOUT;
         loop {
-            let page = self.page().unwrap_or(0);
+            let page = self.fetch_page().unwrap_or(0);
             if page > 0 {
                 return page;
             }
-            assert!(Instant::now() < deadline, "no page within {SOON:?}");
+            assert!(Instant::now() < deadline, "no page within {TIMEOUT:?}");
         }
     }
 }
 
 #[test]
 fn a_loopback_port_carries_a_page_however_large() {
-    let bench = bench(None);
-    let _machine = bench.plug_in(0, &[[192, 168, 0, 18], VIP]);
+    let fixture = fixture(None);
+    let _machine = fixture.plug_in(0, &[[192, 168, 0, 18], VIP]);
     for _ in 0..3 {
-        let got = bench.served();
+        let got = fixture.wait_for_page();
         assert!(got > PAGE, "{got}");
     }
-    assert_eq!(bench.ports.nodes.len(), 2);
+    assert_eq!(fixture.ports.nodes.len(), 2);
 }
 
 #[test]
-fn a_loopback_port_to_nobody_closes() {
-    let bench = bench(None);
+fn loopback_connection_closes_without_a_server() {
+    let fixture = fixture(None);
     let begun = Instant::now();
-    assert_eq!(bench.page().unwrap_or(0), 0);
-    assert!(begun.elapsed() < SOON);
+    assert_eq!(fixture.fetch_page().unwrap_or(0), 0);
+    assert!(begun.elapsed() < TIMEOUT);
 }
 
 #[test]
 fn two_machines_with_one_address_are_caught_on_the_wire() {
-    two_owners_are_caught(&bench(None));
+    two_owners_are_caught(&fixture(None));
 }
 
 #[test]
 fn two_machines_with_one_address_are_caught_on_a_vlan() {
-    let bench = bench(Some(53));
-    two_owners_are_caught(&bench);
-    let frames = bench.pump.with(|world| world.fabric.recorded("lan-node1", Duration::ZERO));
+    let fixture = fixture(Some(53));
+    two_owners_are_caught(&fixture);
+    let frames = fixture.pump.with(|world| world.fabric.recorded("lan-node1", Duration::ZERO));
     assert!(frames.unwrap().iter().all(|frame| vlan::of(&frame.data) == Some(53)));
 }
 
-fn two_owners_are_caught(bench: &Bench) {
-    let first = bench.plug_in(0, &[VIP]);
-    let second = bench.plug_in(1, &[VIP]);
-    let deadline = Instant::now() + SOON;
+fn two_owners_are_caught(fixture: &Fixture) {
+    let first = fixture.plug_in(0, &[VIP]);
+    let second = fixture.plug_in(1, &[VIP]);
+    let deadline = Instant::now() + TIMEOUT;
     let seen = loop {
-        let pump = &bench.pump;
+        let pump = &fixture.pump;
         let seen = pump.with(|world| world.fabric.sightings(VIP.into()));
         let mut by: BTreeMap<&str, usize> = BTreeMap::new();
         for sighting in &seen {

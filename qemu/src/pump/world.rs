@@ -13,10 +13,10 @@ use std::sync::Arc;
 use rustix::event::PollFlags;
 
 use super::{Interest, Port, Token};
-use crate::console::Lines;
+use crate::console::LineSplitter;
 use crate::host::Host;
-use crate::host::census::{Census, FEW};
-use crate::host::forward::Forward;
+use crate::host::census::{CLOSELY_WATCHED_VIPS, VipPoller};
+use crate::host::forward::PortForward;
 use crate::host::probe::Prober;
 use crate::host::relay::Relay;
 use crate::host::router::Router;
@@ -38,9 +38,9 @@ enum PluggedDevice {
 }
 
 /// The use of a port's data.
-enum Use {
+enum PortUse {
     Wire(Plug),
-    Console { node: Arc<str>, lines: Lines, file: File },
+    Console { node: Arc<str>, lines: LineSplitter, file: File },
 }
 
 /// The state of the wire thread.
@@ -48,16 +48,16 @@ pub(crate) struct World {
     pub(crate) clock: Clock,
     pub(crate) fabric: Fabric,
     journal: Arc<Journal>,
-    ports: Vec<(Port, Use)>,
+    ports: Vec<(Port, PortUse)>,
     hosts: Vec<Host>,
-    behind: HashMap<Plug, PluggedDevice>,
+    devices: HashMap<Plug, PluggedDevice>,
     pub(crate) router: Router,
     pub(crate) transits: Vec<Transit>,
     /// The tasks from here on are each paired with the index of their host.
-    pub(crate) observers: Vec<(usize, Census)>,
+    pub(crate) observers: Vec<(usize, VipPoller)>,
     /// One for each VIP that a client probes.
     pub(crate) probers: Vec<(usize, Prober)>,
-    pub(crate) forwards: Vec<(usize, Forward)>,
+    pub(crate) forwards: Vec<(usize, PortForward)>,
     pub(crate) relays: Vec<(usize, Relay)>,
     pub(crate) servers: Vec<(usize, Server)>,
 }
@@ -70,7 +70,7 @@ impl World {
             journal,
             ports: Vec::new(),
             hosts: Vec::new(),
-            behind: HashMap::new(),
+            devices: HashMap::new(),
             router: Router::default(),
             transits: Vec::new(),
             observers: Vec::new(),
@@ -84,15 +84,15 @@ impl World {
     /// Adds a machine's port at the end of a cable.
     pub(crate) fn add_wire(&mut self, port: Port, plug: Plug) -> PortId {
         let id = PortId(self.ports.len());
-        self.ports.push((port, Use::Wire(plug)));
-        self.behind.insert(plug, PluggedDevice::Port(id));
+        self.ports.push((port, PortUse::Wire(plug)));
+        self.devices.insert(plug, PluggedDevice::Port(id));
         id
     }
 
     /// Adds a machine's console. Its output is also written to `file`.
     pub(crate) fn add_console(&mut self, port: Port, node: Arc<str>, file: File) -> PortId {
-        let lines = Lines::default();
-        let console = Use::Console { node, lines, file };
+        let lines = LineSplitter::default();
+        let console = PortUse::Console { node, lines, file };
         self.ports.push((port, console));
         PortId(self.ports.len() - 1)
     }
@@ -100,7 +100,7 @@ impl World {
     /// Adds a host, which is on at once.
     pub(crate) fn add_host(&mut self, host: Host) -> usize {
         let id = self.hosts.len();
-        self.behind.insert(host.plug, PluggedDevice::Host(id));
+        self.devices.insert(host.plug, PluggedDevice::Host(id));
         self.fabric.set_powered(host.plug, true);
         self.hosts.push(host);
         id
@@ -111,12 +111,12 @@ impl World {
     }
 
     /// Pauses or resumes the requests of client and observer for all VIPs.
-    pub(crate) fn hold_questions(&mut self, held: bool) {
+    pub(crate) fn pause_probes(&mut self, held: bool) {
         for (_, prober) in &mut self.probers {
-            prober.hold(held);
+            prober.set_paused(held);
         }
         for (_, census) in &mut self.observers {
-            census.hold(held);
+            census.set_paused(held);
         }
     }
 
@@ -170,11 +170,13 @@ impl World {
             }
         }
         self.settle(now);
-        for change in self.fabric.take_ownership() {
+        for change in self.fabric.take_ownership_changes() {
             let vip = change.vip;
             let owners = change.owners;
             // Hundreds of addresses that move together would fill the timeline.
-            if owners.len() > 1 || self.fabric.vips().take(FEW).any(|known| known == vip) {
+            if owners.len() > 1
+                || self.fabric.vips().take(CLOSELY_WATCHED_VIPS).any(|known| known == vip)
+            {
                 self.journal.add(change.at, Event::Owners { vip, owners });
             }
         }
@@ -202,13 +204,13 @@ impl World {
             add(listener, PollFlags::IN, Token::Listener(PortId(id)));
             if let Some(stream) = &port.stream {
                 let mut flags = PollFlags::IN;
-                flags.set(PollFlags::OUT, port.is_behind());
+                flags.set(PollFlags::OUT, port.has_backlog());
                 add(Arc::clone(stream) as _, flags, Token::Port(PortId(id)));
             }
         }
-        for lane in self.relays.iter().flat_map(|(_, relay)| &relay.lanes) {
-            let local = Arc::clone(&lane.local);
-            add(local, PollFlags::IN, Token::Carried);
+        for sender in self.relays.iter().flat_map(|(_, relay)| &relay.senders) {
+            let local = Arc::clone(&sender.local);
+            add(local, PollFlags::IN, Token::Forwarded);
         }
         for (id, (_, forward)) in self.forwards.iter().enumerate() {
             let listener = Arc::clone(&forward.listener);
@@ -222,47 +224,48 @@ impl World {
             flags.set(PollFlags::OUT, write);
             if !flags.is_empty() {
                 let local = Arc::clone(&conn.local);
-                add(local, flags, Token::Carried);
+                add(local, flags, Token::Forwarded);
             }
         }
         all
     }
 
     /// Handles a file descriptor that is ready.
-    pub(super) fn ready(&mut self, token: Token, flags: PollFlags) {
+    pub(super) fn handle_ready(&mut self, token: Token, flags: PollFlags) {
         match token {
             Token::Listener(PortId(id)) => {
                 self.ports[id].0.accept();
-                self.journal.nudge();
+                self.journal.wake_waiters();
             }
             Token::Port(id) => {
                 if flags.contains(PollFlags::OUT) {
                     self.ports[id.0].0.flush();
                 }
-                self.read(id);
+                self.read_port(id);
             }
             Token::Forward(id) => {
                 let (client, forward) = &mut self.forwards[id];
                 forward.accept(&mut self.hosts[*client]);
             }
             // The next step serves all of them.
-            Token::Carried => {}
+            Token::Forwarded => {}
         }
     }
 
-    fn read(&mut self, id: PortId) {
+    /// Reads a machine's port, and passes the data to its cable or console.
+    fn read_port(&mut self, id: PortId) {
         let now = self.clock.now();
-        let mut got = Vec::new();
-        let (port, use_) = &mut self.ports[id.0];
-        port.read(&mut got);
-        for data in got {
-            match use_ {
-                Use::Wire(plug) => self.fabric.send(now, *plug, data),
-                Use::Console { node, lines, file } => {
+        let mut received = Vec::new();
+        let (port, port_use) = &mut self.ports[id.0];
+        port.read(&mut received);
+        for data in received {
+            match port_use {
+                PortUse::Wire(plug) => self.fabric.send(now, *plug, data),
+                PortUse::Console { node, lines, file } => {
                     // A full disk must not stop the traffic. The file is then incomplete.
                     let _ = file.write_all(&data);
                     for line in lines.take(&data) {
-                        let event = Event::printed(Arc::clone(node), &line);
+                        let event = Event::from_console_line(Arc::clone(node), &line);
                         self.journal.add(now, event);
                     }
                 }
@@ -274,12 +277,13 @@ impl World {
     /// Gives a frame to the task of a host that it is for, or else to the host's stack.
     fn deliver(&mut self, now: LabTime, host: usize, frame: Vec<u8>) {
         let mut transits = self.transits.iter_mut();
-        let taken = transits.find_map(|transit| transit.take(now, host, &frame));
-        if taken.or_else(|| self.router.take(now, host, &frame, &mut self.hosts)).is_some() {
+        let taken = transits.find_map(|transit| transit.handle_frame(now, host, &frame));
+        if taken.or_else(|| self.router.handle_frame(now, host, &frame, &mut self.hosts)).is_some()
+        {
             return;
         }
         if let Some((_, census)) = self.observers.iter_mut().find(|(at, _)| *at == host) {
-            census.hear(&frame, &mut self.hosts[host]);
+            census.handle_frame(&frame, &mut self.hosts[host]);
         }
         let frame = match self.servers.iter().find(|(at, _)| *at == host) {
             Some((_, server)) => server.filter(frame),
@@ -299,13 +303,13 @@ impl World {
             }
             let mut moved = false;
             while let Some((plug, data)) = self.fabric.take() {
-                match self.behind.get(&plug) {
+                match self.devices.get(&plug) {
                     Some(&PluggedDevice::Host(host)) => {
                         moved = true;
                         self.deliver(now, host, data);
                     }
                     Some(PluggedDevice::Port(port)) if !self.ports[port.0].0.write(&data) => {
-                        self.fabric.overrun(plug);
+                        self.fabric.count_overrun(plug);
                     }
                     Some(PluggedDevice::Port(_)) | None => {}
                 }

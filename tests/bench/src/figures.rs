@@ -53,7 +53,7 @@ pub(crate) fn millis(time: Duration) -> u64 {
 
 /// The figures of one timing profile, with times in milliseconds.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Run {
+pub(crate) struct ProfileFigures {
     pub(crate) profile: &'static str,
     pub(crate) deadtime: u64,
     /// From power-on of both machines to the first page through the VIP.
@@ -79,7 +79,7 @@ pub(crate) struct Report {
     pub(crate) machine_mb: u32,
     /// Size of the compressed initramfs in bytes. The image's size report lists its parts.
     pub(crate) initramfs: u64,
-    pub(crate) runs: Vec<Run>,
+    pub(crate) runs: Vec<ProfileFigures>,
 }
 
 impl fmt::Display for Report {

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use kodo_tests_lab::{PAIR, Story, boot_json};
+use kodo_tests_lab::{PAIR, Scenario, boot_json};
 use serde::Serialize;
 
 use crate::Report;
@@ -17,7 +17,7 @@ const STEP_MB: u32 = 4;
 
 /// The figures of one kernel.
 #[derive(Clone, Debug, Default, Serialize)]
-struct Kernel {
+struct KernelFigures {
     /// Its name for `kodo image --kernel`.
     name: &'static str,
     /// Size of kernel and initramfs in bytes, as a loader reads them.
@@ -35,7 +35,7 @@ struct KernelsReport {
     /// Cold starts of each kernel.
     times: usize,
     /// Debian's kernel, then the one with kodo's own options.
-    kernels: [Kernel; 2],
+    kernels: [KernelFigures; 2],
 }
 
 /// Runs the bench. `report` gets each step.
@@ -47,16 +47,16 @@ pub fn run(times: usize, mut report: impl FnMut(&str)) -> impl Report {
         let file = |name: &str| std::fs::metadata(boot.with_file_name(name));
         let size = |name: &str| file(name).map_or(0, |file| file.len());
         let size = size("vmlinuz") + size("initramfs.cpio.zst");
-        Kernel { name, size, ..Kernel::default() }
+        KernelFigures { name, size, ..KernelFigures::default() }
     });
     for n in 1..=times {
         for (kernel, (_, cluster)) in kernels.iter_mut().zip(clusters) {
             report(&format!("{}: start {n} of {times}", kernel.name));
-            let story = Story::sized(cluster, MEMORY_MB);
-            let (pid1, page) = start(&story).expect("a page");
+            let scenario = Scenario::powered_off_with_memory(cluster, MEMORY_MB);
+            let (pid1, page) = time_boot(&scenario).expect("a page");
             kernel.pid1.push(pid1);
             kernel.page.push(page);
-            story.measured();
+            scenario.end_unchecked();
         }
     }
     for (kernel, (_, cluster)) in kernels.iter_mut().zip(clusters) {
@@ -64,9 +64,9 @@ pub fn run(times: usize, mut report: impl FnMut(&str)) -> impl Report {
         for less in 1..MEMORY_MB / STEP_MB {
             let memory_mb = MEMORY_MB - less * STEP_MB;
             report(&format!("{}: {memory_mb} MB", kernel.name));
-            let story = Story::sized(cluster, memory_mb);
-            let started = start(&story);
-            story.measured();
+            let scenario = Scenario::powered_off_with_memory(cluster, memory_mb);
+            let started = time_boot(&scenario);
+            scenario.end_unchecked();
             if started.is_none() {
                 break;
             }
@@ -78,14 +78,14 @@ pub fn run(times: usize, mut report: impl FnMut(&str)) -> impl Report {
 
 /// Switches the pair on. Returns the times of PID 1's first log line and of the first page, if
 /// there was one.
-fn start(story: &Story) -> Option<(Duration, Duration)> {
-    let begun = story.now();
-    story.lab.power_on_all().expect("power");
+fn time_boot(scenario: &Scenario) -> Option<(Duration, Duration)> {
+    let begun = scenario.now();
+    scenario.lab.power_on_all().expect("power");
     let page =
-        story.lab.wait_for("a page", SOON, |lab| lab.client().answering().map(|_| lab.now()));
+        scenario.lab.wait_for("a page", SOON, |lab| lab.client().answering().map(|_| lab.now()));
     let page = page.ok()?;
-    let nodes = story.nodes().into_iter();
-    let lines = nodes.flat_map(|node| story.lab.console(&node, begun));
+    let nodes = scenario.nodes().into_iter();
+    let lines = nodes.flat_map(|node| scenario.lab.console(&node, begun));
     let own = lines.filter(|(_, line)| line.contains("kodo"));
     let first = own.map(|(at, _)| at).min()?;
     Some((first - begun.at, page - begun.at))

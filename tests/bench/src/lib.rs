@@ -27,10 +27,10 @@ pub use peers::failover::run as failover;
 pub use peers::rates::run as rates;
 pub use peers::transfer::run as transfer;
 pub use peers::tuned::run as tuned;
-pub use peers::{Comparison, run as peers};
+pub use peers::{ComparisonPlan, run as peers};
 pub use placement::run as placement;
-pub use quiet::{Watch, run as quiet};
-pub use takeover::{Plan, run as takeover};
+pub use quiet::{WatchPlan, run as quiet};
+pub use takeover::{TakeoverPlan, run as takeover};
 pub use volumes::run as volumes;
 
 use std::fmt::Display;

@@ -5,18 +5,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// Runs `work` beside threads that occupy so many processors.
 pub(crate) fn under_load<T>(processors: usize, work: impl FnOnce() -> T) -> T {
     /// Ends the threads after a panic of `work` too.
-    struct Rest<'a>(&'a AtomicBool);
-    impl Drop for Rest<'_> {
+    struct StopOnDrop<'a>(&'a AtomicBool);
+    impl Drop for StopOnDrop<'_> {
         fn drop(&mut self) {
             self.0.store(true, Ordering::Relaxed);
         }
     }
-    let rest = AtomicBool::new(false);
+    let should_stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
-        let _rest = Rest(&rest);
+        let _stop = StopOnDrop(&should_stop);
         for _ in 0..processors {
             scope.spawn(|| {
-                while !rest.load(Ordering::Relaxed) {
+                while !should_stop.load(Ordering::Relaxed) {
                     std::hint::spin_loop();
                 }
             });

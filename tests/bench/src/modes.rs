@@ -4,7 +4,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use kodo_tests_lab::{PAIR, Story, Variant};
+use kodo_tests_lab::{FileEdits, PAIR, Scenario};
 use serde::Serialize;
 
 use crate::Report;
@@ -17,7 +17,7 @@ const MEMORY_MB: u32 = 256;
 const GROUPS: [&str; 2] = ["www", "hot"];
 
 /// The example's service becomes Apache httpd. A second one differs only in its mode.
-const WORDS: Variant = &[
+const TWO_APACHES: FileEdits = &[
     ("kind = \"builtin\"", "recipe = \"apache\""),
     ("migration_threshold = 3", "migration_threshold = 200"),
     (
@@ -46,7 +46,7 @@ migration_threshold = 200
 
 /// Outages in milliseconds, by fault.
 #[derive(Clone, Debug, Default, Serialize)]
-struct Missed {
+struct ModeOutages {
     power_loss: Outages,
     service_crash: Outages,
     graceful_move: Outages,
@@ -57,65 +57,67 @@ struct Missed {
 struct ModesReport {
     /// Repetitions of each fault.
     times: usize,
-    with_group: Missed,
-    everywhere: Missed,
+    with_group: ModeOutages,
+    everywhere: ModeOutages,
 }
 
 /// Runs the bench. `report` gets each step.
 pub fn run(times: usize, mut report: impl FnMut(&str)) -> impl Report {
     report("boot");
-    let story = Story::sized(PAIR.with(WORDS).serving(&[80, 81]), MEMORY_MB).up();
+    let scenario =
+        Scenario::powered_off_with_memory(PAIR.with(TWO_APACHES).with_ports(&[80, 81]), MEMORY_MB)
+            .boot_and_settle();
     let mut active = "node1".to_owned();
-    story.all_served_by(&[&active, &active], SOON);
-    let mut missed = [Missed::default(), Missed::default()];
+    scenario.wait_all_served_by(&[&active, &active], SOON);
+    let mut outages = [ModeOutages::default(), ModeOutages::default()];
     for n in 1..=times {
         report(&format!("graceful-move {n} of {times}"));
-        let heir = story.other(&active);
-        for (vip, missed) in missed.iter_mut().enumerate() {
-            missed.graceful_move.push(moved(&story, vip, &heir));
+        let successor = scenario.other_node(&active);
+        for (vip, outages) in outages.iter_mut().enumerate() {
+            outages.graceful_move.push(time_move(&scenario, vip, &successor));
         }
 
         report(&format!("service-crash {n} of {times}"));
-        let before = story.now();
-        story.drill(&heir, "service-kill");
-        story.says(&heir, "web: runs again", before, SOON);
+        let before = scenario.now();
+        scenario.drill(&successor, "service-kill");
+        scenario.wait_log(&successor, "web: runs again", before, SOON);
         // One service restarts on its node. Clients of the other one reach its second instance.
-        story.all_served_by(&[&heir, &active], SOON);
-        story.settled();
-        for (vip, missed) in missed.iter_mut().enumerate() {
-            missed.service_crash.push(story.outage_at(vip, before));
+        scenario.wait_all_served_by(&[&successor, &active], SOON);
+        scenario.wait_settled();
+        for (vip, outages) in outages.iter_mut().enumerate() {
+            outages.service_crash.push(scenario.outage_at(vip, before));
         }
-        moved(&story, 1, &heir);
+        time_move(&scenario, 1, &successor);
 
         report(&format!("power-loss {n} of {times}"));
-        let before = story.now();
-        story.lab.power_off(&heir).expect("power off");
-        story.all_served_by(&[&active, &active], SOON);
-        for (vip, missed) in missed.iter_mut().enumerate() {
-            missed.power_loss.push(story.outage_at(vip, before));
+        let before = scenario.now();
+        scenario.lab.power_off(&successor).expect("power off");
+        scenario.wait_all_served_by(&[&active, &active], SOON);
+        for (vip, outages) in outages.iter_mut().enumerate() {
+            outages.power_loss.push(scenario.outage_at(vip, before));
         }
-        story.lab.power_on(&heir).expect("power on");
-        story.settled();
-        active = story.serving(SOON);
+        scenario.lab.power_on(&successor).expect("power on");
+        scenario.wait_settled();
+        active = scenario.wait_active(SOON);
     }
-    story.measured();
-    let [with_group, everywhere] = missed;
+    scenario.end_unchecked();
+    let [with_group, everywhere] = outages;
     ModesReport { times, with_group, everywhere }
 }
 
 /// Moves a group by an operator's command. Returns the outage of its VIP's clients.
-fn moved(story: &Story, vip: usize, to: &str) -> Duration {
-    let before = story.now();
-    let from = story.other(to);
-    let asked = story.admin(&from).move_group(GROUPS[vip], to);
+fn time_move(scenario: &Scenario, vip: usize, to: &str) -> Duration {
+    let before = scenario.now();
+    let from = scenario.other_node(to);
+    let asked = scenario.admin(&from).move_group(GROUPS[vip], to);
     asked.expect("agreed");
     let mut nodes = [to; 2];
     if vip == 0 {
         nodes[1] = &from;
     }
-    story.all_served_by(&nodes, SOON);
-    story.settled();
-    story.outage_at(vip, before)
+    scenario.wait_all_served_by(&nodes, SOON);
+    scenario.wait_settled();
+    scenario.outage_at(vip, before)
 }
 
 impl fmt::Display for ModesReport {

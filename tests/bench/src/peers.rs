@@ -24,12 +24,12 @@ use std::time::Duration;
 
 use kodo_qemu::{Boot, EtherType, Lab, Options};
 use kodo_tests_lab::hosts::Host;
-use kodo_tests_lab::load::Requests;
-use kodo_tests_lab::{Story, Variant, boot_json, command};
+use kodo_tests_lab::load::RequestLoad;
+use kodo_tests_lab::{FileEdits, Scenario, boot_json, command};
 
-use self::chain::Takeover;
-use self::pairs::{Pair, Peer};
-use self::report::{PeersReport, Side};
+use self::chain::TakeoverFigures;
+use self::pairs::{ComparedPair, KeepalivedPair};
+use self::report::{PairFigures, PeersReport};
 use self::rows::{Fault, ROWS, Row, Setup};
 use crate::Report;
 use crate::figures::millis;
@@ -42,9 +42,9 @@ const MEMORY_MB: u32 = 256;
 const STEADY: Duration = Duration::from_secs(2);
 /// Interval between the client's connections. Twice as many saturate an emulated processor, and
 /// then the results show only that.
-const ASKS: Duration = Duration::from_millis(25);
+const REQUEST_INTERVAL: Duration = Duration::from_millis(25);
 /// Removes the serial line, which costs an emulated processor as much as everything else.
-pub(crate) const NO_SERIAL: Variant = &[
+pub(crate) const NO_SERIAL: FileEdits = &[
     (
         "[[node.serial]]\ndevice = \"ttyS1\"                # a null-modem cable; ttyS0 is the console\nbaud = 115200                   # a slow line gets a longer keepalive of its own\n",
         "",
@@ -54,7 +54,7 @@ pub(crate) const NO_SERIAL: Variant = &[
 
 /// The extent of the measurement.
 #[derive(Clone, Copy, Debug)]
-pub struct Comparison<'a> {
+pub struct ComparisonPlan<'a> {
     /// Repetitions of each fault.
     pub times: usize,
     /// How long to watch a healthy pair for false alarms, on an idle host.
@@ -71,7 +71,7 @@ pub struct Comparison<'a> {
     pub alone: bool,
 }
 
-impl Comparison<'_> {
+impl ComparisonPlan<'_> {
     /// The names of all rows.
     pub fn rows() -> impl Iterator<Item = &'static str> {
         ROWS.iter().map(|row| row.key)
@@ -86,20 +86,20 @@ impl Comparison<'_> {
 }
 
 /// Measures the chosen rows on both pairs, and watches each pair without faults.
-pub fn run(plan: Comparison<'_>, mut report: impl FnMut(&str)) -> Result<impl Report> {
+pub fn run(plan: ComparisonPlan<'_>, mut report: impl FnMut(&str)) -> Result<impl Report> {
     let hardware = |options: &mut Options| {
         options.memory_mb = MEMORY_MB;
-        options.probe.every = ASKS;
+        options.probe.every = REQUEST_INTERVAL;
     };
-    let mut theirs = Side::new(plan.beside.map_or("keepalived", |_| "other kodo"));
-    let mut ours = Side::new("kodo");
+    let mut theirs = PairFigures::new(plan.beside.map_or("keepalived", |_| "other kodo"));
+    let mut ours = PairFigures::new("kodo");
     let mut predicted = vec![String::new(); ROWS.len()];
     for setup in [Setup::Plain, Setup::Equal, Setup::List, Setup::Fast, Setup::Routed] {
         if plan.chosen(setup).next().is_none() {
             continue;
         }
         if setup == Setup::Routed
-            && let Some(why) = kodo_tests_lab::router::obstacle()
+            && let Some(why) = kodo_tests_lab::router::skip_reason()
         {
             report(&format!("routed VIP: skipped, {why}"));
             continue;
@@ -108,24 +108,32 @@ pub fn run(plan: Comparison<'_>, mut report: impl FnMut(&str)) -> Result<impl Re
         let cluster = setup.cluster();
         let file = boot_json(cluster).with_file_name("cluster.toml");
         for (n, row) in plan.chosen(setup) {
-            predicted[n] = prediction(&file, row.fault)?;
-            (theirs.stalls[n], ours.stalls[n]) = setup.stalls(&file)?;
+            predicted[n] = predict_outage(&file, row.fault)?;
+            (theirs.stalls[n], ours.stalls[n]) = setup.survived_stalls(&file)?;
         }
-        // A story raises this thread's priority. It comes first, so that both pairs run with that.
-        let story =
-            Story::dark_from(cluster, setup.wired(Boot::read(&boot_json(cluster))?), hardware);
-        measure(&mut ours, &story, setup, plan, &mut report);
-        story.measured();
+        // A scenario raises this thread's priority. It comes first, so that both pairs inherit it.
+        let scenario = Scenario::powered_off_from(
+            cluster,
+            setup.adapt_wiring(Boot::read(&boot_json(cluster))?),
+            hardware,
+        );
+        measure(&mut ours, &scenario, setup, plan, &mut report);
+        scenario.end_unchecked();
         if let Some(command) = plan.beside {
-            let story =
-                Story::dark_from(cluster, setup.wired(other_image(command, &file)?), hardware);
-            measure(&mut theirs, &story, setup, plan, &mut report);
-            story.measured();
+            let scenario = Scenario::powered_off_from(
+                cluster,
+                setup.adapt_wiring(build_other_image(command, &file)?),
+                hardware,
+            );
+            measure(&mut theirs, &scenario, setup, plan, &mut report);
+            scenario.end_unchecked();
         } else if !plan.alone {
             report("keepalived: image");
             let mut options = Options::default();
             hardware(&mut options);
-            let peer = Peer { lab: Lab::with(setup.wired(image::boot(setup)?), options)? };
+            let peer = KeepalivedPair {
+                lab: Lab::with(setup.adapt_wiring(image::boot(setup)?), options)?,
+            };
             measure(&mut theirs, &peer, setup, plan, &mut report);
         }
     }
@@ -139,7 +147,7 @@ pub fn run(plan: Comparison<'_>, mut report: impl FnMut(&str)) -> Result<impl Re
 }
 
 /// Builds the image of a cluster file with another `kodo` command.
-fn other_image(command: &Path, file: &Path) -> Result<Boot> {
+fn build_other_image(command: &Path, file: &Path) -> Result<Boot> {
     let out = file.with_file_name("other");
     let mut build = Command::new(command);
     let built = build.args(["image", "--cluster"]).arg(file).arg("--out").arg(&out).output();
@@ -152,7 +160,7 @@ fn other_image(command: &Path, file: &Path) -> Result<Boot> {
 }
 
 /// Asks the real command how long clients wait after a fault.
-fn prediction(file: &Path, fault: Fault) -> Result<String> {
+fn predict_outage(file: &Path, fault: Fault) -> Result<String> {
     let page = Command::new(command()).args(["explain", "timing"]).arg(file).output()?.stdout;
     let page = String::from_utf8(page)?;
     let case = match fault {
@@ -168,28 +176,28 @@ fn prediction(file: &Path, fault: Fault) -> Result<String> {
 
 /// Boots a pair, and adds the figures of one setup to its side.
 fn measure(
-    side: &mut Side,
-    pair: &dyn Pair,
+    side: &mut PairFigures,
+    pair: &dyn ComparedPair,
     setup: Setup,
-    plan: Comparison<'_>,
+    plan: ComparisonPlan<'_>,
     report: &mut impl FnMut(&str),
 ) {
     let lab = pair.lab();
     let name = side.name;
     let times = plan.times;
     report(&format!("{name}: boot"));
-    let _router = setup.router(lab);
+    let _router = setup.start_router(lab);
     let start = lab.mark();
     lab.power_on_all().expect("power");
-    answered_by(lab, |_| true);
+    wait_answer_from(lab, |_| true);
     let boot = millis(lab.now() - start.at);
-    pair.ready(start);
-    steady(lab);
+    pair.wait_ready(start);
+    wait_stable_owner(lab);
     let mut false_alarms = || {
         report(&format!("{name}: {} s on an idle host", plan.quiet.as_secs()));
-        let idle = watch(pair, plan.quiet);
+        let idle = count_false_alarms(pair, plan.quiet);
         report(&format!("{name}: {} s on a loaded host", plan.loaded.as_secs()));
-        Some([idle, under_load(1, || watch(pair, plan.loaded))])
+        Some([idle, under_load(1, || count_false_alarms(pair, plan.loaded))])
     };
     match setup {
         Setup::Plain => {
@@ -202,15 +210,19 @@ fn measure(
     let crowd = (plan.load > 0).then(|| Host::join(lab, "lan", "crowd", &["192.168.0.51/24"]));
     let _requests = crowd
         .as_ref()
-        .map(|host| Requests::start(host, (lab.boot().vips[0].addr, 80).into(), plan.load));
+        .map(|host| RequestLoad::start(host, (lab.boot().vips[0].addr, 80).into(), plan.load));
     for (at, row) in plan.chosen(setup).filter(|_| times > 0) {
         report(&format!("{name}: {}, a rehearsal", row.what));
         // The emulator translates code when it first runs, which takes longer than a takeover.
-        there_and_back(pair, row, Duration::ZERO);
+        take_over_and_back(pair, row, Duration::ZERO);
         let repetition = |n: usize| {
             report(&format!("{name}: {}, {} of {times}", row.what, n + 1));
-            // An outage depends on the age of the last heartbeat. Chance would spread few badly.
-            there_and_back(pair, row, setup.beat().mul_f64((n as f64 + 0.5) / times as f64))
+            // An outage depends on the age of the last heartbeat. A few random ages are uneven.
+            take_over_and_back(
+                pair,
+                row,
+                setup.heartbeat_interval().mul_f64((n as f64 + 0.5) / times as f64),
+            )
         };
         side.takeovers[at] = (0..times).map(repetition).collect();
     }
@@ -218,43 +230,50 @@ fn measure(
 
 /// Measures one takeover, and brings the VIP back. So the same node takes over every time, and it
 /// never has the VIP still bound from a planned move.
-fn there_and_back(pair: &dyn Pair, row: &Row, age: Duration) -> Takeover {
-    let takeover = one(pair, row.fault, age, row.setup.beat());
-    one(pair, Fault::ServerKilled, Duration::ZERO, row.setup.beat());
+fn take_over_and_back(pair: &dyn ComparedPair, row: &Row, age: Duration) -> TakeoverFigures {
+    let takeover = measure_takeover(pair, row.fault, age, row.setup.heartbeat_interval());
+    measure_takeover(pair, Fault::ServerKilled, Duration::ZERO, row.setup.heartbeat_interval());
     takeover
 }
 
 /// Causes one fault when the active node's heartbeat has this age, measures the takeover, and
 /// repairs the node.
-fn one(pair: &dyn Pair, fault: Fault, age: Duration, beat: Duration) -> Takeover {
+fn measure_takeover(
+    pair: &dyn ComparedPair,
+    fault: Fault,
+    age: Duration,
+    beat: Duration,
+) -> TakeoverFigures {
     let lab = pair.lab();
-    let active = answered_by(lab, |_| true);
+    let active = wait_answer_from(lab, |_| true);
     let cable = format!("lan-{active}");
-    await_age(lab, &active, &cable, age, beat);
+    await_heartbeat_age(lab, &active, &cable, age, beat);
     let mut before = lab.mark();
     match fault {
         Fault::PowerLoss => lab.power_off(&active).expect("power"),
         Fault::LanCut => lab.cut(&cable).expect("a cable"),
-        Fault::ServerKilled | Fault::PlannedMove => before = pair.break_inside(fault, &active),
+        Fault::ServerKilled | Fault::PlannedMove => {
+            before = pair.cause_internal_fault(fault, &active);
+        }
     }
-    let taker = answered_by(lab, |node| node != active);
+    let taker = wait_answer_from(lab, |node| node != active);
     // From the last answer before the fault on.
-    let outage = lab.client().longest_gap(before.at - ASKS);
+    let outage = lab.client().longest_gap(before.at - REQUEST_INTERVAL);
     // Log lines come late, and so does the end of a request that gets no answer.
-    steady(lab);
-    let takeover = Takeover::read(lab, before, &taker, outage);
+    wait_stable_owner(lab);
+    let takeover = TakeoverFigures::read(lab, before, &taker, outage);
     match fault {
         Fault::PowerLoss => lab.power_on(&active).expect("power"),
         Fault::LanCut => lab.heal(&cable).expect("a cable"),
         Fault::ServerKilled | Fault::PlannedMove => {}
     }
     pair.repair(&active, fault, before);
-    steady(lab);
+    wait_stable_owner(lab);
     takeover
 }
 
 /// Returns when the last heartbeat of a node has this age. Both pairs send theirs to a group.
-fn await_age(lab: &Lab, node: &str, cable: &str, age: Duration, interval: Duration) {
+fn await_heartbeat_age(lab: &Lab, node: &str, cable: &str, age: Duration, interval: Duration) {
     let is_heartbeat = |frame: &[u8]| {
         let to_group = frame[0] & 1 == 1;
         to_group && matches!(EtherType::of(frame), Some(EtherType::KODO | EtherType::IPV4))
@@ -272,16 +291,16 @@ fn await_age(lab: &Lab, node: &str, cable: &str, age: Duration, interval: Durati
     std::thread::sleep(due.saturating_sub(lab.now()));
 }
 
-/// Waits for a page from a node that `is_it` accepts.
-fn answered_by(lab: &Lab, is_it: impl Fn(&str) -> bool) -> String {
-    let answering = |lab: &Lab| lab.client().answering().filter(|node| is_it(node));
+/// Waits for a page from a node that `is_wanted` accepts.
+fn wait_answer_from(lab: &Lab, is_wanted: impl Fn(&str) -> bool) -> String {
+    let answering = |lab: &Lab| lab.client().answering().filter(|node| is_wanted(node));
     let node = lab.wait_for("a page through the VIP", SOON, answering);
     node.unwrap_or_else(|error| panic!("{error}")).to_string()
 }
 
 /// Waits until the VIP has had the same owner for a while from now on. keepalived sometimes moves
 /// it when a cable is put back, and a node is busy after its repair.
-fn steady(lab: &Lab) {
+fn wait_stable_owner(lab: &Lab) {
     let begun = lab.now();
     let settled = |lab: &Lab| {
         let tenures = lab.wire().tenures(lab.boot().vips[0].addr);
@@ -294,7 +313,7 @@ fn steady(lab: &Lab) {
 
 /// The false alarms in a time without faults: the changes of the VIP's owner, or the alarms in the
 /// logs if those are more.
-fn watch(pair: &dyn Pair, quiet: Duration) -> usize {
+fn count_false_alarms(pair: &dyn ComparedPair, quiet: Duration) -> usize {
     let lab = pair.lab();
     let from = pair.lab().mark();
     let over = |lab: &Lab| (lab.now() >= from.at + quiet).then_some(());

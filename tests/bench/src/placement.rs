@@ -8,22 +8,22 @@ use std::fmt;
 use std::time::Instant;
 
 use kodo_engine::config::{Affinity, Colocation, Group, ranked};
-use kodo_engine::placement::{Nodes, Placed, Scene, State, Step, place};
+use kodo_engine::placement::{Nodes, Placed, PlacementInput, State, Step, place};
 use kodo_engine::types::{GroupId, NodeId, NodeSet};
-use kodo_sys::counting::Counting;
+use kodo_sys::counting::CountingAllocator;
 use serde::Serialize;
 
 use crate::Report;
 
 #[global_allocator]
-static ALLOCATOR: Counting = Counting::new();
+static ALLOCATOR: CountingAllocator = CountingAllocator::new();
 
 const NODES: usize = 32;
 const GROUPS: usize = 64;
 
 /// The figures of one scene.
 #[derive(Clone, Debug, Serialize)]
-struct Line {
+struct SceneFigures {
     scene: &'static str,
     /// Median time of one placement, in microseconds.
     micros: f64,
@@ -41,11 +41,11 @@ struct Line {
 struct PlacementReport {
     /// Placements of each scene.
     times: usize,
-    lines: Vec<Line>,
+    lines: Vec<SceneFigures>,
 }
 
 /// The data that a scene borrows.
-struct World {
+struct SceneData {
     groups: Vec<Group>,
     pairs: Vec<Colocation>,
     capacity: Vec<u16>,
@@ -53,9 +53,9 @@ struct World {
     states: Vec<State>,
 }
 
-impl World {
+impl SceneData {
     /// Each node runs two groups and has a capacity of four. All nodes may run each group.
-    fn quiet() -> World {
+    fn healthy() -> SceneData {
         let all = NodeSet::first(NODES);
         let home = |group: usize| NodeId::from_index(group % NODES);
         let group = |n: usize| {
@@ -72,7 +72,7 @@ impl World {
             planned: NodeSet::only(home(n)),
             ..State::default()
         };
-        World {
+        SceneData {
             groups: (0..GROUPS).map(group).collect(),
             pairs: Vec::new(),
             capacity: vec![4; NODES],
@@ -81,7 +81,8 @@ impl World {
         }
     }
 
-    fn dead(mut self, nodes: usize) -> World {
+    /// Removes so many nodes from the members.
+    fn with_dead_nodes(mut self, nodes: usize) -> SceneData {
         for node in 0..nodes {
             self.members = self.members.without(NodeId::from_index(node));
         }
@@ -89,13 +90,13 @@ impl World {
     }
 
     /// Limits the capacity of each node to its present load plus `room`.
-    fn spare(mut self, room: u16) -> World {
+    fn with_free_capacity(mut self, room: u16) -> SceneData {
         self.capacity = vec![2 + room; NODES];
         self
     }
 
     /// Gives the groups weights from 1 to 4.
-    fn uneven(mut self) -> World {
+    fn with_uneven_weights(mut self) -> SceneData {
         for (n, group) in self.groups.iter_mut().enumerate() {
             group.weight = 1 + u16::try_from(n * 7 % 4).unwrap_or(0);
         }
@@ -103,7 +104,7 @@ impl World {
     }
 
     /// No node runs a group yet.
-    fn cold(mut self) -> World {
+    fn with_cold_start(mut self) -> SceneData {
         for state in &mut self.states {
             *state = State { known: state.known, first: true, ..State::default() };
         }
@@ -112,7 +113,7 @@ impl World {
 
     /// Adds colocation rules between groups: mandatory, forbidden, preferred and avoided ones in
     /// turn.
-    fn company(mut self) -> World {
+    fn with_colocations(mut self) -> SceneData {
         let id = |n: usize| GroupId(u8::try_from(n % GROUPS).unwrap_or(0));
         for n in 0..GROUPS {
             for step in [1, 5, 11] {
@@ -129,8 +130,8 @@ impl World {
         self
     }
 
-    fn scene(&self) -> Scene<'_> {
-        Scene {
+    fn scene(&self) -> PlacementInput<'_> {
+        PlacementInput {
             groups: &self.groups,
             colocations: &self.pairs,
             capacity: &self.capacity,
@@ -144,11 +145,11 @@ impl World {
         }
     }
 
-    fn measure(&self, name: &'static str, times: usize) -> Line {
+    fn measure(&self, name: &'static str, times: usize) -> SceneFigures {
         let scene = self.scene();
-        let before = Counting::allocations();
+        let before = CountingAllocator::allocations();
         let placed = place(&scene);
-        let allocations = Counting::allocations() - before;
+        let allocations = CountingAllocator::allocations() - before;
         let mut micros: Vec<f64> = (0..times)
             .map(|_| {
                 let start = Instant::now();
@@ -158,7 +159,7 @@ impl World {
             .collect();
         micros.sort_unstable_by(f64::total_cmp);
         let count = |which: fn(&Placed) -> bool| placed.iter().filter(|one| which(one)).count();
-        Line {
+        SceneFigures {
             scene: name,
             micros: micros[times / 2],
             most: micros[times * 9 / 10],
@@ -172,24 +173,37 @@ impl World {
 /// Runs the bench. `report` gets each step.
 pub fn run(times: usize, mut report: impl FnMut(&str)) -> impl Report {
     let times = times.max(1);
-    let quiet = World::quiet;
+    let healthy = SceneData::healthy;
     let scenes = [
-        ("quiet", quiet()),
-        ("cold start", quiet().cold()),
-        ("one node dead", quiet().dead(1)),
-        ("half of the nodes dead, room for all", quiet().dead(16)),
-        ("three quarters dead, half has no room", quiet().dead(24)),
-        ("one dead, no room anywhere", quiet().spare(0).dead(1)),
-        ("eight dead, uneven, little room", quiet().uneven().spare(4).dead(8)),
-        ("cold start, uneven, little room", quiet().uneven().spare(2).cold()),
-        ("192 colocations, quiet", quiet().company()),
-        ("192 colocations, cold start", quiet().company().cold()),
-        ("192 colocations, eight dead", quiet().company().dead(8)),
-        ("192 colocations, cold, uneven, little room", quiet().company().uneven().spare(2).cold()),
+        ("quiet", healthy()),
+        ("cold start", healthy().with_cold_start()),
+        ("one node dead", healthy().with_dead_nodes(1)),
+        ("half of the nodes dead, room for all", healthy().with_dead_nodes(16)),
+        ("three quarters dead, half has no room", healthy().with_dead_nodes(24)),
+        ("one dead, no room anywhere", healthy().with_free_capacity(0).with_dead_nodes(1)),
+        (
+            "eight dead, uneven, little room",
+            healthy().with_uneven_weights().with_free_capacity(4).with_dead_nodes(8),
+        ),
+        (
+            "cold start, uneven, little room",
+            healthy().with_uneven_weights().with_free_capacity(2).with_cold_start(),
+        ),
+        ("192 colocations, quiet", healthy().with_colocations()),
+        ("192 colocations, cold start", healthy().with_colocations().with_cold_start()),
+        ("192 colocations, eight dead", healthy().with_colocations().with_dead_nodes(8)),
+        (
+            "192 colocations, cold, uneven, little room",
+            healthy()
+                .with_colocations()
+                .with_uneven_weights()
+                .with_free_capacity(2)
+                .with_cold_start(),
+        ),
     ];
-    let lines = scenes.iter().map(|(name, world)| {
+    let lines = scenes.iter().map(|(name, data)| {
         report(name);
-        world.measure(name, times)
+        data.measure(name, times)
     });
     PlacementReport { times, lines: lines.collect() }
 }

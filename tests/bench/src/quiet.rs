@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use kodo_qemu::{Event, Level, Mark, Options};
-use kodo_tests_lab::{PAIR, Story, Variant};
+use kodo_tests_lab::{FileEdits, PAIR, Scenario};
 use serde::Serialize;
 
 use crate::Report;
@@ -15,12 +15,12 @@ use crate::peers::NO_SERIAL;
 const SOON: Duration = Duration::from_secs(120);
 const MEMORY_MB: u32 = 128;
 /// The client only shows which node serves.
-const ASKS: Duration = Duration::from_millis(500);
+const REQUEST_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval at which the logs are read.
-const LOOK: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The name of each profile, and its settings in the cluster file.
-const PROFILES: &[(&str, Variant)] = &[
+const PROFILES: &[(&str, FileEdits)] = &[
     (
         "prompt-halved",
         &[
@@ -38,7 +38,7 @@ const LAB: &str = "profile = \"lab\"";
 
 /// The extent of the measurement.
 #[derive(Clone, Copy, Debug)]
-pub struct Watch<'a> {
+pub struct WatchPlan<'a> {
     /// The fastest profile to try.
     pub from: &'a str,
     /// Pairs side by side.
@@ -49,7 +49,7 @@ pub struct Watch<'a> {
     pub loads: &'a [usize],
 }
 
-impl Watch<'_> {
+impl WatchPlan<'_> {
     /// The names of the profiles, the fastest first.
     pub fn profiles() -> impl Iterator<Item = &'static str> {
         PROFILES.iter().map(|(name, _)| *name)
@@ -58,7 +58,7 @@ impl Watch<'_> {
 
 /// One profile during one watch.
 #[derive(Debug, Serialize)]
-struct Line {
+struct WatchResult {
     profile: &'static str,
     /// Processors of the host that the bench kept busy.
     load: usize,
@@ -69,27 +69,27 @@ struct Line {
 #[derive(Debug, Serialize)]
 struct QuietReport {
     minutes: u64,
-    lines: Vec<Line>,
+    lines: Vec<WatchResult>,
 }
 
 /// Tries one profile after the other, until one raises no alarm in any watch.
-pub fn run(plan: Watch<'_>, mut report: impl FnMut(&str)) -> impl Report {
-    let Watch { from, pairs, minutes, loads } = plan;
+pub fn run(plan: WatchPlan<'_>, mut report: impl FnMut(&str)) -> impl Report {
+    let WatchPlan { from, pairs, minutes, loads } = plan;
     let mut lines = Vec::new();
     for &(profile, words) in PROFILES.iter().skip_while(|(name, _)| *name != from) {
         report(&format!("{profile}: boot"));
-        let stories: Vec<Story> = (0..pairs.max(1)).map(|_| boot(words)).collect();
+        let scenarios: Vec<Scenario> = (0..pairs.max(1)).map(|_| boot(words)).collect();
         let quiet = loads.iter().all(|&load| {
             report(&format!("{profile}: {minutes} min beside {load} busy processor(s)"));
-            let alarm = under_load(load, || watch(&stories, 60 * minutes));
+            let alarm = under_load(load, || wait_for_alarm(&scenarios, 60 * minutes));
             if let Some((seconds, text)) = &alarm {
                 report(&format!("{profile}, after {seconds} s: {text}"));
             }
             let quiet = alarm.is_none();
-            lines.push(Line { profile, load, alarm });
+            lines.push(WatchResult { profile, load, alarm });
             quiet
         });
-        stories.into_iter().for_each(Story::measured);
+        scenarios.into_iter().for_each(Scenario::end_unchecked);
         if quiet {
             break;
         }
@@ -98,12 +98,15 @@ pub fn run(plan: Watch<'_>, mut report: impl FnMut(&str)) -> impl Report {
 }
 
 /// Waits for the first alarm of any pair, for so many seconds at most.
-fn watch(stories: &[Story], seconds: u64) -> Option<(u64, String)> {
-    let marks: Vec<Mark> = stories.iter().map(Story::now).collect();
+fn wait_for_alarm(scenarios: &[Scenario], seconds: u64) -> Option<(u64, String)> {
+    let marks: Vec<Mark> = scenarios.iter().map(Scenario::now).collect();
     let start = Instant::now();
     while start.elapsed().as_secs() < seconds {
-        stories[0].watch(LOOK);
-        let first = stories.iter().zip(&marks).find_map(|(story, since)| alarm(story, *since));
+        scenarios[0].run_for(POLL_INTERVAL);
+        let first = scenarios
+            .iter()
+            .zip(&marks)
+            .find_map(|(scenario, since)| first_alarm(scenario, *since));
         if let Some(text) = first {
             return Some((start.elapsed().as_secs(), text));
         }
@@ -111,30 +114,30 @@ fn watch(stories: &[Story], seconds: u64) -> Option<(u64, String)> {
     None
 }
 
-fn boot(words: Variant) -> Story {
-    let story = Story::dark_on(PAIR.with(words), |own: &mut Options| {
+fn boot(edits: FileEdits) -> Scenario {
+    let scenario = Scenario::powered_off(PAIR.with(edits), |own: &mut Options| {
         own.memory_mb = MEMORY_MB;
-        own.probe.every = ASKS;
+        own.probe.every = REQUEST_INTERVAL;
     });
-    story.lab.power_on_all().expect("power");
-    story.serving(SOON);
-    story.settled();
-    story
+    scenario.lab.power_on_all().expect("power");
+    scenario.wait_active(SOON);
+    scenario.wait_settled();
+    scenario
 }
 
 /// The first alert since a mark: a node that was declared dead, or a lease that ended. Else a move.
-fn alarm(story: &Story, since: Mark) -> Option<String> {
-    let entries = story.lab.journal().from(since.events);
+fn first_alarm(scenario: &Scenario, since: Mark) -> Option<String> {
+    let entries = scenario.lab.journal().from(since.events);
     let mut events = entries.iter().map(|entry| &entry.event);
     let alert = events.find(|event| matches!(event, Event::Log { level: Level::Alert, .. }));
-    let moved = || story.takeovers(since).first().map(|_| "the VIP moved".to_owned());
+    let moved = || scenario.takeovers(since).first().map(|_| "the VIP moved".to_owned());
     alert.map(Event::to_string).or_else(moved)
 }
 
 impl fmt::Display for QuietReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{:<16}{:<18}first false alarm", "profile", "busy processors")?;
-        for Line { profile, load, alarm } in &self.lines {
+        for WatchResult { profile, load, alarm } in &self.lines {
             write!(f, "{profile:<16}{load:<18}")?;
             match alarm {
                 Some((seconds, text)) => writeln!(f, "after {seconds} s: {text}")?,

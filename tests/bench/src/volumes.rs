@@ -4,9 +4,9 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use kodo_tests_lab::records::{MEMORY_MB, SOON, VOLUME, ask, cluster};
-use kodo_tests_lab::scripted::Scripted;
-use kodo_tests_lab::{Story, Variant};
+use kodo_tests_lab::records::{MEMORY_MB, SOON, VOLUME, cluster, get_body};
+use kodo_tests_lab::scripted::ScriptedMachines;
+use kodo_tests_lab::{FileEdits, Scenario};
 use serde::Serialize;
 
 use crate::Report;
@@ -14,7 +14,7 @@ use crate::figures::{Outages, share};
 
 /// The timing of real machines.
 const TIMING: (&str, &str) = ("profile = \"lab\"", "profile = \"default\"");
-const IN_MEMORY: Variant = &[
+const IN_MEMORY: FileEdits = &[
     TIMING,
     (VOLUME, ""),
     ("mount = \"/data\"", ""),
@@ -55,18 +55,19 @@ pub fn run(times: usize, mut progress: impl FnMut(&str)) -> impl Report {
     };
     progress("the bare disk");
     let modules = "virtio_pci virtio_blk crc32c_generic ext4";
-    let bare = Scripted::start(cluster(&[]), modules, BARE, Vec::new());
+    let bare = ScriptedMachines::start(cluster(&[]), modules, BARE, Vec::new());
     report.bare = (0..times * RATES).map(|_| rate(bare.run(RATE))).collect();
     drop(bare);
 
     progress("without a volume");
-    let story = Story::sized(cluster(IN_MEMORY), MEMORY_MB).up();
-    (0..times).for_each(|_| report.takeover_without.push(takeover(&story)));
-    story.measured();
+    let scenario =
+        Scenario::powered_off_with_memory(cluster(IN_MEMORY), MEMORY_MB).boot_and_settle();
+    (0..times).for_each(|_| report.takeover_without.push(time_takeover(&scenario)));
+    scenario.end_unchecked();
 
     progress("plain DRBD");
     let modules = format!("{modules} virtio_net drbd");
-    let plain = Scripted::all(cluster(&[]), &modules, include_str!("../peer/drbd"));
+    let plain = ScriptedMachines::start_all(cluster(&[]), &modules, include_str!("../peer/drbd"));
     report.plain = (0..times * RATES).map(|_| rate(plain.run(RATE))).collect();
     for _ in 0..times {
         plain.run("diverge");
@@ -77,42 +78,46 @@ pub fn run(times: usize, mut progress: impl FnMut(&str)) -> impl Report {
     }
     drop(plain);
 
-    let story = Story::sized(cluster(&[TIMING]), MEMORY_MB).up();
+    let scenario =
+        Scenario::powered_off_with_memory(cluster(&[TIMING]), MEMORY_MB).boot_and_settle();
     for n in 1..=times {
         progress(&format!("with a volume: takeover, {n} of {times}"));
-        report.takeover_with.push(takeover(&story));
+        report.takeover_with.push(time_takeover(&scenario));
     }
-    let (active, other) = story.roles(SOON);
-    let asks = |path| ask(story.port(&active), path, SOON).expect("an answer");
-    story.lab.hold_questions(true);
-    report.mirrored = (0..times * RATES).map(|_| rate(asks("/rate"))).collect();
+    let (active, other) = scenario.wait_roles(SOON);
+    let request = |path| get_body(scenario.service_port(&active), path, SOON).expect("an answer");
+    scenario.lab.pause_probes(true);
+    report.mirrored = (0..times * RATES).map(|_| rate(request("/rate"))).collect();
     for n in 1..=times {
         progress(&format!("with a volume: stall and resync, {n} of {times}"));
-        story.lab.power_off(&other).expect("power");
+        scenario.lab.power_off(&other).expect("power");
         let start = Instant::now();
-        let before = story.now();
-        asks("/add/0");
+        let before = scenario.now();
+        request("/add/0");
         report.stall.push(start.elapsed());
-        asks("/fill");
-        story.lab.power_on(&other).expect("power");
-        let [began, ended] = ["resync to the other node", "both replicas are in sync"]
-            .map(|text| story.lab.wait_line(&active, text, before, 2 * SOON).expect("a resync").0);
+        request("/fill");
+        scenario.lab.power_on(&other).expect("power");
+        let [began, ended] =
+            ["resync to the other node", "both replicas are in sync"].map(|text| {
+                scenario.lab.wait_line(&active, text, before, 2 * SOON).expect("a resync").0
+            });
         report.resync_per_gib.push((ended - began) * PARTS);
-        story.status(&other, "healthy", SOON, |status| {
+        scenario.wait_status(&other, "healthy", SOON, |status| {
             (status["health"] == "healthy").then_some(())
         });
     }
-    story.measured();
+    scenario.end_unchecked();
     for rates in [&mut report.bare, &mut report.plain, &mut report.mirrored] {
         rates.sort_unstable();
     }
     report
 }
 
-fn takeover(story: &Story) -> Duration {
-    let (active, other) = story.roles(SOON);
-    let outage = story.power_loss(&active, &other, SOON);
-    story.power_back(&active);
+/// Cuts and restores the power of the active node. Returns the outage.
+fn time_takeover(scenario: &Scenario) -> Duration {
+    let (active, other) = scenario.wait_roles(SOON);
+    let outage = scenario.cut_power(&active, &other, SOON);
+    scenario.restore_power(&active);
     outage
 }
 

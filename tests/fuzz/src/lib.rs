@@ -15,5 +15,5 @@ pub mod rng;
 pub mod runner;
 pub mod targets;
 
-pub use runner::{Budget, Crash, Done, run};
+pub use runner::{Budget, Crash, RunSummary, run};
 pub use targets::{TARGETS, Target};

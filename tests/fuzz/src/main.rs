@@ -30,7 +30,7 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let wanted =
         |target: &&Target| arguments.target.as_ref().is_none_or(|name| name == target.name);
-    let seed = arguments.seed.unwrap_or_else(clock);
+    let seed = arguments.seed.unwrap_or_else(seed_from_clock);
     for target in TARGETS.iter().filter(wanted) {
         if let Some(file) = &arguments.input {
             match std::fs::read(file) {
@@ -61,7 +61,7 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn clock() -> u64 {
+fn seed_from_clock() -> u64 {
     let time = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     time.map_or(0, |time| u64::from(time.subsec_nanos()) ^ time.as_secs() << 30)
 }

@@ -18,13 +18,14 @@ pub fn input(corpus: &[Vec<u8>], words: &[&[u8]], longest: usize, rng: &mut Rng)
         _ => (0..rng.below(longest.min(256) + 1)).map(|_| rng.byte()).collect(),
     };
     for _ in 0..=rng.below(CHANGES) {
-        change(&mut bytes, corpus, words, rng);
+        mutate_once(&mut bytes, corpus, words, rng);
     }
     bytes.truncate(longest);
     bytes
 }
 
-fn change(bytes: &mut Vec<u8>, corpus: &[Vec<u8>], words: &[&[u8]], rng: &mut Rng) {
+/// Applies one random mutation.
+fn mutate_once(bytes: &mut Vec<u8>, corpus: &[Vec<u8>], words: &[&[u8]], rng: &mut Rng) {
     let at = rng.below(bytes.len());
     match rng.below(10) {
         0 if !bytes.is_empty() => bytes[at] ^= 1 << rng.below(8),
@@ -34,11 +35,11 @@ fn change(bytes: &mut Vec<u8>, corpus: &[Vec<u8>], words: &[&[u8]], rng: &mut Rn
             insert(bytes, rng, &new);
         }
         3 => {
-            let part = range(bytes, rng);
+            let part = random_range(bytes, rng);
             bytes.drain(part);
         }
         4 => {
-            let part = bytes[range(bytes, rng)].to_vec();
+            let part = bytes[random_range(bytes, rng)].to_vec();
             insert(bytes, rng, &part);
         }
         5 => bytes.truncate(at),
@@ -55,30 +56,30 @@ fn change(bytes: &mut Vec<u8>, corpus: &[Vec<u8>], words: &[&[u8]], rng: &mut Rn
         }
         7 => {
             if let Some(word) = rng.pick(words) {
-                place(bytes, at, word, rng);
+                overwrite_or_insert(bytes, at, word, rng);
             }
         }
         8 => {
             if let Some(other) = rng.pick(corpus) {
-                let part = &other[range(other, rng)];
-                place(bytes, at, part, rng);
+                let part = &other[random_range(other, rng)];
+                overwrite_or_insert(bytes, at, part, rng);
             }
         }
         _ => {
-            let part = range(bytes, rng);
+            let part = random_range(bytes, rng);
             let with = rng.byte();
             bytes[part].fill(with);
         }
     }
 }
 
-fn range(bytes: &[u8], rng: &mut Rng) -> core::ops::Range<usize> {
+fn random_range(bytes: &[u8], rng: &mut Rng) -> core::ops::Range<usize> {
     let from = rng.below(bytes.len());
     let len = rng.below(bytes.len() - from + 1);
     from..from + len
 }
 
-fn place(bytes: &mut Vec<u8>, at: usize, new: &[u8], rng: &mut Rng) {
+fn overwrite_or_insert(bytes: &mut Vec<u8>, at: usize, new: &[u8], rng: &mut Rng) {
     if rng.once_in(2) {
         overwrite(bytes, at, new);
     } else {
@@ -131,14 +132,14 @@ mod tests {
     }
 
     #[test]
-    fn no_corpus_and_no_words_are_no_obstacle() {
+    fn input_works_without_corpus_and_words() {
         for n in 0..1000 {
             let _ = input(&[], &[], 0, &mut Rng::new(7, n));
         }
     }
 
     #[test]
-    fn shrinking_keeps_what_matters() {
+    fn shrinking_keeps_the_bytes_that_cause_the_failure() {
         let bytes: Vec<u8> = (0..=255).collect();
         let small = shrink(bytes, |bytes| bytes.contains(&3) && bytes.contains(&200));
         assert_eq!(small, [3, 200]);

@@ -11,7 +11,7 @@ use crate::rng::Rng;
 use crate::targets::Target;
 
 /// An input that takes longer counts as a hang, even with a slow build on a busy host.
-const PATIENCE: Duration = Duration::from_secs(20);
+const HANG_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The extent of a run.
 #[derive(Clone, Copy, Debug)]
@@ -24,7 +24,7 @@ pub enum Budget {
 
 /// A run without a crash.
 #[derive(Clone, Copy, Debug)]
-pub struct Done {
+pub struct RunSummary {
     /// Number of inputs, including the corpus.
     pub inputs: u64,
     /// Duration of the run.
@@ -90,10 +90,10 @@ impl std::error::Error for Crash {}
 ///
 /// # Errors
 /// Returns the first crash, with its input shrunk and saved.
-pub fn run(target: &Target, seed: u64, budget: Budget) -> Result<Done, Box<Crash>> {
+pub fn run(target: &Target, seed: u64, budget: Budget) -> Result<RunSummary, Box<Crash>> {
     let corpus = corpus(target);
     let start = Instant::now();
-    let guard = Guard::new(target);
+    let guard = HangGuard::new(target);
     for (path, bytes) in &corpus {
         guard.attempt(target, || Origin::Corpus(path.clone()), bytes)?;
     }
@@ -109,7 +109,7 @@ pub fn run(target: &Target, seed: u64, budget: Budget) -> Result<Done, Box<Crash
         n += 1;
     }
     let inputs = n + u64::try_from(corpus.len()).unwrap_or(u64::MAX);
-    Ok(Done { inputs, time: start.elapsed() })
+    Ok(RunSummary { inputs, time: start.elapsed() })
 }
 
 /// Runs a target with one input.
@@ -118,15 +118,15 @@ pub fn run(target: &Target, seed: u64, budget: Budget) -> Result<Done, Box<Crash
 /// Returns the panic's message and place.
 pub fn attempt(target: &Target, bytes: &[u8]) -> Result<(), String> {
     // The panic hook is global, so there is only one attempt at a time.
-    static ONE: Mutex<()> = Mutex::new(());
-    let one = lock(&ONE);
+    static ATTEMPT_LOCK: Mutex<()> = Mutex::new(());
+    let only_attempt = lock(&ATTEMPT_LOCK);
     let message = Arc::new(Mutex::new(String::new()));
     let kept = Arc::clone(&message);
     let before = panic::take_hook();
     panic::set_hook(Box::new(move |info| *lock(&kept) = info.to_string()));
     let result = panic::catch_unwind(AssertUnwindSafe(|| (target.run)(bytes)));
     panic::set_hook(before);
-    drop(one);
+    drop(only_attempt);
     result.map_err(|_| lock(&message).clone())
 }
 
@@ -150,6 +150,7 @@ pub fn corpus(target: &Target) -> Vec<(PathBuf, Vec<u8>)> {
 
 /// Saves an input to the host's directory for temporary files.
 fn save(target: &str, input: &[u8]) -> PathBuf {
+    // FNV-1a, so that each input has its own file.
     let name = input.iter().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
     });
@@ -163,7 +164,7 @@ fn save(target: &str, input: &[u8]) -> PathBuf {
 }
 
 /// Runs attempts. If one hangs, it reports the input and aborts the process.
-struct Guard(Arc<Mutex<Option<Attempt>>>);
+struct HangGuard(Arc<Mutex<Option<Attempt>>>);
 
 struct Attempt {
     origin: Origin,
@@ -171,15 +172,15 @@ struct Attempt {
     input: Vec<u8>,
 }
 
-impl Guard {
-    fn new(target: &Target) -> Guard {
-        let guard = Guard(Arc::default());
+impl HangGuard {
+    fn new(target: &Target) -> HangGuard {
+        let guard = HangGuard(Arc::default());
         let shared = Arc::downgrade(&guard.0);
         let name = target.name;
         std::thread::spawn(move || {
             while let Some(shared) = shared.upgrade() {
                 if let Some(Attempt { origin, since, input }) = &*lock(&shared)
-                    && since.elapsed() > PATIENCE
+                    && since.elapsed() > HANG_TIMEOUT
                 {
                     let file = save(name, input);
                     eprintln!("{name} hangs with {origin}: {}", file.display());
@@ -249,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quiet_target_uses_its_budget() {
+    fn target_without_a_crash_uses_its_whole_budget() {
         let quiet = Target { run: |_| (), ..PLANTED };
         assert_eq!(run(&quiet, 1, Budget::Inputs(50)).unwrap().inputs, 51);
         let time = Duration::from_millis(30);

@@ -9,7 +9,7 @@ use std::sync::mpsc::{self, Sender};
 use std::time::Duration;
 
 use kodo_qemu::{Boot, EtherType};
-use kodo_tests_lab::{Cluster, Desk, Story, TOKEN, send};
+use kodo_tests_lab::{Cluster, OperatorDir, Scenario, TOKEN, send};
 use kodo_tests_released::{self as released, Area, Bytes, CHANGE, CLUSTER, Exchange, Release};
 use kodo_tests_support::mock::Response;
 
@@ -34,49 +34,54 @@ fn main() {
     };
     let cluster = Cluster::from_text(CLUSTER.to_owned());
     let image = Path::new(boot).with_file_name("kodo.img");
-    let story = Story::dark_from(cluster, Boot::read(Path::new(boot)).expect(boot), |options| {
-        options.memory_mb = 256;
-        options.disk_image = Some(image).filter(|image| image.exists());
-    });
-    let story = story.up();
+    let scenario =
+        Scenario::powered_off_from(cluster, Boot::read(Path::new(boot)).expect(boot), |options| {
+            options.memory_mb = 256;
+            options.disk_image = Some(image).filter(|image| image.exists());
+        });
+    let scenario = scenario.boot_and_settle();
     let mut release = Release { commit: commit.clone(), ..Release::default() };
 
-    let file = Desk::new("record", cluster).file(&[CHANGE], "");
+    let file = OperatorDir::new("record", cluster).write_cluster_file(&[CHANGE], "");
     let home = file.parent().expect("a directory");
     std::fs::rename(&file, home.join("cluster.toml")).expect("a new name");
     let (recorded, exchanges) = mpsc::channel();
-    let nodes = story.nodes().into_iter().map(|node| proxy(&story, node, recorded.clone()));
+    let nodes = scenario
+        .nodes()
+        .into_iter()
+        .map(|node| start_recording_proxy(&scenario, node, recorded.clone()));
     let nodes = nodes.collect::<Vec<_>>().join(",");
     for words in COMMANDS {
         let mut kodo = Command::new(kodo);
         kodo.args(words.split(' ')).env("KODO_NODE", &nodes).env("KODO_TOKEN", TOKEN);
-        assert_eq!(story.run_kodo(kodo.current_dir(home)).code, 0);
+        assert_eq!(scenario.run_kodo(kodo.current_dir(home)).code, 0);
         let mut exchanges: Vec<Exchange> = exchanges.try_iter().collect();
+        // Of equal requests in a row, keeps the last.
         exchanges.reverse();
         exchanges.dedup_by(|one, other| (&one.node, &one.head) == (&other.node, &other.head));
         exchanges.reverse();
         release.commands.push(released::Command { words: words.to_owned(), exchanges });
         if !words.starts_with("standby") {
-            story.settled();
+            scenario.wait_settled();
         }
     }
     // Nodes store their events a while after the last one.
-    story.watch(Duration::from_secs(70));
+    scenario.run_for(Duration::from_secs(70));
 
-    let frames = story.lab.wire().frames("crossover", story.began().at).into_iter();
+    let frames = scenario.lab.wire().frames("crossover", scenario.start_mark().at).into_iter();
     let frames: Vec<_> =
-        frames.filter(|it| EtherType::of(&it.data) == Some(EtherType::KODO)).collect();
+        frames.filter(|frame| EtherType::of(&frame.data) == Some(EtherType::KODO)).collect();
     let some = frames.iter().step_by(frames.len() / 30);
     release.heartbeats = some.map(|frame| Bytes::new(&frame.data)).collect();
-    story.lab.power_off("node1").expect("power");
-    release.disk = areas(story.lab.disk("node1").expect("a disk"));
+    scenario.lab.power_off("node1").expect("power");
+    release.disk = read_disk_areas(scenario.lab.disk("node1").expect("a disk"));
     release.save().expect("a file");
-    story.measured();
+    scenario.end_unchecked();
 }
 
 /// Passes requests on to a node, and records them. Returns its address.
-fn proxy(story: &Story, node: String, recorded: Sender<Exchange>) -> String {
-    let port = story.admin(&node).address().port();
+fn start_recording_proxy(scenario: &Scenario, node: String, recorded: Sender<Exchange>) -> String {
+    let port = scenario.admin(&node).address().port();
     let address = kodo_tests_support::mock::serve(move |request| {
         let (status, answer) = send(port, &request.head, &request.body)?;
         let response = Response::new(status, answer.clone());
@@ -89,12 +94,14 @@ fn proxy(story: &Story, node: String, recorded: Sender<Exchange>) -> String {
     address.to_string()
 }
 
-fn areas(disk: &Path) -> BTreeMap<String, Area> {
+/// Reads the parts of a disk that a recording keeps, by name.
+fn read_disk_areas(disk: &Path) -> BTreeMap<String, Area> {
     let mut disk = File::open(disk).expect("a disk");
     let table = gptman::GPT::read_from(&mut disk, SECTOR).expect("a partition table");
     let area = |start: u64, size: u64, kept: std::ops::Range<u64>| {
         let mut bytes = vec![0; usize::try_from(kept.end - kept.start).expect("a small part")];
         disk.read_exact_at(&mut bytes, start + kept.start).expect("its content");
+        // Keeps each page without its trailing zeros, and no page that has only zeros.
         let pages = bytes.chunks(4096).zip((kept.start..).step_by(4096));
         let data = pages.filter_map(|(page, offset)| {
             Some((offset, Bytes::new(&page[..=page.iter().rposition(|byte| *byte != 0)?])))

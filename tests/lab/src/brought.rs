@@ -13,13 +13,13 @@ use kodo_image::progress::Silent;
 use kodo_image::{plan, root};
 use rcgen::{CertificateParams, KeyPair};
 
-use crate::image::{Cluster, PAIR, text, workspace};
+use crate::image::{Cluster, PAIR, cluster_text, workspace};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Writes the example pair's cluster file with this service to a directory.
-pub fn pair_with(dir: &Path, service: &str) -> PathBuf {
-    let text = text(PAIR);
+pub fn write_pair_file(dir: &Path, service: &str) -> PathBuf {
+    let text = cluster_text(PAIR);
     let word = "kind = \"builtin\"                # the web server in the image\n";
     assert!(text.contains(word), "the example does not say `{word}`");
     let file = dir.join("cluster.toml");
@@ -32,14 +32,14 @@ pub fn pair_with(dir: &Path, service: &str) -> PathBuf {
 }
 
 /// Writes a cluster's file to a directory.
-pub fn file_of(dir: &Path, cluster: Cluster) -> PathBuf {
+pub fn write_cluster_file(dir: &Path, cluster: Cluster) -> PathBuf {
     let file = dir.join("cluster.toml");
-    std::fs::write(&file, text(cluster)).expect("a cluster file");
+    std::fs::write(&file, cluster_text(cluster)).expect("a cluster file");
     file
 }
 
 /// Builds the root of a cluster file's first service.
-pub fn build(file: &Path) -> (root::Wanted, root::Built) {
+pub fn build_root(file: &Path) -> (root::Wanted, root::Built) {
     let (plan, _) = plan::load(file).unwrap_or_else(|error| panic!("{error}"));
     let wanted = plan.roots.first().expect("a service with a root");
     let repository = Repository::new(&Cache::user().expect("a cache"), plan.image.suite, None);
@@ -49,7 +49,7 @@ pub fn build(file: &Path) -> (root::Wanted, root::Built) {
 }
 
 /// Writes a root to disk.
-pub fn lay_out(tree: &Tree, at: &Path) {
+pub fn write_root(tree: &Tree, at: &Path) {
     for (path, entry) in tree.entries() {
         let path = at.join(path);
         match &entry.node {
@@ -66,23 +66,23 @@ pub fn lay_out(tree: &Tree, at: &Path) {
 }
 
 /// Runs a tool of the host.
-fn tool(program: &str, arguments: &[&str]) {
+fn run_tool(program: &str, arguments: &[&str]) {
     let output = Command::new(program).args(arguments).output();
     let output = output.unwrap_or_else(|error| panic!("{program}: {error}"));
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{program} {arguments:?}: {said}");
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{program} {arguments:?}: {printed}");
 }
 
 /// Builds a container image with umoci, as `image.tar` in the directory. One layer contains nginx
 /// on port 80, the next ones a page and a whiteout. Like Docker's official image, it writes to
 /// `/dev/stdout` through its log files' names. It has two names, as `docker save` writes them, and
 /// a working directory that no layer contains.
-pub fn container(dir: &Path) {
-    let (_, nginx) = build(&pair_with(dir, "recipe = \"nginx\"\n"));
+pub fn build_container(dir: &Path) {
+    let (_, nginx) = build_root(&write_pair_file(dir, "recipe = \"nginx\"\n"));
     let root = dir.join("nginx");
     let page = dir.join("page");
     std::fs::create_dir(&root).expect("a directory");
-    lay_out(&nginx.tree, &root);
+    write_root(&nginx.tree, &root);
     std::fs::write(root.join("var/www/html/first.html"), "of the first layer").expect("a page");
     let settings = root.join("etc/nginx/nginx.conf");
     let text = std::fs::read_to_string(&settings).expect("the recipe's configuration");
@@ -97,11 +97,11 @@ pub fn container(dir: &Path) {
     let layout = dir.join("layout").display().to_string();
     let image = format!("{layout}:web");
     let page = page.display().to_string();
-    tool("umoci", &["init", "--layout", &layout]);
-    tool("umoci", &["new", "--image", &image]);
-    tool("umoci", &["insert", "--image", &image, &root.display().to_string(), "/"]);
-    tool("umoci", &["insert", "--image", &image, &page, "/var/www/html/index.html"]);
-    tool("umoci", &["insert", "--image", &image, "--whiteout", "/var/www/html/first.html"]);
+    run_tool("umoci", &["init", "--layout", &layout]);
+    run_tool("umoci", &["new", "--image", &image]);
+    run_tool("umoci", &["insert", "--image", &image, &root.display().to_string(), "/"]);
+    run_tool("umoci", &["insert", "--image", &image, &page, "/var/www/html/index.html"]);
+    run_tool("umoci", &["insert", "--image", &image, "--whiteout", "/var/www/html/first.html"]);
     let mut words = vec!["config", "--image", &image, "--config.entrypoint", "nginx"];
     for word in ["-c", "/etc/nginx/nginx.conf"] {
         words.extend(["--config.cmd", word]);
@@ -114,27 +114,28 @@ pub fn container(dir: &Path) {
         "--config.workingdir",
         "/srv/web",
     ]);
-    tool("umoci", &words);
-    tool("umoci", &["tag", "--image", &image, "web-1.0"]);
-    save(dir);
+    run_tool("umoci", &words);
+    run_tool("umoci", &["tag", "--image", &image, "web-1.0"]);
+    save_container(dir);
 }
 
 /// Builds a container image that runs a shell script as `101:0` in `/srv/notes`. Only root's group
 /// may read `/etc/for-root-group`.
-pub fn shell_container(dir: &Path, script: &str) -> PathBuf {
-    let (_, shell) = build(&pair_with(dir, "whole_packages = [\"dash\"]\ncommand = \"/bin/sh\"\n"));
+pub fn build_shell_container(dir: &Path, script: &str) -> PathBuf {
+    let (_, shell) =
+        build_root(&write_pair_file(dir, "whole_packages = [\"dash\"]\ncommand = \"/bin/sh\"\n"));
     let root = dir.join("shell");
     std::fs::create_dir(&root).expect("a directory");
-    lay_out(&shell.tree, &root);
+    write_root(&shell.tree, &root);
     std::fs::create_dir_all(root.join("tmp/hsperfdata_root")).expect("what Java leaves");
     let file = root.join("etc/for-root-group");
     std::fs::write(&file, "readable\n").expect("a file");
     std::fs::set_permissions(file, std::fs::Permissions::from_mode(0o640)).expect("its mode");
     let layout = dir.join("layout").display().to_string();
     let image = format!("{layout}:shell");
-    tool("umoci", &["init", "--layout", &layout]);
-    tool("umoci", &["new", "--image", &image]);
-    tool("umoci", &["insert", "--image", &image, &root.display().to_string(), "/"]);
+    run_tool("umoci", &["init", "--layout", &layout]);
+    run_tool("umoci", &["new", "--image", &image]);
+    run_tool("umoci", &["insert", "--image", &image, &root.display().to_string(), "/"]);
     let mut words =
         vec!["config", "--image", &image, "--config.user=101:0", "--config.workingdir=/srv/notes"];
     words.extend([
@@ -144,30 +145,31 @@ pub fn shell_container(dir: &Path, script: &str) -> PathBuf {
         "--config.cmd",
         script,
     ]);
-    tool("umoci", &words);
-    save(dir);
+    run_tool("umoci", &words);
+    save_container(dir);
     dir.join("image.tar")
 }
 
-/// Adds a layer with one file to the [`container`] in the directory.
+/// Adds a layer with one file to the [`build_container`] in the directory.
 pub fn add_layer(dir: &Path, path: &str, content: &[u8]) {
     let [image, file] = ["layout:web", "layer"].map(|name| dir.join(name).display().to_string());
     std::fs::write(&file, content).expect("a file");
-    tool("umoci", &["insert", "--image", &image, &file, path]);
-    tool("umoci", &["tag", "--image", &image, "web-1.0"]);
-    save(dir);
+    run_tool("umoci", &["insert", "--image", &image, &file, path]);
+    run_tool("umoci", &["tag", "--image", &image, "web-1.0"]);
+    save_container(dir);
 }
 
-fn save(dir: &Path) {
+/// Packs the OCI layout in the directory as `image.tar`.
+fn save_container(dir: &Path) {
     let layout = dir.join("layout").display().to_string();
-    tool("umoci", &["gc", "--layout", &layout]);
+    run_tool("umoci", &["gc", "--layout", &layout]);
     let archive = dir.join("image.tar").display().to_string();
-    tool("tar", &["-C", &layout, "-cf", &archive, "."]);
+    run_tool("tar", &["-C", &layout, "-cf", &archive, "."]);
 }
 
 /// Writes the configuration of an nginx to `tls` in the directory. It serves HTTP on one port and
 /// HTTPS on another, with a certificate that is valid for 90 days.
-pub fn secured(dir: &Path, plain: u16, secure: u16) {
+pub fn write_tls_config(dir: &Path, plain: u16, secure: u16) {
     let dir = dir.join("tls");
     std::fs::create_dir(&dir).expect("a directory");
     let key = KeyPair::generate().expect("a key");
@@ -188,7 +190,7 @@ pub fn secured(dir: &Path, plain: u16, secure: u16) {
 }
 
 /// Compiles `PROGRAM`, statically linked, to `server` in the directory.
-pub fn program(dir: &Path) {
+pub fn compile_server(dir: &Path) {
     let source = dir.join("server.rs");
     std::fs::write(&source, PROGRAM).expect("a source file");
     let source = source.display().to_string();
@@ -196,7 +198,7 @@ pub fn program(dir: &Path) {
     let target = target.display().to_string();
     let words = ["--edition=2024", "-O", "-C", "target-feature=+crt-static"];
     let words = [&words[..], &["-o", &target, &source]].concat();
-    tool("rustc", &words);
+    run_tool("rustc", &words);
 }
 
 /// Serves a page at the port in its first argument. Its answers name the node, as the examples do.

@@ -9,14 +9,14 @@ use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::controllers::ipmi_sim;
+use crate::controllers::start_ipmi_sim;
 use crate::hosts::Daemon;
 
-const LOOK: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// Network function and command of "Set Watchdog Timer" (IPMI 2.0, 27.6).
-const SET: [u8; 2] = [0x18, 0x24];
+const SET_WATCHDOG: [u8; 2] = [0x18, 0x24];
 /// The same for the answer to "Reset Watchdog Timer", with the code for success.
-const FED: [u8; 3] = [0x1c, 0x22, 0];
+const WATCHDOG_FED: [u8; 3] = [0x1c, 0x22, 0];
 /// Makes QEMU reset the machine.
 const RESET: [u8; 2] = [0x04, 0xa1];
 
@@ -26,7 +26,7 @@ pub fn start(home: &Path, port: u16) -> Daemon {
     let outer = listen(port);
     let inner = listen(0).local_addr().expect("an address");
     let settings = format!("serial 15 127.0.0.1 {} codec VM\n", inner.port());
-    let (process, _) = ipmi_sim(home, 0, &settings).expect("ipmi_sim, of openipmi");
+    let (process, _) = start_ipmi_sim(home, 0, &settings).expect("ipmi_sim, of openipmi");
     std::thread::spawn(move || {
         // QEMU connects again if the simulator was not ready.
         let both = outer
@@ -44,14 +44,16 @@ fn relay(mut machine: &TcpStream, bmc: &TcpStream) -> Result<()> {
     let mut timeout = Duration::MAX;
     let mut fed = None::<Instant>;
     loop {
-        if let Some(request) = pass(machine, bmc)?.windows(8).find(|bytes| bytes.starts_with(&SET))
+        if let Some(request) =
+            forward(machine, bmc)?.windows(8).find(|bytes| bytes.starts_with(&SET_WATCHDOG))
         {
+            // The countdown is in tenths of a second. Timeout action 1 is a hard reset.
             let tenths = u16::from_le_bytes([request[6], request[7]]);
             let resets = request[3] & 7 == 1;
             timeout =
                 if resets { Duration::from_millis(100) * tenths.into() } else { Duration::MAX };
         }
-        if pass(bmc, machine)?.windows(FED.len()).any(|bytes| bytes == FED) {
+        if forward(bmc, machine)?.windows(WATCHDOG_FED.len()).any(|bytes| bytes == WATCHDOG_FED) {
             fed = Some(Instant::now());
         }
         if fed.take_if(|at| at.elapsed() > timeout).is_some() {
@@ -61,9 +63,9 @@ fn relay(mut machine: &TcpStream, bmc: &TcpStream) -> Result<()> {
 }
 
 /// Passes on what has arrived, and returns it.
-fn pass(mut from: &TcpStream, mut to: &TcpStream) -> Result<Vec<u8>> {
+fn forward(mut from: &TcpStream, mut to: &TcpStream) -> Result<Vec<u8>> {
     let mut bytes = [0; 4096];
-    from.set_read_timeout(Some(LOOK))?;
+    from.set_read_timeout(Some(POLL_INTERVAL))?;
     match from.read(&mut bytes) {
         Ok(0) => Err(ErrorKind::UnexpectedEof.into()),
         Ok(length) => to.write_all(&bytes[..length]).map(|()| bytes[..length].to_vec()),

@@ -51,6 +51,7 @@ impl Probe {
         let port = FIRST_PORT + number;
         let addresses = [self.from.octets(), self.to.ip().octets()].concat();
         let ports = [port.to_be_bytes(), self.to.port().to_be_bytes()].concat();
+        // An echo request, a SYN or an empty datagram, and the offset of its checksum.
         let (mut payload, sum_at) = match self.protocol {
             ICMP => ([&[8, 0, 0, 0][..], &port.to_be_bytes(), &[0, 0]].concat(), 2),
             TCP => ([&ports[..], &[0; 8], &[0x50, 2, 0xff, 0xff, 0, 0, 0, 0]].concat(), 16),
@@ -77,8 +78,8 @@ impl Probe {
 
 /// Lets a host record the packets that get to this hook, and drop them. Earlier records are
 /// removed.
-pub fn record(host: &Host, hook: &str) {
-    host.feed(
+pub fn start_recording(host: &Host, hook: &str) {
+    host.run_with_input(
         "nft -f -",
         &format!(
             "table ip record\ndelete table ip record\ntable ip record {{\n\
@@ -108,7 +109,7 @@ pub fn send(lans: &[(&Host, Ipv4Addr)], probes: &[Probe]) {
 pub fn arrivals(hosts: &[&Host]) -> BTreeMap<usize, Arrival> {
     let mut all = BTreeMap::new();
     for (host, recorder) in hosts.iter().enumerate() {
-        let listing = recorder.feed("nft -n list table ip record", "");
+        let listing = recorder.run_with_input("nft -n list table ip record", "");
         for elements in
             listing.split("elements = {").skip(1).filter_map(|rest| rest.split('}').next())
         {
@@ -129,16 +130,16 @@ pub fn arrivals(hosts: &[&Host]) -> BTreeMap<usize, Arrival> {
 
 /// A router with one host on each of its LANs, all in network namespaces.
 #[derive(Debug)]
-pub struct Bench {
+pub struct RouterFixture {
     /// Its interfaces are `eth0`, `eth1` and so on, in the link groups that a node gives its ports.
     pub router: Host,
     hosts: Vec<(Host, Ipv4Addr)>,
 }
 
-impl Bench {
+impl RouterFixture {
     /// Each LAN is given by the addresses of the router and those of its host, all with a prefix
     /// of 24. The first host is the router's default gateway.
-    pub fn new(lans: &[(&[&str], &[&str])]) -> Bench {
+    pub fn new(lans: &[(&[&str], &[&str])]) -> RouterFixture {
         let router = Host::alone();
         let mut hosts = Vec::new();
         for (lan, (own, others)) in lans.iter().enumerate() {
@@ -155,7 +156,7 @@ impl Bench {
         }
         router.ip(&format!("route add default via {}", lans[0].1[0]));
         router.sysctl("ipv4/ip_forward", "1");
-        Bench { router, hosts }
+        RouterFixture { router, hosts }
     }
 
     /// Loads rules with this command, and returns what becomes of the packets. The router is the
@@ -166,21 +167,23 @@ impl Bench {
         rules: &str,
         probes: &[Probe],
     ) -> BTreeMap<usize, Arrival> {
-        self.router.feed("nft -f -", "flush ruleset\n");
-        self.router.feed(command, rules);
+        self.router.run_with_input("nft -f -", "flush ruleset\n");
+        self.router.run_with_input(command, rules);
         let flush = || kodo_sys::conntrack::Table::open(Duration::from_secs(5))?.flush(0, 0);
         self.router.enter(flush).expect("an empty table");
         let mut recorders: Vec<_> = self.hosts.iter().map(|(host, _)| host).collect();
-        recorders.iter().for_each(|host| record(host, "prerouting"));
-        record(&self.router, "input");
+        recorders.iter().for_each(|host| start_recording(host, "prerouting"));
+        start_recording(&self.router, "input");
         recorders.push(&self.router);
+        // Counts the packets that arrive, and those that are forwarded (TTL 63).
         let counters = "table ip count {\nchain first { type filter hook prerouting priority -400; counter; }\n\
                         chain last { type filter hook postrouting priority 400; ip ttl 63 counter; }\n}\n";
-        self.router.feed("nft -f -", counters);
+        self.router.run_with_input("nft -f -", counters);
         send(&self.hosts.iter().map(|(host, router)| (host, *router)).collect::<Vec<_>>(), probes);
+        // Waits until the router has seen every probe, and the hosts every forwarded one.
         let began = Instant::now();
         loop {
-            let listing = self.router.feed("nft list table ip count", "");
+            let listing = self.router.run_with_input("nft list table ip count", "");
             let counts = listing
                 .split("packets ")
                 .skip(1)

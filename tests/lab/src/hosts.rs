@@ -18,7 +18,7 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 /// The name of each host's NIC.
 pub const NIC: &str = "eth0";
 /// Room for the largest frame of a jumbo MTU.
-const FRAME: usize = 9216;
+const MAX_FRAME: usize = 9216;
 
 /// A host.
 #[derive(Debug)]
@@ -32,15 +32,15 @@ pub struct Host {
 pub struct Daemon(pub Child);
 
 /// Why this process cannot create hosts, if so. A test then skips with this reason.
-pub fn obstacle() -> Option<&'static str> {
-    let works = thread::spawn(|| namespace().is_ok()).join().expect("no panic");
+pub fn skip_reason() -> Option<&'static str> {
+    let works = thread::spawn(|| enter_new_namespace().is_ok()).join().expect("no panic");
     let has_ip = Command::new("ip").arg("-V").output().is_ok();
     (!works || !has_ip).then_some("hosts in network namespaces need root, TUN and iproute2")
 }
 
 /// Moves this thread into a new namespace with one NIC. Returns both.
-fn namespace() -> std::io::Result<(File, File)> {
-    kodo_sys::process::new_network()?;
+fn enter_new_namespace() -> std::io::Result<(File, File)> {
+    kodo_sys::process::unshare_network()?;
     Ok((File::open("/proc/thread-self/ns/net")?, kodo_sys::tap::create(NIC)?))
 }
 
@@ -48,17 +48,19 @@ impl Host {
     /// Connects a new host to a switch, such as `lan2`. Its cable is `SWITCH-NAME`. Addresses have
     /// prefix lengths.
     pub fn join(lab: &Lab, switch: &str, name: &str, addresses: &[&str]) -> Host {
-        let made = thread::spawn(namespace).join().expect("no panic");
+        let made = thread::spawn(enter_new_namespace).join().expect("no panic");
         let (namespace, nic) = made.expect("a network namespace with a TAP device");
         let mut host = Host { namespace, cables: Vec::new() };
-        host.wire(lab, (switch, name), &nic, addresses);
+        host.connect_nic(lab, (switch, name), &nic, addresses);
         host
     }
 
     /// A host without a NIC, and without IPv6.
     pub fn alone() -> Host {
-        let (namespace, _) =
-            thread::spawn(namespace).join().expect("no panic").expect("a network namespace");
+        let (namespace, _) = thread::spawn(enter_new_namespace)
+            .join()
+            .expect("no panic")
+            .expect("a network namespace");
         let host = Host { namespace, cables: Vec::new() };
         host.sysctl("ipv6/conf/default/disable_ipv6", "1");
         host.ip("link set lo up");
@@ -75,7 +77,7 @@ impl Host {
     }
 
     /// Runs a program of `/usr/sbin` with this input, and returns its output. It must succeed.
-    pub fn feed(&self, line: &str, input: &str) -> String {
+    pub fn run_with_input(&self, line: &str, input: &str) -> String {
         let mut words = line.split(' ');
         let mut command = Command::new(format!("/usr/sbin/{}", words.next().unwrap_or_default()));
         command.args(words).stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -89,17 +91,26 @@ impl Host {
     /// Connects one more NIC, `eth1` and so on.
     pub fn plug(&mut self, lab: &Lab, switch: &str, name: &str, addresses: &[&str]) {
         let nic = self.enter(|| kodo_sys::tap::create(&self.next_nic())).expect("a TAP device");
-        self.wire(lab, (switch, name), &nic, addresses);
+        self.connect_nic(lab, (switch, name), &nic, addresses);
     }
 
     fn next_nic(&self) -> String {
         format!("eth{}", self.cables.len())
     }
 
-    fn wire(&mut self, lab: &Lab, (switch, name): (&str, &str), nic: &File, addresses: &[&str]) {
+    /// Connects a TAP device to a switch, and configures it as the host's next NIC.
+    fn connect_nic(
+        &mut self,
+        lab: &Lab,
+        (switch, name): (&str, &str),
+        nic: &File,
+        addresses: &[&str],
+    ) {
         let cable = lab.attach(switch, name).unwrap_or_else(|error| panic!("{error}"));
         let end = || (nic.try_clone().expect("a copy"), cable.try_clone().expect("a copy"));
-        for (copy, (nic, cable)) in [(inward as fn(&_, &_) -> _, end()), (outward, end())] {
+        for (copy, (nic, cable)) in
+            [(copy_to_nic as fn(&_, &_) -> _, end()), (copy_to_cable, end())]
+        {
             thread::spawn(move || copy(&nic, &cable));
         }
         let nic = self.next_nic();
@@ -164,8 +175,8 @@ impl Drop for Daemon {
 }
 
 /// Copies frames from the cable to the NIC, until the cable is closed.
-fn inward(mut nic: &File, cable: &UnixStream) -> std::io::Result<()> {
-    let mut cable = BufReader::with_capacity(8 * FRAME, cable);
+fn copy_to_nic(mut nic: &File, cable: &UnixStream) -> std::io::Result<()> {
+    let mut cable = BufReader::with_capacity(8 * MAX_FRAME, cable);
     let mut length = [0; 4];
     let mut frame = Vec::new();
     loop {
@@ -178,8 +189,8 @@ fn inward(mut nic: &File, cable: &UnixStream) -> std::io::Result<()> {
 }
 
 /// Copies frames from the NIC to the cable, until the cable is closed.
-fn outward(mut nic: &File, mut cable: &UnixStream) -> std::io::Result<()> {
-    let mut buffer = [0; 4 + FRAME];
+fn copy_to_cable(mut nic: &File, mut cable: &UnixStream) -> std::io::Result<()> {
+    let mut buffer = [0; 4 + MAX_FRAME];
     loop {
         let mut both = [PollFd::new(nic, PollFlags::IN), PollFd::new(cable, PollFlags::RDHUP)];
         rustix::io::retry_on_intr(|| poll(&mut both, None))?;

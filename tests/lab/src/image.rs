@@ -18,7 +18,7 @@ use kodo_image::{Request, build, certificates, plan};
 use kodo_qemu::WitnessProgram;
 
 /// Replacements in a cluster file, as `(old, new)` pairs.
-pub type Variant = &'static [(&'static str, &'static str)];
+pub type FileEdits = &'static [(&'static str, &'static str)];
 
 /// A cluster of `image/examples`, or a variant of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -27,7 +27,7 @@ pub struct Cluster {
     pub(crate) voter: Option<&'static str>,
     /// Ports of the services behind the VIPs.
     pub(crate) ports: &'static [u16],
-    words: Variant,
+    edits: FileEdits,
     /// Uses the kernel with kodo's own options.
     tuned: bool,
     /// Arguments for `kodo import`, in the directory of its samples, if the cluster is imported.
@@ -47,18 +47,18 @@ pub const VOTER: Cluster = Cluster::of("voter.toml", Some("node3"));
 pub const PROMOTABLE: Cluster = Cluster::of("promotable.toml", None);
 
 /// PostgreSQL on two nodes, and a third that only votes.
-pub const POSTGRESQL: Cluster = Cluster::of("postgresql.toml", Some("node3")).serving(&[5432]);
+pub const POSTGRESQL: Cluster = Cluster::of("postgresql.toml", Some("node3")).with_ports(&[5432]);
 
 /// PostgreSQL on a mirrored volume.
-pub const DATABASE: Cluster = Cluster::of("database.toml", None).serving(&[5432]);
+pub const DATABASE: Cluster = Cluster::of("database.toml", None).with_ports(&[5432]);
 
 /// MariaDB on a mirrored volume.
-pub const MARIADB: Cluster = Cluster::of("mariadb.toml", None).serving(&[3306]);
+pub const MARIADB: Cluster = Cluster::of("mariadb.toml", None).with_ports(&[3306]);
 
 /// WordPress with MariaDB.
-pub const WORDPRESS: Cluster = Cluster::of("wordpress/cluster.toml", None).serving(&[443]);
+pub const WORDPRESS: Cluster = Cluster::of("wordpress/cluster.toml", None).with_ports(&[443]);
 /// Django with PostgreSQL.
-pub const DJANGO: Cluster = Cluster::of("django/cluster.toml", None).serving(&[443]);
+pub const DJANGO: Cluster = Cluster::of("django/cluster.toml", None).with_ports(&[443]);
 
 /// A pair with a witness.
 pub const WITNESS: Cluster = Cluster::of("witness.toml", None);
@@ -66,7 +66,7 @@ pub const WITNESS: Cluster = Cluster::of("witness.toml", None);
 /// A pair with a VLAN on an active-backup bond, and an 802.3ad bond as its crossover.
 pub const BONDED: Cluster = Cluster::of("bonded.toml", None);
 /// A pair that routes between two LANs, and has no service.
-pub const GATEWAY: Cluster = Cluster::of("gateway.toml", None).serving(&[]);
+pub const GATEWAY: Cluster = Cluster::of("gateway.toml", None).with_ports(&[]);
 
 /// A pair of load balancers with NAT, for HTTP and FTP.
 pub const DIRECTORS: Cluster = Cluster::of("directors.toml", None);
@@ -83,7 +83,7 @@ pub const FROM_HEARTBEAT: Cluster = Cluster {
         "--machine=alpha=192.168.0.18/24,52:54:00:00:01:01,52:54:00:00:01:02",
         "--machine=beta=192.168.0.19/24,52:54:00:00:02:01,52:54:00:00:02:02",
     ],
-    words: &[OPERATOR],
+    edits: &[OPERATOR_TOKEN],
     ..Cluster::of("made-heartbeat-pair", None)
 };
 
@@ -96,8 +96,8 @@ pub const FROM_GATEWAY: Cluster = Cluster {
         "--machine=node1=192.168.0.18/24,52:54:00:00:01:01",
         "--machine=node2=192.168.0.19/24,52:54:00:00:02:01",
     ],
-    words: &[OPERATOR, ("192.168.0.3/24", "192.168.0.33/24")],
-    ..Cluster::of("made-gateway", None).serving(&[])
+    edits: &[OPERATOR_TOKEN, ("192.168.0.3/24", "192.168.0.33/24")],
+    ..Cluster::of("made-gateway", None).with_ports(&[])
 };
 
 /// The import of a CIB of Heartbeat 2.
@@ -108,8 +108,8 @@ pub const FROM_CIB: Cluster = Cluster {
         "--machine=node1=192.168.0.18/24,52:54:00:00:01:01,52:54:00:00:01:02",
         "--machine=node2=192.168.0.19/24,52:54:00:00:02:01,52:54:00:00:02:02",
     ],
-    words: &[
-        OPERATOR,
+    edits: &[
+        OPERATOR_TOKEN,
         // The operator must choose the times, because a CIB does not contain them.
         ("deadtime = \"30s\"", "deadtime = \"6s\""),
     ],
@@ -117,7 +117,7 @@ pub const FROM_CIB: Cluster = Cluster {
 };
 
 /// Replaces an import's placeholder by the hash of the examples' token, which scenarios use.
-const OPERATOR: (&str, &str) = (
+const OPERATOR_TOKEN: (&str, &str) = (
     "6b6f646f20696d706f72742c206e6f20746f6b656e2e205265706c6163652e20",
     "f1949bfbff34061457ffa7ce51d172d8a25882868e9ef2a472ff9bc525a098f3",
 );
@@ -134,22 +134,22 @@ const HOLD_OFF: &str = "3s";
 
 impl Cluster {
     const fn of(file: &'static str, voter: Option<&'static str>) -> Self {
-        Self { file, voter, ports: &[80], words: &[], tuned: false, imported: &[], written: None }
+        Self { file, voter, ports: &[80], edits: &[], tuned: false, imported: &[], written: None }
     }
 
     pub(crate) fn written(text: String) -> Self {
-        Self { written: Some(text.leak()), words: &[OPERATOR], ..Self::of("", None) }
+        Self { written: Some(text.leak()), edits: &[OPERATOR_TOKEN], ..Self::of("", None) }
     }
 
     /// A cluster with this file.
     #[must_use]
     pub fn from_text(text: String) -> Self {
-        Self { words: &[], ..Self::written(text) }
+        Self { edits: &[], ..Self::written(text) }
     }
 
     /// Sets the services' ports, one for each VIP.
     #[must_use]
-    pub const fn serving(self, ports: &'static [u16]) -> Self {
+    pub const fn with_ports(self, ports: &'static [u16]) -> Self {
         Self { ports, ..self }
     }
 
@@ -161,14 +161,15 @@ impl Cluster {
 
     /// Replaces some text in the cluster file.
     #[must_use]
-    pub const fn with(self, words: Variant) -> Self {
-        Self { words, ..self }
+    pub const fn with(self, edits: FileEdits) -> Self {
+        Self { edits, ..self }
     }
 
-    /// The same cluster, whose changes so far outlast another [`Cluster::with`].
+    /// The same cluster with its edits so far applied, so that another [`Cluster::with`] does not
+    /// replace them.
     #[must_use]
-    pub fn changed(self) -> Self {
-        Self::from_text(text(self)).serving(self.ports)
+    pub fn with_edits_applied(self) -> Self {
+        Self::from_text(cluster_text(self)).with_ports(self.ports)
     }
 }
 
@@ -185,8 +186,8 @@ pub(crate) fn programs() -> Programs {
 }
 
 /// The first node of the pair as a cluster of its own, which waits for no other node.
-pub fn alone() -> Cluster {
-    let text = text(PAIR);
+pub fn single_node() -> Cluster {
+    let text = cluster_text(PAIR);
     let tables = text.split_inclusive("\n\n");
     let is_of_pair = |table: &&str| {
         ["name = \"node2\"", "52:54:00:00:02:", "\"crossover\"", "[[node.serial]]"]
@@ -201,7 +202,7 @@ pub fn alone() -> Cluster {
 }
 
 /// The text of the cluster file. An example has the profile `lab`, as in `kodo lab`.
-pub(crate) fn text(cluster: Cluster) -> String {
+pub(crate) fn cluster_text(cluster: Cluster) -> String {
     let mut text = if let Some(text) = cluster.written {
         kodo_config::lab::plain(text)
     } else if cluster.imported.is_empty() {
@@ -211,7 +212,7 @@ pub(crate) fn text(cluster: Cluster) -> String {
     } else {
         kodo_config::lab::plain(&import(cluster.imported))
     };
-    for (old, new) in cluster.words {
+    for (old, new) in cluster.edits {
         assert!(text.contains(old), "the cluster file does not say `{old}`");
         text = text.replace(old, new);
     }
@@ -229,8 +230,8 @@ fn import(words: &[&str]) -> String {
         .current_dir(workspace().join("cli/import/samples"))
         .output()
         .expect("the command runs");
-    let said = String::from_utf8_lossy(&made.stderr);
-    assert!(made.status.success(), "kodo import {words:?}: {said}");
+    let printed = String::from_utf8_lossy(&made.stderr);
+    assert!(made.status.success(), "kodo import {words:?}: {printed}");
     String::from_utf8(made.stdout).expect("a cluster file")
 }
 
@@ -257,7 +258,7 @@ pub fn boot_json(cluster: Cluster) -> PathBuf {
         if let Some((directory, _)) = cluster.file.split_once('/') {
             copy_example(directory, &workspace().join("target/lab").join(&name));
         }
-        make(programs(), &name, &text(cluster), |request| {
+        build_image(programs(), &name, &cluster_text(cluster), |request| {
             request.packs_quickly = true;
             if cluster.tuned {
                 request.kernel = Source::Tuned;
@@ -270,20 +271,20 @@ pub fn boot_json(cluster: Cluster) -> PathBuf {
 /// Builds the cluster's `kodo.img` in a directory of this name, signed with a key for tests. The
 /// cluster file contains the name of the directory, so no two are equal.
 pub fn disk(cluster: Cluster, name: &'static str) -> PathBuf {
-    disk_of(programs, cluster, name, SMALL_DISK)
+    build_disk_with(programs, cluster, name, SMALL_DISK)
 }
 
-/// The same with room for an application.
+/// Like [`disk`], with room for an application.
 pub fn large_disk(cluster: Cluster, name: &'static str) -> PathBuf {
-    disk_of(programs, cluster, name, Sizes { total: Some(1 << 30), ..SMALL_DISK })
+    build_disk_with(programs, cluster, name, Sizes { total: Some(1 << 30), ..SMALL_DISK })
 }
 
 /// Builds the pair's `kodo.img` with a PID 1 that cannot be executed.
 pub fn broken_disk() -> PathBuf {
-    disk_of(|| Programs::Carried([b"not a program"; _]), PAIR, "bad", SMALL_DISK)
+    build_disk_with(|| Programs::Carried([b"not a program"; _]), PAIR, "bad", SMALL_DISK)
 }
 
-fn disk_of(
+fn build_disk_with(
     programs: fn() -> Programs,
     cluster: Cluster,
     name: &'static str,
@@ -294,8 +295,8 @@ fn disk_of(
     let make = || {
         let keys = Keys::of(&workspace().join("target/lab/keys"));
         let keys = Some(keys.unwrap_or_else(|error| panic!("{error}")));
-        let text = format!("# {name}\n{}", text(cluster));
-        let boot = make(programs(), name, &text, |request| {
+        let text = format!("# {name}\n{}", cluster_text(cluster));
+        let boot = build_image(programs(), name, &text, |request| {
             request.disk = Some(Disk { keys, sizes });
         });
         boot.with_file_name("kodo.img")
@@ -304,7 +305,7 @@ fn disk_of(
 }
 
 /// Builds an image of this cluster file in a directory of this name. Returns its `boot.json`.
-pub(crate) fn make(
+pub(crate) fn build_image(
     programs: Programs,
     name: &str,
     text: &str,
@@ -343,7 +344,7 @@ pub fn command() -> PathBuf {
 }
 
 /// The cluster's witness: the real program, with the cluster's own file.
-pub(crate) fn witness(cluster: Cluster) -> WitnessProgram {
+pub(crate) fn witness_program(cluster: Cluster) -> WitnessProgram {
     let file = cluster_file(cluster).display().to_string();
     let words = ["witness", "--hold-off", HOLD_OFF, "--cluster", &file];
     WitnessProgram { program: command(), arguments: words.map(str::to_owned).to_vec() }

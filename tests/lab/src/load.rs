@@ -15,15 +15,15 @@ use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::hosts::Host;
-use crate::traffic::Running;
+use crate::traffic::LoopThread;
 
-/// A client of [`Requests`] gives up after this time.
-const GIVE_UP: Duration = Duration::from_secs(3);
+/// A client of [`RequestLoad`] gives up after this time.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval at which load is produced.
 const STEP: Duration = Duration::from_millis(5);
 
 /// Begins a connection without waiting for it. A `window` keeps the server from sending far ahead.
-fn dial(to: SocketAddr, window: Option<usize>) -> TcpStream {
+fn start_connect(to: SocketAddr, window: Option<usize>) -> TcpStream {
     let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
     let socket = rustix::net::socket_with(AddressFamily::INET, SocketType::STREAM, flags, None);
     let socket = socket.expect("a socket");
@@ -40,20 +40,21 @@ fn allow_many_sockets() {
 }
 
 /// How many events of a rate are due since a start.
-fn due(start: Instant, per_second: u32) -> u64 {
+fn events_due(start: Instant, per_second: u32) -> u64 {
     u64::try_from(start.elapsed().as_millis()).expect("a short test") * u64::from(per_second) / 1000
 }
 
 /// Requests for `/`, each on a new connection, at a rate that does not depend on the answers.
 #[derive(Debug)]
-pub struct Requests {
+pub struct RequestLoad {
     results: Arc<Mutex<Vec<(Instant, bool)>>>,
-    _running: Running,
+    _running: LoopThread,
 }
 
 struct Request {
     stream: TcpStream,
     began: Instant,
+    /// `None` until the request was sent.
     answer: Option<Vec<u8>>,
 }
 
@@ -70,16 +71,19 @@ impl Request {
             }
         };
         match result {
-            Ok(None) => self.answer.replace(Vec::new()).and(None),
+            Ok(None) => {
+                self.answer = Some(Vec::new());
+                None
+            }
             Ok(end) => end,
             Err(error) => (error.kind() != ErrorKind::WouldBlock).then_some(false),
         }
     }
 }
 
-impl Requests {
+impl RequestLoad {
     /// Starts the requests. They end when this is dropped.
-    pub fn start(client: &Host, to: SocketAddr, per_second: u32) -> Requests {
+    pub fn start(client: &Host, to: SocketAddr, per_second: u32) -> RequestLoad {
         allow_many_sockets();
         client.sysctl("ipv4/ip_local_port_range", "1024 65535");
         let results = Arc::new(Mutex::new(Vec::new()));
@@ -88,12 +92,14 @@ impl Requests {
         let mut open = VecDeque::<Request>::new();
         let mut begun = 0;
         let step = move || {
-            let now = due(start, per_second);
+            // Opens the connections that are due.
+            let now = events_due(start, per_second);
             for _ in std::mem::replace(&mut begun, now)..now {
-                let stream = dial(to, None);
+                let stream = start_connect(to, None);
                 let began = Instant::now();
                 open.push_back(Request { stream, began, answer: None });
             }
+            // Polls all open connections without waiting.
             let wanted = |request: &Request| match request.answer {
                 None => PollFlags::OUT,
                 Some(_) => PollFlags::IN,
@@ -106,16 +112,17 @@ impl Requests {
             let ready: Vec<bool> = all.iter().map(|polled| !polled.revents().is_empty()).collect();
             let mut ready = ready.into_iter();
             let mut results = shared.lock().expect("no panic");
+            // Records and removes the requests that have ended or timed out.
             open.retain_mut(|request| {
                 let end = ready.next().filter(|is_ready| *is_ready).and_then(|_| request.advance());
-                let end = end.or((request.began.elapsed() >= GIVE_UP).then_some(false));
+                let end = end.or((request.began.elapsed() >= REQUEST_TIMEOUT).then_some(false));
                 results.extend(end.map(|good| (Instant::now(), good)));
                 end.is_none()
             });
             drop(results);
             sleep(STEP);
         };
-        Requests { results, _running: Running::on(client, step) }
+        RequestLoad { results, _running: LoopThread::on(client, step) }
     }
 
     /// The numbers of good and of failed requests that ended since then.
@@ -137,16 +144,22 @@ impl Requests {
 
 /// Clients that connect, and then stay.
 #[derive(Debug)]
-pub struct Crowd {
-    _running: Running,
+pub struct SlowClients {
+    _running: LoopThread,
 }
 
-impl Crowd {
+impl SlowClients {
     /// Opens connections at 100 a second. Each sends the request, which may be incomplete, and
     /// reads half a kilobyte a second. One that the server closes is replaced.
-    pub fn start(client: &Host, to: SocketAddr, count: usize, request: &'static [u8]) -> Crowd {
+    pub fn start(
+        client: &Host,
+        to: SocketAddr,
+        count: usize,
+        request: &'static [u8],
+    ) -> SlowClients {
         allow_many_sockets();
-        let new = move || (dial(to, Some(4096)), false, Instant::now() + 4 * STEP);
+        // A client is its stream, whether it has sent the request, and its next turn.
+        let new = move || (start_connect(to, Some(4096)), false, Instant::now() + 4 * STEP);
         let mut open = Vec::new();
         let step = move || {
             open.extend((open.len() < count).then(new));
@@ -164,46 +177,48 @@ impl Crowd {
             sleep(STEP);
             sleep(STEP);
         };
-        Crowd { _running: Running::on(client, step) }
+        SlowClients { _running: LoopThread::on(client, step) }
     }
 }
 
 /// Saturates the processor of the node that has an address, until the result is dropped: so many
 /// pings are under way that it always has one to answer, and so few that none is lost.
-pub fn saturate(client: &Host, to: Ipv4Addr) -> Running {
+pub fn saturate(client: &Host, to: Ipv4Addr) -> LoopThread {
     saturate_with(client, to, 128)
 }
 
-/// The same with this many pings under way. A faster host needs more of them.
-pub fn saturate_with(client: &Host, to: Ipv4Addr, under_way: usize) -> Running {
-    let pings = Pings::new(client, to);
+/// Like [`saturate`], with this many pings under way. A faster host needs more of them.
+pub fn saturate_with(client: &Host, to: Ipv4Addr, under_way: usize) -> LoopThread {
+    let pings = Pinger::new(client, to);
     sockopt::set_socket_recv_buffer_size_force(&pings.socket, under_way << 11).expect("a buffer");
     let mut missing = under_way;
     let step = move || {
         (0..missing).for_each(|_| pings.send());
         missing = if pings.await_reply() { 1 } else { under_way };
     };
-    Running::on(client, step)
+    LoopThread::on(client, step)
 }
 
 /// Echo requests to one address.
 #[derive(Debug)]
-pub struct Pings {
+pub struct Pinger {
     socket: OwnedFd,
     to: SocketAddrV4,
 }
 
-impl Pings {
+impl Pinger {
     /// A source of requests on a host.
-    pub fn new(client: &Host, to: Ipv4Addr) -> Pings {
+    pub fn new(client: &Host, to: Ipv4Addr) -> Pinger {
         let raw = || rustix::net::socket(AddressFamily::INET, SocketType::RAW, Some(ipproto::ICMP));
         let socket = client.enter(raw).expect("a raw socket");
         let to = SocketAddrV4::new(to, 0);
-        sockopt::set_socket_timeout(&socket, Timeout::Recv, Some(GIVE_UP)).expect("a timeout");
-        Pings { socket, to }
+        sockopt::set_socket_timeout(&socket, Timeout::Recv, Some(REQUEST_TIMEOUT))
+            .expect("a timeout");
+        Pinger { socket, to }
     }
 
     fn send(&self) {
+        // ICMP type 8 is an echo request.
         let ping = [&[8, 0][..], &checksum(&[8, 0]), &[0; 4]].concat();
         let _ = rustix::net::sendto(&self.socket, &ping, SendFlags::empty(), &self.to);
     }
@@ -224,7 +239,7 @@ impl Pings {
 
 /// A single packet that belongs to no connection.
 #[derive(Clone, Copy, Debug)]
-pub enum Packet {
+pub enum StrayPacket {
     /// An empty datagram.
     Udp,
     /// A TCP segment with only the flag ACK.
@@ -238,13 +253,13 @@ pub enum Packet {
 pub struct Flood {
     socket: OwnedFd,
     to: SocketAddrV4,
-    packet: Packet,
+    packet: StrayPacket,
     sent: u32,
 }
 
 impl Flood {
     /// A source of packets on a host.
-    pub fn new(client: &Host, to: SocketAddrV4, packet: Packet) -> Flood {
+    pub fn new(client: &Host, to: SocketAddrV4, packet: StrayPacket) -> Flood {
         let raw = || rustix::net::socket(AddressFamily::INET, SocketType::RAW, Some(ipproto::RAW));
         Flood { socket: client.enter(raw).expect("a raw socket"), to, packet, sent: 0 }
     }
@@ -255,7 +270,7 @@ impl Flood {
         let first = self.sent;
         while self.sent - first < count {
             sleep(STEP);
-            while u64::from(self.sent - first) < due(start, per_second).min(count.into()) {
+            while u64::from(self.sent - first) < events_due(start, per_second).min(count.into()) {
                 self.send_one();
             }
         }
@@ -263,7 +278,7 @@ impl Flood {
 
     /// Sends so many packets as fast as the node that answers `pace` takes them, on a host of any
     /// speed.
-    pub fn fill(&mut self, count: u32, pace: &Pings) {
+    pub fn fill(&mut self, count: u32, pace: &Pinger) {
         const BURST: u32 = 100;
         for _ in 0..count.div_ceil(BURST) {
             (0..BURST).for_each(|_| self.send_one());
@@ -273,21 +288,24 @@ impl Flood {
     }
 
     fn send_one(&mut self) {
-        let packet = self.next();
+        let packet = self.next_packet();
         // A full queue loses the packet.
         let _ = rustix::net::sendto(&self.socket, &packet, SendFlags::empty(), &self.to);
     }
 
-    fn next(&mut self) -> Vec<u8> {
+    /// Builds the next packet, from another source address and port.
+    fn next_packet(&mut self) -> Vec<u8> {
         self.sent += 1;
         let [_, port, high, low] = self.sent.to_be_bytes();
         let addresses =
             [Ipv4Addr::new(172, 16, high, low).octets(), self.to.ip().octets()].concat();
         let ports = [[64, port], self.to.port().to_be_bytes()].concat();
+        // The IP protocol: 17 is UDP, 6 is TCP, and 240 to 251 are unassigned.
         let (protocol, segment) = match self.packet {
-            Packet::Udp => (17, [&ports[..], &[0, 8, 0, 0]].concat()),
-            Packet::Unknown => (240 + port % 12, vec![0; 8]),
-            Packet::Ack => {
+            StrayPacket::Udp => (17, [&ports[..], &[0, 8, 0, 0]].concat()),
+            StrayPacket::Unknown => (240 + port % 12, vec![0; 8]),
+            StrayPacket::Ack => {
+                // Sequence and acknowledgement number 1, no options, the flag ACK, a window.
                 let head = [&ports[..], &[0, 0, 0, 1, 0, 0, 0, 1, 0x50, 0x10, 1, 0]].concat();
                 let sum = checksum(&[&addresses[..], &[0, 6, 0, 20], &head].concat());
                 (6, [&head[..], &sum, &[0, 0]].concat())

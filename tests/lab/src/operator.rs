@@ -8,12 +8,12 @@ use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::image::{Cluster, Variant, command, copy_example, text, workspace};
-use crate::story::{Story, TOKEN};
+use crate::image::{Cluster, FileEdits, cluster_text, command, copy_example, workspace};
+use crate::story::{Scenario, TOKEN};
 
 /// The result of a command.
 #[derive(Debug)]
-pub struct Told {
+pub struct KodoOutput {
     /// Its exit code.
     pub code: i32,
     /// Its whole output.
@@ -22,19 +22,19 @@ pub struct Told {
 
 /// An operator's directory, with cluster files and the files that they name.
 #[derive(Debug)]
-pub struct Desk {
+pub struct OperatorDir {
     directory: PathBuf,
     cluster: Cluster,
     files: Cell<u32>,
 }
 
-impl Desk {
+impl OperatorDir {
     /// Creates an empty directory for a scenario with this cluster.
-    pub fn new(name: &str, cluster: Cluster) -> Desk {
+    pub fn new(name: &str, cluster: Cluster) -> OperatorDir {
         let directory = workspace().join("target/lab/desks").join(name);
         let _ = std::fs::remove_dir_all(&directory);
         std::fs::create_dir_all(&directory).expect("a directory for the operator");
-        Desk { directory, cluster, files: Cell::new(0) }
+        OperatorDir { directory, cluster, files: Cell::new(0) }
     }
 
     /// Writes a file that a cluster file names, such as a key file or a page of a service.
@@ -57,33 +57,33 @@ impl Desk {
 
     /// Writes a new cluster file: the scenario's own with these replacements, and `more` at its
     /// end.
-    pub fn file(&self, words: Variant, more: &str) -> PathBuf {
+    pub fn write_cluster_file(&self, edits: FileEdits, more: &str) -> PathBuf {
         let number = self.files.get() + 1;
         self.files.set(number);
         let file = self.directory.join(format!("cluster-{number}.toml"));
-        let content = text(self.cluster.with(words)) + more;
+        let content = cluster_text(self.cluster.with(edits)) + more;
         std::fs::write(&file, content).expect("written");
         file
     }
 
     /// Runs `kodo WORDS FILE` for all nodes of the scenario.
-    pub fn kodo(story: &Story, words: &[&str], file: &Path) -> Told {
-        story.kodo(&[words, &[&*file.to_string_lossy()]].concat())
+    pub fn kodo(scenario: &Scenario, words: &[&str], file: &Path) -> KodoOutput {
+        scenario.kodo(&[words, &[&*file.to_string_lossy()]].concat())
     }
 }
 
-impl Story {
+impl Scenario {
     /// The cluster file from which the nodes booted.
     pub fn cluster_file(&self) -> &str {
         self.file.to_str().expect("a path in UTF-8")
     }
 
     /// Runs `kodo WORDS` for all nodes of the scenario.
-    pub fn kodo(&self, words: &[&str]) -> Told {
+    pub fn kodo(&self, words: &[&str]) -> KodoOutput {
         self.run_kodo(&mut self.kodo_command(words))
     }
 
-    /// That command, before it is started.
+    /// Builds the command `kodo WORDS` for all nodes, without running it.
     pub fn kodo_command(&self, words: &[&str]) -> Command {
         let nodes = self.nodes().into_iter();
         let places = nodes.map(|node| self.admin(&node).address().to_string());
@@ -103,20 +103,20 @@ impl Story {
     }
 
     /// Runs a `kodo` command, and notes it in the timeline.
-    pub fn run_kodo(&self, kodo: &mut Command) -> Told {
+    pub fn run_kodo(&self, kodo: &mut Command) -> KodoOutput {
         let done = kodo.output().expect("kodo runs");
-        self.note_kodo(kodo, done)
+        self.record_kodo(kodo, done)
     }
 
     /// Notes a `kodo` command that has ended in the timeline.
-    pub fn note_kodo(&self, kodo: &Command, done: std::process::Output) -> Told {
+    pub fn record_kodo(&self, kodo: &Command, done: std::process::Output) -> KodoOutput {
         let words: Vec<_> = kodo.get_args().map(|word| word.to_string_lossy()).collect();
         let text =
             [done.stdout, done.stderr].map(|text| String::from_utf8_lossy(&text).into_owned());
-        let told = Told { code: done.status.code().unwrap_or(-1), text: text.concat() };
-        let ended = format!("kodo {}: exit {}", words.join(" "), told.code);
-        println!("{ended}\n{}", told.text);
+        let result = KodoOutput { code: done.status.code().unwrap_or(-1), text: text.concat() };
+        let ended = format!("kodo {}: exit {}", words.join(" "), result.code);
+        println!("{ended}\n{}", result.text);
         self.lab.note(ended);
-        told
+        result
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::image::workspace;
-use crate::{Cluster, DATABASE, Story, Variant, get, named};
+use crate::{Cluster, DATABASE, FileEdits, Scenario, find_named, get};
 
 /// Enough for an image with the programs for volumes.
 pub const MEMORY_MB: u32 = 256;
@@ -21,7 +21,7 @@ pub const VOLUME: &str = "[[volume]]\nname = \"data\"\npartition = \"data\"";
 /// Leaves out a key of the examples that the previous release does not know.
 pub const NO_BOOT_DISK: (&str, &str) = ("boot_disk = \"all\"", "#");
 
-const SERVICE: Variant = &[
+const SERVICE: FileEdits = &[
     (
         "recipe = \"postgresql-volume\"",
         "program = \"../records\"\nuser = \"1000\"\nprobe = { kind = \"tcp\" }",
@@ -34,13 +34,13 @@ const SERVICE: Variant = &[
 ];
 
 /// The example with a volume, with this service and these changes.
-pub fn cluster(changes: Variant) -> Cluster {
-    compile();
-    DATABASE.serving(&[80]).with([SERVICE, changes].concat().leak())
+pub fn cluster(changes: FileEdits) -> Cluster {
+    compile_service();
+    DATABASE.with_ports(&[80]).with([SERVICE, changes].concat().leak())
 }
 
 /// Compiles the service. Cargo builds it for this crate's tests only, and not for benchmarks.
-pub fn compile() {
+pub fn compile_service() {
     static COMPILED: Once = Once::new();
     COMPILED.call_once(|| {
         let words =
@@ -52,46 +52,46 @@ pub fn compile() {
 }
 
 /// The text of an answer of the service behind a port of this host.
-pub fn ask(port: u16, path: &str, within: Duration) -> Option<String> {
+pub fn get_body(port: u16, path: &str, within: Duration) -> Option<String> {
     get(port, path, within).split_once("\r\n\r\n").map(|(_, text)| text.to_owned())
 }
 
 /// Writes these records until one is not acknowledged. Returns the acknowledged ones.
 pub fn write(port: u16, numbers: Range<u32>) -> BTreeSet<u32> {
-    let patience = Duration::from_secs(10);
+    let timeout = Duration::from_secs(10);
     numbers
-        .take_while(|n| ask(port, &format!("/add/{n}"), patience) == Some(format!("{n}\n")))
+        .take_while(|n| get_body(port, &format!("/add/{n}"), timeout) == Some(format!("{n}\n")))
         .collect()
 }
 
 /// Has the service write a file with this number. Returns whether that was acknowledged.
 pub fn upload(port: u16, number: u32, kibibytes: u32) -> bool {
-    ask(port, &format!("/upload/{number}/{kibibytes}"), SOON) == Some(number.to_string())
+    get_body(port, &format!("/upload/{number}/{kibibytes}"), SOON) == Some(number.to_string())
 }
 
-impl Story {
+impl Scenario {
     /// The port of this host that leads to a node's own service.
-    pub fn port(&self, node: &str) -> u16 {
+    pub fn service_port(&self, node: &str) -> u16 {
         self.lab.own_port(node).expect("a node on the LAN")
     }
 
     /// Writes records to a node, which must acknowledge all of them.
-    pub fn writes(&self, node: &str, numbers: Range<u32>) -> BTreeSet<u32> {
-        let kept = write(self.port(node), numbers.clone());
+    pub fn write_records(&self, node: &str, numbers: Range<u32>) -> BTreeSet<u32> {
+        let kept = write(self.service_port(node), numbers.clone());
         assert_eq!(kept.len(), numbers.len(), "{node} acknowledges all records");
         kept
     }
 
     /// The records that a node serves.
-    pub fn records(&self, node: &str) -> BTreeSet<u32> {
-        let text = ask(self.port(node), "/all", SOON).expect("an answer");
+    pub fn read_records(&self, node: &str) -> BTreeSet<u32> {
+        let text = get_body(self.service_port(node), "/all", SOON).expect("an answer");
         text.lines().map(|line| line.parse().expect("a number")).collect()
     }
 
-    /// Waits until `look` accepts the volume in a node's status.
-    pub fn volume(&self, node: &str, what: &str, look: impl Fn(&Value) -> bool) {
-        self.status(node, what, SOON, |status| {
-            look(named(&status["volumes"], "data")?).then_some(())
+    /// Waits until `check` accepts the volume in a node's status.
+    pub fn wait_volume(&self, node: &str, what: &str, check: impl Fn(&Value) -> bool) {
+        self.wait_status(node, what, SOON, |status| {
+            check(find_named(&status["volumes"], "data")?).then_some(())
         });
     }
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use kodo_program::PREVIOUS;
 
-use crate::image::{Cluster, text, workspace};
+use crate::image::{Cluster, cluster_text, workspace};
 
 /// Its `kodo`. `cargo xtask test` builds it for scenarios that have `release` in their name.
 pub fn previous_command() -> PathBuf {
@@ -16,7 +16,7 @@ pub fn previous_command() -> PathBuf {
 
 /// Builds a cluster's image with it, also `kodo.img`. Returns its `boot.json`.
 pub fn previous_image(cluster: Cluster) -> PathBuf {
-    let text = text(cluster);
+    let text = cluster_text(cluster);
     // Beside the other clusters, so that relative paths name the same files.
     let name = BuildHasherDefault::<DefaultHasher>::new().hash_one(&text);
     let out = workspace().join(format!("target/lab/previous-{name:016x}"));

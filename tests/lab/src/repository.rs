@@ -16,7 +16,7 @@ use kodo_image::progress::Silent;
 use kodo_image::root::{Patterns, debian};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::Story;
+use crate::Scenario;
 use crate::hosts::{Daemon, Host};
 use crate::image::workspace;
 use crate::records::SOON;
@@ -50,13 +50,13 @@ static FILES: LazyLock<PathBuf> = LazyLock::new(|| {
         fs::write(home.join(name), content).expect("written");
     }
     for program in ["restic", "restic-rest-server"] {
-        fetch(program, &home.join(program)).unwrap_or_else(|error| panic!("{error}"));
+        fetch_program(program, &home.join(program)).unwrap_or_else(|error| panic!("{error}"));
     }
     home
 });
 
 /// Takes a program from the package of its name, in the suite that the nodes' restic is from.
-fn fetch(program: &str, to: &Path) -> kodo_image::Result<()> {
+fn fetch_program(program: &str, to: &Path) -> kodo_image::Result<()> {
     let command = format!("/usr/bin/{program}");
     let wanted = debian::Wanted {
         suite: None,
@@ -74,7 +74,7 @@ fn fetch(program: &str, to: &Path) -> kodo_image::Result<()> {
 }
 
 /// Adds a `[[backup]]` of the volume `data` to an example's cluster file.
-pub fn table() -> (&'static str, &'static str) {
+pub fn backup_table() -> (&'static str, &'static str) {
     let home = FILES.display();
     let table = format!(
         "\n[[backup]]\nvolume = \"data\"\nrepository = \"{URL}\"\nschedule = \"{LEAP_DAY}\"\n\
@@ -86,19 +86,19 @@ pub fn table() -> (&'static str, &'static str) {
 
 /// A server's host, and the directory with its data.
 #[derive(Debug)]
-pub struct Repository {
+pub struct BackupServer {
     /// The host. Its cable is `lan-repository`.
     pub host: Host,
     data: PathBuf,
     server: Option<Daemon>,
 }
 
-impl Repository {
+impl BackupServer {
     /// Connects the host to the first LAN, and starts the server with these options.
-    pub fn join(story: &Story, data: &Path, options: &[&str]) -> Repository {
-        let host = Host::join(&story.lab, "lan", "repository", &["192.168.0.7/24"]);
-        let mut repository = Repository { host, data: data.to_owned(), server: None };
-        repository.restart(story, options);
+    pub fn join(scenario: &Scenario, data: &Path, options: &[&str]) -> BackupServer {
+        let host = Host::join(&scenario.lab, "lan", "repository", &["192.168.0.7/24"]);
+        let mut repository = BackupServer { host, data: data.to_owned(), server: None };
+        repository.restart(scenario, options);
         repository
     }
 
@@ -108,14 +108,14 @@ impl Repository {
     }
 
     /// Starts the server again, with these options.
-    pub fn restart(&mut self, story: &Story, options: &[&str]) {
+    pub fn restart(&mut self, scenario: &Scenario, options: &[&str]) {
         self.stop();
         let own =
             "--tls --tls-cert server.pem --tls-key server.key --htpasswd-file htpasswd --path";
         let mut server = Command::new(FILES.join("restic-rest-server"));
         server.args(own.split(' ')).arg(&self.data).args(options).current_dir(&*FILES);
         self.server = Some(self.host.start(server.stdout(Stdio::null()).stderr(Stdio::null())));
-        story.waits("the server", SOON, |_| {
+        scenario.wait_for("the server", SOON, |_| {
             self.host.enter(|| TcpStream::connect("127.0.0.1:8000").ok())
         });
     }
@@ -162,11 +162,11 @@ impl Repository {
     }
 }
 
-impl Story {
+impl Scenario {
     /// Waits until a node reports a complete backup. Returns when that began, in Unix time.
-    pub fn has_backup(&self, node: &str) -> u64 {
-        self.status(node, "a complete backup", 3 * SOON, |status| {
-            crate::named(&status["jobs"], "create")?["last_success"].as_u64()
+    pub fn wait_backup(&self, node: &str) -> u64 {
+        self.wait_status(node, "a complete backup", 3 * SOON, |status| {
+            crate::find_named(&status["jobs"], "create")?["last_success"].as_u64()
         })
     }
 }

@@ -7,47 +7,47 @@ use kodo_qemu::{Boot, Options};
 
 use crate::hosts::Daemon;
 use crate::image::{Cluster, boot_json, cluster_file, command, disk};
-use crate::story::{Story, TOKEN};
+use crate::story::{Scenario, TOKEN};
 
-const STEP: Duration = Duration::from_secs(600);
+const RESIZE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The smaller cluster, on the machines of the larger one.
-pub struct Resizing {
+pub struct ResizableCluster {
     /// The machines.
-    pub story: Story,
+    pub scenario: Scenario,
     small: Cluster,
     large: Cluster,
     out: tempfile::TempDir,
 }
 
-impl Resizing {
+impl ResizableCluster {
     /// Switches all machines on but the last. `name` is that of their image.
     pub fn start(
         [small, large]: [Cluster; 2],
         name: &'static str,
         wiring: fn(Boot) -> Boot,
         hardware: fn(&mut Options),
-    ) -> Resizing {
+    ) -> ResizableCluster {
         let boot = wiring(Boot::read(&boot_json(large)).expect("a boot.json"));
         let image = disk(small, name);
-        let story = Story::dark_from(large, boot, |options| {
+        let scenario = Scenario::powered_off_from(large, boot, |options| {
             options.disk_image = Some(image);
             options.memory_mb = 256;
             hardware(options);
         });
-        story
+        scenario
             .nodes()
             .iter()
             .rev()
             .skip(1)
-            .for_each(|node| story.lab.power_on(node).expect("power"));
-        Resizing { story, small, large, out: tempfile::tempdir().expect("a directory") }
+            .for_each(|node| scenario.lab.power_on(node).expect("power"));
+        ResizableCluster { scenario, small, large, out: tempfile::tempdir().expect("a directory") }
     }
 
     /// Waits until so many nodes are the whole cluster, and it is healthy.
-    pub fn healthy(&self, count: usize) {
-        for node in &self.story.nodes()[..count] {
-            self.story.status(node, "a healthy cluster", STEP / 4, |status| {
+    pub fn wait_healthy(&self, count: usize) {
+        for node in &self.scenario.nodes()[..count] {
+            self.scenario.wait_status(node, "a healthy cluster", RESIZE_TIMEOUT / 4, |status| {
                 (status["health"] == "healthy"
                     && status["view"]["members"].as_array()?.len() == count)
                     .then_some(())
@@ -55,14 +55,14 @@ impl Resizing {
         }
     }
 
-    /// Starts the command.
-    pub fn begin(&self, grows: bool) -> Daemon {
+    /// Starts `kodo resize`, to the larger cluster if `grows`, else to the smaller one.
+    pub fn start_resize(&self, grows: bool) -> Daemon {
         let files = if grows { [self.small, self.large] } else { [self.large, self.small] };
         let places: Vec<_> = self
-            .story
+            .scenario
             .nodes()
             .iter()
-            .map(|node| self.story.admin(node).address().to_string())
+            .map(|node| self.scenario.admin(node).address().to_string())
             .collect();
         let mut kodo = Command::new(command());
         kodo.args(["resize", "--yes", "--out"]).arg(self.out.path()).args(files.map(cluster_file));
@@ -74,16 +74,17 @@ impl Resizing {
         )
     }
 
-    /// Runs it to its end. A new node boots while the last of the others has the image on trial.
-    pub fn finish(&self, grows: bool) {
-        let story = &self.story;
-        let before = self.story.now();
-        let mut kodo = self.begin(grows);
-        let mut nodes = self.story.nodes();
+    /// Runs `kodo resize` to its end. A new node boots while the last of the others has the image
+    /// on trial.
+    pub fn run_resize(&self, grows: bool) {
+        let scenario = &self.scenario;
+        let before = self.scenario.now();
+        let mut kodo = self.start_resize(grows);
+        let mut nodes = self.scenario.nodes();
         let mut new = nodes.pop().filter(|_| grows);
-        let ended = story.waits("kodo resize", STEP, |lab| {
+        let ended = scenario.wait_for("kodo resize", RESIZE_TIMEOUT, |lab| {
             if let Some(new) =
-                new.take_if(|_| story.said(&nodes[nodes.len() - 1], "is on trial", before))
+                new.take_if(|_| scenario.has_logged(&nodes[nodes.len() - 1], "is on trial", before))
             {
                 // The image is sparse.
                 assert!(
@@ -99,6 +100,6 @@ impl Resizing {
             kodo.0.try_wait().expect("its status")
         });
         assert!(ended.success());
-        self.healthy(nodes.len() + usize::from(grows));
+        self.wait_healthy(nodes.len() + usize::from(grows));
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kodo_qemu::{Boot, Lab};
 
-use crate::Variant;
+use crate::FileEdits;
 use crate::hosts::{self, Daemon, Host};
 
 /// The routed VIP.
@@ -14,7 +14,7 @@ pub const VIP: &str = "203.0.113.80";
 const PROGRAMS: &str = "/usr/lib/frr";
 
 /// Gives the pair that VIP, and a second LAN in place of its crossover.
-pub const ROUTED: Variant = &[
+pub const ROUTED: FileEdits = &[
     ("role = \"crossover\"", "role = \"lan\""),
     (":01:02\"", ":01:02\"\naddress = [\"10.1.0.11/24\"]"),
     (":02:02\"", ":02:02\"\naddress = [\"10.1.0.12/24\"]"),
@@ -26,14 +26,14 @@ pub const ROUTED: Variant = &[
 ];
 
 /// Why the routers cannot run, if so.
-pub fn obstacle() -> Option<&'static str> {
-    hosts::obstacle()
+pub fn skip_reason() -> Option<&'static str> {
+    hosts::skip_reason()
         .or((![PROGRAMS, "/usr/sbin/bird"].iter().all(|path| std::path::Path::new(path).exists()))
             .then_some("frr or bird2 is not installed"))
 }
 
 /// Leaves the gateways' addresses to the router, and puts the lab's client on the second LAN.
-pub fn behind(mut boot: Boot) -> Boot {
+pub fn behind_router(mut boot: Boot) -> Boot {
     boot.nodes.values_mut().flat_map(|node| &mut node.ports).for_each(|port| port.routers.clear());
     boot.vip_lans = vec![2; boot.vips.len()];
     boot

@@ -9,14 +9,14 @@ use kodo_qemu::Boot;
 use crate::image::{Cluster, boot_json, workspace};
 
 /// A connection from this address stops the service.
-pub const STOPS: &str = "192.168.0.66";
+pub const STOP_TRIGGER: &str = "192.168.0.66";
 /// A connection from this address makes it spin.
-pub const SPINS: &str = "192.168.0.67";
+pub const SPIN_TRIGGER: &str = "192.168.0.67";
 
 /// The cluster's image, with the library added to the root of one service.
-pub fn boot(cluster: Cluster, service: &str) -> Boot {
+pub fn with_library(cluster: Cluster, service: &str) -> Boot {
     let mut tree = Tree::default();
-    let library = compile("tests/lab/src/sabotage.c", &["-shared"]);
+    let library = compile_c("tests/lab/src/sabotage.c", &["-shared"]);
     tree.file(&format!("srv/{service}/sabotage.so"), 0o755, library, "the lab");
     tree.file(
         &format!("srv/{service}/etc/ld.so.preload"),
@@ -24,20 +24,20 @@ pub fn boot(cluster: Cluster, service: &str) -> Boot {
         b"/sabotage.so\n".into(),
         "the lab",
     );
-    extended(Boot::read(&boot_json(cluster)).expect("a boot.json"), &tree)
+    with_files(Boot::read(&boot_json(cluster)).expect("a boot.json"), &tree)
 }
 
 /// The cluster's image, with the signaller beside PID 1.
 pub fn with_signaller(cluster: Cluster) -> Boot {
     let mut tree = Tree::default();
-    tree.file("signaller", 0o755, compile("tests/lab/src/signaller.c", &["-static"]), "the lab");
-    let mut boot = extended(Boot::read(&boot_json(cluster)).expect("a boot.json"), &tree);
+    tree.file("signaller", 0o755, compile_c("tests/lab/src/signaller.c", &["-static"]), "the lab");
+    let mut boot = with_files(Boot::read(&boot_json(cluster)).expect("a boot.json"), &tree);
     boot.nodes.values_mut().for_each(|node| node.append += " rdinit=/signaller");
     boot
 }
 
 /// Compiles a C file of the source tree.
-pub fn compile(source: &str, options: &[&str]) -> Vec<u8> {
+pub fn compile_c(source: &str, options: &[&str]) -> Vec<u8> {
     let home = tempfile::tempdir().expect("a directory");
     let mut cc = Command::new("cc");
     cc.args(options).args(["-fPIC", "-Wall", "-Wextra", "-Werror"]).current_dir(&home);
@@ -46,7 +46,7 @@ pub fn compile(source: &str, options: &[&str]) -> Vec<u8> {
 }
 
 /// The same machines with further files in their initramfs.
-pub fn extended(mut boot: Boot, tree: &Tree) -> Boot {
+pub fn with_files(mut boot: Boot, tree: &Tree) -> Boot {
     let added = tree.to_cpio().unwrap_or_else(|error| panic!("{error}"));
     for (name, node) in &mut boot.nodes {
         let initrd = &mut node.pvh.as_mut().expect("a plain form").initrd;

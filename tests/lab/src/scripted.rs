@@ -9,15 +9,15 @@ use kodo_image::root::{Patterns, debian};
 use kodo_qemu::{Boot, Lab, Mark, Options};
 
 use crate::Cluster;
-use crate::image::{make, programs, text};
+use crate::image::{build_image, cluster_text, programs};
 
 const NAME: &str = "scripted";
 const SOON: Duration = Duration::from_secs(180);
 
 /// The running machines. Each has a node's disk.
-pub struct Scripted(Lab);
+pub struct ScriptedMachines(Lab);
 
-impl Scripted {
+impl ScriptedMachines {
     /// Boots one machine without cables, with these modules loaded, and waits for the end of the
     /// script.
     pub fn start(
@@ -25,22 +25,22 @@ impl Scripted {
         modules: &str,
         script: &str,
         qemu_args: Vec<String>,
-    ) -> Scripted {
-        let mut boot = Scripted::image(cluster, modules, script);
+    ) -> ScriptedMachines {
+        let mut boot = ScriptedMachines::image(cluster, modules, script);
         let (_, mut node) = boot.nodes.pop_first().expect("a node");
         node.nics.clear();
         boot.nodes = [(NAME.to_owned(), node)].into();
-        Scripted::boot(boot, qemu_args)
+        ScriptedMachines::boot(boot, qemu_args)
     }
 
-    /// The same with all machines and cables of the cluster.
-    pub fn all(cluster: Cluster, modules: &str, script: &str) -> Scripted {
-        Scripted::boot(Scripted::image(cluster, modules, script), Vec::new())
+    /// Like [`ScriptedMachines::start`], with all machines and cables of the cluster.
+    pub fn start_all(cluster: Cluster, modules: &str, script: &str) -> ScriptedMachines {
+        ScriptedMachines::boot(ScriptedMachines::image(cluster, modules, script), Vec::new())
     }
 
     /// The cluster's machines with a script as their PID 1.
     pub fn image(cluster: Cluster, modules: &str, script: &str) -> Boot {
-        let image = make(programs(), NAME, &text(cluster), |request| {
+        let image = build_image(programs(), NAME, &cluster_text(cluster), |request| {
             request.plan.modules.extend(modules.split(' ').map(str::to_owned));
         });
         let mut boot = Boot::read(&image).expect("a boot.json");
@@ -75,11 +75,11 @@ impl Scripted {
         boot
     }
 
-    fn boot(boot: Boot, qemu_args: Vec<String>) -> Scripted {
+    fn boot(boot: Boot, qemu_args: Vec<String>) -> ScriptedMachines {
         let lab = Lab::with(boot, Options { memory_mb: 256, qemu_args, ..Options::default() });
-        let machines = Scripted(lab.expect("a lab"));
+        let machines = ScriptedMachines(lab.expect("a lab"));
         machines.0.power_on_all().expect("power");
-        machines.0.nodes().for_each(|node| drop(machines.answer(node, Mark::default())));
+        machines.0.nodes().for_each(|node| drop(machines.wait_answer(node, Mark::default())));
         machines
     }
 
@@ -88,10 +88,11 @@ impl Scripted {
         let node = self.0.nodes().next().expect("a machine");
         let before = self.0.mark();
         self.0.type_in(node, format!("{command}\n").as_bytes()).expect("a console");
-        self.answer(node, before)
+        self.wait_answer(node, before)
     }
 
-    fn answer(&self, node: &str, since: Mark) -> String {
+    /// Waits for the console line with which a script or a command ends.
+    fn wait_answer(&self, node: &str, since: Mark) -> String {
         let line = self.0.wait_line(node, "answer:", since, SOON);
         line.unwrap_or_else(|error| panic!("{error}")).1
     }

@@ -11,8 +11,8 @@ use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use serde_json::Value;
 
 use crate::hosts::Host;
-use crate::story::{Story, TOKEN};
-use crate::traffic::Running;
+use crate::story::{Scenario, TOKEN};
+use crate::traffic::LoopThread;
 
 /// Adds the receiver to an example's cluster file.
 pub const WEBHOOK: (&str, &str) = (
@@ -33,36 +33,37 @@ pub fn curl(words: &str) -> Command {
 
 /// The host 192.168.0.5, which receives the webhook.
 #[derive(Debug)]
-pub struct Monitor {
+pub struct AlertReceiver {
     alerts: Arc<Mutex<Vec<Value>>>,
-    _server: Running,
+    _server: LoopThread,
     host: Host,
 }
 
-fn body(stream: &TcpStream) -> Option<Value> {
+/// Reads the JSON of a webhook's request, and acknowledges it.
+fn receive_alert(stream: &TcpStream) -> Option<Value> {
     stream.set_read_timeout(Some(Duration::from_secs(10))).ok()?;
     let alert = serde_json::from_slice(&Request::read(stream)?.body).ok()?;
     Response::new(200, "").send(stream);
     Some(alert)
 }
 
-impl Monitor {
+impl AlertReceiver {
     /// Connects the host to the first LAN.
-    pub fn join(story: &Story) -> Monitor {
-        let host = Host::join(&story.lab, "lan", "monitor", &["192.168.0.5/24"]);
+    pub fn join(scenario: &Scenario) -> AlertReceiver {
+        let host = Host::join(&scenario.lab, "lan", "monitor", &["192.168.0.5/24"]);
         let listener = host.enter(|| TcpListener::bind("0.0.0.0:80")).expect("a free port");
         let tick = Some(Duration::from_millis(100));
         set_socket_timeout(&listener, Timeout::Recv, tick).expect("a timeout");
         let alerts = Arc::new(Mutex::new(Vec::<Value>::new()));
         let shared = Arc::clone(&alerts);
-        let server = Running::on(&host, move || {
-            let alert = listener.accept().ok().and_then(|(stream, _)| body(&stream));
+        let server = LoopThread::on(&host, move || {
+            let alert = listener.accept().ok().and_then(|(stream, _)| receive_alert(&stream));
             let mut all = shared.lock().expect("no panic");
             // An alert whose acknowledgement was late comes again.
             let alert = alert.filter(|new| all.iter().all(|old| old["id"] != new["id"]));
             all.extend(alert);
         });
-        Monitor { alerts, _server: server, host }
+        AlertReceiver { alerts, _server: server, host }
     }
 
     /// The kinds of all alerts so far that are warnings or critical.

@@ -12,24 +12,24 @@ use kodo_qemu::{
 };
 use serde_json::Value;
 
-use crate::image::{Cluster, PAIR, Variant, boot_json, cluster_file, witness};
-use crate::simulated::Chapter;
+use crate::image::{Cluster, FileEdits, PAIR, boot_json, cluster_file, witness_program};
+use crate::simulated::Expectation;
 
 /// The only group of the examples.
 pub const GROUP: &str = "www";
 
-/// The name of the third machine in [`Story::twinned`].
+/// The name of the third machine in [`Scenario::machines_with_twin`].
 pub const TWIN: &str = "twin";
 
 /// The operator's token of the examples, which is public.
 pub const TOKEN: &str = "kodo-example-token";
 
 /// Time from power-on to a settled member, under emulation on a busy host.
-const BOOT: Duration = Duration::from_secs(90);
+const BOOT_TIMEOUT: Duration = Duration::from_secs(90);
 /// Longer than a node on a busy host needs for an answer.
 const QUIET: Duration = Duration::from_millis(200);
 /// Time for requests to end and for the traffic to stop.
-const END: Duration = Duration::from_secs(10);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The nice value of the lab and its machines.
 const PRIORITY: i32 = -15;
@@ -44,7 +44,7 @@ const QUICK_MB: u32 = 144;
 const FILTER_MB: u32 = 32;
 
 /// A running cluster, by default the example pair.
-pub struct Story {
+pub struct Scenario {
     /// The lab in which the cluster runs.
     pub lab: Lab,
     began: Mark,
@@ -56,51 +56,55 @@ pub struct Story {
     pub(crate) adopted: RefCell<Option<PathBuf>>,
     /// The starts and stops that are allowed until the next simulation; `None` while the cluster is
     /// cold.
-    pub(crate) chapter: RefCell<Option<Chapter>>,
+    pub(crate) expectation: RefCell<Option<Expectation>>,
 }
 
-impl Story {
+impl Scenario {
     /// Starts a healthy pair: both nodes are members, one serves, all paths are up.
-    pub fn begin(variant: Variant) -> Story {
-        Story::dark(variant).up()
+    pub fn start_pair(variant: FileEdits) -> Scenario {
+        Scenario::powered_off_pair(variant).boot_and_settle()
     }
 
     /// Starts a healthy cluster: all nodes are members, one serves, all paths are up.
-    pub fn of(cluster: Cluster) -> Story {
-        Story::sized(cluster, SMALL_MB).up()
+    pub fn start(cluster: Cluster) -> Scenario {
+        Scenario::powered_off_with_memory(cluster, SMALL_MB).boot_and_settle()
     }
 
     /// Starts a healthy cluster on different hardware.
-    pub fn on(cluster: Cluster, hardware: impl FnOnce(&mut Options)) -> Story {
-        Story::dark_on(cluster, hardware).up()
+    pub fn start_on(cluster: Cluster, hardware: impl FnOnce(&mut Options)) -> Scenario {
+        Scenario::powered_off(cluster, hardware).boot_and_settle()
     }
 
     /// The pair with all machines off.
-    pub fn dark(variant: Variant) -> Story {
-        Story::dark_with(variant, |_| {})
+    pub fn powered_off_pair(variant: FileEdits) -> Scenario {
+        Scenario::powered_off_pair_with(variant, |_| {})
     }
 
     /// The pair with all machines off and with changes to its machines.
-    pub fn dark_with(variant: Variant, change: impl FnOnce(&mut Boot)) -> Story {
+    pub fn powered_off_pair_with(variant: FileEdits, change: impl FnOnce(&mut Boot)) -> Scenario {
         let pair = PAIR.with(variant);
-        let mut boot = read(pair);
+        let mut boot = read_boot(pair);
         change(&mut boot);
-        Story::with(pair, boot, Options::default())
+        Scenario::new(pair, boot, Options::default())
     }
 
     /// A cluster with all machines off. Each has this many MB of memory.
-    pub fn sized(cluster: Cluster, memory_mb: u32) -> Story {
-        Story::dark_on(cluster, |options| options.memory_mb = memory_mb)
+    pub fn powered_off_with_memory(cluster: Cluster, memory_mb: u32) -> Scenario {
+        Scenario::powered_off(cluster, |options| options.memory_mb = memory_mb)
     }
 
     /// A cluster with all machines off, on different hardware. The total rate of the client's
     /// requests does not depend on the number of VIPs, because emulated nodes are slow.
-    pub fn dark_on(cluster: Cluster, hardware: impl FnOnce(&mut Options)) -> Story {
-        Story::dark_from(cluster, read(cluster), hardware)
+    pub fn powered_off(cluster: Cluster, hardware: impl FnOnce(&mut Options)) -> Scenario {
+        Scenario::powered_off_from(cluster, read_boot(cluster), hardware)
     }
 
-    /// The same with an image of the cluster that was built elsewhere.
-    pub fn dark_from(cluster: Cluster, boot: Boot, hardware: impl FnOnce(&mut Options)) -> Story {
+    /// Like [`Scenario::powered_off`], with an image of the cluster that was built elsewhere.
+    pub fn powered_off_from(
+        cluster: Cluster,
+        boot: Boot,
+        hardware: impl FnOnce(&mut Options),
+    ) -> Scenario {
         let mut options = Options {
             memory_mb: SMALL_MB,
             service_ports: cluster.ports.to_vec(),
@@ -108,20 +112,24 @@ impl Story {
         };
         options.probe.every *= u32::try_from(cluster.ports.len()).expect("a few VIPs");
         hardware(&mut options);
-        Story::with(cluster, boot, options)
+        Scenario::new(cluster, boot, options)
     }
 
     /// Starts a pair whose second node has a different image.
-    pub fn mixed(first: Variant, second: Variant) -> Story {
+    pub fn start_mixed_pair(first: FileEdits, second: FileEdits) -> Scenario {
         let second = PAIR.with(second);
-        let (mut story, last) = Story::joined(PAIR.with(first), read(second), Options::default());
-        story.files.push((last, cluster_file(second)));
-        story
+        let (mut scenario, last) = Scenario::start_with_last_node_from(
+            PAIR.with(first),
+            read_boot(second),
+            Options::default(),
+        );
+        scenario.files.push((last, cluster_file(second)));
+        scenario
     }
 
     /// Starts a pair whose second node is from another `boot.json`.
-    pub fn beside(cluster: Cluster, other: &Path, memory_mb: u32) -> Story {
-        Story::joined(
+    pub fn start_with_other_image(cluster: Cluster, other: &Path, memory_mb: u32) -> Scenario {
+        Scenario::start_with_last_node_from(
             cluster,
             Boot::read(other).expect("a boot.json"),
             Options { memory_mb, service_ports: cluster.ports.to_vec(), ..Options::default() },
@@ -130,19 +138,23 @@ impl Story {
     }
 
     /// Replaces a cluster's last node by that of another cluster. Returns the node's name too.
-    fn joined(cluster: Cluster, mut other: Boot, options: Options) -> (Story, String) {
-        let mut boot = read(cluster);
+    fn start_with_last_node_from(
+        cluster: Cluster,
+        mut other: Boot,
+        options: Options,
+    ) -> (Scenario, String) {
+        let mut boot = read_boot(cluster);
         let last = boot.nodes.keys().next_back().expect("nodes").clone();
         let changed = other.nodes.remove(&last).expect("the same nodes");
         boot.nodes.insert(last.clone(), changed);
-        let story = Story::with(cluster, boot, options);
-        story.lab.power_on_all().expect("power");
-        (story, last)
+        let scenario = Scenario::new(cluster, boot, options);
+        scenario.lab.power_on_all().expect("power");
+        (scenario, last)
     }
 
     /// A cluster's machines, and `twin` on its LAN, which has this node's identity.
-    pub fn twinned(cluster: Cluster, node: &str) -> Boot {
-        let mut boot = read(cluster);
+    pub fn machines_with_twin(cluster: Cluster, node: &str) -> Boot {
+        let mut boot = read_boot(cluster);
         let mut twin = boot.nodes[node].clone();
         // The third machine is not connected to the pair's direct cables.
         twin.nics.retain(|nic| nic.role == NicRole::Lan);
@@ -155,7 +167,8 @@ impl Story {
         boot
     }
 
-    fn with(cluster: Cluster, boot: Boot, mut options: Options) -> Story {
+    /// Creates the lab with all machines off, and starts the cluster's witness if it has one.
+    fn new(cluster: Cluster, boot: Boot, mut options: Options) -> Scenario {
         // No compiler may run beside the machines.
         crate::command();
         // Scenarios assert on time: leases, and how long a client waits. Emulated machines miss
@@ -165,87 +178,92 @@ impl Story {
         if Effort::from_environment() == Effort::Quick {
             options.memory_mb += QUICK_MB;
         }
-        if crate::image::text(cluster).contains("\n[filter]") {
+        if crate::image::cluster_text(cluster).contains("\n[filter]") {
             options.memory_mb += FILTER_MB;
         }
         options.token = Some(TOKEN.to_owned());
         let lab = Lab::with(boot, options).expect("a lab");
-        let story = Story {
+        let scenario = Scenario {
             began: lab.mark(),
             lab,
             voter: cluster.voter,
             file: cluster_file(cluster),
             files: Vec::new(),
             adopted: RefCell::new(None),
-            chapter: RefCell::default(),
+            expectation: RefCell::default(),
         };
-        if story.lab.boot().witness.is_some() {
-            story.start_witness(cluster);
+        if scenario.lab.boot().witness.is_some() {
+            scenario.start_witness(cluster);
         }
-        story
+        scenario
     }
 
     /// Switches all machines on and waits until they have settled.
-    pub fn up(self) -> Story {
+    pub fn boot_and_settle(self) -> Scenario {
         self.lab.power_on_all().expect("power");
-        self.settled();
+        self.wait_settled();
         self
     }
 
     /// Starts the cluster's witness again after it was killed. It has forgotten its votes.
     pub fn start_witness(&self, cluster: Cluster) {
-        let started = self.lab.start_witness(&witness(cluster));
+        let started = self.lab.start_witness(&witness_program(cluster));
         started.unwrap_or_else(|error| panic!("{error}"));
     }
 
     /// The mark at the start of the scenario.
-    pub fn began(&self) -> Mark {
+    pub fn start_mark(&self) -> Mark {
         self.began
     }
 
     /// Waits until all nodes report a healthy cluster and the client gets answers.
-    pub fn settled(&self) {
+    pub fn wait_settled(&self) {
         for node in self.nodes() {
-            self.status(&node, "everything healthy", BOOT, |status| {
+            self.wait_status(&node, "everything healthy", BOOT_TIMEOUT, |status| {
                 (status["health"] == "healthy").then_some(())
             });
         }
         for vip in 0..self.lab.options().service_ports.len() {
-            self.serving_at(vip, BOOT);
+            self.wait_active_at(vip, BOOT_TIMEOUT);
         }
         self.expect_nothing();
     }
 
-    /// Waits until `look` returns something.
-    pub fn waits<T>(&self, what: &str, within: Duration, look: impl FnMut(&Lab) -> Option<T>) -> T {
-        let found = self.lab.wait_for(what, within, look);
+    /// Waits until `check` returns something.
+    pub fn wait_for<T>(
+        &self,
+        what: &str,
+        within: Duration,
+        check: impl FnMut(&Lab) -> Option<T>,
+    ) -> T {
+        let found = self.lab.wait_for(what, within, check);
         found.unwrap_or_else(|error| panic!("{error}"))
     }
 
     /// The node that answers clients at the VIP.
-    pub fn serving(&self, within: Duration) -> String {
-        self.serving_at(0, within)
+    pub fn wait_active(&self, within: Duration) -> String {
+        self.wait_active_at(0, within)
     }
 
     /// The node that answers clients at a VIP, by the VIP's position in the file.
-    fn serving_at(&self, vip: usize, within: Duration) -> String {
+    fn wait_active_at(&self, vip: usize, within: Duration) -> String {
         let answering = |lab: &Lab| lab.client().of_vip(vip).answering();
-        let node = self.waits("a page through the VIP", within, answering);
+        let node = self.wait_for("a page through the VIP", within, answering);
         node.to_string()
     }
 
     /// The node that serves, and the first other node that could.
-    pub fn roles(&self, within: Duration) -> (String, String) {
-        let active = self.serving(within);
-        let standby = self.other(&active);
+    pub fn wait_roles(&self, within: Duration) -> (String, String) {
+        let active = self.wait_active(within);
+        let standby = self.other_node(&active);
         (active, standby)
     }
 
     /// Waits until these nodes answer at the VIPs, in the order of the file.
-    pub fn all_served_by(&self, nodes: &[&str], within: Duration) {
+    pub fn wait_all_served_by(&self, nodes: &[&str], within: Duration) {
         for (vip, node) in nodes.iter().enumerate() {
             let what = format!("a page from {node} through VIP {vip}");
-            self.waits(&what, within, |lab| {
+            self.wait_for(&what, within, |lab| {
                 let answering = lab.client().of_vip(vip).answering()?;
                 (*answering == **node).then_some(())
             });
@@ -253,35 +271,35 @@ impl Story {
     }
 
     /// Waits until this node answers at the VIP.
-    pub fn served_by(&self, node: &str, within: Duration) {
-        self.all_served_by(&[node], within);
+    pub fn wait_served_by(&self, node: &str, within: Duration) {
+        self.wait_all_served_by(&[node], within);
     }
 
-    /// Simulates and causes a power cut of the node that serves. Returns how long clients got no
-    /// answer until `heir` served.
-    pub fn power_loss(&self, active: &str, heir: &str, within: Duration) -> Duration {
+    /// Predicts the active node's failure with `kodo simulate`, and cuts its power. Returns how
+    /// long clients got no answer until `successor` served.
+    pub fn cut_power(&self, active: &str, successor: &str, within: Duration) -> Duration {
         self.simulate(&format!("--fail {active}"));
         let cut = self.now();
         self.lab.power_off(active).expect("power off");
-        self.served_by(heir, within);
+        self.wait_served_by(successor, within);
         self.outage(cut)
     }
 
-    /// Simulates and does a power-on of a node, and waits until it has joined.
-    pub fn power_back(&self, node: &str) {
+    /// Predicts a node's return with `kodo simulate`, powers it on, and waits until it has joined.
+    pub fn restore_power(&self, node: &str) {
         self.simulate(&format!("--join {node}"));
         self.lab.power_on(node).expect("power on");
-        self.settled();
+        self.wait_settled();
     }
 
-    /// Simulates and orders a move of a group, as an operator would. Returns how long its clients
-    /// got no answer.
-    pub fn moves(&self, group: &str, from: &str, to: &str, within: Duration) -> Duration {
+    /// Predicts a group's move with `kodo simulate`, and requests it as an operator would. Returns
+    /// how long its clients got no answer.
+    pub fn move_group(&self, group: &str, from: &str, to: &str, within: Duration) -> Duration {
         self.simulate(&format!("--move {group}={to}"));
         let before = self.now();
         let asked = self.admin(from).move_group(group, to);
         asked.expect("agreed");
-        self.served_by(to, within);
+        self.wait_served_by(to, within);
         self.outage(before)
     }
 
@@ -300,7 +318,7 @@ impl Story {
     }
 
     /// Changes the faults of a cable in both directions.
-    pub fn fault(&self, cable: &str, change: impl Fn(&mut Faults)) {
+    pub fn set_faults(&self, cable: &str, change: impl Fn(&mut Faults)) {
         let done = self.lab.fault(cable, &Direction::Both, change);
         done.expect("a cable");
     }
@@ -318,14 +336,14 @@ impl Story {
     }
 
     /// The first other node that may serve.
-    pub fn other(&self, node: &str) -> String {
+    pub fn other_node(&self, node: &str) -> String {
         let mut nodes = self.nodes().into_iter();
         let other = nodes.find(|name| name != node && self.voter != Some(name));
         other.expect("a cluster has another node")
     }
 
     /// The last other node: the voter, if there is one.
-    pub fn last_other(&self, node: &str) -> String {
+    pub fn last_other_node(&self, node: &str) -> String {
         let mut nodes = self.nodes().into_iter().rev();
         let other = nodes.find(|name| name != node);
         other.expect("a cluster has another node")
@@ -341,30 +359,30 @@ impl Story {
     }
 
     /// Waits until no node answers at the VIP.
-    pub fn nobody_serves(&self, within: Duration) {
+    pub fn wait_unserved(&self, within: Duration) {
         let silent = |lab: &Lab| lab.client().answering().is_none().then_some(());
-        self.waits("silence at the VIP", within, silent);
+        self.wait_for("silence at the VIP", within, silent);
     }
 
-    /// Waits for a fixed time.
-    pub fn watch(&self, time: Duration) {
+    /// Lets the cluster run for a fixed time.
+    pub fn run_for(&self, time: Duration) {
         let over = self.now().at + time;
         let over = |lab: &Lab| (lab.now() >= over).then_some(());
-        self.waits("time to pass", 2 * time, over);
+        self.wait_for("time to pass", 2 * time, over);
     }
 
     /// Moves the group to another node, as an operator would. Waits until the old node has stopped
     /// it and all requests under way have ended.
-    pub fn moves_unnoticed(&self, from: &str, to: &str) {
+    pub fn move_without_failed_request(&self, from: &str, to: &str) {
         let before = self.now();
-        self.moves(GROUP, from, to, BOOT);
-        self.says(from, &format!("{GROUP}: stopped"), before, BOOT);
-        self.settled();
-        self.is_owner(to, before);
-        self.lab.hold_questions(true);
+        self.move_group(GROUP, from, to, BOOT_TIMEOUT);
+        self.wait_log(from, &format!("{GROUP}: stopped"), before, BOOT_TIMEOUT);
+        self.wait_settled();
+        self.wait_owner(to, before);
+        self.lab.pause_probes(true);
         let idle = |lab: &Lab| lab.client().is_idle().then_some(());
-        let idle = self.lab.wait_for("the last answer", BOOT, idle);
-        self.lab.hold_questions(false);
+        let idle = self.lab.wait_for("the last answer", BOOT_TIMEOUT, idle);
+        self.lab.pause_probes(false);
         idle.unwrap_or_else(|error| panic!("{error}"));
         let client = self.lab.client();
         println!("moved: longest gap {:?}", client.longest_gap(before.at));
@@ -373,7 +391,7 @@ impl Story {
 
     /// Waits until a node has answered for the VIP long enough to distinguish its tenure from the
     /// ones before and after. Until it announces the VIP, its frames extend its previous tenure.
-    fn is_owner(&self, node: &str, since: Mark) {
+    fn wait_owner(&self, node: &str, since: Mark) {
         let long = HANDOVER + ON_ITS_WAY;
         let owner = |lab: &Lab| {
             let tenures = lab.wire().tenures(self.vip());
@@ -381,7 +399,7 @@ impl Story {
                 tenures.iter().rfind(|tenure| *tenure.node == *node && tenure.from >= since.at)?;
             (last.until.saturating_sub(last.from) >= long).then_some(())
         };
-        self.waits("a tenure on the wire", END, owner);
+        self.wait_for("a tenure on the wire", DRAIN_TIMEOUT, owner);
     }
 
     /// The view that a node has installed: its epoch and members.
@@ -395,52 +413,53 @@ impl Story {
         self.lab.admin(node).expect("a node of the cluster")
     }
 
-    /// Waits until `look` accepts a node's status.
-    pub fn status<T>(
+    /// Waits until `check` accepts a node's status.
+    pub fn wait_status<T>(
         &self,
         node: &str,
         what: &str,
         within: Duration,
-        look: impl FnMut(&Value) -> Option<T>,
+        check: impl FnMut(&Value) -> Option<T>,
     ) -> T {
-        self.lab.wait_status(node, what, within, look).unwrap_or_else(|error| panic!("{error}"))
+        self.lab.wait_status(node, what, within, check).unwrap_or_else(|error| panic!("{error}"))
     }
 
     /// Waits until a node reports this state for a path.
-    pub fn path(&self, node: &str, path: &str, state: &str, within: Duration) {
+    pub fn wait_path_state(&self, node: &str, path: &str, state: &str, within: Duration) {
         let what = format!("path {path} {state}");
-        self.status(node, &what, within, |status| {
+        self.wait_status(node, &what, within, |status| {
             let mut peers = status["nodes"].as_array()?.iter();
-            let found =
-                |peer: &Value| named(&peer["paths"], path).map(|found| found["state"] == state);
+            let found = |peer: &Value| {
+                find_named(&peer["paths"], path).map(|found| found["state"] == state)
+            };
             peers.any(|peer| found(peer) == Some(true)).then_some(())
         });
     }
 
     /// Waits for a line with `text` on a node's console.
-    pub fn says(&self, node: &str, text: &str, since: Mark, within: Duration) -> String {
+    pub fn wait_log(&self, node: &str, text: &str, since: Mark, within: Duration) -> String {
         let line = self.lab.wait_line(node, text, since, within);
         line.unwrap_or_else(|error| panic!("{error}")).1
     }
 
     /// Waits until a machine has restarted by itself.
-    pub fn resets(&self, machine: &str, since: Mark, within: Duration) {
-        self.sees("its reset", since, within, |event| match event {
+    pub fn wait_reset(&self, machine: &str, since: Mark, within: Duration) {
+        self.wait_event("its reset", since, within, |event| match event {
             Event::Reset { node, .. } => (**node == *machine).then_some(()),
             _ => None,
         });
     }
 
     /// Waits for an event of the lab.
-    pub fn sees<T>(
+    pub fn wait_event<T>(
         &self,
         what: &str,
         since: Mark,
         within: Duration,
-        mut look: impl FnMut(&Event) -> Option<T>,
+        mut check: impl FnMut(&Event) -> Option<T>,
     ) -> T {
-        let look = |entry: &Entry| look(&entry.event);
-        let found = self.lab.wait_event(what, since, within, look);
+        let check = |entry: &Entry| check(&entry.event);
+        let found = self.lab.wait_event(what, since, within, check);
         found.unwrap_or_else(|error| panic!("{error}"))
     }
 
@@ -448,20 +467,20 @@ impl Story {
     /// requests, and there was no traffic for the VIP for a while. Otherwise a frame that the NIC
     /// already had before the stall would leave it afterwards, which no gate can prevent.
     pub fn stall_between_answers(&self, node: &str) {
-        self.lab.hold_questions(true);
+        self.lab.pause_probes(true);
         let quiet = |lab: &Lab| {
             let tenures = lab.wire().tenures(self.vip());
             let last = tenures.iter().map(|tenure| tenure.until).max()?;
             let silent = lab.mark().at.saturating_sub(last);
             (lab.client().is_idle() && silent >= QUIET).then_some(())
         };
-        self.waits("a wire that is quiet for the VIP", END, quiet);
+        self.wait_for("a wire that is quiet for the VIP", DRAIN_TIMEOUT, quiet);
         self.lab.stall(node).expect("stall");
-        self.lab.hold_questions(false);
+        self.lab.pause_probes(false);
     }
 
     /// Records that all nodes run this cluster file from now on.
-    pub fn goes_on_with(&self, file: &Path) {
+    pub fn set_active_file(&self, file: &Path) {
         *self.adopted.borrow_mut() = Some(file.to_owned());
     }
 
@@ -481,7 +500,7 @@ impl Story {
     }
 
     /// Whether a node logged a line with `text` since a mark.
-    pub fn said(&self, node: &str, text: &str, since: Mark) -> bool {
+    pub fn has_logged(&self, node: &str, text: &str, since: Mark) -> bool {
         let lines = self.lab.console(node, since);
         lines.iter().any(|(_, line)| line.contains(text))
     }
@@ -501,13 +520,13 @@ impl Story {
 
     /// How long two nodes answered for the VIP at once, by recorded frames: the sum over the whole
     /// scenario.
-    pub fn two_owners(&self) -> Duration {
+    pub fn time_with_two_owners(&self) -> Duration {
         let overlaps = self.lab.wire().overlaps(self.vip(), self.began.at);
         overlaps.iter().fold(Duration::ZERO, |sum, one| sum + one.duration())
     }
 
     /// How long after a mark a node still answered for the VIP, by recorded frames.
-    pub fn spoke(&self, node: &str, since: Mark) -> Duration {
+    pub fn answered_for(&self, node: &str, since: Mark) -> Duration {
         let tenures = self.lab.wire().tenures(self.vip());
         let mut ends = tenures.iter().filter(|tenure| *tenure.node == *node);
         let last = ends.next_back().map_or(since.at, |tenure| tenure.until);
@@ -515,8 +534,8 @@ impl Story {
     }
 
     /// Fails if the client got no answer for a while, or if another node answered, since a mark.
-    pub fn undisturbed(&self, active: &str, since: Mark) {
-        assert_eq!(self.serving(END), active, "no failover");
+    pub fn assert_undisturbed(&self, active: &str, since: Mark) {
+        assert_eq!(self.wait_active(DRAIN_TIMEOUT), active, "no failover");
         assert_eq!(self.takeovers(since), [""; 0]);
         let failures = self.lab.client().failures(since.at);
         assert!(failures.is_empty(), "requests failed: {failures:?}");
@@ -524,12 +543,16 @@ impl Story {
 
     /// Fails unless this node still serves after a heal, almost without an outage, and no other
     /// node took over.
-    pub fn healed_well(&self, owner: &str, healed: Mark) {
-        assert_eq!(self.serving(END), owner, "the loser does not fight back");
+    pub fn assert_clean_heal(&self, owner: &str, healed: Mark) {
+        assert_eq!(
+            self.wait_active(DRAIN_TIMEOUT),
+            owner,
+            "the active node has changed after the heal"
+        );
         assert_eq!(self.takeovers(healed), [""; 0]);
         let gap = self.outage(healed);
         println!("heal: longest gap {gap:?}");
-        assert!(gap <= Duration::from_secs(1), "clients missed it for {gap:?}");
+        assert!(gap <= Duration::from_secs(1), "clients got no answer for {gap:?}");
     }
 
     /// The nodes that began to answer for the VIP since a mark, by recorded frames.
@@ -540,23 +563,23 @@ impl Story {
     }
 
     /// Waits until a node reports that a group runs on `holder`, or on no node.
-    pub fn holds(&self, asked: &str, group: &str, holder: Option<&str>, within: Duration) {
+    pub fn wait_holder(&self, asked: &str, group: &str, holder: Option<&str>, within: Duration) {
         let what = format!("{group} on {}", holder.unwrap_or("no node"));
-        self.status(asked, &what, within, |status| {
-            let group = named(&status["groups"], group)?;
+        self.wait_status(asked, &what, within, |status| {
+            let group = find_named(&status["groups"], group)?;
             (group["holder"].as_str() == holder).then_some(())
         });
     }
 
     /// Ends a scenario that only measured. Nothing was simulated, and nothing is compared.
-    pub fn measured(self) {
-        *self.chapter.borrow_mut() = None;
+    pub fn end_unchecked(self) {
+        *self.expectation.borrow_mut() = None;
     }
 
     /// Ends the scenario. Fails if the cluster did anything that was not simulated, if two nodes
     /// answered for a VIP at once, or if a node sent frames into a wrong VLAN.
     pub fn end(self) {
-        self.agree();
+        self.check_simulation();
         assert_eq!(self.lab.wire().strays(), [""; 0]);
         for vip in &self.lab.boot().vips {
             let overlaps = self.lab.wire().overlaps(vip.addr, self.began.at);
@@ -566,11 +589,11 @@ impl Story {
 }
 
 /// The machines of a cluster, whose image is built if necessary.
-pub fn read(cluster: Cluster) -> Boot {
+pub fn read_boot(cluster: Cluster) -> Boot {
     Boot::read(&boot_json(cluster)).expect("a boot.json")
 }
 
 /// The entry with this name in a list of a status.
-pub fn named<'a>(list: &'a Value, name: &str) -> Option<&'a Value> {
+pub fn find_named<'a>(list: &'a Value, name: &str) -> Option<&'a Value> {
     list.as_array()?.iter().find(|one| one["name"] == name)
 }

@@ -18,15 +18,15 @@ use crate::hosts::Host;
 /// How soon a server notices that it must stop.
 const TICK: Duration = Duration::from_millis(100);
 /// Timeout of a client. It covers a failover, and TCP's backoff during it.
-pub const PATIENCE: Duration = Duration::from_secs(15);
+pub const CLIENT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A thread that repeats one step until this is dropped.
 #[derive(Debug)]
-pub struct Running(Arc<AtomicBool>, Option<JoinHandle<()>>);
+pub struct LoopThread(Arc<AtomicBool>, Option<JoinHandle<()>>);
 
-impl Running {
+impl LoopThread {
     /// Repeats a step on a host.
-    pub fn on(host: &Host, mut step: impl FnMut() + Send + 'static) -> Running {
+    pub fn on(host: &Host, mut step: impl FnMut() + Send + 'static) -> LoopThread {
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
         let work = move || {
@@ -34,11 +34,11 @@ impl Running {
                 step();
             }
         };
-        Running(stop, Some(host.enter(|| thread::spawn(work))))
+        LoopThread(stop, Some(host.enter(|| thread::spawn(work))))
     }
 }
 
-impl Drop for Running {
+impl Drop for LoopThread {
     fn drop(&mut self) {
         self.0.store(true, Relaxed);
         // A panic of the thread was printed already.
@@ -47,10 +47,10 @@ impl Drop for Running {
 }
 
 /// Serves each connection in its own thread. Connections outlive the listener.
-fn listen(host: &Host, port: u16, name: &'static str, serve: Serve) -> Running {
+fn listen(host: &Host, port: u16, name: &'static str, serve: ConnectionHandler) -> LoopThread {
     let listener = host.enter(|| TcpListener::bind(("::", port))).expect("a free port");
     set_socket_timeout(&listener, Timeout::Recv, Some(TICK)).expect("a timeout");
-    Running::on(host, move || {
+    LoopThread::on(host, move || {
         if let Ok((stream, _)) = listener.accept() {
             thread::spawn(move || {
                 stream.set_read_timeout(None).and_then(|()| serve(&stream, name))
@@ -59,10 +59,10 @@ fn listen(host: &Host, port: u16, name: &'static str, serve: Serve) -> Running {
     })
 }
 
-type Serve = fn(&TcpStream, &str) -> io::Result<()>;
+type ConnectionHandler = fn(&TcpStream, &str) -> io::Result<()>;
 
 /// Greets with a line with the name, then returns all that it receives.
-pub fn echo_server(host: &Host, port: u16, name: &'static str) -> Running {
+pub fn echo_server(host: &Host, port: u16, name: &'static str) -> LoopThread {
     listen(host, port, name, |mut stream, name| {
         stream.write_all(format!("{name}\n").as_bytes())?;
         io::copy(&mut { stream }, &mut stream).map(drop)
@@ -70,17 +70,17 @@ pub fn echo_server(host: &Host, port: u16, name: &'static str) -> Running {
 }
 
 /// Serves its name over HTTP, and sets a new cookie `SESSION` if the request has none. A path that
-/// ends in `/clock` gets an endless answer, with a line of [`clock`] at each tick.
-pub fn web_server(host: &Host, port: u16, name: &'static str) -> Running {
+/// ends in `/clock` gets an endless answer, with a line of [`unix_millis`] at each tick.
+pub fn web_server(host: &Host, port: u16, name: &'static str) -> LoopThread {
     static SESSIONS: AtomicU32 = AtomicU32::new(0);
     listen(host, port, name, |mut stream, name| {
         let mut reader = BufReader::new(stream);
         loop {
-            let request = head(&mut reader)?;
+            let request = read_head(&mut reader)?;
             if request.contains("/clock ") {
                 stream.write_all(b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n")?;
                 loop {
-                    stream.write_all(format!("{}\n", clock()).as_bytes())?;
+                    stream.write_all(format!("{}\n", unix_millis()).as_bytes())?;
                     thread::sleep(TICK);
                 }
             }
@@ -100,15 +100,15 @@ pub fn web_server(host: &Host, port: u16, name: &'static str) -> Running {
 }
 
 /// The time in milliseconds.
-pub fn clock() -> u128 {
+pub fn unix_millis() -> u128 {
     SystemTime::UNIX_EPOCH.elapsed().expect("a time after 1970").as_millis()
 }
 
 /// Answers each datagram with its name.
-pub fn udp_server(host: &Host, port: u16, name: &'static str) -> Running {
+pub fn udp_server(host: &Host, port: u16, name: &'static str) -> LoopThread {
     let socket = host.enter(|| UdpSocket::bind(("::", port))).expect("a free port");
     socket.set_read_timeout(Some(TICK)).expect("a timeout");
-    Running::on(host, move || {
+    LoopThread::on(host, move || {
         let answer = |(_, from)| socket.send_to(name.as_bytes(), from);
         // A timeout only ends this step.
         let _ = socket.recv_from(&mut [0; 64]).and_then(answer);
@@ -124,7 +124,7 @@ pub fn hide_vip(host: &Host, vip: Ipv4Addr) {
 
 /// Does the work of `tunl0`, which not every kernel has: delivers the inner packets of IP in IP to
 /// a hidden VIP. Also returns the length of the longest one so far.
-pub fn tunnel_end(host: &Host, vip: Ipv4Addr) -> (Running, Arc<AtomicUsize>) {
+pub fn tunnel_end(host: &Host, vip: Ipv4Addr) -> (LoopThread, Arc<AtomicUsize>) {
     let raw = |protocol| rustix::net::socket(AddressFamily::INET, SocketType::RAW, Some(protocol));
     let sockets = host.enter(|| [ipproto::IPIP, ipproto::RAW].map(raw));
     let [outer, inner] = sockets.map(|socket| socket.expect("a raw socket"));
@@ -140,31 +140,31 @@ pub fn tunnel_end(host: &Host, vip: Ipv4Addr) -> (Running, Arc<AtomicUsize>) {
             rustix::net::sendto(&inner, packet, SendFlags::empty(), &to).expect("a local packet");
         }
     };
-    (Running::on(host, step), longest)
+    (LoopThread::on(host, step), longest)
 }
 
 /// Connects from the host of the calling thread.
 pub fn connect(to: SocketAddr) -> io::Result<BufReader<TcpStream>> {
-    let stream = TcpStream::connect_timeout(&to, PATIENCE)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    let stream = TcpStream::connect_timeout(&to, CLIENT_TIMEOUT)?;
+    stream.set_read_timeout(Some(CLIENT_TIMEOUT))?;
     stream.set_nodelay(true)?;
     Ok(BufReader::new(stream))
 }
 
 /// A connection to an [`echo_server`].
 #[derive(Debug)]
-pub struct Echo {
+pub struct EchoConnection {
     /// The server's name.
     pub server: String,
     stream: BufReader<TcpStream>,
 }
 
-impl Echo {
+impl EchoConnection {
     /// Opens connections one after the other, and uses each once.
-    pub fn open(client: &Host, to: SocketAddr, count: usize) -> Vec<Echo> {
+    pub fn open(client: &Host, to: SocketAddr, count: usize) -> Vec<EchoConnection> {
         let open = |n| {
             let opened = connect(to).and_then(|mut stream| {
-                let mut echo = Echo { server: line(&mut stream)?, stream };
+                let mut echo = EchoConnection { server: read_line(&mut stream)?, stream };
                 echo.exchange(1).map(|()| echo)
             });
             opened.unwrap_or_else(|error| panic!("connection {n} to {to}: {error}"))
@@ -182,15 +182,15 @@ impl Echo {
     }
 
     /// Uses all connections at once. Returns how many work.
-    pub fn working(all: &mut [Echo]) -> usize {
-        let end = Instant::now() + PATIENCE;
-        let sent = |echo: &&mut Echo| echo.stream.get_ref().write_all(b"?").is_ok();
-        let asked: Vec<&mut Echo> = all.iter_mut().filter(sent).collect();
-        let answered = |echo: &mut Echo| {
+    pub fn count_working(all: &mut [EchoConnection]) -> usize {
+        let end = Instant::now() + CLIENT_TIMEOUT;
+        let sent = |echo: &&mut EchoConnection| echo.stream.get_ref().write_all(b"?").is_ok();
+        let asked: Vec<&mut EchoConnection> = all.iter_mut().filter(sent).collect();
+        let answered = |echo: &mut EchoConnection| {
             let left = end.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
             echo.stream.get_ref().set_read_timeout(Some(left))?;
             echo.stream.read_exact(&mut [0])?;
-            echo.stream.get_ref().set_read_timeout(Some(PATIENCE))
+            echo.stream.get_ref().set_read_timeout(Some(CLIENT_TIMEOUT))
         };
         asked.into_iter().flat_map(answered).count()
     }
@@ -211,7 +211,7 @@ impl Page {
     pub fn get(stream: &mut BufReader<TcpStream>, path: &str, headers: &str) -> io::Result<Page> {
         let request = format!("GET {path} HTTP/1.1\r\nHost: lab.test\r\n{headers}\r\n");
         stream.get_mut().write_all(request.as_bytes())?;
-        let head = head(stream)?;
+        let head = read_head(stream)?;
         let length = header(&head, "content-length").and_then(|text| text.parse().ok());
         let mut body = vec![0; length.unwrap_or(0)];
         stream.read_exact(&mut body)?;
@@ -230,15 +230,15 @@ impl Page {
 }
 
 /// The next line, without its end.
-pub fn line(from: &mut impl BufRead) -> io::Result<String> {
+pub fn read_line(from: &mut impl BufRead) -> io::Result<String> {
     from.lines().next().unwrap_or_else(|| Err(io::ErrorKind::UnexpectedEof.into()))
 }
 
 /// The lines up to an empty one.
-fn head(from: &mut impl BufRead) -> io::Result<String> {
+fn read_head(from: &mut impl BufRead) -> io::Result<String> {
     let mut head = String::new();
     while !head.ends_with("\n\n") {
-        head += &(line(from)? + "\n");
+        head += &(read_line(from)? + "\n");
     }
     Ok(head)
 }

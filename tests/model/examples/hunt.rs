@@ -1,5 +1,5 @@
 //! Searches one model of the quick suite and prints the result on one line: `hunt MODEL JOBS`.
-//! `cargo xtask model --canaries` runs it in a replica of the tree without one of the rules.
+//! `cargo xtask model --canaries` runs it in a copy of the tree without one of the rules.
 
 use kodo_tests_model::{quick, search};
 

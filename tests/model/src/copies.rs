@@ -6,14 +6,14 @@
 
 use kodo_engine::surface::{ReplicaState, ReplicaStatus};
 
-use crate::judge::{Broken, Mark};
-use crate::setting::{HOP, REPLICATION};
-use crate::state::{Cargo, Outcome};
+use crate::judge::{BrokenPromise, CoverageMark};
+use crate::setting::{LATENCY, REPLICATION};
+use crate::state::{Payload, ResourceOutcome};
 use crate::world::World;
 
 /// What is written on a disk about the two replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Flag {
+enum DiskFlag {
     /// In sync when it was last written.
     Pair,
     /// The other replica is outdated.
@@ -33,22 +33,22 @@ enum DrbdRole {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Copy {
-    flag: Flag,
+struct Replica {
+    flag: DiskFlag,
     /// It has every acknowledged write.
-    newest: bool,
+    has_all_writes: bool,
     /// The other replica has asked or been a primary, since this one became the primary.
     is_overtaken: bool,
     role: DrbdRole,
     /// The engine let it go on alone. The flag is on its way to the disk.
-    going: bool,
+    is_going_alone: bool,
     /// It was frozen when it should have been unmounted, and is as soon as it can.
-    leaving: bool,
-    told: ReplicaStatus,
+    is_unmount_pending: bool,
+    last_reported: ReplicaStatus,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Link {
+enum ReplicationLink {
     Down,
     Synced,
     /// A resync from this node.
@@ -56,54 +56,60 @@ enum Link {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Copies {
-    copies: [Copy; 2],
-    link: Link,
+pub(crate) struct ReplicaPair {
+    copies: [Replica; 2],
+    link: ReplicationLink,
 }
 
-impl Copies {
+impl ReplicaPair {
     /// Two blank disks.
-    pub(crate) fn new() -> Copies {
-        let copy = Copy {
-            flag: Flag::Pair,
-            newest: true,
+    pub(crate) fn new() -> ReplicaPair {
+        let copy = Replica {
+            flag: DiskFlag::Pair,
+            has_all_writes: true,
             is_overtaken: false,
             role: DrbdRole::Secondary,
-            going: false,
-            leaving: false,
-            told: ReplicaStatus::default(),
+            is_going_alone: false,
+            is_unmount_pending: false,
+            last_reported: ReplicaStatus::default(),
         };
-        Copies { copies: [copy; 2], link: Link::Down }
+        ReplicaPair { copies: [copy; 2], link: ReplicationLink::Down }
     }
 
-    /// A node loses its memory.
-    pub(crate) fn forget(&mut self, n: usize) {
+    /// Resets a node's replica to what is on its disk, and breaks the connection.
+    pub(crate) fn lose_memory(&mut self, n: usize) {
         let Some(copy) = self.copies.get_mut(n) else { return };
-        *copy = Copy { flag: copy.flag, newest: copy.newest, ..Copies::new().copies[0] };
+        *copy = Replica {
+            flag: copy.flag,
+            has_all_writes: copy.has_all_writes,
+            ..ReplicaPair::new().copies[0]
+        };
         self.disconnect();
     }
 
-    /// A primary freezes, unless its disk says that the other replica is outdated.
+    /// Breaks the connection. A primary that was in sync freezes its writes.
     fn disconnect(&mut self) {
         for copy in &mut self.copies {
-            if copy.role == DrbdRole::Primary && self.link == Link::Synced {
+            if copy.role == DrbdRole::Primary && self.link == ReplicationLink::Synced {
                 copy.role = DrbdRole::Frozen;
             }
         }
-        self.link = Link::Down;
+        self.link = ReplicationLink::Down;
     }
 
+    /// The state of a node's replica, as its helper would report it.
     fn status(&self, n: usize) -> ReplicaStatus {
         let copy = &self.copies[n];
-        let target = matches!(self.link, Link::From(source) if source != n);
+        let target = matches!(self.link, ReplicationLink::From(source) if source != n);
         let state = match copy.flag {
-            Flag::Partial => ReplicaState::Unusable,
+            DiskFlag::Partial => ReplicaState::Unusable,
             _ if target => ReplicaState::Unusable,
-            Flag::Alone => ReplicaState::Alone,
-            Flag::Pair if self.link == Link::Synced => ReplicaState::Synced,
-            Flag::Pair => ReplicaState::Unsure,
+            DiskFlag::Alone => ReplicaState::Alone,
+            DiskFlag::Pair if self.link == ReplicationLink::Synced => ReplicaState::Synced,
+            DiskFlag::Pair => ReplicaState::Unsure,
         };
-        let asks = matches!(copy.role, DrbdRole::Frozen | DrbdRole::Waiting) && !copy.going;
+        let asks =
+            matches!(copy.role, DrbdRole::Frozen | DrbdRole::Waiting) && !copy.is_going_alone;
         ReplicaStatus { state, asks, ..ReplicaStatus::default() }
     }
 
@@ -114,176 +120,182 @@ impl Copies {
 }
 
 impl World<'_> {
-    /// Everything that the kernels do in one tick.
+    /// Does everything that the two kernels do in one tick.
     pub(crate) fn replicate(&mut self) {
         let Some(mut disks) = self.state.copies else { return };
-        let flows = self.replicates();
+        let can_replicate = self.can_replicate();
         match disks.link {
-            Link::Synced | Link::From(_) if !flows => disks.disconnect(),
-            Link::Synced => {
+            ReplicationLink::Synced | ReplicationLink::From(_) if !can_replicate => {
+                disks.disconnect();
+            }
+            ReplicationLink::Synced => {
                 for copy in &mut disks.copies {
-                    copy.flag = Flag::Pair;
+                    copy.flag = DiskFlag::Pair;
                 }
             }
-            Link::From(source) => {
-                disks.copies[1 - source].newest = disks.copies[source].newest;
-                disks.copies[1 - source].flag = Flag::Pair;
-                disks.link = Link::Synced;
-                self.state.judge.mark(Mark::Resynced);
+            ReplicationLink::From(source) => {
+                disks.copies[1 - source].has_all_writes = disks.copies[source].has_all_writes;
+                disks.copies[1 - source].flag = DiskFlag::Pair;
+                disks.link = ReplicationLink::Synced;
+                self.state.judge.mark(CoverageMark::Resynced);
             }
-            Link::Down if flows => connect(&mut disks),
-            Link::Down => {}
+            ReplicationLink::Down if can_replicate => connect(&mut disks),
+            ReplicationLink::Down => {}
         }
         for n in 0..2 {
             let copy = &mut disks.copies[n];
-            if core::mem::take(&mut copy.going) && disks.link == Link::Down {
-                copy.flag = Flag::Alone;
+            if core::mem::take(&mut copy.is_going_alone) && disks.link == ReplicationLink::Down {
+                copy.flag = DiskFlag::Alone;
                 if copy.role == DrbdRole::Waiting {
-                    self.state.judge.mark(Mark::TookAlone);
-                    self.volume(n, Outcome::Started);
+                    self.state.judge.mark(CoverageMark::TookAlone);
+                    self.report_volume(n, ResourceOutcome::Started);
                 } else {
-                    self.state.judge.mark(Mark::WentAlone);
+                    self.state.judge.mark(CoverageMark::WentAlone);
                 }
                 copy.role = DrbdRole::Primary;
-            } else if copy.role == DrbdRole::Waiting && disks.link == Link::Synced {
+            } else if copy.role == DrbdRole::Waiting && disks.link == ReplicationLink::Synced {
                 copy.role = DrbdRole::Primary;
-                self.volume(n, Outcome::Started);
+                self.report_volume(n, ResourceOutcome::Started);
             }
         }
         self.state.copies = Some(disks);
         for n in 0..2 {
-            if disks.copies[n].leaving && disks.copies[n].role == DrbdRole::Primary {
+            if disks.copies[n].is_unmount_pending && disks.copies[n].role == DrbdRole::Primary {
                 self.unmount(n);
             }
         }
-        self.report_copies();
+        self.report_replicas();
     }
 
     /// Whether replication passes.
-    fn replicates(&self) -> bool {
+    fn can_replicate(&self) -> bool {
         let runs = |n: usize| {
             let node = &self.state.nodes[n];
-            node.brain.is_some() && node.paused.is_none()
+            node.instance.is_some() && node.paused.is_none()
         };
-        self.setting.cut(self.state.environment.cut) & REPLICATION == 0 && runs(0) && runs(1)
+        self.setting.cut_links(self.state.environment.cut) & REPLICATION == 0 && runs(0) && runs(1)
     }
 
     /// Tells each engine what changed about its replica.
-    fn report_copies(&mut self) {
+    fn report_replicas(&mut self) {
         let Some(mut disks) = self.state.copies else { return };
         for n in 0..2 {
             let status = disks.status(n);
-            if self.state.nodes[n].brain.is_some() && disks.copies[n].told != status {
-                disks.copies[n].told = status;
-                let life = self.state.nodes[n].incarnations;
-                self.fly(n, HOP, Cargo::Copy { status, life });
+            if self.state.nodes[n].instance.is_some() && disks.copies[n].last_reported != status {
+                disks.copies[n].last_reported = status;
+                let incarnation = self.state.nodes[n].incarnations;
+                self.deliver_later(n, LATENCY, Payload::ReplicaStatus { status, incarnation });
             }
         }
         self.state.copies = Some(disks);
     }
 
-    fn volume(&mut self, n: usize, report: Outcome) {
-        let life = self.state.nodes[n].incarnations;
-        self.fly(n, HOP, Cargo::Volume { report, life });
+    /// Sends a node the outcome of a mount or an unmount.
+    fn report_volume(&mut self, n: usize, report: ResourceOutcome) {
+        let incarnation = self.state.nodes[n].incarnations;
+        self.deliver_later(n, LATENCY, Payload::Volume { report, incarnation });
     }
 
+    /// Makes a node's replica the primary, or lets it wait for that. Fails during a resync.
     pub(crate) fn mount(&mut self, n: usize) {
         let Some(mut disks) = self.state.copies else { return };
         let other = disks.copies[1 - n].role;
-        if disks.link == Link::Synced && other != DrbdRole::Secondary {
+        if disks.link == ReplicationLink::Synced && other != DrbdRole::Secondary {
             // The other engine is gone, but its kernel still replicates. This freezes it.
             disks.disconnect();
         }
         disks.copies[1 - n].is_overtaken = other != DrbdRole::Secondary;
         let copy = &mut disks.copies[n];
         copy.is_overtaken = false;
-        if copy.flag == Flag::Partial {
-            return self.volume(n, Outcome::StartFailed);
+        if copy.flag == DiskFlag::Partial {
+            return self.report_volume(n, ResourceOutcome::StartFailed);
         }
         copy.role = match (disks.link, copy.flag) {
-            (Link::Down, Flag::Pair) => DrbdRole::Waiting,
+            (ReplicationLink::Down, DiskFlag::Pair) => DrbdRole::Waiting,
             _ => DrbdRole::Primary,
         };
         if copy.role == DrbdRole::Primary {
-            self.volume(n, Outcome::Started);
+            self.report_volume(n, ResourceOutcome::Started);
         }
         self.state.copies = Some(disks);
-        self.report_copies();
+        self.report_replicas();
     }
 
+    /// Demotes a node's replica. A frozen replica is demoted once its writes continue.
     pub(crate) fn unmount(&mut self, n: usize) {
         let Some(mut disks) = self.state.copies else { return };
-        disks.copies[n].leaving = disks.copies[n].role == DrbdRole::Frozen;
-        if !disks.copies[n].leaving {
+        disks.copies[n].is_unmount_pending = disks.copies[n].role == DrbdRole::Frozen;
+        if !disks.copies[n].is_unmount_pending {
             disks.copies[n].role = DrbdRole::Secondary;
-            disks.copies[n].going = false;
-            let answers = |what: &Cargo| matches!(what, Cargo::Volume { .. });
-            self.state.flights.retain(|flight| flight.to != n || !answers(&flight.what));
-            self.volume(n, Outcome::Stopped);
+            disks.copies[n].is_going_alone = false;
+            let answers = |payload: &Payload| matches!(payload, Payload::Volume { .. });
+            self.state.messages.retain(|message| message.to != n || !answers(&message.payload));
+            self.report_volume(n, ResourceOutcome::Stopped);
         }
         self.state.copies = Some(disks);
-        self.report_copies();
+        self.report_replicas();
     }
 
+    /// Lets a disconnected replica write alone, if it has asked for that.
     pub(crate) fn go_alone(&mut self, n: usize) {
         if let Some(disks) = &mut self.state.copies
-            && disks.link == Link::Down
+            && disks.link == ReplicationLink::Down
             && disks.status(n).asks
         {
-            disks.copies[n].going = true;
+            disks.copies[n].is_going_alone = true;
         }
     }
 
-    /// Every copy that accepts writes gets one.
-    pub(crate) fn write(&mut self) {
-        let flows = self.replicates();
+    /// Writes once to every replica that accepts writes, and checks the promises about the data.
+    pub(crate) fn write_to_primaries(&mut self) {
+        let can_replicate = self.can_replicate();
         let Some(disks) = &mut self.state.copies else { return };
         let accepts = |n: &usize| {
             let copy = &disks.copies[*n];
             let node = &self.state.nodes[*n];
-            let alone = copy.flag == Flag::Alone && disks.link != Link::Synced;
-            let runs = node.brain.is_some() && node.paused.is_none();
+            let alone = copy.flag == DiskFlag::Alone && disks.link != ReplicationLink::Synced;
+            let runs = node.instance.is_some() && node.paused.is_none();
             copy.role == DrbdRole::Primary
                 && runs
-                && (alone || (disks.link == Link::Synced && flows))
+                && (alone || (disks.link == ReplicationLink::Synced && can_replicate))
         };
         let writers: Vec<usize> = (0..2).filter(accepts).collect();
         if writers.len() > 1 {
-            self.state.judge.breaks(Broken::TwoCopies);
+            self.state.judge.record_violation(BrokenPromise::TwoCopies);
         }
         for n in writers {
-            if !disks.copies[n].newest {
-                self.state.judge.breaks(Broken::OldCopy);
+            if !disks.copies[n].has_all_writes {
+                self.state.judge.record_violation(BrokenPromise::OldCopy);
             }
-            disks.copies[1 - n].newest &= disks.link == Link::Synced;
+            disks.copies[1 - n].has_all_writes &= disks.link == ReplicationLink::Synced;
         }
     }
 }
 
 /// Connects both replicas. The kernels compare the generations of their data.
-fn connect(disks: &mut Copies) {
+fn connect(disks: &mut ReplicaPair) {
     let both = disks.copies;
     let source = match both.map(|copy| copy.flag) {
-        [Flag::Alone, Flag::Alone] | [Flag::Partial, Flag::Partial] => return,
-        [Flag::Alone, _] | [_, Flag::Partial] => Some(0),
-        [_, Flag::Alone] | [Flag::Partial, _] => Some(1),
-        _ if both[0].newest == both[1].newest => None,
-        _ => Some(usize::from(both[1].newest)),
+        [DiskFlag::Alone, DiskFlag::Alone] | [DiskFlag::Partial, DiskFlag::Partial] => return,
+        [DiskFlag::Alone, _] | [_, DiskFlag::Partial] => Some(0),
+        [_, DiskFlag::Alone] | [DiskFlag::Partial, _] => Some(1),
+        _ if both[0].has_all_writes == both[1].has_all_writes => None,
+        _ => Some(usize::from(both[1].has_all_writes)),
     };
     let primary = |n: usize| both[n].role != DrbdRole::Secondary;
     if (primary(0) && primary(1)) || source.is_some_and(|source| primary(1 - source)) {
         return;
     }
     for (n, copy) in disks.copies.iter_mut().enumerate() {
-        copy.going = false;
+        copy.is_going_alone = false;
         if copy.role == DrbdRole::Frozen {
             copy.role = DrbdRole::Primary;
         }
         copy.flag = match source {
             None => copy.flag,
-            Some(source) if source == n => Flag::Alone,
-            Some(_) => Flag::Partial,
+            Some(source) if source == n => DiskFlag::Alone,
+            Some(_) => DiskFlag::Partial,
         };
     }
-    disks.link = source.map_or(Link::Synced, Link::From);
+    disks.link = source.map_or(ReplicationLink::Synced, ReplicationLink::From);
 }

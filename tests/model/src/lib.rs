@@ -32,11 +32,13 @@ mod story;
 mod suite;
 mod world;
 
-pub use judge::{Broken, Mark};
+pub use judge::{BrokenPromise, CoverageMark};
 pub use moves::Move;
 pub use resize::Resize;
 pub use search::{Outcome, Violation, search};
-pub use setting::{Budget, Cast, Pace, Policy, Setting, Shape, Start, shapes};
+pub use setting::{
+    Budget, Clocks, InitialState, LeaseLength, LinkSet, ModelConfig, Policy, shapes,
+};
 pub use state::State;
 pub use story::{narrate, shrink};
 pub use suite::{deep, quick};

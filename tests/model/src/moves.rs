@@ -5,13 +5,13 @@
 
 use std::fmt;
 
-use crate::judge::CALM;
-use crate::setting::{NODES, Policy, Setting, Start, TICK};
-use crate::state::{Cargo, Flight, State, Witness};
+use crate::judge::STABLE_TICKS;
+use crate::setting::{InitialState, ModelConfig, NODES, Policy, TICK};
+use crate::state::{Message, Payload, State, Witness};
 
 /// The shortest time until the ping group may answer a node again. After a shorter loss the engine
 /// would see no gap; it documents two and a half heartbeats.
-const DWELL: u64 = 3 * TICK;
+const MIN_PING_OUTAGE: u64 = 3 * TICK;
 
 /// One step of a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,13 +19,13 @@ pub enum Move {
     /// No further move: one keepalive passes.
     Tick,
     /// A set of links works again.
-    Mend(usize),
+    Repair(usize),
     /// A machine is switched on.
     Boot(usize),
     /// A machine that stalled continues.
     Resume(usize),
     /// The arbiter answers these nodes from now on.
-    Answer(u8),
+    SetArbiterReach(u8),
     /// A set of links fails until it is mended.
     Cut(usize),
     /// A machine loses power and its memory.
@@ -35,57 +35,59 @@ pub enum Move {
     /// A machine's loop stalls. Its clock and its kernel go on.
     Stall(usize),
     /// The witness's program is restarted, with its records or without them.
-    Restart {
+    RestartWitness {
         /// It finds them on its disk.
         keeps_records: bool,
     },
     /// An operator moves the group to a node.
-    Order(usize),
+    Switchover(usize),
 }
 
-impl Setting {
+impl ModelConfig {
     /// The links that do not work while these shapes are cut.
-    pub(crate) fn cut(&self, shapes: u32) -> u16 {
+    pub(crate) fn cut_links(&self, shapes: u32) -> u16 {
         let cut = |n: &usize| shapes & (1 << n) != 0;
         (0..self.shapes.len()).filter(cut).fold(0, |links, n| links | self.shapes[n].links)
     }
 
     /// Whether there is no fault in the world.
-    pub(crate) fn is_mended(&self, state: &State) -> bool {
+    pub(crate) fn is_fault_free(&self, state: &State) -> bool {
         state.environment.cut == 0
-            && state.environment.reach == self.all()
-            && state.nodes.iter().all(|node| node.on() && !node.stands())
+            && state.environment.reach == self.all_nodes()
+            && state.nodes.iter().all(|node| node.is_on() && !node.is_halted())
     }
 
-    pub(crate) fn all(&self) -> u8 {
+    /// The set of all nodes, one bit each.
+    pub(crate) fn all_nodes(&self) -> u8 {
         (1 << self.nodes) - 1
     }
 
-    /// The possible next moves. None after a broken promise.
-    pub(crate) fn moves(&self, state: &State, moves: &mut Vec<Move>) {
+    /// Adds the possible next moves to `moves`. There are none after a broken promise.
+    pub(crate) fn add_possible_moves(&self, state: &State, moves: &mut Vec<Move>) {
         if state.judge.broken.is_some() {
             return;
         }
         let next = usize::from(state.environment.next);
         let allowed =
             |(n, step): (usize, Move)| (n >= next && self.allows(state, step)).then_some(step);
-        moves.extend(self.list().enumerate().filter_map(allowed));
+        moves.extend(self.all_moves().enumerate().filter_map(allowed));
         // Without faults, more calm ticks show nothing new. Or the fault has lasted long enough.
-        let settled = state.judge.calm >= CALM;
-        let tired = state.environment.idle >= self.patience && !self.is_mended(state);
-        let mends = moves.iter().any(|step| step.mends());
-        if !(settled || (tired && mends)) {
+        let settled = state.judge.stable_ticks >= STABLE_TICKS;
+        let has_lasted_too_long =
+            state.environment.idle >= self.max_idle_ticks && !self.is_fault_free(state);
+        let can_repair = moves.iter().any(|step| step.is_repair());
+        if !(settled || (has_lasted_too_long && can_repair)) {
             moves.push(Move::Tick);
         }
     }
 
     /// All moves but [`Move::Tick`], in their order.
-    fn list(&self) -> impl Iterator<Item = Move> + '_ {
+    fn all_moves(&self) -> impl Iterator<Item = Move> + '_ {
         let nodes = 0..self.nodes;
-        let mend = (0..self.shapes.len()).map(Move::Mend);
+        let mend = (0..self.shapes.len()).map(Move::Repair);
         let boot = nodes.clone().map(Move::Boot);
         let resume = nodes.clone().map(Move::Resume);
-        let answer = (0..=self.all()).map(Move::Answer);
+        let answer = (0..=self.all_nodes()).map(Move::SetArbiterReach);
         let cut = (0..self.shapes.len()).map(Move::Cut);
         let crash = nodes.clone().map(Move::Crash);
         let pause = nodes.clone().map(Move::Pause);
@@ -97,78 +99,85 @@ impl Setting {
             .chain(crash)
             .chain(pause)
             .chain(stall)
-            .chain([true, false].map(|keeps_records| Move::Restart { keeps_records }))
-            .chain((0..self.nodes).map(Move::Order))
+            .chain([true, false].map(|keeps_records| Move::RestartWitness { keeps_records }))
+            .chain((0..self.nodes).map(Move::Switchover))
     }
 
+    /// Whether the budget and the state allow this move.
     fn allows(&self, state: &State, step: Move) -> bool {
         let environment = &state.environment;
         let nodes = &state.nodes;
         let left = environment.left;
-        let fault = left.faults > 0;
+        let has_fault_left = left.faults > 0;
         match step {
             Move::Tick => true,
-            Move::Mend(shape) => environment.cut & (1 << shape) != 0,
-            Move::Boot(n) => !nodes[n].on(),
-            Move::Resume(n) => nodes[n].stands(),
-            Move::Answer(reach) => {
-                let asked = matches!(self.policy, Policy::Ping | Policy::Witness);
-                asked && self.may_answer(state, reach)
+            Move::Repair(shape) => environment.cut & (1 << shape) != 0,
+            Move::Boot(n) => !nodes[n].is_on(),
+            Move::Resume(n) => nodes[n].is_halted(),
+            Move::SetArbiterReach(reach) => {
+                let has_arbiter = matches!(self.policy, Policy::Ping | Policy::Witness);
+                has_arbiter && self.may_answer(state, reach)
             }
             Move::Cut(shape) => {
                 // The assumption about a ping group: at most one part reaches it.
-                let one = self.policy != Policy::Ping
+                let at_most_one_reaches = self.policy != Policy::Ping
                     || self.resize.is_some()
                     || environment.reach.count_ones() <= 1;
-                let news = self.shapes[shape].links & !self.cut(environment.cut) != 0;
-                fault && left.cuts > 0 && one && news
+                let cuts_new_link =
+                    self.shapes[shape].links & !self.cut_links(environment.cut) != 0;
+                has_fault_left && left.cuts > 0 && at_most_one_reaches && cuts_new_link
             }
-            Move::Crash(n) => fault && left.crashes > 0 && nodes[n].brain.is_some(),
-            Move::Pause(n) => fault && left.pauses > 0 && nodes[n].runs(),
-            Move::Stall(n) => fault && left.stalls > 0 && nodes[n].runs(),
-            Move::Order(n) => left.moves > 0 && nodes[n].runs() && !nodes[n].acts,
-            Move::Restart { keeps_records } => {
+            Move::Crash(n) => has_fault_left && left.crashes > 0 && nodes[n].instance.is_some(),
+            Move::Pause(n) => has_fault_left && left.pauses > 0 && nodes[n].is_running(),
+            Move::Stall(n) => has_fault_left && left.stalls > 0 && nodes[n].is_running(),
+            Move::Switchover(n) => left.moves > 0 && nodes[n].is_running() && !nodes[n].is_active,
+            Move::RestartWitness { keeps_records } => {
                 let differs = keeps_records || self.mirrored;
-                fault && left.arbiter > 0 && state.witness.is_some() && differs
+                has_fault_left && left.arbiter > 0 && state.witness.is_some() && differs
             }
         }
     }
 
+    /// Whether the set of nodes that the arbiter answers may change to `reach`.
     fn may_answer(&self, state: &State, reach: u8) -> bool {
         let environment = &state.environment;
         let gained = reach & !environment.reach;
         let lost = environment.reach & !reach;
-        let back = |n: usize| gained & (1 << n) == 0 || state.now >= environment.lost_at[n] + DWELL;
-        let paid = lost == 0 || (environment.left.faults > 0 && environment.left.arbiter > 0);
-        let one = reach.count_ones() <= 1 || environment.cut == 0;
-        let fair = self.policy != Policy::Ping || (one && (0..NODES).all(back));
-        (gained | lost) != 0 && paid && fair
+        let may_return = |n: usize| {
+            gained & (1 << n) == 0 || state.now >= environment.lost_at[n] + MIN_PING_OUTAGE
+        };
+        let is_in_budget =
+            lost == 0 || (environment.left.faults > 0 && environment.left.arbiter > 0);
+        let at_most_one_reaches = reach.count_ones() <= 1 || environment.cut == 0;
+        let fair =
+            self.policy != Policy::Ping || (at_most_one_reaches && (0..NODES).all(may_return));
+        (gained | lost) != 0 && is_in_budget && fair
     }
 
     /// The state after a move that takes no time.
-    pub(crate) fn play(&self, state: &State, step: Move) -> State {
+    pub(crate) fn apply_move(&self, state: &State, step: Move) -> State {
         let mut state = state.clone();
-        let number = self.list().position(|other| other == step).map_or(0, |n| n + 1);
+        let number = self.all_moves().position(|other| other == step).map_or(0, |n| n + 1);
         state.environment.next = u8::try_from(number).unwrap_or(u8::MAX);
-        state.judge.calm = 0;
-        state.judge.mended_since = None;
+        state.judge.stable_ticks = 0;
+        state.judge.fault_free_since = None;
         state.environment.idle = 0;
         let now = state.now;
         let left = &mut state.environment.left;
         match step {
             Move::Tick => {}
-            Move::Mend(shape) => state.environment.cut &= !(1 << shape),
+            Move::Repair(shape) => state.environment.cut &= !(1 << shape),
             Move::Boot(n) => state.nodes[n].boots_at = Some(now + state.nodes[n].phase),
             Move::Resume(n) => {
                 let since = state.nodes[n].paused.take();
-                let stood = now - since.unwrap_or(now);
+                let paused_for = now - since.unwrap_or(now);
                 let node = &mut state.nodes[n];
-                node.stood += stood;
+                node.paused_for += paused_for;
                 node.stalled = false;
-                node.next_ping = (node.next_ping + stood).max(now);
-                state.judge.resumes(n, since.is_some(), now, self);
+                node.next_ping = (node.next_ping + paused_for).max(now);
+                state.judge.handle_resume(n, since.is_some(), now, self);
             }
-            Move::Answer(reach) => {
+            Move::SetArbiterReach(reach) => {
                 let lost = state.environment.reach & !reach;
                 if lost != 0 {
                     left.faults -= 1;
@@ -183,23 +192,23 @@ impl Setting {
                 left.faults -= 1;
                 left.cuts -= 1;
                 state.environment.cut |= 1 << shape;
-                state.judge.parted(now);
+                state.judge.record_partition(now);
             }
             Move::Crash(n) => {
                 left.faults -= 1;
                 left.crashes -= 1;
                 state.switch_off(n);
             }
-            Move::Order(to) => {
+            Move::Switchover(to) => {
                 left.moves -= 1;
-                state.flights.insert(0, Flight { at: now, to, what: Cargo::Order });
+                state.messages.insert(0, Message { at: now, to, payload: Payload::Switchover });
             }
-            Move::Restart { keeps_records } => {
+            Move::RestartWitness { keeps_records } => {
                 left.faults -= 1;
                 left.arbiter -= 1;
                 let again = |old: &Witness| {
                     let records = old.granter.records().map(|it| it.filter(|_| keeps_records));
-                    Witness::start(old.life + 1, old.drift, now, records)
+                    Witness::start(old.incarnation + 1, old.drift, now, records)
                 };
                 state.witness = state.witness.as_ref().map(again);
             }
@@ -212,31 +221,31 @@ impl Setting {
                 left.faults -= 1;
                 left.stalls -= 1;
                 state.nodes[n].stalled = true;
-                state.judge.stalls(n);
+                state.judge.handle_stall(n);
             }
         }
         state
     }
 
     /// The text of a move in a story.
-    pub(crate) fn narrate(&self, step: Move) -> String {
+    pub(crate) fn describe_move(&self, step: Move) -> String {
         match step {
-            Move::Mend(shape) => format!("mended: {}", self.shapes[shape].name),
+            Move::Repair(shape) => format!("mended: {}", self.shapes[shape].name),
             Move::Cut(shape) => format!("cut: {}", self.shapes[shape].name),
             other => other.to_string(),
         }
     }
 
     /// Whether the search begins with a running cluster.
-    pub(crate) fn is_settled(&self) -> bool {
-        self.start == Start::Settled
+    pub(crate) fn starts_settled(&self) -> bool {
+        self.start == InitialState::Settled
     }
 }
 
 impl Move {
     /// Whether the move repairs something, which costs nothing.
-    fn mends(self) -> bool {
-        matches!(self, Move::Mend(_) | Move::Boot(_) | Move::Resume(_) | Move::Answer(_))
+    fn is_repair(self) -> bool {
+        matches!(self, Move::Repair(_) | Move::Boot(_) | Move::Resume(_) | Move::SetArbiterReach(_))
     }
 }
 
@@ -244,11 +253,11 @@ impl fmt::Display for Move {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Move::Tick => write!(f, "a tick"),
-            Move::Mend(shape) => write!(f, "mended: {shape}"),
+            Move::Repair(shape) => write!(f, "mended: {shape}"),
             Move::Boot(n) => write!(f, "node{} is switched on", n + 1),
             Move::Resume(n) => write!(f, "node{} goes on", n + 1),
-            Move::Answer(0) => write!(f, "the arbiter answers nobody"),
-            Move::Answer(reach) => {
+            Move::SetArbiterReach(0) => write!(f, "the arbiter answers nobody"),
+            Move::SetArbiterReach(reach) => {
                 let named = (0..NODES).filter(|n| reach & (1 << n) != 0);
                 let named: Vec<String> = named.map(|n| format!("node{}", n + 1)).collect();
                 write!(f, "the arbiter answers {}", named.join(" and "))
@@ -257,9 +266,11 @@ impl fmt::Display for Move {
             Move::Crash(n) => write!(f, "node{} loses power", n + 1),
             Move::Pause(n) => write!(f, "node{} stands still, its clock too", n + 1),
             Move::Stall(n) => write!(f, "the loop of node{} stands still", n + 1),
-            Move::Order(n) => write!(f, "the group is moved to node{}", n + 1),
-            Move::Restart { keeps_records: true } => write!(f, "the witness is restarted"),
-            Move::Restart { keeps_records: false } => write!(f, "the witness is reinstalled"),
+            Move::Switchover(n) => write!(f, "the group is moved to node{}", n + 1),
+            Move::RestartWitness { keeps_records: true } => write!(f, "the witness is restarted"),
+            Move::RestartWitness { keeps_records: false } => {
+                write!(f, "the witness is reinstalled")
+            }
         }
     }
 }

@@ -7,7 +7,7 @@
 use kodo_engine::config::{Config, SplitBrain};
 use kodo_engine::surface::Command;
 
-use crate::setting::{NODES, Setting, TICK};
+use crate::setting::{ModelConfig, NODES, TICK};
 use crate::world::World;
 
 const PAIR: [usize; 2] = [0, 1];
@@ -24,35 +24,38 @@ pub enum Resize {
     Shrink,
 }
 
+/// The cluster file of the pair, of the transition, and of the three nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum File {
+pub(crate) enum ClusterFile {
     Small = 1,
     Between,
     Large,
 }
 
-impl File {
-    pub(crate) fn config(self, setting: &Setting, me: usize) -> Config {
-        let mut config = Setting {
-            nodes: if self == File::Small { PAIR.len() } else { NODES },
+impl ClusterFile {
+    /// The engine's configuration of node `me` with this file.
+    pub(crate) fn config(self, setting: &ModelConfig, me: usize) -> Config {
+        let mut config = ModelConfig {
+            nodes: if self == ClusterFile::Small { PAIR.len() } else { NODES },
             ..setting.clone()
         }
         .config(me);
         config.file_hash = self as u64;
-        config.smaller = (self == File::Between).then_some(config.split_brain);
-        if self != File::Small {
+        config.smaller = (self == ClusterFile::Between).then_some(config.split_brain);
+        if self != ClusterFile::Small {
             config.split_brain = SplitBrain::QUORUM;
         }
         config
     }
 }
 
+/// The state of a change of the cluster's size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Resizing {
     direction: Resize,
     pub(crate) has_begun: bool,
     /// The file with which each machine boots.
-    pub(crate) stored: [File; NODES],
+    pub(crate) stored: [ClusterFile; NODES],
     /// The only node that reaches the ping group while links are cut.
     pub(crate) favoured: usize,
 }
@@ -60,8 +63,8 @@ pub(crate) struct Resizing {
 impl Resizing {
     pub(crate) fn new(direction: Resize, favoured: usize) -> Resizing {
         let stored = match direction {
-            Resize::Grow => [File::Small, File::Small, File::Between],
-            Resize::Shrink => [File::Large; NODES],
+            Resize::Grow => [ClusterFile::Small, ClusterFile::Small, ClusterFile::Between],
+            Resize::Shrink => [ClusterFile::Large; NODES],
         };
         Resizing { direction, has_begun: false, stored, favoured }
     }
@@ -69,50 +72,54 @@ impl Resizing {
     /// The size of the cluster before the change, or after it. 0 meanwhile.
     pub(crate) fn members(self) -> usize {
         let (file, nodes) = if (self.direction == Resize::Grow) == self.has_begun {
-            (File::Large, NODES)
+            (ClusterFile::Large, NODES)
         } else {
-            (File::Small, PAIR.len())
+            (ClusterFile::Small, PAIR.len())
         };
         if self.stored[..nodes].iter().all(|stored| *stored == file) { nodes } else { 0 }
     }
 }
 
 impl World<'_> {
-    fn runs_file(&self, n: usize, file: File) -> bool {
-        self.state.nodes[n].runs() && self.engine(n).config().file_hash == file as u64
+    /// Whether a node is running, and has this file active.
+    fn runs_file(&self, n: usize, file: ClusterFile) -> bool {
+        self.state.nodes[n].is_running() && self.engine(n).config().file_hash == file as u64
     }
 
-    fn store(&mut self, n: usize, file: File) {
+    /// Stores the file with which a node boots from now on.
+    fn store(&mut self, n: usize, file: ClusterFile) {
         if self
             .state
             .resizing
             .as_mut()
             .is_some_and(|resizing| std::mem::replace(&mut resizing.stored[n], file) != file)
         {
-            self.state.judge.mended_since = None;
+            self.state.judge.fault_free_since = None;
         }
     }
 
-    fn reboot(&mut self, n: usize, file: File) {
+    /// Resets a node, which then boots with this file.
+    fn reboot(&mut self, n: usize, file: ClusterFile) {
         self.store(n, file);
         self.state.switch_off(n);
         self.state.nodes[n].boots_at = Some(self.state.now);
     }
 
-    fn order(&mut self, n: usize, command: Command) {
-        self.input(n, |engine, now| _ = engine.handle_command(now, command));
+    fn send_command(&mut self, n: usize, command: Command) {
+        self.apply_input(n, |engine, now| _ = engine.handle_command(now, command));
     }
 
-    fn stage(&mut self, n: usize, file: File) {
+    /// Stages this file on a node, unless one is staged there already.
+    fn stage(&mut self, n: usize, file: ClusterFile) {
         if self.engine(n).staged().is_none() {
             let config = file.config(self.setting, n);
-            self.input(n, |engine, now| _ = engine.stage(now, &config));
+            self.apply_input(n, |engine, now| _ = engine.stage(now, &config));
         }
     }
 
     /// Nodes store the applied file, or fetch it from a node that has it.
-    fn spread(&mut self, old: File, new: File) {
-        let cut = self.setting.cut(self.state.environment.cut);
+    fn distribute_file(&mut self, old: ClusterFile, new: ClusterFile) {
+        let cut = self.setting.cut_links(self.state.environment.cut);
         for n in 0..NODES {
             let offers = |other: usize| {
                 self.runs_file(other, new)
@@ -122,46 +129,47 @@ impl World<'_> {
                 self.store(n, new);
             } else if self.runs_file(n, old) && (0..NODES).any(offers) {
                 let config = new.config(self.setting, n);
-                self.input(n, |engine, now| _ = engine.begin_with(now, &config));
+                self.apply_input(n, |engine, now| _ = engine.activate_at_boot(now, &config));
                 self.stage(n, new);
             }
         }
     }
 
-    pub(crate) fn resize(&mut self) {
+    /// Takes the operator's next step, if the pair is in one view and the group runs.
+    pub(crate) fn advance_resize(&mut self) {
         let Some(Resizing { direction, has_begun: true, stored, .. }) = self.state.resizing else {
             return;
         };
         let (old, new) = match direction {
-            Resize::Grow => (File::Between, File::Large),
-            Resize::Shrink => (File::Large, File::Between),
+            Resize::Grow => (ClusterFile::Between, ClusterFile::Large),
+            Resize::Shrink => (ClusterFile::Large, ClusterFile::Between),
         };
-        self.spread(old, new);
+        self.distribute_file(old, new);
         let [Some(view), Some(other)] =
-            PAIR.map(|n| self.state.nodes[n].runs().then(|| self.engine(n).view()).flatten())
+            PAIR.map(|n| self.state.nodes[n].is_running().then(|| self.engine(n).view()).flatten())
         else {
             return;
         };
-        if view != other || !self.state.nodes.iter().any(|node| node.acts) {
+        if view != other || !self.state.nodes.iter().any(|node| node.is_active) {
             return;
         }
         let with = |file| PAIR.into_iter().find(|n| stored[*n] == file);
-        if let (Resize::Grow, Some(n)) = (direction, with(File::Small)) {
-            self.reboot(n, File::Between);
+        if let (Resize::Grow, Some(n)) = (direction, with(ClusterFile::Small)) {
+            self.reboot(n, ClusterFile::Between);
         } else if with(old).is_some() {
-            if view.members.iter().all(|member| self.state.nodes[member.index()].runs()) {
+            if view.members.iter().all(|member| self.state.nodes[member.index()].is_running()) {
                 view.members.iter().for_each(|member| self.stage(member.index(), new));
-                self.order(view.coordinator.index(), Command::Adopt(new as u64));
+                self.send_command(view.coordinator.index(), Command::Adopt(new as u64));
             }
-        } else if let (Resize::Shrink, Some(n)) = (direction, with(File::Between)) {
-            if self.state.nodes[LAST].runs() && self.engine(LAST).view() == Some(view) {
+        } else if let (Resize::Shrink, Some(n)) = (direction, with(ClusterFile::Between)) {
+            if self.state.nodes[LAST].is_running() && self.engine(LAST).view() == Some(view) {
                 self.reboot(LAST, stored[LAST]);
             } else if let Some(full) =
                 PAIR.into_iter().find(|n| self.engine(*n).peers().count() > 1)
             {
-                self.order(full, Command::Shrink);
+                self.send_command(full, Command::Shrink);
             } else {
-                self.reboot(n, File::Small);
+                self.reboot(n, ClusterFile::Small);
             }
         }
     }

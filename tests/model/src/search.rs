@@ -9,40 +9,42 @@ use std::time::{Duration, Instant};
 
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
-use crate::copies::Copies;
-use crate::judge::{Broken, CALM, Judge, Mark};
+use crate::copies::ReplicaPair;
+use crate::judge::{BrokenPromise, CoverageMark, Judge, STABLE_TICKS};
 use crate::moves::Move;
 use crate::resize::Resizing;
-use crate::setting::{Cast, NODES, Policy, Setting, TICK};
+use crate::setting::{Clocks, ModelConfig, NODES, Policy, TICK};
 use crate::state::{Environment, Node, State, Witness};
 use crate::world;
 
 /// A setting in the form that the checker needs.
 #[derive(Clone, Debug)]
-pub(crate) struct Searched {
-    pub(crate) setting: Arc<Setting>,
-    begins: Vec<State>,
-    counts: Arc<Counts>,
+pub(crate) struct SearchModel {
+    pub(crate) setting: Arc<ModelConfig>,
+    start_states: Vec<State>,
+    counts: Arc<SearchCounters>,
 }
 
 /// The progress of a search.
 #[derive(Debug, Default)]
-struct Counts {
+struct SearchCounters {
     ticks: AtomicU64,
     longest: AtomicU64,
     slowest: AtomicU64,
 }
 
-impl Searched {
-    pub(crate) fn new(setting: &Setting) -> Searched {
+impl SearchModel {
+    pub(crate) fn new(setting: &ModelConfig) -> SearchModel {
         let variants = setting.resize.map_or(vec![None], |resize| {
             [0, 1].map(|favoured| Some(Resizing::new(resize, favoured))).into()
         });
-        Searched {
-            begins: setting
-                .casts
+        SearchModel {
+            start_states: setting
+                .clocks
                 .iter()
-                .flat_map(|cast| variants.iter().map(|variant| begin(setting, cast, *variant)))
+                .flat_map(|clock_set| {
+                    variants.iter().map(|variant| start_state(setting, clock_set, *variant))
+                })
                 .collect(),
             setting: Arc::new(setting.clone()),
             counts: Arc::default(),
@@ -54,7 +56,7 @@ impl Searched {
     fn advance(&self, mut state: State, step: Move, history: &mut Vec<Move>) -> State {
         if step != Move::Tick {
             history.push(step);
-            return self.setting.play(&state, step);
+            return self.setting.apply_move(&state, step);
         }
         let mut moves = vec![step];
         let mut marks = 0;
@@ -63,34 +65,37 @@ impl Searched {
             state = world::tick(&self.setting, state, None);
             marks |= state.judge.marks;
             self.counts.ticks.fetch_add(1, Ordering::Relaxed);
-            self.setting.moves(&state, &mut moves);
+            self.setting.add_possible_moves(&state, &mut moves);
         }
         state.judge.marks = marks;
         self.counts.longest.fetch_max(state.now / TICK, Ordering::Relaxed);
-        if let (Some(since), CALM) = (state.judge.mended_since, state.judge.calm) {
+        if let (Some(since), STABLE_TICKS) =
+            (state.judge.fault_free_since, state.judge.stable_ticks)
+        {
             self.counts.slowest.fetch_max((state.now - since) / TICK, Ordering::Relaxed);
         }
         state
     }
 
-    pub(crate) fn begins(&self) -> &[State] {
-        &self.begins
+    pub(crate) fn start_states(&self) -> &[State] {
+        &self.start_states
     }
 }
 
-fn begin(setting: &Setting, cast: &Cast, resizing: Option<Resizing>) -> State {
-    let nodes = (0..setting.nodes).map(|n| Node::off(cast.drift[n], cast.phase[n]));
+/// Builds the first state of a search, with these clocks.
+fn start_state(setting: &ModelConfig, clock_set: &Clocks, resizing: Option<Resizing>) -> State {
+    let nodes = (0..setting.nodes).map(|n| Node::off(clock_set.drift[n], clock_set.phase[n]));
     let mut state = State {
         now: 0,
         nodes: nodes.collect(),
         witness: (setting.policy == Policy::Witness)
-            .then(|| Witness::start(1, cast.witness, 0, Default::default())),
-        copies: setting.mirrored.then(Copies::new),
+            .then(|| Witness::start(1, clock_set.witness, 0, Default::default())),
+        copies: setting.mirrored.then(ReplicaPair::new),
         resizing,
-        flights: Vec::new(),
+        messages: Vec::new(),
         environment: Environment {
             cut: 0,
-            reach: setting.all(),
+            reach: setting.all_nodes(),
             lost_at: [0; NODES],
             left: setting.budget,
             next: 0,
@@ -98,40 +103,40 @@ fn begin(setting: &Setting, cast: &Cast, resizing: Option<Resizing>) -> State {
         },
         judge: Judge::new(),
     };
-    if setting.is_settled() {
+    if setting.starts_settled() {
         for n in 0..setting.nodes {
-            state = setting.play(&state, Move::Boot(n));
+            state = setting.apply_move(&state, Move::Boot(n));
         }
-        while state.judge.calm < CALM {
+        while state.judge.stable_ticks < STABLE_TICKS {
             assert!(state.judge.broken.is_none(), "a boot in peace: {:?}", state.judge.broken);
             state = world::tick(setting, state, None);
         }
     }
     if let Some(resizing) = &mut state.resizing {
         resizing.has_begun = true;
-        state.judge.calm = 0;
-        state.judge.mended_since = None;
+        state.judge.stable_ticks = 0;
+        state.judge.fault_free_since = None;
     }
     state
 }
 
-impl Model for Searched {
+impl Model for SearchModel {
     type State = State;
     type Action = Move;
 
     fn init_states(&self) -> Vec<State> {
-        self.begins.clone()
+        self.start_states.clone()
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Move>) {
-        self.setting.moves(state, actions);
+        self.setting.add_possible_moves(state, actions);
     }
 
     fn next_state(&self, state: &State, step: Move) -> Option<State> {
         Some(self.advance(state.clone(), step, &mut Vec::new()))
     }
 
-    fn properties(&self) -> Vec<Property<Searched>> {
+    fn properties(&self) -> Vec<Property<SearchModel>> {
         vec![
             always::<0>(),
             always::<1>(),
@@ -158,15 +163,17 @@ impl Model for Searched {
     }
 }
 
-fn always<const N: usize>() -> Property<Searched> {
-    Property::always(Broken::ALL[N].1, |_, state: &State| {
-        state.judge.broken != Some(Broken::ALL[N].0)
+/// The property that the `N`-th promise is never broken.
+fn always<const N: usize>() -> Property<SearchModel> {
+    Property::always(BrokenPromise::ALL[N].1, |_, state: &State| {
+        state.judge.broken != Some(BrokenPromise::ALL[N].0)
     })
 }
 
-fn sometimes<const N: usize>() -> Property<Searched> {
-    Property::sometimes(Mark::ALL[N].1, |_, state: &State| {
-        state.judge.marks & Mark::ALL[N].0 as u16 != 0
+/// The property that the `N`-th coverage mark is reached.
+fn sometimes<const N: usize>() -> Property<SearchModel> {
+    Property::sometimes(CoverageMark::ALL[N].1, |_, state: &State| {
+        state.judge.marks & CoverageMark::ALL[N].0 as u16 != 0
     })
 }
 
@@ -189,7 +196,7 @@ pub struct Outcome {
     pub ticks: u64,
     /// The longest history, in ticks.
     pub longest: u64,
-    /// The longest time from the end of all faults until the cluster was calm for `CALM` ticks.
+    /// The longest time from the end of all faults until `STABLE_TICKS` stable ticks had passed.
     pub slowest: u64,
     /// How long the search took.
     pub took: Duration,
@@ -197,47 +204,53 @@ pub struct Outcome {
     pub finished: bool,
     /// The first broken promise, if any.
     pub violation: Option<Violation>,
-    reached: Vec<Mark>,
+    reached: Vec<CoverageMark>,
 }
 
 impl Outcome {
     /// Events that this setting must reach and this search did not.
     #[must_use]
-    pub fn missing(&self, setting: &Setting) -> Vec<&'static str> {
+    pub fn missing(&self, setting: &ModelConfig) -> Vec<&'static str> {
         let wanted = setting.must_reach();
-        let missing = |mark: &Mark| wanted.contains(mark) && !self.reached.contains(mark);
-        let marks = Mark::ALL.iter().filter(|(mark, _)| missing(mark));
+        let missing = |mark: &CoverageMark| wanted.contains(mark) && !self.reached.contains(mark);
+        let marks = CoverageMark::ALL.iter().filter(|(mark, _)| missing(mark));
         marks.map(|(_, name)| *name).collect()
     }
 }
 
 /// Follows the random history of a seed, and adds the marks that it reaches.
-fn walk(model: &Searched, seed: u64, marks: &AtomicU16) -> Option<Violation> {
-    let dice = |turn: usize, sides: usize| {
+fn random_walk(model: &SearchModel, seed: u64, marks: &AtomicU16) -> Option<Violation> {
+    let roll = |turn: usize, sides: usize| {
         usize::try_from(crate::state::digest(&(seed, turn, sides))).unwrap_or(0) % sides
     };
     // One step in so many is a fault or a repair. A calm cluster gets a fault at once.
-    let odds = 2 + dice(usize::MAX, model.setting.patience.into());
-    let begin = dice(usize::MAX, model.begins.len());
-    let mut state = model.begins[begin].clone();
+    let odds = 2 + roll(usize::MAX, model.setting.max_idle_ticks.into());
+    let begin = roll(usize::MAX, model.start_states.len());
+    let mut state = model.start_states[begin].clone();
     let mut history = Vec::new();
     loop {
         let mut moves = Vec::new();
-        model.setting.moves(&state, &mut moves);
+        model.setting.add_possible_moves(&state, &mut moves);
         let step = match moves.last() {
             None => break,
-            Some(Move::Tick) if dice(!history.len(), odds) != 0 => Move::Tick,
-            Some(_) => moves[dice(history.len(), moves.len())],
+            Some(Move::Tick) if roll(!history.len(), odds) != 0 => Move::Tick,
+            Some(_) => moves[roll(history.len(), moves.len())],
         };
         state = model.advance(state, step, &mut history);
         marks.fetch_or(state.judge.marks, Ordering::Relaxed);
     }
-    let (_, promise) = Broken::ALL.iter().find(|known| Some(known.0) == state.judge.broken)?;
+    let (_, promise) =
+        BrokenPromise::ALL.iter().find(|known| Some(known.0) == state.judge.broken)?;
     Some(Violation { promise, begin, history })
 }
 
 /// Follows so many random histories, and counts each as a state.
-fn walk_all(model: &Searched, walks: u64, threads: usize, limit: Option<Duration>) -> Outcome {
+fn run_random_walks(
+    model: &SearchModel,
+    walks: u64,
+    threads: usize,
+    limit: Option<Duration>,
+) -> Outcome {
     let start = Instant::now();
     let next = AtomicU64::new(0);
     let marks = AtomicU16::new(0);
@@ -248,7 +261,7 @@ fn walk_all(model: &Searched, walks: u64, threads: usize, limit: Option<Duration
             if seed >= walks {
                 break;
             }
-            if let Some(violation) = walk(model, seed, &marks) {
+            if let Some(violation) = random_walk(model, seed, &marks) {
                 found.get_or_init(|| violation);
             }
         }
@@ -268,7 +281,7 @@ fn walk_all(model: &Searched, walks: u64, threads: usize, limit: Option<Duration
         took: start.elapsed(),
         finished: done == walks,
         violation: found.into_inner(),
-        reached: Mark::ALL
+        reached: CoverageMark::ALL
             .iter()
             .map(|(mark, _)| *mark)
             .filter(|mark| marks & *mark as u16 != 0)
@@ -279,19 +292,19 @@ fn walk_all(model: &Searched, walks: u64, threads: usize, limit: Option<Duration
 /// Searches everything that a setting allows, or stops after `limit`. Calls `report` now and then
 /// with the number of distinct states so far.
 pub fn search(
-    setting: &Setting,
+    setting: &ModelConfig,
     threads: usize,
     limit: Option<Duration>,
     mut report: impl FnMut(usize),
 ) -> Outcome {
-    let model = Searched::new(setting);
+    let model = SearchModel::new(setting);
     if let Some(walks) = setting.walks {
-        return walk_all(&model, walks, threads, limit);
+        return run_random_walks(&model, walks, threads, limit);
     }
     let counts = Arc::clone(&model.counts);
-    let begins = model.begins.clone();
+    let start_states = model.start_states.clone();
     let promises: std::collections::BTreeSet<&'static str> =
-        Broken::ALL.iter().map(|(_, name)| *name).collect();
+        BrokenPromise::ALL.iter().map(|(_, name)| *name).collect();
     let start = Instant::now();
     let mut builder = model.checker().threads(threads).finish_when(HasDiscoveries::AnyOf(promises));
     if let Some(limit) = limit {
@@ -307,11 +320,11 @@ pub fn search(
     }
     let took = start.elapsed();
     let found = checker.discoveries();
-    let violation = Broken::ALL.iter().find_map(|(_, name)| {
+    let violation = BrokenPromise::ALL.iter().find_map(|(_, name)| {
         let path = found.get(name)?.clone();
         let first = path.clone().into_states();
-        let begin = begins.iter().position(|begin| Some(begin) == first.first())?;
-        let mut state = begins[begin].clone();
+        let begin = start_states.iter().position(|begin| Some(begin) == first.first())?;
+        let mut state = start_states[begin].clone();
         let mut history = Vec::new();
         for step in path.into_actions() {
             state = checker.model().advance(state, step, &mut history);
@@ -327,7 +340,7 @@ pub fn search(
         // The checker also counts as done when its time is up.
         finished: violation.is_none() && limit.is_none_or(|limit| took < limit),
         violation,
-        reached: Mark::ALL
+        reached: CoverageMark::ALL
             .iter()
             .filter(|(_, name)| found.contains_key(name))
             .map(|(mark, _)| *mark)

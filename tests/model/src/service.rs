@@ -3,33 +3,40 @@
 
 use kodo_engine::surface::Reason;
 
-use crate::judge::Mark;
-use crate::setting::{HOP, SERVICE, TICK};
-use crate::state::{Cargo, Flight, Outcome};
+use crate::judge::CoverageMark;
+use crate::setting::{LATENCY, SERVICE, TICK};
+use crate::state::{Message, Payload, ResourceOutcome};
 use crate::world::World;
 
 const LINGER: u64 = 4 * TICK;
 
-fn is_stop(flight: &Flight, n: usize) -> bool {
-    flight.to == n && flight.what == Cargo::Service(Outcome::Stopped)
+/// Whether a message reports to node `n` that its service has stopped.
+fn is_stop(message: &Message, n: usize) -> bool {
+    message.to == n && message.payload == Payload::Service(ResourceOutcome::Stopped)
 }
 
 impl World<'_> {
+    /// Stops a node's service. In a planned move, the service lingers first.
     pub(crate) fn stop_service(&mut self, n: usize, reason: Reason) {
         let is_planned = matches!(reason, Reason::Move | Reason::Failback);
-        self.fly(n, if is_planned { LINGER } else { HOP }, Cargo::Service(Outcome::Stopped));
+        self.deliver_later(
+            n,
+            if is_planned { LINGER } else { LATENCY },
+            Payload::Service(ResourceOutcome::Stopped),
+        );
     }
 
     /// Offers the engine to cancel a delayed stop, as a node does after each heartbeat.
     pub(crate) fn keep_returning_service(&mut self, n: usize) {
-        if !self.state.flights.iter().any(|flight| is_stop(flight, n)) {
+        if !self.state.messages.iter().any(|message| is_stop(message, n)) {
             return;
         }
-        let (is_kept, effects) = self.give(n, |engine, now| engine.cancel_stop(now, SERVICE));
+        let (is_kept, effects) =
+            self.call_engine(n, |engine, now| engine.cancel_stop(now, SERVICE));
         if is_kept == Some(true) {
-            self.state.flights.retain(|flight| !is_stop(flight, n));
-            self.state.judge.mark(Mark::Returned);
+            self.state.messages.retain(|message| !is_stop(message, n));
+            self.state.judge.mark(CoverageMark::Returned);
         }
-        self.perform(n, effects);
+        self.perform_effects(n, effects);
     }
 }

@@ -15,12 +15,12 @@ use kodo_engine::{GroupId, Key, NodeId, NodeSet, PathId, ResourceId, limits, tim
 /// The only path, the only group, and its address.
 pub(crate) const LINK: PathId = PathId(0);
 pub(crate) const GROUP: GroupId = GroupId(0);
-pub(crate) const HELD: ResourceId = ResourceId(0);
+pub(crate) const VIP: ResourceId = ResourceId(0);
 /// The mirrored volume of the group, where it has one.
 pub(crate) const VOLUME: ResourceId = ResourceId(1);
 /// Its service, where operators move it.
 pub(crate) const SERVICE: ResourceId = ResourceId(2);
-/// Among [`Shape::links`]: the connection of the two replicas.
+/// Among [`LinkSet::links`]: the connection of the two replicas.
 pub(crate) const REPLICATION: u16 = 1 << 15;
 
 /// The largest number of nodes in a model.
@@ -29,7 +29,7 @@ pub(crate) const NODES: usize = 3;
 /// One keepalive.
 pub(crate) const TICK: u64 = ms(100);
 /// Duration of a frame, an answer and a start.
-pub(crate) const HOP: u64 = ms(1);
+pub(crate) const LATENCY: u64 = ms(1);
 /// Hold-off of a witness that has just started: more than W.
 pub(crate) const HOLD_OFF: u64 = 5 * TICK;
 pub(crate) const CLUSTER: u32 = 77;
@@ -59,7 +59,7 @@ pub enum Policy {
 
 /// The clocks of a run. They differ in rate, and nodes send heartbeats at different times.
 #[derive(Clone, Copy, Debug)]
-pub struct Cast {
+pub struct Clocks {
     /// How fast each node's clock runs, in parts per thousand.
     pub drift: [i64; NODES],
     /// How long after the beginning of a tick each node boots.
@@ -68,21 +68,21 @@ pub struct Cast {
     pub witness: i64,
 }
 
-impl Cast {
+impl Clocks {
     /// All clocks are equal.
-    pub const EQUAL: Cast = Cast { drift: [0; NODES], phase: [0; NODES], witness: 0 };
+    pub const EQUAL: Clocks = Clocks { drift: [0; NODES], phase: [0; NODES], witness: 0 };
     /// The preferred node's clock is as slow as the file allows, and the others are as fast. So its
     /// lease lasts longest, and the others wait the shortest time.
-    pub const SLOW_HOLDER: Cast =
-        Cast { drift: [-10, 10, 10], phase: [0, ms(50), ms(33)], witness: 10 };
-    /// The opposite of [`Cast::SLOW_HOLDER`].
-    pub const FAST_HOLDER: Cast =
-        Cast { drift: [10, -10, -10], phase: [ms(50), 0, ms(33)], witness: -10 };
+    pub const SLOW_HOLDER: Clocks =
+        Clocks { drift: [-10, 10, 10], phase: [0, ms(50), ms(33)], witness: 10 };
+    /// The opposite of [`Clocks::SLOW_HOLDER`].
+    pub const FAST_HOLDER: Clocks =
+        Clocks { drift: [10, -10, -10], phase: [ms(50), 0, ms(33)], witness: -10 };
 }
 
 /// The length of a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pace {
+pub enum LeaseLength {
     /// It outlasts the members' next heartbeats.
     Roomy,
     /// It does not, so members answer a holder's heartbeats.
@@ -91,7 +91,7 @@ pub enum Pace {
 
 /// The state in which the search begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Start {
+pub enum InitialState {
     /// All machines are off. The environment switches them on one by one.
     Cold,
     /// All machines were switched on together, and the first one serves.
@@ -100,7 +100,7 @@ pub enum Start {
 
 /// Links that fail together, one bit for each of `from * NODES + to`.
 #[derive(Clone, Debug)]
-pub struct Shape {
+pub struct LinkSet {
     /// Its name in stories.
     pub name: String,
     pub(crate) links: u16,
@@ -121,7 +121,7 @@ pub struct Budget {
     pub stalls: u8,
     /// Losses of the arbiter, and restarts of the witness.
     pub arbiter: u8,
-    /// Planned moves. They are no faults.
+    /// Planned moves. They do not count as faults.
     pub moves: u8,
 }
 
@@ -141,7 +141,7 @@ impl fmt::Display for Budget {
 
 /// One model.
 #[derive(Clone, Debug)]
-pub struct Setting {
+pub struct ModelConfig {
     /// Its name in `cargo xtask model`.
     pub name: &'static str,
     /// Nodes of the cluster.
@@ -153,39 +153,39 @@ pub struct Setting {
     /// An operator adds or removes the third node. `policy` is that of the pair.
     pub resize: Option<crate::Resize>,
     /// The length of its leases.
-    pub pace: Pace,
+    pub lease_length: LeaseLength,
     /// The state in which the search begins.
-    pub start: Start,
+    pub start: InitialState,
     /// The clocks. The search begins once with each.
-    pub casts: Vec<Cast>,
+    pub clocks: Vec<Clocks>,
     /// The sets of links that may fail together.
-    pub shapes: Vec<Shape>,
+    pub shapes: Vec<LinkSet>,
     /// How many faults the environment may cause.
     pub budget: Budget,
     /// Ticks until the environment must repair something or cause another fault.
-    pub patience: u8,
+    pub max_idle_ticks: u8,
     /// Follow this many random histories, because there are too many to search all.
     pub walks: Option<u64>,
 }
 
-impl Setting {
+impl ModelConfig {
     /// W: how long to wait for a silent holder.
-    pub(crate) fn wait(&self) -> u64 {
+    pub(crate) fn takeover_wait(&self) -> u64 {
         let timing = self.timing();
         nanos(timing::wait_bound(timing.lease, timing.release))
     }
 
     /// R: the longest release that the file allows.
-    pub(crate) fn release(&self) -> u64 {
-        match self.pace {
-            Pace::Roomy => ms(60),
-            Pace::Prompt => ms(5),
+    pub(crate) fn release_bound(&self) -> u64 {
+        match self.lease_length {
+            LeaseLength::Roomy => ms(60),
+            LeaseLength::Prompt => ms(5),
         }
     }
 
     /// The duration of every stop: the longest within that bound.
-    pub(crate) fn stop(&self) -> u64 {
-        self.release() - HOP
+    pub(crate) fn stop_duration(&self) -> u64 {
+        self.release_bound() - LATENCY
     }
 
     /// L: the length of a lease.
@@ -193,6 +193,7 @@ impl Setting {
         nanos(self.timing().lease)
     }
 
+    /// The engine's configuration of node `me`.
     pub(crate) fn config(&self, me: usize) -> Config {
         let names = (0..self.nodes).map(|n| name(&format!("node{}", n + 1)));
         let all = NodeSet::first(self.nodes);
@@ -249,7 +250,7 @@ impl Setting {
                         .then_some(VOLUME)
                         .into_iter()
                         .chain(has_service.then_some(SERVICE))
-                        .chain([HELD])
+                        .chain([VIP])
                         .collect(),
                     ranked(
                         all.len(),
@@ -269,12 +270,12 @@ impl Setting {
     }
 
     fn timing(&self) -> Timing {
-        let (warntime, deadtime) = match self.pace {
-            Pace::Roomy => (TICK * 5 / 2, TICK * 4),
-            Pace::Prompt => (TICK * 3 / 2, TICK * 43 / 20),
+        let (warntime, deadtime) = match self.lease_length {
+            LeaseLength::Roomy => (TICK * 5 / 2, TICK * 4),
+            LeaseLength::Prompt => (TICK * 3 / 2, TICK * 43 / 20),
         };
         let [release, warntime, deadtime] =
-            [self.release(), warntime, deadtime].map(Duration::from_nanos);
+            [self.release_bound(), warntime, deadtime].map(Duration::from_nanos);
         Timing {
             keepalive: Duration::from_nanos(TICK),
             warntime,
@@ -297,23 +298,26 @@ pub(crate) fn nanos(time: Duration) -> u64 {
 }
 
 /// Pairs of nodes that do not hear each other: the simplest of [`shapes`].
-pub(crate) fn torn(nodes: usize) -> Vec<Shape> {
-    let both = |shape: &Shape| shape.links.count_ones() == 2 && shape.name.contains(" -- node");
+pub(crate) fn pair_cuts(nodes: usize) -> Vec<LinkSet> {
+    let both = |shape: &LinkSet| shape.links.count_ones() == 2 && shape.name.contains(" -- node");
     shapes(nodes).into_iter().filter(both).collect()
 }
 
 /// The ways to cut a pair with mirrored data: heartbeats, replication, or both.
-pub(crate) fn replicated() -> Vec<Shape> {
-    let beats = torn(2).iter().fold(0, |links, shape| links | shape.links);
-    let shapes =
-        [("heartbeats", beats), ("replication", REPLICATION), ("all", beats | REPLICATION)];
-    shapes.map(|(name, links)| Shape { name: name.to_owned(), links }).into()
+pub(crate) fn mirror_cuts() -> Vec<LinkSet> {
+    let heartbeats = pair_cuts(2).iter().fold(0, |links, shape| links | shape.links);
+    let shapes = [
+        ("heartbeats", heartbeats),
+        ("replication", REPLICATION),
+        ("all", heartbeats | REPLICATION),
+    ];
+    shapes.map(|(name, links)| LinkSet { name: name.to_owned(), links }).into()
 }
 
 /// All relevant ways to cut the links of a cluster: one direction, both directions, and a node that
 /// is not heard, does not hear, or both.
 #[must_use]
-pub fn shapes(nodes: usize) -> Vec<Shape> {
+pub fn shapes(nodes: usize) -> Vec<LinkSet> {
     let link = |from: usize, to: usize| 1u16 << (from * NODES + to);
     let name = |n: usize| format!("node{}", n + 1);
     let mut shapes = Vec::new();
@@ -321,7 +325,7 @@ pub fn shapes(nodes: usize) -> Vec<Shape> {
         for b in a + 1..nodes {
             let both = [link(a, b), link(b, a), link(a, b) | link(b, a)];
             for (links, sign) in both.into_iter().zip(["->", "<-", "--"]) {
-                shapes.push(Shape { name: format!("{} {sign} {}", name(a), name(b)), links });
+                shapes.push(LinkSet { name: format!("{} {sign} {}", name(a), name(b)), links });
             }
         }
     }
@@ -333,7 +337,7 @@ pub fn shapes(nodes: usize) -> Vec<Shape> {
         let mute = others.clone().fold(0, |links, b| links | link(a, b));
         let deaf = others.fold(0, |links, b| links | link(b, a));
         for (links, sign) in [(mute, "-> all"), (deaf, "<- all"), (mute | deaf, "-- all")] {
-            shapes.push(Shape { name: format!("{} {sign}", name(a)), links });
+            shapes.push(LinkSet { name: format!("{} {sign}", name(a)), links });
         }
     }
     shapes

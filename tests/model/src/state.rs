@@ -12,23 +12,24 @@ use kodo_engine::surface::{ReplicaStatus, Report};
 use kodo_engine::witness::Granter;
 use kodo_engine::{BootId, Engine};
 
-use crate::copies::Copies;
+use crate::copies::ReplicaPair;
 use crate::judge::Judge;
 use crate::setting::{Budget, HOLD_OFF, NODES};
 
 /// An engine between two ticks. `kodo_engine` defines what its hash covers.
 #[derive(Clone, Debug)]
-pub(crate) struct Brain {
+pub(crate) struct HashedEngine {
     pub(crate) engine: Box<Engine>,
     digest: OnceLock<u64>,
 }
 
-impl Brain {
-    pub(crate) fn new(engine: Box<Engine>) -> Brain {
-        Brain { digest: OnceLock::new(), engine }
+impl HashedEngine {
+    pub(crate) fn new(engine: Box<Engine>) -> HashedEngine {
+        HashedEngine { digest: OnceLock::new(), engine }
     }
 
-    pub(crate) fn change(&mut self) -> &mut Engine {
+    /// The engine, for a change. Discards the cached digest.
+    pub(crate) fn engine_mut(&mut self) -> &mut Engine {
         self.digest.take();
         &mut self.engine
     }
@@ -38,15 +39,15 @@ impl Brain {
     }
 }
 
-impl PartialEq for Brain {
-    fn eq(&self, other: &Brain) -> bool {
+impl PartialEq for HashedEngine {
+    fn eq(&self, other: &HashedEngine) -> bool {
         self.digest() == other.digest()
     }
 }
 
-impl Eq for Brain {}
+impl Eq for HashedEngine {}
 
-impl Hash for Brain {
+impl Hash for HashedEngine {
     fn hash<H: Hasher>(&self, to: &mut H) {
         to.write_u64(self.digest());
     }
@@ -59,23 +60,23 @@ pub(crate) fn digest(value: &impl Hash) -> u64 {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Node {
-    pub(crate) brain: Option<Arc<Brain>>,
+    pub(crate) instance: Option<Arc<HashedEngine>>,
     /// It is switched on, and boots at this time.
     pub(crate) boots_at: Option<u64>,
     /// Number of incarnations so far.
     pub(crate) incarnations: u8,
     /// When its clock showed zero, and how long it has stalled since.
     pub(crate) booted: u64,
-    pub(crate) stood: u64,
-    /// Since when its clock stalls.
+    pub(crate) paused_for: u64,
+    /// Since when its clock has stopped.
     pub(crate) paused: Option<u64>,
     /// Its loop stalls, but its clock does not.
     pub(crate) stalled: bool,
     /// Messages that arrived meanwhile.
-    pub(crate) inbox: Vec<Cargo>,
+    pub(crate) inbox: Vec<Payload>,
     pub(crate) next_ping: u64,
     /// It acts as the owner of the resource, as seen from outside.
-    pub(crate) acts: bool,
+    pub(crate) is_active: bool,
     /// Until when its gate is open, by its own clock.
     pub(crate) gate: u64,
     /// The table on its state partition.
@@ -89,16 +90,16 @@ pub(crate) struct Node {
 impl Node {
     pub(crate) fn off(drift: i64, phase: u64) -> Node {
         Node {
-            brain: None,
+            instance: None,
             boots_at: None,
             incarnations: 0,
             booted: 0,
-            stood: 0,
+            paused_for: 0,
             paused: None,
             stalled: false,
             inbox: Vec::new(),
             next_ping: 0,
-            acts: false,
+            is_active: false,
             gate: 0,
             table: Arc::default(),
             drift,
@@ -107,37 +108,40 @@ impl Node {
     }
 
     /// The time on its clock.
-    pub(crate) fn local(&self, now: u64) -> u64 {
-        let elapsed = self.paused.unwrap_or(now) - self.booted - self.stood;
+    pub(crate) fn local_time(&self, now: u64) -> u64 {
+        let elapsed = self.paused.unwrap_or(now) - self.booted - self.paused_for;
         scale(elapsed, 1000 + self.drift, 1000)
     }
 
     /// When its clock will show this time, or slightly later.
-    pub(crate) fn world(&self, local: u64) -> u64 {
+    pub(crate) fn world_time(&self, local: u64) -> u64 {
         let exact = self.drift == 0;
         let elapsed = scale(local, 1000, 1000 + self.drift) + u64::from(!exact);
-        (self.booted + self.stood).saturating_add(elapsed)
+        (self.booted + self.paused_for).saturating_add(elapsed)
     }
 
     /// Whether it is switched on, or about to be.
-    pub(crate) fn on(&self) -> bool {
-        self.brain.is_some() || self.boots_at.is_some()
+    pub(crate) fn is_on(&self) -> bool {
+        self.instance.is_some() || self.boots_at.is_some()
     }
 
     /// Whether its loop does not run.
-    pub(crate) fn stands(&self) -> bool {
+    pub(crate) fn is_halted(&self) -> bool {
         self.stalled || self.paused.is_some()
     }
 
-    pub(crate) fn runs(&self) -> bool {
-        self.brain.is_some() && !self.stands()
+    /// Whether it has booted, and its loop runs.
+    pub(crate) fn is_running(&self) -> bool {
+        self.instance.is_some() && !self.is_halted()
     }
 }
 
-fn clock(drift: i64, now: u64) -> Duration {
+/// The time on a clock that runs `drift` thousandths too fast.
+fn drifted_time(drift: i64, now: u64) -> Duration {
     Duration::from_nanos(scale(now, 1000 + drift, 1000))
 }
 
+/// Multiplies a time by `by / of`, without overflow.
 fn scale(time: u64, by: i64, of: i64) -> u64 {
     let scaled = i128::from(time) * i128::from(by) / i128::from(of);
     u64::try_from(scaled).unwrap_or(u64::MAX)
@@ -147,59 +151,63 @@ fn scale(time: u64, by: i64, of: i64) -> u64 {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Witness {
     pub(crate) granter: Granter,
-    pub(crate) life: u8,
+    pub(crate) incarnation: u8,
     pub(crate) drift: i64,
 }
 
 impl Witness {
     /// A witness that starts at `now` and has forgotten its votes.
-    pub(crate) fn start(life: u8, drift: i64, now: u64, records: Table) -> Witness {
+    pub(crate) fn start(incarnation: u8, drift: i64, now: u64, records: Table) -> Witness {
         let hold_off = Duration::from_nanos(HOLD_OFF);
-        let now = clock(drift, now);
-        Witness { granter: Granter::new(life.into(), hold_off, now, Some(records)), life, drift }
+        let now = drifted_time(drift, now);
+        Witness {
+            granter: Granter::new(incarnation.into(), hold_off, now, Some(records)),
+            incarnation,
+            drift,
+        }
     }
 
     pub(crate) fn clock(&self, now: u64) -> Duration {
-        clock(self.drift, now)
+        drifted_time(self.drift, now)
     }
 }
 
 /// A message on its way to a node, or from a node to the witness.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Flight {
+pub(crate) struct Message {
     pub(crate) at: u64,
     pub(crate) to: usize,
-    pub(crate) what: Cargo,
+    pub(crate) payload: Payload,
 }
 
 /// The content of a message.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Cargo {
+pub(crate) enum Payload {
     /// A heartbeat, with its sender's incarnation and its report on the group.
     Frame {
         from: usize,
-        life: u8,
+        incarnation: u8,
         tenure: u64,
         holds: bool,
         bytes: Arc<[u8]>,
     },
     /// A report about the resource, for the incarnation that requested the action.
     Report {
-        report: Outcome,
-        life: u8,
+        report: ResourceOutcome,
+        incarnation: u8,
     },
     /// The same about the mirrored volume.
     Volume {
-        report: Outcome,
-        life: u8,
+        report: ResourceOutcome,
+        incarnation: u8,
     },
     /// The same about the service.
-    Service(Outcome),
+    Service(ResourceOutcome),
     /// An operator moves the group to this node.
-    Order,
+    Switchover,
     /// The node's controller powers it off, for that incarnation of its peer.
     PowerOff {
-        life: u8,
+        incarnation: u8,
     },
     /// The peer's controller confirms a power-off, or answers a query.
     Fenced,
@@ -207,9 +215,9 @@ pub(crate) enum Cargo {
         is_off: bool,
     },
     /// The state of the node's replica of it.
-    Copy {
+    ReplicaStatus {
         status: ReplicaStatus,
-        life: u8,
+        incarnation: u8,
     },
     /// A table reaches the node's state partition.
     Written {
@@ -219,7 +227,7 @@ pub(crate) enum Cargo {
     /// The ping group's answer to a request of this local time.
     Pong {
         asked: u64,
-        life: u8,
+        incarnation: u8,
     },
     /// A question to the witness, and its answer to a node.
     Question {
@@ -233,18 +241,18 @@ pub(crate) enum Cargo {
 
 /// A [`Report`] that can be hashed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Outcome {
+pub(crate) enum ResourceOutcome {
     Started,
     StartFailed,
     Stopped,
 }
 
-impl Outcome {
-    pub(crate) fn report(self) -> Report {
+impl ResourceOutcome {
+    pub(crate) fn to_report(self) -> Report {
         match self {
-            Outcome::Started => Report::Started,
-            Outcome::StartFailed => Report::StartFailed,
-            Outcome::Stopped => Report::Stopped,
+            ResourceOutcome::Started => Report::Started,
+            ResourceOutcome::StartFailed => Report::StartFailed,
+            ResourceOutcome::Stopped => Report::Stopped,
         }
     }
 }
@@ -270,9 +278,9 @@ pub struct State {
     pub(crate) now: u64,
     pub(crate) nodes: Vec<Node>,
     pub(crate) witness: Option<Witness>,
-    pub(crate) copies: Option<Copies>,
+    pub(crate) copies: Option<ReplicaPair>,
     pub(crate) resizing: Option<crate::resize::Resizing>,
-    pub(crate) flights: Vec<Flight>,
+    pub(crate) messages: Vec<Message>,
     pub(crate) environment: Environment,
     pub(crate) judge: Judge,
 }
@@ -281,21 +289,22 @@ impl State {
     /// Switches a machine off, and drops the messages on their way to it.
     pub(crate) fn switch_off(&mut self, n: usize) {
         let node = &mut self.nodes[n];
-        node.brain = None;
-        node.acts = false;
+        node.instance = None;
+        node.is_active = false;
         node.paused = None;
         node.stalled = false;
         node.inbox.clear();
-        self.flights
-            .retain(|flight| flight.to != n || matches!(flight.what, Cargo::PowerOff { .. }));
+        self.messages.retain(|message| {
+            message.to != n || matches!(message.payload, Payload::PowerOff { .. })
+        });
         if let Some(copies) = &mut self.copies {
-            copies.forget(n);
+            copies.lose_memory(n);
         }
     }
 }
 
 /// The boot id of an incarnation: without order between older and newer, and the same in every run.
-pub(crate) fn boot_id(node: usize, life: u8) -> BootId {
-    let number = node as u64 * 256 + u64::from(life);
+pub(crate) fn boot_id(node: usize, incarnation: u8) -> BootId {
+    let number = node as u64 * 256 + u64::from(incarnation);
     BootId(number.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
 }

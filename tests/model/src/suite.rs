@@ -3,27 +3,32 @@
 //! A budget is a bound on the search, never a proof. The table of `cargo xtask model` says how far
 //! each search went.
 
-use crate::judge::Mark;
+use crate::judge::CoverageMark;
 use crate::resize::Resize;
-use crate::setting::{Budget, Cast, Pace, Policy, Setting, Start, replicated, shapes, torn};
+use crate::setting::{
+    Budget, Clocks, InitialState, LeaseLength, ModelConfig, Policy, mirror_cuts, pair_cuts, shapes,
+};
 
 /// The models of `cargo xtask model`: ten minutes on two processors.
 #[must_use]
-pub fn quick() -> Vec<Setting> {
-    let settled = |name, policy, budget| Setting { budget, ..model(name, policy) };
-    let volume = |name, budget| Setting {
+pub fn quick() -> Vec<ModelConfig> {
+    let settled = |name, policy, budget| ModelConfig { budget, ..model(name, policy) };
+    let volume = |name, budget| ModelConfig {
         mirrored: true,
-        shapes: replicated(),
+        shapes: mirror_cuts(),
         ..settled(name, Policy::Witness, budget)
     };
     vec![
-        Setting { start: Start::Cold, ..settled("pair-accept-boot", Policy::Accept, NOTHING) },
+        ModelConfig {
+            start: InitialState::Cold,
+            ..settled("pair-accept-boot", Policy::Accept, NO_FAULTS)
+        },
         settled("pair-accept", Policy::Accept, budget(2, [2, 1, 0, 0, 0])),
         settled("pair-ping", Policy::Ping, budget(2, [1, 0, 0, 0, 1])),
         settled("pair-ping-stand", Policy::Ping, budget(2, [0, 0, 1, 1, 0])),
         settled("pair-witness", Policy::Witness, budget(2, [1, 1, 0, 0, 0])),
-        Setting {
-            pace: Pace::Prompt,
+        ModelConfig {
+            lease_length: LeaseLength::Prompt,
             ..settled("pair-ping-prompt", Policy::Ping, budget(2, [1, 0, 0, 0, 1]))
         },
         volume("pair-volume", budget(1, [1, 1, 0, 0, 1])),
@@ -34,12 +39,12 @@ pub fn quick() -> Vec<Setting> {
         resizing("grow", Resize::Grow, false),
         resizing("shrink", Resize::Shrink, false),
         settled("three-quorum", Policy::Quorum, budget(1, [1, 1, 1, 1, 0])),
-        Setting {
-            shapes: torn(3),
+        ModelConfig {
+            shapes: pair_cuts(3),
             ..settled("three-quorum-torn", Policy::Quorum, budget(2, [2, 0, 0, 0, 0]))
         },
-        Setting {
-            shapes: torn(3),
+        ModelConfig {
+            shapes: pair_cuts(3),
             ..settled("three-quorum-reboot", Policy::Quorum, budget(2, [1, 1, 0, 0, 0]))
         },
     ]
@@ -50,12 +55,13 @@ pub fn quick() -> Vec<Setting> {
 /// Each cluster is searched completely for one fault of any kind, with all clocks. Four faults have
 /// too many histories, so random walks sample them. [`quick`] has complete searches of two faults.
 #[must_use]
-pub fn deep() -> Vec<Setting> {
-    let prompt = |name, policy| Setting { pace: Pace::Prompt, ..model(name, policy) };
-    let cold = |name, policy| Setting { start: Start::Cold, ..model(name, policy) };
+pub fn deep() -> Vec<ModelConfig> {
+    let prompt =
+        |name, policy| ModelConfig { lease_length: LeaseLength::Prompt, ..model(name, policy) };
+    let cold = |name, policy| ModelConfig { start: InitialState::Cold, ..model(name, policy) };
     let mirrored =
-        |name, policy| Setting { mirrored: true, shapes: replicated(), ..model(name, policy) };
-    let moved = |moves, setting| Setting { budget: Budget { moves, ..NOTHING }, ..setting };
+        |name, policy| ModelConfig { mirrored: true, shapes: mirror_cuts(), ..model(name, policy) };
+    let moved = |moves, setting| ModelConfig { budget: Budget { moves, ..NO_FAULTS }, ..setting };
     let clusters = [
         model("pair-accept", Policy::Accept),
         model("pair-ping", Policy::Ping),
@@ -73,11 +79,11 @@ pub fn deep() -> Vec<Setting> {
         resizing("shrink", Resize::Shrink, true),
         cold("pair-accept-boot", Policy::Accept),
         cold("pair-witness-boot", Policy::Witness),
-        Setting { shapes: torn(3), ..model("three-quorum", Policy::Quorum) },
+        ModelConfig { shapes: pair_cuts(3), ..model("three-quorum", Policy::Quorum) },
         model("three-quorum-cuts", Policy::Quorum),
     ];
-    let both = |cluster: Setting| {
-        let with = |faults: u8, walks: Option<u64>| {
+    let searches_of = |cluster: ModelConfig| {
+        let with_faults = |faults: u8, walks: Option<u64>| {
             // A paused node refuses a peer that has rebooted, while the third node is kept out.
             let pauses = if cluster.resize.is_some() && faults > 1 { 0 } else { faults };
             let arbiter = if cluster.resize.is_some() { 0 } else { faults };
@@ -86,88 +92,94 @@ pub fn deep() -> Vec<Setting> {
                 ..budget(faults, [faults, faults, pauses, faults, arbiter])
             };
             let has_all_clocks = cluster.resize.is_none()
-                && (walks.is_some() || (cluster.budget.moves == 0 && cluster.is_settled()));
-            let casts = if has_all_clocks {
-                vec![Cast::EQUAL, Cast::SLOW_HOLDER, Cast::FAST_HOLDER]
+                && (walks.is_some() || (cluster.budget.moves == 0 && cluster.starts_settled()));
+            let clocks = if has_all_clocks {
+                vec![Clocks::EQUAL, Clocks::SLOW_HOLDER, Clocks::FAST_HOLDER]
             } else {
-                vec![Cast::EQUAL]
+                vec![Clocks::EQUAL]
             };
-            Setting { budget, casts, walks, ..cluster.clone() }
+            ModelConfig { budget, clocks, walks, ..cluster.clone() }
         };
         // The orders in which machines boot are too many for a complete search with a fault.
-        [with(cluster.is_settled().into(), None), with(4, Some(WALKS))]
+        [with_faults(cluster.starts_settled().into(), None), with_faults(4, Some(WALKS))]
     };
-    clusters.into_iter().flat_map(both).collect()
+    clusters.into_iter().flat_map(searches_of).collect()
 }
 
 /// Random histories of each deep model.
 const WALKS: u64 = 10_000;
 
 /// A change of size with one fault: any if `is_deep`, else a node that crashes or is cut off.
-fn resizing(name: &'static str, direction: Resize, is_deep: bool) -> Setting {
+fn resizing(name: &'static str, direction: Resize, is_deep: bool) -> ModelConfig {
     let shapes =
         shapes(3).into_iter().filter(|shape| is_deep || shape.name.ends_with("-- all")).collect();
     let budget = budget(1, [1, 1, is_deep.into(), is_deep.into(), 0]);
-    Setting { nodes: 3, resize: Some(direction), shapes, budget, ..model(name, Policy::Ping) }
+    ModelConfig { nodes: 3, resize: Some(direction), shapes, budget, ..model(name, Policy::Ping) }
 }
 
 /// A budget without faults: the environment only switches machines on.
-const NOTHING: Budget = budget(0, [0; 5]);
+const NO_FAULTS: Budget = budget(0, [0; 5]);
 
+/// A budget with a total of faults, and limits for cuts, crashes, pauses, stalls and losses of the
+/// arbiter, in this order.
 const fn budget(faults: u8, [cuts, crashes, pauses, stalls, arbiter]: [u8; 5]) -> Budget {
     Budget { faults, cuts, crashes, pauses, stalls, arbiter, moves: 0 }
 }
 
 /// A settled cluster with equal clocks and no faults.
-fn model(name: &'static str, policy: Policy) -> Setting {
+fn model(name: &'static str, policy: Policy) -> ModelConfig {
     let nodes = match policy {
         Policy::Quorum => 3,
         _ => 2,
     };
-    Setting {
+    ModelConfig {
         name,
         nodes,
         policy,
         mirrored: false,
         resize: None,
-        pace: Pace::Roomy,
-        start: Start::Settled,
-        casts: vec![Cast::EQUAL],
+        lease_length: LeaseLength::Roomy,
+        start: InitialState::Settled,
+        clocks: vec![Clocks::EQUAL],
         shapes: shapes(nodes),
-        budget: NOTHING,
+        budget: NO_FAULTS,
         // Beyond the longest wait before a fencing.
-        patience: if policy == Policy::Fence { 220 } else { 12 },
+        max_idle_ticks: if policy == Policy::Fence { 220 } else { 12 },
         walks: None,
     }
 }
 
-impl Setting {
+impl ModelConfig {
     /// The events that a search of this setting must reach. Otherwise it proves nothing.
     #[must_use]
-    pub fn must_reach(&self) -> Vec<Mark> {
+    pub fn must_reach(&self) -> Vec<CoverageMark> {
         let budget = &self.budget;
-        let mut marks = vec![Mark::Rejoined];
+        let mut marks = vec![CoverageMark::Rejoined];
         if budget.faults == 0 {
             return marks;
         }
-        marks.extend([Mark::Takeover, Mark::Handover]);
+        marks.extend([CoverageMark::Takeover, CoverageMark::Handover]);
         if budget.crashes > 0 {
-            marks.push(Mark::Rebooted);
+            marks.push(CoverageMark::Rebooted);
         }
         if budget.moves > 1 {
-            marks.push(Mark::Returned);
+            marks.push(CoverageMark::Returned);
         }
         if self.policy == Policy::Fence {
-            marks.push(Mark::Fenced);
+            marks.push(CoverageMark::Fenced);
         } else if self.policy != Policy::Accept && (!self.mirrored || budget.faults > 1) {
             // After one fault, the witness's vote for a frozen volume always comes in time.
-            marks.push(Mark::LeaseEnded);
+            marks.push(CoverageMark::LeaseEnded);
         }
         if budget.pauses > 0 && self.policy != Policy::Fence {
-            marks.push(Mark::Superseded);
+            marks.push(CoverageMark::Superseded);
         }
         if self.mirrored {
-            marks.extend([Mark::WentAlone, Mark::TookAlone, Mark::Resynced]);
+            marks.extend([
+                CoverageMark::WentAlone,
+                CoverageMark::TookAlone,
+                CoverageMark::Resynced,
+            ]);
         }
         marks
     }

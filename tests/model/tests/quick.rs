@@ -11,18 +11,19 @@ const SMALLEST: [&str; 5] =
 
 #[test]
 fn small_models_hold() {
-    hold(|name| SMALLEST.contains(&name));
+    assert_models_hold(|name| SMALLEST.contains(&name));
 }
 
 #[test]
 #[ignore = "computes for minutes"]
 fn larger_models_hold() {
-    hold(|name| !SMALLEST.contains(&name) && !LARGEST.contains(&name));
+    assert_models_hold(|name| !SMALLEST.contains(&name) && !LARGEST.contains(&name));
 }
 
-fn hold(is_chosen: fn(&str) -> bool) {
+/// Searches the chosen models, and fails on a broken promise or a missing event.
+fn assert_models_hold(is_chosen: fn(&str) -> bool) {
     for mut setting in quick().into_iter().filter(|setting| is_chosen(setting.name)) {
-        // The same goes for its second fault.
+        // With a second fault, this model takes minutes too.
         if setting.name == "pair-accept" {
             setting.budget.faults = 1;
         }

@@ -14,7 +14,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 /// The longest wait for anything. A busy host needs seconds to start Python.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Debian's own interpreter, which has its packages.
 const PYTHON: &str = "/usr/bin/python3";
 const ALERTMANAGER: &str = "/usr/bin/prometheus-alertmanager";
@@ -29,7 +29,7 @@ pub const SMTP_LOGIN: (&str, &str) = ("kodo", "smtp secret");
 /// # Panics
 /// After 30 s, with the last error of `probe`.
 pub fn until<T>(mut probe: impl FnMut() -> Result<T, String>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         match probe() {
             Ok(found) => return found,
@@ -143,8 +143,11 @@ impl Site {
         let config = self.write(&format!("{port}.conf"), config);
         let mut command = self.net_snmp("/usr/sbin/snmptrapd");
         command.args(["-f", "-n", "-C", "-On", "-F", "%P | %a | %N %q | %v\n", "-c"]).arg(config);
-        command.arg("-Lf").arg(self.received(port)).arg(format!("udp:{}:{port}", self.address));
-        self.start(port, command)
+        command
+            .arg("-Lf")
+            .arg(self.received_file(port))
+            .arg(format!("udp:{}:{port}", self.address));
+        self.start_server(port, command)
     }
 
     /// `rsyslogd` for `udp`, `tcp` or `tls`. Its output is JSON with the fields that it parsed.
@@ -170,11 +173,11 @@ impl Site {
             input(type="{module}" address="{address}" port="{port}" ruleset="remote")
             action(type="omfile" file="{directory}/{port}.own")
             "#,
-            self.received(port).display()
+            self.received_file(port).display()
         );
-        let mut command = self.copy_of("rsyslogd");
+        let mut command = self.private_copy("rsyslogd");
         command.args(["-n", "-iNONE", "-f"]).arg(self.write(&format!("{port}.conf"), &config));
-        self.start(port, command)
+        self.start_server(port, command)
     }
 
     /// aiosmtpd for `none`, `starttls` or `implicit`. Its output is JSON: `to`, `headers`, `body`.
@@ -182,14 +185,14 @@ impl Site {
     /// confirm a mail for `scanned@`.
     #[must_use]
     pub fn smtp(&self, port: u16, tls: &str) -> Server {
-        self.python(port, include_str!("smtp.py"), &[tls, SMTP_LOGIN.0, SMTP_LOGIN.1])
+        self.start_python(port, include_str!("smtp.py"), &[tls, SMTP_LOGIN.0, SMTP_LOGIN.1])
     }
 
     /// Python's web server for `http` or `https`. It answers with these statuses, and then with
     /// 200. Its output is JSON: `status`, `path`, `authorization`, `body`.
     #[must_use]
     pub fn web(&self, port: u16, scheme: &str, statuses: &[&str]) -> Server {
-        self.python(port, include_str!("web.py"), &[&[scheme], statuses].concat())
+        self.start_python(port, include_str!("web.py"), &[&[scheme], statuses].concat())
     }
 
     /// Alertmanager. It passes each alert and its end on to `receiver`, a [`Site::web`] for `http`.
@@ -208,7 +211,7 @@ impl Site {
             "--cluster.listen-address=",
         ]);
         command.arg(format!("--web.listen-address={}:{port}", self.address));
-        self.start(port, command)
+        self.start_server(port, command)
     }
 
     /// `chronyd` on port 123. It serves the host's time plus some hours, and changes no clock.
@@ -220,15 +223,15 @@ impl Site {
             "bindaddress {address}\nallow\nlocal stratum 3\ncmdport 0\nbindcmdaddress /\n\
              pidfile {directory}/chrony.pid\n"
         );
-        let mut command = self.copy_of("chronyd");
+        let mut command = self.private_copy("chronyd");
         command.args(["-d", "-x", "-u", "root", "-f"]).arg(self.write("chrony.conf", &config));
         command.env("LD_PRELOAD", FAKETIME).env("FAKETIME", format!("+{hours_ahead}h"));
-        self.start(123, command)
+        self.start_server(123, command)
     }
 
     /// The site's own copy of a daemon. The AppArmor profile of the installed one allows only the
     /// files of the host's service.
-    fn copy_of(&self, daemon: &str) -> Command {
+    fn private_copy(&self, daemon: &str) -> Command {
         let copy = self.path().join(daemon);
         if !copy.exists() {
             // If this process wrote the file, another test's child could keep it open: ETXTBSY.
@@ -246,26 +249,28 @@ impl Site {
         command.args(["--bind-interfaces", "--local=/example.org/"]);
         command.arg(format!("--listen-address={}", self.address));
         command.arg(format!("--host-record={NAME},{}", self.address));
-        self.start(53, command)
+        self.start_server(53, command)
     }
 
-    fn python(&self, port: u16, script: &str, arguments: &[&str]) -> Server {
+    fn start_python(&self, port: u16, script: &str, arguments: &[&str]) -> Server {
         let mut command = Command::new(PYTHON);
         command.args(["-c", script, &self.address.to_string(), &port.to_string()]);
-        command.arg(self.received(port)).args(arguments);
-        self.start(port, command)
+        command.arg(self.received_file(port)).args(arguments);
+        self.start_server(port, command)
     }
 
-    fn received(&self, port: u16) -> PathBuf {
+    /// The file to which the server on this port writes its messages.
+    fn received_file(&self, port: u16) -> PathBuf {
         self.path().join(format!("{port}.received"))
     }
 
-    fn start(&self, port: u16, mut command: Command) -> Server {
+    /// Starts a server, and waits until it listens on the port.
+    fn start_server(&self, port: u16, mut command: Command) -> Server {
         let errors = self.path().join(format!("{port}.errors"));
         command.current_dir(self.path()).stdin(Stdio::null()).stdout(Stdio::null());
         let child = command.stderr(File::create(&errors).expect("a file")).spawn();
         let server =
-            Server { port, child: child.expect("it starts"), received: self.received(port) };
+            Server { port, child: child.expect("it starts"), received: self.received_file(port) };
         let why = || std::fs::read_to_string(&errors).unwrap_or_default();
         until(|| {
             if listens(server.child.id(), port) {

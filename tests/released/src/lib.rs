@@ -76,9 +76,11 @@ fn directory() -> &'static Path {
 /// If there is none, or one is unreadable.
 #[must_use]
 pub fn all() -> Vec<Release> {
-    let paths = fs::read_dir(directory()).expect("the recordings").flatten().map(|it| it.path());
-    let mut paths: Vec<PathBuf> =
-        paths.filter(|path| path.extension().is_some_and(|it| it == "json")).collect();
+    let paths =
+        fs::read_dir(directory()).expect("the recordings").flatten().map(|entry| entry.path());
+    let mut paths: Vec<PathBuf> = paths
+        .filter(|path| path.extension().is_some_and(|extension| extension == "json"))
+        .collect();
     paths.sort();
     assert!(!paths.is_empty());
     let read = |path| serde_json::from_slice(&fs::read(path).expect("a file")).expect("its format");

@@ -1,7 +1,7 @@
 //! Runs scenarios over a range of seeds, for builds of changed trees: `sweep SCENARIO FIRST SEEDS
 //! JOBS`. The last line begins with `killed` if a promise broke. People use `cargo xtask sim`.
 
-use kodo_tests_sim::{Fleet, scenario};
+use kodo_tests_sim::{RunBatch, scenario};
 
 fn main() {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -9,7 +9,7 @@ fn main() {
     let name = args.first().map_or("random", String::as_str);
     let chosen: Vec<_> =
         scenario::all().iter().filter(|scenario| name == "all" || scenario.name == name).collect();
-    let fleet = Fleet {
+    let fleet = RunBatch {
         scenarios: &chosen,
         first: number(1),
         seeds: number(2),

@@ -25,23 +25,23 @@ use kodo_engine::surface::Fatal;
 
 use crate::clock::At;
 use crate::facts::Facts;
-use crate::machine::{Ills, Machine};
+use crate::machine::{Machine, MachineFaults};
 use crate::origin::Origin;
 use crate::packet::Mac;
-use crate::plan::{Machine as Name, Part, Plan, Wish};
-use crate::story::Stamp;
+use crate::plan::{Machine as Name, MachineSet, OperatorCommand, Plan};
+use crate::story::Timestamp;
 
 use bounds::Bounds;
-use causes::Causes;
-use doubled::Doubled;
-pub(crate) use endurance::Endurance;
-use epochs::Epochs;
-use exclusive::Exclusive;
-use hearing::Hearing;
-use liveness::Liveness;
-use quorum::Quorum;
-use takeover::{Eye, Takeover};
-use vigil::Vigil;
+use causes::CauseChecker;
+use doubled::DuplicateChecker;
+pub(crate) use endurance::EnduranceChecker;
+use epochs::EpochChecker;
+use exclusive::OwnerChecker;
+use hearing::HeartbeatTracker;
+use liveness::LivenessChecker;
+use quorum::QuorumChecker;
+use takeover::{Observations, TakeoverChecker};
+use vigil::ProgressChecker;
 
 /// A broken promise.
 #[derive(Clone, Debug)]
@@ -56,33 +56,33 @@ pub struct Violation {
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "promise {} at {}: {}", self.promise, Stamp(self.at), self.text)
+        write!(f, "promise {} at {}: {}", self.promise, Timestamp(self.at), self.text)
     }
 }
 
 /// The result of one checker: promise and text.
-type Found = Option<(&'static str, String)>;
+type Finding = Option<(&'static str, String)>;
 
 /// Interval between checks of all machines. A machine to which something happens is checked at
 /// once.
-const SWEEP: Duration = Duration::from_millis(5);
+const SWEEP_INTERVAL: Duration = Duration::from_millis(5);
 
 #[derive(Debug)]
 pub(crate) struct Checks {
-    hearing: Hearing,
-    quorum: Quorum,
+    hearing: HeartbeatTracker,
+    quorum: QuorumChecker,
     /// The nodes that operators declared dead.
-    declared_dead: Part,
+    declared_dead: MachineSet,
     /// Since when they are all back.
     back_since: Option<At>,
     swept: At,
-    exclusive: Exclusive,
-    takeover: Takeover,
-    epochs: Epochs,
-    liveness: Liveness,
-    vigil: Vigil,
-    doubled: Doubled,
-    causes: Causes,
+    exclusive: OwnerChecker,
+    takeover: TakeoverChecker,
+    epochs: EpochChecker,
+    liveness: LivenessChecker,
+    vigil: ProgressChecker,
+    doubled: DuplicateChecker,
+    causes: CauseChecker,
     broken: Option<Violation>,
 }
 
@@ -94,181 +94,251 @@ impl Checks {
         let slowest = timings.iter().max_by_key(|timing| timing.deadtime);
         let slowest = slowest.expect("a world has machines");
         Checks {
-            hearing: Hearing::new(&bounds),
-            quorum: Quorum::new(plan, bounds.clone()),
-            declared_dead: Part::default(),
+            hearing: HeartbeatTracker::new(&bounds),
+            quorum: QuorumChecker::new(plan, bounds.clone()),
+            declared_dead: MachineSet::default(),
             back_since: None,
             swept: Duration::ZERO,
-            exclusive: Exclusive::new(plan, bounds.clone()),
-            takeover: Takeover::new(plan, bounds.clone()),
-            epochs: Epochs::new(plan),
-            liveness: Liveness::new(plan, slowest),
-            causes: Causes::new(plan, slowest),
-            vigil: Vigil::new(plan, bounds),
-            doubled: Doubled::default(),
+            exclusive: OwnerChecker::new(plan, bounds.clone()),
+            takeover: TakeoverChecker::new(plan, bounds.clone()),
+            epochs: EpochChecker::new(plan),
+            liveness: LivenessChecker::new(plan, slowest),
+            causes: CauseChecker::new(plan, slowest),
+            vigil: ProgressChecker::new(plan, bounds),
+            doubled: DuplicateChecker::default(),
             broken: None,
         }
     }
 
     /// Records a broken promise. Only the first one counts.
-    pub(crate) fn broken(&mut self, promise: &'static str, at: At, text: &str) {
+    pub(crate) fn record_violation(&mut self, promise: &'static str, at: At, text: &str) {
         self.broken.get_or_insert_with(|| Violation { promise, at, text: text.to_owned() });
     }
 
-    fn found(&mut self, at: At, found: Found) {
+    /// Records a checker's finding, if it has one.
+    fn record_finding(&mut self, at: At, found: Finding) {
         if let Some((promise, text)) = found {
-            self.broken(promise, at, &text);
+            self.record_violation(promise, at, &text);
         }
     }
 
-    /// The first broken promise.
-    pub(crate) fn take(&mut self) -> Option<Violation> {
+    /// Removes and returns the first broken promise.
+    pub(crate) fn take_violation(&mut self) -> Option<Violation> {
         self.broken.take()
     }
 
     /// Checks after every event: the machine that it concerns, or all of them if it concerns none.
     /// All machines are also checked at regular intervals.
-    pub(crate) fn look(&mut self, now: At, machine: Option<usize>, machines: &[Machine]) {
-        let found = self.exclusive.look(now, machines, &self.hearing, self.declared_dead);
-        self.found(now, found);
+    pub(crate) fn check_after_event(
+        &mut self,
+        now: At,
+        machine: Option<usize>,
+        machines: &[Machine],
+    ) {
+        let found = self.exclusive.check(now, machines, &self.hearing, self.declared_dead);
+        self.record_finding(now, found);
         match machine {
-            Some(id) if now < self.swept + SWEEP => self.look_at(now, id, machines),
+            Some(id) if now < self.swept + SWEEP_INTERVAL => self.check_machine(now, id, machines),
             _ => {
                 self.swept = now;
                 for id in 0..machines.len() {
-                    self.look_at(now, id, machines);
+                    self.check_machine(now, id, machines);
                 }
             }
         }
     }
 
-    fn look_at(&mut self, now: At, id: usize, machines: &[Machine]) {
+    /// Checks one machine's heartbeats, its watchdog and its lease.
+    fn check_machine(&mut self, now: At, id: usize, machines: &[Machine]) {
         let machine = &machines[id];
-        let found = self.vigil.look(now, id, machine);
-        self.found(now, found);
-        if machine.kernel.bound.contains(&true) && !self.exclusive.excused(now, id) {
-            let found = self.quorum.look(now, id, machine, &self.hearing, self.declared_dead);
-            self.found(now, found);
+        let found = self.vigil.check(now, id, machine);
+        self.record_finding(now, found);
+        if machine.kernel.bound.contains(&true) && !self.exclusive.is_excused(now, id) {
+            let found = self.quorum.check(now, id, machine, &self.hearing, self.declared_dead);
+            self.record_finding(now, found);
         }
     }
 
-    pub(crate) fn life_begins(&mut self, now: At, id: usize) {
-        self.hearing.life_begins(id);
-        self.quorum.life_begins(id);
-        self.exclusive.life_begins(id);
-        self.takeover.life_begins(id);
-        self.epochs.life_begins(id);
-        self.vigil.life_begins(now, id);
+    /// Resets the checkers' records of a machine whose PID 1 starts.
+    pub(crate) fn handle_boot(&mut self, now: At, id: usize) {
+        self.hearing.handle_boot(id);
+        self.quorum.handle_boot(id);
+        self.exclusive.handle_boot(id);
+        self.takeover.handle_boot(id);
+        self.epochs.handle_boot(id);
+        self.vigil.handle_boot(now, id);
     }
 
-    pub(crate) fn life_ends(&mut self, now: At, id: usize, machines: &[Machine]) {
-        self.takeover.life_ends(id, machines);
-        self.vigil.life_ends(now, id);
+    /// Records the end of a machine's incarnation.
+    pub(crate) fn handle_shutdown(&mut self, now: At, id: usize, machines: &[Machine]) {
+        self.takeover.handle_shutdown(id, machines);
+        self.vigil.handle_shutdown(now, id);
     }
 
-    pub(crate) fn ails(&mut self, now: At, id: usize, old: Ills, new: Ills) {
-        self.exclusive.ails(now, id, old, new);
-        self.vigil.ails(now, id, old, new);
+    /// Records that a machine's active faults have changed.
+    pub(crate) fn handle_fault_change(
+        &mut self,
+        now: At,
+        id: usize,
+        old: MachineFaults,
+        new: MachineFaults,
+    ) {
+        self.exclusive.handle_fault_change(now, id, old, new);
+        self.vigil.handle_fault_change(now, id, old, new);
     }
 
-    pub(crate) fn heard(&mut self, now: At, id: usize, origin: &Origin, machines: &[Machine]) {
-        if self.hearing.heard(now, id, origin, machines) {
-            self.exclusive.heard(now, id, origin);
+    /// Records a heartbeat that has reached a machine's PID 1.
+    pub(crate) fn handle_heartbeat(
+        &mut self,
+        now: At,
+        id: usize,
+        origin: &Origin,
+        machines: &[Machine],
+    ) {
+        if self.hearing.handle_heartbeat(now, id, origin, machines) {
+            self.exclusive.handle_heartbeat(now, id, origin);
         }
     }
 
-    pub(crate) fn cabled(&mut self, now: At, all_reach: bool) {
-        self.exclusive.cabled(now, all_reach);
+    /// Records whether the cables let all machines reach the ping group.
+    pub(crate) fn set_all_reach_ping_group(&mut self, now: At, all_reach: bool) {
+        self.exclusive.set_all_reach_ping_group(now, all_reach);
     }
 
-    pub(crate) fn pinged(&mut self, now: At, id: usize) {
-        self.exclusive.pinged(now, id);
+    pub(crate) fn handle_ping_reply(&mut self, now: At, id: usize) {
+        self.exclusive.handle_ping_reply(now, id);
     }
 
     /// Records that the witness's grant reaches a machine, and when that machine asked.
-    pub(crate) fn witnessed(&mut self, id: usize, asked: Duration) {
-        self.quorum.witnessed(id, asked);
+    pub(crate) fn handle_witness_grant(&mut self, id: usize, asked: Duration) {
+        self.quorum.handle_witness_grant(id, asked);
     }
 
     /// Checks the start of a group's first resource on a node that did not run the group.
-    pub(crate) fn starts(&mut self, now: At, id: usize, group: usize, machines: &[Machine]) {
+    pub(crate) fn handle_group_start(
+        &mut self,
+        now: At,
+        id: usize,
+        group: usize,
+        machines: &[Machine],
+    ) {
         let hearing = &self.hearing;
         let declared_dead = self.declared_dead;
-        let eye = Eye { machines, hearing, declared_dead };
-        self.takeover.starts(now, id, group, &eye);
+        let observations = Observations { machines, hearing, declared_dead };
+        self.takeover.handle_group_start(now, id, group, &observations);
     }
 
-    pub(crate) fn bound(&mut self, now: At, id: usize, group: usize, machines: &[Machine]) {
-        self.exclusive.bound(now, id, group);
+    /// Records that a machine has bound a group's VIP, and checks that it was not too early.
+    pub(crate) fn handle_vip_bound(
+        &mut self,
+        now: At,
+        id: usize,
+        group: usize,
+        machines: &[Machine],
+    ) {
+        self.exclusive.handle_vip_bound(now, id, group);
         let hearing = &self.hearing;
         let declared_dead = self.declared_dead;
-        let eye = Eye { machines, hearing, declared_dead };
-        let found = self.takeover.bound(now, id, group, &eye);
-        // A machine whose clock stalled trusts the heartbeats that waited for it.
-        self.found(now, found.filter(|_| !self.exclusive.excused(now, id)));
+        let observations = Observations { machines, hearing, declared_dead };
+        let found = self.takeover.handle_vip_bound(now, id, group, &observations);
+        // A machine whose clock stopped trusts the heartbeats that waited for it.
+        self.record_finding(now, found.filter(|_| !self.exclusive.is_excused(now, id)));
     }
 
-    pub(crate) fn removed(&mut self, id: usize, group: usize) {
-        self.exclusive.removed(id, group);
-        self.takeover.removed(id, group);
+    pub(crate) fn handle_vip_removed(&mut self, id: usize, group: usize) {
+        self.exclusive.handle_vip_removed(id, group);
+        self.takeover.handle_vip_removed(id, group);
     }
 
     /// Checks a heartbeat that leaves a machine.
-    pub(crate) fn beats(&mut self, now: At, id: usize, port: u8, machine: &Machine, bytes: &[u8]) {
-        let found = self.vigil.beats(now, id, port, machine);
-        self.found(now, found);
-        let found = self.doubled.beats(id, port, bytes);
-        self.found(now, found);
+    pub(crate) fn check_sent_heartbeat(
+        &mut self,
+        now: At,
+        id: usize,
+        port: u8,
+        machine: &Machine,
+        bytes: &[u8],
+    ) {
+        let found = self.vigil.check_sent_heartbeat(now, id, port, machine);
+        self.record_finding(now, found);
+        let found = self.doubled.check_sent_heartbeat(id, port, bytes);
+        self.record_finding(now, found);
     }
 
-    pub(crate) fn watchdog_fires(&mut self, now: At, id: usize) {
-        let found = self.vigil.watchdog_fires(now, id);
-        self.found(now, found);
+    /// Checks that a fault explains why a machine's watchdog fires.
+    pub(crate) fn check_watchdog_reset(&mut self, now: At, id: usize) {
+        let found = self.vigil.check_watchdog_reset(now, id);
+        self.record_finding(now, found);
     }
 
-    pub(crate) fn resets_itself(&mut self, now: At, id: usize, fatal: Fatal, machine: &Machine) {
-        self.found(now, self.causes.resets_itself(now, id, fatal, machine));
+    /// Checks that a fault explains why a node resets itself.
+    pub(crate) fn check_self_reset(&mut self, now: At, id: usize, fatal: Fatal, machine: &Machine) {
+        self.record_finding(now, self.causes.check_self_reset(now, id, fatal, machine));
     }
 
-    pub(crate) fn member_failed(&mut self, now: At, id: usize, member: &str, machine: &Machine) {
-        self.found(now, self.causes.member_failed(now, id, member, machine));
+    /// Checks that a fault explains why a member of a group has failed.
+    pub(crate) fn check_member_failure(
+        &mut self,
+        now: At,
+        id: usize,
+        member: &str,
+        machine: &Machine,
+    ) {
+        self.record_finding(now, self.causes.check_member_failure(now, id, member, machine));
     }
 
     /// Checks a gate that has closed by itself.
-    pub(crate) fn lease_lapsed(&mut self, now: At, id: usize, is_shared: bool, lacks_path: bool) {
+    pub(crate) fn check_lapsed_lease(
+        &mut self,
+        now: At,
+        id: usize,
+        is_shared: bool,
+        lacks_path: bool,
+    ) {
         if is_shared {
-            self.broken("1", now, &format!("connections pass on {} after its lease", Name(id)));
+            self.record_violation(
+                "1",
+                now,
+                &format!("connections pass on {} after its lease", Name(id)),
+            );
         }
         if !lacks_path {
-            self.found(now, self.causes.lease_lapsed(now, id));
+            self.record_finding(now, self.causes.check_lapsed_lease(now, id));
         }
     }
 
     /// Records that a controller has confirmed a power-off.
-    pub(crate) fn fenced(&mut self, id: usize) {
-        self.takeover.fenced(id);
+    pub(crate) fn handle_fenced(&mut self, id: usize) {
+        self.takeover.handle_fenced(id);
     }
 
-    pub(crate) fn fenced_each_other(&mut self, now: At) {
-        self.found(now, self.causes.fenced_each_other(now));
+    /// Checks that a fault explains why two nodes have powered each other off.
+    pub(crate) fn check_mutual_fencing(&mut self, now: At) {
+        self.record_finding(now, self.causes.check_mutual_fencing(now));
     }
 
     /// Records that a node accepted an operator's command.
-    pub(crate) fn obeyed(&mut self, now: At, id: usize, wish: Wish, machines: &[Machine]) {
-        if wish == Wish::TakeoverAnyway {
+    pub(crate) fn handle_accepted_command(
+        &mut self,
+        now: At,
+        id: usize,
+        wish: OperatorCommand,
+        machines: &[Machine],
+    ) {
+        if wish == OperatorCommand::TakeoverAnyway {
             let silent = |other: &usize| {
                 let hearing = &self.hearing;
-                *other != id && hearing.together(now, id, *other, machines).is_none()
+                *other != id && hearing.connected_since(now, id, *other, machines).is_none()
             };
-            let silent: Part = (0..machines.len()).filter(silent).collect();
-            self.declared_dead = Part(self.declared_dead.0 | silent.0);
+            let silent: MachineSet = (0..machines.len()).filter(silent).collect();
+            self.declared_dead = MachineSet(self.declared_dead.0 | silent.0);
         }
-        self.liveness.obeyed(wish);
+        self.liveness.handle_accepted_command(wish);
     }
 
     /// A deploy moves a role as `kodo move --once` does.
-    pub(crate) fn deployed(&mut self, node: usize) {
-        self.liveness.obeyed(Wish::Move(node));
+    pub(crate) fn handle_deploy_move(&mut self, node: usize) {
+        self.liveness.handle_accepted_command(OperatorCommand::Move(node));
     }
 
     pub(crate) fn has_declared_dead(&self) -> bool {
@@ -277,46 +347,55 @@ impl Checks {
 
     /// Records whether the nodes that were declared dead are back. After `settled` they count
     /// again.
-    pub(crate) fn readmitted(&mut self, now: At, are_back: bool, settled: Duration) {
+    pub(crate) fn track_readmission(&mut self, now: At, are_back: bool, settled: Duration) {
         self.back_since = are_back.then(|| self.back_since.unwrap_or(now));
         if self.back_since.is_some_and(|since| now >= since + settled) {
-            self.declared_dead = Part::default();
+            self.declared_dead = MachineSet::default();
         }
     }
 
-    pub(crate) fn wants_epochs(&mut self, now: At, id: usize) -> bool {
-        self.epochs.wants(now, id)
+    /// Whether a machine's epochs are due to be read. If so, sets the time of the next reading.
+    pub(crate) fn take_epoch_turn(&mut self, now: At, id: usize) -> bool {
+        self.epochs.take_turn(now, id)
     }
 
-    pub(crate) fn epochs(&mut self, now: At, id: usize, engine: &Engine, machines: &[Machine]) {
-        let found = self.epochs.look(now, id, engine, machines, &self.hearing);
+    /// Checks that the epochs which a node reports have not fallen.
+    pub(crate) fn check_epochs(
+        &mut self,
+        now: At,
+        id: usize,
+        engine: &Engine,
+        machines: &[Machine],
+    ) {
+        let found = self.epochs.check(now, id, engine, machines, &self.hearing);
         let found = found.map(|(promise, text)| (promise, format!("{}: {text}", Name(id))));
-        self.found(now, found);
+        self.record_finding(now, found);
     }
 
-    pub(crate) fn healed(&mut self, now: At) {
-        self.liveness.healed(now);
+    /// Records that the last fault has ended.
+    pub(crate) fn handle_healed(&mut self, now: At) {
+        self.liveness.handle_healed(now);
     }
 
     /// Checks the cluster in the healed phase. True if the run can show nothing more.
-    pub(crate) fn converging(
+    pub(crate) fn check_convergence(
         &mut self,
         now: At,
         placement: &Result<Vec<usize>, String>,
         served_by: &[Option<Mac>],
     ) -> bool {
-        match self.liveness.look(now, placement, served_by) {
+        match self.liveness.check(now, placement, served_by) {
             Ok(over) => over,
             Err(text) => {
-                self.broken(self.liveness.promise(), now, &text);
+                self.record_violation(self.liveness.promise(), now, &text);
                 true
             }
         }
     }
 
     /// Records when and where the healed cluster settled, and how long that took.
-    pub(crate) fn converged(&self, facts: &mut Facts) {
-        facts.converged = self.liveness.converged();
+    pub(crate) fn record_convergence(&self, facts: &mut Facts) {
+        facts.converged = self.liveness.converged_at();
         facts.bound = self.liveness.bound();
     }
 }

@@ -44,7 +44,7 @@ impl Clock {
 
     /// A duration of this clock in world time, rounded up.
     #[must_use]
-    pub fn span(&self, local: Duration) -> Duration {
+    pub fn world_duration(&self, local: Duration) -> Duration {
         let rate = MILLION + i128::from(self.ppm);
         duration((nanos(local) * MILLION + rate - 1) / rate)
     }
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_is_not_felt() {
+    fn paused_clock_does_not_advance() {
         let mut clock = Clock::new(0, ms(0), ms(0));
         clock.stop(ms(100));
         assert_eq!(clock.local(ms(900)), ms(100));

@@ -21,7 +21,7 @@ pub const WITNESS_PORT: u16 = 5581;
 /// The client.
 pub const CLIENT: Ipv4Addr = Ipv4Addr::new(192, 168, 0, 100);
 /// The start timeout of a service.
-const START: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// Position of the LAN port in every node's file entry.
 pub const LAN_PORT: u8 = 0;
 /// Position of the crossover port.
@@ -66,7 +66,7 @@ pub fn mac(machine: usize, port: u8) -> [u8; 6] {
 /// If the shipped parser refuses it: the plan is wrong.
 #[must_use]
 pub fn cluster(plan: &ClusterPlan, file: File) -> Cluster {
-    parse(&text(plan, file, KEY))
+    parse(&file_text(plan, file, KEY))
 }
 
 /// The same cluster with another key: what a forger would run.
@@ -75,24 +75,24 @@ pub fn cluster(plan: &ClusterPlan, file: File) -> Cluster {
 /// As [`cluster`].
 #[must_use]
 pub fn forged(plan: &ClusterPlan) -> Cluster {
-    parse(&text(plan, File::Same, WRONG_KEY))
+    parse(&file_text(plan, File::Same, WRONG_KEY))
 }
 
 /// The cluster files of a run, each read once.
 #[derive(Debug)]
-pub struct Files(Vec<(File, Cluster)>);
+pub struct ClusterFiles(Vec<(File, Cluster)>);
 
-impl Files {
+impl ClusterFiles {
     /// Reads the files of this plan.
     #[must_use]
-    pub fn new(plan: &Plan) -> Files {
+    pub fn new(plan: &Plan) -> ClusterFiles {
         let mut all: Vec<(File, Cluster)> = Vec::new();
         for file in plan.files() {
             if all.iter().all(|(known, _)| *known != file) {
                 all.push((file, cluster(&plan.cluster, file)));
             }
         }
-        Files(all)
+        ClusterFiles(all)
     }
 
     /// The file of this variant.
@@ -107,6 +107,7 @@ impl Files {
     }
 }
 
+/// Parses a cluster file, and supplies its key files. Panics if the parser refuses it.
 fn parse(text: &str) -> Cluster {
     let keys = |_, path: &str| match path {
         "both" => Ok(format!("{KEY}\n{NEW_KEY}\n")),
@@ -122,7 +123,8 @@ fn parse(text: &str) -> Cluster {
     }
 }
 
-fn text(plan: &ClusterPlan, file: File, key: &str) -> String {
+/// The TOML text of this variant of the cluster file.
+fn file_text(plan: &ClusterPlan, file: File, key: &str) -> String {
     let mut text = String::new();
     let policy = match plan.policy {
         Policy::Accept => "accept",
@@ -182,10 +184,10 @@ fn text(plan: &ClusterPlan, file: File, key: &str) -> String {
         ));
     }
     for node in 0..plan.nodes {
-        write(format_args!("{}", Entry { plan, node }));
+        write(format_args!("{}", NodeTable { plan, node }));
     }
     for group in 0..plan.group_count() {
-        write(format_args!("{}", Group { plan, group, file }));
+        write(format_args!("{}", GroupTables { plan, group, file }));
     }
     // After the other VIPs, so that these have the numbers of their groups.
     for group in (0..plan.group_count()).filter(|_| plan.inside) {
@@ -221,23 +223,23 @@ fn text(plan: &ClusterPlan, file: File, key: &str) -> String {
     }
     // After the other groups, so that these keep their numbers.
     for group in (0..plan.group_count()).filter(|group| plan.promotable(*group)) {
-        write(format_args!("{}", Instances { plan, group }));
+        write(format_args!("{}", CloneTable { plan, group }));
     }
     for rule in &plan.rules {
-        write(format_args!("{}", Constraint(*rule)));
+        write(format_args!("{}", RuleTable(*rule)));
     }
     text
 }
 
 /// One `[[node]]` of the file.
-struct Entry<'a> {
+struct NodeTable<'a> {
     plan: &'a ClusterPlan,
     node: usize,
 }
 
-impl std::fmt::Display for Entry<'_> {
+impl std::fmt::Display for NodeTable<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Entry { plan, node } = *self;
+        let NodeTable { plan, node } = *self;
         let hex = |port| mac(node, port).map(|byte| format!("{byte:02x}")).join(":");
         writeln!(f, "[[node]]\nname = \"node{}\"", node + 1)?;
         if plan.votes(node) != 1 {
@@ -294,15 +296,15 @@ impl std::fmt::Display for Entry<'_> {
 }
 
 /// One service, its VIP, and the group of both.
-struct Group<'a> {
+struct GroupTables<'a> {
     plan: &'a ClusterPlan,
     group: usize,
     file: File,
 }
 
-impl std::fmt::Display for Group<'_> {
+impl std::fmt::Display for GroupTables<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Group { plan, group, file } = *self;
+        let GroupTables { plan, group, file } = *self;
         let number = match group {
             0 => String::new(),
             more => (more + 1).to_string(),
@@ -317,8 +319,8 @@ impl std::fmt::Display for Group<'_> {
         };
         let prefer: Vec<_> =
             plan.prefer(group).iter().map(|node| format!("\"node{}\"", node + 1)).collect();
-        let also = plan.groups.get(group).cloned().unwrap_or_default();
-        let failback = match also.delay {
+        let group_plan = plan.groups.get(group).cloned().unwrap_or_default();
+        let failback = match group_plan.delay {
             Some(_) => "delayed",
             None if plan.auto_failback => "auto",
             None => "manual",
@@ -350,7 +352,7 @@ impl std::fmt::Display for Group<'_> {
              failback = \"{failback}\"\nmigration_threshold = {}\nfailure_timeout = \"{}ms\"\n",
             port,
             // Failures must not expire before they can add up.
-            START.min(plan.failure_timeout / 2).as_millis(),
+            START_TIMEOUT.min(plan.failure_timeout / 2).as_millis(),
             prefer.join(", "),
             plan.migration_threshold,
             plan.failure_timeout.as_millis()
@@ -358,29 +360,29 @@ impl std::fmt::Display for Group<'_> {
         if plan.guarded(group) {
             writeln!(f, "guarded = true")?;
         }
-        if let Some(delay) = also.delay {
+        if let Some(delay) = group_plan.delay {
             writeln!(f, "failback_delay = \"{}ms\"", delay.as_millis())?;
         }
-        if also.block {
+        if group_plan.block {
             writeln!(f, "on_stop_failure = \"block\"")?;
         }
-        if also.priority != 0 {
-            writeln!(f, "priority = {}", also.priority)?;
+        if group_plan.priority != 0 {
+            writeln!(f, "priority = {}", group_plan.priority)?;
         }
-        if also.weight != 0 {
-            writeln!(f, "weight = {}", also.weight)?;
+        if group_plan.weight != 0 {
+            writeln!(f, "weight = {}", group_plan.weight)?;
         }
         Ok(())
     }
 }
 
 /// The clone of a promotable service.
-struct Instances<'a> {
+struct CloneTable<'a> {
     plan: &'a ClusterPlan,
     group: usize,
 }
 
-impl std::fmt::Display for Instances<'_> {
+impl std::fmt::Display for CloneTable<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let name = match self.group {
             0 => "web".to_owned(),
@@ -397,9 +399,9 @@ impl std::fmt::Display for Instances<'_> {
 }
 
 /// One rule between two groups.
-struct Constraint(Rule);
+struct RuleTable(Rule);
 
-impl std::fmt::Display for Constraint {
+impl std::fmt::Display for RuleTable {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let pair = |f: &mut std::fmt::Formatter<'_>, group, with, score: &str| {
             let group = group_name(group);
@@ -460,11 +462,11 @@ pub fn node(cluster: &Cluster, node: usize) -> kodo_node::Config {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scenario::calm;
+    use crate::scenario::fault_free_plan;
 
     #[test]
     fn the_file_is_accepted_and_its_variants_differ() {
-        let plan = calm(1).cluster;
+        let plan = fault_free_plan(1).cluster;
         let same = cluster(&plan, File::Same);
         assert_ne!(same.file_hash(), cluster(&plan, File::Changed).file_hash());
         assert_ne!(same.file_hash(), forged(&plan).file_hash());
@@ -480,7 +482,7 @@ mod tests {
             (5, Policy::Accept),
             (32, Policy::Quorum),
         ] {
-            let mut plan = calm(1).cluster;
+            let mut plan = fault_free_plan(1).cluster;
             plan.nodes = nodes;
             plan.policy = policy;
             plan.pings = false;
@@ -497,7 +499,7 @@ mod tests {
 
     #[test]
     fn each_line_has_two_ends() {
-        let mut plan = calm(1).cluster;
+        let mut plan = fault_free_plan(1).cluster;
         assert_eq!(lines_of(&plan, 1), [(0, 0)]);
         plan.nodes = 3;
         plan.lines = 3;

@@ -59,18 +59,18 @@ pub struct Coverage {
 }
 
 impl Coverage {
-    pub(crate) fn input(&mut self, input: &Input<'_>) {
+    pub(crate) fn record_input(&mut self, input: &Input<'_>) {
         self.inputs |= input.mark();
     }
 
-    pub(crate) fn output(&mut self, output: &Output) {
+    pub(crate) fn record_output(&mut self, output: &Output) {
         self.outputs |= output.mark();
         if let Output::Act(_, action) = output {
             self.actions |= action.mark();
         }
     }
 
-    pub(crate) fn resources(&mut self, node: &Node) {
+    pub(crate) fn record_resources(&mut self, node: &Node) {
         for vip in node.vips() {
             self.vips |= vip.mark();
         }

@@ -6,12 +6,12 @@
 use kodo_node::Now;
 use kodo_node::io::{Action, Drill, Halt, Output};
 
-/// An output as bytes. `None` if it is no decision.
+/// An output as bytes. `None` if it is not a decision.
 pub(crate) fn of(output: &Output) -> Option<Vec<u8>> {
     let (number, values): (u8, Vec<u8>) = match output {
         Output::Packet(port, frame) => (1, join(&[&[port.0], frame])),
         Output::Serial(line, bytes) => (2, join(&[&[line.0], bytes])),
-        Output::Act(_, action) => (3, act(action)),
+        Output::Act(_, action) => (3, encode_action(action)),
         Output::Probe(_, service) => (4, vec![service.0]),
         Output::Examine(service, _) => (16, vec![service.0]),
         Output::Reply(..) | Output::Staged(..) => return None,
@@ -45,7 +45,7 @@ pub(crate) fn of(output: &Output) -> Option<Vec<u8>> {
     Some(join(&[&[number], &values]))
 }
 
-fn act(action: &Action) -> Vec<u8> {
+fn encode_action(action: &Action) -> Vec<u8> {
     match action {
         Action::Bind(vip, _) | Action::Rebind(vip, _) => vec![1, vip.0],
         Action::Unbind(vip) => vec![2, vip.0],

@@ -11,8 +11,8 @@ use kodo_node::io::{Exit, Input, ServiceId, Token};
 use kodo_node::trial::{Check, Evidence, Run, Subject, Task, TrialInput};
 
 use crate::clock::At;
-use crate::plan::{Cut, DeployPlan, FOR_GOOD, Flaw, Plan};
-use crate::queue::Happening;
+use crate::plan::{Cut, DeployPlan, FOREVER, Flaw, Plan};
+use crate::queue::MachineEvent;
 use crate::world::World;
 
 const WEB: ServiceId = ServiceId(0);
@@ -37,8 +37,9 @@ pub(crate) enum Step {
     LateCrash(u32),
 }
 
+/// Which version one node has stored, installed and loaded.
 #[derive(Clone, Copy, Debug, Default)]
-struct Site {
+struct NodeVersions {
     active: bool,
     /// What a start gets, and what the present process has.
     installed: bool,
@@ -48,10 +49,11 @@ struct Site {
     is_deferring: bool,
 }
 
+/// The state of a running `kodo apply`.
 #[derive(Debug)]
 pub(crate) struct Deploy {
     plan: DeployPlan,
-    sites: Vec<Site>,
+    versions: Vec<NodeVersions>,
     /// The attempts and activations that the command has yet to ask for, last first.
     due: Vec<(usize, Step)>,
     /// When it goes on.
@@ -70,16 +72,17 @@ impl Deploy {
         let mut due: Vec<_> =
             steps.flat_map(|step| nodes.clone().map(move |id| (id, step))).collect();
         due.reverse();
-        let sites = vec![Site::default(); nodes.len()];
-        Some(Deploy { plan, sites, due, next_at: plan.at, steps: 0 })
+        let versions = vec![NodeVersions::default(); nodes.len()];
+        Some(Deploy { plan, versions, due, next_at: plan.at, steps: 0 })
     }
 }
 
 impl World {
-    fn site(&mut self, id: usize) -> &mut Site {
-        &mut self.deploy.as_mut().expect("a deploy").sites[id]
+    fn node_versions(&mut self, id: usize) -> &mut NodeVersions {
+        &mut self.deploy.as_mut().expect("a deploy").versions[id]
     }
 
+    /// What is wrong with the new version, if anything.
     fn flaw(&self) -> Option<Flaw> {
         self.deploy.as_ref()?.plan.flaw
     }
@@ -91,10 +94,10 @@ impl World {
         match deploy.plan.cut.filter(|(step, _)| *step == deploy.steps) {
             None => {}
             Some((_, Cut::Command)) => deploy.due.clear(),
-            Some((_, Cut::Node)) => self.later(id, Duration::ZERO, Happening::Reset),
+            Some((_, Cut::Node)) => self.schedule_event(id, Duration::ZERO, MachineEvent::Reset),
             Some((_, Cut::Power)) => {
-                for id in 0..deploy.sites.len() {
-                    self.later(id, Duration::ZERO, Happening::Reset);
+                for id in 0..deploy.versions.len() {
+                    self.schedule_event(id, Duration::ZERO, MachineEvent::Reset);
                 }
             }
         }
@@ -106,8 +109,8 @@ impl World {
             return;
         };
         deploy.due.clear();
-        for id in 0..deploy.sites.len() {
-            self.later(id, ms(300), Happening::Deploy(Step::Cancel));
+        for id in 0..deploy.versions.len() {
+            self.schedule_event(id, ms(300), MachineEvent::Deploy(Step::Cancel));
         }
     }
 
@@ -118,9 +121,9 @@ impl World {
             return;
         };
         let is_up = |id: &usize| self.machines[*id].node.is_some();
-        let up: Vec<_> = (0..deploy.sites.len()).filter(is_up).collect();
+        let up: Vec<_> = (0..deploy.versions.len()).filter(is_up).collect();
         let mut requests = Vec::new();
-        if deploy.due.is_empty() && up.iter().any(|id| deploy.sites[*id].active) {
+        if deploy.due.is_empty() && up.iter().any(|id| deploy.versions[*id].active) {
             requests.extend(up.iter().map(|id| (*id, Step::Activate)));
         } else if !deploy.due.is_empty() {
             requests.extend(up.iter().map(|id| (*id, Step::Reminder)));
@@ -128,16 +131,16 @@ impl World {
         if now >= deploy.next_at
             && let Some(&(id, step)) = deploy.due.last()
         {
-            deploy.next_at = FOR_GOOD;
+            deploy.next_at = FOREVER;
             requests.push((id, step));
         }
         for (id, step) in requests {
-            self.later(id, ms(1), Happening::Deploy(step));
+            self.schedule_event(id, ms(1), MachineEvent::Deploy(step));
         }
     }
 
     /// The command's request has succeeded.
-    fn go_on_deploying(&mut self) {
+    fn continue_deploy(&mut self) {
         let now = self.now();
         let Some(deploy) = &mut self.deploy else { return };
         let was_trial = matches!(deploy.due.pop(), Some((_, Step::Try(_))));
@@ -145,21 +148,30 @@ impl World {
         deploy.next_at = if is_last { now + PAUSE } else { now };
     }
 
+    /// Handles a step of the deploy on a node, and passes its result to PID 1.
     pub(crate) fn deploy_step(&mut self, id: usize, step: Step) {
-        let news = match step {
+        let trial_input = match step {
             Step::Reminder => return self.step(id, Input::Trial(TrialInput::Reminder)),
-            Step::Activate if self.site(id).active => return,
-            Step::LateCrash(_) if !self.site(id).loaded => return,
+            Step::Activate if self.node_versions(id).active => return,
+            Step::LateCrash(_) if !self.node_versions(id).loaded => return,
             Step::LateCrash(generation) => {
-                return self.later(id, ms(0), Happening::Exits(0, generation, Exit::Code(1)));
+                return self.schedule_event(
+                    id,
+                    ms(0),
+                    MachineEvent::Exits(0, generation, Exit::Code(1)),
+                );
             }
             Step::Try(subject) => TrialInput::Try(subject),
             Step::Cancel => TrialInput::Cancel,
             Step::Activate => {
-                *self.site(id) = Site { active: true, has_new_settings: false, ..*self.site(id) };
+                *self.node_versions(id) = NodeVersions {
+                    active: true,
+                    has_new_settings: false,
+                    ..*self.node_versions(id)
+                };
                 self.step(id, Input::Trial(TrialInput::Activated));
-                self.go_on_deploying();
-                self.install(id, true);
+                self.continue_deploy();
+                self.install_version(id, true);
                 return self.count_step(id);
             }
             Step::Checked(token) => TrialInput::Checked(
@@ -172,20 +184,22 @@ impl World {
             ),
             Step::Applied(token, subject) => {
                 match subject {
-                    Subject::Service(_, Run::Reload) => self.install(id, true),
-                    Subject::Service(..) => self.site(id).installed = true,
-                    Subject::Peers | Subject::Filter => self.site(id).has_new_settings = true,
+                    Subject::Service(_, Run::Reload) => self.install_version(id, true),
+                    Subject::Service(..) => self.node_versions(id).installed = true,
+                    Subject::Peers | Subject::Filter => {
+                        self.node_versions(id).has_new_settings = true;
+                    }
                 }
                 TrialInput::Done(token, true)
             }
             Step::Undone(token) => {
-                let active = self.site(id).active;
-                self.site(id).has_new_settings = false;
-                self.install(id, active);
+                let active = self.node_versions(id).active;
+                self.node_versions(id).has_new_settings = false;
+                self.install_version(id, active);
                 TrialInput::Done(token, true)
             }
         };
-        self.step(id, Input::Trial(news));
+        self.step(id, Input::Trial(trial_input));
         if matches!(step, Step::Applied(_, Subject::Peers)) {
             let are_refused = self.flaw() == Some(Flaw::Peers);
             let evidence = if are_refused { Evidence::Worse } else { Evidence::Good };
@@ -195,19 +209,19 @@ impl World {
     }
 
     /// Installs a version. A process that can reload gets it too. An active one restarts any other.
-    fn install(&mut self, id: usize, version: bool) {
+    fn install_version(&mut self, id: usize, version: bool) {
         let restarts = self.deploy.as_ref().is_some_and(|deploy| deploy.plan.restarts);
-        self.site(id).installed = version;
-        if self.site(id).loaded == version {
+        self.node_versions(id).installed = version;
+        if self.node_versions(id).loaded == version {
             return;
         }
         if !restarts && !matches!(self.flaw(), Some(Flaw::Check | Flaw::Start)) {
             self.load_version(id);
-        } else if self.site(id).active
+        } else if self.node_versions(id).active
             && let Some(node) = &mut self.machines[id].node
         {
-            node.outdate(WEB);
-            self.settle(id);
+            node.mark_outdated(WEB);
+            self.drain_outputs(id);
         }
     }
 
@@ -215,61 +229,72 @@ impl World {
     pub(crate) fn load_version(&mut self, id: usize) {
         let now = self.now();
         let flaw = self.flaw();
-        let Some(site) = self.deploy.as_mut().map(|deploy| &mut deploy.sites[id]) else { return };
+        let Some(site) = self.deploy.as_mut().map(|deploy| &mut deploy.versions[id]) else {
+            return;
+        };
         let machine = &mut self.machines[id];
         let Some(process) = &mut machine.kernel.services[0].process else { return };
         site.loaded = site.installed;
-        let crash = Happening::Exits(0, process.generation, Exit::Code(1));
-        let late = Happening::Deploy(Step::LateCrash(process.generation));
+        let crash = MachineEvent::Exits(0, process.generation, Exit::Code(1));
+        let late = MachineEvent::Deploy(Step::LateCrash(process.generation));
         let soon = machine.rng.time(ms(1), ms(2000));
         match flaw.filter(|_| site.loaded) {
-            Some(Flaw::Check | Flaw::Start | Flaw::Crash) => self.later(id, soon, crash),
-            Some(Flaw::Late) => self.later(id, soon + ms(10_000), late),
-            Some(Flaw::Unhealthy) => process.ready = FOR_GOOD,
+            Some(Flaw::Check | Flaw::Start | Flaw::Crash) => self.schedule_event(id, soon, crash),
+            Some(Flaw::Late) => self.schedule_event(id, soon + ms(10_000), late),
+            Some(Flaw::Unhealthy) => process.ready = FOREVER,
             // A reload takes its time.
-            Some(Flaw::Peers) | None if process.ready == FOR_GOOD => process.ready = now + soon * 3,
+            Some(Flaw::Peers) | None if process.ready == FOREVER => process.ready = now + soon * 3,
             Some(Flaw::Peers) | None => {}
         }
         self.count_step(id);
     }
 
+    /// Does what the helpers would do for a task of the node's trial.
     pub(crate) fn perform_trial(&mut self, id: usize, task: Task) {
         let now = self.now();
-        self.story.machine(now, id, format_args!("{task:?}"));
+        self.story.log_machine(now, id, format_args!("{task:?}"));
         let wait = self.machines[id].rng.time(ms(1), ms(900));
         match task {
-            Task::Check(token, _) => self.later(id, wait, Happening::Deploy(Step::Checked(token))),
+            Task::Check(token, _) => {
+                self.schedule_event(id, wait, MachineEvent::Deploy(Step::Checked(token)));
+            }
             // The files helper takes its requests in order.
             Task::Apply(token, subject) => {
                 if self.plan.cluster.promotable(0) {
-                    self.checks.deployed(id);
+                    self.checks.handle_deploy_move(id);
                 }
-                self.later(id, ms(1), Happening::Deploy(Step::Applied(token, subject)));
+                self.schedule_event(id, ms(1), MachineEvent::Deploy(Step::Applied(token, subject)));
             }
             Task::Pass(subject, was_in_effect) => {
-                self.site(id).has_passed |=
+                self.node_versions(id).has_passed |=
                     was_in_effect && matches!(subject, Subject::Service(..));
-                self.go_on_deploying();
+                self.continue_deploy();
             }
             Task::Undo(token, _) => {
-                self.later(id, wait + ms(1), Happening::Deploy(Step::Undone(token)));
+                self.schedule_event(id, wait + ms(1), MachineEvent::Deploy(Step::Undone(token)));
                 self.fail_deploy();
             }
         }
         self.count_step(id);
     }
 
-    pub(crate) fn defer(&mut self, id: usize, node: &Node) {
+    /// Records whether a node makes new clients wait.
+    pub(crate) fn record_deferral(&mut self, id: usize, node: &Node) {
         if self.deploy.is_some() {
-            self.site(id).is_deferring = node.deferred().next().is_some();
+            self.node_versions(id).is_deferring = node.deferred().next().is_some();
         }
     }
 
     /// A node's life ends, and with it a command that is at work.
     pub(crate) fn forget_trial(&mut self, id: usize) {
         if self.deploy.as_ref().is_some_and(|deploy| deploy.steps > 0) {
-            let active = self.site(id).active;
-            *self.site(id) = Site { active, installed: active, loaded: active, ..Site::default() };
+            let active = self.node_versions(id).active;
+            *self.node_versions(id) = NodeVersions {
+                active,
+                installed: active,
+                loaded: active,
+                ..NodeVersions::default()
+            };
             self.fail_deploy();
         }
     }
@@ -279,16 +304,17 @@ impl World {
         let is_restart = node.presence(WEB) == kodo_node::Presence::Paused;
         let is_serving =
             self.machines[id].serves(0, self.now()) && !self.plan.cluster.promotable(0);
-        if self.deploy.is_some() && is_restart && is_serving && !self.site(id).is_deferring {
-            self.checks.broken("17", self.now(), "a restart refuses clients");
+        if self.deploy.is_some() && is_restart && is_serving && !self.node_versions(id).is_deferring
+        {
+            self.checks.record_violation("17", self.now(), "a restart refuses clients");
         }
     }
 
     /// Checks that the run ends with one whole version, which is the new one only if that is sound.
     pub(crate) fn check_versions(&mut self) {
-        let Some(Deploy { plan, sites, .. }) = &self.deploy else { return };
-        let version = sites[0].active;
-        let is_whole = |(id, site): (usize, &Site)| {
+        let Some(Deploy { plan, versions, .. }) = &self.deploy else { return };
+        let version = versions[0].active;
+        let is_whole = |(id, site): (usize, &NodeVersions)| {
             let runs = self.machines[id].kernel.services[0].process.is_some();
             (site.active, site.installed) == (version, version)
                 && (!runs || site.loaded == version)
@@ -296,12 +322,16 @@ impl World {
                 && !site.is_deferring
         };
         let is_expected = match (plan.flaw, plan.cut) {
-            (None, None) => version && sites.iter().any(|site| site.has_passed),
+            (None, None) => version && versions.iter().any(|site| site.has_passed),
             (None, Some(_)) => true,
             (Some(_), _) => !version,
         };
-        if !sites.iter().enumerate().all(is_whole) || !is_expected {
-            self.checks.broken("17", self.now(), &format!("the deploy ends with {sites:?}"));
+        if !versions.iter().enumerate().all(is_whole) || !is_expected {
+            self.checks.record_violation(
+                "17",
+                self.now(),
+                &format!("the deploy ends with {versions:?}"),
+            );
         }
     }
 }

@@ -6,8 +6,8 @@ use core::time::Duration;
 use kodo_engine::NodeId;
 use kodo_node::io::Input;
 
-use crate::facts::Kept;
-use crate::queue::Happening;
+use crate::facts::StoredSettings;
+use crate::queue::MachineEvent;
 use crate::rng::Rng;
 use crate::world::World;
 
@@ -21,7 +21,7 @@ pub(crate) struct Disk {
     slots: [Vec<u8>; 2],
     /// PID 1 waits for it to be found.
     wanted: bool,
-    /// Its node reports that it holds all orders.
+    /// Its node reports that it holds all settings.
     kept: bool,
     /// The write under way.
     writing: Option<(u64, Vec<u8>)>,
@@ -34,7 +34,7 @@ impl Disk {
     }
 
     /// Ends a write under way: it is complete, missing or torn, because it was not confirmed.
-    pub(crate) fn loses_power(&mut self, rng: &mut Rng) {
+    pub(crate) fn interrupt_write(&mut self, rng: &mut Rng) {
         self.wanted = false;
         self.kept = false;
         let Some((serial, mut table)) = self.writing.take() else {
@@ -61,7 +61,7 @@ impl World {
             let machine = &mut self.machines[id];
             machine.disk.wanted = true;
             let wait = machine.rng.time(ms(50), ms(900));
-            self.later(id, wait, Happening::DiskActs);
+            self.schedule_event(id, wait, MachineEvent::CompleteDiskRequest);
         }
     }
 
@@ -70,48 +70,49 @@ impl World {
         let now = self.now();
         let machine = &mut self.machines[id];
         if machine.disk.writing.is_some() {
-            self.checks.broken("disk", now, "two writes under way at once");
+            self.checks.record_violation("disk", now, "two writes under way at once");
             return;
         }
         machine.disk.writing = Some((serial, table.to_vec()));
         let slow = machine.rng.chance(100);
         let longest = if slow { ms(4000) } else { ms(30) };
         let wait = machine.rng.time(ms(1), longest);
-        self.later(id, wait, Happening::DiskActs);
+        self.schedule_event(id, wait, MachineEvent::CompleteDiskRequest);
     }
 
     /// Completes the disk's request, unless the disk hangs.
-    pub(crate) fn disk_acts(&mut self, id: usize) {
+    pub(crate) fn complete_disk_request(&mut self, id: usize) {
         let machine = &mut self.machines[id];
-        if machine.ills.hung_disk {
+        if machine.faults.hung_disk {
             return;
         }
         let found = core::mem::take(&mut machine.disk.wanted);
         let written = machine.disk.writing.take();
         if found {
-            self.later(id, ms(1), Happening::DiskFound);
+            self.schedule_event(id, ms(1), MachineEvent::DiskFound);
         }
         if let Some((serial, table)) = written {
             self.machines[id].disk.slots[usize::from(serial % 2 == 1)] = table;
-            self.later(id, ms(1), Happening::DiskWritten(serial));
+            self.schedule_event(id, ms(1), MachineEvent::DiskWritten(serial));
         }
     }
 
-    pub(crate) fn disk_found(&mut self, id: usize) {
+    /// Passes both slots of the state partition to PID 1.
+    pub(crate) fn report_disk_found(&mut self, id: usize) {
         let machine = &mut self.machines[id];
         // A write to the device that was found before has no answer any more.
-        machine.disk.loses_power(&mut machine.rng);
+        machine.disk.interrupt_write(&mut machine.rng);
         let slots = machine.disk.slots.clone();
         self.step(id, Input::StateFound([&slots[0], &slots[1]]));
     }
 
-    pub(crate) fn disk_written(&mut self, id: usize, serial: u64) {
+    pub(crate) fn report_disk_written(&mut self, id: usize, serial: u64) {
         self.step(id, Input::StateWritten(serial, Ok(())));
     }
 
     /// Records when a node begins to report that its disk holds all orders. It must know them again
     /// after any loss of power.
-    pub(crate) fn watch_disk(&mut self, id: usize) {
+    pub(crate) fn record_stored_settings(&mut self, id: usize) {
         let at = self.now();
         let machine = &mut self.machines[id];
         let Some(node) = machine.node.as_ref().filter(|_| self.plan.cluster.disks) else {
@@ -122,7 +123,7 @@ impl World {
         if kept && !machine.disk.kept {
             let standby =
                 engine.config().node_ids().filter(|node| engine.standby(*node)).map(NodeId::index);
-            self.facts.kept.push(Kept {
+            self.facts.kept.push(StoredSettings {
                 at,
                 machine: id,
                 standby: standby.collect(),

@@ -8,12 +8,12 @@ use kodo_node::fact::EventKind;
 use kodo_node::io::{Reply, Token};
 
 use crate::clock::At;
-use crate::plan::Wish;
+use crate::plan::OperatorCommand;
 
 /// Interval at which operators check whether something is left to put right.
-const TIDY: Duration = Duration::from_secs(1);
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(1);
 /// A client notices when it gets no answer for this long.
-pub const NOTICED: Duration = Duration::from_millis(350);
+pub const NOTICEABLE_OUTAGE: Duration = Duration::from_millis(350);
 
 /// The results of a run.
 #[derive(Debug, Default)]
@@ -42,11 +42,11 @@ pub struct Facts {
     /// In the order of their beginnings.
     pub tenures: Vec<Tenure>,
     /// Incarnations that ended, with the reason.
-    pub ends: Vec<End>,
+    pub ends: Vec<IncarnationEnd>,
     /// Times without service for the client, by group, after the first service.
     pub outages: Vec<Outage>,
-    /// Operators' orders, and the answers.
-    pub requests: Vec<Asked>,
+    /// Operators' commands, and the answers.
+    pub requests: Vec<OperatorRequest>,
     /// Recordings sent again.
     pub replayed: u64,
     /// Forged and junk frames sent.
@@ -58,21 +58,21 @@ pub struct Facts {
     /// By machine: heartbeats that it counted as replayed, by its last status.
     pub replays: BTreeMap<usize, u32>,
     /// Views that machines installed, by their status.
-    pub views: Vec<Installed>,
+    pub views: Vec<InstalledView>,
     /// Cluster files that machines activated while they ran.
-    pub adopted: Vec<Adopted>,
+    pub adopted: Vec<AdoptedFile>,
     /// When everything was repaired.
     pub healed: At,
     /// When the healed cluster was found settled.
     pub converged: Option<At>,
-    /// The orders that nodes reported as stored, after each request that a disk completed.
-    pub kept: Vec<Kept>,
+    /// The settings that nodes reported as stored, after each request that a disk completed.
+    pub kept: Vec<StoredSettings>,
     /// The stated time for this cluster to settle.
     pub bound: Duration,
     /// The longest time between two acknowledged writes to a mirrored volume, and the last of them.
     pub frozen: Duration,
     wrote: Option<At>,
-    /// Times of more than [`NOTICED`] without an acknowledged write to a mirrored volume.
+    /// Times of more than [`NOTICEABLE_OUTAGE`] without an acknowledged write to a mirrored volume.
     pub write_gaps: Vec<Range<At>>,
     /// By group: when the client was served last.
     last_served: Vec<Option<At>>,
@@ -87,9 +87,9 @@ pub(crate) struct RouteChange {
     pub(crate) is_present: bool,
 }
 
-/// A node's report that its disk holds all orders.
+/// A node's report that its disk holds all settings.
 #[derive(Clone, Debug)]
-pub struct Kept {
+pub struct StoredSettings {
     /// When it was reported.
     pub at: At,
     /// The machine.
@@ -100,9 +100,9 @@ pub struct Kept {
     pub maintenance: bool,
 }
 
-/// A view was installed.
+/// A view that a machine installed.
 #[derive(Clone, Copy, Debug)]
-pub struct Installed {
+pub struct InstalledView {
     /// When it was seen.
     pub at: At,
     /// The machine.
@@ -111,9 +111,9 @@ pub struct Installed {
     pub epoch: u64,
 }
 
-/// A machine activated a cluster file.
+/// A cluster file that a machine activated.
 #[derive(Clone, Copy, Debug)]
-pub struct Adopted {
+pub struct AdoptedFile {
     /// When it did.
     pub at: At,
     /// The machine.
@@ -151,7 +151,7 @@ pub struct Tenure {
 
 /// The end of an incarnation.
 #[derive(Clone, Debug)]
-pub struct End {
+pub struct IncarnationEnd {
     /// When it ended.
     pub at: At,
     /// The machine.
@@ -162,23 +162,24 @@ pub struct End {
 
 /// A request to a node.
 #[derive(Clone, Debug)]
-pub struct Asked {
+pub struct OperatorRequest {
     /// The machine.
     pub machine: usize,
-    /// The order.
-    pub wish: Wish,
+    /// The command.
+    pub wish: OperatorCommand,
     /// Whether the node accepted it. `None` until it answers.
     pub agreed: Option<bool>,
 }
 
 impl Facts {
-    pub(crate) fn bound(&mut self, now: At, machine: usize, group: usize) {
+    pub(crate) fn begin_tenure(&mut self, now: At, machine: usize, group: usize) {
         self.interrupted.remove(&group);
         let started = self.starting.remove(&(group, machine)).unwrap_or(now);
         self.tenures.push(Tenure { group, machine, started, from: now, until: None });
     }
 
-    pub(crate) fn logged(&mut self, now: At, kind: EventKind) {
+    /// Records the time of an event if it is an alarm.
+    pub(crate) fn record_log_event(&mut self, now: At, kind: EventKind) {
         self.alarms
             .extend(matches!(kind, EventKind::NodeDead | EventKind::PathDown).then_some(now));
     }
@@ -192,11 +193,12 @@ impl Facts {
         last.is_some_and(|change| change.is_present)
     }
 
-    pub(crate) fn removed(&mut self, now: At, machine: usize, group: usize) {
-        self.close(now, machine, |of| of == group);
+    pub(crate) fn end_tenure(&mut self, now: At, machine: usize, group: usize) {
+        self.end_tenures(now, machine, |of| of == group);
     }
 
-    fn close(&mut self, now: At, machine: usize, which: impl Fn(usize) -> bool) {
+    /// Ends a machine's open tenures of the groups that `which` accepts.
+    fn end_tenures(&mut self, now: At, machine: usize, which: impl Fn(usize) -> bool) {
         let tenures = self.tenures.iter_mut();
         for tenure in tenures.filter(|tenure| tenure.until.is_none()) {
             if tenure.machine == machine && which(tenure.group) {
@@ -205,49 +207,55 @@ impl Facts {
         }
     }
 
-    pub(crate) fn life_ends(&mut self, now: At, machine: usize, why: &str) {
-        self.close(now, machine, |_| true);
+    pub(crate) fn record_shutdown(&mut self, now: At, machine: usize, why: &str) {
+        self.end_tenures(now, machine, |_| true);
         self.interrupted.retain(|_, holder| *holder != machine);
-        self.ends.push(End { at: now, machine, why: why.to_owned() });
+        self.ends.push(IncarnationEnd { at: now, machine, why: why.to_owned() });
     }
 
-    pub(crate) fn wrote(&mut self, now: At) {
+    /// Records an acknowledged write to the mirrored volume, and the gap before it.
+    pub(crate) fn record_write(&mut self, now: At) {
         let last = self.wrote.replace(now).unwrap_or(now);
         self.frozen = self.frozen.max(now - last);
-        if now - last > NOTICED {
+        if now - last > NOTICEABLE_OUTAGE {
             self.write_gaps.push(last..now);
         }
     }
 
-    pub(crate) fn answered(&mut self, now: At, group: usize) {
+    /// Records that a group has answered the client, and the outage before that.
+    pub(crate) fn record_client_answer(&mut self, now: At, group: usize) {
         if self.last_served.len() <= group {
             self.last_served.resize(group + 1, None);
         }
         let last = self.last_served[group].replace(now);
-        if let Some(from) = last.filter(|last| now - *last > NOTICED) {
+        if let Some(from) = last.filter(|last| now - *last > NOTICEABLE_OUTAGE) {
             let until = now;
             self.outages.push(Outage { group, from, until });
         }
     }
 
-    pub(crate) fn viewed(&mut self, at: At, machine: usize, epoch: u64) {
+    /// Records a machine's view, unless it is the same as before.
+    pub(crate) fn record_view(&mut self, at: At, machine: usize, epoch: u64) {
         let mut latest = self.views.iter().rev();
         let latest = latest.find(|view| view.machine == machine);
         if latest.is_none_or(|view| view.epoch != epoch) {
-            self.views.push(Installed { at, machine, epoch });
+            self.views.push(InstalledView { at, machine, epoch });
         }
     }
 
-    pub(crate) fn asked(&mut self, machine: usize, wish: Wish) -> Token {
-        self.requests.push(Asked { machine, wish, agreed: None });
+    /// Records an operator's command. Returns the token for its reply.
+    pub(crate) fn record_request(&mut self, machine: usize, wish: OperatorCommand) -> Token {
+        self.requests.push(OperatorRequest { machine, wish, agreed: None });
         Token(u32::try_from(self.requests.len()).unwrap_or(u32::MAX))
     }
 
-    pub(crate) fn replied(&mut self, token: Token, reply: &Reply) -> Option<Wish> {
-        self.settle(token, !matches!(reply, Reply::Refused(_)))
+    pub(crate) fn record_reply(&mut self, token: Token, reply: &Reply) -> Option<OperatorCommand> {
+        self.record_verdict(token, !matches!(reply, Reply::Refused(_)))
     }
 
-    pub(crate) fn settle(&mut self, token: Token, agreed: bool) -> Option<Wish> {
+    /// Records whether a command was accepted, and returns it. `None` if the token is unknown, or
+    /// was answered before.
+    pub(crate) fn record_verdict(&mut self, token: Token, agreed: bool) -> Option<OperatorCommand> {
         let at = usize::try_from(token.0).ok()?.checked_sub(1)?;
         let asked = self.requests.get_mut(at)?;
         if asked.agreed.is_some() {
@@ -257,12 +265,13 @@ impl Facts {
         Some(asked.wish)
     }
 
-    pub(crate) fn adopted(&mut self, at: At, machine: usize, hash: u64) {
-        self.adopted.push(Adopted { at, machine, hash });
+    pub(crate) fn record_adoption(&mut self, at: At, machine: usize, hash: u64) {
+        self.adopted.push(AdoptedFile { at, machine, hash });
     }
 
-    pub(crate) fn tidy_due(&mut self, now: At) -> bool {
-        let due = now.saturating_sub(self.tidied) >= TIDY;
+    /// Whether the operators' next cleanup is due. If so, restarts its interval.
+    pub(crate) fn take_cleanup_turn(&mut self, now: At) -> bool {
+        let due = now.saturating_sub(self.tidied) >= CLEANUP_INTERVAL;
         if due {
             self.tidied = now;
         }
@@ -270,22 +279,27 @@ impl Facts {
     }
 
     /// A group's tenures in the order of their beginnings.
-    pub fn of(&self, group: usize) -> impl Iterator<Item = &Tenure> {
+    pub fn tenures_of(&self, group: usize) -> impl Iterator<Item = &Tenure> {
         let tenures = self.tenures.iter();
         tenures.filter(move |tenure| tenure.group == group)
     }
 
     /// How often a group's VIP moved to another machine.
     #[must_use]
-    pub fn moves(&self, group: usize) -> usize {
-        let tenures: Vec<_> = self.of(group).collect();
+    pub fn move_count(&self, group: usize) -> usize {
+        let tenures: Vec<_> = self.tenures_of(group).collect();
         let pairs = tenures.windows(2);
         pairs.filter(|pair| pair[0].machine != pair[1].machine).count()
     }
 
     /// A group's tenures that began within this time.
-    pub fn begun(&self, group: usize, from: At, until: At) -> impl Iterator<Item = &Tenure> {
-        let tenures = self.of(group);
+    pub fn tenures_begun(
+        &self,
+        group: usize,
+        from: At,
+        until: At,
+    ) -> impl Iterator<Item = &Tenure> {
+        let tenures = self.tenures_of(group);
         tenures.filter(move |tenure| (from..until).contains(&tenure.from))
     }
 
@@ -300,7 +314,7 @@ impl Facts {
         let had = move |tenure: &&Tenure| {
             tenure.from <= at && tenure.until.is_none_or(|until| until > at)
         };
-        self.of(group).filter(had).map(|tenure| tenure.machine)
+        self.tenures_of(group).filter(had).map(|tenure| tenure.machine)
     }
 
     /// The longest outage that overlaps this time.

@@ -11,29 +11,32 @@ use kodo_node::{Answer, Node, Unfit};
 use crate::cluster::{self, LAN_PORT};
 use crate::inject::Injector;
 use crate::machine::Machine;
-use crate::plan::{Fault, File, Machine as Name, Wish};
-use crate::queue::{Event, Happening};
-use crate::story::{Stamp, Vip};
+use crate::plan::{Fault, File, Machine as Name, OperatorCommand};
+use crate::queue::{Event, MachineEvent};
+use crate::story::{Timestamp, VipName};
 use crate::world::World;
 
-/// The group of orders that name none.
+/// The group of commands that name none.
 const GROUP: GroupId = GroupId(0);
 
 impl World {
-    pub(crate) fn begin(&mut self, at: usize) {
+    /// Begins the fault of the episode at this position.
+    pub(crate) fn begin_fault(&mut self, at: usize) {
         let now = self.now();
         let episode = self.plan.episodes[at].clone();
         let fault = episode.fault;
         if fault.is_instant() {
-            self.story.world(now, format_args!("{fault}"));
+            self.story.log_world(now, format_args!("{fault}"));
         } else {
-            self.story.world(now, format_args!("{fault}, until {}", Stamp(episode.until)));
+            self.story.log_world(now, format_args!("{fault}, until {}", Timestamp(episode.until)));
         }
         match fault {
-            Fault::Crash(id, wait) => self.panic(id, wait),
+            Fault::Crash(id, wait) => self.panic_kernel(id, wait),
             Fault::ServiceCrash(id) => self.crash_services(id),
-            Fault::Operator(id, wish) => self.wish(id, wish),
-            Fault::Mishap(id, mishap) => self.later(id, Duration::ZERO, Happening::Mishap(mishap)),
+            Fault::Operator(id, wish) => self.send_command(id, wish),
+            Fault::Mishap(id, mishap) => {
+                self.schedule_event(id, Duration::ZERO, MachineEvent::Mishap(mishap));
+            }
             _ => {
                 self.active[at] = true;
                 self.injectors[at] = match fault {
@@ -49,55 +52,66 @@ impl World {
                     self.queue.after(Duration::ZERO, Event::Inject(at));
                 }
                 if let Fault::Cut(wire) = fault {
-                    self.switch.unplugged(wire);
+                    self.switch.forget_cable(wire);
                 }
-                self.refresh();
+                self.apply_active_faults();
             }
         }
     }
 
-    pub(crate) fn end(&mut self, at: usize) {
+    /// Ends the fault of the episode at this position.
+    pub(crate) fn end_fault(&mut self, at: usize) {
         let now = self.now();
         let fault = self.plan.episodes[at].fault;
-        self.story.world(now, format_args!("over: {fault}"));
+        self.story.log_world(now, format_args!("over: {fault}"));
         self.active[at] = false;
         self.injectors[at] = None;
-        self.refresh();
+        self.apply_active_faults();
     }
 
     /// Gives an operator's command to a machine, if its PID 1 runs.
-    pub(crate) fn wish(&mut self, id: usize, wish: Wish) {
+    pub(crate) fn send_command(&mut self, id: usize, wish: OperatorCommand) {
         let operator = Text::try_from("sim").unwrap_or_default();
         let node = |machine: usize| NodeId::from_index(self.machines[machine].plan.node);
         let command = |command| Request::Command { command, operator: operator.clone() };
         let request = match wish {
-            Wish::Stage(file) => {
-                let token = self.facts.asked(id, wish);
-                return self.later(id, Duration::ZERO, Happening::Staged(token, file));
+            OperatorCommand::Stage(file) => {
+                let token = self.facts.record_request(id, wish);
+                return self.schedule_event(id, Duration::ZERO, MachineEvent::Staged(token, file));
             }
-            Wish::Vouch => return self.vouch(id),
-            Wish::Adopt(file) => command(Command::Adopt(self.files.of(file).file_hash())),
-            Wish::Move(to) => command(Command::Move(GROUP, node(to), false)),
-            Wish::MoveOf(group, to) => {
+            OperatorCommand::Vouch => return self.vouch(id),
+            OperatorCommand::Adopt(file) => {
+                command(Command::Adopt(self.files.of(file).file_hash()))
+            }
+            OperatorCommand::Move(to) => command(Command::Move(GROUP, node(to), false)),
+            OperatorCommand::MoveOf(group, to) => {
                 command(Command::Move(GroupId::from_index(group), node(to), false))
             }
-            Wish::Standby(of) => command(Command::Standby(node(of), true)),
-            Wish::Online(of) => command(Command::Standby(node(of), false)),
-            Wish::TakeoverAnyway => command(Command::TakeoverAnyway),
-            Wish::Maintenance(on) => command(Command::Maintenance(on)),
-            Wish::Manage(group, yes) => command(Command::Manage(GroupId::from_index(group), yes)),
-            Wish::Cleanup => command(Command::Cleanup(GROUP)),
-            Wish::PowerOff => Request::Halt { halt: Halt::PowerOff, operator },
-            Wish::Reboot => Request::Halt { halt: Halt::Reboot, operator },
-            Wish::Ask => Request::Status,
-            Wish::Restart => Request::Restart { service: kodo_node::status::name("web"), operator },
-            Wish::Reload => Request::Reload { group: GROUP, operator },
-            Wish::Drill => Request::Drill { drill: Drill::ServiceKill, operator },
+            OperatorCommand::Standby(of) => command(Command::Standby(node(of), true)),
+            OperatorCommand::Online(of) => command(Command::Standby(node(of), false)),
+            OperatorCommand::TakeoverAnyway => command(Command::TakeoverAnyway),
+            OperatorCommand::Maintenance(on) => command(Command::Maintenance(on)),
+            OperatorCommand::Manage(group, yes) => {
+                command(Command::Manage(GroupId::from_index(group), yes))
+            }
+            OperatorCommand::Cleanup => command(Command::Cleanup(GROUP)),
+            OperatorCommand::PowerOff => Request::Halt { halt: Halt::PowerOff, operator },
+            OperatorCommand::Reboot => Request::Halt { halt: Halt::Reboot, operator },
+            OperatorCommand::Ask => Request::Status,
+            OperatorCommand::Restart => {
+                Request::Restart { service: kodo_node::status::name("web"), operator }
+            }
+            OperatorCommand::Reload => Request::Reload { group: GROUP, operator },
+            OperatorCommand::Drill => Request::Drill { drill: Drill::ServiceKill, operator },
         };
-        let times = if wish == Wish::Ask { 200 } else { 1 };
+        let times = if wish == OperatorCommand::Ask { 200 } else { 1 };
         for _ in 0..times {
-            let token = self.facts.asked(id, wish);
-            self.later(id, Duration::ZERO, Happening::Asked(token, request.clone()));
+            let token = self.facts.record_request(id, wish);
+            self.schedule_event(
+                id,
+                Duration::ZERO,
+                MachineEvent::OperatorRequest(token, request.clone()),
+            );
         }
     }
 
@@ -126,7 +140,7 @@ impl World {
         let arranged = next.assign_slots(running);
         if let Err(unfit) = arranged {
             let text = format!("{}: the file does not fit the running one: {unfit}", Name(id));
-            return self.checks.broken("7", now, &text);
+            return self.checks.record_violation("7", now, &text);
         }
         machine.offered = Some((file, Box::new(next.clone())));
         self.step(id, Input::Stage(token, &next));
@@ -140,37 +154,41 @@ impl World {
         let Some(node) = &mut machine.node else { return };
         let local = machine.clock.local(now);
         let mut next = cluster::node(self.files.of(file), machine.plan.node);
-        match next.assign_slots(&machine.config).and_then(|_| node.begin_with(local, &next)) {
+        match next.assign_slots(&machine.config).and_then(|_| node.activate_at_boot(local, &next)) {
             Ok(()) => machine.staged = Some((file, Box::new(next))),
             Err(unfit) => {
-                self.checks.broken("7", now, &format!("a stored file is refused: {unfit}"));
+                self.checks.record_violation(
+                    "7",
+                    now,
+                    &format!("a stored file is refused: {unfit}"),
+                );
             }
         }
-        self.settle(id);
+        self.drain_outputs(id);
         if let Some(node) = &mut self.machines[id].node {
-            node.files_loading(local, false);
+            node.set_files_loading(local, false);
         }
-        self.settle(id);
+        self.drain_outputs(id);
     }
 
     /// Records whether a node accepts a file.
-    pub(crate) fn staged(&mut self, id: usize, token: Token, verdict: Result<u64, Unfit>) {
+    pub(crate) fn handle_staged(&mut self, id: usize, token: Token, verdict: Result<u64, Unfit>) {
         let now = self.now();
         let machine = &mut self.machines[id];
         let offered = machine.offered.take();
         if verdict.is_ok() {
             machine.staged = offered;
         }
-        let wish = self.facts.settle(token, verdict.is_ok());
-        let word = match verdict {
+        let wish = self.facts.record_verdict(token, verdict.is_ok());
+        let outcome = match verdict {
             Ok(_) => "kept".to_owned(),
             Err(unfit) => format!("refused: {unfit}"),
         };
-        self.story.world(now, format_args!("{} to {wish:?}: {word}", Name(id)));
+        self.story.log_world(now, format_args!("{} to {wish:?}: {outcome}", Name(id)));
     }
 
     /// Records that a node activates the staged file.
-    pub(crate) fn adopted(&mut self, id: usize, hash: u64) {
+    pub(crate) fn handle_adopted(&mut self, id: usize, hash: u64) {
         let now = self.now();
         let machine = &mut self.machines[id];
         let (file, config) = machine.staged.take().unzip();
@@ -178,36 +196,37 @@ impl World {
         machine.adopted = config;
         let runs = machine.adopted.as_ref().map(|config| config.engine.file_hash);
         if runs != Some(hash) {
-            self.checks.broken("7", now, "a node adopts what nobody staged there");
+            self.checks.record_violation("7", now, "a node adopts what nobody staged there");
         }
-        self.facts.adopted(now, id, hash);
+        self.facts.record_adoption(now, id, hash);
     }
 
     /// Records the answer to an operator.
     #[inline(never)]
-    pub(crate) fn replied(&mut self, id: usize, token: Token, node: &Node, answer: Answer) {
+    pub(crate) fn handle_reply(&mut self, id: usize, token: Token, node: &Node, answer: Answer) {
         let reply = &node.reply(answer);
         let now = self.now();
-        let Some(wish) = self.facts.replied(token, reply) else {
-            self.checks.broken("8", now, "an answer that nobody asked for");
+        let Some(wish) = self.facts.record_reply(token, reply) else {
+            self.checks.record_violation("8", now, "an answer that nobody asked for");
             return;
         };
-        if matches!(reply, Reply::Ok { .. } | Reply::Open { .. }) && wish != Wish::Ask {
-            self.checks.obeyed(now, id, wish, &self.machines);
+        if matches!(reply, Reply::Ok { .. } | Reply::Open { .. }) && wish != OperatorCommand::Ask {
+            self.checks.handle_accepted_command(now, id, wish, &self.machines);
         }
-        if wish != Wish::Ask {
-            let word = match reply {
+        if wish != OperatorCommand::Ask {
+            let outcome = match reply {
                 Reply::Refused(why) => format!("refused: {why:?}"),
                 _ => "agreed".to_owned(),
             };
-            self.story.world(now, format_args!("{} to operator's {wish:?}: {word}", Name(id)));
+            self.story
+                .log_world(now, format_args!("{} to operator's {wish:?}: {outcome}", Name(id)));
         }
     }
 
-    /// Lets operators undo their orders once nothing goes wrong any more.
-    pub(crate) fn tidy(&mut self) {
+    /// Lets operators undo their commands once nothing goes wrong any more.
+    pub(crate) fn undo_operator_settings(&mut self) {
         let now = self.now();
-        if !self.facts.tidy_due(now) {
+        if !self.facts.take_cleanup_turn(now) {
             return;
         }
         for id in 0..self.plan.cluster.nodes {
@@ -215,15 +234,15 @@ impl World {
                 let status = node.status();
                 let out = |node: &NodeStatus| node.standby || node.quarantined;
                 let standby = status.nodes.iter().position(out);
-                let alone = status.groups.iter().position(|group| !group.managed);
-                let maintenance = status.maintenance.then_some(Wish::Maintenance(false));
-                let managed = alone.map(|group| Wish::Manage(group, true));
-                maintenance.or(managed).or(standby.map(Wish::Online))
+                let unmanaged = status.groups.iter().position(|group| !group.managed);
+                let maintenance = status.maintenance.then_some(OperatorCommand::Maintenance(false));
+                let managed = unmanaged.map(|group| OperatorCommand::Manage(group, true));
+                maintenance.or(managed).or(standby.map(OperatorCommand::Online))
             });
             if let Some(wish) = left
-                && self.machines[id].decides()
+                && self.machines[id].is_pid1_running()
             {
-                self.wish(id, wish);
+                self.send_command(id, wish);
                 return;
             }
         }
@@ -246,21 +265,21 @@ impl World {
                 return Err(format!("{} is in another view than node1", Name(id)));
             }
             for group in 0..self.plan.cluster.group_count() {
-                let said = engine.group(GroupId::from_index(group));
-                let started = said.state == RunState::Started;
+                let status = engine.group(GroupId::from_index(group));
+                let started = status.state == RunState::Started;
                 if started != machine.holds(group) {
                     let name = Name(id);
-                    let state = said.state;
+                    let state = status.state;
                     return Err(format!("{name} says that group {} is {state:?}", group + 1));
                 }
             }
         }
-        self.agents()?;
-        (0..self.plan.cluster.group_count()).map(|group| self.holder(group)).collect()
+        self.check_agent_count()?;
+        (0..self.plan.cluster.group_count()).map(|group| self.settled_holder(group)).collect()
     }
 
     /// Checks that the file's number of agents runs.
-    fn agents(&self) -> Result<(), String> {
+    fn check_agent_count(&self) -> Result<(), String> {
         let wanted = usize::from(self.plan.cluster.agents);
         let agent = self.plan.cluster.group_count();
         let runs = |machine: &&Machine| wanted > 0 && machine.serves(agent, self.now());
@@ -270,9 +289,10 @@ impl World {
         }
     }
 
-    fn holder(&self, group: usize) -> Result<usize, String> {
+    /// The only holder of a group, or the reason why the group has not settled.
+    fn settled_holder(&self, group: usize) -> Result<usize, String> {
         let now = self.now();
-        let vip = Vip(group);
+        let vip = VipName(group);
         let mut holder = None;
         for (id, machine) in self.machines.iter().enumerate() {
             if machine.holds(group) {

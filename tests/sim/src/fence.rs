@@ -9,7 +9,7 @@ use kodo_engine::NodeId;
 use kodo_node::io::Input;
 
 use crate::plan::Fault;
-use crate::queue::{Event, Happening};
+use crate::queue::{Event, MachineEvent};
 use crate::world::World;
 
 const fn ms(ms: u64) -> Duration {
@@ -20,42 +20,44 @@ const FENCED: &str = "switched off by its controller";
 
 /// A request to switch a machine off.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Shot {
+pub(crate) struct FenceRequest {
     by: usize,
-    life: u32,
+    incarnation: u32,
     target: usize,
 }
 
 impl World {
+    /// Sends the request of machine `by` to the controller of `node`.
     pub(crate) fn fence(&mut self, by: usize, node: NodeId) {
-        let life = self.machines[by].life;
+        let incarnation = self.machines[by].incarnation;
         let target = node.index();
         let wait = self.machines[by].rng.time(ms(200), ms(2500));
-        self.queue.after(wait, Event::Shot(Shot { by, life, target }));
+        self.queue.after(wait, Event::Fence(FenceRequest { by, incarnation, target }));
     }
 
+    /// Answers the query of machine `by` whether `node` is off.
     pub(crate) fn query_power(&mut self, by: usize, node: NodeId) {
         let is_off = !self.machines[node.index()].power
-            && self.faults().all(|fault| *fault != Fault::NoFence(node.index()));
+            && self.active_faults().all(|fault| *fault != Fault::NoFence(node.index()));
         if is_off {
-            self.checks.fenced(node.index());
+            self.checks.handle_fenced(node.index());
         }
         let wait = self.machines[by].rng.time(ms(20), ms(1000));
-        self.later(by, wait, Happening::Power(node, is_off));
+        self.schedule_event(by, wait, MachineEvent::Power(node, is_off));
     }
 
     /// The controller switches its machine off, unless nobody reaches it.
-    pub(crate) fn shoot(&mut self, shot: Shot) {
-        let Shot { by, life, target } = shot;
-        let unreachable = self.faults().any(|fault| *fault == Fault::NoFence(target));
+    pub(crate) fn perform_fencing(&mut self, shot: FenceRequest) {
+        let FenceRequest { by, incarnation, target } = shot;
+        let unreachable = self.active_faults().any(|fault| *fault == Fault::NoFence(target));
         if !unreachable {
             self.power_off(target, FENCED);
-            self.checks.fenced(target);
+            self.checks.handle_fenced(target);
         }
-        if self.machines[by].life == life {
-            self.later(by, ms(2), Happening::Fenced(target, !unreachable));
+        if self.machines[by].incarnation == incarnation {
+            self.schedule_event(by, ms(2), MachineEvent::Fenced(target, !unreachable));
             if !unreachable {
-                self.later(by, ms(1500), Happening::Restores(target));
+                self.schedule_event(by, ms(1500), MachineEvent::RestorePower(target));
             }
         } else if !unreachable
             && !self.machines[by].power
@@ -66,11 +68,12 @@ impl World {
                 .rfind(|end| end.machine == by)
                 .is_some_and(|end| end.why == FENCED)
         {
-            self.checks.fenced_each_other(self.now());
+            self.checks.check_mutual_fencing(self.now());
         }
     }
 
-    pub(crate) fn fenced(&mut self, id: usize, target: usize, off: bool) {
+    /// Tells PID 1 whether `target` was powered off.
+    pub(crate) fn report_fenced(&mut self, id: usize, target: usize, off: bool) {
         self.step(id, Input::Fenced(NodeId::from_index(target), off));
     }
 }

@@ -22,11 +22,11 @@ const STACK: usize = 16 << 20;
 /// Random clusters get as much time as this many scripted scenarios.
 const RANDOM_SHARE: u32 = 1000;
 /// In this many random clusters, every input, effect and state must occur.
-const COVERING: u64 = 2000;
+const RUNS_FOR_COVERAGE: u64 = 2000;
 
 /// A set of runs.
 #[derive(Clone, Debug)]
-pub struct Fleet<'a> {
+pub struct RunBatch<'a> {
     /// The scenarios.
     pub scenarios: &'a [&'static Scenario],
     /// The first seed.
@@ -52,7 +52,7 @@ pub struct Failure {
 
 /// The sums over all runs.
 #[derive(Debug, Default)]
-pub struct Tally {
+pub struct BatchSummary {
     /// Runs done.
     pub runs: u64,
     /// Those of random clusters.
@@ -72,24 +72,24 @@ pub struct Tally {
     pub slowest: Option<(Duration, Duration, String, u64)>,
 }
 
-impl Tally {
+impl BatchSummary {
     /// What has never occurred, although there were enough random clusters for everything.
     #[must_use]
     pub fn uncovered(&self) -> Vec<&'static str> {
-        if self.random < COVERING { Vec::new() } else { self.coverage.missing() }
+        if self.random < RUNS_FOR_COVERAGE { Vec::new() } else { self.coverage.missing() }
     }
 }
 
 /// The runs of one scenario so far.
 #[derive(Clone, Copy, Debug, Default)]
-struct Account {
+struct ScenarioUsage {
     begun: u64,
     spent: Duration,
 }
 
-impl Fleet<'_> {
+impl RunBatch<'_> {
     /// The position of the scenario whose turn it is, and its next seed.
-    fn next(&self, accounts: &mut [Account]) -> Option<(usize, u64)> {
+    fn next_run(&self, accounts: &mut [ScenarioUsage]) -> Option<(usize, u64)> {
         let open =
             accounts.iter_mut().enumerate().filter(|(_, account)| account.begun < self.seeds);
         let (at, account) = open.min_by_key(|(_, account)| (account.spent, account.begun))?;
@@ -98,9 +98,9 @@ impl Fleet<'_> {
     }
 
     /// Runs everything. Calls `done` after each run with the time simulated in it.
-    pub fn run(&self, done: &(dyn Fn(At) + Sync)) -> Tally {
-        let tally = Mutex::new(Tally::default());
-        let accounts = Mutex::new(vec![Account::default(); self.scenarios.len()]);
+    pub fn run(&self, done: &(dyn Fn(At) + Sync)) -> BatchSummary {
+        let tally = Mutex::new(BatchSummary::default());
+        let accounts = Mutex::new(vec![ScenarioUsage::default(); self.scenarios.len()]);
         let accounts = || accounts.lock().unwrap_or_else(PoisonError::into_inner);
         let stop = AtomicBool::new(false);
 
@@ -108,10 +108,10 @@ impl Fleet<'_> {
         std::thread::scope(|scope| {
             let work = || {
                 while !stop.load(Ordering::Relaxed) {
-                    let Some((at, seed)) = self.next(&mut accounts()) else { break };
+                    let Some((at, seed)) = self.next_run(&mut accounts()) else { break };
                     let scenario = self.scenarios[at];
                     let began = Instant::now();
-                    let failures = one(scenario, seed, &tally, done);
+                    let failures = run_one(scenario, seed, &tally, done);
                     accounts()[at].spent +=
                         began.elapsed() / if scenario.is_random() { RANDOM_SHARE } else { 1 };
                     let late = self.limit.is_some_and(|limit| start.elapsed() >= limit);
@@ -138,10 +138,10 @@ impl Fleet<'_> {
 }
 
 /// Does one run. Returns the number of failures so far.
-fn one(
+fn run_one(
     scenario: &'static Scenario,
     seed: u64,
-    tally: &Mutex<Tally>,
+    tally: &Mutex<BatchSummary>,
     done: &(dyn Fn(At) + Sync),
 ) -> usize {
     let plan = scenario.plan(seed);

@@ -4,22 +4,22 @@
 
 use core::time::Duration;
 
-use kodo_node::io::{Passage, VipIndex};
+use kodo_node::io::{GateSetting, VipIndex};
 
 use crate::cluster;
 use crate::machine::Machine;
 use crate::packet::{self, Mac, Packet};
-use crate::story::Vip;
+use crate::story::VipName;
 use crate::world::World;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Gate {
-    passage: Passage,
+    passage: GateSetting,
     /// When PID 1 set it.
     set_at: Duration,
 }
 
-/// The fate of a new connection.
+/// What the gate does with a new connection.
 pub(crate) enum Verdict {
     Accept,
     Forward(Mac),
@@ -27,7 +27,7 @@ pub(crate) enum Verdict {
 }
 
 impl Gate {
-    pub(crate) fn new(passage: Passage, set_at: Duration) -> Gate {
+    pub(crate) fn new(passage: GateSetting, set_at: Duration) -> Gate {
         Gate { passage, set_at }
     }
 
@@ -50,10 +50,11 @@ impl Gate {
         self.is_open(self.set_at) && !self.is_open(local)
     }
 
-    pub(crate) fn judge(&self, local: Duration, source: Mac) -> Verdict {
+    /// Decides about a new connection from this MAC address.
+    pub(crate) fn verdict(&self, local: Duration, source: Mac) -> Verdict {
         match self.passage.neighbour {
             _ if self.is_open(local) => Verdict::Accept,
-            Some(Passage::NOBODY) | None => Verdict::Drop,
+            Some(GateSetting::NOBODY) | None => Verdict::Drop,
             Some(neighbour) => match (self.is_shared(local), source == neighbour) {
                 (true, true) => Verdict::Accept,
                 (true, false) | (false, true) => Verdict::Forward(neighbour),
@@ -65,7 +66,7 @@ impl Gate {
 
 impl World {
     /// Sets a gate. In a planned move, this ends or begins the tenure of a VIP that stays bound.
-    pub(crate) fn set_gate(&mut self, id: usize, vip: VipIndex, passage: Passage) {
+    pub(crate) fn set_gate(&mut self, id: usize, vip: VipIndex, passage: GateSetting) {
         let now = self.now();
         let group = usize::from(vip.0);
         let machine = &mut self.machines[id];
@@ -73,12 +74,12 @@ impl World {
         let gate = Gate::new(passage, local);
         let old = core::mem::replace(&mut machine.kernel.gates[group], gate);
         if machine.kernel.bound.get(group) != Some(&true) {
-            return self.check_inside(vip);
+            return self.check_second_lan(vip);
         }
         if old.has_lapsed(local) {
             // A port that is still negotiating sends no pings.
             let lacks_path = self.has_only_slow_path(id) || !self.machines[id].ports[0].carrier;
-            self.checks.lease_lapsed(now, id, old.is_shared(local), lacks_path);
+            self.checks.check_lapsed_lease(now, id, old.is_shared(local), lacks_path);
             let is_last = self.facts.starters.get(&group) == Some(&id);
             self.facts.interrupted.extend((is_last && !gate.is_open(local)).then_some((group, id)));
         }
@@ -90,18 +91,18 @@ impl World {
     }
 
     /// A machine that announces a VIP without serving it must be the only one that votes for it.
-    pub(crate) fn check_reminder(&mut self, id: usize, frame: &[u8]) {
+    pub(crate) fn check_announcement(&mut self, id: usize, frame: &[u8]) {
         let Packet::Arp(arp) = packet::parse(frame) else { return };
         let Some(group) = cluster::group_of(arp.sender) else { return };
         let now = self.now();
         let own = &self.machines[id];
-        if own.kernel.passes(group, own.clock.local(now)) || self.checks.has_declared_dead() {
+        if own.kernel.is_gate_open(group, own.clock.local(now)) || self.checks.has_declared_dead() {
             return;
         }
         let announces =
             |machine: &&Machine| machine.kernel.gates[group].announces(machine.clock.local(now));
         if self.machines.iter().filter(announces).count() > 1 {
-            self.checks.broken("1", now, "a VIP that moves is announced by two machines");
+            self.checks.record_violation("1", now, "a VIP that moves is announced by two machines");
         }
     }
 
@@ -111,14 +112,14 @@ impl World {
         if core::mem::replace(&mut self.machines[id].kernel.held[group], holds) == holds {
             return;
         }
-        let word = if holds { "taken" } else { "given up" };
-        self.story.machine(now, id, format_args!("{} {word}", Vip(group)));
+        let change = if holds { "taken" } else { "given up" };
+        self.story.log_machine(now, id, format_args!("{} {change}", VipName(group)));
         if holds {
-            self.checks.bound(now, id, group, &self.machines);
-            self.facts.bound(now, id, group);
+            self.checks.handle_vip_bound(now, id, group, &self.machines);
+            self.facts.begin_tenure(now, id, group);
         } else {
-            self.checks.removed(id, group);
-            self.facts.removed(now, id, group);
+            self.checks.handle_vip_removed(id, group);
+            self.facts.end_tenure(now, id, group);
         }
     }
 }

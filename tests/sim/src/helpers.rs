@@ -9,9 +9,12 @@ use kodo_engine::surface::Reason;
 use kodo_node::io::{ActError, Action, Exit, ServiceId, Token, VipIndex};
 
 use crate::kernel::Process;
-use crate::queue::Happening;
-use crate::story::Number;
+use crate::queue::MachineEvent;
+use crate::story::GroupSuffix;
 use crate::world::World;
+
+const ENOENT: i32 = 2;
+const EADDRNOTAVAIL: i32 = 99;
 
 const fn us(us: u64) -> Duration {
     Duration::from_micros(us)
@@ -27,9 +30,10 @@ pub(crate) fn group_of(service: ServiceId) -> usize {
 }
 
 impl World {
-    pub(crate) fn act(&mut self, id: usize, token: Token, action: Action) {
+    /// Queues an action of PID 1 for its helper, and records the start of a group.
+    pub(crate) fn handle_action(&mut self, id: usize, token: Token, action: Action) {
         let now = self.now();
-        self.story.machine(now, id, format_args!("{action:?}"));
+        self.story.log_machine(now, id, format_args!("{action:?}"));
         if let Action::Spawn(service, reason) | Action::Promote(service, reason) = action
             && reason != Reason::Recover
             && group_of(service) < self.plan.cluster.group_count()
@@ -38,7 +42,7 @@ impl World {
             let promotion = matches!(action, Action::Promote(..));
             let is_first = group > 0 || !self.plan.cluster.volume;
             if is_first && promotion == self.plan.cluster.promotable(group) {
-                self.group_starts(id, group);
+                self.record_group_start(id, group);
             }
         }
         // A group that resumes starts nothing else.
@@ -47,30 +51,30 @@ impl World {
             && group < self.plan.cluster.group_count()
             && !self.facts.starting.contains_key(&(group, id))
         {
-            self.group_starts(id, group);
+            self.record_group_start(id, group);
         }
         if matches!(action, Action::Mount(..)) {
-            self.group_starts(id, 0);
+            self.record_group_start(id, 0);
         }
         let machine = &mut self.machines[id];
         match action {
             Action::Flush(_) => {
                 let wait = machine.rng.time(ms(1), ms(1000));
-                self.later(id, wait, Happening::Done(token, Ok(())));
+                self.schedule_event(id, wait, MachineEvent::Done(token, Ok(())));
             }
             Action::Drain(_) | Action::DrainVip(_) => {
                 // With a long request, there is no answer.
                 if !(self.deploy.is_some() && machine.rng.chance(200)) {
-                    self.later(id, ms(20), Happening::Done(token, Ok(())));
+                    self.schedule_event(id, ms(20), MachineEvent::Done(token, Ok(())));
                 }
             }
             Action::Bind(..) | Action::Rebind(..) | Action::Unbind(_) => {
                 machine.kernel.net.push_back((token, action));
                 if machine.kernel.net.len() == 1 {
-                    self.net_soon(id);
+                    self.schedule_net_helper(id);
                 }
             }
-            Action::Mount(..) | Action::Unmount(_) => self.volume_acts(id, token, &action),
+            Action::Mount(..) | Action::Unmount(_) => self.run_volume_helper(id, token, &action),
             Action::Spawn(..)
             | Action::Terminate(_)
             | Action::Kill(_)
@@ -82,29 +86,30 @@ impl World {
                 // One after the other: requests never overtake each other.
                 let taken = machine.helper_free.max(now) + machine.rng.time(us(200), ms(3));
                 machine.helper_free = taken;
-                self.later(id, taken - now, Happening::SvcActs(token, action));
+                self.schedule_event(id, taken - now, MachineEvent::RunServiceHelper(token, action));
             }
         }
     }
 
-    fn group_starts(&mut self, id: usize, group: usize) {
-        self.checks.starts(self.now(), id, group, &self.machines);
+    fn record_group_start(&mut self, id: usize, group: usize) {
+        self.checks.handle_group_start(self.now(), id, group, &self.machines);
         self.facts.starters.insert(group, id);
         self.facts.starting.insert((group, id), self.now());
         self.facts.interrupted.remove(&group);
     }
 
-    fn net_soon(&mut self, id: usize) {
+    /// Schedules the net helper's next request.
+    fn schedule_net_helper(&mut self, id: usize) {
         let machine = &mut self.machines[id];
-        let wait = machine.rng.time(us(80), us(900)) + machine.ills.slow_net;
-        self.later(id, wait, Happening::NetActs);
+        let wait = machine.rng.time(us(80), us(900)) + machine.faults.slow_net;
+        self.schedule_event(id, wait, MachineEvent::RunNetHelper);
     }
 
     /// The net helper performs its oldest request.
-    pub(crate) fn net_acts(&mut self, id: usize) {
+    pub(crate) fn run_net_helper(&mut self, id: usize) {
         let now = self.now();
         let machine = &mut self.machines[id];
-        if machine.ills.dead_net {
+        if machine.faults.dead_net {
             return;
         }
         let Some((token, action)) = machine.kernel.net.pop_front() else {
@@ -122,14 +127,14 @@ impl World {
             _ => unreachable!("the service helper's"),
         };
         let group = usize::from(vip.0);
-        let refused = bind && machine.ills.refused_net;
-        let result = if refused { Err(ActError::Errno(99)) } else { Ok(()) };
+        let refused = bind && machine.faults.refused_net;
+        let result = if refused { Err(ActError::Errno(EADDRNOTAVAIL)) } else { Ok(()) };
         if let Some(group) = group.checked_sub(self.plan.cluster.group_count()) {
             machine.kernel.inside[group] = bind && !refused;
             if machine.kernel.inside[group] {
                 self.facts.inside.push((now, id, group));
             }
-            self.check_inside(vip);
+            self.check_second_lan(vip);
         } else if !refused && machine.kernel.bound[group] != bind {
             machine.kernel.bound[group] = bind;
             self.set_tenure(id, group, bind);
@@ -137,15 +142,15 @@ impl World {
         let machine = &mut self.machines[id];
         let wait = machine.rng.time(us(10), us(150));
         let more = !machine.kernel.net.is_empty();
-        self.later(id, wait, Happening::Done(token, result));
+        self.schedule_event(id, wait, MachineEvent::Done(token, result));
         if more {
-            self.net_soon(id);
+            self.schedule_net_helper(id);
         }
     }
 
     /// Checks that at most one machine answers for a VIP on the second LAN. The scenarios with such
     /// a LAN decide by quorum.
-    pub(crate) fn check_inside(&mut self, vip: VipIndex) {
+    pub(crate) fn check_second_lan(&mut self, vip: VipIndex) {
         let Some(group) = usize::from(vip.0).checked_sub(self.plan.cluster.group_count()) else {
             return;
         };
@@ -153,19 +158,25 @@ impl World {
             return;
         }
         let now = self.now();
-        let running =
-            self.machines.iter().filter(|machine| machine.node.is_some() && !machine.ills.still());
+        let running = self
+            .machines
+            .iter()
+            .filter(|machine| machine.node.is_some() && !machine.faults.is_halted());
         if running
-            .filter(|machine| machine.kernel.answers_inside(group, machine.clock.local(now)))
+            .filter(|machine| machine.kernel.answers_on_second_lan(group, machine.clock.local(now)))
             .count()
             > 1
         {
-            self.checks.broken("1", now, "two machines answer for a VIP on the second LAN");
+            self.checks.record_violation(
+                "1",
+                now,
+                "two machines answer for a VIP on the second LAN",
+            );
         }
     }
 
     /// The service helper performs a request.
-    pub(crate) fn svc_acts(&mut self, id: usize, token: Token, action: &Action) {
+    pub(crate) fn run_service_helper(&mut self, id: usize, token: Token, action: &Action) {
         let now = self.now();
         let group = match action {
             Action::Spawn(service, _)
@@ -182,10 +193,14 @@ impl World {
         let wait = machine.rng.time(us(10), us(200));
         match (action, generation) {
             (Action::Spawn(..), Some(_)) => {
-                self.checks.broken("1", now, "the service is run twice on one machine");
+                self.checks.record_violation("1", now, "the service is run twice on one machine");
             }
-            (Action::Spawn(..), None) if machine.ills.no_exec => {
-                self.later(id, wait, Happening::Done(token, Err(ActError::Errno(2))));
+            (Action::Spawn(..), None) if machine.faults.no_exec => {
+                self.schedule_event(
+                    id,
+                    wait,
+                    MachineEvent::Done(token, Err(ActError::Errno(ENOENT))),
+                );
             }
             (Action::Spawn(..), None) => {
                 service.generation += 1;
@@ -195,60 +210,68 @@ impl World {
                     promoted: !promotable,
                 });
                 if group >= self.plan.cluster.group_count() {
-                    self.facts.bound(now, id, group);
+                    self.facts.begin_tenure(now, id, group);
                 }
-                self.later(id, wait, Happening::Done(token, Ok(())));
+                self.schedule_event(id, wait, MachineEvent::Done(token, Ok(())));
                 if group == 0 {
                     self.load_version(id);
                 }
             }
             (Action::Terminate(_) | Action::Promote(..) | Action::Demote(_), None) => {
-                self.later(id, wait, Happening::Done(token, Err(ActError::Absent)));
+                self.schedule_event(id, wait, MachineEvent::Done(token, Err(ActError::Absent)));
             }
             (Action::Terminate(_), Some(generation)) => {
-                let deaf = machine.ills.ignores_term || machine.ills.unkillable;
+                let survives_term = machine.faults.ignores_term || machine.faults.unkillable;
                 let ends = machine.rng.time(ms(2), ms(60));
-                self.later(id, wait, Happening::Done(token, Ok(())));
-                if !deaf {
-                    self.later(id, ends, Happening::Exits(group, generation, Exit::Code(0)));
+                self.schedule_event(id, wait, MachineEvent::Done(token, Ok(())));
+                if !survives_term {
+                    self.schedule_event(
+                        id,
+                        ends,
+                        MachineEvent::Exits(group, generation, Exit::Code(0)),
+                    );
                 }
             }
-            (Action::Kill(_), Some(_)) if machine.ills.unkillable => {
+            (Action::Kill(_), Some(_)) if machine.faults.unkillable => {
                 service.kills.push(token);
             }
             (Action::Promote(..) | Action::Demote(_), Some(_)) if service.hook.is_some() => {
-                self.checks.broken("1", now, "two hooks run at once on one machine");
+                self.checks.record_violation("1", now, "two hooks run at once on one machine");
             }
             (Action::Promote(..) | Action::Demote(_), Some(_)) => {
                 // The worst case: the instance is promoted when the hook begins, and demoted only
                 // when its hook ends.
                 let promoted = matches!(action, Action::Promote(..));
-                let hangs = machine.ills.hook_hangs;
+                let hangs = machine.faults.hook_hangs;
                 let ends = machine.rng.time(ms(1), ms(40));
                 service.hook = Some(token);
                 if let Some(process) = &mut service.process {
                     process.promoted |= promoted;
                 }
                 if !hangs {
-                    self.later(id, ends, Happening::HookEnds(group, token, promoted));
+                    self.schedule_event(id, ends, MachineEvent::HookEnds(group, token, promoted));
                 }
             }
             (Action::Kill(_), generation) => {
                 if let Some(hook) = service.hook.take() {
                     let killed = Err(ActError::Ended(Exit::Signal(9)));
-                    self.later(id, wait, Happening::Done(hook, killed));
+                    self.schedule_event(id, wait, MachineEvent::Done(hook, killed));
                 }
                 if let Some(generation) = generation {
-                    self.later(id, wait, Happening::Exits(group, generation, Exit::Signal(9)));
+                    self.schedule_event(
+                        id,
+                        wait,
+                        MachineEvent::Exits(group, generation, Exit::Signal(9)),
+                    );
                 }
-                self.later(id, wait + us(50), Happening::Done(token, Ok(())));
+                self.schedule_event(id, wait + us(50), MachineEvent::Done(token, Ok(())));
             }
             _ => unreachable!("another helper's"),
         }
     }
 
     /// Ends a hook, unless it was killed meanwhile.
-    pub(crate) fn hook_ends(&mut self, id: usize, group: usize, token: Token, promoted: bool) {
+    pub(crate) fn end_hook(&mut self, id: usize, group: usize, token: Token, promoted: bool) {
         let now = self.now();
         let service = &mut self.machines[id].kernel.services[group];
         if service.hook != Some(token) {
@@ -262,39 +285,40 @@ impl World {
             }
             None => Err(ActError::Ended(Exit::Code(1))),
         };
-        let word = if promoted { "promoted" } else { "demoted" };
-        let number = Number(group);
-        self.story.machine(now, id, format_args!("service{number} {word}"));
-        self.wake_up(id, Happening::Done(token, result));
+        let role = if promoted { "promoted" } else { "demoted" };
+        let number = GroupSuffix(group);
+        self.story.log_machine(now, id, format_args!("service{number} {role}"));
+        self.deliver_to_pid1(id, MachineEvent::Done(token, result));
     }
 
-    pub(crate) fn exits(&mut self, id: usize, group: usize, generation: u32, exit: Exit) {
+    /// Ends a service's process and reports that to PID 1, unless it has been replaced.
+    pub(crate) fn end_process(&mut self, id: usize, group: usize, generation: u32, exit: Exit) {
         let service = &mut self.machines[id].kernel.services[group];
         if service.process.is_some_and(|process| process.generation == generation) {
             service.process = None;
             let now = self.now();
             if group >= self.plan.cluster.group_count() {
-                self.facts.removed(now, id, group);
+                self.facts.end_tenure(now, id, group);
             }
-            let number = Number(group);
-            self.story.machine(now, id, format_args!("service{number} {exit}"));
-            self.wake_up(id, Happening::Exited(group, exit));
+            let number = GroupSuffix(group);
+            self.story.log_machine(now, id, format_args!("service{number} {exit}"));
+            self.deliver_to_pid1(id, MachineEvent::Exited(group, exit));
         }
     }
 
     /// Kills the processes that could not be killed before.
-    pub(crate) fn mercy(&mut self, id: usize) {
+    pub(crate) fn finish_pending_kills(&mut self, id: usize) {
         for group in 0..self.machines[id].kernel.services.len() {
             let service = &mut self.machines[id].kernel.services[group];
             let kills = core::mem::take(&mut service.kills);
             service.hook.take_if(|_| !kills.is_empty());
             let generation = service.process.map(|process| process.generation);
             if let (Some(generation), false) = (generation, kills.is_empty()) {
-                let exits = Happening::Exits(group, generation, Exit::Signal(9));
-                self.later(id, ms(1), exits);
+                let exits = MachineEvent::Exits(group, generation, Exit::Signal(9));
+                self.schedule_event(id, ms(1), exits);
             }
             for token in kills {
-                self.later(id, ms(2), Happening::Done(token, Ok(())));
+                self.schedule_event(id, ms(2), MachineEvent::Done(token, Ok(())));
             }
         }
     }
@@ -303,19 +327,19 @@ impl World {
     pub(crate) fn crash_services(&mut self, id: usize) {
         for group in 0..self.machines[id].kernel.services.len() {
             if let Some(process) = self.machines[id].kernel.services[group].process {
-                let exits = Happening::Exits(group, process.generation, Exit::Signal(11));
-                self.later(id, us(100), exits);
+                let exits = MachineEvent::Exits(group, process.generation, Exit::Signal(11));
+                self.schedule_event(id, us(100), exits);
             }
         }
     }
 
     /// Panics the kernel: nothing answers until it resets.
-    pub(crate) fn panic(&mut self, id: usize, wait: Duration) {
+    pub(crate) fn panic_kernel(&mut self, id: usize, wait: Duration) {
         if self.machines[id].node.is_some() {
             self.machines[id].dying = true;
-            self.later(id, wait, Happening::Reset);
+            self.schedule_event(id, wait, MachineEvent::Reset);
             let now = self.now();
-            self.story.machine(now, id, format_args!("kernel panic"));
+            self.story.log_machine(now, id, format_args!("kernel panic"));
         }
     }
 }

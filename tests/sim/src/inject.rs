@@ -16,8 +16,8 @@ use crate::cluster::{self, CROSSOVER_PORT, LAN_PORT};
 use crate::machine::Machine;
 use crate::origin::{Frame, Origin};
 use crate::packet::{self, Packet};
-use crate::plan::{Fault, Machine as Name, Tape};
-use crate::queue::{Event, Happening};
+use crate::plan::{Fault, Machine as Name, ReplaySource};
+use crate::queue::{Event, MachineEvent};
 use crate::rng::Rng;
 use crate::world::World;
 
@@ -26,7 +26,7 @@ const LINE: u8 = u8::MAX;
 /// The number of nodes that a forger imitates.
 const FORGERS: usize = 4;
 /// Frames kept of every machine's present incarnation, and of its earlier ones.
-const KEPT: usize = 96;
+const MAX_RECORDED: usize = 96;
 
 /// A fault that acts repeatedly.
 #[derive(Clone, Copy, Debug)]
@@ -41,30 +41,30 @@ pub(crate) enum Injector {
 
 /// Recordings of the wires.
 #[derive(Debug)]
-pub(crate) struct Tapes {
-    recorded: VecDeque<Recorded>,
-    earlier: VecDeque<Recorded>,
+pub(crate) struct Recordings {
+    recorded: VecDeque<RecordedHeartbeat>,
+    earlier: VecDeque<RecordedHeartbeat>,
     forged: Vec<Vec<u8>>,
     rng: Rng,
 }
 
 /// A heartbeat as it left a port.
 #[derive(Clone, Debug)]
-struct Recorded {
+struct RecordedHeartbeat {
     port: u8,
     frame: Rc<Frame>,
 }
 
-impl Recorded {
+impl RecordedHeartbeat {
     fn origin(&self) -> &Origin {
         let origin = self.frame.origin.as_ref();
         origin.expect("only heartbeats are recorded")
     }
 }
 
-impl Tapes {
-    pub(crate) fn new(seed: u64) -> Tapes {
-        Tapes {
+impl Recordings {
+    pub(crate) fn new(seed: u64) -> Recordings {
+        Recordings {
             recorded: VecDeque::new(),
             earlier: VecDeque::new(),
             forged: Vec::new(),
@@ -74,19 +74,19 @@ impl Tapes {
 
     /// Records a heartbeat that a node sent on a port.
     pub(crate) fn record(&mut self, port: u8, frame: &Rc<Frame>) {
-        if self.recorded.len() == KEPT {
+        if self.recorded.len() == MAX_RECORDED {
             // Removes a random one, so that both old and young ones remain.
-            let at = self.rng.index(KEPT);
+            let at = self.rng.index(MAX_RECORDED);
             self.recorded.swap_remove_back(at);
         }
-        self.recorded.push_back(Recorded { port, frame: Rc::clone(frame) });
+        self.recorded.push_back(RecordedHeartbeat { port, frame: Rc::clone(frame) });
     }
 
     /// Ends a machine's incarnation: all recordings of it, or sent to it, now belong to an earlier
     /// one.
-    pub(crate) fn life_ends(&mut self) {
+    pub(crate) fn handle_shutdown(&mut self) {
         self.earlier.extend(self.recorded.drain(..));
-        while self.earlier.len() > KEPT {
+        while self.earlier.len() > MAX_RECORDED {
             let at = self.rng.index(self.earlier.len());
             self.earlier.swap_remove_back(at);
         }
@@ -96,22 +96,22 @@ impl Tapes {
     fn choose(
         &mut self,
         id: usize,
-        what: Tape,
+        what: ReplaySource,
         port: u8,
         machine: &Machine,
         now: At,
     ) -> Option<Rc<Frame>> {
         let of = match what {
-            Tape::EarlierLife => &self.earlier,
-            Tape::Peers | Tape::Own => &self.recorded,
+            ReplaySource::EarlierLife => &self.earlier,
+            ReplaySource::Peers | ReplaySource::Own => &self.recorded,
         };
-        let fits = |tape: &&Recorded| {
+        let fits = |tape: &&RecordedHeartbeat| {
             let theirs = match what {
-                Tape::Peers => tape.origin().machine != id,
-                Tape::Own => tape.origin().machine == id,
-                Tape::EarlierLife => true,
+                ReplaySource::Peers => tape.origin().machine != id,
+                ReplaySource::Own => tape.origin().machine == id,
+                ReplaySource::EarlierLife => true,
             };
-            theirs && tape.port == port && proves_nothing(tape.origin(), id, machine, now)
+            theirs && tape.port == port && is_stale(tape.origin(), id, machine, now)
         };
         let count = of.iter().filter(fits).count();
         let at = self.rng.index(count.max(1));
@@ -122,16 +122,16 @@ impl Tapes {
 /// Whether a heartbeat must not count as fresh at a machine. Either the machine heard a newer one
 /// of that incarnation, or the heartbeat echoes nothing that this incarnation sent within a
 /// generous deadtime.
-fn proves_nothing(origin: &Origin, id: usize, machine: &Machine, now: At) -> bool {
+fn is_stale(origin: &Origin, id: usize, machine: &Machine, now: At) -> bool {
     if origin.machine == id {
         return true;
     }
     let newer = machine.heard[origin.machine]
-        .is_some_and(|heard| heard.life == origin.life && heard.sent >= origin.sent);
+        .is_some_and(|heard| heard.incarnation == origin.incarnation && heard.sent >= origin.sent);
     let echo = origin.heard.get(id).copied().flatten();
     let recent = echo.is_some_and(|echo| {
         let age = machine.clock.local(now).saturating_sub(echo.sent_local);
-        echo.life == machine.life && age <= machine.config.engine.timing.deadtime * 2
+        echo.incarnation == machine.incarnation && age <= machine.config.engine.timing.deadtime * 2
     });
     newer || !recent
 }
@@ -148,8 +148,8 @@ impl World {
                 if let Some(Injector::Flap { down }) = &mut self.injectors[at] {
                     *down = !*down;
                 }
-                self.switch.unplugged(wire);
-                self.refresh();
+                self.switch.forget_cable(wire);
+                self.apply_active_faults();
                 period
             }
             Fault::CrashLoop(id, period) => {
@@ -157,21 +157,21 @@ impl World {
                 period
             }
             Fault::Replay { to, what, every } => {
-                let port = self.some_port();
+                let port = self.random_port();
                 let now = self.now();
                 let machine = &self.machines[to];
                 let chosen = self.tape.choose(to, what, port, machine, now);
                 if let Some(frame) = chosen {
                     self.facts.replayed += 1;
-                    self.later(to, Duration::ZERO, Happening::Replayed(port, frame));
+                    self.schedule_event(to, Duration::ZERO, MachineEvent::Replayed(port, frame));
                 }
                 every
             }
             Fault::Forge { to, every } => {
-                let bytes = self.forgery();
-                let port = self.some_port();
+                let bytes = self.forged_frame();
+                let port = self.random_port();
                 self.facts.forged += 1;
-                self.foreign_arrives(to, port, bytes);
+                self.schedule_foreign_frame(to, port, bytes);
                 every
             }
             Fault::Junk { to, every } => {
@@ -184,9 +184,9 @@ impl World {
                     bytes.extend([0x6b, 1]);
                 }
                 bytes.extend(rng.bytes(len));
-                let port = self.some_port();
+                let port = self.random_port();
                 self.facts.forged += 1;
-                self.foreign_arrives(to, port, bytes);
+                self.schedule_foreign_frame(to, port, bytes);
                 every
             }
             Fault::Noise { to, .. } if self.machines[to].lines.is_empty() => return,
@@ -194,7 +194,7 @@ impl World {
                 let rng = &mut self.tape.rng;
                 let len = 1 + rng.index(120);
                 let bytes = rng.bytes(len);
-                self.foreign_arrives(to, LINE, bytes);
+                self.schedule_foreign_frame(to, LINE, bytes);
                 every
             }
             _ => return,
@@ -203,20 +203,21 @@ impl World {
     }
 
     /// A port with heartbeats.
-    fn some_port(&mut self) -> u8 {
+    fn random_port(&mut self) -> u8 {
         let port = self.tape.rng.pick(&[LAN_PORT, CROSSOVER_PORT]);
         if self.plan.cluster.private { port } else { LAN_PORT }
     }
 
-    fn foreign_arrives(&mut self, to: usize, port: u8, bytes: Vec<u8>) {
-        let frame = Rc::new(Frame::plain(bytes));
-        self.later(to, Duration::ZERO, Happening::Foreign(port, frame));
+    fn schedule_foreign_frame(&mut self, to: usize, port: u8, bytes: Vec<u8>) {
+        let frame = Rc::new(Frame::untracked(bytes));
+        self.schedule_event(to, Duration::ZERO, MachineEvent::Foreign(port, frame));
     }
 
     /// Adds noise to a burst on the serial line: some extra bytes in its middle.
-    pub(crate) fn noise(&mut self, to: usize, bytes: &mut Vec<u8>) -> bool {
-        let noisy =
-            self.faults().any(|fault| matches!(fault, Fault::Noise { to: at, .. } if *at == to));
+    pub(crate) fn add_noise(&mut self, to: usize, bytes: &mut Vec<u8>) -> bool {
+        let noisy = self
+            .active_faults()
+            .any(|fault| matches!(fault, Fault::Noise { to: at, .. } if *at == to));
         if !noisy || !self.tape.rng.chance(300) {
             return false;
         }
@@ -230,7 +231,7 @@ impl World {
 
     /// A frame of this cluster with a MAC by another key.
     #[inline(never)]
-    fn forgery(&mut self) -> Vec<u8> {
+    fn forged_frame(&mut self) -> Vec<u8> {
         if self.tape.forged.is_empty() {
             let cluster = cluster::forged(&crate::plan::ClusterPlan {
                 udp: false,
@@ -239,7 +240,7 @@ impl World {
             for node in 0..self.plan.cluster.nodes.min(FORGERS) {
                 let config = cluster::node(&cluster, node);
                 let private = self.plan.cluster.private;
-                let beats = beats(config, node, private, self.plan.seed);
+                let beats = forged_heartbeats(config, node, private, self.plan.seed);
                 self.tape.forged.extend(beats);
             }
         }
@@ -257,31 +258,40 @@ impl World {
     }
 
     /// Passes a foreign frame to PID 1. Only counters may change.
-    pub(crate) fn foreign(&mut self, id: usize, port: u8, bytes: &[u8]) {
-        self.inert(id, port, bytes, plain);
+    pub(crate) fn deliver_foreign(&mut self, id: usize, port: u8, bytes: &[u8]) {
+        self.check_frame_is_ignored(id, port, bytes, without_counters);
     }
 
     /// Passes an authentic frame to PID 1 again, or late. Like any frame, it may show that its path
     /// works in this direction, but it must change nothing else. The node echoes it if it is the
     /// newest one of a living peer, so its answers are fresh there.
-    pub(crate) fn replayed(&mut self, id: usize, port: u8, frame: &Frame) {
+    pub(crate) fn deliver_replayed(&mut self, id: usize, port: u8, frame: &Frame) {
         if let Some(origin) = &frame.origin
             && origin.machine != id
-            && origin.life == self.machines[origin.machine].life
-            && self.machines[id].decides()
+            && origin.incarnation == self.machines[origin.machine].incarnation
+            && self.machines[id].is_pid1_running()
             && self.machines[id].ports[usize::from(port)].carrier
         {
-            self.machines[id].hear(origin);
+            self.machines[id].record_heartbeat(origin);
         }
-        self.inert(id, port, &frame.bytes, without_paths);
+        self.check_frame_is_ignored(id, port, &frame.bytes, without_paths);
     }
 
-    fn inert(&mut self, id: usize, port: u8, bytes: &[u8], plain: fn(Status) -> Status) {
+    /// Passes a frame to PID 1, and checks that it neither acts nor changes its status. `plain`
+    /// removes the parts of the status that may change.
+    fn check_frame_is_ignored(
+        &mut self,
+        id: usize,
+        port: u8,
+        bytes: &[u8],
+        plain: fn(Status) -> Status,
+    ) {
         // Events that are due anyway happen first.
-        self.timer(id);
+        self.run_timer(id);
         let now = self.now();
         let machine = &mut self.machines[id];
-        if !machine.decides() || (port != LINE && !machine.ports[usize::from(port)].carrier) {
+        if !machine.is_pid1_running() || (port != LINE && !machine.ports[usize::from(port)].carrier)
+        {
             return;
         }
         let Some(mut node) = machine.node.take() else {
@@ -303,7 +313,7 @@ impl World {
             }
             _ => false,
         };
-        let mut acts = None;
+        let mut unexpected_output = None;
         while let Some(output) = node.poll() {
             match output {
                 Output::Log(line) => {
@@ -314,18 +324,18 @@ impl World {
                 }
                 Output::Serial(line, bytes) => self.send_serial(id, line.0, &bytes),
                 Output::FeedWatchdog => {}
-                other => acts = Some(format!("{other:?}")),
+                other => unexpected_output = Some(format!("{other:?}")),
             }
         }
         let after = node.status();
         let deadline = node.poll_deadline();
         self.machines[id].node = Some(node);
         self.set_timer(id, deadline);
-        if let Some(output) = acts {
+        if let Some(output) = unexpected_output {
             let text = format!("{} acted on a foreign frame: {output}", Name(id));
-            self.checks.broken("6", now, &text);
+            self.checks.record_violation("6", now, &text);
         }
-        let counted = total(&after.counters) > total(&before.counters);
+        let counted = rejected_frames(&after.counters) > rejected_frames(&before.counters);
         if counted {
             self.facts.counted += 1;
         }
@@ -343,13 +353,13 @@ impl World {
                 part(&before),
                 part(&after)
             );
-            self.checks.broken("6", now, &text);
+            self.checks.record_violation("6", now, &text);
         }
     }
 }
 
 /// The status without the parts that may change: counters, and the last event, which reports them.
-fn plain(mut status: Status) -> Status {
+fn without_counters(mut status: Status) -> Status {
     status.counters = Counters::default();
     status.last_event.clear();
     status.alerts = 0;
@@ -359,25 +369,31 @@ fn plain(mut status: Status) -> Status {
 
 /// The same without the states of paths.
 fn without_paths(status: Status) -> Status {
-    let mut status = plain(status);
+    let mut status = without_counters(status);
     for node in &mut status.nodes {
         node.paths.clear();
     }
     status
 }
 
-fn total(counters: &Counters) -> u64 {
+fn rejected_frames(counters: &Counters) -> u64 {
     let Counters { forged, malformed, replayed, stale, twin, noise, unsent: _ } = *counters;
     [forged, malformed, replayed, stale, twin, noise].into_iter().map(u64::from).sum()
 }
 
+/// The length field of a heartbeat frame, which follows the Ethernet header and two more bytes.
 fn payload_len(frame: &[u8]) -> usize {
     usize::from(u16::from_be_bytes([frame[16], frame[17]]))
 }
 
 /// The heartbeats of a node with another key in its first seconds.
 #[inline(never)]
-fn beats(config: kodo_node::Config, id: usize, private: bool, seed: u64) -> Vec<Vec<u8>> {
+fn forged_heartbeats(
+    config: kodo_node::Config,
+    id: usize,
+    private: bool,
+    seed: u64,
+) -> Vec<Vec<u8>> {
     let mut node = Node::new(config, seed, seed, Duration::from_secs(3));
     let mut heard = Vec::new();
     let mut now = Duration::from_secs(3);

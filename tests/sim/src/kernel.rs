@@ -37,7 +37,7 @@ pub(crate) struct Kernel {
     /// By group: its service. The agent comes last.
     pub(crate) services: Vec<Service>,
     pub(crate) speaker: crate::router::Speaker,
-    pub(crate) checker: crate::servers::Checker,
+    pub(crate) checker: crate::servers::ServerChecker,
 }
 
 /// The processes of a service.
@@ -80,7 +80,7 @@ impl Kernel {
     }
 
     /// Resets the state for a new incarnation.
-    pub(crate) fn forget(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.bound.fill(false);
         self.inside.fill(false);
         self.held.fill(false);
@@ -91,12 +91,12 @@ impl Kernel {
     }
 
     /// Whether a group's VIP on the second LAN answers at this time of the machine's own clock.
-    pub(crate) fn answers_inside(&self, group: usize, local: Duration) -> bool {
+    pub(crate) fn answers_on_second_lan(&self, group: usize, local: Duration) -> bool {
         self.inside[group] && self.gates[self.inside.len() + group].is_open(local)
     }
 
     /// Whether the gate of a group's VIP is open at this time of the machine's own clock.
-    pub(crate) fn passes(&self, group: usize, local: Duration) -> bool {
+    pub(crate) fn is_gate_open(&self, group: usize, local: Duration) -> bool {
         self.gates.get(group).is_some_and(|gate| gate.is_open(local))
     }
 
@@ -109,8 +109,9 @@ impl Kernel {
     ) -> Option<Vec<u8>> {
         let to = packet::source(frame);
         let vip = |address| {
-            let speaks = |group: &usize| self.bound[*group] && self.passes(*group, local);
-            cluster::group_of(address).filter(speaks)
+            let is_answered =
+                |group: &usize| self.bound[*group] && self.is_gate_open(*group, local);
+            cluster::group_of(address).filter(is_answered)
         };
         let mine = |address| address == self.own || vip(address).is_some();
         match packet::parse(frame) {
@@ -131,7 +132,7 @@ impl Kernel {
             }
             Packet::Client(ip, false, number) => {
                 let group = cluster::group_of(ip.destination)?;
-                match self.gates[group].judge(local, to) {
+                match self.gates[group].verdict(local, to) {
                     Verdict::Accept => (self.bound[group] && serving(group)).then(|| {
                         packet::client((HOST, self.mac), ip.destination, ip.source, true, number)
                     }),
@@ -144,7 +145,7 @@ impl Kernel {
     }
 
     /// Whether the gate lets a frame of PID 1 out. PID 1 may ask about a VIP at any time.
-    pub(crate) fn passes_out(&self, local: Duration, frame: &[u8]) -> bool {
+    pub(crate) fn allows_outgoing(&self, local: Duration, frame: &[u8]) -> bool {
         let Packet::Arp(arp) = packet::parse(frame) else {
             return true;
         };
@@ -153,7 +154,7 @@ impl Kernel {
     }
 
     /// Whether PID 1's packet socket lets a frame through.
-    pub(crate) fn passes_up(frame: &[u8]) -> bool {
+    pub(crate) fn reaches_pid1(frame: &[u8]) -> bool {
         matches!(
             packet::parse(frame),
             Packet::Heartbeat | Packet::Arp(_) | Packet::EchoReply(_) | Packet::Udp(..)
@@ -171,7 +172,7 @@ mod tests {
     const CLIENT: Ipv4Addr = Ipv4Addr::new(192, 168, 0, 100);
 
     fn open_until(until: Duration) -> Gate {
-        Gate::new(kodo_node::io::Passage { until, ..Default::default() }, Duration::ZERO)
+        Gate::new(kodo_node::io::GateSetting { until, ..Default::default() }, Duration::ZERO)
     }
 
     fn question(target: Ipv4Addr) -> Vec<u8> {
@@ -180,11 +181,11 @@ mod tests {
     }
 
     #[test]
-    fn it_answers_for_what_it_has_and_serves_what_runs() {
+    fn vip_answers_only_while_bound_and_its_gate_is_open() {
         let early = Duration::from_millis(9);
         let late = Duration::from_millis(10);
         let vip = cluster::vip(0);
-        let mut kernel = Kernel::new(MAC, OWN, &crate::scenario::calm(1).cluster);
+        let mut kernel = Kernel::new(MAC, OWN, &crate::scenario::fault_free_plan(1).cluster);
         kernel.gates[0] = open_until(late);
         let request = packet::client((MAC, OTHER), CLIENT, vip, false, 1);
         let answers = |kernel: &Kernel, at, frame: &[u8], serves: bool| {
@@ -204,19 +205,19 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_gate_stops_claims_and_lets_questions_pass() {
+    fn closed_gate_blocks_announcements_but_not_arp_probes() {
         let vip = cluster::vip(0);
-        let mut kernel = Kernel::new(MAC, OWN, &crate::scenario::calm(1).cluster);
+        let mut kernel = Kernel::new(MAC, OWN, &crate::scenario::fault_free_plan(1).cluster);
         kernel.gates[0] = open_until(Duration::from_millis(10));
         let early = Duration::ZERO;
         let late = Duration::from_millis(10);
-        let says = |sender| {
+        let arp_from = |sender| {
             let arp = Arp { request: true, mac: MAC, sender, target: vip };
             packet::arp(packet::BROADCAST, arp, [0; 6])
         };
-        assert!(kernel.passes_out(early, &says(vip)));
-        assert!(!kernel.passes_out(late, &says(vip)), "an announcement");
-        assert!(kernel.passes_out(late, &says(Ipv4Addr::UNSPECIFIED)));
-        assert!(kernel.passes_out(late, &says(OWN)));
+        assert!(kernel.allows_outgoing(early, &arp_from(vip)));
+        assert!(!kernel.allows_outgoing(late, &arp_from(vip)), "an announcement");
+        assert!(kernel.allows_outgoing(late, &arp_from(Ipv4Addr::UNSPECIFIED)));
+        assert!(kernel.allows_outgoing(late, &arp_from(OWN)));
     }
 }

@@ -50,6 +50,6 @@ mod world;
 
 pub use check::Violation;
 pub use coverage::Coverage;
-pub use fleet::{Failure, Fleet, Tally};
+pub use fleet::{BatchSummary, Failure, RunBatch};
 pub use run::{Outcome, run};
 pub use shrink::shrink;

@@ -11,9 +11,9 @@ use crate::clock::{At, Clock};
 use crate::cluster;
 use crate::disk::Disk;
 use crate::kernel::Kernel;
-use crate::origin::Heard;
+use crate::origin::ReceivedHeartbeat;
 use crate::plan::{ClusterPlan, Fault, File, MachinePlan, Plan};
-use crate::queue::Happening;
+use crate::queue::MachineEvent;
 use crate::rng::Rng;
 
 /// Ports of a machine: LAN and crossover.
@@ -37,7 +37,7 @@ pub(crate) struct Machine {
     /// Changes with every change of power, and so invalidates events that are still to come.
     pub(crate) power_turn: u32,
     /// The number of the incarnation. It grows with each reset or power-off.
-    pub(crate) life: u32,
+    pub(crate) incarnation: u32,
     pub(crate) clock: Clock,
     /// Exists from PID 1's start to the end of the incarnation.
     pub(crate) node: Option<Box<Node>>,
@@ -48,11 +48,11 @@ pub(crate) struct Machine {
     /// The serial lines that end here, in the order of its ports.
     pub(crate) lines: Vec<LineEnd>,
     /// By machine: the newest heartbeat heard in this incarnation.
-    pub(crate) heard: Vec<Option<Heard>>,
+    pub(crate) heard: Vec<Option<ReceivedHeartbeat>>,
     pub(crate) watchdog: Option<Watchdog>,
     /// Keeps its content when the incarnation ends.
     pub(crate) disk: Disk,
-    pub(crate) ills: Ills,
+    pub(crate) faults: MachineFaults,
     /// The kernel panicked, or a reset is coming. Nothing runs any more.
     pub(crate) dying: bool,
     /// PID 1 will not run again in this incarnation.
@@ -64,17 +64,19 @@ pub(crate) struct Machine {
     /// When PID 1 last asked for a demotion.
     pub(crate) demoted_at: Option<At>,
     /// PID 1 is being woken up late.
-    pub(crate) napping: bool,
+    pub(crate) is_waking_late: bool,
     /// This incarnation has been in a view with another node.
     pub(crate) has_met: bool,
     /// Frames of floods that its LAN port has received.
     pub(crate) frames: u64,
     /// Events that wait until the machine continues.
-    pub(crate) deferred: Vec<Happening>,
+    pub(crate) deferred: Vec<MachineEvent>,
     /// Events that wait until PID 1 continues.
-    pub(crate) inbox: Vec<Happening>,
-    /// Version and local time of the present timer.
-    pub(crate) timer: (u64, Option<Duration>),
+    pub(crate) inbox: Vec<MachineEvent>,
+    /// Grows whenever PID 1's timer is set, and so invalidates earlier wake-ups.
+    pub(crate) timer_version: u64,
+    /// The local time at which that timer expires.
+    pub(crate) timer_deadline: Option<Duration>,
     /// When the service helper has taken all requests.
     pub(crate) helper_free: At,
     /// When the net helper last performed a request.
@@ -109,18 +111,19 @@ pub(crate) struct LineEnd {
     pub(crate) peer_port: u8,
 }
 
+/// A machine's hardware watchdog.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Watchdog {
     pub(crate) granted: Duration,
     pub(crate) fed: At,
     pub(crate) due: At,
-    /// Since when its clock stalls.
+    /// Since when its clock has stopped.
     pub(crate) stopped: Option<At>,
 }
 
 /// The present faults of a machine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Ills {
+pub(crate) struct MachineFaults {
     pub(crate) dark: bool,
     pub(crate) paused: bool,
     pub(crate) stalled: bool,
@@ -142,39 +145,43 @@ pub(crate) struct Ills {
     pub(crate) deaf_speaker: bool,
 }
 
-impl Ills {
+impl MachineFaults {
     /// The faults of machine `me` among the active ones.
-    pub(crate) fn of<'a>(me: usize, active: impl Iterator<Item = &'a Fault>) -> Ills {
-        let mut ills = Ills::default();
+    pub(crate) fn of<'a>(me: usize, active: impl Iterator<Item = &'a Fault>) -> MachineFaults {
+        let mut faults = MachineFaults::default();
         for fault in active {
             match fault {
-                Fault::PowerCut(m) if *m == me => ills.dark = true,
-                Fault::Pause(m) if *m == me => ills.paused = true,
-                Fault::Stall(m) if *m == me => ills.stalled = true,
-                Fault::Stuck(m) if *m == me => ills.stuck = true,
-                Fault::Sluggish(m, late) if *m == me => ills.sluggish = ills.sluggish.max(*late),
-                Fault::ServiceHang(m) if *m == me => ills.hangs = true,
-                Fault::IgnoreTerm(m) if *m == me => ills.ignores_term = true,
-                Fault::Unkillable(m) if *m == me => ills.unkillable = true,
-                Fault::NoExec(m) if *m == me => ills.no_exec = true,
-                Fault::HookHang(m) if *m == me => ills.hook_hangs = true,
-                Fault::SlowNet(m, late) if *m == me => ills.slow_net = ills.slow_net.max(*late),
-                Fault::DeadNet(m) if *m == me => ills.dead_net = true,
-                Fault::RefusedNet(m) if *m == me => ills.refused_net = true,
-                Fault::HungDisk(m) if *m == me => ills.hung_disk = true,
-                Fault::StalledVolume(m) if *m == me => ills.stalled_volume = true,
-                Fault::FailedVolume(m) if *m == me => ills.failed_volume = true,
-                Fault::NoServers(m) if *m == me => ills.no_servers = true,
-                Fault::NoSession(m) if *m == me => ills.no_session = true,
-                Fault::DeafSpeaker(m) if *m == me => ills.deaf_speaker = true,
+                Fault::PowerCut(machine) if *machine == me => faults.dark = true,
+                Fault::Pause(machine) if *machine == me => faults.paused = true,
+                Fault::Stall(machine) if *machine == me => faults.stalled = true,
+                Fault::Stuck(machine) if *machine == me => faults.stuck = true,
+                Fault::Sluggish(machine, late) if *machine == me => {
+                    faults.sluggish = faults.sluggish.max(*late);
+                }
+                Fault::ServiceHang(machine) if *machine == me => faults.hangs = true,
+                Fault::IgnoreTerm(machine) if *machine == me => faults.ignores_term = true,
+                Fault::Unkillable(machine) if *machine == me => faults.unkillable = true,
+                Fault::NoExec(machine) if *machine == me => faults.no_exec = true,
+                Fault::HookHang(machine) if *machine == me => faults.hook_hangs = true,
+                Fault::SlowNet(machine, late) if *machine == me => {
+                    faults.slow_net = faults.slow_net.max(*late);
+                }
+                Fault::DeadNet(machine) if *machine == me => faults.dead_net = true,
+                Fault::RefusedNet(machine) if *machine == me => faults.refused_net = true,
+                Fault::HungDisk(machine) if *machine == me => faults.hung_disk = true,
+                Fault::StalledVolume(machine) if *machine == me => faults.stalled_volume = true,
+                Fault::FailedVolume(machine) if *machine == me => faults.failed_volume = true,
+                Fault::NoServers(machine) if *machine == me => faults.no_servers = true,
+                Fault::NoSession(machine) if *machine == me => faults.no_session = true,
+                Fault::DeafSpeaker(machine) if *machine == me => faults.deaf_speaker = true,
                 _ => {}
             }
         }
-        ills
+        faults
     }
 
     /// The whole machine stalls.
-    pub(crate) fn still(&self) -> bool {
+    pub(crate) fn is_halted(&self) -> bool {
         self.paused || self.stalled
     }
 }
@@ -199,7 +206,7 @@ impl Machine {
             stored: None,
             power: false,
             power_turn: 0,
-            life: 0,
+            incarnation: 0,
             node: None,
             ports: [Port::default(); PORTS],
             line: false,
@@ -208,18 +215,19 @@ impl Machine {
             heard: vec![None; world.machines.len()],
             watchdog: None,
             disk: Disk::default(),
-            ills: Ills::default(),
+            faults: MachineFaults::default(),
             dying: false,
             hung: false,
             is_shutting_down: false,
             exit_due_at: None,
             demoted_at: None,
-            napping: false,
+            is_waking_late: false,
             has_met: false,
             frames: 0,
             deferred: Vec::new(),
             inbox: Vec::new(),
-            timer: (0, None),
+            timer_version: 0,
+            timer_deadline: None,
             helper_free: Duration::ZERO,
             net_acted: Duration::ZERO,
             rng: Rng::stream(world.seed, "machine", id as u64),
@@ -227,64 +235,64 @@ impl Machine {
     }
 
     /// Ends the incarnation and its state. The ports keep their light if `lit`.
-    pub(crate) fn forget(&mut self, lit: bool) {
-        self.life += 1;
+    pub(crate) fn end_incarnation(&mut self, lit: bool) {
+        self.incarnation += 1;
         self.node = None;
         self.adopted = None;
         self.offered = None;
         self.staged = None;
-        self.kernel.forget();
+        self.kernel.reset();
         for port in &mut self.ports {
             *port = Port { lit: port.lit && lit, ..Port::default() };
         }
         self.line = false;
         self.heard.fill(None);
         self.watchdog = None;
-        self.disk.loses_power(&mut self.rng);
+        self.disk.interrupt_write(&mut self.rng);
         self.dying = false;
         self.hung = false;
         self.is_shutting_down = false;
         self.exit_due_at = None;
-        self.napping = false;
+        self.is_waking_late = false;
         self.has_met = false;
         self.deferred.clear();
         self.inbox.clear();
-        self.timer = (self.timer.0, None);
+        self.timer_deadline = None;
     }
 
     /// Whether its kernel answers now.
-    pub(crate) fn answers(&self) -> bool {
-        self.node.is_some() && !self.dying && !self.ills.still()
+    pub(crate) fn is_kernel_running(&self) -> bool {
+        self.node.is_some() && !self.dying && !self.faults.is_halted()
     }
 
     /// Whether it has bound a group's VIP as its holder.
     pub(crate) fn holds(&self, group: usize) -> bool {
-        self.kernel.held[group] && self.answers()
+        self.kernel.held[group] && self.is_kernel_running()
     }
 
     /// Whether it answers for a group's VIP: the VIP is bound, and its gate is open.
-    pub(crate) fn speaks(&self, group: usize, now: At) -> bool {
-        self.holds(group) && self.kernel.passes(group, self.clock.local(now))
+    pub(crate) fn answers_for_vip(&self, group: usize, now: At) -> bool {
+        self.holds(group) && self.kernel.is_gate_open(group, self.clock.local(now))
     }
 
     /// Whether an exclusive resource of a guarded group runs here. An instance that is not promoted
     /// does not count, nor does the instant in which the watchdog fires.
-    pub(crate) fn runs(&self, group: usize, now: At) -> bool {
+    pub(crate) fn runs_guarded_resource(&self, group: usize, now: At) -> bool {
         let fires = self.watchdog.is_some_and(|watchdog| watchdog.due <= now);
         let process = self.kernel.services[group].process;
-        let service = process.is_some_and(|process| process.promoted) && self.answers();
+        let service = process.is_some_and(|process| process.promoted) && self.is_kernel_running();
         let is_removal =
             |action: &Action| matches!(action, Action::Unbind(vip) if usize::from(vip.0) == group);
         let is_leaving = self.kernel.net.iter().any(|(_, action)| is_removal(action));
         // A VIP that is being removed behind its closed gate does nothing.
-        let vip = if is_leaving { self.speaks(group, now) } else { self.holds(group) };
+        let vip = if is_leaving { self.answers_for_vip(group, now) } else { self.holds(group) };
         (vip || service) && !fires
     }
 
     /// Whether an instance of a group is promoted here, and PID 1 could still demote it.
     pub(crate) fn has_role(&self, group: usize) -> bool {
         let process = self.kernel.services[group].process;
-        process.is_some_and(|process| process.promoted) && self.decides()
+        process.is_some_and(|process| process.promoted) && self.is_pid1_running()
     }
 
     /// Whether its net helper has work, or had some within this time.
@@ -293,21 +301,22 @@ impl Machine {
     }
 
     /// Whether PID 1 handles events now.
-    pub(crate) fn decides(&self) -> bool {
-        self.answers() && !self.ills.stuck && !self.hung && !self.napping
+    pub(crate) fn is_pid1_running(&self) -> bool {
+        self.is_kernel_running() && !self.faults.stuck && !self.hung && !self.is_waking_late
     }
 
     /// Notes the heartbeat that it echoes from now on, unless it has a newer one.
-    pub(crate) fn hear(&mut self, origin: &crate::origin::Origin) {
+    pub(crate) fn record_heartbeat(&mut self, origin: &crate::origin::Origin) {
         let heard = &mut self.heard[origin.machine];
-        if heard.is_none_or(|old| old.life != origin.life || old.sent < origin.sent) {
-            *heard = Some(origin.heard());
+        if heard.is_none_or(|old| old.incarnation != origin.incarnation || old.sent < origin.sent) {
+            *heard = Some(origin.to_received());
         }
     }
 
+    /// Whether a group's service is ready and does not hang.
     pub(crate) fn serves(&self, group: usize, now: At) -> bool {
         let ready = self.kernel.services[group].process.is_some_and(|process| process.ready <= now);
-        ready && !self.ills.hangs
+        ready && !self.faults.hangs
     }
 
     /// Whether its service answers clients of the group's VIP. If the service has roles, only the
@@ -315,23 +324,23 @@ impl Machine {
     pub(crate) fn serves_clients(&self, group: usize, now: At) -> bool {
         let process = self.kernel.services[group].process;
         self.serves(group, now)
-            && (group > 0 || !self.ills.no_servers)
+            && (group > 0 || !self.faults.no_servers)
             && process.is_some_and(|process| process.promoted)
     }
 
     /// Keeps an event until the machine, or PID 1, continues.
-    pub(crate) fn keep(&mut self, happening: Happening) {
-        let of = if self.ills.still() { &mut self.deferred } else { &mut self.inbox };
-        let is_frame = |h: &Happening| {
+    pub(crate) fn defer_event(&mut self, happening: MachineEvent) {
+        let of = if self.faults.is_halted() { &mut self.deferred } else { &mut self.inbox };
+        let is_frame = |event: &MachineEvent| {
             matches!(
-                h,
-                Happening::Frame(..)
-                    | Happening::Serial(..)
-                    | Happening::Foreign(..)
-                    | Happening::Replayed(..)
+                event,
+                MachineEvent::Frame(..)
+                    | MachineEvent::Serial(..)
+                    | MachineEvent::Foreign(..)
+                    | MachineEvent::Replayed(..)
             )
         };
-        if !is_frame(&happening) || of.iter().filter(|h| is_frame(h)).count() < BACKLOG {
+        if !is_frame(&happening) || of.iter().filter(|event| is_frame(event)).count() < BACKLOG {
             of.push(happening);
         }
     }

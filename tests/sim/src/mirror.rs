@@ -16,8 +16,8 @@ use kodo_node::io::{ActError, Action, Input, ReplicaState, ReplicaStatus, Token,
 
 use crate::clock::At;
 use crate::plan::{File, Machine as Name, Wire};
-use crate::queue::Happening;
-use crate::wires::Net;
+use crate::queue::MachineEvent;
+use crate::wires::{INWARD, Network, OTHER_FRAME, OUTWARD};
 use crate::world::World;
 
 const fn ms(ms: u64) -> Duration {
@@ -25,17 +25,19 @@ const fn ms(ms: u64) -> Duration {
 }
 
 /// How often a kernel looks at its connection.
-const LOOK: Duration = ms(40);
+const POLL_INTERVAL: Duration = ms(40);
 /// The helper reports a stall after this time.
-const STALL: Duration = ms(1500);
+const STALL_REPORT_DELAY: Duration = ms(1500);
 /// A primary gives up a connection whose other disk has stalled for this long.
-const KO: Duration = ms(18_000);
+const KO_TIMEOUT: Duration = ms(18_000);
 /// The only volume.
 const VOLUME: VolumeId = VolumeId(0);
+const EINTR: i32 = 4;
+const EIO: i32 = 5;
 
 /// What is written on a disk about the two replicas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Mark {
+enum DiskFlag {
     /// In sync when it was last written. More is not known.
     #[default]
     Pair,
@@ -47,7 +49,7 @@ enum Mark {
 
 /// A kernel's view of the other replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Link {
+enum ReplicationLink {
     #[default]
     Down,
     Synced,
@@ -67,17 +69,17 @@ enum DrbdRole {
     Primary,
 }
 
-/// One machine's copy.
+/// One machine's replica of the volume.
 #[derive(Clone, Copy, Debug, Default)]
 struct Copy {
     /// On disk: the mark, the newest acknowledged write that it has, and the generation of its
     /// data.
-    mark: Mark,
+    mark: DiskFlag,
     newest: u64,
     data_id: u32,
     /// The other disk has failed, or this replica has written alone, since they were last in sync.
     is_ahead: bool,
-    /// Both copies were in sync for the stated time, and no exception of promise 16 has occurred
+    /// Both replicas were in sync for the stated time, and no exception of promise 16 has occurred
     /// since.
     is_named: bool,
     /// Since when its disk stalls.
@@ -99,7 +101,7 @@ struct Copy {
     is_stalled: bool,
     /// Since when both replicas are in sync, and all machines reach each other.
     calm_since: Option<At>,
-    link: Link,
+    link: ReplicationLink,
     /// The connection that `link` is about.
     session: u32,
     /// Since when nothing came through, and when the kernel gives the connection up.
@@ -110,13 +112,13 @@ struct Copy {
     /// The request to unmount a volume that was frozen.
     leaving: Option<Token>,
     /// What PID 1 was told last, and until when earlier reports are on their way.
-    told: Option<ReplicaStatus>,
+    last_reported: Option<ReplicaStatus>,
     reported: At,
     /// The newest report that has reached PID 1 was a question.
     is_heard_asking: bool,
 }
 
-/// Both copies.
+/// Both replicas, and the count of acknowledged writes.
 #[derive(Debug, Default)]
 pub(crate) struct Mirror {
     copies: [Copy; 2],
@@ -130,7 +132,7 @@ pub(crate) enum Step {
     /// The driver has found the disk.
     Attached,
     /// Look at the connection.
-    Look,
+    Poll,
     /// The resync of this connection has ended.
     Synced(u32),
     /// The source's disk no longer says that the other replica is outdated.
@@ -142,15 +144,17 @@ pub(crate) enum Step {
     /// The volume is unmounted.
     Unmounted(Token),
     /// PID 1 hears of this state.
-    Told(ReplicaStatus),
+    Reported(ReplicaStatus),
 }
 
 impl Copy {
     fn status(&self) -> ReplicaStatus {
         let state = match (self.attached, self.mark, self.link) {
-            (false, ..) | (_, Mark::Partial, _) | (.., Link::Target) => ReplicaState::Unusable,
-            (_, Mark::Alone, _) => ReplicaState::Alone,
-            (.., Link::Synced) if !self.is_ahead => ReplicaState::Synced,
+            (false, ..) | (_, DiskFlag::Partial, _) | (.., ReplicationLink::Target) => {
+                ReplicaState::Unusable
+            }
+            (_, DiskFlag::Alone, _) => ReplicaState::Alone,
+            (.., ReplicationLink::Synced) if !self.is_ahead => ReplicaState::Synced,
             _ => ReplicaState::Unsure,
         };
         let asks = matches!(self.role, DrbdRole::Frozen | DrbdRole::Waiting(_)) && !self.flagging;
@@ -160,7 +164,8 @@ impl Copy {
             is_stalled: self.is_stalled,
             is_ahead: self.is_ahead,
             data_id: self.current_id(),
-            earlier_id: (self.is_ahead && self.link != Link::Source).then_some(self.data_id),
+            earlier_id: (self.is_ahead && self.link != ReplicationLink::Source)
+                .then_some(self.data_id),
         }
     }
 
@@ -174,32 +179,32 @@ impl Copy {
     }
 
     /// The kernel has lost the other replica. A primary freezes, unless its disk says that the
-    /// other copy is outdated.
+    /// other replica is outdated.
     fn disconnect(&mut self) {
-        if self.role == DrbdRole::Primary && self.link == Link::Synced {
+        if self.role == DrbdRole::Primary && self.link == ReplicationLink::Synced {
             self.role = DrbdRole::Frozen;
         }
-        self.link = Link::Down;
+        self.link = ReplicationLink::Down;
         self.silent = None;
     }
 }
 
 impl World {
-    fn copy(&mut self, id: usize) -> &mut Copy {
+    fn replica_mut(&mut self, id: usize) -> &mut Copy {
         let mirror = self.mirror.as_mut();
         &mut mirror.expect("only machines with a mirrored disk have such events").copies[id]
     }
 
     /// The machine starts to look for its disk.
-    pub(crate) fn attach_copy(&mut self, id: usize) {
+    pub(crate) fn attach_replica(&mut self, id: usize) {
         if self.mirror.is_some() && id < 2 {
             let wait = self.machines[id].rng.time(ms(50), ms(900));
-            self.later(id, wait, Happening::Mirror(Step::Attached));
+            self.schedule_event(id, wait, MachineEvent::Mirror(Step::Attached));
         }
     }
 
     /// The machine's memory is lost.
-    pub(crate) fn forget_copy(&mut self, id: usize) {
+    pub(crate) fn reset_replica(&mut self, id: usize) {
         let Some(mirror) = &mut self.mirror else { return };
         if let Some(copy) = mirror.copies.get_mut(id) {
             let Copy { mark, newest, data_id, is_ahead, is_named, stalled_since, .. } = *copy;
@@ -217,189 +222,198 @@ impl World {
         self.forget_record(id);
     }
 
-    pub(crate) fn mirrors(&mut self, id: usize, step: Step) {
+    /// Performs a step of a machine's replication, or postpones it while the disk stalls.
+    pub(crate) fn run_mirror_step(&mut self, id: usize, step: Step) {
         let now = self.now();
-        let ills = self.machines[id].ills;
+        let faults = self.machines[id].faults;
         let waits = match step {
-            Step::Look | Step::Told(_) => false,
-            Step::Attached => ills.stalled_volume || ills.failed_volume,
-            Step::Synced(_) => (0..2).any(|id| self.machines[id].ills.stalled_volume),
-            Step::Cleared(_) | Step::Flagged => ills.stalled_volume,
-            Step::Mounted(_) | Step::Unmounted(_) => self.is_blocked(id),
+            Step::Poll | Step::Reported(_) => false,
+            Step::Attached => faults.stalled_volume || faults.failed_volume,
+            Step::Synced(_) => (0..2).any(|id| self.machines[id].faults.stalled_volume),
+            Step::Cleared(_) | Step::Flagged => faults.stalled_volume,
+            Step::Mounted(_) | Step::Unmounted(_) => self.is_volume_blocked(id),
         };
         if waits {
-            return self.later(id, LOOK, Happening::Mirror(step));
+            return self.schedule_event(id, POLL_INTERVAL, MachineEvent::Mirror(step));
         }
         match step {
             Step::Attached => {
-                self.copy(id).attached = true;
-                self.later(id, LOOK, Happening::Mirror(Step::Look));
+                self.replica_mut(id).attached = true;
+                self.schedule_event(id, POLL_INTERVAL, MachineEvent::Mirror(Step::Poll));
             }
-            Step::Look if self.look_at_disk(id) => {
-                self.look_at_link(id);
-                self.follow_record(id);
-                let wait = LOOK + self.machines[id].rng.time(ms(0), ms(20));
-                self.later(id, wait, Happening::Mirror(Step::Look));
+            Step::Poll if self.poll_replica_disk(id) => {
+                self.poll_replication_link(id);
+                self.track_record(id);
+                let wait = POLL_INTERVAL + self.machines[id].rng.time(ms(0), ms(20));
+                self.schedule_event(id, wait, MachineEvent::Mirror(Step::Poll));
             }
-            Step::Look => {
+            Step::Poll => {
                 let wait = self.machines[id].rng.time(ms(500), ms(3000));
-                self.later(id, wait, Happening::Mirror(Step::Attached));
+                self.schedule_event(id, wait, MachineEvent::Mirror(Step::Attached));
             }
-            Step::Synced(session) => self.synced(id, session),
+            Step::Synced(session) => self.finish_resync(id, session),
             Step::Cleared(session) => {
-                let copy = self.copy(id);
-                if copy.session == session && copy.link == Link::Synced {
-                    copy.mark = Mark::Pair;
+                let copy = self.replica_mut(id);
+                if copy.session == session && copy.link == ReplicationLink::Synced {
+                    copy.mark = DiskFlag::Pair;
                 }
             }
             Step::Flagged => {
-                let copy = self.copy(id);
+                let copy = self.replica_mut(id);
                 if core::mem::take(&mut copy.flagging) {
-                    copy.mark = Mark::Alone;
+                    copy.mark = DiskFlag::Alone;
                     copy.is_ahead = true;
                     if let DrbdRole::Waiting(token) = copy.role {
-                        self.mounts(id, token);
+                        self.schedule_mount(id, token);
                     }
-                    self.copy(id).role = DrbdRole::Primary;
-                    self.leave(id);
-                    self.story.machine(now, id, format_args!("its copy goes on alone"));
+                    self.replica_mut(id).role = DrbdRole::Primary;
+                    self.finish_pending_unmount(id);
+                    self.story.log_machine(now, id, format_args!("its copy goes on alone"));
                 }
             }
-            Step::Mounted(token) => self.wake_up(id, Happening::Done(token, Ok(()))),
+            Step::Mounted(token) => self.deliver_to_pid1(id, MachineEvent::Done(token, Ok(()))),
             Step::Unmounted(token) => {
-                self.copy(id).role = DrbdRole::Secondary;
-                self.wake_up(id, Happening::Done(token, Ok(())));
+                self.replica_mut(id).role = DrbdRole::Secondary;
+                self.deliver_to_pid1(id, MachineEvent::Done(token, Ok(())));
             }
-            Step::Told(_) => unreachable!("PID 1's"),
+            Step::Reported(_) => unreachable!("PID 1's"),
         }
-        self.report_copy(id);
+        self.report_replica(id);
     }
 
     /// Whether a machine's status shows its replica as MAY BE OLD.
     pub(crate) fn is_shown_as_unsure(&self, id: usize) -> bool {
         let copy = self.mirror.as_ref().and_then(|mirror| mirror.copies.get(id));
-        copy.and_then(|copy| copy.told).is_some_and(|told| told.state == ReplicaState::Unsure)
+        copy.and_then(|copy| copy.last_reported)
+            .is_some_and(|last_reported| last_reported.state == ReplicaState::Unsure)
     }
 
     /// Whether the requests of a machine's volume wait, so that its service can neither answer nor
     /// end.
-    pub(crate) fn is_blocked(&self, id: usize) -> bool {
+    pub(crate) fn is_volume_blocked(&self, id: usize) -> bool {
         let copy = self.mirror.as_ref().and_then(|mirror| mirror.copies.get(id));
         copy.is_some_and(|copy| {
             matches!(copy.role, DrbdRole::Primary | DrbdRole::Frozen)
                 && copy.attached
-                && !self.accepts_writes(id, self.replicates())
+                && !self.accepts_writes(id, self.can_replicate())
         })
     }
 
     /// Notices requests that wait, and detaches a disk that has failed. False if it has done that.
-    fn look_at_disk(&mut self, id: usize) -> bool {
+    fn poll_replica_disk(&mut self, id: usize) -> bool {
         let now = self.now();
-        let ills = self.machines[id].ills;
-        let is_blocked = self.is_blocked(id);
+        let faults = self.machines[id].faults;
+        let is_blocked = self.is_volume_blocked(id);
         let timeout = self.files.of(File::Same).volumes[0].disk_timeout;
-        let other = *self.copy(1 - id);
-        let copy = self.copy(id);
-        copy.stalled_since = ills.stalled_volume.then(|| copy.stalled_since.unwrap_or(now));
+        let other = *self.replica_mut(1 - id);
+        let copy = self.replica_mut(id);
+        copy.stalled_since = faults.stalled_volume.then(|| copy.stalled_since.unwrap_or(now));
         copy.blocked_since = is_blocked.then(|| copy.blocked_since.unwrap_or(now));
         copy.blocked_until = if is_blocked { now } else { copy.blocked_until };
         let waits_since = copy.blocked_since.or(copy.stalled_since);
-        copy.is_stalled = waits_since.is_some_and(|since| now >= since + STALL);
-        copy.is_overtaken |= other.role != DrbdRole::Secondary || other.mark == Mark::Alone;
+        copy.is_stalled = waits_since.is_some_and(|since| now >= since + STALL_REPORT_DELAY);
+        copy.is_overtaken |= other.role != DrbdRole::Secondary || other.mark == DiskFlag::Alone;
         let timed_out = copy.stalled_since.filter(|since| now >= *since + timeout);
-        if !ills.failed_volume && timed_out.is_none() {
+        if !faults.failed_volume && timed_out.is_none() {
             return true;
         }
         // Real replication has a moment here in which one replica takes writes alone, without
         // asking.
-        let was_connected = copy.link == Link::Synced && other.session == copy.session;
+        let was_connected = copy.link == ReplicationLink::Synced && other.session == copy.session;
         let was_written = copy.role == DrbdRole::Primary || other.role == DrbdRole::Primary;
         copy.disconnect();
         copy.attached = false;
         copy.flagging = false;
         copy.is_named = false;
         copy.is_stalled = false;
-        self.copy(id).has_failed = ills.failed_volume
+        self.replica_mut(id).has_failed = faults.failed_volume
             || timed_out.is_some_and(|since| self.is_beyond_path_failover(since));
-        self.copy(1 - id).is_ahead |= was_connected && was_written && self.replicates();
-        self.story.machine(now, id, format_args!("its disk is detached"));
-        self.leave(id);
+        self.replica_mut(1 - id).is_ahead |= was_connected && was_written && self.can_replicate();
+        self.story.log_machine(now, id, format_args!("its disk is detached"));
+        self.finish_pending_unmount(id);
         false
     }
 
     /// Reports a changed state to PID 1, in order.
-    fn report_copy(&mut self, id: usize) {
+    fn report_replica(&mut self, id: usize) {
         let now = self.now();
         let wait = self.machines[id].rng.time(Duration::from_micros(100), ms(8));
-        let copy = self.copy(id);
+        let copy = self.replica_mut(id);
         let status = copy.status();
-        if copy.told.replace(status) != Some(status) {
+        if copy.last_reported.replace(status) != Some(status) {
             copy.reported = copy.reported.max(now + wait);
             let at = copy.reported;
-            self.later(id, at - now, Happening::Mirror(Step::Told(status)));
-            self.story.machine(now, id, format_args!("its copy: {status:?}"));
+            self.schedule_event(id, at - now, MachineEvent::Mirror(Step::Reported(status)));
+            self.story.log_machine(now, id, format_args!("its copy: {status:?}"));
         }
     }
 
-    pub(crate) fn copy_told(&mut self, id: usize, status: ReplicaStatus) {
-        self.copy(id).is_heard_asking = status.asks;
+    /// Passes a replica's state to PID 1.
+    pub(crate) fn deliver_replica_status(&mut self, id: usize, status: ReplicaStatus) {
+        self.replica_mut(id).is_heard_asking = status.asks;
         self.step(id, Input::Copy(VOLUME, status));
     }
 
     /// Whether replication passes between the two machines.
-    fn replicates(&self) -> bool {
-        let joined =
-            |net| self.wires.joined(net, 0, 1, false) && self.wires.joined(net, 1, 0, false);
-        let works = |wire| self.wires.carries(wire, true) && self.wires.carries(wire, false);
+    fn can_replicate(&self) -> bool {
+        let joined = |net| {
+            self.wires.are_connected(net, 0, 1, OTHER_FRAME)
+                && self.wires.are_connected(net, 1, 0, OTHER_FRAME)
+        };
+        let works = |wire| self.wires.carries(wire, OUTWARD) && self.wires.carries(wire, INWARD);
         let private = match self.plan.cluster.nodes {
             2 => works(Wire::Crossover),
             _ => works(Wire::Private(0)) && works(Wire::Private(1)),
         };
-        let cable = self.plan.cluster.private && private && joined(Net::Private);
-        let lan = works(Wire::Lan(0)) && works(Wire::Lan(1)) && joined(Net::Lan);
-        joined(Net::Mirror) && (cable || lan) && (0..2).all(|id| self.machines[id].answers())
+        let cable = self.plan.cluster.private && private && joined(Network::Private);
+        let lan = works(Wire::Lan(0)) && works(Wire::Lan(1)) && joined(Network::Lan);
+        joined(Network::Mirror)
+            && (cable || lan)
+            && (0..2).all(|id| self.machines[id].is_kernel_running())
     }
 
     /// Gives up a connection that is broken, or makes a new one.
-    fn look_at_link(&mut self, id: usize) {
+    fn poll_replication_link(&mut self, id: usize) {
         let now = self.now();
-        let flows = self.replicates();
-        let patience = self.machines[id].rng.time(ms(100), ms(1500));
-        let other = *self.copy(1 - id);
-        let copy = self.copy(id);
-        if copy.link == Link::Down {
+        let can_replicate = self.can_replicate();
+        let link_timeout = self.machines[id].rng.time(ms(100), ms(1500));
+        let other = *self.replica_mut(1 - id);
+        let copy = self.replica_mut(id);
+        if copy.link == ReplicationLink::Down {
             let stalls = copy.stalled_since.or(other.stalled_since).is_some();
-            if flows && other.attached && other.link == Link::Down && !stalls {
+            if can_replicate && other.attached && other.link == ReplicationLink::Down && !stalls {
                 self.connect(id);
             }
             return;
         }
         let is_knocked_out = copy.role == DrbdRole::Primary
-            && other.stalled_since.is_some_and(|since| now >= since + KO);
-        let broken =
-            is_knocked_out || !flows || other.session != copy.session || other.link == Link::Down;
+            && other.stalled_since.is_some_and(|since| now >= since + KO_TIMEOUT);
+        let broken = is_knocked_out
+            || !can_replicate
+            || other.session != copy.session
+            || other.link == ReplicationLink::Down;
         match (broken, copy.silent) {
             (false, _) => copy.silent = None,
-            (true, None) => copy.silent = Some(now + patience),
+            (true, None) => copy.silent = Some(now + link_timeout),
             (true, Some(until)) if now >= until => copy.disconnect(),
             (true, Some(_)) => {}
         }
     }
 
     /// Connects both replicas. The kernels compare the generations of their data, so they know
-    /// which copy is newer.
+    /// which replica is newer.
     fn connect(&mut self, id: usize) {
-        let both = [*self.copy(0), *self.copy(1)];
+        let both = [*self.replica_mut(0), *self.replica_mut(1)];
         let marks = both.map(|copy| copy.mark);
         let primary = both.map(|copy| !matches!(copy.role, DrbdRole::Secondary));
         let equal = both[0].newest == both[1].newest
-            && marks == [Mark::Pair; 2]
+            && marks == [DiskFlag::Pair; 2]
             && both.iter().all(|copy| !copy.is_ahead);
         let source = match marks {
             // Both went on alone. Nobody may choose one of them but an operator.
-            [Mark::Alone, Mark::Alone] | [Mark::Partial, Mark::Partial] => return,
-            [Mark::Alone, _] | [_, Mark::Partial] => 0,
-            [_, Mark::Alone] | [Mark::Partial, _] => 1,
+            [DiskFlag::Alone, DiskFlag::Alone] | [DiskFlag::Partial, DiskFlag::Partial] => return,
+            [DiskFlag::Alone, _] | [_, DiskFlag::Partial] => 0,
+            [_, DiskFlag::Alone] | [DiskFlag::Partial, _] => 1,
             _ => {
                 usize::from((both[1].newest, both[1].is_ahead) > (both[0].newest, both[0].is_ahead))
             }
@@ -417,155 +431,161 @@ impl World {
             copy.silent = None;
             copy.flagging = false;
             copy.link = if equal {
-                Link::Synced
+                ReplicationLink::Synced
             } else if at == source {
-                Link::Source
+                ReplicationLink::Source
             } else {
-                Link::Target
+                ReplicationLink::Target
             };
             copy.is_named &= equal || at == source;
             if !equal {
-                copy.mark = if at == source { Mark::Alone } else { Mark::Partial };
+                copy.mark = if at == source { DiskFlag::Alone } else { DiskFlag::Partial };
             }
             if copy.role == DrbdRole::Frozen {
                 copy.role = DrbdRole::Primary;
             }
         }
         for at in 0..2 {
-            self.leave(at);
-            if let DrbdRole::Waiting(token) = self.copy(at).role {
-                self.copy(at).role = DrbdRole::Primary;
-                self.mounts(at, token);
+            self.finish_pending_unmount(at);
+            if let DrbdRole::Waiting(token) = self.replica_mut(at).role {
+                self.replica_mut(at).role = DrbdRole::Primary;
+                self.schedule_mount(at, token);
             }
         }
         let how = if equal { "in sync" } else { "a resync begins" };
-        self.story.world(now, format_args!("replication connects, {how}"));
+        self.story.log_world(now, format_args!("replication connects, {how}"));
         if !equal {
-            self.later(source, wait, Happening::Mirror(Step::Synced(session)));
+            self.schedule_event(source, wait, MachineEvent::Mirror(Step::Synced(session)));
         }
-        self.report_copy(1 - id);
+        self.report_replica(1 - id);
     }
 
     /// The resync ends on both sides, if its connection still works.
-    fn synced(&mut self, id: usize, session: u32) {
-        let flows = self.replicates();
-        let source = *self.copy(id);
-        let target = *self.copy(1 - id);
+    fn finish_resync(&mut self, id: usize, session: u32) {
+        let can_replicate = self.can_replicate();
+        let source = *self.replica_mut(id);
+        let target = *self.replica_mut(1 - id);
         let whole = [source, target].iter().all(|copy| copy.session == session);
-        if !whole || source.link != Link::Source || target.link != Link::Target || !flows {
+        if !whole
+            || source.link != ReplicationLink::Source
+            || target.link != ReplicationLink::Target
+            || !can_replicate
+        {
             return;
         }
-        let copy = self.copy(1 - id);
-        copy.mark = Mark::Pair;
+        let copy = self.replica_mut(1 - id);
+        copy.mark = DiskFlag::Pair;
         copy.newest = source.newest;
-        copy.link = Link::Synced;
+        copy.link = ReplicationLink::Synced;
         copy.data_id = source.current_id();
         copy.is_ahead = false;
         let is_writing = self.machines[id].disk.is_busy();
-        let copy = self.copy(id);
-        copy.link = Link::Synced;
+        let copy = self.replica_mut(id);
+        copy.link = ReplicationLink::Synced;
         copy.data_id = source.current_id();
         copy.is_ahead = false;
         copy.awaits_disk = is_writing;
         let wait = self.machines[id].rng.time(ms(1), ms(500));
-        self.later(id, wait, Happening::Mirror(Step::Cleared(session)));
-        self.report_copy(1 - id);
+        self.schedule_event(id, wait, MachineEvent::Mirror(Step::Cleared(session)));
+        self.report_replica(1 - id);
     }
 
     /// The engine lets the replica go on alone. The flag is on the disk some time later.
-    pub(crate) fn copy_goes_alone(&mut self, id: usize) {
+    pub(crate) fn let_replica_go_alone(&mut self, id: usize) {
         let wait = self.machines[id].rng.time(ms(1), ms(60));
-        let copy = self.copy(id);
-        if copy.link == Link::Down && copy.status().asks {
+        let copy = self.replica_mut(id);
+        if copy.link == ReplicationLink::Down && copy.status().asks {
             copy.flagging = true;
-            self.later(id, wait, Happening::Mirror(Step::Flagged));
+            self.schedule_event(id, wait, MachineEvent::Mirror(Step::Flagged));
         }
     }
 
     /// Ends an unmount that waited for a frozen volume.
-    fn leave(&mut self, id: usize) {
-        if let Some(token) = self.copy(id).leaving.take() {
-            self.later(id, ms(2), Happening::Mirror(Step::Unmounted(token)));
+    fn finish_pending_unmount(&mut self, id: usize) {
+        if let Some(token) = self.replica_mut(id).leaving.take() {
+            self.schedule_event(id, ms(2), MachineEvent::Mirror(Step::Unmounted(token)));
         }
     }
 
-    /// An operator vouches for a machine's copy.
+    /// An operator vouches for a machine's replica.
     pub(crate) fn vouch(&mut self, id: usize) {
-        let copy = self.copy(id);
+        let copy = self.replica_mut(id);
         if copy.status().asks {
-            return self.copy_goes_alone(id);
+            return self.let_replica_go_alone(id);
         }
-        copy.mark = Mark::Alone;
-        self.report_copy(id);
+        copy.mark = DiskFlag::Alone;
+        self.report_replica(id);
     }
 
     /// The volume of a new primary is mounted.
-    fn mounts(&mut self, id: usize, token: Token) {
+    fn schedule_mount(&mut self, id: usize, token: Token) {
         let wait = self.machines[id].rng.time(ms(5), ms(150));
-        self.later(id, wait, Happening::Mirror(Step::Mounted(token)));
+        self.schedule_event(id, wait, MachineEvent::Mirror(Step::Mounted(token)));
     }
 
     /// The helper mounts or unmounts the volume.
-    pub(crate) fn volume_acts(&mut self, id: usize, token: Token, action: &Action) {
-        let refused = Happening::Done(token, Err(ActError::Errno(5)));
+    pub(crate) fn run_volume_helper(&mut self, id: usize, token: Token, action: &Action) {
+        let refused = MachineEvent::Done(token, Err(ActError::Errno(EIO)));
         if matches!(action, Action::Unmount(_)) {
             let wait = self.machines[id].rng.time(ms(2), ms(80));
-            let Copy { role, attached, .. } = *self.copy(id);
+            let Copy { role, attached, .. } = *self.replica_mut(id);
             match role {
                 DrbdRole::Secondary | DrbdRole::Primary => {
-                    self.later(id, wait, Happening::Mirror(Step::Unmounted(token)));
+                    self.schedule_event(id, wait, MachineEvent::Mirror(Step::Unmounted(token)));
                 }
                 DrbdRole::Waiting(mount) => {
-                    let copy = self.copy(id);
+                    let copy = self.replica_mut(id);
                     copy.role = DrbdRole::Secondary;
                     copy.flagging = false;
-                    let given_up = Happening::Done(mount, Err(ActError::Errno(4)));
-                    self.later(id, ms(0), given_up);
-                    self.later(id, wait, Happening::Mirror(Step::Unmounted(token)));
+                    let given_up = MachineEvent::Done(mount, Err(ActError::Errno(EINTR)));
+                    self.schedule_event(id, ms(0), given_up);
+                    self.schedule_event(id, wait, MachineEvent::Mirror(Step::Unmounted(token)));
                 }
                 DrbdRole::Frozen if !attached => {
-                    self.later(id, wait, Happening::Mirror(Step::Unmounted(token)));
+                    self.schedule_event(id, wait, MachineEvent::Mirror(Step::Unmounted(token)));
                 }
                 // The helper hangs until writes go on.
-                DrbdRole::Frozen => self.copy(id).leaving = Some(token),
+                DrbdRole::Frozen => self.replica_mut(id).leaving = Some(token),
             }
-            return self.report_copy(id);
+            return self.report_replica(id);
         }
-        let other = *self.copy(1 - id);
-        let copy = self.copy(id);
+        let other = *self.replica_mut(1 - id);
+        let copy = self.replica_mut(id);
         copy.was_refused = copy.status().state == ReplicaState::Unusable;
         copy.is_overtaken = false;
         let copy = *copy;
         if copy.was_refused {
-            return self.later(id, ms(1), refused);
+            return self.schedule_event(id, ms(1), refused);
         }
-        if copy.link == Link::Synced && other.role != DrbdRole::Secondary {
+        if copy.link == ReplicationLink::Synced && other.role != DrbdRole::Secondary {
             // The other node's engine is gone, but its kernel still replicates. This freezes it.
-            self.copy(id).disconnect();
-            self.copy(1 - id).disconnect();
-            self.report_copy(1 - id);
+            self.replica_mut(id).disconnect();
+            self.replica_mut(1 - id).disconnect();
+            self.report_replica(1 - id);
         }
-        let copy = self.copy(id);
-        if copy.link == Link::Down && copy.mark == Mark::Pair {
+        let copy = self.replica_mut(id);
+        if copy.link == ReplicationLink::Down && copy.mark == DiskFlag::Pair {
             copy.role = DrbdRole::Waiting(token);
         } else {
             copy.role = DrbdRole::Primary;
-            self.mounts(id, token);
+            self.schedule_mount(id, token);
         }
-        self.report_copy(id);
+        self.report_replica(id);
     }
 
-    /// Every copy that accepts writes gets one. Judges the promises about the data.
-    pub(crate) fn write(&mut self) {
+    /// Writes once to every replica that accepts writes, and checks the promises about the data.
+    pub(crate) fn write_to_primaries(&mut self) {
         if self.mirror.is_none() {
             return;
         }
-        self.leave_behind();
+        self.mark_outdated_replicas();
         let now = self.now();
-        let flows = self.replicates();
-        let writes = [0, 1].map(|id| self.machines[id].answers() && self.accepts_writes(id, flows));
+        let can_replicate = self.can_replicate();
+        let writes = [0, 1].map(|id| {
+            self.machines[id].is_kernel_running() && self.accepts_writes(id, can_replicate)
+        });
         if writes == [true; 2] {
-            self.checks.broken("9", now, "both copies accept writes");
+            self.checks.record_violation("9", now, "both copies accept writes");
         }
         let Some(mirror) = &mut self.mirror else { return };
         for id in (0..2).filter(|id| writes[*id]) {
@@ -573,34 +593,36 @@ impl World {
             let other = mirror.copies[1 - id];
             if own.newest != mirror.acknowledged {
                 let text = format!("{} writes to an old copy", Name(id));
-                self.checks.broken("9", now, &text);
+                self.checks.record_violation("9", now, &text);
             }
             mirror.acknowledged += 1;
-            self.facts.wrote(now);
+            self.facts.record_write(now);
             mirror.copies[id].newest = mirror.acknowledged;
-            if own.link == Link::Synced && other.session == own.session {
+            if own.link == ReplicationLink::Synced && other.session == own.session {
                 mirror.copies[1 - id].newest = mirror.acknowledged;
             }
         }
     }
 
-    /// Whether a write to a machine's copy is acknowledged now.
-    fn accepts_writes(&self, id: usize, flows: bool) -> bool {
+    /// Whether a write to a machine's replica is acknowledged now.
+    fn accepts_writes(&self, id: usize, can_replicate: bool) -> bool {
         let Some(mirror) = &self.mirror else { return false };
         let own = &mirror.copies[id];
         let other = &mirror.copies[1 - id];
         let works = |id: usize| {
-            let ills = self.machines[id].ills;
-            mirror.copies[id].attached && !ills.stalled_volume && !ills.failed_volume
+            let faults = self.machines[id].faults;
+            mirror.copies[id].attached && !faults.stalled_volume && !faults.failed_volume
         };
-        let replicated =
-            flows && other.session == own.session && other.link != Link::Down && works(1 - id);
+        let replicated = can_replicate
+            && other.session == own.session
+            && other.link != ReplicationLink::Down
+            && works(1 - id);
         own.role == DrbdRole::Primary
             && works(id)
             && match own.link {
-                Link::Synced => replicated,
-                Link::Down | Link::Source => own.mark == Mark::Alone,
-                Link::Target => false,
+                ReplicationLink::Synced => replicated,
+                ReplicationLink::Down | ReplicationLink::Source => own.mark == DiskFlag::Alone,
+                ReplicationLink::Target => false,
             }
     }
 }

@@ -8,14 +8,15 @@ use kodo_node::io::{Input, Port, ServiceId, Speaker, VolumeFacts, VolumeId};
 
 use crate::cluster::LAN_PORT;
 use crate::plan::Mishap;
-use crate::queue::Happening;
+use crate::queue::MachineEvent;
 use crate::world::World;
 
 /// The longest time until the recovery.
 const RECOVERY: Duration = Duration::from_secs(2);
 
 impl World {
-    pub(crate) fn mishap_begins(&mut self, id: usize, mishap: Mishap) {
+    /// Reports a mishap to PID 1, and schedules the recovery.
+    pub(crate) fn begin_mishap(&mut self, id: usize, mishap: Mishap) {
         let now = self.now();
         let machine = &mut self.machines[id];
         let wait = machine.rng.time(Duration::from_millis(50), RECOVERY);
@@ -28,7 +29,7 @@ impl World {
                 self.step(id, Input::Speaker(Speaker::Ended));
             }
             Mishap::DiskVanishes => {
-                machine.disk.loses_power(&mut machine.rng);
+                machine.disk.interrupt_write(&mut machine.rng);
                 self.step(id, Input::StateGone);
             }
             Mishap::PortVanishes => {
@@ -48,21 +49,22 @@ impl World {
             Mishap::Update => {
                 let local = machine.clock.local(now);
                 let answer = machine.node.as_mut().map(|node| node.reboot_guarded(local, "sim"));
-                self.story.machine(now, id, format_args!("update: {answer:?}"));
-                self.settle(id);
+                self.story.log_machine(now, id, format_args!("update: {answer:?}"));
+                self.drain_outputs(id);
             }
         }
-        self.later(id, wait, Happening::MishapEnds(mishap));
+        self.schedule_event(id, wait, MachineEvent::MishapEnds(mishap));
     }
 
-    pub(crate) fn mishap_ends(&mut self, id: usize, mishap: Mishap) {
+    /// Repairs what a mishap has broken.
+    pub(crate) fn end_mishap(&mut self, id: usize, mishap: Mishap) {
         match mishap {
             Mishap::SpeakerDies => {
                 self.machines[id].kernel.speaker.is_dead = false;
                 self.step(id, Input::Speaker(Speaker::Started));
             }
             Mishap::DiskVanishes => self.start_disk(id),
-            Mishap::PortVanishes => self.report_happening(id, Happening::PortReady(LAN_PORT)),
+            Mishap::PortVanishes => self.handle_in_pid1(id, MachineEvent::PortReady(LAN_PORT)),
             Mishap::Export => {
                 self.step(id, Input::Hold(VolumeId(0), false));
                 self.step(id, Input::Run(ServiceId(0), false));

@@ -14,21 +14,21 @@ pub(crate) struct Frame {
     /// The origin of a heartbeat. `None` if it was damaged on its way, or no node sent it.
     pub(crate) origin: Option<Origin>,
     /// Set for a question to the witness, and for the answer that grants it.
-    pub(crate) asks: Option<Asks>,
+    pub(crate) asks: Option<WitnessQuestion>,
 }
 
 impl Frame {
-    /// A frame without further information.
-    pub(crate) fn plain(bytes: Vec<u8>) -> Frame {
+    /// A frame whose origin the world does not track.
+    pub(crate) fn untracked(bytes: Vec<u8>) -> Frame {
         Frame { bytes, ..Frame::default() }
     }
 }
 
 /// A question to the witness.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Asks {
+pub(crate) struct WitnessQuestion {
     pub(crate) machine: usize,
-    pub(crate) life: u32,
+    pub(crate) incarnation: u32,
     /// The send time on the asker's clock.
     pub(crate) sent_local: Duration,
 }
@@ -37,18 +37,18 @@ pub(crate) struct Asks {
 #[derive(Clone, Debug)]
 pub(crate) struct Origin {
     pub(crate) machine: usize,
-    pub(crate) life: u32,
+    pub(crate) incarnation: u32,
     pub(crate) sent: At,
     /// The send time on the sender's clock.
     pub(crate) sent_local: Duration,
     /// By machine: the newest heartbeat that the sender had heard.
-    pub(crate) heard: Vec<Option<Heard>>,
+    pub(crate) heard: Vec<Option<ReceivedHeartbeat>>,
 }
 
 /// A heartbeat that was heard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Heard {
-    pub(crate) life: u32,
+pub(crate) struct ReceivedHeartbeat {
+    pub(crate) incarnation: u32,
     pub(crate) sent: At,
     /// The send time on its sender's clock.
     pub(crate) sent_local: Duration,
@@ -56,7 +56,11 @@ pub(crate) struct Heard {
 
 impl Origin {
     /// The record that its receiver keeps.
-    pub(crate) fn heard(&self) -> Heard {
-        Heard { life: self.life, sent: self.sent, sent_local: self.sent_local }
+    pub(crate) fn to_received(&self) -> ReceivedHeartbeat {
+        ReceivedHeartbeat {
+            incarnation: self.incarnation,
+            sent: self.sent,
+            sent_local: self.sent_local,
+        }
     }
 }

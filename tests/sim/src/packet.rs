@@ -12,6 +12,8 @@ pub(crate) const BROADCAST: Mac = [0xff; 6];
 /// IP protocol for experiments (RFC 3692): the client's requests and their answers.
 const EXPERIMENT: u8 = 253;
 const ICMP: u8 = 1;
+const ETHERTYPE_IPV4: u16 = 0x0800;
+const ETHERTYPE_ARP: u16 = 0x0806;
 const UDP: u8 = 17;
 const ECHO_REQUEST: u8 = 8;
 const ECHO_REPLY: u8 = 0;
@@ -84,7 +86,7 @@ fn try_parse(frame: &[u8]) -> Option<Packet<'_>> {
     let body = frame.get(14..)?;
     match u16::from_be_bytes([frame[12], frame[13]]) {
         kodo_netstack::ETHERTYPE => Some(Packet::Heartbeat),
-        0x0806 => {
+        ETHERTYPE_ARP => {
             let at = |from: usize| body.get(from..from + 4)?.first_chunk::<4>().copied();
             Some(Packet::Arp(Arp {
                 request: body.get(7) == Some(&1),
@@ -93,7 +95,7 @@ fn try_parse(frame: &[u8]) -> Option<Packet<'_>> {
                 target: at(24)?.into(),
             }))
         }
-        0x0800 => {
+        ETHERTYPE_IPV4 => {
             let len = usize::from(u16::from_be_bytes([*body.get(2)?, *body.get(3)?]));
             if body[0] != 0x45 || checksum(body.get(..20)?) != 0 {
                 return None;
@@ -116,7 +118,7 @@ fn try_parse(frame: &[u8]) -> Option<Packet<'_>> {
                     let to = word(2)?;
                     let len = usize::from(word(4)?);
                     let from = word(0)?;
-                    if word(6)? != 0 && checksum(&pseudo(&ip)) != 0 {
+                    if word(6)? != 0 && checksum(&udp_checksum_input(&ip)) != 0 {
                         return None;
                     }
                     let body = ip.body.get(8..len)?;
@@ -139,7 +141,8 @@ fn try_parse(frame: &[u8]) -> Option<Packet<'_>> {
 /// An ARP packet as a frame.
 #[must_use]
 pub(crate) fn arp(to: Mac, arp: Arp, target_mac: Mac) -> Vec<u8> {
-    let mut frame = header(to, arp.mac, 0x0806);
+    let mut frame = ethernet_header(to, arp.mac, ETHERTYPE_ARP);
+    // Ethernet and IPv4, the lengths of their addresses, and the operation (RFC 826).
     frame.extend([0, 1, 8, 0, 6, 4, 0, if arp.request { 1 } else { 2 }]);
     frame.extend(arp.mac);
     frame.extend(arp.sender.octets());
@@ -176,7 +179,7 @@ pub(crate) fn udp(
     body.extend([0, 0]);
     body.extend(udp.body);
     let ip = Ip { source, destination, body: &body };
-    let sum = match checksum(&pseudo(&ip)) {
+    let sum = match checksum(&udp_checksum_input(&ip)) {
         0 => u16::MAX,
         sum => sum,
     };
@@ -185,7 +188,7 @@ pub(crate) fn udp(
 }
 
 /// The bytes that UDP's checksum covers (RFC 768).
-fn pseudo(ip: &Ip<'_>) -> Vec<u8> {
+fn udp_checksum_input(ip: &Ip<'_>) -> Vec<u8> {
     let len = u16::try_from(ip.body.len()).unwrap_or(u16::MAX);
     let mut bytes = Vec::with_capacity(12 + ip.body.len());
     bytes.extend(ip.source.octets());
@@ -210,6 +213,7 @@ pub(crate) fn client(
     ipv4(macs, source, destination, EXPERIMENT, &body)
 }
 
+/// An IPv4 packet without options, as a frame.
 fn ipv4(
     (to, from): (Mac, Mac),
     source: Ipv4Addr,
@@ -218,21 +222,23 @@ fn ipv4(
     body: &[u8],
 ) -> Vec<u8> {
     let len = u16::try_from(20 + body.len()).expect("small packets only");
+    // Version 4, with a header of five words.
     let mut ip = vec![0x45, 0];
     ip.extend(len.to_be_bytes());
+    // No fragments, a TTL of 64, the protocol, and room for the checksum.
     ip.extend([0, 0, 0, 0, 64, protocol, 0, 0]);
     ip.extend(source.octets());
     ip.extend(destination.octets());
     let sum = checksum(&ip).to_be_bytes();
     ip[10..12].copy_from_slice(&sum);
-    let mut frame = header(to, from, 0x0800);
+    let mut frame = ethernet_header(to, from, ETHERTYPE_IPV4);
     frame.extend(ip);
     frame.extend(body);
     frame.resize(frame.len().max(60), 0);
     frame
 }
 
-fn header(to: Mac, from: Mac, ethertype: u16) -> Vec<u8> {
+fn ethernet_header(to: Mac, from: Mac, ethertype: u16) -> Vec<u8> {
     let mut frame = Vec::with_capacity(64);
     frame.extend(to);
     frame.extend(from);
@@ -294,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_and_rubbish() {
+    fn client_request_parses_and_garbage_does_not_panic() {
         let frame = client((A, B), ONE, TWO, false, 77);
         assert!(matches!(parse(&frame), Packet::Client(ip, false, 77) if ip.destination == TWO));
         for len in 0..frame.len() {

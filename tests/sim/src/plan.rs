@@ -14,7 +14,7 @@ use crate::clock::At;
 pub use text::Machine;
 
 /// The end of a fault that stays.
-pub const FOR_GOOD: At = Duration::from_secs(1_000_000);
+pub const FOREVER: At = Duration::from_secs(1_000_000);
 
 /// A complete run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -29,12 +29,12 @@ pub struct Plan {
     /// have only a LAN cable.
     pub machines: Vec<MachinePlan>,
     /// The quality of wires without faults. Other wires are clean.
-    pub wires: Vec<(Wire, Quality)>,
+    pub wires: Vec<(Wire, WireQuality)>,
     /// The faults.
     pub episodes: Vec<Episode>,
     /// The end of all faults that pass. From then on the cluster must settle.
     pub healed: At,
-    /// If set, operators' settings and the faults that last until [`FOR_GOOD`] stay until the
+    /// If set, operators' settings and the faults that last until [`FOREVER`] stay until the
     /// cluster has kept promise 14 for this long. Only then is everything repaired.
     #[serde(default)]
     pub endures: Option<Duration>,
@@ -211,7 +211,7 @@ pub enum Policy {
 impl Policy {
     /// Whether the policy guarantees that at most one part serves.
     #[must_use]
-    pub fn excludes(self) -> bool {
+    pub fn is_exclusive(self) -> bool {
         !matches!(self, Policy::Accept | Policy::Ping)
     }
 }
@@ -358,14 +358,14 @@ fn yes() -> bool {
 fn policy<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Policy, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged)]
-    enum Said {
+    enum PolicyOrFlag {
         Pings(bool),
         Policy(Policy),
     }
-    Ok(match Said::deserialize(from)? {
-        Said::Pings(true) => Policy::Ping,
-        Said::Pings(false) => Policy::Accept,
-        Said::Policy(policy) => policy,
+    Ok(match PolicyOrFlag::deserialize(from)? {
+        PolicyOrFlag::Pings(true) => Policy::Ping,
+        PolicyOrFlag::Pings(false) => Policy::Accept,
+        PolicyOrFlag::Policy(policy) => policy,
     })
 }
 
@@ -437,7 +437,7 @@ pub enum Wire {
 
 /// A direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Way {
+pub enum Direction {
     /// Away from the cable's first end, or from the first machines.
     Out,
     /// The opposite direction.
@@ -448,7 +448,7 @@ pub enum Way {
 
 /// The networks that a fault affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum On {
+pub enum CutScope {
     /// The LAN.
     Lan,
     /// The nodes' own network.
@@ -468,18 +468,18 @@ pub(crate) const WITNESS: usize = 63;
 
 /// A set of machines and other stations of the LAN, one bit each.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Part(pub u64);
+pub struct MachineSet(pub u64);
 
-impl Part {
+impl MachineSet {
     /// Gateway and client.
-    pub const HOST: Part = Part(1 << HOST);
+    pub const HOST: MachineSet = MachineSet(1 << HOST);
     /// The witness.
-    pub const WITNESS: Part = Part(1 << WITNESS);
+    pub const WITNESS: MachineSet = MachineSet(1 << WITNESS);
 
     /// Only this machine.
     #[must_use]
-    pub fn only(machine: usize) -> Part {
-        Part(1 << machine)
+    pub fn only(machine: usize) -> MachineSet {
+        MachineSet(1 << machine)
     }
 
     /// Whether the set contains a machine.
@@ -490,8 +490,8 @@ impl Part {
 
     /// The set without this machine.
     #[must_use]
-    pub fn without(self, machine: usize) -> Part {
-        Part(self.0 & !(1 << machine))
+    pub fn without(self, machine: usize) -> MachineSet {
+        MachineSet(self.0 & !(1 << machine))
     }
 
     /// The machines in the set.
@@ -500,15 +500,15 @@ impl Part {
     }
 }
 
-impl FromIterator<usize> for Part {
-    fn from_iter<T: IntoIterator<Item = usize>>(machines: T) -> Part {
-        Part(machines.into_iter().fold(0, |set, machine| set | 1 << machine))
+impl FromIterator<usize> for MachineSet {
+    fn from_iter<T: IntoIterator<Item = usize>>(machines: T) -> MachineSet {
+        MachineSet(machines.into_iter().fold(0, |set, machine| set | 1 << machine))
     }
 }
 
 /// The quality of a wire. Chances are in thousandths.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Quality {
+pub struct WireQuality {
     /// Chance that a frame is lost.
     pub loss: u32,
     /// Chance that it arrives twice.
@@ -540,9 +540,9 @@ pub enum Fault {
     /// The cable is pulled: carrier drops at both ends.
     Cut(Wire),
     /// Carrier stays, but nothing passes in this direction.
-    Mute(Wire, Way),
+    Mute(Wire, Direction),
     /// The wire becomes worse than usual.
-    Rough(Wire, Quality),
+    Rough(Wire, WireQuality),
     /// Carrier comes and goes with this period.
     Flap(Wire, Duration),
     /// The switch passes everything but heartbeats.
@@ -550,13 +550,13 @@ pub enum Fault {
     /// Frames of some machines do not reach others.
     Apart {
         /// The first machines.
-        these: Part,
+        these: MachineSet,
         /// The second machines.
-        those: Part,
+        those: MachineSet,
         /// Out: nothing passes from the first to the second. In: nothing passes back.
-        way: Way,
+        way: Direction,
         /// The networks.
-        on: On,
+        on: CutScope,
     },
     /// The witness's host loses its power. It comes back at the end, and has forgotten its votes.
     WitnessDark,
@@ -635,7 +635,7 @@ pub enum Fault {
         /// The receiving machine.
         to: usize,
         /// The recording.
-        what: Tape,
+        what: ReplaySource,
         /// The time between two frames.
         every: Duration,
     },
@@ -653,8 +653,8 @@ pub enum Fault {
         /// The time between two frames.
         every: Duration,
     },
-    /// An operator gives an order to a node, once.
-    Operator(usize, Wish),
+    /// An operator gives a command to a node, once.
+    Operator(usize, OperatorCommand),
 }
 
 /// An event inside a machine, from which it recovers by itself.
@@ -680,7 +680,7 @@ pub enum Mishap {
 
 /// The recording to replay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Tape {
+pub enum ReplaySource {
     /// Frames of the other nodes in this incarnation, which were already delivered.
     Peers,
     /// Frames from before the receiver's, or the sender's, present incarnation.
@@ -691,7 +691,7 @@ pub enum Tape {
 
 /// An operator's command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Wish {
+pub enum OperatorCommand {
     /// Move the first group to a node.
     Move(usize),
     /// Move any group (the first number) to a node.
@@ -732,18 +732,21 @@ impl Plan {
     /// The cluster files of this run.
     pub(crate) fn files(&self) -> impl Iterator<Item = File> + '_ {
         let machines = self.machines.iter().map(|machine| machine.file);
-        let wished = self.episodes.iter().filter_map(|episode| match episode.fault {
-            Fault::Operator(_, Wish::Stage(file) | Wish::Adopt(file)) => Some(file),
+        let commanded = self.episodes.iter().filter_map(|episode| match episode.fault {
+            Fault::Operator(_, OperatorCommand::Stage(file) | OperatorCommand::Adopt(file)) => {
+                Some(file)
+            }
             _ => None,
         });
-        [File::Same].into_iter().chain(machines).chain(wished)
+        [File::Same].into_iter().chain(machines).chain(commanded)
     }
 
     /// Whether operators order another cluster file.
-    pub(crate) fn reloads(&self) -> bool {
-        let wished =
-            |episode: &Episode| matches!(episode.fault, Fault::Operator(_, Wish::Adopt(_)));
-        self.episodes.iter().any(wished)
+    pub(crate) fn changes_file(&self) -> bool {
+        let commanded = |episode: &Episode| {
+            matches!(episode.fault, Fault::Operator(_, OperatorCommand::Adopt(_)))
+        };
+        self.episodes.iter().any(commanded)
     }
 }
 
@@ -759,7 +762,7 @@ impl Fault {
 
     /// Whether it names a machine, other than in a set of machines.
     #[must_use]
-    pub fn is_about(&self, machine: usize) -> bool {
+    pub fn concerns(&self, machine: usize) -> bool {
         let ends = |wire: &Wire| match wire {
             Wire::Lan(at) | Wire::Private(at) | Wire::Line(at) => *at == machine,
             Wire::Crossover | Wire::Serial | Wire::Host | Wire::Witness => false,
@@ -799,9 +802,10 @@ impl Fault {
             | Fault::Junk { to: at, .. } => *at == machine,
             Fault::Operator(at, wish) => {
                 let of = match wish {
-                    Wish::Move(to) | Wish::MoveOf(_, to) | Wish::Standby(to) | Wish::Online(to) => {
-                        Some(*to)
-                    }
+                    OperatorCommand::Move(to)
+                    | OperatorCommand::MoveOf(_, to)
+                    | OperatorCommand::Standby(to)
+                    | OperatorCommand::Online(to) => Some(*to),
                     _ => None,
                 };
                 *at == machine || of == Some(machine)
@@ -825,7 +829,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_plan_of_the_time_of_pairs_still_loads() {
+    fn old_plan_with_ping_decides_loads() {
         let old = serde_json::json!({
             "profile": "default",
             "ping_decides": true,
@@ -845,9 +849,9 @@ mod tests {
     }
 
     #[test]
-    fn parts_are_told_by_name() {
-        let part: Part = [0, 2].into_iter().collect();
+    fn machine_set_displays_names() {
+        let part: MachineSet = [0, 2].into_iter().collect();
         assert_eq!(part.to_string(), "node1,node3");
-        assert_eq!(Part::WITNESS.to_string(), "witness");
+        assert_eq!(MachineSet::WITNESS.to_string(), "witness");
     }
 }

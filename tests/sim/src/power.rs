@@ -6,9 +6,10 @@ use kodo_node::Node;
 
 use crate::clock::Clock;
 use crate::cluster::{CROSSOVER_PORT, LAN_PORT};
-use crate::machine::Ills;
+use crate::machine::MachineFaults;
 use crate::plan::{Machine as Name, Wire};
-use crate::queue::{Event, Happening};
+use crate::queue::{Event, MachineEvent};
+use crate::wires::OUTWARD;
 use crate::world::World;
 
 const fn ms(ms: u64) -> Duration {
@@ -20,57 +21,60 @@ impl World {
     pub(crate) fn power_on(&mut self, id: usize) {
         let now = self.now();
         let machine = &mut self.machines[id];
-        if machine.power || machine.ills.dark {
+        if machine.power || machine.faults.dark {
             return;
         }
         machine.power = true;
         machine.power_turn += 1;
         let boot = machine.plan.boot;
         if id < self.plan.cluster.nodes {
-            self.story.world(now, format_args!("{} is powered on", Name(id)));
+            self.story.log_world(now, format_args!("{} is powered on", Name(id)));
         } else {
             let name = Name(id);
             let of = Name(machine.plan.node);
-            self.story.world(now, format_args!("{name} is powered on, a twin of {of}"));
+            self.story.log_world(now, format_args!("{name} is powered on, a twin of {of}"));
         }
-        self.later(id, boot, Happening::Boot);
+        self.schedule_event(id, boot, MachineEvent::Boot);
     }
 
+    /// Cuts a machine's power. In the healed phase, it is switched on again.
     pub(crate) fn power_off(&mut self, id: usize, why: &str) {
         let now = self.now();
         if !self.machines[id].power {
             return;
         }
-        self.story.world(now, format_args!("{} loses its power: {why}", Name(id)));
-        self.end_life(id, why, false);
+        self.story.log_world(now, format_args!("{} loses its power: {why}", Name(id)));
+        self.end_incarnation(id, why, false);
         let machine = &mut self.machines[id];
         machine.power = false;
         machine.power_turn += 1;
         if self.healed && id < self.plan.cluster.nodes {
-            // An earlier order switched it off, so somebody presses the power button.
+            // An earlier command switched it off, so somebody presses the power button.
             let turn = machine.power_turn;
             self.queue.after(ms(500), Event::PowerOn(id, turn));
         }
-        self.links();
+        self.update_carriers();
     }
 
+    /// Resets a machine, which then boots again.
     pub(crate) fn reset(&mut self, id: usize, why: &str) {
         let now = self.now();
-        self.story.world(now, format_args!("{} resets: {why}", Name(id)));
+        self.story.log_world(now, format_args!("{} resets: {why}", Name(id)));
         let lit = !self.machines[id].plan.drops_link_on_reset;
-        self.end_life(id, why, lit);
+        self.end_incarnation(id, why, lit);
         let boot = self.machines[id].plan.boot;
-        self.later(id, boot, Happening::Boot);
-        self.links();
+        self.schedule_event(id, boot, MachineEvent::Boot);
+        self.update_carriers();
     }
 
-    fn end_life(&mut self, id: usize, why: &str, lit: bool) {
+    /// Ends a machine's incarnation. Its ports keep their light if `lit`.
+    fn end_incarnation(&mut self, id: usize, why: &str, lit: bool) {
         let now = self.now();
-        self.checks.life_ends(now, id, &self.machines);
-        self.facts.life_ends(now, id, why);
-        self.tape.life_ends();
-        self.machines[id].forget(lit);
-        self.forget_copy(id);
+        self.checks.handle_shutdown(now, id, &self.machines);
+        self.facts.record_shutdown(now, id, why);
+        self.tape.handle_shutdown();
+        self.machines[id].end_incarnation(lit);
+        self.reset_replica(id);
         self.forget_trial(id);
     }
 
@@ -89,30 +93,35 @@ impl World {
         let node =
             machine.node.insert(Box::new(Node::new(config, boot, seed, machine.plan.uptime)));
         if let Some(file) = machine.stored {
-            node.files_loading(machine.plan.uptime, true);
+            node.set_files_loading(machine.plan.uptime, true);
             let wait = machine.rng.time(ms(50), ms(900));
-            self.later(id, wait, Happening::Loaded(file));
+            self.schedule_event(id, wait, MachineEvent::Loaded(file));
         }
-        self.later(id, ms(1), Happening::GateReady);
-        self.story.world(now, format_args!("PID 1 starts on {} (boot {boot:016x})", Name(id)));
-        self.checks.life_begins(now, id);
-        self.later(id, waits[0], Happening::PortReady(LAN_PORT));
+        self.schedule_event(id, ms(1), MachineEvent::GateReady);
+        self.story.log_world(now, format_args!("PID 1 starts on {} (boot {boot:016x})", Name(id)));
+        self.checks.handle_boot(now, id);
+        self.schedule_event(id, waits[0], MachineEvent::PortReady(LAN_PORT));
         if self.plan.cluster.private {
-            self.later(id, waits[1], Happening::PortReady(CROSSOVER_PORT));
+            self.schedule_event(id, waits[1], MachineEvent::PortReady(CROSSOVER_PORT));
         }
         if !self.machines[id].lines.is_empty() {
-            self.later(id, waits[2], Happening::LineReady);
+            self.schedule_event(id, waits[2], MachineEvent::LineReady);
         }
-        self.later(id, waits[3], Happening::Watchdog);
+        self.schedule_event(id, waits[3], MachineEvent::Watchdog);
         self.start_disk(id);
-        self.attach_copy(id);
-        self.settle(id);
+        self.attach_replica(id);
+        self.drain_outputs(id);
     }
 
     /// Applies a change of a machine's faults.
-    pub(crate) fn ail(&mut self, id: usize, old: Ills, new: Ills) {
+    pub(crate) fn apply_machine_faults(
+        &mut self,
+        id: usize,
+        old: MachineFaults,
+        new: MachineFaults,
+    ) {
         let now = self.now();
-        self.checks.ails(now, id, old, new);
+        self.checks.handle_fault_change(now, id, old, new);
         let machine = &mut self.machines[id];
         if !old.paused && new.paused {
             machine.clock.stop(now);
@@ -127,7 +136,7 @@ impl World {
                 watchdog.due += now.saturating_sub(stopped);
             }
         }
-        machine.ills = new;
+        machine.faults = new;
         if new.dark && !old.dark {
             self.power_off(id, "power cut");
         }
@@ -136,75 +145,75 @@ impl World {
         }
         let machine = &mut self.machines[id];
         if machine.node.is_none() {
-            if !new.still() {
-                self.go_on(id);
+            if !new.is_halted() {
+                self.resume_machine(id);
             }
             return;
         }
-        if old.still() && !new.still() {
-            self.go_on(id);
+        if old.is_halted() && !new.is_halted() {
+            self.resume_machine(id);
         } else if old.stuck && !new.stuck {
-            self.catch_up(id);
+            self.resume_pid1(id);
         }
         if old.dead_net && !new.dead_net && !self.machines[id].kernel.net.is_empty() {
-            self.later(id, ms(1), Happening::NetActs);
+            self.schedule_event(id, ms(1), MachineEvent::RunNetHelper);
         }
         if old.hung_disk && !new.hung_disk {
-            self.later(id, ms(1), Happening::DiskActs);
+            self.schedule_event(id, ms(1), MachineEvent::CompleteDiskRequest);
         }
         if old.unkillable && !new.unkillable {
-            self.mercy(id);
+            self.finish_pending_kills(id);
         }
     }
 
     /// Continues a machine. The events that waited happen now, hardware first.
-    fn go_on(&mut self, id: usize) {
-        let life = self.machines[id].life;
-        let mut kept = core::mem::take(&mut self.machines[id].deferred);
+    fn resume_machine(&mut self, id: usize) {
+        let incarnation = self.machines[id].incarnation;
+        let mut deferred = core::mem::take(&mut self.machines[id].deferred);
         let now = self.now();
         let watchdog = self.machines[id].watchdog;
         let fires = watchdog.is_some_and(|watchdog| watchdog.due <= now);
         if fires {
-            kept.insert(0, Happening::WatchdogDue);
+            deferred.insert(0, MachineEvent::WatchdogDue);
         }
         let timer_first = self.machines[id].rng.chance(500);
-        if timer_first && !fires && self.machines[id].decides() {
-            self.timer(id);
+        if timer_first && !fires && self.machines[id].is_pid1_running() {
+            self.run_timer(id);
         }
         if !self.machines[id].inbox.is_empty() {
-            kept.insert(0, Happening::Awake);
+            deferred.insert(0, MachineEvent::Awake);
         }
         // The guest's own timers. Nothing else would wake it.
-        kept.push(Happening::Awake);
-        for happening in kept {
-            self.queue.after(Duration::ZERO, Event::Machine(id, life, happening));
+        deferred.push(MachineEvent::Awake);
+        for happening in deferred {
+            self.queue.after(Duration::ZERO, Event::Machine(id, incarnation, happening));
         }
     }
 
     /// Continues PID 1. The events that waited are handled now, with the timer first or last.
-    pub(crate) fn catch_up(&mut self, id: usize) {
-        if !self.machines[id].decides() {
+    pub(crate) fn resume_pid1(&mut self, id: usize) {
+        if !self.machines[id].is_pid1_running() {
             return;
         }
-        let life = self.machines[id].life;
+        let incarnation = self.machines[id].incarnation;
         if self.machines[id].rng.chance(500) {
-            self.timer(id);
+            self.run_timer(id);
         }
         for happening in core::mem::take(&mut self.machines[id].inbox) {
-            if self.machines[id].life == life && self.machines[id].decides() {
-                self.report_happening(id, happening);
+            if self.machines[id].incarnation == incarnation && self.machines[id].is_pid1_running() {
+                self.handle_in_pid1(id, happening);
             }
         }
-        if self.machines[id].life == life && self.machines[id].decides() {
-            self.timer(id);
+        if self.machines[id].incarnation == incarnation && self.machines[id].is_pid1_running() {
+            self.run_timer(id);
         }
     }
 
     /// Updates carrier from the cables and the light of the other end.
-    pub(crate) fn links(&mut self) {
+    pub(crate) fn update_carriers(&mut self) {
         for id in 0..self.machines.len() {
             for port in [LAN_PORT, CROSSOVER_PORT] {
-                let wanted = self.linked(id, port);
+                let wanted = self.should_have_carrier(id, port);
                 let entry = &mut self.machines[id].ports[usize::from(port)];
                 if entry.wanted == wanted {
                     continue;
@@ -216,12 +225,13 @@ impl World {
                 } else {
                     machine.rng.time(Duration::ZERO, ms(3))
                 };
-                self.later(id, wait, Happening::Carrier(port, wanted));
+                self.schedule_event(id, wait, MachineEvent::Carrier(port, wanted));
             }
         }
     }
 
-    fn linked(&self, id: usize, port: u8) -> bool {
+    /// Whether the driver, the cable and the other end allow carrier on a port.
+    fn should_have_carrier(&self, id: usize, port: u8) -> bool {
         let ready = |id: usize| self.machines[id].ports[usize::from(port)].ready;
         let lit = |id: usize| self.machines[id].ports[usize::from(port)].lit;
         let nodes = self.plan.cluster.nodes;
@@ -231,6 +241,6 @@ impl World {
             _ if nodes == 2 => (Wire::Crossover, lit(1 - id)),
             _ => (Wire::Private(id), true),
         };
-        ready(id) && other_end && self.wires.condition(wire, true).plugged
+        ready(id) && other_end && self.wires.condition(wire, OUTWARD).plugged
     }
 }

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use kodo_node::io::{ActError, Action, Exit, ProbeError, Request, Token};
 
 use crate::clock::At;
-use crate::fence::Shot;
+use crate::fence::FenceRequest;
 use crate::mirror::Step;
 use crate::origin::Frame;
 use crate::plan::{File, Mishap};
@@ -17,9 +17,9 @@ use crate::plan::{File, Mishap};
 #[derive(Debug)]
 pub(crate) enum Event {
     /// An event of a machine, for one incarnation.
-    Machine(usize, u32, Happening),
+    Machine(usize, u32, MachineEvent),
     /// A management controller gets a request.
-    Shot(Shot),
+    Fence(FenceRequest),
     /// A machine gets power. Invalid if its power changed since.
     PowerOn(usize, u32),
     Host(Rc<Frame>),
@@ -41,12 +41,12 @@ pub(crate) enum Event {
     /// The healed phase begins.
     Healed,
     /// Check whether the cluster has settled.
-    Look,
+    CheckConvergence,
 }
 
 /// An event of a machine.
 #[derive(Debug)]
-pub(crate) enum Happening {
+pub(crate) enum MachineEvent {
     /// PID 1 starts.
     Boot,
     /// The driver of a port is ready.
@@ -69,11 +69,11 @@ pub(crate) enum Happening {
     /// PID 1 runs at last, after a late wake-up.
     Awake,
     /// The net helper performs its oldest request.
-    NetActs,
+    RunNetHelper,
     /// The BGP speaker takes these routes.
-    SpeakerActs(crate::router::Routes),
+    ApplyRoutes(crate::router::Routes),
     /// A health check of the real servers begins, or ends with this result.
-    Checks(Option<bool>),
+    ServerCheck(Option<bool>),
     /// PID 1 gets news of its BGP speaker.
     Speaker(kodo_node::io::Speaker),
     /// PID 1 gets the present state of the real servers.
@@ -81,13 +81,13 @@ pub(crate) enum Happening {
     /// A helper's answer reaches PID 1.
     Done(Token, Result<(), ActError>),
     /// The service helper performs a request.
-    SvcActs(Token, Action),
+    RunServiceHelper(Token, Action),
     /// The process of a group's service with this number ends by itself.
     Exits(usize, u32, Exit),
     /// The end of a group's service process is reported to PID 1.
     Exited(usize, Exit),
     /// An operator's request reaches PID 1.
-    Asked(Token, Request),
+    OperatorRequest(Token, Request),
     /// A step of a deploy reaches PID 1.
     Deploy(crate::deploy::Step),
     /// A new cluster file reaches PID 1.
@@ -104,7 +104,7 @@ pub(crate) enum Happening {
     /// The watchdog checks its deadline.
     WatchdogDue,
     /// The disk has completed its request.
-    DiskActs,
+    CompleteDiskRequest,
     /// The state partition was found; this is reported to PID 1.
     DiskFound,
     /// A step of the replication of a volume.
@@ -124,7 +124,7 @@ pub(crate) enum Happening {
     Mishap(Mishap),
     MishapEnds(Mishap),
     /// The fence process powers this machine on again.
-    Restores(usize),
+    RestorePower(usize),
     Reset,
     PowerOff,
 }
@@ -202,15 +202,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn in_order_of_time_then_of_arrival() {
+    fn events_are_ordered_by_time_then_by_insertion() {
         let mut queue = Queue::default();
         queue.at(Duration::from_secs(2), Event::Healed);
         queue.at(Duration::from_secs(1), Event::Begin(1));
         queue.at(Duration::from_secs(1), Event::Begin(2));
         assert!(matches!(queue.next(), Some(Event::Begin(1))));
-        queue.at(Duration::ZERO, Event::Look);
+        queue.at(Duration::ZERO, Event::CheckConvergence);
         assert!(matches!(queue.next(), Some(Event::Begin(2))));
-        assert!(matches!(queue.next(), Some(Event::Look)));
+        assert!(matches!(queue.next(), Some(Event::CheckConvergence)));
         assert_eq!(queue.now(), Duration::from_secs(1));
         assert!(matches!(queue.next(), Some(Event::Healed)));
         assert!(queue.next().is_none());

@@ -19,6 +19,7 @@ impl Rng {
     /// An independent stream for a name and a number.
     #[must_use]
     pub fn stream(seed: u64, name: &str, number: u64) -> Rng {
+        // FNV-1a.
         let name = name.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
             (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
         });
@@ -76,6 +77,7 @@ impl Rng {
     }
 }
 
+/// The output function of SplitMix64.
 fn mix(mut z: u64) -> u64 {
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -87,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stream_follows_its_name() {
+    fn stream_depends_on_name_and_number() {
         let draw = |name, number| Rng::stream(7, name, number).bits();
         assert_eq!(draw("wire", 1), draw("wire", 1));
         assert_ne!(draw("wire", 1), draw("wire", 2));
@@ -95,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_hold() {
+    fn draws_stay_in_their_ranges() {
         let mut rng = Rng::new(3);
         for _ in 0..1000 {
             assert!((5..=9).contains(&rng.range(5, 9)));

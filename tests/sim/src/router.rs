@@ -12,14 +12,14 @@ use crate::clock::At;
 use crate::cluster::LAN_PORT;
 use crate::facts::RouteChange;
 use crate::plan::{Plan, RouterPlan};
-use crate::queue::{Event, Happening};
+use crate::queue::{Event, MachineEvent};
 use crate::rng::Rng;
 use crate::world::World;
 
 /// The time in which BFD notices a silent machine.
 pub(crate) const BFD: Duration = Duration::from_millis(900);
 const HANDSHAKE: Duration = Duration::from_millis(200);
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// To the first group's VIP, and to the active-active one.
 pub(crate) type Routes = [Option<Preference>; 2];
@@ -43,6 +43,7 @@ impl Speaker {
     }
 }
 
+/// The router's BGP session with one machine.
 #[derive(Clone, Debug, Default)]
 struct Session {
     is_up: bool,
@@ -86,7 +87,7 @@ impl Router {
     }
 
     /// Follows one machine. `announced` is `None` while its packets do not arrive.
-    fn follow(&mut self, now: At, machine: usize, announced: Option<Routes>) {
+    fn update_session(&mut self, now: At, machine: usize, announced: Option<Routes>) {
         let session = &mut self.sessions[machine];
         session.contradicted_at =
             (session.is_up != announced.is_some()).then(|| session.contradicted_at.unwrap_or(now));
@@ -111,7 +112,7 @@ impl Router {
 
 impl World {
     /// Updates the router's table, and sends a client to each machine of the active-active VIP.
-    pub(crate) fn route(&mut self) {
+    pub(crate) fn run_router(&mut self) {
         let now = self.now();
         let Some(mut router) = self.router.take() else { return };
         let mut is_routed = false;
@@ -119,13 +120,14 @@ impl World {
         for id in 0..router.sessions.len() {
             let machine = &mut self.machines[id];
             let before = router.sessions[id].routes;
-            let local = if machine.answers() { machine.clock.local(now) } else { Duration::MAX };
+            let local =
+                if machine.is_kernel_running() { machine.clock.local(now) } else { Duration::MAX };
             let is_connected = machine.ports[usize::from(LAN_PORT)].carrier;
-            let speaks = is_connected
-                && !machine.ills.no_session
+            let is_announcing = is_connected
+                && !machine.faults.no_session
                 && !machine.kernel.speaker.is_dead
                 && local < machine.kernel.speaker.passes_until;
-            router.follow(now, id, speaks.then_some(machine.kernel.speaker.routes));
+            router.update_session(now, id, is_announcing.then_some(machine.kernel.speaker.routes));
             let Session { is_up, routes, .. } = router.sessions[id];
             for vip in
                 (0..routes.len()).filter(|vip| routes[*vip].is_some() != before[*vip].is_some())
@@ -141,40 +143,46 @@ impl World {
                 let agent = self.plan.cluster.group_count();
                 is_routed = true;
                 is_served &= is_connected
-                    && machine.kernel.answers_inside(0, local)
+                    && machine.kernel.answers_on_second_lan(0, local)
                     && machine.serves(agent, now)
-                    && !machine.ills.no_servers;
+                    && !machine.faults.no_servers;
             }
-            if machine.answers()
+            if machine.is_kernel_running()
                 && !machine.kernel.speaker.is_dead
                 && core::mem::replace(&mut machine.kernel.speaker.is_heard, is_up) != is_up
             {
-                self.later(id, LOOK, Happening::Speaker(io::Speaker::Heard(is_up)));
+                self.schedule_event(
+                    id,
+                    POLL_INTERVAL,
+                    MachineEvent::Speaker(io::Speaker::Heard(is_up)),
+                );
             }
         }
         self.facts.shared_failures.extend((!is_routed || !is_served).then_some(now));
         self.router = Some(router);
-        self.queue.after(LOOK, Event::Router);
+        self.queue.after(POLL_INTERVAL, Event::Router);
     }
 
-    pub(crate) fn give_routes(&mut self, id: usize, node: &Node) {
+    /// Sends a node's present routes to its BGP speaker.
+    pub(crate) fn send_routes_to_speaker(&mut self, id: usize, node: &Node) {
         let mut routes = Routes::default();
         node.routes()
             .for_each(|(vip, preference)| routes[usize::from(vip.0 > 0)] = Some(preference));
         let wait = self.machines[id].rng.time(Duration::from_millis(1), Duration::from_millis(30));
-        self.later(id, wait, Happening::SpeakerActs(routes));
+        self.schedule_event(id, wait, MachineEvent::ApplyRoutes(routes));
     }
 
-    pub(crate) fn speaker_acts(&mut self, id: usize, routes: Routes) {
+    /// Lets the speaker announce these routes, or tries again later if it takes no changes.
+    pub(crate) fn apply_speaker_routes(&mut self, id: usize, routes: Routes) {
         if self.machines[id].kernel.speaker.is_dead {
             return;
         }
-        if self.machines[id].ills.deaf_speaker {
-            return self.later(id, LOOK, Happening::SpeakerActs(routes));
+        if self.machines[id].faults.deaf_speaker {
+            return self.schedule_event(id, POLL_INTERVAL, MachineEvent::ApplyRoutes(routes));
         }
         let now = self.now();
-        self.story.machine(now, id, format_args!("announces {routes:?}"));
+        self.story.log_machine(now, id, format_args!("announces {routes:?}"));
         self.machines[id].kernel.speaker.routes = routes;
-        self.wake_up(id, Happening::Speaker(io::Speaker::Done));
+        self.deliver_to_pid1(id, MachineEvent::Speaker(io::Speaker::Done));
     }
 }

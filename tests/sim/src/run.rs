@@ -39,12 +39,12 @@ pub fn run(plan: &Plan, keep_story: bool) -> Outcome {
     let mut world = World::new(plan, keep_story);
     let ran = catch_unwind(AssertUnwindSafe(|| {
         let broken = world.run();
-        broken.or_else(|| judge(plan, &world.facts, &world.story))
+        broken.or_else(|| judge_scenario(plan, &world.facts, &world.story))
     }));
     let at = world.now();
     let violation = match ran {
         Ok(violation) => violation,
-        Err(panic) => Some(Violation { promise: "panic", at, text: message(&*panic) }),
+        Err(panic) => Some(Violation { promise: "panic", at, text: panic_message(&*panic) }),
     };
     Outcome {
         hash: world.story.hash(),
@@ -57,14 +57,15 @@ pub fn run(plan: &Plan, keep_story: bool) -> Outcome {
     }
 }
 
-fn judge(plan: &Plan, facts: &Facts, story: &Story) -> Option<Violation> {
+/// Runs the judge of the plan's scenario.
+fn judge_scenario(plan: &Plan, facts: &Facts, story: &Story) -> Option<Violation> {
     let scenario = scenario::named(&plan.scenario)?;
     let text = (scenario.judge)(plan, facts, story).err()?;
     Some(Violation { promise: "scenario", at: plan.healed, text })
 }
 
-fn message(panic: &(dyn core::any::Any + Send)) -> String {
+fn panic_message(panic: &(dyn core::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-    text.unwrap_or("a panic without words").to_owned()
+    text.unwrap_or("a panic without a message").to_owned()
 }

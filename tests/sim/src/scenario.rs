@@ -33,14 +33,14 @@ use draft::Draft;
 
 use crate::clock::At;
 use crate::facts::Facts;
-use crate::plan::{ClusterPlan, Part, Plan, Policy};
+use crate::plan::{ClusterPlan, MachineSet, Plan, Policy};
 use crate::rng::Rng;
 use crate::story::Story;
 
-pub use draft::calm;
+pub use draft::fault_free_plan;
 
 /// The verdict of a scenario's judge: nothing, or the fault.
-pub type Judged = Result<(), String>;
+pub type Verdict = Result<(), String>;
 
 /// A kind of run.
 #[derive(Debug)]
@@ -48,7 +48,7 @@ pub struct Scenario {
     /// Its name on the command line.
     pub name: &'static str,
     make: fn(&mut Draft),
-    pub(crate) judge: fn(&Plan, &Facts, &Story) -> Judged,
+    pub(crate) judge: fn(&Plan, &Facts, &Story) -> Verdict,
 }
 
 impl Scenario {
@@ -236,32 +236,32 @@ pub fn named(name: &str) -> Option<&'static Scenario> {
 }
 
 /// A judge without further conditions.
-fn promises_suffice(_: &Plan, _: &Facts, _: &Story) -> Judged {
+fn no_extra_checks(_: &Plan, _: &Facts, _: &Story) -> Verdict {
     Ok(())
 }
 
 /// Fails with this text if the condition does not hold.
-fn expect(so: bool, what: impl FnOnce() -> String) -> Judged {
-    if so { Ok(()) } else { Err(what()) }
+fn expect(condition: bool, what: impl FnOnce() -> String) -> Verdict {
+    if condition { Ok(()) } else { Err(what()) }
 }
 
 /// Checks that the group did not move during the faults, and that the client noticed nothing.
-fn undisturbed(plan: &Plan, facts: &Facts, _: &Story) -> Judged {
+fn expect_undisturbed(plan: &Plan, facts: &Facts, _: &Story) -> Verdict {
     let from = plan.episodes.first().map_or(plan.healed, |first| first.from);
-    let begun = facts.begun(0, from, Duration::MAX).count();
+    let begun = facts.tenures_begun(0, from, Duration::MAX).count();
     expect(begun == 0, || format!("{begun} tenures began, none was due"))?;
     let outage = facts.longest_outage(0, from, Duration::MAX);
     expect(outage.is_zero(), || format!("the client waited {outage:?}"))
 }
 
 /// Checks that the group was on the first node when the fault began, and moved to the second.
-fn taken_over(plan: &Plan, facts: &Facts, within: Duration) -> Judged {
+fn expect_takeover(plan: &Plan, facts: &Facts, within: Duration) -> Verdict {
     let from = plan.episodes[0].from;
     let before = from.saturating_sub(Duration::from_millis(1));
     expect(facts.holder(0, before) == Some(0), || {
         "node1 should have had the VIP when it happened".into()
     })?;
-    let first = facts.begun(0, from, from + within).next();
+    let first = facts.tenures_begun(0, from, from + within).next();
     expect(first.is_some_and(|tenure| tenure.machine == 1), || {
         format!("node2 should have had the VIP within {within:?}: {first:?}")
     })
@@ -277,7 +277,7 @@ fn takeover_bound(plan: &Plan) -> Duration {
 }
 
 /// The same for more than two nodes. Any of them may take over, and all must agree on a view first.
-fn many_bound(plan: &Plan) -> Duration {
+fn multi_node_takeover_bound(plan: &Plan) -> Duration {
     let timing = draft::timing(plan);
     let startup = plan.machines.iter().map(|machine| machine.startup).max();
     let agree = timing.keepalive * 8;
@@ -286,12 +286,12 @@ fn many_bound(plan: &Plan) -> Duration {
 
 /// Time from a fault to the last view that it causes. Nodes count as dead and are left out, and
 /// those that did not answer are tried again.
-fn settled_by(plan: &Plan) -> Duration {
+fn view_settle_time(plan: &Plan) -> Duration {
     draft::timing(plan).deadtime * 8
 }
 
 /// Whether these nodes may serve by their votes alone.
-fn quorate(cluster: &ClusterPlan, part: Part) -> bool {
+fn is_quorate(cluster: &ClusterPlan, part: MachineSet) -> bool {
     let nodes = 0..cluster.nodes;
     let members = nodes.filter(|node| part.has(*node));
     let votes: u32 = members.map(|node| cluster.votes(node)).sum();
@@ -300,6 +300,6 @@ fn quorate(cluster: &ClusterPlan, part: Part) -> bool {
 }
 
 /// When the first episode begins.
-fn first_from(plan: &Plan) -> At {
+fn first_fault_at(plan: &Plan) -> At {
     plan.episodes.first().map_or(plan.healed, |episode| episode.from)
 }

@@ -7,7 +7,7 @@ use core::time::Duration;
 use kodo_node::io::{Input, Unserved};
 use kodo_node::status::name;
 
-use crate::queue::Happening;
+use crate::queue::MachineEvent;
 use crate::world::World;
 
 pub(crate) const INTERVAL: Duration = Duration::from_secs(2);
@@ -16,7 +16,7 @@ pub(crate) const POLL: Duration = Duration::from_secs(1);
 
 /// What a machine knows of the servers.
 #[derive(Debug, Default)]
-pub(crate) struct Checker {
+pub(crate) struct ServerChecker {
     /// `None` before the first check.
     is_up: Option<bool>,
     /// The checks in a row that have failed while they count as up.
@@ -27,19 +27,19 @@ impl World {
     pub(crate) fn start_checker(&mut self, id: usize) {
         if self.plan.cluster.servers.is_some() {
             let wait = self.machines[id].rng.time(Duration::ZERO, INTERVAL);
-            self.later(id, wait, Happening::Checks(None));
+            self.schedule_event(id, wait, MachineEvent::ServerCheck(None));
         }
     }
 
     /// Begins a check, or takes its result.
-    pub(crate) fn checks_servers(&mut self, id: usize, result: Option<bool>) {
+    pub(crate) fn run_server_check(&mut self, id: usize, result: Option<bool>) {
         let machine = &mut self.machines[id];
         let Some(has_passed) = result else {
-            let passes = !machine.ills.no_servers;
-            return self.later(
+            let passes = !machine.faults.no_servers;
+            return self.schedule_event(
                 id,
                 if passes { Duration::ZERO } else { TIMEOUT },
-                Happening::Checks(Some(passes)),
+                MachineEvent::ServerCheck(Some(passes)),
             );
         };
         let checker = &mut machine.kernel.checker;
@@ -48,16 +48,17 @@ impl World {
             checker.is_up = Some(has_passed);
         }
         let wait = machine.rng.time(Duration::ZERO, POLL);
-        self.later(id, wait, Happening::Servers);
-        self.later(
+        self.schedule_event(id, wait, MachineEvent::Servers);
+        self.schedule_event(
             id,
             if has_passed { INTERVAL } else { INTERVAL.saturating_sub(TIMEOUT) },
-            Happening::Checks(None),
+            MachineEvent::ServerCheck(None),
         );
     }
 
+    /// Passes the state of the real servers to PID 1.
     pub(crate) fn report_servers(&mut self, id: usize) {
-        let Checker { is_up, failures } = self.machines[id].kernel.checker;
+        let ServerChecker { is_up, failures } = self.machines[id].kernel.checker;
         let unserved = Unserved {
             certainly: u16::from(is_up == Some(false)),
             possibly: u16::from(is_up != Some(true) || failures > 0),

@@ -7,20 +7,20 @@
 use core::time::Duration;
 
 use crate::check::Violation;
-use crate::plan::{FOR_GOOD, Fault, Part, Plan, Policy, Wire};
+use crate::plan::{FOREVER, Fault, MachineSet, Plan, Policy, Wire};
 use crate::run::run;
 
 /// The smallest number of nodes. A smaller cluster would be of another kind.
-const SMALLEST: usize = 3;
+const MIN_NODES: usize = 3;
 /// The largest number of runs in a search.
-const RUNS: u32 = 400;
+const MAX_RUNS: u32 = 400;
 
 /// The smallest plan found that breaks the same promise. Calls `tick` for each run.
 #[must_use]
 pub fn shrink(plan: &Plan, mut tick: impl FnMut()) -> Plan {
-    let mut search = Search {
+    let mut search = Shrinker {
         kind: match run(plan, false).violation {
-            Some(violation) => kind(&violation),
+            Some(violation) => failure_signature(&violation),
             None => return plan.clone(),
         },
         best: plan.clone(),
@@ -31,13 +31,13 @@ pub fn shrink(plan: &Plan, mut tick: impl FnMut()) -> Plan {
         let before = search.best.clone();
         search.drop_episodes();
         search.shorten_episodes();
-        search.fewer_groups();
-        search.fewer_nodes();
-        search.plain_machines();
-        search.plain_wires();
+        search.drop_groups();
+        search.drop_nodes();
+        search.remove_clock_drift();
+        search.remove_wire_noise();
         let after = &search.best;
         let same = before.episodes == after.episodes && before.wires.len() == after.wires.len();
-        if same || search.runs >= RUNS {
+        if same || search.runs >= MAX_RUNS {
             return search.best;
         }
     }
@@ -45,37 +45,40 @@ pub fn shrink(plan: &Plan, mut tick: impl FnMut()) -> Plan {
 
 /// The promise and the first words of the observation, without numbers. A smaller plan that breaks
 /// something else is another failure.
-fn kind(violation: &Violation) -> (&'static str, String) {
+fn failure_signature(violation: &Violation) -> (&'static str, String) {
     let words = violation.text.split_whitespace();
     let plain = words.filter(|word| !word.contains(|c: char| c.is_ascii_digit()));
     (violation.promise, plain.take(4).collect())
 }
 
-struct Search<'a> {
+/// The smallest failing plan so far, and the number of runs that were tried.
+struct Shrinker<'a> {
     kind: (&'static str, String),
     best: Plan,
     runs: u32,
     tick: &'a mut dyn FnMut(),
 }
 
-impl Search<'_> {
+impl Shrinker<'_> {
     /// Keeps a change if the plan still fails.
     fn attempt(&mut self, change: impl FnOnce(&mut Plan)) -> bool {
-        if self.runs >= RUNS {
+        if self.runs >= MAX_RUNS {
             return false;
         }
         let mut plan = self.best.clone();
         change(&mut plan);
         self.runs += 1;
         (self.tick)();
-        let fails =
-            run(&plan, false).violation.is_some_and(|violation| kind(&violation) == self.kind);
+        let fails = run(&plan, false)
+            .violation
+            .is_some_and(|violation| failure_signature(&violation) == self.kind);
         if fails {
             self.best = plan;
         }
         fails
     }
 
+    /// Tries to remove blocks of episodes, and halves the block size after each pass.
     fn drop_episodes(&mut self) {
         let mut size = self.best.episodes.len();
         while size > 0 {
@@ -90,6 +93,7 @@ impl Search<'_> {
         }
     }
 
+    /// Tries to halve each episode, up to four times.
     fn shorten_episodes(&mut self) {
         for at in 0..self.best.episodes.len() {
             for _ in 0..4 {
@@ -97,7 +101,7 @@ impl Search<'_> {
                 let len = episode.until.saturating_sub(episode.from);
                 let short = len < Duration::from_millis(20) || episode.fault.is_instant();
                 if short
-                    || episode.until == FOR_GOOD
+                    || episode.until == FOREVER
                     || !self.attempt(|plan| plan.episodes[at].until -= len / 2)
                 {
                     break;
@@ -106,7 +110,7 @@ impl Search<'_> {
         }
     }
 
-    fn fewer_groups(&mut self) {
+    fn drop_groups(&mut self) {
         while self.best.cluster.groups.len() > 1 {
             let gone = self.attempt(|plan| {
                 plan.cluster.groups.pop();
@@ -123,8 +127,8 @@ impl Search<'_> {
     }
 
     /// Removes the last node if no fault concerns it.
-    fn fewer_nodes(&mut self) {
-        while self.best.cluster.nodes > SMALLEST && !about_the_last(&self.best) {
+    fn drop_nodes(&mut self) {
+        while self.best.cluster.nodes > MIN_NODES && !needs_last_node(&self.best) {
             let gone = self.attempt(|plan| {
                 let file = &mut plan.cluster;
                 file.nodes -= 1;
@@ -145,7 +149,7 @@ impl Search<'_> {
                     Fault::Apart { these, those, .. } => {
                         *these = these.without(last);
                         *those = those.without(last);
-                        *these != Part::default() && *those != Part::default()
+                        *these != MachineSet::default() && *those != MachineSet::default()
                     }
                     _ => true,
                 });
@@ -156,7 +160,7 @@ impl Search<'_> {
         }
     }
 
-    fn plain_machines(&mut self) {
+    fn remove_clock_drift(&mut self) {
         for at in 0..self.best.machines.len() {
             if self.best.machines[at].ppm != 0 {
                 self.attempt(|plan| plan.machines[at].ppm = 0);
@@ -164,7 +168,7 @@ impl Search<'_> {
         }
     }
 
-    fn plain_wires(&mut self) {
+    fn remove_wire_noise(&mut self) {
         for at in (0..self.best.wires.len()).rev() {
             self.attempt(|plan| {
                 plan.wires.remove(at);
@@ -175,10 +179,10 @@ impl Search<'_> {
 
 /// Whether a fault names the last node, other than in a set; or whether the file would be of
 /// another kind without that node.
-fn about_the_last(plan: &Plan) -> bool {
+fn needs_last_node(plan: &Plan) -> bool {
     let last = plan.cluster.nodes - 1;
     let twins = plan.machines.len() > plan.cluster.nodes;
     let even = plan.cluster.policy == Policy::QuorumFirst || plan.cluster.policy == Policy::Witness;
     let mut faults = plan.episodes.iter().map(|episode| &episode.fault);
-    twins || even || faults.any(|fault| fault.is_about(last))
+    twins || even || faults.any(|fault| fault.concerns(last))
 }

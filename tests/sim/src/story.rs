@@ -63,26 +63,26 @@ impl Story {
     }
 
     /// Adds bytes to the hash.
-    pub(crate) fn digest(&mut self, at: At, machine: usize, bytes: &[u8]) {
+    pub(crate) fn hash_bytes(&mut self, at: At, machine: usize, bytes: &[u8]) {
         fold(&mut self.hash, at, machine, bytes);
     }
 
     /// Adds a decision, encoded by [`crate::decisions`], to its hash.
-    pub(crate) fn decided(&mut self, at: At, machine: usize, decision: &[u8]) {
+    pub(crate) fn hash_decision(&mut self, at: At, machine: usize, decision: &[u8]) {
         fold(&mut self.decisions, at, machine, decision);
     }
 
     /// Adds an event of the world.
-    pub(crate) fn world(&mut self, at: At, text: fmt::Arguments<'_>) {
+    pub(crate) fn log_world(&mut self, at: At, text: fmt::Arguments<'_>) {
         if let Some(kept) = &mut self.kept {
-            kept.push(format!("{}  ----- {text}", Stamp(at)));
+            kept.push(format!("{}  ----- {text}", Timestamp(at)));
         }
     }
 
     /// Adds an event of a machine outside PID 1.
-    pub(crate) fn machine(&mut self, at: At, machine: usize, text: fmt::Arguments<'_>) {
+    pub(crate) fn log_machine(&mut self, at: At, machine: usize, text: fmt::Arguments<'_>) {
         if let Some(kept) = &mut self.kept {
-            kept.push(format!("{}  {}       {text}", Stamp(at), Machine(machine)));
+            kept.push(format!("{}  {}       {text}", Timestamp(at), Machine(machine)));
         }
     }
 
@@ -95,7 +95,7 @@ impl Story {
         level: Level,
         text: &str,
     ) {
-        self.digest(at, machine, text.as_bytes());
+        self.hash_bytes(at, machine, text.as_bytes());
         if level >= Level::Warn {
             self.alerts.push(Alert { at, machine, level, text: text.to_owned() });
         }
@@ -107,7 +107,7 @@ impl Story {
             };
             kept.push(format!(
                 "{}  {} {word} [{}.{:06}] {text}",
-                Stamp(at),
+                Timestamp(at),
                 Machine(machine),
                 local.as_secs(),
                 local.subsec_micros()
@@ -116,6 +116,7 @@ impl Story {
     }
 }
 
+/// Mixes a time, a machine and these bytes into a hash.
 fn fold(hash: &mut u64, at: At, machine: usize, bytes: &[u8]) {
     let mut take =
         |word: u64| *hash = (hash.rotate_left(5) ^ word).wrapping_mul(0x517c_c1b7_2722_0a95);
@@ -129,18 +130,18 @@ fn fold(hash: &mut u64, at: At, machine: usize, bytes: &[u8]) {
 }
 
 /// Formats a group's VIP. The first one, often the only one, has no number.
-pub(crate) struct Vip(pub(crate) usize);
+pub(crate) struct VipName(pub(crate) usize);
 
-impl fmt::Display for Vip {
+impl fmt::Display for VipName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "VIP{}", Number(self.0))
+        write!(f, "VIP{}", GroupSuffix(self.0))
     }
 }
 
 /// Formats a group's number after the name of a resource.
-pub(crate) struct Number(pub(crate) usize);
+pub(crate) struct GroupSuffix(pub(crate) usize);
 
-impl fmt::Display for Number {
+impl fmt::Display for GroupSuffix {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             0 => Ok(()),
@@ -150,9 +151,9 @@ impl fmt::Display for Number {
 }
 
 /// Formats world time.
-pub(crate) struct Stamp(pub(crate) At);
+pub(crate) struct Timestamp(pub(crate) At);
 
-impl fmt::Display for Stamp {
+impl fmt::Display for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:6}.{:06}", self.0.as_secs(), self.0.subsec_micros())
     }

@@ -1,36 +1,43 @@
 //! Every cable of the world, and its present faults.
 //!
 //! Owns the usual qualities, and combines them with the active faults. For each frame sent it
-//! returns the replicas that arrive, with their delay and damage. It delivers nothing itself.
+//! returns the copies that arrive, with their delay and damage. It delivers nothing itself.
 
 use core::time::Duration;
 
-use crate::plan::{Fault, On, Part, Quality, Way, Wire};
+use crate::plan::{CutScope, Direction, Fault, MachineSet, Wire, WireQuality};
 use crate::rng::Rng;
+
+/// The direction `out` of a wire: away from its first end, or towards that end.
+pub(crate) const OUTWARD: bool = true;
+pub(crate) const INWARD: bool = false;
+/// The kind of frame for [`Wires::are_connected`].
+pub(crate) const HEARTBEAT: bool = true;
+pub(crate) const OTHER_FRAME: bool = false;
 
 /// The present state of one direction of a wire.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Condition {
+pub(crate) struct WireState {
     /// False: the cable is cut, without carrier at either end.
     pub(crate) plugged: bool,
     /// False: everything sent is lost.
     pub(crate) passes: bool,
     /// The quality of the frames that pass.
-    pub(crate) quality: Quality,
+    pub(crate) quality: WireQuality,
 }
 
 /// One copy of a frame that arrives.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Copy {
+pub(crate) struct Arrival {
     /// Its delay.
     pub(crate) after: Duration,
     /// Whether bits were changed.
-    pub(crate) harmed: bool,
+    pub(crate) is_corrupted: bool,
 }
 
 /// The networks on which two stations may be kept apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Net {
+pub(crate) enum Network {
     Lan,
     Private,
     Line,
@@ -42,15 +49,15 @@ pub(crate) enum Net {
 #[derive(Debug)]
 pub(crate) struct Wires {
     machines: usize,
-    base: Vec<[Condition; 2]>,
-    now: Vec<[Condition; 2]>,
-    luck: Vec<[Rng; 2]>,
+    base: Vec<[WireState; 2]>,
+    now: Vec<[WireState; 2]>,
+    rngs: Vec<[Rng; 2]>,
     /// Nothing passes from the first set to the second on these networks.
-    apart: Vec<(Part, Part, On)>,
+    apart: Vec<(MachineSet, MachineSet, CutScope)>,
 }
 
 /// A clean cable. The delay covers a NIC, a driver and a wake-up for a small frame.
-const CLEAN: Quality = Quality {
+const CLEAN: WireQuality = WireQuality {
     loss: 0,
     duplicate: 0,
     corrupt: 0,
@@ -59,9 +66,10 @@ const CLEAN: Quality = Quality {
     jitter: Duration::from_micros(80),
 };
 /// The additional delay of a frame that others overtake.
-const OVERTAKEN: Duration = Duration::from_millis(30);
+const REORDER_DELAY: Duration = Duration::from_millis(30);
 
-fn index(machines: usize, wire: Wire) -> usize {
+/// The position of a wire in the tables of all wires.
+fn wire_index(machines: usize, wire: Wire) -> usize {
     match wire {
         Wire::Crossover => 0,
         Wire::Serial => 1,
@@ -73,19 +81,19 @@ fn index(machines: usize, wire: Wire) -> usize {
     }
 }
 
-fn side(out: bool) -> usize {
+fn direction_index(out: bool) -> usize {
     usize::from(!out)
 }
 
 impl Wires {
     /// Creates the wires for this many machines.
     #[must_use]
-    pub(crate) fn new(seed: u64, machines: usize, base: &[(Wire, Quality)]) -> Wires {
-        let clean = Condition { plugged: true, passes: true, quality: CLEAN };
+    pub(crate) fn new(seed: u64, machines: usize, base: &[(Wire, WireQuality)]) -> Wires {
+        let clean = WireState { plugged: true, passes: true, quality: CLEAN };
         let count = 4 + 3 * machines;
         let mut conditions = vec![[clean; 2]; count];
         for (wire, quality) in base {
-            for condition in &mut conditions[index(machines, *wire)] {
+            for condition in &mut conditions[wire_index(machines, *wire)] {
                 condition.quality = worse(CLEAN, *quality);
             }
         }
@@ -95,7 +103,7 @@ impl Wires {
             apart: Vec::new(),
             now: conditions.clone(),
             base: conditions,
-            luck: (0..count as u64).map(|at| [stream(2 * at), stream(2 * at + 1)]).collect(),
+            rngs: (0..count as u64).map(|at| [stream(2 * at), stream(2 * at + 1)]).collect(),
         }
     }
 
@@ -104,14 +112,14 @@ impl Wires {
         self.now.clone_from(&self.base);
         self.apart.clear();
         let machines = self.machines;
-        let index = |wire| index(machines, wire);
+        let index = |wire| wire_index(machines, wire);
         for fault in active {
             match fault {
                 Fault::Apart { these, those, way, on } => {
-                    if *way != Way::In {
+                    if *way != Direction::In {
                         self.apart.push((*these, *those, *on));
                     }
-                    if *way != Way::Out {
+                    if *way != Direction::Out {
                         self.apart.push((*those, *these, *on));
                     }
                 }
@@ -122,8 +130,8 @@ impl Wires {
                 }
                 Fault::Mute(wire, way) => {
                     let [out, back] = &mut self.now[index(*wire)];
-                    out.passes &= *way == Way::In;
-                    back.passes &= *way == Way::Out;
+                    out.passes &= *way == Direction::In;
+                    back.passes &= *way == Direction::Out;
                 }
                 Fault::Rough(wire, quality) => {
                     for condition in &mut self.now[index(*wire)] {
@@ -137,8 +145,8 @@ impl Wires {
 
     /// The state of one direction of a wire. `out` is away from its first end.
     #[must_use]
-    pub(crate) fn condition(&self, wire: Wire, out: bool) -> Condition {
-        self.now[self.at(wire)][side(out)]
+    pub(crate) fn condition(&self, wire: Wire, out: bool) -> WireState {
+        self.now[self.index_of(wire)][direction_index(out)]
     }
 
     /// Whether anything passes in one direction of a wire.
@@ -149,60 +157,66 @@ impl Wires {
 
     /// Whether a heartbeat, or any other frame, passes from one station to another on a network.
     #[must_use]
-    pub(crate) fn joined(&self, net: Net, from: usize, to: usize, beat: bool) -> bool {
+    pub(crate) fn are_connected(
+        &self,
+        net: Network,
+        from: usize,
+        to: usize,
+        is_heartbeat: bool,
+    ) -> bool {
         !self.apart.iter().any(|(these, those, on)| {
             let here = match on {
-                On::Lan => net == Net::Lan,
-                On::Private => net == Net::Private,
-                On::All => true,
-                On::Heartbeats => beat,
-                On::Replication => net == Net::Mirror,
+                CutScope::Lan => net == Network::Lan,
+                CutScope::Private => net == Network::Private,
+                CutScope::All => true,
+                CutScope::Heartbeats => is_heartbeat,
+                CutScope::Replication => net == Network::Mirror,
             };
             here && these.has(from) && those.has(to)
         })
     }
 
-    fn at(&self, wire: Wire) -> usize {
-        index(self.machines, wire)
+    fn index_of(&self, wire: Wire) -> usize {
+        wire_index(self.machines, wire)
     }
 
-    /// The replicas of one frame that arrive.
-    pub(crate) fn frame(&mut self, wire: Wire, out: bool) -> [Option<Copy>; 2] {
+    /// Draws the copies of one frame that arrive: none, one, or two if it is duplicated.
+    pub(crate) fn draw_arrivals(&mut self, wire: Wire, out: bool) -> [Option<Arrival>; 2] {
         let condition = self.condition(wire, out);
         if !condition.plugged || !condition.passes {
             return [None; 2];
         }
-        let at = self.at(wire);
-        let rng = &mut self.luck[at][side(out)];
+        let at = self.index_of(wire);
+        let rng = &mut self.rngs[at][direction_index(out)];
         let quality = condition.quality;
         let mut copy = || {
             let late = if rng.chance(quality.reorder) {
-                rng.time(Duration::ZERO, OVERTAKEN)
+                rng.time(Duration::ZERO, REORDER_DELAY)
             } else {
                 Duration::ZERO
             };
             let after = quality.delay + rng.time(Duration::ZERO, quality.jitter) + late;
-            let harmed = rng.chance(quality.corrupt);
-            (!rng.chance(quality.loss)).then_some(Copy { after, harmed })
+            let is_corrupted = rng.chance(quality.corrupt);
+            (!rng.chance(quality.loss)).then_some(Arrival { after, is_corrupted })
         };
         let first = copy();
         let twice = copy();
-        let again = self.luck[at][side(out)].chance(quality.duplicate);
+        let again = self.rngs[at][direction_index(out)].chance(quality.duplicate);
         [first, twice.filter(|_| again)]
     }
 
-    /// The replica of one burst on a serial line that arrives, if any. It cannot be doubled or
-    /// overtaken.
-    pub(crate) fn burst(&mut self, wire: Wire, out: bool) -> Option<Copy> {
-        let [first, _] = self.frame(wire, out);
+    /// Draws the arrival of one burst on a serial line, unless it is lost. It cannot be duplicated
+    /// or overtaken.
+    pub(crate) fn draw_serial_arrival(&mut self, wire: Wire, out: bool) -> Option<Arrival> {
+        let [first, _] = self.draw_arrivals(wire, out);
         let quality = self.condition(wire, out).quality;
-        first.map(|copy| Copy { after: quality.delay, ..copy })
+        first.map(|copy| Arrival { after: quality.delay, ..copy })
     }
 
     /// Changes one to four bits.
-    pub(crate) fn harm(&mut self, wire: Wire, out: bool, bytes: &mut [u8]) {
-        let at = self.at(wire);
-        let rng = &mut self.luck[at][side(out)];
+    pub(crate) fn corrupt(&mut self, wire: Wire, out: bool, bytes: &mut [u8]) {
+        let at = self.index_of(wire);
+        let rng = &mut self.rngs[at][direction_index(out)];
         let intact = bytes.to_vec();
         for _ in 0..=rng.below(4) {
             let at = rng.index(bytes.len());
@@ -215,8 +229,9 @@ impl Wires {
     }
 }
 
-fn worse(a: Quality, b: Quality) -> Quality {
-    Quality {
+/// The worse value of each field of two qualities.
+fn worse(a: WireQuality, b: WireQuality) -> WireQuality {
+    WireQuality {
         loss: a.loss.max(b.loss),
         duplicate: a.duplicate.max(b.duplicate),
         corrupt: a.corrupt.max(b.corrupt),

@@ -8,7 +8,7 @@ use core::time::Duration;
 use std::rc::Rc;
 
 use kodo_engine::record::Table;
-use kodo_engine::witness::{Answer, Codec, Granter, Word};
+use kodo_engine::witness::{Answer, Codec, Granter, WitnessVerdict};
 
 use crate::clock::{At, Clock};
 use crate::cluster::{WITNESS, WITNESS_PORT};
@@ -40,11 +40,11 @@ pub(crate) struct Witness {
     turn: u32,
     /// An earlier state of its disk.
     snapshot: Option<Table>,
-    /// Its clock stalls.
+    /// Its clock has stopped.
     paused: bool,
     /// Whether it stalls, and the frames that arrived meanwhile.
-    still: bool,
-    kept: Vec<Rc<Frame>>,
+    is_halted: bool,
+    backlog: Vec<Rc<Frame>>,
     rng: Rng,
 }
 
@@ -68,8 +68,8 @@ impl Witness {
             turn: 0,
             snapshot: None,
             paused: false,
-            still: false,
-            kept: Vec::new(),
+            is_halted: false,
+            backlog: Vec::new(),
             rng,
         })
     }
@@ -81,7 +81,7 @@ impl Witness {
         self.granter = Some(Granter::new(self.rng.bits(), self.hold_off, uptime, disk));
     }
 
-    /// A write that is not confirmed may have reached the disk.
+    /// Stops the witness. A write that is not confirmed may have reached the disk.
     fn stop(&mut self) {
         if let Some(table) = self.writing.take().filter(|_| self.rng.chance(500)) {
             self.disk = Some(table);
@@ -90,7 +90,7 @@ impl Witness {
         self.granter = None;
     }
 
-    /// The answer to a question. `None` if the bytes are no question.
+    /// The answer to a question. `None` if the bytes are not a question.
     fn answer(&mut self, now: At, bytes: &[u8]) -> Option<Answer> {
         let question = self.codec.question(bytes).ok()?;
         let local = self.clock.local(now);
@@ -100,7 +100,7 @@ impl Witness {
 
 impl World {
     /// Applies a change of the witness's faults.
-    pub(crate) fn witness_ails(&mut self, faults: &[Fault]) {
+    pub(crate) fn apply_witness_faults(&mut self, faults: &[Fault]) {
         let now = self.now();
         let Some(witness) = &mut self.witness else {
             return;
@@ -109,7 +109,7 @@ impl World {
         let dark = is_wiped || faults.contains(&Fault::WitnessDark);
         let lacks_disk = faults.contains(&Fault::WitnessWithoutState);
         let paused = faults.contains(&Fault::WitnessPause);
-        let still = paused || faults.contains(&Fault::WitnessStall);
+        let is_halted = paused || faults.contains(&Fault::WitnessStall);
         let snapshot = faults.contains(&Fault::WitnessSnapshot);
         let restored = witness.snapshot.take_if(|_| !snapshot);
         witness.snapshot = witness.snapshot.or(witness.disk.filter(|_| snapshot));
@@ -121,7 +121,7 @@ impl World {
         let loses_record = changes_disk || (stops && (witness.disk.is_none() || lacks_disk));
         witness.lacks_disk = lacks_disk;
         witness.disk =
-            restored.or(witness.disk.map(|it| if is_wiped { Table::default() } else { it }));
+            restored.or(witness.disk.map(|table| if is_wiped { Table::default() } else { table }));
         if !dark && witness.granter.is_none() {
             witness.start(now);
         }
@@ -131,10 +131,10 @@ impl World {
             _ => {}
         }
         witness.paused = paused;
-        witness.still = still;
-        if !still {
-            for frame in core::mem::take(&mut witness.kept) {
-                self.at_witness(&frame);
+        witness.is_halted = is_halted;
+        if !is_halted {
+            for frame in core::mem::take(&mut witness.backlog) {
+                self.receive_at_witness(&frame);
             }
         }
         if loses_record || lacks_disk {
@@ -148,11 +148,13 @@ impl World {
 
     /// Whether the witness stalls, writes, or runs without its disk.
     pub(crate) fn is_witness_busy(&self) -> bool {
-        self.witness.as_ref().is_some_and(|it| it.still || it.writing.is_some() || it.lacks_disk)
+        self.witness.as_ref().is_some_and(|witness| {
+            witness.is_halted || witness.writing.is_some() || witness.lacks_disk
+        })
     }
 
     /// Begins to write the witness's records, if they have changed.
-    fn witness_writes(&mut self) {
+    fn begin_witness_write(&mut self) {
         let Some(witness) = self.witness.as_mut().filter(|witness| witness.writing.is_none())
         else {
             return;
@@ -165,20 +167,22 @@ impl World {
         }
     }
 
-    pub(crate) fn witness_written(&mut self, turn: u32) {
+    /// Completes the witness's write, unless the witness has restarted since.
+    pub(crate) fn finish_witness_write(&mut self, turn: u32) {
         let Some(witness) = self.witness.as_mut().filter(|witness| witness.turn == turn) else {
             return;
         };
         if let Some((table, granter)) = witness.writing.take().zip(witness.granter.as_mut()) {
             witness.disk = Some(table);
             granter.handle_stored(Some(table));
-            self.story.world(self.queue.now(), format_args!("the witness stores {:?}", table[0]));
+            self.story
+                .log_world(self.queue.now(), format_args!("the witness stores {:?}", table[0]));
         }
-        self.witness_writes();
+        self.begin_witness_write();
     }
 
     /// Handles a frame at the witness's port.
-    pub(crate) fn at_witness(&mut self, frame: &Rc<Frame>) {
+    pub(crate) fn receive_at_witness(&mut self, frame: &Rc<Frame>) {
         let now = self.now();
         let Some(witness) = &mut self.witness else {
             return;
@@ -187,9 +191,9 @@ impl World {
         if witness.granter.is_none() || (to[0] & 1 == 0 && to != MAC) {
             return;
         }
-        if witness.still {
-            if witness.kept.len() < BACKLOG {
-                witness.kept.push(Rc::clone(frame));
+        if witness.is_halted {
+            if witness.backlog.len() < BACKLOG {
+                witness.backlog.push(Rc::clone(frame));
             }
             return;
         }
@@ -198,7 +202,7 @@ impl World {
             Packet::Arp(question) if question.request && question.target == WITNESS => {
                 let answer =
                     Arp { request: false, mac: MAC, sender: WITNESS, target: question.sender };
-                self.witness_sends(packet::arp(from, answer, question.mac), None);
+                self.send_from_witness(packet::arp(from, answer, question.mac), None);
             }
             Packet::Udp(ip, udp) if ip.destination == WITNESS && udp.to == WITNESS_PORT => {
                 let Some(answer) = witness.answer(now, udp.body) else {
@@ -206,25 +210,26 @@ impl World {
                 };
                 let bytes = witness.codec.answer(&answer);
                 let back = Udp { from: udp.to, to: udp.from, body: &bytes };
-                let granted = answer.word == Word::Granted;
+                let granted = answer.word == WitnessVerdict::Granted;
                 let asker = answer.node.index();
                 let bytes = packet::udp((from, MAC), WITNESS, ip.source, back);
-                if answer.word != Word::Idle {
+                if answer.word != WitnessVerdict::Idle {
                     let name = Name(asker);
                     let word = answer.word;
                     let holder = answer.holder;
-                    self.story.world(now, format_args!("witness to {name}: {word:?}, {holder:?}"));
+                    self.story
+                        .log_world(now, format_args!("witness to {name}: {word:?}, {holder:?}"));
                 }
-                self.witness_writes();
-                self.witness_sends(bytes, frame.asks.filter(|_| granted));
+                self.begin_witness_write();
+                self.send_from_witness(bytes, frame.asks.filter(|_| granted));
             }
             _ => {}
         }
     }
 
-    fn witness_sends(&mut self, bytes: Vec<u8>, asks: Option<crate::origin::Asks>) {
+    fn send_from_witness(&mut self, bytes: Vec<u8>, asks: Option<crate::origin::WitnessQuestion>) {
         let frame = Frame { bytes, origin: None, asks };
-        self.enters_switch(Wire::Witness, &Rc::new(frame));
+        self.send_to_switch(Wire::Witness, &Rc::new(frame));
     }
 
     pub(crate) fn has_witness(&self) -> bool {

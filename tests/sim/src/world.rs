@@ -6,7 +6,7 @@
 use core::time::Duration;
 use std::rc::Rc;
 
-use crate::check::{Checks, Endurance, Violation};
+use crate::check::{Checks, EnduranceChecker, Violation};
 use crate::clock::At;
 use crate::cluster;
 use crate::coverage::Coverage;
@@ -15,23 +15,23 @@ use crate::facts::Facts;
 use crate::host::Host;
 use crate::inject::Injector;
 use crate::lan::Switch;
-use crate::machine::{Ills, Machine};
+use crate::machine::{Machine, MachineFaults};
 use crate::mirror::Mirror;
 use crate::plan::{Fault, Plan, Wire};
-use crate::queue::{Event, Happening, Queue};
+use crate::queue::{Event, MachineEvent, Queue};
 use crate::router::Router;
 use crate::story::Story;
 use crate::wires::Wires;
 use crate::witness::Witness;
 
 /// Interval between the client's requests.
-const CLIENT: Duration = Duration::from_millis(100);
+const CLIENT_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval at which the world checks whether the cluster has settled.
-const LOOK: Duration = Duration::from_millis(50);
+const CONVERGENCE_INTERVAL: Duration = Duration::from_millis(50);
 /// The most events in one instant. More are an endless loop.
-const SPIN: u32 = 20_000;
+const MAX_EVENTS_PER_INSTANT: u32 = 20_000;
 /// More events than this at a time are a storm of frames.
-const STORM: usize = 200_000;
+const MAX_QUEUED_EVENTS: usize = 200_000;
 
 /// The state of a running simulation.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ pub(crate) struct World {
     pub(crate) plan: Rc<Plan>,
     pub(crate) queue: Queue,
     pub(crate) machines: Vec<Machine>,
-    pub(crate) files: cluster::Files,
+    pub(crate) files: cluster::ClusterFiles,
     pub(crate) wires: Wires,
     pub(crate) switch: Switch,
     pub(crate) host: Host,
@@ -50,19 +50,19 @@ pub(crate) struct World {
     /// By episode: whether it is active.
     pub(crate) active: Vec<bool>,
     pub(crate) injectors: Vec<Option<Injector>>,
-    pub(crate) tape: crate::inject::Tapes,
+    pub(crate) tape: crate::inject::Recordings,
     pub(crate) checks: Checks,
     pub(crate) story: Story,
     pub(crate) facts: Facts,
     pub(crate) coverage: Coverage,
-    pub(crate) endurance: Endurance,
+    pub(crate) endurance: EnduranceChecker,
     pub(crate) healed: bool,
     pub(crate) over: bool,
 }
 
 impl World {
     pub(crate) fn new(plan: &Plan, keep_story: bool) -> World {
-        let files = cluster::Files::new(plan);
+        let files = cluster::ClusterFiles::new(plan);
         let machines: Vec<Machine> = plan
             .machines
             .iter()
@@ -87,23 +87,24 @@ impl World {
             deploy: Deploy::new(plan),
             active: vec![false; plan.episodes.len()],
             injectors: plan.episodes.iter().map(|_| None).collect(),
-            tape: crate::inject::Tapes::new(plan.seed),
+            tape: crate::inject::Recordings::new(plan.seed),
             checks: Checks::new(plan, &timings),
             story: Story::new(keep_story),
             facts: Facts::default(),
             coverage: Coverage::default(),
-            endurance: Endurance::new(plan, &timings[0]),
+            endurance: EnduranceChecker::new(plan, &timings[0]),
             queue: Queue::default(),
             healed: false,
             over: false,
             machines,
             plan: Rc::new(plan.clone()),
         };
-        world.schedule();
+        world.schedule_plan();
         world
     }
 
-    fn schedule(&mut self) {
+    /// Queues the plan's power-ons, faults and healing, and starts the client and the router.
+    fn schedule_plan(&mut self) {
         let plan = Rc::clone(&self.plan);
         for (id, machine) in plan.machines.iter().enumerate() {
             if let Some(at) = machine.power_on {
@@ -117,38 +118,40 @@ impl World {
             }
         }
         self.queue.at(plan.healed, plan.endures.map_or(Event::Healed, |_| Event::Endure));
-        self.queue.after(CLIENT, Event::Client);
-        self.route();
+        self.queue.after(CLIENT_INTERVAL, Event::Client);
+        self.run_router();
     }
 
     /// Runs to the end, or to the first broken promise.
     pub(crate) fn run(&mut self) -> Option<Violation> {
-        let mut spin = (Duration::ZERO, 0_u32);
+        let mut instant = Duration::ZERO;
+        let mut events_in_instant = 0_u32;
         while !self.over {
             let Some(event) = self.queue.next() else {
                 break;
             };
             let now = self.now();
-            if spin.0 == now {
-                spin.1 += 1;
-                if spin.1 > SPIN {
-                    self.checks.broken("livelock", now, "the world spins in one instant");
+            if instant == now {
+                events_in_instant += 1;
+                if events_in_instant > MAX_EVENTS_PER_INSTANT {
+                    self.checks.record_violation("livelock", now, "the world spins in one instant");
                 }
             } else {
-                spin = (now, 0);
+                instant = now;
+                events_in_instant = 0;
             }
-            if self.queue.len() > STORM {
-                self.checks.broken("livelock", now, "frames multiply in a loop");
+            if self.queue.len() > MAX_QUEUED_EVENTS {
+                self.checks.record_violation("livelock", now, "frames multiply in a loop");
             }
             let machine = match event {
                 Event::Machine(id, ..) => Some(id),
                 _ => None,
             };
-            self.one(event);
-            self.write();
-            self.checks.look(now, machine, &self.machines);
-            if let Some(violation) = self.checks.take() {
-                self.story.world(now, format_args!("BROKEN: {violation}"));
+            self.handle_event(event);
+            self.write_to_primaries();
+            self.checks.check_after_event(now, machine, &self.machines);
+            if let Some(violation) = self.checks.take_violation() {
+                self.story.log_world(now, format_args!("BROKEN: {violation}"));
                 return Some(violation);
             }
         }
@@ -159,11 +162,11 @@ impl World {
         self.queue.now()
     }
 
-    fn one(&mut self, event: Event) {
+    fn handle_event(&mut self, event: Event) {
         match event {
-            Event::Machine(id, life, happening) => {
-                if self.machines[id].life == life {
-                    self.happen(id, happening);
+            Event::Machine(id, incarnation, happening) => {
+                if self.machines[id].incarnation == incarnation {
+                    self.handle_machine_event(id, happening);
                 }
             }
             Event::PowerOn(id, turn) => {
@@ -171,39 +174,39 @@ impl World {
                     self.power_on(id);
                 }
             }
-            Event::Shot(shot) => self.shoot(shot),
-            Event::Host(frame) => self.at_host(&frame),
-            Event::Witness(frame) => self.at_witness(&frame),
-            Event::WitnessWritten(turn) => self.witness_written(turn),
+            Event::Fence(shot) => self.perform_fencing(shot),
+            Event::Host(frame) => self.receive_at_host(&frame),
+            Event::Witness(frame) => self.receive_at_witness(&frame),
+            Event::WitnessWritten(turn) => self.finish_witness_write(turn),
             Event::Client => {
-                self.look_for_readmission();
-                self.client();
+                self.track_readmission();
+                self.send_client_requests();
                 self.drive_deploy();
-                self.queue.after(CLIENT, Event::Client);
+                self.queue.after(CLIENT_INTERVAL, Event::Client);
             }
-            Event::Router => self.route(),
-            Event::Begin(at) => self.begin(at),
-            Event::End(at) => self.end(at),
+            Event::Router => self.run_router(),
+            Event::Begin(at) => self.begin_fault(at),
+            Event::End(at) => self.end_fault(at),
             Event::Inject(at) => self.inject(at),
-            Event::Endure => self.endure(),
+            Event::Endure => self.check_endurance(),
             Event::Healed => self.heal(),
-            Event::Look => self.look_for_convergence(),
+            Event::CheckConvergence => self.check_convergence(),
         }
     }
 
     /// Adds an event for a machine in its present incarnation.
-    pub(crate) fn later(&mut self, id: usize, wait: Duration, happening: Happening) {
-        let life = self.machines[id].life;
-        self.queue.after(wait, Event::Machine(id, life, happening));
+    pub(crate) fn schedule_event(&mut self, id: usize, wait: Duration, happening: MachineEvent) {
+        let incarnation = self.machines[id].incarnation;
+        self.queue.after(wait, Event::Machine(id, incarnation, happening));
     }
 
-    pub(crate) fn faults(&self) -> impl Iterator<Item = &Fault> {
+    pub(crate) fn active_faults(&self) -> impl Iterator<Item = &Fault> {
         let episodes = self.plan.episodes.iter().zip(&self.active);
         episodes.filter(|(_, active)| **active).map(|(episode, _)| &episode.fault)
     }
 
     /// Applies a change of the active faults.
-    pub(crate) fn refresh(&mut self) {
+    pub(crate) fn apply_active_faults(&mut self) {
         let plan = Rc::clone(&self.plan);
         let faults: Vec<Fault> = plan
             .episodes
@@ -218,56 +221,58 @@ impl World {
             .collect();
         self.wires.apply(faults.iter());
         let all_reach = (0..plan.cluster.nodes).all(|id| self.reaches(id, Wire::Host));
-        self.checks.cabled(self.now(), all_reach);
+        self.checks.set_all_reach_ping_group(self.now(), all_reach);
         for id in 0..self.machines.len() {
-            let old = self.machines[id].ills;
-            let new = Ills::of(id, faults.iter());
+            let old = self.machines[id].faults;
+            let new = MachineFaults::of(id, faults.iter());
             if old != new {
-                self.ail(id, old, new);
+                self.apply_machine_faults(id, old, new);
             }
         }
-        self.witness_ails(&faults);
-        self.links();
+        self.apply_witness_faults(&faults);
+        self.update_carriers();
     }
 
     /// Repairs everything once the cluster has endured the lasting faults.
-    fn endure(&mut self) {
+    fn check_endurance(&mut self) {
         let now = self.now();
-        let unserved = self.unserved().or_else(|| Some((0, self.unexplained()?)));
+        let unserved =
+            self.find_unserved_group().or_else(|| Some((0, self.find_unexplained_idle_node()?)));
         let may_flap = self.is_lease_flooded()
             || self.is_quorum_flapping()
-            || self.may_use_unsteady(unserved.map(|(group, _)| group));
-        match self.endurance.look(now, unserved, may_flap, &self.facts) {
+            || self.may_use_flapping_node(unserved.map(|(group, _)| group));
+        match self.endurance.check(now, unserved, may_flap, &self.facts) {
             Ok(true) => self.heal(),
-            Ok(false) => self.queue.after(CLIENT, Event::Endure),
-            Err(text) => self.checks.broken("14", now, &text),
+            Ok(false) => self.queue.after(CLIENT_INTERVAL, Event::Endure),
+            Err(text) => self.checks.record_violation("14", now, &text),
         }
     }
 
     /// Ends the excuses for nodes that were declared dead, once all nodes share a view again.
-    fn look_for_readmission(&mut self) {
+    fn track_readmission(&mut self) {
         let nodes = self.plan.cluster.nodes;
         let are_back = self.machines[..nodes].iter().all(|machine| {
             let view = machine.node.as_ref().and_then(|node| node.engine().view());
-            machine.decides() && view.is_some_and(|view| view.members.len() == nodes)
+            machine.is_pid1_running() && view.is_some_and(|view| view.members.len() == nodes)
         });
         let are_heard =
-            || (0..nodes).all(|id| (0..nodes).all(|to| to == id || self.is_heard(id, to)));
+            || (0..nodes).all(|id| (0..nodes).all(|to| to == id || self.heartbeats_pass(id, to)));
         let are_back = self.checks.has_declared_dead() && are_back && are_heard();
         let deadtime = self.machines[0].config.engine.timing.deadtime;
-        self.checks.readmitted(self.now(), are_back, deadtime * 2);
+        self.checks.track_readmission(self.now(), are_back, deadtime * 2);
     }
 
+    /// Ends all faults, switches all nodes on, and begins to check for convergence.
     fn heal(&mut self) {
         let now = self.now();
         for at in 0..self.active.len() {
             if self.active[at] {
-                self.end(at);
+                self.end_fault(at);
             }
         }
         self.facts.healed = now;
         self.healed = true;
-        self.story.world(now, format_args!("healed: nothing goes wrong from here on"));
+        self.story.log_world(now, format_args!("healed: nothing goes wrong from here on"));
         for id in 0..self.machines.len() {
             if id >= self.plan.cluster.nodes {
                 self.power_off(id, "unplugged for good");
@@ -275,8 +280,8 @@ impl World {
                 self.power_on(id);
             }
         }
-        self.checks.healed(now);
-        self.queue.after(LOOK, Event::Look);
+        self.checks.handle_healed(now);
+        self.queue.after(CONVERGENCE_INTERVAL, Event::CheckConvergence);
     }
 
     /// Does what the manual advises for a refusal that lasts. Smaller clusters must end it by
@@ -294,18 +299,19 @@ impl World {
         }
     }
 
-    fn look_for_convergence(&mut self) {
+    /// Ends the run if the cluster has settled for long enough, or else checks again later.
+    fn check_convergence(&mut self) {
         let now = self.now();
         let placement = self.placement();
-        let served_by = self.host.served(now);
-        self.over = self.checks.converging(now, &placement, &served_by);
-        self.checks.converged(&mut self.facts);
+        let served_by = self.host.served_by(now);
+        self.over = self.checks.check_convergence(now, &placement, &served_by);
+        self.checks.record_convergence(&mut self.facts);
         if self.over {
             self.check_versions();
         } else {
-            self.tidy();
+            self.undo_operator_settings();
             self.reboot_refused();
-            self.queue.after(LOOK, Event::Look);
+            self.queue.after(CONVERGENCE_INTERVAL, Event::CheckConvergence);
         }
     }
 }

@@ -1,5 +1,5 @@
 //! The canaries' patches apply to the present tree. `cargo xtask sim --canaries` applies each one
-//! to a replica, and the simulator must fail.
+//! to a copy, and the simulator must fail.
 
 use std::path::Path;
 use std::process::Command;

@@ -9,7 +9,7 @@ use kodo_tests_sim::run;
 const STACK: usize = 16 << 20;
 
 #[test]
-fn once_is_enough() {
+fn corpus_plans_keep_their_promises() {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus");
     let mut plans: Vec<_> = std::fs::read_dir(corpus)
         .expect("the corpus")

@@ -1,25 +1,26 @@
 //! A seed determines a run bit for bit, on any number of threads, with or without its story.
 
-use kodo_tests_sim::{Fleet, run, scenario};
+use kodo_tests_sim::{RunBatch, run, scenario};
 
 /// Scenarios that take long and would show nothing more.
 const LONG: [&str; 4] = ["lossy", "sound-hour", "asymmetric", "big"];
 
-fn hash(jobs: usize) -> u64 {
+/// The hash of two seeds of every third scenario, run on this many threads.
+fn fleet_hash(jobs: usize) -> u64 {
     let all: Vec<_> = scenario::all()
         .iter()
         .filter(|scenario| !LONG.iter().any(|long| scenario.name.starts_with(long)))
         .step_by(3)
         .collect();
     let fleet =
-        Fleet { scenarios: &all, first: 77, seeds: 2, jobs, enough: usize::MAX, limit: None };
+        RunBatch { scenarios: &all, first: 77, seeds: 2, jobs, enough: usize::MAX, limit: None };
     fleet.run(&|_| {}).hash
 }
 
 #[test]
 #[ignore = "computes for minutes"]
 fn threads_change_nothing() {
-    assert_eq!(hash(1), hash(3));
+    assert_eq!(fleet_hash(1), fleet_hash(3));
 }
 
 #[test]
@@ -28,10 +29,10 @@ fn a_story_changes_nothing_and_a_plan_survives_json() {
     let json = serde_json::to_string(&plan).expect("JSON");
     let again = serde_json::from_str(&json).expect("a plan");
     let work = || {
-        let bare = run(&plan, false);
-        let told = run(&again, true);
-        assert_eq!(bare.hash, told.hash);
-        assert!(bare.story.is_empty() && !told.story.is_empty());
+        let without_story = run(&plan, false);
+        let with_story = run(&again, true);
+        assert_eq!(without_story.hash, with_story.hash);
+        assert!(without_story.story.is_empty() && !with_story.story.is_empty());
     };
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().stack_size(16 << 20);

@@ -1,18 +1,18 @@
 //! Every named scenario over a moderate number of seeds. `cargo xtask sim` runs more, shrinks
 //! failing plans and prints their stories.
 
-use kodo_tests_sim::{Fleet, scenario};
+use kodo_tests_sim::{RunBatch, scenario};
 
 /// Checks the list of names too, so that a new scenario is not forgotten here.
 macro_rules! scenarios {
     ($($test:ident $name:literal $seeds:literal,)*) => {
         $(#[test]
         fn $test() {
-            check($name, $seeds);
+            run_scenario($name, $seeds);
         })*
 
         #[test]
-        fn none_is_forgotten() {
+        fn every_scenario_is_listed() {
             let here = [$($name),*];
             for scenario in scenario::all() {
                 assert!(here.contains(&scenario.name), "{} is not run here", scenario.name);
@@ -180,13 +180,14 @@ scenarios! {
 #[test]
 #[ignore = "computes for minutes"]
 fn random_with_2000_seeds() {
-    check("random", 2000);
+    run_scenario("random", 2000);
 }
 
+/// Runs a scenario with this many seeds, and fails on the first broken promise.
 #[track_caller]
-fn check(name: &str, seeds: u64) {
+fn run_scenario(name: &str, seeds: u64) {
     let chosen: Vec<_> = scenario::named(name).into_iter().collect();
-    let fleet = Fleet { scenarios: &chosen, first: 1, seeds, jobs: 1, enough: 1, limit: None };
+    let fleet = RunBatch { scenarios: &chosen, first: 1, seeds, jobs: 1, enough: 1, limit: None };
     let tally = fleet.run(&|_| {});
     if let Some(failure) = tally.failures.first() {
         let seed = failure.plan.seed;

@@ -92,8 +92,8 @@ pub fn serve(mut answer: impl FnMut(Request) -> Option<Response> + Send + 'stati
     address
 }
 
-/// The same for the API of a node without TLS, which refuses the client's query whether it requires
-/// that.
+/// Like [`serve`], for the API of a node without TLS. It refuses the `OPTIONS` request by which a
+/// client asks whether TLS is required. Returns the address.
 pub fn node(mut answer: impl FnMut(Request) -> Option<Response> + Send + 'static) -> String {
     let refusal = || Some(Response::new(405, ""));
     serve(move |request| if request.method == "OPTIONS" { refusal() } else { answer(request) })

@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::builder::PossibleValuesParser;
-use kodo_host_tools::{Host, Need, Steps, Tools};
+use kodo_host_tools::{BuildProgress, Host, Requirement, Tools};
 use kodo_image::program::Programs;
 use kodo_image::progress::Progress;
 use kodo_program::cargo;
-use kodo_tests_bench::{self as bench, Comparison, Plan, Report, Watch};
+use kodo_tests_bench::{self as bench, ComparisonPlan, Report, TakeoverPlan, WatchPlan};
 
 use crate::{Common, Result, target, workspace};
 
@@ -22,11 +22,11 @@ const APPLICATIONS: [&str; 7] =
 #[derive(clap::Args)]
 pub(crate) struct Args {
     #[command(subcommand)]
-    what: What,
+    what: Benchmark,
 }
 
 #[derive(clap::Subcommand)]
-enum What {
+enum Benchmark {
     /// Client-visible outage after power loss, service crash and graceful move; boot time, memory
     Takeover {
         /// Repetitions of each fault
@@ -63,7 +63,7 @@ enum What {
         #[arg(long)]
         loaded: Option<u64>,
         /// Rows to measure [default: all]
-        #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(Comparison::rows()))]
+        #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(ComparisonPlan::rows()))]
         rows: Vec<String>,
         /// Compare with the image that another kodo command builds, instead of keepalived
         #[arg(long, value_name = "KODO")]
@@ -145,7 +145,7 @@ enum What {
     /// The fastest timing profile without a false alarm, on a busy and on an idle host
     Quiet {
         /// The fastest profile to try
-        #[arg(long, default_value = "prompt-halved", value_parser = PossibleValuesParser::new(Watch::profiles()))]
+        #[arg(long, default_value = "prompt-halved", value_parser = PossibleValuesParser::new(WatchPlan::profiles()))]
         from: String,
         /// Pairs of each profile, side by side
         #[arg(long, default_value_t = 1)]
@@ -176,7 +176,7 @@ enum What {
 
 /// Builds the example's image. Later builds of variants then find fresh package lists and an
 /// unpacked kernel, and no compiler runs beside machines.
-fn prepare(common: Common, needs: &[Need]) -> Result {
+fn prepare(common: Common, needs: &[Requirement]) -> Result {
     let out = workspace().join("target/lab/example");
     let host = Host::new(!common.no_install);
     host.require(needs)?;
@@ -188,110 +188,125 @@ fn prepare(common: Common, needs: &[Need]) -> Result {
 }
 
 pub(crate) fn run(args: &Args, common: Common) -> Result {
-    let needs: &[Need] = match args.what {
-        What::Takeover { .. }
-        | What::Balancer { .. }
-        | What::Cost { .. }
-        | What::Rates { .. }
-        | What::Modes { .. }
-        | What::Peers { .. }
-        | What::Quiet { .. }
-        | What::Backup { .. }
-        | What::Volumes { .. } => &[Need::Qemu],
-        What::Application { .. } | What::Transfer => &[Need::Qemu, Need::Grub, Need::Sbsign],
-        What::Kernels { .. } => &[Need::Qemu, Need::KernelTools],
-        What::Gate { .. } | What::Placement { .. } | What::Engine => &[],
+    let needs: &[Requirement] = match args.what {
+        Benchmark::Takeover { .. }
+        | Benchmark::Balancer { .. }
+        | Benchmark::Cost { .. }
+        | Benchmark::Rates { .. }
+        | Benchmark::Modes { .. }
+        | Benchmark::Peers { .. }
+        | Benchmark::Quiet { .. }
+        | Benchmark::Backup { .. }
+        | Benchmark::Volumes { .. } => &[Requirement::Qemu],
+        Benchmark::Application { .. } | Benchmark::Transfer => {
+            &[Requirement::Qemu, Requirement::Grub, Requirement::Sbsign]
+        }
+        Benchmark::Kernels { .. } => &[Requirement::Qemu, Requirement::KernelTools],
+        Benchmark::Gate { .. } | Benchmark::Placement { .. } | Benchmark::Engine => &[],
     };
     if !needs.is_empty() {
         prepare(common, needs)?;
     }
-    let needs_tools = matches!(args.what, What::Application { .. } | What::Transfer);
+    let needs_tools = matches!(args.what, Benchmark::Application { .. } | Benchmark::Transfer);
     if needs_tools && std::env::var_os("KODO_TOOLS").is_none() {
         let mut again = common.with_tools("bench", std::env::current_exe()?);
         return Err(again.args(std::env::args_os().skip(1)).exec().into());
     }
-    let mut steps = Steps::new();
+    let mut steps = BuildProgress::new();
     let mut progress = |what: &str| steps.note(what);
     match args.what {
-        What::Takeover { times, idle, memory } => {
-            let plan = Plan { times, idle: Duration::from_secs(idle), machine_mb: memory };
-            show("takeover", &bench::takeover(plan, progress))
+        Benchmark::Takeover { times, idle, memory } => {
+            let plan = TakeoverPlan { times, idle: Duration::from_secs(idle), machine_mb: memory };
+            print_and_save("takeover", &bench::takeover(plan, progress))
         }
-        What::Kernels { times } => show("kernels", &bench::kernels(times, progress)),
-        What::Modes { times } => show("modes", &bench::modes(times, progress)),
-        What::Peers { times, quiet, loaded, ref rows, ref beside, load, alone } => {
+        Benchmark::Kernels { times } => print_and_save("kernels", &bench::kernels(times, progress)),
+        Benchmark::Modes { times } => print_and_save("modes", &bench::modes(times, progress)),
+        Benchmark::Peers { times, quiet, loaded, ref rows, ref beside, load, alone } => {
             let [quiet, loaded] = [quiet, loaded.unwrap_or(quiet)].map(Duration::from_secs);
-            let plan =
-                Comparison { times, quiet, loaded, rows, beside: beside.as_deref(), load, alone };
-            show("peers", &bench::peers(plan, progress)?)
+            let plan = ComparisonPlan {
+                times,
+                quiet,
+                loaded,
+                rows,
+                beside: beside.as_deref(),
+                load,
+                alone,
+            };
+            print_and_save("peers", &bench::peers(plan, progress)?)
         }
-        What::Quiet { ref from, pairs, minutes, ref load } => {
-            show("quiet", &bench::quiet(Watch { from, pairs, minutes, loads: load }, progress))
-        }
-        What::Rates { times, seconds } => show(
+        Benchmark::Quiet { ref from, pairs, minutes, ref load } => print_and_save(
+            "quiet",
+            &bench::quiet(WatchPlan { from, pairs, minutes, loads: load }, progress),
+        ),
+        Benchmark::Rates { times, seconds } => print_and_save(
             "rates",
             &bench::rates(times.get(), Duration::from_secs(seconds.get() as u64), progress)?,
         ),
-        What::Balancer { times, heartbeat } => {
+        Benchmark::Balancer { times, heartbeat } => {
             let beat = std::time::Duration::from_millis(heartbeat);
-            show("balancer", &bench::balancer(times.get(), beat, progress)?)
+            print_and_save("balancer", &bench::balancer(times.get(), beat, progress)?)
         }
-        What::Cost { times, ref beside, no_proxy, ref pairs, ref sides } => {
+        Benchmark::Cost { times, ref beside, no_proxy, ref pairs, ref sides } => {
             let mut pairs = pairs.clone();
             pairs.retain(|pair| !no_proxy || pair != "proxy");
-            show(
+            print_and_save(
                 "cost",
                 &bench::cost(times, &pairs, sides, beside.as_deref(), &target(), progress)?,
             )
         }
-        What::Application { times, ref rows, ref beside, ref sides } => {
+        Benchmark::Application { times, ref rows, ref beside, ref sides } => {
             if rows.iter().any(|row| !["failover", "pacemaker"].contains(&row.as_str())) {
-                show("tuned", &bench::tuned(times, rows, &target(), &mut progress)?)?;
+                print_and_save("tuned", &bench::tuned(times, rows, &target(), &mut progress)?)?;
             }
             if rows.iter().any(|row| row == "failover") {
-                show(
+                print_and_save(
                     "failover",
                     &bench::failover(times, beside.as_deref(), &target(), &mut progress)?,
                 )?;
             }
             if rows.iter().any(|row| row == "pacemaker") {
-                show("application", &bench::application(times, sides, &target(), progress)?)?;
+                print_and_save(
+                    "application",
+                    &bench::application(times, sides, &target(), progress)?,
+                )?;
             }
             Ok(())
         }
-        What::Transfer => show("transfer", &bench::transfer(&target(), progress)?),
-        What::Volumes { times } => show("volumes", &bench::volumes(times, progress)),
-        What::Backup { times } => show("backup", &bench::backup(times, progress)),
-        What::Gate { rounds } => show("gate", &bench::gate(rounds, progress)?),
-        What::Placement { times } => show("placement", &bench::placement(times, progress)),
-        What::Engine => engine(),
+        Benchmark::Transfer => print_and_save("transfer", &bench::transfer(&target(), progress)?),
+        Benchmark::Volumes { times } => print_and_save("volumes", &bench::volumes(times, progress)),
+        Benchmark::Backup { times } => print_and_save("backup", &bench::backup(times, progress)),
+        Benchmark::Gate { rounds } => print_and_save("gate", &bench::gate(rounds, progress)?),
+        Benchmark::Placement { times } => {
+            print_and_save("placement", &bench::placement(times, progress))
+        }
+        Benchmark::Engine => run_engine_bench(),
     }
 }
 
 /// Runs a separate program, because it counts its allocations and has the optimisation of the
 /// shipped programs.
-fn engine() -> Result {
+fn run_engine_bench() -> Result {
     let args = ["run", "--quiet", "--package", "kodo-tests-bench-engine"];
     let status = cargo()
         .args(args)
         .args(["--profile", "image", "--"])
-        .arg(place("engine")?)
+        .arg(figures_file("engine")?)
         .current_dir(workspace())
         .status()?;
     if status.success() { Ok(()) } else { Err("the engine's bench failed".into()) }
 }
 
 /// The file for the figures of one benchmark.
-fn place(name: &str) -> Result<PathBuf> {
+fn figures_file(name: &str) -> Result<PathBuf> {
     let directory = target().join("bench");
     std::fs::create_dir_all(&directory)?;
     Ok(directory.join(format!("{name}.json")))
 }
 
 /// Prints the figures as a table, and saves them as JSON.
-fn show(name: &str, report: &impl Report) -> Result {
+fn print_and_save(name: &str, report: &impl Report) -> Result {
     println!("{report}");
-    let file = place(name)?;
+    let file = figures_file(name)?;
     std::fs::write(&file, serde_json::to_vec_pretty(report)?)?;
     println!("the same in {}", file.display());
     Ok(())

@@ -19,26 +19,26 @@ struct Canary {
     /// The removed rule, in one line.
     rule: String,
     /// The scenario that must fail, and within how many seeds.
-    killer: Option<(String, String)>,
+    scenario_and_seeds: Option<(String, String)>,
     /// The model that must fail.
     model: Option<String>,
 }
 
 /// The tool that must detect the error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Hunter {
+pub(crate) enum Detector {
     /// The simulator, with the scenario of each canary.
     Simulator,
     /// The model checker, with the models of the canaries that name one.
     Checker,
 }
 
-/// Tests the canaries with these names, or all that concern the hunter.
-pub(crate) fn run(hunter: Hunter, names: &[String], jobs: usize) -> Result {
-    let mut canaries = read(&workspace().join("tests/sim/canaries"))?;
-    canaries.retain(|canary| match hunter {
-        Hunter::Simulator => canary.killer.is_some(),
-        Hunter::Checker => canary.model.is_some(),
+/// Tests the canaries with these names, or all that concern the detector.
+pub(crate) fn run(detector: Detector, names: &[String], jobs: usize) -> Result {
+    let mut canaries = read_canaries(&workspace().join("tests/sim/canaries"))?;
+    canaries.retain(|canary| match detector {
+        Detector::Simulator => canary.scenario_and_seeds.is_some(),
+        Detector::Checker => canary.model.is_some(),
     });
     let known = |name: &&String| canaries.iter().any(|canary| canary.name == **name);
     if let Some(name) = names.iter().find(|name| !known(name)) {
@@ -51,7 +51,7 @@ pub(crate) fn run(hunter: Hunter, names: &[String], jobs: usize) -> Result {
     for canary in &canaries {
         copy_tree(&tree)?;
         apply(&tree, &canary.patch)?;
-        let verdict = hunt(&home, &tree, canary, hunter, jobs)?;
+        let verdict = run_detector(&home, &tree, canary, detector, jobs)?;
         let killed = verdict.strip_prefix("killed ");
         println!(
             "{:<18} {}; {}",
@@ -67,13 +67,13 @@ pub(crate) fn run(hunter: Hunter, names: &[String], jobs: usize) -> Result {
     std::fs::remove_dir_all(&tree)?;
     match survivors[..] {
         [] => Ok(()),
-        _ => Err(format!("nothing noticed: {}", survivors.join(", ")).into()),
+        _ => Err(format!("these canaries were not detected: {}", survivors.join(", ")).into()),
     }
 }
 
 /// Reads the patches. Above its first hunk, each has `Rule:`, and `Model:` or `Killed by:` with
 /// `Within:`.
-fn read(directory: &Path) -> Result<Vec<Canary>> {
+fn read_canaries(directory: &Path) -> Result<Vec<Canary>> {
     let mut canaries = Vec::new();
     for entry in std::fs::read_dir(directory)? {
         let patch = entry?.path();
@@ -95,7 +95,7 @@ fn read(directory: &Path) -> Result<Vec<Canary>> {
                 .map(|stem| stem.to_string_lossy().into_owned())
                 .unwrap_or_default(),
             rule: field("Rule:")?,
-            killer: match (line("Killed by:"), line("Model:")) {
+            scenario_and_seeds: match (line("Killed by:"), line("Model:")) {
                 (None, Some(_)) => None,
                 _ => Some((field("Killed by:")?, field("Within:")?.replace(" seeds", ""))),
             },
@@ -143,16 +143,22 @@ fn apply(tree: &Path, patch: &Path) -> Result {
     }
 }
 
-/// Builds the copy and runs the hunter. The last line of its output is the verdict.
-fn hunt(home: &Path, tree: &Path, canary: &Canary, hunter: Hunter, jobs: usize) -> Result<String> {
+/// Builds the copy and runs the detector. The last line of its output is the verdict.
+fn run_detector(
+    home: &Path,
+    tree: &Path,
+    canary: &Canary,
+    detector: Detector,
+    jobs: usize,
+) -> Result<String> {
     let jobs = jobs.to_string();
-    let (package, example, args) = match hunter {
-        Hunter::Simulator => {
-            let (scenario, seeds) = canary.killer.clone().unwrap_or_default();
+    let (package, example, args) = match detector {
+        Detector::Simulator => {
+            let (scenario, seeds) = canary.scenario_and_seeds.clone().unwrap_or_default();
             let args = vec![scenario, "1".into(), seeds, jobs];
             ("kodo-tests-sim", "sweep", args)
         }
-        Hunter::Checker => {
+        Detector::Checker => {
             let args = canary.model.clone().into_iter().chain([jobs]).collect();
             ("kodo-tests-model", "hunt", args)
         }

@@ -4,9 +4,9 @@
 //! Owns the command line and the table. The model searches, shrinks and judges.
 
 use crate::Result;
-use crate::canaries::{self, Hunter};
+use crate::canaries::{self, Detector};
 use indicatif::ProgressBar;
-use kodo_tests_model::{Outcome, Setting};
+use kodo_tests_model::{ModelConfig, Outcome};
 use std::io::IsTerminal;
 use std::time::Duration;
 
@@ -35,13 +35,13 @@ pub(crate) fn run(args: &Args) -> Result {
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     let jobs = args.jobs.unwrap_or(processors);
     if let Some(names) = &args.canaries {
-        return canaries::run(Hunter::Checker, names, jobs);
+        return canaries::run(Detector::Checker, names, jobs);
     }
     let limit = args.minutes.map(|minutes| Duration::from_secs(60 * minutes));
-    let models = choose(args)?;
+    let models = chosen_models(args)?;
     // The history shows a failed assertion of the engine. The panic message would only garble the
     // table.
-    let told = std::panic::take_hook();
+    let previous_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| {}));
     println!(
         "{:<18} {:<44} {:>10} {:>10} {:>6} {:>8} {:>9}  result",
@@ -62,7 +62,7 @@ pub(crate) fn run(args: &Args) -> Result {
         let verdict = verdict(setting, &outcome);
         println!(
             "{} {}",
-            row(setting, &outcome),
+            table_row(setting, &outcome),
             verdict.as_ref().map_or_else(String::as_str, |()| if setting.walks.is_some() {
                 "holds in random walks"
             } else {
@@ -74,14 +74,14 @@ pub(crate) fn run(args: &Args) -> Result {
             narrate(setting, &outcome);
         }
     }
-    std::panic::set_hook(told);
+    std::panic::set_hook(previous_hook);
     match failed[..] {
         [] => Ok(()),
         _ => Err(format!("broken or unfinished: {}", failed.join(", ")).into()),
     }
 }
 
-fn choose(args: &Args) -> Result<Vec<Setting>> {
+fn chosen_models(args: &Args) -> Result<Vec<ModelConfig>> {
     let all = if args.deep { kodo_tests_model::deep() } else { kodo_tests_model::quick() };
     if let Some(name) =
         args.model.iter().find(|name| all.iter().all(|setting| setting.name != **name))
@@ -89,13 +89,13 @@ fn choose(args: &Args) -> Result<Vec<Setting>> {
         let names: Vec<&str> = all.iter().map(|setting| setting.name).collect();
         return Err(format!("no model is called `{name}`; there are {}", names.join(", ")).into());
     }
-    let chosen = |setting: &Setting| {
+    let chosen = |setting: &ModelConfig| {
         args.model.is_empty() || args.model.iter().any(|name| name == setting.name)
     };
     Ok(all.into_iter().filter(chosen).collect())
 }
 
-fn row(setting: &Setting, outcome: &Outcome) -> String {
+fn table_row(setting: &ModelConfig, outcome: &Outcome) -> String {
     format!(
         "{:<18} {:<44} {:>10} {:>10} {:>6} {:>8} {:>7.1} s ",
         setting.name,
@@ -108,7 +108,8 @@ fn row(setting: &Setting, outcome: &Outcome) -> String {
     )
 }
 
-fn verdict(setting: &Setting, outcome: &Outcome) -> Result<(), String> {
+/// The text for a search that found a violation, did not finish, or missed a required state.
+fn verdict(setting: &ModelConfig, outcome: &Outcome) -> Result<(), String> {
     if let Some(violation) = &outcome.violation {
         return Err(format!("BROKEN: {}", violation.promise));
     }
@@ -123,7 +124,7 @@ fn verdict(setting: &Setting, outcome: &Outcome) -> Result<(), String> {
 }
 
 /// Prints the shortest history that violates the promise.
-fn narrate(setting: &Setting, outcome: &Outcome) {
+fn narrate(setting: &ModelConfig, outcome: &Outcome) {
     let Some(violation) = &outcome.violation else {
         return;
     };

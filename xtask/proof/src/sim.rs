@@ -2,12 +2,12 @@
 //!
 //! Owns the command line, the progress bar and the output. The simulator runs, shrinks and judges.
 
-use crate::canaries::{self, Hunter};
+use crate::canaries::{self, Detector};
 use crate::{Result, target, workspace};
 use indicatif::{ProgressBar, ProgressStyle};
 use kodo_tests_sim::plan::Plan;
 use kodo_tests_sim::scenario::{self, Scenario};
-use kodo_tests_sim::{Failure, Fleet, Outcome, Tally};
+use kodo_tests_sim::{BatchSummary, Failure, Outcome, RunBatch};
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -50,17 +50,17 @@ pub(crate) struct Args {
 }
 
 /// No new run begins after this many failing seeds.
-const ENOUGH: usize = 20;
+const MAX_FAILURES: usize = 20;
 /// Number of failures that are shrunk and printed.
-const TOLD: usize = 2;
+const PRINTED_FAILURES: usize = 2;
 /// Stack size of a run. A node is built on the stack before it moves to the heap.
-const STACK: usize = 16 << 20;
+const STACK_SIZE: usize = 16 << 20;
 
 pub(crate) fn run(args: &Args) -> Result {
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     let jobs = args.jobs.unwrap_or(processors);
     if let Some(names) = &args.canaries {
-        return canaries::run(Hunter::Simulator, names, jobs);
+        return canaries::run(Detector::Simulator, names, jobs);
     }
     if args.list {
         for scenario in scenario::all() {
@@ -71,28 +71,28 @@ pub(crate) fn run(args: &Args) -> Result {
     if let Some(path) = &args.plan {
         return replay(path);
     }
-    let chosen = choose(&args.scenario)?;
+    let chosen = chosen_scenarios(&args.scenario)?;
     if let (Some(seed), None, [only]) = (args.seed, args.seeds.or(args.minutes), &chosen[..]) {
         return print_history(&only.plan(seed), &format!("seed {seed}"));
     }
     // The history shows a node's panic. The panic message would only garble the progress bar.
-    let told = std::panic::take_hook();
+    let previous_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| {}));
-    let unsaid = match (args.minutes, args.seed) {
+    let default_seeds = match (args.minutes, args.seed) {
         (Some(_), _) => u64::from(u32::MAX),
         (None, Some(_)) => 1,
         (None, None) => 100,
     };
-    let fleet = Fleet {
+    let fleet = RunBatch {
         scenarios: &chosen,
         first: args.seed.or_else(|| args.minutes.and_then(|_| fresh_seed())).unwrap_or(1),
-        seeds: args.seeds.unwrap_or(unsaid),
+        seeds: args.seeds.unwrap_or(default_seeds),
         jobs,
-        enough: ENOUGH,
+        enough: MAX_FAILURES,
         limit: args.minutes.map(|minutes| Duration::from_secs(60 * minutes)),
     };
     let (tally, took) = sweep(&fleet);
-    report(&tally, took);
+    print_summary(&tally, took);
     println!("{} of them were random clusters, from seed {} on", tally.random, fleet.first);
     if args.digest {
         for (scenario, decisions) in &tally.decisions {
@@ -106,11 +106,11 @@ pub(crate) fn run(args: &Args) -> Result {
             continue;
         }
         kinds.push(kind);
-        if kinds.len() <= TOLD {
+        if kinds.len() <= PRINTED_FAILURES {
             shrink(failure)?;
         }
     }
-    std::panic::set_hook(told);
+    std::panic::set_hook(previous_hook);
     for failure in &tally.failures {
         let plan = &failure.plan;
         println!("FAILED {} --seed {}: {}", plan.scenario, plan.seed, failure.violation);
@@ -122,7 +122,7 @@ pub(crate) fn run(args: &Args) -> Result {
     }
 }
 
-fn choose(names: &[String]) -> Result<Vec<&'static Scenario>> {
+fn chosen_scenarios(names: &[String]) -> Result<Vec<&'static Scenario>> {
     if names.is_empty() {
         return Ok(scenario::all().iter().collect());
     }
@@ -134,10 +134,11 @@ fn choose(names: &[String]) -> Result<Vec<&'static Scenario>> {
     names.iter().map(named).collect()
 }
 
-fn sweep(fleet: &Fleet<'_>) -> (Tally, Duration) {
-    let bar = bar(fleet
-        .limit
-        .map_or(fleet.seeds * fleet.scenarios.len() as u64, |limit| limit.as_secs()));
+/// Runs all seeds with a progress bar. Returns their results and the time that they took.
+fn sweep(fleet: &RunBatch<'_>) -> (BatchSummary, Duration) {
+    let bar = progress_bar(
+        fleet.limit.map_or(fleet.seeds * fleet.scenarios.len() as u64, |limit| limit.as_secs()),
+    );
     let simulated = AtomicU64::new(0);
     let start = Instant::now();
     let tally = fleet.run(&|passed| {
@@ -151,7 +152,7 @@ fn sweep(fleet: &Fleet<'_>) -> (Tally, Duration) {
     (tally, start.elapsed())
 }
 
-fn bar(total: u64) -> ProgressBar {
+fn progress_bar(total: u64) -> ProgressBar {
     if !std::io::stderr().is_terminal() {
         return ProgressBar::hidden();
     }
@@ -163,7 +164,7 @@ fn bar(total: u64) -> ProgressBar {
     bar
 }
 
-fn report(tally: &Tally, took: Duration) {
+fn print_summary(tally: &BatchSummary, took: Duration) {
     let seconds = took.as_secs_f64().max(0.001);
     println!(
         "{} runs in {seconds:.1} s: {:.1} seeds/s, {:.0} simulated hours per hour, hash {:016x}, commit {}",
@@ -188,7 +189,7 @@ fn shrink(failure: &Failure) -> Result {
         ProgressBar::hidden()
     };
     spinner.set_message(format!("shrinking {}", failure.violation));
-    let plan = in_thread(|| kodo_tests_sim::shrink(&failure.plan, || spinner.tick()))?;
+    let plan = on_large_stack(|| kodo_tests_sim::shrink(&failure.plan, || spinner.tick()))?;
     spinner.finish_and_clear();
     let directory = target().join("sim");
     let path = directory.join(format!("{}-{}.json", plan.scenario, plan.seed));
@@ -212,7 +213,7 @@ fn replay(path: &Path) -> Result {
 
 /// Runs a plan and prints its history.
 fn print_history(plan: &Plan, what: &str) -> Result {
-    let outcome: Outcome = in_thread(|| kodo_tests_sim::run(plan, true))?;
+    let outcome: Outcome = on_large_stack(|| kodo_tests_sim::run(plan, true))?;
     println!("== {}: {what}, commit {}", plan.scenario, commit());
     println!("   {:?}", plan.cluster);
     for (at, machine) in plan.machines.iter().enumerate() {
@@ -232,9 +233,9 @@ fn print_history(plan: &Plan, what: &str) -> Result {
 }
 
 /// Runs `work` on a stack that is large enough for a node.
-fn in_thread<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T> {
+fn on_large_stack<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T> {
     std::thread::scope(|scope| {
-        let thread = std::thread::Builder::new().stack_size(STACK);
+        let thread = std::thread::Builder::new().stack_size(STACK_SIZE);
         let thread = thread.spawn_scoped(scope, work)?;
         Ok(thread.join().map_err(|_| "the simulator itself panicked")?)
     })

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use super::{VERSION, emptied, output};
+use super::{VERSION, empty_directory, output};
 use crate::{Common, Result};
 
 const PACKAGES: &str =
@@ -22,7 +22,7 @@ const CONFIGURATION: [&str; 5] = [
 ];
 
 pub(super) fn build(common: Common, package: &Path, archive: &Path) -> Result {
-    let scratch = emptied("container")?;
+    let scratch = empty_directory("container")?;
     let run = |program: &str, arguments: &[&str]| {
         output(common.with_tools("release", program).args(arguments).current_dir(&scratch))
     };

@@ -51,11 +51,11 @@ pub(super) fn text() -> Result<String> {
         "kodo contains Rust's standard library (MIT OR Apache-2.0), and the libraries below.\n"
             .to_owned();
     for (_, line) in linked.lines().filter_map(|line| line.split_once(' ')) {
-        let is_meant = |package: &&Package| {
+        let is_listed = |package: &&Package| {
             line.starts_with(&format!("{} {} ", package.name, package.version))
         };
         let package =
-            metadata.packages.iter().find(is_meant).ok_or("image/crates.txt is outdated")?;
+            metadata.packages.iter().find(is_listed).ok_or("image/crates.txt is outdated")?;
         text += &format!("\n==== {line}\n\n");
         for file in licence_files(&package.manifest_path.with_file_name(""))? {
             text += &String::from_utf8_lossy(&fs::read(file)?);

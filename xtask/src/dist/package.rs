@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::{VERSION, copy, copy_manual, emptied, git, notices, output, write};
+use super::{VERSION, copy, copy_manual, empty_directory, git, notices, output, write};
 use crate::{Result, workspace};
 
 /// The files of `xtask/debian`, and their places in the package.
@@ -25,7 +25,7 @@ const COMPLETIONS: [(&str, &str); 3] = [
 
 /// Writes the package into a directory, and returns its path.
 pub(super) fn build(command: &Path, directory: &Path) -> Result<PathBuf> {
-    let tree = emptied("package")?;
+    let tree = empty_directory("package")?;
     let documents = tree.join("usr/share/doc/kodo");
     let pages = tree.join("usr/share/man/man1");
     copy(command, &tree.join("usr/bin/kodo"))?;

@@ -4,15 +4,15 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::{VERSION, copy_manual, emptied, git, output};
+use super::{VERSION, copy_manual, empty_directory, git, output};
 use crate::Result;
 
 const MDBOOK: &str = "0.5.2";
 
 /// Builds the site, checks its links, and returns its directory.
 pub(crate) fn build() -> Result<PathBuf> {
-    let book = emptied("book")?;
-    let site = emptied(&format!("kodo-{VERSION}-manual"))?;
+    let book = empty_directory("book")?;
+    let site = empty_directory(&format!("kodo-{VERSION}-manual"))?;
     let sources = book.join("src");
     copy_manual(&sources)?;
     fs::write(sources.join("SUMMARY.md"), summary(&sources)?)?;

@@ -1,6 +1,6 @@
 //! The parts of the tests, and the tier of each.
 
-use crate::suite::{COMPUTES, NEEDS};
+use crate::suite::{COMPUTES_REASON, NEEDS_PREFIX};
 
 /// A part of the tests, which can run alone.
 pub(super) struct Part {
@@ -63,11 +63,11 @@ pub(super) const PARTS: &[Part] = &[
     part("lints", Tier::Ci, Work::Cargo(LINTS)),
     part("docs", Tier::Ci, Work::Cargo(DOCS)),
     part("page", Tier::Ci, Work::Page),
-    part("system", Tier::Ci, Work::Ignored(NEEDS)),
+    part("system", Tier::Ci, Work::Ignored(NEEDS_PREFIX)),
     part("lab", Tier::Xtask, Work::Scenarios("boots machines")),
     part("image", Tier::Ci, Work::Image),
     part("lab-ci", Tier::Ci, Work::Scenarios("boots machines, in CI")),
-    part("computations", Tier::Ci, Work::Ignored(COMPUTES)),
+    part("computations", Tier::Ci, Work::Ignored(COMPUTES_REASON)),
     part("lab-long", Tier::Long, Work::Scenarios(LONG)),
     part("release", Tier::Long, Work::Release),
     part("old-suite", Tier::Long, Work::Ignored("long, on Debian 12")),
@@ -96,7 +96,7 @@ impl Part {
     pub(super) fn tools(&self) -> Option<&'static str> {
         match (&self.work, self.tier) {
             (Work::Scenarios(_), Tier::Xtask) => Some("lab"),
-            (Work::Ignored(COMPUTES), _) => None,
+            (Work::Ignored(COMPUTES_REASON), _) => None,
             (Work::Scenarios(LONG), _) => Some("long"),
             (Work::Page | Work::Ignored(_) | Work::Scenarios(_), _) => Some("tests"),
             (Work::Release, _) => Some("release"),
@@ -119,7 +119,7 @@ impl Part {
 
     /// Whether it has no time limits, and so can run at a low priority beside other tests.
     pub(super) fn only_computes(&self) -> bool {
-        matches!(self.work, Work::Xtask(_) | Work::Computation(_) | Work::Ignored(COMPUTES))
+        matches!(self.work, Work::Xtask(_) | Work::Computation(_) | Work::Ignored(COMPUTES_REASON))
     }
 }
 

@@ -10,7 +10,7 @@ use std::process::Command;
 use crate::Result;
 
 /// A digest of all files that Git does not ignore.
-pub(super) fn sources(root: &Path) -> Result<u64> {
+pub(super) fn sources_digest(root: &Path) -> Result<u64> {
     let listed = Command::new("git")
         .args(["ls-files", "-zco", "--exclude-standard"])
         .current_dir(root)
@@ -27,12 +27,12 @@ pub(super) fn sources(root: &Path) -> Result<u64> {
 
 /// A file with one name a line. The default one remembers nothing.
 #[derive(Debug, Default)]
-pub(super) struct Record(Option<PathBuf>);
+pub(super) struct PassRecord(Option<PathBuf>);
 
-impl Record {
-    pub(super) fn of(directory: &Path, sources: u64) -> Result<Record> {
+impl PassRecord {
+    pub(super) fn of(directory: &Path, sources: u64) -> Result<PassRecord> {
         fs::create_dir_all(directory)?;
-        Ok(Record(Some(directory.join(format!("{sources:016x}")))))
+        Ok(PassRecord(Some(directory.join(format!("{sources:016x}")))))
     }
 
     pub(super) fn has(&self, name: &str) -> bool {
@@ -63,7 +63,7 @@ mod tests {
         fs::write(root.join(".gitignore"), "target").unwrap();
         let record = |source: &str| {
             fs::write(root.join("main.rs"), source).unwrap();
-            Record::of(&root.join("target"), sources(root).unwrap()).unwrap()
+            PassRecord::of(&root.join("target"), sources_digest(root).unwrap()).unwrap()
         };
         record("old").add("lab-long").unwrap();
         assert!(!record("new").has("lab-long"));

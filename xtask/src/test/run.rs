@@ -6,20 +6,20 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use kodo_program::cargo;
 
 use super::parts::{PARTS, Part, Work};
-use super::record::Record;
+use super::record::PassRecord;
 use crate::suite::{self, Suite};
 use crate::tally::Tally;
 use crate::{Common, KODO, Result, cargo_run, dist, previous, target, workspace};
 
 /// A part, and those of its ignored tests that are to run.
-pub(super) struct Chosen {
+pub(super) struct ChosenPart {
     pub(super) part: &'static Part,
     pub(super) tests: Vec<String>,
 }
 
-impl Chosen {
+impl ChosenPart {
     /// Drops what has passed. Returns whether anything is left.
-    pub(super) fn remains(&mut self, record: &Record) -> bool {
+    pub(super) fn drop_passed(&mut self, record: &PassRecord) -> bool {
         self.tests.retain(|test| !record.has(test));
         let remains = match self.part.work {
             Work::Scenarios(_) => !self.tests.is_empty(),
@@ -33,16 +33,16 @@ impl Chosen {
 }
 
 /// What the parts of a run share.
-pub(super) struct Run {
+pub(super) struct TestRun {
     common: Common,
     suite: Suite,
-    record: Record,
+    record: PassRecord,
     tally: Mutex<Tally>,
 }
 
-impl Run {
-    pub(super) fn new(common: Common, suite: Suite, record: Record) -> Run {
-        Run { common, suite, record, tally: Mutex::default() }
+impl TestRun {
+    pub(super) fn new(common: Common, suite: Suite, record: PassRecord) -> TestRun {
+        TestRun { common, suite, record, tally: Mutex::default() }
     }
 
     pub(super) fn summary(&self) -> String {
@@ -58,10 +58,11 @@ impl Run {
         part.tools().map_or_else(alone, |set| self.common.with_tools(set, program))
     }
 
-    pub(super) fn part(&self, Chosen { part, tests }: &Chosen) -> Result {
+    /// Runs a part, or its chosen tests, and records it if it has passed.
+    pub(super) fn run_part(&self, ChosenPart { part, tests }: &ChosenPart) -> Result {
         let tests: Vec<&str> = tests.iter().map(String::as_str).collect();
         let with_tools = |program| self.with_tools(part, program);
-        let count = |command| self.count(part.name, suite::run(command, None)?);
+        let count = |command| self.add_results(part.name, suite::run(command, None)?);
         match part.work {
             Work::Units => {
                 let mut command = self.suite.command(cargo(), &["--tests"]);
@@ -80,7 +81,7 @@ impl Run {
             Work::Ignored(_) => {
                 return count(self.suite.named(with_tools(env!("CARGO")), &["--tests"], &tests));
             }
-            Work::Scenarios(_) => return self.scenarios(part, &tests),
+            Work::Scenarios(_) => return self.run_scenarios(part, &tests),
             Work::Cargo(words) => xtask::run(
                 cargo()
                     .args(words.split(' '))
@@ -114,14 +115,14 @@ impl Run {
     }
 
     /// Runs each in a process of its own, so that a stopped run keeps its results and failures.
-    fn scenarios(&self, part: &Part, tests: &[&str]) -> Result {
+    fn run_scenarios(&self, part: &Part, tests: &[&str]) -> Result {
         println!("{} to run", tests.len());
         let mut failed = Vec::new();
         for test in tests {
             let mut cargo = self.with_tools(part, env!("CARGO"));
             cargo.env(kodo_program::PREVIOUS, previous::path()?);
             let command = self.suite.named(cargo, &["--test", "scenarios"], &[test]);
-            if self.count(test, suite::run(command, Some(test))?).is_err() {
+            if self.add_results(test, suite::run(command, Some(test))?).is_err() {
                 failed.push(*test);
             }
         }
@@ -132,7 +133,7 @@ impl Run {
     }
 
     /// Adds the results of a part or a scenario, and records it if all its tests have passed.
-    fn count(&self, name: &str, tally: Tally) -> Result {
+    fn add_results(&self, name: &str, tally: Tally) -> Result {
         if tally.passed + tally.failed + tally.skipped.len() == 0 {
             return Err("no test has run".into());
         }

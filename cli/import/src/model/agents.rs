@@ -21,15 +21,16 @@ const MARIADB: Database =
     Database { recipe: "mariadb-volume", port: 3306, password: "MARIADB_ROOT_PASSWORD" };
 
 /// The start timeout of a database, unless the old files set one. A start may include a recovery.
-pub(crate) const DATABASE_START: Time = Time(180_000);
+pub(crate) const DATABASE_START_TIMEOUT: Time = Time(180_000);
 
+/// The database that this recipe runs, if it runs one.
 pub(crate) fn database(recipe: &str) -> Option<Database> {
     [POSTGRESQL, MARIADB].into_iter().find(|database| database.recipe == recipe)
 }
 
 /// Whether a program needs root and a server in the kernel, so that its script cannot work either.
 pub(crate) fn needs_root(agent: &str) -> bool {
-    let name = short(agent);
+    let name = program_name(agent);
     (name.starts_with("nfs") || name.starts_with("iscsi") || name.starts_with("lvm"))
         && reason("agent", &name).is_some()
 }
@@ -37,7 +38,7 @@ pub(crate) fn needs_root(agent: &str) -> bool {
 /// The recipe that runs the same program, if there is one.
 pub(crate) fn recipe(agent: &str) -> Option<&'static str> {
     let is_agent = agent.starts_with("ocf:");
-    Some(match short(agent).as_str() {
+    Some(match program_name(agent).as_str() {
         "apache" if is_agent => "ocf-apache",
         "dummy" if is_agent => "ocf-dummy",
         "stateful" if is_agent => "ocf-stateful",
@@ -54,7 +55,7 @@ pub(crate) fn recipe(agent: &str) -> Option<&'static str> {
 
 /// The program's name: `apache` for `ocf:heartbeat:apache`, `/etc/init.d/apache` and
 /// `apache.service`.
-pub(crate) fn short(agent: &str) -> String {
+pub(crate) fn program_name(agent: &str) -> String {
     let name = agent.rsplit([':', '/']).next().unwrap_or(agent);
     name.trim_end_matches(".service").to_ascii_lowercase()
 }
@@ -64,12 +65,12 @@ pub(crate) fn short(agent: &str) -> String {
 pub(crate) enum AgentKind {
     /// An init script or a resource script.
     Script,
-    Ocf,
+    Other,
 }
 
 /// Why a resource without a recipe is not carried over.
-pub(crate) fn no_place(agent: &str, kind: AgentKind) -> &'static str {
-    reason("agent", &short(agent)).map(|reason| reason.text).unwrap_or(
+pub(crate) fn why_no_recipe(agent: &str, kind: AgentKind) -> &'static str {
+    reason("agent", &program_name(agent)).map(|reason| reason.text).unwrap_or(
         if kind == AgentKind::Script {
             "no recipe runs this program: pass its script too, such as /etc/init.d/NAME, to \
              import it as a service; or add its package or container as a `[[service]]` (see \
@@ -83,7 +84,7 @@ pub(crate) fn no_place(agent: &str, kind: AgentKind) -> &'static str {
 
 /// Whether a value consists of the characters of names, numbers and paths, and is unlikely to be a
 /// secret.
-pub(crate) fn is_word(value: &str) -> bool {
+pub(crate) fn is_safe_word(value: &str) -> bool {
     !value.is_empty()
         && value.len() <= 64
         && !value.starts_with('-')
@@ -93,7 +94,7 @@ pub(crate) fn is_word(value: &str) -> bool {
 
 /// A setting as a note shows it. The cluster file is mailed and committed, so a value is shown only
 /// if it cannot be a secret.
-pub(crate) fn setting(name: &str, value: &str) -> String {
+pub(crate) fn redacted_setting(name: &str, value: &str) -> String {
     if is_secret(name) || !is_plain(value) {
         format!("{name}=...")
     } else {
@@ -115,16 +116,16 @@ pub(crate) fn is_plain(value: &str) -> bool {
     value.starts_with('/') && is_made_of(value, "/._-")
         || value.parse::<i64>().is_ok()
         || address.parse::<IpAddr>().is_ok()
-        || Time::read(value).is_some()
+        || Time::parse(value).is_some()
         || is_in(KNOWN, &value.to_ascii_lowercase())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{recipe, setting};
+    use super::{recipe, redacted_setting};
 
     #[test]
-    fn only_the_same_program_stands_in() {
+    fn recipe_is_chosen_only_for_the_same_program() {
         assert_eq!(recipe("lsb:apache2"), Some("apache"));
         assert_eq!(recipe("ocf:heartbeat:apache"), Some("ocf-apache"));
         assert_eq!(recipe("/etc/init.d/nginx"), Some("nginx"));
@@ -142,9 +143,9 @@ mod tests {
             ("url", "http://a:b@c/"),
             ("x", "SECRET"),
         ] {
-            assert_eq!(setting(name, value), format!("{name}=..."));
+            assert_eq!(redacted_setting(name, value), format!("{name}=..."));
         }
-        assert_eq!(setting("nic", "10.0.0.1/24"), "nic=10.0.0.1/24");
-        assert_eq!(setting("interval", "10s"), "interval=10s");
+        assert_eq!(redacted_setting("nic", "10.0.0.1/24"), "nic=10.0.0.1/24");
+        assert_eq!(redacted_setting("interval", "10s"), "interval=10s");
     }
 }

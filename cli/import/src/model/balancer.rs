@@ -9,7 +9,7 @@ use super::section::Section;
 use super::time::Time;
 use crate::model::names::{is_in, quoted};
 use crate::model::note::Place;
-pub(crate) use endpoint::{Endpoint, port};
+pub(crate) use endpoint::{Endpoint, parse_port};
 pub(crate) use probe::Probe;
 
 /// Limits of a cluster.
@@ -23,13 +23,13 @@ pub(crate) const NO_PROGRAM: &str = "a health check cannot run a program: a chec
     stands in for it, marked REPLACE";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Forward {
+pub(crate) enum ForwardingMethod {
     Nat,
     Direct,
     Tunnel,
 }
 
-impl Forward {
+impl ForwardingMethod {
     /// Parses the name that any of the old programs has for a method.
     pub(crate) fn parse(word: &str) -> Option<Self> {
         match word.to_ascii_lowercase().as_str() {
@@ -54,11 +54,12 @@ impl Forward {
 pub(crate) struct Server {
     pub(crate) place: Place,
     pub(crate) at: Endpoint,
-    pub(crate) forward: Forward,
+    pub(crate) forward: ForwardingMethod,
     pub(crate) weight: u32,
     pub(crate) probe: Probe,
 }
 
+/// A virtual service with its real servers.
 #[derive(Clone, Debug)]
 pub(crate) struct Balancer {
     pub(crate) place: Place,
@@ -92,14 +93,14 @@ impl Balancer {
     }
 
     /// The service as notes name it.
-    pub(crate) fn was(&self) -> String {
+    pub(crate) fn label(&self) -> String {
         let at = Endpoint { address: self.address, port: Some(self.port) };
         format!("the {} service {at}", if self.udp { "UDP" } else { "TCP" })
     }
 
     /// The method of its first server. [`Self::add_to`] removes the servers with another one.
-    pub(crate) fn forward(&self) -> Forward {
-        self.servers.first().map_or(Forward::Nat, |server| server.forward)
+    pub(crate) fn forward(&self) -> ForwardingMethod {
+        self.servers.first().map_or(ForwardingMethod::Nat, |server| server.forward)
     }
 
     /// The addresses of its servers, with the emergency server.
@@ -109,7 +110,7 @@ impl Balancer {
     }
 
     /// Sets the protocol. Returns the reason if it is not supported.
-    pub(crate) fn protocol(&mut self, name: &str) -> Result<(), &'static str> {
+    pub(crate) fn set_protocol(&mut self, name: &str) -> Result<(), &'static str> {
         self.udp = name.eq_ignore_ascii_case("udp");
         let is_known = self.udp || name.eq_ignore_ascii_case("tcp");
         is_known.then_some(()).ok_or("only TCP and UDP are balanced")
@@ -123,12 +124,14 @@ impl Balancer {
             if own.at.address != others.at.address && is_of_other_machine )
     }
 
-    /// Its tables, without the keys that name it and its VIP.
+    /// Builds the balancer's tables, without the keys that name it and its VIP. Probe keys that all
+    /// servers share go into `[balancer.probe]`, the others into each server's own probe table.
     pub(crate) fn section(&self) -> Section {
-        let mut section = Section::new("[[balancer]]", &self.place, self.was());
+        let mut section = Section::new("[[balancer]]", &self.place, self.label());
         let protocol = match self.port {
             _ if self.udp => Some("udp"),
-            21 if self.forward() == Forward::Nat && self.address.is_ipv4() => Some("ftp"),
+            // FTP's control port.
+            21 if self.forward() == ForwardingMethod::Nat && self.address.is_ipv4() => Some("ftp"),
             _ => None,
         };
         let keys = [
@@ -142,18 +145,18 @@ impl Balancer {
         section.keys.extend(keys.into_iter().filter_map(|(key, value)| Some((key, value?))));
         let probes: Vec<_> = self.servers.iter().map(|server| server.probe.keys()).collect();
         let is_one_kind = probes.windows(2).all(|pair| pair[0].first() == pair[1].first());
-        let mut shared = Section::new("[balancer.probe]", &self.place, self.was());
+        let mut shared = Section::new("[balancer.probe]", &self.place, self.label());
         shared.keys = probes.first().cloned().unwrap_or_default();
         shared.keys.retain(|key| probes.iter().all(|own| own.contains(key)));
         // Most keys are valid only beside their `kind`.
         shared.keys.retain(|(key, _)| is_one_kind || is_in("interval timeout fall", key));
         for (server, mut keys) in self.servers.iter().zip(probes) {
-            let was = format!("the server {}", server.at);
-            let mut table = Section::new("[[balancer.server]]", &server.place, &was);
+            let label = format!("the server {}", server.at);
+            let mut table = Section::new("[[balancer.server]]", &server.place, &label);
             table.keys.push(("address", quoted(server.at)));
             table.keys.extend((server.weight != 1).then(|| ("weight", server.weight.to_string())));
             keys.retain(|key| !shared.keys.contains(key));
-            let probe = Section::new("[balancer.server.probe]", &server.place, was);
+            let probe = Section::new("[balancer.server.probe]", &server.place, label);
             table.inner.push(Section { keys, ..probe });
             section.inner.push(table);
         }

@@ -7,15 +7,15 @@ use kodo_config::filter::packet::Packet;
 
 use super::network::Interface;
 use crate::model::note::Place;
-use crate::model::section::Words;
+use crate::model::section::TomlKeys;
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Behaviour {
+pub(crate) struct SiteBehaviour {
     pub(crate) listeners: Vec<Listener>,
     pub(crate) servers: Vec<Server>,
     pub(crate) flows: Vec<Flow>,
     /// keepalived's checks that no service has taken over.
-    pub(crate) watches: Vec<Watch>,
+    pub(crate) local_checks: Vec<LocalCheck>,
     /// The tracked interfaces: the VIPs moved when one of them lost its carrier.
     pub(crate) tracked: Vec<(Interface, Place)>,
 }
@@ -25,7 +25,7 @@ pub(crate) struct Behaviour {
 pub(crate) struct Listener {
     pub(crate) place: Place,
     /// As notes name it.
-    pub(crate) was: String,
+    pub(crate) label: String,
     /// `None` for all addresses.
     pub(crate) address: Option<IpAddr>,
     pub(crate) ports: (u16, u16),
@@ -42,6 +42,7 @@ impl Listener {
         !self.address.is_some_and(|address| address.is_loopback())
     }
 
+    /// Whether it listens on this address, or on all addresses.
     pub(crate) fn is_at(&self, address: IpAddr) -> bool {
         self.address.is_none_or(|own| own == address)
     }
@@ -72,7 +73,7 @@ pub(crate) enum Host {
 pub(crate) struct Flow {
     /// The rule that allowed it.
     pub(crate) place: Place,
-    pub(crate) was: String,
+    pub(crate) label: String,
     pub(crate) packet: Packet,
     /// The place and the text of the rule that translated the connection's source address.
     pub(crate) translation: Option<(Place, String)>,
@@ -80,10 +81,10 @@ pub(crate) struct Flow {
 
 /// keepalived's check of a program on its own machine.
 #[derive(Clone, Debug)]
-pub(crate) struct Watch {
+pub(crate) struct LocalCheck {
     pub(crate) place: Place,
     /// As notes name it.
-    pub(crate) was: String,
+    pub(crate) label: String,
     /// Its name and command, which may hold a secret.
     pub(crate) text: String,
     /// The process whose existence it tested, if that is all it did.
@@ -91,5 +92,5 @@ pub(crate) struct Watch {
     /// The name and the configuration file of its program, if that can be imported.
     pub(crate) program: Option<(&'static str, &'static str)>,
     /// Keys of `[service.probe]`.
-    pub(crate) probe: Words,
+    pub(crate) probe: TomlKeys,
 }

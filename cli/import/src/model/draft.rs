@@ -8,19 +8,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use super::balancer::Balancer;
-use super::behaviour::{Behaviour, Host};
+use super::behaviour::{Host, SiteBehaviour};
 use super::fence::Fence;
 use super::network::{Interface, Medium, Route, Vip};
 use super::proxy::Proxy;
 use super::reasons::{NO_EQUIVALENT, reason};
 use super::storage::{Mirror, Resource};
 use super::time::Time;
-use crate::model::names::is_host;
-use crate::model::note::{Fault, Note, Place, Weight};
-use crate::model::section::Words;
+use crate::model::names::is_host_name;
+use crate::model::note::{Fault, Importance, Note, Place};
+use crate::model::section::TomlKeys;
 
 use crate::model::group::{Group, Member};
-use crate::model::names::{NAME_MAX, quoted, shorten, tidy, unused};
+use crate::model::names::{NAME_MAX, quoted, shorten, unique_name, valid_name};
 
 /// Limit of notes, far more than a person reads. The last one says that there were more.
 const NOTES_MAX: usize = 5_000;
@@ -32,10 +32,11 @@ pub(crate) const NODES_MAX: usize = kodo_engine::limits::NODES + 1;
 /// Limit of names: several times as many as a cluster has. Later ones are left out anyway.
 const NAMES_MAX: usize = 2_048;
 /// Limit of groups and routes: more than a cluster has.
-const KEPT_MAX: usize = 256;
+const ITEMS_MAX: usize = 256;
 /// Limit of constraints and firewall rules: more than a node has room for.
 const TABLES_MAX: usize = 2_048;
 
+/// A node of the old cluster.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Machine {
     pub(crate) name: String,
@@ -52,10 +53,10 @@ pub(crate) struct Machine {
 pub(crate) struct Table {
     pub(crate) place: Place,
     /// The rule in the old files, as notes name it.
-    pub(crate) was: String,
+    pub(crate) label: String,
     pub(crate) header: &'static str,
     /// The keys, with their values in TOML.
-    pub(crate) keys: Words,
+    pub(crate) keys: TomlKeys,
     /// The groups that it refers to. Without one of them the table is useless.
     pub(crate) groups: Vec<String>,
 }
@@ -96,7 +97,7 @@ pub(crate) struct Draft {
     pub(crate) chains: Vec<super::firewall::Chain>,
     /// The interfaces of keepalived's `use_vmac` and `use_ipvlan`, each with the one below it.
     pub(crate) virtual_macs: Vec<(String, Interface)>,
-    pub(crate) behaviour: Behaviour,
+    pub(crate) behaviour: SiteBehaviour,
     /// The files of services, relative to the cluster file.
     pub(crate) files: Vec<super::Source>,
     pub(crate) dns: Vec<IpAddr>,
@@ -120,7 +121,7 @@ pub(crate) struct Draft {
     /// `stonith-enabled=false`: the old cluster did not use its fence devices.
     pub(crate) unfenced: bool,
     pub(crate) notes: Vec<Note>,
-    said: BTreeSet<Note>,
+    reported: BTreeSet<Note>,
     names: BTreeSet<String>,
 }
 
@@ -141,75 +142,82 @@ impl Draft {
     }
 
     /// Removes the VIPs for which `why` returns a reason, with a note.
-    pub(crate) fn leave_out(&mut self, mut why: impl FnMut(&mut Vip) -> Option<String>) {
+    pub(crate) fn drop_vips(&mut self, mut why: impl FnMut(&mut Vip) -> Option<String>) {
         let mut groups = std::mem::take(&mut self.groups);
         for group in &mut groups {
             group.members.retain_mut(|member| {
                 let why = member.vip_mut().and_then(&mut why);
-                why.map(|why| self.lose_member(member, &why)).is_none()
+                why.map(|why| self.note_lost_member(member, &why)).is_none()
             });
         }
         self.groups = groups;
     }
 
     /// Reports a member that is missing in the new file: a VIP by its address, others by name.
-    pub(crate) fn lose_member(&mut self, member: &Member, why: &str) {
+    pub(crate) fn note_lost_member(&mut self, member: &Member, why: &str) {
         let address = member.vip().map(|vip| vip.address.to_string());
-        self.lost(member.place(), address.as_deref().unwrap_or(member.name()), why);
+        self.note_lost(member.place(), address.as_deref().unwrap_or(member.name()), why);
     }
 
     /// Reports a group that is missing in the new file, and each of its members.
-    pub(crate) fn lose_group(&mut self, group: &Group, why: &str) {
-        self.lost(&group.place, &format!("the group {}", group.name), why);
-        group.members.iter().for_each(|member| self.lose_member(member, why));
+    pub(crate) fn note_lost_group(&mut self, group: &Group, why: &str) {
+        self.note_lost(&group.place, &format!("the group {}", group.name), why);
+        group.members.iter().for_each(|member| self.note_lost_member(member, why));
     }
 
     /// Reports an address or service that is missing in the new file, or will not work as before.
-    pub(crate) fn lost(&mut self, place: &Place, what: &str, why: &str) {
-        self.say(Weight::Lost, place, what, why);
+    pub(crate) fn note_lost(&mut self, place: &Place, what: &str, why: &str) {
+        self.add_note(Importance::Lost, place, what, why);
     }
 
     /// Reports a rule between resources or nodes that does not apply in the new file.
-    pub(crate) fn dropped(&mut self, place: &Place, what: &str, why: &str) {
-        self.say(Weight::Dropped, place, what, why);
+    pub(crate) fn note_dropped(&mut self, place: &Place, what: &str, why: &str) {
+        self.add_note(Importance::Dropped, place, what, why);
     }
 
     /// Reports a guess about something that the files lack.
-    pub(crate) fn guessed(&mut self, place: &Place, what: &str, why: &str) {
-        self.say(Weight::Guessed, place, what, why);
+    pub(crate) fn note_guessed(&mut self, place: &Place, what: &str, why: &str) {
+        self.add_note(Importance::Guessed, place, what, why);
     }
 
     /// Reports a setting that was not carried over, or has another meaning.
     pub(crate) fn note(&mut self, place: &Place, what: &str, why: &str) {
-        self.say(Weight::Different, place, what, why);
+        self.add_note(Importance::Different, place, what, why);
     }
 
     /// Reports a setting that was not carried over, because nothing changes without it.
-    pub(crate) fn unneeded(&mut self, place: &Place, what: &str, why: &str) {
-        self.say(Weight::Unneeded, place, what, why);
+    pub(crate) fn note_unneeded(&mut self, place: &Place, what: &str, why: &str) {
+        self.add_note(Importance::Unneeded, place, what, why);
     }
 
     /// Reports a value that no reader has taken, with the reason that `reasons.txt` has for its
     /// keyword. `sections` are those around it, the innermost last.
-    pub(crate) fn unused(&mut self, place: &Place, what: &str, sections: &[&str], keyword: &str) {
+    pub(crate) fn note_unused(
+        &mut self,
+        place: &Place,
+        what: &str,
+        sections: &[&str],
+        keyword: &str,
+    ) {
         let find = |word| sections.iter().rev().find_map(|section| reason(section, word));
         let reason = find(keyword).or_else(|| find("*")).unwrap_or(NO_EQUIVALENT);
-        self.say(reason.weight, place, what, reason.text);
+        self.add_note(reason.weight, place, what, reason.text);
     }
 
     /// Adds a note that request logs need a `[[syslog]]` server, because nodes have no log files.
-    pub(crate) fn request_log(&mut self, place: &Place) {
-        self.dropped(place, "the file with the log of requests", "a node has no log files, so `request_log` sends the lines to syslog servers: add a `[[syslog]]`");
+    pub(crate) fn note_request_log(&mut self, place: &Place) {
+        self.note_dropped(place, "the file with the log of requests", "a node has no log files, so `request_log` sends the lines to syslog servers: add a `[[syslog]]`");
     }
 
-    pub(crate) fn say(&mut self, weight: Weight, place: &Place, what: &str, why: &str) {
+    /// Adds a note as one line without control characters, unless the same note exists already.
+    pub(crate) fn add_note(&mut self, weight: Importance, place: &Place, what: &str, why: &str) {
         let clean = |text: &str| -> String {
             let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
             let plain = text.chars().filter(|c| !c.is_control());
             plain.take(NOTE_MAX).collect()
         };
         let note = Note { weight, place: place.clone(), what: clean(what), why: clean(why) };
-        if self.notes.len() >= NOTES_MAX || !self.said.insert(note.clone()) {
+        if self.notes.len() >= NOTES_MAX || !self.reported.insert(note.clone()) {
             return;
         }
         let last = Note {
@@ -223,7 +231,7 @@ impl Draft {
 
     /// The node for a name in an old file. Case is ignored, and a name without its domain is the
     /// same machine.
-    pub(crate) fn find(&self, written: &str) -> Option<&Machine> {
+    pub(crate) fn find_node(&self, written: &str) -> Option<&Machine> {
         let lower = written.to_lowercase();
         let exact = |node: &&Machine| node.written == lower || node.name == lower;
         let host = |name: &str| name.split('.').next().map(str::to_owned);
@@ -238,11 +246,15 @@ impl Draft {
     }
 
     /// The node of that name, added if it is new. Returns its name in the cluster file.
-    pub(crate) fn node(&mut self, written: &str, place: &Place) -> Result<String, Fault> {
-        if let Some(known) = self.find(written) {
+    pub(crate) fn find_or_add_node(
+        &mut self,
+        written: &str,
+        place: &Place,
+    ) -> Result<String, Fault> {
+        if let Some(known) = self.find_node(written) {
             return Ok(known.name.clone());
         }
-        if !is_host(written) {
+        if !is_host_name(written) {
             return Err(Fault::new(
                 place,
                 format!("`{}` is not a host name", shorten(written)),
@@ -251,7 +263,7 @@ impl Draft {
         }
         let lower = written.to_lowercase();
         let taken = |name: &str| self.nodes.iter().any(|node| node.name == name);
-        let name = unused(&tidy(&lower), taken);
+        let name = unique_name(&valid_name(&lower), taken);
         if name != lower {
             let why = "node names have no dots and at most";
             let why = format!("{why} {NAME_MAX} characters: renamed to `{name}`");
@@ -264,9 +276,9 @@ impl Draft {
     }
 
     /// Adds a machine without a name in the files, as `nodeN` with N above `from`.
-    pub(crate) fn unnamed(&mut self, from: usize, remark: &str) -> String {
+    pub(crate) fn add_unnamed_node(&mut self, from: usize, remark: &str) -> String {
         let mut names = (from + 1..).map(|number| format!("node{number}"));
-        let free = names.find(|name| self.find(name).is_none());
+        let free = names.find(|name| self.find_node(name).is_none());
         let name = free.unwrap_or_default();
         self.nodes.push(Machine {
             name: name.clone(),
@@ -278,12 +290,12 @@ impl Draft {
     }
 
     /// Marks a node that may not exist.
-    pub(crate) fn doubt(&mut self, name: &str) {
+    pub(crate) fn mark_as_guessed(&mut self, name: &str) {
         self.nodes.iter_mut().for_each(|node| node.is_guessed |= node.name == name);
     }
 
     /// Keeps the timing with the longer deadtime, and reports the other one.
-    pub(crate) fn keep_slower(&mut self, new: Timing) {
+    pub(crate) fn keep_slower_timing(&mut self, new: Timing) {
         let Some(known) = self.timing.take() else { return self.timing = Some(new) };
         let (slow, fast) = if new.deadtime > known.deadtime { (new, known) } else { (known, new) };
         if let Some(place) = fast.place.filter(|_| fast.deadtime < slow.deadtime) {
@@ -294,10 +306,10 @@ impl Draft {
     }
 
     /// The node that a file of resources names. If there is a list of nodes, it must be on it.
-    pub(crate) fn member(&mut self, written: &str, place: &Place) -> Result<String, Fault> {
-        match (self.find(written), &self.listed) {
+    pub(crate) fn resolve_node(&mut self, written: &str, place: &Place) -> Result<String, Fault> {
+        match (self.find_node(written), &self.listed) {
             (Some(known), _) => Ok(known.name.clone()),
-            (None, None) => self.node(written, place),
+            (None, None) => self.find_or_add_node(written, place),
             (None, Some(list)) => {
                 let names: Vec<_> = self.nodes.iter().map(|node| node.name.as_str()).collect();
                 let word = shorten(written);
@@ -311,10 +323,10 @@ impl Draft {
         }
     }
 
-    /// A name that is still free among services, VIPs and groups.
-    pub(crate) fn fresh(&mut self, wanted: &str) -> String {
+    /// Reserves and returns the name closest to `wanted` that no service, VIP or group has yet.
+    pub(crate) fn reserve_name(&mut self, wanted: &str) -> String {
         // The cluster file ignores case in names.
-        let name = unused(&tidy(wanted), |name| {
+        let name = unique_name(&valid_name(wanted), |name| {
             self.names.len() < NAMES_MAX && self.names.contains(&name.to_lowercase())
         });
         if self.names.len() < NAMES_MAX {
@@ -323,54 +335,59 @@ impl Draft {
         name
     }
 
-    pub(crate) fn group(&mut self, group: Group) {
-        if self.groups.len() < KEPT_MAX {
+    /// Adds a group, or reports it as lost if there are too many.
+    pub(crate) fn add_group(&mut self, group: Group) {
+        if self.groups.len() < ITEMS_MAX {
             self.groups.push(group);
         } else {
-            self.lose_group(&group, "too many groups");
+            self.note_lost_group(&group, "too many groups");
         }
     }
 
-    pub(crate) fn route(&mut self, route: Route) {
-        if self.routes.len() < KEPT_MAX {
+    /// Adds a route, or reports it as lost if there are too many.
+    pub(crate) fn add_route(&mut self, route: Route) {
+        if self.routes.len() < ITEMS_MAX {
             self.routes.push(route);
         } else {
-            self.lost(&route.place, &route.was, "too many routes");
+            self.note_lost(&route.place, &route.label, "too many routes");
         }
     }
 
-    pub(crate) fn table(&mut self, table: Table) {
+    /// Adds a table, or reports it as lost if there are too many.
+    pub(crate) fn add_table(&mut self, table: Table) {
         if self.tables.len() < TABLES_MAX {
             self.tables.push(table);
         } else {
-            self.lose_table(&table, "there are too many rules");
+            self.note_lost_table(&table, "there are too many rules");
         }
     }
 
     /// Reports a table that is missing in the new file. The note's weight depends on the kind of
     /// table: a missing deny rule is the most serious.
-    pub(crate) fn lose_table(&mut self, table: &Table, why: &str) {
+    pub(crate) fn note_lost_table(&mut self, table: &Table, why: &str) {
         let weight = match table.header {
-            "[[filter.deny]]" => Weight::Opened,
-            "[filter]" | "[[filter.allow]]" | "[[nat]]" => Weight::Lost,
-            _ => Weight::Dropped,
+            "[[filter.deny]]" => Importance::Opened,
+            "[filter]" | "[[filter.allow]]" | "[[nat]]" => Importance::Lost,
+            _ => Importance::Dropped,
         };
-        self.say(weight, &table.place, &table.was, why);
+        self.add_note(weight, &table.place, &table.label, why);
     }
 
-    pub(crate) fn mirror(&mut self, mirror: Mirror) {
-        if self.mirrors.len() < KEPT_MAX {
+    /// Adds a resource that promotes DRBD, or reports it as lost if there are too many.
+    pub(crate) fn add_mirror(&mut self, mirror: Mirror) {
+        if self.mirrors.len() < ITEMS_MAX {
             self.mirrors.push(mirror);
         } else {
-            self.lost(&mirror.place, &mirror.id, "too many DRBD resources");
+            self.note_lost(&mirror.place, &mirror.id, "too many DRBD resources");
         }
     }
 
-    pub(crate) fn ping(&mut self, target: &str, place: &Place) {
+    /// Adds a ping target unless it is known. Reports a host name, or one target too many.
+    pub(crate) fn add_ping_target(&mut self, target: &str, place: &Place) {
         let what = format!("ping {}", shorten(target));
         match target.parse() {
             Ok(address) if self.ping.iter().any(|(known, _)| *known == address) => {}
-            Ok(address) if self.ping.len() < KEPT_MAX => self.ping.push((address, place.clone())),
+            Ok(address) if self.ping.len() < ITEMS_MAX => self.ping.push((address, place.clone())),
             Ok(_) => self.note(place, &what, "too many ping targets"),
             Err(_) => self.note(place, &what, "`ping` takes numeric addresses only"),
         }
@@ -383,14 +400,15 @@ mod tests {
     use crate::model::note::Place;
 
     #[test]
-    fn names_that_were_equal_are_told_apart() {
+    fn reserved_names_are_unique_and_within_the_limit() {
         let mut draft = Draft::default();
         let long = "a".repeat(100);
-        let names = [draft.fresh(&long), draft.fresh(&long), draft.fresh("web.1")];
+        let names =
+            [draft.reserve_name(&long), draft.reserve_name(&long), draft.reserve_name("web.1")];
         assert!(names.iter().all(|name| name.len() <= super::NAME_MAX));
         assert_ne!(names[0], names[1]);
         assert_eq!(names[2], "web-1");
-        assert_eq!(draft.fresh("Web.1"), "Web-1-2");
+        assert_eq!(draft.reserve_name("Web.1"), "Web-1-2");
     }
 
     #[test]
@@ -398,24 +416,24 @@ mod tests {
         let place = Place::new("ha.cf", 1);
         let mut draft = Draft::default();
         for name in ["Mill", "barn.farm.example", "x.north.example", "x.south.example"] {
-            draft.node(name, &place).expect("a name");
+            draft.find_or_add_node(name, &place).expect("a name");
         }
-        assert!(draft.node("10.0.0.1", &place).is_err());
-        assert!(draft.node("2:", &place).is_err());
+        assert!(draft.find_or_add_node("10.0.0.1", &place).is_err());
+        assert!(draft.find_or_add_node("2:", &place).is_err());
         draft.listed = Some("ha.cf".to_owned());
-        let mut found = |name| draft.member(name, &place).ok();
+        let mut found = |name| draft.resolve_node(name, &place).ok();
         assert_eq!(found("mill.farm.example").as_deref(), Some("mill"));
         assert_eq!(found("BARN").as_deref(), Some("barn-farm-example"));
         assert_eq!(found("barn.farm.example").as_deref(), Some("barn-farm-example"));
         assert_eq!(found("x.south.example").as_deref(), Some("x-south-example"));
-        for stranger in ["x", "mills", "barn.other.example"] {
-            assert_eq!(found(stranger), None, "{stranger}");
+        for unknown in ["x", "mills", "barn.other.example"] {
+            assert_eq!(found(unknown), None, "{unknown}");
         }
         assert_eq!(draft.nodes.len(), 4);
     }
 
     #[test]
-    fn notes_have_an_end_that_says_so() {
+    fn last_note_reports_that_the_limit_was_reached() {
         let mut draft = Draft::default();
         for line in 0..2 * super::NOTES_MAX {
             draft.note(&Place::new("ha.cf", line), "word", "reason");

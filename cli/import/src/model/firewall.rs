@@ -5,9 +5,10 @@ pub(crate) mod packets;
 pub(crate) mod ranges;
 pub(crate) mod rule;
 
-pub(crate) use self::rule::{Interfaces, Rule, Verdict};
+pub(crate) use self::rule::{InterfaceCondition, Rule, Verdict};
 use crate::model::note::Place;
 
+/// The netfilter hook of a base chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Hook {
     Input,
@@ -28,6 +29,7 @@ pub(crate) struct Chain {
     pub(crate) priority: i32,
     /// `None` if it is for both IP versions.
     pub(crate) is_ipv4: Option<bool>,
+    /// Its policy is to drop.
     pub(crate) drops: bool,
     pub(crate) rules: Vec<Rule>,
 }

@@ -17,12 +17,12 @@ impl Rule {
     pub(crate) fn network(&self, side: Field) -> Option<Cidr> {
         let [only] = &self.packets[side].networks(true)[..] else { return None };
         let (address, prefix) =
-            super::network::address(only).filter(|(address, _)| !address.is_unspecified())?;
+            super::network::parse_address(only).filter(|(address, _)| !address.is_unspecified())?;
         Some(Cidr { address, prefix: prefix.unwrap_or(32) })
     }
 
     /// The Ethernet interfaces that this rule matches as input or output interface (`side`).
-    pub(crate) fn named(&self, side: Field) -> impl Iterator<Item = Interface> {
+    pub(crate) fn named_interfaces(&self, side: Field) -> impl Iterator<Item = Interface> {
         let names = self
             .interfaces
             .iter()
@@ -31,7 +31,7 @@ impl Rule {
         names
             .filter(|name| !name.ends_with('*') && !is_virtual(name))
             .filter_map(|name| Interface::parse(name))
-            .filter(|interface| interface.unsupported().is_none())
+            .filter(|interface| interface.why_unsupported().is_none())
     }
 }
 
@@ -79,13 +79,13 @@ impl Draft {
             // A rule for a single destination is hairpin NAT, from inside clients to an inside
             // server.
             .filter(|rule| rule.network(Field::To).is_none())
-            .find_map(|rule| rule.named(Field::Out).next())
+            .find_map(|rule| rule.named_interfaces(Field::Out).next())
     }
 
     /// Merges the groups that hold a router's VIPs, unless one group already has a VIP on each
     /// interface. If the VIPs ran on different nodes, replies would reach a node that does not
     /// track their connection.
-    pub(crate) fn join_routers(&mut self) {
+    pub(crate) fn merge_router_groups(&mut self) {
         if self.forwards.is_none() || (!self.chains.is_empty() && self.routing_rules().is_empty()) {
             return;
         }
@@ -96,7 +96,7 @@ impl Draft {
                 .filter_map(|member| member.vip()?.interface.clone())
                 .collect::<Vec<_>>()
         };
-        let is_free = |group: &Group| {
+        let can_merge = |group: &Group| {
             let is_named = self.tables.iter().any(|table| table.groups.contains(&group.name));
             !is_named
                 && group.clones.is_none()
@@ -105,12 +105,13 @@ impl Draft {
                 && interfaces(group).len() == group.members.len()
         };
         let routers: Vec<_> =
-            (0..self.groups.len()).filter(|at| is_free(&self.groups[*at])).collect();
-        let mut all: Vec<_> = routers.iter().flat_map(|at| interfaces(&self.groups[*at])).collect();
-        all.dedup();
+            (0..self.groups.len()).filter(|at| can_merge(&self.groups[*at])).collect();
+        let mut all_interfaces: Vec<_> =
+            routers.iter().flat_map(|at| interfaces(&self.groups[*at])).collect();
+        all_interfaces.dedup();
         let has_all = |at: &usize| {
             let own = interfaces(&self.groups[*at]);
-            all.iter().all(|interface| own.contains(interface))
+            all_interfaces.iter().all(|interface| own.contains(interface))
         };
         let Some((&home, others)) = routers.split_first().filter(|_| !routers.iter().any(has_all))
         else {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::model::network::Vip;
 use crate::model::note::Place;
-use crate::model::section::Words;
+use crate::model::section::TomlKeys;
 use crate::model::storage::Volume;
 use crate::model::time::Time;
 
@@ -13,14 +13,14 @@ use crate::model::time::Time;
 pub(crate) struct Service {
     pub(crate) name: String,
     /// The agent or script in the old cluster, such as `ocf:heartbeat:apache`.
-    pub(crate) was: String,
+    pub(crate) label: String,
     pub(crate) recipe: &'static str,
     pub(crate) port: Option<u16>,
     /// Whether it runs the site's own configuration.
     pub(crate) is_carried: bool,
-    pub(crate) words: Words,
+    pub(crate) keys: TomlKeys,
     /// Keys of `[service.probe]`.
-    pub(crate) probe: Words,
+    pub(crate) probe: TomlKeys,
     /// Keys of `[service.parameters]`. Names and values need no escapes.
     pub(crate) parameters: BTreeMap<String, String>,
     pub(crate) place: Place,
@@ -96,7 +96,7 @@ pub(crate) struct Group {
     pub(crate) prefer: Vec<String>,
     pub(crate) only: bool,
     /// Why that order is uncertain.
-    pub(crate) doubt: Option<&'static str>,
+    pub(crate) review_hint: Option<&'static str>,
     /// Nodes that may run it with their scores. They become `prefer`.
     pub(crate) scored: Vec<(i64, String)>,
     pub(crate) failback: Option<Failback>,
@@ -106,7 +106,7 @@ pub(crate) struct Group {
     /// The clone whose instance it promotes.
     pub(crate) promotes: Option<String>,
     /// All other keys. The checker may refuse each of them on its own.
-    pub(crate) words: Words,
+    pub(crate) keys: TomlKeys,
 }
 
 impl Group {
@@ -115,8 +115,8 @@ impl Group {
     }
 
     /// Sets a key, in place of an earlier value.
-    pub(crate) fn say(&mut self, key: &'static str, value: String) {
-        self.words.retain(|(known, _)| *known != key);
-        self.words.push((key, value));
+    pub(crate) fn set_key(&mut self, key: &'static str, value: String) {
+        self.keys.retain(|(known, _)| *known != key);
+        self.keys.push((key, value));
     }
 }

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 pub(crate) const NAME_MAX: usize = kodo_engine::limits::NAME;
 
 /// The closest valid name for the cluster file.
-pub(crate) fn tidy(written: &str) -> String {
+pub(crate) fn valid_name(written: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
     let name = written.replace(|c| !plain(c), "-");
     let name = name.trim_start_matches(['-', '_']);
@@ -18,7 +18,7 @@ pub(crate) fn tidy(written: &str) -> String {
 }
 
 /// The name itself, or with the first number appended that makes it unique.
-pub(crate) fn unused(name: &str, taken: impl Fn(&str) -> bool) -> String {
+pub(crate) fn unique_name(name: &str, taken: impl Fn(&str) -> bool) -> String {
     let mut unused = name.to_owned();
     let mut count = 1_usize;
     while taken(&unused) {
@@ -39,14 +39,14 @@ pub(crate) fn quoted(word: impl fmt::Display) -> String {
     format!("\"{}\"", word.to_string().chars().map(escape).collect::<String>())
 }
 
-/// A list of strings in TOML.
-pub(crate) fn listed(words: impl IntoIterator<Item = impl fmt::Display>) -> String {
+/// Strings in TOML, separated by commas, without brackets.
+pub(crate) fn quoted_list(words: impl IntoIterator<Item = impl fmt::Display>) -> String {
     let words: Vec<String> = words.into_iter().map(quoted).collect();
     words.join(", ")
 }
 
 /// Whether a word is a valid host name.
-pub(crate) fn is_host(word: &str) -> bool {
+pub(crate) fn is_host_name(word: &str) -> bool {
     word.starts_with(|c: char| c.is_ascii_alphanumeric())
         && is_made_of(word, "-_.")
         && word.parse::<IpAddr>().is_err()

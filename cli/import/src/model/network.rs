@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use kodo_config::cluster::Cidr;
 
 use crate::model::names::shorten;
-use crate::model::note::{Note, Place, Weight};
+use crate::model::note::{Importance, Note, Place};
 
 /// A virtual IP address.
 #[derive(Clone, Debug)]
@@ -23,7 +23,7 @@ pub(crate) struct Vip {
     /// It lies outside the networks of the nodes' own addresses.
     pub(crate) outside: bool,
     /// What the operator must put in place of this address, if it is a placeholder.
-    pub(crate) doubt: Option<&'static str>,
+    pub(crate) review_hint: Option<&'static str>,
     /// Notes on how it is imported. They are reported only if it is in the cluster file in the end.
     pub(crate) remarks: Vec<Note>,
 }
@@ -32,8 +32,9 @@ impl Vip {
     /// A VIP that the operator must replace, for a server that listened on all addresses. Its
     /// address is in a network for documentation (RFC 5737).
     pub(crate) fn placeholder(place: &Place) -> Self {
-        let doubt = Some("a placeholder; the old listener used all of its machine's addresses");
-        Self { doubt, ..Self::new(([192, 0, 2, 100].into(), Some(24)), None, place) }
+        let review_hint =
+            Some("a placeholder; the old listener used all of its machine's addresses");
+        Self { review_hint, ..Self::new(([192, 0, 2, 100].into(), Some(24)), None, place) }
     }
 
     pub(crate) fn new(
@@ -51,12 +52,13 @@ impl Vip {
             place,
             lan: 0,
             outside: false,
-            doubt: None,
+            review_hint: None,
             remarks: vec![],
         }
     }
 
-    pub(crate) fn remark(&mut self, weight: Weight, place: &Place, why: String) {
+    /// Adds a note that is reported only if this VIP ends up in the cluster file.
+    pub(crate) fn add_remark(&mut self, weight: Importance, place: &Place, why: String) {
         let what = self.address.to_string();
         self.remarks.push(Note { weight, place: place.clone(), what, why });
     }
@@ -92,7 +94,7 @@ impl Interface {
     }
 
     /// Whether both are the same port of a node, whatever their names.
-    pub(crate) fn is(&self, other: &Self) -> bool {
+    pub(crate) fn is_same_port(&self, other: &Self) -> bool {
         (&self.device, self.vlan) == (&other.device, other.vlan)
     }
 
@@ -105,7 +107,7 @@ impl Interface {
     }
 
     /// Why no port can replace this interface.
-    pub(crate) fn unsupported(&self) -> Option<&'static str> {
+    pub(crate) fn why_unsupported(&self) -> Option<&'static str> {
         if Self::parse(&self.device).is_some_and(|lower| lower.vlan.is_some()) {
             Some("a VLAN inside a VLAN is not supported")
         } else if self.is_one_of(&["lo", "dummy", "tun", "tunl", "wg", "ppp", "gre"]) {
@@ -115,6 +117,7 @@ impl Interface {
         }
     }
 
+    /// Whether the device's name, without its number, is one of `kinds`.
     fn is_one_of(&self, kinds: &[&str]) -> bool {
         kinds.contains(&self.device.trim_end_matches(|c: char| c.is_ascii_digit()))
     }
@@ -157,7 +160,7 @@ pub(crate) struct Route {
     /// It existed only on the active node.
     pub(crate) floating: bool,
     /// The route as notes name it.
-    pub(crate) was: String,
+    pub(crate) label: String,
     pub(crate) place: Place,
 }
 
@@ -166,15 +169,16 @@ pub(crate) fn is_vip(agent: &str) -> bool {
     matches!(agent, "IPaddr" | "IPaddr2" | "IPv6addr")
 }
 
-/// `ADDRESS[/PREFIX[/INTERFACE[/BROADCAST]]]`; the netmask may be in dotted form.
-pub(crate) fn address(written: &str) -> Option<(IpAddr, Option<u8>)> {
+/// Parses `ADDRESS[/PREFIX[/INTERFACE[/BROADCAST]]]` to the address and its prefix length. The
+/// netmask may be in dotted form.
+pub(crate) fn parse_address(written: &str) -> Option<(IpAddr, Option<u8>)> {
     let mut parts = written.split('/');
     let address: IpAddr = parts.next()?.parse().ok()?;
-    Some((address, parts.next().and_then(|mask| prefix(address, mask))))
+    Some((address, parts.next().and_then(|mask| parse_prefix(address, mask))))
 }
 
 /// The prefix length of an address, given as a number or as a netmask.
-pub(crate) fn prefix(address: IpAddr, written: &str) -> Option<u8> {
+pub(crate) fn parse_prefix(address: IpAddr, written: &str) -> Option<u8> {
     let bits = written.parse().ok().or_else(|| {
         let mask = u32::from(written.parse::<std::net::Ipv4Addr>().ok()?);
         let whole = mask.leading_ones() + mask.trailing_zeros() == 32;

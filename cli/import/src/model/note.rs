@@ -23,7 +23,7 @@ impl fmt::Display for Place {
 
 /// Importance of a note; the most important come first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Weight {
+pub(crate) enum Importance {
     /// A group would not survive the loss of a node.
     NoFailover,
     /// Packets pass that the old firewall may have dropped.
@@ -43,7 +43,7 @@ pub(crate) enum Weight {
 /// A directive that was not carried over, or was changed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Note {
-    pub(crate) weight: Weight,
+    pub(crate) weight: Importance,
     pub(crate) place: Place,
     pub(crate) what: String,
     pub(crate) why: String,
@@ -54,13 +54,13 @@ impl Note {
     #[must_use]
     pub fn heading(&self) -> &'static str {
         match self.weight {
-            Weight::NoFailover => "What would not fail over",
-            Weight::Opened => "What the new cluster would allow beyond the old firewall",
-            Weight::Lost => "What the new cluster would no longer do",
-            Weight::Dropped => "Settings and constraints that no longer apply",
-            Weight::Guessed => "Guessed",
-            Weight::Different => "Works differently",
-            Weight::Unneeded => "Not needed",
+            Importance::NoFailover => "What would not fail over",
+            Importance::Opened => "What the new cluster would allow beyond the old firewall",
+            Importance::Lost => "What the new cluster would no longer do",
+            Importance::Dropped => "Settings and constraints that no longer apply",
+            Importance::Guessed => "Guessed",
+            Importance::Different => "Works differently",
+            Importance::Unneeded => "Not needed",
         }
     }
 }
@@ -76,17 +76,17 @@ impl fmt::Display for Note {
 pub struct Fault {
     place: Option<Place>,
     what: String,
-    next: String,
+    remedy: String,
 }
 
 impl Fault {
-    pub(crate) fn new(place: &Place, what: impl Into<String>, next: impl Into<String>) -> Self {
-        Self { place: Some(place.clone()), ..Self::of_all(what, next) }
+    pub(crate) fn new(place: &Place, what: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self { place: Some(place.clone()), ..Self::without_place(what, remedy) }
     }
 
     /// A fault without a single line as its cause.
-    pub(crate) fn of_all(what: impl Into<String>, next: impl Into<String>) -> Self {
-        Self { place: None, what: what.into(), next: next.into() }
+    pub(crate) fn without_place(what: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self { place: None, what: what.into(), remedy: remedy.into() }
     }
 }
 
@@ -95,6 +95,6 @@ impl fmt::Display for Fault {
         if let Some(place) = &self.place {
             write!(f, "{place}: ")?;
         }
-        write!(f, "{}; {}", self.what, self.next)
+        write!(f, "{}; {}", self.what, self.remedy)
     }
 }

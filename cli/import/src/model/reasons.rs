@@ -1,16 +1,16 @@
 //! Reasons why words of the old files have no equivalent in a cluster file, from `reasons.txt`.
 
 use crate::model::names::is_in;
-use crate::model::note::Weight;
+use crate::model::note::Importance;
 
 const TABLE: &str = include_str!("reasons.txt");
 pub(crate) const NO_EQUIVALENT: Reason =
-    Reason { weight: Weight::Dropped, text: "this setting is unknown, or has no equivalent" };
+    Reason { weight: Importance::Dropped, text: "this setting is unknown, or has no equivalent" };
 
 /// Why a setting is not imported.
 #[derive(Clone, Copy)]
 pub(crate) struct Reason {
-    pub(crate) weight: Weight,
+    pub(crate) weight: Importance,
     pub(crate) text: &'static str,
 }
 
@@ -18,19 +18,19 @@ impl Reason {
     /// Parses a line of the table. Its label marks a setting whose loss changes nothing.
     fn parse(text: &'static str) -> Reason {
         match text.split_once(':') {
-            Some(("not needed" | "built in", _)) => Reason { weight: Weight::Unneeded, text },
-            _ => Reason { weight: Weight::Dropped, text },
+            Some(("not needed" | "built in", _)) => Reason { weight: Importance::Unneeded, text },
+            _ => Reason { weight: Importance::Dropped, text },
         }
     }
 }
 
 /// The reason for a word in a format or section; `None` if it is not in the table.
-pub(crate) fn reason(place: &str, word: &str) -> Option<Reason> {
+pub(crate) fn reason(section: &str, word: &str) -> Option<Reason> {
     let mut reason = "";
     for line in TABLE.lines() {
         let words = line.strip_prefix("  ").map(|rest| rest.split_once(": "));
         match words.flatten() {
-            Some((there, words)) if there == place && is_in(words, word) => {
+            Some((listed_section, words)) if listed_section == section && is_in(words, word) => {
                 return Some(Reason::parse(reason));
             }
             Some(_) => {}

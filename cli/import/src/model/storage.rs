@@ -2,10 +2,10 @@
 
 use std::net::IpAddr;
 
-use super::agents::short;
+use super::agents::program_name;
 use crate::model::names::{is_in, is_made_of};
 use crate::model::note::Place;
-use crate::model::section::Words;
+use crate::model::section::TomlKeys;
 
 /// Limit of characters of a path that is copied into the cluster file.
 const PATH_MAX: usize = 200;
@@ -23,7 +23,7 @@ pub(crate) struct Volume {
     /// The disks below the DRBD device, if DRBD's configuration was given.
     pub(crate) disks: Vec<String>,
     /// `start_timeout` and `stop_timeout`.
-    pub(crate) timeouts: Words,
+    pub(crate) timeouts: TomlKeys,
     pub(crate) place: Place,
 }
 
@@ -40,11 +40,11 @@ pub(crate) struct Mirror {
 }
 
 pub(crate) fn is_drbd(agent: &str) -> bool {
-    is_in("drbd drbddisk drbdupper", &short(agent))
+    is_in("drbd drbddisk drbdupper", &program_name(agent))
 }
 
 pub(crate) fn is_file_system(agent: &str) -> bool {
-    short(agent) == "filesystem"
+    program_name(agent) == "filesystem"
 }
 
 /// Whether a value is an absolute path that needs no escapes in TOML.

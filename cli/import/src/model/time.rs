@@ -9,7 +9,7 @@ pub(crate) struct Time(pub(crate) u64);
 impl Time {
     /// Parses `10`, `0.5`, `1500ms`, `2min`; a plain number is in seconds. `None` if it is not a
     /// duration, or zero.
-    pub(crate) fn read(written: &str) -> Option<Self> {
+    pub(crate) fn parse(written: &str) -> Option<Self> {
         let written = written.trim();
         let end = written.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(written.len());
         let (number, unit) = written.split_at(end);
@@ -32,12 +32,12 @@ impl Time {
         (micros > 0).then(|| Self(micros.div_ceil(1_000)))
     }
 
-    /// The same for a setting that 0 turns off, which gives `Some(None)`.
+    /// Like [`Self::parse`], for a setting that 0 turns off. That gives `Some(None)`.
     #[expect(clippy::option_option, reason = "invalid, off, or a duration")]
-    pub(crate) fn read_or_zero(written: &str) -> Option<Option<Self>> {
+    pub(crate) fn parse_or_off(written: &str) -> Option<Option<Self>> {
         let is_zero =
-            written.starts_with('0') && Self::read(&written.replacen('0', "1", 1)).is_some();
-        Self::read(written).map(Some).or(is_zero.then_some(None))
+            written.starts_with('0') && Self::parse(&written.replacen('0', "1", 1)).is_some();
+        Self::parse(written).map(Some).or(is_zero.then_some(None))
     }
 
     /// In seconds, rounded up.
@@ -48,7 +48,7 @@ impl Time {
 
 impl fmt::Display for Time {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        kodo_config::time::Show(std::time::Duration::from_millis(self.0)).fmt(f)
+        kodo_config::time::ExactDuration(std::time::Duration::from_millis(self.0)).fmt(f)
     }
 }
 
@@ -76,9 +76,9 @@ mod tests {
             ("99999999999999999999", None),
             ("9999999999999999h", None),
         ];
-        for (there, here) in known {
-            let read = Time::read(there).map(|time| time.to_string());
-            assert_eq!(read.as_deref(), here, "{there}");
+        for (written, expected) in known {
+            let read = Time::parse(written).map(|time| time.to_string());
+            assert_eq!(read.as_deref(), expected, "{written}");
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::text;
 use super::value::Value;
-use crate::model::agents::setting;
+use crate::model::agents::redacted_setting;
 
 use crate::model::draft::Draft;
 use crate::model::names::{is_made_of, shorten};
@@ -19,6 +19,7 @@ pub(crate) struct Assignment {
 }
 
 impl Assignment {
+    /// Parses `name = value`; `None` for any other line.
     pub(crate) fn parse(place: &Place, line: &str) -> Option<Self> {
         let (name, value) = text::uncommented(line).split_once('=')?;
         let name = name.trim().to_ascii_lowercase();
@@ -33,7 +34,7 @@ impl Assignment {
 
     /// The line as a note shows it.
     pub(crate) fn shown(&self) -> String {
-        setting(&shorten(&self.name), self.value())
+        redacted_setting(&shorten(&self.name), self.value())
     }
 }
 
@@ -43,9 +44,9 @@ fn unquoted(text: &str) -> &str {
 
 /// The assignments of one block.
 #[derive(Debug, Default)]
-pub(crate) struct Block(pub(crate) Vec<Assignment>);
+pub(crate) struct Assignments(pub(crate) Vec<Assignment>);
 
-impl Block {
+impl Assignments {
     pub(crate) fn all(&self, name: &str) -> Vec<&Assignment> {
         self.0.iter().filter(|line| line.name == name).collect()
     }
@@ -69,12 +70,13 @@ impl Block {
 
     /// A duration in seconds; 0 turns a feature off.
     pub(crate) fn time(&self, name: &str) -> Option<Time> {
-        self.parsed(name, Time::read_or_zero)?
+        self.parsed(name, Time::parse_or_off)?
     }
 
+    /// Reports the assignments that no reader has taken.
     pub(crate) fn report_unused(&self, draft: &mut Draft, format: &str) {
         for line in self.0.iter().filter(|line| !line.written.is_used()) {
-            draft.unused(&line.place, &line.shown(), &[format], &line.name);
+            draft.note_unused(&line.place, &line.shown(), &[format], &line.name);
         }
     }
 }

@@ -18,13 +18,13 @@ pub(crate) fn parse_lines<'a>(
     lines: impl Iterator<Item = (Place, &'a str)>,
 ) -> Result<Vec<Statement>, Fault> {
     let mut tokens = lines.flat_map(|(place, line)| {
-        tokens(line).into_iter().chain([Token::End]).map(move |token| (place.clone(), token))
+        tokenize(line).into_iter().chain([Token::End]).map(move |token| (place.clone(), token))
     });
-    statements(&mut tokens, None, 0)
+    parse_statements(&mut tokens, None, 0)
 }
 
 /// Combines tokens into statements, up to the brace that closes the block of `head`.
-fn statements(
+fn parse_statements(
     tokens: &mut impl Iterator<Item = (Place, Token)>,
     head: Option<&Statement>,
     depth: usize,
@@ -47,7 +47,7 @@ fn statements(
                 let what = "blocks are nested too deeply";
                 return Err(Fault::new(&place, what, "close the braces"));
             }
-            statement.block = Some(statements(tokens, Some(&statement), depth + 1)?);
+            statement.block = Some(parse_statements(tokens, Some(&statement), depth + 1)?);
             all.push(statement);
             continue;
         }
@@ -78,7 +78,7 @@ enum Token {
 }
 
 /// The words and braces of a line. Text in double quotes is taken literally.
-fn tokens(text: &str) -> Vec<Token> {
+fn tokenize(text: &str) -> Vec<Token> {
     let mut tokens = Vec::new();
     let mut word: Option<String> = None;
     let mut quoted = false;

@@ -20,13 +20,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::scripts::Scripts;
 use super::value::Value;
 use super::{corosync, hacf};
-use crate::model::note::Weight;
+use crate::model::note::Importance;
 
 use crate::model::draft::{Draft, Timing};
-use crate::model::names::{quoted, tidy};
+use crate::model::names::{quoted, valid_name};
 use crate::model::note::{Fault, Place};
 use crate::model::reasons::reason;
-use crate::model::section::Words;
+use crate::model::section::TomlKeys;
 use crate::model::time::Time;
 pub(crate) use crm::is_statement;
 use element::Element;
@@ -38,16 +38,17 @@ const SCORE_MIN: i64 = -SCORE_MAX;
 /// The values of `nvpair`s, by name.
 type Settings<'a> = BTreeMap<String, &'a Value>;
 
-struct Reader<'a> {
+/// Converts the elements of one CIB, and adds the result to the draft.
+struct CibReader<'a> {
     draft: &'a mut Draft,
     scripts: &'a mut Scripts,
     file: &'a str,
     /// Elements by id, for `id-ref`.
     ids: BTreeMap<&'a str, &'a Element>,
     /// From the id of a resource to the name of its group.
-    homes: BTreeMap<String, String>,
+    groups_by_id: BTreeMap<String, String>,
     /// From the id of a promotable resource to the group that promotes it.
-    roles: BTreeMap<String, String>,
+    promoting_groups: BTreeMap<String, String>,
     /// The ids of fence devices. Their constraints are not needed: a node never fences itself.
     fences: BTreeSet<String>,
     /// The ids of promotable resources that were not imported.
@@ -56,7 +57,7 @@ struct Reader<'a> {
     /// `rsc_defaults`, and cluster options that are settings of a group here.
     defaults: Settings<'a>,
     /// Settings that every group gets.
-    common: Words,
+    common: TomlKeys,
     /// Default timeout of actions, from `op_defaults` or its older form.
     timeout: Option<&'a Value>,
 }
@@ -71,14 +72,14 @@ pub(crate) fn read(
     let mut first: Option<(&str, Element)> = None;
     for (at, (file, text)) in xml.iter().chain(crm).enumerate() {
         let mut root = if at < xml.len() {
-            configuration(element::parse(file, text)?)?
+            find_configuration(element::parse(file, text)?)?
         } else {
             crm::parse(file, text)?
         };
         root.children.retain(|part| !part.is("status"));
         // Ignore the attributes of the root: they change with every update.
         let (known, other) = first.get_or_insert_with(|| (*file, root.clone()));
-        if !other.says(&root) {
+        if !other.has_same_content(&root) {
             let what = "this is a second CIB, and";
             return Err(Fault::new(
                 &Place::new(file, 1),
@@ -97,11 +98,11 @@ pub(crate) fn read(
             ids.insert(id, element);
         }
     });
-    let (deadtime, source) = if is_heartbeats(&root) {
+    let (deadtime, source) = if runs_on_heartbeat(&root) {
         (hacf::DEADTIME, hacf::NOT_GIVEN)
     } else {
         (
-            corosync::usual(root.all("node").len()),
+            corosync::default_deadtime(root.all("node").len()),
             "REPLACE: at least `token` plus `consensus` of corosync.conf; pass that file too",
         )
     };
@@ -111,13 +112,13 @@ pub(crate) fn read(
         source: source.to_owned(),
         ..Timing::default()
     });
-    Reader {
+    CibReader {
         draft,
         scripts,
         file,
         ids,
-        homes: BTreeMap::new(),
-        roles: BTreeMap::new(),
+        groups_by_id: BTreeMap::new(),
+        promoting_groups: BTreeMap::new(),
         lost_roles: BTreeSet::new(),
         symmetric: true,
         fences: BTreeSet::new(),
@@ -125,24 +126,24 @@ pub(crate) fn read(
         common: Vec::new(),
         timeout: None,
     }
-    .cib(&root)?;
+    .read_cib(&root)?;
     unused::report(draft, &root);
     Ok(())
 }
 
 /// Whether the cluster runs on Heartbeat: an option says so, or the CIB has the form of Heartbeat
 /// 2.
-fn is_heartbeats(root: &Element) -> bool {
-    let says = |option: &Element| {
-        pair(option).is_some_and(|(name, value)| {
+fn runs_on_heartbeat(root: &Element) -> bool {
+    let names_heartbeat = |option: &Element| {
+        name_and_value(option).is_some_and(|(name, value)| {
             name == "cluster-infrastructure" && value.peek().to_lowercase().contains("heartbeat")
         })
     };
-    !root.all("attributes").is_empty() || root.all("nvpair").into_iter().any(says)
+    !root.all("attributes").is_empty() || root.all("nvpair").into_iter().any(names_heartbeat)
 }
 
 /// Whether an element has content of a CIB. Other programs use the same names for their roots.
-fn is_part(root: &Element) -> bool {
+fn has_cib_content(root: &Element) -> bool {
     let mut found = false;
     root.walk(&mut |part| {
         found |= part.is("primitive") || part.name.starts_with("rsc_");
@@ -152,10 +153,10 @@ fn is_part(root: &Element) -> bool {
 }
 
 /// The element that holds the cluster's configuration.
-fn configuration(root: Element) -> Result<Element, Fault> {
+fn find_configuration(root: Element) -> Result<Element, Fault> {
     let what = match root.name.as_str() {
         "cib" => return Ok(root),
-        "configuration" | "resources" | "constraints" | "nodes" if is_part(&root) => {
+        "configuration" | "resources" | "constraints" | "nodes" if has_cib_content(&root) => {
             return Ok(root);
         }
         // Newer tools wrap their output in another element.
@@ -170,14 +171,14 @@ fn configuration(root: Element) -> Result<Element, Fault> {
 
 /// The name and value of an `nvpair`. Heartbeat 2 wrote some names with underscores; they become
 /// dashes.
-fn pair(node: &Element) -> Option<(String, &Value)> {
+fn name_and_value(node: &Element) -> Option<(String, &Value)> {
     Some((node.peek("name")?.replace('_', "-"), node.attributes.get("value")?))
 }
 
 /// Collects the settings of one element. Of two with one name, Pacemaker uses the first.
 fn settings<'a>(pairs: impl IntoIterator<Item = &'a Element>) -> Settings<'a> {
     let mut all = Settings::new();
-    for (name, value) in pairs.into_iter().filter_map(pair) {
+    for (name, value) in pairs.into_iter().filter_map(name_and_value) {
         all.entry(name).or_insert(value);
     }
     all
@@ -192,12 +193,12 @@ fn overlay<'a>(defaults: &mut Settings<'a>, specific: Settings<'a>) {
     }
 }
 
-fn yes(word: &str) -> bool {
-    hacf::yes(word) == Some(true)
+fn is_yes(word: &str) -> bool {
+    hacf::parse_bool(word) == Some(true)
 }
 
 /// Parses a score. Infinite scores become the limits of `i64`.
-fn score(written: &str) -> Option<i64> {
+fn parse_score(written: &str) -> Option<i64> {
     let number = match written.trim().to_ascii_uppercase().as_str() {
         "INFINITY" | "+INFINITY" => SCORE_MAX,
         "-INFINITY" => SCORE_MIN,
@@ -211,63 +212,65 @@ fn score(written: &str) -> Option<i64> {
 }
 
 /// The name of an element in notes.
-fn called(node: &Element) -> String {
-    let id = node.any(&["id", "id-ref", "name"]);
+fn element_label(node: &Element) -> String {
+    let id = node.first_attribute(&["id", "id-ref", "name"]);
     format!("{} {}", node.name, id.unwrap_or(""))
 }
 
-impl<'a> Reader<'a> {
-    /// Reports an element with all that is in it.
+impl<'a> CibReader<'a> {
+    /// Reports that an element, with all that is in it, works differently now.
     fn note(&mut self, node: &Element, why: &str) {
-        self.report(Weight::Different, node, why);
+        self.report(Importance::Different, node, why);
     }
 
-    fn report(&mut self, weight: Weight, node: &Element, why: &str) {
+    /// Adds a note on an element, and marks all that is in it as used.
+    fn report(&mut self, weight: Importance, node: &Element, why: &str) {
         node.take_all();
-        self.draft.say(weight, &node.place, &called(node), why);
+        self.draft.add_note(weight, &node.place, &element_label(node), why);
     }
 
     /// Reports a rule that had an effect in the old cluster and cannot be carried over.
-    fn dropped(&mut self, node: &Element, why: &str) {
+    fn note_dropped(&mut self, node: &Element, why: &str) {
         node.take_all();
-        self.draft.dropped(&node.place, &called(node), why);
+        self.draft.note_dropped(&node.place, &element_label(node), why);
     }
 
     /// The element itself, or the one that its `id-ref` refers to.
-    fn real(&self, node: &'a Element) -> &'a Element {
+    fn dereference(&self, node: &'a Element) -> &'a Element {
         let meant = node.parsed("id-ref", |id| self.ids.get(id));
         meant.copied().unwrap_or(node)
     }
 
     /// The `nvpair`s in the element's own sets of these names, without those of its children.
-    fn pairs(&self, node: &'a Element, sets: &[&str]) -> Vec<&'a Element> {
-        let sets = node.inside(sets);
-        sets.flat_map(|set| self.real(set).all("nvpair")).collect()
+    fn nvpairs(&self, node: &'a Element, sets: &[&str]) -> Vec<&'a Element> {
+        let sets = node.children_named(sets);
+        sets.flat_map(|set| self.dereference(set).all("nvpair")).collect()
     }
 
-    fn cib(&mut self, root: &'a Element) -> Result<(), Fault> {
+    /// Reads nodes, options, resources and constraints, in this order.
+    fn read_cib(&mut self, root: &'a Element) -> Result<(), Fault> {
         let children = |name| root.all(name).into_iter().flat_map(|list| &list.children);
         let options = |name| root.all(name).into_iter().flat_map(|set| set.all("nvpair"));
         for node in children("nodes").filter(|node| node.is("node")) {
-            self.node(node)?;
+            self.read_node(node)?;
         }
         if self.draft.listed.is_none() {
             // Without a list of nodes, only rules name them.
-            for (name, place) in rules::nodes(root) {
-                self.draft.node(name, place)?;
+            for (name, place) in rules::node_names(root) {
+                self.draft.find_or_add_node(name, place)?;
             }
         }
         for option in options("crm_config") {
-            self.property(option);
+            self.read_property(option);
         }
         overlay(&mut self.defaults, settings(options("rsc_defaults")));
         let timeout = settings(options("op_defaults")).remove("timeout");
         self.timeout = timeout.or(self.timeout);
         let [resources, rules] =
             ["resources", "constraints"].map(|section| children(section).collect::<Vec<_>>());
-        resources.iter().for_each(|resource| self.resource(resource));
-        self.tie(&resources, &rules);
-        rules.iter().for_each(|rule| self.rule(rule));
+        resources.iter().for_each(|resource| self.read_resource(resource));
+        self.merge_colocated_groups(&resources, &rules);
+        rules.iter().for_each(|rule| self.read_constraint(rule));
         for section in children("configuration") {
             let reason = reason("configuration", &section.name);
             if let (Some(first), Some(reason)) = (section.children.first(), reason) {
@@ -278,9 +281,10 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    fn node(&mut self, node: &'a Element) -> Result<(), Fault> {
+    /// Adds a node to the draft, or reports one that is not a full member.
+    fn read_node(&mut self, node: &'a Element) -> Result<(), Fault> {
         let place = &node.place;
-        let Some(name) = node.any(&["uname", "id"]) else {
+        let Some(name) = node.first_attribute(&["uname", "id"]) else {
             return Ok(());
         };
         let kind = node.attribute("type").unwrap_or("normal");
@@ -293,24 +297,25 @@ impl<'a> Reader<'a> {
         match &self.draft.listed {
             // With Heartbeat, the list of nodes is in ha.cf.
             Some(list) if list != self.file => {
-                self.draft.member(name, place)?;
+                self.draft.resolve_node(name, place)?;
             }
             _ => {
-                self.draft.node(name, place)?;
+                self.draft.find_or_add_node(name, place)?;
                 self.draft.listed = Some(self.file.to_owned());
             }
         }
         Ok(())
     }
 
-    fn property(&mut self, option: &'a Element) {
-        let Some((name, value)) = pair(option) else { return };
-        let is_off = || value.parsed(hacf::yes) == Some(false);
+    /// Takes a cluster option that has an equivalent. The others are reported later as unused.
+    fn read_property(&mut self, option: &'a Element) {
+        let Some((name, value)) = name_and_value(option) else { return };
+        let is_off = || value.parsed(hacf::parse_bool) == Some(false);
         match name.as_str() {
             "symmetric-cluster" => self.symmetric = !is_off(),
             "stonith-enabled" => self.draft.unfenced = is_off(),
             "default-action-timeout" => self.timeout = Some(value),
-            "cluster-name" => self.draft.cluster = Some(tidy(value.take())),
+            "cluster-name" => self.draft.cluster = Some(valid_name(value.take())),
             "default-resource-stickiness" => {
                 self.defaults.insert("resource-stickiness".to_owned(), value);
             }

@@ -1,6 +1,6 @@
 //! `conntrackd.conf`. Replication is built in, so only its link is needed.
 
-use super::statement::{Statement, everywhere, report_unused};
+use super::statement::{Statement, find_nested, report_unused};
 use super::{File, braces, text};
 use crate::model::draft::Draft;
 use crate::model::names::is_in;
@@ -20,20 +20,21 @@ pub(crate) fn is_conntrackd(text: &str) -> bool {
 /// Adds the replication links of one file to the draft as media, or reports that it has none.
 pub(crate) fn read(draft: &mut Draft, (path, text): File<'_>) -> Result<(), Fault> {
     let top = braces::parse(path, text)?;
-    let mut links = ["udp", "tcp", "multicast"].map(|kind| everywhere(&top, kind)).concat();
+    let mut links = ["udp", "tcp", "multicast"].map(|kind| find_nested(&top, kind)).concat();
     // Without a block, `UDP` and `TCP` are entries in a list of protocols.
     links.retain(|link| link.block.is_some());
     if links.is_empty() {
         let why = "it has no link to another node, and conntrackd's statistics have no equivalent: see `kodo connections`";
-        draft.lost(&Place::new(path, 1), "this file", why);
+        draft.note_lost(&Place::new(path, 1), "this file", why);
         return Ok(());
     }
-    draft.media.extend(links.into_iter().map(medium));
+    draft.media.extend(links.into_iter().map(parse_link));
     report_unused(draft, &top, &["conntrackd.conf"]);
     Ok(())
 }
 
-fn medium(link: &Statement) -> Medium {
+/// Converts a `UDP`, `TCP` or `Multicast` block to a medium, with its interface and addresses.
+fn parse_link(link: &Statement) -> Medium {
     link.parsed(1, |word| word.eq_ignore_ascii_case("default").then_some(()));
     // With multicast, `IPv4_address` is the group.
     let keywords = match link.take(0).to_ascii_lowercase().as_str() {
@@ -43,7 +44,7 @@ fn medium(link: &Statement) -> Medium {
     let lines = link.inside().iter();
     let lines = lines.filter(|line| is_in(keywords, &line.keyword().to_ascii_lowercase()));
     let addresses = lines.filter_map(|line| line.parsed(1, |word| word.parse().ok()));
-    let interface = everywhere(link.inside(), "interface").pop();
+    let interface = find_nested(link.inside(), "interface").pop();
     Medium {
         traffic: Traffic::Other,
         interface: interface.and_then(|line| line.parsed(1, Interface::parse)),

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use super::hacf::udp_port;
-use super::statement::{Statement, everywhere, named, report_unused, same};
+use super::hacf::parse_udp_port;
+use super::statement::{Statement, find_nested, have_same_content, named, report_unused};
 use super::{File, braces};
 use crate::model::draft::{Draft, Timing};
-use crate::model::names::{is_in, tidy};
+use crate::model::names::{is_in, valid_name};
 use crate::model::network::{Medium, NodeAddress, Traffic};
 use crate::model::note::{Fault, Place};
 use crate::model::time::Time;
@@ -20,21 +20,21 @@ const COEFFICIENT: u64 = 650;
 const UDP_PORT: u16 = 5405;
 
 /// The default time until a cluster of this size declares a node dead.
-pub(crate) fn usual(nodes: usize) -> Time {
+pub(crate) fn default_deadtime(nodes: usize) -> Time {
     let nodes = u64::try_from(nodes).unwrap_or(u64::MAX);
     deadtime(TOKEN, COEFFICIENT, None, nodes)
 }
 
 /// The sum of the token timeout and the consensus timeout.
-fn deadtime(token: u64, more: u64, consensus: Option<u64>, nodes: u64) -> Time {
-    let token = token.saturating_add(more.saturating_mul(nodes.saturating_sub(2)));
+fn deadtime(token: u64, coefficient: u64, consensus: Option<u64>, nodes: u64) -> Time {
+    let token = token.saturating_add(coefficient.saturating_mul(nodes.saturating_sub(2)));
     let consensus = consensus.unwrap_or(token.saturating_mul(6) / 5);
     Time(token.saturating_add(consensus).max(1))
 }
 
 /// Whether this is Corosync's configuration. Other programs have `service` blocks too.
 pub(crate) fn is_corosync(text: &str) -> bool {
-    text.lines().any(|line| match block(line.trim()) {
+    text.lines().any(|line| match opened_block(line.trim()) {
         Some("totem" | "nodelist") => true,
         Some("quorum") => text.contains("corosync_votequorum"),
         Some("service") => text.contains("pacemaker"),
@@ -43,7 +43,7 @@ pub(crate) fn is_corosync(text: &str) -> bool {
 }
 
 /// The name of the block that a line opens.
-fn block(line: &str) -> Option<&str> {
+fn opened_block(line: &str) -> Option<&str> {
     line.split('#').next()?.trim_end().strip_suffix('{').map(str::trim)
 }
 
@@ -55,16 +55,16 @@ pub(crate) fn read(draft: &mut Draft, files: &[File<'_>]) -> Result<Vec<String>,
         let top = braces::parse(file, &words)?;
         read_timing(draft, file, &top);
         match &first {
-            Some((_, known)) if same(known, &top) => {}
+            Some((_, known)) if have_same_content(known, &top) => {}
             Some((other, _)) => {
                 let why = format!("{other} differs, and is the one imported");
-                draft.dropped(&Place::new(file, 1), "its rings and other settings", &why);
+                draft.note_dropped(&Place::new(file, 1), "its rings and other settings", &why);
             }
             None => {
-                let name = everywhere(&top, "cluster_name").pop();
-                draft.cluster = name.map(|line| tidy(line.take(1)));
+                let name = find_nested(&top, "cluster_name").pop();
+                draft.cluster = name.map(|line| valid_name(line.take(1)));
                 read_rings(draft, file, &top);
-                for block in ["totem", "interface"].map(|name| everywhere(&top, name)).concat() {
+                for block in ["totem", "interface"].map(|name| find_nested(&top, name)).concat() {
                     block.take(0);
                 }
                 report_unused(draft, &top, &["corosync.conf"]);
@@ -73,7 +73,7 @@ pub(crate) fn read(draft: &mut Draft, files: &[File<'_>]) -> Result<Vec<String>,
         }
     }
     let top = first.map(|(_, top)| top).unwrap_or_default();
-    Ok(everywhere(&top, "node").into_iter().filter_map(node_name).collect())
+    Ok(find_nested(&top, "node").into_iter().filter_map(node_name).collect())
 }
 
 /// Without `name`, the host name on ring 0 is a node's name.
@@ -83,17 +83,18 @@ fn node_name(node: &Statement) -> Option<String> {
     value("name").or(host).map(str::to_owned)
 }
 
+/// Derives the deadtime from `token`, `token_coefficient` and `consensus`.
 fn read_timing(draft: &mut Draft, file: &str, top: &[Statement]) {
-    let last = |keyword| everywhere(top, keyword).pop();
+    let last = |keyword| find_nested(top, keyword).pop();
     let number = |keyword| last(keyword)?.parsed(1, |word| word.parse().ok());
     let place = last("token").map_or(Place::new(file, 1), |line| line.place.clone());
     let deadtime = deadtime(
         number("token").unwrap_or(TOKEN),
         number("token_coefficient").unwrap_or(COEFFICIENT),
         number("consensus"),
-        everywhere(top, "node").len() as u64,
+        find_nested(top, "node").len() as u64,
     );
-    draft.keep_slower(Timing {
+    draft.keep_slower_timing(Timing {
         keepalive: Time(1_000),
         deadtime,
         source: format!("{place}: `token` plus `consensus`"),
@@ -111,16 +112,16 @@ fn read_rings(draft: &mut Draft, file: &str, top: &[Statement]) {
         place: place.clone(),
     };
     let mut rings: BTreeMap<u8, Medium> = BTreeMap::new();
-    for interface in everywhere(top, "interface") {
+    for interface in find_nested(top, "interface") {
         let mut numbers =
             interface.inside().iter().filter(|line| is_in("ringnumber linknumber", line.keyword()));
         let number = numbers.find_map(|line| line.parsed(1, |word| word.parse().ok()));
         let ring = rings.entry(number.unwrap_or(0)).or_insert_with(|| new(&interface.place));
-        let members = everywhere(interface.inside(), "memberaddr").into_iter();
+        let members = find_nested(interface.inside(), "memberaddr").into_iter();
         let addresses = members.filter_map(|line| line.parsed(1, |word| word.parse().ok()));
         ring.addresses.extend(addresses.map(|address| NodeAddress { node: None, address }));
     }
-    for node in everywhere(top, "node") {
+    for node in find_nested(top, "node") {
         let name = node_name(node);
         for line in node.inside() {
             let Some(ring) = ring_of(line.keyword()) else { continue };
@@ -133,8 +134,10 @@ fn read_rings(draft: &mut Draft, file: &str, top: &[Statement]) {
     draft.media.extend(rings.into_values());
 
     let mut first = None;
-    for line in everywhere(top, "mcastport") {
-        line.parsed(1, |word| udp_port(word).filter(|port| port == first.get_or_insert(*port)));
+    for line in find_nested(top, "mcastport") {
+        line.parsed(1, |word| {
+            parse_udp_port(word).filter(|port| port == first.get_or_insert(*port))
+        });
     }
     draft.udp_port = first.or(Some(UDP_PORT));
 }

@@ -4,11 +4,11 @@
 use std::net::{IpAddr, SocketAddr};
 
 use super::File;
-use super::statement::{Statement, everywhere, named, report_unused, same};
+use super::statement::{Statement, find_nested, have_same_content, named, report_unused};
 use super::text::numbered;
 use super::value::Value;
 use crate::model::draft::Draft;
-use crate::model::names::{is_in, shorten, tidy};
+use crate::model::names::{is_in, shorten, valid_name};
 use crate::model::note::{Fault, Place};
 use crate::model::storage::{Resource, is_path};
 
@@ -23,7 +23,7 @@ const RESOURCES_MAX: usize = 128;
 
 /// The options with this keyword in a section, at any depth.
 fn options<'a>(section: &'a Statement, keyword: &str) -> Vec<&'a Statement> {
-    let mut found = everywhere(section.inside(), keyword);
+    let mut found = find_nested(section.inside(), keyword);
     found.retain(|statement| statement.block.is_none());
     found
 }
@@ -42,7 +42,7 @@ enum Token {
     Mark(char),
 }
 
-fn tokens(file: &str, text: &str) -> Vec<(Place, Token)> {
+fn tokenize(file: &str, text: &str) -> Vec<(Place, Token)> {
     let mut tokens = Vec::new();
     for (place, line) in numbered(file, text) {
         let mut push =
@@ -70,7 +70,7 @@ fn tokens(file: &str, text: &str) -> Vec<(Place, Token)> {
 }
 
 /// Parses statements up to the end of the section that was opened at `open`.
-fn statements(
+fn parse_statements(
     tokens: &mut impl Iterator<Item = (Place, Token)>,
     open: Option<&Place>,
     depth: usize,
@@ -84,7 +84,7 @@ fn statements(
             Token::Word(word) => begun.get_or_insert_with(new).words.push(Value::new(word)),
             Token::Mark(';') => all.extend(begun.take()),
             Token::Mark('{') if depth < DEPTH_MAX => {
-                let block = Some(statements(tokens, Some(&place), depth + 1)?);
+                let block = Some(parse_statements(tokens, Some(&place), depth + 1)?);
                 all.push(Statement { block, ..begun.take().unwrap_or_else(new) });
             }
             Token::Mark('}') if open.is_some() => {
@@ -106,7 +106,7 @@ fn unbalanced(place: &Place) -> Fault {
 }
 
 fn parse(file: &str, text: &str) -> Result<Vec<Statement>, Fault> {
-    statements(&mut tokens(file, text).into_iter(), None, 0)
+    parse_statements(&mut tokenize(file, text).into_iter(), None, 0)
 }
 
 /// Whether this is DRBD's configuration. A file with a syntax error needs DRBD's file name too.
@@ -134,10 +134,10 @@ pub(crate) fn read(draft: &mut Draft, files: &[File<'_>]) -> Result<(), Fault> {
     let mut read: Vec<Vec<Statement>> = Vec::new();
     for (file, text) in files {
         let top = parse(file, text)?;
-        if read.iter().any(|known| same(known, &top)) {
+        if read.iter().any(|known| have_same_content(known, &top)) {
             continue;
         }
-        named(&top, "resource").for_each(|section| resource(draft, section));
+        named(&top, "resource").for_each(|section| read_resource(draft, section));
         named(&top, "skip").for_each(Statement::take_all);
         for include in named(&top, "include") {
             include.parsed(1, |pattern| {
@@ -146,7 +146,7 @@ pub(crate) fn read(draft: &mut Draft, files: &[File<'_>]) -> Result<(), Fault> {
                 names.find(|name| pattern.matches(name))
             });
         }
-        for option in everywhere(&top, "protocol") {
+        for option in find_nested(&top, "protocol") {
             option.parsed(1, |protocol| protocol.eq_ignore_ascii_case("c").then_some(()));
         }
         report_unused(draft, &top, &["drbd.conf"]);
@@ -154,14 +154,15 @@ pub(crate) fn read(draft: &mut Draft, files: &[File<'_>]) -> Result<(), Fault> {
     }
     if let ([(file, _), ..], true) = (files, draft.drbd.is_empty()) {
         let why = "the given DRBD files define no resource: pass /etc/drbd.d/*.res too";
-        draft.guessed(&Place::new(file, 1), "disks and replication addresses", why);
+        draft.note_guessed(&Place::new(file, 1), "disks and replication addresses", why);
     }
     Ok(())
 }
 
-fn resource(draft: &mut Draft, section: &Statement) {
+/// Adds a `resource` section to the draft, unless one of that name is there already.
+fn read_resource(draft: &mut Draft, section: &Statement) {
     let name = shorten(section.take(1));
-    let what = format!("DRBD resource {}", tidy(&name));
+    let what = format!("DRBD resource {}", valid_name(&name));
     let device = |option: &Statement| {
         let words: Vec<&str> = option.words.iter().map(Value::take).collect();
         match words[1..] {
@@ -175,7 +176,7 @@ fn resource(draft: &mut Draft, section: &Statement) {
     let mut disks: Vec<String> = disks.collect();
     disks.sort();
     disks.dedup();
-    everywhere(section.inside(), "volume").iter().for_each(|volume| _ = volume.take(1));
+    find_nested(section.inside(), "volume").iter().for_each(|volume| _ = volume.take(1));
     // Version 9 may have the addresses in `connection` sections.
     let connected = options(section, "host");
     let host = |on: &Statement| {
@@ -197,6 +198,6 @@ fn resource(draft: &mut Draft, section: &Statement) {
             draft.note(&new.place, &what, &why);
         }
         None if draft.drbd.len() < RESOURCES_MAX => draft.drbd.push(new),
-        None => draft.lost(&new.place, &what, "too many DRBD resources"),
+        None => draft.note_lost(&new.place, &what, "too many DRBD resources"),
     }
 }

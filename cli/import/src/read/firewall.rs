@@ -5,14 +5,14 @@ mod nft;
 
 use std::collections::BTreeSet;
 
-use super::tree::{Disk, Tree};
+use super::tree::{FileTree, HostFiles};
 use super::{File, text};
 use crate::model::draft::Draft;
 use crate::model::firewall::{Chain, Hook, Rule, Verdict};
 use crate::model::note::{Fault, Place};
 
 /// Limit of the rules in one file.
-const RULES: usize = 10_000;
+const RULES_MAX: usize = 10_000;
 
 /// The hook of a base chain. `kind` is the chain's type in nftables, or its table in iptables;
 /// `name` is the hook's name in any letter case.
@@ -63,13 +63,13 @@ pub(crate) fn read(
     draft: &mut Draft,
     files: &[File<'_>],
     others: &[File<'_>],
-    disk: Disk<'_>,
+    disk: HostFiles<'_>,
 ) -> Result<BTreeSet<String>, Fault> {
     let given = [files, others].concat();
     let mut included = BTreeSet::new();
     let mut rulesets = Vec::new();
     for file in files {
-        let mut tree = Tree::new("/etc/nftables.conf", *file, &given, disk);
+        let mut tree = FileTree::new("/etc/nftables.conf", *file, &given, disk);
         let mut own = Draft::default();
         let chains = if iptables::is_saved(file.1) {
             iptables::read(*file)
@@ -88,7 +88,7 @@ pub(crate) fn read(
         rulesets.into_iter().filter(|ruleset| !included.contains(ruleset.0))
     {
         for note in notes {
-            draft.say(note.weight, &note.place, &note.what, &note.why);
+            draft.add_note(note.weight, &note.place, &note.what, &note.why);
         }
         add_chains(draft, &Place::new(path, 1), chains?)?;
     }
@@ -98,13 +98,13 @@ pub(crate) fn read(
 /// Adds the chains of one file to the draft. A chain that an earlier file has already added is
 /// skipped, and reported if the two differ. Fails if the file has too many rules.
 fn add_chains(draft: &mut Draft, file: &Place, chains: Vec<Chain>) -> Result<(), Fault> {
-    if chains.iter().map(|chain| chain.rules.len()).sum::<usize>() > RULES {
-        let what = format!("there are more than {RULES} rules");
+    if chains.iter().map(|chain| chain.rules.len()).sum::<usize>() > RULES_MAX {
+        let what = format!("there are more than {RULES_MAX} rules");
         return Err(Fault::new(file, what, "remove generated chains, such as fail2ban's"));
     }
     if chains.iter().all(|chain| chain.hook.is_none()) {
         let why = "it has no chain that packets pass: pass the whole output of `iptables-save` or `nft list ruleset`";
-        draft.lost(file, "this file", why);
+        draft.note_lost(file, "this file", why);
         return Ok(());
     }
     for chain in chains {
@@ -117,7 +117,7 @@ fn add_chains(draft: &mut Draft, file: &Place, chains: Vec<Chain>) -> Result<(),
                     "{} differs, and is the one imported: all nodes have the same rules",
                     known.place
                 );
-                draft.lost(&chain.place, &format!("the chain {}", chain.name), &why);
+                draft.note_lost(&chain.place, &format!("the chain {}", chain.name), &why);
             }
             continue;
         }

@@ -4,7 +4,7 @@
 
 use super::text::numbered;
 use super::{cib, corosync, drbd, hacf, haresources, ipvsadm, ldirectord, piranha, pound, scripts};
-use crate::model::names::{is_host, is_in};
+use crate::model::names::{is_host_name, is_in};
 use crate::model::note::{Fault, Place};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,11 +44,11 @@ const KEEPALIVED: &str = "global_defs vrrp_instance vrrp_script vrrp_sync_group 
 const HA_CF: &str = "node deadtime warntime initdead bcast ucast mcast ucast6 mcast6 udpport \
                      auto_failback nice_failback stonith_host";
 
-const CIB: &str = "run `cibadmin -Q > cib.xml` on a node, and pass that file";
+const PASS_THE_CIB: &str = "run `cibadmin -Q > cib.xml` on a node, and pass that file";
 
 /// Unsupported files: how their lines begin, what they are, and what to do. A beginning in lower
 /// case matches in any case.
-const OTHERS: [(&[&str], &str, &str); 6] = [
+const UNSUPPORTED: [(&[&str], &str, &str); 6] = [
     (
         &[
             "Cluster Name:",
@@ -76,9 +76,13 @@ const OTHERS: [(&[&str], &str, &str); 6] = [
             "* Online: [",
         ],
         "this is the cluster's status, not its configuration",
-        CIB,
+        PASS_THE_CIB,
     ),
-    (&["pcs ", "crm configure ", "crm(live)"], "these are commands, not a configuration", CIB),
+    (
+        &["pcs ", "crm configure ", "crm(live)"],
+        "these are commands, not a configuration",
+        PASS_THE_CIB,
+    ),
     (
         &["IP Virtual Server version"],
         "this is the listing of `ipvsadm -L`, not its rules",
@@ -111,7 +115,7 @@ impl Format {
             _ if scripts::is_script(text) => Ok(Self::Script),
             // Any command with an address looks like a line of `haresources`.
             Ok(Self::HaResources)
-                if has_interpreter && Self::named(path) != Some(Self::HaResources) =>
+                if has_interpreter && Self::by_file_name(path) != Some(Self::HaResources) =>
             {
                 Ok(Self::Script)
             }
@@ -134,14 +138,14 @@ impl Format {
         }
         for (place, line) in numbered(path, text) {
             let lower = line.to_ascii_lowercase();
-            for (begins, what, next) in OTHERS {
+            for (begins, what, next) in UNSUPPORTED {
                 if begins.iter().any(|begin| line.starts_with(begin) || lower.starts_with(begin)) {
                     return Err(Fault::new(&place, what, next));
                 }
             }
         }
         let name = path.rsplit('/').next().unwrap_or(path);
-        let named = Self::named(name);
+        let named = Self::by_file_name(name);
         let lines = text.lines().map(|line| line.split_whitespace().collect());
         let mut lines: Vec<Vec<&str>> = lines.collect();
         lines.retain(|words| !words.is_empty() && !words[0].starts_with(['#', '!']));
@@ -157,14 +161,14 @@ impl Format {
         };
         // A keepalived.conf may consist of `include` lines only.
         let includes = count(&|word| word.starts_with("include") || word.starts_with(['$', '@']));
-        let keys = lines.iter().filter(|words| is_key(words)).count();
+        let keys = lines.iter().filter(|words| is_authkeys_line(words)).count();
         // No directive of ha.cf is an assignment or ends a statement.
         let is_foreign = |words: &Vec<&str>| words.get(1) == Some(&"=") || words[0].ends_with(';');
-        let directives = if lines.iter().any(is_foreign) { 0 } else { count(&hacf::knows) };
+        let directives = if lines.iter().any(is_foreign) { 0 } else { count(&hacf::is_directive) };
         let is_ha_cf = 2 * directives > lines.len() && count(&|word| is_in(HA_CF, word)) > 0;
         let groups = haresources::lines(path, text);
         let groups = || groups.iter().map(|(_, words)| &words[..]);
-        let is_group = |words: &[&str]| is_host(words[0]) && words.len() > 1;
+        let is_group = |words: &[&str]| is_host_name(words[0]) && words.len() > 1;
         let is_certain = |words: &[&str]| {
             words[1..].iter().any(|word| haresources::is_distinctive(word))
                 || nodes.iter().any(|node| is_same_host(node, words[0]))
@@ -213,7 +217,7 @@ impl Format {
 
     /// Whether a file of this format might contribute nothing to the cluster file without its
     /// reader reporting that.
-    pub(crate) fn may_be_idle(self) -> bool {
+    pub(crate) fn may_be_silently_ineffective(self) -> bool {
         !matches!(
             self,
             Self::AuthKeys | Self::Firewall | Self::Conntrackd | Self::Site(_) | Self::Script
@@ -244,7 +248,7 @@ impl Format {
     }
 
     /// The format whose usual file name is part of this file's name.
-    fn named(path: &str) -> Option<Self> {
+    fn by_file_name(path: &str) -> Option<Self> {
         let names = [
             ("haresources", Self::HaResources),
             ("authkeys", Self::AuthKeys),
@@ -258,7 +262,7 @@ impl Format {
 }
 
 /// Whether these words are a line of `authkeys`.
-fn is_key(words: &[&str]) -> bool {
+fn is_authkeys_line(words: &[&str]) -> bool {
     match words {
         ["auth", number, ..] => number.parse::<u32>().is_ok(),
         [number, method, ..] => number.parse::<u32>().is_ok() && is_in("crc md5 sha1", method),

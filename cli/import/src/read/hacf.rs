@@ -30,7 +30,7 @@ pub(crate) struct Settings {
 }
 
 /// Parses yes or no in any of their spellings; case is ignored.
-pub(crate) fn yes(word: &str) -> Option<bool> {
+pub(crate) fn parse_bool(word: &str) -> Option<bool> {
     let word = word.to_ascii_lowercase();
     let no = is_in("off no false n 0", &word).then_some(false);
     is_in("on yes true y 1", &word).then_some(true).or(no)
@@ -56,8 +56,8 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
             let first = rest.first().copied().unwrap_or("");
             if let Some(at) = TIMES.iter().position(|key| *key == word) {
                 // The comma of `0,5` must not leave a time that is shorter than the intended one.
-                match Time::read(first).filter(|_| !line.contains(',')) {
-                    Some(time) => slowest(draft, &mut times[at], time, place, &word),
+                match Time::parse(first).filter(|_| !line.contains(',')) {
+                    Some(time) => keep_longer_time(draft, &mut times[at], time, place, &word),
                     None => draft.note(&place, line, "not a positive duration"),
                 }
                 continue;
@@ -65,7 +65,7 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
             match word.as_str() {
                 "node" => {
                     for name in &rest {
-                        nodes.insert(draft.node(name, &place)?);
+                        nodes.insert(draft.find_or_add_node(name, &place)?);
                     }
                     if !rest.is_empty() {
                         draft.listed.get_or_insert_with(|| (*file).to_owned());
@@ -74,7 +74,7 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
                 "auto_failback" | "nice_failback" => {
                     // `nice_failback on` means no failback.
                     let nice = word == "nice_failback";
-                    let on = match yes(first) {
+                    let on = match parse_bool(first) {
                         Some(on) => on != nice,
                         None if first.eq_ignore_ascii_case("legacy") => true,
                         None => {
@@ -86,19 +86,21 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
                     };
                     let own = if on { Failback::Auto } else { Failback::Manual };
                     match &failback {
-                        Some((known, there)) if *known != own => {
-                            let why = format!("{there} differs, so failback is manual");
+                        Some((known, other_place)) if *known != own => {
+                            let why = format!("{other_place} differs, so failback is manual");
                             draft.note(&place, line, &why);
                             failback = Some((Failback::Manual, place));
                         }
                         _ => failback = Some((own, place)),
                     }
                 }
-                "crm" | "pacemaker" if yes(first) != Some(false) => settings.crm = Some(place),
+                "crm" | "pacemaker" if parse_bool(first) != Some(false) => {
+                    settings.crm = Some(place);
+                }
                 "crm" | "pacemaker" => {}
                 "bcast" => {
                     for interface in &rest {
-                        medium(&mut media, interface, &place);
+                        find_or_add_medium(&mut media, interface, &place);
                     }
                 }
                 "ucast" | "ucast6" => {
@@ -108,16 +110,17 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
                         draft.note(&place, line, "only a numeric address becomes a node's address");
                     }
                     let address = address.map(|address| NodeAddress { node: None, address });
-                    medium(&mut media, first, &place).addresses.extend(address);
+                    find_or_add_medium(&mut media, first, &place).addresses.extend(address);
                 }
                 "mcast" | "mcast6" => {
-                    medium(&mut media, first, &place);
-                    draft.udp_port = draft.udp_port.or(rest.get(2).and_then(|rest| udp_port(rest)));
+                    find_or_add_medium(&mut media, first, &place);
+                    draft.udp_port =
+                        draft.udp_port.or(rest.get(2).and_then(|rest| parse_udp_port(rest)));
                     let why =
                         "heartbeats are sent to each node's own address, not to a multicast group";
                     draft.note(&place, line, why);
                 }
-                "udpport" => match udp_port(first) {
+                "udpport" => match parse_udp_port(first) {
                     Some(port) => {
                         if let Some(other) = draft.udp_port.replace(port).filter(|own| *own != port)
                         {
@@ -136,10 +139,12 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
                     Ok(baud) => draft.baud = Some(draft.baud.map_or(baud, |known| known.min(baud))),
                     Err(_) => draft.note(&place, line, "not a number"),
                 },
-                "ping" | "ping6" => rest.iter().for_each(|target| draft.ping(target, &place)),
+                "ping" | "ping6" => {
+                    rest.iter().for_each(|target| draft.add_ping_target(target, &place));
+                }
                 "ping_group" => {
                     for target in rest.iter().skip(1) {
-                        draft.ping(target, &place);
+                        draft.add_ping_target(target, &place);
                     }
                     draft.note(
                         &place,
@@ -164,11 +169,11 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
                 "stonith" => {
                     let why = "its parameters are in another file: write them as a `stonith_host` \
                                line, or write a `[[node.fence]]` by hand";
-                    draft.lost(&place, &word, why);
+                    draft.note_lost(&place, &word, why);
                 }
                 // Arguments of programs may contain passwords, and so may unknown lines.
                 _ => match reason("ha.cf", &word) {
-                    Some(reason) => draft.say(reason.weight, &place, &word, reason.text),
+                    Some(reason) => draft.add_note(reason.weight, &place, &word, reason.text),
                     None => draft.note(&place, &word, "unknown directive"),
                 },
             }
@@ -177,23 +182,24 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
             _ if nodes.is_empty() => {}
             None => list = Some((nodes, *file)),
             Some((known, _)) if *known == nodes => {}
-            Some((known, there)) => {
-                known.symmetric_difference(&nodes).for_each(|name| draft.doubt(name));
-                let why =
-                    format!("{there} lists different nodes: the cluster file has all of them");
-                draft.guessed(&Place::new(file, 1), "its nodes", &why);
+            Some((known, other_place)) => {
+                known.symmetric_difference(&nodes).for_each(|name| draft.mark_as_guessed(name));
+                let why = format!(
+                    "{other_place} lists different nodes: the cluster file has all of them"
+                );
+                draft.note_guessed(&Place::new(file, 1), "its nodes", &why);
             }
         }
         all_media.push(media);
     }
-    let media = combine(all_media);
+    let media = combine_media(all_media);
     if !media.is_empty() {
         draft.udp_port.get_or_insert(UDP_PORT);
     }
     draft.media.extend(media.into_values());
     // The nodes may be listed after their fence devices.
     for (words, place) in devices {
-        fence::stonith_host(draft, &words, &place);
+        fence::read_stonith_host(draft, &words, &place);
     }
     settings.failback = failback.map_or(Failback::Auto, |(failback, _)| failback);
     set_timing(draft, times, files.is_empty());
@@ -204,7 +210,7 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
 type Media = BTreeMap<String, Medium>;
 
 /// The medium on an interface, added if it is new.
-fn medium<'a>(media: &'a mut Media, interface: &str, place: &Place) -> &'a mut Medium {
+fn find_or_add_medium<'a>(media: &'a mut Media, interface: &str, place: &Place) -> &'a mut Medium {
     media.entry(interface.to_owned()).or_insert_with(|| Medium {
         traffic: Traffic::Udp,
         interface: Interface::parse(interface),
@@ -215,7 +221,7 @@ fn medium<'a>(media: &'a mut Media, interface: &str, place: &Place) -> &'a mut M
 
 /// The media of the file that has the most, with the addresses of all files. An interface may have
 /// another name on each node: then the order of the names decides.
-fn combine(mut files: Vec<Media>) -> Media {
+fn combine_media(mut files: Vec<Media>) -> Media {
     files.sort_by_key(|media| std::cmp::Reverse(media.len()));
     let mut files = files.into_iter();
     let mut all = files.next().unwrap_or_default();
@@ -228,7 +234,7 @@ fn combine(mut files: Vec<Media>) -> Media {
     all
 }
 
-pub(crate) fn udp_port(word: &str) -> Option<u16> {
+pub(crate) fn parse_udp_port(word: &str) -> Option<u16> {
     word.parse().ok().filter(|port| *port > 0)
 }
 
@@ -249,7 +255,7 @@ pub(crate) fn nodes<'a>((file, text): (&str, &'a str)) -> Vec<&'a str> {
 const TIMES: [&str; 4] = ["keepalive", "deadtime", "warntime", "initdead"];
 
 /// Keeps the longer one of two nodes' times, and notes the difference.
-fn slowest(
+fn keep_longer_time(
     draft: &mut Draft,
     known: &mut Option<(Time, Place)>,
     time: Time,
@@ -290,6 +296,6 @@ fn set_timing(draft: &mut Draft, times: [Option<(Time, Place)>; 4], missing: boo
 }
 
 /// Whether this is a directive of Heartbeat.
-pub(crate) fn knows(word: &str) -> bool {
+pub(crate) fn is_directive(word: &str) -> bool {
     reason("ha.cf", &word.to_ascii_lowercase()).is_some()
 }

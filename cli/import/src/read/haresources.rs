@@ -4,14 +4,16 @@ use std::collections::BTreeMap;
 
 use super::scripts::Scripts;
 use super::text;
-use crate::model::agents::{AgentKind, DATABASE_START, database, no_place, recipe, setting};
+use crate::model::agents::{
+    AgentKind, DATABASE_START_TIMEOUT, database, recipe, redacted_setting, why_no_recipe,
+};
 use crate::model::draft::volumes::Mount;
 use crate::model::draft::{Draft, balancers};
 use crate::model::group::{Failback, Group, Member, Service};
-use crate::model::names::{is_host, is_in, shorten};
-use crate::model::network::{Interface, Vip, address, is_vip};
+use crate::model::names::{is_host_name, is_in, shorten};
+use crate::model::network::{Interface, Vip, is_vip, parse_address};
 use crate::model::note::{Fault, Place};
-use crate::model::section::Words;
+use crate::model::section::TomlKeys;
 use crate::model::storage;
 use crate::model::storage::{Mirror, Volume};
 use crate::model::time::Time;
@@ -37,14 +39,14 @@ pub(crate) fn read(
             let Some((node, members)) = words.split_first() else {
                 continue;
             };
-            if !is_host(node) || members.is_empty() && draft.find(node).is_none() {
+            if !is_host_name(node) || members.is_empty() && draft.find_node(node).is_none() {
                 return Err(Fault::new(
                     &place,
                     "a line of haresources must be a node name followed by resources",
                     "pass the file that is in use, /etc/ha.d/haresources",
                 ));
             }
-            let node = draft.member(node, &place)?;
+            let node = draft.resolve_node(node, &place)?;
             let mut line = vec![node.clone()];
             line.extend(members.iter().map(|word| (*word).to_owned()));
             if let Some(there) = known.get(&line) {
@@ -60,15 +62,15 @@ pub(crate) fn read(
                      use";
                 draft.note(&place, &format!("the resources of {node}"), why);
             }
-            let group = group(draft, scripts, &place, (&node, members), failback);
-            draft.group(group);
+            let group = read_group(draft, scripts, &place, (&node, members), failback);
+            draft.add_group(group);
             draft.needs_no_quorum.get_or_insert_with(|| place.clone());
             known.insert(line, place);
         }
     }
     if let ([(file, _), ..], true) = (files, known.is_empty()) {
         let why = "the file defines no resource, so nothing runs: pass the file that is in use";
-        draft.lost(&Place::new(file, 1), "haresources", why);
+        draft.note_lost(&Place::new(file, 1), "haresources", why);
     }
     Ok(())
 }
@@ -81,7 +83,8 @@ pub(crate) fn lines<'a>(file: &str, text: &'a str) -> Vec<(Place, Vec<&'a str>)>
     lines
 }
 
-fn group(
+/// Converts one line, given as its preferred node and its resources, to a group.
+fn read_group(
     draft: &mut Draft,
     scripts: &mut Scripts,
     place: &Place,
@@ -89,20 +92,20 @@ fn group(
     failback: Failback,
 ) -> Group {
     let mut members = Vec::new();
-    let name = draft.fresh(&format!("group-{node}"));
+    let name = draft.reserve_name(&format!("group-{node}"));
     for word in words {
         let (agent, rest) = word.split_once("::").unwrap_or((word, ""));
         let is_address = is_vip(agent);
         let written = if !is_address {
             word
-        } else if address(rest).is_some() {
+        } else if parse_address(rest).is_some() {
             // An IPv6 address may itself contain `::`.
             rest
         } else {
             rest.split("::").next().unwrap_or("")
         };
         // `db::/srv` is a script with a path, although the same text could begin an IPv6 address.
-        let found = address(written).filter(|(address, _)| is_address || address.is_ipv4());
+        let found = parse_address(written).filter(|(address, _)| is_address || address.is_ipv4());
         let parameters: Vec<&str> = word.split("::").skip(1).collect();
         if let Some(address) = found {
             // `ADDRESS[/PREFIX][/INTERFACE][/BROADCAST]`
@@ -114,11 +117,11 @@ fn group(
                 place,
             )));
         } else if is_address {
-            draft.lost(place, &shorten(word), NO_ADDRESS);
-        } else if balancers::replaces(draft, agent, place) {
+            draft.note_lost(place, &shorten(word), NO_ADDRESS);
+        } else if balancers::note_if_replaced(draft, agent, place) {
             continue;
         } else if storage::is_drbd(agent) {
-            draft.mirror(Mirror {
+            draft.add_mirror(Mirror {
                 id: shorten(agent),
                 resource: parameters.first().map(|name| (*name).to_owned()),
                 group: Some(name.clone()),
@@ -128,28 +131,28 @@ fn group(
             let get = |at: usize| parameters.get(at).copied().unwrap_or("");
             let mount = Mount { device: get(0), directory: get(1), kind: get(2), options: get(3) };
             let id = mount.directory.rsplit('/').find(|part| !part.is_empty()).unwrap_or("data");
-            let volume = mount.volume(draft, &format!("{id}-volume"), place);
-            let timeouts = timeouts(DATABASE_START);
+            let volume = mount.to_volume(draft, &format!("{id}-volume"), place);
+            let timeouts = timeouts(DATABASE_START_TIMEOUT);
             members.extend(volume.map(|volume| Member::Volume(Volume { timeouts, ..volume })));
         } else if let Some(service) = scripts.service(draft, agent, ("", agent), &parameters, place)
         {
-            members.push(patient(service));
+            members.push(with_timeouts(service));
         } else if let Some(recipe) = recipe(agent) {
             for parameter in parameters {
                 let why = "a parameter of the old script: the recipe that replaces it has its own \
                      configuration";
-                draft.note(place, &setting(&shorten(agent), parameter), why);
+                draft.note(place, &redacted_setting(&shorten(agent), parameter), why);
             }
-            members.push(patient(Service {
-                name: draft.fresh(agent),
-                was: agent.to_owned(),
+            members.push(with_timeouts(Service {
+                name: draft.reserve_name(agent),
+                label: agent.to_owned(),
                 recipe,
                 place: place.clone(),
                 ..Service::default()
             }));
         } else {
             // Its arguments may be secret.
-            draft.lost(place, &shorten(agent), no_place(agent, AgentKind::Script));
+            draft.note_lost(place, &shorten(agent), why_no_recipe(agent, AgentKind::Script));
         }
     }
     Group {
@@ -163,13 +166,13 @@ fn group(
 }
 
 /// A service with explicit timeouts for start and stop.
-fn patient(mut service: Service) -> Member {
-    let start = database(service.recipe).map_or(TIMEOUT, |_| DATABASE_START);
-    service.words.extend(timeouts(start));
+fn with_timeouts(mut service: Service) -> Member {
+    let start = database(service.recipe).map_or(TIMEOUT, |_| DATABASE_START_TIMEOUT);
+    service.keys.extend(timeouts(start));
     Member::Service(service)
 }
 
-fn timeouts(start: Time) -> Words {
+fn timeouts(start: Time) -> TomlKeys {
     let word = |(key, time)| (key, format!("\"{time}\"   # Heartbeat had no timeout"));
     [("start_timeout", start), ("stop_timeout", TIMEOUT)].map(word).into()
 }
@@ -180,5 +183,5 @@ pub(crate) fn is_distinctive(word: &str) -> bool {
     const SCRIPTS: &str = "IPaddr IPaddr2 IPv6addr Filesystem drbddisk LVM MailTo ldirectord";
     let has_interface = word.split('/').nth(2).is_some_and(|port| !port.is_empty());
     word.split_once("::").is_some_and(|(script, _)| is_in(SCRIPTS, script))
-        || has_interface && address(word).is_some_and(|(_, prefix)| prefix.is_some())
+        || has_interface && parse_address(word).is_some_and(|(_, prefix)| prefix.is_some())
 }

@@ -4,13 +4,13 @@ mod check;
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use super::assignment::{Assignment, Block};
+use super::assignment::{Assignment, Assignments};
 use super::{File, text};
 use crate::model::balancer::{
-    Balancer, Endpoint, FIREWALL_MARK, Forward, Probe, SERVERS_MAX, Server,
+    Balancer, Endpoint, FIREWALL_MARK, ForwardingMethod, Probe, SERVERS_MAX, Server,
 };
 use crate::model::draft::Draft;
-use crate::model::draft::balancers::weight;
+use crate::model::draft::balancers::parse_weight;
 use crate::model::names::{is_in, shorten};
 use crate::model::note::Place;
 
@@ -37,38 +37,43 @@ pub(crate) fn is_ldirectord(text: &str) -> bool {
 }
 
 pub(crate) fn read(draft: &mut Draft, (file, text): File<'_>) {
-    let mut global = Block::default();
-    let mut services: Vec<Block> = Vec::new();
+    let mut global = Assignments::default();
+    let mut services: Vec<Assignments> = Vec::new();
     for ((place, line), raw) in text::numbered(file, text).zip(text.lines()) {
         let Some(line) = assignment(&place, line) else {
             if !text::uncommented(line).is_empty() {
-                draft.lost(&place, "this line", "it is not of the form `name=value`");
+                draft.note_lost(&place, "this line", "it is not of the form `name=value`");
             }
             continue;
         };
         let is_global = !raw.starts_with(char::is_whitespace) && is_in(GLOBAL, &line.name);
         match services.last_mut() {
-            _ if line.name == "virtual" => services.push(Block(vec![line])),
+            _ if line.name == "virtual" => services.push(Assignments(vec![line])),
             Some(service) if !is_global => service.0.push(line),
             _ => global.0.push(line),
         }
     }
     for own in &services {
-        match service(draft, own, &global) {
+        match read_service(draft, own, &global) {
             Ok(balancer) => {
                 balancer.add_to(draft);
                 own.report_unused(draft, "ldirectord.cf");
             }
             Err(why) => {
                 let head = &own.0[0];
-                draft.lost(&head.place, &format!("virtual={}", shorten(head.value())), &why);
+                draft.note_lost(&head.place, &format!("virtual={}", shorten(head.value())), &why);
             }
         }
     }
     global.report_unused(draft, "ldirectord.cf");
 }
 
-fn service(draft: &mut Draft, own: &Block, global: &Block) -> Result<Balancer, String> {
+/// Converts one `virtual=` section to a balancer. `global` has the defaults.
+fn read_service(
+    draft: &mut Draft,
+    own: &Assignments,
+    global: &Assignments,
+) -> Result<Balancer, String> {
     let at = match own.value("virtual").unwrap_or("") {
         mark if mark.parse::<u32>().is_ok() => Err(FIREWALL_MARK),
         written => Endpoint::parse(written),
@@ -76,19 +81,23 @@ fn service(draft: &mut Draft, own: &Block, global: &Block) -> Result<Balancer, S
     let mut balancer = Balancer::new(&own.0[0].place, at)?;
     // ldirectord's defaults.
     let usual = if balancer.port == 53 { "udp" } else { "tcp" };
-    balancer.protocol(own.value("protocol").unwrap_or(usual))?;
+    balancer.set_protocol(own.value("protocol").unwrap_or(usual))?;
     "wrr".clone_into(&mut balancer.schedule);
     if own.value("checktype") == Some("off") {
         return Err("`checktype=off` disabled it".to_owned());
     }
     if let Some(line) = own.get("scheduler") {
-        balancer.schedule(draft, &line.place, line.value());
+        balancer.set_scheduler(draft, &line.place, line.value());
     }
     balancer.name = own.value("servicename").map(str::to_owned);
     balancer.sticky = own.time("persistent");
     if let Some(line) = own.get("fallback").or(global.get("fallback")) {
         let mut words = line.value().split_whitespace();
-        balancer.emergency(draft, &line.place, Endpoint::parse(words.next().unwrap_or("")));
+        balancer.set_emergency_server(
+            draft,
+            &line.place,
+            Endpoint::parse(words.next().unwrap_or("")),
+        );
         if let Some(method) = words.next() {
             let why = "an emergency server has the forwarding method of the other servers";
             draft.note(&line.place, &format!("fallback {}", shorten(method)), why);
@@ -96,16 +105,17 @@ fn service(draft: &mut Draft, own: &Block, global: &Block) -> Result<Balancer, S
     }
     let probe = check::read(draft, &balancer, own, global);
     for line in own.all("real") {
-        if let Err(why) = real(draft, line, &probe, &mut balancer.servers) {
+        if let Err(why) = add_real_servers(draft, line, &probe, &mut balancer.servers) {
             let at = line.written.take().split_whitespace().next().unwrap_or("");
-            draft.lost(&line.place, &format!("real={}", shorten(at)), why);
+            draft.note_lost(&line.place, &format!("real={}", shorten(at)), why);
         }
     }
     Ok(balancer)
 }
 
-/// `ADDRESS[->ADDRESS][:PORT] [METHOD] [WEIGHT] ["REQUEST", "RECEIVE"]`
-fn real(
+/// Adds the servers of a `real=` line: `ADDRESS[->ADDRESS][:PORT] [METHOD] [WEIGHT] ["REQUEST",
+/// "RECEIVE"]`.
+fn add_real_servers(
     draft: &mut Draft,
     line: &Assignment,
     probe: &Probe,
@@ -116,29 +126,28 @@ fn real(
     let mut parts = line.written.take().split('"');
     let mut words = parts.next().unwrap_or("").split_whitespace();
     let written = words.next().unwrap_or("");
-    let mut forward = Forward::Direct;
-    let mut share = 1;
+    let mut forward = ForwardingMethod::Direct;
+    let mut weight = 1;
     for word in words {
-        match Forward::parse(word) {
+        match ForwardingMethod::parse(word) {
             Some(method) => forward = method,
             // The option of ipvsadm, written here by mistake.
             None if word == "-w" => {}
             None if word.starts_with(|c: char| c.is_ascii_digit()) => {
-                share = weight(draft, place, word);
+                weight = parse_weight(draft, place, word);
             }
             None => return Err("its forwarding method is not `gate`, `masq` or `ipip`"),
         }
     }
     if let (Some(request), Some(receive)) = (parts.next(), parts.nth(1)) {
         if probe.kind.starts_with("http") {
-            probe.request(draft, place, request);
-            probe.expect(draft, place, receive);
+            probe.set_request_path(draft, place, request);
+            probe.set_expected_body(draft, place, receive);
         } else {
             draft.note(place, "the server's own request", "it is imported only for HTTP checks");
         }
     }
-    let server =
-        |at| Server { place: place.clone(), at, forward, weight: share, probe: probe.clone() };
+    let server = |at| Server { place: place.clone(), at, forward, weight, probe: probe.clone() };
     let Some((first, last)) = written.split_once("->") else {
         servers.push(server(Endpoint::parse(written)?));
         return Ok(());

@@ -14,13 +14,13 @@ use headers::Headers;
 use language::Directive;
 
 use super::File;
-use crate::model::balancer::{Endpoint, port};
+use crate::model::balancer::{Endpoint, parse_port};
 use crate::model::draft::Draft;
-use crate::model::names::{listed, quoted};
+use crate::model::names::{quoted, quoted_list};
 use crate::model::note::{Fault, Place};
 use crate::model::proxy::Proxy;
 use crate::model::reasons::reason;
-use crate::model::section::{Section, set};
+use crate::model::section::{Section, set_key};
 use crate::model::time::Time;
 
 pub(crate) use language::is_pound;
@@ -56,15 +56,16 @@ pub(crate) fn read(
     others: &[File<'_>],
 ) -> Result<BTreeSet<String>, Fault> {
     let all = [files, others].concat();
-    let parts = language::parts(files, &all);
+    let parts = language::included_paths(files, &all);
     for file in files.iter().filter(|(path, _)| !parts.contains(*path)) {
         let top = language::parse(draft, *file, &all)?;
-        configuration(draft, &top);
+        read_configuration(draft, &top);
     }
     Ok(parts)
 }
 
-fn configuration(draft: &mut Draft, top: &[Directive]) {
+/// Reads the top-level directives of one file, and adds its listeners.
+fn read_configuration(draft: &mut Draft, top: &[Directive]) {
     let mut defaults = Defaults {
         top,
         timeout: Some(Time(15_000)),
@@ -74,7 +75,7 @@ fn configuration(draft: &mut Draft, top: &[Directive]) {
     let mut listeners = Vec::new();
     let mut shared = Vec::new();
     for line in top {
-        match (line.name.as_str(), Time::read(line.value())) {
+        match (line.name.as_str(), Time::parse(line.value())) {
             ("listenhttp" | "listenhttps", _) => listeners.push((line, defaults)),
             ("service", _) => shared.extend(route::read(draft, line, defaults)),
             ("timeout", Some(time)) => defaults.timeout = Some(time),
@@ -82,12 +83,12 @@ fn configuration(draft: &mut Draft, top: &[Directive]) {
             ("ignorecase", _) => defaults.ignore_case = line.is_on(),
             // Read where it is used.
             ("backend" | "loglevel", _) => {}
-            _ => unused(draft, line),
+            _ => note_unused(draft, line),
         }
     }
     for (block, defaults) in listeners {
-        if let Err((place, why)) = listener(draft, block, defaults, &shared) {
-            draft.lost(&place, &format!("the listener at {}", block.place), &why);
+        if let Err((place, why)) = add_listener(draft, block, defaults, &shared) {
+            draft.note_lost(&place, &format!("the listener at {}", block.place), &why);
         }
     }
 }
@@ -100,16 +101,16 @@ fn refuse<T>(line: &Directive, why: &str) -> Result<T, Refusal> {
 }
 
 /// Reports a directive without an equivalent.
-fn unused(draft: &mut Draft, line: &Directive) {
+fn note_unused(draft: &mut Draft, line: &Directive) {
     let name = if line.name.starts_with("err") { "err" } else { &line.name };
     match reason("pound.cfg lost", name) {
-        Some(reason) => draft.lost(&line.place, &line.shown(), reason.text),
-        None => draft.unused(&line.place, &line.shown(), &["pound.cfg"], name),
+        Some(reason) => draft.note_lost(&line.place, &line.shown(), reason.text),
+        None => draft.note_unused(&line.place, &line.shown(), &["pound.cfg"], name),
     }
 }
 
 /// Adds a listener. `shared` are the services outside of all listeners, which are tried last.
-fn listener(
+fn add_listener(
     draft: &mut Draft,
     block: &Directive,
     defaults: Defaults<'_>,
@@ -117,7 +118,7 @@ fn listener(
 ) -> Result<(), Refusal> {
     let is_tls = block.name == "listenhttps";
     let mut address = IpAddr::from([0; 4]);
-    let mut number = if is_tls { 443 } else { 80 };
+    let mut listen_port = if is_tls { 443 } else { 80 };
     let mut section = Section::new("[[proxy]]", &block.place, "");
     let mut certificates = Vec::new();
     let mut level = 0;
@@ -129,54 +130,58 @@ fn listener(
         match line.name.as_str() {
             "address" if value == "*" => {}
             "address" => {
-                address = Endpoint::of(value, "").or_else(|why| refuse(line, why))?.address;
+                address = Endpoint::from_host_and_port(value, "")
+                    .or_else(|why| refuse(line, why))?
+                    .address;
             }
-            "port" => number = port(value).map_or_else(|| refuse(line, "not a port"), Ok)?,
+            "port" => {
+                listen_port = parse_port(value).map_or_else(|| refuse(line, "not a port"), Ok)?;
+            }
             "cert" => certificates.push(value),
-            "xhttp" if let Ok(number @ 0..=4) = value.parse() => level = number,
-            "client" if let Some(time) = Time::read(value) => {
-                set(keys, "client_timeout", quoted(time));
+            "xhttp" if let Ok(listen_port @ 0..=4) = value.parse() => level = listen_port,
+            "client" if let Some(time) = Time::parse(value) => {
+                set_key(keys, "client_timeout", quoted(time));
             }
             "maxrequest" | "maxuri" if value == "0" => {}
             "maxrequest" if let Ok(bytes) = value.parse::<u64>() => {
-                set(keys, "max_body", size(bytes));
+                set_key(keys, "max_body", size(bytes));
             }
             "maxuri" if let Ok(bytes) = value.parse::<u32>() => {
-                set(keys, "max_url", bytes.to_string());
+                set_key(keys, "max_url", bytes.to_string());
             }
             "rewritelocation" if value == "2" || line.is_on() => {}
-            "rewritelocation" => set(keys, "rewrite_location", "false"),
+            "rewritelocation" => set_key(keys, "rewrite_location", "false"),
             "loglevel" => {}
             "clientcert" if value.starts_with('0') => {}
             "clientcert" => return refuse(line, "client certificates are not supported"),
             "service" => section.inner.extend(route::read(draft, line, defaults)),
             _ if headers.read(draft, line) => {}
-            _ => unused(draft, line),
+            _ => note_unused(draft, line),
         }
     }
     let log_level = block.inner.iter().chain(defaults.top).find(|line| line.name == "loglevel");
     if let Some(line) = log_level.filter(|line| !["0", "null"].contains(&line.value())) {
-        set(&mut section.keys, "request_log", "true");
-        draft.request_log(&line.place);
+        set_key(&mut section.keys, "request_log", "true");
+        draft.note_request_log(&line.place);
     }
     section.inner.extend_from_slice(shared);
-    let mut first = vec![("port", number.to_string())];
+    let mut leading_keys = vec![("port", listen_port.to_string())];
     if is_tls {
         let mark = "REPLACE: their paths on the host that builds the image";
-        first.push(("certificates", format!("[{}]   # {mark}", listed(&certificates))));
+        leading_keys.push(("certificates", format!("[{}]   # {mark}", quoted_list(&certificates))));
     }
     let methods = METHODS[..=level].iter().flat_map(|added| added.split(' '));
-    first.push(("methods", format!("[{}]   # xHTTP {level}", listed(methods))));
-    section.keys.splice(..0, first);
+    leading_keys.push(("methods", format!("[{}]   # xHTTP {level}", quoted_list(methods))));
+    section.keys.splice(..0, leading_keys);
     section.keys.extend(headers.keys());
-    section.was = format!("the listener {}", Endpoint { address, port: Some(number) });
+    section.label = format!("the listener {}", Endpoint { address, port: Some(listen_port) });
     let is_same = |known: &&Proxy| {
         let is_any = known.address.is_unspecified() && address.is_unspecified();
-        known.port == number && (is_any || known.address == address)
+        known.port == listen_port && (is_any || known.address == address)
     };
     let why = match draft.proxies.iter().find(is_same) {
         // Each node has a copy of the file, and one listener serves IPv4 and IPv6.
-        Some(known) if known.section.same(&section) => return Ok(()),
+        Some(known) if known.section.has_same_content(&section) => return Ok(()),
         Some(known) => format!("{} differs, and is the one imported", known.section.place),
         None if address.is_loopback() => {
             "it listens on loopback, and a proxy listens on a VIP: write that in `Address`"
@@ -190,7 +195,7 @@ fn listener(
             )
         }
         None => {
-            draft.proxies.push(Proxy { address, port: number, section });
+            draft.proxies.push(Proxy { address, port: listen_port, section });
             return Ok(());
         }
     };

@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 
 use super::File;
-use crate::model::agents::{is_plain, is_word, needs_root};
+use crate::model::agents::{is_plain, is_safe_word, needs_root};
 use crate::model::draft::Draft;
 use crate::model::group::Service;
-use crate::model::names::{is_in, listed, quoted, shorten};
-use crate::model::note::{Place, Weight};
-use crate::model::section::Words;
+use crate::model::names::{is_in, quoted, quoted_list, shorten};
+use crate::model::note::{Importance, Place};
+use crate::model::section::TomlKeys;
 
 /// The kind of a script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum ScriptKind {
     /// `/etc/init.d`
     Lsb,
     /// `/etc/ha.d/resource.d`
@@ -24,7 +24,7 @@ struct Script {
     path: String,
     text: String,
     /// `None` if neither the text nor the directory shows it. Then it fits any resource.
-    kind: Option<Kind>,
+    kind: Option<ScriptKind>,
     /// The program that it starts, if the script has a `DAEMON=` line.
     program: Option<String>,
     used: bool,
@@ -52,6 +52,7 @@ pub(crate) fn is_script(text: &str) -> bool {
 }
 
 impl Scripts {
+    /// Collects the given scripts. Reports firewall scripts, and copies that differ between nodes.
     pub(crate) fn read(draft: &mut Draft, files: &[File<'_>]) -> Self {
         let mut scripts = Self::default();
         for (path, text) in files {
@@ -61,12 +62,12 @@ impl Scripts {
                 let why = format!(
                     "a script's rules are not imported, so its filter and its NAT are missing: {advice}"
                 );
-                draft.say(Weight::Opened, &Place::new(path, 1), &shorten(name), &why);
+                draft.add_note(Importance::Opened, &Place::new(path, 1), &shorten(name), &why);
             }
             let kind = if text.contains("### BEGIN INIT INFO") || path.contains("init.d/") {
-                Some(Kind::Lsb)
+                Some(ScriptKind::Lsb)
             } else {
-                path.contains("resource.d/").then_some(Kind::Resource)
+                path.contains("resource.d/").then_some(ScriptKind::Resource)
             };
             let known = scripts.0.entry(name.to_owned()).or_default();
             if let Some(other) = known.iter().find(|other| other.kind == kind) {
@@ -84,7 +85,7 @@ impl Scripts {
                 path: (*path).to_owned(),
                 text: (*text).to_owned(),
                 kind,
-                program: program.filter(|path| path.starts_with('/') && is_word(path)),
+                program: program.filter(|path| path.starts_with('/') && is_safe_word(path)),
                 used: advice.is_some(),
             });
         }
@@ -103,10 +104,10 @@ impl Scripts {
         place: &Place,
     ) -> Option<Service> {
         let kinds = match class {
-            "lsb" | "service" => &[Kind::Lsb][..],
-            _ => &[Kind::Resource, Kind::Lsb],
+            "lsb" | "service" => &[ScriptKind::Lsb][..],
+            _ => &[ScriptKind::Resource, ScriptKind::Lsb],
         };
-        let scripts = self.0.get_mut(name).filter(|_| is_word(name))?;
+        let scripts = self.0.get_mut(name).filter(|_| is_safe_word(name))?;
         let (kind, at) = kinds.iter().find_map(|kind| {
             let fits = |script: &Script| script.kind.is_none_or(|own| own == *kind);
             Some((*kind, scripts.iter().position(fits)?))
@@ -119,18 +120,18 @@ impl Scripts {
         let (recipe, key, home) = match kind {
             // Init scripts take no parameters. With parameters, it must be one of Heartbeat's own
             // scripts.
-            Kind::Lsb if parameters.is_empty() => ("lsb", "lsb", "/etc/init.d"),
+            ScriptKind::Lsb if parameters.is_empty() => ("lsb", "lsb", "/etc/init.d"),
             _ => ("resource-d", "resource_d", "/etc/ha.d/resource.d"),
         };
-        let mut words: Words = vec![(key, quoted(name))];
+        let mut keys: TomlKeys = vec![(key, quoted(name))];
         if !parameters.is_empty() {
             // A password may look like any other word.
-            let shows = |value: &str| is_word(value) && is_plain(value);
+            let shows = |value: &str| is_safe_word(value) && is_plain(value);
             let secret = parameters.iter().any(|value| !shows(value));
             let mark = if secret { "   # REPLACE: possible secrets were left out" } else { "" };
             let shown = parameters.iter().copied();
             let shown = shown.map(|word| if shows(word) { word } else { "..." });
-            words.push(("arguments", format!("[{}]{mark}", listed(shown))));
+            keys.push(("arguments", format!("[{}]{mark}", quoted_list(shown))));
         }
         let package =
             name.to_lowercase().replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "-");
@@ -139,35 +140,35 @@ impl Scripts {
             .unwrap_or("package");
         let debian =
             format!("[\"{package}\"]   # REPLACE: the package that contains {home}/{name}");
-        words.push(("debian", debian));
+        keys.push(("debian", debian));
         if let Some(program) = &script.program {
             let keep = format!("[\"{program}\"]   # REPLACE: add the files that it reads");
-            words.push(("keep", keep));
+            keys.push(("keep", keep));
         }
         Some(Service {
-            name: draft.fresh(id),
-            was: name.to_owned(),
+            name: draft.reserve_name(id),
+            label: name.to_owned(),
             recipe,
-            words,
+            keys,
             place: place.clone(),
             ..Service::default()
         })
     }
 
     /// Reports scripts that no resource starts.
-    pub(crate) fn unused(self, draft: &mut Draft) {
+    pub(crate) fn report_unused(self, draft: &mut Draft) {
         for (name, scripts) in self.0 {
             for script in scripts.into_iter().filter(|script| !script.used) {
                 let place = Place::new(&script.path, 1);
                 let name = shorten(&name);
                 if script.text.contains("conntrackd") {
-                    draft.unneeded(
+                    draft.note_unneeded(
                         &place,
                         &name,
                         "built in: the nodes replicate forwarded connections without conntrackd",
                     );
                 } else {
-                    draft.lost(&place, &name, "no resource in the other files starts this script, so it does not run: add its program as a `[[service]]` if it is needed");
+                    draft.note_lost(&place, &name, "no resource in the other files starts this script, so it does not run: add its program as a `[[service]]` if it is needed");
                 }
             }
         }

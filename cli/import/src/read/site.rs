@@ -11,7 +11,7 @@ mod unbound;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use super::tree::{Disk, Tree};
+use super::tree::{FileTree, HostFiles};
 use super::{File, text};
 use crate::model::behaviour::{Host, Listener, Server};
 use crate::model::draft::Draft;
@@ -57,7 +57,7 @@ impl Program {
             {
                 Some(Program::Haproxy)
             }
-            () if has_statements && (nginx::is_whole(text) || nginx::is_site(text)) => {
+            () if has_statements && (nginx::is_main_file(text) || nginx::is_site(text)) => {
                 Some(Program::Nginx)
             }
             () if has(&["server:"])
@@ -74,7 +74,7 @@ impl Program {
 struct Site<'a> {
     draft: &'a mut Draft,
     program: Program,
-    tree: Tree<'a>,
+    tree: FileTree<'a>,
     /// The port of the health check.
     port: u16,
     /// Where it listens. `None` means all addresses.
@@ -142,7 +142,7 @@ impl Site<'_> {
         self.tree.add(pattern).unwrap_or_else(|why| {
             // An include's directory is often empty.
             self.is_incomplete |= !pattern.contains('*') || why.contains("link");
-            self.draft.lost(
+            self.draft.note_lost(
                 place,
                 pattern,
                 &format!("{why}: if the old machine had it, copy it to the same path below the service's `files`"),
@@ -156,14 +156,14 @@ impl Site<'_> {
     fn carry_certificate(&mut self, place: &Place, path: &str) {
         self.carry_over(place, path);
         if RENEWED.iter().any(|part| path.contains(part)) {
-            self.lose_renewal(place, path);
+            self.note_lost_renewal(place, path);
         }
     }
 
     /// Reports that a certificate is no longer renewed.
-    fn lose_renewal(&mut self, place: &Place, what: &str) {
+    fn note_lost_renewal(&mut self, place: &Place, what: &str) {
         let why = "nothing renews the certificate any more, because no ACME client runs beside a service: renew it on your host and run `kodo apply`, or let a `[[proxy]]` with `acme` serve HTTPS (docs/operate/certificates.md)";
-        self.draft.lost(place, what, why);
+        self.draft.note_lost(place, what, why);
     }
 
     /// Records that the program listens on these ports. A `host` that is not a specific IP address
@@ -180,12 +180,12 @@ impl Site<'_> {
         let is_listed = protocol == Protocol::Tcp && last - first < LISTED_PORTS;
         self.addresses.insert(address);
         self.ports.extend((first..=last).filter(|_| is_listed));
-        let was = address.map_or(format!("listening on port {first}"), |address| {
+        let label = address.map_or(format!("listening on port {first}"), |address| {
             format!("listening on {address}")
         });
         self.draft.behaviour.listeners.push(Listener {
             place: place.clone(),
-            was,
+            label,
             address,
             ports,
             is_udp: protocol == Protocol::Udp,
@@ -227,9 +227,9 @@ impl Site<'_> {
     }
 
     /// Turns on `request_log`, which sends the program's standard output to the syslog servers.
-    fn keep_log(&mut self, place: &Place) {
+    fn enable_request_log(&mut self, place: &Place) {
         if !std::mem::replace(&mut self.logs_requests, true) {
-            self.draft.request_log(place);
+            self.draft.note_request_log(place);
         }
     }
 }
@@ -241,13 +241,13 @@ pub(crate) fn read<'a>(
     draft: &mut Draft,
     files_of: impl Fn(Program) -> Vec<File<'a>>,
     others: &[File<'a>],
-    disk: Disk<'_>,
+    disk: HostFiles<'_>,
 ) -> BTreeSet<String> {
     let mut used = BTreeSet::new();
     for program in Program::ALL {
         let files = files_of(program);
         // nginx's site files are only parts of a configuration.
-        let is_whole = |file: &&File<'_>| program != Program::Nginx || nginx::is_whole(file.1);
+        let is_whole = |file: &&File<'_>| program != Program::Nginx || nginx::is_main_file(file.1);
         let wholes = || files.iter().filter(is_whole);
         let Some(&(first_path, _)) = files.first() else { continue };
         let frame = nginx::default_main_file(&files);
@@ -263,7 +263,7 @@ pub(crate) fn read<'a>(
         let mut site = Site {
             draft,
             program,
-            tree: Tree::new(&path, *main, &given, disk),
+            tree: FileTree::new(&path, *main, &given, disk),
             port: HEALTH_PORT + program as u16,
             addresses,
             ports,
@@ -295,7 +295,7 @@ pub(crate) fn read<'a>(
             } else {
                 format!("no `include` of {main_path} names it: pass a copy of the whole /etc/nginx")
             };
-            site.draft.lost(&Place::new(file.0, 1), "this file", &why);
+            site.draft.note_lost(&Place::new(file.0, 1), "this file", &why);
         }
         service::add(site, program, Place::new(main_path, 1));
     }
@@ -321,9 +321,9 @@ fn import_name_servers(site: &mut Site<'_>) {
     if site.draft.dns.is_empty() {
         let why = "no name server was found: pass resolv.conf too, or write `dns` in `[cluster]`";
         if has_hosts {
-            site.draft.guessed(&place, "host names that /etc/hosts lacks", why);
+            site.draft.note_guessed(&place, "host names that /etc/hosts lacks", why);
         } else {
-            site.draft.lost(&place, "servers with host names", why);
+            site.draft.note_lost(&place, "servers with host names", why);
         }
     } else if values("search").chain(values("domain")).next().is_some() {
         // `dns` has no search domains, so carry over the file. It was just read, so it exists.
@@ -342,7 +342,7 @@ fn resolve_servers(draft: &mut Draft, hosts: &str) {
         else {
             continue;
         };
-        let node = names.iter().find_map(|name| draft.find(name));
+        let node = names.iter().find_map(|name| draft.find_node(name));
         let host = node.map_or(Host::Address(address), |node| Host::Name(node.name.clone()));
         for name in names {
             addresses.entry(name.to_lowercase()).or_insert_with(|| host.clone());

@@ -27,12 +27,12 @@ impl Statement {
         self.peek(0)
     }
 
-    /// A word that is not taken. A missing one is empty.
+    /// Returns a word without marking it as used. A missing one is empty.
     pub(crate) fn peek(&self, at: usize) -> &str {
         self.words.get(at).map_or("", Value::peek)
     }
 
-    /// Takes a word, and with it the keyword. A missing one is empty.
+    /// Returns a word, and marks it and the keyword as used. A missing one is empty.
     pub(crate) fn take(&self, at: usize) -> &str {
         self.words.first().map(Value::take);
         self.words.get(at).map_or("", Value::take)
@@ -71,6 +71,7 @@ impl Statement {
         out.trim_end_matches(';').to_owned()
     }
 
+    /// Appends the statement and its block to `out`, without possible secrets.
     fn show(&self, depth: usize, out: &mut String) {
         if out.len() > BLOCK_MAX {
             return;
@@ -119,18 +120,18 @@ pub(crate) fn named<'a>(
 }
 
 /// The statements with this keyword in any letter case, at any depth.
-pub(crate) fn everywhere<'a>(statements: &'a [Statement], keyword: &str) -> Vec<&'a Statement> {
+pub(crate) fn find_nested<'a>(statements: &'a [Statement], keyword: &str) -> Vec<&'a Statement> {
     let within = |statement: &'a Statement| {
         let own = statement.keyword().eq_ignore_ascii_case(keyword).then_some(statement);
-        own.into_iter().chain(everywhere(statement.inside(), keyword))
+        own.into_iter().chain(find_nested(statement.inside(), keyword))
     };
     statements.iter().flat_map(within).collect()
 }
 
 /// Whether both have the same content, wherever they are in the files.
-pub(crate) fn same(one: &[Statement], two: &[Statement]) -> bool {
+pub(crate) fn have_same_content(one: &[Statement], two: &[Statement]) -> bool {
     let equal = |(one, two): (&Statement, &Statement)| {
-        one.words == two.words && same(one.inside(), two.inside())
+        one.words == two.words && have_same_content(one.inside(), two.inside())
     };
     one.len() == two.len() && one.iter().zip(two).all(equal)
 }
@@ -141,7 +142,7 @@ pub(crate) fn report_unused(draft: &mut Draft, statements: &[Statement], section
         let keyword = statement.keyword().to_ascii_lowercase();
         if !statement.is_used() {
             if statement.words.len() > 1 || !statement.block.as_ref().is_some_and(Vec::is_empty) {
-                draft.unused(&statement.place, &statement.shown(), sections, &keyword);
+                draft.note_unused(&statement.place, &statement.shown(), sections, &keyword);
             }
             continue;
         }

@@ -13,12 +13,12 @@ pub(crate) fn decode(bytes: &[u8]) -> String {
         [0xef, 0xbb, 0xbf, rest @ ..] | rest => str::from_utf8(rest)
             .map_or_else(|_| rest.iter().map(|byte| char::from(*byte)).collect(), str::to_owned),
     };
-    plain(&text.replace("\r\n", "\n").replace('\r', "\n"))
+    strip_control_characters(&text.replace("\r\n", "\n").replace('\r', "\n"))
 }
 
 /// Removes control characters that terminals and exports leave in a text, such as colour codes and
 /// marks.
-fn plain(text: &str) -> String {
+fn strip_control_characters(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut chars = text.chars().peekable();
     while let Some(c) = chars.next() {
@@ -94,7 +94,7 @@ mod tests {
     use super::decode;
 
     #[test]
-    fn every_way_to_save_a_file_gives_its_text() {
+    fn all_encodings_and_line_ends_decode_alike() {
         let text = "node a\nnode \u{e9}\n";
         let wide = |bytes: fn(u16) -> [u8; 2]| -> Vec<u8> {
             text.encode_utf16().flat_map(bytes).collect()

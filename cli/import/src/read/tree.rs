@@ -15,13 +15,14 @@ pub type Find<'a> = &'a dyn Fn(&str) -> Result<Vec<(String, Found)>, String>;
 
 /// This host's files.
 #[derive(Clone, Copy)]
-pub(crate) struct Disk<'a> {
+pub(crate) struct HostFiles<'a> {
     /// The directory that all given files share, with its final slash. It may be empty.
     directory: &'a str,
     find: Find<'a>,
 }
 
-impl<'a> Disk<'a> {
+impl<'a> HostFiles<'a> {
+    /// Finds the directory that all given `files` share.
     pub(crate) fn around(files: &'a [Source], find: Find<'a>) -> Self {
         let first = files.first().map_or("", |file| &file.path);
         let mut above = first.rmatch_indices('/').map(|(at, _)| &first[..=at]);
@@ -49,8 +50,9 @@ const LINKS: usize = 4096;
 /// Limit of links in a row.
 const DEPTH: usize = 8;
 
-pub(crate) struct Tree<'a> {
-    disk: Disk<'a>,
+/// The files of one program, by their paths on the old machine.
+pub(crate) struct FileTree<'a> {
+    disk: HostFiles<'a>,
     given: &'a [File<'a>],
     /// The program's directory on the old machine, and on this host. Each ends with a slash, or is
     /// empty.
@@ -109,15 +111,15 @@ pub(crate) fn absolute(directory: &str, path: &str) -> String {
     format!("/{}", parts.join("/"))
 }
 
-impl<'a> Tree<'a> {
+impl<'a> FileTree<'a> {
     /// `old_path` is where the old machine had the main file.
     pub(crate) fn new(
         old_path: &str,
         (path, text): File<'a>,
         given: &'a [File<'a>],
-        disk: Disk<'a>,
+        disk: HostFiles<'a>,
     ) -> Self {
-        let mut tree = Tree {
+        let mut tree = FileTree {
             disk,
             given,
             home: (split(old_path).0.to_owned(), [disk.directory, split(path).0].concat()),
@@ -151,7 +153,9 @@ impl<'a> Tree<'a> {
         self.used.contains(file.0)
     }
 
-    fn look(
+    /// Finds the files that match the old path `pattern`, in the order that the module describes.
+    /// `depth` counts the links in a row, and `links` all that were followed.
+    fn look_up(
         &self,
         pattern: &str,
         depth: usize,
@@ -187,7 +191,7 @@ impl<'a> Tree<'a> {
                     Found::Link(to) => {
                         *links += 1;
                         let to = absolute(split(&at).0, &to);
-                        let found = self.look(&to, depth + 1, links)?;
+                        let found = self.look_up(&to, depth + 1, links)?;
                         if found.is_empty() {
                             let path = self.disk.name(&path);
                             return Err(format!("{path} is a link to {to}, which was not found"));
@@ -230,7 +234,7 @@ impl<'a> Tree<'a> {
     /// Adds the files that match `pattern`, so that they are carried over. Returns the old paths of
     /// those that were not added before, or the reason why the lookup failed.
     pub(crate) fn add(&mut self, pattern: &str) -> Result<Vec<String>, String> {
-        let mut found = self.look(&absolute(&self.home.0, pattern), 0, &mut 0)?;
+        let mut found = self.look_up(&absolute(&self.home.0, pattern), 0, &mut 0)?;
         if found.is_empty() {
             return Err("it was not found".into());
         }
@@ -244,7 +248,7 @@ impl<'a> Tree<'a> {
     /// The path on this host and the text of each file that matches `pattern`. Unlike
     /// [`Self::add`], this does not carry the files over.
     pub(crate) fn texts(&mut self, pattern: &str) -> Result<Vec<(String, String)>, String> {
-        let mut found = self.look(&absolute(&self.home.0, pattern), 0, &mut 0)?;
+        let mut found = self.look_up(&absolute(&self.home.0, pattern), 0, &mut 0)?;
         if found.is_empty() {
             return Err("it was not found".into());
         }

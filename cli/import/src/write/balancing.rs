@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::network::Net;
-use crate::model::balancer::Forward;
+use super::network::Subnet;
+use crate::model::balancer::ForwardingMethod;
 use crate::model::draft::Draft;
 use crate::model::group::{Group, Member};
 use crate::model::names::quoted;
@@ -30,8 +30,9 @@ pub(super) fn add_vips(draft: &mut Draft) {
         }
         if let Some(place) = vips.first().map(|vip| vip.place.clone()) {
             let members = vips.into_iter().map(Member::Vip).collect();
-            let group = Group { name: draft.fresh("front"), place, members, ..Group::default() };
-            draft.group(group);
+            let group =
+                Group { name: draft.reserve_name("front"), place, members, ..Group::default() };
+            draft.add_group(group);
         }
     }
     let vips: BTreeSet<_> = draft.vips().map(|vip| vip.address).collect();
@@ -48,14 +49,18 @@ fn group_of(draft: &Draft, address: IpAddr) -> Option<usize> {
 /// are in a network that the files do not show.
 fn add_gateways(draft: &mut Draft) {
     let taken: BTreeSet<IpAddr> = draft.servers().collect();
-    for balancer in
-        draft.balancers.clone().iter().filter(|balancer| balancer.forward() == Forward::Nat)
+    for balancer in draft
+        .balancers
+        .clone()
+        .iter()
+        .filter(|balancer| balancer.forward() == ForwardingMethod::Nat)
     {
         let Some(home) = group_of(draft, balancer.address) else { continue };
         for server in &balancer.servers {
             let address = server.at.address;
-            let near =
-                draft.vips().filter(|vip| Net::usual(vip.address, vip.prefix).holds(address));
+            let near = draft.vips().filter(|vip| {
+                Subnet::with_prefix_or_default(vip.address, vip.prefix).contains(address)
+            });
             let near: Vec<IpAddr> = near.map(|vip| vip.address).collect();
             let is_routed =
                 draft.routes.iter().filter_map(|route| route.to).any(|to| to.contains(address));
@@ -65,23 +70,23 @@ fn add_gateways(draft: &mut Draft) {
             } else if is_routed || near.iter().any(|vip| group_of(draft, *vip) == Some(home)) {
                 continue;
             } else if near.is_empty() {
-                let net = Net::usual(address, None);
-                let Some(gateway) = net.free(&taken).next() else { continue };
+                let net = Subnet::with_prefix_or_default(address, None);
+                let Some(gateway) = net.free_addresses(&taken).next() else { continue };
                 draft.groups[home].members.push(gateway_vip(gateway, net, &server.place));
                 "with NAT, its servers need a VIP as their gateway: one is added, marked REPLACE"
             } else {
                 "the VIP in its servers' network is in another group: with NAT, both must move \
                  together"
             };
-            draft.guessed(&balancer.place, &balancer.was(), why);
+            draft.note_guessed(&balancer.place, &balancer.label(), why);
         }
     }
 }
 
-fn gateway_vip(address: IpAddr, net: Net, place: &Place) -> Member {
+fn gateway_vip(address: IpAddr, net: Subnet, place: &Place) -> Member {
     let vip = Vip::new((address, Some(net.of.prefix)), None, place);
-    let doubt = Some("the real servers' default gateway, and its prefix length");
-    Member::Vip(Vip { name: "gateway".to_owned(), doubt, ..vip })
+    let review_hint = Some("the real servers' default gateway, and its prefix length");
+    Member::Vip(Vip { name: "gateway".to_owned(), review_hint, ..vip })
 }
 
 /// The tables of all balancers and proxies, each with its name and its VIP.
@@ -104,7 +109,8 @@ pub(super) fn sections(draft: &mut Draft) -> Vec<Section> {
         homes.dedup_by_key(|vip| &vip.name);
 
         for home in homes {
-            let mut keys = vec![("name", quoted(draft.fresh(&name))), ("vip", quoted(&home.name))];
+            let mut keys =
+                vec![("name", quoted(draft.reserve_name(&name))), ("vip", quoted(&home.name))];
             if !is_any && vips.iter().filter(|vip| vip.name == home.name).count() > 1 {
                 keys.push(("address", quoted(address)));
             }

@@ -6,20 +6,21 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
 use kodo_config::cluster::{Cluster, Recipe, Service};
-use kodo_config::filter::packet::{Fate, Packet, Trace, follow};
+use kodo_config::filter::packet::{Outcome, Packet, Trace, follow};
 
 use super::CLIENT_PORT;
-use crate::model::behaviour::{Behaviour, Flow, Host, Listener, Server, Watch};
+use crate::model::behaviour::{Flow, Host, Listener, LocalCheck, Server, SiteBehaviour};
 use crate::model::draft::Draft;
 use crate::model::group::Member;
-use crate::model::note::{Place, Weight};
+use crate::model::note::{Importance, Place};
 
 const TCP: u8 = 6;
 const UDP: u8 = 17;
 
-struct Check<'a> {
+/// Compares the old site's behaviour with the new cluster.
+struct TrafficCheck<'a> {
     draft: &'a mut Draft,
-    old: &'a Behaviour,
+    old: &'a SiteBehaviour,
     cluster: Cluster,
     /// The source lines that the conversion has already reported as lost, with a more exact cause.
     explained: BTreeSet<Place>,
@@ -33,25 +34,26 @@ pub(crate) fn check(draft: &mut Draft, text: &str) {
     let explained = draft
         .notes
         .iter()
-        .filter(|note| note.weight == Weight::Lost)
+        .filter(|note| note.weight == Importance::Lost)
         .map(|note| note.place.clone())
         .collect();
     let old = &draft.behaviour.clone();
-    let mut check = Check { draft, old, cluster, explained };
-    old.flows.iter().for_each(|flow| check.flow(flow));
+    let mut check = TrafficCheck { draft, old, cluster, explained };
+    old.flows.iter().for_each(|flow| check.check_flow(flow));
     // Check the listeners without the filter, which may admit only some clients. The filter's
     // conversion has already compared the old and new sets of clients.
     let has_filter = check.cluster.filter.take().is_some();
     let answers: Vec<_> =
-        old.listeners.iter().map(|listener| check.listener(listener, has_filter)).collect();
+        old.listeners.iter().map(|listener| check.check_listener(listener, has_filter)).collect();
     for server in old.servers.iter().filter(|server| server.behind.is_none_or(|at| answers[at])) {
-        check.server(server);
+        check.check_server(server);
     }
     check.report_sample_pages();
     check.report_hidden_programs();
     check.report_lost_tracking();
 }
 
+/// Whether a service runs the ready-made recipe of this name.
 fn has_recipe(service: &Service, name: &str) -> bool {
     service.proxies_of.is_none()
         && service
@@ -60,7 +62,7 @@ fn has_recipe(service: &Service, name: &str) -> bool {
             .is_some_and(|root| matches!(&root.recipe, Some(Recipe::Ready(own)) if own == name))
 }
 
-impl Check<'_> {
+impl TrafficCheck<'_> {
     /// Traces a packet that arrives at `port` of the first node.
     fn follow(&self, packet: Packet, port: Option<&str>) -> Option<Trace> {
         follow(&self.cluster, self.cluster.nodes.first()?, packet, port).ok()
@@ -85,34 +87,34 @@ impl Check<'_> {
     }
 
     /// Reports a loss, unless the conversion has already reported one for this line.
-    fn lost(&mut self, place: &Place, what: &str, why: &str) {
+    fn note_lost(&mut self, place: &Place, what: &str, why: &str) {
         if !self.explained.contains(place) {
-            self.draft.lost(place, what, why);
+            self.draft.note_lost(place, what, why);
         }
     }
 
     /// Reports a routed connection that is no longer forwarded, or has lost its source NAT.
-    fn flow(&mut self, Flow { place, was, packet, translation }: &Flow) {
+    fn check_flow(&mut self, Flow { place, label, packet, translation }: &Flow) {
         let example = format!("a connection from {} to {}", packet.from.ip(), packet.to);
         match (self.follow(*packet, None), translation) {
             (
-                Some(Trace { fate: Fate::Forwarded, is_translated: false, .. }),
-                Some((place, was)),
+                Some(Trace { fate: Outcome::Forwarded, is_translated: false, .. }),
+                Some((place, label)),
             ) => {
-                self.lost(place, was, &format!("{example} keeps its source address: add a `[[nat]]` with a VIP on the outgoing LAN"));
+                self.note_lost(place, label, &format!("{example} keeps its source address: add a `[[nat]]` with a VIP on the outgoing LAN"));
             }
-            (Some(Trace { fate: Fate::Forwarded, .. }), _) => {}
-            (journey, _) => {
-                let fate = journey.map_or("without a route".to_owned(), |journey| journey.text);
-                self.lost(place, was, &format!("{example} is now {fate}. To forward it, set `forward = true` on both ports and in a `[[filter.allow]]`"));
+            (Some(Trace { fate: Outcome::Forwarded, .. }), _) => {}
+            (trace, _) => {
+                let fate = trace.map_or("without a route".to_owned(), |trace| trace.text);
+                self.note_lost(place, label, &format!("{example} is now {fate}. To forward it, set `forward = true` on both ports and in a `[[filter.allow]]`"));
             }
         }
     }
 
     /// Reports a listener that clients can no longer reach. Returns `true` if it is still
     /// reachable.
-    fn listener(&mut self, listener: &Listener, has_filter: bool) -> bool {
-        let Listener { place, was, address, ports: (first, last), is_udp, recipe, is_listed } =
+    fn check_listener(&mut self, listener: &Listener, has_filter: bool) -> bool {
+        let Listener { place, label, address, ports: (first, last), is_udp, recipe, is_listed } =
             listener;
         let vip = self.vips().find(|vip| listener.is_at(*vip));
         let is_delivered = |vip| {
@@ -121,7 +123,7 @@ impl Check<'_> {
                 from: SocketAddr::new(vip, CLIENT_PORT),
                 to: SocketAddr::new(vip, *first),
             };
-            self.follow(packet, Some("lan")).is_some_and(|journey| journey.fate == Fate::Delivered)
+            self.follow(packet, Some("lan")).is_some_and(|trace| trace.fate == Outcome::Delivered)
         };
         // The cluster file knows only a service's listed ports, and hides those behind a proxy.
         let is_in_files = |service: &Service| {
@@ -153,16 +155,16 @@ impl Check<'_> {
             }
         };
         if recipe.is_some() {
-            self.draft.lost(place, was, why);
+            self.draft.note_lost(place, label, why);
         } else {
-            self.lost(place, was, why);
+            self.note_lost(place, label, why);
         }
         false
     }
 
     /// Reports a server that ran on an old machine and was not imported, or that is missing from
     /// its balancer or proxy.
-    fn server(&mut self, server @ Server { place, written, host, port, behind }: &Server) {
+    fn check_server(&mut self, server @ Server { place, written, host, port, behind }: &Server) {
         let what = format!("the server {written}");
         let address = if let Host::Address(address) = host { Some(*address) } else { None };
         let is_imported = port.is_some_and(|port| {
@@ -178,21 +180,21 @@ impl Check<'_> {
                 self.is_node(*address),
                 address.is_loopback() || self.vips().any(|vip| vip == *address),
             ),
-            Host::Name(name) => (self.draft.find(name).is_some(), false),
+            Host::Name(name) => (self.draft.find_node(name).is_some(), false),
             Host::UnixSocket => (false, true),
         };
         if is_node && !is_imported {
-            self.draft.lost(place, &what, "it ran on one of the old machines, whose name or address a node takes over: add it as a `[[service]]`, or keep that machine and give the node another name and address");
+            self.draft.note_lost(place, &what, "it ran on one of the old machines, whose name or address a node takes over: add it as a `[[service]]`, or keep that machine and give the node another name and address");
         } else if is_local && !is_imported {
-            self.draft.lost(place, &what, "it ran on the old machine itself: add it as a `[[service]]` that listens on 127.0.0.1");
+            self.draft.note_lost(place, &what, "it ran on the old machine itself: add it as a `[[service]]` that listens on 127.0.0.1");
         } else if let Some(front) = behind.map(|at| &self.old.listeners[at])
             && !self.is_behind(front, server)
             && !self.explained.contains(&front.place)
         {
-            self.lost(
+            self.note_lost(
                 place,
                 &what,
-                &format!("it gets no clients of {}: add it to that table's servers", front.was),
+                &format!("it gets no clients of {}: add it to that table's servers", front.label),
             );
         }
     }
@@ -238,7 +240,7 @@ impl Check<'_> {
                 let why = format!(
                     "it lacks the old configuration, so clients get the recipe's sample page: {remedy}"
                 );
-                self.draft.lost(&old.place, &format!("the site of {}", old.name), &why);
+                self.draft.note_lost(&old.place, &format!("the site of {}", old.name), &why);
             }
         }
     }
@@ -262,10 +264,10 @@ impl Check<'_> {
 
     /// Reports the programs that listen only on loopback, and whose front end was not imported.
     fn report_hidden_programs(&mut self) {
-        let silence = self.unanswered_vips();
+        let unanswered = self.unanswered_vips();
         let is_used = |listener: &Listener| {
             listener.is_public()
-                || (silence.is_none()
+                || (unanswered.is_none()
                     && self.old.servers.iter().any(|server| server.port == Some(listener.ports.0)))
         };
         for own in self.old.listeners.chunk_by(|one, other| one.recipe == other.recipe) {
@@ -273,7 +275,11 @@ impl Check<'_> {
                 let why = format!(
                     "{program} listens only on loopback: make it listen at the VIP, or import the program in front of it"
                 );
-                self.draft.lost(&own[0].place, silence.as_ref().unwrap_or(&own[0].was), &why);
+                self.draft.note_lost(
+                    &own[0].place,
+                    unanswered.as_ref().unwrap_or(&own[0].label),
+                    &why,
+                );
             }
         }
     }
@@ -281,9 +287,11 @@ impl Check<'_> {
     /// Reports the keepalived checks that were not imported, and whether each `track_interface` is
     /// still tracked.
     fn report_lost_tracking(&mut self) {
-        let effect =
-            self.unanswered_vips().map(|silence| format!(", so {silence}")).unwrap_or_default();
-        for Watch { place, was, process, program, .. } in &self.old.watches {
+        let effect = self
+            .unanswered_vips()
+            .map(|unanswered| format!(", so {unanswered}"))
+            .unwrap_or_default();
+        for LocalCheck { place, label, process, program, .. } in &self.old.local_checks {
             let why = match (program, process) {
                 (Some((name, file)), _) => {
                     format!("{name} is not imported{effect}: pass {file} too")
@@ -295,7 +303,7 @@ impl Check<'_> {
                     "this check is lost, and names no imported program{effect}: add what it watched as a `[[service]]` with a health check, or its address to `ping`"
                 ),
             };
-            self.draft.lost(place, was, &why);
+            self.draft.note_lost(place, label, &why);
         }
         for (interface, place) in &self.old.tracked {
             let what = format!("track_interface {}", interface.name);
@@ -303,15 +311,15 @@ impl Check<'_> {
                 .draft
                 .vips()
                 .flat_map(|vip| &vip.interface)
-                .any(|own| own.is(interface) || own.device == interface.name);
+                .any(|own| own.is_same_port(interface) || own.device == interface.name);
             if has_vip {
-                self.draft.unneeded(
+                self.draft.note_unneeded(
                     place,
                     &what,
                     "built in: every NIC with a VIP is tracked by carrier and `ping`",
                 );
             } else {
-                self.draft.lost(place, &what, "this interface is no longer tracked, because no imported VIP uses it: to track it, add a `[[node.nic]]` to each node, and add a VIP on that NIC to the group");
+                self.draft.note_lost(place, &what, "this interface is no longer tracked, because no imported VIP uses it: to track it, add a `[[node.nic]]` to each node, and add a VIP on that NIC to the group");
             }
         }
     }

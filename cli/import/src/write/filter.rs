@@ -20,10 +20,11 @@ use crate::model::firewall::flatten::Decision;
 use crate::model::firewall::packets::{Field, Packets, TooComplex};
 use crate::model::firewall::ranges::Ranges;
 use crate::model::firewall::{Chain, Hook, Rule, Verdict};
-use crate::model::note::{Fault, Place, Weight};
-use crate::model::section::Words;
+use crate::model::note::{Fault, Importance, Place};
+use crate::model::section::TomlKeys;
 
-struct Writer<'a> {
+/// Converts the chains to tables, and adds them to the draft.
+struct FilterWriter<'a> {
     draft: &'a mut Draft,
     network: &'a Network,
     chains: &'a [Chain],
@@ -37,7 +38,7 @@ pub(super) fn add(draft: &mut Draft, network: &Network) -> Result<(), Fault> {
     let mut chains = std::mem::take(&mut draft.chains);
     let Some(first) = chains.first().map(|chain| chain.place.clone()) else { return Ok(()) };
     let handled = interfaces::resolve(draft, network, &mut chains);
-    let mut writer = Writer { draft, network, chains: &chains, handled };
+    let mut writer = FilterWriter { draft, network, chains: &chains, handled };
     writer.convert(&first).map_err(|TooComplex| {
         Fault::new(
             &first,
@@ -47,7 +48,7 @@ pub(super) fn add(draft: &mut Draft, network: &Network) -> Result<(), Fault> {
     })
 }
 
-impl Writer<'_> {
+impl FilterWriter<'_> {
     /// Adds all tables to the draft. `first` is the place of the first chain, for tables and notes
     /// that belong to no single rule.
     fn convert(&mut self, first: &Place) -> Result<(), TooComplex> {
@@ -84,15 +85,15 @@ impl Writer<'_> {
     }
 
     /// Adds a table to the draft, with `rule` as its origin.
-    fn add_table(&mut self, rule: &Rule, header: &'static str, keys: Words) {
+    fn add_table(&mut self, rule: &Rule, header: &'static str, keys: TomlKeys) {
         let place = rule.place.clone();
-        let was = rule.text.clone();
-        self.draft.table(Table { place, was, header, keys, groups: Vec::new() });
+        let label = rule.text.clone();
+        self.draft.add_table(Table { place, label, header, keys, groups: Vec::new() });
     }
 
     /// Adds a note on a rule.
-    fn report(&mut self, weight: Weight, rule: &Rule, why: &str) {
-        self.draft.say(weight, &rule.place, &rule.text, why);
+    fn report(&mut self, weight: Importance, rule: &Rule, why: &str) {
+        self.draft.add_note(weight, &rule.place, &rule.text, why);
     }
 
     /// The decisions of a chain for all packets that can pass `hook`. Marks their rules as handled.
@@ -104,20 +105,20 @@ impl Writer<'_> {
 
     /// The `clamp_mss` key, from the first rule that clamps the segment size to a valid value;
     /// empty if there is none. Adds a note for every rule that clamps.
-    fn clamp_mss(&mut self) -> Words {
+    fn clamp_mss(&mut self) -> TomlKeys {
         let mut first = None;
         for rule in self.chains.iter().flat_map(|chain| &chain.rules) {
             let Verdict::ClampMss(size) = &rule.verdict else { continue };
             let is_valid = size.parse().ok().is_none_or(|bytes: u16| (536..=9000).contains(&bytes));
             if !is_valid || first.get_or_insert(size) != &size {
                 self.report(
-                    Weight::Lost,
+                    Importance::Lost,
                     rule,
                     "`clamp_mss` has one size for all connections, from 536 to 9000",
                 );
             } else {
                 self.report(
-                    Weight::Different,
+                    Importance::Different,
                     rule,
                     "`clamp_mss` applies to all forwarded and balanced connections",
                 );
@@ -142,8 +143,8 @@ impl Writer<'_> {
             for rule in rules {
                 match rule.verdict {
                     Verdict::Accept | Verdict::Return => {}
-                    Verdict::Source(_) | Verdict::Destination(_) => self.report(Weight::Lost, &rule, "the node's own packets are not translated"),
-                    _ => self.report(Weight::Opened, &rule, "it is not imported, because only input and forwarding are filtered: write a `[[filter.deny]]` if it is needed"),
+                    Verdict::Source(_) | Verdict::Destination(_) => self.report(Importance::Lost, &rule, "the node's own packets are not translated"),
+                    _ => self.report(Importance::Opened, &rule, "it is not imported, because only input and forwarding are filtered: write a `[[filter.deny]]` if it is needed"),
                 }
             }
         }
@@ -154,19 +155,21 @@ impl Writer<'_> {
                     continue;
                 }
                 Verdict::Continue => (
-                    Weight::Dropped,
+                    Importance::Dropped,
                     "rules neither log nor change packets: `kodo filter --drops` shows the dropped ones",
                 ),
                 Verdict::Drop if rule.skips_new && rule.names_established => {
-                    (Weight::Opened, "answers of allowed connections always pass")
+                    (Importance::Opened, "answers of allowed connections always pass")
                 }
                 _ if rule.skips_new => (
-                    Weight::Unneeded,
+                    Importance::Unneeded,
                     "built in: rules for open connections, ICMP errors and invalid packets",
                 ),
-                _ => (Weight::Unneeded, "not needed: no new connection from a LAN gets this far"),
+                _ => {
+                    (Importance::Unneeded, "not needed: no new connection from a LAN gets this far")
+                }
             };
-            self.draft.say(weight, &rule.place, &rule.text, why);
+            self.draft.add_note(weight, &rule.place, &rule.text, why);
         }
     }
 }

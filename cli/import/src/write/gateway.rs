@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use kodo_config::cluster::{Cidr, Endpoint};
 
 use super::Known;
-use super::network::Net;
+use super::network::Subnet;
 use crate::model::draft::Draft;
 use crate::model::firewall::packets::Field;
 use crate::model::firewall::{Rule, Verdict};
@@ -31,16 +31,17 @@ pub(super) fn add_vips(draft: &mut Draft, known: &Known) {
     let mut sides: Vec<_> = rules
         .iter()
         .flat_map(|rule| {
-            rule.named(Field::In)
-                .chain(rule.named(Field::Out))
+            rule.named_interfaces(Field::In)
+                .chain(rule.named_interfaces(Field::Out))
                 .map(move |interface| (rule, interface))
         })
         .collect();
-    sides.extend(unnamed_side(draft, &rules, &sides));
+    sides.extend(guess_second_interface(draft, &rules, &sides));
     let mut added = 0;
     for (rule, interface) in sides {
-        let has_vip = draft.vips().flat_map(|vip| &vip.interface).any(|own| own.is(&interface))
-            || draft.virtual_macs.iter().any(|(name, _)| *name == interface.name);
+        let has_vip =
+            draft.vips().flat_map(|vip| &vip.interface).any(|own| own.is_same_port(&interface))
+                || draft.virtual_macs.iter().any(|(name, _)| *name == interface.name);
         if has_vip || added == kodo_node::limits::PORTS {
             continue;
         }
@@ -51,15 +52,15 @@ pub(super) fn add_vips(draft: &mut Draft, known: &Known) {
             return;
         };
         let why = "a router needs a VIP on each LAN, so one was added here, marked REPLACE";
-        draft.guessed(&rule.place, &format!("the interface {}", interface.name), why);
-        let doubt = Some(if is_uplink {
+        draft.note_guessed(&rule.place, &format!("the interface {}", interface.name), why);
+        let review_hint = Some(if is_uplink {
             "a free address on the uplink, and its prefix length"
         } else {
             "the address that this LAN's hosts use as their router, and its prefix length"
         });
         let vip = Vip {
             name: interface.name.clone(),
-            doubt,
+            review_hint,
             ..Vip::new((address, Some(prefix)), Some(interface), &rule.place)
         };
         // The first LAN gets the default gateway.
@@ -71,21 +72,21 @@ pub(super) fn add_vips(draft: &mut Draft, known: &Known) {
     report_unknown_networks(draft, &rules);
 }
 
-fn lans(draft: &Draft) -> Vec<Net> {
-    draft.vips().map(|vip| Net::usual(vip.address, vip.prefix)).collect()
+fn vip_networks(draft: &Draft) -> Vec<Subnet> {
+    draft.vips().map(|vip| Subnet::with_prefix_or_default(vip.address, vip.prefix)).collect()
 }
 
 /// The inside network to which a rule applies source NAT.
-fn hidden(rule: &Rule) -> Option<Net> {
+fn source_nat_network(rule: &Rule) -> Option<Subnet> {
     let from = rule.network(Field::From).filter(|_| {
         matches!(rule.verdict, Verdict::Source(_)) && rule.network(Field::To).is_none()
     })?;
-    Some(Net::usual(from.address, Some(from.prefix)))
+    Some(Subnet::with_prefix_or_default(from.address, Some(from.prefix)))
 }
 
 /// Invents the second interface of a NAT router whose files name only one. Returns the source NAT
 /// rule and the new interface.
-fn unnamed_side<'a>(
+fn guess_second_interface<'a>(
     draft: &Draft,
     rules: &'a [Rule],
     named: &[(&Rule, Interface)],
@@ -96,11 +97,11 @@ fn unnamed_side<'a>(
         .chain(named.iter().map(|(_, interface)| interface));
     let only = all.next()?;
     // A balancer may translate within one LAN.
-    if !draft.balancers.is_empty() || !all.all(|other| other.is(only)) {
+    if !draft.balancers.is_empty() || !all.all(|other| other.is_same_port(only)) {
         return None;
     }
-    let (rule, net) = rules.iter().find_map(|rule| Some((rule, hidden(rule)?)))?;
-    let name = if net.avoids(&lans(draft)) {
+    let (rule, net) = rules.iter().find_map(|rule| Some((rule, source_nat_network(rule)?)))?;
+    let name = if net.overlaps_none_of(&vip_networks(draft)) {
         "inside"
     } else if rule.interfaces.is_empty() {
         UPLINK
@@ -112,18 +113,22 @@ fn unnamed_side<'a>(
 
 /// Reports the private networks that rules name, and that no LAN or specific route covers.
 fn report_unknown_networks(draft: &mut Draft, rules: &[Rule]) {
-    let mut known = lans(draft);
+    let mut known = vip_networks(draft);
     known.extend(
-        draft.routes.iter().filter_map(|route| route.to).map(|to| Net::of(to.address, to.prefix)),
+        draft
+            .routes
+            .iter()
+            .filter_map(|route| route.to)
+            .map(|to| Subnet::new(to.address, to.prefix)),
     );
     for rule in rules {
         for cidr in [Field::From, Field::To].into_iter().filter_map(|side| rule.network(side)) {
-            let net = Net::usual(cidr.address, Some(cidr.prefix));
+            let net = Subnet::with_prefix_or_default(cidr.address, Some(cidr.prefix));
             if matches!(cidr.address, IpAddr::V4(address) if address.is_private())
-                && net.avoids(&known)
+                && net.overlaps_none_of(&known)
             {
                 let why = "it is on no LAN, so its packets go to the default gateway: if the old machines had an interface there, give each node a `[[node.nic]]` with `forward = true`, and the group a VIP on it";
-                draft.guessed(&rule.place, &format!("the network {cidr}"), why);
+                draft.note_guessed(&rule.place, &format!("the network {cidr}"), why);
                 known.push(net);
             }
         }
@@ -138,9 +143,13 @@ fn guess_address(
     interface: &Interface,
     uplink: Option<&Known>,
 ) -> Option<Cidr> {
-    let used = lans(draft);
-    let on = |side| rules.iter().filter(move |rule| rule.named(side).any(|own| own.is(interface)));
-    let around = |address| Net::around(&[address], &used);
+    let used = vip_networks(draft);
+    let on = |side| {
+        rules
+            .iter()
+            .filter(move |rule| rule.named_interfaces(side).any(|own| own.is_same_port(interface)))
+    };
+    let around = |address| Subnet::guess_around(&[address], &used);
     let unnamed = rules.iter().filter(|_| interface.name == UPLINK);
     let translated = on(Field::Out).chain(unnamed).filter_map(|rule| {
         if let Verdict::Source(address) = rule.verdict { address } else { None }
@@ -152,7 +161,7 @@ fn guess_address(
     if let Some(net) = translated.chain(forwarded).find_map(around) {
         return Some(net.of);
     }
-    let hosts: Vec<Net> = match uplink {
+    let hosts: Vec<Subnet> = match uplink {
         Some(known) => {
             let routers = draft
                 .routes
@@ -163,7 +172,7 @@ fn guess_address(
             known
                 .nodes
                 .iter()
-                .map(|node| Net::of(node.address, node.prefix))
+                .map(|node| Subnet::new(node.address, node.prefix))
                 .chain(routers.filter_map(around))
                 .collect()
         }
@@ -179,16 +188,19 @@ fn guess_address(
                 }
             });
             named
-                .map(|cidr| Net::usual(cidr.address, Some(cidr.prefix)))
+                .map(|cidr| Subnet::with_prefix_or_default(cidr.address, Some(cidr.prefix)))
                 .chain(targets)
-                .chain(rules.iter().filter_map(hidden))
+                .chain(rules.iter().filter_map(source_nat_network))
                 .collect()
         }
     };
-    let net =
-        hosts.iter().copied().find(|net| net.avoids(&used)).or_else(|| Net::placeholder(&used))?;
+    let net = hosts
+        .iter()
+        .copied()
+        .find(|net| net.overlaps_none_of(&used))
+        .or_else(|| Subnet::placeholder(&used))?;
     let taken: BTreeSet<IpAddr> = hosts.iter().map(|net| net.of.address).collect();
     // The first address is usually the router's, which on an uplink is the provider.
-    let address = net.free(&taken).nth(usize::from(uplink.is_some()))?;
+    let address = net.free_addresses(&taken).nth(usize::from(uplink.is_some()))?;
     Some(Cidr { address, ..net.of })
 }

@@ -7,19 +7,19 @@ use kodo_node::limits::{LIST, VIP_ADDRESSES, VIP_ADDRESSES_IPV6};
 use super::network::number;
 use crate::model::draft::Draft;
 use crate::model::group::Member;
-use crate::model::names::{listed, quoted};
+use crate::model::names::{quoted, quoted_list};
 use crate::model::network::Vip;
 
 /// Fewer consecutive addresses than this are easier to read one by one.
 const RANGE_MIN: usize = 3;
 /// Entries of a list that fit on one line.
-const LINE: usize = 3;
+const ENTRIES_PER_LINE: usize = 3;
 
 /// Removes the addresses beyond the limits of a cluster, with a note.
-pub(super) fn limit(draft: &mut Draft) {
+pub(super) fn drop_excess_addresses(draft: &mut Draft) {
     let mut all = 0;
     let mut v6 = 0;
-    draft.leave_out(|vip| {
+    draft.drop_vips(|vip| {
         let is_v6 = vip.address.is_ipv6();
         if all == VIP_ADDRESSES || is_v6 && v6 == VIP_ADDRESSES_IPV6 {
             return Some(format!(
@@ -34,7 +34,7 @@ pub(super) fn limit(draft: &mut Draft) {
 }
 
 /// Puts the addresses of each list next to each other, and gives them the list's name.
-pub(super) fn name(draft: &mut Draft) {
+pub(super) fn name_lists(draft: &mut Draft) {
     let key = |member: &Member| member.vip().map(|vip| (vip.lan, vip.outside));
     let mut groups = std::mem::take(&mut draft.groups);
     for group in &mut groups {
@@ -42,7 +42,7 @@ pub(super) fn name(draft: &mut Draft) {
         let lans = group.members.chunk_by_mut(|one, two| key(one) == key(two));
         for list in lans.flat_map(|lan| lan.chunks_mut(LIST)) {
             let Some(first) = list[0].vip() else { continue };
-            let name = draft.fresh(&first.name);
+            let name = draft.reserve_name(&first.name);
             list.iter_mut().filter_map(Member::vip_mut).for_each(|vip| vip.name.clone_from(&name));
         }
     }
@@ -50,7 +50,7 @@ pub(super) fn name(draft: &mut Draft) {
 }
 
 /// Writes one list as a `[[vip]]`.
-pub(super) fn table(out: &mut String, list: &[&Vip]) {
+pub(super) fn write_vip(out: &mut String, list: &[&Vip]) {
     let Some(first) = list.first() else { return };
     let mut sorted = list.to_vec();
     sorted.sort_by_key(|vip| vip.address);
@@ -70,14 +70,19 @@ pub(super) fn table(out: &mut String, list: &[&Vip]) {
     }
     let value = match entries.len() {
         _ if list.len() == 1 => quoted(&entries[0]),
-        ..=LINE => format!("[{}]", listed(&entries)),
+        ..=ENTRIES_PER_LINE => format!("[{}]", quoted_list(&entries)),
         _ => {
-            let lines = entries.chunks(LINE).map(|line| format!("    {},\n", listed(line)));
+            let lines = entries
+                .chunks(ENTRIES_PER_LINE)
+                .map(|line| format!("    {},\n", quoted_list(line)));
             format!("[\n{}]", lines.collect::<String>())
         }
     };
     let _ = writeln!(out, "\n[[vip]]   # {}\nname = \"{}\"", first.place, first.name);
-    let mark = list.iter().find_map(|vip| vip.doubt).map(|doubt| format!("   # REPLACE: {doubt}"));
+    let mark = list
+        .iter()
+        .find_map(|vip| vip.review_hint)
+        .map(|review_hint| format!("   # REPLACE: {review_hint}"));
     let _ = writeln!(out, "address = {value}{}", mark.unwrap_or_default());
     if first.outside {
         let why = "outside the networks of the nodes' own addresses";

@@ -23,8 +23,8 @@ use crate::model::draft::Draft;
 use crate::model::network::{Interface, NodeAddress, Route};
 use crate::model::note::Place;
 
-pub(super) use routes::{add_routes, forward};
-pub(super) use subnet::{Net, is_unicast, number};
+pub(super) use routes::{add_routes, enable_forwarding};
+pub(super) use subnet::{Subnet, is_unicast, number};
 
 /// One port of every node.
 #[derive(Debug, Default)]
@@ -32,7 +32,7 @@ struct Port {
     crossover: bool,
     interface: Option<Interface>,
     /// All networks on it, also those in which the nodes have no address.
-    nets: Vec<Net>,
+    nets: Vec<Subnet>,
     /// The nodes' own addresses that the files have, with their places.
     known: Vec<(NodeAddress, Place)>,
     /// The old cluster sent heartbeats on it.
@@ -44,15 +44,15 @@ struct Port {
     forward: Option<Place>,
     routes: Vec<Route>,
     /// One for each node.
-    ends: Vec<End>,
+    ends: Vec<NodePort>,
 }
 
 /// One node's settings of a port.
 #[derive(Clone, Debug, Default)]
-struct End {
+struct NodePort {
     addresses: Vec<Cidr>,
     /// What the operator must correct in them.
-    doubts: BTreeSet<&'static str>,
+    review_hints: BTreeSet<&'static str>,
     gateways: Vec<IpAddr>,
     gateway_guessed: bool,
     /// Routes to the other nodes, each through a placeholder.
@@ -60,18 +60,18 @@ struct End {
 }
 
 impl Port {
-    fn is(&self, interface: &Interface) -> bool {
-        self.interface.as_ref().is_some_and(|own| own.is(interface))
+    fn is_on_interface(&self, interface: &Interface) -> bool {
+        self.interface.as_ref().is_some_and(|own| own.is_same_port(interface))
     }
 
-    fn holds(&self, address: IpAddr) -> bool {
-        self.nets.iter().any(|net| net.holds(address))
+    fn contains(&self, address: IpAddr) -> bool {
+        self.nets.iter().any(|net| net.contains(address))
     }
 
     /// The network of that address, if all nodes have an address in it.
-    fn own_network(&self, address: IpAddr) -> Option<Net> {
-        let net = self.nets.iter().find(|net| net.holds(address))?;
-        let is_in = |end: &End| end.addresses.iter().any(|own| net.holds(own.address));
+    fn own_network(&self, address: IpAddr) -> Option<Subnet> {
+        let net = self.nets.iter().find(|net| net.contains(address))?;
+        let is_in = |end: &NodePort| end.addresses.iter().any(|own| net.contains(own.address));
         self.ends.iter().all(is_in).then_some(*net)
     }
 }
@@ -96,7 +96,7 @@ pub(super) struct Network {
     /// A placeholder for an address that all nodes can ping: the gateway, if possible.
     pub(super) ping: Option<IpAddr>,
     /// A network of the first node, on the port with the gateway.
-    pub(super) home: Option<Net>,
+    pub(super) home: Option<Subnet>,
 }
 
 impl Network {
@@ -106,7 +106,7 @@ impl Network {
         lans::add(&mut network, draft);
         media::add(&mut network, draft);
         addresses::assign(&mut network, draft, known.gateway);
-        lans::settle(&network, draft);
+        lans::set_vip_prefixes(&network, draft);
         routes::add_gateways(&mut network, draft, known.gateway);
         network
     }
@@ -127,7 +127,7 @@ impl Network {
     /// Whether the interface with this name is the crossover.
     pub(super) fn is_crossover(&self, name: &str) -> bool {
         let is_on_crossover = |interface: Interface| {
-            self.ports.iter().any(|port| port.crossover && port.is(&interface))
+            self.ports.iter().any(|port| port.crossover && port.is_on_interface(&interface))
         };
         Interface::parse(name).is_some_and(is_on_crossover)
     }
@@ -145,13 +145,13 @@ impl Network {
     }
 
     /// The networks of `--machine` and of all ports.
-    fn nets(&self) -> Vec<Net> {
-        let given = self.machines.iter().map(|node| Net::of(node.address, node.prefix));
+    fn nets(&self) -> Vec<Subnet> {
+        let given = self.machines.iter().map(|node| Subnet::new(node.address, node.prefix));
         given.chain(self.ports.iter().flat_map(|port| port.nets.iter().copied())).collect()
     }
 
     /// The first port on the same NIC or bond as this one.
-    fn wire(&self, at: usize) -> usize {
+    fn first_port_on_device(&self, at: usize) -> usize {
         let device =
             |at: usize| self.ports[at].interface.as_ref().map(|interface| &interface.device);
         (0..at).find(|other| device(at).is_some() && device(*other) == device(at)).unwrap_or(at)
@@ -159,12 +159,13 @@ impl Network {
 
     /// The port that carries the heartbeats for this one. The VLANs of a NIC or bond fail together,
     /// so its LANs need one path: where the old cluster had one, if possible.
-    fn path(&self, at: usize) -> usize {
+    fn heartbeat_port(&self, at: usize) -> usize {
         if self.ports[at].crossover {
             return at;
         }
         let lans = (0..self.ports.len()).filter(|other| !self.ports[*other].crossover);
-        let lans = lans.filter(|other| self.wire(*other) == self.wire(at));
+        let lans =
+            lans.filter(|other| self.first_port_on_device(*other) == self.first_port_on_device(at));
         let rank = |other: &usize| (!self.ports[*other].udp, !self.ports[*other].heartbeats);
         lans.min_by_key(rank).unwrap_or(at)
     }
@@ -173,7 +174,9 @@ impl Network {
     fn push(&mut self, port: Port) -> Result<usize, String> {
         self.ports.push(port);
         let count = self.ports.len();
-        if count <= PORTS && (0..count).filter(|at| self.path(*at) == *at).count() <= PATHS {
+        if count <= PORTS
+            && (0..count).filter(|at| self.heartbeat_port(*at) == *at).count() <= PATHS
+        {
             return Ok(count - 1);
         }
         self.ports.pop();
@@ -194,6 +197,6 @@ fn note_interface(draft: &mut Draft, interface: &Interface, place: &Place) {
             "" => "this name does not show the NIC: all such VLANs are put on one".to_owned(),
             device => format!("this name does not show the NIC: the VLAN is put on {device}"),
         };
-        draft.guessed(place, &interface.name, &why);
+        draft.note_guessed(place, &interface.name, &why);
     }
 }

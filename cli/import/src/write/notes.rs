@@ -29,10 +29,10 @@ pub(crate) fn comments(notes: &[Note]) -> String {
         }
         for why in reasons {
             out.push_str("#\n");
-            wrapped(&mut out, "# ", why);
+            write_wrapped(&mut out, "# ", why);
             for note in &places[why] {
                 let text = format!("{}: {}", note.place, note.what);
-                wrapped(&mut out, "#     ", &text);
+                write_wrapped(&mut out, "#     ", &text);
             }
         }
     }
@@ -40,7 +40,7 @@ pub(crate) fn comments(notes: &[Note]) -> String {
 }
 
 /// Writes a comment, wrapped for a terminal.
-fn wrapped(out: &mut String, indent: &str, text: &str) {
+fn write_wrapped(out: &mut String, indent: &str, text: &str) {
     let mut line = indent.to_owned();
     for word in text.split(' ') {
         if line.len() > indent.len() && line.len() + 1 + word.len() > WIDTH {

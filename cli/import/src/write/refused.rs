@@ -8,12 +8,12 @@ use super::timing;
 use crate::model::draft::{Draft, Table};
 use crate::model::group::{Group, Member};
 use crate::model::note::Place;
-use crate::model::section::Words;
+use crate::model::section::TomlKeys;
 use crate::model::storage::Volume;
 use crate::model::time::Time;
 
 /// Deadtimes to try with a mirrored volume, whose writes block while a lost node is waited for.
-const SHORTER: [Time; 4] = [Time(20_000), Time(15_000), Time(10_000), Time(5_000)];
+const SHORTER_DEADTIMES: [Time; 4] = [Time(20_000), Time(15_000), Time(10_000), Time(5_000)];
 
 /// Runs the checker on the cluster file of a draft. Returns its first error.
 pub(super) fn validate(draft: &Draft, network: &Network) -> Result<(), String> {
@@ -50,7 +50,8 @@ pub(super) fn validate_nodes(draft: &Draft, network: &Network) -> Result<(), Str
     validate(&only_nodes(draft), network)
 }
 
-pub(super) fn udp_port(draft: &mut Draft, network: &Network) {
+/// Removes the old UDP port of heartbeats if the checker refuses it.
+pub(super) fn drop_udp_port(draft: &mut Draft, network: &Network) {
     let mut trial = only_nodes(draft);
     trial.udp_port = draft.udp_port;
     if let (Some(port), Err(why)) = (draft.udp_port, validate(&trial, network)) {
@@ -64,7 +65,8 @@ pub(super) fn first_file(draft: &Draft) -> Place {
     Place::new(draft.listed.as_deref().unwrap_or("the old files"), 1)
 }
 
-pub(super) fn pings(draft: &mut Draft, network: &Network) {
+/// Removes the ping targets that the checker refuses.
+pub(super) fn drop_ping_targets(draft: &mut Draft, network: &Network) {
     let mut trial = only_nodes(draft);
     for (address, place) in std::mem::take(&mut draft.ping) {
         trial.ping = vec![(address, place.clone())];
@@ -75,7 +77,8 @@ pub(super) fn pings(draft: &mut Draft, network: &Network) {
     }
 }
 
-pub(super) fn fences(draft: &mut Draft, network: &Network) {
+/// Removes the fence devices that the checker refuses.
+pub(super) fn drop_fence_devices(draft: &mut Draft, network: &Network) {
     let mut trial = only_nodes(draft);
     for fence in std::mem::take(&mut draft.fences) {
         trial.fences.push(fence);
@@ -83,18 +86,19 @@ pub(super) fn fences(draft: &mut Draft, network: &Network) {
             && let Some(fence) = trial.fences.pop()
         {
             let what = format!("the fence device of {}", fence.node);
-            draft.lost(&fence.place, &what, &refusal(&why));
+            draft.note_lost(&fence.place, &what, &refusal(&why));
         }
     }
     draft.fences = trial.fences;
 }
 
-pub(super) fn volumes(draft: &mut Draft, network: &Network) {
+/// Removes the volumes that the checker refuses, or only their timeouts if that is enough.
+pub(super) fn drop_volumes(draft: &mut Draft, network: &Network) {
     let mut trial = only_nodes(draft);
     for at in 0..draft.groups.len() {
         let Some(volume) = draft.groups[at].volume().cloned() else { continue };
-        let mut validate_with = |timeouts: Words| {
-            let mut group = Group { words: Vec::new(), ..draft.groups[at].clone() };
+        let mut validate_with = |timeouts: TomlKeys| {
+            let mut group = Group { keys: Vec::new(), ..draft.groups[at].clone() };
             group.members[0] = Member::Volume(Volume { timeouts, ..volume.clone() });
             trial.groups = vec![group];
             validate(&trial, network).map(|()| trial.groups[0].members[0].clone())
@@ -102,13 +106,13 @@ pub(super) fn volumes(draft: &mut Draft, network: &Network) {
         let what = format!("the file system at {}", volume.mount);
         match validate_with(volume.timeouts.clone()) {
             Ok(_) => {}
-            Err(why) if let Ok(bare) = validate_with(Words::new()) => {
+            Err(why) if let Ok(bare) = validate_with(TomlKeys::new()) => {
                 draft.groups[at].members[0] = bare;
-                draft.lost(&volume.place, &format!("the timeouts of {what}"), &refusal(&why));
+                draft.note_lost(&volume.place, &format!("the timeouts of {what}"), &refusal(&why));
             }
             Err(why) => {
                 draft.groups[at].members.remove(0);
-                draft.lost(&volume.place, &what, &refusal(&why));
+                draft.note_lost(&volume.place, &what, &refusal(&why));
             }
         }
     }
@@ -136,25 +140,25 @@ pub(super) fn add_accepted_tables(draft: &mut Draft, network: &Network, tables: 
         }
         if error.is_filter_full {
             let why = "a node has no room for more rules: combine earlier ones, since each takes lists of networks and ports";
-            return rest.iter().for_each(|table| draft.lose_table(table, why));
+            return rest.iter().for_each(|table| draft.note_lost_table(table, why));
         }
-        draft.lose_table(first, &refusal(&error.message));
+        draft.note_lost_table(first, &refusal(&error.message));
         rest = &rest[1..];
     }
 }
 
-/// Removes settings of groups.
-pub(super) fn settings(draft: &mut Draft, network: &Network) {
+/// Removes the keys of groups that the checker refuses.
+pub(super) fn drop_group_keys(draft: &mut Draft, network: &Network) {
     let timing = draft.timing.take();
     let serial = std::mem::take(&mut draft.serial);
     if validate(draft, network).is_err() {
         let groups = draft.groups.iter_mut();
-        let words: Vec<Words> = groups.map(|group| std::mem::take(&mut group.words)).collect();
-        for (at, words) in words.into_iter().enumerate() {
-            for word in words {
-                draft.groups[at].words.push(word);
+        let keys: Vec<TomlKeys> = groups.map(|group| std::mem::take(&mut group.keys)).collect();
+        for (at, keys) in keys.into_iter().enumerate() {
+            for entry in keys {
+                draft.groups[at].keys.push(entry);
                 if let Err(why) = validate(draft, network)
-                    && let Some((key, value)) = draft.groups[at].words.pop()
+                    && let Some((key, value)) = draft.groups[at].keys.pop()
                 {
                     let Group { name, place, .. } = &draft.groups[at];
                     let place = place.clone();
@@ -169,14 +173,14 @@ pub(super) fn settings(draft: &mut Draft, network: &Network) {
 }
 
 /// Removes slow serial links, shortens the deadtime, or removes the old timing.
-pub(super) fn timing(draft: &mut Draft, network: &Network) {
+pub(super) fn fit_timing(draft: &mut Draft, network: &Network) {
     let old = draft.timing.as_ref().map(|old| (old.deadtime, old.place.clone()));
     if let Some((deadtime, Some(place))) = &old
         && *deadtime > timing::DEADTIME_MAX
     {
         let what = format!("a node was declared dead after {deadtime}");
         let why = format!("the maximum is {}, so failover starts sooner", timing::DEADTIME_MAX);
-        draft.lost(place, &what, &why);
+        draft.note_lost(place, &what, &why);
     }
     let Err(why) = validate(draft, network) else { return };
     let serial = std::mem::take(&mut draft.serial);
@@ -197,12 +201,12 @@ pub(super) fn timing(draft: &mut Draft, network: &Network) {
         }
     };
     let why = format!("{}; {instead}, see `kodo explain timing`", refusal(&why));
-    draft.lost(&place, &format!("deadtime {deadtime}"), &why);
+    draft.note_lost(&place, &format!("deadtime {deadtime}"), &why);
 }
 
 /// Sets the longest deadtime below the old one that the checker accepts, if there is one.
 fn shorten_deadtime(draft: &mut Draft, network: &Network, old: Time) -> Option<Time> {
-    SHORTER.into_iter().filter(|shorter| *shorter < old).find(|shorter| {
+    SHORTER_DEADTIMES.into_iter().filter(|shorter| *shorter < old).find(|shorter| {
         if let Some(timing) = &mut draft.timing {
             timing.deadtime = *shorter;
             timing.source = format!("shorter than the old deadtime of {old}; see the notes");

@@ -6,13 +6,13 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use kodo_config::secrets::hex;
 
-use super::network::{self, Net, Network};
+use super::network::{self, Network, Subnet};
 use super::{lists, timing};
 use crate::model::agents::{POSTGRESQL, database};
 use crate::model::draft::{Draft, Machine};
 use crate::model::group::{Failback, Group, Member, Service};
-use crate::model::names::{listed, quoted};
-use crate::model::section::Words;
+use crate::model::names::{quoted, quoted_list};
+use crate::model::section::TomlKeys;
 use crate::model::storage::Volume;
 use crate::model::time::Time;
 
@@ -28,6 +28,7 @@ const UNROUTED: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
 /// The default `failure_timeout` of a group.
 const FAILURE_TIMEOUT: Time = Time(600_000);
 
+/// The text of the cluster file, without balancers, proxies and notes.
 pub(super) fn render(draft: &Draft, network: &Network) -> String {
     let mut out = String::new();
     let mut taken = network.taken.clone();
@@ -68,13 +69,13 @@ pub(super) fn render(draft: &Draft, network: &Network) -> String {
         mark = "   # REPLACE: an address that every client depends on, such as the gateway";
     }
     if !ping.is_empty() {
-        let _ = writeln!(out, "ping = [{}]{mark}", listed(ping));
+        let _ = writeln!(out, "ping = [{}]{mark}", quoted_list(ping));
     }
     if !draft.dns.is_empty() {
-        let _ = writeln!(out, "dns = [{}]", listed(&draft.dns));
+        let _ = writeln!(out, "dns = [{}]", quoted_list(&draft.dns));
     }
     if policy == "witness" {
-        let address = network.home.and_then(|net| net.free(&taken).next());
+        let address = network.home.and_then(|net| net.free_addresses(&taken).next());
         let address = address.unwrap_or(IpAddr::V4(UNROUTED));
         taken.insert(address);
         let _ = write!(
@@ -95,20 +96,20 @@ pub(super) fn render(draft: &Draft, network: &Network) -> String {
     );
     if draft.watchdog {
         // PID 1 feeds the watchdog once per keepalive, so its timeout must outlast a few of them.
-        let beat = draft.timing.as_ref().map(timing::keepalive);
-        let timeout = beat.map_or(0, |beat| beat.seconds().saturating_mul(4));
+        let keepalive = draft.timing.as_ref().map(timing::keepalive);
+        let timeout = keepalive.map_or(0, |keepalive| keepalive.seconds().saturating_mul(4));
         let _ = writeln!(out, "\n[watchdog]\ntimeout = \"{}s\"", timeout.max(5));
     }
     if let Some(old) = &draft.timing {
         let _ = writeln!(out, "\n[timing]   # {}", old.source);
-        lines(&mut out, &timing::keys(old));
+        write_keys(&mut out, &timing::keys(old));
         if draft.groups.iter().any(|group| group.promotes.is_some()) {
             out.push_str("release = \"50ms\"   # to kill a promoted instance\n");
         }
     }
     for (index, node) in draft.nodes.iter().enumerate() {
-        machine(&mut out, draft, network, index, node);
-        fences(&mut out, draft, node, &mut taken);
+        write_node(&mut out, draft, network, index, node);
+        write_fences(&mut out, draft, node, &mut taken);
     }
 
     for parts in
@@ -116,18 +117,21 @@ pub(super) fn render(draft: &Draft, network: &Network) -> String {
     {
         match &parts[0] {
             Member::Vip(_) => {
-                lists::table(&mut out, &parts.iter().filter_map(Member::vip).collect::<Vec<_>>());
+                lists::write_vip(
+                    &mut out,
+                    &parts.iter().filter_map(Member::vip).collect::<Vec<_>>(),
+                );
             }
-            Member::Service(known) => service(&mut out, known),
-            Member::Volume(known) => volume(&mut out, known),
+            Member::Service(known) => write_service(&mut out, known),
+            Member::Volume(known) => write_volume(&mut out, known),
         }
     }
     for known in &draft.groups {
-        group(&mut out, draft, known);
+        write_group(&mut out, draft, known);
     }
     for table in &draft.tables {
         let _ = writeln!(out, "\n{}   # {}", table.header, table.place);
-        lines(&mut out, &table.keys);
+        write_keys(&mut out, &table.keys);
     }
     // A comment may repeat text from a damaged file.
     out.retain(|c| c == '\n' || !c.is_control());
@@ -148,7 +152,8 @@ fn split_brain(draft: &Draft) -> (&'static str, &'static str) {
     }
 }
 
-fn fences(out: &mut String, draft: &Draft, node: &Machine, taken: &mut BTreeSet<IpAddr>) {
+/// Writes a node's `[[node.fence]]` tables. Adds the placeholder addresses that it uses to `taken`.
+fn write_fences(out: &mut String, draft: &Draft, node: &Machine, taken: &mut BTreeSet<IpAddr>) {
     let own = draft.fences.iter().filter(|fence| fence.node == node.name);
     for (level, fence) in (1..).zip(own) {
         let _ = writeln!(out, "\n[[node.fence]]   # {}\nkind = \"{}\"", fence.place, fence.kind);
@@ -156,7 +161,8 @@ fn fences(out: &mut String, draft: &Draft, node: &Machine, taken: &mut BTreeSet<
             Ok(address) => quoted(address),
             Err(name) => {
                 let unrouted = IpAddr::V4(UNROUTED);
-                let address = Net::of(unrouted, 24).free(taken).next().unwrap_or(unrouted);
+                let address =
+                    Subnet::new(unrouted, 24).free_addresses(taken).next().unwrap_or(unrouted);
                 taken.insert(address);
                 format!("\"{address}\"   # REPLACE: the numeric address of {name}")
             }
@@ -173,11 +179,11 @@ fn fences(out: &mut String, draft: &Draft, node: &Machine, taken: &mut BTreeSet<
             ("user", Some(fence.user.as_ref().map_or_else(unknown, quoted))),
             ("password_file", Some(format!("\"{}{suffix}.password\"   # {mark}", node.name))),
         ];
-        lines(out, &keys.into_iter().filter_map(|(key, value)| Some((key, value?))).collect());
+        write_keys(out, &keys.into_iter().filter_map(|(key, value)| Some((key, value?))).collect());
     }
 }
 
-fn volume(out: &mut String, volume: &Volume) {
+fn write_volume(out: &mut String, volume: &Volume) {
     let Volume { name, device, mount, file_system, place, .. } = volume;
     let old = if volume.disks.is_empty() { device.clone() } else { volume.disks.join(" and ") };
     let _ = write!(
@@ -186,7 +192,7 @@ fn volume(out: &mut String, volume: &Volume) {
          partition = \"{name}\"   # REPLACE: the GPT name of a new, empty partition; the data was on {old}\n\
          mount = \"{mount}\"\nfile_system = \"{file_system}\"\n",
     );
-    lines(out, &volume.timeouts);
+    write_keys(out, &volume.timeouts);
     if volume.shared {
         out.push_str(
             "shared = true   # REPLACE: guessed, because the old device was not on DRBD\n",
@@ -194,11 +200,11 @@ fn volume(out: &mut String, volume: &Volume) {
     }
 }
 
-fn machine(out: &mut String, draft: &Draft, network: &Network, index: usize, node: &Machine) {
+fn write_node(out: &mut String, draft: &Draft, network: &Network, index: usize, node: &Machine) {
     let remark = node.remark.as_ref().filter(|_| !network.describes(&node.name));
     let remark = remark.map_or_else(String::new, |remark| format!("   # {remark}"));
     let _ = writeln!(out, "\n[[node]]\nname = \"{}\"{remark}", node.name);
-    network::text::ports(out, network, index, &node.name);
+    network::text::write_ports(out, network, index, &node.name);
     if !draft.serial.is_empty() {
         // ttyS0 is reserved for the console.
         let serial: Vec<&str> = draft.serial.keys().map(String::as_str).collect();
@@ -210,21 +216,21 @@ fn machine(out: &mut String, draft: &Draft, network: &Network, index: usize, nod
     }
 }
 
-fn lines(out: &mut String, words: &Words) {
-    for (key, value) in words {
+fn write_keys(out: &mut String, keys: &TomlKeys) {
+    for (key, value) in keys {
         let _ = writeln!(out, "{key} = {value}");
     }
 }
 
-fn service(out: &mut String, service: &Service) {
+fn write_service(out: &mut String, service: &Service) {
     let port = service.port.unwrap_or_default();
-    let was = service.was.chars().filter(|c| !c.is_control());
-    let was: String = was.take(60).collect();
+    let label = service.label.chars().filter(|c| !c.is_control());
+    let label: String = label.take(60).collect();
     let place = &service.place;
     let name = &service.name;
     let recipe = service.recipe;
-    let _ = writeln!(out, "\n[[service]]   # {place}: {was}\nname = \"{name}\"");
-    let brought = match recipe {
+    let _ = writeln!(out, "\n[[service]]   # {place}: {label}\nname = \"{name}\"");
+    let recipe_comment = match recipe {
         _ if service.is_carried => {
             "Debian's package; `port` is that of the health check".to_owned()
         }
@@ -243,7 +249,7 @@ fn service(out: &mut String, service: &Service) {
         "lsb" | "resource-d" => "   # REPLACE: the port that the program listens on",
         _ => "",
     };
-    let _ = writeln!(out, "recipe = \"{recipe}\"   # {brought}\nport = {port}{mark}");
+    let _ = writeln!(out, "recipe = \"{recipe}\"   # {recipe_comment}\nport = {port}{mark}");
     if recipe == POSTGRESQL.recipe {
         out.push_str("debian = [\"postgresql-17\"]\n");
     }
@@ -251,10 +257,10 @@ fn service(out: &mut String, service: &Service) {
         let mark = "REPLACE: the first start needs a password for the database's administrator";
         let _ = writeln!(out, "# {mark}\n# environment = {{ {variable} = \"...\" }}");
     }
-    lines(out, &service.words);
+    write_keys(out, &service.keys);
     if !service.probe.is_empty() {
         out.push_str("[service.probe]\n");
-        lines(out, &service.probe);
+        write_keys(out, &service.probe);
     }
     if !service.parameters.is_empty() {
         out.push_str("[service.parameters]\n");
@@ -264,7 +270,7 @@ fn service(out: &mut String, service: &Service) {
     }
 }
 
-fn group(out: &mut String, draft: &Draft, group: &Group) {
+fn write_group(out: &mut String, draft: &Draft, group: &Group) {
     let Group { name, place, .. } = group;
     let members = || group.members.chunk_by(Member::is_listed_with).map(|parts| parts[0].name());
     let order = match members().count() {
@@ -272,7 +278,7 @@ fn group(out: &mut String, draft: &Draft, group: &Group) {
         _ => "   # started in this order, stopped in reverse",
     };
     let _ = writeln!(out, "\n[[group]]   # {place}\nname = \"{name}\"");
-    let _ = writeln!(out, "members = [{}]{order}", listed(members()));
+    let _ = writeln!(out, "members = [{}]{order}", quoted_list(members()));
     if let Some(clone) = &group.promotes {
         let why = "one instance of this clone is promoted, on the node that runs this group";
         let _ = writeln!(out, "promotes = \"{clone}\"   # {why}");
@@ -280,9 +286,9 @@ fn group(out: &mut String, draft: &Draft, group: &Group) {
     if !group.prefer.is_empty() {
         let others = draft.nodes.iter().map(|node| &node.name);
         let others = others.filter(|name| !group.only && !group.prefer.contains(name));
-        let doubt = group.doubt.map(|doubt| format!("   # {doubt}"));
-        let prefer = listed(group.prefer.iter().chain(others));
-        let _ = writeln!(out, "prefer = [{prefer}]{}", doubt.unwrap_or_default());
+        let review_hint = group.review_hint.map(|review_hint| format!("   # {review_hint}"));
+        let prefer = quoted_list(group.prefer.iter().chain(others));
+        let _ = writeln!(out, "prefer = [{prefer}]{}", review_hint.unwrap_or_default());
     }
     if let Some(clones) = &group.clones {
         let _ = writeln!(out, "clones = {clones}");
@@ -299,8 +305,8 @@ fn group(out: &mut String, draft: &Draft, group: &Group) {
             let _ = writeln!(out, "stickiness = {stickiness}");
         }
     }
-    lines(out, &group.words);
-    let is_set = group.words.iter().any(|(key, _)| *key == "failure_timeout");
+    write_keys(out, &group.keys);
+    let is_set = group.keys.iter().any(|(key, _)| *key == "failure_timeout");
     if let Some(longest) = longest_action(group).filter(|time| *time >= FAILURE_TIMEOUT && !is_set)
     {
         let timeout = Time(longest.0.saturating_mul(3));
@@ -310,11 +316,11 @@ fn group(out: &mut String, draft: &Draft, group: &Group) {
 
 /// The longest start or stop timeout of the group's members.
 fn longest_action(group: &Group) -> Option<Time> {
-    let words = group.members.iter().flat_map(|member| match member {
-        Member::Service(service) => &service.words[..],
+    let keys = group.members.iter().flat_map(|member| match member {
+        Member::Service(service) => &service.keys[..],
         Member::Volume(volume) => &volume.timeouts,
         Member::Vip(_) => &[],
     });
-    let timeouts = words.filter(|(key, _)| key.ends_with("_timeout"));
-    timeouts.filter_map(|(_, value)| Time::read(value.split('"').nth(1)?)).max()
+    let timeouts = keys.filter(|(key, _)| key.ends_with("_timeout"));
+    timeouts.filter_map(|(_, value)| Time::parse(value.split('"').nth(1)?)).max()
 }

@@ -30,7 +30,7 @@ fn write(out: &mut String, section: &Section) {
 }
 
 /// The number of lines that [`write`] gives a table.
-fn height(section: &Section) -> usize {
+fn line_count(section: &Section) -> usize {
     let mut out = String::new();
     write(&mut out, section);
     out.lines().count()
@@ -62,8 +62,8 @@ pub(super) fn with_accepted(
             let why = refusal(&error.message);
             let own = trial.get(text.len()..error.span.start).filter(|_| removals < REMOVALS_MAX);
             let line = own.map(|own| own.matches('\n').count());
-            if !line.is_some_and(|line| remove(draft, &mut section, line, &why)) {
-                draft.lost(&section.place, &section.was, &why);
+            if !line.is_some_and(|line| remove_at_line(draft, &mut section, line, &why)) {
+                draft.note_lost(&section.place, &section.label, &why);
                 break;
             }
         }
@@ -73,23 +73,23 @@ pub(super) fn with_accepted(
 
 /// Removes the optional key or the inner table at that line of a table's text, counted from 0.
 /// Returns `false` if the table itself is at fault.
-fn remove(draft: &mut Draft, section: &mut Section, line: usize, why: &str) -> bool {
-    let mut start = height(section) - section.inner.iter().map(height).sum::<usize>();
+fn remove_at_line(draft: &mut Draft, section: &mut Section, line: usize, why: &str) -> bool {
+    let mut start = line_count(section) - section.inner.iter().map(line_count).sum::<usize>();
     if line < start {
         // An empty line and the header come first.
         let is_optional = |key: &str| is_in(OPTIONAL, key) || is_probe(section) && key != "kind";
         let at = line.checked_sub(2).filter(|at| is_optional(section.keys[*at].0));
         let Some((key, _)) = at.map(|at| section.keys.remove(at)) else { return false };
-        draft.lost(&section.place, &format!("`{key}` of {}", section.was), why);
+        draft.note_lost(&section.place, &format!("`{key}` of {}", section.label), why);
         return true;
     }
     for at in 0..section.inner.len() {
-        let end = start + height(&section.inner[at]);
+        let end = start + line_count(&section.inner[at]);
         if line < end {
-            if !remove(draft, &mut section.inner[at], line - start, why) {
+            if !remove_at_line(draft, &mut section.inner[at], line - start, why) {
                 let inner = section.inner.remove(at);
                 let part = if is_probe(&inner) { "the health check of " } else { "" };
-                draft.lost(&inner.place, &format!("{part}{}", inner.was), why);
+                draft.note_lost(&inner.place, &format!("{part}{}", inner.label), why);
             }
             return true;
         }

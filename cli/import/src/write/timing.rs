@@ -5,7 +5,7 @@ use kodo_engine::limits::HEARTBEATS_PER_DEADTIME;
 use super::refused::first_file;
 use crate::model::draft::{Draft, Timing};
 use crate::model::names::quoted;
-use crate::model::section::Words;
+use crate::model::section::TomlKeys;
 use crate::model::time::Time;
 
 pub(super) const DEADTIME_MAX: Time = Time(600_000);
@@ -39,7 +39,7 @@ fn times(timing: &Timing) -> [(&'static str, Option<Time>, Option<Time>); 4] {
     ]
 }
 
-pub(super) fn keys(timing: &Timing) -> Words {
+pub(super) fn keys(timing: &Timing) -> TomlKeys {
     times(timing).into_iter().filter_map(|(key, _, time)| Some((key, quoted(time?)))).collect()
 }
 
@@ -60,7 +60,7 @@ mod tests {
     use super::{Time, Timing, keys};
 
     #[test]
-    fn times_fit_each_other() {
+    fn keepalive_is_fitted_to_the_deadtime() {
         let timing = |keepalive, deadtime| Timing {
             keepalive: Time(keepalive),
             deadtime: Time(deadtime),

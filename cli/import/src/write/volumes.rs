@@ -4,7 +4,7 @@
 use crate::model::agents::database;
 use crate::model::draft::Draft;
 use crate::model::group::{Group, Member};
-use crate::model::names::{is_host, tidy};
+use crate::model::names::{is_host_name, valid_name};
 use crate::model::network::{Medium, NodeAddress, Traffic};
 use crate::model::storage::{Mirror, Resource, Volume};
 
@@ -12,13 +12,13 @@ use crate::model::storage::{Mirror, Resource, Volume};
 const DATA: &str = "/data";
 
 /// Adds the second node from DRBD's files, if the other files name only one.
-pub(super) fn name_peer(draft: &mut Draft) {
+pub(super) fn add_drbd_peer(draft: &mut Draft) {
     for resource in draft.drbd.clone() {
-        if resource.hosts.iter().any(|(host, _)| draft.find(host).is_some()) {
+        if resource.hosts.iter().any(|(host, _)| draft.find_node(host).is_some()) {
             for (host, _) in &resource.hosts {
-                if draft.nodes.len() < 2 && is_host(host) {
+                if draft.nodes.len() < 2 && is_host_name(host) {
                     // It fails only for what is not a host name.
-                    let _ = draft.node(host, &resource.place);
+                    let _ = draft.find_or_add_node(host, &resource.place);
                 }
             }
         }
@@ -32,7 +32,7 @@ pub(super) fn arrange(draft: &mut Draft) {
     let resources = std::mem::take(&mut draft.drbd);
     let mut unused: Vec<&Resource> = resources.iter().collect();
     for group in &mut groups {
-        let Some(mut volume) = first_volume(draft, group) else { continue };
+        let Some(mut volume) = take_first_volume(draft, group) else { continue };
         let is_own = |mirror: &mut Mirror| mirror.group.as_ref() == Some(&group.name);
         let own: Vec<Mirror> = mirrors.extract_if(.., is_own).collect();
         let is_promoted = |resource: &&Resource| match own.first().map(|first| &first.resource) {
@@ -48,14 +48,14 @@ pub(super) fn arrange(draft: &mut Draft) {
             volume.disks.clone_from(&resource.disks);
             unused.retain(|other| other.name != resource.name);
             mirrors.retain(|mirror| mirror.resource.as_ref() != Some(&resource.name));
-            replication_addresses(draft, resource);
+            add_replication_addresses(draft, resource);
         }
         if !volume.shared {
-            two_replicas(draft, group, resource);
+            restrict_to_replica_nodes(draft, group, resource);
         }
         let why = "the data is not imported: a volume starts empty, so copy the data to it from the \
                    old cluster or from a backup";
-        draft.lost(&volume.place, &format!("the data in {}", volume.mount), why);
+        draft.note_lost(&volume.place, &format!("the data in {}", volume.mount), why);
         if group.members.iter().any(is_database) && volume.mount != DATA {
             let why = format!(
                 "the volume is mounted at {DATA}, where the database recipe keeps its data"
@@ -69,15 +69,19 @@ pub(super) fn arrange(draft: &mut Draft) {
     let why = "no imported file system is on it: a volume is a file system, not a raw block device";
     for resource in unused {
         mirrors.retain(|mirror| mirror.resource.as_ref() != Some(&resource.name));
-        draft.lost(&resource.place, &format!("DRBD resource {}", tidy(&resource.name)), why);
+        draft.note_lost(
+            &resource.place,
+            &format!("DRBD resource {}", valid_name(&resource.name)),
+            why,
+        );
     }
     for mirror in mirrors {
-        draft.lost(&mirror.place, &format!("{} (DRBD)", mirror.id), why);
+        draft.note_lost(&mirror.place, &format!("{} (DRBD)", mirror.id), why);
     }
 }
 
 /// Removes all volumes from a group. Returns the first one, and reports the others.
-fn first_volume(draft: &mut Draft, group: &mut Group) -> Option<Volume> {
+fn take_first_volume(draft: &mut Draft, group: &mut Group) -> Option<Volume> {
     let volumes: Vec<Volume> = group.members.iter().filter_map(Member::volume).cloned().collect();
     group.members.retain(|member| member.volume().is_none());
     let (first, others) = volumes.split_first()?;
@@ -86,19 +90,20 @@ fn first_volume(draft: &mut Draft, group: &mut Group) -> Option<Volume> {
             "a group has one volume, and {} has the one from {}: copy this data into a directory on it",
             group.name, first.mount
         );
-        draft.lost(&other.place, &format!("the file system at {}", other.mount), &why);
+        draft.note_lost(&other.place, &format!("the file system at {}", other.mount), &why);
     }
     Some(first.clone())
 }
 
-fn replication_addresses(draft: &mut Draft, resource: &Resource) {
+/// Adds a medium with the nodes' DRBD addresses, and reports hosts that are not nodes.
+fn add_replication_addresses(draft: &mut Draft, resource: &Resource) {
     let mut addresses = Vec::new();
     for (host, address) in &resource.hosts {
-        let what = format!("DRBD resource {}: on {}", tidy(&resource.name), tidy(host));
-        let mut node = draft.find(host).map(|node| node.name.clone());
+        let what = format!("DRBD resource {}: on {}", valid_name(&resource.name), valid_name(host));
+        let mut node = draft.find_node(host).map(|node| node.name.clone());
         // Pacemaker often knows a machine by the name of its cluster interface, such as
         // `HOST-ring`.
-        let stem = tidy(&host.split('.').next().unwrap_or(host).to_lowercase());
+        let stem = valid_name(&host.split('.').next().unwrap_or(host).to_lowercase());
         let similar = draft.nodes.iter().filter(|node| {
             node.name
                 .strip_prefix(&stem)
@@ -107,7 +112,7 @@ fn replication_addresses(draft: &mut Draft, resource: &Resource) {
         if let (None, [only]) =
             (&node, &similar.map(|node| node.name.clone()).collect::<Vec<_>>()[..])
         {
-            draft.guessed(
+            draft.note_guessed(
                 &resource.place,
                 &what,
                 &format!("it is taken for the node {only}, whose name begins with it"),
@@ -118,7 +123,7 @@ fn replication_addresses(draft: &mut Draft, resource: &Resource) {
             node @ Some(_) => {
                 addresses.extend(address.map(|address| NodeAddress { node, address }));
             }
-            None => draft.lost(
+            None => draft.note_lost(
                 &resource.place,
                 &what,
                 "this host is not a node of the cluster, so its replication address is not used",
@@ -132,12 +137,13 @@ fn replication_addresses(draft: &mut Draft, resource: &Resource) {
 }
 
 /// Restricts a group to the two nodes that get a replica.
-fn two_replicas(draft: &Draft, group: &mut Group, resource: Option<&Resource>) {
+fn restrict_to_replica_nodes(draft: &Draft, group: &mut Group, resource: Option<&Resource>) {
     if draft.nodes.len() == 2 && (!group.only || group.prefer.len() == 2) {
         return;
     }
     let hosts = resource.iter().flat_map(|resource| &resource.hosts);
-    let hosts: Vec<&String> = hosts.filter_map(|(host, _)| Some(&draft.find(host)?.name)).collect();
+    let hosts: Vec<&String> =
+        hosts.filter_map(|(host, _)| Some(&draft.find_node(host)?.name)).collect();
     let is_banned = |node: &str| {
         let mut tables = draft.tables.iter().filter(|table| table.groups == [group.name.as_str()]);
         tables.any(|table| table.has("node", node) && table.has("score", "never"))
@@ -148,7 +154,7 @@ fn two_replicas(draft: &Draft, group: &mut Group, resource: Option<&Resource>) {
     nodes.sort_by_key(|node| (!hosts.contains(&node), is_banned(node)));
     nodes.truncate(2);
     if hosts.len() != 2 {
-        group.doubt = Some("REPLACE: the two nodes that have a replica of the volume");
+        group.review_hint = Some("REPLACE: the two nodes that have a replica of the volume");
     }
     group.prefer = nodes;
     group.only = true;
@@ -165,7 +171,7 @@ pub(super) fn drop_diskless_databases(draft: &mut Draft) {
         for member in group.members.extract_if(.., |member| is_database(member)) {
             let why = "the database recipe keeps its data on a volume, and this group has none: \
                        see `kodo init --example database`";
-            draft.lost(member.place(), member.name(), why);
+            draft.note_lost(member.place(), member.name(), why);
         }
     }
     draft.groups = groups;

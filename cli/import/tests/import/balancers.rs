@@ -1,7 +1,7 @@
 //! The files of LVS directors: ldirectord, keepalived, ipvsadm and Piranha.
 
-use super::samples::named;
-use super::{cluster_of, fault_of, has, lacks, notes_of, tables, text_of};
+use super::samples::import_sample;
+use super::{assert_contains, assert_lacks, cluster_of, fault_of, notes_of, tables, text_of};
 
 const INSTANCE: &str =
     "vrrp_instance A {\n interface eth0\n virtual_ipaddress {\n 172.26.0.9/24\n }\n}\n";
@@ -13,7 +13,7 @@ fn keepalived(port: u16, lines: &str) -> String {
 
 #[test]
 fn ldirectord_beside_heartbeat() {
-    let (text, notes) = named("made-ldirectord-heartbeat");
+    let (text, notes) = import_sample("made-ldirectord-heartbeat");
     assert_eq!(
         tables(&text, "balancer"),
         [
@@ -24,22 +24,25 @@ fn ldirectord_beside_heartbeat() {
             "server: address=172.20.4.4 weight=2",
         ]
     );
-    has(&notes, &["ldirectord.cf:12: the emergency server 127.0.0.1:80: it ran on the director"]);
-    has(&notes, &["ldirectord: built in", "LVSSyncDaemonSwap: built in"]);
-    lacks(&notes, &["recipe"]);
+    assert_contains(
+        &notes,
+        &["ldirectord.cf:12: the emergency server 127.0.0.1:80: it ran on the director"],
+    );
+    assert_contains(&notes, &["ldirectord: built in", "LVSSyncDaemonSwap: built in"]);
+    assert_lacks(&notes, &["recipe"]);
     // A placeholder for a node is never a server's address.
-    lacks(&text, &["172.20.4.2/24", "172.20.4.4/24"]);
+    assert_lacks(&text, &["172.20.4.2/24", "172.20.4.4/24"]);
 }
 
 #[test]
-fn a_resource_without_its_configuration_is_named() {
+fn balancer_resource_without_its_configuration_is_reported() {
     let notes = notes_of(&[("haresources", "ash 10.1.0.9/24 ldirectord pound\n")]).join("\n");
-    has(&notes, &["pass ldirectord.cf too", "pass pound.cfg too"]);
+    assert_contains(&notes, &["pass ldirectord.cf too", "pass pound.cfg too"]);
     let crm = "node ash\nnode fir\nprimitive ip IPaddr2 params ip=10.1.0.9\n\
                primitive lb ocf:heartbeat:ldirectord\ngroup g ip lb\n";
     let text = text_of(&[("crm.txt", crm), ("lb", "virtual=10.1.0.9:80\n real=10.1.0.21 gate\n")]);
-    has(&text, &["vip = \"ip\"", "crm.txt:4: ldirectord"]);
-    lacks(&text, &["# What the new cluster would no longer do"]);
+    assert_contains(&text, &["vip = \"ip\"", "crm.txt:4: ldirectord"]);
+    assert_lacks(&text, &["# What the new cluster would no longer do"]);
 }
 
 #[test]
@@ -61,7 +64,7 @@ fn ldirectord_alone_with_many_services() {
     let all = tables(&text, "balancer");
     assert_eq!(all.iter().filter(|table| table.starts_with("balancer:")).count(), 71);
     assert_eq!(all.iter().filter(|table| table.ends_with("weight=8")).count(), 3 * 68);
-    has(
+    assert_contains(
         &all.join("\n"),
         &[
             "address=172.27.1.1 port=3306 forward=direct schedule=wrr emergency=172.27.20.2\nprobe: kind=tcp",
@@ -71,8 +74,11 @@ fn ldirectord_alone_with_many_services() {
         ],
     );
     // The guessed network contains the servers, as direct routing requires.
-    has(&text, &["172.27.1.1-172.27.1.70/19", "ldirectord.cf:1: the check by mysql", "passwd=..."]);
-    lacks(&text, &["plum-Anvil7", "monitor\""]);
+    assert_contains(
+        &text,
+        &["172.27.1.1-172.27.1.70/19", "ldirectord.cf:1: the check by mysql", "passwd=..."],
+    );
+    assert_lacks(&text, &["plum-Anvil7", "monitor\""]);
 }
 
 #[test]
@@ -80,19 +86,19 @@ fn direct_routing_to_servers_far_from_the_vip() {
     let file =
         "virtual=198.51.100.9:80\n real=10.1.0.21 gate\n real=10.1.3.21 gate\n virtualhost=a:81\n";
     let text = text_of(&[("ldirectord.cf", file)]);
-    has(&text, &["[\"10.1.0.2/22\"]   # REPLACE", "address = \"10.1.3.21\""]);
+    assert_contains(&text, &["[\"10.1.0.2/22\"]   # REPLACE", "address = \"10.1.3.21\""]);
     // The checker refuses one key, and the rest of the health check stays.
-    has(&text, &["kind = \"http\"", "ldirectord.cf:1: `host` of the TCP service"]);
+    assert_contains(&text, &["kind = \"http\"", "ldirectord.cf:1: `host` of the TCP service"]);
 }
 
 #[test]
-fn what_ldirectord_loses_is_named() {
+fn unsupported_ldirectord_settings_are_reported() {
     let file = "virtual=7\n real=10.1.0.21:0 gate\n\
                 virtual=10.1.0.9:80\n real=10.1.0.21:81 gate\n real=10.1.0.22 masq\n real=web3 gate\n \
                 real=127.0.0.1 gate\n receive=\"up|ok\"\n request=\"/s?token=SECRET\"\n scheduler=best\n\
                 virtual=10.1.0.9:80\n real=10.1.0.23 gate\nstray words\n";
     let files = [("ldirectord.cf", file)];
-    has(
+    assert_contains(
         &notes_of(&files).join("\n"),
         &[
             ":1: virtual=7: the packet filter",
@@ -108,9 +114,9 @@ fn what_ldirectord_loses_is_named() {
         ],
     );
     let text = text_of(&files);
-    has(&tables(&text, "balancer").join("\n"), &["kind=http port=81 path=/s "]);
-    lacks(&text, &["SECRET"]);
-    has(
+    assert_contains(&tables(&text, "balancer").join("\n"), &["kind=http port=81 path=/s "]);
+    assert_lacks(&text, &["SECRET"]);
+    assert_contains(
         &fault_of(&[("l", "virtual=7\n real=10.1.0.21 gate\n")]),
         &["l:1: nothing can be imported"],
     );
@@ -119,7 +125,7 @@ fn what_ldirectord_loses_is_named() {
 #[test]
 fn keepalived_with_direct_routing() {
     assert_eq!(
-        tables(&named("made-keepalived-lvs").0, "balancer"),
+        tables(&import_sample("made-keepalived-lvs").0, "balancer"),
         [
             "balancer: name=tcp-8000 vip=vip port=8000 forward=direct schedule=wrr sticky=20s \
              emergency=172.23.9.99",
@@ -155,7 +161,7 @@ fn keepalived_with_nat_between_two_networks() {
     let cluster = cluster_of(&files);
     assert_eq!((cluster.groups.len(), cluster.groups[0].members.len()), (1, 2));
     assert!(cluster.nodes.iter().all(|node| node.nics.len() == 2 && node.nics[0].forward));
-    has(
+    assert_contains(
         &tables(&text_of(&files), "balancer").join("\n"),
         &[
             "vip=vip-2 port=443 forward=nat schedule=sh",
@@ -185,15 +191,15 @@ fn keepalived_with_udp_and_a_script() {
             "probe: kind=tcp port=22",
         ]
     );
-    has(
+    assert_contains(
         &text,
         &["kind = \"udp\"   # REPLACE", "keepalived.conf:12: MISC_CHECK: misc_path /opt/clock ..."],
     );
-    lacks(&text, &["SECRET"]);
+    assert_lacks(&text, &["SECRET"]);
 }
 
 #[test]
-fn keepalived_groups_copies_and_leftovers() {
+fn keepalived_server_groups_in_identical_files() {
     let server = "lb_kind DR\nreal_server 172.26.0.31 {\n}\n";
     let conf = format!(
         "{INSTANCE}virtual_server_group web {{\n172.26.0.9 80\n172.26.0.9-10 443\nfwmark 1\n}}\n\
@@ -201,19 +207,22 @@ fn keepalived_groups_copies_and_leftovers() {
     );
     let files = [("a/keepalived.conf", conf.as_str()), ("b/keepalived.conf", &conf)];
     let all = tables(&text_of(&files), "balancer").join("\n");
-    has(&all, &["name=web vip=vip port=80 ", "name=web-2 vip=vip port=443 ", "kind=none"]);
-    lacks(&all, &["web-3"]);
+    assert_contains(
+        &all,
+        &["name=web vip=vip port=80 ", "name=web-2 vip=vip port=443 ", "kind=none"],
+    );
+    assert_lacks(&all, &["web-3"]);
     let notes = notes_of(&files).join("\n");
-    has(
+    assert_contains(
         &notes,
         &[":9: the TCP service 172.26.0.10:443: no VIP", ":10: fwmark 1", "needs its ports"],
     );
-    lacks(&notes, &["differs"]);
+    assert_lacks(&notes, &["differs"]);
 }
 
 #[test]
 fn saved_rules_of_ipvsadm() {
-    let (text, _) = named("made-ipvsadm");
+    let (text, _) = import_sample("made-ipvsadm");
     assert_eq!(
         tables(&text, "balancer"),
         [
@@ -229,12 +238,15 @@ fn saved_rules_of_ipvsadm() {
             "server: address=172.21.0.72 weight=6",
         ]
     );
-    has(&text, &["\"node1\"   # REPLACE", "\"tcp\"   # REPLACE", "\"172.21.64.1/24\"   # REPLACE"]);
+    assert_contains(
+        &text,
+        &["\"node1\"   # REPLACE", "\"tcp\"   # REPLACE", "\"172.21.64.1/24\"   # REPLACE"],
+    );
     let rules = "-A -t [fd00:1::9]:21 -s rr\n-a -t [fd00:1::9]:21 -r [fd00:1::21]:21 -i -x 9\n\
                  -A -t shop:http\n-a -t shop:http -r 10.1.0.21\n";
     let files = [("rules", rules)];
-    has(&text_of(&files), &["forward = \"tunnel\"", "address = \"fd00:1::21\""]);
-    has(
+    assert_contains(&text_of(&files), &["forward = \"tunnel\"", "address = \"fd00:1::21\""]);
+    assert_contains(
         &notes_of(&files).join("\n"),
         &[":2: -x: servers have no", ":3: -t shop:http: not numeric", ":4: the server"],
     );
@@ -242,7 +254,7 @@ fn saved_rules_of_ipvsadm() {
 
 #[test]
 fn piranha_gives_nodes_and_active_servers() {
-    let (text, notes) = named("made-piranha");
+    let (text, notes) = import_sample("made-piranha");
     assert_eq!(
         tables(&text, "balancer"),
         [
@@ -251,8 +263,11 @@ fn piranha_gives_nodes_and_active_servers() {
             "server: address=172.22.9.32 weight=3",
         ]
     );
-    has(&text, &["[\"172.22.9.11/24\"]", "[\"172.22.9.12/24\"]", "\"172.22.9.200/24\""]);
-    has(&notes, &["lvs.cf:18: server retired: `active = 0`"]);
+    assert_contains(
+        &text,
+        &["[\"172.22.9.11/24\"]", "[\"172.22.9.12/24\"]", "\"172.22.9.200/24\""],
+    );
+    assert_contains(&notes, &["lvs.cf:18: server retired: `active = 0`"]);
 }
 
 #[test]
@@ -262,10 +277,13 @@ fn piranha_with_nat_has_its_router_as_a_vip() {
                 virtual files {\naddress = 10.1.0.9 eth0:1\nport = 21\n\
                 server a {\naddress = 10.2.0.21\n}\n}\n";
     let text = text_of(&[("lvs.cf", file)]);
-    has(
+    assert_contains(
         &text,
         &["protocol = \"ftp\"", "\"10.2.0.254/24\"", "[\"10.2.0.12/24\"]", "forward = true"],
     );
-    lacks(&text, &["name = \"gateway\""]);
-    has(&fault_of(&[("lvs.cf", file.trim_end_matches("}\n"))]), &["lvs.cf:10: ", "not closed"]);
+    assert_lacks(&text, &["name = \"gateway\""]);
+    assert_contains(
+        &fault_of(&[("lvs.cf", file.trim_end_matches("}\n"))]),
+        &["lvs.cf:10: ", "not closed"],
+    );
 }

@@ -1,7 +1,7 @@
 //! What the old files leave unsaid: their products' defaults, and what follows from their
 //! addresses.
 
-use crate::{cluster_of, has, lacks, notes_of, tables, text_of};
+use crate::{assert_contains, assert_lacks, cluster_of, notes_of, tables, text_of};
 
 fn instance(address: &str, more: &str) -> String {
     format!(
@@ -10,10 +10,10 @@ fn instance(address: &str, more: &str) -> String {
 }
 
 #[test]
-fn keepalived_checks_every_minute_and_wants_2xx() {
+fn keepalived_defaults_to_one_minute_and_status_2xx() {
     let text = instance("10.4.0.9/24", "")
         + "virtual_server 10.4.0.9 80 {\n lb_kind DR\n protocol TCP\n real_server 10.4.0.21 80 {\n HTTP_GET {\n url {\n path /up\n }\n }\n }\n}\n";
-    has(
+    assert_contains(
         &tables(&text_of(&[("keepalived.conf", &text)]), "balancer").concat(),
         &["status=2xx", "interval=1min"],
     );
@@ -25,7 +25,7 @@ fn ldirectord_checks_every_ten_seconds_and_allows_no_failure() {
         "ldirectord.cf",
         "virtual=10.4.0.9:80\n\treal=10.4.0.21:80 gate\n\trequest=\"up\"\n",
     )]);
-    has(&tables(&text, "balancer").concat(), &["interval=10s", "fall=1"]);
+    assert_contains(&tables(&text, "balancer").concat(), &["interval=10s", "fall=1"]);
 }
 
 #[test]
@@ -34,8 +34,8 @@ fn a_setting_with_an_effect_is_never_called_unneeded() {
         + "global_defs {\n lvs_timeouts tcp 7200\nsmtp_server 10.4.0.5\n}\n";
     let text = text_of(&[("keepalived.conf", &text)]);
     let (before, unneeded) = text.split_once("# Not needed").expect("the password");
-    has(before, &["tcp_timeout = \"7200s\"", "smtp_server"]);
-    lacks(unneeded, &["lvs_timeouts"]);
+    assert_contains(before, &["tcp_timeout = \"7200s\"", "smtp_server"]);
+    assert_lacks(unneeded, &["lvs_timeouts"]);
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn a_vip_far_from_the_nodes_is_a_host_address() {
         "keepalived.conf",
         &instance("10.4.7.9", " unicast_src_ip 10.4.90.2\n unicast_peer {\n 10.4.90.3\n }\n"),
     )]);
-    has(&tables(&text, "vip").concat(), &["10.4.7.9/32", "lan=1"]);
+    assert_contains(&tables(&text, "vip").concat(), &["10.4.7.9/32", "lan=1"]);
 }
 
 #[test]
@@ -67,14 +67,17 @@ fn drbd_may_know_the_nodes_by_shorter_names() {
     let crm = "node left-hb\nnode right-hb\nprimitive disk ocf:linbit:drbd params drbd_resource=pg\nms disks disk\nprimitive fs Filesystem params device=/dev/drbd1 directory=/srv fstype=ext4\nprimitive pg pgsql\nprimitive ip IPaddr2 params ip=10.4.0.9 cidr_netmask=24\ngroup all fs pg ip\ncolocation c inf: all disks:Master\n";
     let drbd = "resource pg {\n device /dev/drbd1;\n disk /dev/vdb;\n on left { address 10.5.0.1:7789; }\n on right { address 10.5.0.2:7789; }\n}\n";
     let files = [("crm.txt", crm), ("pg.res", drbd)];
-    has(&tables(&text_of(&files), "node").concat(), &["role=crossover", "10.5.0.1/", "10.5.0.2/"]);
-    has(&notes_of(&files).concat(), &["it is taken for the node left-hb"]);
+    assert_contains(
+        &tables(&text_of(&files), "node").concat(),
+        &["role=crossover", "10.5.0.1/", "10.5.0.2/"],
+    );
+    assert_contains(&notes_of(&files).concat(), &["it is taken for the node left-hb"]);
 }
 
 #[test]
 fn a_server_on_pounds_own_address_must_become_a_service() {
     let pound = "ListenHTTP\n Address 10.4.0.9\n Port 80\n Service\n BackEnd\n Address 10.4.0.9\n Port 3000\n End\n End\nEnd\n";
-    has(
+    assert_contains(
         &notes_of(&[("pound.cfg", pound)])[0],
         &["it ran on the old machine itself", "[[service]]"],
     );

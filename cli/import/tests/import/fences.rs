@@ -1,7 +1,10 @@
 //! Fence devices become `[[node.fence]]` tables of the node that they power off, without passwords.
 
 use super::storage::CRM;
-use super::{Files, cluster_of, fault_of, has, lacks, notes_of, text_of, words_of};
+use super::{
+    Files, assert_contains, assert_lacks, cluster_of, fault_of, notes_of, text_of,
+    text_without_notes,
+};
 
 const LINE: (&str, &str) = ("haresources", "ash 10.1.0.50/24 nginx\n");
 
@@ -27,22 +30,28 @@ fn stonith_host_belongs_to_the_node_that_it_powers_off() {
               stonith_host fir ipmilan ash 10.1.9.1 6230 md5 admin power SECRET\nnode ash fir\n";
     let files = [("a/ha.cf", cf), ("b/ha.cf", cf), LINE];
     assert_eq!(devices(&files), ["ash power@10.1.9.1:6230", "fir power@10.1.9.2:623"]);
-    has(
-        &words_of(&files),
+    assert_contains(
+        &text_without_notes(&files),
         &["split_brain = \"fence\"", "password_file = \"ash.password\"   # REPLACE"],
     );
-    lacks(&output(&files), &["SECRET"]);
+    assert_lacks(&output(&files), &["SECRET"]);
 }
 
 #[test]
-fn old_and_new_parameter_names_of_fence_agents_count() {
+fn fence_agents_accept_old_and_new_parameter_names() {
     let files = [("crm.txt", CRM)];
     assert_eq!(devices(&files), ["ash power@10.1.9.1:623", "fir power@10.1.9.2:8443"]);
-    has(&words_of(&files), &["split_brain = \"fence\"", "kind = \"redfish\"", "system = \"Self\""]);
-    lacks(&output(&files), &["first-secret", "second ", "<secret"]);
+    assert_contains(
+        &text_without_notes(&files),
+        &["split_brain = \"fence\"", "kind = \"redfish\"", "system = \"Self\""],
+    );
+    assert_lacks(&output(&files), &["first-secret", "second ", "<secret"]);
     // The old cluster did not rely on its devices.
     let unused = CRM.replace("stonith-enabled=true", "stonith-enabled=false");
-    has(&words_of(&[("crm.txt", &unused)]), &["split_brain = \"witness\"", "[[node.fence]]"]);
+    assert_contains(
+        &text_without_notes(&[("crm.txt", &unused)]),
+        &["split_brain = \"witness\"", "[[node.fence]]"],
+    );
 }
 
 #[test]
@@ -55,9 +64,9 @@ fn external_ipmi_in_xml_is_imported_and_its_password_is_in_no_error() {
     let files = [("cib.xml", cib)];
     assert_eq!(devices(&files), ["fir power@10.1.9.2:623"]);
     // One BMC cannot decide for both nodes.
-    has(&words_of(&files), &["split_brain = \"ping\""]);
-    lacks(&output(&files), &["SECRET"]);
-    lacks(&fault_of(&[("cib.xml", &cib.replace("SECRET", "a&SECRET;"))]), &["SECRET"]);
+    assert_contains(&text_without_notes(&files), &["split_brain = \"ping\""]);
+    assert_lacks(&output(&files), &["SECRET"]);
+    assert_lacks(&fault_of(&[("cib.xml", &cib.replace("SECRET", "a&SECRET;"))]), &["SECRET"]);
 }
 
 #[test]
@@ -71,7 +80,7 @@ fn no_password_is_shown_in_the_place_of_another_value() {
         "SECRET",
     ] {
         let cf = format!("node ash fir\nstonith_host * {values}\n");
-        lacks(&output(&[("ha.cf", &cf), LINE]), &["SECRET"]);
+        assert_lacks(&output(&[("ha.cf", &cf), LINE]), &["SECRET"]);
     }
 }
 
@@ -81,7 +90,7 @@ fn the_node_of_a_device_is_never_guessed() {
         let crm = CRM.replace("pcmk_host_list=ash", target);
         let files = [("crm.txt", &*crm)];
         assert_eq!(devices(&files), ["fir power@10.1.9.2:8443"]);
-        has(&notes_of(&files)[0], &["bmc-ash", "exactly one node"]);
+        assert_contains(&notes_of(&files)[0], &["bmc-ash", "exactly one node"]);
     }
 }
 
@@ -89,5 +98,5 @@ fn the_node_of_a_device_is_never_guessed() {
 fn a_host_name_of_a_bmc_becomes_an_unrouted_placeholder() {
     let crm = CRM.replace("10.1.9.1", "ash-bmc.example");
     let line = "address = \"198.51.100.1\"   # REPLACE: the numeric address of ash-bmc.example";
-    has(&words_of(&[("crm.txt", &crm)]), &[line]);
+    assert_contains(&text_without_notes(&[("crm.txt", &crm)]), &[line]);
 }

@@ -1,6 +1,8 @@
 //! A gateway pair with its rules of iptables or nftables.
 
-use crate::{fault_of, has, lacks, notes_of, tables, text_of, words_of};
+use crate::{
+    assert_contains, assert_lacks, fault_of, notes_of, tables, text_of, text_without_notes,
+};
 
 const PAIR: (&str, &str) = (
     "keepalived.conf",
@@ -52,18 +54,20 @@ fn hosts_reach_the_outside_as_the_vip_and_nothing_else_is_forwarded() {
             ],
             "{text}"
         );
-        has(
+        assert_contains(
             &tables(&text, "nat").concat(),
             &[
                 "address=203.0.113.9 tcp=[25, 2525-2526] to=10.6.0.25:25",
                 "address=203.0.113.9 from=[10.6.0.0/24]",
             ],
         );
-        lacks(&text, &["# What the new"]);
+        assert_lacks(&text, &["# What the new"]);
     }
 }
 
-fn with(rule: &str) -> String {
+/// The sample ruleset with one more forwarding rule: that of iptables if the rule has its syntax,
+/// else that of nftables.
+fn ruleset_with(rule: &str) -> String {
     if rule.starts_with(['-', '!']) {
         IPTABLES.replace("-A FORWARD -j", &format!("-A FORWARD {rule}\n-A FORWARD -j"))
     } else {
@@ -74,8 +78,8 @@ fn with(rule: &str) -> String {
 /// The tables that one more rule gives.
 fn tables_of(rule: &str) -> Vec<String> {
     let before = tables(&text_of(&[PAIR, ("rules", NFT)]), "filter");
-    let after = text_of(&[PAIR, ("rules", &with(rule))]);
-    lacks(&after, &["# What the new"]);
+    let after = text_of(&[PAIR, ("rules", &ruleset_with(rule))]);
+    assert_lacks(&after, &["# What the new"]);
     tables(&after, "filter").into_iter().filter(|table| !before.contains(table)).collect()
 }
 
@@ -132,8 +136,8 @@ fn a_rule_that_may_drop_is_reported_first() {
         "meta mark 1 drop",
         "ip saddr $nowhere drop",
     ] {
-        let files = [PAIR, ("rules", &with(rule))];
-        has(&notes_of(&files)[0], &[rule, "a later rule may allow what it dropped"]);
+        let files = [PAIR, ("rules", &ruleset_with(rule))];
+        assert_contains(&notes_of(&files)[0], &[rule, "a later rule may allow what it dropped"]);
     }
 }
 
@@ -147,21 +151,21 @@ fn a_rule_is_never_imported_without_one_of_its_conditions() {
         "th dport 53 accept",
         "tcp dport 22 limit rate 1/second accept",
     ] {
-        let files = [PAIR, ("rules", &with(rule))];
+        let files = [PAIR, ("rules", &ruleset_with(rule))];
         assert_eq!(tables(&text_of(&files), "filter").len(), 3, "{rule}");
-        has(&notes_of(&files)[0], &[rule]);
+        assert_contains(&notes_of(&files)[0], &[rule]);
     }
 }
 
 #[test]
-fn debians_first_line_changes_nothing() {
+fn nft_shebang_and_flush_change_nothing() {
     let text =
         text_of(&[PAIR, ("nftables.conf", &format!("#!/usr/sbin/nft -f\nflush ruleset\n{NFT}"))]);
     let plain = text_of(&[PAIR, ("nftables.conf", NFT)]);
     for kind in ["filter", "nat"] {
         assert_eq!(tables(&text, kind), tables(&plain, kind));
     }
-    has(&text, &["[[nat]]", "forward = true   #"]);
+    assert_contains(&text, &["[[nat]]", "forward = true   #"]);
 }
 
 #[test]
@@ -181,11 +185,14 @@ fn sets_variables_and_includes_are_resolved() {
             "allow: forward=true from=[10.6.0.25, 10.6.0.26] tcp=[25]",
         ]
     );
-    has(&notes_of(&[three, ("nftables.conf", main)])[0], &["nftables.d/*.nft: it was not found"]);
+    assert_contains(
+        &notes_of(&[three, ("nftables.conf", main)])[0],
+        &["nftables.d/*.nft: it was not found"],
+    );
 }
 
 #[test]
-fn keepaliveds_own_interfaces_stand_for_their_lans() {
+fn vmac_interfaces_map_to_their_lans() {
     let instance = |name, id, vmac, vip| {
         format!(
             "vrrp_instance {name} {{\n interface {name}\n virtual_router_id {id}\n use_vmac {vmac}\n virtual_ipaddress {{\n {vip}\n }}\n}}\n"
@@ -198,9 +205,23 @@ fn keepaliveds_own_interfaces_stand_for_their_lans() {
         ("keepalived.conf", &pair),
         ("rules", &NFT.replace("wan0", "front").replace("lan0", "vrrp.8")),
     ]);
-    has(&tables(&text, "filter").concat(), &["from_lan=2 to_lan=1"]);
-    has(&tables(&text, "nat").concat(), &["address=203.0.113.9 from=[10.6.0.0/24]"]);
-    lacks(&text, &["# What the new"]);
+    assert_contains(&tables(&text, "filter").concat(), &["from_lan=2 to_lan=1"]);
+    assert_contains(&tables(&text, "nat").concat(), &["address=203.0.113.9 from=[10.6.0.0/24]"]);
+    assert_lacks(&text, &["# What the new"]);
+}
+
+#[test]
+fn negated_unknown_interface_keeps_a_rule_with_another_unknown_condition() {
+    let rules = "*filter\n:INPUT ACCEPT [0:0]\n-A INPUT ! -i eth7 -p tcp --dport 22 -m recent --rcheck -j DROP\nCOMMIT\n";
+    let text = text_of(&[
+        ("ha.cf", "node a\nnode b\n"),
+        ("haresources", "a 192.0.2.9/24\n"),
+        ("rules", rules),
+    ]);
+    assert_contains(
+        &text,
+        &["# What the new cluster would allow beyond the old firewall", "rules:3"],
+    );
 }
 
 #[test]
@@ -211,16 +232,19 @@ fn masquerading_needs_no_interface() {
 }
 
 #[test]
-fn a_script_of_rules_is_named_first() {
+fn firewall_script_is_reported_first() {
     let commands = "iptables -P FORWARD DROP\niptables -A FORWARD -i lan0 -j ACCEPT\n";
     for script in [
         format!("#!/bin/sh\n{commands}"),
         commands.to_owned(),
         format!("#!/bin/bash\nIPT=/sbin/{}", commands.replace("iptables -", "iptables\n$IPT -")),
     ] {
-        has(&notes_of(&[PAIR, ("wall", &script)])[0], &["wall:1: ", "`iptables-save > rules.v4`"]);
+        assert_contains(
+            &notes_of(&[PAIR, ("wall", &script)])[0],
+            &["wall:1: ", "`iptables-save > rules.v4`"],
+        );
     }
-    has(
+    assert_contains(
         &fault_of(&[PAIR, ("wall", "-P INPUT ACCEPT\n-P FORWARD DROP\n")]),
         &["`iptables-save > rules.v4`"],
     );
@@ -230,9 +254,9 @@ fn a_script_of_rules_is_named_first() {
 fn conntrackds_link_becomes_the_crossover() {
     let conntrackd = "Sync {\n Mode NOTRACK {\n }\n UDP Default {\n IPv4_address 172.31.9.1\n IPv4_Destination_Address 172.31.9.2\n Interface sync0\n }\n}\n\
                       General {\n Filter From Userspace {\n Address Ignore {\n IPv4_address 10.6.0.8\n }\n }\n}\n";
-    let text = words_of(&[PAIR, ("rules", NFT), ("conntrackd.conf", conntrackd)]);
-    has(&text, &["role = \"crossover\"", "172.31.9.1/", "172.31.9.2/"]);
-    lacks(&text, &["10.6.0.8"]);
+    let text = text_without_notes(&[PAIR, ("rules", NFT), ("conntrackd.conf", conntrackd)]);
+    assert_contains(&text, &["role = \"crossover\"", "172.31.9.1/", "172.31.9.2/"]);
+    assert_lacks(&text, &["10.6.0.8"]);
 }
 
 #[test]
@@ -241,17 +265,17 @@ fn all_rules_are_kept_that_a_node_has_room_for() {
         let lines = (0..count).map(|number| {
             format!("ip daddr 10.6.0.{} tcp dport {} accept", number % 200 + 20, 1000 + number)
         });
-        with(&lines.collect::<Vec<_>>().join("\n"))
+        ruleset_with(&lines.collect::<Vec<_>>().join("\n"))
     };
     assert_eq!(tables(&text_of(&[PAIR, ("rules", &rules(550))]), "filter").len(), 553);
     let many = rules(1500);
     let text = text_of(&[PAIR, ("rules", &many)]);
-    has(&text, &["[[nat]]", "no room for more rules", "tcp dport 2499 accept"]);
+    assert_contains(&text, &["[[nat]]", "no room for more rules", "tcp dport 2499 accept"]);
 }
 
 #[test]
-fn half_a_ruleset_is_refused() {
+fn truncated_ruleset_is_refused() {
     for rules in [IPTABLES, NFT] {
-        has(&fault_of(&[PAIR, ("rules", &rules[..150])]), &["incomplete"]);
+        assert_contains(&fault_of(&[PAIR, ("rules", &rules[..150])]), &["incomplete"]);
     }
 }

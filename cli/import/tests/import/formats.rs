@@ -1,7 +1,7 @@
 //! Each file is detected by its content. Unsupported files are refused, and the error names the
 //! right command.
 
-use super::{fault_of, has, lacks, text_of, words_of};
+use super::{assert_contains, assert_lacks, fault_of, text_of, text_without_notes};
 
 const CRM: &str = "node 1: ash \\\n\tattributes standby=off\nnode 2: fir\n\
     primitive power stonith:fence_ipmilan \\\n\tparams ip=10.1.0.9 passwd=SECRET\n\
@@ -15,7 +15,7 @@ fn the_text_of_crm_configure_is_a_cib() {
     // Whatever its name.
     for name in ["crm.txt", "cib.xml", "ha.cf", "notes"] {
         let text = text_of(&[(name, CRM)]);
-        has(
+        assert_contains(
             &text,
             &[
                 "name = \"post\"",
@@ -29,12 +29,12 @@ fn the_text_of_crm_configure_is_a_cib() {
                 &format!("{name}:4: power (stonith:fence_ipmilan)"),
             ],
         );
-        lacks(&text, &["SECRET"]);
+        assert_lacks(&text, &["SECRET"]);
     }
 }
 
 #[test]
-fn both_forms_of_a_cib_say_the_same() {
+fn xml_and_crm_text_give_the_same_cluster_file() {
     let xml = r##"<cib><configuration><crm_config><cluster_property_set id="o">
         <nvpair id="o1" name="stonith-enabled" value="false"/></cluster_property_set></crm_config>
         <nodes><node id="1" uname="ash"/><node id="2" uname="fir"/></nodes><resources>
@@ -57,13 +57,16 @@ fn both_forms_of_a_cib_say_the_same() {
         let lines = text.lines().map(|line| line.split("   # ").next().unwrap_or(""));
         lines.collect::<Vec<_>>().join("\n")
     };
-    let xml = plain(words_of(&[("cib.xml", xml)]));
-    assert_eq!(xml, plain(words_of(&[("crm.txt", crm)])));
-    has(&xml, &["node = \"fir\"\nscore = \"never\"", "with = \"ms-promoted\"", "kind = \"must\""]);
+    let xml = plain(text_without_notes(&[("cib.xml", xml)]));
+    assert_eq!(xml, plain(text_without_notes(&[("crm.txt", crm)])));
+    assert_contains(
+        &xml,
+        &["node = \"fir\"\nscore = \"never\"", "with = \"ms-promoted\"", "kind = \"must\""],
+    );
 }
 
 #[test]
-fn files_that_are_not_read_name_the_command_that_gives_the_right_one() {
+fn unsupported_files_are_refused_with_the_right_command() {
     for (text, what, next) in [
         (
             "Cluster Name: x\nCorosync Nodes:\n a b\nResources:\n",
@@ -100,7 +103,7 @@ fn files_that_are_not_read_name_the_command_that_gives_the_right_one() {
     ] {
         for name in ["notes", "cib.txt", "keepalived.conf"] {
             let fault = fault_of(&[(name, text)]);
-            has(&fault, &[what, next, &format!("{name}:")]);
+            assert_contains(&fault, &[what, next, &format!("{name}:")]);
         }
     }
     // Also together with supported files.
@@ -109,31 +112,31 @@ fn files_that_are_not_read_name_the_command_that_gives_the_right_one() {
 }
 
 #[test]
-fn a_text_that_lacks_what_it_names_is_refused_with_its_line() {
+fn invalid_crm_text_is_refused_with_its_line() {
     let fault = fault_of(&[("crm.txt", "primitive a IPaddr2\ngroup g a \\\n b\n")]);
-    has(&fault, &["crm.txt:3: `b` is not defined", "crm configure show"]);
+    assert_contains(&fault, &["crm.txt:3: `b` is not defined", "crm configure show"]);
     let fault = fault_of(&[("crm.txt", "primitive a IPaddr2\nhelp me\n")]);
-    has(&fault, &["crm.txt:2: `help` is not a keyword"]);
+    assert_contains(&fault, &["crm.txt:2: `help` is not a keyword"]);
     // A line that has lost its trailing backslash.
     let fault = fault_of(&[("crm.txt", "primitive a IPaddr2\npasswd=open x=y\n")]);
-    has(&fault, &["crm.txt:2: `passwd` is not a keyword"]);
+    assert_contains(&fault, &["crm.txt:2: `passwd` is not a keyword"]);
 }
 
 #[test]
-fn two_descriptions_of_the_resources_must_agree() {
+fn two_cibs_must_agree() {
     let one = "<cib epoch=\"1\"><resources/><nodes><node uname=\"a\"/><node uname=\"b\"/></nodes><status/></cib>";
     let later =
         one.replace("epoch=\"1\"", "epoch=\"2\"").replace("<status/>", "<status><x/></status>");
     assert_eq!(text_of(&[("a.xml", one), ("b.xml", &later)]), text_of(&[("a.xml", one)]));
     let other = one.replace("uname=\"b\"", "uname=\"c\"");
     let fault = fault_of(&[("a/cib.xml", one), ("b/cib.xml", &other)]);
-    has(&fault, &["b/cib.xml:1: ", "a/cib.xml differs", "the newer one"]);
+    assert_contains(&fault, &["b/cib.xml:1: ", "a/cib.xml differs", "the newer one"]);
 }
 
 #[test]
-fn a_text_without_its_nodes_has_those_of_its_rules() {
+fn crm_text_without_nodes_takes_them_from_constraints() {
     let text = "primitive a IPaddr2 params ip=10.1.0.9\nlocation home a 100: Ash\n";
-    has(
+    assert_contains(
         &text_of(&[("crm.txt", text)]),
         &[
             "name = \"ash\"\n",

@@ -1,6 +1,6 @@
 //! keepalived: the file of one node, the files of all nodes, and one file for all nodes.
 
-use super::{fault_of, has, lacks, notes_of, text_of, words_of};
+use super::{assert_contains, assert_lacks, fault_of, notes_of, text_of, text_without_notes};
 
 /// An instance with one address and these lines.
 fn instance(lines: &str) -> String {
@@ -13,8 +13,8 @@ fn instance(lines: &str) -> String {
 fn pair(one: &str, two: &str) -> String {
     let one = instance(one);
     let two = instance(two);
-    let text = words_of(&[("a.conf", &one), ("b.conf", &two)]);
-    let other = words_of(&[("b.conf", &two), ("a.conf", &one)]);
+    let text = text_without_notes(&[("a.conf", &one), ("b.conf", &two)]);
+    let other = text_without_notes(&[("b.conf", &two), ("a.conf", &one)]);
     assert_eq!(text, other, "the order of the files");
     let lines =
         text.lines().filter(|line| line.starts_with("prefer") || line.starts_with("failback"));
@@ -23,7 +23,7 @@ fn pair(one: &str, two: &str) -> String {
 }
 
 #[test]
-fn priorities_and_preemption_mean_what_they_meant() {
+fn priority_and_preemption_set_prefer_and_failback() {
     let first = "prefer = [\"node1\", \"node2\"] failback = ";
     let second = "prefer = [\"node2\", \"node1\"] failback = ";
     for (one, two, order, returns) in [
@@ -48,20 +48,20 @@ fn priorities_and_preemption_mean_what_they_meant() {
 }
 
 #[test]
-fn three_nodes_stand_in_the_order_of_their_priorities() {
+fn three_nodes_are_ordered_by_priority() {
     let files = [150, 50, 100].map(|priority| instance(&format!("priority {priority}")));
     let named = [("a.conf", &*files[0]), ("b.conf", &*files[1]), ("c.conf", &*files[2])];
-    has(&text_of(&named), &["prefer = [\"node1\", \"node3\", \"node2\"]"]);
+    assert_contains(&text_of(&named), &["prefer = [\"node1\", \"node3\", \"node2\"]"]);
 }
 
 #[test]
-fn what_one_node_alone_has_is_named() {
+fn differences_between_the_nodes_files_are_reported() {
     let one = instance("priority 150").replace("10.2.0.50/24", "10.2.0.50/24\n10.2.0.51/24");
     let extra = "vrrp_instance MORE {\n virtual_ipaddress {\n 10.2.0.60/24\n }\n}\n";
     let two = instance("priority 100\n nopreempt").replace("50/24", "50/25") + extra;
     let files = [("a.conf", &*one), ("b.conf", &*two)];
-    has(&words_of(&files), &["10.2.0.50/24", "10.2.0.51/24", "10.2.0.60/24"]);
-    has(
+    assert_contains(&text_without_notes(&files), &["10.2.0.50/24", "10.2.0.51/24", "10.2.0.60/24"]);
+    assert_contains(
         &notes_of(&files).join("\n"),
         &[
             "b.conf:7: 10.2.0.50: a.conf:6 has a different prefix length",
@@ -73,32 +73,35 @@ fn what_one_node_alone_has_is_named() {
 }
 
 #[test]
-fn a_missing_file_is_named() {
+fn missing_file_of_a_peer_is_reported() {
     for (lines, order) in [
         ("state BACKUP\n priority 50", "prefer = [\"node2\", \"node1\"]   # REPLACE: "),
         ("state MASTER\n priority 100", "prefer = [\"node1\", \"node2\"]   # REPLACE: "),
         ("priority 120", "prefer = [\"node1\", \"node2\"]   # REPLACE: "),
     ] {
         let text = text_of(&[("keepalived.conf", &instance(lines))]);
-        has(&text, &[order, "name = \"node2\"   # REPLACE: the machine whose file was not given"]);
-        has(&text, &["keepalived.conf:1: node2"]);
+        assert_contains(
+            &text,
+            &[order, "name = \"node2\"   # REPLACE: the machine whose file was not given"],
+        );
+        assert_contains(&text, &["keepalived.conf:1: node2"]);
     }
     // The list of peers gives their number and addresses.
     let lines = "unicast_src_ip 10.2.0.11\n unicast_peer {\n 10.2.0.12\n 10.2.0.13\n }";
     let text = text_of(&[("keepalived.conf", &instance(lines))]);
-    has(
+    assert_contains(
         &text,
         &["[\"10.2.0.11/24\"]\n", "[\"10.2.0.12/24\"]\n", "[\"10.2.0.13/24\"]\n", "\"quorum\""],
     );
 }
 
 #[test]
-fn the_language_is_keepaliveds_own() {
+fn definitions_quotes_and_comments_are_parsed() {
     let conf = "$NET=10.2.0\n$PRIO=120\nvrrp_script alive {\n script \"/bin/sh -c 'awk \\\"{n++} END {exit !n}\\\" # }'\"\n}\n\
         vrrp_instance WEB\n{\n priority $PRIO ! a comment }\n notify_master \"/bin/logger it's {mine! #1 SECRET\"\n\
         virtual_ipaddress { ${NET}.50 }\n virtual_ipaddress_excluded {\n $NET.51\n fd00:2::50/64\n }\n}\n";
     let text = text_of(&[("keepalived.conf", conf)]);
-    has(
+    assert_contains(
         &text,
         &[
             "\"10.2.0.50/24\"",
@@ -108,25 +111,28 @@ fn the_language_is_keepaliveds_own() {
             "/bin/logger ...",
         ],
     );
-    has(&text, &["address = [\"10.2.0.2/24\", \"fd00:2::2/64\"]   # REPLACE"]);
-    lacks(&text, &["SECRET", "awk"]);
+    assert_contains(&text, &["address = [\"10.2.0.2/24\", \"fd00:2::2/64\"]   # REPLACE"]);
+    assert_lacks(&text, &["SECRET", "awk"]);
 }
 
 #[test]
-fn one_file_may_be_that_of_several_nodes() {
+fn conditional_lines_describe_several_nodes() {
     let conf = instance(
         "@ash priority 100\n @fir priority 150\n@ash unicast_src_ip 10.2.0.11\n @^ash unicast_src_ip 10.2.0.12",
     );
     for files in [&[("x.conf", &*conf)][..], &[("x.conf", &*conf), ("y.conf", &*conf)]] {
         let text = text_of(files);
-        has(&text, &["name = \"ash\"\n", "name = \"fir\"\n", "prefer = [\"fir\", \"ash\"]\n"]);
-        has(&text, &["[\"10.2.0.11/24\"]", "[\"10.2.0.12/24\"]"]);
-        lacks(&text, &["node2"]);
+        assert_contains(
+            &text,
+            &["name = \"ash\"\n", "name = \"fir\"\n", "prefer = [\"fir\", \"ash\"]\n"],
+        );
+        assert_contains(&text, &["[\"10.2.0.11/24\"]", "[\"10.2.0.12/24\"]"]);
+        assert_lacks(&text, &["node2"]);
     }
 }
 
 #[test]
-fn included_files_are_read_where_they_stand() {
+fn includes_are_expanded_in_place() {
     let conf = "include common/*.conf\nvrrp_instance WEB {\n priority $PRIO\n virtual_ipaddress {\n include vips\n }\n}\n";
     let files = [
         ("etc/keepalived.conf", conf),
@@ -134,27 +140,33 @@ fn included_files_are_read_where_they_stand() {
         ("etc/vips", "10.2.0.50/24\n"),
     ];
     let text = text_of(&files);
-    has(&text, &["[[vip]]   # vips:1", "10.2.0.50/24", "prefer = [\"node1\", \"node2\"]"]);
+    assert_contains(
+        &text,
+        &["[[vip]]   # vips:1", "10.2.0.50/24", "prefer = [\"node1\", \"node2\"]"],
+    );
     let notes = notes_of(&[("keepalived.conf", &format!("{conf}{}", instance("")))]);
-    has(
+    assert_contains(
         &notes[0],
         &["keepalived.conf:1: include common/*.conf: this file was not given: pass it too"],
     );
-    has(&notes[1], &["the group WEB: none of its members"]);
-    has(&notes[2], &["keepalived.conf:5: include vips"]);
+    assert_contains(&notes[1], &["the group WEB: none of its members"]);
+    assert_contains(&notes[2], &["keepalived.conf:5: include vips"]);
 }
 
 #[test]
-fn a_takeover_is_no_quicker_than_three_missed_adverts() {
+fn deadtime_is_four_advert_intervals() {
     for (line, keepalive, deadtime) in
         [("", "1s", "4s"), ("advert_int 0.5", "500ms", "2s"), ("advert_int 3", "3s", "12s")]
     {
         let text = text_of(&[("keepalived.conf", &instance(line))]);
-        has(&text, &[&format!("keepalive = \"{keepalive}\"\ndeadtime = \"{deadtime}\"")]);
+        assert_contains(
+            &text,
+            &[&format!("keepalive = \"{keepalive}\"\ndeadtime = \"{deadtime}\"")],
+        );
     }
     // The longest advert interval exceeds the limit of a cluster file.
     let notes = notes_of(&[("keepalived.conf", &instance("advert_int 255"))]);
-    has(
+    assert_contains(
         &notes[0],
         &["keepalived.conf:4: a node was declared dead after 17min: the maximum is 10min"],
     );
@@ -164,21 +176,21 @@ fn a_takeover_is_no_quicker_than_three_missed_adverts() {
 fn lvs_timeouts_are_kept() {
     let conf = "global_defs {\n lvs_timeouts tcp 7200 udp 10\n}\n".to_owned() + &instance("");
     let text = text_of(&[("k.conf", &conf), ("l.conf", &conf)]);
-    has(&text, &["[balancing]", "tcp_timeout = \"7200s\"\nudp_timeout = \"10s\"\n"]);
-    lacks(&text, &["[[mail]]"]);
+    assert_contains(&text, &["[balancing]", "tcp_timeout = \"7200s\"\nudp_timeout = \"10s\"\n"]);
+    assert_lacks(&text, &["[[mail]]"]);
 }
 
 #[test]
-fn a_router_id_names_a_machine_and_says_whose_it_is() {
+fn unique_router_id_names_its_node() {
     let conf = "global_defs {\n router_id LVS_DEVEL\n}\n".to_owned() + &instance("");
-    has(
+    assert_contains(
         &text_of(&[("k.conf", &conf)]),
         &["name = \"lvs_devel\"   # the machine of k.conf, by its router_id\n"],
     );
     // A copied `router_id` identifies no node.
     let both = text_of(&[("k.conf", &conf), ("l.conf", &conf)]);
-    has(&both, &["\"node1\"", "\"node2\""]);
-    lacks(&both, &["lvs_devel"]);
+    assert_contains(&both, &["\"node1\"", "\"node2\""]);
+    assert_lacks(&both, &["lvs_devel"]);
 }
 
 #[test]
@@ -186,14 +198,14 @@ fn a_sync_group_is_one_group() {
     let conf = "vrrp_sync_group DOOR {\n group {\n OUT\n IN\n }\n}\n".to_owned()
         + &instance("priority 120").replace("WEB", "OUT")
         + &instance("priority 120").replace("WEB", "IN").replace(".50", ".51");
-    has(
+    assert_contains(
         &text_of(&[("keepalived.conf", &conf)]),
         &["name = \"DOOR\"\nmembers = [\"vip\"]", "[\"10.2.0.50/24\", \"10.2.0.51/24\"]"],
     );
 }
 
 #[test]
-fn no_command_line_reaches_the_file() {
+fn command_arguments_and_passwords_are_redacted() {
     let conf = "vrrp_script db {\n script \"/usr/bin/mysqladmin -uroot -pSECRET ping\"\n}\n\
         vrrp_script two {\n script mysqladmin -pSECRET\n}\n\
         vrrp_track_process p {\n process mysqld -pSECRET\n}\n\
@@ -202,17 +214,17 @@ fn no_command_line_reaches_the_file() {
         .to_owned()
         + &instance("authentication {\n auth_type PASS\n auth_pass SECRET\n }\n notify /x SECRET\n smtp_helo \"SECRET it\"");
     let text = text_of(&[("keepalived.conf", &conf)]);
-    lacks(&text, &["SECRET"]);
-    has(&text, &["/usr/bin/mysqladmin ...", "auth_pass ..."]);
+    assert_lacks(&text, &["SECRET"]);
+    assert_contains(&text, &["/usr/bin/mysqladmin ...", "auth_pass ..."]);
 }
 
 #[test]
-fn each_line_of_a_block_that_has_no_place_is_named() {
+fn unsupported_block_is_reported_with_all_its_lines() {
     let conf =
         "virtual_server fwmark 7 {\n lb_algo rr\n real_server 10.0.0.8 80 {\n weight 7\n }\n}\n"
             .to_owned()
             + &instance("track_script {\n chk_it\n }");
-    has(
+    assert_contains(
         &notes_of(&[("keepalived.conf", &conf)]).join("\n"),
         &[
             "keepalived.conf:1: virtual_server fwmark 7: lb_algo rr; real_server 10.0.0.8 80 { weight 7; }",
@@ -222,12 +234,12 @@ fn each_line_of_a_block_that_has_no_place_is_named() {
 }
 
 #[test]
-fn a_broken_block_is_named_with_its_line() {
-    has(
+fn unbalanced_braces_are_refused_with_their_line() {
+    assert_contains(
         &fault_of(&[("keepalived.conf", "! mine\nvrrp_instance V {\n")]),
         &[":2: the block `vrrp_instance` is not closed; close it"],
     );
-    has(
+    assert_contains(
         &fault_of(&[("keepalived.conf", "vrrp_instance V {\n}\n}\n")]),
         &[":3: unmatched closing brace"],
     );
@@ -242,6 +254,6 @@ fn a_backslash_never_continues_a_comment() {
         let bytes = [before.as_bytes(), comment, after.as_bytes()].concat();
         let file = kodo_import::Source { path: "keepalived.conf".to_owned(), bytes };
         let made = kodo_import::import(&[file], &Default::default()).expect("a cluster file");
-        has(&made.text, &["\"10.2.0.50/24\""]);
+        assert_contains(&made.text, &["\"10.2.0.50/24\""]);
     }
 }

@@ -45,7 +45,7 @@ fn passwords(secret: FileKind, name: &str) -> Result<String, LoadError> {
 
 /// The result of an import, and the cluster that the checker reads from it. Absolute paths must
 /// give the same.
-fn made(files: &[Source], known: &Known) -> Result<(Imported, Cluster), String> {
+fn import_and_check(files: &[Source], known: &Known) -> Result<(Imported, Cluster), String> {
     let made = import(files, known).map_err(|fault| fault.to_string());
     let elsewhere = |file: &Source| Source {
         path: format!("/home/ha.cf/init.d/old/{}", file.path),
@@ -62,12 +62,12 @@ fn made(files: &[Source], known: &Known) -> Result<(Imported, Cluster), String> 
 }
 
 fn text_of(files: Files<'_>) -> String {
-    let made = made(&sources(files), &Known::default());
+    let made = import_and_check(&sources(files), &Known::default());
     made.expect("a cluster file").0.text
 }
 
 /// The text of the cluster file without the notes.
-fn words_of(files: Files<'_>) -> String {
+fn text_without_notes(files: Files<'_>) -> String {
     let text = text_of(files);
     let end = text.find(", by reason:").and_then(|at| text[..at].rfind('\n')).unwrap_or(text.len());
     text[..end].to_owned()
@@ -75,7 +75,7 @@ fn words_of(files: Files<'_>) -> String {
 
 /// The notes, one line each.
 fn notes_of(files: Files<'_>) -> Vec<String> {
-    let made = made(&sources(files), &Known::default()).expect("a cluster file");
+    let made = import_and_check(&sources(files), &Known::default()).expect("a cluster file");
     made.0.notes.iter().map(ToString::to_string).collect()
 }
 
@@ -92,7 +92,7 @@ fn nodes_of(files: Files<'_>) -> Vec<String> {
 }
 
 fn cluster_of(files: Files<'_>) -> Cluster {
-    made(&sources(files), &Known::default()).expect("a cluster file").1
+    import_and_check(&sources(files), &Known::default()).expect("a cluster file").1
 }
 
 /// The tables of one kind and those below them, each on one line, without quotes and comments.
@@ -107,14 +107,14 @@ fn tables(text: &str, kind: &str) -> Vec<String> {
 }
 
 #[track_caller]
-fn has(text: &str, parts: &[&str]) {
+fn assert_contains(text: &str, parts: &[&str]) {
     for part in parts {
         assert!(text.contains(part), "{part:?} is missing in\n{text}");
     }
 }
 
 #[track_caller]
-fn lacks(text: &str, parts: &[&str]) {
+fn assert_lacks(text: &str, parts: &[&str]) {
     for part in parts {
         assert!(!text.contains(part), "{part:?} is in\n{text}");
     }

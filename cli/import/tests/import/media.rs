@@ -1,7 +1,7 @@
 //! The old cluster's heartbeat networks become ports with UDP heartbeats.
 
 use super::networks::{instance, ports};
-use super::{cluster_of, has, lacks, notes_of, text_of, words_of};
+use super::{assert_contains, assert_lacks, cluster_of, notes_of, text_of, text_without_notes};
 
 fn unicast(own: &str, peer: &str, vip: &str) -> String {
     instance("A", "eth0", &format!("unicast_src_ip {own}\n unicast_peer {{\n {peer}\n }}"), vip)
@@ -17,16 +17,19 @@ fn unicast_across_a_router_gives_udp_and_reports_the_vip() {
         assert_eq!(ports(&cluster, 1), ["Lan 172.29.0.22/24 via 172.29.0.1 Udp"]);
         assert!(cluster.vips.is_empty());
         let notes = notes_of(files).join("\n");
-        has(&notes, &["172.24.0.9: the nodes are in different networks", "ARP cannot move"]);
+        assert_contains(
+            &notes,
+            &["172.24.0.9: the nodes are in different networks", "ARP cannot move"],
+        );
     }
 }
 
 #[test]
-fn a_vip_beside_the_nodes_common_network_is_outside() {
+fn vip_outside_the_nodes_network_gets_an_explicit_lan() {
     let one = unicast("172.16.4.21", "172.16.4.22", "198.51.100.9/29");
     let files = [("a.conf", &*one)];
     assert_eq!(ports(&cluster_of(&files), 1), ["Lan 172.16.4.22/24 via 172.16.4.1 Udp"]);
-    has(&words_of(&files), &["address = \"198.51.100.9/29\"\nlan = 1"]);
+    assert_contains(&text_without_notes(&files), &["address = \"198.51.100.9/29\"\nlan = 1"]);
 }
 
 #[test]
@@ -109,7 +112,7 @@ fn corosync_rings_give_each_node_its_addresses() {
         ["Lan 10.2.0.11/24 via 10.2.0.1 Udp", "Crossover 10.7.0.1/24 Udp"]
     );
     assert_eq!(cluster.udp_port, 5405);
-    lacks(&text_of(&files), &["which node", "the node's own address"]);
+    assert_lacks(&text_of(&files), &["which node", "the node's own address"]);
 
     let conf = corosync(["ash", "ash-2"], ["fir", "fir-2"]);
     let cluster = cluster_of(&[CRM, ("corosync.conf", &conf)]);

@@ -8,7 +8,10 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::RngSeed;
 
-use super::{cluster_of, has, lacks, made, notes_of, sources, text_of, words_of};
+use super::{
+    assert_contains, assert_lacks, cluster_of, import_and_check, notes_of, sources, text_of,
+    text_without_notes,
+};
 
 /// One line for each port of a node, as the checker reads it.
 pub(super) fn ports(cluster: &Cluster, node: usize) -> Vec<String> {
@@ -35,7 +38,7 @@ pub(super) fn vips(cluster: &Cluster) -> Vec<String> {
     cluster.vips.iter().map(line).collect()
 }
 
-fn synced(names: &str) -> String {
+fn sync_group(names: &str) -> String {
     format!("vrrp_sync_group ALL {{\n group {{\n {names}\n }}\n}}\n")
 }
 
@@ -46,10 +49,10 @@ pub(super) fn instance(name: &str, port: &str, lines: &str, vips: &str) -> Strin
 }
 
 #[test]
-fn a_host_address_says_nothing_of_its_network() {
+fn prefix_of_host_addresses_is_guessed_or_given() {
     let conf = instance("A", "eth0", "", "10.2.1.80/32") + &instance("B", "eth0", "", "10.2.2.80");
     let text = text_of(&[("keepalived.conf", &conf)]);
-    has(
+    assert_contains(
         &text,
         &[
             "\"10.2.1.80/22\"",
@@ -64,13 +67,13 @@ fn a_host_address_says_nothing_of_its_network() {
         gateway: None,
     };
     let made = import(&sources(&[("keepalived.conf", &conf)]), &known).expect("a cluster file");
-    has(&made.text, &["\"10.2.1.80/16\"", "\"10.2.2.80/16\"", "[\"10.2.0.11/16\"]\n"]);
+    assert_contains(&made.text, &["\"10.2.1.80/16\"", "\"10.2.2.80/16\"", "[\"10.2.0.11/16\"]\n"]);
 }
 
 #[test]
 fn a_gateway_pair_has_two_lans_and_one_group() {
     let conf = |lines| {
-        synced("WAN\n DMZ")
+        sync_group("WAN\n DMZ")
             + &instance("WAN", "eth0", "", "198.51.100.20/28")
             + &instance("DMZ", "eth1", lines, "172.16.8.1/24")
     };
@@ -82,7 +85,10 @@ fn a_gateway_pair_has_two_lans_and_one_group() {
         ports(&cluster, 1),
         ["Lan 198.51.100.19/28 via 198.51.100.17 Ethernet", "Lan 172.16.8.3/24 Ethernet"]
     );
-    has(&notes_of(&files).join("\n"), &["between the LANs of ALL: it is off", "`forward = true`"]);
+    assert_contains(
+        &notes_of(&files).join("\n"),
+        &["between the LANs of ALL: it is off", "`forward = true`"],
+    );
 
     let nat = conf("") + "virtual_server 198.51.100.20 80 {\n lb_kind NAT\n}\n";
     let routed = conf("virtual_routes {\n 172.17.0.0/16 via 172.16.8.9\n }");
@@ -129,7 +135,7 @@ fn a_vlan_in_any_format_becomes_a_tagged_port() {
 fn a_vlan_without_its_nic_is_a_reported_guess() {
     let files = [("haresources", "ash 10.2.0.80/24/bond0 10.3.0.80/24/vlan3\n")];
     assert_eq!(ports(&cluster_of(&files), 0)[1], "Lan bond vlan 3 10.3.0.2/24 None");
-    has(
+    assert_contains(
         &notes_of(&files).join("\n"),
         &["vlan3: this name does not show the NIC: the VLAN is put on bond0"],
     );
@@ -137,7 +143,7 @@ fn a_vlan_without_its_nic_is_a_reported_guess() {
 
 #[test]
 fn vlans_share_their_bond() {
-    let conf = synced("A B C")
+    let conf = sync_group("A B C")
         + &instance("A", "bond1.31", "", "203.0.113.34/28 label bond1.31:0")
         + &instance("B", "bond1.32", "", "172.20.32.10/24")
         + &instance("C", "bond1.32", "", "fe80::32:1/64\n2001:db8:32::10/64");
@@ -153,9 +159,9 @@ fn vlans_share_their_bond() {
     assert_eq!(vips(&cluster), ["1: 203.0.113.34/28", "2: 172.20.32.10/24 2001:db8:32::10/64"]);
     assert_eq!(cluster.groups.len(), 1);
     let bond = "bond = [\"02:00:00:00:01:01\", \"02:00:00:00:01:02\"]   # REPLACE";
-    assert_eq!(words_of(&files).matches(bond).count(), 2);
+    assert_eq!(text_without_notes(&files).matches(bond).count(), 2);
     let notes = notes_of(&files);
-    has(&notes[0], &["fe80::32:1: a VIP cannot be a link-local"]);
+    assert_contains(&notes[0], &["fe80::32:1: a VIP cannot be a link-local"]);
     assert_eq!(
         notes.iter().filter(|note| note.contains("this part of the line")).count(),
         1,
@@ -168,7 +174,7 @@ fn vips_on_interfaces_that_no_port_can_replace_are_reported() {
     let files =
         [("haresources", "ash 10.2.0.80/24/eth0 10.3.0.80/32/lo:0 10.4.0.80/24/eth0.4.5\n")];
     assert_eq!(vips(&cluster_of(&files)), ["1: 10.2.0.80/24"]);
-    has(
+    assert_contains(
         &notes_of(&files).join("\n"),
         &["10.3.0.80: it was on lo", "10.4.0.80: it was on eth0.4.5"],
     );
@@ -180,7 +186,7 @@ fn a_guessed_network_leaves_out_the_vips_of_other_interfaces() {
     assert_eq!(vips(&cluster_of(&[("a.conf", &conf)])), ["1: 10.2.0.10/26", "2: 10.2.0.70/26"]);
     let files = [("a.conf", &*conf.replace(".10\n", ".10/24\n"))];
     assert_eq!(vips(&cluster_of(&files)), ["1: 10.2.0.10/24 10.2.0.70/24"]);
-    has(
+    assert_contains(
         &notes_of(&files).join("\n"),
         &["10.2.0.70: it was on eth0.2, but lies in a network of eth0.1"],
     );
@@ -190,11 +196,11 @@ fn a_guessed_network_leaves_out_the_vips_of_other_interfaces() {
 fn networks_without_an_interface_are_separate_lans() {
     let files = [("haresources", "ash 10.2.0.80/24 172.16.0.80/24\n")];
     assert_eq!(vips(&cluster_of(&files)), ["1: 10.2.0.80/24", "2: 172.16.0.80/24"]);
-    has(&notes_of(&files).join("\n"), &["172.16.0.80: its interface is not named"]);
+    assert_contains(&notes_of(&files).join("\n"), &["172.16.0.80: its interface is not named"]);
 }
 
 #[test]
-fn a_scarce_address_is_outside_of_the_nodes_network() {
+fn nodes_get_another_network_if_the_vips_is_too_small() {
     let conf =
         instance("A", "eth0", "virtual_routes {\n default via 203.0.113.1\n }", "203.0.113.2/30");
     let cluster = cluster_of(&[("a.conf", &conf)]);
@@ -204,7 +210,8 @@ fn a_scarce_address_is_outside_of_the_nodes_network() {
     let nodes =
         ["node1=10.2.0.11/24", "node2=10.2.0.12/24"].map(|text| text.parse().expect("a machine"));
     let known = Known { nodes: nodes.to_vec(), gateway: None };
-    let (_, cluster) = made(&sources(&[("a.conf", &conf)]), &known).expect("a cluster file");
+    let (_, cluster) =
+        import_and_check(&sources(&[("a.conf", &conf)]), &known).expect("a cluster file");
     assert_eq!(ports(&cluster, 0), ["Lan 10.2.0.11/24 via 203.0.113.1 Ethernet"]);
 }
 
@@ -222,7 +229,7 @@ fn routes_are_imported_or_reported() {
             "Lan 10.2.0.3/24 via 10.2.0.254 to 10.8.0.0/16 via 10.2.0.7 to 10.5.0.5/32 via 10.2.0.2 Ethernet"
         ]
     );
-    has(
+    assert_contains(
         &notes_of(&files).join("\n"),
         &[
             "gw 10.2.0.7 dev eth0: this route no longer moves",
@@ -232,11 +239,11 @@ fn routes_are_imported_or_reported() {
             "via 10.2.0.8: a.conf:4 has another router",
         ],
     );
-    lacks(&text_of(&files), &["forward"]);
+    assert_lacks(&text_of(&files), &["forward"]);
 }
 
 #[test]
-fn machines_of_the_operator_are_those_of_the_files() {
+fn machine_option_must_name_a_node_of_the_files() {
     let files = sources(&[("ha.cf", "node Ash fir\n"), ("haresources", "ash 10.2.0.80\n")]);
     let known = |names: &[&str]| Known {
         nodes: names
@@ -248,7 +255,7 @@ fn machines_of_the_operator_are_those_of_the_files() {
     let made = import(&files, &known(&["ASH.wood.example", "fir"])).expect("a cluster file");
     assert_eq!(made.text.matches("[[node]]").count(), 2, "{}", made.text);
     let fault = import(&files, &known(&["oak"])).expect_err("no such machine").to_string();
-    has(&fault, &["`oak` is not among the nodes of ha.cf: ash, fir"]);
+    assert_contains(&fault, &["`oak` is not among the nodes of ha.cf: ash, fir"]);
 }
 
 #[test]
@@ -297,7 +304,7 @@ proptest! {
 
     #[test]
     fn any_network_gives_a_valid_cluster_file(instances in vec(any_instance(), 1..4)) {
-        let result = made(&sources(&[("a.conf", &instances.concat())]), &Known::default());
+        let result = import_and_check(&sources(&[("a.conf", &instances.concat())]), &Known::default());
         prop_assert!(result.is_ok(), "{:?}", result.err());
     }
 }

@@ -1,6 +1,6 @@
 //! The CIB of Heartbeat 2 and Pacemaker: the combined meaning of its settings.
 
-use super::{has, lacks, nodes_of, notes_of, text_of, words_of};
+use super::{assert_contains, assert_lacks, nodes_of, notes_of, text_of, text_without_notes};
 
 /// A CIB of two nodes with one address, and with these options and rules.
 fn cib(options: &str, rules: &str) -> String {
@@ -14,25 +14,25 @@ fn cib(options: &str, rules: &str) -> String {
     )
 }
 
-fn made(cib: &str) -> String {
+fn import_cib(cib: &str) -> String {
     text_of(&[("cib.xml", cib)])
 }
 
 #[test]
-fn infinite_scores_mean_what_they_meant() {
+fn infinite_location_scores_are_converted() {
     let rules = r#"<rsc_location id="l" rsc="ip" node="a" score="INFINITY"/>
         <rsc_location id="m" rsc="ip" node="b" score="-INFINITY"/>"#;
-    let text = made(&cib("", rules));
-    has(&text, &["node = \"a\"\nscore = 1000000", "node = \"b\"\nscore = \"never\""]);
-    lacks(&text, &["prefer = "]);
+    let text = import_cib(&cib("", rules));
+    assert_contains(&text, &["node = \"a\"\nscore = 1000000", "node = \"b\"\nscore = \"never\""]);
+    assert_lacks(&text, &["prefer = "]);
     let opt_in = r#"<nvpair id="o" name="symmetric-cluster" value="false"/>"#;
-    let text = made(&cib(opt_in, rules));
-    has(&text, &["prefer = [\"a\"]\n"]);
-    lacks(&text, &["[[location]]"]);
+    let text = import_cib(&cib(opt_in, rules));
+    assert_contains(&text, &["prefer = [\"a\"]\n"]);
+    assert_lacks(&text, &["[[location]]"]);
 }
 
 #[test]
-fn rules_that_a_manual_move_left_behind_are_none() {
+fn constraints_left_by_a_manual_move_are_dropped() {
     for id in ["cli-ban-ip-on-a", "cli-prefer-ip", "cli-standby-ip"] {
         for rule in [
             format!(r#"<rsc_location id="{id}" rsc="ip" node="a" score="-INFINITY"/>"#),
@@ -41,21 +41,21 @@ fn rules_that_a_manual_move_left_behind_are_none() {
                 attribute="#uname" operation="eq" value="a"/></rule></rsc_location>"##
             ),
         ] {
-            let text = made(&cib("", &rule));
-            lacks(&text, &["[[location]]", "prefer = "]);
-            has(&text, &["left over from a manual move", id]);
+            let text = import_cib(&cib("", &rule));
+            assert_lacks(&text, &["[[location]]", "prefer = "]);
+            assert_contains(&text, &["left over from a manual move", id]);
         }
     }
 }
 
 #[test]
-fn rules_about_names_are_judged_for_every_node() {
+fn uname_rules_are_evaluated_for_every_node() {
     let rule = |score: &str, join: &str, tests: &[(&str, &str)]| {
         let tests = tests.iter().map(|(operation, value)| {
             format!(r##"<expression id="e" attribute="#uname" operation="{operation}" value="{value}"/>"##)
         });
         let tests: String = tests.collect();
-        let text = words_of(&[(
+        let text = text_without_notes(&[(
             "cib.xml",
             &cib(
                 "",
@@ -79,7 +79,7 @@ fn rules_about_names_are_judged_for_every_node() {
 }
 
 #[test]
-fn what_was_switched_off_stays_off() {
+fn stopped_resources_are_not_imported() {
     let address = |id: &str, role: &str| {
         format!(
             r#"<primitive id="{id}" class="ocf" provider="heartbeat" type="IPaddr2"><instance_attributes id="a{id}">
@@ -88,11 +88,14 @@ fn what_was_switched_off_stays_off() {
         )
     };
     let with = |resources: &str| {
-        made(&cib("", "").replace("</resources>", &format!("{resources}</resources>")))
+        import_cib(&cib("", "").replace("</resources>", &format!("{resources}</resources>")))
     };
     let text = with(&(address("21", "Stopped") + &address("22", "started")));
-    lacks(&text, &["\"10.0.0.21"]);
-    has(&text, &["\"10.0.0.22/24\"", "21 (ocf:heartbeat:IPaddr2)", "target-role=Stopped"]);
+    assert_lacks(&text, &["\"10.0.0.21"]);
+    assert_contains(
+        &text,
+        &["\"10.0.0.22/24\"", "21 (ocf:heartbeat:IPaddr2)", "target-role=Stopped"],
+    );
     // A group starts in order.
     let group = format!(
         "<group id=\"g\">{}{}{}</group>",
@@ -101,18 +104,18 @@ fn what_was_switched_off_stays_off() {
         address("23", "Started")
     );
     let text = with(&group);
-    has(&text, &["\"10.0.0.21/24\"", "an earlier member of its group is disabled"]);
-    lacks(&text, &["\"10.0.0.22", "\"10.0.0.23"]);
+    assert_contains(&text, &["\"10.0.0.21/24\"", "an earlier member of its group is disabled"]);
+    assert_lacks(&text, &["\"10.0.0.22", "\"10.0.0.23"]);
     let all = cib("", "").replace(
         "<resources>",
         r#"<rsc_defaults><meta_attributes id="d"><nvpair id="d1" name="target-role" value="Stopped"/></meta_attributes>
         </rsc_defaults><resources>"#,
     );
-    lacks(&made(&all), &["[[vip]]"]);
+    assert_lacks(&import_cib(&all), &["[[vip]]"]);
 }
 
 #[test]
-fn a_group_holds_on_as_much_as_all_its_members() {
+fn group_stickiness_is_the_sum_over_its_members() {
     let member = |id: &str, own: &str| {
         format!(
             r#"<primitive id="{id}" class="ocf" provider="heartbeat" type="IPaddr2"><instance_attributes id="a{id}">
@@ -131,10 +134,10 @@ fn a_group_holds_on_as_much_as_all_its_members() {
             "<rsc_defaults>{}</rsc_defaults><resources>{group}",
             own.replace("VALUE", "100")
         );
-        made(&cib("", "").replace("<resources>", &defaults))
+        import_cib(&cib("", "").replace("<resources>", &defaults))
     };
-    has(&group("7"), &["stickiness = 207\n", "stickiness = 100\n"]);
-    has(
+    assert_contains(&group("7"), &["stickiness = 207\n", "stickiness = 100\n"]);
+    assert_contains(
         &group("INFINITY"),
         &["10.0.0.21-10.0.0.23/24", "members = [\"21\"]\nfailback = \"manual\""],
     );
@@ -145,18 +148,18 @@ fn a_colocation_without_a_score_does_nothing() {
     let other = r#"<primitive id="web" class="lsb" type="nginx"/></resources>"#;
     for (score, is_there) in [("", false), ("score=\"0\"", false), ("score=\"INFINITY\"", true)] {
         let rule = format!("<rsc_colocation id=\"c\" rsc=\"ip\" with-rsc=\"web\" {score}/>");
-        let text = made(&cib("", &rule).replace("</resources>", other));
+        let text = import_cib(&cib("", &rule).replace("</resources>", other));
         assert_eq!(text.contains("[[colocation]]"), is_there, "{score}");
     }
-    let text = made(&cib("", r#"<rsc_location id="l" rsc="ip" node="a"/>"#));
-    lacks(&text, &["[[location]]"]);
+    let text = import_cib(&cib("", r#"<rsc_location id="l" rsc="ip" node="a"/>"#));
+    assert_lacks(&text, &["[[location]]"]);
 }
 
 #[test]
 fn a_failed_stop_without_fencing_blocks() {
     let alone = r#"<nvpair id="f" name="stonith-enabled" value="false"/>"#;
-    has(&made(&cib(alone, "")), &["on_stop_failure = \"block\""]);
-    lacks(&made(&cib("", "")), &["on_stop_failure"]);
+    assert_contains(&import_cib(&cib(alone, "")), &["on_stop_failure = \"block\""]);
+    assert_lacks(&import_cib(&cib("", "")), &["on_stop_failure"]);
 }
 
 #[test]
@@ -167,17 +170,20 @@ fn only_members_of_the_cluster_are_nodes() {
     );
     let files = [("cib.xml", &*text)];
     assert_eq!(nodes_of(&files), ["a", "b"]);
-    has(&notes_of(&files).join("\n"), &["ping node gate", "remote node far", "an unknown node"]);
+    assert_contains(
+        &notes_of(&files).join("\n"),
+        &["ping node gate", "remote node far", "an unknown node"],
+    );
 }
 
 #[test]
-fn primitives_have_what_their_template_says() {
+fn primitives_inherit_from_their_template() {
     let resources = r#"<template id="t" class="ocf" provider="heartbeat" type="apache"><operations id="o">
         <op id="o1" name="monitor" interval="30s"/><op id="o2" name="start" interval="0" timeout="50s"/></operations></template>
         <primitive id="web" template="t"><operations id="p"><op id="p2" name="start" interval="0" timeout="70s"/></operations></primitive>
         <primitive id="lost" template="none"/></resources>"#;
-    let text = made(&cib("", "").replace("</resources>", resources));
-    has(
+    let text = import_cib(&cib("", "").replace("</resources>", resources));
+    assert_contains(
         &text,
         &[
             "recipe = \"ocf-apache\"",
@@ -189,14 +195,14 @@ fn primitives_have_what_their_template_says() {
 }
 
 /// A CIB with a promotable service, an address, and these rules.
-fn roles(options: &str, rules: &str) -> String {
+fn promotable_cib(options: &str, rules: &str) -> String {
     let master = r#"<master id="ms"><meta_attributes id="m"><nvpair id="n1" name="master-max" value="1"/>
         </meta_attributes><primitive id="db" class="ocf" provider="pacemaker" type="Stateful"/></master>"#;
     cib(options, rules).replace("</resources>", &format!("{master}</resources>"))
 }
 
 #[test]
-fn rules_about_the_promoted_instance_are_those_of_the_group_that_promotes() {
+fn promoted_role_constraints_apply_to_the_promoting_group() {
     let rules = r##"<rsc_colocation id="c" rsc="ip" with-rsc="ms" with-rsc-role="Master" score="INFINITY"/>
         <rsc_order id="o" first="ms" first-action="promote" then="ip"/>
         <rsc_order id="p" first="ip" then="ms" then-action="promote" kind="Optional"/>
@@ -204,8 +210,8 @@ fn rules_about_the_promoted_instance_are_those_of_the_group_that_promotes() {
         <expression id="e" attribute="#uname" operation="eq" value="a"/></rule></rsc_location>
         <rsc_location id="k" rsc="ms" node="b" score="5"/>
         <rsc_colocation id="s" rsc="ip" with-rsc="ms" with-rsc-role="Slave" score="9"/>"##;
-    has(
-        &made(&roles("", rules)),
+    assert_contains(
+        &import_cib(&promotable_cib("", rules)),
         &[
             "name = \"ms\"\nmembers = [\"db\"]\nclones = \"all\"",
             "name = \"ms-promoted\"\nmembers = []\npromotes = \"ms\"",
@@ -219,34 +225,37 @@ fn rules_about_the_promoted_instance_are_those_of_the_group_that_promotes() {
     );
     // Without fencing, the group need not wait for a lost node.
     let alone = r#"<nvpair id="f" name="stonith-enabled" value="false"/>"#;
-    lacks(&made(&roles(alone, "")), &["guarded = "]);
-    has(&made(&roles(alone, "")), &["profile = \"prompt\"", "release = \"50ms\""]);
-    let idle = roles("", "")
+    assert_lacks(&import_cib(&promotable_cib(alone, "")), &["guarded = "]);
+    assert_contains(
+        &import_cib(&promotable_cib(alone, "")),
+        &["profile = \"prompt\"", "release = \"50ms\""],
+    );
+    let idle = promotable_cib("", "")
         .replace("master-max", "target-role")
         .replace("value=\"1\"/>\n", "value=\"Slave\"/>\n");
-    has(&made(&idle), &["members = [\"db\"]"]);
-    lacks(&made(&idle), &["promotes = "]);
+    assert_contains(&import_cib(&idle), &["members = [\"db\"]"]);
+    assert_lacks(&import_cib(&idle), &["promotes = "]);
 }
 
 #[test]
-fn options_of_the_cluster_become_words_of_each_group() {
+fn cluster_options_become_keys_of_each_group() {
     let options = r#"<nvpair id="x" name="node-health-strategy" value="only-green"/>
         <nvpair id="y" name="start-failure-is-fatal" value="false"/>"#;
-    has(
-        &made(&cib(options, "")),
+    assert_contains(
+        &import_cib(&cib(options, "")),
         &["health = \"only-green\"\n", "start_failure_is_fatal = false\n"],
     );
 }
 
 #[test]
-fn a_word_that_the_checker_refuses_costs_no_other() {
+fn refused_group_key_does_not_remove_the_others() {
     // Failures would expire before a start has finished.
     let slow = r#"<primitive id="web" class="lsb" type="nginx"><meta_attributes id="w">
         <nvpair id="w1" name="failure-timeout" value="10s"/><nvpair id="w2" name="priority" value="-3"/>
         </meta_attributes><operations><op id="w3" name="start" timeout="60s"/></operations></primitive></resources>"#;
-    let text = made(&cib("", "").replace("</resources>", slow));
-    has(&text, &["priority = -3\n", "web-group: failure_timeout = \"10s\""]);
-    lacks(&text, &["\nfailure_timeout"]);
+    let text = import_cib(&cib("", "").replace("</resources>", slow));
+    assert_contains(&text, &["priority = -3\n", "web-group: failure_timeout = \"10s\""]);
+    assert_lacks(&text, &["\nfailure_timeout"]);
 }
 
 #[test]
@@ -259,37 +268,40 @@ fn no_secret_reaches_the_file() {
         <primitive id="ip2" class="ocf" provider="heartbeat" type="IPaddr2"><instance_attributes id="r">
         <nvpair id="r1" name="ip" value="10.0.0.8"/><nvpair id="r2" name="run_arping" value="SECRET"/>
         </instance_attributes></primitive></resources>"#;
-    let text = made(
+    let text = import_cib(
         &cib("<nvpair id=\"o\" name=\"my-token\" value=\"SECRET\"/>", "")
             .replace("</resources>", resources),
     );
-    lacks(&text, &["SECRET"]);
-    has(&text, &["op_sleep = \"3\"", "db: passwd=..."]);
+    assert_lacks(&text, &["SECRET"]);
+    assert_contains(&text, &["op_sleep = \"3\"", "db: passwd=..."]);
 }
 
 #[test]
-fn actions_have_as_long_as_they_had() {
+fn default_action_timeouts_are_kept() {
     let web = r#"<primitive id="web" class="systemd" type="nginx"/></resources>"#;
-    let with = |options: &str| made(&cib(options, "").replace("</resources>", web));
-    has(&with(""), &["start_timeout = \"20s\"\nstop_timeout = \"20s\""]);
+    let with = |options: &str| import_cib(&cib(options, "").replace("</resources>", web));
+    assert_contains(&with(""), &["start_timeout = \"20s\"\nstop_timeout = \"20s\""]);
     let all = r#"<nvpair id="t" name="default-action-timeout" value="90s"/>"#;
-    has(&with(all), &["start_timeout = \"90s\"\nstop_timeout = \"90s\""]);
+    assert_contains(&with(all), &["start_timeout = \"90s\"\nstop_timeout = \"90s\""]);
 }
 
 #[test]
-fn a_cluster_on_heartbeat_has_its_times() {
-    has(&made(&cib("", "")), &["`token`", "deadtime = \"6.6s\""]);
+fn default_deadtime_depends_on_the_cluster_stack() {
+    assert_contains(&import_cib(&cib("", "")), &["`token`", "deadtime = \"6.6s\""]);
     let heartbeat = r#"<nvpair id="h" name="cluster-infrastructure" value="Heartbeat"/>"#;
-    has(&made(&cib(heartbeat, "")), &["# REPLACE: ha.cf was not given", "deadtime = \"30s\""]);
+    assert_contains(
+        &import_cib(&cib(heartbeat, "")),
+        &["# REPLACE: ha.cf was not given", "deadtime = \"30s\""],
+    );
 }
 
 #[test]
-fn rules_about_several_resources_are_named_as_such() {
+fn resource_sets_and_patterns_are_reported() {
     for resources in ["{ ip }", "{ ip web }", "/ip.*/"] {
         let text = format!(
             "node a\nnode b\nprimitive ip IPaddr2 params ip=10.0.0.9\nprimitive web nginx op monitor interval=5s\nlocation l {resources} 100: a\n"
         );
-        has(
+        assert_contains(
             &notes_of(&[("crm.txt", &text)])[2],
             &["crm.txt:5: rsc_location l: resource sets and patterns are not supported"],
         );
@@ -297,7 +309,7 @@ fn rules_about_several_resources_are_named_as_such() {
 }
 
 #[test]
-fn corosync_says_how_soon_a_node_was_dead() {
+fn deadtime_is_token_plus_consensus() {
     let cib = cib("", "");
     let timing = |totem: &str, nodes: usize| {
         let conf = format!(
@@ -325,7 +337,7 @@ fn ping_targets_are_imported() {
     let site = "node a\nnode b\nprimitive ip IPaddr2 params ip=10.0.0.9\n\
         location reach ip rule -inf: not_defined pingd or pingd lte 0\n";
     let ping = "primitive gw ocf:pacemaker:ping params host_list=\"10.0.0.254 10.0.0.253\" dampen=33s\nclone all gw\n";
-    has(
+    assert_contains(
         &text_of(&[("crm.txt", &format!("{site}{ping}"))]),
         &[
             "ping = [\"10.0.0.254\", \"10.0.0.253\"]\n",
@@ -333,12 +345,15 @@ fn ping_targets_are_imported() {
             "built in: a node that reaches no",
         ],
     );
-    has(&text_of(&[("crm.txt", site)]), &["no ping target was imported"]);
+    assert_contains(&text_of(&[("crm.txt", site)]), &["no ping target was imported"]);
 }
 
 #[test]
-fn a_tie_to_a_lost_primary_is_named() {
+fn colocation_with_an_unimported_promotable_is_reported() {
     let site = "node a\nnode b\nprimitive ip IPaddr2 params ip=10.0.0.9\nprimitive db pgsql\nms all db\n\
         colocation near inf: ip all:Master\n";
-    has(&notes_of(&[("crm.txt", site)]).join("\n"), &["rsc_colocation near: its promotable"]);
+    assert_contains(
+        &notes_of(&[("crm.txt", site)]).join("\n"),
+        &["rsc_colocation near: its promotable"],
+    );
 }

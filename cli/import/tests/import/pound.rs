@@ -1,7 +1,7 @@
 //! Pound's configuration, of versions 2 and 4.
 
-use super::samples::named;
-use super::{fault_of, has, lacks, notes_of, tables, text_of};
+use super::samples::import_sample;
+use super::{assert_contains, assert_lacks, fault_of, notes_of, tables, text_of};
 
 const BACKEND: &str = "BackEnd\nAddress 172.29.0.21\nPort 81\nEnd\n";
 
@@ -17,10 +17,13 @@ fn proxies(file: &str) -> String {
 
 #[test]
 fn hosts_and_redirects_keep_their_order() {
-    let (text, _) = named("made-pound-2");
+    let (text, _) = import_sample("made-pound-2");
     assert_eq!(tables(&text, "vip"), ["vip: name=vip address=172.24.1.20/24"]);
     let all = tables(&text, "proxy");
-    has(&all[0], &["port=443 certificates=[/etc/ssl/wiki.pem, /etc/ssl/forum.pem]", "PROPFIND"]);
+    assert_contains(
+        &all[0],
+        &["port=443 certificates=[/etc/ssl/wiki.pem, /etc/ssl/forum.pem]", "PROPFIND"],
+    );
     assert_eq!(
         all[1..],
         [
@@ -38,16 +41,16 @@ fn hosts_and_redirects_keep_their_order() {
 
 #[test]
 fn version_4_has_whole_host_names() {
-    let (text, notes) = named("made-pound-4");
+    let (text, notes) = import_sample("made-pound-4");
     assert_eq!(tables(&text, "vip"), ["vip: name=vip address=172.25.2.40/24"]);
-    has(
+    assert_contains(
         &tables(&text, "proxy").join("\n"),
         &[
             "route: host=crm.example.net timeout=150s\nserver: address=172.25.2.61:8800",
             "route: host=crm.example.net redirect=https://crm.example.net status=301",
         ],
     );
-    has(&notes, &["pound.cfg:23: Err503", "pound.cfg:24: ACME"]);
+    assert_contains(&notes, &["pound.cfg:23: Err503", "pound.cfg:24: ACME"]);
 }
 
 #[test]
@@ -57,7 +60,7 @@ fn tls_in_front_of_a_local_server() {
                 AddHeader \"X-Forwarded-Proto: https\"\nAddHeader \"X-Via: a \\\"b\\\" # c\"\n\
                 AddHeader \"Authorization: Basic SECRET\"\nEnd\n\
                 Service\nBackEnd\nAddress 127.0.0.1\nPort 3000\nEnd\nEnd\n";
-    has(
+    assert_contains(
         &proxies(file),
         &[
             "certificates=[/srv/all.pem] methods=[GET, HEAD, POST, PUT, PATCH, DELETE] \
@@ -66,7 +69,7 @@ fn tls_in_front_of_a_local_server() {
         ],
     );
     let text = text_of(&[("pound.cfg", file)]);
-    has(
+    assert_contains(
         &text,
         &[
             "\"192.0.2.100/24\"   # REPLACE",
@@ -74,11 +77,11 @@ fn tls_in_front_of_a_local_server() {
             "pound.cfg:12: AddHeader ...",
         ],
     );
-    lacks(&text, &["SECRET"]);
+    assert_lacks(&text, &["SECRET"]);
     // Beside Heartbeat, it listens on that cluster's VIP.
     let text = text_of(&[("pound.cfg", file), ("haresources", "ash 10.1.0.9/24 pound\n")]);
     assert_eq!(tables(&text, "vip"), ["vip: name=vip address=10.1.0.9/24"]);
-    has(&text, &["[[proxy]]"]);
+    assert_contains(&text, &["[[proxy]]"]);
 }
 
 #[test]
@@ -98,7 +101,7 @@ fn sessions_weights_and_an_emergency_server() {
             "route: timeout=15s emergency=172.29.0.29:82 sticky=12min sticky_by={by}\n\
              server: address=172.29.0.21:81 weight=5\nserver: address=172.29.0.22:81 tls=true weight=9"
         );
-        has(&proxies(&listener(&service)), &[&expected]);
+        assert_contains(&proxies(&listener(&service)), &[&expected]);
     }
 }
 
@@ -114,12 +117,12 @@ fn conditions_keep_their_meaning() {
         ("Match OR\nHost \"a.example\"\nHost \"b.example\"\nEnd", "host=[a.example, b.example]"),
     ] {
         let all = proxies(&listener(&format!("Service\n{lines}\n{BACKEND}End\n")));
-        has(&all, &[&format!("route: {keys} timeout=15s\n")]);
+        assert_contains(&all, &[&format!("route: {keys} timeout=15s\n")]);
     }
 }
 
 #[test]
-fn a_restriction_is_never_dropped_alone() {
+fn unsupported_restriction_drops_its_whole_service() {
     let open = format!("Service\n{}End\n", BACKEND.replace(".21", ".22"));
     for lines in [
         "HeadDeny \"X-Outside: 1\"",
@@ -134,14 +137,14 @@ fn a_restriction_is_never_dropped_alone() {
     ] {
         let file = listener(&format!("Service\n{lines}\n{BACKEND}End\n{open}"));
         let files = [("pound.cfg", file.as_str())];
-        lacks(&text_of(&files), &["172.29.0.21", "SECRET"]);
-        has(
+        assert_lacks(&text_of(&files), &["172.29.0.21", "SECRET"]);
+        assert_contains(
             &notes_of(&files).join("\n"),
             &["pound.cfg:5: the service at pound.cfg:4", "later routes"],
         );
     }
     let file = listener(&format!("ClientCert 2 3\n{open}"));
-    has(&fault_of(&[("pound.cfg", &file)]), &["pound.cfg:4: ", "client certificates"]);
+    assert_contains(&fault_of(&[("pound.cfg", &file)]), &["pound.cfg:4: ", "client certificates"]);
 }
 
 #[test]
@@ -152,7 +155,7 @@ fn what_the_checker_refuses_is_removed_with_its_line() {
         proxies(&file).lines().skip(1).collect::<Vec<_>>(),
         ["route: timeout=15s", "server: address=172.29.0.21:81"]
     );
-    has(
+    assert_contains(
         &notes_of(&[("pound.cfg", &file)])[0],
         &["pound.cfg:4: the service", "`kodo check` refuses"],
     );
@@ -163,7 +166,7 @@ fn included_files_and_named_backends() {
     let main = "Backend \"app\"\nAddress app.example.net\nPort 81\nEnd\n".to_owned()
         + &listener("Include \"/etc/pound/site\"\nInclude \"/etc/pound/gone\"\n");
     let text = text_of(&[("pound.cfg", &main), ("d/site", "Service\nUseBackend \"app\"\nEnd\n")]);
-    has(
+    assert_contains(
         &text,
         &[
             ":81\"   # REPLACE: the address of the server app.example.net",
@@ -172,10 +175,13 @@ fn included_files_and_named_backends() {
     );
     let circle =
         [("pound.cfg", "Include \"a\"\n"), ("a", "Include \"b\"\n"), ("b", "Include \"a\"\n")];
-    has(&fault_of(&circle), &["nested blocks or files"]);
-    has(
+    assert_contains(&fault_of(&circle), &["nested blocks or files"]);
+    assert_contains(
         &fault_of(&[("p", "ListenHTTP\nService\nEnd\n")]),
         &["p:1: the block `ListenHTTP` is not closed"],
     );
-    has(&fault_of(&[("p", "ListenHTTP\nEnd\nEnd\n")]), &["p:3: this `End` closes no block"]);
+    assert_contains(
+        &fault_of(&[("p", "ListenHTTP\nEnd\nEnd\n")]),
+        &["p:3: this `End` closes no block"],
+    );
 }

@@ -5,16 +5,16 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 
-use super::samples::{ours, sources};
-use super::{made, nodes_of};
+use super::samples::{own_samples, sources};
+use super::{import_and_check, nodes_of};
 
 fn text(files: &[Source]) -> String {
-    made(files, &Known::default()).expect("a cluster file").0.text
+    import_and_check(files, &Known::default()).expect("a cluster file").0.text
 }
 
 #[test]
 fn the_order_of_files_makes_no_difference() {
-    for case in ours() {
+    for case in own_samples() {
         let mut files = sources(&case);
         let expected = text(&files);
         for _ in 0..files.len() {
@@ -27,28 +27,30 @@ fn the_order_of_files_makes_no_difference() {
 }
 
 /// Saves a file as some editor does.
-type Way = fn(&[u8]) -> Vec<u8>;
+type Encoder = fn(&[u8]) -> Vec<u8>;
 
-fn wide(bytes: &[u8], unit: fn(u16) -> [u8; 2]) -> Vec<u8> {
+fn to_utf16(bytes: &[u8], unit: fn(u16) -> [u8; 2]) -> Vec<u8> {
     let text = String::from_utf8_lossy(bytes);
     text.encode_utf16().flat_map(unit).collect()
 }
 
-fn ends(bytes: &[u8], end: &str) -> Vec<u8> {
+fn with_line_ends(bytes: &[u8], end: &str) -> Vec<u8> {
     String::from_utf8_lossy(bytes).replace('\n', end).into_bytes()
 }
 
 #[test]
 fn line_ends_and_encodings_make_no_difference() {
-    let ways: [Way; 6] = [
-        |bytes| ends(bytes, "\r\n"),
-        |bytes| ends(bytes, "\r"),
+    let ways: [Encoder; 6] = [
+        |bytes| with_line_ends(bytes, "\r\n"),
+        |bytes| with_line_ends(bytes, "\r"),
         |bytes| [b"\xef\xbb\xbf", bytes].concat(),
-        |bytes| [&b"\xff\xfe"[..], &wide(bytes, u16::to_le_bytes)].concat(),
-        |bytes| [&b"\xfe\xff"[..], &wide(&ends(bytes, "\r\n"), u16::to_be_bytes)].concat(),
-        |bytes| wide(bytes, u16::to_le_bytes),
+        |bytes| [&b"\xff\xfe"[..], &to_utf16(bytes, u16::to_le_bytes)].concat(),
+        |bytes| {
+            [&b"\xfe\xff"[..], &to_utf16(&with_line_ends(bytes, "\r\n"), u16::to_be_bytes)].concat()
+        },
+        |bytes| to_utf16(bytes, u16::to_le_bytes),
     ];
-    for case in ours() {
+    for case in own_samples() {
         let files = sources(&case);
         let expected = text(&files);
         for (number, way) in ways.iter().enumerate() {
@@ -62,8 +64,8 @@ fn line_ends_and_encodings_make_no_difference() {
 }
 
 /// The cluster file and its notes, without line numbers.
-fn said(files: &[Source]) -> Vec<String> {
-    let (made, _) = made(files, &Known::default()).expect("a cluster file");
+fn output_without_line_numbers(files: &[Source]) -> Vec<String> {
+    let (made, _) = import_and_check(files, &Known::default()).expect("a cluster file");
     let ends = [
         "# What the new cluster would no longer do",
         "# Settings",
@@ -86,7 +88,7 @@ fn said(files: &[Source]) -> Vec<String> {
 }
 
 /// A file with its lines formatted in other ways, as `ways` selects for each line.
-fn typed(file: &Source, ways: &[u8]) -> Vec<u8> {
+fn reformatted(file: &Source, ways: &[u8]) -> Vec<u8> {
     let text = String::from_utf8_lossy(&file.bytes);
     let is_xml = file.path.ends_with(".xml");
     let is_crm = file.path == "crm.txt";
@@ -115,15 +117,15 @@ fn typed(file: &Source, ways: &[u8]) -> Vec<u8> {
 }
 
 /// A file with some occurrences of a machine's name in capitals, as `ways` selects.
-fn shouted(bytes: &[u8], machine: &str, ways: &[u8]) -> Vec<u8> {
+fn with_upper_case_name(bytes: &[u8], machine: &str, ways: &[u8]) -> Vec<u8> {
     let text = String::from_utf8_lossy(bytes);
     let part = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     let mut out = String::new();
     let mut ways = ways.iter().cycle();
     for word in text.split_inclusive(|c| !part(c)) {
         let name = word.trim_end_matches(|c| !part(c));
-        let shouts = name == machine && ways.next().is_some_and(|way| way % 2 == 0);
-        out += &if shouts { word.to_uppercase() } else { word.to_owned() };
+        let is_changed = name == machine && ways.next().is_some_and(|way| way % 2 == 0);
+        out += &if is_changed { word.to_uppercase() } else { word.to_owned() };
     }
     out.into_bytes()
 }
@@ -134,19 +136,19 @@ proptest! {
     #[test]
     #[ignore = "computes for minutes"]
     fn ways_to_type_a_file_make_no_difference(ways in vec(0..8_u8, 1..40), first in 0..4_usize) {
-        for case in ours() {
+        for case in own_samples() {
             let files = sources(&case);
-            let (_, cluster) = made(&files, &Known::default()).expect("a cluster file");
+            let (_, cluster) = import_and_check(&files, &Known::default()).expect("a cluster file");
             let mut other = files.clone();
             for file in &mut other {
-                file.bytes = typed(file, &ways);
+                file.bytes = reformatted(file, &ways);
                 for node in &cluster.nodes {
-                    file.bytes = shouted(&file.bytes, &node.name, &ways);
+                    file.bytes = with_upper_case_name(&file.bytes, &node.name, &ways);
                 }
             }
             let middle = first % other.len();
             other.rotate_left(middle);
-            prop_assert_eq!(said(&other), said(&files), "{}", case.display());
+            prop_assert_eq!(output_without_line_numbers(&other), output_without_line_numbers(&files), "{}", case.display());
         }
     }
 }
@@ -216,7 +218,7 @@ const WORDS: &[&str] = &[
 
 /// Whether a line of an old file names that machine: as its first word, as in haresources, or after
 /// a keyword that takes a name.
-fn names(line: &str, machine: &str) -> bool {
+fn names_machine(line: &str, machine: &str) -> bool {
     const BEFORE: [&str; 6] = ["router_id", "eq", "ne", "100:", "-inf:", "<node"];
     let line = line.to_lowercase().replace('.', "-").replace("uname=", "");
     let words: Vec<&str> = line
@@ -246,13 +248,13 @@ proptest! {
         if listed {
             files.push(("x/ha.cf", "node ash fir\n"));
         }
-        if let Ok((made, cluster)) = made(&super::sources(&files), &Known::default()) {
+        if let Ok((made, cluster)) = import_and_check(&super::sources(&files), &Known::default()) {
             for node in cluster.nodes {
                 let line = format!("name = \"{}\"   # ", node.name);
                 let place = made.text.lines().find(|candidate| candidate.starts_with(&line)).unwrap_or("");
                 let marked = place.contains("REPLACE") || place.contains("the machine of");
                 let mut lines = files.iter().flat_map(|(_, text)| text.lines());
-                let named = lines.any(|line| names(line, &node.name));
+                let named = lines.any(|line| names_machine(line, &node.name));
                 prop_assert!(named || marked, "{} in\n{}", node.name, made.text);
             }
         }
@@ -260,7 +262,7 @@ proptest! {
 }
 
 #[test]
-fn the_list_of_nodes_is_all_there_is() {
+fn comments_and_ping_lines_add_no_nodes() {
     let files = [
         ("ha.cf", "node ash fir # oak\nping elm\n"),
         ("haresources", "# yew 10.1.0.9\nfir 10.1.0.9\n"),

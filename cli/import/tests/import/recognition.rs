@@ -6,8 +6,8 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 
-use super::samples::{ours, sources};
-use super::{fault_of, has, made, nodes_of, tables};
+use super::samples::{own_samples, sources};
+use super::{assert_contains, fault_of, import_and_check, nodes_of, tables};
 
 /// Files of other programs. Many have lines that are valid in a supported format.
 const FOREIGN: &[&str] = &[
@@ -64,8 +64,11 @@ fn haresources_under_another_name_needs_evidence() {
     assert_eq!(nodes_of(&[("old", "oak IPaddr::10.1.0.9\n")])[0], "oak");
     assert_eq!(nodes_of(&[("old", "oak 10.1.0.9/24/eth0\n")])[0], "oak");
     assert_eq!(nodes_of(&[("old", "fir 10.1.0.9\n"), ("cf", "node ash fir\n")]), ["ash", "fir"]);
-    has(&fault_of(&[("old", "oak 10.1.0.9\n")]), &["not recognised", "under these names"]);
-    has(&fault_of(&[("haresources", "Address 10.1.0.9\nEnd\n")]), &["haresources:2: "]);
+    assert_contains(
+        &fault_of(&[("old", "oak 10.1.0.9\n")]),
+        &["not recognised", "under these names"],
+    );
+    assert_contains(&fault_of(&[("haresources", "Address 10.1.0.9\nEnd\n")]), &["haresources:2: "]);
 }
 
 #[test]
@@ -73,12 +76,12 @@ fn the_first_line_does_not_decide_the_format() {
     for first in ["#!/usr/sbin/keepalived -f", "#! managed by hand", "#!/bin/sh"] {
         let text =
             format!("{first}\nvrrp_instance a {{\n virtual_ipaddress {{\n 10.1.0.9/24\n }}\n}}\n");
-        has(&super::words_of(&[("old", &text)]), &["10.1.0.9/24"]);
+        assert_contains(&super::text_without_notes(&[("old", &text)]), &["10.1.0.9/24"]);
     }
 }
 
 #[test]
-fn a_file_that_adds_nothing_is_named_first() {
+fn file_without_effect_is_reported_first() {
     for file in [
         ("idle", "#!/bin/sh\nip address add 10.1.0.9/24 dev eth0\n"),
         ("idle", "global_defs {\n router_id a\n}\n"),
@@ -89,7 +92,7 @@ fn a_file_that_adds_nothing_is_named_first() {
         let first = notes.iter().find(|note| {
             !note.starts_with("haresources:1: the group") && !note.contains("3 nodes")
         });
-        has(first.expect("a note"), &["idle:1: "]);
+        assert_contains(first.expect("a note"), &["idle:1: "]);
     }
 }
 
@@ -114,9 +117,11 @@ fn the_files_in_etc_of_this_host_are_refused() {
 
 #[test]
 fn the_name_of_another_format_does_not_change_how_a_file_is_read() {
-    for case in ours() {
+    for case in own_samples() {
         let files = sources(&case);
-        let hash = |files: &[Source]| made(files, &Known::default()).map(|made| made.1.file_hash());
+        let hash = |files: &[Source]| {
+            import_and_check(files, &Known::default()).map(|made| made.1.file_hash())
+        };
         let expected = hash(&files);
         for name in NAMES.split(' ') {
             let mut renamed = files.clone();
@@ -155,7 +160,7 @@ proptest! {
         let lines = text.lines().zip(kept).filter(|(line, is_kept)| *is_kept || opens(line));
         let lines = lines.map(|(line, _)| line);
         let text = lines.collect::<Vec<_>>().join("\n");
-        if let Ok((made, cluster)) = made(&super::sources(&[(name, &text)]), &Known::default()) {
+        if let Ok((made, cluster)) = import_and_check(&super::sources(&[(name, &text)]), &Known::default()) {
             let nodes: Vec<_> = cluster.nodes.iter().map(|node| node.name.as_str()).collect();
             prop_assert_eq!(nodes, ["node1", "node2"]);
             for vip in tables(&made.text, "vip") {

@@ -3,7 +3,7 @@
 use kodo_config::filter::packet::{Packet, follow};
 use kodo_import::{Found, Known, import_with};
 
-use crate::{Files, cluster_of, has, lacks, made, sources, text_of};
+use crate::{Files, assert_contains, assert_lacks, cluster_of, import_and_check, sources, text_of};
 
 const RULES: &str = "*filter\n:FORWARD DROP [0:0]\n-A FORWARD -m state --state ESTABLISHED -j ACCEPT\n-A FORWARD -i ens4 -o ens3 -p tcp --dport 993 -j ACCEPT\n\
     COMMIT\n*nat\n:POSTROUTING ACCEPT [0:0]\n-A POSTROUTING -o ens3 -j MASQUERADE\nCOMMIT\n";
@@ -20,7 +20,8 @@ fn haproxy(servers: &str) -> String {
 
 /// The report's section on what is lost.
 fn losses(files: Files<'_>) -> String {
-    let notes = made(&sources(files), &Known::default()).expect("a cluster file").0.notes;
+    let notes =
+        import_and_check(&sources(files), &Known::default()).expect("a cluster file").0.notes;
     notes
         .iter()
         .filter(|note| note.heading().ends_with("no longer do"))
@@ -28,7 +29,8 @@ fn losses(files: Files<'_>) -> String {
         .collect()
 }
 
-fn fate(files: Files<'_>, from: &str, to: &str) -> String {
+/// What the imported cluster does with a TCP packet, as `kodo explain packet` prints it.
+fn trace_packet(files: Files<'_>, from: &str, to: &str) -> String {
     let cluster = cluster_of(files);
     let [from, to] = [from, to].map(|end| end.parse().expect("an address"));
     follow(&cluster, &cluster.nodes[0], Packet { protocol: 6, from, to }, None)
@@ -40,10 +42,13 @@ fn fate(files: Files<'_>, from: &str, to: &str) -> String {
 fn gateway_without_a_sync_group_forwards_on_one_node() {
     let both = instance("ens4", "10.5.0.1", "") + &instance("ens3", "10.4.0.9", "");
     let files = [("keepalived.conf", &*both), ("rules.v4", RULES)];
-    has(&fate(&files, "10.5.0.70:4000", "203.0.113.5:993"), &["forwarded", "source 10.4.0.9"]);
-    has(&fate(&files, "10.5.0.70:4000", "203.0.113.5:25"), &["dropped"]);
+    assert_contains(
+        &trace_packet(&files, "10.5.0.70:4000", "203.0.113.5:993"),
+        &["forwarded", "source 10.4.0.9"],
+    );
+    assert_contains(&trace_packet(&files, "10.5.0.70:4000", "203.0.113.5:25"), &["dropped"]);
     assert_eq!(cluster_of(&files).groups.len(), 1);
-    lacks(&losses(&files), &["FORWARD", "POSTROUTING"]);
+    assert_lacks(&losses(&files), &["FORWARD", "POSTROUTING"]);
     // The rules of a container engine make no router.
     let containers = RULES.replace("ens3", "docker0");
     assert_eq!(cluster_of(&[files[0], ("rules.v4", &containers)]).groups.len(), 2);
@@ -57,19 +62,22 @@ fn uplink_and_dmz_without_a_vip_become_lans() {
         1,
     );
     let files = [("keepalived.conf", &*instance("ens4", "10.5.0.1", "")), ("rules.v4", &rules)];
-    has(&fate(&files, "10.5.0.70:4000", "203.0.113.5:993"), &["forwarded", "source 192.0.2.2"]);
-    has(
-        &fate(&files, "10.5.0.70:4000", "10.6.0.25:25"),
+    assert_contains(
+        &trace_packet(&files, "10.5.0.70:4000", "203.0.113.5:993"),
+        &["forwarded", "source 192.0.2.2"],
+    );
+    assert_contains(
+        &trace_packet(&files, "10.5.0.70:4000", "10.6.0.25:25"),
         &["forwarded on lan3", "source 10.5.0.70"],
     );
-    has(&text_of(&files), &["REPLACE: a free address on the uplink", "10.6.0.1/24"]);
+    assert_contains(&text_of(&files), &["REPLACE: a free address on the uplink", "10.6.0.1/24"]);
 }
 
 #[test]
 fn program_on_loopback_only_answers_no_client() {
     let vip = instance("ens3", "10.4.0.9", "");
     for resolver in ["server:\n interface: ::1@5353\n", "server:\n verbosity: 1\n"] {
-        has(
+        assert_contains(
             &losses(&[("keepalived.conf", &vip), ("unbound.conf", resolver)]),
             &["nothing answers at 10.4.0.9: unbound listens only on loopback"],
         );
@@ -86,7 +94,7 @@ fn program_on_loopback_only_answers_no_client() {
 }
 
 #[test]
-fn servers_on_the_old_machines_are_named() {
+fn servers_on_the_old_machines_are_reported() {
     let keepalived = "global_defs {\n router_id mill\n}\n".to_owned()
         + &instance(
             "ens3",
@@ -101,7 +109,7 @@ fn servers_on_the_old_machines_are_named() {
         ("haproxy.cfg", &proxy),
         ("hosts", "10.4.0.12 barn\n10.4.0.40 shed\n"),
     ]);
-    has(
+    assert_contains(
         &found,
         &[
             "server MILL.example.org:5673: it ran",
@@ -109,15 +117,18 @@ fn servers_on_the_old_machines_are_named() {
             "server localhost:5672: it ran",
         ],
     );
-    lacks(&found, &["shed"]);
+    assert_lacks(&found, &["shed"]);
 }
 
 #[test]
 fn service_without_its_files_would_show_a_sample_page() {
     for program in ["haproxy", "nginx", "apache2"] {
-        has(&losses(&[("haresources", &format!("mill 10.4.0.9 {program}\n"))]), &["sample page"]);
+        assert_contains(
+            &losses(&[("haresources", &format!("mill 10.4.0.9 {program}\n"))]),
+            &["sample page"],
+        );
     }
-    lacks(
+    assert_lacks(
         &losses(&[("haresources", "mill 10.4.0.9 haproxy\n"), ("haproxy.cfg", &haproxy(""))]),
         &["sample page"],
     );
@@ -134,8 +145,8 @@ fn other_checks_and_interfaces_are_no_longer_tracked() {
         );
     let files = [("keepalived.conf", &*keepalived), ("haproxy.cfg", &haproxy(""))];
     assert_eq!(cluster_of(&files).services[0].probe.interval.as_secs(), 3);
-    has(&losses(&files), &["vrrp_script power", "track_interface ens7"]);
-    lacks(&losses(&files), &["script alive", "ens3"]);
+    assert_contains(&losses(&files), &["vrrp_script power", "track_interface ens7"]);
+    assert_lacks(&losses(&files), &["script alive", "ens3"]);
 }
 
 #[test]
@@ -171,7 +182,7 @@ fn files_are_found_below_a_copied_root() {
         let files = import_with(&sources(&[(main, text)]), &Known::default(), &find)
             .expect("a cluster file")
             .files;
-        has(
+        assert_contains(
             &files.into_iter().map(|file| file.path).collect::<String>(),
             &["nginx-files/usr/share/nginx/pages/a.html", "nginx-files/srv/limits"],
         );
@@ -187,7 +198,7 @@ fn folders_import_one_way() {
     for file in files.iter().filter(|file| !file.ends_with("src/lib.rs")) {
         let text = std::fs::read_to_string(file).unwrap();
         let path = file.strip_prefix(sources).unwrap().to_str().unwrap();
-        lacks(&text, &["super::super"]);
+        assert_lacks(&text, &["super::super"]);
         for folder in ["read", "write"].into_iter().filter(|folder| !path.starts_with(folder)) {
             assert!(!text.contains(&format!("crate::{folder}")), "{path} imports {folder}");
         }
@@ -195,7 +206,7 @@ fn folders_import_one_way() {
 }
 
 #[test]
-fn inside_hosts_get_out_however_little_the_rules_name() {
+fn source_nat_works_with_few_named_interfaces() {
     let inside = instance("ens4", "10.5.0.1", "");
     let outside = instance("ens3", "10.4.0.9", "");
     let synced = format!(
@@ -213,12 +224,15 @@ fn inside_hosts_get_out_however_little_the_rules_name() {
     ] {
         let rules = format!("*nat\n:POSTROUTING ACCEPT [0:0]\n-A POSTROUTING {rule}\nCOMMIT\n");
         let files = [("keepalived.conf", &**keepalived), ("rules.v4", &rules)];
-        has(&fate(&files, "10.5.0.70:4000", "203.0.113.5:993"), &["forwarded", source]);
+        assert_contains(
+            &trace_packet(&files, "10.5.0.70:4000", "203.0.113.5:993"),
+            &["forwarded", source],
+        );
     }
 }
 
 #[test]
-fn dmz_is_found_by_a_prohibition_or_by_its_network() {
+fn dmz_is_found_by_a_drop_rule_or_by_its_network() {
     let keepalived = instance("ens4", "10.5.0.1", "");
     for (rule, found) in [
         ("-i ens5 -o ens4 -j DROP", "the interface ens5"),
@@ -229,7 +243,10 @@ fn dmz_is_found_by_a_prohibition_or_by_its_network() {
             &format!("-A FORWARD {rule}\nCOMMIT"),
             1,
         );
-        has(&text_of(&[("keepalived.conf", &keepalived), ("rules.v4", &rules)]), &[found]);
+        assert_contains(
+            &text_of(&[("keepalived.conf", &keepalived), ("rules.v4", &rules)]),
+            &[found],
+        );
     }
 }
 
@@ -243,9 +260,12 @@ fn implicit_addresses_are_understood() {
             &format!("events {{}}\nhttp {{\n server {{ listen localhost:81; }}\n{more}}}\n"),
         )
     };
-    has(&nginx(""), &["only on loopback"]);
+    assert_contains(&nginx(""), &["only on loopback"]);
     assert_eq!(nginx(" server { return 204; }\n"), "");
-    has(&of("haproxy.cfg", &haproxy(" server same :5673\n")), &["the old machine itself"]);
+    assert_contains(
+        &of("haproxy.cfg", &haproxy(" server same :5673\n")),
+        &["the old machine itself"],
+    );
     assert_eq!(
         of("haproxy.cfg", &haproxy(" server own /run/a/s\nlisten second\n bind /run/a/s\n")),
         ""

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use kodo_config::cluster::TlsMode;
 use kodo_import::{Known, Source};
 
-use super::made;
+use super::import_and_check;
 
 fn cases(root: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(root).into_iter().flatten();
@@ -20,7 +20,7 @@ fn cases(root: &Path) -> Vec<PathBuf> {
 }
 
 /// The configurations that are part of the project.
-pub(crate) fn ours() -> Vec<PathBuf> {
+pub(crate) fn own_samples() -> Vec<PathBuf> {
     let cases = cases(&Path::new(env!("CARGO_MANIFEST_DIR")).join("samples"));
     assert!(cases.len() >= 5, "{cases:?}");
     cases
@@ -41,16 +41,16 @@ pub(crate) fn sources(case: &Path) -> Vec<Source> {
 }
 
 /// The cluster file of one of our configurations, and its notes, one on each line.
-pub(crate) fn named(name: &str) -> (String, String) {
-    let case = ours().into_iter().find(|case| case.ends_with(name)).expect("a sample");
-    let (made, _) = made(&sources(&case), &Known::default()).expect("a cluster file");
+pub(crate) fn import_sample(name: &str) -> (String, String) {
+    let case = own_samples().into_iter().find(|case| case.ends_with(name)).expect("a sample");
+    let (made, _) = import_and_check(&sources(&case), &Known::default()).expect("a cluster file");
     (made.text, made.notes.iter().map(|note| format!("{note}\n")).collect())
 }
 
 #[test]
 fn each_configuration_gives_its_cluster_file() {
-    for case in ours() {
-        let made = made(&sources(&case), &Known::default());
+    for case in own_samples() {
+        let made = import_and_check(&sources(&case), &Known::default());
         let text = made.unwrap_or_else(|why| panic!("{}: {why}", case.display())).0.text;
         let expected = case.join("cluster.toml");
         if std::env::var_os("KODO_BLESS").is_some() {
@@ -64,14 +64,14 @@ fn each_configuration_gives_its_cluster_file() {
 /// Files of other projects are not part of this repository. The test uses them if they are beside
 /// it.
 #[test]
-fn real_configurations_give_a_sound_cluster_file() {
+fn real_configurations_give_a_valid_cluster_file() {
     let cases =
         cases(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/foreign/import"));
     if cases.is_empty() {
         println!("not tried: ../shared/foreign/import is not there");
     }
     for case in cases {
-        let made = made(&sources(&case), &Known::default());
+        let made = import_and_check(&sources(&case), &Known::default());
         let (made, cluster) = made.unwrap_or_else(|why| panic!("{}: {why}", case.display()));
         let what = format!("{}: {}", case.display(), made.text);
         assert!(cluster.nodes.len() >= 2, "{what}");
@@ -84,7 +84,7 @@ fn real_configurations_give_a_sound_cluster_file() {
 #[test]
 #[ignore = "computes for minutes"]
 fn damaged_files_give_a_result_or_a_reason() {
-    for case in ours() {
+    for case in own_samples() {
         let files = sources(&case);
         for (index, source) in files.iter().enumerate() {
             let step = (source.bytes.len() / 6).max(1);
@@ -92,11 +92,11 @@ fn damaged_files_give_a_result_or_a_reason() {
                 for odd in [b'}', b'"', 0xff] {
                     let mut damaged = files.clone();
                     damaged[index].bytes[at] = odd;
-                    let _ = made(&damaged, &Known::default());
+                    let _ = import_and_check(&damaged, &Known::default());
                 }
                 let mut damaged = files.clone();
                 damaged[index].bytes.truncate(at);
-                let _ = made(&damaged, &Known::default());
+                let _ = import_and_check(&damaged, &Known::default());
             }
         }
     }
@@ -104,16 +104,18 @@ fn damaged_files_give_a_result_or_a_reason() {
 
 #[test]
 fn every_import_requires_tls() {
-    for case in ours() {
-        let (_, cluster) = made(&sources(&case), &Known::default()).expect("a cluster file");
+    for case in own_samples() {
+        let (_, cluster) =
+            import_and_check(&sources(&case), &Known::default()).expect("a cluster file");
         assert_eq!(cluster.admin.map(|admin| admin.tls.mode), Some(TlsMode::Required));
     }
 }
 
 #[test]
-fn without_the_old_times_an_import_has_those_of_its_profile() {
-    for case in ours() {
-        let text = made(&sources(&case), &Known::default()).expect("a cluster file").0.text;
+fn import_without_timing_table_uses_its_profile() {
+    for case in own_samples() {
+        let text =
+            import_and_check(&sources(&case), &Known::default()).expect("a cluster file").0.text;
         if !text.contains("\n[timing]") {
             continue;
         }

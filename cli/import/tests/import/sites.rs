@@ -4,7 +4,10 @@ use std::process::Command;
 
 use kodo_import::Known;
 
-use crate::{Files, cluster_of, has, lacks, made, notes_of, sources, tables, text_of};
+use crate::{
+    Files, assert_contains, assert_lacks, cluster_of, import_and_check, notes_of, sources, tables,
+    text_of,
+};
 
 fn keepalived(program: &str) -> String {
     format!(
@@ -38,7 +41,7 @@ const NGINX: &str = "user web;\nevents {}\nhttp {\n server {\n  listen 8080;\n  
 
 /// The text of a file that is carried over.
 fn carried(files: Files<'_>, path: &str) -> String {
-    let all = made(&sources(files), &Known::default()).expect("a cluster file").0.files;
+    let all = import_and_check(&sources(files), &Known::default()).expect("a cluster file").0.files;
     String::from_utf8(all.into_iter().find(|file| file.path == path).expect(path).bytes)
         .expect("text")
 }
@@ -61,8 +64,8 @@ fn haproxy_keeps_every_line_that_works_on_a_node() {
         [3, 0]
     );
     let service = tables(&text_of(&files), "service").concat();
-    has(&service, &["recipe=haproxy", "other_ports=[80, 3306]", "mode=everywhere"]);
-    has(&service, &["interval=3s", "fall=4", "open_files=1048576"]);
+    assert_contains(&service, &["recipe=haproxy", "other_ports=[80, 3306]", "mode=everywhere"]);
+    assert_contains(&service, &["interval=3s", "fall=4", "open_files=1048576"]);
 }
 
 #[test]
@@ -81,17 +84,17 @@ fn nginx_is_not_taken_for_an_include_of_keepalived() {
         ("keepalived.conf", &*(keepalived("nginx") + "include /etc/keepalived/more/*.conf\n")),
         ("nginx.conf", NGINX),
     ];
-    has(
+    assert_contains(
         &carried(&files, "nginx-files/etc/nginx/nginx.conf"),
         &["was: user web;", "proxy_pass http://10.4.0.31;"],
     );
-    has(&notes_of(&files)[0], &["more/*.conf"]);
+    assert_contains(&notes_of(&files)[0], &["more/*.conf"]);
 }
 
 #[test]
 fn a_missing_certificate_is_the_first_loss() {
     let nginx = NGINX.replace("8080;", "443 ssl; ssl_certificate /etc/ssl/portal.crt;");
-    has(
+    assert_contains(
         &notes_of(&[("nginx.conf", &nginx)])[0],
         &["nginx.conf:5: /etc/ssl/portal.crt: it was not found"],
     );
@@ -103,15 +106,15 @@ fn a_watched_program_is_imported_or_is_the_first_loss() {
         ("keepalived.conf", &*keepalived("unbound")),
         ("unbound.conf", "server:\n  interface: 10.4.0.9\n"),
     ];
-    has(
+    assert_contains(
         &notes_of(&files[..1])[0],
         &["unbound is not imported, so nothing answers at 10.4.0.9: pass unbound.conf too"],
     );
-    has(&warnings(&text_of(&files[..1])), &["nothing answers clients at this VIP"]);
-    lacks(&warnings(&text_of(&files)), &["nothing answers"]);
+    assert_contains(&warnings(&text_of(&files[..1])), &["nothing answers clients at this VIP"]);
+    assert_lacks(&warnings(&text_of(&files)), &["nothing answers"]);
     let own = text_of(&files)
         .replace("recipe = \"unbound\"", "debian = [\"unbound\"]\ncommand = \"/usr/sbin/unbound\"");
-    lacks(
+    assert_lacks(
         &warnings(&own.replace("[service.probe]", "[service.probe]\nkind = \"dns\"")),
         &["nothing answers"],
     );
@@ -125,7 +128,7 @@ fn obsolete_haproxy_syntax_is_rewritten_so_that_haproxy_starts() {
                option httpchk HEAD / HTTP/1.1\\r\\nHost:\\ shop\n server one 10.4.0.31:8000 check\n";
     let files = [("keepalived.conf", &*keepalived("haproxy")), ("haproxy.cfg", old)];
     let new = carried(&files, "haproxy-files/etc/haproxy/haproxy.cfg");
-    has(
+    assert_contains(
         &new,
         &[
             "listen shop\n    bind 0.0.0.0:80,:81 ",
@@ -135,14 +138,17 @@ fn obsolete_haproxy_syntax_is_rewritten_so_that_haproxy_starts() {
             "hdr Host 'shop'",
         ],
     );
-    has(&text_of(&files), &["other_ports = [80, 81]"]);
-    lacks(&text_of(&files), &["# What the new"]);
+    assert_contains(&text_of(&files), &["other_ports = [80, 81]"]);
+    assert_lacks(&text_of(&files), &["# What the new"]);
     let unknown = format!("{old} reqirep ^Host:.* Host:\\ shop\n");
-    has(&notes_of(&[files[0], ("haproxy.cfg", &unknown)]).concat(), &["haproxy.cfg:15: reqirep: "]);
+    assert_contains(
+        &notes_of(&[files[0], ("haproxy.cfg", &unknown)]).concat(),
+        &["haproxy.cfg:15: reqirep: "],
+    );
 
     // These would run in another order than before.
     let unordered = format!("{old} reqidel ^X-Share:\n");
-    has(
+    assert_contains(
         &notes_of(&[files[0], ("haproxy.cfg", &unordered)])[..3].concat(),
         &["block: ", "reqadd: ", "reqidel: "],
     );
@@ -161,23 +167,26 @@ fn obsolete_haproxy_syntax_is_rewritten_so_that_haproxy_starts() {
 }
 
 #[test]
-fn nginx_directives_are_rewritten_or_named() {
+fn nginx_directives_are_rewritten_or_reported() {
     let with = |line: &str| NGINX.replace("8080;", &format!("8080;\n{line}"));
     let text = carried(&[("nginx.conf", &with("ssl on;"))], "nginx-files/etc/nginx/nginx.conf");
-    has(&text, &["listen 8080 ssl;", "# kodo: obsolete syntax; was: ssl on;"]);
+    assert_contains(&text, &["listen 8080 ssl;", "# kodo: obsolete syntax; was: ssl on;"]);
     for (line, name) in [
         ("vhost_traffic_status on;", "vhost_traffic_status: "),
         ("proxy_request_buffering on;", "16 MB"),
     ] {
-        has(&notes_of(&[("nginx.conf", &with(line))])[0], &["nginx.conf:6: ", name]);
+        assert_contains(&notes_of(&[("nginx.conf", &with(line))])[0], &["nginx.conf:6: ", name]);
     }
-    has(&text_of(&[("nginx.conf", &with("sticky cookie a;"))]), &["\"nginx-files\"   # REPLACE"]);
+    assert_contains(
+        &text_of(&[("nginx.conf", &with("sticky cookie a;"))]),
+        &["\"nginx-files\"   # REPLACE"],
+    );
 }
 
 #[test]
 fn nginx_passes_bodies_on_without_files() {
     let path = "nginx-files/etc/nginx/nginx.conf";
-    has(
+    assert_contains(
         &carried(&[("nginx.conf", NGINX)], path),
         &["proxy_request_buffering off;", "proxy_max_temp_file_size 0;", "proxy_http_version 1.1;"],
     );
@@ -192,13 +201,16 @@ fn a_site_file_alone_gets_a_configuration_around_it() {
         "shop.example",
         "server {\n listen 8080;\n location / { proxy_pass http://10.4.0.31; }\n}\n",
     );
-    has(
+    assert_contains(
         &carried(&[site], "nginx-files/etc/nginx/nginx.conf"),
         &["include /etc/nginx/sites-enabled/shop.example;"],
     );
     assert_eq!(carried(&[site], "nginx-files/etc/nginx/sites-enabled/shop.example"), site.1);
-    has(&text_of(&[site]), &["other_ports = [8080]"]);
-    has(&notes_of(&[site, ("nginx.conf", NGINX)])[0], &["shop.example:1: this file: no `include`"]);
+    assert_contains(&text_of(&[site]), &["other_ports = [8080]"]);
+    assert_contains(
+        &notes_of(&[site, ("nginx.conf", NGINX)])[0],
+        &["shop.example:1: this file: no `include`"],
+    );
 }
 
 #[test]
@@ -210,7 +222,7 @@ fn port_ranges_and_udp_listeners_reach_the_filter() {
         ("nginx.conf", nginx),
         ("rules.v4", rules),
     ]);
-    has(&text, &["other_ports = [7000, 7001, 7002]"]);
+    assert_contains(&text, &["other_ports = [7000, 7001, 7002]"]);
     assert_eq!(
         tables(&text, "filter")[1..],
         ["allow: from=[0.0.0.0/0] udp=[514]", "allow: from=[0.0.0.0/0] tcp=[40000-41000]"]
@@ -233,35 +245,45 @@ fn the_old_firewall_still_limits_a_servers_ports() {
             "deny: from=[0.0.0.0/0] tcp=[80]"
         ]
     );
-    has(&notes_of(&files).concat(), &["TCP port 80: no imported rule lets its clients in"]);
+    assert_contains(
+        &notes_of(&files).concat(),
+        &["TCP port 80: no imported rule lets its clients in"],
+    );
 }
 
 #[test]
-fn half_an_nginx_file_is_named_first() {
-    has(&notes_of(&[("nginx.conf", &NGINX[..NGINX.len() - 5])])[0], &["its braces do not match"]);
+fn truncated_nginx_file_is_reported_first() {
+    assert_contains(
+        &notes_of(&[("nginx.conf", &NGINX[..NGINX.len() - 5])])[0],
+        &["its braces do not match"],
+    );
 }
 
 #[test]
-fn a_certificate_of_an_acme_client_is_named_first() {
+fn lost_acme_renewal_is_reported_first() {
     let nginx = NGINX
         .replace("8080;", "443 ssl; ssl_certificate /etc/letsencrypt/live/shop/fullchain.pem;");
     let notes = notes_of(&[("nginx.conf", &nginx), ("fullchain.pem", "a certificate\n")]);
-    has(&notes[0], &["fullchain.pem: nothing renews", "`acme`"]);
+    assert_contains(&notes[0], &["fullchain.pem: nothing renews", "`acme`"]);
 }
 
 #[test]
-fn a_server_on_an_old_machine_is_named_first() {
+fn server_on_an_old_machine_is_reported_first() {
     let pair = keepalived("haproxy").replace(
         " track_script",
         " unicast_src_ip 10.4.0.21\n unicast_peer {\n 10.4.0.22\n }\n track_script",
     );
     let notes = notes_of(&[("keepalived.conf", &pair), ("haproxy.cfg", HAPROXY)]);
     for (note, address) in notes.iter().zip(["10.4.0.21", "10.4.0.22"]) {
-        has(note, &[&format!("the server {address}:3306: it ran on one of the old machines")]);
+        assert_contains(
+            note,
+            &[&format!("the server {address}:3306: it ran on one of the old machines")],
+        );
     }
-    lacks(&notes.concat(), &["the server 10.4.0.23"]);
+    assert_lacks(&notes.concat(), &["the server 10.4.0.23"]);
 }
 
+/// The checker's warnings on a cluster file.
 fn warnings(text: &str) -> String {
     kodo_config::Cluster::parse("cluster.toml", text, &crate::passwords)
         .expect("accepted")

@@ -2,7 +2,10 @@
 
 use kodo_config::cluster::Member;
 
-use super::{Files, cluster_of, fault_of, has, lacks, notes_of, text_of, words_of};
+use super::{
+    Files, assert_contains, assert_lacks, cluster_of, fault_of, notes_of, text_of,
+    text_without_notes,
+};
 
 const HA_CF: (&str, &str) = ("ha.cf", include_str!("../../samples/made-drbd-heartbeat/ha.cf"));
 const LINE: &str = include_str!("../../samples/made-drbd-heartbeat/haresources");
@@ -31,8 +34,8 @@ fn drbddisk_and_filesystem_become_the_first_member() {
     let line = "ash 10.1.0.50/24 drbddisk::r0 Filesystem::/dev/drbd0::/srv/www::ext4 apache2\n";
     let files = [HA_CF, ("haresources", line)];
     assert_eq!(groups(&files), ["www-volume apache2 vip"]);
-    has(
-        &words_of(&files),
+    assert_contains(
+        &text_without_notes(&files),
         &[
             "partition = \"www-volume\"   # REPLACE",
             "mount = \"/srv/www\"\nfile_system = \"ext4\"",
@@ -41,7 +44,7 @@ fn drbddisk_and_filesystem_become_the_first_member() {
         ],
     );
     assert!(cluster_of(&files).volumes[0].is_mirrored());
-    has(&notes_of(&files)[0], &["the data in /srv/www", "copy the data"]);
+    assert_contains(&notes_of(&files)[0], &["the data in /srv/www", "copy the data"]);
 }
 
 #[test]
@@ -64,9 +67,12 @@ fn a_res_file_gives_disks_and_crossover_addresses() {
             ["172.20.0.1", "172.20.0.2"]
         );
         let text = text_of(&files);
-        has(&text, &["the data was on /dev/sdb1 and /dev/sdd1", "ext3 becomes ext4"]);
-        has(&text, &["recipe = \"postgresql-volume\"", "port = 5432", "mount = \"/data\""]);
-        lacks(&text, &["two;", "words", "raw block device"]);
+        assert_contains(&text, &["the data was on /dev/sdb1 and /dev/sdd1", "ext3 becomes ext4"]);
+        assert_contains(
+            &text,
+            &["recipe = \"postgresql-volume\"", "port = 5432", "mount = \"/data\""],
+        );
+        assert_lacks(&text, &["two;", "words", "raw block device"]);
     }
 }
 
@@ -82,19 +88,19 @@ fn mysql_on_a_volume_becomes_mariadb() {
             "mount = \"/data\"",
             "MARIADB_ROOT_PASSWORD",
         ];
-        has(&text_of(&files), &words);
+        assert_contains(&text_of(&files), &words);
     }
 }
 
 #[test]
 fn drbd_addresses_on_the_lan_are_the_nodes_own() {
     let res = RES.replace("172.20.0.", "10.1.0.1");
-    let text = words_of(&[("haresources", LINE), ("shop.res", &res)]);
-    has(
+    let text = text_without_notes(&[("haresources", LINE), ("shop.res", &res)]);
+    assert_contains(
         &text,
         &["name = \"fir\"", "address = [\"10.1.0.11/24\"]\n", "address = [\"10.1.0.12/24\"]\n"],
     );
-    lacks(&text, &["crossover"]);
+    assert_lacks(&text, &["crossover"]);
 }
 
 #[test]
@@ -107,8 +113,8 @@ fn a_damaged_res_file_is_refused_with_its_line_and_without_its_secret() {
 fn a_pacemaker_database_keeps_its_volume_timeouts_and_preference() {
     let files = [("crm.txt", CRM)];
     assert_eq!(groups(&files), ["files db db-ip"]);
-    has(
-        &words_of(&files),
+    assert_contains(
+        &text_without_notes(&files),
         &[
             "file_system = \"xfs\"",
             "port = 5433",
@@ -116,10 +122,13 @@ fn a_pacemaker_database_keeps_its_volume_timeouts_and_preference() {
             "group = \"shop\"\nnode = \"fir\"\nscore = 50",
         ],
     );
-    lacks(&text_of(&files), &["on-primary", "promote-first", "(DRBD)"]);
-    has(&notes_of(&files).join("\n"), &["rsc_location not-on-ash: not needed"]);
+    assert_lacks(&text_of(&files), &["on-primary", "promote-first", "(DRBD)"]);
+    assert_contains(&notes_of(&files).join("\n"), &["rsc_location not-on-ash: not needed"]);
     // A recovery may take longer than failures are remembered by default.
-    has(&words_of(&[("crm.txt", &CRM.replace("200s", "1h"))]), &["failure_timeout = \"180min\""]);
+    assert_contains(
+        &text_without_notes(&[("crm.txt", &CRM.replace("200s", "1h"))]),
+        &["failure_timeout = \"180min\""],
+    );
 }
 
 #[test]
@@ -131,7 +140,7 @@ fn resources_colocated_with_a_volume_join_its_group() {
     ] {
         let files = [("crm.txt", &*format!("{BASE}{MIRROR}{rules}"))];
         assert_eq!(groups(&files), ["fs web ip"], "{rules}");
-        lacks(&text_of(&files), &["rsc_colocation", "rsc_order"]);
+        assert_lacks(&text_of(&files), &["rsc_colocation", "rsc_order"]);
     }
 }
 
@@ -165,7 +174,7 @@ fn lvm_a_second_file_system_and_nfs_are_named_as_unsupported() {
         assert_eq!(groups(files), ["web", "one ip"]);
         assert!(cluster_of(files).volumes[0].is_mirrored());
         let notes = notes_of(files).join("\n");
-        has(
+        assert_contains(
             &notes,
             &[
                 "/export/a",
@@ -174,16 +183,19 @@ fn lvm_a_second_file_system_and_nfs_are_named_as_unsupported() {
                 "cannot be an NFS server",
             ],
         );
-        lacks(&notes, &["pass its script", "no resource in the other files"]);
+        assert_lacks(&notes, &["pass its script", "no resource in the other files"]);
     }
 }
 
 #[test]
-fn other_file_systems_are_shared_volumes_or_named_as_lost() {
+fn other_file_systems_are_shared_volumes_or_reported_as_lost() {
     let with = |resources: &str| {
         text_of(&[HA_CF, ("haresources", &format!("ash 10.1.0.50 {resources}\n"))])
     };
-    has(&with("Filesystem::/dev/sdb1::/srv::xfs nginx"), &["shared = true   # REPLACE"]);
+    assert_contains(
+        &with("Filesystem::/dev/sdb1::/srv::xfs nginx"),
+        &["shared = true   # REPLACE"],
+    );
     for (resources, why) in [
         ("Filesystem:://nas/a::/srv::cifs::password=SECRET", "network file systems"),
         ("Filesystem::/dev/drbd0::/etc::ext4", "`kodo check` refuses it"),
@@ -191,8 +203,8 @@ fn other_file_systems_are_shared_volumes_or_named_as_lost() {
         ("postgresql", "keeps its data on a volume"),
     ] {
         let text = with(resources);
-        has(&text, &[why]);
-        lacks(&text, &["[[volume]]", "[[service]]", "SECRET"]);
+        assert_contains(&text, &[why]);
+        assert_lacks(&text, &["[[volume]]", "[[service]]", "SECRET"]);
     }
 }
 
@@ -201,8 +213,8 @@ fn a_volume_is_on_two_of_three_nodes() {
     let crm = format!(
         "{BASE}node oak\n{MIRROR}colocation a inf: web fs mirror:Master\nlocation l mirror -inf: ash\n"
     );
-    has(
-        &words_of(&[("crm.txt", &crm)]),
+    assert_contains(
+        &text_without_notes(&[("crm.txt", &crm)]),
         &["prefer = [\"fir\", \"oak\"]   # REPLACE", "\"quorum\""],
     );
 }
@@ -212,7 +224,10 @@ fn a_deadtime_too_long_for_a_volume_is_shortened_and_not_dropped() {
     let files = [("ha.cf", "node ash fir\ndeadtime 60\n"), ("haresources", LINE)];
     let deadtime = cluster_of(&files).timing.deadtime.as_secs();
     assert!((5..60).contains(&deadtime), "{deadtime}");
-    has(&notes_of(&files).join("\n"), &[&format!("the deadtime is {deadtime}s instead")]);
+    assert_contains(
+        &notes_of(&files).join("\n"),
+        &[&format!("the deadtime is {deadtime}s instead")],
+    );
 }
 
 /// The cluster file of a pair with a volume whose primitive ends with `ops`.
@@ -229,17 +244,23 @@ fn with_volume(ops: &str, more: &str) -> String {
 #[test]
 fn a_volume_keeps_its_timeouts_within_its_limits() {
     let keys = "start_timeout = \"12min\"\nstop_timeout = \"1min\"";
-    has(&with_volume("op start timeout=720 op stop timeout=1min", ""), &[keys, "failure_timeout"]);
-    has(
+    assert_contains(
+        &with_volume("op start timeout=720 op stop timeout=1min", ""),
+        &[keys, "failure_timeout"],
+    );
+    assert_contains(
         &with_volume("", "op_defaults timeout=720s"),
         &[keys, "disk: the timeout of 12min", "`stop_timeout` is at most 1min"],
     );
-    has(&with_volume("op start timeout=30s", ""), &["disk: the timeout of 30s", "it stays 60s"]);
-    lacks(&with_volume("", ""), &["start_timeout", "stop_timeout"]);
+    assert_contains(
+        &with_volume("op start timeout=30s", ""),
+        &["disk: the timeout of 30s", "it stays 60s"],
+    );
+    assert_lacks(&with_volume("", ""), &["start_timeout", "stop_timeout"]);
 }
 
 #[test]
-fn links_into_a_volume_lead_to_persistent() {
+fn links_into_a_volume_get_a_note_on_persistent() {
     for (resource, key) in [
         ("symlink params link=/var/mail target=/srv/mail", "\"/var/mail\" ="),
         (
@@ -250,6 +271,6 @@ fn links_into_a_volume_lead_to_persistent() {
     ] {
         let text = with_volume("", &format!("primitive mail {resource}")).replace("\n# ", " ");
         let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
-        has(&text, &["persistent", key]);
+        assert_contains(&text, &["persistent", key]);
     }
 }

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use kodo_import::{Imported, Known, Source, import};
 
-use super::samples::{ours, sources};
-use super::{Files, has, words_of};
+use super::samples::{own_samples, sources};
+use super::{Files, assert_contains, text_without_notes};
 
 /// The values that change nothing: the end of the file's name, `KEY` or `KEY=WORD`, and the reason.
 const NEEDLESS: &[(&str, &str, &str)] = &[
@@ -77,6 +77,7 @@ fn is_word(c: char) -> bool {
     c.is_alphanumeric() || "._-".contains(c)
 }
 
+/// All words of a file, except comments and the keyword of each line.
 fn values(text: &str) -> Vec<Value<'_>> {
     let mut all = Vec::new();
     for (line, number) in text.lines().zip(1..) {
@@ -109,7 +110,7 @@ fn key_after(before: &str) -> Option<&str> {
 
 /// Other values of the same kind, the nearest first. A number stays a number, because a reader may
 /// check a value that it then forgets.
-fn others(word: &str) -> Vec<String> {
+fn replacements(word: &str) -> Vec<String> {
     let Some(last) = word.rfind(|c: char| c.is_ascii_digit()) else {
         let opposites = [["true", "false"], ["yes", "no"], ["on", "off"], ["accept", "drop"]];
         let mut pair = opposites.into_iter().filter(|pair| pair.contains(&word)).flatten();
@@ -121,14 +122,15 @@ fn others(word: &str) -> Vec<String> {
     [number + 3, number * 2 + 2, 1, 250].map(|other| format!("{stem}{other}{tail}")).into()
 }
 
-fn changed(files: &[Source], at: usize, span: Range<usize>, new: &str) -> Option<Imported> {
+/// Imports the files with `span` of the file at `at` replaced by `new`; `None` if that fails.
+fn import_changed(files: &[Source], at: usize, span: Range<usize>, new: &str) -> Option<Imported> {
     let mut files = files.to_vec();
     files[at].bytes.splice(span, new.bytes());
     import(&files, &Known::default()).ok()
 }
 
 /// Whether a note names a whole statement that contains this line.
-fn is_within_named(notes: &[String], path: &str, text: &str, line: usize) -> bool {
+fn is_in_reported_statement(notes: &[String], path: &str, text: &str, line: usize) -> bool {
     let mut depth = usize::MAX;
     let lines: Vec<&str> = text.lines().take(line).collect();
     lines.iter().enumerate().rev().any(|(at, head)| {
@@ -149,14 +151,15 @@ fn is_within_named(notes: &[String], path: &str, text: &str, line: usize) -> boo
     })
 }
 
+/// A value that has no effect, and that no note names.
 #[derive(Debug)]
-struct Unaccounted {
+struct UnaccountedValue {
     place: String,
     key: String,
     word: String,
 }
 
-impl Unaccounted {
+impl UnaccountedValue {
     fn is(&self, file: &str, listed: &str) -> bool {
         let is_in_file = self.place.rsplit_once(':').is_some_and(|(path, _)| path.ends_with(file));
         is_in_file && (listed == self.key || listed == format!("{}={}", self.key, self.word))
@@ -164,7 +167,7 @@ impl Unaccounted {
 }
 
 /// The values of a sample that can change without any effect, and that no note names.
-fn unaccounted(case: &Path) -> Vec<Unaccounted> {
+fn unaccounted(case: &Path) -> Vec<UnaccountedValue> {
     let files = sources(case);
     let made = import(&files, &Known::default()).expect("a cluster file");
     let notes: Vec<String> = made.notes.iter().map(ToString::to_string).collect();
@@ -181,19 +184,19 @@ fn unaccounted(case: &Path) -> Vec<Unaccounted> {
             // `None` if it brings another note. A distant value may do so only because it is out of
             // range.
             let is_changed = |other: &String| {
-                let new = changed(&files, at, span.clone(), other)?;
+                let new = import_changed(&files, at, span.clone(), other)?;
                 (new.notes.len() == notes.len()).then(|| new.text != made.text)
             };
             let has_effect = || {
-                let others = others(word);
+                let others = replacements(word);
                 is_changed(&others[0]).unwrap_or(true)
                     || others[1..].iter().any(|own| is_changed(own) == Some(true))
             };
             let is_reported =
-                notes.iter().any(is_named) || is_within_named(&notes, path, text, line);
+                notes.iter().any(is_named) || is_in_reported_statement(&notes, path, text, line);
             if !is_reported && !has_effect() {
                 let place = format!("{}/{path}:{line}", case.display());
-                found.push(Unaccounted { place, key: key.to_owned(), word: word.to_owned() });
+                found.push(UnaccountedValue { place, key: key.to_owned(), word: word.to_owned() });
             }
         }
     }
@@ -203,7 +206,7 @@ fn unaccounted(case: &Path) -> Vec<Unaccounted> {
 #[test]
 #[ignore = "computes for minutes"]
 fn each_value_has_an_effect_or_a_note_or_a_reason() {
-    let mut found: Vec<_> = ours().iter().flat_map(|case| unaccounted(case)).collect();
+    let mut found: Vec<_> = own_samples().iter().flat_map(|case| unaccounted(case)).collect();
     let mut stale = Vec::new();
     for (file, entries, _reason) in NEEDLESS {
         for listed in entries.split(' ') {
@@ -218,7 +221,7 @@ fn each_value_has_an_effect_or_a_note_or_a_reason() {
 }
 
 /// The places at which a file can have another setting, and such a setting.
-fn gaps(path: &str, text: &str) -> Vec<(usize, &'static str)> {
+fn insertion_points(path: &str, text: &str) -> Vec<(usize, &'static str)> {
     let before = |mark| text.match_indices(mark).map(|(at, _)| at);
     let line = match path.rsplit(['.', '/']).next() {
         Some("xml") => return before(" id=\"").map(|at| (at, " novelty=\"7\"")).collect(),
@@ -242,16 +245,16 @@ fn gaps(path: &str, text: &str) -> Vec<(usize, &'static str)> {
 #[ignore = "computes for minutes"]
 fn an_unknown_setting_is_reported_wherever_it_stands() {
     let mut silent = Vec::new();
-    for case in ours() {
+    for case in own_samples() {
         let files = sources(&case);
         let made = import(&files, &Known::default()).expect("a cluster file");
         let notes: Vec<String> = made.notes.iter().map(ToString::to_string).collect();
         for (at, Source { path, bytes }) in files.iter().enumerate() {
             let text = str::from_utf8(bytes).expect("UTF-8");
-            for (end, setting) in gaps(path, text) {
+            for (end, setting) in insertion_points(path, text) {
                 let line = text[..end].matches('\n').count() + 1;
-                let is_silent = !is_within_named(&notes, path, text, line)
-                    && changed(&files, at, end..end, setting).is_some_and(|new| {
+                let is_silent = !is_in_reported_statement(&notes, path, text, line)
+                    && import_changed(&files, at, end..end, setting).is_some_and(|new| {
                         !new.text.contains("novelty") && new.notes.len() == notes.len()
                     });
                 silent.extend(is_silent.then(|| format!("{}/{path}:{line}", case.display())));
@@ -281,7 +284,7 @@ fn settings_that_no_sample_has_are_used() {
         (&[("corosync.conf", members), ("crm.txt", crm)], &["\"10.7.0.2/24\""]),
     ];
     for (files, keys) in cases {
-        has(&words_of(files), keys);
+        assert_contains(&text_without_notes(files), keys);
     }
 }
 
@@ -290,12 +293,15 @@ fn rare_settings_of_piranha_and_pound_are_used() {
     let piranha = "service = lvs\nprimary = 10.7.0.2\nbackup = 10.7.0.3\nheartbeat_port = 1539\n\
         nat_router = 10.7.1.1 eth1\nnat_nmask = 255.255.255.128\nvirtual web {\n address = 10.7.0.9 eth0\n \
         server one {\n address = 10.7.1.21\n }\n}\n";
-    has(&words_of(&[("lvs.cf", piranha)]), &["udp_port = 1539", "\"10.7.1.1/25\""]);
+    assert_contains(
+        &text_without_notes(&[("lvs.cf", piranha)]),
+        &["udp_port = 1539", "\"10.7.1.1/25\""],
+    );
     let pound = "ListenHTTP\n Address 10.7.0.9\n SetHeader \"X-In: 1\"\n DeleteHeader \"X-Old\"\n \
         Rewrite response\n SetHeader \"X-Out: 2\"\n End\n Service\n Backend\n Address 10.7.0.21\n Port 80\n \
         End\n End\nEnd\n";
-    has(
-        &words_of(&[("pound.cfg", pound)]),
+    assert_contains(
+        &text_without_notes(&[("pound.cfg", pound)]),
         &["set_headers = { X-In", "remove_headers = [\"X-Old\"]", "set_response_headers = { X-Out"],
     );
 }

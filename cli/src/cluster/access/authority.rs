@@ -57,7 +57,8 @@ impl Access {
         Ok(certificates.filter(|own| own.mode() == TlsMode::Required).map(|own| own.authority()))
     }
 
-    /// The same for the cluster file in a directory. Without one, an authority there counts.
+    /// The certificate authority that the cluster file in `directory` requires. Without a cluster
+    /// file, an authority's certificate in that directory counts.
     fn required_in(&self, directory: &Path) -> Result<Option<PathBuf>, Error> {
         let file = directory.join(DEFAULT_FILE);
         if file.symlink_metadata().is_ok() {

@@ -1,4 +1,4 @@
-//! Answers that last: read as they arrive, and given up when the node falls silent.
+//! Streamed responses, which time out when the node stops sending.
 
 use std::io::{self, BufRead as _, BufReader, Cursor, Read};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
@@ -7,12 +7,12 @@ use std::time::Duration;
 use kodo_api::Line;
 use serde::de::DeserializeOwned;
 
-use super::{Client, Failure};
+use super::{Client, RequestError};
 use crate::error::Error;
 
 /// A stream has a sign of life every second, unless its node is overloaded.
-const SILENCE: Duration = Duration::from_secs(45);
-const PART: usize = 64 << 10;
+const IDLE_TIMEOUT: Duration = Duration::from_secs(45);
+const CHUNK_BYTES: usize = 64 << 10;
 
 /// The body of an answer. A thread reads it, because the HTTP client has no limit for a single
 /// read.
@@ -24,7 +24,7 @@ pub(crate) struct Stream {
 impl Read for Stream {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.part.position() == self.part.get_ref().len() as u64 {
-            self.part = Cursor::new(match self.parts.recv_timeout(SILENCE) {
+            self.part = Cursor::new(match self.parts.recv_timeout(IDLE_TIMEOUT) {
                 Ok(part) => part?,
                 Err(RecvTimeoutError::Disconnected) => Vec::new(),
                 Err(RecvTimeoutError::Timeout) => {
@@ -44,23 +44,23 @@ impl Client {
         method: &'static str,
         path: &str,
         body: Vec<u8>,
-    ) -> Result<Stream, Failure> {
+    ) -> Result<Stream, RequestError> {
         let client = Client { streams: true, ..self.clone() };
         let path = path.to_owned();
-        let (began, beginning) = sync_channel(1);
+        let (opened_sender, opened_receiver) = sync_channel(1);
         let (sender, parts) = sync_channel(4);
         std::thread::spawn(move || {
-            let opened = client.answer(method, &path, &body).and_then(|(node, mut answer)| {
+            let opened = client.request(method, &path, &body).and_then(|(node, mut answer)| {
                 match answer.stream.take() {
                     Some(stream) => Ok(Some(stream.into_reader())),
                     None => answer.read(node).map(|()| None),
                 }
             });
             let mut reader = match opened {
-                Ok(reader) => began.send(Ok(())).ok().and(reader)?,
-                Err(failure) => return began.send(Err(failure)).ok(),
+                Ok(reader) => opened_sender.send(Ok(())).ok().and(reader)?,
+                Err(failure) => return opened_sender.send(Err(failure)).ok(),
             };
-            let mut buffer = vec![0; PART];
+            let mut buffer = vec![0; CHUNK_BYTES];
             loop {
                 match reader.read(&mut buffer) {
                     Ok(0) => return None,
@@ -69,14 +69,14 @@ impl Client {
                 }
             }
         });
-        let silent = |_| {
-            Failure::Unreachable(
+        let timed_out = |_| {
+            RequestError::Unreachable(
                 self.nodes.iter().map(|node| (node.clone(), "timeout".to_owned())).collect(),
             )
         };
-        beginning
-            .recv_timeout(SILENCE)
-            .map_err(silent)?
+        opened_receiver
+            .recv_timeout(IDLE_TIMEOUT)
+            .map_err(timed_out)?
             .map(|()| Stream { parts, part: Cursor::default() })
     }
 }
@@ -89,11 +89,13 @@ impl Stream {
         node: &str,
         mut each: impl FnMut(Line<T>) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let cut = |why: &dyn std::fmt::Display| {
+        let incomplete = |why: &dyn std::fmt::Display| {
             Error::unknown(format!("the answer of {node} is incomplete: {why}")).hint("kodo status")
         };
         for line in BufReader::new(self).lines() {
-            match serde_json::from_str(&line.map_err(|why| cut(&why))?).map_err(|why| cut(&why))? {
+            match serde_json::from_str(&line.map_err(|why| incomplete(&why))?)
+                .map_err(|why| incomplete(&why))?
+            {
                 Line::End(_) => return Ok(()),
                 Line::Error(why) => {
                     return Err(Error::refused(format!("{node} has failed: {why}")));
@@ -101,6 +103,6 @@ impl Stream {
                 line => each(line)?,
             }
         }
-        Err(cut(&"it was cut off"))
+        Err(incomplete(&"it was cut off"))
     }
 }

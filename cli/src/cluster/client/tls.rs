@@ -16,15 +16,15 @@ pub(super) const WRONG_AUTHORITY: &str =
 
 /// Wraps every connection in TLS.
 #[derive(Debug)]
-pub(super) struct Tls(pub(super) Arc<ClientConfig>);
+pub(super) struct TlsConnector(pub(super) Arc<ClientConfig>);
 
 /// A handshake failed, so nothing was sent.
 #[derive(Debug)]
-pub(super) struct Handshake(std::io::Error);
+pub(super) struct HandshakeError(std::io::Error);
 
-impl std::error::Error for Handshake {}
+impl std::error::Error for HandshakeError {}
 
-impl std::fmt::Display for Handshake {
+impl std::fmt::Display for HandshakeError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         use rustls::Error::{InvalidCertificate, InvalidMessage};
         match self.0.get_ref().and_then(|cause| cause.downcast_ref()) {
@@ -39,16 +39,16 @@ impl std::fmt::Display for Handshake {
     }
 }
 
-impl<In: Transport> Connector<In> for Tls {
-    type Out = Stream;
+impl<In: Transport> Connector<In> for TlsConnector {
+    type Out = TlsTransport;
 
     fn connect(
         &self,
         to: &ConnectionDetails<'_>,
         tcp: Option<In>,
-    ) -> Result<Option<Stream>, Error> {
+    ) -> Result<Option<TlsTransport>, Error> {
         let Some(tcp) = tcp else { return Ok(None) };
-        let failed = |error| Error::Other(Box::new(Handshake(error)));
+        let failed = |error| Error::Other(Box::new(HandshakeError(error)));
         let host = to.uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
         let name = ServerName::try_from(host).map_err(|_| Error::HostNotFound)?;
         let conn = ClientConnection::new(Arc::clone(&self.0), name);
@@ -56,26 +56,26 @@ impl<In: Transport> Connector<In> for Tls {
         let mut sock = TransportAdapter::new(tcp.boxed(), to.current_time.clone());
         // The connect timeout is short, to skip a machine that is off. The TLS handshake gets more
         // time, because the node may be busy.
-        sock.set_timeout(NextTimeout { after: super::WHOLE.into(), ..to.timeout });
+        sock.set_timeout(NextTimeout { after: super::REQUEST_TIMEOUT.into(), ..to.timeout });
         conn.complete_io(&mut sock).map_err(failed)?;
         let buffers =
             LazyBuffers::new(to.config.input_buffer_size(), to.config.output_buffer_size());
-        Ok(Some(Stream { buffers, tls: StreamOwned { conn, sock } }))
+        Ok(Some(TlsTransport { buffers, tls: StreamOwned { conn, sock } }))
     }
 }
 
-pub(super) struct Stream {
+pub(super) struct TlsTransport {
     buffers: LazyBuffers,
     tls: StreamOwned<ClientConnection, TransportAdapter>,
 }
 
-impl std::fmt::Debug for Stream {
+impl std::fmt::Debug for TlsTransport {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("TLS")
     }
 }
 
-impl Transport for Stream {
+impl Transport for TlsTransport {
     fn buffers(&mut self) -> &mut dyn Buffers {
         &mut self.buffers
     }

@@ -13,39 +13,42 @@ use kodo_sealed::tar::Tar;
 use crate::output::table::table;
 
 /// Further entries at the top of the volume share one row.
-const ROWS: usize = 20;
+const MAX_ROWS: usize = 20;
 
 /// The unit in which a volume stores files.
 const BLOCK: u64 = 4096;
 /// A tar archive ends with two blocks of zeros.
-const END: u64 = 1024;
+const TAR_TRAILER_BYTES: u64 = 1024;
 
 /// About the bytes that a file of this size takes on a volume.
-pub(super) fn room(size: u64) -> u64 {
+pub(super) fn space_needed(size: u64) -> u64 {
     size.max(1).next_multiple_of(BLOCK)
 }
 
 /// The new files, directories and links.
 #[derive(Default)]
-pub(crate) struct Names {
+pub(crate) struct IncomingFiles {
     paths: HashSet<PathBuf>,
-    room: u64,
+    space_needed: u64,
 }
 
-impl Names {
+impl IncomingFiles {
     pub(crate) fn add(&mut self, path: PathBuf, size: u64) {
         self.paths.insert(path);
-        self.room = self.room.saturating_add(room(size));
+        self.space_needed = self.space_needed.saturating_add(space_needed(size));
     }
 
     /// Reads the headers at `paths`, and rewinds the file. `None` for a pipe.
-    pub(crate) fn of_archive(archive: &mut File, paths: &Paths) -> io::Result<Option<Names>> {
+    pub(crate) fn of_archive(
+        archive: &mut File,
+        paths: &Paths,
+    ) -> io::Result<Option<IncomingFiles>> {
         let file = archive.metadata()?;
         if !file.is_file() {
             return Ok(None);
         }
         let start = archive.stream_position()?;
-        let mut names = Names::default();
+        let mut names = IncomingFiles::default();
         let mut end = 0;
         for entry in Tar::new(&*archive).entries_with_seek()? {
             let entry = entry?;
@@ -55,7 +58,7 @@ impl Names {
                 names.add(path, entry.header().entry_size()?);
             }
         }
-        if end + END > file.len() {
+        if end + TAR_TRAILER_BYTES > file.len() {
             return Err(io::Error::other("it is truncated"));
         }
         archive.seek(io::SeekFrom::Start(start))?;
@@ -63,10 +66,11 @@ impl Names {
     }
 
     /// About the bytes that they need on a volume, with 2 % for the file system's own data.
-    pub(super) fn room(&self) -> u64 {
-        self.room.saturating_add(self.room / 50)
+    pub(super) fn space_needed(&self) -> u64 {
+        self.space_needed.saturating_add(self.space_needed / 50)
     }
 
+    /// The first of the named paths under which there is no new file.
     pub(super) fn first_missing<'p>(&self, paths: &'p Paths) -> Option<&'p Path> {
         let is_missing = |path: &&Path| !self.paths.iter().any(|name| name.starts_with(path));
         paths.iter().filter(|_| !paths.is_all()).find(is_missing)
@@ -75,15 +79,15 @@ impl Names {
 
 /// The files at or below one row's path.
 #[derive(Clone, Copy, Default)]
-struct Count {
+struct FileCounts {
     files: u64,
     bytes: u64,
     /// Files that are not among the new ones.
     lost: u64,
 }
 
-impl Count {
-    fn add(&mut self, other: Count) {
+impl FileCounts {
+    fn add(&mut self, other: FileCounts) {
         self.files += other.files;
         self.bytes += other.bytes;
         self.lost += other.lost;
@@ -91,14 +95,14 @@ impl Count {
 
     fn row(self, name: String, source: &str, is_compared: bool) -> Vec<String> {
         let absent = format!("NOT IN THE {}", source.to_uppercase());
-        let fate = match self.lost {
+        let outcome = match self.lost {
             _ if !is_compared => String::new(),
             0 => format!("replaced by the {source}'s"),
             lost if lost == self.files => absent,
             lost => format!("{lost} of them {absent}"),
         };
         let files = if self.files == 1 { "file" } else { "files" };
-        vec![name, format!("{} {files}", self.files), Bytes(self.bytes).to_string(), fate]
+        vec![name, format!("{} {files}", self.files), Bytes(self.bytes).to_string(), outcome]
     }
 }
 
@@ -109,9 +113,9 @@ pub(super) fn describe<'a>(
     paths: &Paths,
     files: impl Iterator<Item = (&'a Path, u64)>,
     source: &str,
-    new: Option<&Names>,
+    new: Option<&IncomingFiles>,
 ) -> String {
-    let mut counts = BTreeMap::<OsString, Count>::new();
+    let mut counts = BTreeMap::<OsString, FileCounts>::new();
     for (path, bytes) in files {
         let Some(named) = paths.iter().find(|named| path.starts_with(named)) else { continue };
         let first = path.iter().next().unwrap_or_default();
@@ -120,15 +124,15 @@ pub(super) fn describe<'a>(
             top.push("/");
         }
         let lost = new.is_some_and(|names| !names.paths.contains(path)).into();
-        counts.entry(top).or_default().add(Count { files: 1, bytes, lost });
+        counts.entry(top).or_default().add(FileCounts { files: 1, bytes, lost });
     }
     if counts.is_empty() {
         return format!("{volume} has no files that this would delete.\n");
     }
     let mut counts: Vec<_> = counts.into_iter().collect();
     counts.sort_by_key(|(_, count)| std::cmp::Reverse(count.lost));
-    let others = counts.split_off(counts.len().min(ROWS));
-    let mut rest = Count::default();
+    let others = counts.split_off(counts.len().min(MAX_ROWS));
+    let mut rest = FileCounts::default();
     others.iter().for_each(|(_, count)| rest.add(*count));
     let rest = (!others.is_empty()).then(|| (format!("{} more", others.len()), rest));
     // Services choose the names, so control characters are escaped.
@@ -158,7 +162,7 @@ mod tests {
         let made = Command::new("sh").args(["-ec", script]).current_dir(&home).status();
         assert!(made.unwrap().success());
         let mut archive = File::open(home.path().join("a.tar")).unwrap();
-        let names = Names::of_archive(&mut archive, &Paths::all()).unwrap();
+        let names = IncomingFiles::of_archive(&mut archive, &Paths::all()).unwrap();
         assert_eq!(archive.stream_position().unwrap(), 0);
         let files = ["db/table", "media/old", "media/new", "note\x1b"]
             .map(|path| (Path::new(path), 5 << 10));

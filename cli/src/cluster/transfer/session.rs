@@ -11,16 +11,16 @@ use kodo_engine::Key;
 use kodo_sealed::archive::{self, Answer, PIECE, Plan, Request, Summary};
 use kodo_sys::machine::random;
 
-use crate::cluster::client::{Client, Failure};
+use crate::cluster::client::{Client, RequestError};
 use crate::error::{Error, Kind};
 use crate::output::terminal::Progress;
 
 /// Pause before a request is repeated.
 const PAUSE: Duration = Duration::from_millis(100);
 /// A request without an answer is repeated for so long. The node waits as long for the next one.
-const SILENCE: Duration = Duration::from_secs(30);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Without a known size, progress is shown in steps of so many bytes.
-const STEP: u64 = 64 << 20;
+const PROGRESS_STEP_BYTES: u64 = 64 << 20;
 /// Without data for this long, an import sends an empty piece, so that the node goes on waiting.
 const KEEP_ALIVE: Duration = Duration::from_secs(3);
 
@@ -57,16 +57,17 @@ impl<'a> Session<'a> {
         let answer = u64::from_le_bytes(random().map_err(Error::refused)?);
         let hello = Request::Hello { answer, volume: self.volume.to_owned() };
         let Answer::Session(first) = self.exchange(&hello, [0, answer])? else {
-            return Err(unexpected());
+            return Err(unexpected_answer());
         };
         self.first = first;
         self.prepare().and_then(|()| transfer(self)).inspect_err(|error| {
             if error.kind != Kind::Unknown {
-                let _ = self.ask(&Request::Cancel);
+                let _ = self.request(&Request::Cancel);
             }
         })
     }
 
+    /// Sends the plan to the node, unless it is the default plan.
     fn prepare(&mut self) -> Result<(), Error> {
         if self.plan == Plan::default() {
             return Ok(());
@@ -74,14 +75,16 @@ impl<'a> Session<'a> {
         if self.plan.in_place {
             eprintln!("stopping the services, and erasing the old files");
         }
-        let answer = self.ask(&Request::Prepare(self.plan.clone())).map_err(|error| match self
-            .number
-        {
-            1 => error
-                .hint("nodes of 0.5.0 can only export or import all files, beside the old ones"),
-            _ => error,
-        })?;
-        if answer == Answer::Written { Ok(()) } else { Err(unexpected()) }
+        let answer =
+            self.request(&Request::Prepare(self.plan.clone())).map_err(|error| {
+                match self.number {
+                    1 => error.hint(
+                        "nodes of 0.5.0 can only export or import all files, beside the old ones",
+                    ),
+                    _ => error,
+                }
+            })?;
+        if answer == Answer::Written { Ok(()) } else { Err(unexpected_answer()) }
     }
 
     /// Lists the volume's files. The direction must be that of an export.
@@ -89,31 +92,33 @@ impl<'a> Session<'a> {
         let mut list = Vec::new();
         self.run(|session| {
             loop {
-                match session.ask(&Request::List)? {
+                match session.request(&Request::List)? {
                     Answer::Piece { bytes, .. } => list.extend(bytes),
                     Answer::Done(summary) => return Ok(summary),
-                    _ => return Err(unexpected()),
+                    _ => return Err(unexpected_answer()),
                 }
             }
         })?;
         Ok(list)
     }
 
+    /// Writes the volume's archive to `out`. With `stop`, the services are stopped meanwhile.
     pub(crate) fn download(&mut self, stop: bool, out: &mut impl Write) -> Result<Summary, Error> {
-        let unwritten = |error| Error::refused(format!("cannot write the archive: {error}"));
-        let mut meter = Meter::new();
+        let write_error = |error| Error::refused(format!("cannot write the archive: {error}"));
+        let mut meter = ProgressMeter::new();
         loop {
-            match self.ask(&Request::Read { stop })? {
+            match self.request(&Request::Read { stop })? {
                 Answer::Piece { bytes, total } => {
-                    out.write_all(&bytes).map_err(unwritten)?;
+                    out.write_all(&bytes).map_err(write_error)?;
                     meter.add(bytes.len(), Some(total));
                 }
-                Answer::Done(summary) => return out.flush().map(|()| summary).map_err(unwritten),
-                _ => return Err(unexpected()),
+                Answer::Done(summary) => return out.flush().map(|()| summary).map_err(write_error),
+                _ => return Err(unexpected_answer()),
             }
         }
     }
 
+    /// Sends an archive, and has the node replace the volume's files. `size` is for the progress.
     pub(crate) fn upload(
         &mut self,
         mut input: impl Read + Send + 'static,
@@ -129,7 +134,7 @@ impl<'a> Session<'a> {
                 }
             }
         });
-        let mut meter = Meter::new();
+        let mut meter = ProgressMeter::new();
         loop {
             let piece = match pieces.recv_timeout(KEEP_ALIVE) {
                 Ok(piece) => piece
@@ -157,25 +162,26 @@ impl<'a> Session<'a> {
         loop {
             match ended.recv_timeout(KEEP_ALIVE) {
                 Err(RecvTimeoutError::Timeout) => self.write(Vec::new())?,
-                result => break result.map_err(|_| unexpected())??,
+                result => break result.map_err(|_| unexpected_answer())??,
             }
         }
         self.replace()
     }
 
     fn write(&mut self, piece: Vec<u8>) -> Result<(), Error> {
-        if self.ask(&Request::Write(piece))? == Answer::Written {
+        if self.request(&Request::Write(piece))? == Answer::Written {
             Ok(())
         } else {
-            Err(unexpected())
+            Err(unexpected_answer())
         }
     }
 
+    /// Has the node replace the volume's files by the uploaded ones.
     fn replace(&mut self) -> Result<Summary, Error> {
         eprintln!("replacing the files");
-        match self.ask(&Request::Replace) {
+        match self.request(&Request::Replace) {
             Ok(Answer::Done(summary)) => Ok(summary),
-            Ok(_) => Err(unexpected()),
+            Ok(_) => Err(unexpected_answer()),
             Err(error) if error.kind == Kind::Unknown && !self.plan.in_place => Err(error
                 .followed_by(
                     "The volume has either all old or all new files. Repeat the command.",
@@ -184,8 +190,8 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Repeats a request until the node has more to say than `Wait`.
-    fn ask(&mut self, request: &Request) -> Result<Answer, Error> {
+    /// Sends a request, and repeats it for as long as the node answers `Wait`.
+    fn request(&mut self, request: &Request) -> Result<Answer, Error> {
         loop {
             match self.exchange(request, [self.first.wrapping_add(self.number); 2])? {
                 Answer::Wait => sleep(PAUSE),
@@ -200,17 +206,22 @@ impl<'a> Session<'a> {
     }
 
     /// One request and its answer, with their serial numbers.
-    fn exchange(&mut self, request: &Request, [ours, theirs]: [u64; 2]) -> Result<Answer, Error> {
+    fn exchange(
+        &mut self,
+        request: &Request,
+        [request_serial, answer_serial]: [u64; 2],
+    ) -> Result<Answer, Error> {
         let nonce = random().map_err(Error::refused)?;
-        let sealed = request.seal(&self.key, ours, nonce).map_err(|_| unexpected())?;
+        let sealed =
+            request.seal(&self.key, request_serial, nonce).map_err(|_| unexpected_answer())?;
         let Session { volume, direction, number, .. } = self;
         let path =
             format!("{VOLUME_ARCHIVE}?volume={volume}&direction={direction}&number={number}");
         let begun = Instant::now();
         let answer = loop {
             match self.client.bytes("POST", &path, &sealed) {
-                Err(Failure::Uncertain(..) | Failure::Unreachable(_))
-                    if begun.elapsed() < SILENCE =>
+                Err(RequestError::Uncertain(..) | RequestError::Unreachable(_))
+                    if begun.elapsed() < RETRY_TIMEOUT =>
                 {
                     sleep(PAUSE);
                 }
@@ -218,33 +229,34 @@ impl<'a> Session<'a> {
             }
         };
         self.number += 1;
-        Answer::open(answer, &self.key, theirs).ok_or_else(unexpected)
+        Answer::open(answer, &self.key, answer_serial).ok_or_else(unexpected_answer)
     }
 }
 
-fn unexpected() -> Error {
+fn unexpected_answer() -> Error {
     Error::unknown("the node's answer is damaged, or does not fit the request")
 }
 
 /// Shows how many bytes are done.
-struct Meter {
+struct ProgressMeter {
     progress: Progress,
     begun: Instant,
     done: u64,
 }
 
-impl Meter {
-    fn new() -> Meter {
-        Meter { progress: Progress::new(), begun: Instant::now(), done: 0 }
+impl ProgressMeter {
+    fn new() -> ProgressMeter {
+        ProgressMeter { progress: Progress::new(), begun: Instant::now(), done: 0 }
     }
 
     fn add(&mut self, bytes: usize, total: Option<u64>) {
         self.done += bytes as u64;
         let text = match total.map(|total| total.max(1)) {
             Some(total) => {
+                // In steps of 5 %.
                 format!("{} % of {}", (self.done * 20 / total).min(20) * 5, Bytes(total))
             }
-            None => Bytes(self.done / STEP * STEP).to_string(),
+            None => Bytes(self.done / PROGRESS_STEP_BYTES * PROGRESS_STEP_BYTES).to_string(),
         };
         self.progress.say(&text, self.begun.elapsed());
     }

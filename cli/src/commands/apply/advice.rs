@@ -8,13 +8,13 @@ use kodo_api::{FileRead, KeyStep};
 use kodo_config::Cluster;
 use kodo_config::words::and;
 
-use super::storage::Stored;
+use super::storage::StorageReport;
 use crate::cluster::nodes::Nodes;
 
 /// Remarks after a successful switch.
 pub(super) fn closing_advice(
     file: &Path,
-    stored: &Stored<'_>,
+    stored: &StorageReport<'_>,
     step: Option<KeyStep>,
     nodes: &Nodes,
 ) -> String {
@@ -81,8 +81,9 @@ pub(super) fn closing_advice(
 
 /// The step of a key rotation that the file makes. Releases before 0.2.0 only name the changed key.
 /// That is enough to recognise the last step, after which old images are useless.
-pub(super) fn key_step(cluster: &Cluster, read: &[FileRead]) -> Option<KeyStep> {
+pub(super) fn key_step(cluster: &Cluster, verdicts: &[FileRead]) -> Option<KeyStep> {
     let is_key = |change: &api::Change| change.table == "cluster" && change.key == "key";
-    let is_last = cluster.keys.len() == 1 && read.iter().any(|verdict| verdict.has_change(is_key));
-    read.iter().find_map(|verdict| verdict.key_step).or(is_last.then_some(KeyStep::Remove))
+    let is_last =
+        cluster.keys.len() == 1 && verdicts.iter().any(|verdict| verdict.has_change(is_key));
+    verdicts.iter().find_map(|verdict| verdict.key_step).or(is_last.then_some(KeyStep::Remove))
 }

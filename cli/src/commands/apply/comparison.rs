@@ -16,7 +16,7 @@ use kodo_simulation as simulation;
 use kodo_simulation::{Future, action};
 use kodo_sys::machine::random;
 
-use super::requests::{Step, changes, install, is_new_version, verdicts};
+use super::requests::{Step, install_state, is_new_version, send_to_all, service_has_change};
 use super::roots;
 use super::roots::Deploys;
 use crate::cluster::client::Login;
@@ -28,7 +28,7 @@ use crate::error::Error;
 use crate::output::terminal::say;
 
 /// All that a change consists of.
-pub(super) struct Content<'a> {
+pub(super) struct ChangeContent<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) bundle: Bundle,
     pub(super) served: &'a ServiceFiles,
@@ -57,18 +57,18 @@ pub(super) struct Comparison<'a> {
 }
 
 impl<'a> Comparison<'a> {
-    /// Lets each node compare the change with what it runs.
+    /// Seals the change. No node has seen it before [`Comparison::ask_nodes`].
     pub(super) fn new(
-        content: Content<'a>,
+        content: ChangeContent<'a>,
         nodes: &'a Nodes,
         login: &Login,
     ) -> Result<Self, Error> {
-        let Content { cluster, bundle, served, deploys, active_key } = content;
+        let ChangeContent { cluster, bundle, served, deploys, active_key } = content;
         let statuses: Vec<_> = nodes.found.iter().map(|node| &node.status).collect();
-        many_groups::allow(cluster.groups.len(), &statuses, OtherSlots::Kept)?;
+        many_groups::check_group_count(cluster.groups.len(), &statuses, OtherSlots::Kept)?;
         let key = Key(random().map_err(Error::refused)?);
         let sealed = seal(bundle, served, &deploys, cluster, nodes, &key)?;
-        let verdicts = verdicts(&nodes.found, &sealed, Step::Compare)?;
+
         let hash = api::hash(cluster.file_hash());
         let keeps_token = has_token(cluster, login.token.expose());
         Ok(Comparison {
@@ -80,9 +80,15 @@ impl<'a> Comparison<'a> {
             active_key,
             sealed,
             hash,
-            verdicts,
+            verdicts: Vec::new(),
             keeps_token,
         })
+    }
+
+    /// Lets each node compare the change with what it runs.
+    pub(super) fn ask_nodes(self) -> Result<Self, Error> {
+        let verdicts = send_to_all(&self.nodes.found, &self.sealed, Step::Compare)?;
+        Ok(Comparison { verdicts, ..self })
     }
 
     pub(super) fn differs(&self) -> bool {
@@ -90,7 +96,7 @@ impl<'a> Comparison<'a> {
     }
 
     pub(super) fn has_new_roots(&self) -> bool {
-        self.deploys.keys().any(|name| changes(&self.verdicts, name, |_| true))
+        self.deploys.keys().any(|name| service_has_change(&self.verdicts, name, |_| true))
     }
 
     /// Whether a node has the services' files, as far as its release reports them.
@@ -104,25 +110,29 @@ impl<'a> Comparison<'a> {
         status.file == self.hash
             && self.has_files(status)
             && (self.cluster.filter.is_none() || has_filter)
-            && install(status) == Install::Done
+            && install_state(status) == Install::Done
             && self.served.is_loaded_on(status)
     }
 
     /// The services that get a new version.
     pub(super) fn restarted(&self) -> Vec<&'a Service> {
-        if !roots::all_deploy(&self.nodes.found) {
+        if !roots::all_can_deploy(&self.nodes.found) {
             return Vec::new();
         }
         let services = self.cluster.services.iter();
-        services.filter(|service| changes(&self.verdicts, &service.name, is_new_version)).collect()
+        services
+            .filter(|service| service_has_change(&self.verdicts, &service.name, is_new_version))
+            .collect()
     }
 
     /// Prints the differences and their effects.
     pub(super) fn print(&self) {
         say(&differences(&self.nodes.found, &self.verdicts));
-        say(&moves(self.cluster, self.nodes));
+        say(&describe_moves(self.cluster, self.nodes));
         for service in self.cluster.services.iter().filter(|service| service.everywhere) {
-            if changes(&self.verdicts, &service.name, |change| change.cost == api::Cost::Restart) {
+            if service_has_change(&self.verdicts, &service.name, |change| {
+                change.cost == api::Cost::Restart
+            }) {
                 let name = &service.name;
                 say(&format!(
                     "While {name} restarts on the active node, its group may move to a standby.\n"
@@ -144,7 +154,7 @@ fn seal(
     nodes: &Nodes,
     content_key: &Key,
 ) -> Result<Vec<u8>, Error> {
-    let listed = nodes.take_manifests();
+    let listed = nodes.accept_manifests();
     let nodes = &nodes.found;
     let hash = |node: &Node| u64::from_str_radix(&node.status.file, 16).ok();
     let running: Vec<u64> = nodes.iter().filter_map(hash).sorted().dedup().collect();
@@ -177,10 +187,10 @@ fn seal(
 
 /// The differences from the files that the nodes run. Nodes with the same differences share a
 /// paragraph.
-pub(super) fn differences(nodes: &[Node], read: &[FileRead]) -> String {
+pub(super) fn differences(nodes: &[Node], verdicts: &[FileRead]) -> String {
     let mut text = String::new();
-    for changes in read.iter().map(|verdict| &verdict.changes).unique() {
-        let same = nodes.iter().zip(read).filter(|(_, verdict)| verdict.changes == *changes);
+    for changes in verdicts.iter().map(|verdict| &verdict.changes).unique() {
+        let same = nodes.iter().zip(verdicts).filter(|(_, verdict)| verdict.changes == *changes);
         let names: Vec<&String> = same.map(|(node, _)| &node.name).collect();
         if changes.is_empty() {
             let _ = writeln!(text, "{}: no difference", and(&names));
@@ -195,7 +205,7 @@ pub(super) fn differences(nodes: &[Node], read: &[FileRead]) -> String {
 }
 
 /// The moves that follow from the new file, from where groups run now.
-fn moves(cluster: &Cluster, nodes: &Nodes) -> String {
+fn describe_moves(cluster: &Cluster, nodes: &Nodes) -> String {
     let all = nodes.found.iter().map(|node| predict_moves(cluster, &node.status));
     match all.find_or_first(Result::is_ok) {
         None => String::new(),
@@ -208,8 +218,8 @@ fn moves(cluster: &Cluster, nodes: &Nodes) -> String {
 fn predict_moves(cluster: &Cluster, status: &Status) -> Result<Vec<String>, String> {
     let mut future = Future::under(simulation::config(cluster)?, status)?;
     let actions = future.settle();
-    let told = actions.iter().map(|one| action(future.config(), *one));
-    Ok(told.collect())
+    let lines = actions.iter().map(|one| action(future.config(), *one));
+    Ok(lines.collect())
 }
 
 /// Whether the nodes still accept this token when they run the file.

@@ -19,10 +19,10 @@ use kodo_sys::machine::random;
 use super::Apply;
 use super::roots::Deploys;
 use super::started::{self, runs};
-use crate::cluster::client::Failure;
+use crate::cluster::client::RequestError;
 use crate::cluster::nodes::Node;
 use crate::cluster::service_files::ServiceFiles;
-use crate::commands::apply::requests::{changes, retry};
+use crate::commands::apply::requests::{retry, service_has_change};
 use crate::error::Error;
 use crate::interrupt::catch_interrupt;
 use crate::output::terminal::{Progress, say};
@@ -30,17 +30,17 @@ use crate::output::text::printable;
 use crate::wait;
 
 /// Interval of keepalive requests. A node undoes its trials after a minute without a request.
-const REMINDER: Duration = Duration::from_secs(10);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// Time for a node to create a large root, during which it answers no request about files.
-const CREATION: Duration = Duration::from_secs(120);
+const ROOT_CREATION_TIME: Duration = Duration::from_secs(120);
 /// The most results of a health check that a trial needs.
 const PROBES: u32 = 6;
 /// Megabytes between two reports of an upload's progress.
-const STEP: u64 = 10;
+const PROGRESS_STEP_MB: u64 = 10;
 
 /// A change whose content travels separately.
 pub(super) struct Delivery<'a> {
-    pub(super) asked: &'a Apply,
+    pub(super) args: &'a Apply,
     pub(super) nodes: &'a [Node],
     /// The key of its manifest.
     pub(super) key: &'a Key,
@@ -50,13 +50,13 @@ pub(super) struct Delivery<'a> {
     pub(super) served: &'a ServiceFiles,
     pub(super) deploys: &'a Deploys,
     /// The differences that each node has found between its cluster file and the new one.
-    pub(super) read: &'a [FileRead],
+    pub(super) verdicts: &'a [FileRead],
     /// The services whose changes need a restart, or whose health check changes.
     pub(super) restarted: &'a [&'a Service],
 }
 
 /// The nodes on which services run with the change.
-pub(super) type Tried<'a> = Vec<(&'a Node, &'a Service)>;
+pub(super) type RunningTrials<'a> = Vec<(&'a Node, &'a Service)>;
 
 impl<'a> Delivery<'a> {
     /// Brings the content to all nodes, runs the trials, and adds those that stay in effect to
@@ -64,14 +64,18 @@ impl<'a> Delivery<'a> {
     ///
     /// # Errors
     /// When a node refuses the files, or a trial fails. Call [`Delivery::cancel`] then.
-    pub(super) fn prepare(&self, sealed: &[u8], tried: &mut Tried<'a>) -> Result<(), Error> {
+    pub(super) fn prepare(
+        &self,
+        sealed: &[u8],
+        tried: &mut RunningTrials<'a>,
+    ) -> Result<(), Error> {
         let is_affected = |service: &&Service| {
             let name = &service.name;
-            self.nodes.iter().any(|node| self.served.differ_on(name, &node.status))
+            self.nodes.iter().any(|node| self.served.differs_on(name, &node.status))
                 || (self.is_restarted(name)
                     && (service.is_deployable()
-                        || changes(self.read, name, |change| change.key == "probe")))
-                || (service.has_check() && changes(self.read, name, |_| true))
+                        || service_has_change(self.verdicts, name, |change| change.key == "probe")))
+                || (service.has_check() && service_has_change(self.verdicts, name, |_| true))
         };
         let affected: Vec<&Service> = self.cluster.services.iter().filter(is_affected).collect();
         if affected.is_empty() && self.deploys.is_empty() {
@@ -118,11 +122,11 @@ impl<'a> Delivery<'a> {
 
     /// Makes sure that no service has failed since its trial: one without clients may fail under
     /// load.
-    pub(super) fn confirm(&self, tried: &Tried<'_>) -> Result<(), Error> {
-        let never = AtomicBool::new(false);
-        tried
-            .iter()
-            .try_for_each(|(node, service)| self.await_trial(node, service, &never).map(drop))
+    pub(super) fn confirm(&self, tried: &RunningTrials<'_>) -> Result<(), Error> {
+        let never_interrupted = AtomicBool::new(false);
+        tried.iter().try_for_each(|(node, service)| {
+            self.await_trial(node, service, &never_interrupted).map(drop)
+        })
     }
 
     /// Asks the nodes to discard the uploaded content and undo their trials. A node that misses the
@@ -136,7 +140,8 @@ impl<'a> Delivery<'a> {
         }
     }
 
-    /// Returns the number of bytes that the node lacked, and reports each piece of them.
+    /// Sends a node the content that it lacks, and reports the size of each piece on `report`.
+    /// Returns the number of bytes sent.
     fn upload(
         &self,
         node: &Node,
@@ -145,7 +150,7 @@ impl<'a> Delivery<'a> {
         report: &Sender<u64>,
     ) -> Result<u64, Error> {
         retry(|| node.client.post::<()>(api::FILES_OFFER, sealed))
-            .map_err(|error| failed(node, error))?;
+            .map_err(|error| node_error(node, error))?;
         let extent = |&Range { id, offset, length }: &Range| {
             let start = usize::try_from(offset).ok()?;
             let length = usize::try_from(length).ok()?;
@@ -159,7 +164,7 @@ impl<'a> Delivery<'a> {
             let wanted = match self.exchange(node, &message)? {
                 Message::Want(wanted) if wanted.is_empty() => return Ok(sent),
                 Message::Want(wanted) if wanted != previous => wanted,
-                _ => return Err(unexpected(node)),
+                _ => return Err(unexpected_response(node)),
             };
             let extents: Option<Vec<Extent>> = wanted.iter().map(extent).collect();
             message = match extents {
@@ -175,7 +180,7 @@ impl<'a> Delivery<'a> {
 
     /// Gets the content that the node `to` lacks from any other node.
     fn fetch(&self, to: &Node, wanted: &[Range]) -> Result<Message, Error> {
-        let key = self.active_key.ok_or_else(|| unexpected(to))?;
+        let key = self.active_key.ok_or_else(|| unexpected_response(to))?;
         let request = Message::Want(wanted.to_vec());
         let found = self.nodes.iter().find_map(|node| exchange(node, key, &request).ok());
         found.ok_or_else(|| {
@@ -195,33 +200,35 @@ impl<'a> Delivery<'a> {
     ) -> Result<Vec<&'a Node>, Error> {
         let name = &service.name;
         let users = groups_that_use(self.cluster, name);
-        let restarts = changes(self.read, name, |change| change.cost == api::Cost::Restart);
+        let restarts =
+            service_has_change(self.verdicts, name, |change| change.cost == api::Cost::Restart);
+        // The lowest rank goes first: a node whose files differ, that runs the service, that serves
+        // none of its clients, and that has no group at all.
         let rank = |status: &&Status| {
             let held =
                 status.groups.iter().filter(|group| group.holder.as_ref() == Some(&status.node));
             let has_clients = held.clone().any(|group| users.contains(&group.name.as_str()));
             (
-                !self.served.differ_on(name, status),
+                !self.served.differs_on(name, status),
                 !runs(status, name),
                 has_clients,
                 held.count() > 0,
             )
         };
         let has_new_root = self.deploys.contains_key(name) && service.has_check();
-        let mut asked = BTreeSet::new();
+        let mut tried_on = BTreeSet::new();
         let mut running = Vec::new();
         loop {
             // The group may have moved.
-            let statuses = self
-                .nodes
-                .iter()
-                .map(|node| retry(|| node.client.status()).map_err(|error| failed(node, error)));
+            let statuses = self.nodes.iter().map(|node| {
+                retry(|| node.client.status()).map_err(|error| node_error(node, error))
+            });
             let statuses = statuses.collect::<Result<Vec<Status>, Error>>()?;
             let is_due = |(node, status): &(&Node, &Status)| {
                 let is_standby =
                     has_new_root && self.cluster.runners().any(|runner| runner.name == node.name);
-                asked.is_empty()
-                    || (!asked.contains(&node.name)
+                tried_on.is_empty()
+                    || (!tried_on.contains(&node.name)
                         && (is_standby || (restarts && runs(status, name))))
             };
             let Some((node, _)) = self
@@ -234,9 +241,11 @@ impl<'a> Delivery<'a> {
                 return Ok(running);
             };
             let (checked, probed) = self.await_trial(node, service, interrupted)?;
-            self.report(node, service, (checked, probed), asked.is_empty())?;
-            asked.insert(&node.name);
-            running.extend(probed.then_some(node));
+            self.report(node, service, (checked, probed), tried_on.is_empty())?;
+            tried_on.insert(&node.name);
+            if probed {
+                running.push(node);
+            }
         }
     }
 
@@ -254,21 +263,21 @@ impl<'a> Delivery<'a> {
             .services
             .iter()
             .map(|service| service.probe.interval + service.probe.timeout);
-        let patience = started::restart_time(self.cluster)
-            + CREATION
+        let timeout = started::restart_time(self.cluster)
+            + ROOT_CREATION_TIME
             + service.check_timeout()
             + periods.max().unwrap_or_default() * PROBES;
-        let mut reminded_at = None;
+        let mut keepalive_at = None;
         let mut poll = || {
             if interrupted.load(Ordering::Relaxed) {
                 return Err(Error::refused("interrupted"));
             }
             // A node undoes its trials if it gets no request for a while.
-            if reminded_at.is_none_or(|at: Instant| at.elapsed() >= REMINDER) {
+            if keepalive_at.is_none_or(|at: Instant| at.elapsed() >= KEEPALIVE_INTERVAL) {
                 self.nodes
                     .iter()
                     .try_for_each(|node| self.exchange(node, &Message::Ask).map(drop))?;
-                reminded_at = Some(Instant::now());
+                keepalive_at = Some(Instant::now());
             }
             match self.exchange(node, &Message::Try(name.clone()))? {
                 Message::Trial(Trial::Running) => Ok(None),
@@ -276,10 +285,10 @@ impl<'a> Delivery<'a> {
                 Message::Trial(Trial::Failed(why)) => {
                     Err(Error::refused(format!("service {name}: {why}")).at(&node.name))
                 }
-                _ => Err(unexpected(node)),
+                _ => Err(unexpected_response(node)),
             }
         };
-        let ended = wait::until(patience, || match poll() {
+        let ended = wait::until(timeout, || match poll() {
             Ok(None) => Err(format!("{}: trying {name}", node.name)),
             Ok(Some(passed)) => Ok(Ok(passed)),
             Err(failure) => Ok(Err(failure)),
@@ -318,8 +327,8 @@ impl<'a> Delivery<'a> {
         }
         let is_testable =
             is_restarted || service.has_check() || service.probe.kind != ProbeKind::Process;
-        if self.asked.strict && is_first && is_testable && !checked && !probed {
-            self.asked.skips(&format!("{name} was not tested"))?;
+        if self.args.strict && is_first && is_testable && !checked && !probed {
+            self.args.warn_skipped(&format!("{name} was not tested"))?;
         }
         if service.kind.root().is_some() && probed && !is_restarted {
             say(&match (service.reload_signal, checked) {
@@ -345,16 +354,17 @@ impl<'a> Delivery<'a> {
 /// Sends a sealed message to a node and returns the reply. Retries while the node is busy.
 fn exchange(node: &Node, key: &Key, message: &Message) -> Result<Message, Error> {
     let nonce = random().map_err(Error::refused)?;
-    let sealed = message.seal(key, nonce).map_err(|_| unexpected(node))?;
+    let sealed = message.seal(key, nonce).map_err(|_| unexpected_response(node))?;
     let begun = Instant::now();
     let answer = loop {
         match retry(|| node.client.bytes("POST", api::FILES, &sealed)) {
-            Err(Failure::Uncertain(..))
-                if begun.elapsed() < CREATION && node.client.status().is_ok() => {}
+            Err(RequestError::Uncertain(..))
+                if begun.elapsed() < ROOT_CREATION_TIME && node.client.status().is_ok() => {}
             answer => break answer,
         }
     };
-    Message::open(answer.map_err(|error| failed(node, error))?, key).ok_or_else(|| unexpected(node))
+    Message::open(answer.map_err(|error| node_error(node, error))?, key)
+        .ok_or_else(|| unexpected_response(node))
 }
 
 /// Shows the sum of the bytes that the uploads report, until all of them have ended.
@@ -364,33 +374,33 @@ fn show_progress(reports: impl IntoIterator<Item = u64>) {
     let mut sent = 0;
     for bytes in reports {
         sent += bytes;
-        let megabytes = (sent >> 20) / STEP * STEP;
+        let megabytes = (sent >> 20) / PROGRESS_STEP_MB * PROGRESS_STEP_MB;
         if megabytes > 0 {
             progress.say(&format!("sent {megabytes} MB to the nodes"), begun.elapsed());
         }
     }
 }
 
-fn failed(node: &Node, failure: Failure) -> Error {
+fn node_error(node: &Node, failure: RequestError) -> Error {
     match failure {
-        Failure::Refused(_, error) => {
+        RequestError::Refused(_, error) => {
             Error::refused(format!("{} refuses the files: {}", node.name, error.error))
         }
         failure => Error::from(failure).at(&node.name),
     }
 }
 
-fn unexpected(node: &Node) -> Error {
+fn unexpected_response(node: &Node) -> Error {
     Error::unknown(format!("{} sent an unexpected response about the files", node.name))
 }
 
 /// The groups that run on one node and bring clients to a service: as a member, or by its role.
 fn groups_that_use<'a>(cluster: &'a Cluster, service: &str) -> Vec<&'a str> {
-    let is_it = |member: &Member| matches!(member, Member::Service(at) if cluster.services[*at].name == service);
-    let has_it = |group: &Group| group.members.iter().any(is_it);
+    let is_service = |member: &Member| matches!(member, Member::Service(at) if cluster.services[*at].name == service);
+    let has_service = |group: &Group| group.members.iter().any(is_service);
     let uses = |group: &&Group| {
         let clone = group.promotes.or(group.optional_clone);
-        has_it(group) || clone.is_some_and(|clone| has_it(&cluster.groups[clone]))
+        has_service(group) || clone.is_some_and(|clone| has_service(&cluster.groups[clone]))
     };
     let single = cluster.groups.iter().filter(|group| group.clones.is_none());
     single.filter(uses).map(|group| group.name.as_str()).collect()

@@ -8,26 +8,27 @@ use super::Apply;
 use crate::cluster::access::Access;
 use crate::error::Error;
 
-pub(super) struct Lab {
+pub(super) struct LabSettings {
     /// `None` if the lab has booted an existing image.
     token: Option<String>,
     is_slowed: bool,
 }
 
-impl Lab {
+impl LabSettings {
     /// `None` for real nodes.
-    pub(super) fn of(asked: &Apply, access: &Access) -> Result<Option<Lab>, Error> {
+    pub(super) fn of(args: &Apply, access: &Access) -> Result<Option<LabSettings>, Error> {
         let token = access.lab_token();
-        if asked.lab && token.is_none() && (access.node.is_empty() || access.authority()?.is_some())
+        if args.lab && token.is_none() && (access.node.is_empty() || access.authority()?.is_some())
         {
             return Err(Error::usage(
                 "--lab turns TLS off, and these nodes are not those of a running lab",
             )
             .hint("export KODO_NODE=$(kodo lab nodes)"));
         }
-        Ok((asked.lab || token.is_some()).then_some(Lab { token, is_slowed: asked.lab }))
+        Ok((args.lab || token.is_some()).then_some(LabSettings { token, is_slowed: args.lab }))
     }
 
+    /// The cluster file's text with the lab's timing and token, and without TLS.
     pub(super) fn adapted(&self, path: &Path, text: String) -> String {
         let text = lab::slowed(path).filter(|_| self.is_slowed).unwrap_or(text);
         match &self.token {

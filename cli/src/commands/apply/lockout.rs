@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use kodo_api::{self as api, FILTER_TRIAL, FileRead};
 
-use crate::cluster::client::{Client, Failure, Login};
+use crate::cluster::client::{Client, Login, RequestError};
 use crate::cluster::nodes::Node;
 use crate::commands::apply::requests::retry;
 use crate::error::Error;
@@ -17,7 +17,12 @@ use crate::wait;
 
 /// Starts a trial of the new packet filter on `node`, and fails unless this host can still connect
 /// during the trial. `sealed` is the change, and `hash` identifies its cluster file.
-pub(super) fn prevent(node: &Node, login: &Login, sealed: &[u8], hash: &str) -> Result<(), Error> {
+pub(super) fn check_still_reachable(
+    node: &Node,
+    login: &Login,
+    sealed: &[u8],
+    hash: &str,
+) -> Result<(), Error> {
     let name = &node.name;
     say(&format!("{name}: trying the packet filter\n"));
     retry(|| node.client.post::<FileRead>(api::FILE, sealed))?;
@@ -48,7 +53,7 @@ pub(super) fn prevent(node: &Node, login: &Login, sealed: &[u8], hash: &str) -> 
                     .hint("add this host's address, as the nodes see it, to `admin_from`")));
             }
             Ok(None) => {}
-            Err(Failure::Unreachable(_) | Failure::Uncertain(..)) => was_silent = true,
+            Err(RequestError::Unreachable(_) | RequestError::Uncertain(..)) => was_silent = true,
             Err(failure) => return Ok(Err(failure.into())),
         }
         Err(wait::QUIETLY)

@@ -8,7 +8,7 @@ use itertools::Itertools as _;
 use kodo_api::{self as api, FileRead, PEERING_TRIAL, PeeringTrial, TrialState};
 
 use super::Apply;
-use crate::cluster::client::Failure;
+use crate::cluster::client::RequestError;
 use crate::cluster::nodes::Node;
 use crate::commands::apply::requests::retry;
 use crate::error::Error;
@@ -16,17 +16,17 @@ use crate::output::terminal::say;
 use crate::wait;
 
 /// Runs a trial of the new BGP settings on each node whose settings change: one node at a time, and
-/// the active nodes last. `read` has each node's list of changes.
+/// the active nodes last. `verdicts` has each node's list of changes.
 pub(super) fn try_out(
-    asked: &Apply,
+    args: &Apply,
     nodes: &[Node],
-    read: &[FileRead],
+    verdicts: &[FileRead],
     sealed: &[u8],
     hash: &str,
 ) -> Result<(), Error> {
-    let has_changes = |(node, read): &(&Node, &FileRead)| {
+    let has_changes = |(node, verdict): &(&Node, &FileRead)| {
         !node.status.bgp.is_empty()
-            && read.has_change(|change| match (&*change.table, &*change.key) {
+            && verdict.has_change(|change| match (&*change.table, &*change.key) {
                 ("node", "bgp") => change.name == node.name,
                 place => place == ("vip", "peers"),
             })
@@ -34,14 +34,18 @@ pub(super) fn try_out(
     let is_active = |node: &&Node| {
         node.status.groups.iter().any(|group| group.holder.as_ref() == Some(&node.name))
     };
-    let mut changed =
-        nodes.iter().zip(read).filter(has_changes).map(|(node, _)| node).sorted_by_key(is_active);
-    changed.try_for_each(|node| try_on(asked, node, sealed, hash))
+    let mut changed = nodes
+        .iter()
+        .zip(verdicts)
+        .filter(has_changes)
+        .map(|(node, _)| node)
+        .sorted_by_key(is_active);
+    changed.try_for_each(|node| try_on(args, node, sealed, hash))
 }
 
 /// Starts the trial on one node and waits for the result. A node that runs no trial only causes a
 /// warning.
-fn try_on(asked: &Apply, node: &Node, sealed: &[u8], hash: &str) -> Result<(), Error> {
+fn try_on(args: &Apply, node: &Node, sealed: &[u8], hash: &str) -> Result<(), Error> {
     let name = &node.name;
     say(&format!(
         "{name}: trying the BGP peers, for up to {} s; changed sessions restart\n",
@@ -66,11 +70,11 @@ fn try_on(asked: &Apply, node: &Node, sealed: &[u8], hash: &str) -> Result<(), E
                 return Ok(Err(Error::refused(format!("the routers do not accept {name} with the new settings, so the change was undone\n  {problems}")).hint("correct the file, or change the router first")));
             }
             Ok(None) if !has_begun && begun.elapsed() > PEERING_TRIAL / 2 => {
-                return Ok(asked.skips(&format!(
+                return Ok(args.warn_skipped(&format!(
                     "the peers were not tried: {name} runs an earlier release, or its bgp process is down"
                 )));
             }
-            Ok(_) | Err(Failure::Unreachable(_) | Failure::Uncertain(..)) => {}
+            Ok(_) | Err(RequestError::Unreachable(_) | RequestError::Uncertain(..)) => {}
             Err(failure) => return Ok(Err(failure.into())),
         }
         Err(wait::QUIETLY)

@@ -7,7 +7,7 @@ use kodo_api as api;
 use kodo_api::{FileRead, Install, Status};
 
 use super::storage::applied;
-use crate::cluster::client::Failure;
+use crate::cluster::client::RequestError;
 use crate::cluster::nodes::Node;
 use crate::error::Error;
 use crate::output::terminal::say;
@@ -17,17 +17,17 @@ use crate::wait;
 const TRIES: usize = 5;
 
 /// Whether a node has installed the files of its active change. An earlier release does at once.
-pub(super) fn install(status: &Status) -> Install {
+pub(super) fn install_state(status: &Status) -> Install {
     applied(status).map_or(Install::Done, |applied| applied.install)
 }
 
 /// Whether any node reports a change of `service` that satisfies `predicate`.
-pub(super) fn changes(
-    read: &[FileRead],
+pub(super) fn service_has_change(
+    verdicts: &[FileRead],
     service: &str,
     predicate: fn(&api::Change) -> bool,
 ) -> bool {
-    read.iter().any(|verdict| {
+    verdicts.iter().any(|verdict| {
         verdict.has_change(|change| {
             change.table == "service" && change.name == service && predicate(change)
         })
@@ -52,51 +52,57 @@ pub(super) enum Step {
 }
 
 /// Sends the file to every node and shows each verdict. Fails when a node refuses it.
-pub(super) fn verdicts(nodes: &[Node], sealed: &[u8], step: Step) -> Result<Vec<FileRead>, Error> {
+pub(super) fn send_to_all(
+    nodes: &[Node],
+    sealed: &[u8],
+    step: Step,
+) -> Result<Vec<FileRead>, Error> {
     let stage = step != Step::Compare;
     let path = if stage { api::FILE } else { api::FILE_DIFF };
-    let mut read = Vec::new();
-    let mut refused = String::new();
-    let mut unknown = false;
+    let mut verdicts = Vec::new();
+    let mut refusals = String::new();
+    let mut has_silent_node = false;
     for node in nodes {
         match retry(|| node.client.post::<FileRead>(path, sealed)) {
             Ok(verdict) => {
                 if stage {
                     say(&format!("{}: accepted\n", node.name));
                 }
-                read.push(verdict);
+                verdicts.push(verdict);
             }
-            Err(Failure::Refused(_, error)) => {
-                let _ = writeln!(refused, "{} refuses the file: {}", node.name, error.error);
+            Err(RequestError::Refused(_, error)) => {
+                let _ = writeln!(refusals, "{} refuses the file: {}", node.name, error.error);
                 // Another command may be on its way through the nodes.
                 if stage {
                     break;
                 }
             }
             Err(failure) => {
-                unknown = true;
-                let _ = writeln!(refused, "{}: {failure}", node.name);
+                has_silent_node = true;
+                let _ = writeln!(refusals, "{}: {failure}", node.name);
             }
         }
     }
-    if refused.is_empty() {
-        return Ok(read);
+    if refusals.is_empty() {
+        return Ok(verdicts);
     }
-    refused.push_str(if step == Step::Serve && !read.is_empty() {
+    refusals.push_str(if step == Step::Serve && !verdicts.is_empty() {
         "The others serve the new files. Apply it again."
     } else {
         "Nothing was changed anywhere."
     });
-    Err(if unknown { Error::unknown(refused) } else { Error::refused(refused) })
+    Err(if has_silent_node { Error::unknown(refusals) } else { Error::refused(refusals) })
 }
 
 /// Repeats a request while the node reads another file or restarts its API.
-pub(super) fn retry<T>(mut ask: impl FnMut() -> Result<T, Failure>) -> Result<T, Failure> {
+pub(super) fn retry<T>(
+    mut ask: impl FnMut() -> Result<T, RequestError>,
+) -> Result<T, RequestError> {
     let mut tries = 1;
     loop {
         match ask() {
-            Err(Failure::Unreachable(_) | Failure::Uncertain(..)) if tries < TRIES => {}
-            Err(Failure::Refused(_, error)) if tries < TRIES && error.is_busy() => {}
+            Err(RequestError::Unreachable(_) | RequestError::Uncertain(..)) if tries < TRIES => {}
+            Err(RequestError::Refused(_, error)) if tries < TRIES && error.is_busy() => {}
             answer => return answer,
         }
         tries += 1;

@@ -9,13 +9,13 @@ use kodo_image::deploy::Deploy;
 use kodo_sealed::manifest::Manifest;
 use kodo_sealed::root::Root;
 
-use super::{Apply, Mode, change, check_missing};
+use super::{Apply, Mode, check_missing, compare_and_apply};
 use crate::cluster::access::Access;
 use crate::cluster::nodes::{self, Node};
 use crate::cluster::service_files::ServiceFiles;
-use crate::commands::apply::comparison::Content;
+use crate::commands::apply::comparison::ChangeContent;
 use crate::error::Error;
-use crate::local::cluster_file::loaded;
+use crate::local::cluster_file::load_cluster;
 use crate::output::terminal::say;
 
 /// Arguments of `kodo rollback`.
@@ -39,11 +39,11 @@ pub(crate) fn run(
         return Err(Error::usage("rollback needs --yes when there is no terminal"));
     }
     let file = access.file().to_owned();
-    let local = loaded(&file)?;
-    let login = access.login_or(None)?;
-    let nodes = nodes::find(&local, access.places(&local)?, &login)?;
-    let asked = Apply { file, yes: *yes, without: without.clone(), ..Apply::default() };
-    check_missing(&asked, &format!("rollback {service}"), Mode::Rollback, &nodes)?;
+    let local = load_cluster(&file)?;
+    let login = access.login_with_default_ca(None)?;
+    let nodes = nodes::find(&local, access.node_addresses(&local)?, &login)?;
+    let args = Apply { file, yes: *yes, without: without.clone(), ..Apply::default() };
+    check_missing(&args, &format!("rollback {service}"), Mode::Rollback, &nodes)?;
     let number = |node: &&Node| node.status.active.as_ref().map(|active| active.number);
     let newest = nodes.found.iter().max_by_key(number).filter(|node| {
         node.status.active.as_ref().is_some_and(|active| active.versions.contains_key(service))
@@ -52,39 +52,46 @@ pub(crate) fn run(
         Error::refused(format!("the nodes report no version of a service {service}"))
             .hint("check the name; nodes of a release before 0.6.0 need `kodo update`")
     })?;
-    let none = || {
+    let no_previous_version = || {
         Error::refused(format!("the nodes have no previous version of {service}")).hint(
             "they keep it from its next deploy until an image replaces that; use `kodo apply`",
         )
     };
     let is_deployed =
         |active: &api::ActiveConfiguration| active.versions[service].deployed_at.is_some();
-    newest.status.active.as_ref().filter(|active| is_deployed(active)).ok_or_else(none)?;
+    newest
+        .status
+        .active
+        .as_ref()
+        .filter(|active| is_deployed(active))
+        .ok_or_else(no_previous_version)?;
     let sealed = newest.client.bytes("GET", api::ACTIVE_CHANGE, b"")?;
-    let mut active = Manifest::kept_for_any_image(sealed, &[kodo_sealed::peer_key(&local.keys)])
-        .map_err(|_| {
-            Error::refused("the nodes' images or cluster file have other keys than this host")
-                .hint("use the current key file, and finish a key rotation first")
-        })?;
+    let mut active =
+        Manifest::open_stored_for_any_image(sealed, &[kodo_sealed::peer_key(&local.keys)])
+            .map_err(|_| {
+                Error::refused("the nodes' images or cluster file have other keys than this host")
+                    .hint("use the current key file, and finish a key rotation first")
+            })?;
     let record = active.history.services.remove(service);
-    let previous = record.and_then(|record| record.previous).ok_or_else(none)?;
+    let previous = record.and_then(|record| record.previous).ok_or_else(no_previous_version)?;
     active.listings.extend(previous.listing.map(|listing| (service.clone(), listing)));
     let bundle = previous.bundle.unwrap_or(active.bundle);
     let cluster = Cluster::of_bundle(&bundle, "the nodes' cluster file")
         .map_err(|_| Error::refused("this release cannot read the nodes' cluster file"))?;
-    let has_files =
-        |name: &String| cluster.services.iter().any(|own| own.name == *name && own.files.is_some());
+    let has_files = |name: &String| {
+        cluster.services.iter().any(|known| known.name == *name && known.files.is_some())
+    };
     active.listings.retain(|name, _| has_files(name));
     let deploy =
         Deploy { root: Root { replaces: None, ..previous.root }, contents: HashMap::new() };
-    let content = Content {
+    let content = ChangeContent {
         cluster: &cluster,
         bundle,
         served: &ServiceFiles::listed(active.listings),
         deploys: [(service.clone(), deploy)].into(),
         active_key: Some(active.key),
     };
-    if change(&asked, Mode::Rollback, content, &nodes, &login)? {
+    if compare_and_apply(&args, Mode::Rollback, content, &nodes, &login)? {
         say(&format!(
             "{service} has its previous version. Correct your files before the next `kodo apply`, which deploys them again.\n"
         ));

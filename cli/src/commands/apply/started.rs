@@ -14,7 +14,7 @@ use crate::wait;
 
 /// A state counts only after this long, because a crash loop or a failover briefly shows every
 /// state.
-const STEADY: Duration = Duration::from_secs(3);
+const STEADY_TIME: Duration = Duration::from_secs(3);
 
 /// The longest time for all services to restart, on one node after another.
 pub(super) fn restart_time(cluster: &Cluster) -> Duration {
@@ -22,6 +22,7 @@ pub(super) fn restart_time(cluster: &Cluster) -> Duration {
     2 * each.sum::<Duration>() + Duration::from_secs(60)
 }
 
+/// Whether `service` is started on the node that reported `status`.
 pub(super) fn runs(status: &Status, service: &str) -> bool {
     let mut members = status.groups.iter().flat_map(|group| &group.members);
     members.any(|member| member.name == service && member.state == GroupState::Started)
@@ -66,7 +67,7 @@ pub(super) fn wait(nodes: &[Node], cluster: &Cluster, services: &[&Service]) -> 
         known = states;
         match starting {
             Some(at) => Err(format!("waiting for {}", services[at].name)),
-            None if changed_at.elapsed() < STEADY => Err(wait::QUIETLY),
+            None if changed_at.elapsed() < STEADY_TIME => Err(wait::QUIETLY),
             None => Ok(()),
         }
     })

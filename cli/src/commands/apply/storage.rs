@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use kodo_api::{Applied, Status, Storage};
 use kodo_config::words::and;
 
-use crate::cluster::client::Failure;
+use crate::cluster::client::RequestError;
 use crate::cluster::nodes::Node;
 use crate::error::Error;
 use crate::wait;
@@ -18,8 +18,8 @@ const USUAL_WRITE: Duration = Duration::from_secs(2);
 
 /// What is known of the change on one node's state partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Kept {
-    Yes,
+enum StorageState {
+    Stored,
     NoPartition,
     Failed(String),
     /// The node is still writing, or does not answer.
@@ -28,64 +28,69 @@ enum Kept {
     Unreported,
 }
 
-impl Kept {
-    fn of(applied: Option<&Applied>) -> Kept {
-        applied.map_or(Kept::Unreported, |applied| match applied.storage {
-            Storage::Stored => Kept::Yes,
-            Storage::None => Kept::NoPartition,
-            Storage::Failed => Kept::Failed(applied.storage_error.clone()),
-            Storage::Writing => Kept::Unknown,
+impl StorageState {
+    fn of(applied: Option<&Applied>) -> StorageState {
+        applied.map_or(StorageState::Unreported, |applied| match applied.storage {
+            Storage::Stored => StorageState::Stored,
+            Storage::None => StorageState::NoPartition,
+            Storage::Failed => StorageState::Failed(applied.storage_error.clone()),
+            Storage::Writing => StorageState::Unknown,
         })
     }
 }
 
+/// The state of the applied configuration on a node. `None` from an earlier release.
 pub(super) fn applied(status: &Status) -> Option<&Applied> {
     status.active.as_ref()?.applied.as_ref()
 }
 
 /// What the nodes report about their state partitions.
-pub(super) struct Stored<'a>(Vec<(&'a str, Kept)>);
+pub(super) struct StorageReport<'a>(Vec<(&'a str, StorageState)>);
 
-impl<'a> Stored<'a> {
+impl<'a> StorageReport<'a> {
     /// The state when the nodes were found.
-    pub(super) fn before(nodes: &'a [Node]) -> Stored<'a> {
-        Stored(
+    pub(super) fn before(nodes: &'a [Node]) -> StorageReport<'a> {
+        StorageReport(
             nodes
                 .iter()
-                .map(|node| (node.name.as_str(), Kept::of(applied(&node.status))))
+                .map(|node| (node.name.as_str(), StorageState::of(applied(&node.status))))
                 .collect(),
         )
     }
 
     /// Waits until the nodes have written the change, for as long as they make progress.
-    pub(super) fn awaited(nodes: &'a [Node]) -> Stored<'a> {
-        Stored(nodes.iter().map(|node| (node.name.as_str(), await_write(node))).collect())
+    pub(super) fn await_writes(nodes: &'a [Node]) -> StorageReport<'a> {
+        StorageReport(nodes.iter().map(|node| (node.name.as_str(), await_write(node))).collect())
     }
 
-    fn nodes(&self, kept: &Kept) -> Vec<&str> {
+    fn nodes(&self, kept: &StorageState) -> Vec<&str> {
         self.0.iter().filter(|(_, state)| state == kept).map(|(name, _)| *name).collect()
     }
 
     pub(super) fn is_everywhere(&self) -> bool {
-        self.nodes(&Kept::Yes).len() == self.0.len()
+        self.nodes(&StorageState::Stored).len() == self.0.len()
     }
 
     pub(super) fn has_failed(&self) -> bool {
-        self.0.iter().any(|(_, state)| matches!(state, Kept::Failed(_)))
+        self.0.iter().any(|(_, state)| matches!(state, StorageState::Failed(_)))
     }
 
     pub(super) fn is_unknown(&self) -> bool {
-        !self.nodes(&Kept::Unknown).is_empty()
+        !self.nodes(&StorageState::Unknown).is_empty()
     }
 
     /// One line for each state that some node is in.
     pub(super) fn describe(&self) -> String {
         let mut text = String::new();
         for (kept, before, after) in [
-            (Kept::Yes, "Kept through a power loss on", "."),
-            (Kept::NoPartition, "NOT kept through a power loss on", ": no state partition."),
-            (Kept::Unknown, "NOT confirmed as kept on", ": no progress, or no answer."),
-            (Kept::Unreported, "Not confirmed as kept through a power loss on", "."),
+            (StorageState::Stored, "Kept through a power loss on", "."),
+            (
+                StorageState::NoPartition,
+                "NOT kept through a power loss on",
+                ": no state partition.",
+            ),
+            (StorageState::Unknown, "NOT confirmed as kept on", ": no progress, or no answer."),
+            (StorageState::Unreported, "Not confirmed as kept through a power loss on", "."),
         ] {
             let nodes = self.nodes(&kept);
             if !nodes.is_empty() {
@@ -93,7 +98,7 @@ impl<'a> Stored<'a> {
             }
         }
         for (name, kept) in &self.0 {
-            if let Kept::Failed(why) = kept {
+            if let StorageState::Failed(why) = kept {
                 let _ = writeln!(text, "NOT kept through a power loss on {name}: {why}.");
             }
         }
@@ -121,7 +126,8 @@ impl<'a> Stored<'a> {
     }
 }
 
-fn await_write(node: &Node) -> Kept {
+/// Polls a node until it has written the change, or has made no progress for `TIMEOUT`.
+fn await_write(node: &Node) -> StorageState {
     let begun = Instant::now();
     let mut bytes = 0;
     let mut advanced_at = begun;
@@ -133,18 +139,18 @@ fn await_write(node: &Node) -> Kept {
                         advanced_at = Instant::now();
                     }
                 }
-                applied => return Ok(Kept::of(applied)),
+                applied => return Ok(StorageState::of(applied)),
             },
-            Err(Failure::Unauthorised(..)) => return Ok(Kept::Unreported),
+            Err(RequestError::Unauthorised(..)) => return Ok(StorageState::Unreported),
             Err(_) => {}
         }
         if advanced_at.elapsed() >= TIMEOUT {
-            Ok(Kept::Unknown)
+            Ok(StorageState::Unknown)
         } else if begun.elapsed() < USUAL_WRITE {
             Err(wait::QUIETLY)
         } else {
             Err(format!("{} is writing its state partition", node.name))
         }
     });
-    written.unwrap_or(Kept::Unknown)
+    written.unwrap_or(StorageState::Unknown)
 }

@@ -8,9 +8,9 @@ use kodo_config::words::and;
 
 use super::comparison::Comparison;
 use super::delivery::Delivery;
-use super::requests::{Step, install, verdicts};
+use super::requests::{Step, install_state, send_to_all};
 use super::{Apply, lockout, peers};
-use crate::cluster::client::{Failure, Login};
+use crate::cluster::client::{Login, RequestError};
 use crate::cluster::nodes::Node;
 use crate::error::Error;
 use crate::output::terminal::say;
@@ -18,12 +18,12 @@ use crate::wait;
 
 /// Time for the nodes to agree, which takes seconds, in addition to the time that groups need to
 /// stop.
-const AGREE: Duration = Duration::from_secs(30);
+const AGREEMENT_TIME: Duration = Duration::from_secs(30);
 
 /// Returns when every node runs the change. `on_interrupt` gets the state in which Ctrl-C would
 /// leave the cluster from then on.
 pub(super) fn run(
-    asked: &Apply,
+    args: &Apply,
     comparison: &Comparison<'_>,
     login: &Login,
     on_interrupt: impl Fn(&'static str),
@@ -31,18 +31,18 @@ pub(super) fn run(
     let Comparison { cluster, nodes, sealed, hash, .. } = comparison;
     let restarted = comparison.restarted();
     let delivery = Delivery {
-        asked,
+        args,
         nodes: &nodes.found,
         key: &comparison.key,
         active_key: comparison.active_key.as_ref(),
         cluster,
         served: comparison.served,
         deploys: &comparison.deploys,
-        read: &comparison.verdicts,
+        verdicts: &comparison.verdicts,
         restarted: &restarted,
     };
     let cancel = || {
-        if nodes.take_manifests() {
+        if nodes.accept_manifests() {
             delivery.cancel();
         }
     };
@@ -55,16 +55,17 @@ pub(super) fn run(
     // If only the services' files differ, the nodes serve them at once and need no agreement.
     let has_new_file = nodes.found.iter().any(|node| node.status.file != *hash);
     let step = if has_new_file { Step::Stage } else { Step::Serve };
-    verdicts(&nodes.found, sealed, step).inspect_err(|_| cancel())?;
-    if !nodes.take_manifests() && nodes.found.iter().any(|node| !comparison.has_files(&node.status))
+    send_to_all(&nodes.found, sealed, step).inspect_err(|_| cancel())?;
+    if !nodes.accept_manifests()
+        && nodes.found.iter().any(|node| !comparison.has_files(&node.status))
     {
         say("The new `files` were not tested: a node runs an earlier release.\n");
     }
     if has_new_file {
         match nodes.found[0].client.order(&OperatorCommand::Adopt { hash: hash.clone() }) {
             // The command may have arrived. The nodes' status shows whether it did.
-            Ok(_) | Err(Failure::Uncertain(..)) => {}
-            Err(Failure::Refused(place, error)) => {
+            Ok(_) | Err(RequestError::Uncertain(..)) => {}
+            Err(RequestError::Refused(place, error)) => {
                 cancel();
                 let text = format!("{place} refused: {}; nothing was changed", error.error);
                 return Err(Error::refused(text).hint(error.hint));
@@ -83,13 +84,13 @@ fn try_out(
 ) -> Result<(), Error> {
     let Comparison { cluster, nodes, sealed, hash, verdicts, .. } = comparison;
     let mut tried = Vec::new();
-    if nodes.take_manifests() {
+    if nodes.accept_manifests() {
         delivery.prepare(sealed, &mut tried)?;
     }
-    peers::try_out(delivery.asked, &nodes.found, verdicts, sealed, hash)?;
+    peers::try_out(delivery.args, &nodes.found, verdicts, sealed, hash)?;
     if cluster.filter.is_some() {
         for node in nodes.found.iter().filter(|node| node.status.file != *hash) {
-            lockout::prevent(node, login, sealed, hash)?;
+            lockout::check_still_reachable(node, login, sealed, hash)?;
         }
     }
     delivery.confirm(&tried)
@@ -103,7 +104,7 @@ fn note_not_applied(error: Error) -> Error {
 /// How long the switch may take. Services that the new file changes must stop first.
 fn time_limit(cluster: &Cluster) -> Duration {
     let stops = cluster.services.iter().map(|service| service.stop_timeout);
-    AGREE + stops.sum::<Duration>()
+    AGREEMENT_TIME + stops.sum::<Duration>()
 }
 
 /// Waits until every node runs the change. If that lacks the operator's token, a node that refuses
@@ -124,7 +125,9 @@ fn await_switch(comparison: &Comparison<'_>) -> Result<(), Error> {
         for node in std::mem::take(&mut waiting) {
             match node.client.status() {
                 Ok(status) if runs(&status) => say(&format!("{}: runs it\n", node.name)),
-                Ok(status) if install(&status) == Install::Failed && status.staged.is_none() => {
+                Ok(status)
+                    if install_state(&status) == Install::Failed && status.staged.is_none() =>
+                {
                     let applied =
                         status.active.and_then(|active| active.applied).unwrap_or_default();
                     let why = format!(
@@ -137,10 +140,12 @@ fn await_switch(comparison: &Comparison<'_>) -> Result<(), Error> {
                     has_given_up |= status.staged.is_none();
                     waiting.push(node);
                 }
-                Err(Failure::Unauthorised(..)) if !comparison.keeps_token => {
+                Err(RequestError::Unauthorised(..)) if !comparison.keeps_token => {
                     say(&format!("{}: runs it, and refuses your old token\n", node.name));
                 }
-                Err(Failure::Unreachable(_) | Failure::Uncertain(..)) => waiting.push(node),
+                Err(RequestError::Unreachable(_) | RequestError::Uncertain(..)) => {
+                    waiting.push(node);
+                }
                 Err(failure) => return Ok(Err(failure.into())),
             }
         }

@@ -11,28 +11,28 @@ use std::time::Duration;
 
 use clap::Args;
 use kodo_api::{CopyState, Status};
-use kodo_host_tools::Need;
-use kodo_host_tools::lab::{Machines, Unattended};
-use kodo_settings::backup::{AUTHORITY, Listed};
+use kodo_host_tools::Requirement;
+use kodo_host_tools::lab::{MachineOptions, UnattendedLab};
+use kodo_settings::backup::{AUTHORITY, ListedBackup};
 
 use super::Backup;
-use super::choice::Choice;
+use super::choice::BackupChoice;
 use crate::error::{DONE, Error};
 use crate::local::tools::tools;
 
 /// Time for the lab's nodes to boot and find each other.
-const BOOT: Duration = Duration::from_secs(15 * 60);
+const BOOT_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// Room on the lab's volume beyond the backup's files, in MB: for what the services create first.
-const SPARE: u64 = 1024;
+const HEADROOM_MB: u64 = 1024;
 /// The size of the lab's volume if restic is too old to print that of the backup. It is sparse.
-const UNKNOWN_SIZE: u64 = 64 << 10;
+const FALLBACK_SIZE_MB: u64 = 64 << 10;
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
     #[command(flatten)]
-    choice: Choice,
+    choice: BackupChoice,
     #[command(flatten)]
-    machines: Machines,
+    machines: MachineOptions,
     /// Do not install missing packages.
     #[arg(long)]
     no_install: bool,
@@ -41,27 +41,29 @@ pub(crate) struct Arguments {
     check: Vec<String>,
 }
 
-pub(super) fn run(asked: &Arguments, backup: Backup<'_>) -> Result<u8, Error> {
-    let tools = tools(asked.no_install);
-    tools.host.require(&[Need::Restic, Need::Qemu]).map_err(Error::refused)?;
+pub(super) fn run(args: &Arguments, backup: Backup<'_>) -> Result<u8, Error> {
+    let tools = tools(args.no_install);
+    tools.host.require(&[Requirement::Restic, Requirement::Qemu]).map_err(Error::refused)?;
     let home = tools.lab.join("drill");
     let _lock = lock(&home)?;
-    let chosen = asked.choice.among(list(backup, &home)?)?;
+    let chosen = args.choice.choose(list(backup, &home)?)?;
     // `dump` silently leaves out a directory that it cannot read.
     let walked = restic(backup, &home)?.args(["ls", &chosen.id]).stdout(Stdio::null()).status();
     if !walked.map_err(cannot_run("restic"))?.success() {
-        return Err(unreadable());
+        return Err(unreadable_backup());
     }
-    let mut machines = asked.machines.clone();
+    let mut machines = args.machines.clone();
     machines.volume_size.get_or_insert(volume_size(&chosen));
     let file = backup.access.file();
-    let text = for_drill(&kodo_config::text::read(file).map_err(Error::invalid_file)?)?;
-    let lab = Unattended::boot(file, &text, &machines, &tools, &home).map_err(Error::refused)?;
-    let status = fill(&lab, backup, &chosen, &home).and_then(|()| check(&lab, &asked.check));
+    let text =
+        cluster_text_for_drill(&kodo_config::text::read(file).map_err(Error::invalid_file)?)?;
+    let lab = UnattendedLab::boot(file, &text, &machines, &tools, &home).map_err(Error::refused)?;
+    let status =
+        import_backup(&lab, backup, &chosen, &home).and_then(|()| run_check(&lab, &args.check));
     drop(lab);
     if matches!(status, Ok(DONE)) {
         eprintln!("the drill has passed");
-        std::fs::remove_dir_all(&home).map_err(|error| unusable(&home, &error))?;
+        std::fs::remove_dir_all(&home).map_err(|error| unusable_path(&home, &error))?;
     } else {
         status.iter().for_each(|code| eprintln!("the check has exited with status {code}"));
         eprintln!("the drill has FAILED; {} has the nodes' consoles and disks", home.display());
@@ -69,7 +71,7 @@ pub(super) fn run(asked: &Arguments, backup: Backup<'_>) -> Result<u8, Error> {
     status
 }
 
-fn unusable(path: &Path, error: &dyn std::fmt::Display) -> Error {
+fn unusable_path(path: &Path, error: &dyn std::fmt::Display) -> Error {
     Error::refused(format!("cannot use {}: {error}", path.display()))
 }
 
@@ -78,8 +80,8 @@ fn lock(home: &Path) -> Result<std::fs::File, Error> {
     use std::os::unix::fs::DirBuilderExt as _;
     let created = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(home);
     let directory = created.and_then(|()| std::fs::File::open(home));
-    let directory = directory.map_err(|error| unusable(home, &error))?;
-    directory.try_lock().map_err(|_| unusable(home, &"another drill is running"))?;
+    let directory = directory.map_err(|error| unusable_path(home, &error))?;
+    directory.try_lock().map_err(|_| unusable_path(home, &"another drill is running"))?;
     Ok(directory)
 }
 
@@ -105,7 +107,7 @@ fn restic(backup: Backup<'_>, home: &Path) -> Result<Command, Error> {
     }
     if let Some(certificates) = variable(AUTHORITY) {
         let file: PathBuf = home.join("authority.pem");
-        std::fs::write(&file, certificates).map_err(|error| unusable(&file, &error))?;
+        std::fs::write(&file, certificates).map_err(|error| unusable_path(&file, &error))?;
         command.arg("--cacert").arg(file);
     }
     Ok(command)
@@ -115,30 +117,31 @@ fn cannot_run(program: &str) -> impl Fn(std::io::Error) -> Error {
     move |error| Error::refused(format!("cannot run {program}: {error}"))
 }
 
-fn unreadable() -> Error {
+fn unreadable_backup() -> Error {
     Error::refused("restic on this host cannot read the backup, for the reason above")
 }
 
-fn list(backup: Backup<'_>, home: &Path) -> Result<Vec<Listed>, Error> {
+fn list(backup: Backup<'_>, home: &Path) -> Result<Vec<ListedBackup>, Error> {
     let mut command = restic(backup, home)?;
     command.args(["snapshots", "--json", "--host", &backup.source.host]);
     let output = command.output().map_err(cannot_run("restic"))?;
     serde_json::from_slice(&output.stdout)
         .ok()
         .filter(|_| output.status.success())
-        .ok_or_else(unreadable)
+        .ok_or_else(unreadable_backup)
 }
 
-/// In MB. Each file takes a block, and ext4 has an inode for each 16 KiB.
-fn volume_size(backup: &Listed) -> u64 {
-    backup.summary.map_or(UNKNOWN_SIZE, |totals| {
-        SPARE
+/// The size in MB of a lab volume that holds the backup. Each file takes a block, and ext4 has an
+/// inode for each 16 KiB.
+fn volume_size(backup: &ListedBackup) -> u64 {
+    backup.summary.map_or(FALLBACK_SIZE_MB, |totals| {
+        HEADROOM_MB
             + ((2 * totals.total_bytes_processed + (32 << 10) * totals.total_files_processed) >> 20)
     })
 }
 
 /// The cluster file without its backups, and with mirrors in the place of shared disks.
-fn for_drill(text: &str) -> Result<String, Error> {
+fn cluster_text_for_drill(text: &str) -> Result<String, Error> {
     let mut file: toml::Table = text.parse().map_err(Error::invalid_file)?;
     file.remove("backup");
     let volumes = file.get_mut("volume").and_then(toml::Value::as_array_mut);
@@ -149,7 +152,12 @@ fn for_drill(text: &str) -> Result<String, Error> {
 }
 
 /// Waits for the lab's nodes, and imports the backup. That ends when the services are ready.
-fn fill(lab: &Unattended, backup: Backup<'_>, chosen: &Listed, home: &Path) -> Result<(), Error> {
+fn import_backup(
+    lab: &UnattendedLab,
+    backup: Backup<'_>,
+    chosen: &ListedBackup,
+    home: &Path,
+) -> Result<(), Error> {
     let volume = &backup.source.volume;
     let mut access = backup.access.with_file(backup.access.file());
     access.node = lab.nodes();
@@ -157,7 +165,7 @@ fn fill(lab: &Unattended, backup: Backup<'_>, chosen: &Listed, home: &Path) -> R
     let is_ready = |status: &Status| {
         status.volumes.iter().any(|own| own.name == *volume && own.copy == CopyState::InSync)
     };
-    let booted = access.any()?.watch(BOOT, |status| {
+    let booted = access.client_for_any_node()?.poll_status(BOOT_TIMEOUT, |status| {
         status.filter(is_ready).map(drop).ok_or_else(|| "waiting for the lab's nodes".to_owned())
     })?;
     booted.map_err(|waiting| Error::refused(format!("still {waiting}")))?;
@@ -167,7 +175,7 @@ fn fill(lab: &Unattended, backup: Backup<'_>, chosen: &Listed, home: &Path) -> R
     let mut dump = restic(backup, home)?;
     dump.args(["dump", &chosen.id, "/"]).stdout(Stdio::piped());
     let mut dump = dump.spawn().map_err(cannot_run("restic"))?;
-    let mut import = in_lab(lab, std::env::current_exe().map_err(cannot_run("kodo"))?);
+    let mut import = command_in_lab(lab, std::env::current_exe().map_err(cannot_run("kodo"))?);
     import.args(["volume", volume, "import", "-", "--yes", "--cluster"]).arg(backup.access.file());
     import.stdin(dump.stdout.take().map_or_else(Stdio::null, Stdio::from));
     let imported = import.status().map_err(cannot_run("kodo"))?;
@@ -176,7 +184,7 @@ fn fill(lab: &Unattended, backup: Backup<'_>, chosen: &Listed, home: &Path) -> R
     // After an error, restic ends its archive as if that were complete.
     let dumped = dump.wait().map_err(cannot_run("restic"))?;
     if !dumped.success() && dumped.signal().is_none() {
-        return Err(unreadable());
+        return Err(unreadable_backup());
     }
     if !imported.success() || !dumped.success() {
         return Err(Error::refused(
@@ -187,16 +195,18 @@ fn fill(lab: &Unattended, backup: Backup<'_>, chosen: &Listed, home: &Path) -> R
 }
 
 /// A command in whose environment `kodo` talks to the lab's nodes.
-fn in_lab(lab: &Unattended, program: impl AsRef<std::ffi::OsStr>) -> Command {
+fn command_in_lab(lab: &UnattendedLab, program: impl AsRef<std::ffi::OsStr>) -> Command {
     let mut command = Command::new(program);
     command.env("KODO_NODE", lab.nodes().join(",")).env_remove("KODO_TOKEN").env_remove("KODO_CA");
     command.envs(lab.port().map(|port| ("KODO_VIP", format!("127.0.0.1:{port}"))));
     command
 }
 
-fn check(lab: &Unattended, command: &[String]) -> Result<u8, Error> {
+/// Runs the operator's command against the lab, and returns its exit status as a shell reports it.
+fn run_check(lab: &UnattendedLab, command: &[String]) -> Result<u8, Error> {
     let [program, arguments @ ..] = command else { return Ok(DONE) };
-    let status = in_lab(lab, program).args(arguments).status().map_err(cannot_run(program))?;
+    let status =
+        command_in_lab(lab, program).args(arguments).status().map_err(cannot_run(program))?;
     let code = status.code().or(status.signal().map(|signal| 128 + signal));
     Ok(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX))
 }

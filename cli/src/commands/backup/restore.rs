@@ -6,9 +6,9 @@ use clap::Args;
 use kodo_sealed::archive::{Plan, read_list};
 use kodo_settings::backup::Task;
 
-use super::choice::Choice;
-use super::{Backup, perform};
-use crate::cluster::transfer::{self, Names, Replacement, Target};
+use super::choice::BackupChoice;
+use super::{Backup, run_task};
+use crate::cluster::transfer::{self, IncomingFiles, MountedVolume, Replacement};
 use crate::error::Error;
 use crate::output::terminal::confirm;
 
@@ -18,7 +18,7 @@ pub(crate) struct Arguments {
     #[arg(value_name = "PATH")]
     paths: Vec<PathBuf>,
     #[command(flatten)]
-    choice: Choice,
+    choice: BackupChoice,
     /// Erase the old files first. That is the default if the backup does not fit beside them.
     #[arg(long)]
     in_place: bool,
@@ -27,26 +27,26 @@ pub(crate) struct Arguments {
     yes: bool,
 }
 
-pub(super) fn run(asked: &Arguments, backup: Backup<'_>) -> Result<(), Error> {
+pub(super) fn run(args: &Arguments, backup: Backup<'_>) -> Result<(), Error> {
     let volume = &backup.source.volume;
-    let paths = transfer::paths(backup.cluster, volume, &asked.paths)?;
-    let target = Target::find(backup.cluster, volume, None, backup.access)?;
-    let chosen = asked.choice.among(backup.list()?)?;
+    let paths = transfer::paths(backup.cluster, volume, &args.paths)?;
+    let target = MountedVolume::find(backup.cluster, volume, None, backup.access)?;
+    let chosen = args.choice.choose(backup.list()?)?;
     let named = paths.iter().filter(|_| !paths.is_all());
     let named = named.map(|path| path.to_string_lossy().into_owned());
     let arguments: Vec<String> = std::iter::once(chosen.id.clone()).chain(named).collect();
-    let mut names = Names::default();
+    let mut names = IncomingFiles::default();
     for (path, size) in read_list(&backup.run(Task::Files, &arguments)?) {
         names.add(path.to_owned(), size);
     }
     let is_whole = paths.is_all();
-    let plan = Plan { paths, in_place: asked.in_place, from_backup: true };
+    let plan = Plan { paths, in_place: args.in_place, from_backup: true };
     let replacement = Replacement::describe(&target, backup.cluster, plan, Some(&names))?;
-    if !asked.yes {
+    if !args.yes {
         confirm(&format!("Restore {}, and restart the services of {volume}?", chosen.short_id()))?;
     }
     let reservation = backup.reserve()?;
-    let work = move || perform(reservation, Task::Restore, &arguments).map(drop);
+    let work = move || run_task(reservation, Task::Restore, &arguments).map(drop);
     replacement.run(|session| session.receive_from_backup(work))?;
     // The services do not wait for this.
     let adopted = if is_whole { backup.run(Task::Adopt, &[]).map(drop) } else { Ok(()) };

@@ -11,7 +11,7 @@ const LENGTH: usize = 300;
 
 /// Counts of frames received from the other end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Tally {
+pub(super) struct FrameCounts {
     /// Whole frames.
     #[serde(rename = "frames")]
     pub(super) heard: u32,
@@ -21,7 +21,7 @@ pub(super) struct Tally {
     pub(super) damaged: u32,
 }
 
-impl Tally {
+impl FrameCounts {
     /// Every frame arrived, and nothing else did.
     pub(super) fn is_clean(self) -> bool {
         self.lost == 0 && self.damaged == 0
@@ -36,7 +36,7 @@ pub(super) struct Frame {
     /// Number of the frame in this run.
     pub(super) number: u32,
     /// Counts of what this end has received.
-    pub(super) tally: Tally,
+    pub(super) tally: FrameCounts,
     /// This end has measured long enough and stops.
     pub(super) over: bool,
 }

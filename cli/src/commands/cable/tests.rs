@@ -17,7 +17,7 @@ const STEP: Duration = Duration::from_millis(5);
 /// A simulated wire: the bytes that come out, from the time and the bytes that go in.
 type Wire = fn(Duration, &[u8]) -> Vec<u8>;
 
-fn sound(_: Duration, bytes: &[u8]) -> Vec<u8> {
+fn intact(_: Duration, bytes: &[u8]) -> Vec<u8> {
     bytes.to_vec()
 }
 
@@ -36,10 +36,10 @@ fn noisy(now: Duration, bytes: &[u8]) -> Vec<u8> {
 
 fn example() -> Cluster {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    loaded(&root.join("../image/examples/web.toml")).unwrap()
+    load_cluster(&root.join("../image/examples/web.toml")).unwrap()
 }
 
-fn judged(trial: &Trial, now: Duration, cluster: Option<&Cluster>) -> Report {
+fn report_of(trial: &Trial, now: Duration, cluster: Option<&Cluster>) -> Report {
     let line = ("/dev/ttyUSB0".to_owned(), 115_200);
     Report::new(line, trial, now, None, cluster)
 }
@@ -48,18 +48,18 @@ fn judged(trial: &Trial, now: Duration, cluster: Option<&Cluster>) -> Report {
 fn both_ends(there: Wire, back: Wire) -> [Verdict; 2] {
     let late = Duration::from_secs(7);
     let mut ends = [Trial::new(1, 115_200, TIME), Trial::new(2, 115_200, TIME)];
-    let mut said = [None, None];
+    let mut verdicts = [None, None];
     let mut now = Duration::ZERO;
-    while now < Duration::from_secs(60) && said.contains(&None) {
+    while now < Duration::from_secs(60) && verdicts.contains(&None) {
         for (end, wire) in [(0, there), (1, back)] {
             let start = [Duration::ZERO, late][end];
-            if now < start || said[end].is_some() {
+            if now < start || verdicts[end].is_some() {
                 continue;
             }
             let mut frames: Vec<_> = ends[end].next_frame(now - start).into_iter().collect();
             if ends[end].is_over(now - start) {
-                said[end] = Some(judged(&ends[end], now - start, None).verdict);
-                frames = ends[end].farewells();
+                verdicts[end] = Some(report_of(&ends[end], now - start, None).verdict);
+                frames = ends[end].final_frames();
             }
             let other = 1 - end;
             let began = [Duration::ZERO, late][other];
@@ -72,21 +72,21 @@ fn both_ends(there: Wire, back: Wire) -> [Verdict; 2] {
         }
         now += STEP;
     }
-    let at_last = |end: usize| judged(&ends[end], now, None).verdict;
-    [0, 1].map(|end| said[end].unwrap_or_else(|| at_last(end)))
+    let at_last = |end: usize| report_of(&ends[end], now, None).verdict;
+    [0, 1].map(|end| verdicts[end].unwrap_or_else(|| at_last(end)))
 }
 
 #[test]
-fn both_ends_agree_on_a_line() {
-    assert_eq!(both_ends(sound, sound), [Verdict::Sound; 2]);
-    assert_eq!(both_ends(noisy, sound), [Verdict::Noisy; 2]);
-    assert_eq!(both_ends(sound, noisy), [Verdict::Noisy; 2]);
+fn verdicts_for_intact_noisy_and_cut_wires() {
+    assert_eq!(both_ends(intact, intact), [Verdict::Sound; 2]);
+    assert_eq!(both_ends(noisy, intact), [Verdict::Noisy; 2]);
+    assert_eq!(both_ends(intact, noisy), [Verdict::Noisy; 2]);
     assert_eq!(both_ends(cut, cut), [Verdict::Silent; 2]);
-    assert_eq!(both_ends(sound, cut), [Verdict::Silent, Verdict::OneWay]);
+    assert_eq!(both_ends(intact, cut), [Verdict::Silent, Verdict::OneWay]);
 }
 
 #[test]
-fn a_loopback_plug_is_no_other_end() {
+fn loopback_plug_is_detected() {
     let mut trial = Trial::new(1, 9_600, TIME);
     let mut now = Duration::ZERO;
     while !trial.is_over(now) {
@@ -95,7 +95,7 @@ fn a_loopback_plug_is_no_other_end() {
         }
         now += STEP;
     }
-    assert_eq!(judged(&trial, now, None).verdict, Verdict::Loop);
+    assert_eq!(report_of(&trial, now, None).verdict, Verdict::Loop);
 }
 
 #[test]
@@ -106,14 +106,14 @@ fn a_login_prompt_is_shown() {
         trial.receive(now, b"\r\nnode1 login: ");
         now += Duration::from_secs(1);
     }
-    let report = judged(&trial, now, None);
+    let report = report_of(&trial, now, None);
     assert_eq!(report.verdict, Verdict::NoFrames);
     assert!(report.text().contains("node1 login: "), "{}", report.text());
 }
 
 /// Receives the heartbeats of a node of the example on its serial line, without every `lost`th,
 /// until the trial is over.
-fn node(lost: usize) -> (Trial, Duration) {
+fn receive_from_node(lost: usize) -> (Trial, Duration) {
     let cluster = example();
     let config = cluster.node("node1").unwrap().engine;
     let serial = config.paths.iter().position(|path| &*path.name == "serial");
@@ -140,17 +140,17 @@ fn node(lost: usize) -> (Trial, Duration) {
 }
 
 #[test]
-fn a_nodes_heartbeats_are_known_and_counted() {
-    let (trial, now) = node(usize::MAX);
-    let without = judged(&trial, now, None);
+fn heartbeats_of_a_node_are_recognised_and_counted() {
+    let (trial, now) = receive_from_node(usize::MAX);
+    let without = report_of(&trial, now, None);
     assert_eq!(without.verdict, Verdict::SoundFromNode);
     assert!(without.text().contains("node 1 of its cluster file, a heartbeat every 100 ms"));
     let mut cluster = example();
-    let with = judged(&trial, now, Some(&cluster));
+    let with = report_of(&trial, now, Some(&cluster));
     assert_eq!(with.verdict, Verdict::SoundFromNode);
     assert!(with.text().contains("node1, a heartbeat every 100 ms, signed with the"));
     cluster.keys[0].0[0] ^= 1;
-    assert_eq!(judged(&trial, now, Some(&cluster)).verdict, Verdict::OtherCluster);
-    let (trial, now) = node(7);
-    assert_eq!(judged(&trial, now, None).verdict, Verdict::Noisy);
+    assert_eq!(report_of(&trial, now, Some(&cluster)).verdict, Verdict::OtherCluster);
+    let (trial, now) = receive_from_node(7);
+    assert_eq!(report_of(&trial, now, None).verdict, Verdict::Noisy);
 }

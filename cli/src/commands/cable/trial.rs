@@ -10,30 +10,30 @@ use kodo_engine::codec::{self, Heartbeat};
 use kodo_netstack::limits;
 use kodo_netstack::serial::Decoder;
 
-use super::frame::{Frame, Tally};
+use super::frame::{Frame, FrameCounts};
 
 /// Time to listen before the first frame: several heartbeats of a slow line.
 const LISTEN: Duration = Duration::from_secs(2);
 /// Time between two frames while nothing arrives.
-const KNOCK: Duration = Duration::from_millis(500);
+const IDLE_SEND_INTERVAL: Duration = Duration::from_millis(500);
 /// A pause of this length ends a sequence of bytes without frames.
 const PAUSE: Duration = Duration::from_secs(2);
 /// Bytes without a frame that are kept, to show them to the operator.
 const SAMPLE: usize = 60;
 /// How often the last frame is sent, because one may be lost.
-const FAREWELLS: usize = 3;
+const FINAL_FRAMES: usize = 3;
 
 /// The sender at the other end.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Other {
+pub(super) enum Peer {
     /// Nothing arrived.
     Silence,
     /// Bytes arrived, but no frame. Holds the last bytes.
-    Babble(Vec<u8>),
+    Garbage(Vec<u8>),
     /// This end receives its own frames.
     Itself,
     /// Another `kodo cable`, with the counts of what it received from this end.
-    Cable(Tally),
+    Cable(FrameCounts),
     /// A node that sends heartbeats.
     Node(Node),
 }
@@ -42,7 +42,7 @@ pub(super) enum Other {
 pub(super) struct Node {
     /// Cluster id of the newest heartbeat.
     pub(super) cluster: u32,
-    pub(super) beat: Box<Heartbeat>,
+    pub(super) heartbeat: Box<Heartbeat>,
     /// Bytes of the newest heartbeat, to check them with a key.
     pub(super) bytes: Vec<u8>,
     /// Send times of all heartbeats, in milliseconds since the node booted.
@@ -79,19 +79,19 @@ pub(super) struct Trial {
     /// How long to measure after the first frame.
     time: Duration,
     decoder: Decoder,
-    other: Other,
+    peer: Peer,
     /// Time of the first whole frame, and the count of damaged frames before it. The first may be
     /// cut off because the other end was already sending.
     first: Option<(Duration, u32)>,
     /// Start of the current sequence of bytes, and time of its last byte.
-    babble: Option<(Duration, Duration)>,
+    burst: Option<(Duration, Duration)>,
     /// Bytes since the first frame.
     bytes: u64,
-    heard: u32,
+    received: u32,
     /// The run of the other end, and the numbers of its first and newest frame.
     numbers: Option<(u64, u32, u32)>,
     /// The other end has stopped.
-    left: bool,
+    peer_has_stopped: bool,
     sent: u32,
     /// Time for the next frame.
     due: Duration,
@@ -111,79 +111,79 @@ impl Trial {
             baud,
             time,
             decoder: Decoder::default(),
-            other: Other::Silence,
+            peer: Peer::Silence,
             first: None,
-            babble: None,
+            burst: None,
             bytes: 0,
-            heard: 0,
+            received: 0,
             numbers: None,
-            left: false,
+            peer_has_stopped: false,
             sent: 0,
             due: LISTEN,
         }
     }
 
+    /// Handles bytes from the line: decodes frames, or keeps a sample if none has arrived yet.
     pub(super) fn receive(&mut self, now: Duration, mut bytes: &[u8]) {
         let all = bytes;
         if self.first.is_some() {
             self.bytes += all.len() as u64;
         }
-        let since = match self.babble {
+        let since = match self.burst {
             Some((since, last)) if now - last < PAUSE => since,
             _ => now,
         };
-        self.babble = Some((since, now));
+        self.burst = Some((since, now));
         while let Some(payload) = self.decoder.next(&mut bytes) {
             let payload = payload.to_vec();
-            self.hear(now, &payload);
+            self.handle_payload(now, &payload);
         }
         if self.first.is_none() {
-            let mut sample = match std::mem::replace(&mut self.other, Other::Silence) {
-                Other::Babble(sample) => sample,
+            let mut sample = match std::mem::replace(&mut self.peer, Peer::Silence) {
+                Peer::Garbage(sample) => sample,
                 _ => Vec::new(),
             };
             sample.extend(all);
             sample.drain(..sample.len().saturating_sub(SAMPLE));
-            self.other = Other::Babble(sample);
+            self.peer = Peer::Garbage(sample);
         }
     }
 
-    fn hear(&mut self, now: Duration, payload: &[u8]) {
+    fn handle_payload(&mut self, now: Duration, payload: &[u8]) {
         if let Some(frame) = Frame::decode(payload) {
-            self.other =
-                if frame.run == self.run { Other::Itself } else { Other::Cable(frame.tally) };
-            self.left = frame.over && frame.run != self.run;
+            self.peer = if frame.run == self.run { Peer::Itself } else { Peer::Cable(frame.tally) };
+            self.peer_has_stopped = frame.over && frame.run != self.run;
             let first = match self.numbers {
                 Some((run, first, _)) if run == frame.run => first,
                 // the command at the other end was started again
                 _ => {
                     self.first = None;
-                    self.heard = 0;
+                    self.received = 0;
                     self.bytes = 0;
                     frame.number
                 }
             };
             self.numbers = Some((frame.run, first, frame.number));
-        } else if let Some((cluster, beat)) = codec::read_unverified(payload) {
-            let mut uptimes = match std::mem::replace(&mut self.other, Other::Silence) {
-                Other::Node(node) if node.beat.core.boot == beat.core.boot => node.uptimes,
+        } else if let Some((cluster, heartbeat)) = codec::read_unverified(payload) {
+            let mut uptimes = match std::mem::replace(&mut self.peer, Peer::Silence) {
+                Peer::Node(node) if node.heartbeat.core.boot == heartbeat.core.boot => node.uptimes,
                 _ => Vec::new(),
             };
-            let uptime = beat.core.uptime;
+            let uptime = heartbeat.core.uptime;
             // An extra heartbeat may leave in the same millisecond, but never earlier.
             if uptimes.last().is_none_or(|last| *last <= uptime) {
                 uptimes.push(uptime);
             }
-            self.other = Other::Node(Node {
+            self.peer = Peer::Node(Node {
                 cluster,
-                beat: Box::new(beat),
+                heartbeat: Box::new(heartbeat),
                 bytes: payload.to_vec(),
                 uptimes,
             });
         } else {
             return;
         }
-        self.heard += 1;
+        self.received += 1;
         if self.first.is_none() {
             self.first = Some((now, self.decoder.broken()));
             // the other end is there: from now on, send as fast as the line allows
@@ -196,23 +196,24 @@ impl Trial {
         &mut self,
         now: Duration,
     ) -> Option<heapless::Vec<u8, { limits::SERIAL }>> {
-        if now < self.due || matches!(self.other, Other::Node(_)) {
+        if now < self.due || matches!(self.peer, Peer::Node(_)) {
             return None;
         }
         let frame = self.frame(Stage::Running).encode();
+        // Each byte has a start bit and a stop bit.
         let bits = 10 * frame.len() as u64;
         self.due = now
             + match self.first {
                 Some(_) => Duration::from_micros(bits * 1_000_000 / u64::from(self.baud.max(1))),
-                None => KNOCK,
+                None => IDLE_SEND_INTERVAL,
             };
         Some(frame)
     }
 
     /// The last frames. They tell the other end that it need not wait for more.
-    pub(super) fn farewells(&mut self) -> Vec<heapless::Vec<u8, { limits::SERIAL }>> {
-        match self.other {
-            Other::Cable(_) => (0..FAREWELLS).map(|_| self.frame(Stage::Over).encode()).collect(),
+    pub(super) fn final_frames(&mut self) -> Vec<heapless::Vec<u8, { limits::SERIAL }>> {
+        match self.peer {
+            Peer::Cable(_) => (0..FINAL_FRAMES).map(|_| self.frame(Stage::Over).encode()).collect(),
             _ => Vec::new(),
         }
     }
@@ -223,26 +224,26 @@ impl Trial {
     }
 
     /// When to call [`Trial::next_frame`] and [`Trial::is_over`] again.
-    pub(super) fn next_look(&self) -> Option<Duration> {
-        (!matches!(self.other, Other::Node(_))).then_some(self.due)
+    pub(super) fn next_deadline(&self) -> Option<Duration> {
+        (!matches!(self.peer, Peer::Node(_))).then_some(self.due)
     }
 
     /// Whether enough has arrived for a verdict, with or without frames.
     pub(super) fn is_over(&self, now: Duration) -> bool {
-        let babbles = |(since, last): (Duration, Duration)| last - since >= self.time;
+        let has_lasted = |(since, last): (Duration, Duration)| last - since >= self.time;
         match self.first {
-            Some((first, _)) => self.left || now - first >= self.time,
-            None => self.babble.is_some_and(babbles),
+            Some((first, _)) => self.peer_has_stopped || now - first >= self.time,
+            None => self.burst.is_some_and(has_lasted),
         }
     }
 
     /// The sender at the other end, as far as known.
-    pub(super) fn other(&self) -> &Other {
-        &self.other
+    pub(super) fn peer(&self) -> &Peer {
+        &self.peer
     }
 
     /// Time of the first frame.
-    pub(super) fn since(&self) -> Option<Duration> {
+    pub(super) fn first_frame_at(&self) -> Option<Duration> {
         self.first.map(|(first, _)| first)
     }
 
@@ -252,16 +253,16 @@ impl Trial {
     }
 
     /// Counts of what arrived from the other end.
-    pub(super) fn tally(&self) -> Tally {
+    pub(super) fn tally(&self) -> FrameCounts {
         let before = self.first.map_or(0, |(_, broken)| broken);
-        let lost = match (&self.other, self.numbers) {
-            (Other::Node(node), _) => node.lost(),
+        let lost = match (&self.peer, self.numbers) {
+            (Peer::Node(node), _) => node.lost(),
             (_, Some((_, first, newest))) => {
                 let sent = newest.saturating_sub(first).saturating_add(1);
-                sent.saturating_sub(self.heard)
+                sent.saturating_sub(self.received)
             }
             _ => 0,
         };
-        Tally { heard: self.heard, lost, damaged: self.decoder.broken() - before }
+        FrameCounts { heard: self.received, lost, damaged: self.decoder.broken() - before }
     }
 }

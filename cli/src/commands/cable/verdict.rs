@@ -8,8 +8,8 @@ use kodo_engine::codec::Codec;
 use kodo_sys::tty::Handshake;
 use serde::Serialize;
 
-use super::frame::Tally;
-use super::trial::{Node, Other, Trial};
+use super::frame::FrameCounts;
+use super::trial::{Node, Peer, Trial};
 use crate::error::{DONE, REFUSED, UNKNOWN};
 
 /// The verdict on a line.
@@ -43,17 +43,17 @@ pub(super) struct Report {
     pub(super) verdict: Verdict,
     measured_ms: u64,
     bytes_per_second: u64,
-    received: Tally,
+    received: FrameCounts,
     /// Counts of what another `kodo cable` received from this end.
-    received_there: Option<Tally>,
-    node: Option<Sender>,
-    handshake: Option<Lines>,
+    received_there: Option<FrameCounts>,
+    node: Option<NodeInfo>,
+    handshake: Option<HandshakeLines>,
     /// The newest bytes, if no frame arrived.
     text: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
-struct Sender {
+struct NodeInfo {
     /// Its name, or its position in the cluster file, from 1.
     name: String,
     cluster_id: u32,
@@ -64,25 +64,25 @@ struct Sender {
 }
 
 #[derive(Clone, Copy, Debug, Serialize)]
-struct Lines {
+struct HandshakeLines {
     cts: bool,
     dsr: bool,
     dcd: bool,
 }
 
-impl Sender {
-    fn new(node: &Node, cluster: Option<&Cluster>) -> Sender {
-        let position = usize::from(node.beat.core.sender.0);
+impl NodeInfo {
+    fn new(node: &Node, cluster: Option<&Cluster>) -> NodeInfo {
+        let position = usize::from(node.heartbeat.core.sender.0);
         let authentic = cluster.map(|cluster| is_authentic(cluster, &node.bytes));
         let known = cluster.filter(|_| authentic == Some(true));
         let name = known.and_then(|cluster| cluster.nodes.get(position));
-        Sender {
+        NodeInfo {
             name: name.map_or_else(
                 || format!("node {} of its cluster file", position + 1),
                 |node| node.name.clone(),
             ),
             cluster_id: node.cluster,
-            uptime_ms: node.beat.core.uptime,
+            uptime_ms: node.heartbeat.core.uptime,
             heartbeat_ms: node.interval(),
             authentic,
         }
@@ -104,25 +104,25 @@ impl Report {
         cluster: Option<&Cluster>,
     ) -> Report {
         let received = trial.tally();
-        let measured = trial.since().map_or(Duration::ZERO, |since| now - since);
+        let measured = trial.first_frame_at().map_or(Duration::ZERO, |since| now - since);
         let measured_ms = u64::try_from(measured.as_millis()).unwrap_or(u64::MAX);
-        let (node, there, text) = match trial.other() {
-            Other::Node(node) => (Some(Sender::new(node, cluster)), None, None),
-            Other::Cable(tally) => (None, Some(*tally), None),
-            Other::Babble(bytes) => (None, None, Some(bytes.escape_ascii().to_string())),
-            Other::Silence | Other::Itself => (None, None, None),
+        let (node, peer_counts, text) = match trial.peer() {
+            Peer::Node(node) => (Some(NodeInfo::new(node, cluster)), None, None),
+            Peer::Cable(tally) => (None, Some(*tally), None),
+            Peer::Garbage(bytes) => (None, None, Some(bytes.escape_ascii().to_string())),
+            Peer::Silence | Peer::Itself => (None, None, None),
         };
         let authentic = node.as_ref().and_then(|node| node.authentic);
-        let verdict = match trial.other() {
-            Other::Silence => Verdict::Silent,
-            Other::Babble(_) => Verdict::NoFrames,
-            Other::Itself => Verdict::Loop,
-            Other::Cable(there) if there.heard == 0 => Verdict::OneWay,
-            Other::Cable(there) if !there.is_clean() => Verdict::Noisy,
+        let verdict = match trial.peer() {
+            Peer::Silence => Verdict::Silent,
+            Peer::Garbage(_) => Verdict::NoFrames,
+            Peer::Itself => Verdict::Loop,
+            Peer::Cable(peer_counts) if peer_counts.heard == 0 => Verdict::OneWay,
+            Peer::Cable(peer_counts) if !peer_counts.is_clean() => Verdict::Noisy,
             _ if !received.is_clean() => Verdict::Noisy,
-            Other::Cable(_) => Verdict::Sound,
-            Other::Node(_) if authentic == Some(false) => Verdict::OtherCluster,
-            Other::Node(_) => Verdict::SoundFromNode,
+            Peer::Cable(_) => Verdict::Sound,
+            Peer::Node(_) if authentic == Some(false) => Verdict::OtherCluster,
+            Peer::Node(_) => Verdict::SoundFromNode,
         };
         Report {
             schema: 1,
@@ -132,9 +132,9 @@ impl Report {
             measured_ms,
             bytes_per_second: trial.bytes() * 1_000 / measured_ms.max(1),
             received,
-            received_there: there,
+            received_there: peer_counts,
             node,
-            handshake: handshake.map(|on| Lines {
+            handshake: handshake.map(|on| HandshakeLines {
                 cts: on.clear_to_send,
                 dsr: on.data_set_ready,
                 dcd: on.carrier_detect,
@@ -154,7 +154,7 @@ impl Report {
 
     /// Text for the operator: the verdict, the next step, and the counts.
     pub(super) fn text(&self) -> String {
-        let (verdict, advice) = self.words();
+        let (verdict, advice) = self.summary_and_advice();
         let mut text = format!("{} at {} baud: {verdict}\n", self.device, self.baud);
         if !advice.is_empty() {
             let _ = writeln!(text, "  try: {advice}");
@@ -168,8 +168,8 @@ impl Report {
                 "  received here:      {frames}, {speed} bytes/s for {seconds:.1} s"
             );
         }
-        if let Some(there) = self.received_there {
-            let _ = writeln!(text, "  received there:     {}", frames(there));
+        if let Some(peer_counts) = self.received_there {
+            let _ = writeln!(text, "  received there:     {}", frames(peer_counts));
         }
         if let Some(node) = &self.node {
             let _ = write!(text, "  the other end:      {}", node.name);
@@ -187,7 +187,7 @@ impl Report {
         }
         let on = |on| if on { "on" } else { "off" };
         let _ = match self.handshake {
-            Some(Lines { cts, dsr, dcd }) => writeln!(
+            Some(HandshakeLines { cts, dsr, dcd }) => writeln!(
                 text,
                 "  handshake lines:    CTS {}, DSR {}, DCD {} (heartbeats do not need them)",
                 on(cts),
@@ -200,8 +200,8 @@ impl Report {
     }
 
     /// The verdict, and what to do about it.
-    fn words(&self) -> (&'static str, &'static str) {
-        let wired = self.handshake.is_some_and(|on| on.cts || on.dsr || on.dcd);
+    fn summary_and_advice(&self) -> (&'static str, &'static str) {
+        let has_powered_peer = self.handshake.is_some_and(|on| on.cts || on.dsr || on.dcd);
         match self.verdict {
             Verdict::Sound => ("the link is good in both directions", ""),
             Verdict::SoundFromNode => (
@@ -228,7 +228,7 @@ impl Report {
                 "the link is good from the node to here, but the node belongs to another cluster",
                 "look where the cable ends, and whether the node runs an image of this file",
             ),
-            Verdict::Silent if wired => (
+            Verdict::Silent if has_powered_peer => (
                 "nothing arrives, although a powered device is connected",
                 "start `kodo cable` at the other end too; then a null-modem cable, which crosses RxD and TxD",
             ),
@@ -242,7 +242,7 @@ impl Report {
 }
 
 /// `380 of 381 frames, 1 damaged`
-fn frames(count: Tally) -> String {
+fn frames(count: FrameCounts) -> String {
     let all = count.heard.saturating_add(count.lost);
     format!("{} of {all} frames, {} damaged", count.heard, count.damaged)
 }

@@ -9,22 +9,26 @@ use kodo_partitions::ALIGNMENT;
 use kodo_partitions::install::HEAD;
 use kodo_sealed::disks::{Action, GAP, PIECE, Plan, Request, Step};
 
-use super::{Found, Target, disks_of};
-use crate::cluster::disks::percent;
+use super::{DiskCommand, Target, disks_of};
+use crate::cluster::disks::describe_writing;
 use crate::commands::update::image::Image;
 use crate::error::Error;
 use crate::interrupt;
-use crate::local::cluster_file::loaded;
+use crate::local::cluster_file::load_cluster;
 use crate::output::terminal::{Progress, print};
 
 const INCOMPLETE: &str =
     "The disk does not boot yet, and a volume on it is unharmed. Run the same command again.";
 
-pub(super) fn install(found: &Found<'_>, path: &Path, cluster_file: &Path) -> Result<(), Error> {
+pub(super) fn install(
+    found: &DiskCommand<'_>,
+    path: &Path,
+    cluster_file: &Path,
+) -> Result<(), Error> {
     let Target { node, serial, .. } = found.target;
     let image = Image::read(path)
         .map_err(|error| error.hint("--image FILE names the image; `kodo image` builds it"))?;
-    if !loaded(cluster_file).map_err(Error::invalid_file)?.keys.contains(&image.key) {
+    if !load_cluster(cluster_file).map_err(Error::invalid_file)?.keys.contains(&image.key) {
         let path = path.display();
         let file = cluster_file.display();
         return Err(
@@ -34,13 +38,13 @@ pub(super) fn install(found: &Found<'_>, path: &Path, cluster_file: &Path) -> Re
     let is_running = found.status.image.as_ref().is_some_and(|running| running.image == image.name);
     let disks = disks_of(found.client, found.status)?;
     let done = format!("{node}: image {} is installed on disk {serial}", image.name);
-    let holders: Vec<_> = disks.iter().filter(|disk| disk.has_running_image).collect();
-    if is_running && matches!(holders[..], [only] if only.serial == *serial) {
+    let boot_disks: Vec<_> = disks.iter().filter(|disk| disk.has_running_image).collect();
+    if is_running && matches!(boot_disks[..], [only] if only.serial == *serial) {
         return print(&format!(
             "{done} already; nothing was changed. To write the disk again, boot a newly built image from another medium\n"
         ));
     }
-    let file = File::open(path).map_err(|error| unread(path, &error))?;
+    let file = File::open(path).map_err(|error| read_error(path, &error))?;
     let Some(plan) = found.plan(Action::Install(read(&file, path, 0, HEAD)?))? else {
         return Ok(());
     };
@@ -49,7 +53,7 @@ pub(super) fn install(found: &Found<'_>, path: &Path, cluster_file: &Path) -> Re
         &plan,
         &format!("Install image {}{other} on disk {serial} of {node}?", image.name),
     )?;
-    interrupt::leaves(INCOMPLETE);
+    interrupt::set_message(INCOMPLETE);
     found.session.follow(&plan, |step| Ok(matches!(step, Step::Writing(..))))?;
     send(found, &plan, &file, path).map_err(|error| error.followed_by(INCOMPLETE))?;
     print(&format!(
@@ -57,7 +61,9 @@ pub(super) fn install(found: &Found<'_>, path: &Path, cluster_file: &Path) -> Re
     ))
 }
 
-fn send(found: &Found<'_>, plan: &Plan, file: &File, path: &Path) -> Result<(), Error> {
+/// Sends the image in pieces. A piece of zeros is skipped; an empty write now and then advances the
+/// position.
+fn send(found: &DiskCommand<'_>, plan: &Plan, file: &File, path: &Path) -> Result<(), Error> {
     let begun = Instant::now();
     let mut progress = Progress::new();
     let write = |at, bytes| found.session.order(&Request::Write(plan.ticket, at, bytes));
@@ -75,17 +81,17 @@ fn send(found: &Found<'_>, plan: &Plan, file: &File, path: &Path) -> Result<(), 
             sent = end;
         }
         at = end;
-        progress.say(&percent(sent, plan.length), begun.elapsed());
+        progress.say(&describe_writing(sent, plan.length), begun.elapsed());
     }
     found.session.order(&Request::Finish(plan.ticket))
 }
 
 fn read(file: &File, path: &Path, at: u64, length: u64) -> Result<Vec<u8>, Error> {
     let mut bytes = vec![0; usize::try_from(length).map_err(Error::refused)?];
-    file.read_exact_at(&mut bytes, at).map_err(|error| unread(path, &error))?;
+    file.read_exact_at(&mut bytes, at).map_err(|error| read_error(path, &error))?;
     Ok(bytes)
 }
 
-fn unread(path: &Path, error: &std::io::Error) -> Error {
+fn read_error(path: &Path, error: &std::io::Error) -> Error {
     Error::usage(format!("cannot read {}: {error}", path.display()))
 }

@@ -1,5 +1,5 @@
-//! What all steps of `kodo drill all` share: orders, waits for health, and the judgement of
-//! outages.
+//! What all steps of `kodo drill all` share: sending commands, waiting for health, and comparing
+//! outages with their limits.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -17,33 +17,35 @@ use crate::output::terminal::say;
 use crate::wait;
 
 /// How long the cluster must stay healthy. It is longer than a probe's timeout.
-const STEADY: Duration = Duration::from_secs(3);
+const STEADY_TIME: Duration = Duration::from_secs(3);
 /// The outage that still counts as none: one lost packet.
 const UNNOTICED: Duration = Duration::from_secs(1);
 
 /// The error is the cause, and what to do.
 pub(super) type Outcome<T = ()> = Result<T, String>;
 
-pub(super) struct Client {
+/// A simulated client that probes one address, with the outages that are promised for it.
+pub(super) struct ProbeClient {
     pub(super) name: String,
     pub(super) target: Target,
     pub(super) promised: Outages,
     pub(super) probe: Probe,
 }
 
-pub(super) struct Bench<'a> {
-    pub(super) asked: &'a Options,
+/// One run of `kodo drill all`.
+pub(super) struct DrillRun<'a> {
+    pub(super) args: &'a Options,
     pub(super) cluster: &'a Cluster,
     /// In the order of the file, each with its status from before the test.
     pub(super) nodes: &'a [Node],
-    pub(super) clients: Vec<Client>,
+    pub(super) clients: Vec<ProbeClient>,
     pub(super) report: Report,
     pub(super) is_interrupted: &'static AtomicBool,
 }
 
 /// The outage that `kodo explain timing` promises for a planned move. `None` if clients must not
 /// notice the move at all.
-pub(super) fn planned(outages: &Outages) -> Option<Duration> {
+pub(super) fn planned_move_outage(outages: &Outages) -> Option<Duration> {
     (!outages.moves_unnoticed).then_some(Duration::ZERO)
 }
 
@@ -52,8 +54,8 @@ pub(super) fn status(node: &Node) -> Outcome<Status> {
 }
 
 /// Sends an operator's command to a node.
-pub(super) fn order(node: &Node, order: &OperatorCommand) -> Outcome {
-    node.client.order(order).map(drop).map_err(|failure| failure.to_string())
+pub(super) fn send_command(node: &Node, command: &OperatorCommand) -> Outcome {
+    node.client.order(command).map(drop).map_err(|failure| failure.to_string())
 }
 
 /// The name of the node that runs `group`, if any.
@@ -61,47 +63,47 @@ fn holder<'s>(status: &'s Status, group: &str) -> Option<&'s String> {
     status.groups.iter().find(|known| known.name == group)?.holder.as_ref()
 }
 
-impl Bench<'_> {
+impl DrillRun<'_> {
     /// Prints progress. With `--json` it goes to standard error, so that the output stays valid
     /// JSON.
     pub(super) fn say(&self, text: &str) {
-        if self.asked.json { eprint!("{text}") } else { say(text) }
+        if self.args.json { eprint!("{text}") } else { say(text) }
     }
 
-    /// Polls `look` until it succeeds, and shows its error as the progress meanwhile. After
-    /// `patience`, fails with the message that `late` makes from the last error. Ctrl-C ends the
-    /// wait.
+    /// Calls `poll` until it succeeds, and shows its error as the progress meanwhile. After
+    /// `timeout`, fails with the message that `timeout_message` makes from the last error. Ctrl-C
+    /// ends the wait.
     pub(super) fn wait<T>(
         &self,
-        patience: Duration,
-        mut look: impl FnMut() -> Outcome<T>,
-        late: impl FnOnce(String) -> String,
+        timeout: Duration,
+        mut poll: impl FnMut() -> Outcome<T>,
+        timeout_message: impl FnOnce(String) -> String,
     ) -> Outcome<T> {
-        let is_watched = std::io::IsTerminal::is_terminal(&std::io::stderr());
+        let is_terminal = std::io::IsTerminal::is_terminal(&std::io::stderr());
         let mut last = String::new();
-        let ended = wait::until(patience, || {
+        let ended = wait::until(timeout, || {
             if self.is_interrupted.load(Ordering::Relaxed) {
                 return Ok(Err("the test was interrupted".to_owned()));
             }
-            look().map(Ok).map_err(|state| {
+            poll().map(Ok).map_err(|state| {
                 last = state;
-                if is_watched { format!("{last:.70}") } else { wait::QUIETLY }
+                if is_terminal { format!("{last:.70}") } else { wait::QUIETLY }
             })
         });
-        ended.map_err(|_| late(last))?
+        ended.map_err(|_| timeout_message(last))?
     }
 
-    /// Polls `look` until it succeeds, for at most `--timeout`.
-    pub(super) fn expect<T>(&self, look: impl FnMut() -> Outcome<T>) -> Outcome<T> {
-        let timeout = self.asked.timeout;
-        self.wait(timeout, look, |state| {
+    /// Calls `poll` until it succeeds, for at most `--timeout`.
+    pub(super) fn wait_for<T>(&self, poll: impl FnMut() -> Outcome<T>) -> Outcome<T> {
+        let timeout = self.args.timeout;
+        self.wait(timeout, poll, |state| {
             format!("after {} s: {state}\n  try: kodo status, kodo log", timeout.as_secs())
         })
     }
 
     /// Succeeds if every client has been answered since `time`. The error names a client that has
     /// not.
-    pub(super) fn is_served_after(&self, time: Instant) -> Outcome {
+    pub(super) fn check_served_after(&self, time: Instant) -> Outcome {
         let unserved = self.clients.iter().find(|client| !client.probe.is_answered_after(time));
         unserved.map_or(Ok(()), |client| Err(format!("no answer to {}", client.target)))
     }
@@ -113,7 +115,10 @@ impl Bench<'_> {
             let status = status(node)?;
             // The crashes of this test are not a reason for a quarantine.
             if status.nodes.iter().any(|other| other.name == node.name && other.quarantined) {
-                order(node, &OperatorCommand::Standby { node: node.name.clone(), on: false })?;
+                send_command(
+                    node,
+                    &OperatorCommand::Standby { node: node.name.clone(), on: false },
+                )?;
             }
             let moving = status
                 .groups
@@ -130,13 +135,13 @@ impl Bench<'_> {
     }
 
     /// Waits until all nodes have been healthy, and all clients served, for a while.
-    pub(super) fn settle(&self) -> Outcome {
+    pub(super) fn await_steady_health(&self) -> Outcome {
         let mut since = None;
-        self.expect(|| {
+        self.wait_for(|| {
             self.check_health().inspect_err(|_| since = None)?;
             let since = *since.get_or_insert_with(Instant::now);
-            self.is_served_after(since)?;
-            (since.elapsed() >= STEADY)
+            self.check_served_after(since)?;
+            (since.elapsed() >= STEADY_TIME)
                 .then_some(())
                 .ok_or_else(|| "the cluster is healthy".to_owned())
         })
@@ -145,14 +150,14 @@ impl Bench<'_> {
     /// Runs one step of the test and adds it to the report: calls `action`, waits until the cluster
     /// is healthy, and compares each client's outage with the one that `promised` selects. If that
     /// is `None`, clients must not notice the step. `action` returns a remark for the report.
-    pub(super) fn step(
+    pub(super) fn run_step(
         &mut self,
         (node, name): (&Node, &str),
         promised: impl Fn(&Outages) -> Option<Duration>,
         action: impl FnOnce(&mut Self) -> Outcome<String>,
     ) -> Outcome {
         self.clients.iter().for_each(|client| client.probe.reset());
-        let remark = action(self).and_then(|remark| self.settle().map(|()| remark));
+        let remark = action(self).and_then(|remark| self.await_steady_health().map(|()| remark));
         let bmcs = self
             .cluster
             .nodes
@@ -160,7 +165,7 @@ impl Bench<'_> {
             .flat_map(|node| &node.fences)
             .filter(|_| self.cluster.split_brain == SplitBrain::Fence);
         let allowance =
-            self.asked.start_time + bmcs.map(|bmc| bmc.timeout).max().unwrap_or_default();
+            self.args.start_time + bmcs.map(|bmc| bmc.timeout).max().unwrap_or_default();
         let mut outages = Vec::new();
         let mut excess = None;
         for client in &self.clients {
@@ -194,7 +199,7 @@ impl Bench<'_> {
 
     /// Waits until a group is on a node.
     fn await_move(&self, group: &str, node: &Node) -> Outcome {
-        self.expect(|| {
+        self.wait_for(|| {
             if holder(&status(node)?, group) == Some(&node.name) {
                 Ok(())
             } else {
@@ -216,19 +221,21 @@ impl Bench<'_> {
     }
 
     /// Moves every group that can move to `node`, as one step of the test. Clones stay.
-    pub(super) fn gather(&mut self, node: &Node) -> Outcome {
+    pub(super) fn move_groups_to(&mut self, node: &Node) -> Outcome {
         let cluster = self.cluster;
         let mut movable = Vec::new();
         for group in cluster.groups.iter().filter(|group| group.clones.is_none()) {
-            movable.extend(self.can_move(&group.name, node)?.then_some(&group.name));
+            if self.can_move(&group.name, node)? {
+                movable.push(&group.name);
+            }
         }
         if movable.is_empty() {
             return Ok(());
         }
-        self.step((node, "planned move to it"), planned, |bench| {
+        self.run_step((node, "planned move to it"), planned_move_outage, |drill| {
             for group in movable {
-                if bench.can_move(group, node)? {
-                    order(
+                if drill.can_move(group, node)? {
+                    send_command(
                         node,
                         &OperatorCommand::Move {
                             group: group.clone(),
@@ -236,7 +243,7 @@ impl Bench<'_> {
                             once: true,
                         },
                     )?;
-                    bench.await_move(group, node)?;
+                    drill.await_move(group, node)?;
                 }
             }
             Ok(String::new())
@@ -248,7 +255,7 @@ impl Bench<'_> {
         let was_interrupted = self.is_interrupted.swap(false, Ordering::Relaxed);
         if was_interrupted {
             self.say("waiting for health, to move the groups back; Ctrl-C twice more ends that\n");
-            self.settle()?;
+            self.await_steady_health()?;
         }
         // One group may have to make room for another, so all are ordered back before any is
         // awaited.
@@ -259,13 +266,14 @@ impl Bench<'_> {
             else {
                 continue;
             };
-            let wish = group.placement.as_ref().and_then(|facts| facts.prefer.as_ref());
-            let once = !wish.is_some_and(|wish| !wish.once && wish.node == home.name);
+            let preference = group.placement.as_ref().and_then(|facts| facts.prefer.as_ref());
+            let once = !preference
+                .is_some_and(|preference| !preference.once && preference.node == home.name);
             let ordered = status(home).and_then(|status| {
                 if once && holder(&status, &group.name) == Some(&home.name) {
                     Ok(())
                 } else {
-                    order(
+                    send_command(
                         home,
                         &OperatorCommand::Move {
                             group: group.name.clone(),
@@ -290,7 +298,7 @@ impl Bench<'_> {
         if !failures.is_empty() {
             Err(failures.join("\n"))
         } else if self.report.steps.iter().all(|step| step.passed) {
-            self.settle()
+            self.await_steady_health()
         } else {
             Ok(())
         }

@@ -6,40 +6,40 @@ use kodo_api::{self as api, ClusterRole, PathState};
 use kodo_config::cluster::{Cluster, NicRole, PathKind, SplitBrain, Transport};
 use kodo_config::explain::Outages;
 
-use super::bench::{Bench, Outcome, status};
+use super::bench::{DrillRun, Outcome, status};
 use crate::cluster::nodes::Node;
 
 /// What is pulled.
 #[derive(Clone, Copy)]
-enum Pulled<'a> {
+enum Plug<'a> {
     Power,
     /// The cable of the path with this name.
     Lan(&'a str),
     Heartbeat(&'a str),
 }
 
-impl Pulled<'_> {
+impl Plug<'_> {
     fn name(self) -> String {
         match self {
-            Pulled::Power => "power".to_owned(),
-            Pulled::Lan(path) | Pulled::Heartbeat(path) => format!("{path} cable"),
+            Plug::Power => "power".to_owned(),
+            Plug::Lan(path) | Plug::Heartbeat(path) => format!("{path} cable"),
         }
     }
 
     /// The outage that is promised when this is pulled. `None` if clients must not notice it.
     fn promised(self, outages: &Outages) -> Option<Duration> {
         match self {
-            Pulled::Power => Some(outages.node),
-            Pulled::Lan(_) => Some(outages.cable),
-            Pulled::Heartbeat(_) => None,
+            Plug::Power => Some(outages.node),
+            Plug::Lan(_) => Some(outages.cable),
+            Plug::Heartbeat(_) => None,
         }
     }
 
     /// Whether `node`, as another node reports it, shows that this power or cable was pulled.
     fn is_seen(self, node: &api::Node) -> bool {
         match self {
-            Pulled::Power => node.role == ClusterRole::Dead,
-            Pulled::Lan(name) | Pulled::Heartbeat(name) => {
+            Plug::Power => node.role == ClusterRole::Dead,
+            Plug::Lan(name) | Plug::Heartbeat(name) => {
                 node.paths.iter().any(|path| path.name == name && path.state == PathState::Down)
             }
         }
@@ -52,19 +52,19 @@ struct Step<'a> {
     node: &'a Node,
     /// Another node, whose status shows that the operator has done so.
     observer: &'a Node,
-    pulled: Pulled<'a>,
+    pulled: Plug<'a>,
 }
 
 /// Runs one step: asks the operator to pull the power or a cable of `node`, waits until `observer`
 /// notices that and clients are served, and asks the operator to connect it again.
-fn pull(bench: &mut Bench<'_>, Step { node, observer, pulled }: Step<'_>) -> Outcome {
+fn pull(drill: &mut DrillRun<'_>, Step { node, observer, pulled }: Step<'_>) -> Outcome {
     let what = format!("the {} of {}", pulled.name(), node.name);
-    bench.gather(node)?;
-    bench.step(
+    drill.move_groups_to(node)?;
+    drill.run_step(
         (node, &format!("{} pulled", pulled.name())),
         |outages| pulled.promised(outages),
-        |bench| {
-            bench.say(&format!("-> Pull {what} now.\n"));
+        |drill| {
+            drill.say(&format!("-> Pull {what} now.\n"));
             let is_pulled = || {
                 let is_seen = status(observer)?
                     .nodes
@@ -72,13 +72,13 @@ fn pull(bench: &mut Bench<'_>, Step { node, observer, pulled }: Step<'_>) -> Out
                     .any(|other| other.name == node.name && pulled.is_seen(other));
                 is_seen.then(Instant::now).ok_or_else(|| format!("waiting until {what} is pulled"))
             };
-            let pulled_at = bench.wait(bench.asked.timeout, is_pulled, |_| {
+            let pulled_at = drill.wait(drill.args.timeout, is_pulled, |_| {
                 format!("{} has not seen that {what} was pulled", observer.name)
             })?;
-            bench
-                .expect(|| bench.is_served_after(pulled_at))
+            drill
+                .wait_for(|| drill.check_served_after(pulled_at))
                 .map_err(|why| format!("{why}; connect {what} again"))?;
-            bench.say(&format!("-> Connect {what} again.\n"));
+            drill.say(&format!("-> Connect {what} again.\n"));
             Ok(String::new())
         },
     )
@@ -86,12 +86,12 @@ fn pull(bench: &mut Bench<'_>, Step { node, observer, pulled }: Step<'_>) -> Out
 
 /// Runs the steps for each node's power and cables. Without `--by-hand`, it only lists them in the
 /// report as untested.
-pub(super) fn run_all(bench: &mut Bench<'_>) -> Outcome {
-    let steps = plan_steps(bench);
-    if bench.asked.by_hand {
-        return steps.into_iter().try_for_each(|step| pull(bench, step));
+pub(super) fn run_all(drill: &mut DrillRun<'_>) -> Outcome {
+    let steps = plan_steps(drill);
+    if drill.args.by_hand {
+        return steps.into_iter().try_for_each(|step| pull(drill, step));
     }
-    report_untested(bench, &steps);
+    report_untested(drill, &steps);
     Ok(())
 }
 
@@ -102,26 +102,26 @@ fn first_other_node(nodes: &[Node], position: usize) -> &Node {
 
 /// Returns the steps, node by node. Power and cables that no step can test are listed in the report
 /// as untested.
-fn plan_steps<'a>(bench: &mut Bench<'a>) -> Vec<Step<'a>> {
-    let nodes = bench.nodes;
-    let cluster = bench.cluster;
+fn plan_steps<'a>(drill: &mut DrillRun<'a>) -> Vec<Step<'a>> {
+    let nodes = drill.nodes;
+    let cluster = drill.cluster;
     let mut steps = Vec::new();
     for (position, node) in nodes.iter().enumerate() {
         match cluster.split_brain {
-            SplitBrain::Fence => bench.report.untested.push(format!(
+            SplitBrain::Fence => drill.report.untested.push(format!(
                 "{}: power; without it the BMC cannot confirm, and nothing fails over",
                 node.name
             )),
             _ => {
                 let observer = first_other_node(nodes, position);
-                steps.push(Step { node, observer, pulled: Pulled::Power });
+                steps.push(Step { node, observer, pulled: Plug::Power });
             }
         }
         let own = &cluster.nodes[position];
         for (port, _) in
             Cluster::ports(own, NicRole::Lan).filter(|(_, nic)| nic.heartbeat == Transport::None)
         {
-            bench.report.untested.push(format!(
+            drill.report.untested.push(format!(
                 "{}: {} cable, which has no heartbeats",
                 node.name,
                 Cluster::port_name(own, port)
@@ -134,13 +134,13 @@ fn plan_steps<'a>(bench: &mut Bench<'a>) -> Vec<Step<'a>> {
             let observer = &nodes[other.node];
             match path.kind {
                 PathKind::Lan => {
-                    steps.push(Step { node, observer, pulled: Pulled::Lan(&path.name) });
+                    steps.push(Step { node, observer, pulled: Plug::Lan(&path.name) });
                 }
                 // One end of a cable is enough.
                 PathKind::Crossover | PathKind::Serial
                     if path.ends.len() > 2 || position < other.node =>
                 {
-                    steps.push(Step { node, observer, pulled: Pulled::Heartbeat(&path.name) });
+                    steps.push(Step { node, observer, pulled: Plug::Heartbeat(&path.name) });
                 }
                 PathKind::Crossover | PathKind::Serial | PathKind::Disk => {}
             }
@@ -150,12 +150,12 @@ fn plan_steps<'a>(bench: &mut Bench<'a>) -> Vec<Step<'a>> {
 }
 
 /// Lists the `steps` in the report as untested, with one line for each node.
-fn report_untested(bench: &mut Bench<'_>, steps: &[Step<'_>]) {
+fn report_untested(drill: &mut DrillRun<'_>, steps: &[Step<'_>]) {
     for node_steps in steps.chunk_by(|one, other| one.node.name == other.node.name) {
         let node = node_steps[0].node;
         let pulled =
             node_steps.iter().map(|step| step.pulled.name()).collect::<Vec<_>>().join(", ");
         let note = format!("{}: {pulled}; that needs a hand (--by-hand)", node.name);
-        bench.report.untested.push(note);
+        drill.report.untested.push(note);
     }
 }

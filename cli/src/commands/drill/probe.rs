@@ -80,7 +80,7 @@ impl Target {
 }
 
 #[derive(Debug)]
-struct Record {
+struct ProbeResults {
     answered_at: Instant,
     /// When the newest good attempt, and the newest failed one, began.
     good_at: Instant,
@@ -89,14 +89,14 @@ struct Record {
 }
 
 /// Tries a target until it is dropped. Attempts overlap, so a timeout does not blur the result.
-pub(super) struct Probe(Arc<Mutex<Record>>);
+pub(super) struct Probe(Arc<Mutex<ProbeResults>>);
 
-fn lock(record: &Mutex<Record>) -> MutexGuard<'_, Record> {
+fn lock(record: &Mutex<ProbeResults>) -> MutexGuard<'_, ProbeResults> {
     record.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Tries the target once, and notes the result in `record`.
-fn attempt(target: Target, record: &Mutex<Record>) {
+fn attempt(target: Target, record: &Mutex<ProbeResults>) {
     let began = Instant::now();
     let result = target.attempt();
     let mut record = lock(record);
@@ -114,7 +114,7 @@ impl Probe {
     /// Starts a thread that tries `target` at every `interval`, until the probe is dropped.
     pub(super) fn start(target: Target, interval: Duration) -> Probe {
         let now = Instant::now();
-        let record = Arc::new(Mutex::new(Record {
+        let record = Arc::new(Mutex::new(ProbeResults {
             answered_at: now,
             good_at: now,
             failed_at: None,

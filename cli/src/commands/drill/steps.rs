@@ -1,4 +1,4 @@
-//! The steps of `kodo drill all` that need no hand.
+//! The steps of `kodo drill all` that need no operator.
 
 use std::time::{Duration, Instant};
 
@@ -6,7 +6,7 @@ use kodo_api::{
     self as api, DrillKind, Event, EventKind, Events, OperatorCommand, Processes, Status,
 };
 
-use super::bench::{Bench, Outcome, order, status};
+use super::bench::{DrillRun, Outcome, send_command, status};
 use crate::cluster::nodes::Node;
 use kodo_settings::time::span;
 
@@ -28,19 +28,19 @@ fn events(node: &Node) -> Outcome<Vec<Event>> {
 
 /// Runs the step that kills a node's services, and clears the failure counts afterwards. Does
 /// nothing if the node runs no service.
-fn kill_services(bench: &mut Bench<'_>, node: &Node) -> Outcome {
+fn kill_services(drill: &mut DrillRun<'_>, node: &Node) -> Outcome {
     let processes =
         node.client.get::<Processes>(api::PROCESSES).map_err(|failure| failure.to_string())?;
     if processes.processes.iter().all(|process| process.service.is_none()) {
         return Ok(());
     }
-    bench.step(
+    drill.run_step(
         (node, "service-kill"),
         |outages| Some(outages.service),
-        |bench| {
+        |drill| {
             let known = events(node)?.last().map(|event| event.seq);
-            order(node, &OperatorCommand::Drill { kind: DrillKind::ServiceKill })?;
-            bench.expect(|| {
+            send_command(node, &OperatorCommand::Drill { kind: DrillKind::ServiceKill })?;
+            drill.wait_for(|| {
                 let is_noticed = events(node)?
                     .iter()
                     .any(|event| Some(event.seq) > known && event.kind == EventKind::ServiceFailed);
@@ -49,7 +49,7 @@ fn kill_services(bench: &mut Bench<'_>, node: &Node) -> Outcome {
                 })
             })?;
             let noticed_at = Instant::now();
-            bench.expect(|| bench.is_served_after(noticed_at))?;
+            drill.wait_for(|| drill.check_served_after(noticed_at))?;
             let mut remarks = Vec::new();
             for group in status(node)?
                 .groups
@@ -62,7 +62,7 @@ fn kill_services(bench: &mut Bench<'_>, node: &Node) -> Outcome {
                         group.name
                     ));
                 }
-                order(node, &OperatorCommand::Cleanup { group: group.name })?;
+                send_command(node, &OperatorCommand::Cleanup { group: group.name })?;
             }
             Ok(remarks.join("; "))
         },
@@ -70,48 +70,48 @@ fn kill_services(bench: &mut Bench<'_>, node: &Node) -> Outcome {
 }
 
 /// Runs a drill that resets a node. Returns the time until the node answers from a new boot. After
-/// `patience` it fails, with `late` as the explanation.
+/// `timeout` it fails, with `explanation` in the message.
 fn crash(
-    bench: &Bench<'_>,
+    drill: &DrillRun<'_>,
     node: &Node,
     kind: DrillKind,
-    patience: Duration,
-    late: &str,
+    timeout: Duration,
+    explanation: &str,
 ) -> Outcome<Duration> {
     let before = status(node)?;
     let began = Instant::now();
-    order(node, &OperatorCommand::Drill { kind })?;
+    send_command(node, &OperatorCommand::Drill { kind })?;
     let is_back = || {
         (boot_id(&status(node)?) != boot_id(&before))
             .then(|| began.elapsed())
             .ok_or_else(|| format!("{} has not reset yet", node.name))
     };
     let has_bmc =
-        bench.cluster.nodes.iter().any(|other| other.name == node.name && !other.fences.is_empty());
+        drill.cluster.nodes.iter().any(|other| other.name == node.name && !other.fences.is_empty());
     let recovery = if has_bmc {
-        format!("`kodo fence {} reboot --file {}`", node.name, bench.asked.file.display())
+        format!("`kodo fence {} reboot --file {}`", node.name, drill.args.file.display())
     } else {
         "press its reset button, or switch its power off and on".to_owned()
     };
-    bench.wait(patience, is_back, |_| {
+    drill.wait(timeout, is_back, |_| {
         format!(
-            "{0} is not back after {1} s: {late}\n  to recover {0}: {recovery}",
+            "{0} is not back after {1} s: {explanation}\n  to recover {0}: {recovery}",
             node.name,
-            patience.as_secs()
+            timeout.as_secs()
         )
     })
 }
 
 /// Makes PID 1 hang, and checks that the watchdog resets the node in time. `reboot` is the time
 /// that the node needed to return after a panic. Returns a remark for the report.
-fn hang(bench: &mut Bench<'_>, node: &Node, reboot: Duration) -> Outcome<String> {
+fn hang(drill: &mut DrillRun<'_>, node: &Node, reboot: Duration) -> Outcome<String> {
     let watchdog = status(node)?
         .watchdog
         .ok_or_else(|| format!("{} has no watchdog\n  try: {WATCHDOG_ADVICE}", node.name))?;
     let name = &watchdog.name;
     let timeout = span(watchdog.timeout_ms);
     let others = || {
-        bench
+        drill
             .nodes
             .iter()
             .filter(|other| other.name != node.name)
@@ -125,16 +125,16 @@ fn hang(bench: &mut Bench<'_>, node: &Node, reboot: Duration) -> Outcome<String>
             .max()
     };
     let fenced_before = fencings();
-    let patience = Duration::from_millis(watchdog.timeout_ms) + 2 * reboot + MARGIN;
-    let late = format!(
+    let time_limit = Duration::from_millis(watchdog.timeout_ms) + 2 * reboot + MARGIN;
+    let explanation = format!(
         "its watchdog ({name}, {timeout}) has not reset it. After a kernel panic it was back in {} s\n  try: {WATCHDOG_ADVICE}",
         reboot.as_secs()
     );
-    let took = crash(bench, node, DrillKind::Pid1Stuck, patience, &late)?;
-    bench.settle()?;
+    let took = crash(drill, node, DrillKind::Pid1Stuck, time_limit, &explanation)?;
+    drill.await_steady_health()?;
     let is_confirmed = events(node)?.iter().any(kodo_api::Event::is_watchdog_reset);
     if !is_confirmed && fencings() > fenced_before {
-        bench.report.untested.push(format!(
+        drill.report.untested.push(format!(
             "the watchdog of {}: another node fenced it, which may have come first",
             node.name
         ));
@@ -142,20 +142,20 @@ fn hang(bench: &mut Bench<'_>, node: &Node, reboot: Duration) -> Outcome<String>
     }
     let delay = took.saturating_sub(reboot);
     if delay > Duration::from_millis(watchdog.timeout_ms) + MARGIN {
-        let doubt = format!(
+        let warning = format!(
             "{} needed {} s longer than after a panic, so its watchdog ({name}, {timeout}) may fire late",
             node.name,
             delay.as_secs()
         );
-        if bench.cluster.groups.iter().any(|group| group.guarded) {
+        if drill.cluster.groups.iter().any(|group| group.guarded) {
             return Err(format!(
-                "{doubt}; guarded groups rely on its time\n  try: watch its console during `kodo drill pid1-stuck`"
+                "{warning}; guarded groups rely on its time\n  try: watch its console during `kodo drill pid1-stuck`"
             ));
         }
-        bench.report.untested.push(format!("the time of the reset: {doubt}"));
+        drill.report.untested.push(format!("the time of the reset: {warning}"));
     }
     if name == "Software Watchdog" {
-        bench.report.untested.push(format!(
+        drill.report.untested.push(format!(
             "a frozen kernel on {}: its software watchdog cannot reset that",
             node.name
         ));
@@ -169,27 +169,27 @@ fn hang(bench: &mut Bench<'_>, node: &Node, reboot: Duration) -> Outcome<String>
 
 /// Runs the automatic steps on each node in turn: killed services, a kernel panic, and a PID 1 that
 /// dies or hangs. The groups move to the node before each step.
-pub(super) fn run_all(bench: &mut Bench<'_>) -> Outcome {
-    for node in bench.nodes {
-        bench.gather(node)?;
-        kill_services(bench, node)?;
+pub(super) fn run_all(drill: &mut DrillRun<'_>) -> Outcome {
+    for node in drill.nodes {
+        drill.move_groups_to(node)?;
+        kill_services(drill, node)?;
         let mut reboot = Duration::ZERO;
         for (kind, name) in
             [(DrillKind::KernelPanic, "kernel-panic"), (DrillKind::Pid1Dies, "pid1-dies")]
         {
-            bench.gather(node)?;
-            bench.step((node, name), |outages| Some(outages.node), |bench| {
-                let late = "it does not boot by itself\n  try: look at its console, and at the boot order of its firmware; for a slow machine, --timeout";
-                let took = crash(bench, node, kind, bench.asked.timeout, late)?;
+            drill.move_groups_to(node)?;
+            drill.run_step((node, name), |outages| Some(outages.node), |drill| {
+                let explanation = "it does not boot by itself\n  try: look at its console, and at the boot order of its firmware; for a slow machine, --timeout";
+                let took = crash(drill, node, kind, drill.args.timeout, explanation)?;
                 reboot = reboot.max(took);
                 Ok(format!("back after {} s", took.as_secs()))
             })?;
         }
-        bench.gather(node)?;
-        bench.step(
+        drill.move_groups_to(node)?;
+        drill.run_step(
             (node, "pid1-stuck"),
             |outages| Some(outages.node),
-            |bench| hang(bench, node, reboot),
+            |drill| hang(drill, node, reboot),
         )?;
     }
     Ok(())

@@ -20,6 +20,7 @@ use crate::output::text::endpoint;
 
 /// The port of a client that was named without one.
 const CLIENT_PORT: u16 = 50_000;
+/// The protocol numbers of ICMP and ICMPv6.
 const ICMP: [u8; 2] = [1, 58];
 
 /// Arguments of `kodo explain packet`.
@@ -44,7 +45,7 @@ pub(crate) struct Arguments {
 }
 
 /// Parses an address with an optional port from the command line.
-fn address(text: &str) -> Result<Endpoint, &'static str> {
+fn parse_endpoint(text: &str) -> Result<Endpoint, &'static str> {
     Endpoint::read(text)
         .ok_or("write an address such as 192.168.0.33, 192.168.0.33:80 or [fd00::33]:80")
 }
@@ -52,8 +53,8 @@ fn address(text: &str) -> Result<Endpoint, &'static str> {
 /// Builds the packet that the arguments describe. Fails if its addresses, ports and protocol do not
 /// fit together.
 fn packet(protocol: u8, from: &str, to: &str) -> Result<Packet, &'static str> {
-    let from = address(from)?;
-    let to = address(to)?;
+    let from = parse_endpoint(from)?;
+    let to = parse_endpoint(to)?;
     let has_ports = [TCP, UDP].contains(&protocol);
     let protocol =
         if ICMP.contains(&protocol) { ICMP[usize::from(to.address.is_ipv6())] } else { protocol };
@@ -73,8 +74,8 @@ fn packet(protocol: u8, from: &str, to: &str) -> Result<Packet, &'static str> {
     })
 }
 
-pub(crate) fn run(asked: &Arguments, cluster_file: &Path) -> Result<(), Error> {
-    let (file, [protocol, from, to]) = match asked.words.split_last_chunk() {
+pub(crate) fn run(args: &Arguments, cluster_file: &Path) -> Result<(), Error> {
+    let (file, [protocol, from, to]) = match args.words.split_last_chunk() {
         Some(([], packet)) => (cluster_file, packet),
         Some(([file], packet)) => (Path::new(file), packet),
         _ => {
@@ -88,21 +89,21 @@ pub(crate) fn run(asked: &Arguments, cluster_file: &Path) -> Result<(), Error> {
     let owner = cluster.nodes.iter().find(|node| {
         node.nics.iter().flat_map(|nic| &nic.addresses).any(|cidr| cidr.address == packet.to.ip())
     });
-    let node = match &asked.on {
+    let node = match &args.on {
         Some(name) => cluster.nodes.iter().find(|node| node.name == *name),
         None => owner.or(cluster.runners().next()),
     };
     let unknown = || {
         Error::usage(format!(
             "the cluster file has no node {:?}",
-            asked.on.clone().unwrap_or_default()
+            args.on.clone().unwrap_or_default()
         ))
     };
     let node = node.ok_or_else(unknown)?;
     let Trace { port, rules, fate, text, .. } =
-        follow(&cluster, node, packet, asked.port.as_deref()).map_err(Error::refused)?;
+        follow(&cluster, node, packet, args.port.as_deref()).map_err(Error::refused)?;
     let printed = |rule: &Rule| format!("{} {}", rule.matches, rule.action).trim().to_owned();
-    if asked.json {
+    if args.json {
         let rules: Vec<_> = rules.iter().map(|rule| {
             json!({"chain": hook(rule.chain).0, "line": rule.line, "reason": rule.reason, "rule": printed(rule)})
         }).collect();

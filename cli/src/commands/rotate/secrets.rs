@@ -19,14 +19,14 @@ const STATE: &str = "state.json";
 const TLS: &str = "tls";
 
 /// The key files that a cluster file names.
-pub(super) struct Named {
+pub(super) struct KeyFilePaths {
     key: PathBuf,
     witness: Option<PathBuf>,
 }
 
-impl Named {
+impl KeyFilePaths {
     /// Fails if the cluster key or the witness's key is written in the cluster file itself.
-    pub(super) fn in_file(file: &Path, cluster: &Cluster) -> Result<Named, Error> {
+    pub(super) fn in_file(file: &Path, cluster: &Cluster) -> Result<KeyFilePaths, Error> {
         let path = |secret, table: &str| {
             let found = cluster.secret_files.iter().find(|named| named.kind == secret);
             found.map(|named| file.with_file_name(&named.path)).ok_or_else(|| {
@@ -39,7 +39,7 @@ impl Named {
             })
         };
         let witness = cluster.witness.as_ref().map(|_| path(FileKind::Witness, "witness"));
-        Ok(Named { key: path(FileKind::Key, "cluster")?, witness: witness.transpose()? })
+        Ok(KeyFilePaths { key: path(FileKind::Key, "cluster")?, witness: witness.transpose()? })
     }
 }
 
@@ -140,7 +140,7 @@ impl Secrets {
     pub(super) fn write(
         &self,
         step: Step,
-        named: &Named,
+        named: &KeyFilePaths,
         certificates: Option<&Certificates<'_>>,
     ) -> Result<(), String> {
         let [old, new] = self.cluster.clone();
@@ -177,7 +177,7 @@ mod tests {
         let cluster = Cluster::parse("", text, &kodo_config::no_files).unwrap();
         let certificates = Certificates::of(&cluster, &file).unwrap();
         certificates.create().unwrap();
-        let named = Named { key: file.with_file_name("cluster.key"), witness: None };
+        let named = KeyFilePaths { key: file.with_file_name("cluster.key"), witness: None };
         let old = [
             (certificates.authority(), read_required(&certificates.authority()).unwrap()),
             (named.key.clone(), kodo_config::secrets::hex(&cluster.keys[0].0)),

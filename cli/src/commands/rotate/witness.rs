@@ -22,12 +22,12 @@ use crate::wait;
 /// Time for the operator to restart the witness, and for its hold-off.
 const TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// Timeout of one query to the witness.
-const ANSWER: Duration = Duration::from_secs(1);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Queries without an answer after which a key counts as refused.
 const TRIES: usize = 3;
 
 /// Whether the witness answers a query with this key. The query asks for no vote.
-fn answers(cluster: &Cluster, witness: &Witness, key: &Key) -> bool {
+fn accepts_key(cluster: &Cluster, witness: &Witness, key: &Key) -> bool {
     let query = || {
         let any = if witness.address.is_ipv4() {
             Ipv4Addr::UNSPECIFIED.into()
@@ -36,9 +36,9 @@ fn answers(cluster: &Cluster, witness: &Witness, key: &Key) -> bool {
         };
         let socket = UdpSocket::bind(SocketAddr::new(any, 0)).ok()?;
         socket.connect((witness.address, witness.port)).ok()?;
-        socket.set_read_timeout(Some(ANSWER)).ok()?;
+        socket.set_read_timeout(Some(QUERY_TIMEOUT)).ok()?;
         let boot = BootId(u64::from_le_bytes(random().ok()?));
-        let mut client = Client::new(cluster.cluster_id(), key, NodeId(0), boot, ANSWER);
+        let mut client = Client::new(cluster.cluster_id(), key, NodeId(0), boot, QUERY_TIMEOUT);
         socket.send(&client.ask(Duration::ZERO, NodeSet::EMPTY)).ok()?;
         let mut answer = [0; limits::WITNESS];
         let length = socket.recv(&mut answer).ok()?;
@@ -48,8 +48,8 @@ fn answers(cluster: &Cluster, witness: &Witness, key: &Key) -> bool {
 }
 
 /// Fails unless this host can query the witness.
-pub(super) fn reach(cluster: &Cluster, witness: &Witness) -> Result<(), Error> {
-    if (0..TRIES).any(|_| answers(cluster, witness, &witness.key)) {
+pub(super) fn check_reachable(cluster: &Cluster, witness: &Witness) -> Result<(), Error> {
+    if (0..TRIES).any(|_| accepts_key(cluster, witness, &witness.key)) {
         return Ok(());
     }
     Err(Error::unknown(format!(
@@ -62,7 +62,7 @@ pub(super) fn reach(cluster: &Cluster, witness: &Witness) -> Result<(), Error> {
 
 /// Writes the witness's key file, and asks the operator to install it. Then waits until the witness
 /// accepts the new key, and accepts or refuses the old key as `keeps_old` demands.
-pub(super) fn hand_over(
+pub(super) fn install_key_file(
     cluster: &Cluster,
     secrets: &Secrets,
     keeps_old: bool,
@@ -81,7 +81,7 @@ pub(super) fn hand_over(
 
     // Silence proves a refusal only while the other key gets answers.
     let has_file =
-        |_| answers(cluster, witness, new) && answers(cluster, witness, old) == keeps_old;
+        |_| accepts_key(cluster, witness, new) && accepts_key(cluster, witness, old) == keeps_old;
     let pending = || "waiting for the witness to use that file".to_owned();
     wait::until(TIMEOUT, || (0..TRIES).all(has_file).then_some(()).ok_or_else(pending))
         .map_err(|_| Error::unknown(format!("the witness {address} does not run with {path}")))
@@ -104,7 +104,7 @@ pub(super) fn await_votes(nodes: &Nodes) -> Result<(), Error> {
     nodes.found.iter().try_for_each(|node| {
         // A node queries the witness at each heartbeat. Until then it reports the state before the
         // restart.
-        sleep(ANSWER);
-        node.client.watch(TIMEOUT, votes)?.map_err(Error::unknown)
+        sleep(QUERY_TIMEOUT);
+        node.client.poll_status(TIMEOUT, votes)?.map_err(Error::unknown)
     })
 }

@@ -16,9 +16,9 @@ use kodo_config::cluster::Network;
 use kodo_config::secrets::{self, parse_keys};
 use kodo_engine::Key;
 use kodo_image::initramfs::{self, Files};
-use kodo_image::memory::{self, Minimum};
+use kodo_image::memory::{self, MinimumMemory};
 use kodo_image::report::size;
-use kodo_sealed::slot::{Incoming, Label, PAGE, PLACE, signer};
+use kodo_sealed::slot::{IncomingImage, Label, PAGE, PLACE, signer};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
@@ -42,7 +42,7 @@ pub(crate) struct Image {
     /// The number of groups in its file; `None` if its release works only with few.
     pub(super) groups: Option<usize>,
     /// The memory that it needs. Images of older releases do not have the figure.
-    memory: Option<Minimum>,
+    memory: Option<MinimumMemory>,
     /// The networks from which it can be reached; empty for all.
     admin_from: Vec<Network>,
     /// The addresses of each node's API.
@@ -104,7 +104,7 @@ impl Image {
         let files = initramfs::of_slot(&bytes).map_err(|error| damaged(error.to_string()))?;
         let (file, keys) = contents(&files).map_err(damaged)?;
         let key = keys[0].clone();
-        let verified = Incoming::begin(&bytes[..PAGE], u64::MAX, &[signer(&key)])
+        let verified = IncomingImage::begin(&bytes[..PAGE], u64::MAX, &[signer(&key)])
             .and_then(|mut incoming| incoming.take(&bytes[PAGE..]).and_then(|()| incoming.end()));
         let label = verified.map_err(|_| damaged("its signature does not match".to_owned()))?;
         // A hot standby is a group of its own.
@@ -168,17 +168,18 @@ impl Image {
     /// and otherwise `None`. Through a tunnel the node sees another address, so loopback is never
     /// reported.
     pub(super) fn locks_out(&self, node: &str) -> Option<IpAddr> {
-        let own = |any| {
+        let local_address = |any| {
             let socket = std::net::UdpSocket::bind(any).ok()?;
             socket.connect(node).and_then(|()| socket.local_addr()).ok()
         };
-        let own = ["0.0.0.0:0", "[::]:0"]
+        let source_address = ["0.0.0.0:0", "[::]:0"]
             .into_iter()
             .filter(|_| !self.admin_from.is_empty())
-            .find_map(own)?
+            .find_map(local_address)?
             .ip();
-        (!own.is_loopback() && !self.admin_from.iter().any(|network| network.0.contains(own)))
-            .then_some(own)
+        (!source_address.is_loopback()
+            && !self.admin_from.iter().any(|network| network.0.contains(source_address)))
+        .then_some(source_address)
     }
 
     /// The address at which a node answers with this image, if that is not the present one. A
@@ -210,13 +211,13 @@ impl NodeTable {
 
 /// Reads from the image the file that its cluster file names as `path`. A sealed secret is
 /// decrypted with `keys`.
-pub(crate) fn carried(
+pub(crate) fn read_named_file(
     image: &Files,
     keys: &[Key],
     secret: FileKind,
     path: &str,
 ) -> Result<String, String> {
-    let name = format!("etc/kodo/{}", secrets::carried(secret, path));
+    let name = format!("etc/kodo/{}", secrets::name_in_image(secret, path));
     let bytes = image.get(&name).ok_or("it is not in the image")?.clone();
     match secret {
         FileKind::Sealed => kodo_sealed::open_secret(keys, bytes).ok_or("another key".into()),
@@ -259,7 +260,9 @@ fn file_system_size(page: &[u8]) -> u64 {
     let field = |at: usize, bytes| {
         page.iter().skip(at).take(bytes).rfold(0, |number, byte| number << 8 | u64::from(*byte))
     };
-    field(11, 2) * (field(19, 2) + field(32, 4))
+    let bytes_per_sector = field(11, 2);
+    let sectors = field(19, 2) + field(32, 4);
+    bytes_per_sector * sectors
 }
 
 /// Parses the cluster file and the cluster keys in an image's files. There is at least one key.

@@ -1,8 +1,8 @@
 //! The decisions of a rolling upgrade, as a state machine without I/O.
 //!
-//! The caller polls all nodes, calls [`Machine::step`], carries out the [`Action`], and passes its
-//! [`Outcome`] to [`Machine::handle`]. All progress is read from the nodes, so a new machine
-//! continues where an interrupted one stopped.
+//! The caller polls all nodes, calls [`UpdateMachine::step`], carries out the [`Action`], and
+//! passes its [`Outcome`] to [`UpdateMachine::handle`]. All progress is read from the nodes, so a
+//! new machine continues where an interrupted one stopped.
 //!
 //! No node is touched while another one is away, on trial, or unhealthy with the new image. A node
 //! decides by itself whether it may leave. For nodes of an older release the machine decides, from
@@ -16,22 +16,22 @@ use super::report::Report;
 use crate::error::Error;
 
 /// Time for a node to boot, up to three times, or to end its trial.
-const BOOT: Duration = Duration::from_secs(30 * 60);
+const BOOT_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// A node that fell silent less than this long ago may be rebooting for an interrupted update.
-const RECENT: Duration = Duration::from_secs(5 * 60);
+const RECENT_SILENCE: Duration = Duration::from_secs(5 * 60);
 /// Time for a running node to answer, to find its disk, or to react to a command.
-const ANSWER: Duration = Duration::from_secs(60);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time for a node to become healthy with the new image, where it does not judge that itself.
-const RECOVER: Duration = Duration::from_secs(180);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 /// A network-booted node has passed its trial when it was healthy for this long.
-const HEALTHY: Duration = Duration::from_secs(20);
-/// Time for which a refusal to leave is retried. It is [`RECENT`] once a node has been rebooted,
-/// because replicas may have to catch up.
-const REFUSAL: Duration = Duration::from_secs(10);
+const TRIAL_TIME: Duration = Duration::from_secs(20);
+/// Time for which a refusal to leave is retried. It is [`RECENT_SILENCE`] once a node has been
+/// rebooted, because replicas may have to catch up.
+const REFUSAL_RETRY_TIME: Duration = Duration::from_secs(10);
 /// Time for which the groups of an older node must have run elsewhere before its reboot.
-const PROOF: Duration = Duration::from_secs(5);
+const HANDOVER_TIME: Duration = Duration::from_secs(5);
 /// Uploads to one node, if connections break.
-const UPLOADS: u8 = 3;
+const MAX_UPLOADS: u8 = 3;
 
 /// What the operator asked for.
 #[derive(Clone, Debug)]
@@ -98,7 +98,7 @@ enum Phase {
     Leave(usize),
     /// The reboot was ordered during the boot with this id.
     Reboot(usize, Option<String>),
-    /// Takes back the upload, after [`Machine::failure`] was set.
+    /// Takes back the upload, after [`UpdateMachine::failure`] was set.
     Undo(usize),
     /// Withdraws the image from a network-booted node; true if it still runs that image.
     Withdraw(usize, bool),
@@ -141,7 +141,7 @@ struct Node {
 }
 
 #[derive(Debug)]
-pub(super) struct Machine {
+pub(super) struct UpdateMachine {
     goal: Goal,
     nodes: Vec<Node>,
     phase: Phase,
@@ -154,9 +154,9 @@ pub(super) struct Machine {
     rebooted: bool,
 }
 
-impl Machine {
+impl UpdateMachine {
     /// Time counts from zero.
-    pub(super) fn new(goal: Goal) -> Machine {
+    pub(super) fn new(goal: Goal) -> UpdateMachine {
         let node = |address: &String| Node {
             name: address.clone(),
             condition: Condition::Silent,
@@ -169,7 +169,7 @@ impl Machine {
             uploads: 0,
             uploaded: false,
         };
-        Machine {
+        UpdateMachine {
             nodes: goal.nodes.iter().map(node).collect(),
             goal,
             phase: Phase::Choose,
@@ -192,7 +192,7 @@ impl Machine {
         }
     }
 
-    /// Takes the outcome of the request that [`Machine::step`] returned last.
+    /// Takes the outcome of the request that [`UpdateMachine::step`] returned last.
     pub(super) fn handle(&mut self, now: Duration, outcome: Outcome, report: Option<&Report>) {
         let next = match (self.phase.clone(), outcome) {
             (Phase::Check(n), Outcome::Done) => Phase::Upload(n),
@@ -205,7 +205,7 @@ impl Machine {
                 self.nodes[n].uploaded = true;
                 Phase::Drain(n)
             }
-            (Phase::Upload(n), Outcome::Lost(_)) if self.nodes[n].uploads < UPLOADS => {
+            (Phase::Upload(n), Outcome::Lost(_)) if self.nodes[n].uploads < MAX_UPLOADS => {
                 Phase::Choose
             }
             (Phase::Upload(n), Outcome::Refused(why) | Outcome::Lost(why)) => {
@@ -230,7 +230,7 @@ impl Machine {
         self.enter(now, next);
     }
 
-    /// Always `None`: the new phase decides next.
+    /// Enters a phase. Always returns `None`, so that the new phase decides next.
     fn enter(&mut self, now: Duration, phase: Phase) -> Option<Action> {
         self.phase = phase;
         self.since = now;
@@ -238,10 +238,10 @@ impl Machine {
         None
     }
 
-    /// `None` if only the phase has changed.
+    /// Decides the next action in the current phase. `None` if only the phase has changed.
     fn decide(&mut self, now: Duration, reports: &[Option<Report>]) -> Option<Action> {
         let n = match self.phase {
-            Phase::Choose => return self.choose(now, reports),
+            Phase::Choose => return self.choose_next_node(now, reports),
             Phase::Failed => {
                 let unexplained = || Error::refused("the update has failed");
                 return Some(Action::Fail(self.failure.clone().unwrap_or_else(unexplained)));
@@ -284,7 +284,7 @@ impl Machine {
             Phase::Draining(_, held_at) => {
                 let held_at = if report.holds { now } else { held_at };
                 self.phase = Phase::Draining(n, held_at);
-                if now >= held_at + PROOF || now >= self.since + ANSWER {
+                if now >= held_at + HANDOVER_TIME || now >= self.since + ANSWER_TIMEOUT {
                     self.enter(now, Phase::Leave(n))
                 } else {
                     Some(Action::Wait(format!("{} hands over its groups", report.name)))
@@ -304,21 +304,21 @@ impl Machine {
 
     /// The check before the upload, or the reboot after it. Refusals are retried for a while.
     fn ask_to_leave(&mut self, now: Duration, n: usize, report: &Report) -> Option<Action> {
-        let checks = self.phase == Phase::Check(n);
-        let own = report.obstacle.clone().filter(|_| !report.guarded);
-        let Some(why) = self.refusal.take().or(own) else {
-            return match (checks, report.guarded) {
+        let is_checking = self.phase == Phase::Check(n);
+        let obstacle = report.obstacle.clone().filter(|_| !report.guarded);
+        let Some(why) = self.refusal.take().or(obstacle) else {
+            return match (is_checking, report.guarded) {
                 (true, true) => Some(Action::Request(n, Request::Check)),
                 (true, false) => self.enter(now, Phase::Upload(n)),
                 (false, true) => Some(Action::Request(n, Request::Reboot)),
                 (false, false) => Some(Action::Request(n, Request::Halt)),
             };
         };
-        if now < self.since + if self.rebooted { RECENT } else { REFUSAL } {
+        if now < self.since + if self.rebooted { RECENT_SILENCE } else { REFUSAL_RETRY_TIME } {
             return Some(Action::Wait(format!("{} cannot leave yet: {why}", report.name)));
         }
-        self.failure = Some(stays(&report.name, &why));
-        self.enter(now, if checks { Phase::Failed } else { Phase::Undo(n) })
+        self.failure = Some(outage_error(&report.name, &why));
+        self.enter(now, if is_checking { Phase::Failed } else { Phase::Undo(n) })
     }
 
     /// Waits until a node that was told to reboot shows another boot id.
@@ -333,14 +333,14 @@ impl Machine {
             }
             Some(report) if report.leaving => "hands over its groups",
             Some(Report { cancelled: Some(why), .. }) => {
-                self.failure = Some(stays(&name, why));
+                self.failure = Some(outage_error(&name, why));
                 return self.enter(now, Phase::Undo(n));
             }
             // The command was lost.
-            Some(_) if waited >= ANSWER => return self.enter(now, Phase::Leave(n)),
+            Some(_) if waited >= ANSWER_TIMEOUT => return self.enter(now, Phase::Leave(n)),
             Some(_) | None => "reboots",
         };
-        Some(if waited < BOOT {
+        Some(if waited < BOOT_TIMEOUT {
             Action::Wait(format!("{name} {what}"))
         } else {
             Action::Fail(
@@ -350,9 +350,11 @@ impl Machine {
         })
     }
 
-    fn choose(&mut self, now: Duration, reports: &[Option<Report>]) -> Option<Action> {
+    /// Waits until no node is away, on trial or unhealthy, and then begins the turn of the first
+    /// outdated node. `None` if only the phase has changed.
+    fn choose_next_node(&mut self, now: Duration, reports: &[Option<Report>]) -> Option<Action> {
         let outdated = self.nodes.iter().position(|node| node.condition == Condition::Outdated);
-        let mut waits = None;
+        let mut waiting_for = None;
         for (n, report) in reports.iter().enumerate() {
             let node = &self.nodes[n];
             let skipped = self.goal.accept_outage && outdated.is_some() && !node.switched;
@@ -364,7 +366,7 @@ impl Machine {
                     self.failure = Some(why);
                     return self.enter(now, Phase::Withdraw(n, runs));
                 }
-                Some(Action::Wait(what)) => waits = waits.or(Some(what)),
+                Some(Action::Wait(what)) => waiting_for = waiting_for.or(Some(what)),
                 Some(Action::Say(line)) => {
                     self.nodes[n].announced = true;
                     return Some(Action::Say(line));
@@ -373,7 +375,7 @@ impl Machine {
                 None => {}
             }
         }
-        if let Some(what) = waits {
+        if let Some(what) = waiting_for {
             return Some(Action::Wait(what));
         }
         if self.failure.is_some() {
@@ -387,8 +389,7 @@ impl Machine {
             report.guarded && (report.rollback.is_some() || report.next.is_some())
         };
         let mut all = self.nodes.iter_mut().zip(reports).enumerate();
-        match all.find(|(_, (node, release))| !node.cleared && release.as_ref().is_some_and(stale))
-        {
+        match all.find(|(_, (node, report))| !node.cleared && report.as_ref().is_some_and(stale)) {
             Some((n, (node, _))) => {
                 node.cleared = true;
                 Some(Action::Request(n, Request::Clear))
@@ -397,7 +398,8 @@ impl Machine {
         }
     }
 
-    /// What a node needs before any node may take its turn.
+    /// The action that node `n` requires before any node may take its turn. `None` if it requires
+    /// none.
     fn examine(
         &self,
         now: Duration,
@@ -410,28 +412,32 @@ impl Machine {
         let lasted = now - node.since;
         let defect = report.and_then(|report| report.defect.as_ref());
         let defect = defect.map_or(String::new(), |defect| format!(": {defect}"));
-        let (what, patience) = match node.condition {
+        let (what, timeout) = match node.condition {
             Condition::Silent => {
                 let mut silences = all.iter().flatten().filter_map(|report| report.peer_silent);
-                let recent = silences.any(|silent| silent < RECENT);
-                let patience = if node.switched || recent { BOOT } else { ANSWER };
+                let recent = silences.any(|silent| silent < RECENT_SILENCE);
+                let timeout = if node.switched || recent { BOOT_TIMEOUT } else { ANSWER_TIMEOUT };
                 let what = format!("{name} does not answer");
                 let advice = "power it on; or name only the other nodes, with --accept-outage";
-                return Some(if lasted < patience {
+                return Some(if lasted < timeout {
                     Action::Wait(what)
                 } else {
                     Action::Unreachable(Error::unknown(what).hint(advice))
                 });
             }
-            Condition::NoDisk if lasted < RECOVER => {
-                ("looks for its boot disk".to_owned(), RECOVER)
+            Condition::NoDisk if lasted < RECOVERY_TIMEOUT => {
+                ("looks for its boot disk".to_owned(), RECOVERY_TIMEOUT)
             }
-            Condition::NoDisk => ("has not found the disk that it booted from".to_owned(), RECOVER),
-            Condition::Leaving => ("hands over its groups".to_owned(), BOOT),
-            Condition::OnTrial => (format!("has its image on trial{defect}"), BOOT),
-            Condition::Unhealthy => (format!("is not healthy with the new image{defect}"), RECOVER),
-            Condition::Healthy if self.goal.served && lasted < HEALTHY => {
-                ("has its image on trial".to_owned(), BOOT)
+            Condition::NoDisk => {
+                ("has not found the disk that it booted from".to_owned(), RECOVERY_TIMEOUT)
+            }
+            Condition::Leaving => ("hands over its groups".to_owned(), BOOT_TIMEOUT),
+            Condition::OnTrial => (format!("has its image on trial{defect}"), BOOT_TIMEOUT),
+            Condition::Unhealthy => {
+                (format!("is not healthy with the new image{defect}"), RECOVERY_TIMEOUT)
+            }
+            Condition::Healthy if self.goal.served && lasted < TRIAL_TIME => {
+                ("has its image on trial".to_owned(), BOOT_TIMEOUT)
             }
             Condition::Healthy if node.announced => return None,
             Condition::Healthy if node.pending => {
@@ -453,7 +459,7 @@ impl Machine {
             }
             Condition::Outdated => return None,
         };
-        Some(if lasted < patience {
+        Some(if lasted < timeout {
             Action::Wait(format!("{name} {what}"))
         } else {
             Action::Fail(
@@ -464,6 +470,7 @@ impl Machine {
 }
 
 impl Node {
+    /// Updates the node's condition from its latest report. `image` is the new image.
     fn observe(&mut self, now: Duration, report: Option<&Report>, image: &str) {
         let condition = match report {
             None => Condition::Silent,
@@ -491,7 +498,7 @@ impl Node {
 }
 
 /// The error for a node that is not updated, because its reboot would cause an outage.
-fn stays(name: &str, why: &str) -> Error {
+fn outage_error(name: &str, why: &str) -> Error {
     Error::refused(format!(
         "{name} keeps its image, because it cannot leave without an outage: {why}"
     ))

@@ -18,7 +18,7 @@ use kodo_sealed::root::{self, Roots};
 use kodo_sys::machine::random;
 use kodo_transport::tls::Validity;
 
-use super::image::{CLUSTER_FILE, carried};
+use super::image::{CLUSTER_FILE, read_named_file};
 use crate::cluster::client::Client;
 use kodo_image::initramfs::Files;
 
@@ -35,7 +35,7 @@ pub(super) struct Configuration {
 
 /// What an image does to a deployed version.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum DeployOutcome {
     Stays,
     /// `by_older`: the nodes know that the image's version is older.
     Replaced {
@@ -53,7 +53,7 @@ pub(crate) enum NewImage {
 impl Configuration {
     /// Reads the configuration in an image. `None` if this release cannot read its cluster file.
     pub(super) fn of(image: &Files, keys: &[Key]) -> Option<Configuration> {
-        let load = |secret, path: &str| Ok(carried(image, keys, secret, path)?);
+        let load = |secret, path: &str| Ok(read_named_file(image, keys, secret, path)?);
         let text = str::from_utf8(image.get(CLUSTER_FILE)?).ok()?;
         let (bundle, cluster) = Cluster::gather(CLUSTER_FILE, text, &load).ok()?;
         let listing = |name: &String| {
@@ -83,7 +83,7 @@ impl Configuration {
     }
 
     /// The services whose deployed version differs from the image's.
-    pub(super) fn deploys<'s>(&self, status: &'s Status) -> Vec<(&'s String, u64, Fate)> {
+    pub(super) fn deploys<'s>(&self, status: &'s Status) -> Vec<(&'s String, u64, DeployOutcome)> {
         let Some(active) = &status.active else { return Vec::new() };
         // An earlier release may not know a key of the applied cluster file.
         let keeps_all =
@@ -97,13 +97,13 @@ impl Configuration {
             let keeps_files = own.files == deployed.files
                 || (self.keeps_deploys && own.has_older_files(deployed))
                 || keeps_all;
-            let fate = if keeps_root && keeps_files {
-                Fate::Stays
+            let effect = if keeps_root && keeps_files {
+                DeployOutcome::Stays
             } else {
-                Fate::Replaced { by_older: own.is_older(deployed) }
+                DeployOutcome::Replaced { by_older: own.is_older(deployed) }
             };
             let differs = (&own.origin, &own.files) != (&deployed.origin, &deployed.files);
-            differs.then_some((name, time, fate))
+            differs.then_some((name, time, effect))
         };
         active.versions.iter().filter_map(compare).collect()
     }
@@ -159,7 +159,8 @@ impl Configuration {
         changes.extend(deployed(active).filter(is_other).map(|(name, _)| {
             format!("service {name}: the image has another version than was deployed")
         }));
-        for (name, ..) in self.deploys(status).into_iter().filter(|(.., fate)| *fate == Fate::Stays)
+        for (name, ..) in
+            self.deploys(status).into_iter().filter(|(.., effect)| *effect == DeployOutcome::Stays)
         {
             changes.retain(|change| !change.starts_with(&format!("service {name}: files")));
         }

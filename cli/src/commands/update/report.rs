@@ -69,7 +69,8 @@ fn is_leaving(node: &Node) -> bool {
 /// A heartbeat is this late only if its sender may be dead. The status does not have the timing.
 const LATE_MS: u64 = 2000;
 
-/// The status does not say which node may run which group, so every other node must be fit for all.
+/// Why the node should not leave now, if there is a reason. The status does not show which node may
+/// run which group, so every other node must be fit for all groups.
 fn obstacle(status: &Status) -> Option<String> {
     if status.witness.as_ref().is_some_and(|witness| !witness.reachable) {
         return Some("the witness does not answer".to_owned());

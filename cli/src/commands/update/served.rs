@@ -13,24 +13,24 @@ use crate::commands::boot_server::network_files;
 use crate::error::Error;
 
 /// The directory that `kodo boot-server` serves on this host.
-pub(super) struct Server {
+pub(super) struct ServedDirectory {
     directory: PathBuf,
     new: PathBuf,
 }
 
-impl Server {
+impl ServedDirectory {
     /// `served` is the served directory. The new files are next to `image`.
     ///
     /// # Errors
     /// The files that are missing.
-    pub(super) fn new(served: &Path, image: &Path) -> Result<Server, Error> {
+    pub(super) fn new(served: &Path, image: &Path) -> Result<ServedDirectory, Error> {
         let directory = network_files(served).map_err(Error::usage)?;
         let new = network_files(image.parent().unwrap_or(Path::new(""))).map_err(Error::usage)?;
         if directory.canonicalize().ok() == new.canonicalize().ok() {
             let why = "the new image is in the directory that is served: build it into another one";
             return Err(Error::usage(why));
         }
-        Ok(Server { directory, new })
+        Ok(ServedDirectory { directory, new })
     }
 
     /// Makes a node boot the new image next.
@@ -102,7 +102,7 @@ mod tests {
             fs::write(directory.path().join("kodo.efi"), content).unwrap();
             directory
         });
-        let server = || Server { directory: old.path().into(), new: new.path().into() };
+        let server = || ServedDirectory { directory: old.path().into(), new: new.path().into() };
         server().offer("node1").unwrap();
         for _ in 0..2 {
             server().accept().unwrap();

@@ -8,7 +8,7 @@ use std::time::Duration;
 use fastrand::Rng;
 use kodo_api::Trial;
 
-use super::machine::{Action, Goal, Machine, Outcome, Request};
+use super::machine::{Action, Goal, Outcome, Request, UpdateMachine};
 use super::report::Report;
 
 const SEEDS: u64 = 500;
@@ -16,7 +16,7 @@ const SEEDS: u64 = 500;
 const LONGEST: u64 = 4 * 3600;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Quality {
+enum ImageQuality {
     Good,
     /// Never gets as far as the API.
     Panics,
@@ -27,7 +27,7 @@ enum Quality {
 #[derive(Clone, Debug, Default)]
 struct Node {
     /// The release of the old image knows guarded reboots. The new one does.
-    modern: bool,
+    has_guarded_reboot: bool,
     new: bool,
     confirmed: bool,
     staged: bool,
@@ -42,21 +42,21 @@ struct Node {
     barred_until: u64,
 }
 
-struct World {
+struct ClusterModel {
     rng: Rng,
     now: u64,
     nodes: Vec<Node>,
-    quality: Quality,
+    quality: ImageQuality,
     /// Faults happen until then.
     faulty_until: u64,
 }
 
-impl World {
-    fn new(seed: u64, quality: Quality, faulty_until: u64) -> World {
+impl ClusterModel {
+    fn new(seed: u64, quality: ImageQuality, faulty_until: u64) -> ClusterModel {
         let mut rng = Rng::with_seed(seed);
-        let modern = rng.bool();
-        let nodes = vec![Node { modern, ..Node::default() }; rng.usize(2..=3)];
-        World { rng, now: 0, nodes, quality, faulty_until }
+        let has_guarded_reboot = rng.bool();
+        let nodes = vec![Node { has_guarded_reboot, ..Node::default() }; rng.usize(2..=3)];
+        ClusterModel { rng, now: 0, nodes, quality, faulty_until }
     }
 
     fn fault(&mut self, one_in: u32) -> bool {
@@ -64,7 +64,7 @@ impl World {
     }
 
     fn is_broken(&self, n: usize) -> bool {
-        self.nodes[n].new && self.quality != Quality::Good
+        self.nodes[n].new && self.quality != ImageQuality::Good
     }
 
     fn serves(&self, n: usize) -> bool {
@@ -87,7 +87,7 @@ impl World {
         node.boots += 1;
         node.leaves_at = None;
         node.cancelled = false;
-        if node.new && self.quality == Quality::Panics {
+        if node.new && self.quality == ImageQuality::Panics {
             node.new = false;
             node.rolled_back = true;
         }
@@ -123,7 +123,7 @@ impl World {
             return None;
         }
         let node = &self.nodes[n];
-        let guarded = node.modern || node.new;
+        let guarded = node.has_guarded_reboot || node.new;
         let trial = match node {
             Node { new: true, confirmed: false, .. } => Trial::Running,
             Node { staged: true, .. } => Trial::Next,
@@ -162,7 +162,7 @@ impl World {
         if self.now < self.nodes[n].up_at || self.fault(12) {
             return lost;
         }
-        let guarded = self.nodes[n].modern;
+        let guarded = self.nodes[n].has_guarded_reboot;
         let others_serve = self.others_serve(n);
         let unproven = |node: &Node| node.new && !node.confirmed;
         let may_leave = others_serve && self.nodes[n].leaves_at.is_none();
@@ -202,7 +202,7 @@ impl World {
 
     /// Runs the command once. `None` if the operator interrupted it.
     fn run(&mut self, interrupted_at: Option<u32>) -> Option<Result<(), String>> {
-        let mut machine = Machine::new(Goal {
+        let mut machine = UpdateMachine::new(Goal {
             image: "new".to_owned(),
             nodes: (0..self.nodes.len()).map(|n| format!("192.0.2.{n}")).collect(),
             served: false,
@@ -245,10 +245,10 @@ fn for_all_seeds(check: impl Fn(u64) + std::panic::RefUnwindSafe) {
 #[test]
 fn a_good_image_needs_one_run_and_one_reboot_of_each_node() {
     for_all_seeds(|seed| {
-        let mut world = World::new(seed, Quality::Good, 0);
+        let mut model = ClusterModel::new(seed, ImageQuality::Good, 0);
         for _ in 0..2 {
-            assert_eq!(world.run(None), Some(Ok(())));
-            assert!(world.nodes.iter().all(|node| node.boots == 1));
+            assert_eq!(model.run(None), Some(Ok(())));
+            assert!(model.nodes.iter().all(|node| node.boots == 1));
         }
     });
 }
@@ -256,28 +256,28 @@ fn a_good_image_needs_one_run_and_one_reboot_of_each_node() {
 #[test]
 fn a_broken_image_fails_twice_and_reaches_only_the_first_node() {
     for_all_seeds(|seed| {
-        let quality = if seed % 2 == 0 { Quality::Fails } else { Quality::Panics };
-        let mut world = World::new(seed, quality, 0);
-        let interrupted_at = world.rng.u32(..200);
-        assert_ne!(world.run(Some(interrupted_at)), Some(Ok(())));
+        let quality = if seed % 2 == 0 { ImageQuality::Fails } else { ImageQuality::Panics };
+        let mut model = ClusterModel::new(seed, quality, 0);
+        let interrupted_at = model.rng.u32(..200);
+        assert_ne!(model.run(Some(interrupted_at)), Some(Ok(())));
         for _ in 0..2 {
-            let why = world.run(None).unwrap().unwrap_err();
+            let why = model.run(None).unwrap().unwrap_err();
             assert!(why.contains("node0 rolled back"), "{why}");
-            assert!(quality == Quality::Panics || why.contains("www failed"), "{why}");
+            assert!(quality == ImageQuality::Panics || why.contains("www failed"), "{why}");
         }
-        assert!(world.nodes[1..].iter().all(|node| node.boots == 0 && !node.staged));
+        assert!(model.nodes[1..].iter().all(|node| node.boots == 0 && !node.staged));
     });
 }
 
 #[test]
 fn an_interrupted_update_is_finished_by_the_same_command() {
     for_all_seeds(|seed| {
-        let mut world = World::new(seed, Quality::Good, 0);
-        let interrupted_at = world.rng.u32(..400);
-        world.run(Some(interrupted_at));
-        (0..world.rng.u32(..60)).for_each(|_| world.tick());
-        assert_eq!(world.run(None), Some(Ok(())));
-        assert!(world.nodes.iter().all(|node| node.boots == 1));
+        let mut model = ClusterModel::new(seed, ImageQuality::Good, 0);
+        let interrupted_at = model.rng.u32(..400);
+        model.run(Some(interrupted_at));
+        (0..model.rng.u32(..60)).for_each(|_| model.tick());
+        assert_eq!(model.run(None), Some(Ok(())));
+        assert!(model.nodes.iter().all(|node| node.boots == 1));
     });
 }
 
@@ -285,34 +285,34 @@ fn an_interrupted_update_is_finished_by_the_same_command() {
 fn faults_at_any_step_cause_no_outage_and_no_false_success() {
     const FAULTY: u64 = 1500;
     for_all_seeds(|seed| {
-        let quality =
-            [Quality::Good, Quality::Fails, Quality::Panics][usize::try_from(seed % 3).unwrap()];
-        let mut world = World::new(seed, quality, FAULTY);
-        while world.now < FAULTY {
-            let interrupted_at = world.rng.u32(..500);
-            world.run(Some(interrupted_at));
-            (0..10).for_each(|_| world.tick());
+        let quality = [ImageQuality::Good, ImageQuality::Fails, ImageQuality::Panics]
+            [usize::try_from(seed % 3).unwrap()];
+        let mut model = ClusterModel::new(seed, quality, FAULTY);
+        while model.now < FAULTY {
+            let interrupted_at = model.rng.u32(..500);
+            model.run(Some(interrupted_at));
+            (0..10).for_each(|_| model.tick());
         }
-        (0..700).for_each(|_| world.tick());
-        let last = world.run(None).unwrap();
-        assert_eq!(last.is_ok(), quality == Quality::Good, "{last:?}");
+        (0..700).for_each(|_| model.tick());
+        let last = model.run(None).unwrap();
+        assert_eq!(last.is_ok(), quality == ImageQuality::Good, "{last:?}");
     });
 }
 
 #[test]
 fn the_running_image_clears_a_rollback() {
-    let mut world = World::new(0, Quality::Good, 0);
-    world.run(None);
-    world.nodes[1].rolled_back = true;
-    assert_eq!(world.run(None), Some(Ok(())));
-    assert!(!world.nodes[1].rolled_back);
+    let mut model = ClusterModel::new(0, ImageQuality::Good, 0);
+    model.run(None);
+    model.nodes[1].rolled_back = true;
+    assert_eq!(model.run(None), Some(Ok(())));
+    assert!(!model.nodes[1].rolled_back);
 }
 
 #[test]
 fn an_unhealthy_network_booted_node_is_withdrawn_and_rebooted() {
     let nodes = vec!["192.0.2.1".to_owned()];
     let goal = Goal { image: "new".to_owned(), nodes, served: true, accept_outage: false };
-    let mut machine = Machine::new(goal);
+    let mut machine = UpdateMachine::new(goal);
     let reports = [Some(Report {
         image: "new".to_owned(),
         trial: Some(Trial::None),

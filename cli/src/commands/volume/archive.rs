@@ -9,40 +9,40 @@ use kodo_api::{Direction, VolumeKind};
 use kodo_config::Cluster;
 use kodo_sealed::archive::{Plan, Summary};
 
-use super::{Arguments, Found};
+use super::{Arguments, NodeVolume};
 use crate::cluster::access::Access;
-use crate::cluster::transfer::{self, Names, Replacement, Session, Target};
+use crate::cluster::transfer::{self, IncomingFiles, MountedVolume, Replacement, Session};
 use crate::error::Error;
-use crate::local::cluster_file::loaded;
+use crate::local::cluster_file::load_cluster;
 
 /// The name of standard input or output.
 const PIPE: &str = "-";
 
 pub(super) fn run(
-    asked: &Arguments,
+    args: &Arguments,
     access: &Access,
     direction: Direction,
-    found: &[Found],
+    found: &[NodeVolume],
 ) -> Result<(), Error> {
-    let name = &asked.volume;
-    let Some(file) = &asked.target else {
+    let name = &args.volume;
+    let Some(file) = &args.target else {
         return Err(Error::usage(format!("{direction} needs a FILE")));
     };
     if found[0].volume.kind == VolumeKind::Synced {
         return Err(Error::refused(format!("{name} is a synced directory, not a volume")));
     }
-    let cluster = loaded(access.file()).map_err(Error::invalid_file)?;
-    let plan = Plan { paths: transfer::paths(&cluster, name, &asked.path)?, ..Plan::default() };
+    let cluster = load_cluster(access.file()).map_err(Error::invalid_file)?;
+    let plan = Plan { paths: transfer::paths(&cluster, name, &args.path)?, ..Plan::default() };
     let mounted = found.iter().find(|one| one.volume.mounted);
-    let target = || Target::find(&cluster, name, mounted.map(|one| &one.client), access);
+    let target = || MountedVolume::find(&cluster, name, mounted.map(|one| &one.client), access);
     if direction == Direction::Import {
-        return import(file, asked, &cluster, plan, target);
+        return import(file, args, &cluster, plan, target);
     }
     let target = target()?;
     let mut session = Session::new(&target.client, &cluster, name, direction, plan);
-    let Summary { entries, changed } = export(&mut session, file, asked.stop)?;
+    let Summary { entries, changed } = export(&mut session, file, args.stop)?;
     eprintln!("exported {entries} files, directories and links");
-    if asked.stop && mounted.is_some() {
+    if args.stop && mounted.is_some() {
         target.await_restart()?;
     }
     if changed {
@@ -54,7 +54,8 @@ pub(super) fn run(
     Ok(())
 }
 
-/// The archive gets its name only when all of it is on the disk.
+/// Writes the archive to `file` or to standard output. A file gets its name only when all of it is
+/// on the disk.
 fn export(session: &mut Session<'_>, file: &str, stop: bool) -> Result<Summary, Error> {
     if file == PIPE {
         return if io::stdout().is_terminal() {
@@ -67,28 +68,29 @@ fn export(session: &mut Session<'_>, file: &str, stop: bool) -> Result<Summary, 
         return Err(Error::usage(format!("{file} exists already, and is not overwritten")));
     }
     let partial = format!("{file}.partial");
-    let unwritten = |error| Error::refused(format!("cannot write {partial}: {error}"));
+    let write_error = |error| Error::refused(format!("cannot write {partial}: {error}"));
     let created = File::options().write(true).create_new(true).mode(0o600).open(&partial);
-    let mut out = created.map_err(unwritten)?;
+    let mut out = created.map_err(write_error)?;
     let result = session.run(|session| session.download(stop, &mut out)).and_then(|summary| {
         let directory = Path::new(".").join(file).with_file_name(".");
         let kept = out.sync_all().and_then(|()| fs::rename(&partial, file));
-        kept.and_then(|()| File::open(directory)?.sync_all()).map(|()| summary).map_err(unwritten)
+        kept.and_then(|()| File::open(directory)?.sync_all()).map(|()| summary).map_err(write_error)
     });
     result.inspect_err(|_| drop(fs::remove_file(&partial)))
 }
 
 fn import(
     file: &str,
-    asked: &Arguments,
+    args: &Arguments,
     cluster: &Cluster,
     plan: Plan,
-    target: impl FnOnce() -> Result<Target, Error>,
+    target: impl FnOnce() -> Result<MountedVolume, Error>,
 ) -> Result<(), Error> {
-    let unread = |error| Error::usage(format!("cannot read {file}: {error}"));
-    let mut input = File::open(if file == PIPE { "/dev/stdin" } else { file }).map_err(unread)?;
-    let size = Some(input.metadata().map_err(unread)?.len()).filter(|size| *size > 0);
-    let names = Names::of_archive(&mut input, &plan.paths).map_err(|why| {
+    let read_error = |error| Error::usage(format!("cannot read {file}: {error}"));
+    let mut input =
+        File::open(if file == PIPE { "/dev/stdin" } else { file }).map_err(read_error)?;
+    let size = Some(input.metadata().map_err(read_error)?.len()).filter(|size| *size > 0);
+    let names = IncomingFiles::of_archive(&mut input, &plan.paths).map_err(|why| {
         let why = why.to_string();
         Error::refused(format!(
             "{file} is not a usable tar archive: {}. The volume's files are unchanged",
@@ -97,9 +99,9 @@ fn import(
         .hint("decompress a compressed archive first")
     })?;
     let target = target()?;
-    let plan = Plan { in_place: asked.in_place, ..plan };
+    let plan = Plan { in_place: args.in_place, ..plan };
     let replacement = Replacement::describe(&target, cluster, plan, names.as_ref())?;
-    asked.confirm(&format!("Import {file}, and restart the services of {}?", asked.volume))?;
+    args.confirm(&format!("Import {file}, and restart the services of {}?", args.volume))?;
     let entries = replacement.run(|session| session.upload(input, size))?;
     eprintln!("imported {entries} files, directories and links");
     target.await_restart()

@@ -5,24 +5,25 @@ use std::path::Path;
 use kodo_api::{CopyState, OperatorCommand, VolumeKind};
 use kodo_sealed::disks::{Command, Request, Step};
 
-use super::{Arguments, Found};
+use super::{Arguments, NodeVolume};
 use crate::cluster::disks::Session;
 use crate::cluster::groups;
 use crate::error::Error;
 use crate::output::terminal::print;
 
-pub(super) fn run(asked: &Arguments, cluster: &Path, found: &[Found]) -> Result<(), Error> {
-    let name = &asked.volume;
-    let is_current = |one: &Found| matches!(one.volume.copy, CopyState::InSync | CopyState::Alone);
+pub(super) fn run(args: &Arguments, cluster: &Path, found: &[NodeVolume]) -> Result<(), Error> {
+    let name = &args.volume;
+    let is_current =
+        |one: &NodeVolume| matches!(one.volume.copy, CopyState::InSync | CopyState::Alone);
     let best = found.iter().rev().max_by_key(|one| (one.volume.mounted, is_current(one)));
-    let Some(Found { client, node, volume }) = best else { return Ok(()) };
+    let Some(NodeVolume { client, node, volume }) = best else { return Ok(()) };
     let status = client.status()?;
     let group = groups::group_of(&status, name)
         .ok_or_else(|| Error::refused(format!("{name} is in no group")))?;
     let session = Session::new(client, node, cluster)?;
     let Some(plan) = session.plan(Command::Repair(name.clone()))? else { return Ok(()) };
     let compared = volume.kind == VolumeKind::Mirrored && volume.copy == CopyState::InSync;
-    asked.confirm(&format!(
+    args.confirm(&format!(
         "{}The services of {} stop for the repair, which may remove damaged files. Repair {name} on {node}?",
         if compared { "The replicas are compared first. " } else { "" },
         group.name,

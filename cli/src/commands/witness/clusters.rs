@@ -14,7 +14,7 @@ use kodo_engine::witness::Codec;
 use serde::Deserialize;
 
 /// Clusters of one witness. Each costs a few kilobytes, and no work while it is quiet.
-const CLUSTERS: usize = 1_000;
+const MAX_CLUSTERS: usize = 1_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct KnownCluster {
@@ -59,12 +59,12 @@ pub(super) fn read(files: &[impl AsRef<Path>]) -> Result<Vec<KnownCluster>, Stri
     let mut all: Vec<KnownCluster> = Vec::new();
     for file in files {
         let file = file.as_ref();
-        let read = read_one(file).map_err(|why| format!("{}: {why}", file.display()))?;
+        let read = read_file(file).map_err(|why| format!("{}: {why}", file.display()))?;
         all.extend(read);
     }
-    if all.len() > CLUSTERS {
+    if all.len() > MAX_CLUSTERS {
         return Err(format!(
-            "{} clusters are more than the {CLUSTERS} that one witness serves",
+            "{} clusters are more than the {MAX_CLUSTERS} that one witness serves",
             all.len()
         ));
     }
@@ -83,23 +83,23 @@ pub(super) fn read(files: &[impl AsRef<Path>]) -> Result<Vec<KnownCluster>, Stri
     Ok(all)
 }
 
-fn read_one(file: &Path) -> Result<Vec<KnownCluster>, String> {
+fn read_file(file: &Path) -> Result<Vec<KnownCluster>, String> {
     let text = kodo_config::text::read(file)?;
     let table: toml::Table = text.parse().map_err(|error| format!("{error}"))?;
     if table.get("cluster").is_some_and(toml::Value::is_table) {
-        return cluster_file(file, &text).map(|cluster| vec![cluster]);
+        return from_cluster_file(file, &text).map(|cluster| vec![cluster]);
     }
     let list: List = toml::from_str(&text).map_err(|error| format!("{error}"))?;
     list.cluster
         .into_iter()
         .map(|entry| {
             let name = entry.name.clone();
-            listed(file, entry).map_err(|why| format!("cluster {name}: {why}"))
+            from_list_entry(file, entry).map_err(|why| format!("cluster {name}: {why}"))
         })
         .collect()
 }
 
-fn listed(file: &Path, entry: Entry) -> Result<KnownCluster, String> {
+fn from_list_entry(file: &Path, entry: Entry) -> Result<KnownCluster, String> {
     let keys = match (entry.key, entry.key_file) {
         (Some(key), None) => secrets::parse_keys(&key)?,
         (None, Some(path)) => {
@@ -113,7 +113,7 @@ fn listed(file: &Path, entry: Entry) -> Result<KnownCluster, String> {
     Ok(KnownCluster { name: entry.name, keys, nodes: entry.nodes })
 }
 
-fn cluster_file(file: &Path, text: &str) -> Result<KnownCluster, String> {
+fn from_cluster_file(file: &Path, text: &str) -> Result<KnownCluster, String> {
     let here = secrets::beside(file);
     let accepted = Cell::new(None);
     let load = |secret: FileKind, path: &str| match secret {
@@ -127,7 +127,7 @@ fn cluster_file(file: &Path, text: &str) -> Result<KnownCluster, String> {
         FileKind::Recipe => here(secret, path),
         // Placeholders of the right form. Nothing here uses them.
         FileKind::Key => Ok((0..32).map(|byte| format!("{byte:02x}")).collect()),
-        FileKind::Sealed => secrets::stand_in(secret, path),
+        FileKind::Sealed => secrets::placeholder(secret, path),
         FileKind::Password => Ok("nothing".to_owned()),
         FileKind::Tokens => Ok(secrets::token_line("nobody", "nothing")),
     };
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named() {
+    fn errors_in_a_list_are_reported() {
         let entry = |rest: &str| format!("[[cluster]]\nname = \"web\"\n{rest}\n");
         let twice = entry(&format!("key = \"{ONE}\"")).repeat(2);
         for (text, expect) in [

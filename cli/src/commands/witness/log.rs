@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use kodo_api::Level;
 
-use super::server::Line;
+use super::server::LogLine;
 
 /// The maximum number of queued lines. Further lines are counted and dropped.
 const QUEUED: usize = 1024;
@@ -31,7 +31,7 @@ impl Log {
     }
 
     /// Queues a line, with the time since the start.
-    pub(super) fn write(&mut self, at: Duration, line: &Line) {
+    pub(super) fn write(&mut self, at: Duration, line: &LogLine) {
         let format = |level: Level, text: &str| {
             format!(
                 "kodo[{:>5}.{:06}] {:<5} {text}\n",
@@ -59,7 +59,7 @@ mod tests {
     fn blocked_output_drops_lines_and_reports_that() {
         let (reader, writer) = io::pipe().unwrap();
         let mut log = Log::start(writer).unwrap();
-        let line = Line { level: Level::Info, text: "x".repeat(1000) };
+        let line = LogLine { level: Level::Info, text: "x".repeat(1000) };
         for _ in 0..4 * QUEUED {
             log.write(Duration::ZERO, &line);
         }

@@ -14,50 +14,50 @@ use kodo_config::Cluster;
 use kodo_engine::limits::NODES;
 use kodo_engine::surface::Reject;
 use kodo_engine::witness::codec::cluster_of;
-use kodo_engine::witness::{Answer, Codec, Granter, Question, WitnessFrame, Word};
+use kodo_engine::witness::{Answer, Codec, Granter, Question, WitnessFrame, WitnessVerdict};
 use kodo_engine::{NodeId, NodeSet, Now};
-use kodo_settings::time::Rounded;
+use kodo_settings::time::RoundedDuration;
 
 use super::clusters::{KnownCluster, labels};
 use super::state::Tables;
 use crate::output::text::counted;
 
 /// Time between two log lines about the same continuing problem, such as rejects and refusals.
-const AGAIN: Duration = Duration::from_secs(10);
+const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 /// After this long without a question, the log reports the node as silent.
-const SILENT: Duration = Duration::from_secs(30);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Line {
+pub(super) struct LogLine {
     pub(super) level: Level,
     pub(super) text: String,
 }
 
 /// State of the witness.
 pub(super) struct Server {
-    clusters: Vec<Client>,
+    clusters: Vec<ServedCluster>,
     /// Clusters by the id in their questions. Several may have the same name.
     by_id: HashMap<u32, Vec<usize>>,
     hold_off: Duration,
-    free: bool,
+    is_hold_off_over: bool,
     /// Whether a record may have changed since the last write.
     has_unstored: bool,
     is_disk_failing: bool,
     rejects: Rejects,
-    lines: Vec<Line>,
+    lines: Vec<LogLine>,
 }
 
 /// A cluster that the witness serves.
-struct Client {
+struct ServedCluster {
     name: String,
     /// Its name in the state directory.
     label: String,
     nodes: Vec<String>,
     codecs: Vec<Codec>,
     granter: Granter,
-    askers: [Option<KnownNode>; NODES],
+    known_nodes: [Option<KnownNode>; NODES],
     /// The holders of grants in the last log line about them.
-    told: Vec<(NodeId, NodeSet)>,
+    last_logged: Vec<(NodeId, NodeSet)>,
 }
 
 /// State of a node, from its questions.
@@ -69,9 +69,9 @@ struct KnownNode {
     /// Times of the first and the newest question in a row without a fresh one.
     unproven: Option<(Now, Now)>,
     /// The last refusal in the log, and its time.
-    said: Option<(Word, Now)>,
+    last_refusal: Option<(WitnessVerdict, Now)>,
     silent: bool,
-    unheard: bool,
+    misses_answers: bool,
 }
 
 impl KnownNode {
@@ -81,9 +81,9 @@ impl KnownNode {
             from,
             fresh: None,
             unproven: None,
-            said: None,
+            last_refusal: None,
             silent: false,
-            unheard: false,
+            misses_answers: false,
         }
     }
 }
@@ -97,7 +97,7 @@ struct Rejects {
     replayed: u64,
     newest: Option<SocketAddr>,
     /// The total in the last log line about them, and its time.
-    told: (u64, Option<Now>),
+    last_logged: (u64, Option<Now>),
 }
 
 impl Rejects {
@@ -107,15 +107,15 @@ impl Rejects {
 }
 
 impl Server {
-    /// Creates the server at the start of the program. `life` returns a new random id for each
-    /// cluster, which identifies this run of the witness. `stored` is from the state directory, if
-    /// any.
+    /// Creates the server at the start of the program. `new_run_id` returns a new random id for
+    /// each cluster, which identifies this run of the witness. `stored` is from the state
+    /// directory, if any.
     pub(super) fn new(
         served: Vec<KnownCluster>,
         stored: Option<&Tables>,
         hold_off: Duration,
         now: Now,
-        life: &mut dyn FnMut() -> Result<u64, String>,
+        new_run_id: &mut dyn FnMut() -> Result<u64, String>,
     ) -> Result<Server, String> {
         let mut by_id: HashMap<u32, Vec<usize>> = HashMap::new();
         let mut clusters = Vec::new();
@@ -124,21 +124,21 @@ impl Server {
             let records = stored.map(|tables| tables.get(&label).copied().unwrap_or_default());
             let id = Cluster::id_of(&cluster.name);
             by_id.entry(id).or_default().push(n);
-            clusters.push(Client {
+            clusters.push(ServedCluster {
                 codecs: cluster.keys.iter().map(|key| Codec::new(id, key)).collect(),
-                granter: Granter::new(life()?, hold_off, now, records),
+                granter: Granter::new(new_run_id()?, hold_off, now, records),
                 name: cluster.name,
                 label,
                 nodes: cluster.nodes,
-                askers: [const { None }; NODES],
-                told: Vec::new(),
+                known_nodes: [const { None }; NODES],
+                last_logged: Vec::new(),
             });
         }
         Ok(Server {
             clusters,
             by_id,
             hold_off,
-            free: false,
+            is_hold_off_over: false,
             has_unstored: false,
             is_disk_failing: false,
             rejects: Rejects::default(),
@@ -147,21 +147,28 @@ impl Server {
     }
 
     /// Handles a datagram. Returns the answer, unless the datagram is rejected.
-    pub(super) fn hear(
+    pub(super) fn handle_datagram(
         &mut self,
         now: Now,
         from: SocketAddr,
         bytes: &[u8],
     ) -> Option<WitnessFrame> {
-        let heard = self.open(bytes).and_then(|(cluster, codec, question)| {
+        let judged = self.open(bytes).and_then(|(cluster, codec, question)| {
             let answer = self.clusters[cluster].granter.judge(now, &question)?;
             Ok((cluster, codec, question, answer))
         });
-        match heard {
+        match judged {
             Ok((n, codec, question, answer)) => {
                 let cluster = &mut self.clusters[n];
-                cluster.note(now, from, &question, &answer, self.hold_off, &mut self.lines);
-                cluster.compare(now, &mut self.lines);
+                cluster.record_question(
+                    now,
+                    from,
+                    &question,
+                    &answer,
+                    self.hold_off,
+                    &mut self.lines,
+                );
+                cluster.log_grant_changes(now, &mut self.lines);
                 self.has_unstored |= cluster.granter.unstored().is_some();
                 Some(cluster.codecs[codec].answer(&answer))
             }
@@ -187,7 +194,10 @@ impl Server {
     /// The records that belong in the state directory.
     pub(super) fn tables(&self) -> Tables {
         let table = |granter: &Granter| granter.unstored().unwrap_or_else(|| granter.records());
-        self.clusters.iter().map(|it| (it.label.clone(), table(&it.granter))).collect()
+        self.clusters
+            .iter()
+            .map(|cluster| (cluster.label.clone(), table(&cluster.granter)))
+            .collect()
     }
 
     /// Takes the result of a write.
@@ -196,19 +206,22 @@ impl Server {
             let before = cluster.granter.records();
             let table = result.as_ref().ok().and_then(|tables| tables.get(&cluster.label));
             cluster.granter.handle_stored(table.copied());
-            let changed = cluster.granter.records().into_iter().filter(|it| !before.contains(it));
+            let changed =
+                cluster.granter.records().into_iter().filter(|record| !before.contains(record));
             for node in changed.filter_map(|record| record?.claimant) {
-                let text = format!("recorded that {} writes to a volume alone", cluster.node(node));
+                let text =
+                    format!("recorded that {} writes to a volume alone", cluster.node_name(node));
                 self.lines.push(cluster.line(Level::Warn, &text));
             }
         }
-        self.has_unstored = self.clusters.iter().any(|it| it.granter.unstored().is_some());
+        self.has_unstored =
+            self.clusters.iter().any(|cluster| cluster.granter.unstored().is_some());
         if std::mem::replace(&mut self.is_disk_failing, result.is_err()) != result.is_err() {
             self.lines.push(match result {
                 Ok(_) => {
-                    Line { level: Level::Info, text: "the state directory works again".into() }
+                    LogLine { level: Level::Info, text: "the state directory works again".into() }
                 }
-                Err(error) => Line {
+                Err(error) => LogLine {
                     level: Level::Alert,
                     text: format!(
                         "cannot write to the state directory: {error}; if a node with a mirrored \
@@ -220,24 +233,24 @@ impl Server {
     }
 
     /// Logs changes that come with time alone.
-    pub(super) fn look(&mut self, now: Now) {
-        let holds_off = |cluster: &Client| !cluster.granter.holds_off(now).is_zero();
-        if !self.free && !self.clusters.iter().any(holds_off) {
-            self.free = true;
-            self.lines.push(Line {
+    pub(super) fn handle_timer(&mut self, now: Now) {
+        let holds_off = |cluster: &ServedCluster| !cluster.granter.holds_off(now).is_zero();
+        if !self.is_hold_off_over && !self.clusters.iter().any(holds_off) {
+            self.is_hold_off_over = true;
+            self.lines.push(LogLine {
                 level: Level::Info,
                 text: "the hold-off is over: voting from now on".to_owned(),
             });
         }
         for cluster in &mut self.clusters {
-            cluster.compare(now, &mut self.lines);
-            cluster.miss(now, &mut self.lines);
+            cluster.log_grant_changes(now, &mut self.lines);
+            cluster.log_silent_nodes(now, &mut self.lines);
         }
         self.log_rejects(now);
     }
 
     /// Takes the log lines that are not written yet.
-    pub(super) fn lines(&mut self) -> impl Iterator<Item = Line> {
+    pub(super) fn take_lines(&mut self) -> impl Iterator<Item = LogLine> {
         std::mem::take(&mut self.lines).into_iter()
     }
 
@@ -258,15 +271,15 @@ impl Server {
         Err(why)
     }
 
-    /// Logs the counts of ignored packets if they have grown, at most once per `AGAIN`.
+    /// Logs the counts of ignored packets if they have grown, at most once per `REPEAT_INTERVAL`.
     fn log_rejects(&mut self, now: Now) {
         let rejects = &mut self.rejects;
-        let (before, at) = rejects.told;
+        let (before, at) = rejects.last_logged;
         let total = rejects.total();
-        if total == before || at.is_some_and(|at| now.saturating_sub(at) < AGAIN) {
+        if total == before || at.is_some_and(|at| now.saturating_sub(at) < REPEAT_INTERVAL) {
             return;
         }
-        rejects.told = (total, Some(now));
+        rejects.last_logged = (total, Some(now));
         let kinds = counted(&[
             (rejects.forged, "not signed with a key of their cluster"),
             (rejects.unknown, "of a cluster that is not served here"),
@@ -275,86 +288,86 @@ impl Server {
         ]);
         let from = rejects.newest.map(|from| format!("; the last came from {from}"));
         let from = from.unwrap_or_default();
-        self.lines.push(Line {
+        self.lines.push(LogLine {
             level: Level::Warn,
             text: format!("packets ignored since the start: {kinds}{from}"),
         });
     }
 }
 
-impl Client {
-    fn node(&self, node: NodeId) -> String {
+impl ServedCluster {
+    fn node_name(&self, node: NodeId) -> String {
         match self.nodes.get(node.index()) {
             Some(name) => name.clone(),
             None => format!("node #{}", node.index() + 1),
         }
     }
 
-    fn line(&self, level: Level, text: &str) -> Line {
-        Line { level, text: format!("{}: {text}", self.name) }
+    fn line(&self, level: Level, text: &str) -> LogLine {
+        LogLine { level, text: format!("{}: {text}", self.name) }
     }
 
     /// Records a question, and logs changes of its sender.
-    fn note(
+    fn record_question(
         &mut self,
         now: Now,
         from: SocketAddr,
         question: &Question,
         answer: &Answer,
         hold_off: Duration,
-        lines: &mut Vec<Line>,
+        lines: &mut Vec<LogLine>,
     ) {
-        if answer.word == Word::Unproven {
-            return self.note_unproven(now, from, question, lines);
+        if answer.word == WitnessVerdict::Unproven {
+            return self.record_unproven_question(now, from, question, lines);
         }
         let n = question.node.index();
-        let name = self.node(question.node);
-        let known = self.askers[n].as_ref();
-        let mut say = |level, text: String| lines.push(self.line(level, &text));
+        let name = self.node_name(question.node);
+        let known = self.known_nodes[n].as_ref();
+        let mut log = |level, text: String| lines.push(self.line(level, &text));
         match known.filter(|known| known.fresh.is_some()) {
-            None => say(
+            None => log(
                 Level::Info,
                 format!(
                     "{name} connected from {from}; a vote for it lasts {}",
-                    Rounded(question.wait())
+                    RoundedDuration(question.wait())
                 ),
             ),
             Some(known) if known.boot != question.boot => {
-                say(Level::Info, format!("{name} has restarted"));
+                log(Level::Info, format!("{name} has restarted"));
             }
-            Some(known) if known.silent || known.unheard => {
-                say(Level::Info, format!("{name} is back, at {from}"));
+            Some(known) if known.silent || known.misses_answers => {
+                log(Level::Info, format!("{name} is back, at {from}"));
             }
             Some(known) if known.from.ip() != from.ip() => {
-                say(
+                log(
                     Level::Warn,
                     format!("{name} changed its address from {} to {from}", known.from),
                 );
             }
             Some(_) => {}
         }
-        let said = known.and_then(|known| known.said);
-        let said = self.refusal(now, question, answer, hold_off, said, lines);
-        self.askers[n] =
-            Some(KnownNode { fresh: Some(now), said, ..KnownNode::new(question, from) });
+        let last_refusal = known.and_then(|known| known.last_refusal);
+        let last_refusal = self.log_refusal(now, question, answer, hold_off, last_refusal, lines);
+        self.known_nodes[n] =
+            Some(KnownNode { fresh: Some(now), last_refusal, ..KnownNode::new(question, from) });
     }
 
-    /// Every node begins with a question that is not fresh. If no fresh one follows for long, the
-    /// node does not receive the answers.
-    fn note_unproven(
+    /// Records a question that is not fresh, as every node's first one is. Logs a warning if no
+    /// fresh one follows for long, because the node then does not receive the answers.
+    fn record_unproven_question(
         &mut self,
         now: Now,
         from: SocketAddr,
         question: &Question,
-        lines: &mut Vec<Line>,
+        lines: &mut Vec<LogLine>,
     ) {
-        let name = self.node(question.node);
-        let asker = &mut self.askers[question.node.index()];
-        let asker = asker.get_or_insert(KnownNode::new(question, from));
-        let run = asker.unproven.filter(|(_, newest)| now - *newest < AGAIN);
-        let (first, _) = *asker.unproven.insert((run.map_or(now, |(first, _)| first), now));
-        if now - first >= AGAIN && !asker.unheard {
-            asker.unheard = true;
+        let name = self.node_name(question.node);
+        let known = &mut self.known_nodes[question.node.index()];
+        let known = known.get_or_insert(KnownNode::new(question, from));
+        let run = known.unproven.filter(|(_, newest)| now - *newest < REPEAT_INTERVAL);
+        let (first, _) = *known.unproven.insert((run.map_or(now, |(first, _)| first), now));
+        if now - first >= REPEAT_INTERVAL && !known.misses_answers {
+            known.misses_answers = true;
             let text = format!(
                 "requests of {name} come from {from}, but it does not seem to receive the answers: \
                  is UDP from this machine to it blocked?"
@@ -363,93 +376,98 @@ impl Client {
         }
     }
 
-    /// Logs that a question was refused, and why, unless the log has it already.
-    fn refusal(
+    /// Logs why a question was refused, unless that was logged recently. Returns the new
+    /// `last_refusal`.
+    fn log_refusal(
         &self,
         now: Now,
         question: &Question,
         answer: &Answer,
         hold_off: Duration,
-        said: Option<(Word, Now)>,
-        lines: &mut Vec<Line>,
-    ) -> Option<(Word, Now)> {
-        let name = self.node(question.node);
-        let wants = !question.side.is_empty();
+        last_refusal: Option<(WitnessVerdict, Now)>,
+        lines: &mut Vec<LogLine>,
+    ) -> Option<(WitnessVerdict, Now)> {
+        let name = self.node_name(question.node);
+        let wants_vote = !question.side.is_empty();
         let (level, text) = match answer.word {
-            Word::Taken => {
+            WitnessVerdict::Taken => {
                 let holder = answer.holder.map_or_else(String::new, |holder| {
                     format!(
                         ": {} has the vote, for {} more",
-                        self.node(holder.node),
-                        Rounded(Duration::from_millis(holder.left.into()))
+                        self.node_name(holder.node),
+                        RoundedDuration(Duration::from_millis(holder.left.into()))
                     )
                 });
                 (Level::Warn, format!("{name} is refused{holder}"))
             }
-            Word::HoldingOff(left) if wants => (
+            WitnessVerdict::HoldingOff(left) if wants_vote => (
                 Level::Warn,
                 format!(
                     "{name} is refused for {} more: this witness has just started and may have \
                      forgotten a vote",
-                    Rounded(Duration::from_millis(left.into()))
+                    RoundedDuration(Duration::from_millis(left.into()))
                 ),
             ),
-            Word::WaitTooLong => (
+            WitnessVerdict::WaitTooLong => (
                 Level::Alert,
                 format!(
                     "{name} can never get a vote: its failover wait W of {} is longer than the hold-off of \
                      {}; restart this witness with a longer --hold-off",
-                    Rounded(question.wait()),
-                    Rounded(hold_off)
+                    RoundedDuration(question.wait()),
+                    RoundedDuration(hold_off)
                 ),
             ),
             // The node asks for nothing, or has its grant: no refusal goes on.
-            Word::Granted | Word::Idle | Word::Unproven | Word::HoldingOff(_) => return None,
+            WitnessVerdict::Granted
+            | WitnessVerdict::Idle
+            | WitnessVerdict::Unproven
+            | WitnessVerdict::HoldingOff(_) => return None,
         };
-        let news = said.is_none_or(|(word, at)| {
+        let is_new = last_refusal.is_none_or(|(word, at)| {
             discriminant(&word) != discriminant(&answer.word)
-                || now.saturating_sub(at) >= AGAIN && answer.word != Word::WaitTooLong
+                || now.saturating_sub(at) >= REPEAT_INTERVAL
+                    && answer.word != WitnessVerdict::WaitTooLong
         });
-        if !news {
-            return said;
+        if !is_new {
+            return last_refusal;
         }
         lines.push(self.line(level, &text));
         Some((answer.word, now))
     }
 
     /// Logs changes in the holders of grants.
-    fn compare(&mut self, now: Now, lines: &mut Vec<Line>) {
-        let words = self.granter.words(now).map(|(node, side, _)| (node, side));
-        let words: Vec<(NodeId, NodeSet)> = words.collect();
-        if words == self.told {
+    fn log_grant_changes(&mut self, now: Now, lines: &mut Vec<LogLine>) {
+        let grants = self.granter.words(now).map(|(node, side, _)| (node, side));
+        let grants: Vec<(NodeId, NodeSet)> = grants.collect();
+        if grants == self.last_logged {
             return;
         }
-        for (node, _) in self.told.iter().filter(|old| !words.contains(old)) {
-            let text = format!("the vote for {} has expired", self.node(*node));
+        for (node, _) in self.last_logged.iter().filter(|old| !grants.contains(old)) {
+            let text = format!("the vote for {} has expired", self.node_name(*node));
             lines.push(self.line(Level::Info, &text));
         }
-        for (node, side) in words.iter().filter(|new| !self.told.contains(new)) {
-            let others = side.without(*node).iter().map(|n| self.node(n)).join(", ");
+        for (node, side) in grants.iter().filter(|new| !self.last_logged.contains(new)) {
+            let others = side.without(*node).iter().map(|n| self.node_name(n)).join(", ");
             let others = if others.is_empty() { others } else { format!(" with {others}") };
-            let text = format!("votes for {}{others} from now on", self.node(*node));
+            let text = format!("votes for {}{others} from now on", self.node_name(*node));
             lines.push(self.line(Level::Alert, &text));
         }
-        self.told = words;
+        self.last_logged = grants;
     }
 
     /// Logs nodes that have fallen silent.
-    fn miss(&mut self, now: Now, lines: &mut Vec<Line>) {
+    fn log_silent_nodes(&mut self, now: Now, lines: &mut Vec<LogLine>) {
         for n in 0..NODES {
-            let silent = self.askers[n].as_ref().is_some_and(|asker| {
-                let fresh = asker.fresh.map(|at| now.saturating_sub(at));
-                !asker.silent && fresh.is_some_and(|silent| silent >= SILENT)
+            let silent = self.known_nodes[n].as_ref().is_some_and(|known| {
+                let fresh = known.fresh.map(|at| now.saturating_sub(at));
+                !known.silent && fresh.is_some_and(|silent| silent >= SILENCE_TIMEOUT)
             });
             if silent {
-                let name = self.node(NodeId::from_index(n));
-                let text = format!("{name} has been silent for {} s", SILENT.as_secs());
+                let name = self.node_name(NodeId::from_index(n));
+                let text = format!("{name} has been silent for {} s", SILENCE_TIMEOUT.as_secs());
                 lines.push(self.line(Level::Warn, &text));
-                if let Some(asker) = &mut self.askers[n] {
-                    asker.silent = true;
+                if let Some(known) = &mut self.known_nodes[n] {
+                    known.silent = true;
                 }
             }
         }

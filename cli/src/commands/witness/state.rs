@@ -101,8 +101,9 @@ pub(super) struct Writer {
     results: Receiver<io::Result<Tables>>,
     /// When the write under way began.
     began_at: Option<Duration>,
-    /// When the last write ended, and whether it failed.
-    last: (Duration, bool),
+    /// When the last write ended.
+    ended_at: Duration,
+    has_failed: bool,
 }
 
 impl Writer {
@@ -113,7 +114,7 @@ impl Writer {
             let write = |tables| directory.write(&tables).map(|()| tables);
             queue.into_iter().map(write).try_for_each(|result| finished.send(result))
         })?;
-        Ok(Writer { requests, results, began_at: None, last: (now, false) })
+        Ok(Writer { requests, results, began_at: None, ended_at: now, has_failed: false })
     }
 
     /// The result of the write under way. An overdue write counts as failed, and may still succeed.
@@ -121,7 +122,8 @@ impl Writer {
         let began_at = self.began_at?;
         if let Ok(result) = self.results.try_recv() {
             self.began_at = None;
-            self.last = (now, result.is_err());
+            self.ended_at = now;
+            self.has_failed = result.is_err();
             return Some(result);
         }
         (now >= began_at + limits::STATE_OVERDUE).then(|| Err(ErrorKind::TimedOut.into()))
@@ -129,16 +131,23 @@ impl Writer {
 
     /// Begins a write if the tables have changed, or the last write has failed or was long ago. So
     /// a broken disk is found before a claim needs it.
-    pub(super) fn write(&mut self, now: Duration, has_changed: bool, all: impl FnOnce() -> Tables) {
-        let pause = match self.last {
-            (_, true) => limits::ANSWER_AGAIN,
-            _ if has_changed => Duration::ZERO,
-            _ => limits::STATE_PROOF,
+    pub(super) fn write(
+        &mut self,
+        now: Duration,
+        has_changed: bool,
+        tables: impl FnOnce() -> Tables,
+    ) {
+        let pause = if self.has_failed {
+            limits::ANSWER_AGAIN
+        } else if has_changed {
+            Duration::ZERO
+        } else {
+            limits::STATE_PROOF
         };
-        if self.began_at.is_none() && now >= self.last.0 + pause {
+        if self.began_at.is_none() && now >= self.ended_at + pause {
             self.began_at = Some(now);
             // If the thread is gone, the write becomes overdue.
-            let _ = self.requests.send(all());
+            let _ = self.requests.send(tables());
         }
     }
 }

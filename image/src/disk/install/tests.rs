@@ -12,18 +12,19 @@ const DISK: u64 = 200 << 30;
 const STATES: [&str; 1] = ["kodo-state"];
 const ADD_VOLUME: [&str; 3] = ["--move-second-header", "--new=0:0:+1G", "--change-name=0:data"];
 
-struct Bench(tempfile::TempDir);
+/// A temporary directory with a disk and an image.
+struct Fixture(tempfile::TempDir);
 
-impl Bench {
+impl Fixture {
     /// An empty disk. `None` if `sgdisk` is missing.
     fn new() -> Option<Self> {
         if Command::new("sgdisk").arg("--version").output().is_err() {
             kodo_tests_support::skip::skip("sgdisk is not installed");
             return None;
         }
-        let bench = Self(tempfile::tempdir().unwrap());
-        File::create(bench.path("disk")).unwrap().set_len(DISK).unwrap();
-        Some(bench)
+        let fixture = Self(tempfile::tempdir().unwrap());
+        File::create(fixture.path("disk")).unwrap().set_len(DISK).unwrap();
+        Some(fixture)
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -84,52 +85,52 @@ impl Bench {
 #[test]
 #[ignore = "needs sgdisk"]
 fn table_fits_the_disk_and_has_new_guids() {
-    let Some(bench) = Bench::new() else { return };
-    bench.install(2, &[]).unwrap();
-    bench.assert_clean();
-    assert_eq!(read_at(&bench.open(), 0, 9).unwrap(), b"boot code");
-    assert_eq!(read_at(&bench.open(), bench.start("kodo-a"), 6).unwrap(), b"slot a");
-    let first = bench.partition("kodo-a").unwrap().unique_partition_guid;
-    bench.open().write_all_at(b"old", bench.start("kodo-b")).unwrap();
-    bench.install(2, &[]).unwrap();
-    assert_ne!(bench.partition("kodo-a").unwrap().unique_partition_guid, first);
-    assert_eq!(read_at(&bench.open(), bench.start("kodo-b"), 3).unwrap(), [0; 3]);
+    let Some(fixture) = Fixture::new() else { return };
+    fixture.install(2, &[]).unwrap();
+    fixture.assert_clean();
+    assert_eq!(read_at(&fixture.open(), 0, 9).unwrap(), b"boot code");
+    assert_eq!(read_at(&fixture.open(), fixture.start("kodo-a"), 6).unwrap(), b"slot a");
+    let first = fixture.partition("kodo-a").unwrap().unique_partition_guid;
+    fixture.open().write_all_at(b"old", fixture.start("kodo-b")).unwrap();
+    fixture.install(2, &[]).unwrap();
+    assert_ne!(fixture.partition("kodo-a").unwrap().unique_partition_guid, first);
+    assert_eq!(read_at(&fixture.open(), fixture.start("kodo-b"), 3).unwrap(), [0; 3]);
 }
 
 #[test]
 #[ignore = "needs sgdisk"]
 fn volume_on_the_boot_disk_is_kept_or_the_write_is_refused() {
-    let Some(bench) = Bench::new() else { return };
-    bench.install(4, &[]).unwrap();
-    bench.sgdisk(&ADD_VOLUME);
-    let volume = bench.partition("data");
-    bench.open().write_all_at(b"rows", bench.start("data")).unwrap();
+    let Some(fixture) = Fixture::new() else { return };
+    fixture.install(4, &[]).unwrap();
+    fixture.sgdisk(&ADD_VOLUME);
+    let volume = fixture.partition("data");
+    fixture.open().write_all_at(b"rows", fixture.start("data")).unwrap();
     for (slot, fits) in [(4, true), (5, false), (2, true)] {
-        assert_eq!(bench.install(slot, &[]).is_ok(), fits, "slots of {slot} MiB");
-        bench.assert_clean();
-        assert_eq!(bench.partition("data"), volume);
-        assert_eq!(read_at(&bench.open(), bench.start("data"), 4).unwrap(), b"rows");
+        assert_eq!(fixture.install(slot, &[]).is_ok(), fits, "slots of {slot} MiB");
+        fixture.assert_clean();
+        assert_eq!(fixture.partition("data"), volume);
+        assert_eq!(read_at(&fixture.open(), fixture.start("data"), 4).unwrap(), b"rows");
     }
 }
 
 #[test]
 #[ignore = "needs sgdisk"]
 fn other_disks_are_erased_unless_they_hold_a_volume() {
-    let Some(bench) = Bench::new() else { return };
-    bench.sgdisk(&["--new=0:0:+1G", "--change-name=0:data"]);
-    assert!(bench.install(2, &["data"]).is_err());
-    assert!(bench.partition("data").is_some());
-    bench.install(2, &[]).unwrap();
-    assert!(bench.partition("data").is_none());
+    let Some(fixture) = Fixture::new() else { return };
+    fixture.sgdisk(&["--new=0:0:+1G", "--change-name=0:data"]);
+    assert!(fixture.install(2, &["data"]).is_err());
+    assert!(fixture.partition("data").is_some());
+    fixture.install(2, &[]).unwrap();
+    assert!(fixture.partition("data").is_none());
 }
 
 #[test]
 #[ignore = "needs sgdisk"]
 fn partition_added_after_dd_is_empty() {
-    let Some(bench) = Bench::new() else { return };
-    bench.open().write_all_at(&std::fs::read(bench.image(2)).unwrap(), 0).unwrap();
-    bench.sgdisk(&ADD_VOLUME);
-    let start = read_at(&bench.open(), bench.start("data"), MIB).unwrap();
+    let Some(fixture) = Fixture::new() else { return };
+    fixture.open().write_all_at(&std::fs::read(fixture.image(2)).unwrap(), 0).unwrap();
+    fixture.sgdisk(&ADD_VOLUME);
+    let start = read_at(&fixture.open(), fixture.start("data"), MIB).unwrap();
     assert!(start.iter().all(|byte| *byte == 0));
 }
 
@@ -140,14 +141,14 @@ fn disk_of_an_earlier_release_has_its_slot_in_place_and_keeps_its_volume() {
     releases.retain(|release| release.disk.contains_key("kodo-a"));
     assert!(!releases.is_empty());
     for release in releases {
-        let Some(bench) = Bench::new() else { return };
-        release.disk[kodo_tests_released::TABLE].write(&bench.path("disk")).unwrap();
-        bench.open().set_len(DISK).unwrap();
-        assert_eq!(bench.start("kodo-a"), kodo_sealed::slot::PLACE, "{}", release.commit);
-        bench.sgdisk(&ADD_VOLUME);
-        let volume = bench.partition("data").unwrap();
-        bench.install(4, &[]).unwrap();
-        bench.assert_clean();
-        assert_eq!(bench.partition("data"), Some(volume), "{}", release.commit);
+        let Some(fixture) = Fixture::new() else { return };
+        release.disk[kodo_tests_released::TABLE].write(&fixture.path("disk")).unwrap();
+        fixture.open().set_len(DISK).unwrap();
+        assert_eq!(fixture.start("kodo-a"), kodo_sealed::slot::PLACE, "{}", release.commit);
+        fixture.sgdisk(&ADD_VOLUME);
+        let volume = fixture.partition("data").unwrap();
+        fixture.install(4, &[]).unwrap();
+        fixture.assert_clean();
+        assert_eq!(fixture.partition("data"), Some(volume), "{}", release.commit);
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io::Read;
 
-use super::super::unpack::{Refused, Room, clean, is_file};
+use super::super::unpack::{Room, UnpackError, is_file, normalize_path};
 use crate::archive::join;
 use crate::limits;
 
@@ -23,28 +23,29 @@ impl Size {
     }
 }
 
-pub(super) struct Survey {
+/// The sizes of a root's files, as the headers of its layers give them.
+pub(super) struct SizeSurvey {
     /// What further layers may contain.
     pub(super) room: Room,
     sizes: BTreeMap<String, u64>,
 }
 
-impl Default for Survey {
+impl Default for SizeSurvey {
     fn default() -> Self {
-        Survey { room: Room::of_layers(), sizes: BTreeMap::new() }
+        SizeSurvey { room: Room::of_layers(), sizes: BTreeMap::new() }
     }
 }
 
-impl Survey {
+impl SizeSurvey {
     /// Adds a layer. Stops at a damaged entry, which its unpacking reports.
     pub(super) fn add<'a, R: Read + 'a>(
         &mut self,
         entries: impl Iterator<Item = std::io::Result<tar::Entry<'a, R>>>,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), UnpackError> {
         // Whiteouts apply only to lower layers.
         let mut own = BTreeMap::new();
         for entry in entries.map_while(Result::ok) {
-            let Ok(path) = clean(&entry.path_bytes()) else { break };
+            let Ok(path) = normalize_path(&entry.path_bytes()) else { break };
             let size = if is_file(entry.header().entry_type()) { entry.size() } else { 0 };
             self.room.take(&path, size)?;
             let (above, name) = path.rsplit_once('/').unwrap_or(("", &path));

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::archive::Node;
-use crate::root::unpack::tests::{Made, archive, file};
+use crate::root::unpack::tests::{TestEntry, archive, file};
 use serde_json::{Value, json};
 use std::io::Cursor;
 
@@ -62,8 +62,8 @@ fn layout(layers: &[Vec<u8>], config: &Value, pack: Pack) -> Vec<(String, Vec<u8
 }
 
 fn layers() -> Vec<Vec<u8>> {
-    let one: &[Made<'_>] = &[file("bin/web", b"old"), file("etc/a", b"1")];
-    let two: &[Made<'_>] = &[file("bin/web", b"new"), file("etc/.wh.a", b"")];
+    let one: &[TestEntry<'_>] = &[file("bin/web", b"old"), file("etc/a", b"1")];
+    let two: &[TestEntry<'_>] = &[file("bin/web", b"new"), file("etc/.wh.a", b"")];
     vec![archive(one), archive(two)]
 }
 
@@ -71,7 +71,8 @@ fn parse(bytes: Vec<u8>) -> Result<Image, Fault> {
     read(&mut Cursor::new(bytes), |_, _| {})
 }
 
-fn judge(image: &Image) {
+/// Checks that an image has the files and settings of `layers` and `config`.
+fn assert_sample_image(image: &Image) {
     assert_eq!(image.tree.content("bin/web").expect("web").as_slice(), b"new");
     assert!(image.tree.get("etc/a").is_none());
     assert_eq!(image.run.entrypoint.as_deref(), Some(&["/bin/web".to_owned()][..]));
@@ -89,7 +90,7 @@ fn layouts_are_read_however_layers_are_packed() {
         [<[u8]>::to_vec, gzip, |bytes| zstd::encode_all(bytes, 1).expect("zstd")];
     for pack in packings {
         let image = parse(tar_of(&layout(&layers(), &config(&layers()), pack))).expect("reads");
-        judge(&image);
+        assert_sample_image(&image);
     }
 }
 
@@ -109,12 +110,12 @@ fn docker() -> Vec<(String, Vec<u8>)> {
 
 #[test]
 fn docker_archives_are_read() {
-    judge(&parse(tar_of(&docker())).expect("reads"));
+    assert_sample_image(&parse(tar_of(&docker())).expect("reads"));
 }
 
 #[test]
 fn archives_may_be_packed_as_a_whole() {
-    judge(&parse(gzip(&tar_of(&docker()))).expect("reads"));
+    assert_sample_image(&parse(gzip(&tar_of(&docker()))).expect("reads"));
 }
 
 /// A layout with one image that `index.json` lists once for each of these platforms. Only the first
@@ -142,23 +143,23 @@ fn indexed(platforms: &[Value]) -> Vec<u8> {
 
 #[test]
 fn an_image_may_have_several_names() {
-    judge(&parse(indexed(&[Value::Null, Value::Null])).expect("reads"));
+    assert_sample_image(&parse(indexed(&[Value::Null, Value::Null])).expect("reads"));
 }
 
 #[test]
-fn of_several_processors_the_one_that_every_node_has_is_chosen() {
+fn baseline_cpu_variant_is_chosen() {
     let on = |variant: &str| json!({"os": "linux", "architecture": "amd64", "variant": variant});
     for variant in ["", "v1", "v3"] {
-        judge(&parse(indexed(&[on(variant)])).expect("reads"));
+        assert_sample_image(&parse(indexed(&[on(variant)])).expect("reads"));
     }
-    judge(&parse(indexed(&[on(""), on("v2"), on("v3")])).expect("reads"));
+    assert_sample_image(&parse(indexed(&[on(""), on("v2"), on("v3")])).expect("reads"));
     let newer = parse(indexed(&[on("v2"), on("v3")])).expect_err("two");
     assert_eq!(newer, Fault::Several(2));
 }
 
 #[test]
 fn home_is_set_unless_the_image_sets_it() {
-    let read = |files: &[Made<'_>], own: &[&str]| {
+    let read = |files: &[TestEntry<'_>], own: &[&str]| {
         let layers = [archive(files)];
         let mut config = config(&layers);
         config["config"]["Env"] = json!(own);
@@ -181,7 +182,7 @@ fn a_working_directory_that_no_layer_has_is_made() {
 }
 
 #[test]
-fn what_is_not_what_it_promises_is_refused() {
+fn wrong_digests_layers_and_architecture_are_refused() {
     let good = layout(&layers(), &config(&layers()), gzip);
     for (position, (name, _)) in
         good.iter().enumerate().filter(|(_, (name, _))| name.starts_with("blobs"))
@@ -212,7 +213,7 @@ fn what_is_not_what_it_promises_is_refused() {
 }
 
 #[test]
-fn what_is_no_image_is_told_apart() {
+fn each_kind_of_invalid_archive_has_its_error() {
     assert!(matches!(parse(gzip(b"x")), Err(Fault::Archive(_))));
     let cut = &gzip(&[7; 2000])[..20];
     assert!(matches!(parse(cut.to_vec()), Err(Fault::Packed(_))));
@@ -230,12 +231,12 @@ fn what_is_no_image_is_told_apart() {
 }
 
 #[test]
-fn layers_may_end_with_their_last_byte() {
+fn layer_without_tar_padding_is_read() {
     let mut layers = layers();
     // A header, and three bytes of its block.
     layers[0].truncate(512 + 512 + 512 + 1);
     let image = parse(tar_of(&layout(&layers, &config(&layers), gzip))).expect("reads");
-    judge(&image);
+    assert_sample_image(&image);
     let promised = config(&layers);
     layers[0].truncate(512 + 2);
     let fault = parse(tar_of(&layout(&layers, &promised, gzip))).expect_err("cut");
@@ -246,11 +247,14 @@ fn layers_may_end_with_their_last_byte() {
 fn a_bad_layer_is_named() {
     let bad = vec![archive(&[file("../x", b"")])];
     let fault = parse(tar_of(&layout(&bad, &config(&bad), gzip))).expect_err("climbs");
-    assert!(matches!(&fault, Fault::Layer(_, Refused::Escapes(path)) if path == "../x"), "{fault}");
+    assert!(
+        matches!(&fault, Fault::Layer(_, UnpackError::Escapes(path)) if path == "../x"),
+        "{fault}"
+    );
 }
 
 #[test]
-fn a_bomb_ends_at_the_bound() {
+fn decompression_bomb_is_refused() {
     // A long name that decompresses to more than a root may hold.
     let zeros = vec![0; 1 << 20];
     let mut tar = tar::Header::new_gnu();
@@ -275,21 +279,21 @@ fn a_bomb_ends_at_the_bound() {
     files.push(("index.json".into(), index.to_string().into_bytes()));
     let fault = parse(tar_of(&files)).expect_err("a bomb");
     assert!(
-        matches!(&fault, Fault::Layer(_, Refused::Damaged(why)) if why.contains("more than a root")),
+        matches!(&fault, Fault::Layer(_, UnpackError::Damaged(why)) if why.contains("more than a root")),
         "{fault}"
     );
 }
 
 #[test]
 fn attestations_and_signatures_are_not_images() {
-    for key in ATTACHED {
+    for key in ATTACHMENT_ANNOTATIONS {
         let mut files = layout(&layers(), &config(&layers()), gzip);
         let (_, bytes) = files.last_mut().expect("index.json");
         let mut index: Value = serde_json::from_slice(bytes).expect("json");
         let attached = json!({"digest": "sha256:other", "annotations": {key: "sha256:image"}});
         index["manifests"].as_array_mut().expect("a list").push(attached);
         *bytes = index.to_string().into_bytes();
-        judge(&parse(tar_of(&files)).expect(key));
+        assert_sample_image(&parse(tar_of(&files)).expect(key));
     }
 }
 
@@ -297,7 +301,7 @@ fn attestations_and_signatures_are_not_images() {
 fn replaced_and_removed_files_do_not_count() {
     const LARGE: u64 = 300 << 20;
     let size = |paths: &[&str]| {
-        let mut survey = Survey::default();
+        let mut survey = SizeSurvey::default();
         for path in paths {
             let mut header = tar::Header::new_gnu();
             header.set_path(path).expect("a path");
@@ -313,5 +317,5 @@ fn replaced_and_removed_files_do_not_count() {
     }
     assert_eq!(size(&["a/b", "a/c"]), Ok(false));
     assert_eq!(size(&["ab", ".wh.a", "c"]), Ok(false));
-    assert_eq!(size(&["a"; 7]), Err(Refused::TooLarge("a".into())));
+    assert_eq!(size(&["a"; 7]), Err(UnpackError::TooLarge("a".into())));
 }

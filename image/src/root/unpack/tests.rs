@@ -3,7 +3,7 @@
 use super::*;
 
 /// An entry of a test archive.
-pub(crate) struct Made<'a> {
+pub(crate) struct TestEntry<'a> {
     pub(crate) kind: tar::EntryType,
     pub(crate) path: &'a str,
     pub(crate) link: &'a str,
@@ -11,24 +11,28 @@ pub(crate) struct Made<'a> {
     pub(crate) mode: u32,
 }
 
-pub(crate) fn file<'a>(path: &'a str, content: &'a [u8]) -> Made<'a> {
-    Made { kind: tar::EntryType::Regular, path, link: "", content, mode: 0o644 }
+pub(crate) fn file<'a>(path: &'a str, content: &'a [u8]) -> TestEntry<'a> {
+    TestEntry { kind: tar::EntryType::Regular, path, link: "", content, mode: 0o644 }
 }
 
-fn of(kind: tar::EntryType, path: &'static str, link: &'static str) -> Made<'static> {
-    Made { kind, path, link, content: b"", mode: 0o755 }
+fn entry_of_kind(
+    kind: tar::EntryType,
+    path: &'static str,
+    link: &'static str,
+) -> TestEntry<'static> {
+    TestEntry { kind, path, link, content: b"", mode: 0o755 }
 }
 
-fn dir(path: &'static str) -> Made<'static> {
-    of(tar::EntryType::Directory, path, "")
+fn dir(path: &'static str) -> TestEntry<'static> {
+    entry_of_kind(tar::EntryType::Directory, path, "")
 }
 
-fn link(path: &'static str, target: &'static str) -> Made<'static> {
-    of(tar::EntryType::Symlink, path, target)
+fn link(path: &'static str, target: &'static str) -> TestEntry<'static> {
+    entry_of_kind(tar::EntryType::Symlink, path, target)
 }
 
 /// An archive of these entries, with any names.
-pub(crate) fn archive(entries: &[Made<'_>]) -> Vec<u8> {
+pub(crate) fn archive(entries: &[TestEntry<'_>]) -> Vec<u8> {
     let mut builder = tar::Builder::new(Vec::new());
     for made in entries {
         let mut header = tar::Header::new_gnu();
@@ -46,16 +50,20 @@ pub(crate) fn archive(entries: &[Made<'_>]) -> Vec<u8> {
     builder.into_inner().expect("finish")
 }
 
-fn into(tree: &mut Tree, rules: Rules, entries: &[Made<'_>]) -> Result<(), Refused> {
+fn unpack_into(
+    tree: &mut Tree,
+    rules: Rules,
+    entries: &[TestEntry<'_>],
+) -> Result<(), UnpackError> {
     let mut room = Room::default();
     Unpacker::new(tree, &mut room, rules, "test").archive(archive(entries).as_slice())
 }
 
 /// Unpacks layers on top of each other. Returns the remaining paths and contents.
-fn layers(all: &[&[Made<'_>]]) -> Result<Vec<String>, Refused> {
+fn layers(all: &[&[TestEntry<'_>]]) -> Result<Vec<String>, UnpackError> {
     let mut tree = Tree::default();
     for layer in all {
-        into(&mut tree, Rules::Layer, layer)?;
+        unpack_into(&mut tree, Rules::Layer, layer)?;
     }
     let shown = |(path, entry): (&str, &Entry)| match &entry.node {
         Node::Directory => format!("{path}/"),
@@ -90,10 +98,10 @@ fn whiteouts_hide_what_is_below_and_nothing_else() {
 }
 
 #[test]
-fn whiteouts_of_nothing_and_of_parents_are_refused() {
+fn whiteout_with_an_empty_or_dot_name_is_refused() {
     for name in [".wh.", "etc/.wh..", "etc/.wh..."] {
         let refused = layers(&[&[dir("etc/"), file(name, b"")]]);
-        assert_eq!(refused, Err(Refused::Whiteout(name.into())), "{name}");
+        assert_eq!(refused, Err(UnpackError::Whiteout(name.into())), "{name}");
     }
 }
 
@@ -101,7 +109,7 @@ fn whiteouts_of_nothing_and_of_parents_are_refused() {
 fn nothing_leaves_the_root() {
     for name in ["../etc/passwd", "a/../../b", "/..", "a/.."] {
         let refused = layers(&[&[file(name, b"x")]]);
-        assert_eq!(refused, Err(Refused::Escapes(name.into())), "{name}");
+        assert_eq!(refused, Err(UnpackError::Escapes(name.into())), "{name}");
     }
     assert_eq!(layers(&[&[file("/etc//./x", b"1")]]).expect("inside"), ["etc/", "etc/x=1"]);
     // A path through a link lands at the link's target inside the root.
@@ -124,7 +132,7 @@ fn nothing_leaves_the_root() {
         vec![link("a", "a"), file("a/x", b"1")],
         vec![file("a", b"1"), file("a/x", b"1")],
     ] {
-        assert_eq!(layers(&[&entries]), Err(Refused::Blocked("a/x".into())));
+        assert_eq!(layers(&[&entries]), Err(UnpackError::Blocked("a/x".into())));
     }
 }
 
@@ -140,9 +148,9 @@ fn devices_are_left_out_and_pipes_stay() {
         let left = layers(&[
             &[dir("dev/"), file("dev/x", b"of the layer below")],
             &[
-                of(kind, "./dev/x", ""),
-                of(tar::EntryType::Link, "dev/y", "dev/x"),
-                of(tar::EntryType::Fifo, "run/pipe", ""),
+                entry_of_kind(kind, "./dev/x", ""),
+                entry_of_kind(tar::EntryType::Link, "dev/y", "dev/x"),
+                entry_of_kind(tar::EntryType::Fifo, "run/pipe", ""),
             ],
         ]);
         let want = ["dev/", "run/", "run/pipe|"].map(str::to_owned);
@@ -151,32 +159,36 @@ fn devices_are_left_out_and_pipes_stay() {
 }
 
 #[test]
-fn the_unknown_is_refused() {
-    let refused = layers(&[&[of(tar::EntryType::new(b'Z'), "x", "")]]);
-    assert_eq!(refused, Err(Refused::Unknown("x".into())));
+fn unknown_entry_type_is_refused() {
+    let refused = layers(&[&[entry_of_kind(tar::EntryType::new(b'Z'), "x", "")]]);
+    assert_eq!(refused, Err(UnpackError::Unknown("x".into())));
 }
 
 #[test]
 fn hard_links_share_a_file_of_the_root() {
     let mut tree = Tree::default();
-    let hard = of(tar::EntryType::Link, "bin/b", "bin/a");
-    into(&mut tree, Rules::Layer, &[file("bin/a", b"program"), hard]).expect("unpacks");
+    let hard = entry_of_kind(tar::EntryType::Link, "bin/b", "bin/a");
+    unpack_into(&mut tree, Rules::Layer, &[file("bin/a", b"program"), hard]).expect("unpacks");
     assert_eq!(tree.size(), 7, "one file with two names");
     for target in ["bin/none", "bin"] {
-        let hard = of(tar::EntryType::Link, "x", if target == "bin" { "bin" } else { "bin/none" });
+        let hard = entry_of_kind(
+            tar::EntryType::Link,
+            "x",
+            if target == "bin" { "bin" } else { "bin/none" },
+        );
         let refused = layers(&[&[dir("bin/"), hard]]);
-        assert_eq!(refused, Err(Refused::NoTarget(target.into())));
+        assert_eq!(refused, Err(UnpackError::NoTarget(target.into())));
     }
-    let outside = layers(&[&[of(tar::EntryType::Link, "x", "../../etc/shadow")]]);
-    assert_eq!(outside, Err(Refused::Escapes("../../etc/shadow".into())));
+    let outside = layers(&[&[entry_of_kind(tar::EntryType::Link, "x", "../../etc/shadow")]]);
+    assert_eq!(outside, Err(UnpackError::Escapes("../../etc/shadow".into())));
 }
 
 #[test]
-fn rights_do_not_grow_and_owners_stay() {
+fn setuid_bits_are_dropped_and_owners_are_kept() {
     let mut tree = Tree::default();
     let mut made = file("su", b"x");
     made.mode = 0o6755;
-    into(&mut tree, Rules::Layer, &[made]).expect("unpacks");
+    unpack_into(&mut tree, Rules::Layer, &[made]).expect("unpacks");
     let entry = tree.get("su").expect("su");
     assert_eq!((entry.mode, entry.owner), (0o755, (7, 8)));
 }
@@ -192,11 +204,11 @@ fn packages_keep_links_to_directories_and_layers_replace_them() {
     };
     let mut package = merged();
     let mut layer = merged();
-    into(&mut package, Rules::Package, entries).expect("package");
-    into(&mut layer, Rules::Layer, entries).expect("layer");
+    unpack_into(&mut package, Rules::Package, entries).expect("package");
+    unpack_into(&mut layer, Rules::Layer, entries).expect("layer");
     assert!(package.get("usr/lib/x").is_some() && layer.get("lib/x").is_some());
     // Packages have no whiteouts.
-    into(&mut package, Rules::Package, &[file("lib/.wh.x", b"")]).expect("package");
+    unpack_into(&mut package, Rules::Package, &[file("lib/.wh.x", b"")]).expect("package");
     assert!(package.get("usr/lib/x").is_some());
 }
 
@@ -211,15 +223,15 @@ fn sizes_are_bounded_before_anything_is_read() {
     let mut room = Room::default();
     let refused = Unpacker::new(&mut tree, &mut room, Rules::Layer, "test")
         .archive(header.as_bytes().as_slice());
-    assert_eq!(refused, Err(Refused::TooLarge("huge".into())));
+    assert_eq!(refused, Err(UnpackError::TooLarge("huge".into())));
     let mut room = Room { bytes: 1000, entries: 3 };
     let deep = archive(&[file("a/b/c/d", b"")]);
     let refused =
         Unpacker::new(&mut tree, &mut room, Rules::Layer, "test").archive(deep.as_slice());
-    assert_eq!(refused, Err(Refused::TooMany), "directories above count too");
+    assert_eq!(refused, Err(UnpackError::TooMany), "directories above count too");
     let mut cut = archive(&[file("a", &[7; 2000])]);
     cut.truncate(1000);
     let mut room = Room::default();
     let refused = Unpacker::new(&mut tree, &mut room, Rules::Layer, "test").archive(cut.as_slice());
-    assert!(matches!(refused, Err(Refused::Damaged(_))), "{refused:?}");
+    assert!(matches!(refused, Err(UnpackError::Damaged(_))), "{refused:?}");
 }

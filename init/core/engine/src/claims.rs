@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Claim {
     /// The state of the tenure.
-    pub hold: Hold,
+    pub hold: TenureState,
     /// The tenure's epoch; 0 if the node never held the group in this incarnation.
     pub tenure: u64,
     /// Epoch and node of the tenure that it superseded.
@@ -20,7 +20,7 @@ pub struct Claim {
 
 /// The state of a tenure.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Hold {
+pub enum TenureState {
     /// Never held in this incarnation.
     #[default]
     Never,
@@ -35,15 +35,15 @@ pub enum Hold {
 impl Claim {
     /// True while the exclusive resources may act.
     pub fn may_act(&self) -> bool {
-        matches!(self.hold, Hold::Holding | Hold::Releasing)
+        matches!(self.hold, TenureState::Holding | TenureState::Releasing)
     }
 }
 
 /// What this node must do about a peer's claim on a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum ClaimVerdict {
     /// Nothing: at most one of the two holds it.
-    Peace,
+    NoConflict,
     /// The peer's tenure names this node's as superseded: give way at once.
     Superseded,
     /// This node's tenure names the peer's as superseded: keep the group, and announce it again.
@@ -53,25 +53,25 @@ pub enum Verdict {
 }
 
 /// Judges the claim `ours` of node `me` against `theirs` of node `peer`.
-pub fn judge(ours: &Claim, me: NodeId, theirs: &Claim, peer: NodeId) -> Verdict {
-    if ours.hold != Hold::Holding || theirs.tenure == 0 {
-        return Verdict::Peace;
+pub fn judge(ours: &Claim, me: NodeId, theirs: &Claim, peer: NodeId) -> ClaimVerdict {
+    if ours.hold != TenureState::Holding || theirs.tenure == 0 {
+        return ClaimVerdict::NoConflict;
     }
     if theirs.tenure > ours.tenure && theirs.over == Some((ours.tenure, me)) {
         // Even if the peer has released since: an old owner that wakes up gives way first.
-        return Verdict::Superseded;
+        return ClaimVerdict::Superseded;
     }
     if !theirs.may_act() {
-        return Verdict::Peace;
+        return ClaimVerdict::NoConflict;
     }
     if ours.over == Some((theirs.tenure, peer)) && ours.tenure > theirs.tenure {
-        return Verdict::Kept;
+        return ClaimVerdict::Kept;
     }
-    if theirs.hold == Hold::Releasing {
+    if theirs.hold == TenureState::Releasing {
         // The peer already gives way. The tenure that its claim names is older than that.
-        return Verdict::Peace;
+        return ClaimVerdict::NoConflict;
     }
-    Verdict::Unrelated
+    ClaimVerdict::Unrelated
 }
 
 #[cfg(test)]
@@ -81,77 +81,82 @@ mod tests {
     const A: NodeId = NodeId(0);
     const B: NodeId = NodeId(1);
 
-    fn claim(hold: Hold, tenure: u64, over: Option<(u64, NodeId)>) -> Claim {
+    fn claim(hold: TenureState, tenure: u64, over: Option<(u64, NodeId)>) -> Claim {
         Claim { hold, tenure, over }
     }
 
     #[track_caller]
-    fn check(a: Claim, b: Claim, expect_a: Verdict, expect_b: Verdict) {
+    fn check(a: Claim, b: Claim, expect_a: ClaimVerdict, expect_b: ClaimVerdict) {
         assert_eq!(judge(&a, A, &b, B), expect_a, "as A sees it");
         assert_eq!(judge(&b, B, &a, A), expect_b, "as B sees it");
     }
 
     #[test]
-    fn the_one_that_knows_of_the_other_keeps() {
+    fn newer_tenure_that_names_the_older_keeps_the_group() {
         check(
-            claim(Hold::Holding, 3, None),
-            claim(Hold::Holding, 5, Some((3, A))),
-            Verdict::Superseded,
-            Verdict::Kept,
+            claim(TenureState::Holding, 3, None),
+            claim(TenureState::Holding, 5, Some((3, A))),
+            ClaimVerdict::Superseded,
+            ClaimVerdict::Kept,
         );
     }
 
     #[test]
-    fn strangers_both_give_way() {
+    fn unrelated_tenures_both_give_way() {
         check(
-            claim(Hold::Holding, 3, None),
-            claim(Hold::Holding, 3, None),
-            Verdict::Unrelated,
-            Verdict::Unrelated,
+            claim(TenureState::Holding, 3, None),
+            claim(TenureState::Holding, 3, None),
+            ClaimVerdict::Unrelated,
+            ClaimVerdict::Unrelated,
         );
         check(
-            claim(Hold::Holding, 4, Some((2, B))),
-            claim(Hold::Holding, 5, Some((3, A))),
-            Verdict::Unrelated,
-            Verdict::Unrelated,
+            claim(TenureState::Holding, 4, Some((2, B))),
+            claim(TenureState::Holding, 5, Some((3, A))),
+            ClaimVerdict::Unrelated,
+            ClaimVerdict::Unrelated,
         );
     }
 
     #[test]
     fn a_superseded_owner_wakes_up_after_its_successor_released() {
         check(
-            claim(Hold::Holding, 3, None),
-            claim(Hold::Released, 5, Some((3, A))),
-            Verdict::Superseded,
-            Verdict::Peace,
+            claim(TenureState::Holding, 3, None),
+            claim(TenureState::Released, 5, Some((3, A))),
+            ClaimVerdict::Superseded,
+            ClaimVerdict::NoConflict,
         );
     }
 
     #[test]
-    fn a_holder_and_a_former_one_live_in_peace() {
+    fn holder_and_former_holder_do_not_conflict() {
         check(
-            claim(Hold::Released, 3, None),
-            claim(Hold::Holding, 5, Some((3, A))),
-            Verdict::Peace,
-            Verdict::Peace,
+            claim(TenureState::Released, 3, None),
+            claim(TenureState::Holding, 5, Some((3, A))),
+            ClaimVerdict::NoConflict,
+            ClaimVerdict::NoConflict,
         );
         check(
-            claim(Hold::Never, 0, None),
-            claim(Hold::Holding, 5, None),
-            Verdict::Peace,
-            Verdict::Peace,
+            claim(TenureState::Never, 0, None),
+            claim(TenureState::Holding, 5, None),
+            ClaimVerdict::NoConflict,
+            ClaimVerdict::NoConflict,
         );
         check(
-            claim(Hold::Holding, 7, Some((5, B))),
-            claim(Hold::Released, 5, None),
-            Verdict::Peace,
-            Verdict::Peace,
+            claim(TenureState::Holding, 7, Some((5, B))),
+            claim(TenureState::Released, 5, None),
+            ClaimVerdict::NoConflict,
+            ClaimVerdict::NoConflict,
         );
     }
 
     #[test]
     fn there_is_never_a_pair_of_claims_that_both_keep() {
-        let holds = [Hold::Never, Hold::Holding, Hold::Releasing, Hold::Released];
+        let holds = [
+            TenureState::Never,
+            TenureState::Holding,
+            TenureState::Releasing,
+            TenureState::Released,
+        ];
         let overs = |node| [None, Some((1, node)), Some((2, node)), Some((3, node))];
         for hold_a in holds {
             for hold_b in holds {
@@ -162,14 +167,17 @@ mod tests {
                             let b = claim(hold_b, tenure_b, over_b);
                             let for_a = judge(&a, A, &b, B);
                             let for_b = judge(&b, B, &a, A);
-                            let keeps = |v| matches!(v, Verdict::Kept | Verdict::Peace);
-                            if hold_a == Hold::Holding && hold_b == Hold::Holding {
+                            let keeps = |verdict| {
+                                matches!(verdict, ClaimVerdict::Kept | ClaimVerdict::NoConflict)
+                            };
+                            if hold_a == TenureState::Holding && hold_b == TenureState::Holding {
                                 assert!(
                                     !(keeps(for_a) && keeps(for_b)),
                                     "{a:?} and {b:?} both stay"
                                 );
                                 assert!(
-                                    !(for_a == Verdict::Superseded && for_b == Verdict::Superseded),
+                                    !(for_a == ClaimVerdict::Superseded
+                                        && for_b == ClaimVerdict::Superseded),
                                     "a tenure cannot be older than the one it names"
                                 );
                             }

@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! version 4 | cluster id 4, LE | body (postcard) | MAC 16
-//! body = Core | count of hears, hears ... | registers until the end
+//! body = HeartbeatCore | count of echoes, echoes ... | registers until the end
 //! ```
 //!
 //! The MAC is HMAC-SHA-256 over everything before it, truncated to 16 bytes (RFC 2104 section 5).
@@ -35,16 +35,16 @@ pub const COUNT_LIMIT: u64 = 1 << 42;
 
 const HEADER: usize = 5;
 /// Worst-case encoded sizes, proven by test.
-const CORE: usize = 136;
-const GROUP: usize = 32;
-const HEARS: usize = 23;
+const CORE_BYTES: usize = 136;
+const GROUP_BYTES: usize = 32;
+const ECHO_BYTES: usize = 23;
 pub(crate) const REGISTER: usize = 23;
 
 /// The smallest budget that carries a heartbeat with this many groups and this many echoes,
 /// whatever the values. `kodo-config` refuses a path below `floor(groups, 2)`: the echo of its
 /// peer, and of a candidate.
 pub const fn floor(groups: usize, echoes: usize) -> usize {
-    HEADER + CORE + groups * GROUP + 1 + echoes * HEARS + MAC
+    HEADER + CORE_BYTES + groups * GROUP_BYTES + 1 + echoes * ECHO_BYTES + MAC
 }
 
 /// The budget of a network path: room to echo every other node, and for an operator's register.
@@ -57,7 +57,7 @@ const _: () = assert!(budget(limits::GROUPS, limits::NODES) <= limits::HEARTBEAT
 
 /// A heartbeat's content, without the parts that depend on the path's budget.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Core {
+pub struct HeartbeatCore {
     /// The sender.
     pub sender: NodeId,
     /// The path: [`crate::operator::tag`] of its name.
@@ -78,7 +78,7 @@ pub struct Core {
     /// All groups that the staged file changes are down there, and stay down until it is active.
     pub ready: bool,
     /// The sender's state in the cluster.
-    pub standing: Standing,
+    pub standing: SenderState,
     /// Whether clients reach the sender.
     pub reachable: bool,
     /// The sender's health.
@@ -113,12 +113,12 @@ pub struct Core {
     /// The state of its disk, which holds operators' commands.
     pub disk: Disk,
     /// Its report on each group of its file.
-    pub groups: Vec<GroupLine, { limits::GROUPS }>,
+    pub groups: Vec<GroupEntry, { limits::GROUPS }>,
 }
 
 /// A sender's state, as others must treat it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Standing {
+pub enum SenderState {
     /// Just booted and held back: must not become a member yet.
     Held,
     /// An observer that may become a member.
@@ -131,21 +131,21 @@ pub enum Standing {
     Refused,
 }
 
-impl Standing {
+impl SenderState {
     /// The role to show to people.
     pub fn role(self) -> MemberState {
         match self {
-            Standing::Held | Standing::Ready => MemberState::Observer,
-            Standing::Member => MemberState::Member,
-            Standing::Leaving => MemberState::Leaving,
-            Standing::Refused => MemberState::Refused,
+            SenderState::Held | SenderState::Ready => MemberState::Observer,
+            SenderState::Member => MemberState::Member,
+            SenderState::Leaving => MemberState::Leaving,
+            SenderState::Refused => MemberState::Refused,
         }
     }
 }
 
 /// A sender's report on one group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GroupLine {
+pub struct GroupEntry {
     /// [`crate::operator::tag`] of the group's name.
     #[serde(with = "postcard::fixint::le")]
     pub tag: u32,
@@ -160,12 +160,12 @@ pub struct GroupLine {
     /// lack servers.
     pub fit: Option<i16>,
     /// The plan's line for the group. `None` if it is not planned yet.
-    pub assigned: Option<Assigned>,
+    pub assigned: Option<Assignment>,
 }
 
 /// The plan's line for a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Assigned {
+pub struct Assignment {
     /// The node that should run it, or none; several for a clone.
     pub nodes: NodeSet,
     /// The reason.
@@ -206,10 +206,10 @@ pub enum Acceptance {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Heartbeat {
     /// The sender's state and reports.
-    pub core: Core,
+    pub core: HeartbeatCore,
     /// Its echoes.
     pub hears: Vec<Echo, { 2 * limits::NODES }>,
-    /// Its statements about volumes, and some of the operator registers it knows.
+    /// Its statements about volumes, and some of the operator settings that it knows.
     pub registers: Vec<Register, { limits::REGISTERS }>,
 }
 
@@ -226,7 +226,7 @@ impl Heartbeat {
 
     /// The echo of one incarnation of a node.
     pub fn echo(&self, node: NodeId, boot: BootId) -> Option<&Echo> {
-        self.hears.iter().find(|hears| hears.node == node && hears.boot == boot.0)
+        self.hears.iter().find(|echo| echo.node == node && echo.boot == boot.0)
     }
 }
 
@@ -250,21 +250,21 @@ impl Codec {
         Codec {
             cluster_id: config.cluster_id,
             nodes: config.nodes.len(),
-            keys: config.keys.iter().map(keyed).collect(),
+            keys: config.keys.iter().map(hmac_with_key).collect(),
         }
     }
 
     /// Takes over the keys of another file of this cluster.
-    pub(crate) fn adopt(&mut self, config: &Config) {
-        self.keys = config.keys.iter().map(keyed).collect();
+    pub(crate) fn adopt_keys(&mut self, config: &Config) {
+        self.keys = config.keys.iter().map(hmac_with_key).collect();
     }
 
-    /// Encodes a heartbeat in at most `budget` bytes, with as much of `hears` and `registers` as
-    /// fits, in their order.
+    /// Encodes a heartbeat in at most `budget` bytes, with as many of `echoes` and `registers` as
+    /// fit, in their order.
     pub fn seal(
         &self,
-        core: &Core,
-        hears: impl Iterator<Item = Echo>,
+        core: &HeartbeatCore,
+        echoes: impl Iterator<Item = Echo>,
         registers: impl Iterator<Item = Register>,
         budget: usize,
     ) -> Frame {
@@ -276,13 +276,13 @@ impl Codec {
         let mut end = HEADER;
         let fits = append(&mut bytes[..room], &mut end, core) && end < room;
         assert!(fits, "a path's budget is at least codec::floor");
-        let count = end;
+        let count_at = end;
         end += 1;
-        for echo in hears.take(2 * limits::NODES) {
+        for echo in echoes.take(2 * limits::NODES) {
             if !append(&mut bytes[..room], &mut end, &echo) {
                 break;
             }
-            bytes[count] += 1;
+            bytes[count_at] += 1;
         }
         for register in registers.take(limits::REGISTERS) {
             if !append(&mut bytes[..room], &mut end, &register) {
@@ -303,12 +303,12 @@ impl Codec {
         self.open_in(bytes, &mut None).cloned()
     }
 
-    /// The same without moving the result: a [`Heartbeat`] has room for the largest cluster, and
-    /// copying that costs more than decoding a pair's heartbeat.
+    /// Like [`Codec::open`], but decodes into `storage`. A [`Heartbeat`] has room for the largest
+    /// cluster, and copying that costs more than decoding a pair's heartbeat.
     pub(crate) fn open_in<'a>(
         &self,
         bytes: &[u8],
-        place: &'a mut Option<Heartbeat>,
+        storage: &'a mut Option<Heartbeat>,
     ) -> Result<&'a Heartbeat, Reject> {
         if bytes.len() < HEADER + MAC || bytes.len() > limits::HEARTBEAT || bytes[0] != VERSION {
             return Err(Reject::Malformed);
@@ -320,8 +320,8 @@ impl Codec {
         if !self.is_authentic(signed, tag) {
             return Err(Reject::Forged);
         }
-        let beat = decode(&signed[HEADER..], place).ok_or(Reject::Malformed)?;
-        if self.valid(beat) { Ok(beat) } else { Err(Reject::Malformed) }
+        let heartbeat = decode(&signed[HEADER..], storage).ok_or(Reject::Malformed)?;
+        if self.is_valid(heartbeat) { Ok(heartbeat) } else { Err(Reject::Malformed) }
     }
 
     /// The id of this cluster.
@@ -344,56 +344,58 @@ impl Codec {
 
     /// Whether the node and the epoch in a register's stamp are in range. The node need not be in
     /// the cluster file, because it may have been removed since.
-    pub(crate) fn plausible(register: &Register) -> bool {
+    pub(crate) fn is_stamp_in_range(register: &Register) -> bool {
         let stamp = &register.stamp;
         stamp.node.index() < limits::NODES && stamp.epoch < COUNT_LIMIT
     }
 
     /// Checks that every value is in range, so that later code may index and count with it.
-    fn valid(&self, beat: &Heartbeat) -> bool {
-        let node = |node: NodeId| node.index() < self.nodes;
-        let count = |count: u64| count < COUNT_LIMIT;
+    fn is_valid(&self, heartbeat: &Heartbeat) -> bool {
+        let is_node = |node: NodeId| node.index() < self.nodes;
+        let is_count = |count: u64| count < COUNT_LIMIT;
         let all = NodeSet::first(self.nodes);
-        let view = |view: &View| {
-            count(view.epoch)
+        let is_view = |view: &View| {
+            is_count(view.epoch)
                 && view.epoch > 0
                 && view.members.is_subset(all)
                 && view.members.contains(view.coordinator)
                 && view.written_off.is_subset(all.minus(view.members))
         };
-        let core = &beat.core;
-        let group = |line: &GroupLine| {
-            let claim = &line.claim;
-            count(claim.tenure)
+        let core = &heartbeat.core;
+        let is_entry = |entry: &GroupEntry| {
+            let claim = &entry.claim;
+            is_count(claim.tenure)
                 && claim.over.is_none_or(|(epoch, over)| {
-                    count(epoch) && epoch < claim.tenure && over.index() < limits::NODES
+                    is_count(epoch) && epoch < claim.tenure && over.index() < limits::NODES
                 })
-                && line.fit.is_none_or(|fit| fit >= 0)
-                && line.assigned.is_none_or(|assigned| assigned.nodes.is_subset(all))
+                && entry.fit.is_none_or(|fit| fit >= 0)
+                && entry.assigned.is_none_or(|assigned| assigned.nodes.is_subset(all))
         };
-        let hears =
-            |hears: &Echo| node(hears.node) && count(hears.heard) && hears.granted <= hears.heard;
-        node(core.sender)
-            && count(core.uptime)
-            && count(core.seq)
+        let is_echo =
+            |echo: &Echo| is_node(echo.node) && is_count(echo.heard) && echo.granted <= echo.heard;
+        is_node(core.sender)
+            && is_count(core.uptime)
+            && is_count(core.seq)
             && core.seq > 0
-            && count(core.epoch)
+            && is_count(core.epoch)
             && core.mesh.is_subset(all)
             && core.declared_dead.is_subset(all)
             && !core.declared_dead.contains(core.sender)
             && core.outstanding.is_subset(all)
             && core.outstanding_guarded.is_subset(all)
-            && core.view.as_ref().is_none_or(view)
+            && core.view.as_ref().is_none_or(is_view)
             && core.view.is_none_or(|view| view.members.contains(core.sender))
             && match core.standing {
-                Standing::Member => core.view.is_some(),
-                Standing::Leaving => true,
-                Standing::Held | Standing::Ready | Standing::Refused => core.view.is_none(),
+                SenderState::Member => core.view.is_some(),
+                SenderState::Leaving => true,
+                SenderState::Held | SenderState::Ready | SenderState::Refused => {
+                    core.view.is_none()
+                }
             }
-            && core.ballot.as_ref().is_none_or(view)
-            && core.groups.iter().all(group)
-            && beat.hears.iter().all(hears)
-            && beat.registers.iter().all(Codec::plausible)
+            && core.ballot.as_ref().is_none_or(is_view)
+            && core.groups.iter().all(is_entry)
+            && heartbeat.hears.iter().all(is_echo)
+            && heartbeat.registers.iter().all(Codec::is_stamp_in_range)
     }
 }
 
@@ -406,8 +408,8 @@ pub fn read_unverified(bytes: &[u8]) -> Option<(u32, Heartbeat)> {
     Some((u32::from_le_bytes(*cluster_id), decode(signed, &mut None)?.clone()))
 }
 
-/// The key padded with zeroes to a block, as RFC 2104 pads it.
-pub(crate) fn keyed(key: &Key) -> Hmac<Sha256> {
+/// Creates an HMAC whose key is padded with zeroes to a block, as RFC 2104 pads it.
+pub(crate) fn hmac_with_key(key: &Key) -> Hmac<Sha256> {
     let mut block = [0u8; 64];
     block[..key.0.len()].copy_from_slice(&key.0);
     Hmac::new(&block.into())
@@ -424,21 +426,22 @@ pub(crate) fn append<T: Serialize>(bytes: &mut [u8], end: &mut usize, value: &T)
     }
 }
 
-fn decode<'a>(body: &[u8], place: &'a mut Option<Heartbeat>) -> Option<&'a Heartbeat> {
-    let (core, rest) = postcard::take_from_bytes::<Core>(body).ok()?;
-    let beat = place.insert(Heartbeat { core, hears: Vec::new(), registers: Vec::new() });
+/// Decodes a heartbeat's body into `storage`, without range checks.
+fn decode<'a>(body: &[u8], storage: &'a mut Option<Heartbeat>) -> Option<&'a Heartbeat> {
+    let (core, rest) = postcard::take_from_bytes::<HeartbeatCore>(body).ok()?;
+    let heartbeat = storage.insert(Heartbeat { core, hears: Vec::new(), registers: Vec::new() });
     let (count, mut rest) = rest.split_first()?;
     for _ in 0..*count {
         let (echo, after) = postcard::take_from_bytes(rest).ok()?;
-        beat.hears.push(echo).ok()?;
+        heartbeat.hears.push(echo).ok()?;
         rest = after;
     }
     while !rest.is_empty() {
         let (register, after) = postcard::take_from_bytes(rest).ok()?;
-        beat.registers.push(register).ok()?;
+        heartbeat.registers.push(register).ok()?;
         rest = after;
     }
-    Some(beat)
+    Some(heartbeat)
 }
 
 #[cfg(test)]

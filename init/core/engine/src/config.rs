@@ -408,8 +408,8 @@ impl Config {
         let exclusivity =
             |member: &ResourceId| Some(self.resources.get(member.index())?.exclusivity);
         let instance = members.find_map(|member| exclusivity(member)?.promotes())?;
-        let has = |group: &Group| group.members.contains(&instance);
-        let clone = self.groups.iter().position(has)?;
+        let has_instance = |group: &Group| group.members.contains(&instance);
+        let clone = self.groups.iter().position(has_instance)?;
         Some((GroupId::from_index(clone), instance))
     }
 
@@ -417,11 +417,12 @@ impl Config {
     /// that needs one of its instances is down.
     pub fn needs_retry(&self, id: GroupId, is_down: impl Fn(GroupId) -> bool) -> bool {
         let group = &self.groups[id.index()];
-        let starves = |pair: &Colocation| {
+        let is_needed_by_down_group = |pair: &Colocation| {
             pair.with == id && pair.affinity == Affinity::Must && is_down(pair.group)
         };
-        let is_missed = group.clones.is_some() && self.colocations.iter().any(starves);
-        group.retry_when_down && (is_down(id) || is_missed)
+        let is_needed =
+            group.clones.is_some() && self.colocations.iter().any(is_needed_by_down_group);
+        group.retry_when_down && (is_down(id) || is_needed)
     }
 
     /// A hash of the settings that nodes must share to agree on views: the names and votes of the
@@ -435,7 +436,8 @@ impl Config {
             SplitBrain::Votes(Tie::Arbiter { exclusive: true }) => 4,
             SplitBrain::Fence => 5,
         };
-        let mix = |terms: u32, word: u32| (terms.rotate_left(7) ^ word).wrapping_mul(0x0100_0193);
+        // Mixes like FNV, with its 32-bit prime.
+        let mix = |terms: u32, value: u32| (terms.rotate_left(7) ^ value).wrapping_mul(0x0100_0193);
         let nodes = self.nodes.iter().zip(&self.votes).take(nodes);
         let node = |(name, votes): (&Name, &u8)| operator::tag(name) ^ u32::from(*votes) << 8;
         let witness = self.witness_id.as_ref().or(self.witness_key.as_ref());
@@ -458,16 +460,17 @@ impl Config {
         faults.find_map(|fault| fault)
     }
 
+    /// Checks the durations against each other and against their limits.
     fn timing_fault(&self) -> Option<Fault> {
         let timing = &self.timing;
         let wait = timing::wait_bound(timing.lease, timing.release);
-        let beats = timing.deadtime.as_nanos() / timing.keepalive.as_nanos().max(1);
+        let heartbeats = timing.deadtime.as_nanos() / timing.keepalive.as_nanos().max(1);
         let times = [timing.initdead, timing.linkwait, timing.guard];
-        first([
+        first_fault([
             (times.iter().all(|time| *time <= limits::LONGEST), Fault::Longest),
             (!timing.keepalive.is_zero() && !timing.lease.is_zero(), Fault::Interval),
             (timing.deadtime > timing.keepalive.saturating_mul(2), Fault::Deadtime),
-            (beats <= limits::HEARTBEATS_PER_DEADTIME as u128, Fault::Heartbeats),
+            (heartbeats <= limits::HEARTBEATS_PER_DEADTIME as u128, Fault::Heartbeats),
             (
                 timing.warntime > timing.keepalive && timing.warntime < timing.deadtime,
                 Fault::Warntime,
@@ -478,9 +481,10 @@ impl Config {
         ])
     }
 
+    /// Checks the tables of nodes, the keys and the quarantine rule.
     fn cluster_fault(&self) -> Option<Fault> {
         let nodes = self.nodes.len();
-        first([
+        first_fault([
             (self.me.index() < nodes, Fault::Me),
             (self.votes.len() == nodes, Fault::Votes),
             (!self.keys.is_empty() && !self.paths.is_empty(), Fault::KeyOrPath),
@@ -489,11 +493,12 @@ impl Config {
         ])
     }
 
+    /// Checks the interval, budget and ends of each path.
     fn path_fault(&self) -> Option<Fault> {
         let all = NodeSet::first(self.nodes.len());
         let floor = codec::floor(self.groups.len(), 2);
         self.paths.iter().find_map(|path| {
-            first([
+            first_fault([
                 (path.keepalive >= self.timing.keepalive, Fault::PathRate),
                 (path.keepalive <= limits::LONGEST, Fault::Longest),
                 (path.budget >= floor, Fault::PathBudget),
@@ -502,17 +507,19 @@ impl Config {
         })
     }
 
+    /// Checks the groups, their resources, and the constraints between groups.
     fn group_fault(&self) -> Option<Fault> {
         let known = |group: GroupId| group.index() < self.groups.len();
-        let both = |a: GroupId, b: GroupId| known(a) && known(b) && a != b;
+        let are_two_groups = |a: GroupId, b: GroupId| known(a) && known(b) && a != b;
         let pairs = self.colocations.iter().map(|pair| (pair.group, pair.with));
         let orders = self.orders.iter().map(|order| (order.first, order.then));
         let tags = || self.groups.iter().map(|group| operator::tag(&group.name));
-        let unlike = |(n, tag): (usize, u32)| tags().skip(n + 1).all(|other| other != tag);
+        let is_unique_tag = |(n, tag): (usize, u32)| tags().skip(n + 1).all(|other| other != tag);
         let members = || self.groups.iter().flat_map(|group| group.members.iter());
-        let once = |(n, one): (usize, &ResourceId)| members().skip(n + 1).all(|other| other != one);
+        let is_unique_member =
+            |(n, member): (usize, &ResourceId)| members().skip(n + 1).all(|other| other != member);
         let bounded = |score: Score| (2 * *SCORES.start()..=2 * *SCORES.end()).contains(&score);
-        let affinities = self.colocations.iter().all(|pair| match pair.affinity {
+        let are_affinities_bounded = self.colocations.iter().all(|pair| match pair.affinity {
             Affinity::Score(score) => bounded(score),
             Affinity::Must | Affinity::Never => true,
         });
@@ -527,7 +534,7 @@ impl Config {
         let groups = self.groups.iter().find_map(|group| {
             let known = |resource: &ResourceId| resource.index() < self.resources.len();
             let scores = group.location.iter().flatten().chain([&group.stickiness]);
-            first([
+            first_fault([
                 (!group.members.is_empty() && group.members.iter().all(known), Fault::Members),
                 (group.location.len() == self.nodes.len(), Fault::Location),
                 (scores.copied().all(bounded), Fault::Score),
@@ -543,21 +550,21 @@ impl Config {
             let promoted = self.promoted(id);
             promoted.is_none_or(|(of, _)| self.groups[of.index()].clones.is_some())
         });
-        let rest = first([
-            (pairs.chain(orders).all(|(a, b)| both(a, b)), Fault::Constraint),
-            (roles.all(|sane| sane), Fault::Role),
-            (promoted.all(|sane| sane), Fault::Promoted),
-            (affinities, Fault::Score),
-            (tags().enumerate().all(unlike), Fault::Tags),
-            (members().enumerate().all(once), Fault::Shared),
+        let other_fault = first_fault([
+            (pairs.chain(orders).all(|(a, b)| are_two_groups(a, b)), Fault::Constraint),
+            (roles.all(|is_valid| is_valid), Fault::Role),
+            (promoted.all(|is_valid| is_valid), Fault::Promoted),
+            (are_affinities_bounded, Fault::Score),
+            (tags().enumerate().all(is_unique_tag), Fault::Tags),
+            (members().enumerate().all(is_unique_member), Fault::Shared),
             (times.all(|time| time <= limits::LONGEST), Fault::Longest),
         ]);
-        groups.or(rest)
+        groups.or(other_fault)
     }
 }
 
 /// The fault of the first condition that does not hold.
-fn first<const N: usize>(all: [(bool, Fault); N]) -> Option<Fault> {
+fn first_fault<const N: usize>(all: [(bool, Fault); N]) -> Option<Fault> {
     let mut broken = all.into_iter().filter(|(holds, _)| !holds);
     broken.next().map(|(_, fault)| fault)
 }

@@ -74,19 +74,19 @@ impl Counters {
 
 /// The counts, and when each reason was last logged.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Rejects {
+pub(crate) struct RejectLog {
     pub(crate) counters: Counters,
     logged_at: [Option<Now>; Reject::Twin as usize + 1],
 }
 
-impl Rejects {
+impl RejectLog {
     /// Whether a reject for this reason may be logged now: at most once per [`limits::REJECT_LOG`].
     pub(crate) fn may_log(&mut self, now: Now, reject: Reject) -> bool {
         let last = &mut self.logged_at[reject as usize];
-        let may = last.is_none_or(|at| now - at >= limits::REJECT_LOG);
-        if may {
+        let is_due = last.is_none_or(|at| now - at >= limits::REJECT_LOG);
+        if is_due {
             *last = Some(now);
         }
-        may
+        is_due
     }
 }

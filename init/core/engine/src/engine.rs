@@ -50,15 +50,15 @@ use gate::Gates;
 use grants::Grants;
 use heapless::Vec;
 
-use crate::claims::Hold;
+use crate::claims::TenureState;
 use crate::codec::Codec;
 use crate::config::Config;
-use crate::counters::Rejects;
-use crate::group::{Group, Member};
+use crate::counters::RejectLog;
+use crate::group::{GroupState, ResourceState};
 use crate::limits;
 use crate::membership::Electorate;
 use crate::operator::Registers;
-use crate::peer::{Incarnation, Reported};
+use crate::peer::{Incarnation, PeerReport};
 use crate::progress::Stage;
 use crate::record::Records;
 use crate::schedule::Schedule;
@@ -70,16 +70,16 @@ use crate::engine::file_change::FileChange;
 pub use handover::Obstacle;
 use lease::Lease;
 pub use move_blocker::MoveBlocker;
-use outbox::{Outbox, Queued};
+use outbox::{Outbox, QueuedEffect};
 use persist::StatePartition;
 use place::Plan;
-pub(crate) use servers::Servers;
+pub(crate) use servers::ServerComparison;
 use views::Views;
 use watchdog::Watchdog;
 
 /// How often the stages run for one input while they still change something. To release, plan and
 /// start a group within one input takes three rounds.
-const ROUNDS: usize = 5;
+const MAX_ROUNDS: usize = 5;
 
 /// One node's decisions.
 ///
@@ -102,13 +102,13 @@ pub struct Engine {
     codec: Unhashed<Codec>,
     schedule: Schedule,
     outbox: Outbox,
-    rejects: Unhashed<Rejects>,
+    rejects: Unhashed<RejectLog>,
     heartbeats: Heartbeats,
     /// Who is heard, late or dead.
     detection: Detection,
     /// Who decides together.
     views: Views,
-    size: resize::Size,
+    size: resize::ClusterSize,
     /// Grants that this node gave to others.
     grants: Grants,
     /// The lease that this node received from others.
@@ -119,8 +119,8 @@ pub struct Engine {
     watchdog: Watchdog,
     registers: Registers,
     plan: Plan,
-    groups: Vec<Group, { limits::GROUPS }>,
-    resources: Vec<Member, { limits::RESOURCES }>,
+    groups: Vec<GroupState, { limits::GROUPS }>,
+    resources: Vec<ResourceState, { limits::RESOURCES }>,
     replicas: replica::Replicas,
     /// The records that this node keeps as the arbiter of volumes.
     records: Records,
@@ -149,7 +149,7 @@ impl Engine {
             rejects: Unhashed::default(),
             heartbeats: Heartbeats::new(now),
             detection: Detection::new(),
-            size: resize::Size::new(&config),
+            size: resize::ClusterSize::new(&config),
             views: Views::new(seed ^ boot.0, now),
             witness: Witness::new(&config, boot, grants.longest),
             grants,
@@ -159,9 +159,9 @@ impl Engine {
             watchdog: Watchdog::default(),
             registers: Registers::new(&config),
             plan: Plan::empty(config.groups.len()),
-            groups: config.groups.iter().map(|_| Group::new()).collect(),
-            resources: config.resources.iter().map(|_| Member::Idle).collect(),
-            replicas: replica::of_image(&config, now),
+            groups: config.groups.iter().map(|_| GroupState::new()).collect(),
+            resources: config.resources.iter().map(|_| ResourceState::Idle).collect(),
+            replicas: replica::replicas_of_image(&config, now),
             records: Records::new(boot.0, None),
             file_change: FileChange::default(),
             partition: StatePartition::new(config.keeps_state),
@@ -170,96 +170,98 @@ impl Engine {
             peered: true,
             config,
         };
-        engine.place_replicas();
+        engine.locate_replicas();
         engine
     }
 
     /// Takes a change of a path's carrier at this end (or: a serial line was opened or closed). A
     /// path has no carrier until this function reports one.
     pub fn handle_carrier(&mut self, now: Now, path: PathId, up: bool) {
-        self.enter(now);
+        self.begin_input(now);
         if path.index() < self.config.paths.len() && self.detection.carriers[path.index()].up != up
         {
             self.detection.carriers[path.index()] = Carrier { up, since: now };
             self.outbox.log(Event::Carrier { path, up });
-            self.heartbeats.urge();
-            let boot_wait = self.role() == MemberState::Observer && self.decides_alone();
+            self.heartbeats.request_extra();
+            let boot_wait = self.role() == MemberState::Observer && self.policy_needs_no_quorum();
             if up && boot_wait && self.config.paths[path.index()].public {
                 // The switch may block the port again, so the silence until now proves nothing.
                 self.views.restart_wait();
             }
         }
-        self.decide(now);
+        self.finish_input(now);
     }
 
     /// Records whether the routers accept this node's routes, and runs the stages.
-    pub fn handle_peering(&mut self, now: Now, yes: bool) {
-        self.enter(now);
-        self.peered = yes;
-        self.decide(now);
+    pub fn handle_peering(&mut self, now: Now, is_peered: bool) {
+        self.begin_input(now);
+        self.peered = is_peered;
+        self.finish_input(now);
     }
 
     /// Handles the passing of time. Only this input leads to feeding the watchdog.
     pub fn handle_timer(&mut self, now: Now) {
-        self.enter(now);
+        self.begin_input(now);
         self.schedule.progress.begin();
-        self.judge(now);
-        let ticked = self.tick(now);
-        self.schedule.mark(Stage::Heartbeat);
-        self.urgent(now);
+        self.run_stages(now);
+        let ticked = self.run_tick(now);
+        self.schedule.mark_stage_done(Stage::Heartbeat);
+        self.send_extra_heartbeats(now);
         self.plan_wake_up(now);
-        if self.schedule.progress.spend() && !self.outbox.resetting {
+        if self.schedule.progress.take_completed_tick() && !self.outbox.resetting {
             if ticked {
-                self.earn_gates(now);
+                self.extend_gates_after_tick(now);
             }
             self.feed_watchdog(now, ticked);
         }
     }
 
     /// How much earlier an important wake-up is requested, because it may come late.
-    fn punctuality(&self) -> Now {
+    fn wake_up_margin(&self) -> Now {
         self.config.timing.keepalive / 10
     }
 
     /// Takes the answer of a ping group's member to a request that was sent at `sent`.
     pub fn handle_ping(&mut self, now: Now, sent: Now) {
-        self.enter(now);
+        self.begin_input(now);
         self.detection.flood.handle_answer(now);
         if sent <= now && self.lease.ping.is_none_or(|newest| sent > newest) {
-            let patience = self.max_ping_gap();
-            self.lease.answered(sent, patience);
+            let max_gap = self.max_ping_gap();
+            self.lease.note_ping_answer(sent, max_gap);
         }
-        self.decide(now);
+        self.finish_input(now);
     }
 
     /// Handles the report that a port receives so many frames that ping replies may be lost.
     pub fn handle_flood(&mut self, now: Now) {
-        self.enter(now);
+        self.begin_input(now);
         self.detection.flood.report(now);
-        self.decide(now);
+        self.finish_input(now);
     }
 
     /// The next effect to perform. Call this until `None` after every input.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         Some(match self.outbox.pop()? {
-            Queued::Send(path) => {
-                self.lend();
-                Effect::Send(path, self.seal(path))
+            QueuedEffect::Send(path) => {
+                self.record_lent_rights();
+                Effect::Send(path, self.encode_heartbeat(path))
             }
-            Queued::Ask => Effect::Ask(self.question()),
-            Queued::Persist => Effect::Persist(self.partition.serial(), self.table()),
-            Queued::Start(resource, reason) => Effect::Start(resource, reason),
-            Queued::Stop(resource, reason) => Effect::Stop(resource, reason),
-            Queued::Prepare(resource) => Effect::Prepare(resource),
-            Queued::Announce(resource) => Effect::Announce(resource),
-            Queued::Gate(resource, until) => Effect::Gate(resource, until),
-            Queued::Fence(node) => Effect::Fence(node),
-            Queued::QueryPower(node) => Effect::QueryPower(node),
-            Queued::GoAlone(resource) => Effect::GoAlone(resource),
-            Queued::FeedWatchdog => Effect::FeedWatchdog,
-            Queued::ResetSelf(fatal) => Effect::ResetSelf(fatal),
-            Queued::Adopted(hash) => Effect::Adopted(hash),
-            Queued::Log(event) => Effect::Log(event),
+            QueuedEffect::Ask => Effect::Ask(self.encode_question()),
+            QueuedEffect::Persist => {
+                Effect::Persist(self.partition.next_serial(), self.encode_table())
+            }
+            QueuedEffect::Start(resource, reason) => Effect::Start(resource, reason),
+            QueuedEffect::Stop(resource, reason) => Effect::Stop(resource, reason),
+            QueuedEffect::Prepare(resource) => Effect::Prepare(resource),
+            QueuedEffect::Announce(resource) => Effect::Announce(resource),
+            QueuedEffect::Gate(resource, until) => Effect::Gate(resource, until),
+            QueuedEffect::Fence(node) => Effect::Fence(node),
+            QueuedEffect::QueryPower(node) => Effect::QueryPower(node),
+            QueuedEffect::GoAlone(resource) => Effect::GoAlone(resource),
+            QueuedEffect::FeedWatchdog => Effect::FeedWatchdog,
+            QueuedEffect::ResetSelf(fatal) => Effect::ResetSelf(fatal),
+            QueuedEffect::Adopted(hash) => Effect::Adopted(hash),
+            QueuedEffect::Log(event) => Effect::Log(event),
         })
     }
 
@@ -268,9 +270,9 @@ impl Engine {
         self.schedule.deadline
     }
 
-    /// Records the time, and time in which this loop did not run.
-    fn enter(&mut self, now: Now) {
-        let overdue = self.schedule.enter(now);
+    /// Begins every input: records the time, and excuses the time in which this loop did not run.
+    fn begin_input(&mut self, now: Now) {
+        let overdue = self.schedule.advance_to(now);
         let timing = &self.config.timing;
         if overdue >= timing.keepalive / 2 {
             let peers = self.detection.peers.iter_mut();
@@ -280,20 +282,20 @@ impl Engine {
             if overdue >= timing.warntime {
                 // Nothing could report its start meanwhile. Stops keep their deadlines.
                 for member in &mut self.resources {
-                    if let Member::Starting { by } = member {
+                    if let ResourceState::Starting { by } = member {
                         *by += overdue;
                     }
                 }
             }
         }
         self.note_lateness(now, overdue);
-        self.resist_waking(overdue);
+        self.reset_if_watchdog_overdue(overdue);
     }
 
     /// Runs the stages after any input other than the timer.
-    fn decide(&mut self, now: Now) {
-        self.judge(now);
-        self.urgent(now);
+    fn finish_input(&mut self, now: Now) {
+        self.run_stages(now);
+        self.send_extra_heartbeats(now);
         self.plan_wake_up(now);
         // Wake up at once for an extra watchdog feeding: its timer may have been about to fire.
         if self.is_extra_feeding_due(now) {
@@ -302,65 +304,66 @@ impl Engine {
     }
 
     /// Runs all stages in order, until none changes anything.
-    fn judge(&mut self, now: Now) {
-        self.schedule.begin();
-        for _ in 0..ROUNDS {
+    fn run_stages(&mut self, now: Now) {
+        self.schedule.clear_all();
+        for _ in 0..MAX_ROUNDS {
             self.detect(now);
-            self.schedule.mark(Stage::Detect);
+            self.schedule.mark_stage_done(Stage::Detect);
             self.agree(now);
-            self.schedule.mark(Stage::Agree);
-            self.renew(now);
-            self.schedule.mark(Stage::Lease);
+            self.schedule.mark_stage_done(Stage::Agree);
+            self.renew_lease(now);
+            self.schedule.mark_stage_done(Stage::Lease);
             self.place(now);
-            self.schedule.mark(Stage::Place);
-            self.run(now);
-            self.schedule.mark(Stage::Run);
-            if !self.schedule.looks_again() {
+            self.schedule.mark_stage_done(Stage::Place);
+            self.run_groups(now);
+            self.schedule.mark_stage_done(Stage::Run);
+            if !self.schedule.take_round_request() {
                 break;
             }
         }
-        self.move_gates(now);
-        self.keep(now);
+        self.update_gates(now);
+        self.persist_state(now);
     }
 
     /// Sets the next deadline. A keepalive tick that is due stays due until
     /// [`Engine::handle_timer`] is called: no other input replaces it.
     fn plan_wake_up(&mut self, now: Now) {
         let next = self.schedule.next().unwrap_or(Now::MAX);
-        let last_feeding = self.last_feeding().unwrap_or(Now::MAX);
-        let feeding = last_feeding.saturating_sub(self.punctuality());
-        let feeding = if feeding > now { feeding } else { Now::MAX };
-        self.schedule.deadline = next.min(self.heartbeats.tick()).min(feeding).max(now);
+        let last_feeding = self.last_feeding_at().unwrap_or(Now::MAX);
+        let before_last_feeding = last_feeding.saturating_sub(self.wake_up_margin());
+        let feeding = if before_last_feeding > now { before_last_feeding } else { Now::MAX };
+        self.schedule.deadline = next.min(self.heartbeats.next_tick()).min(feeding).max(now);
     }
 
     /// Requests an extra heartbeat and another round of the stages, because something changed.
-    fn changed(&mut self) {
-        self.schedule.look_again();
-        self.heartbeats.urge();
+    fn note_change(&mut self) {
+        self.schedule.request_round();
+        self.heartbeats.request_extra();
     }
 
     /// The other nodes of the file.
-    fn others(&self) -> impl Iterator<Item = NodeId> + Clone + use<> {
+    fn other_nodes(&self) -> impl Iterator<Item = NodeId> + Clone + use<> {
         let me = self.config.me;
         self.config.node_ids().take(self.node_count()).filter(move |node| *node != me)
     }
 
+    /// The members of the present view; empty without a view.
     fn members(&self) -> NodeSet {
         self.views.view().map(|view| view.members).unwrap_or_default()
     }
 
     /// The other members of the view.
-    fn fellows(&self) -> NodeSet {
+    fn other_members(&self) -> NodeSet {
         self.members().without(self.config.me)
     }
 
     /// The other nodes that are not in the view.
     fn outsiders(&self) -> NodeSet {
-        self.others().collect::<NodeSet>().minus(self.members())
+        self.other_nodes().collect::<NodeSet>().minus(self.members())
     }
 
     /// This node is the coordinator of its view.
-    fn leads(&self) -> bool {
+    fn is_coordinator(&self) -> bool {
         let me = self.config.me;
         self.views.view().is_some_and(|view| view.coordinator == me)
     }
@@ -371,19 +374,19 @@ impl Engine {
     }
 
     /// Another node's confirmed incarnation, unless it is dead.
-    fn alive(&self, node: NodeId) -> Option<&Incarnation> {
+    fn live_incarnation(&self, node: NodeId) -> Option<&Incarnation> {
         self.incarnation(node).filter(|incarnation| !incarnation.dead)
     }
 
     /// The newest report of an incarnation that is not dead.
-    fn reported(&self, node: NodeId) -> Option<&Reported> {
-        self.alive(node).map(|incarnation| &incarnation.reported)
+    fn peer_report(&self, node: NodeId) -> Option<&PeerReport> {
+        self.live_incarnation(node).map(|incarnation| &incarnation.reported)
     }
 
     /// The other nodes that are heard both ways.
     fn mesh(&self) -> NodeSet {
-        let heard = |node: &NodeId| self.alive(*node).is_some();
-        self.others().filter(heard).collect()
+        let heard = |node: &NodeId| self.live_incarnation(*node).is_some();
+        self.other_nodes().filter(heard).collect()
     }
 
     /// The votes that count at present.
@@ -394,7 +397,7 @@ impl Engine {
     /// The votes that count if these nodes are written off.
     fn electorate_without(&self, written_off: NodeSet) -> Electorate<'_> {
         Electorate {
-            rule: self.rule(),
+            rule: self.split_brain_policy(),
             votes: &self.config.votes[..self.node_count()],
             written_off,
         }
@@ -402,11 +405,13 @@ impl Engine {
 
     /// Whether a resource of any group may still act here.
     fn holds_any(&self) -> bool {
-        self.groups.iter().any(|group| matches!(group.claim.hold, Hold::Holding | Hold::Releasing))
+        self.groups
+            .iter()
+            .any(|group| matches!(group.claim.hold, TenureState::Holding | TenureState::Releasing))
     }
 
-    /// A path is heard while its newest frame is younger than this.
-    fn window(&self, path: PathId) -> Now {
+    /// How long a path counts as working after its newest frame.
+    fn path_timeout(&self, path: PathId) -> Now {
         limits::MISSED * self.config.paths[path.index()].keepalive
     }
 }

@@ -8,17 +8,17 @@ use crate::types::Now;
 
 /// The evidence that this node's public port is flooded, but works.
 #[derive(Clone, Copy, Debug, Default, Hash)]
-pub(crate) struct Flood {
+pub(crate) struct FloodEvidence {
     reported_at: Option<Now>,
     /// When a frame last got through, which shows that the port is only congested. This time stops
     /// advancing if the gateway is lost.
-    trickled_at: Now,
+    last_frame_at: Now,
     /// When other nodes last confirmed that this node's frames arrive, while its pings had long
     /// gone unanswered.
     sent_at: Option<Now>,
 }
 
-impl Flood {
+impl FloodEvidence {
     /// Records that the port receives frames at the rate of a flood.
     pub(crate) fn report(&mut self, now: Now) {
         self.reported_at = Some(now);
@@ -26,14 +26,14 @@ impl Flood {
 
     /// Records a ping reply, however late it is.
     pub(crate) fn handle_answer(&mut self, now: Now) {
-        self.trickled_at = now;
+        self.last_frame_at = now;
     }
 
     /// Records a heartbeat that ends a silence of all peers on a public path. Unlike a ping reply,
     /// it proves nothing about the gateway, so it counts only while `trickles` is still true.
     pub(crate) fn handle_gap(&mut self, now: Now) {
-        if self.trickles(now) {
-            self.trickled_at = now;
+        if self.passes_some_frames(now) {
+            self.last_frame_at = now;
         }
     }
 
@@ -51,15 +51,15 @@ impl Flood {
     }
 
     /// Whether a frame has got through within the last `FLOODED_SILENCE`.
-    pub(crate) fn trickles(&self, now: Now) -> bool {
-        now < self.trickled_at + FLOODED_SILENCE
+    pub(crate) fn passes_some_frames(&self, now: Now) -> bool {
+        now < self.last_frame_at + FLOODED_SILENCE
     }
 
     /// Whether a flood explains the missing ping replies: a flood was reported within the last
     /// `report_lasts`, some frames still arrive, and the port can still send.
-    pub(crate) fn excuses(&self, now: Now, report_lasts: Now) -> bool {
+    pub(crate) fn explains_missing_pings(&self, now: Now, report_lasts: Now) -> bool {
         self.reported_at.is_some_and(|at| now < at + report_lasts)
-            && self.trickles(now)
+            && self.passes_some_frames(now)
             // A flood also drops heartbeats, so an older proof that the port sends still counts.
             && self.sent_at.is_some_and(|at| now < at + FLOODED_SILENCE)
     }

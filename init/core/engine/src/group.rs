@@ -12,7 +12,7 @@ use crate::types::{GroupId, NodeId, Now, ResourceId};
 
 /// A resource on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Member {
+pub(crate) enum ResourceState {
     /// Confirmed down.
     Idle,
     /// A start was requested.
@@ -29,16 +29,23 @@ pub(crate) enum Member {
     Stuck,
 }
 
-impl Member {
-    pub(crate) fn shown(self) -> RunState {
+impl ResourceState {
+    pub(crate) fn run_state(self) -> RunState {
         match self {
-            Member::Idle => RunState::Stopped,
-            Member::Starting { .. } => RunState::Starting,
-            Member::Running | Member::Failed => RunState::Started,
-            Member::Blocked | Member::Stuck => RunState::Blocked,
-            Member::Stopping { .. } => RunState::Stopping,
+            ResourceState::Idle => RunState::Stopped,
+            ResourceState::Starting { .. } => RunState::Starting,
+            ResourceState::Running | ResourceState::Failed => RunState::Started,
+            ResourceState::Blocked | ResourceState::Stuck => RunState::Blocked,
+            ResourceState::Stopping { .. } => RunState::Stopping,
         }
     }
+}
+
+/// The time after a move for reachability in which a group must not move for that reason again.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(crate) struct Damping {
+    pub(crate) since: Now,
+    pub(crate) lasts: Now,
 }
 
 /// Why a group must not run here for a while.
@@ -47,13 +54,13 @@ pub(crate) enum BanCause {
     /// It failed here.
     Failure,
     /// An address of it could not be bound.
-    Unbound,
+    BindFailed,
     /// Another machine has one of its addresses.
-    Taken,
+    AddressConflict,
 }
 
 #[derive(Clone, Debug, Hash)]
-pub(crate) struct Group {
+pub(crate) struct GroupState {
     pub(crate) phase: Phase,
     /// Since when it is in this phase.
     pub(crate) since: Now,
@@ -62,7 +69,7 @@ pub(crate) struct Group {
     /// The claim in this node's heartbeats.
     pub(crate) claim: Claim,
     /// This member and all after it are stopped before the start goes on.
-    pub(crate) redo: Option<usize>,
+    pub(crate) restart_at_member: Option<usize>,
     /// An early start has failed, so none is made until the group has run.
     pub(crate) starts_in_order: bool,
     /// Stopping with the exclusive resources first, all at once.
@@ -83,11 +90,11 @@ pub(crate) struct Group {
     /// Newest tenure of each node, as far as heard.
     pub(crate) known: [u64; limits::NODES],
     /// The epoch of the operator's last preference that was fulfilled.
-    pub(crate) obeyed: u64,
+    pub(crate) fulfilled_epoch: u64,
     /// The epoch of the last fulfilled preference that the group has left since.
-    pub(crate) left: u64,
+    pub(crate) abandoned_epoch: u64,
     /// When it last moved because of reachability, and for how long it must not do so again.
-    pub(crate) damping: Option<(Now, Now)>,
+    pub(crate) damping: Option<Damping>,
     /// Its last tenure here ended only because the lease expired.
     pub(crate) is_interrupted: bool,
     /// Until then its shared resources keep running, in case the lease returns.
@@ -106,17 +113,17 @@ pub(crate) struct Group {
     /// promoted.
     pub(crate) fit: Option<i16>,
     /// Whether this node reaches the servers of its balancers and routes.
-    pub(crate) servers: crate::engine::Servers,
+    pub(crate) servers: crate::engine::ServerComparison,
 }
 
-impl Group {
-    pub(crate) fn new() -> Group {
-        Group {
+impl GroupState {
+    pub(crate) fn new() -> GroupState {
+        GroupState {
             phase: Phase::Idle,
             since: Now::ZERO,
             reason: Reason::Start,
             claim: Claim::default(),
-            redo: None,
+            restart_at_member: None,
             starts_in_order: false,
             yielding: false,
             release_by: None,
@@ -128,8 +135,8 @@ impl Group {
             retries: 0,
             cleaned: None,
             known: [0; limits::NODES],
-            obeyed: 0,
-            left: 0,
+            fulfilled_epoch: 0,
+            abandoned_epoch: 0,
             damping: None,
             is_interrupted: false,
             suspended_until: None,
@@ -144,7 +151,7 @@ impl Group {
     }
 
     /// The newest tenure of all nodes other than `me`.
-    pub(crate) fn newest_other(&self, me: NodeId) -> Option<(u64, NodeId)> {
+    pub(crate) fn newest_tenure_of_others(&self, me: NodeId) -> Option<(u64, NodeId)> {
         let others =
             self.known.iter().enumerate().map(|(n, tenure)| (*tenure, NodeId::from_index(n)));
         others.filter(|(tenure, node)| *tenure > 0 && *node != me).max()
@@ -153,7 +160,7 @@ impl Group {
 
 /// The resources that must never run on two nodes at once. In a light group, those that are
 /// exclusive by themselves. In a guarded group, and in one without any such resource, all.
-pub(crate) fn exclusive<'a>(
+pub(crate) fn exclusive_resources<'a>(
     config: &'a config::Config,
     group: &'a config::Group,
 ) -> impl Iterator<Item = ResourceId> + 'a {

@@ -11,7 +11,7 @@ pub const PATHS: usize = 8;
 pub const GROUPS: usize = 64;
 /// Colocations of a cluster: four for each group.
 pub const COLOCATIONS: usize = 256;
-/// Commands of a cluster: four for each group.
+/// Ordering constraints of a cluster: four for each group.
 pub const ORDERS: usize = 256;
 /// Groups that placement can handle; one bit each.
 pub const PLACED: usize = 64;
@@ -63,7 +63,7 @@ pub const MISSED: u32 = 3;
 /// must not look like a dead LAN.
 pub const PING_SILENCE: u32 = 4;
 /// Once heartbeats have been getting lost for this long, extra ones go on until none was lost for
-/// as long. They hide most losses, so a few calm seconds say nothing about the network.
+/// as long. They hide most losses, so a few loss-free seconds say nothing about the network.
 pub const LASTING_LOSS: Now = Now::from_secs(60);
 /// Replaces [`PING_SILENCE`] while a flood arrives, behind which most answers are lost.
 pub const FLOODED_SILENCE: Now = Now::from_secs(30);

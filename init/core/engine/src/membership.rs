@@ -24,16 +24,16 @@ pub(crate) struct Participant {
 
 /// The coordinator among the nodes that take part. A node with a lease comes first, then the
 /// members of the newest view, then observers that need not wait. The lowest id wins a tie.
-pub(crate) fn coordinator(voices: impl Iterator<Item = Participant>) -> Option<NodeId> {
-    let rank = |voice: &Participant| {
+pub(crate) fn coordinator(participants: impl Iterator<Item = Participant>) -> Option<NodeId> {
+    let rank = |participant: &Participant| {
         (
-            voice.leased,
-            voice.view.map_or(0, |view| view.epoch),
-            voice.alone,
-            core::cmp::Reverse(voice.node),
+            participant.leased,
+            participant.view.map_or(0, |view| view.epoch),
+            participant.alone,
+            core::cmp::Reverse(participant.node),
         )
     };
-    voices.max_by_key(rank).map(|voice| voice.node)
+    participants.max_by_key(rank).map(|participant| participant.node)
 }
 
 /// Whether proposal `a` wins over `b`: the newer one does, or the one by the lower id.
@@ -45,11 +45,11 @@ pub(crate) fn outranks(a: &View, b: &View) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Authority {
     /// It may.
-    Own,
+    HasQuorum,
     /// Exactly half of the votes: it may if an arbiter votes for it.
-    Asks,
+    NeedsArbiter,
     /// It may not.
-    None,
+    NoQuorum,
 }
 
 /// All votes, and how they decide.
@@ -66,15 +66,15 @@ impl Electorate<'_> {
     /// Whether `set` may decide.
     pub(crate) fn authority(&self, set: NodeSet) -> Authority {
         let SplitBrain::Votes(tie) = self.rule else {
-            return Authority::Own;
+            return Authority::HasQuorum;
         };
         match (2 * self.weight(set)).cmp(&self.total()) {
-            core::cmp::Ordering::Greater => Authority::Own,
-            core::cmp::Ordering::Less => Authority::None,
+            core::cmp::Ordering::Greater => Authority::HasQuorum,
+            core::cmp::Ordering::Less => Authority::NoQuorum,
             core::cmp::Ordering::Equal => match tie {
-                Tie::First if set.contains(NodeId(0)) => Authority::Own,
-                Tie::Nobody | Tie::First => Authority::None,
-                Tie::Arbiter { .. } => Authority::Asks,
+                Tie::First if set.contains(NodeId(0)) => Authority::HasQuorum,
+                Tie::Nobody | Tie::First => Authority::NoQuorum,
+                Tie::Arbiter { .. } => Authority::NeedsArbiter,
             },
         }
     }
@@ -97,7 +97,7 @@ impl Config {
     /// half of the votes and an arbiter, this assumes that the arbiter votes for them.
     pub fn decides(&self, members: NodeSet, written_off: NodeSet) -> bool {
         let cluster = Electorate { rule: self.split_brain, votes: &self.votes, written_off };
-        cluster.authority(members) != Authority::None
+        cluster.authority(members) != Authority::NoQuorum
     }
 }
 
@@ -135,7 +135,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn voice(node: u8, epoch: u64) -> Participant {
+    fn participant(node: u8, epoch: u64) -> Participant {
         let node = NodeId(node);
         let view = View {
             epoch,
@@ -148,13 +148,13 @@ mod tests {
     }
 
     #[track_caller]
-    fn check(voices: &[(u8, u64)], expect: u8) {
-        let voices = voices.iter().map(|(node, epoch)| voice(*node, *epoch));
-        assert_eq!(coordinator(voices), Some(NodeId(expect)));
+    fn check(participants: &[(u8, u64)], expect: u8) {
+        let participants = participants.iter().map(|(node, epoch)| participant(*node, *epoch));
+        assert_eq!(coordinator(participants), Some(NodeId(expect)));
     }
 
     #[test]
-    fn the_newest_view_leads_then_the_lowest_id() {
+    fn coordinator_has_the_newest_view_then_the_lowest_id() {
         check(&[(0, 0), (1, 0)], 0);
         check(&[(0, 0), (1, 3)], 1);
         check(&[(0, 3), (1, 3)], 0);
@@ -168,12 +168,12 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_leads_before_a_newer_view_and_who_need_not_wait_before_who_must() {
-        let stale = voice(0, 9);
-        let holder = Participant { leased: true, ..voice(1, 1) };
+    fn coordinator_with_a_lease_or_a_finished_boot_wait_comes_first() {
+        let stale = participant(0, 9);
+        let holder = Participant { leased: true, ..participant(1, 1) };
         assert_eq!(coordinator([stale, holder].into_iter()), Some(NodeId(1)));
-        let ready = Participant { alone: true, ..voice(1, 0) };
-        assert_eq!(coordinator([voice(0, 0), ready].into_iter()), Some(NodeId(1)));
+        let ready = Participant { alone: true, ..participant(1, 0) };
+        assert_eq!(coordinator([participant(0, 0), ready].into_iter()), Some(NodeId(1)));
     }
 
     #[track_caller]
@@ -183,50 +183,50 @@ mod tests {
     }
 
     #[test]
-    fn a_lonely_node_of_a_pair_asks_and_both_do_not() {
+    fn single_node_of_a_pair_needs_the_arbiter() {
         for rule in [SplitBrain::PING, SplitBrain::WITNESS] {
-            may(rule, &[1, 1], 0b01, Authority::Asks);
-            may(rule, &[1, 1], 0b11, Authority::Own);
+            may(rule, &[1, 1], 0b01, Authority::NeedsArbiter);
+            may(rule, &[1, 1], 0b11, Authority::HasQuorum);
         }
-        may(SplitBrain::Accept, &[1, 1], 0b10, Authority::Own);
+        may(SplitBrain::Accept, &[1, 1], 0b10, Authority::HasQuorum);
     }
 
     #[test]
     fn more_than_half_decides_and_a_tie_goes_where_the_file_says() {
         let first = SplitBrain::Votes(Tie::First);
-        may(SplitBrain::QUORUM, &[1, 1, 1], 0b110, Authority::Own);
-        may(SplitBrain::QUORUM, &[1, 1, 1], 0b001, Authority::None);
-        may(SplitBrain::QUORUM, &[1, 1, 1, 1], 0b0011, Authority::None);
-        may(first, &[1, 1, 1, 1], 0b0011, Authority::Own);
-        may(first, &[1, 1, 1, 1], 0b1100, Authority::None);
-        may(SplitBrain::QUORUM, &[3, 1, 1], 0b001, Authority::Own);
-        may(SplitBrain::QUORUM, &[1, 1, 0], 0b101, Authority::None);
+        may(SplitBrain::QUORUM, &[1, 1, 1], 0b110, Authority::HasQuorum);
+        may(SplitBrain::QUORUM, &[1, 1, 1], 0b001, Authority::NoQuorum);
+        may(SplitBrain::QUORUM, &[1, 1, 1, 1], 0b0011, Authority::NoQuorum);
+        may(first, &[1, 1, 1, 1], 0b0011, Authority::HasQuorum);
+        may(first, &[1, 1, 1, 1], 0b1100, Authority::NoQuorum);
+        may(SplitBrain::QUORUM, &[3, 1, 1], 0b001, Authority::HasQuorum);
+        may(SplitBrain::QUORUM, &[1, 1, 0], 0b101, Authority::NoQuorum);
     }
 
     #[test]
-    fn the_votes_of_the_dead_leave_the_total() {
+    fn votes_of_written_off_nodes_do_not_count() {
         let mut cluster = electorate(SplitBrain::QUORUM, &[1, 1, 1, 1, 1]);
-        assert_eq!(cluster.authority(NodeSet(0b11)), Authority::None);
+        assert_eq!(cluster.authority(NodeSet(0b11)), Authority::NoQuorum);
         cluster.written_off = NodeSet(0b11100);
-        assert_eq!(cluster.authority(NodeSet(0b11)), Authority::Own);
+        assert_eq!(cluster.authority(NodeSet(0b11)), Authority::HasQuorum);
     }
 
     proptest! {
         #[test]
-        fn two_sets_that_decide_meet(
+        fn any_two_quorums_intersect(
             votes in proptest::collection::vec(0u8..5, 1..12), a: u32, b: u32, first: bool,
         ) {
             let rule = if first { SplitBrain::Votes(Tie::First) } else { SplitBrain::QUORUM };
             let all = NodeSet::first(votes.len());
             let (a, b) = (NodeSet(a & all.0), NodeSet(b & all.0));
-            let own = |set| electorate(rule, &votes).authority(set) == Authority::Own;
+            let own = |set| electorate(rule, &votes).authority(set) == Authority::HasQuorum;
             if own(a) && own(b) {
                 prop_assert!(a.0 & b.0 != 0, "{a:?} and {b:?} of {votes:?}");
             }
         }
 
         #[test]
-        fn a_clique_hears_each_other(set: u32, members: u32, gaps in proptest::collection::vec((0u8..32, 0u8..32), 0..60)) {
+        fn clique_is_fully_connected(set: u32, members: u32, gaps in proptest::collection::vec((0u8..32, 0u8..32), 0..60)) {
             let (me, set) = (NodeId(3), NodeSet(set));
             let hear = |a: NodeId, b: NodeId| !gaps.iter().any(|(x, y)| {
                 (NodeId(*x), NodeId(*y)) == (a, b) || (NodeId(*y), NodeId(*x)) == (a, b)
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn the_one_that_fewest_hear_is_left_out_and_members_stay() {
+    fn clique_drops_the_worst_connected_node_and_prefers_members() {
         // Node 0 calls; nodes 1 and 2 do not hear each other.
         let near = |node: NodeId| NodeSet([0b111, 0b011, 0b101][node.index()]);
         let all = NodeSet(0b111);

@@ -109,9 +109,13 @@ struct Entry {
 #[derive(Clone, Debug, Hash)]
 pub struct Registers {
     table: Vec<Entry, { limits::REGISTERS }>,
+    /// The tag of each group.
     groups: [u32; limits::GROUPS],
+    /// The number of nodes in the file.
     nodes: usize,
+    /// The number of groups in the file.
     count: usize,
+    /// The highest [`Stamp::counter`] seen.
     newest: u32,
 }
 
@@ -131,22 +135,23 @@ impl Registers {
         }
     }
 
-    /// Writes a new order of this node.
+    /// Writes a new command of this node.
     pub fn write(&mut self, key: Key, value: u32, epoch: u64, node: NodeId) {
         let stamp = Stamp { epoch, counter: self.newest.saturating_add(1), node };
         let register = Register { key, value, stamp };
         self.put(Entry { register, foreign: false, here: true });
     }
 
-    /// Merges an order of another node. True if it is new. Commands about nodes or groups that this
-    /// file lacks are ignored.
+    /// Merges a command of another node. True if it is new. Commands about nodes or groups that
+    /// this file lacks are ignored.
     pub fn merge(&mut self, register: Register, foreign: bool) -> bool {
         self.put(Entry { register, foreign, here: false })
     }
 
+    /// Stores an entry unless a newer one is known. Returns whether it was stored.
     fn put(&mut self, entry: Entry) -> bool {
         let register = entry.register;
-        if !self.known(&register) {
+        if !self.fits_file(&register) {
             return false;
         }
         self.newest = self.newest.max(register.stamp.counter);
@@ -175,7 +180,7 @@ impl Registers {
     pub fn prefer(&self, group: GroupId) -> Option<Preference> {
         let register = self.find(Key::Prefer(self.tag(group)))?.register;
         Some(Preference {
-            node: node(register.value),
+            node: preferred_node(register.value),
             lasting: register.value & ONCE == 0,
             epoch: register.stamp.epoch,
         })
@@ -202,8 +207,8 @@ impl Registers {
         held.is_some_and(|held| held.register.value == 0)
     }
 
-    /// The [`mark`] of the ordered cluster file, and the stamp of that order. The mark is 0 if the
-    /// command was withdrawn.
+    /// The [`mark`] of the requested cluster file, and the stamp of that command. The mark is 0 if
+    /// the command was withdrawn.
     pub fn file(&self) -> Option<(u32, Stamp)> {
         let register = self.find(Key::File)?.register;
         Some((register.value, register.stamp))
@@ -217,7 +222,7 @@ impl Registers {
 
     /// A free place for a mark. The search begins at a place that depends on the mark, so two marks
     /// that are set on two nodes at the same moment rarely replace each other.
-    pub(crate) fn place_for(&self, tag: u32) -> Option<Key> {
+    pub(crate) fn free_key_for_mark(&self, tag: u32) -> Option<Key> {
         let places = (0..limits::MARKS).map(|step| (tag as usize + step) % limits::MARKS);
         let mut keys = places.filter_map(|place| u8::try_from(place).ok()).map(Key::Mark);
         keys.find(|key| self.find(*key).is_none_or(|entry| entry.register.value == 0))
@@ -231,7 +236,7 @@ impl Registers {
         self.count = count;
         let mut n = 0;
         while let Some(entry) = self.table.get(n) {
-            if self.known(&entry.register) {
+            if self.fits_file(&entry.register) {
                 n += 1;
             } else {
                 self.table.remove(n);
@@ -264,7 +269,7 @@ impl Registers {
     }
 
     /// Commands written here in this incarnation that no newer one replaced.
-    pub(crate) fn made_here(&self) -> Vec<Register, { limits::REGISTERS }> {
+    pub(crate) fn written_here(&self) -> Vec<Register, { limits::REGISTERS }> {
         let here = self.table.iter().filter(|entry| entry.here);
         here.map(|entry| entry.register).collect()
     }
@@ -274,7 +279,7 @@ impl Registers {
     }
 
     /// A digest that does not depend on the order of the registers: the sum of their FNV-1a hashes.
-    /// Nodes with the same digest know the same orders.
+    /// Nodes with the same digest know the same commands.
     pub fn digest(&self) -> u32 {
         let hash = |entry: &Entry| {
             let mut bytes = [0; REGISTER];
@@ -299,13 +304,14 @@ impl Registers {
         self.table.iter().find(|entry| entry.register.key == key)
     }
 
-    fn known(&self, register: &Register) -> bool {
+    /// Whether a register's key and value are valid for this node's cluster file.
+    fn fits_file(&self, register: &Register) -> bool {
         match register.key {
             Key::Standby(node) | Key::Quarantine(node) => {
                 node.index() < self.nodes && register.value <= 1
             }
             Key::Prefer(tag) => {
-                self.group(tag).is_some() && node(register.value).index() < self.nodes
+                self.group(tag).is_some() && preferred_node(register.value).index() < self.nodes
             }
             Key::Cleanup(tag) => self.group(tag).is_some(),
             Key::Maintenance => register.value <= 1,
@@ -317,7 +323,7 @@ impl Registers {
 }
 
 /// The node of a [`Key::Prefer`]. An id that no file has if the value is out of range.
-fn node(value: u32) -> NodeId {
+fn preferred_node(value: u32) -> NodeId {
     NodeId(u8::try_from(value & !ONCE).unwrap_or(u8::MAX))
 }
 
@@ -336,20 +342,20 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_wish_wins_whatever_the_order() {
+    fn newest_setting_wins_in_any_merge_order() {
         let old = register(0, 1, 3, 9, 1);
         let new = register(0, 0, 4, 1, 0);
         for order in [[old, new], [new, old]] {
             let mut registers = Registers::new(&testing::config(0));
-            order.iter().for_each(|r| {
-                registers.merge(*r, false);
+            order.iter().for_each(|entry| {
+                registers.merge(*entry, false);
             });
             assert!(!registers.standby(NodeId(0)));
         }
     }
 
     #[test]
-    fn a_wish_made_here_is_newer_than_all_seen() {
+    fn local_command_is_newer_than_all_merged_ones() {
         let mut registers = Registers::new(&testing::config(0));
         registers.merge(register(1, 1, 5, 100, 1), true);
         assert!(registers.standby_is_foreign(NodeId(1)));
@@ -358,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn wishes_about_strangers_are_ignored() {
+    fn settings_for_unknown_nodes_and_groups_are_ignored() {
         let mut registers = Registers::new(&testing::config(0));
         assert!(!registers.merge(register(7, 1, 1, 1, 0), false));
         let stamp = Stamp { epoch: 1, counter: 1, node: NodeId(0) };
@@ -375,15 +381,15 @@ mod tests {
 
     proptest! {
         #[test]
-        fn all_nodes_come_to_agree(settings in prop::collection::vec((0u8..2, 0u32..2, 0u64..4, 0u32..4, 0u8..2), 0..12)) {
+        fn merge_converges_in_either_order(settings in prop::collection::vec((0u8..2, 0u32..2, 0u64..4, 0u32..4, 0u8..2), 0..12)) {
             let mut there = Registers::new(&testing::config(0));
             let mut back = there.clone();
-            let all: std::vec::Vec<_> = settings.into_iter().map(|(n, v, e, c, a)| register(n, v, e, c, a)).collect();
+            let all: std::vec::Vec<_> = settings.into_iter().map(|(node, value, epoch, counter, author)| register(node, value, epoch, counter, author)).collect();
             // One author never gives the same stamp to two commands.
             let mut seen = std::collections::HashSet::new();
-            let all: std::vec::Vec<_> = all.into_iter().filter(|r| seen.insert((r.stamp.epoch, r.stamp.counter, r.stamp.node))).collect();
-            all.iter().for_each(|r| { there.merge(*r, false); });
-            all.iter().rev().for_each(|r| { back.merge(*r, false); });
+            let all: std::vec::Vec<_> = all.into_iter().filter(|entry| seen.insert((entry.stamp.epoch, entry.stamp.counter, entry.stamp.node))).collect();
+            all.iter().for_each(|entry| { there.merge(*entry, false); });
+            all.iter().rev().for_each(|entry| { back.merge(*entry, false); });
             for node in [NodeId(0), NodeId(1)] {
                 prop_assert_eq!(there.standby(node), back.standby(node));
             }

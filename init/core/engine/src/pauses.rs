@@ -13,7 +13,7 @@ const ROUNDING: Now = Now::from_millis(1);
 
 /// The clock of another machine, from one of its answers.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Reading {
+pub(crate) struct ClockReading {
     /// The incarnation whose clock it is.
     pub(crate) boot: u64,
     pub(crate) clock: Now,
@@ -23,22 +23,27 @@ pub(crate) struct Reading {
 
 /// The reading that bounds each node's clock best, and the witness's.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Pauses {
-    nodes: [Option<Reading>; limits::NODES],
-    witness: Option<Reading>,
+pub(crate) struct PauseDetector {
+    nodes: [Option<ClockReading>; limits::NODES],
+    witness: Option<ClockReading>,
 }
 
-impl Pauses {
+impl PauseDetector {
     /// Takes a reading of a node's clock, or without a node of the witness's. Returns whether it
     /// shows that this node's clock has run since the last one.
-    pub(crate) fn has_run(&mut self, now: Now, node: Option<NodeId>, new: Reading) -> bool {
+    pub(crate) fn check_own_clock_ran(
+        &mut self,
+        now: Now,
+        node: Option<NodeId>,
+        new: ClockReading,
+    ) -> bool {
         let known = node.map_or(&mut self.witness, |node| &mut self.nodes[node.index()]);
-        let at_most = |reading: &Reading| {
-            reading.clock + timing::surely_over(now.saturating_sub(reading.asked))
+        let at_most = |reading: &ClockReading| {
+            reading.clock + timing::with_clock_drift(now.saturating_sub(reading.asked))
         };
         let old = known.filter(|old| old.boot == new.boot && new.clock <= at_most(old) + ROUNDING);
-        // Answers that waited during a pause arrive together, each only a little later than the
-        // last.
+        // Keep the reading with the tighter bound. Answers that waited during a pause arrive
+        // together, each only a little later than the last.
         *known = old.filter(|old| at_most(old) < at_most(&new)).or(Some(new));
         old.is_some()
     }
@@ -49,11 +54,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slow_answer_is_no_pause() {
-        let mut pauses = Pauses::default();
+    fn slow_answer_is_not_taken_for_a_pause() {
+        let mut pauses = PauseDetector::default();
         let mut has_run = |boot, times: [u64; 3]| {
             let [asked, clock, now] = times.map(Now::from_millis);
-            pauses.has_run(now, None, Reading { boot, clock, asked })
+            pauses.check_own_clock_ran(now, None, ClockReading { boot, clock, asked })
         };
         assert!(!has_run(1, [0, 5000, 1]), "there is nothing to compare with");
         assert!(has_run(1, [100, 5400, 401]));

@@ -15,7 +15,7 @@ use core::hash::{Hash, Hasher};
 use heapless::{Deque, Vec};
 
 use crate::claims::Claim;
-use crate::codec::{Acceptance, Assigned, Echo, Heartbeat, Standing};
+use crate::codec::{Acceptance, Assignment, Echo, Heartbeat, SenderState};
 use crate::limits;
 use crate::surface::{Health, Phase, View};
 use crate::table::Disk;
@@ -23,17 +23,17 @@ use crate::types::{BootId, GroupId, NodeId, NodeSet, Now, PathId};
 
 /// A heartbeat this close behind a newer one is not counted as a replay: the network duplicated or
 /// reordered it, or a node of an older release woke up late and sent it twice.
-const LATE: Now = Now::from_millis(10);
+const REORDER_WINDOW: Now = Now::from_millis(10);
 
 /// The content of an incarnation's newest fresh heartbeat.
 #[derive(Clone, Debug, Hash)]
-pub(crate) struct Reported {
+pub(crate) struct PeerReport {
     /// Hash of its cluster file, mark of the file staged there, and whether it is ready for that
     /// file.
     pub(crate) file: u64,
     pub(crate) next: u32,
     pub(crate) ready: bool,
-    pub(crate) standing: Standing,
+    pub(crate) standing: SenderState,
     pub(crate) reachable: bool,
     pub(crate) health: Health,
     pub(crate) mesh: NodeSet,
@@ -49,7 +49,7 @@ pub(crate) struct Reported {
     pub(crate) plan: u32,
     pub(crate) disk: Disk,
     /// By this node's group ids. `None` for a group that the peer's file lacks.
-    pub(crate) groups: Vec<Option<Word>, { limits::GROUPS }>,
+    pub(crate) groups: Vec<Option<GroupReport>, { limits::GROUPS }>,
     /// It holds a group that this node's file lacks.
     pub(crate) holds_unknown_group: bool,
     /// Its judgement of this node's incarnation.
@@ -62,32 +62,32 @@ pub(crate) struct Reported {
 
 /// An incarnation's report on one group.
 #[derive(Clone, Copy, Debug, Hash)]
-pub(crate) struct Word {
+pub(crate) struct GroupReport {
     pub(crate) claim: Claim,
     pub(crate) banned: bool,
     pub(crate) phase: Phase,
     pub(crate) fit: Option<i16>,
-    pub(crate) assigned: Option<Assigned>,
+    pub(crate) assigned: Option<Assignment>,
 }
 
-impl Reported {
+impl PeerReport {
     /// From a fresh heartbeat. `acceptance` and `paths` come from its echo of this node. `count` is
     /// the number of groups in this node's file.
     pub(crate) fn new(
-        beat: &Heartbeat,
+        heartbeat: &Heartbeat,
         me: NodeId,
         boot: BootId,
         count: usize,
         group_of: impl Fn(u32) -> Option<GroupId>,
-    ) -> Reported {
+    ) -> PeerReport {
         let mut groups: Vec<_, _> = core::iter::repeat_n(None, count).collect();
         let mut holds_unknown_group = false;
         // Such a sender reports bans only for older releases.
-        let hands_over = beat.core.outstanding.contains(beat.core.sender);
-        for line in &beat.core.groups {
+        let hands_over = heartbeat.core.outstanding.contains(heartbeat.core.sender);
+        for line in &heartbeat.core.groups {
             match group_of(line.tag) {
                 Some(group) => {
-                    groups[group.index()] = Some(Word {
+                    groups[group.index()] = Some(GroupReport {
                         claim: line.claim,
                         banned: line.banned && !hands_over,
                         phase: line.phase,
@@ -98,47 +98,47 @@ impl Reported {
                 None => holds_unknown_group |= line.claim.may_act(),
             }
         }
-        let echo = beat.echo(me, boot);
-        Reported {
-            file: beat.core.file_hash,
-            next: beat.core.next,
-            ready: beat.core.ready,
-            standing: beat.core.standing,
-            reachable: beat.core.reachable,
-            health: beat.core.health,
-            mesh: beat.core.mesh,
-            declared_dead: beat.core.declared_dead,
-            outstanding: beat.core.outstanding,
-            outstanding_guarded: beat.core.outstanding_guarded,
-            leased: beat.core.leased,
-            alone: beat.core.alone,
-            bound: Now::from_millis(beat.core.bound.into()),
-            terms: beat.core.terms,
-            view: beat.core.view,
-            ballot: beat.core.ballot,
-            plan: beat.core.plan,
-            disk: beat.core.disk,
+        let echo = heartbeat.echo(me, boot);
+        PeerReport {
+            file: heartbeat.core.file_hash,
+            next: heartbeat.core.next,
+            ready: heartbeat.core.ready,
+            standing: heartbeat.core.standing,
+            reachable: heartbeat.core.reachable,
+            health: heartbeat.core.health,
+            mesh: heartbeat.core.mesh,
+            declared_dead: heartbeat.core.declared_dead,
+            outstanding: heartbeat.core.outstanding,
+            outstanding_guarded: heartbeat.core.outstanding_guarded,
+            leased: heartbeat.core.leased,
+            alone: heartbeat.core.alone,
+            bound: Now::from_millis(heartbeat.core.bound.into()),
+            terms: heartbeat.core.terms,
+            view: heartbeat.core.view,
+            ballot: heartbeat.core.ballot,
+            plan: heartbeat.core.plan,
+            disk: heartbeat.core.disk,
             groups,
             holds_unknown_group,
             acceptance: echo.map_or(Acceptance::Candidate, |echo| echo.acceptance),
             paths: echo.map_or(0, |echo| echo.paths),
-            kept: beat
+            kept: heartbeat
                 .hears
                 .iter()
-                .find(|other| kept(other, me, boot))
+                .find(|other| confirms_other_boot(other, me, boot))
                 .map(|other| BootId(other.boot)),
         }
     }
 
     /// Its claim on a group; the default one if its file lacks the group.
     pub(crate) fn claim(&self, group: GroupId) -> Claim {
-        self.groups[group.index()].map_or_else(Claim::default, |word| word.claim)
+        self.groups[group.index()].map_or_else(Claim::default, |report| report.claim)
     }
 
     /// Whether a resource of any group may still act there.
     pub(crate) fn holds_any(&self) -> bool {
         let mut known = self.groups.iter().flatten();
-        self.holds_unknown_group || known.any(|word| word.claim.may_act())
+        self.holds_unknown_group || known.any(|report| report.claim.may_act())
     }
 
     /// Renumbers the groups after a change of this node's cluster file. `from` gives the old id of
@@ -147,13 +147,15 @@ impl Reported {
         let old = core::mem::take(&mut self.groups);
         self.groups = from.iter().map(|group| group.and_then(|group| old[group.index()])).collect();
         let kept = |n: usize| from.iter().flatten().any(|group| group.index() == n);
-        let holds = |word: &Option<Word>| word.is_some_and(|word| word.claim.may_act());
-        self.holds_unknown_group |= old.iter().enumerate().any(|(n, word)| holds(word) && !kept(n));
+        let holds =
+            |report: &Option<GroupReport>| report.is_some_and(|report| report.claim.may_act());
+        self.holds_unknown_group |=
+            old.iter().enumerate().any(|(n, report)| holds(report) && !kept(n));
     }
 }
 
 /// Whether `echo` confirms an incarnation of `me` other than `boot`.
-fn kept(echo: &Echo, me: NodeId, boot: BootId) -> bool {
+fn confirms_other_boot(echo: &Echo, me: NodeId, boot: BootId) -> bool {
     echo.node == me && echo.boot != boot.0 && echo.acceptance == Acceptance::Confirmed
 }
 
@@ -168,7 +170,7 @@ pub(crate) struct Incarnation {
     /// Newest heartbeat on any path, fresh or not. This one is echoed.
     pub(crate) heard: u64,
     /// Newest fresh heartbeat. Its content is in `reported`.
-    pub(crate) believed: u64,
+    pub(crate) accepted_seq: u64,
     /// When that heartbeat arrived first, and on which path.
     pub(crate) fresh_at: Now,
     pub(crate) fresh_on: PathId,
@@ -177,7 +179,7 @@ pub(crate) struct Incarnation {
     alive_at: Now,
     /// Time since then in which this node's own loop did not run.
     pub(crate) excused: Now,
-    pub(crate) reported: Reported,
+    pub(crate) reported: PeerReport,
     /// Newest heartbeat granted to it.
     pub(crate) granted: u64,
     /// When this node sent the newest heartbeat that the peer granted as a fellow member.
@@ -232,7 +234,7 @@ pub(crate) enum CandidateFrame {
 
 impl Candidates {
     /// Records a frame of an unconfirmed incarnation.
-    pub(crate) fn hear(
+    pub(crate) fn record_frame(
         &mut self,
         now: Now,
         path: PathId,
@@ -277,7 +279,7 @@ impl Candidates {
 
     /// The candidate to echo in this turn. Candidates not heard for `forget` are skipped: an echo
     /// could no longer prove anything for them.
-    pub(crate) fn in_turn(&self, turn: u64, now: Now, forget: Now) -> Option<&Candidate> {
+    pub(crate) fn candidate_to_echo(&self, turn: u64, now: Now, forget: Now) -> Option<&Candidate> {
         // Queued or replayed frames of dead incarnations must not take the turns of a living one.
         let is_proven = |slot: &Candidate| slot.proven.is_some_and(|at| now - at < forget);
         let any_proven = self.slots.iter().any(is_proven);
@@ -311,7 +313,7 @@ impl Candidate {
 
     /// Paths on which it was heard within the path's `window`, one bit each.
     pub(crate) fn paths(&self, now: Now, window: impl Fn(PathId) -> Now) -> u8 {
-        bitmap(&self.heard_at, now, window)
+        recent_paths(&self.heard_at, now, window)
     }
 }
 
@@ -330,14 +332,14 @@ impl Hash for Peer {
     }
 }
 
-/// How a frame relates to the known incarnations. `News`, `First`, `Restarted` and `Replaced` are
+/// How a frame relates to the known incarnations. `Newest`, `First`, `Restarted` and `Replaced` are
 /// accepted, the others are not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FrameKind {
     /// The newest heartbeat of the confirmed incarnation.
-    News,
+    Newest,
     /// Fresh, but already received on a faster path.
-    Echo,
+    Duplicate,
     /// The first incarnation that proved itself here.
     First,
     /// A new incarnation that booted after the old one fell silent.
@@ -346,20 +348,21 @@ pub(crate) enum FrameKind {
     Replaced { old: BootId, silent: Now },
     /// A second machine with the same identity.
     Twin { kept: BootId },
-    /// Not fresh. `doubtful` if it has been so for longer than a healed split or a boot explains.
-    Stale { doubtful: bool },
+    /// Not fresh. `is_suspicious` if it has been so for longer than a healed split or a boot
+    /// explains.
+    Stale { is_suspicious: bool },
     /// Not newer, but close behind a newer heartbeat.
     Late,
-    /// Not newer. `deep` if no network duplicates frames that late.
-    Replayed { deep: bool },
+    /// Not newer. `is_far_behind` if no network duplicates frames that late.
+    Replayed { is_far_behind: bool },
 }
 
 /// The state of an incarnation before its newest heartbeat.
 #[derive(Clone, Debug)]
-pub(crate) struct Before {
+pub(crate) struct PreviousState {
     pub(crate) silent: Now,
     pub(crate) late: bool,
-    pub(crate) reported: Reported,
+    pub(crate) reported: PeerReport,
 }
 
 /// A frame to judge: authentic, decoded, on the right path.
@@ -375,7 +378,7 @@ pub(crate) struct Arrival {
     /// The sender is outside the view, so a dead incarnation of it may be replaced.
     pub(crate) removed: bool,
     /// A candidate should have proved itself after this long.
-    pub(crate) patience: Now,
+    pub(crate) proof_timeout: Now,
     /// If the old incarnation were alive, it would have been heard beside its successor after this
     /// long.
     pub(crate) settle: Now,
@@ -384,13 +387,13 @@ pub(crate) struct Arrival {
 }
 
 impl Peer {
-    /// Judges a frame and records that it was heard. On `News`, `First`, `Restarted` and `Replaced`
-    /// the caller takes the content over with [`Peer::believe`]; otherwise it must ignore the
-    /// content.
-    pub(crate) fn hear(&mut self, arrival: &Arrival) -> FrameKind {
+    /// Judges a frame and records that it was heard. On `Newest`, `First`, `Restarted` and
+    /// `Replaced` the caller takes the content over with [`Peer::accept_report`]; otherwise it must
+    /// ignore the content.
+    pub(crate) fn classify_frame(&mut self, arrival: &Arrival) -> FrameKind {
         let Arrival { now, path, boot, seq, .. } = *arrival;
         if self.superseded.iter().any(|old| *old == boot) {
-            return FrameKind::Replayed { deep: true };
+            return FrameKind::Replayed { is_far_behind: true };
         }
         match &mut self.incarnation {
             Some(incarnation) if incarnation.boot == boot => {
@@ -400,33 +403,38 @@ impl Peer {
                 }
                 if seq <= *newest {
                     return FrameKind::Replayed {
-                        deep: *newest - seq > limits::HEARTBEATS_PER_DEADTIME as u64,
+                        is_far_behind: *newest - seq > limits::HEARTBEATS_PER_DEADTIME as u64,
                     };
                 }
                 *newest = seq;
                 incarnation.heard_at[path.index()] = Some(now);
                 incarnation.heard = incarnation.heard.max(seq);
                 if arrival.echoes.is_none() {
-                    FrameKind::Stale { doubtful: false }
-                } else if seq <= incarnation.believed {
-                    FrameKind::Echo
+                    FrameKind::Stale { is_suspicious: false }
+                } else if seq <= incarnation.accepted_seq {
+                    FrameKind::Duplicate
                 } else {
-                    FrameKind::News
+                    FrameKind::Newest
                 }
             }
             _ => self.judge_candidate(arrival),
         }
     }
 
+    /// Classifies a frame of an unconfirmed incarnation: stale, a restart, or a duplicate machine.
     fn judge_candidate(&mut self, arrival: &Arrival) -> FrameKind {
-        let since = match self.candidates.hear(arrival.now, arrival.path, arrival.boot, arrival.seq)
-        {
+        let since = match self.candidates.record_frame(
+            arrival.now,
+            arrival.path,
+            arrival.boot,
+            arrival.seq,
+        ) {
             CandidateFrame::Late => return FrameKind::Late,
-            CandidateFrame::Replayed => return FrameKind::Replayed { deep: false },
+            CandidateFrame::Replayed => return FrameKind::Replayed { is_far_behind: false },
             CandidateFrame::Heard { since } => since,
         };
         if arrival.echoes.is_none() {
-            return FrameKind::Stale { doubtful: arrival.now - since > arrival.patience };
+            return FrameKind::Stale { is_suspicious: arrival.now - since > arrival.proof_timeout };
         }
         if let Some(candidate) = self.candidates.get_mut(arrival.boot) {
             candidate.proven = Some(arrival.now);
@@ -450,13 +458,13 @@ impl Peer {
         if old.dead && (arrival.removed || is_possible || outlasted) {
             return FrameKind::Replaced { old: kept, silent };
         }
-        // Only this node's own standstill speaks against a restart. An old incarnation that is
-        // still alive is heard soon, now that this node listens again.
+        // Only this node's own stall makes a restart doubtful. An old incarnation that is still
+        // alive is heard soon, now that this node receives again.
         if explained && old.fresh_at < since && arrival.now - since >= arrival.settle {
             return FrameKind::Restarted { old: kept, silent };
         }
         if is_possible {
-            return FrameKind::Stale { doubtful: false };
+            return FrameKind::Stale { is_suspicious: false };
         }
         if let Some(candidate) = self.candidates.get_mut(arrival.boot) {
             candidate.refused = true;
@@ -464,9 +472,13 @@ impl Peer {
         FrameKind::Twin { kept }
     }
 
-    /// Takes over the content of a fresh heartbeat, after [`Peer::hear`] allowed it. Returns the
-    /// former state if the incarnation is the same.
-    pub(crate) fn believe(&mut self, arrival: &Arrival, reported: Reported) -> Option<Before> {
+    /// Takes over the content of a fresh heartbeat, after [`Peer::classify_frame`] allowed it.
+    /// Returns the former state if the incarnation is the same.
+    pub(crate) fn accept_report(
+        &mut self,
+        arrival: &Arrival,
+        reported: PeerReport,
+    ) -> Option<PreviousState> {
         let Arrival { now, path, boot, seq, .. } = *arrival;
         let alive_at = arrival.echoes?;
         if let Some(incarnation) =
@@ -474,7 +486,7 @@ impl Peer {
         {
             let silent = incarnation.silence(now);
             let late = incarnation.late;
-            incarnation.believed = seq;
+            incarnation.accepted_seq = seq;
             incarnation.fresh_at = now;
             incarnation.fresh_on = path;
             incarnation.alive_at = alive_at;
@@ -482,7 +494,7 @@ impl Peer {
             incarnation.late = false;
             incarnation.dead = false;
             let reported = core::mem::replace(&mut incarnation.reported, reported);
-            return Some(Before { silent, late, reported });
+            return Some(PreviousState { silent, late, reported });
         }
         let candidate = self.candidates.take(boot)?;
         if let Some(old) = self.incarnation.take() {
@@ -496,7 +508,7 @@ impl Peer {
             newest: candidate.newest,
             heard_at: candidate.heard_at,
             heard: candidate.heard,
-            believed: seq,
+            accepted_seq: seq,
             fresh_at: now,
             fresh_on: path,
             alive_at,
@@ -514,14 +526,14 @@ impl Peer {
 
     /// Another incarnation than the confirmed one proved itself within `window`. So a machine of
     /// this identity is alive, whatever happened to the old incarnation.
-    pub(crate) fn knocks(&self, now: Now, window: Now) -> bool {
+    pub(crate) fn has_proven_candidate(&self, now: Now, window: Now) -> bool {
         let proven = |slot: &Candidate| slot.proven.is_some_and(|at| now - at < window);
         self.candidates.slots.iter().any(proven)
     }
 
     /// For unit tests: a peer that was heard just now.
     #[cfg(test)]
-    pub(crate) fn saying(reported: Reported) -> Peer {
+    pub(crate) fn with_report(reported: PeerReport) -> Peer {
         let arrival = Arrival {
             now: Now::ZERO,
             path: PathId(0),
@@ -530,13 +542,13 @@ impl Peer {
             seq: 1,
             echoes: Some(Now::ZERO),
             removed: false,
-            patience: Now::ZERO,
+            proof_timeout: Now::ZERO,
             settle: Now::ZERO,
             forget: Now::MAX,
         };
         let mut peer = Peer::default();
-        peer.hear(&arrival);
-        peer.believe(&arrival, reported);
+        peer.classify_frame(&arrival);
+        peer.accept_report(&arrival, reported);
         peer
     }
 
@@ -544,17 +556,23 @@ impl Peer {
     pub(crate) fn paths(&self, now: Now, window: impl Fn(PathId) -> Now) -> u8 {
         self.incarnation
             .as_ref()
-            .map_or(0, |incarnation| bitmap(&incarnation.heard_at, now, window))
+            .map_or(0, |incarnation| recent_paths(&incarnation.heard_at, now, window))
     }
 }
 
+/// Whether `seq` is only just behind the `newest` heartbeat, as after reordering on the network.
 fn is_late(now: Now, seq: u64, newest: u64, heard_at: Option<Now>) -> bool {
     let recent = newest.checked_sub(seq);
     recent.is_some_and(|behind| behind < limits::EXTRA_HEARTBEATS.into())
-        && heard_at.is_some_and(|at| now - at < LATE)
+        && heard_at.is_some_and(|at| now - at < REORDER_WINDOW)
 }
 
-fn bitmap(heard_at: &[Option<Now>; limits::PATHS], now: Now, window: impl Fn(PathId) -> Now) -> u8 {
+/// The paths whose last heartbeat arrived within their `window`, one bit each.
+fn recent_paths(
+    heard_at: &[Option<Now>; limits::PATHS],
+    now: Now,
+    window: impl Fn(PathId) -> Now,
+) -> u8 {
     heard_at.iter().enumerate().fold(0, |bits, (n, at)| {
         let heard = at.is_some_and(|at| now - at < window(PathId::from_index(n)));
         bits | u8::from(heard) << n

@@ -58,7 +58,7 @@ pub use why::{Reasons, Verdict, reasons, verdict};
 
 /// The complete input of placement.
 #[derive(Clone, Copy, Debug)]
-pub struct Scene<'a> {
+pub struct PlacementInput<'a> {
     /// The groups of the file.
     pub groups: &'a [Group],
     /// The colocations of the file.
@@ -118,7 +118,7 @@ pub struct State {
     pub running: NodeSet,
     /// Its nodes in the present plan.
     pub planned: NodeSet,
-    /// An operator's preferred node, and whether that order is still open.
+    /// An operator's preferred node, and whether that command is still open.
     pub prefer: Option<(NodeId, bool)>,
     /// Nodes that returned too recently for a delayed failback.
     pub waiting: NodeSet,
@@ -172,22 +172,22 @@ const PREFERRED: i64 = 1 << 40;
 ///
 /// # Panics
 /// If there are more than [`limits::PLACED`] groups, or not one state for each.
-pub fn place(scene: &Scene<'_>) -> Vec<Placed, { limits::PLACED }> {
+pub fn place(scene: &PlacementInput<'_>) -> Vec<Placed, { limits::PLACED }> {
     assert!(
         scene.groups.len() <= limits::PLACED && scene.groups.len() == scene.states.len(),
         "one state for each group"
     );
     let mut placed: Vec<Placed, { limits::PLACED }> =
         scene.groups.iter().map(|_| Placed::default()).collect();
-    let mut room = Room::new(scene);
+    let mut room = FreeCapacity::new(scene);
     let pinned = |group: usize| scene.states[group].pinned;
     for (group, slot) in placed.iter_mut().enumerate().filter(|(n, _)| pinned(*n)) {
-        *slot = untouched(scene, group, &mut room);
+        *slot = place_pinned(scene, group, &mut room);
     }
-    let order = importance(scene);
+    let order = order_by_importance(scene);
     for group in order.iter().copied() {
         if scene.groups[group].clones.is_some() && !pinned(group) {
-            placed[group] = clones(scene, group, &placed, &mut room);
+            placed[group] = place_clone(scene, group, &placed, &mut room);
         }
     }
     search::arrange(scene, &order, room, &mut placed);
@@ -196,21 +196,21 @@ pub fn place(scene: &Scene<'_>) -> Vec<Placed, { limits::PLACED }> {
 
 /// The groups, the most important first. A group that another one must be with is as important as
 /// that one.
-fn importance(scene: &Scene<'_>) -> Vec<usize, { limits::PLACED }> {
+fn order_by_importance(scene: &PlacementInput<'_>) -> Vec<usize, { limits::PLACED }> {
     let mut ranked: Vec<usize, { limits::PLACED }> = (0..scene.groups.len()).collect();
     ranked
         .sort_unstable_by_key(|group| (core::cmp::Reverse(scene.groups[*group].priority), *group));
     let mut order = Vec::new();
     let mut seen = 0u64;
     for group in ranked {
-        visit(scene, group, &mut seen, &mut order);
+        append_with_dependencies(scene, group, &mut seen, &mut order);
     }
     order
 }
 
 /// Appends a group after those that it must be with. Each is added once, so a cycle ends.
-fn visit(
-    scene: &Scene<'_>,
+fn append_with_dependencies(
+    scene: &PlacementInput<'_>,
     group: usize,
     seen: &mut u64,
     order: &mut Vec<usize, { limits::PLACED }>,
@@ -221,7 +221,7 @@ fn visit(
     *seen |= 1 << group;
     let needs = |pair: &&Colocation| pair.group.index() == group && pair.affinity == Affinity::Must;
     for pair in scene.colocations.iter().filter(needs) {
-        visit(scene, pair.with.index(), seen, order);
+        append_with_dependencies(scene, pair.with.index(), seen, order);
     }
     let pushed = order.push(group);
     debug_assert!(pushed.is_ok(), "each group comes once");
@@ -229,15 +229,15 @@ fn visit(
 
 /// The capacity left on each node.
 #[derive(Clone, Copy, Debug)]
-struct Room([u16; limits::NODES]);
+struct FreeCapacity([u16; limits::NODES]);
 
-impl Room {
-    fn new(scene: &Scene<'_>) -> Room {
+impl FreeCapacity {
+    fn new(scene: &PlacementInput<'_>) -> FreeCapacity {
         let mut room = [0; limits::NODES];
         for (slot, capacity) in room.iter_mut().zip(scene.capacity) {
             *slot = *capacity;
         }
-        Room(room)
+        FreeCapacity(room)
     }
 
     fn fits(&self, node: NodeId, weight: u16) -> bool {
@@ -250,14 +250,14 @@ impl Room {
         *slot = slot.saturating_sub(weight);
     }
 
-    fn give(&mut self, node: NodeId, weight: u16) {
+    fn give_back(&mut self, node: NodeId, weight: u16) {
         self.0[node.index()] += weight;
     }
 }
 
-impl Scene<'_> {
+impl PlacementInput<'_> {
     /// The nodes where a group is, or is about to be.
-    fn here(&self, group: usize) -> NodeSet {
+    fn current_nodes(&self, group: usize) -> NodeSet {
         let state = &self.states[group];
         let planned = state.planned.both(self.nodes.members);
         if planned.is_empty() || self.groups[group].clones.is_some() {
@@ -305,15 +305,15 @@ impl Scene<'_> {
     }
 
     /// A node's score for a group: from the file, the promotion score, and operators' commands.
-    fn worth(&self, group: usize, node: NodeId) -> i64 {
-        let wish = self.states[group].prefer.map(|(node, _)| node);
+    fn node_score(&self, group: usize, node: NodeId) -> i64 {
+        let preferred = self.states[group].prefer.map(|(node, _)| node);
         let file = self.groups[group].score(node).map_or(0, i64::from);
         let fit = i64::from(self.states[group].scores[node.index()]);
-        file + fit + if wish == Some(node) { PREFERRED } else { 0 }
+        file + fit + if preferred == Some(node) { PREFERRED } else { 0 }
     }
 
     /// Nodes to which a group that is `here` goes by itself.
-    fn better(&self, group: usize, here: NodeId, eligible: NodeSet) -> NodeSet {
+    fn failback_targets(&self, group: usize, here: NodeId, eligible: NodeSet) -> NodeSet {
         let nodes = &self.nodes;
         let state = &self.states[group];
         let late = match self.groups[group].failback {
@@ -330,40 +330,40 @@ impl Scene<'_> {
             self.groups[group].optional_clone.map(|clone| self.states[clone.index()].running);
         let steady =
             instances.filter(|all| all.contains(here)).map_or(steady, |all| all.both(steady));
-        let enough = self.worth(group, here) + i64::from(self.groups[group].stickiness);
-        let worth = |node: &NodeId| self.worth(group, *node) > enough;
+        let enough = self.node_score(group, here) + i64::from(self.groups[group].stickiness);
+        let worth = |node: &NodeId| self.node_score(group, *node) > enough;
         steady.without(here).iter().filter(worth).collect()
     }
 
     /// Whether a group's holder keeps it because no other node may run it.
-    fn last(&self, group: usize, here: NodeId) -> bool {
+    fn holder_keeps_as_last_resort(&self, group: usize, here: NodeId) -> bool {
         let nodes = &self.nodes;
-        let told = nodes.leaving.contains(here)
+        let must_leave = nodes.leaving.contains(here)
             || (nodes.standby.contains(here) && nodes.foreign.is_empty());
         let holds = self.states[group].holders.contains(here);
-        let can = self.groups[group].may_run(here) && !self.states[group].unfit.contains(here);
-        holds && !told && can
+        let may_run = self.groups[group].may_run(here) && !self.states[group].unfit.contains(here);
+        holds && !must_leave && may_run
     }
 
     /// Whether a group is placed before the search: clones, and groups that must not be touched.
-    fn settled(&self, group: usize) -> bool {
+    fn is_placed_before_search(&self, group: usize) -> bool {
         self.groups[group].clones.is_some() || self.states[group].pinned
     }
 
     /// Nodes that the groups placed before the search leave open for a group.
-    fn beside(&self, group: usize, placed: &[Placed]) -> NodeSet {
+    fn nodes_allowed_by_colocation(&self, group: usize, placed: &[Placed]) -> NodeSet {
         let all = NodeSet::first(self.capacity.len());
         self.colocations.iter().fold(all, |open, pair| {
             let one = pair.group.index();
             let other = pair.with.index();
             match pair.affinity {
-                Affinity::Must if one == group && self.settled(other) => {
+                Affinity::Must if one == group && self.is_placed_before_search(other) => {
                     open.both(placed[other].nodes)
                 }
-                Affinity::Never if one == group && self.settled(other) => {
+                Affinity::Never if one == group && self.is_placed_before_search(other) => {
                     open.minus(placed[other].nodes)
                 }
-                Affinity::Never if other == group && self.settled(one) => {
+                Affinity::Never if other == group && self.is_placed_before_search(one) => {
                     open.minus(placed[one].nodes)
                 }
                 Affinity::Must | Affinity::Never | Affinity::Score(_) => open,
@@ -372,11 +372,12 @@ impl Scene<'_> {
     }
 
     /// The colocation score of a node, from the groups placed before the search.
-    fn company(&self, group: usize, node: NodeId, placed: &[Placed]) -> i64 {
+    fn colocation_score(&self, group: usize, node: NodeId, placed: &[Placed]) -> i64 {
         let worth = |pair: &Colocation| {
             let one = pair.group.index();
             let other = pair.with.index();
-            let there = |of: usize| self.settled(of) && placed[of].nodes.contains(node);
+            let there =
+                |of: usize| self.is_placed_before_search(of) && placed[of].nodes.contains(node);
             match pair.affinity {
                 Affinity::Score(score) if one == group && there(other) => Some(score),
                 Affinity::Score(score) if other == group && there(one) => Some(score),
@@ -388,8 +389,8 @@ impl Scene<'_> {
 }
 
 /// Leaves a group that must not be touched where it is, whether it fits or not.
-fn untouched(scene: &Scene<'_>, group: usize, room: &mut Room) -> Placed {
-    let here = scene.here(group);
+fn place_pinned(scene: &PlacementInput<'_>, group: usize, room: &mut FreeCapacity) -> Placed {
+    let here = scene.current_nodes(group);
     let nodes = match scene.groups[group].clones {
         Some(_) => here,
         None => here.lowest().map_or(NodeSet::EMPTY, NodeSet::only),
@@ -403,16 +404,21 @@ fn untouched(scene: &Scene<'_>, group: usize, room: &mut Room) -> Placed {
 
 /// Places the instances of a clone: where they run already, then where clients reach them, then by
 /// score.
-fn clones(scene: &Scene<'_>, group: usize, placed: &[Placed], room: &mut Room) -> Placed {
+fn place_clone(
+    scene: &PlacementInput<'_>,
+    group: usize,
+    placed: &[Placed],
+    room: &mut FreeCapacity,
+) -> Placed {
     let rule = &scene.groups[group];
-    let here = scene.here(group);
-    let open = scene.eligible(group).both(scene.beside(group, placed));
+    let here = scene.current_nodes(group);
+    let open = scene.eligible(group).both(scene.nodes_allowed_by_colocation(group, placed));
     let mut best: Vec<NodeId, { limits::NODES }> = open.iter().collect();
     best.sort_unstable_by_key(|node| {
-        let score = scene.worth(group, *node) + scene.company(group, *node, placed);
-        let first = !here.contains(*node);
-        let serves = !scene.nodes.reachable.contains(*node);
-        (first, serves, core::cmp::Reverse(score), *node)
+        let score = scene.node_score(group, *node) + scene.colocation_score(group, *node, placed);
+        let is_new = !here.contains(*node);
+        let is_unreachable = !scene.nodes.reachable.contains(*node);
+        (is_new, is_unreachable, core::cmp::Reverse(score), *node)
     });
     let wanted = usize::from(rule.clones.unwrap_or(u8::MAX));
     let fits = |node: &NodeId| room.fits(*node, rule.weight);

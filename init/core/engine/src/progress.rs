@@ -1,7 +1,7 @@
 //! Proof that every stage of the decision loop ran.
 //!
-//! The engine feeds the watchdog only if [`Progress::spend`] returns true. That needs a tick in
-//! which every stage ran, in order.
+//! The engine feeds the watchdog only if [`Progress::take_completed_tick`] returns true. That needs
+//! a tick in which every stage ran, in order.
 
 /// The stages of one decision, in their fixed order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub(crate) struct Progress {
     done: [u64; STAGES],
     /// For unit tests: a stage that never counts as having run.
     #[cfg(test)]
-    pub(crate) jammed: Option<Stage>,
+    pub(crate) skipped_stage: Option<Stage>,
 }
 
 impl Progress {
@@ -41,7 +41,7 @@ impl Progress {
     /// Records that a stage has run. It counts only after the stage before it.
     pub(crate) fn mark(&mut self, stage: Stage) {
         #[cfg(test)]
-        if self.jammed == Some(stage) {
+        if self.skipped_stage == Some(stage) {
             return;
         }
         let stage = stage as usize;
@@ -52,7 +52,7 @@ impl Progress {
     }
 
     /// True once per tick in which every stage ran.
-    pub(crate) fn spend(&mut self) -> bool {
+    pub(crate) fn take_completed_tick(&mut self) -> bool {
         let earned = self.ticks > 0 && self.done.iter().all(|done| *done == self.ticks);
         self.done[0] = 0;
         earned
@@ -67,35 +67,35 @@ pub(crate) mod tests {
         [Stage::Detect, Stage::Agree, Stage::Lease, Stage::Place, Stage::Run, Stage::Heartbeat];
 
     #[test]
-    fn a_full_tick_is_worth_one_feed() {
+    fn complete_tick_allows_one_watchdog_feed() {
         let mut progress = Progress::default();
-        assert!(!progress.spend(), "nothing was done");
+        assert!(!progress.take_completed_tick(), "nothing was done");
         progress.begin();
         ALL.iter().for_each(|stage| progress.mark(*stage));
-        assert!(progress.spend());
-        assert!(!progress.spend(), "spent");
+        assert!(progress.take_completed_tick());
+        assert!(!progress.take_completed_tick(), "spent");
     }
 
     #[test]
-    fn a_missing_or_misplaced_stage_earns_nothing() {
+    fn skipped_or_reordered_stage_allows_no_feed() {
         for skipped in ALL {
             let mut progress = Progress::default();
             progress.begin();
             ALL.iter().filter(|stage| **stage != skipped).for_each(|stage| progress.mark(*stage));
-            assert!(!progress.spend(), "{skipped:?} was skipped");
+            assert!(!progress.take_completed_tick(), "{skipped:?} was skipped");
         }
         let mut progress = Progress::default();
         progress.begin();
         ALL.iter().rev().for_each(|stage| progress.mark(*stage));
-        assert!(!progress.spend(), "wrong order");
+        assert!(!progress.take_completed_tick(), "wrong order");
     }
 
     #[test]
-    fn yesterdays_work_does_not_count() {
+    fn stages_of_an_earlier_tick_do_not_count() {
         let mut progress = Progress::default();
         progress.begin();
         ALL.iter().for_each(|stage| progress.mark(*stage));
         progress.begin();
-        assert!(!progress.spend());
+        assert!(!progress.take_completed_tick());
     }
 }

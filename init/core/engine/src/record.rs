@@ -44,7 +44,7 @@ impl Config {
     pub fn arbiter(&self, pair: NodeSet) -> Option<Arbiter> {
         let written_off = NodeSet::EMPTY;
         let all = Electorate { rule: self.split_brain, votes: &self.votes, written_off };
-        let decides_alone = |node| all.authority(NodeSet::only(node)) == Authority::Own;
+        let decides_alone = |node| all.authority(NodeSet::only(node)) == Authority::HasQuorum;
         if pair.len() != 2 || pair.iter().any(decides_alone) || self.smaller.is_some() {
             return None;
         }
@@ -133,7 +133,7 @@ impl Records {
     }
 
     /// The records that nodes may rely on: they outlast a loss of power, and were not erased since.
-    pub fn shown(&self) -> Table {
+    pub fn published(&self) -> Table {
         let is_kept = |record: &Record| {
             self.newest.iter().flatten().any(|kept| kept.generation.id == record.generation.id)
         };
@@ -177,6 +177,7 @@ impl Records {
 
     /// A full table loses its oldest record. If that volume still exists, its nodes open another.
     fn open(&mut self, volume: u32) {
+        // The lowest bit shows whether the record is on a disk. The highest bit is always set.
         let id = self.ids.bits() & !1 | u32::from(self.is_durable()) | 1 << 31;
         let free = self.newest.iter().position(Option::is_none).unwrap_or(limits::VOLUMES - 1);
         self.newest[..=free].rotate_right(1);

@@ -24,10 +24,10 @@ pub(crate) enum Timer {
     /// The end of a W, a start, a stop, a release or a fail count.
     Run,
     /// An overdue write, or the next attempt to write.
-    Keep,
+    Persist,
 }
 
-const TIMERS: usize = Timer::Keep as usize + 1;
+const TIMERS: usize = Timer::Persist as usize + 1;
 
 /// The time, one deadline per [`Timer`], and the earliest of them.
 #[derive(Clone, Debug, Hash)]
@@ -56,7 +56,7 @@ impl Schedule {
 
     /// Takes the time of an input. Returns how late it is after the deadline: the loop did not run
     /// for that long.
-    pub(crate) fn enter(&mut self, now: Now) -> Now {
+    pub(crate) fn advance_to(&mut self, now: Now) -> Now {
         assert!(now >= self.now, "time went back from {:?} to {now:?}", self.now);
         let overdue = now.saturating_sub(self.deadline);
         self.now = now;
@@ -66,7 +66,7 @@ impl Schedule {
     }
 
     /// Clears all deadlines before the stages run.
-    pub(crate) fn begin(&mut self) {
+    pub(crate) fn clear_all(&mut self) {
         self.at = [None; TIMERS];
         *self.again = false;
     }
@@ -90,17 +90,17 @@ impl Schedule {
     }
 
     /// Records that a stage has run.
-    pub(crate) fn mark(&mut self, stage: Stage) {
+    pub(crate) fn mark_stage_done(&mut self, stage: Stage) {
         self.progress.mark(stage);
     }
 
     /// Requests another round of the stages.
-    pub(crate) fn look_again(&mut self) {
+    pub(crate) fn request_round(&mut self) {
         *self.again = true;
     }
 
     /// Whether another round was requested. Clears the request.
-    pub(crate) fn looks_again(&mut self) -> bool {
+    pub(crate) fn take_round_request(&mut self) -> bool {
         core::mem::take(&mut *self.again)
     }
 }
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_earliest_instant_still_to_come_wins() {
+    fn next_deadline_is_the_earliest_future_one() {
         let ms = Now::from_millis;
         let mut schedule = Schedule::new(ms(10));
         schedule.set(Timer::Run, ms(10));
@@ -122,7 +122,7 @@ mod tests {
         assert_eq!(schedule.next(), Some(ms(20)));
         schedule.clear(Timer::Run);
         assert_eq!(schedule.next(), Some(ms(40)));
-        schedule.begin();
+        schedule.clear_all();
         assert_eq!(schedule.next(), None);
     }
 }

@@ -13,23 +13,23 @@ use crate::types::Now;
 
 /// Send times of the newest [`limits::SENT`] heartbeats.
 #[derive(Clone, Debug)]
-pub(crate) struct Sends {
+pub(crate) struct SendTimes {
     times: [Now; limits::SENT],
     last: u64,
 }
 
 /// Leaves out the part of the ring that was never used.
-impl Hash for Sends {
+impl Hash for SendTimes {
     fn hash<H: Hasher>(&self, to: &mut H) {
         let used = slot(self.last.min(limits::SENT as u64 - 1));
         (self.last, &self.times[..=used]).hash(to);
     }
 }
 
-impl Sends {
+impl SendTimes {
     /// Nothing was sent yet. The first heartbeat has number 1.
-    pub(crate) fn new() -> Sends {
-        Sends { times: [Now::ZERO; limits::SENT], last: 0 }
+    pub(crate) fn new() -> SendTimes {
+        SendTimes { times: [Now::ZERO; limits::SENT], last: 0 }
     }
 
     /// Returns the number for the heartbeat that is sent now.
@@ -67,8 +67,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn remembers_the_newest_and_nothing_else() {
-        let mut sends = Sends::new();
+    fn ring_keeps_only_the_newest_send_times() {
+        let mut sends = SendTimes::new();
         assert_eq!(sends.time_of(0), None);
         assert_eq!(sends.time_of(1), None, "never sent");
         for n in 1..=limits::SENT as u64 + 5 {

@@ -21,7 +21,7 @@ pub enum Unfit {
     /// No engine can run it.
     Fault(Fault),
     /// It changes something that needs a reboot.
-    Fixed(Fixed),
+    Fixed(FixedSetting),
     /// The slot of a resource of the active file is gone, or has another kind.
     Slot(ResourceId),
     /// The active file does not accept the key that this one signs with. Nodes that already changed
@@ -39,7 +39,7 @@ pub enum Unfit {
 /// Settings that only a reboot with new images changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "each is spelled out by its Display")]
-pub enum Fixed {
+pub enum FixedSetting {
     Cluster,
     Me,
     Nodes,
@@ -52,19 +52,19 @@ pub enum Fixed {
     State,
 }
 
-impl fmt::Display for Fixed {
+impl fmt::Display for FixedSetting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Fixed::Cluster => "the cluster's name",
-            Fixed::Me => "which node this is",
-            Fixed::Nodes => "the nodes",
-            Fixed::Votes => "the votes",
-            Fixed::Timing => "the timing, or the watchdog",
-            Fixed::SplitBrain => "split_brain",
-            Fixed::Witness => "the witness",
-            Fixed::Ping => "whether there are ping targets",
-            Fixed::Paths => "the heartbeat paths",
-            Fixed::State => "the state partition",
+            FixedSetting::Cluster => "the cluster's name",
+            FixedSetting::Me => "which node this is",
+            FixedSetting::Nodes => "the nodes",
+            FixedSetting::Votes => "the votes",
+            FixedSetting::Timing => "the timing, or the watchdog",
+            FixedSetting::SplitBrain => "split_brain",
+            FixedSetting::Witness => "the witness",
+            FixedSetting::Ping => "whether there are ping targets",
+            FixedSetting::Paths => "the heartbeat paths",
+            FixedSetting::State => "the state partition",
         })
     }
 }
@@ -104,7 +104,7 @@ impl GroupSet {
 }
 
 /// For each group of the new file: its id in the old file.
-pub(crate) type From = Vec<Option<GroupId>, { limits::GROUPS }>;
+pub(crate) type OldGroupIds = Vec<Option<GroupId>, { limits::GROUPS }>;
 
 /// The groups of `old` that stop when a cluster changes to `new`. Resources must have the same
 /// slots in both.
@@ -112,62 +112,66 @@ pub(crate) type From = Vec<Option<GroupId>, { limits::GROUPS }>;
 /// # Errors
 /// The reason why the cluster cannot change.
 pub fn parting(old: &Config, new: &Config) -> Result<impl Iterator<Item = GroupId>, Unfit> {
-    let parts = compare(old, new)?;
+    let must_stop = compare(old, new)?;
     let groups = old.group_ids();
-    Ok(groups.filter(move |group| parts.contains(*group)))
+    Ok(groups.filter(move |group| must_stop.contains(*group)))
 }
 
 /// Matches the groups of two files by their names' tags.
-pub(crate) fn matched(old: &Config, new: &Config) -> From {
-    new.groups.iter().map(|group| twin(old, group).map(|(id, _)| id)).collect()
+pub(crate) fn match_groups(old: &Config, new: &Config) -> OldGroupIds {
+    new.groups.iter().map(|group| find_by_tag(old, group).map(|(id, _)| id)).collect()
 }
 
 /// Whether a cluster that runs `old` may change to `new`, and which groups of `old` must be down
 /// then: those that are dropped or redefined, and those that must not run without them.
 pub(crate) fn compare(old: &Config, new: &Config) -> Result<GroupSet, Unfit> {
-    let parts = compare_alone(old, new)?;
+    let must_stop = compare_without_keys(old, new)?;
     if !old.keys.contains(&new.keys[0]) {
         return Err(Unfit::NewKey);
     }
     if !new.keys.contains(&old.keys[0]) {
         return Err(Unfit::OldKey);
     }
-    Ok(parts)
+    Ok(must_stop)
 }
 
 /// The same for a node that no other node counts on yet. The keys need not match.
-pub(crate) fn compare_alone(old: &Config, new: &Config) -> Result<GroupSet, Unfit> {
-    if let Some(fixed) = fixed(old, new) {
+pub(crate) fn compare_without_keys(old: &Config, new: &Config) -> Result<GroupSet, Unfit> {
+    if let Some(fixed) = changed_fixed_setting(old, new) {
         return Err(Unfit::Fixed(fixed));
     }
     if let Some(fault) = new.fault() {
         return Err(Unfit::Fault(fault));
     }
-    for (n, was) in old.resources.iter().enumerate() {
-        let is = new.resources.get(n);
-        if is.is_none_or(|is| is.exclusivity != was.exclusivity) {
+    for (n, old_resource) in old.resources.iter().enumerate() {
+        let new_resource = new.resources.get(n);
+        if new_resource
+            .is_none_or(|new_resource| new_resource.exclusivity != old_resource.exclusivity)
+        {
             return Err(Unfit::Slot(ResourceId::from_index(n)));
         }
     }
-    let mut parts = GroupSet::default();
+    let mut must_stop = GroupSet::default();
     for (n, group) in old.groups.iter().enumerate() {
-        let same = twin(new, group).is_some_and(|(_, twin)| is_same(old, group, new, twin));
+        let same = find_by_tag(new, group)
+            .is_some_and(|(_, new_group)| may_keep_running(old, group, new, new_group));
         if !same {
-            parts.add(GroupId::from_index(n));
+            must_stop.add(GroupId::from_index(n));
         }
     }
     // Each round adds at least one group, or was the last one needed.
     for _ in 0..old.groups.len() {
         for order in old.orders.iter().filter(|order| order.must) {
-            if parts.contains(order.first) {
-                parts.add(order.then);
+            if must_stop.contains(order.first) {
+                must_stop.add(order.then);
             }
         }
     }
-    Ok(parts)
+    Ok(must_stop)
 }
 
-fn twin<'a>(config: &'a Config, group: &Group) -> Option<(GroupId, &'a Group)> {
+/// The group of `config` whose name has the same tag as `group`'s.
+fn find_by_tag<'a>(config: &'a Config, group: &Group) -> Option<(GroupId, &'a Group)> {
     let wanted = tag(&group.name);
     let mut groups = config.groups.iter().enumerate();
     let (n, found) = groups.find(|(_, other)| tag(&other.name) == wanted)?;
@@ -176,41 +180,44 @@ fn twin<'a>(config: &'a Config, group: &Group) -> Option<(GroupId, &'a Group)> {
 
 /// Whether a group may go on running across the change. Settings about its place may differ. It may
 /// also get new addresses, and lose those that no group has afterwards.
-fn is_same(old: &Config, was: &Group, new: &Config, is: &Group) -> bool {
+fn may_keep_running(old: &Config, old_group: &Group, new: &Config, new_group: &Group) -> bool {
     let nature = |group: &Group| (group.guarded, group.clones.is_some());
     let resource = |id: &ResourceId| {
-        let was = &old.resources[id.index()];
-        let is = &new.resources[id.index()];
-        (&was.name, was.spec_hash) == (&is.name, is.spec_hash)
+        let before = &old.resources[id.index()];
+        let after = &new.resources[id.index()];
+        (&before.name, before.spec_hash) == (&after.name, after.spec_hash)
     };
     let lacks = |file: &Config, id: &ResourceId| {
         let gated = new.exclusivity(*id).is_gated();
         gated && !file.groups.iter().any(|group| group.members.contains(id))
     };
-    let before = was.members.iter().filter(|id| !lacks(new, id));
-    let after = is.members.iter().filter(|id| !lacks(old, id));
-    nature(was) == nature(is) && before.eq(after) && was.members.iter().all(resource)
+    let before = old_group.members.iter().filter(|id| !lacks(new, id));
+    let after = new_group.members.iter().filter(|id| !lacks(old, id));
+    nature(old_group) == nature(new_group)
+        && before.eq(after)
+        && old_group.members.iter().all(resource)
 }
 
-fn fixed(old: &Config, new: &Config) -> Option<Fixed> {
+/// The first setting that differs between the files and that only a reboot can change.
+fn changed_fixed_setting(old: &Config, new: &Config) -> Option<FixedSetting> {
     // The interval and budget of a serial line depend on the number of groups.
     let wires = |config: &Config| -> Vec<_, { limits::PATHS }> {
         let wire = |path: &Path| (path.name.clone(), path.ends);
         config.paths.iter().map(wire).collect()
     };
     let same = [
-        (old.cluster_id == new.cluster_id, Fixed::Cluster),
-        (old.me == new.me, Fixed::Me),
-        (old.nodes == new.nodes, Fixed::Nodes),
-        (old.votes == new.votes, Fixed::Votes),
+        (old.cluster_id == new.cluster_id, FixedSetting::Cluster),
+        (old.me == new.me, FixedSetting::Me),
+        (old.nodes == new.nodes, FixedSetting::Nodes),
+        (old.votes == new.votes, FixedSetting::Votes),
         // The default of `initdead` depends on it.
-        (old.split_brain == new.split_brain, Fixed::SplitBrain),
-        (old.timing == new.timing, Fixed::Timing),
-        (old.witness_key == new.witness_key, Fixed::Witness),
-        (old.witness_id == new.witness_id, Fixed::Witness),
-        (old.pings == new.pings, Fixed::Ping),
-        (wires(old) == wires(new), Fixed::Paths),
-        (old.keeps_state == new.keeps_state, Fixed::State),
+        (old.split_brain == new.split_brain, FixedSetting::SplitBrain),
+        (old.timing == new.timing, FixedSetting::Timing),
+        (old.witness_key == new.witness_key, FixedSetting::Witness),
+        (old.witness_id == new.witness_id, FixedSetting::Witness),
+        (old.pings == new.pings, FixedSetting::Ping),
+        (wires(old) == wires(new), FixedSetting::Paths),
+        (old.keeps_state == new.keeps_state, FixedSetting::State),
     ];
     let mut differing = same.into_iter().filter(|(same, _)| !same);
     differing.next().map(|(_, fixed)| fixed)

@@ -11,7 +11,7 @@ use crate::operator::Key;
 use crate::placement::Reasons;
 use crate::table::Block;
 use crate::types::{BootId, GroupId, NodeId, NodeSet, Now, PathId, ResourceId};
-use crate::witness::{Holder, WitnessFrame, Word};
+use crate::witness::{GrantHolder, WitnessFrame, WitnessVerdict};
 
 /// One heartbeat, encoded and authenticated.
 pub type Frame = Vec<u8, { limits::HEARTBEAT }>;
@@ -146,7 +146,7 @@ pub enum ReplicaRisk {
 
 /// How the arbiter keeps the record of a mirrored volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Keeping {
+pub enum RecordStorage {
     /// The record outlasts a reboot of the arbiter.
     OnDisk,
     /// The arbiter has no state directory or state partition.
@@ -448,7 +448,7 @@ pub enum Event {
     /// The witness restarted, and grants nothing during its hold-off.
     WitnessRestarted,
     /// The witness's answer to a request for a grant, if it is new.
-    WitnessAnswered { word: Word, holder: Option<Holder> },
+    WitnessAnswered { word: WitnessVerdict, holder: Option<GrantHolder> },
     /// Answers from the witness's address were rejected. Logged at most once per ten seconds.
     WitnessRejected { reject: Reject, total: u32 },
     /// This node resets itself.

@@ -21,7 +21,11 @@ use crate::operator::Register;
 
 const MAGIC: &[u8; 8] = b"kodostat";
 const LAYOUT: u8 = 1;
-const HEADER: usize = MAGIC.len() + 1 + 4 + 2;
+/// Offsets in the header.
+const LAYOUT_AT: usize = MAGIC.len();
+const CLUSTER_AT: usize = LAYOUT_AT + 1;
+const LENGTH_AT: usize = CLUSTER_AT + 4;
+const HEADER: usize = LENGTH_AT + 2;
 /// Worst-case encoded sizes, proven by test.
 const SERIAL: usize = 6;
 const REGISTER: usize = crate::codec::REGISTER;
@@ -66,9 +70,9 @@ impl Codec {
     ) -> Block {
         let mut bytes = [0u8; limits::STATE];
         let room = limits::STATE - MAC;
-        bytes[..8].copy_from_slice(MAGIC);
-        bytes[8] = LAYOUT;
-        bytes[9..13].copy_from_slice(&self.cluster_id().to_le_bytes());
+        bytes[..LAYOUT_AT].copy_from_slice(MAGIC);
+        bytes[LAYOUT_AT] = LAYOUT;
+        bytes[CLUSTER_AT..LENGTH_AT].copy_from_slice(&self.cluster_id().to_le_bytes());
         let mut end = HEADER;
         let fits = append(&mut bytes[..room], &mut end, &serial)
             && registers
@@ -76,7 +80,7 @@ impl Codec {
                 .all(|register| append(&mut bytes[..room], &mut end, &register));
         assert!(fits, "a full table fits");
         let length = u16::try_from(end - HEADER).unwrap_or(u16::MAX);
-        bytes[13..HEADER].copy_from_slice(&length.to_le_bytes());
+        bytes[LENGTH_AT..HEADER].copy_from_slice(&length.to_le_bytes());
         let mac = self.sign(&bytes[..end]);
         bytes[end..end + MAC].copy_from_slice(&mac);
         Block::from_slice(&bytes[..end + MAC]).unwrap_or_default()
@@ -94,10 +98,12 @@ impl Codec {
             return Err(Unreadable::Foreign);
         }
         let header = bytes.get(..HEADER).ok_or(Unreadable::Torn)?;
-        if header[8] != LAYOUT || header[9..13] != self.cluster_id().to_le_bytes() {
+        if header[LAYOUT_AT] != LAYOUT
+            || header[CLUSTER_AT..LENGTH_AT] != self.cluster_id().to_le_bytes()
+        {
             return Err(Unreadable::NotOurs);
         }
-        let length = usize::from(u16::from_le_bytes([header[13], header[14]]));
+        let length = usize::from(u16::from_le_bytes([header[LENGTH_AT], header[LENGTH_AT + 1]]));
         let end = HEADER + length;
         let signed = bytes.get(..end).ok_or(Unreadable::Torn)?;
         let mac = bytes.get(end..end + MAC).ok_or(Unreadable::Torn)?;
@@ -110,7 +116,7 @@ impl Codec {
 
     /// Checks that every value is in range, so that later code may index and count with it.
     fn is_in_range(table: &Table) -> bool {
-        table.serial < COUNT_LIMIT && table.registers.iter().all(Codec::plausible)
+        table.serial < COUNT_LIMIT && table.registers.iter().all(Codec::is_stamp_in_range)
     }
 }
 

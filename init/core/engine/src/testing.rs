@@ -6,20 +6,20 @@ pub(crate) use pair::config;
 
 use core::time::Duration;
 
-use crate::codec::{Acceptance, Standing};
+use crate::codec::{Acceptance, SenderState};
 use crate::limits;
-use crate::peer::Reported;
+use crate::peer::PeerReport;
 use crate::surface::Health;
 use crate::table::Disk;
 use crate::types::NodeSet;
 
 /// The report of an observer without any claim.
-pub(crate) fn reported() -> Reported {
-    Reported {
+pub(crate) fn reported() -> PeerReport {
+    PeerReport {
         file: 0x1122_3344_5566_7788,
         next: 0,
         ready: false,
-        standing: Standing::Held,
+        standing: SenderState::Held,
         reachable: true,
         health: Health::Green,
         mesh: NodeSet::EMPTY,

@@ -14,7 +14,7 @@ use crate::surface::{
     Reason, Reject,
 };
 use crate::types::{BootId, GroupId, NodeId, NodeSet, Now, PathId, ResourceId};
-use crate::witness::{Holder, Word};
+use crate::witness::{GrantHolder, WitnessVerdict};
 
 impl Event {
     /// Writes the event as one line, with the names and bounds of `config`. That must be the file
@@ -23,16 +23,16 @@ impl Event {
     /// # Errors
     /// Only errors of `out`.
     pub fn text(&self, config: &Config, out: &mut impl Write) -> Result {
-        Text { config, out }.event(self)
+        TextWriter { config, out }.event(self)
     }
 }
 
-struct Text<'a, W> {
+struct TextWriter<'a, W> {
     config: &'a Config,
     out: &'a mut W,
 }
 
-impl<W: Write> Text<'_, W> {
+impl<W: Write> TextWriter<'_, W> {
     #[allow(
         clippy::too_many_lines,
         reason = "one line per event; splitting it would hide the list"
@@ -73,7 +73,12 @@ impl<W: Write> Text<'_, W> {
             }
             Event::Late { peer, silent } => {
                 self.node(peer)?;
-                self.compare(": late, silent", silent, "warntime", self.config.timing.warntime)
+                self.exceeded_limit(
+                    ": late, silent",
+                    silent,
+                    "warntime",
+                    self.config.timing.warntime,
+                )
             }
             Event::Back { peer, silent } => {
                 self.node(peer)?;
@@ -464,21 +469,21 @@ impl<W: Write> Text<'_, W> {
             }
             Event::Rejected { reject, path, total } => {
                 self.path(path)?;
-                write!(self.out, ": frame rejected, {} ({total} so far)", why(reject))
+                write!(self.out, ": frame rejected, {} ({total} so far)", reject_text(reject))
             }
             Event::Witness { yes: true, .. } => self.put("the witness answers"),
             Event::Witness { yes: false, silent } => {
                 self.put("the witness does not answer")?;
-                self.since(silent)
+                self.last_answer_age(silent)
             }
             Event::WitnessRestarted => {
                 self.put("the witness was restarted: it does not vote during its hold-off")
             }
-            Event::WitnessAnswered { word, holder } => self.word(word, holder),
+            Event::WitnessAnswered { word, holder } => self.witness_verdict(word, holder),
             Event::WitnessRejected { reject, total } => write!(
                 self.out,
                 "witness: answer rejected, {} ({total} frames so far)",
-                why(reject)
+                reject_text(reject)
             ),
             Event::Reset { fatal, resource } => {
                 self.put("resetting this node: ")?;
@@ -506,7 +511,7 @@ impl<W: Write> Text<'_, W> {
     }
 
     fn reasons(&mut self, reasons: &Reasons) -> Result {
-        if reasons.are_none() {
+        if reasons.is_empty() {
             return Ok(());
         }
         self.put("; ")?;
@@ -527,7 +532,7 @@ impl<W: Write> Text<'_, W> {
                 self.put(" ago, but not a member")?;
             }
             (Gone::Silent, Some(silent)) => {
-                self.compare("silent", silent, "deadtime", self.config.timing.deadtime)?;
+                self.exceeded_limit("silent", silent, "deadtime", self.config.timing.deadtime)?;
             }
             (Gone::Restarted, _) => self.put("it rebooted and holds nothing")?,
             (Gone::Left, _) => self.put("it shut down gracefully")?,
@@ -536,7 +541,7 @@ impl<W: Write> Text<'_, W> {
         }
         let mut separator = "; ";
         for n in 0..self.config.paths.len() {
-            let sight = match evidence.paths[n] {
+            let state = match evidence.paths[n] {
                 PathEvidence::Elsewhere => continue,
                 PathEvidence::NoCarrier => " no carrier",
                 PathEvidence::Silent => " silent",
@@ -545,7 +550,7 @@ impl<W: Write> Text<'_, W> {
             };
             self.put(separator)?;
             self.path(PathId::from_index(n))?;
-            self.put(sight)?;
+            self.put(state)?;
             separator = ", ";
         }
         if self.config.pings {
@@ -619,7 +624,7 @@ impl<W: Write> Text<'_, W> {
     }
 
     /// `; last 120 ms ago`
-    fn since(&mut self, silent: Option<Now>) -> Result {
+    fn last_answer_age(&mut self, silent: Option<Now>) -> Result {
         let Some(silent) = silent else {
             return self.put(", and never has since boot");
         };
@@ -628,25 +633,25 @@ impl<W: Write> Text<'_, W> {
         self.put(" ago")
     }
 
-    fn word(&mut self, word: Word, holder: Option<Holder>) -> Result {
+    fn witness_verdict(&mut self, word: WitnessVerdict, holder: Option<GrantHolder>) -> Result {
         match word {
-            Word::Granted => self.put("the witness votes for this node"),
-            Word::Idle => self.put("the witness's vote was not requested"),
-            Word::Unproven => self.put("the witness requires a fresh request"),
-            Word::Taken => {
+            WitnessVerdict::Granted => self.put("the witness votes for this node"),
+            WitnessVerdict::Idle => self.put("the witness's vote was not requested"),
+            WitnessVerdict::Unproven => self.put("the witness requires a fresh request"),
+            WitnessVerdict::Taken => {
                 self.put("the witness votes for ")?;
                 match holder {
-                    Some(Holder { node, left }) => {
+                    Some(GrantHolder { node, left }) => {
                         self.node(node)?;
                         write!(self.out, ", for {left} ms more")
                     }
                     None => self.put("another node"),
                 }
             }
-            Word::HoldingOff(left) => {
+            WitnessVerdict::HoldingOff(left) => {
                 write!(self.out, "the witness has just started and does not vote for {left} ms more")
             }
-            Word::WaitTooLong => self.put(
+            WitnessVerdict::WaitTooLong => self.put(
                 "the witness can never vote: its hold-off is shorter than this cluster's failover wait W; restart it with a longer --hold-off",
             ),
         }
@@ -660,8 +665,8 @@ impl<W: Write> Text<'_, W> {
         write!(self.out, "{} ms", time.as_millis())
     }
 
-    fn compare(&mut self, what: &str, is: Now, name: &str, bound: Now) -> Result {
-        write!(self.out, "{what} {} ms >= {name} {} ms", is.as_millis(), bound.as_millis())
+    fn exceeded_limit(&mut self, what: &str, actual: Now, name: &str, bound: Now) -> Result {
+        write!(self.out, "{what} {} ms >= {name} {} ms", actual.as_millis(), bound.as_millis())
     }
 
     fn ping(&mut self, age: Option<Now>) -> Result {
@@ -733,7 +738,7 @@ impl<W: Write> Text<'_, W> {
     }
 }
 
-fn why(reject: Reject) -> &'static str {
+fn reject_text(reject: Reject) -> &'static str {
     match reject {
         Reject::Malformed => "malformed",
         Reject::OtherCluster => "from another cluster",

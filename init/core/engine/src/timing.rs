@@ -44,8 +44,8 @@ pub fn is_too_slow(lease: Now, keepalive: Now, interval: Now) -> bool {
 /// How many heartbeats in a row may get lost on every path before a healthy holder's lease ends.
 pub fn tolerated_heartbeat_losses(lease: Now, keepalive: Now) -> u128 {
     let confirmed = if wants_answers(lease, keepalive) { ANSWER } else { keepalive };
-    let beats = lease.saturating_sub(confirmed).as_nanos() / keepalive.as_nanos().max(1);
-    beats.saturating_sub(1)
+    let heartbeats = lease.saturating_sub(confirmed).as_nanos() / keepalive.as_nanos().max(1);
+    heartbeats.saturating_sub(1)
 }
 
 /// The longest stall that a healthy holder always survives without losing its lease. At worst, the
@@ -75,7 +75,7 @@ pub fn long_right(right: Now, deadtime: Now) -> Now {
 }
 
 /// After this long, a time of `span` is over by any two clocks within the bound. Rounded up.
-pub fn surely_over(span: Now) -> Now {
+pub fn with_clock_drift(span: Now) -> Now {
     from_nanos((span.as_nanos() * (100 + RHO_PERCENT)).div_ceil(100 - RHO_PERCENT))
 }
 
@@ -99,7 +99,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn a_second_and_a_half_by_hand() {
+    fn wait_bound_matches_a_worked_example() {
         // 1.01 * (990 / 0.99 + 500) = 1.01 * 1500
         let wait = wait_bound(Now::from_millis(990), Now::from_millis(500));
         assert_eq!(wait, Now::from_millis(1515));
@@ -111,27 +111,27 @@ mod tests {
     }
 
     #[test]
-    fn a_heartbeat_that_is_answered_needs_a_keepalive_less() {
+    fn prompt_answers_tolerate_a_loss_with_a_shorter_lease() {
         let keepalive = Now::from_millis(100);
-        let spare = |lease| tolerated_heartbeat_losses(Now::from_millis(lease), keepalive);
-        assert_eq!([spare(204), spare(205), spare(299), spare(300)], [0, 1, 1, 1]);
-        assert_eq!([spare(399), spare(400), spare(440)], [1, 2, 2]);
+        let tolerated = |lease| tolerated_heartbeat_losses(Now::from_millis(lease), keepalive);
+        assert_eq!([tolerated(204), tolerated(205), tolerated(299), tolerated(300)], [0, 1, 1, 1]);
+        assert_eq!([tolerated(399), tolerated(400), tolerated(440)], [1, 2, 2]);
         let deadtime = wait_bound(Now::from_millis(205), ANSWER);
         assert!(deadtime < Now::from_millis(215), "{deadtime:?}");
     }
 
     proptest! {
         #[test]
-        fn the_largest_lease_fits_and_a_longer_one_does_not(dead in 10u64..100_000, release in 0u64..100_000) {
-            let (dead, release) = (Now::from_millis(dead), Now::from_millis(release));
-            if let Some(lease) = largest_lease(dead, release) {
-                prop_assert!(wait_bound(lease, release) <= dead);
-                prop_assert!(wait_bound(lease + Now::from_micros(3), release) > dead);
+        fn the_largest_lease_fits_and_a_longer_one_does_not(deadtime in 10u64..100_000, release in 0u64..100_000) {
+            let (deadtime, release) = (Now::from_millis(deadtime), Now::from_millis(release));
+            if let Some(lease) = largest_lease(deadtime, release) {
+                prop_assert!(wait_bound(lease, release) <= deadtime);
+                prop_assert!(wait_bound(lease + Now::from_micros(3), release) > deadtime);
             }
         }
 
         #[test]
-        fn a_slow_holder_is_done_before_a_fast_taker(lease in 1u128..100_000, release in 0u128..100_000) {
+        fn wait_bound_covers_the_worst_clock_drift(lease in 1u128..100_000, release in 0u128..100_000) {
             // Worst case: the holder's clock runs 1 % slow, the taker's 1 % fast.
             let real_hold = lease * 1000 * 100 / 99 + release * 1000;
             let ms = |n: u128| Now::from_micros(u64::try_from(n * 1000).expect("short"));

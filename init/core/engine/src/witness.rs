@@ -55,8 +55,8 @@ mod granter;
 #[cfg(test)]
 mod tests;
 
-pub use client::{Client, Heard, Reach};
-pub use codec::{Answer, Challenge, Codec, Holder, Kept, Question, Word};
+pub use client::{AnswerOutcome, Client, WitnessReachability};
+pub use codec::{Answer, Challenge, Codec, GrantHolder, KeptRecords, Question, WitnessVerdict};
 pub use granter::Granter;
 
 use crate::limits;

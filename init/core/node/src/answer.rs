@@ -7,13 +7,16 @@ use crate::io::Refused;
 
 /// The result of a request. [`crate::Node::reply`] makes the reply from it.
 #[derive(Clone, Copy, Debug)]
-pub struct Answer(pub(crate) What);
+pub struct Answer(pub(crate) AnswerKind);
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum What {
+pub(crate) enum AnswerKind {
     Status,
-    Log { from: u64 },
+    Log {
+        from: u64,
+    },
     Ok(Ack),
+    /// Accepted, but the move cannot be carried out now.
     Open(Ack, MoveBlocker),
     Refused(Refused),
 }

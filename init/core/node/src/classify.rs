@@ -1,20 +1,21 @@
 //! The level and the kind of each event of the engine.
 
 use kodo_engine::surface::{Event, Gone, Health, PathState, Reason, Reject};
-use kodo_engine::witness::Word;
+use kodo_engine::witness::WitnessVerdict;
 use kodo_engine::{GroupId, NodeId, PathId, ResourceId};
 
 use crate::fact::{Class, EventKind as Kind};
 use crate::node::Node;
 
 impl Node {
+    /// Returns the level, kind and subject with which an event is logged.
     #[expect(clippy::too_many_lines, reason = "one table, in which the first match counts")]
     pub(crate) fn classify(&self, event: &Event) -> Class {
         use kodo_engine::surface::Level::{Alert, Info, Warn};
         let config = &self.config.engine;
         let name = |node: NodeId| &config.nodes[node.index()];
-        let bare = |level, kind| Class::new(level, kind, "");
-        let of_node = |level, kind, node| bare(level, kind).at(name(node));
+        let without_subject = |level, kind| Class::new(level, kind, "");
+        let of_node = |level, kind, node| without_subject(level, kind).at(name(node));
         let of_group =
             |level, kind, id: GroupId| Class::new(level, kind, &config.groups[id.index()].name);
         let of_path =
@@ -40,7 +41,7 @@ impl Node {
             | Event::CutOff { yes: false, .. }
             | Event::Health { health: Health::Green }
             | Event::Witness { yes: true, .. }
-            | Event::WitnessAnswered { word: Word::Granted, .. }
+            | Event::WitnessAnswered { word: WitnessVerdict::Granted, .. }
             | Event::Refused { yes: false, .. }
             | Event::OtherFile { yes: false, .. }
             | Event::Banned { until: None, .. } => Class::INFO,
@@ -55,7 +56,11 @@ impl Node {
             | Event::Witness { .. }
             | Event::WitnessRestarted
             | Event::WitnessAnswered {
-                word: Word::Idle | Word::Unproven | Word::Taken | Word::HoldingOff(_),
+                word:
+                    WitnessVerdict::Idle
+                    | WitnessVerdict::Unproven
+                    | WitnessVerdict::Taken
+                    | WitnessVerdict::HoldingOff(_),
                 ..
             }
             | Event::Rejected {
@@ -68,11 +73,11 @@ impl Node {
             }
             Event::Restarted { peer, .. } => of_node(Alert, Kind::NodeUp, peer),
             Event::Late { peer, silent } => {
-                of_node(Warn, Kind::NodeLate, peer).lasting(Some(silent))
+                of_node(Warn, Kind::NodeLate, peer).with_duration(Some(silent))
             }
             Event::Dead { peer, evidence } => match evidence.gone {
                 Gone::Left => of_node(Info, Kind::NodeLeft, peer),
-                _ => of_node(Alert, Kind::NodeDead, peer).lasting(evidence.silent),
+                _ => of_node(Alert, Kind::NodeDead, peer).with_duration(evidence.silent),
             },
             Event::Fenced { peer, off: true } => of_node(Alert, Kind::NodeFenced, peer),
             Event::Fencing { peer } | Event::Fenced { peer, .. } | Event::Unmet { peer, .. } => {
@@ -81,18 +86,20 @@ impl Node {
             Event::Twin { node, .. } => of_node(Alert, Kind::DuplicateNode, node),
             Event::Refused { .. } => of_node(Alert, Kind::DuplicateNode, config.me),
             Event::Quarantined { node, .. } => of_node(Alert, Kind::Quarantined, node),
-            Event::Stalled { gap } => bare(Warn, Kind::Stalled).lasting(Some(gap)),
-            Event::LeaseEnded { late, .. } => bare(Alert, Kind::LeaseExpired).lasting(Some(late)),
-            Event::Left => bare(Info, Kind::NodeLeft),
-            Event::Reset { .. } => bare(Alert, Kind::Reset),
-            Event::View { .. } => bare(Info, Kind::View),
-            Event::Alone { .. } | Event::LeftOut { .. } => bare(Alert, Kind::Isolated),
-            Event::NoQuorum { .. } | Event::NoEvidence { .. } | Event::Abstains { .. } => {
-                bare(Alert, Kind::NoQuorum)
+            Event::Stalled { gap } => without_subject(Warn, Kind::Stalled).with_duration(Some(gap)),
+            Event::LeaseEnded { late, .. } => {
+                without_subject(Alert, Kind::LeaseExpired).with_duration(Some(late))
             }
-            Event::WitnessAnswered { .. } => bare(Alert, Kind::WitnessUnfit),
+            Event::Left => without_subject(Info, Kind::NodeLeft),
+            Event::Reset { .. } => without_subject(Alert, Kind::Reset),
+            Event::View { .. } => without_subject(Info, Kind::View),
+            Event::Alone { .. } | Event::LeftOut { .. } => without_subject(Alert, Kind::Isolated),
+            Event::NoQuorum { .. } | Event::NoEvidence { .. } | Event::Abstains { .. } => {
+                without_subject(Alert, Kind::NoQuorum)
+            }
+            Event::WitnessAnswered { .. } => without_subject(Alert, Kind::WitnessUnfit),
             Event::Rejected { .. } | Event::WitnessRejected { .. } => {
-                bare(Alert, Kind::FramesRejected)
+                without_subject(Alert, Kind::FramesRejected)
             }
             Event::Path { peer, path, state } => match state {
                 PathState::Up => of_path(Info, Kind::PathUp, path).at(name(peer)),
@@ -113,7 +120,7 @@ impl Node {
             },
             Event::Resumed { group, .. } => of_group(Info, Kind::GroupStarting, group),
             Event::Started { group, took } => {
-                of_group(Info, Kind::GroupStarted, group).lasting(Some(took))
+                of_group(Info, Kind::GroupStarted, group).with_duration(Some(took))
             }
             Event::Stopped { group } => of_group(Info, Kind::GroupStopped, group),
             Event::NoEligible { group, kept: None, .. } | Event::HeldDown { group, .. } => {
@@ -139,13 +146,13 @@ impl Node {
             Event::Kept { group, from } => of_group(Info, Kind::SplitBrain, group).at(name(from)),
             Event::ReplicaAlone { group } => of_group(Alert, Kind::VolumeDegraded, group),
 
-            Event::Commanded { .. } => bare(Info, Kind::Command),
-            Event::Adopted { .. } => bare(Info, Kind::FileApplied),
+            Event::Commanded { .. } => without_subject(Info, Kind::Command),
+            Event::Adopted { .. } => without_subject(Info, Kind::FileApplied),
             Event::OtherFile { peer, .. } => of_node(Alert, Kind::FileMismatch, peer),
             Event::Withdrawn { .. } | Event::Overridden { .. } | Event::ImageFile => {
-                bare(Alert, Kind::CommandUndone)
+                without_subject(Alert, Kind::CommandUndone)
             }
-            Event::Disk { .. } => bare(Alert, Kind::DiskError),
+            Event::Disk { .. } => without_subject(Alert, Kind::DiskError),
         }
     }
 }

@@ -21,15 +21,21 @@ pub(crate) struct Deferrals {
     /// The services whose [`Action::Drain`] has no answer yet.
     draining: ServiceSet,
     /// The services that an operator restarts, once they have drained.
-    ordered: ServiceSet,
+    restart_requested: ServiceSet,
     /// The deferred services that PID 1 knows.
     reported: ServiceSet,
 }
 
 impl Deferrals {
     pub(crate) fn new() -> Deferrals {
-        let (deferred, draining, ordered, reported) = Default::default();
-        Deferrals { deferred, until: [Now::ZERO; limits::SERVICES], draining, ordered, reported }
+        let (deferred, draining, restart_requested, reported) = Default::default();
+        Deferrals {
+            deferred,
+            until: [Now::ZERO; limits::SERVICES],
+            draining,
+            restart_requested,
+            reported,
+        }
     }
 
     pub(crate) fn begin(&mut self, now: Now, service: ServiceIndex) {
@@ -41,8 +47,8 @@ impl Deferrals {
         self.deferred.remove(service);
     }
 
-    /// The service answers, but fails its health check. That may last for its whole
-    /// `start_timeout`, so its clients wait only a little longer.
+    /// Shortens the deferral of a service that answers, but fails its health check. That may last
+    /// for its whole `start_timeout`, so its clients wait only a little longer.
     pub(crate) fn handle_wrong_answer(&mut self, now: Now, service: ServiceIndex) {
         let until = &mut self.until[usize::from(service.0)];
         *until = (*until).min(now + limits::DRAIN);
@@ -56,18 +62,19 @@ impl Deferrals {
         self.draining.remove(ServiceIndex(service.0));
     }
 
-    pub(crate) fn order_restart(&mut self, service: ServiceIndex) {
-        self.ordered.insert(service);
+    pub(crate) fn request_restart(&mut self, service: ServiceIndex) {
+        self.restart_requested.insert(service);
     }
 
-    pub(crate) fn has_order(&self, service: ServiceIndex) -> bool {
-        self.ordered.contains(service)
+    pub(crate) fn has_restart_request(&self, service: ServiceIndex) -> bool {
+        self.restart_requested.contains(service)
     }
 
     pub(crate) fn deadline(&self) -> Option<Now> {
         self.deferred.iter().map(|service| self.until[usize::from(service.0)]).min()
     }
 
+    /// Returns [`Output::Defer`] if the set of deferred services has changed since the last call.
     pub(crate) fn poll(&mut self) -> Option<Output> {
         let reported = core::mem::replace(&mut self.reported, self.deferred);
         (reported != self.deferred).then_some(Output::Defer)
@@ -81,7 +88,7 @@ impl Node {
     }
 
     /// Prepares the planned stop of a service. Returns whether it may stop now.
-    pub(crate) fn drain(&mut self, service: ServiceIndex) -> bool {
+    pub(crate) fn drain_before_stop(&mut self, service: ServiceIndex) -> bool {
         let id = ServiceId(service.0);
         // A refusal sends a client of a clone to another instance at once.
         let group = self.group_of(self.service_resource(id));
@@ -90,38 +97,40 @@ impl Node {
         }
         if !self.deferrals.deferred.contains(service) {
             self.deferrals.begin(self.now, service);
-            self.await_requests(service);
+            self.start_draining(service);
         }
         !self.deferrals.is_draining(service)
     }
 
     /// Begins to wait until a service has answered its running requests.
-    pub(crate) fn await_requests(&mut self, service: ServiceIndex) {
+    pub(crate) fn start_draining(&mut self, service: ServiceIndex) {
         if self.supervisor.state(service) == State::Running && !self.deferrals.is_draining(service)
         {
             self.deferrals.draining.insert(service);
-            self.requests.ask(Action::Drain(ServiceId(service.0)), self.now + limits::DRAIN);
+            self.requests.send(Action::Drain(ServiceId(service.0)), self.now + limits::DRAIN);
         }
     }
 
     /// Carries out the restarts that operators have ordered, and ends the deferrals that are over.
     /// Returns whether that has an effect.
     pub(crate) fn advance_deferrals(&mut self) -> bool {
-        for service in self.deferrals.ordered.iter() {
-            if self.drain(service) {
-                self.deferrals.ordered.remove(service);
+        for service in self.deferrals.restart_requested.iter() {
+            if self.drain_before_stop(service) {
+                self.deferrals.restart_requested.remove(service);
                 // It may have failed, or been promoted, meanwhile.
                 let _ = self.supervisor.restart(self.now, service);
                 return true;
             }
         }
         for service in self.deferrals.deferred.iter() {
-            let returns = match self.supervisor.state(service) {
+            let will_return = match self.supervisor.state(service) {
                 State::Restarting | State::Recovering => true,
-                State::Running => self.deferrals.has_order(service) || self.is_paused(service),
+                State::Running => {
+                    self.deferrals.has_restart_request(service) || self.is_paused(service)
+                }
                 State::Starting | State::Stopping | State::Stopped | State::StopFailed => false,
             };
-            if !returns || self.now >= self.deferrals.until[usize::from(service.0)] {
+            if !will_return || self.now >= self.deferrals.until[usize::from(service.0)] {
                 self.deferrals.end(service);
             }
         }

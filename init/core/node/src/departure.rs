@@ -19,12 +19,12 @@ use crate::limits::{LAST_REQUESTS, LINGER};
 use crate::node::Node;
 
 /// Interval at which the progress of a handover is checked.
-const CHECK: Now = Now::from_millis(100);
+const CHECK_INTERVAL: Now = Now::from_millis(100);
 /// The successors must run the groups for this long before a guarded reboot: enough for a service
 /// that exits right after its start to be noticed.
-const PROOF: Now = Now::from_secs(5);
+const MIN_SUCCESSOR_UPTIME: Now = Now::from_secs(5);
 /// Limit of the handover for a guarded reboot. Timeouts of starts and stops normally end it sooner.
-const LONGEST: Now = Now::from_secs(10 * 60);
+const HANDOVER_TIMEOUT: Now = Now::from_secs(10 * 60);
 
 /// A handover in progress.
 #[derive(Clone, Copy, Debug)]
@@ -53,7 +53,7 @@ pub(crate) struct PendingHalt {
 
 /// Why a guarded reboot was refused or cancelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Hindrance {
+pub enum RebootBlocker {
     /// The other nodes cannot serve alone.
     Obstacle(Obstacle),
     /// The groups did not move in time.
@@ -64,7 +64,7 @@ pub enum Hindrance {
 
 /// How a node hands its groups over before it leaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Handover {
+enum HandoverMode {
     /// It is cancelled if clients would notice the departure.
     Guarded,
     Unconditional,
@@ -72,30 +72,33 @@ enum Handover {
 
 impl Node {
     /// Hands the groups over as far as possible, leaves, and then stops the machine.
-    pub(crate) fn leave(&mut self, halt: Halt, who: &str) {
+    pub(crate) fn begin_shutdown(&mut self, halt: Halt, who: &str) {
         let text = format_args!("{who}: shutting down gracefully, then {halt}");
         self.log.write(self.now, Class::INFO, text);
         let engine = &self.engine;
         let movable = |id: GroupId| {
             engine.runs_on(id).contains(engine.config().me)
                 && engine.config().groups[id.index()].clones.is_none()
-                && engine.loses_group(self.now, id).is_none()
+                && engine.obstacle_for_group(self.now, id).is_none()
         };
-        let groups = self.select(movable);
-        let waits = engine.role() == MemberState::Member && groups.contains(&true);
-        if waits {
-            self.hand_over(halt, Handover::Unconditional, groups);
+        let groups = self.select_groups(movable);
+        let needs_handover = engine.role() == MemberState::Member && groups.contains(&true);
+        if needs_handover {
+            self.begin_handover(halt, HandoverMode::Unconditional, groups);
         } else {
-            self.depart(halt);
+            self.leave_cluster(halt);
         }
     }
 
     /// Why a guarded reboot would be refused now, if it would be.
     #[must_use]
-    pub fn hindrance(&self) -> Option<Hindrance> {
-        let leaving = self.departure.map(|_| Obstacle::Leaving(self.config.engine.me));
-        let other = || self.engine.obstacle(self.now, |id| self.engine.is_available(id));
-        leaving.or_else(other).map(Hindrance::Obstacle)
+    pub fn reboot_blocker(&self) -> Option<RebootBlocker> {
+        if self.departure.is_some() {
+            return Some(RebootBlocker::Obstacle(Obstacle::Leaving(self.config.engine.me)));
+        }
+        self.engine
+            .obstacle(self.now, |id| self.engine.is_available(id))
+            .map(RebootBlocker::Obstacle)
     }
 
     /// Whether a group runs here that clients would lose if this node left.
@@ -103,27 +106,27 @@ impl Node {
     pub fn is_indispensable(&self) -> bool {
         let here = |id: &GroupId| self.engine.runs_on(*id).contains(self.config.engine.me);
         let mut groups = self.config.engine.group_ids().filter(here);
-        groups.any(|id| self.engine.loses_group(self.now, id).is_some())
+        groups.any(|id| self.engine.obstacle_for_group(self.now, id).is_some())
     }
 
     /// Begins a guarded reboot. Drain [`Node::poll`] afterwards, as after an input.
     ///
     /// # Errors
     /// Why the node stays. Nothing has changed then.
-    pub fn reboot_guarded(&mut self, now: Now, who: &str) -> Result<(), Hindrance> {
+    pub fn reboot_guarded(&mut self, now: Now, who: &str) -> Result<(), RebootBlocker> {
         self.now = self.now.max(now);
-        if let Some(hindrance) = self.hindrance() {
-            return Err(hindrance);
+        if let Some(reboot_blocker) = self.reboot_blocker() {
+            return Err(reboot_blocker);
         }
         let text = format_args!("{who}: handing over, then reboot");
         self.log.write(self.now, Class::INFO, text);
         self.cancelled = None;
         match self.engine.role() {
             MemberState::Member => {
-                let groups = self.select(|id| self.engine.is_available(id));
-                self.hand_over(Halt::Reboot, Handover::Guarded, groups);
+                let groups = self.select_groups(|id| self.engine.is_available(id));
+                self.begin_handover(Halt::Reboot, HandoverMode::Guarded, groups);
             }
-            _ => self.depart(Halt::Reboot),
+            _ => self.leave_cluster(Halt::Reboot),
         }
         Ok(())
     }
@@ -139,7 +142,7 @@ impl Node {
     /// their files have different nodes, votes or split-brain policies.
     #[must_use]
     pub fn awaits_peers(&self) -> bool {
-        self.engine.role() == MemberState::Observer && self.engine.hears_other_terms()
+        self.engine.role() == MemberState::Observer && self.engine.has_incompatible_peer()
     }
 
     /// Whether this node runs a transitional cluster file, by which a node is added or removed.
@@ -150,14 +153,14 @@ impl Node {
 
     /// Why the latest guarded reboot was cancelled, if it was.
     #[must_use]
-    pub fn cancelled_reboot(&self) -> Option<Hindrance> {
+    pub fn cancelled_reboot(&self) -> Option<RebootBlocker> {
         self.cancelled
     }
 
-    /// The text of a hindrance, with the names of the cluster file.
+    /// The text of a blocker, with the names of the cluster file.
     #[must_use]
-    pub fn explain(&self, hindrance: Hindrance) -> impl fmt::Display {
-        Explained(&self.config.engine, hindrance)
+    pub fn explain(&self, reboot_blocker: RebootBlocker) -> impl fmt::Display {
+        RebootBlockerText { config: &self.config.engine, reboot_blocker }
     }
 
     pub(crate) fn departure_deadline(&self) -> Option<Now> {
@@ -187,59 +190,72 @@ impl Node {
         let selected = |id: GroupId| groups[id.index()];
         let moved =
             engine.config().group_ids().all(|id| !selected(id) || engine.is_handed_over(id));
-        departure.moved_at = moved.then(|| departure.moved_at.unwrap_or(now));
-        departure.check_at = now + CHECK;
+        departure.moved_at = if moved { Some(departure.moved_at.unwrap_or(now)) } else { None };
+        departure.check_at = now + CHECK_INTERVAL;
         let moved_for = |time: Now| departure.moved_at.is_some_and(|at| now >= at + time);
         let same_file = engine.config().file_hash == file;
+        // An unconditional handover always ends in leaving.
         if !guarded {
-            let over = now >= began_at + LINGER || engine.role() != MemberState::Member;
-            let lost = |id: GroupId| selected(id) && engine.loses_group(now, id).is_some();
-            let hopeless = !same_file || engine.config().group_ids().any(lost);
-            if over || hopeless || moved_for(LAST_REQUESTS) {
-                self.depart(halt);
+            let is_over = now >= began_at + LINGER || engine.role() != MemberState::Member;
+            let lost = |id: GroupId| selected(id) && engine.obstacle_for_group(now, id).is_some();
+            let cannot_move = !same_file || engine.config().group_ids().any(lost);
+            if is_over || cannot_move || moved_for(LAST_REQUESTS) {
+                self.leave_cluster(halt);
             }
             return;
         }
-        let proven = moved_for(PROOF.max(engine.config().timing.deadtime));
-        let hindrance = match engine.obstacle(now, selected) {
-            _ if !same_file => Hindrance::NewFile,
-            Some(obstacle) => Hindrance::Obstacle(obstacle),
-            None if engine.role() != MemberState::Member => Hindrance::Obstacle(Obstacle::NoQuorum),
-            None if proven && engine.hears_all_members(now) => return self.depart(halt),
-            None if now >= began_at + LONGEST => Hindrance::Timeout,
+        // A guarded one ends in leaving only if the other nodes can serve alone.
+        let has_run_long_enough =
+            moved_for(MIN_SUCCESSOR_UPTIME.max(engine.config().timing.deadtime));
+        let reboot_blocker = match engine.obstacle(now, selected) {
+            _ if !same_file => RebootBlocker::NewFile,
+            Some(obstacle) => RebootBlocker::Obstacle(obstacle),
+            None if engine.role() != MemberState::Member => {
+                RebootBlocker::Obstacle(Obstacle::NoQuorum)
+            }
+            None if has_run_long_enough && engine.hears_all_members(now) => {
+                return self.leave_cluster(halt);
+            }
+            None if now >= began_at + HANDOVER_TIMEOUT => RebootBlocker::Timeout,
             None => return,
         };
-        let text = format_args!("reboot cancelled: {}", Explained(&self.config.engine, hindrance));
+        let reason = RebootBlockerText { config: &self.config.engine, reboot_blocker };
+        let text = format_args!("reboot cancelled: {reason}");
         self.log.write(now, Class::WARN, text);
         self.departure = None;
-        self.cancelled = Some(hindrance);
+        self.cancelled = Some(reboot_blocker);
         self.engine.handle_handover(now, false);
     }
 
-    fn select(&self, wanted: impl Fn(GroupId) -> bool) -> [bool; kodo_engine::limits::GROUPS] {
+    /// Returns a flag for each group id: whether the group exists and is `wanted`.
+    fn select_groups(
+        &self,
+        wanted: impl Fn(GroupId) -> bool,
+    ) -> [bool; kodo_engine::limits::GROUPS] {
         let count = self.config.engine.groups.len();
         core::array::from_fn(|n| n < count && wanted(GroupId::from_index(n)))
     }
 
-    fn hand_over(
+    fn begin_handover(
         &mut self,
         halt: Halt,
-        mode: Handover,
+        mode: HandoverMode,
         groups: [bool; kodo_engine::limits::GROUPS],
     ) {
         self.departure = Some(Departure {
             halt,
-            guarded: mode == Handover::Guarded,
+            guarded: mode == HandoverMode::Guarded,
             groups,
             file: self.config.engine.file_hash,
             began_at: self.now,
             moved_at: None,
-            check_at: self.now + CHECK,
+            check_at: self.now + CHECK_INTERVAL,
         });
         self.engine.handle_handover(self.now, true);
     }
 
-    fn depart(&mut self, halt: Halt) {
+    /// Leaves the cluster now, and schedules the halt or reboot that follows.
+    fn leave_cluster(&mut self, halt: Halt) {
         let has_peers = self.engine.view().is_some_and(|view| view.members.len() > 1);
         let delay = if has_peers { self.config.proxy_notice.min(LINGER) } else { Now::ZERO };
         self.departure = None;
@@ -249,17 +265,25 @@ impl Node {
     }
 }
 
-struct Explained<'a>(&'a Config, Hindrance);
+struct RebootBlockerText<'a> {
+    config: &'a Config,
+    reboot_blocker: RebootBlocker,
+}
 
-impl fmt::Display for Explained<'_> {
+impl fmt::Display for RebootBlockerText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let node = |id: NodeId| self.0.nodes.get(id.index()).map_or("a node", |node| node.as_str());
+        let node =
+            |id: NodeId| self.config.nodes.get(id.index()).map_or("a node", |node| node.as_str());
         let group =
-            |id: GroupId| self.0.groups.get(id.index()).map_or("a group", |group| &group.name);
-        let obstacle = match self.1 {
-            Hindrance::Obstacle(obstacle) => obstacle,
-            Hindrance::Timeout => return f.write_str("its groups did not move within 10 minutes"),
-            Hindrance::NewFile => return f.write_str("another cluster file was applied meanwhile"),
+            |id: GroupId| self.config.groups.get(id.index()).map_or("a group", |group| &group.name);
+        let obstacle = match self.reboot_blocker {
+            RebootBlocker::Obstacle(obstacle) => obstacle,
+            RebootBlocker::Timeout => {
+                return f.write_str("its groups did not move within 10 minutes");
+            }
+            RebootBlocker::NewFile => {
+                return f.write_str("another cluster file was applied meanwhile");
+            }
         };
         match obstacle {
             Obstacle::NoSuccessor(id) => write!(f, "no other node can run {}", group(id)),

@@ -204,7 +204,7 @@ impl Class {
         self
     }
 
-    pub(crate) fn lasting(mut self, duration: Option<Now>) -> Class {
+    pub(crate) fn with_duration(mut self, duration: Option<Now>) -> Class {
         self.fact.duration = duration;
         self
     }

@@ -9,7 +9,7 @@ use heapless::Vec;
 use kodo_engine::config::{Exclusivity, Resource};
 use kodo_engine::{Now, ResourceId, limits as engine, staging};
 use kodo_netstack::config::{VipConfig, Vips};
-use kodo_resource::vip::Cue;
+use kodo_resource::vip::VipEvent;
 
 use crate::config::{Config, Target, Unfit};
 use crate::fact::Class;
@@ -30,12 +30,13 @@ impl Config {
     /// # Errors
     /// [`Unfit::Full`], or [`Unfit::Tables`] when the tables contradict each other.
     pub fn assign_slots(&mut self, running: &Config) -> Result<ServiceSlots, Unfit> {
-        if !self.is_whole() {
+        if !self.is_consistent() {
             return Err(Unfit::Tables);
         }
         let mut arranged = running.clone();
         let mut slots: Vec<usize, { engine::RESOURCES }> = Vec::new();
         let mut services = ServiceSlots::new();
+        // Give each of this file's resources a slot.
         for (n, resource) in self.engine.resources.iter().enumerate() {
             let mut resource = resource.clone();
             if let Exclusivity::Promoted(of) = &mut resource.exclusivity {
@@ -43,12 +44,13 @@ impl Config {
                 *of = ResourceId::from_index(*service);
             }
             let slot = running.slot_of(&resource, self, n, &slots);
-            let slot = arranged.put(slot, resource, self, n)?;
+            let slot = arranged.put_resource(slot, resource, self, n)?;
             if let Target::Service(service) = arranged.resources[slot] {
                 services.push(service).map_err(|_| Unfit::Full)?;
             }
             slots.push(slot).map_err(|_| Unfit::Full)?;
         }
+        // Translate all references from this file's positions to slots.
         for group in &mut self.engine.groups {
             for member in &mut group.members {
                 *member = ResourceId::from_index(slots[member.index()]);
@@ -56,6 +58,7 @@ impl Config {
         }
         self.netstack.vips =
             self.arrange_vips(running, &mut arranged, &slots).ok_or(Unfit::Full)?;
+        // Move the bit of each service to its slot.
         let numbered = services.iter().enumerate();
         for set in [&mut self.backups, &mut self.proxies] {
             *set = numbered.clone().map(|(at, slot)| (*set >> at & 1) << slot.0).sum();
@@ -86,12 +89,13 @@ impl Config {
                 Some(from) => vips.push(new.get(from)?, new.addresses(from).iter().copied())?,
                 None => vips.push(VipConfig { standing: false, ..old.get(index)? }, [])?,
             }
-            if let Some(was) = old.get(index) {
+            if let Some(previous) = old.get(index) {
                 let mut others =
                     new.iter().map(|(other, _)| other).filter(|other| Some(*other) != from);
-                let redefined = was.port != vips.get(index)?.port
-                    || was.routed != vips.get(index)?.routed
+                let redefined = previous.port != vips.get(index)?.port
+                    || previous.routed != vips.get(index)?.routed
                     || others.any(|other| overlap(old.addresses(index), new.addresses(other)));
+                // A changed hash makes the engine stop the VIP first.
                 let hash = running.engine.resources[slot].spec_hash;
                 arranged.engine.resources[slot].spec_hash = hash.wrapping_add(redefined.into());
             }
@@ -101,7 +105,7 @@ impl Config {
 
     /// Puts the n-th resource of a file into this slot, or into a new one, and returns the slot.
     /// `resource` refers to other resources by their slots already.
-    fn put(
+    fn put_resource(
         &mut self,
         slot: Option<usize>,
         resource: Resource,
@@ -116,7 +120,11 @@ impl Config {
                     Some(Target::Service(id)) => Some(id.0),
                     _ => None,
                 };
-                Target::Service(ServiceId(place(&mut self.supervisor.services, at, service)?))
+                Target::Service(ServiceId(put_or_append(
+                    &mut self.supervisor.services,
+                    at,
+                    service,
+                )?))
             }
             Target::Role(_) => {
                 let promoted = match resource.exclusivity {
@@ -163,28 +171,33 @@ impl Config {
         let Some(vip) = file.resources[n].vip() else {
             return all().find(same);
         };
+        // A VIP may also take the slot of a VIP that this file no longer names: one with a common
+        // address, or else one without addresses.
         let addresses = |n: &usize| Some(self.netstack.vips.addresses(self.resources[*n].vip()?));
-        let is_named = |n: &usize| {
+        let is_name_in_file = |n: &usize| {
             let name = &self.engine.resources[*n].name;
             file.engine.resources.iter().any(|resource| resource.name == *name)
         };
-        let unnamed = || {
+        let not_in_file = || {
             all().filter(|n| {
-                !is_named(n) && self.engine.resources[*n].exclusivity == wanted.exclusivity
+                !is_name_in_file(n) && self.engine.resources[*n].exclusivity == wanted.exclusivity
             })
         };
         let renamed = |n: &usize| {
             addresses(n).is_some_and(|address| overlap(address, file.netstack.vips.addresses(vip)))
         };
         let retired = |n: &usize| addresses(n).is_some_and(<[_]>::is_empty);
-        all().find(same).or_else(|| unnamed().find(renamed)).or_else(|| unnamed().find(retired))
+        all()
+            .find(same)
+            .or_else(|| not_in_file().find(renamed))
+            .or_else(|| not_in_file().find(retired))
     }
 
     /// Whether every resource has its VIP, service, role or volume, and every group member exists.
-    fn is_whole(&self) -> bool {
+    fn is_consistent(&self) -> bool {
         let engine = &self.engine;
         let targets = &self.resources;
-        let fits = |(resource, target): (&Resource, &Target)| match *target {
+        let is_valid_target = |(resource, target): (&Resource, &Target)| match *target {
             Target::Vip(index) => {
                 let vip = self.netstack.vips.get(index);
                 let port =
@@ -205,11 +218,11 @@ impl Config {
                 resource.exclusivity.is_data() && usize::from(id.0) < limits::VOLUMES
             }
         };
-        let twice = |n: usize| targets.iter().skip(n + 1).any(|other| targets[n] == *other);
+        let is_duplicate = |n: usize| targets.iter().skip(n + 1).any(|other| targets[n] == *other);
         let mut members = engine.groups.iter().flat_map(|group| &group.members);
         engine.resources.len() == targets.len()
-            && engine.resources.iter().zip(targets).all(fits)
-            && !(0..targets.len()).any(twice)
+            && engine.resources.iter().zip(targets).all(is_valid_target)
+            && !(0..targets.len()).any(is_duplicate)
             && members.all(|member| member.index() < targets.len())
             && targets.iter().filter_map(|target| target.vip()).count()
                 == self.netstack.vips.count()
@@ -218,8 +231,9 @@ impl Config {
             && self.supervisor.fault().is_none()
     }
 
-    /// Whether this node can change from `running` to this file. The engine checks its own part.
-    fn suits(&self, running: &Config) -> Result<(), Unfit> {
+    /// Checks that this node can change from `running` to this file. The engine checks its own
+    /// part.
+    fn check_change_from(&self, running: &Config) -> Result<(), Unfit> {
         let new = &self.netstack;
         let old = &running.netstack;
         let wires = (&new.ports, new.lines, &new.targets, &new.witness);
@@ -234,7 +248,7 @@ impl Config {
             && running.supervisor.services.len() <= self.supervisor.services.len()
             && old.vips.count() <= new.vips.count();
         let mut slots = running.resources.iter().zip(&self.resources);
-        if kept && self.is_whole() && slots.all(|(was, is)| was == is) {
+        if kept && self.is_consistent() && slots.all(|(before, after)| before == after) {
             Ok(())
         } else {
             Err(Unfit::Tables)
@@ -248,7 +262,11 @@ fn overlap(one: &[core::net::IpAddr], other: &[core::net::IpAddr]) -> bool {
 }
 
 /// Puts an item at its old position, or at the end, and returns the position.
-fn place<T, const N: usize>(table: &mut Vec<T, N>, at: Option<u8>, item: T) -> Result<u8, Unfit> {
+fn put_or_append<T, const N: usize>(
+    table: &mut Vec<T, N>,
+    at: Option<u8>,
+    item: T,
+) -> Result<u8, Unfit> {
     let at = at.map_or(table.len(), usize::from);
     put_at(table, at, item)?;
     u8::try_from(at).map_err(|_| Unfit::Full)
@@ -266,10 +284,13 @@ fn put_at<T, const N: usize>(table: &mut Vec<T, N>, at: usize, item: T) -> Resul
 impl Node {
     /// Stages a cluster file that [`Config::assign_slots`] has arranged.
     pub(crate) fn stage(&mut self, token: Token, next: &Config) {
-        let busy = self.has_lost_addresses().then_some(Unfit::Engine(staging::Unfit::Busy));
-        let staged = busy
-            .map_or_else(|| next.suits(&self.config), Err)
-            .and_then(|()| self.engine.stage(self.now, &next.engine).map_err(Unfit::Engine));
+        let checked = if self.has_removed_addresses_bound() {
+            Err(Unfit::Engine(staging::Unfit::Busy))
+        } else {
+            next.check_change_from(&self.config)
+        };
+        let staged =
+            checked.and_then(|()| self.engine.stage(self.now, &next.engine).map_err(Unfit::Engine));
         let hash = next.engine.file_hash;
         match staged {
             // The engine may have activated the file already. Its next effect reports that.
@@ -282,19 +303,19 @@ impl Node {
                 ),
             ),
         }
-        self.verdict = Some((token, staged.map(|()| hash)));
+        self.stage_result = Some((token, staged.map(|()| hash)));
     }
 
     /// Activates a cluster file that [`Config::assign_slots`] has arranged, at once: see
-    /// [`kodo_engine::Engine::begin_with`]. Drain [`Node::poll`] afterwards.
+    /// [`kodo_engine::Engine::activate_at_boot`]. Drain [`Node::poll`] afterwards.
     ///
     /// # Errors
     /// Why the file was refused. Nothing has changed then.
-    pub fn begin_with(&mut self, now: Now, next: &Config) -> Result<(), Unfit> {
+    pub fn activate_at_boot(&mut self, now: Now, next: &Config) -> Result<(), Unfit> {
         assert!(now >= self.now, "time went back");
         self.now = now;
-        next.suits(&self.config)?;
-        let begun = self.engine.begin_with(now, &next.engine);
+        next.check_change_from(&self.config)?;
+        let begun = self.engine.activate_at_boot(now, &next.engine);
         begun.map_err(Unfit::Engine)?;
         let differs = next.engine.file_hash != self.config.engine.file_hash;
         self.staged = differs.then(|| next.clone());
@@ -303,7 +324,7 @@ impl Node {
 
     /// Records that the files of a service were replaced, which lifts the bans of groups
     /// that failed here. Drain [`Node::poll`] afterwards.
-    pub fn files_replaced(&mut self, now: Now) {
+    pub fn handle_files_replaced(&mut self, now: Now) {
         assert!(now >= self.now, "time went back");
         self.now = now;
         self.engine.handle_new_files(now);
@@ -311,7 +332,7 @@ impl Node {
 
     /// Records that the files of services are being loaded, or no longer are. A node that
     /// has just booted does not join the cluster meanwhile. Drain [`Node::poll`] afterwards.
-    pub fn files_loading(&mut self, now: Now, loading: bool) {
+    pub fn set_files_loading(&mut self, now: Now, loading: bool) {
         assert!(now >= self.now, "time went back");
         self.now = now;
         self.engine.handle_loading(now, loading);
@@ -324,20 +345,20 @@ impl Node {
         self.supervisor.adopt(self.now, &next.supervisor, hash);
         self.netstack.adopt(self.now, &next.netstack);
         let old = core::mem::replace(&mut self.config, next);
-        for (n, was) in old.engine.resources.iter().enumerate() {
+        for (n, previous) in old.engine.resources.iter().enumerate() {
             let Some(vip) = old.resources[n].vip() else { continue };
-            let is = &self.config.engine.resources[n];
-            if (&was.name, was.spec_hash) != (&is.name, is.spec_hash) {
+            let current = &self.config.engine.resources[n];
+            if (&previous.name, previous.spec_hash) != (&current.name, current.spec_hash) {
                 self.gates[usize::from(vip.0)].reset();
             }
             if old.netstack.vips.addresses(vip) != self.config.netstack.vips.addresses(vip)
-                || was.spec_hash != is.spec_hash
+                || previous.spec_hash != current.spec_hash
             {
                 // What stays bound here after a planned move is outdated.
-                self.cue(vip, Cue::Over);
+                self.step_vip(vip, VipEvent::Over);
             }
         }
-        self.repeat_copies();
+        self.resend_replica_states();
         self.routing.resend_routes();
         Some(Output::Adopted(hash))
     }

@@ -9,8 +9,9 @@ use crate::io::{Output, Port};
 use crate::limits;
 use crate::node::Node;
 
+/// The readings of the ports' frame counters.
 #[derive(Debug, Default)]
-pub(crate) struct Meter {
+pub(crate) struct FloodMeter {
     /// When the counters are read next.
     due: Now,
     /// The ports that are still to be read, one bit each.
@@ -33,7 +34,8 @@ impl Node {
         }
     }
 
-    pub(crate) fn poll_meter(&mut self) -> Option<Output> {
+    /// Returns the request to read the counter of the next unread port.
+    pub(crate) fn poll_flood_meter(&mut self) -> Option<Output> {
         let port = u8::try_from(self.meter.unread.checked_ilog2()?).ok()?;
         self.meter.unread &= !(1 << port);
         Some(Output::CountFrames(Port(port)))
@@ -44,8 +46,8 @@ impl Node {
         let Ok(Some((before, at))) = self.meter.readings.insert(port, (frames, self.now)) else {
             return;
         };
-        let usual = limits::FLOOD * (self.now - at).as_millis() / 1000;
-        if u128::from(frames.saturating_sub(before)) > usual {
+        let flood_threshold = limits::FLOOD * (self.now - at).as_millis() / 1000;
+        if u128::from(frames.saturating_sub(before)) > flood_threshold {
             self.engine.handle_flood(self.now);
         }
     }

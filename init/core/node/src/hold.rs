@@ -12,7 +12,7 @@ use crate::limits;
 
 /// The hold on some services of one group.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Hold {
+pub(crate) struct ServiceHold {
     /// The services, in the order of their group.
     pub(crate) services: Vec<ServiceIndex, { limits::SERVICES }>,
     /// So many of them are held, counted from the last one.
@@ -20,10 +20,10 @@ pub(crate) struct Hold {
     pub(crate) wanted: bool,
 }
 
-impl Hold {
+impl ServiceHold {
     /// Creates a hold on `services`. It has no effect until `wanted` is set.
-    pub(crate) fn of(services: impl Iterator<Item = ServiceIndex>) -> Hold {
-        Hold { services: services.collect(), ..Hold::default() }
+    pub(crate) fn new(services: impl Iterator<Item = ServiceIndex>) -> ServiceHold {
+        ServiceHold { services: services.collect(), ..ServiceHold::default() }
     }
 
     pub(crate) fn services(&self) -> &[ServiceIndex] {
@@ -35,6 +35,7 @@ impl Hold {
         self.wanted && self.services.contains(&service)
     }
 
+    /// Whether the hold has ended, and has released all its services.
     pub(crate) fn is_over(&self) -> bool {
         !self.wanted && self.held == 0
     }
@@ -44,7 +45,7 @@ impl Hold {
         self.wanted && self.services.iter().all(|service| supervisor.is_held_down(*service))
     }
 
-    /// The service that [`Hold::advance`] would stop now.
+    /// The service that [`ServiceHold::advance`] would stop now.
     pub(crate) fn next_stop(&self, supervisor: &Supervisor) -> Option<ServiceIndex> {
         let (free, held) = self.services.split_at(self.services.len() - self.held);
         let is_due = held.first().is_none_or(|service| supervisor.is_held_down(*service));

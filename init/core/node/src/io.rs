@@ -131,7 +131,7 @@ pub enum Output {
     /// Let the kernel defer new connections to [`crate::Node::deferred`], and to no other service.
     Defer,
     /// Set the kernel's gate for this VIP to pass exactly this.
-    Gate(VipIndex, Passage),
+    Gate(VipIndex, GateSetting),
     /// Give the BGP speaker [`crate::Node::routes`], with the settings of the active file. Answer
     /// with [`Speaker::Done`].
     Routes,
@@ -190,7 +190,7 @@ pub enum Preference {
 
 /// The traffic of a VIP that the gate passes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Passage {
+pub struct GateSetting {
     /// All of it until this time.
     pub until: Now,
     /// Hardware address of the previous, the next or the present holder, if another node is one.
@@ -203,7 +203,7 @@ pub struct Passage {
     pub announced: Now,
 }
 
-impl Passage {
+impl GateSetting {
     /// The neighbour of a VIP that no node serves at present. What would go to it is dropped.
     pub const NOBODY: [u8; 6] = [0xff; 6];
 }

@@ -45,13 +45,13 @@ pub use crate::answer::Answer;
 pub use crate::config::Unfit;
 pub use crate::file_change::ServiceSlots;
 pub use config::Config;
-pub use departure::Hindrance;
+pub use departure::RebootBlocker;
 pub use failure::Failure;
 pub use kodo_engine::Now;
 pub use kodo_netstack::limits::WITNESS_PORT;
 pub use kodo_netstack::{ETHERTYPE, GROUP_MAC};
 pub use node::Node;
 pub use runs::Presence;
-pub use words::Found;
+pub use words::FindingText;
 
 pub use reset::ResetCause;

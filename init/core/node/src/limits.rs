@@ -62,13 +62,15 @@ const _: () = assert!(
         > kodo_netstack::limits::REPROBE.as_millis()
             + kodo_netstack::limits::PROBE_TIME.as_millis()
             + kodo_netstack::limits::GONE_TIME.as_millis(),
-    "who waits for an address sees that it is free before another node takes the group"
+    "a node that waits for an address sees that it is free before another node takes the group"
 );
-const _: () =
-    assert!(kodo_netstack::limits::HEARTBEAT >= kodo_engine::limits::HEARTBEAT, "it fits");
+const _: () = assert!(
+    kodo_netstack::limits::HEARTBEAT >= kodo_engine::limits::HEARTBEAT,
+    "the netstack carries the longest heartbeat"
+);
 const _: () = assert!(SLOT >= kodo_engine::limits::STATE, "a slot holds a table");
 const _: () = assert!(LOG_PAGE <= LOG_RING, "a page comes from the ring");
-const _: () = assert!(HEALTH_CAUSE + 40 <= LOG_TEXT, "a log line says it whole");
+const _: () = assert!(HEALTH_CAUSE + 40 <= LOG_TEXT, "a log line holds a whole health cause");
 /// More frames a second than this on a port count as a flood. An emulated node is saturated by a
 /// few thousand.
 pub const FLOOD: u128 = 500;

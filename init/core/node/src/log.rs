@@ -13,7 +13,7 @@ use kodo_engine::surface::Level;
 use crate::fact::Class;
 use crate::io::LogLine;
 use crate::limits;
-use crate::text::Cut;
+use crate::text::TruncatingWriter;
 
 /// The ring and its sequence numbers.
 #[derive(Debug, Default)]
@@ -38,11 +38,11 @@ impl Log {
         &mut self,
         at: Now,
         class: Class,
-        render: impl FnOnce(&mut Cut<'_>) -> fmt::Result,
+        render: impl FnOnce(&mut TruncatingWriter<'_>) -> fmt::Result,
     ) {
         let mut text = String::new();
-        // `Cut` never fails: the beginning of a line that is too long is still useful.
-        let _ = render(&mut Cut(&mut text));
+        // `TruncatingWriter` never fails: the beginning of a line that is too long is still useful.
+        let _ = render(&mut TruncatingWriter(&mut text));
         let (level, fact) = class.into_parts();
         if level == Level::Alert {
             self.alerts = self.alerts.saturating_add(1);
@@ -54,26 +54,26 @@ impl Log {
         let line = LogLine { seq: self.next, at, level, text, fact };
         self.next += 1;
         let pushed = self.lines.push_back(line);
-        debug_assert!(pushed.is_ok(), "a place was made");
+        debug_assert!(pushed.is_ok(), "there is room after a pop");
     }
 
     /// The oldest line that `poll` has not returned yet.
     pub(crate) fn poll(&mut self) -> Option<LogLine> {
-        let line = self.from(self.polled).next()?.clone();
+        let line = self.lines_from(self.polled).next()?.clone();
         self.polled = line.seq + 1;
         Some(line)
     }
 
     /// The lines of the ring from this sequence number on. The numbers have no gap.
-    fn from(&self, seq: u64) -> impl Iterator<Item = &LogLine> {
+    fn lines_from(&self, seq: u64) -> impl Iterator<Item = &LogLine> {
         let oldest = self.next - self.lines.len() as u64;
-        let passed = usize::try_from(seq.saturating_sub(oldest)).unwrap_or(usize::MAX);
-        (passed..self.lines.len()).filter_map(|n| self.lines.get(n))
+        let skipped = usize::try_from(seq.saturating_sub(oldest)).unwrap_or(usize::MAX);
+        (skipped..self.lines.len()).filter_map(|n| self.lines.get(n))
     }
 
     /// One page of lines from `from` on, and the number to continue from.
     pub(crate) fn page(&self, from: u64) -> (Vec<LogLine, { limits::LOG_PAGE }>, u64) {
-        let page = self.from(from).take(limits::LOG_PAGE).cloned();
+        let page = self.lines_from(from).take(limits::LOG_PAGE).cloned();
         let lines: Vec<LogLine, { limits::LOG_PAGE }> = page.collect();
         let next = lines.last().map_or(from.min(self.next), |line| line.seq + 1);
         (lines, next)
@@ -94,7 +94,7 @@ impl Log {
 mod tests {
     use super::*;
 
-    fn log(lines: u64) -> Log {
+    fn log_with_lines(lines: u64) -> Log {
         let mut log = Log::default();
         for n in 0..lines {
             log.write(Now::from_secs(n), Class::INFO, format_args!("line {n}"));
@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn every_line_is_polled_once_in_order() {
-        let mut log = log(3);
+        let mut log = log_with_lines(3);
         let mut seen = [0; 3];
         for slot in &mut seen {
             *slot = log.poll().expect("three lines").seq;
@@ -114,15 +114,15 @@ mod tests {
     }
 
     #[test]
-    fn a_full_ring_forgets_the_oldest_and_shows_the_gap() {
-        let mut log = log(limits::LOG_RING as u64 + 5);
+    fn full_ring_drops_the_oldest_lines_and_leaves_a_gap_in_seq() {
+        let mut log = log_with_lines(limits::LOG_RING as u64 + 5);
         assert_eq!(log.poll().expect("a line").seq, 5);
         assert_eq!(log.page(0).0[0].seq, 5);
     }
 
     #[test]
-    fn pages_join_without_loss() {
-        let log = log(40);
+    fn paging_returns_every_line() {
+        let log = log_with_lines(40);
         let mut from = 0;
         let mut count = 0;
         loop {
@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn the_newest_alert_outlives_the_ring() {
-        let mut log = log(1);
+        let mut log = log_with_lines(1);
         assert_eq!(log.alerts(), (0, None));
         for n in 1..=2 {
             log.write(
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_line_is_cut_not_lost() {
+    fn long_line_is_truncated() {
         let mut log = Log::default();
         log.write(Now::ZERO, Class::WARN, format_args!("{:ö>300}", ""));
         assert_eq!(log.newest().len(), limits::LOG_TEXT);

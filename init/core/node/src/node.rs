@@ -13,23 +13,23 @@ use kodo_engine::surface::{Effect, Event, Fatal, Health, Reason};
 use kodo_engine::{BootId, Engine, Now, PathId};
 use kodo_netstack::{Ingress, Mac, Stack, Transmit};
 use kodo_resource::service::Supervisor;
-use kodo_resource::vip::{Cue, Vip};
+use kodo_resource::vip::{Vip, VipEvent};
 use kodo_resource::volume::{self, Volume};
 
 use crate::answer::Answer;
 use crate::config::{Config, Unfit, Wire};
 use crate::deferral::Deferrals;
-use crate::departure::{Departure, Hindrance, PendingHalt};
+use crate::departure::{Departure, PendingHalt, RebootBlocker};
 use crate::fact::{Class, EventKind};
-use crate::failure::Attempts;
-use crate::flood::Meter;
-use crate::hold::Hold;
+use crate::failure::StartAttempts;
+use crate::flood::FloodMeter;
+use crate::hold::ServiceHold;
 use crate::ids::Token;
 use crate::io::{
     ActError, Action, Drill, Halt, Input, Line, Output, Port, ReplicaStatus, Unserved,
 };
 use crate::log::Log;
-use crate::planned_move::{DelayedStop, Neighbours, VipGate};
+use crate::planned_move::{DelayedStop, NeighbourMacs, VipGate};
 use crate::requests::Requests;
 use crate::restart::Restarts;
 use crate::routes::Routing;
@@ -46,7 +46,7 @@ pub struct Node {
     /// The configuration under the staged cluster file.
     pub(crate) staged: Option<Config>,
     /// The answer to the latest [`Input::Stage`], until it is given out.
-    pub(crate) verdict: Option<(Token, Result<u64, Unfit>)>,
+    pub(crate) stage_result: Option<(Token, Result<u64, Unfit>)>,
     pub(crate) engine: Engine,
     pub(crate) supervisor: Supervisor,
     pub(crate) netstack: Stack,
@@ -64,20 +64,20 @@ pub struct Node {
     pub(crate) volumes: [Volume; limits::VOLUMES],
     /// The replicas of the volumes here.
     pub(crate) replicas: [(ReplicaStatus, VolumeFacts); limits::VOLUMES],
-    pub(crate) holds: [Hold; limits::VOLUMES],
+    pub(crate) holds: [ServiceHold; limits::VOLUMES],
     pub(crate) restarts: Restarts,
     pub(crate) deferrals: Deferrals,
     pub(crate) trial: Trial,
     /// The number of `kodo run` commands in progress for each service.
     pub(crate) runs: [u8; limits::SERVICES],
-    pub(crate) attempts: [Attempts; limits::SERVICES],
+    pub(crate) attempts: [StartAttempts; limits::SERVICES],
     pub(crate) gates: [VipGate; limits::VIPS],
     pub(crate) delayed_stops: [Option<DelayedStop>; limits::SERVICES],
     /// The services whose stop waits until the VIPs of their group have drained.
     pub(crate) awaiting_drain: ServiceSet,
-    pub(crate) neighbours: Neighbours,
+    pub(crate) neighbours: NeighbourMacs,
     pub(crate) routing: Routing,
-    pub(crate) meter: Meter,
+    pub(crate) meter: FloodMeter,
     /// The VIPs that were removed here, and may have left connections behind. One bit each.
     pub(crate) abandoned: u128,
     /// The instances with a role that are restarted on purpose. One bit each.
@@ -91,7 +91,7 @@ pub struct Node {
     pub(crate) halt: Option<PendingHalt>,
     /// The handover that precedes leaving, and why the last one was cancelled.
     pub(crate) departure: Option<Departure>,
-    pub(crate) cancelled: Option<Hindrance>,
+    pub(crate) cancelled: Option<RebootBlocker>,
     /// The boot of each other node whose reset has been logged.
     pub(crate) announced_resets: [Option<BootId>; kodo_engine::limits::NODES],
     fatal: Option<Fatal>,
@@ -107,7 +107,7 @@ impl Node {
             netstack: Stack::new(config.netstack.clone(), seed),
             config,
             staged: None,
-            verdict: None,
+            stage_result: None,
             log: Log::default(),
             requests: Requests::default(),
             now,
@@ -123,13 +123,13 @@ impl Node {
             deferrals: Deferrals::new(),
             trial: Trial::default(),
             runs: [0; limits::SERVICES],
-            attempts: [Attempts::default(); limits::SERVICES],
+            attempts: [StartAttempts::default(); limits::SERVICES],
             gates: [VipGate::default(); limits::VIPS],
             delayed_stops: [None; limits::SERVICES],
             awaiting_drain: ServiceSet::default(),
             neighbours: [[None; limits::PORTS]; kodo_engine::limits::NODES],
             routing: Routing::new(),
-            meter: Meter::default(),
+            meter: FloodMeter::default(),
             abandoned: 0,
             restarting: 0,
             probes: [None; limits::SERVICES],
@@ -152,24 +152,24 @@ impl Node {
         let gap = now.saturating_sub(self.engine.poll_deadline().max(self.now));
         if gap >= self.config.engine.timing.warntime {
             self.supervisor.handle_stall(gap);
-            self.requests.stalled(gap);
+            self.requests.handle_stall(gap);
         }
         self.now = now;
         match input {
-            Input::Packet(port, frame) => self.packet(port, frame),
-            Input::Serial(line, bytes) => self.serial(line, bytes),
+            Input::Packet(port, frame) => self.handle_packet(port, frame),
+            Input::Serial(line, bytes) => self.handle_serial(line, bytes),
             Input::PortReady(port, mac) => {
                 self.netstack.handle_port(now, port, Some(Mac(mac)));
-                self.port_changed(port);
-                self.port_came(port);
+                self.report_port_state(port);
+                self.handle_port_ready(port);
             }
             Input::PortGone(port) => {
                 self.netstack.handle_port(now, port, None);
-                self.port_changed(port);
+                self.report_port_state(port);
             }
             Input::Carrier(port, up) => {
                 self.netstack.handle_carrier(now, port, up);
-                self.port_changed(port);
+                self.report_port_state(port);
             }
             Input::LineReady(line, up) => {
                 if let Some(path) = self.path_of(Wire::Line(line)) {
@@ -177,23 +177,23 @@ impl Node {
                 }
             }
             Input::Done(token, result) => {
-                if let Some(action) = self.requests.done(token) {
-                    self.acted(&action, result);
+                if let Some(action) = self.requests.take_answered(token) {
+                    self.handle_action_result(&action, result);
                 }
             }
-            Input::Exited(service, exit) => self.exited(service, exit),
-            Input::Probed(token, result) => self.probed(token, result),
+            Input::Exited(service, exit) => self.handle_exited(service, exit),
+            Input::Probed(token, result) => self.handle_probed(token, result),
             Input::Examined(service, finding) => self.handle_examined(service, finding),
-            Input::Copy(volume, replica) => self.replica(volume, replica),
-            Input::Volume(volume, facts) => self.volume_facts(volume, facts),
-            Input::Hold(volume, wanted) => self.hold(volume, wanted),
+            Input::Copy(volume, replica) => self.handle_replica_status(volume, replica),
+            Input::Volume(volume, facts) => self.handle_volume_facts(volume, facts),
+            Input::Hold(volume, wanted) => self.set_volume_hold(volume, wanted),
             Input::Run(service, begins) => self.handle_run(service, begins),
             Input::Fenced(node, off) => self.engine.handle_fenced(now, node, off),
             Input::Power(node, off) => self.engine.handle_power(now, node, off),
             Input::Frames(port, frames) => self.handle_frames(port, frames),
-            Input::Operator(token, request) => self.request(token, request),
+            Input::Operator(token, request) => self.handle_request(token, request),
             Input::Stage(token, next) => self.stage(token, next),
-            Input::Trial(news) => self.handle_trial(news),
+            Input::Trial(event) => self.handle_trial(event),
             Input::Watchdog { is_armed: false, .. } => {
                 self.engine.handle_watchdog_failure(now);
                 self.watchdog = None;
@@ -202,17 +202,17 @@ impl Node {
                 self.engine.handle_watchdog(now, granted);
                 self.watchdog = Some((status::name(name), granted));
             }
-            Input::Health(health, why) => self.health(health, why),
+            Input::Health(health, why) => self.handle_health(health, why),
             Input::StateFound(slots) => self.engine.handle_state(now, slots),
             Input::StateWritten(serial, result) => {
                 self.engine.handle_written(now, serial, result);
             }
             Input::StateGone => self.engine.handle_state_gone(now),
-            Input::Gate(yes) => {
-                self.gate = yes;
-                self.engine.handle_gate(now, yes);
+            Input::Gate(is_attached) => {
+                self.gate = is_attached;
+                self.engine.handle_gate(now, is_attached);
             }
-            Input::Speaker(news) => self.handle_speaker(news),
+            Input::Speaker(event) => self.handle_speaker(event),
             Input::Servers(all) => self.report_servers(all),
             Input::HelperLost(helper) => {
                 // Without the helper nothing can be stopped any more.
@@ -221,8 +221,8 @@ impl Node {
                 self.fatal = Some(Fatal::HelperLost);
             }
             Input::Note(class, text) => self.log.write(now, class.clone(), format_args!("{text}")),
-            Input::Timer => self.timer(),
-            Input::PowerButton => self.leave(Halt::PowerOff, "power button"),
+            Input::Timer => self.handle_timer(),
+            Input::PowerButton => self.begin_shutdown(Halt::PowerOff, "power button"),
         }
         self.netstack
             .slow_down_pings(self.engine.renewed_until(), self.config.engine.timing.keepalive);
@@ -242,8 +242,8 @@ impl Node {
                 return Some(gate);
             }
             // The answer comes before the activation that it may cause at once.
-            if let Some((token, verdict)) = self.verdict.take() {
-                return Some(Output::Staged(token, verdict));
+            if let Some((token, stage_result)) = self.stage_result.take() {
+                return Some(Output::Staged(token, stage_result));
             }
             if let Some(transmit) = self.netstack.poll_transmit() {
                 return Some(match transmit {
@@ -262,13 +262,13 @@ impl Node {
                 return Some(Output::Act(token, action));
             }
             if let Some(event) = self.netstack.poll_event() {
-                self.heard(event);
-            } else if self.rebind() || self.report_peering() || self.report_restarted() {
+                self.handle_netstack_event(event);
+            } else if self.rebind_next_vip() || self.report_peering() || self.report_restarted() {
                 continue;
             } else if let Some(event) = self.supervisor.poll_event() {
-                self.child(event);
+                self.handle_service_event(event);
             } else if let Some(action) = self.supervisor.poll_action() {
-                if let Some(output) = self.child_action(action) {
+                if let Some(output) = self.perform_service_action(action) {
                     return Some(output);
                 }
             } else if let Some(effect) = self.engine.poll_effect() {
@@ -279,14 +279,14 @@ impl Node {
                 || self.advance_restart()
                 || self.advance_trial()
                 || self.advance_deferrals()
-                || self.end_drains())
+                || self.stop_drained_service())
             {
                 // One by one, because an output is large, and a chain of options would copy it at
                 // each link.
                 for poll in [
                     Node::poll_routing,
                     Node::poll_disconnect,
-                    Node::poll_meter,
+                    Node::poll_flood_meter,
                     Node::poll_operator,
                 ] {
                     if let Some(output) = poll(self) {
@@ -317,12 +317,12 @@ impl Node {
     }
 
     /// Runs all timers. The engine comes last, so that it decides on the newest reports.
-    fn timer(&mut self) {
+    fn handle_timer(&mut self) {
         self.netstack.handle_timer(self.now);
         self.extend_blocked_timeouts();
         self.supervisor.handle_timer(self.now);
-        while let Some(action) = self.requests.overdue(self.now) {
-            self.acted(&action, Err(ActError::Overdue));
+        while let Some(action) = self.requests.take_overdue(self.now) {
+            self.handle_action_result(&action, Err(ActError::Overdue));
         }
         self.end_planned_moves();
         self.end_leaving_routes();
@@ -334,7 +334,7 @@ impl Node {
 
     /// Passes a health reading on. Keeps its reason only if the reading is at least as bad as the
     /// health that this node still reports.
-    fn health(&mut self, health: Health, why: &str) {
+    fn handle_health(&mut self, health: Health, why: &str) {
         if health != Health::Green && health >= self.engine.health(self.config.engine.me) {
             self.health_cause = status::name(why);
         }
@@ -351,7 +351,8 @@ impl Node {
         }
     }
 
-    fn packet(&mut self, port: Port, frame: &[u8]) {
+    /// Passes a frame to the netstack, and any heartbeat or witness answer in it to the engine.
+    fn handle_packet(&mut self, port: Port, frame: &[u8]) {
         let path = self.path_of(Wire::Port(port));
         let (payload, source) = match self.netstack.handle_packet(self.now, port, frame) {
             Ingress::Heartbeat { payload, source } => (payload, source),
@@ -369,13 +370,13 @@ impl Node {
         if let Some(node) = sender {
             if let Some(source) = source {
                 self.netstack.learn_member(source);
-                self.meet(node, port, source.0);
+                self.learn_neighbour(node, port, source.0);
             }
             self.keep_returning_services();
         }
     }
 
-    fn serial(&mut self, line: Line, mut bytes: &[u8]) {
+    fn handle_serial(&mut self, line: Line, mut bytes: &[u8]) {
         let Some(path) = self.path_of(Wire::Line(line)) else {
             return;
         };
@@ -386,13 +387,14 @@ impl Node {
     }
 
     /// Tells the engine whether the path on a port is usable.
-    fn port_changed(&mut self, port: Port) {
+    fn report_port_state(&mut self, port: Port) {
         if let Some(path) = self.path_of(Wire::Port(port)) {
             let usable = self.netstack.is_usable(port);
             self.engine.handle_carrier(self.now, path, usable);
         }
     }
 
+    /// The heartbeat path that ends at this port or serial line.
     fn path_of(&self, wire: Wire) -> Option<PathId> {
         (0..)
             .map(PathId)
@@ -417,7 +419,7 @@ impl Node {
             Effect::Stop(resource, reason) => self.stop(resource, reason),
             Effect::Prepare(resource) => self.prepare(resource),
             Effect::Announce(resource) => self.announce(resource),
-            Effect::Gate(resource, until) => self.move_gate(resource, until),
+            Effect::Gate(resource, until) => self.set_gate_deadline(resource, until),
             Effect::Fence(node) => return Some(Output::Fence(node)),
             Effect::QueryPower(node) => return Some(Output::QueryPower(node)),
             Effect::GoAlone(resource) => return self.go_alone(resource),
@@ -431,11 +433,12 @@ impl Node {
             Effect::Log(event) => {
                 let config = &self.config.engine;
                 let why = &self.health_cause;
-                let ill = matches!(event, Event::Health { health } if health != Health::Green);
+                let is_unhealthy =
+                    matches!(event, Event::Health { health } if health != Health::Green);
                 let class = self.classify(&event);
                 self.log.write_with(self.now, class, |out| {
                     event.text(config, out)?;
-                    if ill { write!(out, ": {why}") } else { Ok(()) }
+                    if is_unhealthy { write!(out, ": {why}") } else { Ok(()) }
                 });
             }
         }
@@ -443,43 +446,43 @@ impl Node {
     }
 
     /// Handles an event of the netstack.
-    fn heard(&mut self, event: kodo_netstack::Event) {
+    fn handle_netstack_event(&mut self, event: kodo_netstack::Event) {
         use kodo_netstack::Event;
         match event {
-            Event::AddressFree(vip) => self.vip_free(vip),
-            Event::AddressTaken(vip, address, mac) => self.vip_taken(vip, address, mac),
+            Event::AddressFree(vip) => self.handle_vip_free(vip),
+            Event::AddressTaken(vip, address, mac) => self.handle_vip_taken(vip, address, mac),
             Event::Conflict(_, address, mac) => {
-                let more = ", a node of this cluster";
-                self.log_rival(address, mac, "has two owners on the LAN", more);
+                let suffix = ", a node of this cluster";
+                self.log_address_conflict(address, mac, "has two owners on the LAN", suffix);
             }
             Event::Answered { sent, .. } => self.engine.handle_ping(self.now, sent),
         }
     }
 
     /// Handles the answer of a helper, or its absence.
-    fn acted(&mut self, action: &Action, result: Result<(), ActError>) {
+    fn handle_action_result(&mut self, action: &Action, result: Result<(), ActError>) {
         if let Err(error) = result {
             let action = action.describe(&self.config);
             let text = format_args!("{action} failed: {error}");
             self.log.write(self.now, Class::WARN, text);
         }
         match action {
-            Action::Bind(vip, _) => self.cue(*vip, Cue::Added(result.is_ok())),
-            Action::Rebind(vip, _) => self.rebound(*vip, result.is_ok()),
+            Action::Bind(vip, _) => self.step_vip(*vip, VipEvent::Added(result.is_ok())),
+            Action::Rebind(vip, _) => self.handle_rebound(*vip, result.is_ok()),
             Action::Unbind(vip) => {
                 self.abandoned |= 1 << vip.0;
-                self.cue(*vip, Cue::Removed(result.is_ok()));
+                self.step_vip(*vip, VipEvent::Removed(result.is_ok()));
             }
             Action::Flush(vip) => self.handle_flushed(*vip),
             Action::Drain(service) => self.deferrals.handle_drained(*service),
             Action::DrainVip(vip) => self.handle_vip_drained(*vip),
             Action::Mount(id, reason) => {
-                self.volume_cue(*id, volume::Cue::Mounted(result.is_ok()), *reason);
+                self.step_volume(*id, volume::VolumeEvent::Mounted(result.is_ok()), *reason);
             }
             Action::Unmount(id) => {
-                self.volume_cue(*id, volume::Cue::Unmounted(result.is_ok()), Reason::Move);
+                self.step_volume(*id, volume::VolumeEvent::Unmounted(result.is_ok()), Reason::Move);
             }
-            _ => self.service_acted(action, result.is_ok()),
+            _ => self.handle_service_result(action, result.is_ok()),
         }
     }
 }

@@ -7,9 +7,9 @@ use core::fmt::{self, Write as _};
 use heapless::String;
 use kodo_engine::surface::{Ack, Command, Refusal, Report};
 use kodo_engine::{Config, GroupId, NodeId, NodeSet, Now};
-use kodo_resource::service::{NoRestart, ServiceIndex, State};
+use kodo_resource::service::{RestartRefusal, ServiceIndex, State};
 
-use crate::answer::{Answer, What};
+use crate::answer::{Answer, AnswerKind};
 use crate::config::Target;
 use crate::fact::{Class, EventKind};
 use crate::ids::{ServiceId, Token};
@@ -18,14 +18,14 @@ use crate::limits;
 use crate::node::Node;
 
 /// For a request that concerns this node only and is not stored.
-const HERE: Ack = Ack { nodes: 1, disks: NodeSet::EMPTY };
+const LOCAL_ACK: Ack = Ack { nodes: 1, disks: NodeSet::EMPTY };
 
 impl Node {
     /// Handles an operator's request. [`Node::poll_operator`] answers it.
-    pub(crate) fn request(&mut self, token: Token, request: Request) {
+    pub(crate) fn handle_request(&mut self, token: Token, request: Request) {
         let answer = match request {
-            Request::Status => What::Status,
-            Request::Log { from } => What::Log { from },
+            Request::Status => AnswerKind::Status,
+            Request::Log { from } => AnswerKind::Log { from },
             Request::Command { command, operator } => {
                 let result = self.engine.handle_command(self.now, command);
                 let move_blocker = match (command, result) {
@@ -35,7 +35,7 @@ impl Node {
                 let config = &self.config.engine;
                 self.log.write_with(self.now, Class::INFO, |out| {
                     write!(out, "operator {operator}: ")?;
-                    describe(out, config, command)?;
+                    write_command(out, config, command)?;
                     match result {
                         Ok(ack) => write!(
                             out,
@@ -53,51 +53,52 @@ impl Node {
                     }
                 });
                 match (result, move_blocker) {
-                    (Ok(ack), None) => What::Ok(ack),
+                    (Ok(ack), None) => AnswerKind::Ok(ack),
                     (Ok(ack), Some(move_blocker)) => {
                         self.log.write_with(self.now, Class::WARN, |out| {
                             self.engine.move_blocker_text(&move_blocker, out)
                         });
-                        What::Open(ack, move_blocker)
+                        AnswerKind::Open(ack, move_blocker)
                     }
-                    (Err(refusal), _) => What::Refused(Refused::Engine(refusal)),
+                    (Err(refusal), _) => AnswerKind::Refused(Refused::Engine(refusal)),
                 }
             }
             Request::Drill { drill, operator } if self.config.drills => {
                 let text = format_args!("operator {operator}: drill {drill}");
                 self.log.write(self.now, Class::alert(EventKind::Command, ""), text);
                 self.drill = Some((self.now + limits::DRILL_DELAY, drill));
-                What::Ok(HERE)
+                AnswerKind::Ok(LOCAL_ACK)
             }
             Request::Drill { drill, operator } => {
                 let why = Refused::DrillsForbidden.reason("");
                 let text = format_args!("operator {operator}: drill {drill}: refused: {why}");
                 self.log.write(self.now, Class::WARN, text);
-                What::Refused(Refused::DrillsForbidden)
+                AnswerKind::Refused(Refused::DrillsForbidden)
             }
             Request::Reload { group, operator } => {
-                let told = self.reload(group);
+                let signalled = self.reload_group(group);
                 let name = self.config.engine.groups.get(group.index());
                 let name = name.map_or("unknown group", |group| group.name.as_str());
-                let text =
-                    format_args!("operator {operator}: reload {name}: {told} service(s) signalled");
+                let text = format_args!(
+                    "operator {operator}: reload {name}: {signalled} service(s) signalled"
+                );
                 self.log.write(self.now, Class::INFO, text);
-                match told {
-                    0 => What::Refused(Refused::NothingToReload),
-                    _ => What::Ok(HERE),
+                match signalled {
+                    0 => AnswerKind::Refused(Refused::NothingToReload),
+                    _ => AnswerKind::Ok(LOCAL_ACK),
                 }
             }
             Request::Restart { service, operator } => {
-                let result = self.restart(&service);
+                let result = self.request_service_restart(&service);
                 self.log.write_with(self.now, Class::INFO, |out| {
                     write!(out, "operator {operator}: restart {}", service.escape_debug())?;
                     result.or_else(|why| write!(out, ": refused: {}", why.reason("")))
                 });
-                result.map_or_else(What::Refused, |()| What::Ok(HERE))
+                result.map_or_else(AnswerKind::Refused, |()| AnswerKind::Ok(LOCAL_ACK))
             }
             Request::Halt { halt, operator } => {
-                self.leave(halt, &operator);
-                What::Ok(HERE)
+                self.begin_shutdown(halt, &operator);
+                AnswerKind::Ok(LOCAL_ACK)
             }
         };
         self.answer = Some((token, Answer(answer)));
@@ -115,14 +116,15 @@ impl Node {
         self.engine.handle_command(self.now, Command::Mark(mark, is_set)).map(drop)
     }
 
-    fn restart(&mut self, name: &str) -> Result<(), Refused> {
+    /// Queues the restart of the service with this name. It stops once its requests have drained.
+    fn request_service_restart(&mut self, name: &str) -> Result<(), Refused> {
         let found = self.supervisor.services().find(|(_, config, _)| config.name == name);
         let (service, ..) = found.ok_or(Refused::NothingToRestart)?;
         self.supervisor.may_restart(service).map_err(|why| match why {
-            NoRestart::NotRunning => Refused::NothingToRestart,
-            NoRestart::Promoted => Refused::Promoted,
+            RestartRefusal::NotRunning => Refused::NothingToRestart,
+            RestartRefusal::Promoted => Refused::Promoted,
         })?;
-        self.deferrals.order_restart(service);
+        self.deferrals.request_restart(service);
         self.report_restart(service);
         Ok(())
     }
@@ -140,21 +142,22 @@ impl Node {
     /// Reports to the engine one instance that runs again after a deliberate restart. Returns false
     /// if there is no such instance.
     pub(crate) fn report_restarted(&mut self) -> bool {
+        // The services up to the highest bit that is set.
         let mut services = (0..u128::BITS - self.restarting.leading_zeros())
             .filter_map(|service| u8::try_from(service).ok());
-        let is_back = |service: &u8| {
+        let runs_again = |service: &u8| {
             self.restarting & 1 << service != 0
                 && self.supervisor.state(ServiceIndex(*service)) == State::Running
-                && !self.deferrals.has_order(ServiceIndex(*service))
+                && !self.deferrals.has_restart_request(ServiceIndex(*service))
         };
-        let Some(service) = services.find(is_back) else { return false };
+        let Some(service) = services.find(runs_again) else { return false };
         self.restarting &= !(1 << service);
         self.report(self.service_resource(ServiceId(service)), Report::Recovered);
         true
     }
 
-    /// Asks a group's services for a service reload. Returns how many can do it.
-    fn reload(&mut self, group: GroupId) -> usize {
+    /// Sends the reload signal to a group's services. Returns how many of them get it.
+    fn reload_group(&mut self, group: GroupId) -> usize {
         let members = self.config.engine.groups.get(group.index());
         let members = members.into_iter().flat_map(|group| &group.members);
         let services =
@@ -183,25 +186,26 @@ impl Node {
     #[must_use]
     pub fn reply(&self, Answer(what): Answer) -> Reply {
         match what {
-            What::Status => Reply::Status(self.status()),
-            What::Log { from } => {
+            AnswerKind::Status => Reply::Status(self.status()),
+            AnswerKind::Log { from } => {
                 let (lines, next) = self.log.page(from);
                 Reply::Log { lines, next }
             }
-            What::Ok(Ack { nodes, disks }) => Reply::Ok { nodes, disks },
-            What::Open(Ack { nodes, disks }, move_blocker) => {
+            AnswerKind::Ok(Ack { nodes, disks }) => Reply::Ok { nodes, disks },
+            AnswerKind::Open(Ack { nodes, disks }, move_blocker) => {
                 let mut why = String::new();
                 let fits = self.engine.move_blocker_text(&move_blocker, &mut why);
                 debug_assert!(fits.is_ok(), "limits::WHY has room");
                 Reply::Open { nodes, disks, why }
             }
-            What::Refused(refused) => Reply::Refused(refused),
+            AnswerKind::Refused(refused) => Reply::Refused(refused),
         }
     }
 }
 
-/// A command with the names of the cluster file, and `unknown` for ids that it does not have.
-fn describe(out: &mut impl fmt::Write, config: &Config, command: Command) -> fmt::Result {
+/// Writes a command with the names of the cluster file, and `unknown` for ids that the file does
+/// not have.
+fn write_command(out: &mut impl fmt::Write, config: &Config, command: Command) -> fmt::Result {
     let node = |id: NodeId| {
         config.nodes.get(usize::from(id.0)).map_or("unknown node", |name| name.as_str())
     };
@@ -211,15 +215,19 @@ fn describe(out: &mut impl fmt::Write, config: &Config, command: Command) -> fmt
     match command {
         Command::Standby(id, true) => write!(out, "standby {}", node(id)),
         Command::Standby(id, false) => write!(out, "online {}", node(id)),
-        Command::Move(g, n, false) => write!(out, "move {} to {}", group(g), node(n)),
-        Command::Move(g, n, true) => write!(out, "move {} to {} once", group(g), node(n)),
+        Command::Move(group_id, node_id, false) => {
+            write!(out, "move {} to {}", group(group_id), node(node_id))
+        }
+        Command::Move(group_id, node_id, true) => {
+            write!(out, "move {} to {} once", group(group_id), node(node_id))
+        }
         Command::Maintenance(true) => out.write_str("maintenance on"),
         Command::Maintenance(false) => out.write_str("maintenance off"),
-        Command::Manage(g, true) => write!(out, "manage {}", group(g)),
-        Command::Manage(g, false) => write!(out, "unmanage {}", group(g)),
+        Command::Manage(group_id, true) => write!(out, "manage {}", group(group_id)),
+        Command::Manage(group_id, false) => write!(out, "unmanage {}", group(group_id)),
         Command::Shrink => out.write_str("shrink"),
         Command::TakeoverAnyway => out.write_str("takeover-anyway"),
-        Command::Cleanup(g) => write!(out, "cleanup {}", group(g)),
+        Command::Cleanup(group_id) => write!(out, "cleanup {}", group(group_id)),
         Command::Mark(_, true) => out.write_str("drain a real server"),
         Command::Mark(_, false) => out.write_str("enable a real server"),
         Command::Leave => out.write_str("leave"),

@@ -27,11 +27,11 @@
 use kodo_engine::surface::Reason;
 use kodo_engine::{GroupId, NodeId, Now, ResourceId};
 use kodo_resource::service::{ServiceIndex, State};
-use kodo_resource::vip::{Cue, Vip};
+use kodo_resource::vip::{Vip, VipEvent};
 
 use crate::config::Target;
 use crate::ids::ServiceId;
-use crate::io::{Action, Output, Passage, Port, VipIndex};
+use crate::io::{Action, GateSetting, Output, Port, VipIndex};
 use crate::limits;
 use crate::node::Node;
 
@@ -56,7 +56,7 @@ pub(crate) struct VipGate {
     /// VIP.
     reminder: Option<(GroupId, Now)>,
     /// The latest value that PID 1 got.
-    passage: Passage,
+    passage: GateSetting,
 }
 
 /// A service that stops later, after a planned move.
@@ -71,29 +71,31 @@ pub(crate) struct DelayedStop {
 }
 
 impl VipGate {
-    /// Closes the gate and forgets the other nodes: the VIP is another one now.
+    /// Closes the gate and forgets the other nodes, because the slot has another VIP now.
     pub(crate) fn reset(&mut self) {
         *self = VipGate { passage: self.passage, draining: self.draining, ..VipGate::default() };
     }
 
     /// Whether it passes the connections that end here, while no node takes new ones.
     fn is_unserved(&self) -> bool {
-        matches!(self.shared, Some((Passage::NOBODY, _)))
+        matches!(self.shared, Some((GateSetting::NOBODY, _)))
     }
 }
 
 impl DelayedStop {
+    /// When the stop is due if no requests are running.
     fn due_at(self) -> Now {
         self.moved_at.map_or(self.until, |at| self.until.min(at + limits::LAST_REQUESTS))
     }
 }
 
 /// Hardware addresses of other nodes, by node and by port of this node.
-pub(crate) type Neighbours = [[Option<[u8; 6]>; limits::PORTS]; kodo_engine::limits::NODES];
+pub(crate) type NeighbourMacs = [[Option<[u8; 6]>; limits::PORTS]; kodo_engine::limits::NODES];
 
 impl Node {
-    /// Moves the deadline of a VIP's gate, as the engine orders.
-    pub(crate) fn move_gate(&mut self, resource: ResourceId, until: Now) {
+    /// Sets the deadline of a VIP's gate. If that opens or closes the gate in a planned move, the
+    /// connections are shared with the previous or the next holder.
+    pub(crate) fn set_gate_deadline(&mut self, resource: ResourceId, until: Now) {
         let Target::Vip(index) = self.target(resource) else {
             return;
         };
@@ -109,12 +111,15 @@ impl Node {
             self.announce(resource);
         }
         let group = self.group_of(resource).filter(|id| self.may_overlap(*id));
-        let other = group.and_then(|group| {
+        let other_holder = group.and_then(|group| {
             if opens { self.engine.predecessor(group) } else { self.engine.successor(group) }
         });
         // A gate that opens again for a VIP that is up does not begin a move.
-        let known = self.gate && opens != (self.vips[n] == Vip::Up);
-        let address = other.filter(|_| known).and_then(|node| self.address_of(node, index));
+        let begins_move = self.gate && opens != (self.vips[n] == Vip::Up);
+        let address = match other_holder {
+            Some(node) if begins_move => self.neighbour_mac(node, index),
+            _ => None,
+        };
         let until = self.now + limits::HAND_OVER;
         self.gates[n].shared = address.map(|mac| (mac, until));
         self.gates[n].is_inherited = opens;
@@ -123,7 +128,7 @@ impl Node {
     }
 
     /// Stops a VIP: at once, or after the time for its connections.
-    pub(crate) fn leave_vip(&mut self, index: VipIndex, reason: Reason) {
+    pub(crate) fn stop_vip(&mut self, index: VipIndex, reason: Reason) {
         let n = usize::from(index.0);
         let is_move = reason.is_planned() && self.vips[n] == Vip::Up;
         let is_inherited = core::mem::take(&mut self.gates[n].is_inherited);
@@ -141,11 +146,11 @@ impl Node {
             // The previous holder takes this node for the holder, and would send frames back too.
             self.gates[n].holder = None;
         }
-        let waits = self.gates[n].balanced && is_move;
-        if !waits {
+        let must_flush = self.gates[n].balanced && is_move;
+        if !must_flush {
             self.release_vip(index);
         } else if !core::mem::replace(&mut self.gates[n].flushing, true) {
-            self.requests.ask(Action::Flush(index), self.now + limits::FLUSH);
+            self.requests.send(Action::Flush(index), self.now + limits::FLUSH);
         }
     }
 
@@ -160,11 +165,12 @@ impl Node {
             })
     }
 
+    /// Makes a VIP take no new clients, and starts to wait for its running requests.
     fn begin_drain(&mut self, index: VipIndex) {
         let gate = &mut self.gates[usize::from(index.0)];
-        gate.shared = Some((Passage::NOBODY, self.now + limits::HAND_OVER));
+        gate.shared = Some((GateSetting::NOBODY, self.now + limits::HAND_OVER));
         if !core::mem::replace(&mut gate.draining, true) {
-            self.requests.ask(Action::DrainVip(index), self.now + limits::DRAIN);
+            self.requests.send(Action::DrainVip(index), self.now + limits::DRAIN);
         }
         // After a reload, a proxy asks its clients to close their connections.
         for service in (0..).map(ServiceIndex).take(self.config.supervisor.services.len()) {
@@ -198,7 +204,7 @@ impl Node {
     }
 
     /// Stops a service whose clients have drained. Returns whether there was one.
-    pub(crate) fn end_drains(&mut self) -> bool {
+    pub(crate) fn stop_drained_service(&mut self) -> bool {
         let due = self.awaiting_drain.iter().find(|at| !self.awaits_drain(ServiceId(at.0)));
         let Some(service) = due else { return false };
         self.awaiting_drain.remove(service);
@@ -218,16 +224,16 @@ impl Node {
     fn release_vip(&mut self, index: VipIndex) {
         let gate = &mut self.gates[usize::from(index.0)];
         gate.flushing = false;
-        let cue = if gate.shared.is_some() { Cue::HandOver } else { Cue::Stop };
-        self.cue(index, cue);
+        let event = if gate.shared.is_some() { VipEvent::HandOver } else { VipEvent::Stop };
+        self.step_vip(index, event);
     }
 
     /// Stops a service: at once, or when its clients no longer need it.
-    pub(crate) fn leave_service(&mut self, service: ServiceId, reason: Reason) {
+    pub(crate) fn stop_service(&mut self, service: ServiceId, reason: Reason) {
         if self.awaits_drain(service) {
             return self.awaiting_drain.insert(ServiceIndex(service.0));
         }
-        match self.clients_of(service).filter(|_| reason.is_planned()) {
+        match self.moved_group_using(service).filter(|_| reason.is_planned()) {
             Some(group) => {
                 self.delayed_stops[usize::from(service.0)] =
                     Some(DelayedStop { group, until: self.now + limits::LINGER, moved_at: None });
@@ -237,11 +243,11 @@ impl Node {
     }
 
     /// The group whose VIP has just moved away, and whose clients may go on using this service.
-    fn clients_of(&self, service: ServiceId) -> Option<GroupId> {
+    fn moved_group_using(&self, service: ServiceId) -> Option<GroupId> {
         let own = [Target::Service(service), Target::Role(service)]
             .map(|target| self.resource_of(target));
-        let serves = |member: &ResourceId| own.contains(&Some(*member));
-        let aside = |member: &ResourceId| match self.target(*member) {
+        let is_this_service = |member: &ResourceId| own.contains(&Some(*member));
+        let is_handed_over_vip = |member: &ResourceId| match self.target(*member) {
             Target::Vip(VipIndex(n)) => {
                 self.vips[usize::from(n)] == Vip::Aside && !self.gates[usize::from(n)].is_unserved()
             }
@@ -251,8 +257,9 @@ impl Node {
         let resources = &self.config.engine.resources;
         let is_awaited = |member: &ResourceId| resources[member.index()].exclusivity.is_exclusive();
         let found = self.config.engine.groups.iter().position(|group| {
-            let first = group.members.iter().find(|member| serves(member) || is_awaited(member));
-            first.is_some_and(serves) && group.members.iter().any(aside)
+            let first =
+                group.members.iter().find(|member| is_this_service(member) || is_awaited(member));
+            first.is_some_and(is_this_service) && group.members.iter().any(is_handed_over_vip)
         });
         found.map(GroupId::from_index)
     }
@@ -260,8 +267,10 @@ impl Node {
     /// Stops the services and VIPs whose time is over, and looks up the holder of each VIP.
     pub(crate) fn end_planned_moves(&mut self) {
         self.keep_returning_services();
-        let mut unserved = [None; limits::SERVICES];
-        for (service, unserved) in (0..).zip(&mut unserved[..self.config.supervisor.services.len()])
+        // First the delayed stops. By service: the group of each one that stops now.
+        let mut stopped_groups = [None; limits::SERVICES];
+        for (service, stopped_group) in
+            (0..).zip(&mut stopped_groups[..self.config.supervisor.services.len()])
         {
             let Some(mut stop) = self.delayed_stops[usize::from(service)].take() else {
                 continue;
@@ -277,47 +286,51 @@ impl Node {
                     .is_some_and(|group| group.clones.is_some())
             {
                 if stop.moved_at.is_none() && self.gate {
-                    self.await_requests(ServiceIndex(service));
+                    self.start_draining(ServiceIndex(service));
                 }
                 stop.moved_at.get_or_insert(self.now);
             }
             if self.stop_time(ServiceIndex(service), stop) <= self.now {
-                *unserved = Some(stop.group);
+                *stopped_group = Some(stop.group);
                 self.supervisor.stop(self.now, ServiceIndex(service));
             } else {
                 self.delayed_stops[usize::from(service)] = Some(stop);
             }
         }
+        // Then the VIPs: update the holder, and end the sharing of connections if it is over.
         for n in 0..self.config.resources.len() {
             let Target::Vip(index) = self.config.resources[n] else {
                 continue;
             };
             let group = self.group_of(ResourceId::from_index(n));
             let holder = group.and_then(|group| self.engine.holder(group));
-            let holder = holder.and_then(|(node, _)| self.address_of(node, index));
+            let holder = holder.and_then(|(node, _)| self.neighbour_mac(node, index));
             let is_due_here = group.is_some_and(|group| self.engine.is_planned_here(group));
             let gate = &mut self.gates[usize::from(index.0)];
             // The previous holder stays the neighbour until there is a new one.
             gate.holder = holder.or(gate.holder);
             let is_replaced = gate.is_unserved() && holder.is_some();
-            let over = |until: Now| {
-                until <= self.now || group.is_none() || unserved.contains(&group) || is_replaced
+            let is_sharing_over = |until: Now| {
+                until <= self.now
+                    || group.is_none()
+                    || stopped_groups.contains(&group)
+                    || is_replaced
             };
-            if gate.shared.take_if(|(_, until)| over(*until)).is_some() {
+            if gate.shared.take_if(|(_, until)| is_sharing_over(*until)).is_some() {
                 // A node that hands the group back still needs its frames returned.
                 gate.holder = gate.holder.filter(|_| holder.is_some() || is_due_here);
-                self.cue(index, Cue::Over);
+                self.step_vip(index, VipEvent::Over);
             }
-            self.remind(index, group);
+            self.announce_while_moving(index, group);
         }
     }
 
     /// Announces a VIP now and then while its group moves, and no node serves it.
-    fn remind(&mut self, index: VipIndex, group: Option<GroupId>) {
+    fn announce_while_moving(&mut self, index: VipIndex, group: Option<GroupId>) {
         let n = usize::from(index.0);
         let moving = group.filter(|group| {
             self.vips[n] != Vip::Up
-                && self.engine.moving_until(self.now, *group).is_some()
+                && self.engine.lease_end_while_moving(self.now, *group).is_some()
                 && self.drains_vip(index)
         });
         let next = self.now + limits::REMINDER;
@@ -327,7 +340,7 @@ impl Node {
                 // The kernel answers for a VIP that is still bound, and a search must not be
                 // delayed.
                 if self.vips[n] == Vip::Down {
-                    self.netstack.remind(self.now, index);
+                    self.netstack.announce_unbound(self.now, index);
                 }
                 (group, next)
             }
@@ -370,7 +383,7 @@ impl Node {
         if self.deferrals.is_draining(service) { stop.until } else { stop.due_at() }
     }
 
-    /// The next change to a gate.
+    /// Returns the new setting of the next gate whose setting has changed.
     pub(crate) fn poll_gate(&mut self) -> Option<Output> {
         for (vip, _) in self.config.netstack.vips.iter() {
             let n = usize::from(vip.0);
@@ -379,7 +392,7 @@ impl Node {
             let open = self.vips[n] == Vip::Up;
             // Until the VIP is bound, frames from the other node would be lost here.
             let shared = gate.shared.filter(|_| open || self.vips[n] == Vip::Aside);
-            let passage = Passage {
+            let passage = GateSetting {
                 until: match self.vips[n] {
                     Vip::Up | Vip::Aside if is_anycast => Now::MAX,
                     Vip::Up => gate.until,
@@ -397,7 +410,7 @@ impl Node {
                 balanced: shared.is_some() && gate.balanced,
                 announced: gate
                     .reminder
-                    .and_then(|(group, _)| self.engine.moving_until(self.now, group))
+                    .and_then(|(group, _)| self.engine.lease_end_while_moving(self.now, group))
                     .unwrap_or(Now::ZERO),
             };
             if passage != gate.passage {
@@ -409,13 +422,13 @@ impl Node {
     }
 
     /// Notes the hardware address from which a node's heartbeat came.
-    pub(crate) fn meet(&mut self, node: NodeId, port: Port, mac: [u8; 6]) {
+    pub(crate) fn learn_neighbour(&mut self, node: NodeId, port: Port, mac: [u8; 6]) {
         self.neighbours[node.index()][usize::from(port.0)] = Some(mac);
     }
 
     /// The hardware address of a node on the port at which a VIP's clients arrive. `None` if the
     /// node is behind a router, or if the clients arrive at several nodes or ports.
-    fn address_of(&self, node: NodeId, vip: VipIndex) -> Option<[u8; 6]> {
+    fn neighbour_mac(&self, node: NodeId, vip: VipIndex) -> Option<[u8; 6]> {
         let port = if self.is_routed(vip) {
             self.config.uplink.filter(|_| !self.is_anycast(vip))?
         } else {
@@ -429,15 +442,16 @@ impl Node {
     fn may_overlap(&self, group: GroupId) -> bool {
         let shares_port = self.config.port_shared & (1 << group.0) != 0;
         let group = &self.config.engine.groups[group.index()];
-        let single = |member: &ResourceId| match self.target(*member) {
+        let forbids_overlap = |member: &ResourceId| match self.target(*member) {
             Target::Role(service) => self.supervisor.has_role_hooks(ServiceIndex(service.0)),
             Target::Volume(_) => true,
             Target::Vip(index) => self.is_anycast(index),
             Target::Service(_) => false,
         };
-        !shares_port && !group.guarded && !group.members.iter().any(single)
+        !shares_port && !group.guarded && !group.members.iter().any(forbids_overlap)
     }
 
+    /// The group that has this resource as a member.
     pub(crate) fn group_of(&self, resource: ResourceId) -> Option<GroupId> {
         let mut groups = self.config.engine.groups.iter();
         let at = groups.position(|group| group.members.contains(&resource))?;

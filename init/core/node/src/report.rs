@@ -6,14 +6,14 @@ use alloc::vec::Vec;
 use heapless::String;
 use kodo_engine::config::Group;
 use kodo_engine::surface::{Health, MemberState, RunState};
-use kodo_engine::witness::{Reach, Word};
+use kodo_engine::witness::{WitnessReachability, WitnessVerdict};
 use kodo_engine::{GroupId, NodeId, Now, PathId, ResourceId};
 
 use crate::limits;
 use crate::node::Node;
 use crate::status::{
-    Counters, DiskStatus, GroupState, GroupStatus, MemberStatus, NextFile, NodeRole, NodeStatus,
-    PathStatus, Status, Stranger, View, WitnessStatus, WitnessWord,
+    Counters, DiskStatus, ForeignHost, GroupState, GroupStatus, MemberStatus, NextFile, NodeRole,
+    NodeStatus, PathStatus, Status, View, WitnessStatus, WitnessWord,
 };
 use crate::text::name;
 
@@ -38,10 +38,10 @@ impl Node {
             }),
             next: NextFile {
                 staged: self.engine.staged(),
-                waits_for: self.engine.switch_waits_for(),
+                waits_for: self.engine.members_delaying_file_change(),
             },
             maintenance: self.engine.maintenance(),
-            sees: self.engine.sees_nodes(self.now),
+            sees: self.engine.placement_nodes(self.now),
             nodes: nodes.map(|node| self.node_status(node)).collect(),
             groups: groups.map(|group| self.group_status(group)).collect(),
             members: config.group_ids().flat_map(|group| self.member_status(group)).collect(),
@@ -55,7 +55,7 @@ impl Node {
                 _ => self.health_cause.clone(),
             },
             reachable: self.engine.reachable(self.now),
-            strangers: self.strangers(),
+            strangers: self.foreign_hosts(),
             witness: self.witness_status(),
             counters: self.counters(),
             last_event: name(self.log.newest()),
@@ -90,13 +90,17 @@ impl Node {
     }
 
     /// The foreign hosts that answer for a VIP's address, at most one for each VIP.
-    fn strangers(&self) -> Vec<Stranger> {
+    fn foreign_hosts(&self) -> Vec<ForeignHost> {
         let groups = &self.config.engine.groups;
         let targets = (0..).map(ResourceId).zip(&self.config.resources);
         let strangers = targets.filter_map(|(resource, target)| {
-            let (address, mac) = self.netstack.stranger(target.vip()?)?;
+            let (address, mac) = self.netstack.foreign_host(target.vip()?)?;
             let group = groups.iter().find(|group| group.members.contains(&resource))?;
-            Some(Stranger { address: text(&address), mac: text(&mac), group: group.name.clone() })
+            Some(ForeignHost {
+                address: to_text(&address),
+                mac: to_text(&mac),
+                group: group.name.clone(),
+            })
         });
         strangers.take(limits::VIPS).collect()
     }
@@ -105,26 +109,26 @@ impl Node {
         let target = self.config.netstack.witness?;
         let client = self.engine.witness()?;
         let (reachable, since) = match client.reach(self.now) {
-            Reach::Never => (false, None),
-            Reach::Since(at) => (true, Some(self.now - at)),
-            Reach::LostSince(at) => (false, Some(self.now - at)),
+            WitnessReachability::Never => (false, None),
+            WitnessReachability::Since(at) => (true, Some(self.now - at)),
+            WitnessReachability::LostSince(at) => (false, Some(self.now - at)),
         };
         let newest = client.newest();
         let word = newest.map_or(WitnessWord::None, |(answer, _)| match answer.word {
-            Word::Idle | Word::Unproven => WitnessWord::Idle,
-            Word::Granted => WitnessWord::Granted,
-            Word::Taken => WitnessWord::Taken,
-            Word::HoldingOff(_) => WitnessWord::HoldingOff,
-            Word::WaitTooLong => WitnessWord::WaitTooLong,
+            WitnessVerdict::Idle | WitnessVerdict::Unproven => WitnessWord::Idle,
+            WitnessVerdict::Granted => WitnessWord::Granted,
+            WitnessVerdict::Taken => WitnessWord::Taken,
+            WitnessVerdict::HoldingOff(_) => WitnessWord::HoldingOff,
+            WitnessVerdict::WaitTooLong => WitnessWord::WaitTooLong,
         });
         let holder = newest.and_then(|(answer, at)| {
             let holder = answer.holder?;
-            let lasts = self.now < at + Now::from_millis(holder.left.into());
+            let is_unexpired = self.now < at + Now::from_millis(holder.left.into());
             let known = holder.node.index() < self.config.engine.nodes.len();
-            (lasts && known).then(|| self.name_of(holder.node))
+            (is_unexpired && known).then(|| self.name_of(holder.node))
         });
         Some(WitnessStatus {
-            address: text(&target.address),
+            address: to_text(&target.address),
             reachable,
             since,
             life: client.life(),
@@ -137,7 +141,7 @@ impl Node {
     fn node_status(&self, node: NodeId) -> NodeStatus {
         let config = &self.config.engine;
         let paths = (0..config.paths.len()).map(PathId::from_index);
-        let joins = |path: &PathId| {
+        let connects_to_node = |path: &PathId| {
             let ends = config.paths[path.index()].ends;
             node != config.me && ends.contains(node) && ends.contains(config.me)
         };
@@ -153,7 +157,7 @@ impl Node {
             silent: self.engine.silent(self.now, node),
             same_file: self.engine.same_file(node),
             paths: paths
-                .filter(joins)
+                .filter(connects_to_node)
                 .map(|path| PathStatus {
                     name: config.paths[path.index()].name.clone(),
                     state: self.engine.path_state(node, path),
@@ -166,7 +170,7 @@ impl Node {
         match self.engine.keeps(node) {
             None => DiskStatus::None,
             Some(true) => DiskStatus::Kept,
-            Some(false) if self.engine.will_keep(node) => DiskStatus::Writing,
+            Some(false) if self.engine.has_working_disk(node) => DiskStatus::Writing,
             // Heartbeats do not tell a partition that is still being looked for from a failed one.
             Some(false) if self.role_of(node) == NodeRole::Observer => DiskStatus::None,
             Some(false) => DiskStatus::Failing,
@@ -174,12 +178,12 @@ impl Node {
     }
 
     fn role_of(&self, node: NodeId) -> NodeRole {
-        let standing = if node == self.config.engine.me {
+        let member_state = if node == self.config.engine.me {
             Some(self.engine.role())
         } else {
             self.engine.role_of(node)
         };
-        match standing {
+        match member_state {
             None | Some(MemberState::Left) => NodeRole::Dead,
             Some(MemberState::Observer) => NodeRole::Observer,
             Some(MemberState::Refused) => NodeRole::Refused,
@@ -195,34 +199,34 @@ impl Node {
     fn serves_any(&self, node: NodeId) -> bool {
         let config = &self.config.engine;
         let groups = || config.group_ids();
-        let waits = |id: GroupId| {
+        let is_hot_standby = |id: GroupId| {
             let mut promoted = groups().filter_map(|group| config.promoted(group));
             promoted.any(|(clone, _)| clone == id)
         };
-        let mut clones =
-            groups().filter(|id| config.groups[id.index()].clones.is_some() && !waits(*id));
+        let mut clones = groups()
+            .filter(|id| config.groups[id.index()].clones.is_some() && !is_hot_standby(*id));
         self.engine.is_active(node) || clones.any(|id| self.engine.runs_on(id).contains(node))
     }
 
     fn group_status(&self, id: GroupId) -> GroupStatus {
         let config = &self.config.engine;
         let group = &config.groups[id.index()];
-        let seen = self.engine.group(id);
+        let observed = self.engine.group(id);
         let promoted = config.promoted(id).map(|(clone, _)| clone);
         GroupStatus {
             name: group.name.clone(),
             managed: self.engine.managed(id),
-            clones: self.clones(group),
-            holder: seen.holder.map(|node| self.name_of(node)),
+            clones: self.clone_count(group),
+            holder: observed.holder.map(|node| self.name_of(node)),
             runs_on: self.engine.runs_on(id),
             promotes: promoted.map(|clone| self.group_name(clone)),
             waits_for: self.engine.waits_for(id).map(|first| self.group_name(first)),
             stuck_on: self.engine.stuck_on(id).map(|node| self.name_of(node)),
-            epoch: seen.epoch,
-            state: state(seen.state),
-            failures: seen.failures,
-            bar: seen.bar,
-            sees: self.engine.sees_group(self.now, id),
+            epoch: observed.epoch,
+            state: to_group_state(observed.state),
+            failures: observed.failures,
+            bar: observed.bar,
+            sees: self.engine.placement_state(self.now, id),
             once: self.engine.is_preferred_once(id),
         }
     }
@@ -232,11 +236,11 @@ impl Node {
         config.groups[group.index()].members.iter().map(move |member| MemberStatus {
             group: group.0,
             name: config.resources[member.index()].name.clone(),
-            state: match state(self.engine.resource(*member)) {
+            state: match to_group_state(self.engine.resource(*member)) {
                 GroupState::Started if self.is_restarting(*member) => GroupState::Starting,
                 state => state,
             },
-            busy: self.busy(*member),
+            busy: self.busy_reason(*member),
         })
     }
 
@@ -257,11 +261,11 @@ impl Node {
     }
 
     /// The number of nodes on which a clone runs when every node is available.
-    fn clones(&self, group: &Group) -> Option<u8> {
+    fn clone_count(&self, group: &Group) -> Option<u8> {
         let nodes = (0..self.config.engine.nodes.len()).map(NodeId::from_index);
-        let able = nodes.filter(|node| group.may_run(*node)).count();
-        let able = u8::try_from(able).unwrap_or(u8::MAX);
-        group.clones.map(|wanted| wanted.min(able))
+        let eligible = nodes.filter(|node| group.may_run(*node)).count();
+        let eligible = u8::try_from(eligible).unwrap_or(u8::MAX);
+        group.clones.map(|wanted| wanted.min(eligible))
     }
 
     fn group_name(&self, group: GroupId) -> crate::text::Name {
@@ -274,13 +278,13 @@ impl Node {
 }
 
 /// A value as text. Every value passed here fits.
-fn text<const N: usize>(what: &impl core::fmt::Display) -> String<N> {
+fn to_text<const N: usize>(what: &impl core::fmt::Display) -> String<N> {
     let mut text = String::new();
     let _ = write!(text, "{what}");
     text
 }
 
-fn state(state: RunState) -> GroupState {
+fn to_group_state(state: RunState) -> GroupState {
     match state {
         RunState::Stopped => GroupState::Stopped,
         RunState::Starting => GroupState::Starting,

@@ -17,12 +17,12 @@ const OUTSTANDING: usize = 3 * (limits::VIPS + limits::SERVICES) + 2 * limits::V
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
     next: u32,
-    waiting: Vec<Waiting, OUTSTANDING>,
+    waiting: Vec<PendingRequest, OUTSTANDING>,
     ready: Deque<(Token, Action), OUTSTANDING>,
 }
 
 #[derive(Debug)]
-struct Waiting {
+struct PendingRequest {
     token: Token,
     action: Action,
     until: Now,
@@ -33,16 +33,16 @@ impl Requests {
     ///
     /// # Panics
     /// When more requests are pending than all resources can have, which is a bug.
-    pub(crate) fn ask(&mut self, action: Action, until: Now) -> Token {
-        let token = self.token();
-        let waiting = Waiting { token, action: action.clone(), until };
+    pub(crate) fn send(&mut self, action: Action, until: Now) -> Token {
+        let token = self.next_token();
+        let waiting = PendingRequest { token, action: action.clone(), until };
         assert!(self.waiting.push(waiting).is_ok(), "more actions than resources can have");
         assert!(self.ready.push_back((token, action)).is_ok(), "ready is as large as waiting");
         token
     }
 
     /// A token for a request that is not an action.
-    pub(crate) fn token(&mut self) -> Token {
+    pub(crate) fn next_token(&mut self) -> Token {
         self.next = self.next.wrapping_add(1);
         Token(self.next)
     }
@@ -53,14 +53,14 @@ impl Requests {
     }
 
     /// Removes the request that this answer belongs to. `None` if it was overdue.
-    pub(crate) fn done(&mut self, token: Token) -> Option<Action> {
+    pub(crate) fn take_answered(&mut self, token: Token) -> Option<Action> {
         let at = self.waiting.iter().position(|waiting| waiting.token == token)?;
         Some(self.waiting.swap_remove(at).action)
     }
 
-    /// This node could not read answers for `gap`. Only requests that start something get that time
-    /// back, because other nodes rely on the deadline of a stop.
-    pub(crate) fn stalled(&mut self, gap: Now) {
+    /// Extends deadlines after this node has stalled for `gap`. Only requests that start something
+    /// get that time back, because other nodes rely on the deadline of a stop.
+    pub(crate) fn handle_stall(&mut self, gap: Now) {
         use Action::{Bind, Mount, Promote, Rebind, Spawn};
         for waiting in &mut self.waiting {
             if matches!(waiting.action, Bind(..) | Rebind(..) | Spawn(..) | Promote(..) | Mount(..))
@@ -70,16 +70,16 @@ impl Requests {
         }
     }
 
-    /// Lets the answers to some requests come until then at least.
-    pub(crate) fn extend(&mut self, until: Now, is_meant: impl Fn(&Action) -> bool) {
-        for waiting in self.waiting.iter_mut().filter(|waiting| is_meant(&waiting.action)) {
+    /// Postpones the deadlines of the selected requests to `until`, unless they are later.
+    pub(crate) fn extend(&mut self, until: Now, is_selected: impl Fn(&Action) -> bool) {
+        for waiting in self.waiting.iter_mut().filter(|waiting| is_selected(&waiting.action)) {
             waiting.until = waiting.until.max(until);
         }
     }
 
     /// Removes one request whose answer is overdue.
-    pub(crate) fn overdue(&mut self, now: Now) -> Option<Action> {
-        let overdue = |waiting: &Waiting| waiting.until <= now;
+    pub(crate) fn take_overdue(&mut self, now: Now) -> Option<Action> {
+        let overdue = |waiting: &PendingRequest| waiting.until <= now;
         let at = self.waiting.iter().position(overdue)?;
         Some(self.waiting.swap_remove(at).action)
     }
@@ -98,12 +98,12 @@ mod tests {
     use crate::ids::ServiceId;
 
     #[test]
-    fn a_stall_extends_a_start_but_no_stop() {
+    fn stall_extends_the_deadline_of_a_start_but_not_of_a_stop() {
         let mut requests = Requests::default();
-        requests.ask(Action::Spawn(ServiceId(0), Reason::Start), Now::from_secs(10));
-        requests.ask(Action::Kill(ServiceId(1)), Now::from_secs(10));
-        requests.stalled(Now::from_secs(11));
-        assert!(matches!(requests.overdue(Now::from_secs(12)), Some(Action::Kill(_))));
+        requests.send(Action::Spawn(ServiceId(0), Reason::Start), Now::from_secs(10));
+        requests.send(Action::Kill(ServiceId(1)), Now::from_secs(10));
+        requests.handle_stall(Now::from_secs(11));
+        assert!(matches!(requests.take_overdue(Now::from_secs(12)), Some(Action::Kill(_))));
         assert_eq!(requests.deadline(), Some(Now::from_secs(21)));
     }
 }

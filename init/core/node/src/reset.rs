@@ -54,14 +54,14 @@ impl Node {
 impl fmt::Display for ResetCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            ResetCause::Fatal(fatal) => f.write_str(meaning(*fatal)),
+            ResetCause::Fatal(fatal) => f.write_str(fatal_text(*fatal)),
             ResetCause::Drill(drill) => write!(f, "an operator's drill {drill}"),
         }
     }
 }
 
 /// The text of a fatal reason.
-fn meaning(fatal: Fatal) -> &'static str {
+fn fatal_text(fatal: Fatal) -> &'static str {
     match fatal {
         Fatal::StopFailed => "a VIP, service or volume could not be stopped in time",
         Fatal::ReleaseOverdue => "the lease ended and the release was not confirmed in time",

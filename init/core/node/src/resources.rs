@@ -7,13 +7,13 @@
 use kodo_engine::ResourceId;
 use kodo_engine::surface::{Level, Reason, Report};
 use kodo_resource::service::ServiceIndex;
-use kodo_resource::vip::{Cue, Vip};
+use kodo_resource::vip::{Vip, VipEvent};
 use kodo_resource::volume;
 
 use crate::config::Target;
 use crate::fact::{Class, EventKind};
 use crate::node::Node;
-use crate::services::code;
+use crate::services::encode_reason;
 
 impl Node {
     pub(crate) fn start(&mut self, resource: ResourceId, reason: Reason) {
@@ -21,23 +21,23 @@ impl Node {
             self.probe_vips_after(resource);
         }
         match self.target(resource) {
-            Target::Vip(index) => self.cue(index, Cue::Start),
+            Target::Vip(index) => self.step_vip(index, VipEvent::Start),
             Target::Service(service) => {
                 let service = ServiceIndex(service.0);
-                self.supervisor.start(self.now, service, code(reason));
+                self.supervisor.start(self.now, service, encode_reason(reason));
             }
             Target::Role(service) => {
                 let service = ServiceIndex(service.0);
-                self.supervisor.promote(self.now, service, code(reason));
+                self.supervisor.promote(self.now, service, encode_reason(reason));
             }
-            Target::Volume(id) => self.volume_cue(id, volume::Cue::Start, reason),
+            Target::Volume(id) => self.step_volume(id, volume::VolumeEvent::Start, reason),
         }
     }
 
     pub(crate) fn stop(&mut self, resource: ResourceId, reason: Reason) {
         match self.target(resource) {
-            Target::Vip(index) => self.leave_vip(index, reason),
-            Target::Service(service) => self.leave_service(service, reason),
+            Target::Vip(index) => self.stop_vip(index, reason),
+            Target::Service(service) => self.stop_service(service, reason),
             Target::Role(service) => {
                 // Other nodes may rely on the end of the role. The release time of a group that is
                 // not guarded is too short to ask the instance first.
@@ -45,7 +45,7 @@ impl Node {
                 let service = ServiceIndex(service.0);
                 self.supervisor.demote(self.now, service, at_once);
             }
-            Target::Volume(id) => self.volume_cue(id, volume::Cue::Stop, reason),
+            Target::Volume(id) => self.step_volume(id, volume::VolumeEvent::Stop, reason),
         }
     }
 

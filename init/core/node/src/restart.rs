@@ -10,7 +10,7 @@ use kodo_engine::{GroupId, NodeId, Now, ResourceId};
 use kodo_resource::service::{ServiceIndex, State};
 
 use crate::config::Target;
-use crate::hold::Hold;
+use crate::hold::ServiceHold;
 use crate::ids::ServiceId;
 use crate::limits;
 use crate::node::Node;
@@ -22,6 +22,7 @@ const MOVE_PAUSE: Now = Now::from_secs(2);
 /// Time between the restarts of a clone's instances, unless `kodo apply` takes them in turn.
 const STAGGER: Now = Now::from_secs(20);
 
+/// The restarts that are due, and the one in progress.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Restarts {
     /// The services that must restart to get another version.
@@ -29,18 +30,20 @@ pub(crate) struct Restarts {
     current: Option<Restart>,
 }
 
+/// The restart of some services of one group.
 #[derive(Clone, Debug)]
 struct Restart {
     /// Identifies the group by a member, because the group's id may change with the cluster file.
     member: ResourceId,
     /// The services to restart.
-    hold: Hold,
+    hold: ServiceHold,
     phase: Phase,
     /// The operator's preferred node for the role. Moving the role overwrites that setting, so it
     /// is restored after the restart.
     preferred: Option<NodeId>,
 }
 
+/// The phase of a restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     /// The instances of a clone on other nodes go first.
@@ -67,7 +70,7 @@ impl Restarts {
         self.outdated.remove(service);
     }
 
-    pub(crate) fn stops(&self, service: ServiceIndex) -> bool {
+    pub(crate) fn is_stopping(&self, service: ServiceIndex) -> bool {
         self.current.as_ref().is_some_and(|restart| restart.hold.includes(service))
     }
 }
@@ -75,7 +78,7 @@ impl Restarts {
 impl Node {
     /// Marks a service as outdated, so that it restarts as soon as that is allowed. Returns false,
     /// and does nothing, if the service is stopped. Drain [`Node::poll`] afterwards.
-    pub fn outdate(&mut self, service: ServiceId) -> bool {
+    pub fn mark_outdated(&mut self, service: ServiceId) -> bool {
         let runs = self.supervisor.state(ServiceIndex(service.0)) != State::Stopped;
         self.restarts.outdated.extend(runs.then_some(ServiceIndex(service.0)));
         runs
@@ -88,7 +91,7 @@ impl Node {
     }
 
     /// Whether a restart of this group would have to wait for another one.
-    pub(crate) fn is_restarting_any(&self, group: GroupId) -> bool {
+    pub(crate) fn is_restart_blocked(&self, group: GroupId) -> bool {
         self.restarts.current.is_some() || self.has_hold(group)
     }
 
@@ -101,7 +104,7 @@ impl Node {
     }
 
     /// Whether the services of the present restart run again.
-    pub(crate) fn has_restarted(&self) -> bool {
+    pub(crate) fn are_services_restarted(&self) -> bool {
         self.restarts.current.as_ref().is_none_or(|restart| restart.phase == Phase::Running)
     }
 
@@ -132,7 +135,10 @@ impl Node {
         };
         restart.hold.wanted = next == Phase::Stopping;
         let has_advanced = mem::replace(&mut restart.phase, next) != next
-            || (restart.hold.next_stop(&self.supervisor).is_none_or(|next| self.drain(next))
+            || (restart
+                .hold
+                .next_stop(&self.supervisor)
+                .is_none_or(|next| self.drain_before_stop(next))
                 && restart.hold.advance(self.now, &mut self.supervisor));
         self.restarts.current = Some(restart);
         has_advanced
@@ -149,7 +155,7 @@ impl Node {
     }
 
     /// Whether new clients of a clone should go to other nodes, because the instance here restarts.
-    pub(crate) fn drains(&self, group: GroupId) -> bool {
+    pub(crate) fn is_draining_clone(&self, group: GroupId) -> bool {
         let restart = self.restarts.current.as_ref();
         let restart = restart.filter(|restart| !matches!(restart.phase, Phase::Queued { .. }));
         restart.is_some_and(|restart| self.group_of(restart.member) == Some(group))
@@ -169,13 +175,14 @@ impl Node {
                     if self.has_stopped_service(&restart) {
                         continue;
                     }
-                    let earlier = self
+                    // The instances of a clone restart in the order of their nodes.
+                    let earlier_nodes = self
                         .engine
                         .runs_on(group)
                         .iter()
                         .filter(|node| node.0 < self.config.engine.me.0);
-                    let wait: Now = earlier.map(|_| STAGGER).sum();
-                    if self.promoter(group).is_none() && !wait.is_zero() {
+                    let wait: Now = earlier_nodes.map(|_| STAGGER).sum();
+                    if self.promotion_of(group).is_none() && !wait.is_zero() {
                         restart.phase = Phase::Queued { until: self.now + wait };
                     }
                     self.restarts.current = Some(restart);
@@ -196,9 +203,10 @@ impl Node {
         })
     }
 
+    /// Plans the restart of a group's outdated services, and of the later ones that depend on them.
     fn plan_restart(&self, group: GroupId) -> Restart {
         let mut follows_outdated = false;
-        let hold = Hold::of(self.services_of(group).filter(|service| {
+        let hold = ServiceHold::new(self.services_of(group).filter(|service| {
             let is_outdated = self.restarts.outdated.contains(*service);
             follows_outdated |= is_outdated && !self.config.is_backup(*service);
             is_outdated || (follows_outdated && !self.config.is_proxy(*service))
@@ -222,7 +230,7 @@ impl Node {
     /// may be the same. Returns `None` once the restart is over.
     fn next_phase(&mut self, restart: &mut Restart, group: GroupId) -> Option<Phase> {
         let now = self.now;
-        let promoter = self.promoter(group);
+        let promoter = self.promotion_of(group);
         let role_here = promoter
             .map(|(_, id)| id)
             .filter(|id| self.engine.group(*id).state != RunState::Stopped);
@@ -237,11 +245,11 @@ impl Node {
                         return Some(restart.phase);
                     }
                     restart.preferred = self.engine.lasting_preference(role).or(restart.preferred);
-                    let is_ordered = self.engine.peers().any(|node| {
+                    let is_move_accepted = self.engine.peers().any(|node| {
                         self.engine.handle_command(now, Command::Move(role, node, true)).is_ok()
                     });
                     Phase::HandOver {
-                        move_at: if is_ordered { Now::MAX } else { now + MOVE_PAUSE },
+                        move_at: if is_move_accepted { Now::MAX } else { now + MOVE_PAUSE },
                         until,
                     }
                 }
@@ -251,6 +259,7 @@ impl Node {
                         self.restarting &= !(1 << instance.0);
                         self.report(self.service_resource(instance), Report::Restarting);
                     }
+                    // `Now::MAX` means that the move of the role was accepted.
                     let has_moved = move_at == Now::MAX;
                     let has_clients = now < until
                         && self.runs_elsewhere(group)
@@ -290,9 +299,12 @@ impl Node {
         })
     }
 
+    /// Releases the restart's services, lets its instance be promoted again, and restores the
+    /// operator's preferred node.
     fn end_restart(&mut self, Restart { member, hold, preferred, .. }: Restart) {
         hold.abandon(self.now, &mut self.supervisor);
-        let Some((instance, role)) = self.group_of(member).and_then(|group| self.promoter(group))
+        let Some((instance, role)) =
+            self.group_of(member).and_then(|group| self.promotion_of(group))
         else {
             return;
         };
@@ -305,7 +317,7 @@ impl Node {
     }
 
     /// The promotable service of `clone`, and the group that promotes it.
-    fn promoter(&self, clone: GroupId) -> Option<(ServiceId, GroupId)> {
+    fn promotion_of(&self, clone: GroupId) -> Option<(ServiceId, GroupId)> {
         self.services_of(clone).find_map(|service| {
             let id = ServiceId(service.0);
             Some((id, self.group_of(self.resource_of(Target::Role(id))?)?))
@@ -316,11 +328,13 @@ impl Node {
         !self.engine.runs_on(group).without(self.config.engine.me).is_empty()
     }
 
+    /// Whether maintenance is off, and both the group and any group that promotes it are managed.
     pub(crate) fn is_managed(&self, group: GroupId) -> bool {
-        let mut groups = self.promoter(group).map(|(_, role)| role).into_iter().chain([group]);
+        let mut groups = self.promotion_of(group).map(|(_, role)| role).into_iter().chain([group]);
         !self.engine.maintenance() && groups.all(|group| self.engine.managed(group))
     }
 
+    /// Whether a volume's hold includes a service of the group.
     fn has_hold(&self, group: GroupId) -> bool {
         let mut holds = self.holds.iter().filter(|hold| !hold.is_over());
         holds.any(|hold| self.services_of(group).any(|service| hold.services().contains(&service)))

@@ -16,23 +16,23 @@ use crate::limits;
 use crate::node::Node;
 
 /// Time for the speaker to take a change of the routes.
-const OVERDUE: Now = Now::from_secs(2);
+const SPEAKER_TIMEOUT: Now = Now::from_secs(2);
 /// Time for a restarted helper to adopt BIRD, which goes on without one.
-const ADOPTION: Now = Now::from_secs(5);
+const ADOPTION_TIMEOUT: Now = Now::from_secs(5);
 
 type Routes = [Option<Preference>; limits::VIPS];
 
 #[derive(Debug)]
 pub(crate) struct Routing {
     /// The routes that the speaker was given, with the settings of the active file.
-    given: Option<Routes>,
+    sent_routes: Option<Routes>,
     /// Whether the speaker can take routes now.
     is_idle: bool,
     /// When the speaker counts as out of control, unless it has the present routes by then.
     overdue_at: Option<Now>,
     /// Whether each routed VIP has an established session.
-    is_heard: bool,
-    /// The engine's knowledge.
+    has_sessions: bool,
+    /// Whether routers listen to this node, as last reported to the engine.
     is_peered: bool,
     /// Whether the loop has earned a feeding of the watchdog, and with it more time for BGP and
     /// BFD.
@@ -44,10 +44,10 @@ pub(crate) struct Routing {
 impl Routing {
     pub(crate) fn new() -> Routing {
         Routing {
-            given: None,
+            sent_routes: None,
             is_idle: true,
             overdue_at: None,
-            is_heard: false,
+            has_sessions: false,
             is_peered: true,
             is_fed: false,
             leaving: [None; limits::VIPS],
@@ -57,7 +57,7 @@ impl Routing {
     /// Makes the next poll send the routes to the speaker again. Called when another cluster file
     /// becomes active.
     pub(crate) fn resend_routes(&mut self) {
-        self.given = None;
+        self.sent_routes = None;
     }
 }
 
@@ -83,6 +83,7 @@ impl Node {
         self.routed_vips().filter_map(|vip| Some((vip, self.route(vip)?)))
     }
 
+    /// The preference of a VIP's route. `None` if this node does not announce it.
     fn route(&self, vip: VipIndex) -> Option<Preference> {
         if self.vips[usize::from(vip.0)] != Vip::Up {
             return self.routing.leaving[usize::from(vip.0)].map(|_| Preference::Leaving);
@@ -91,7 +92,9 @@ impl Node {
             Some(group) if !self.is_anycast(vip) => {
                 Some(Preference::Tenure(self.engine.claim(group).tenure))
             }
-            Some(group) if self.engine.leaves_clients_to_others(group) || self.drains(group) => {
+            Some(group)
+                if self.engine.leaves_clients_to_others(group) || self.is_draining_clone(group) =>
+            {
                 None
             }
             _ => Some(Preference::Tenure(0)),
@@ -123,35 +126,37 @@ impl Node {
     }
 
     /// Records a change in the state of the BGP speaker.
-    pub(crate) fn handle_speaker(&mut self, news: Speaker) {
+    pub(crate) fn handle_speaker(&mut self, event: Speaker) {
         let routing = &mut self.routing;
-        match news {
+        match event {
             Speaker::Started => routing.is_idle = true,
             Speaker::Done => {
                 routing.is_idle = true;
                 routing.overdue_at = None;
             }
-            Speaker::Heard(is_heard) => routing.is_heard = is_heard,
+            Speaker::Heard(has_sessions) => routing.has_sessions = has_sessions,
             Speaker::Ended => {
-                routing.given = None;
+                routing.sent_routes = None;
                 routing.is_idle = false;
-                routing.overdue_at.get_or_insert(self.now + ADOPTION);
+                routing.overdue_at.get_or_insert(self.now + ADOPTION_TIMEOUT);
             }
         }
     }
 
-    fn speaker_follows(&self) -> bool {
+    /// Whether the speaker has taken the latest routes, or still has time to do so.
+    fn is_speaker_responsive(&self) -> bool {
         self.routing.overdue_at.is_none_or(|at| self.now < at)
     }
 
     /// Tells the engine whether routers listen to this node. False if it knows that already.
     pub(crate) fn report_peering(&mut self) -> bool {
-        let is_peered = !self.config.has_peers || (self.routing.is_heard && self.speaker_follows());
-        let is_news = core::mem::replace(&mut self.routing.is_peered, is_peered) != is_peered;
-        if is_news {
+        let is_peered =
+            !self.config.has_peers || (self.routing.has_sessions && self.is_speaker_responsive());
+        let has_changed = core::mem::replace(&mut self.routing.is_peered, is_peered) != is_peered;
+        if has_changed {
             self.engine.handle_peering(self.now, is_peered);
         }
-        is_news
+        has_changed
     }
 
     /// The next output for BGP: more time for BGP and BFD packets to pass the gate, or changed
@@ -160,17 +165,17 @@ impl Node {
         if !self.config.has_peers {
             return None;
         }
-        if core::mem::take(&mut self.routing.is_fed) && self.speaker_follows() {
+        if core::mem::take(&mut self.routing.is_fed) && self.is_speaker_responsive() {
             // The other nodes would declare this one dead then, if it stopped now.
             return Some(Output::PassPeerings(self.now + self.config.engine.timing.deadtime));
         }
         let mut routes = [None; limits::VIPS];
         self.routes().for_each(|(vip, preference)| routes[usize::from(vip.0)] = Some(preference));
-        if !self.routing.is_idle || self.routing.given == Some(routes) {
+        if !self.routing.is_idle || self.routing.sent_routes == Some(routes) {
             return None;
         }
-        self.routing.overdue_at.get_or_insert(self.now + OVERDUE);
-        self.routing.given = Some(routes);
+        self.routing.overdue_at.get_or_insert(self.now + SPEAKER_TIMEOUT);
+        self.routing.sent_routes = Some(routes);
         self.routing.is_idle = false;
         Some(Output::Routes)
     }

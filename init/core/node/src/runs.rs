@@ -53,15 +53,15 @@ impl Node {
         *count = count.saturating_add_signed(if begins { 1 } else { -1 });
         for group in &self.config.engine.groups {
             let mut is_attended = false;
-            let mut is_concerned = false;
+            let mut is_at_or_after_service = false;
             for member in &group.members {
                 let Target::Service(other) = self.config.resources[member.index()] else {
                     continue;
                 };
                 is_attended |= self.runs[usize::from(other.0)] > 0;
-                is_concerned |= other == service;
-                if is_concerned && is_attended == begins {
-                    self.supervisor.attend(self.now, ServiceIndex(other.0), begins);
+                is_at_or_after_service |= other == service;
+                if is_at_or_after_service && is_attended == begins {
+                    self.supervisor.set_attended(self.now, ServiceIndex(other.0), begins);
                 }
             }
         }

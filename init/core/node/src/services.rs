@@ -6,17 +6,17 @@
 use kodo_engine::surface::{Bar, Level, Reason, Report, RunState};
 use kodo_engine::{GroupId, ResourceId};
 use kodo_resource::service::{
-    Action as Wanted, ActionKind, Cause, Event, FailedWhy, Name, Probed, ServiceConfig,
-    ServiceIndex, State,
+    Action as SupervisorAction, ActionKind, Cause, Event, FailureCause, Name, Probed,
+    ServiceConfig, ServiceIndex, State,
 };
 
 use crate::config::Target;
 use crate::fact::{Class, EventKind};
-use crate::failure::{Attempts, Failure};
+use crate::failure::{Failure, StartAttempts};
 use crate::ids::{ServiceId, Token};
 use crate::io::{Action, Exit, Finding, Output, ProbeError};
 use crate::node::Node;
-use crate::words::Found;
+use crate::words::FindingText;
 
 /// All reasons, by their codes. The supervisor passes the code of a reason on unread.
 const REASONS: [Reason; 7] = [
@@ -29,19 +29,20 @@ const REASONS: [Reason; 7] = [
     Reason::Shutdown,
 ];
 
-/// The code of a reason. [`decoded`] is the inverse.
-pub(crate) fn code(reason: Reason) -> u8 {
+/// The code of a reason. [`decode_reason`] is the inverse.
+pub(crate) fn encode_reason(reason: Reason) -> u8 {
     reason as u8
 }
 
-fn reason(cause: Cause) -> Reason {
+/// The reason that a spawned service is given for its start.
+fn reason_of(cause: Cause) -> Reason {
     match cause {
         Cause::Recover => Reason::Recover,
-        Cause::Commanded(code) => decoded(code),
+        Cause::Commanded(code) => decode_reason(code),
     }
 }
 
-fn decoded(code: u8) -> Reason {
+fn decode_reason(code: u8) -> Reason {
     REASONS[usize::from(code)]
 }
 
@@ -61,7 +62,7 @@ impl Node {
             State::Stopped
                 if !is_banned && matches!(group.state, RunState::Stopped | RunState::Blocked) =>
             {
-                *attempts = Attempts::default();
+                *attempts = StartAttempts::default();
             }
             _ => {}
         }
@@ -69,7 +70,7 @@ impl Node {
     }
 
     /// Handles the answer of the service helper.
-    pub(crate) fn service_acted(&mut self, action: &Action, done: bool) {
+    pub(crate) fn handle_service_result(&mut self, action: &Action, succeeded: bool) {
         let (service, kind) = match action {
             Action::Spawn(service, _) => (service, ActionKind::Spawn),
             Action::Terminate(service) => (service, ActionKind::Terminate),
@@ -85,12 +86,12 @@ impl Node {
             | Action::Mount(..)
             | Action::Unmount(..) => return,
         };
-        let result = if done { Ok(()) } else { Err(()) };
-        self.supervisor.handle_acted(self.now, ServiceIndex(service.0), kind, result);
+        let result = if succeeded { Ok(()) } else { Err(()) };
+        self.supervisor.handle_action_result(self.now, ServiceIndex(service.0), kind, result);
     }
 
     /// Handles the end of a service's main process.
-    pub(crate) fn exited(&mut self, service: ServiceId, exit: Exit) {
+    pub(crate) fn handle_exited(&mut self, service: ServiceId, exit: Exit) {
         let index = ServiceIndex(service.0);
         let class = match self.supervisor.state(index) {
             State::Running => Class::WARN,
@@ -104,7 +105,7 @@ impl Node {
     }
 
     /// Handles the answer to a probe. Only the latest probe of a service counts.
-    pub(crate) fn probed(&mut self, token: Token, result: Result<i16, ProbeError>) {
+    pub(crate) fn handle_probed(&mut self, token: Token, result: Result<i16, ProbeError>) {
         let Some(at) = self.probes.iter().position(|probe| *probe == Some(token)) else {
             return;
         };
@@ -135,7 +136,7 @@ impl Node {
         {
             self.deferrals.handle_wrong_answer(self.now, index);
         }
-        self.judge_check(ServiceId(index.0), result.map(drop));
+        self.handle_trial_health_check(ServiceId(index.0), result.map(drop));
         self.supervisor.handle_probed(self.now, index, probed);
         if let Ok(promotion) = result {
             let resource = self.service_resource(ServiceId(index.0));
@@ -149,7 +150,7 @@ impl Node {
         let index = ServiceIndex(service.0);
         if finding.is_failure() && self.supervisor.state(index) == State::Running {
             let name = self.service_name(index);
-            let text = format_args!("service {name} {}", Found(finding));
+            let text = format_args!("service {name} {}", FindingText(finding));
             self.log.write(self.now, Class::WARN, text);
         }
         self.supervisor.handle_examined(self.now, index, finding);
@@ -159,8 +160,10 @@ impl Node {
     fn log_load(&mut self, index: ServiceIndex, busy: Option<Finding>) {
         let name = self.service_name(index);
         if let Some(finding) = busy {
-            let text =
-                format_args!("service {name} {}; see docs/reference/sizing.md", Found(finding));
+            let text = format_args!(
+                "service {name} {}; see docs/reference/sizing.md",
+                FindingText(finding)
+            );
             self.log.write(self.now, Class::new(Level::Warn, EventKind::Overloaded, &name), text);
         } else {
             let class = Class::new(Level::Info, EventKind::LoadNormal, &name);
@@ -169,22 +172,22 @@ impl Node {
     }
 
     /// Why a service counts as busy. `None` if it does not, or if the resource is not a service.
-    pub(crate) fn busy(&self, resource: ResourceId) -> Option<Finding> {
+    pub(crate) fn busy_reason(&self, resource: ResourceId) -> Option<Finding> {
         let Target::Service(service) = self.target(resource) else { return None };
         self.supervisor.busy(ServiceIndex(service.0))
     }
 
     /// Reports an event of a service to the engine, and logs failures.
-    pub(crate) fn child(&mut self, event: Event) {
+    pub(crate) fn handle_service_event(&mut self, event: Event) {
         let service = |index: ServiceIndex| Target::Service(ServiceId(index.0));
         let role = |index: ServiceIndex| Target::Role(ServiceId(index.0));
         if let Event::Started(index) | Event::Recovered(index) = event {
             self.attempts[usize::from(index.0)].handle_ready();
         }
         if let Event::Failed(index, why) | Event::Parked { service: index, why, .. } = event {
-            if self.trial.hides(index) {
+            if self.trial.hides_failure_of(index) {
                 let failure = self.log_failure(index, "failed its trial", why);
-                self.drain(index);
+                self.drain_before_stop(index);
                 self.report_restart(index);
                 return self.fail_trial(ServiceId(index.0), failure);
             }
@@ -199,8 +202,8 @@ impl Node {
                 (service(index), Report::StartFailed)
             }
             Event::StopFailed(index) => (service(index), Report::StopFailed),
-            Event::Failed(index, FailedWhy::Deposed) => {
-                self.log_failure(index, "is restarted", FailedWhy::Deposed);
+            Event::Failed(index, FailureCause::Deposed) => {
+                self.log_failure(index, "is restarted", FailureCause::Deposed);
                 (service(index), Report::Deposed)
             }
             Event::Failed(index, why) => {
@@ -226,44 +229,46 @@ impl Node {
     }
 
     /// Starts one action of the supervisor, or returns it as an output.
-    pub(crate) fn child_action(&mut self, action: Wanted) -> Option<Output> {
-        if let Wanted::Spawn(index, _) = action {
+    pub(crate) fn perform_service_action(&mut self, action: SupervisorAction) -> Option<Output> {
+        if let SupervisorAction::Spawn(index, _) = action {
             self.attempts[usize::from(index.0)].handle_spawn();
             self.restarts.handle_spawn(index);
             self.trial.handle_spawn(index);
             self.probes[usize::from(index.0)] = None;
         }
-        let (action, patience) = match action {
-            Wanted::Spawn(index, cause) => (
-                Action::Spawn(ServiceId(index.0), reason(cause)),
+        let (action, timeout) = match action {
+            SupervisorAction::Spawn(index, cause) => (
+                Action::Spawn(ServiceId(index.0), reason_of(cause)),
                 // A program may load slowly, so the supervisor's own timeout applies.
-                self.service(index).start_timeout,
+                self.service_config(index).start_timeout,
             ),
-            Wanted::Terminate(index) => {
+            SupervisorAction::Terminate(index) => {
                 (Action::Terminate(ServiceId(index.0)), self.config.act_timeout)
             }
-            Wanted::Kill(index) => (Action::Kill(ServiceId(index.0)), self.config.act_timeout),
-            // The supervisor's own timeouts apply, as for a spawn.
-            Wanted::Promote(index, code) => (
-                Action::Promote(ServiceId(index.0), decoded(code)),
-                self.service(index).start_timeout,
-            ),
-            Wanted::Demote(index) => {
-                (Action::Demote(ServiceId(index.0)), self.service(index).stop_timeout)
+            SupervisorAction::Kill(index) => {
+                (Action::Kill(ServiceId(index.0)), self.config.act_timeout)
             }
-            Wanted::Reload(index) => return Some(Output::Reload(ServiceId(index.0))),
-            Wanted::Examine(index, symptom) => {
+            // The supervisor's own timeouts apply, as for a spawn.
+            SupervisorAction::Promote(index, code) => (
+                Action::Promote(ServiceId(index.0), decode_reason(code)),
+                self.service_config(index).start_timeout,
+            ),
+            SupervisorAction::Demote(index) => {
+                (Action::Demote(ServiceId(index.0)), self.service_config(index).stop_timeout)
+            }
+            SupervisorAction::Reload(index) => return Some(Output::Reload(ServiceId(index.0))),
+            SupervisorAction::Examine(index, symptom) => {
                 return Some(Output::Examine(ServiceId(index.0), symptom));
             }
             // A health check would fail, and take processor time from the member that it needs.
-            Wanted::Probe(index)
+            SupervisorAction::Probe(index)
                 if self.engine.awaits_earlier_member(self.service_resource(ServiceId(index.0))) =>
             {
                 self.supervisor.handle_probed(self.now, index, Probed::Bad);
                 return None;
             }
-            Wanted::Probe(index) => {
-                let token = self.requests.token();
+            SupervisorAction::Probe(index) => {
+                let token = self.requests.next_token();
                 if self.probes[usize::from(index.0)].replace(token).is_some() {
                     self.attempts[usize::from(index.0)]
                         .handle_check(self.now, Some(ProbeError::Timeout));
@@ -271,11 +276,13 @@ impl Node {
                 return Some(Output::Probe(token, ServiceId(index.0)));
             }
         };
-        self.requests.ask(action, self.now + patience);
+        self.requests.send(action, self.now + timeout);
         None
     }
 
-    fn log_failure(&mut self, index: ServiceIndex, what: &str, why: FailedWhy) -> Failure {
+    /// Records and logs a service's failure, and returns it. `what` follows the service's name in
+    /// the line.
+    fn log_failure(&mut self, index: ServiceIndex, what: &str, why: FailureCause) -> Failure {
         let why = self.attempts[usize::from(index.0)].handle_failure(why);
         let name = self.service_name(index);
         let text = format_args!("service {name} {what}: {why}");
@@ -288,7 +295,7 @@ impl Node {
         let Target::Service(service) = self.target(resource) else { return false };
         let service = ServiceIndex(service.0);
         matches!(self.supervisor.state(service), State::Recovering | State::Restarting)
-            || self.deferrals.has_order(service)
+            || self.deferrals.has_restart_request(service)
     }
 
     pub(crate) fn service_resource(&self, service: ServiceId) -> ResourceId {
@@ -296,10 +303,10 @@ impl Node {
     }
 
     fn service_name(&self, index: ServiceIndex) -> Name {
-        self.service(index).name.clone()
+        self.service_config(index).name.clone()
     }
 
-    fn service(&self, index: ServiceIndex) -> &ServiceConfig {
+    fn service_config(&self, index: ServiceIndex) -> &ServiceConfig {
         self.supervisor.config(index)
     }
 }
@@ -309,9 +316,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_reason_survives_the_supervisor() {
+    fn every_reason_round_trips_through_its_code() {
         for expected in REASONS {
-            assert_eq!(reason(Cause::Commanded(code(expected))), expected);
+            assert_eq!(reason_of(Cause::Commanded(encode_reason(expected))), expected);
         }
     }
 }

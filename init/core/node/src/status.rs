@@ -58,7 +58,7 @@ pub struct Status {
     /// Whether the public network is reachable, as far as known.
     pub reachable: bool,
     /// The cluster's addresses for which machines outside the cluster answer, as seen from here.
-    pub strangers: Vec<Stranger>,
+    pub strangers: Vec<ForeignHost>,
     /// The witness, where there is one.
     pub witness: Option<WitnessStatus>,
     /// Frames that were rejected, by reason, and errors on paths.
@@ -96,7 +96,7 @@ pub struct VolumeStatus {
     /// What its replica waits for or risks, unless it is in sync.
     pub risk: Option<kodo_engine::surface::ReplicaRisk>,
     /// How the arbiter keeps its record.
-    pub keeping: Option<kodo_engine::surface::Keeping>,
+    pub keeping: Option<kodo_engine::surface::RecordStorage>,
 }
 
 /// The cluster file that follows the active one.
@@ -111,7 +111,7 @@ pub struct NextFile {
 
 /// An address conflict: a machine outside the cluster answers for one of its addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Stranger {
+pub struct ForeignHost {
     /// The address.
     pub address: String<{ limits::ADDRESS }>,
     /// The machine's hardware address.
@@ -194,7 +194,7 @@ pub struct NodeStatus {
     /// Whether an operator put it on standby.
     pub standby: bool,
     /// Whether it died too often. Such a node runs nothing while others can, until an operator
-    /// commands it `online`.
+    /// sets it `online`.
     pub quarantined: bool,
     /// Its health, as far as it reports it.
     pub health: Health,

@@ -38,13 +38,13 @@ pub const PEERS: Now = Now::from_secs(20);
 /// The time in which the operator must reach the node under a new packet filter.
 pub const FILTER: Now = Now::from_secs(6);
 /// A service must run for this long, and then pass a health check.
-const SETTLE: Now = Now::from_secs(5);
+const SERVICE_SETTLE_TIME: Now = Now::from_secs(5);
 /// A changed BGP session may still show as established for this long.
-const SETTLE_PEERS: Now = Now::from_secs(1);
+const PEERS_SETTLE_TIME: Now = Now::from_secs(1);
 /// The limit for a helper's answer, and for a service to take its reload signal.
-const ANSWER: Now = Now::from_secs(60);
+const ANSWER_TIMEOUT: Now = Now::from_secs(60);
 /// The health checks that a service gets to pass one.
-const CHECKS: u32 = 3;
+const MAX_HEALTH_CHECKS: u32 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
@@ -71,7 +71,7 @@ struct Attempt {
 /// The trial on this node.
 #[derive(Debug, Default)]
 pub(crate) struct Trial {
-    /// By [`Subject::kind`].
+    /// By [`Subject::attempt_index`].
     attempts: [Option<Attempt>; 3],
     /// When the operator counts as gone. `None` if there is nothing to undo.
     ends_at: Option<Now>,
@@ -94,12 +94,13 @@ pub(crate) struct Trial {
 }
 
 /// The position of the services' attempt.
-const SERVICES: usize = 0;
+const SERVICE_ATTEMPT: usize = 0;
 
 impl Subject {
-    fn kind(self) -> usize {
+    /// The position of this subject's attempt in `Trial::attempts`.
+    fn attempt_index(self) -> usize {
         match self {
-            Subject::Service(..) => SERVICES,
+            Subject::Service(..) => SERVICE_ATTEMPT,
             Subject::Peers => 1,
             Subject::Filter => 2,
         }
@@ -108,7 +109,7 @@ impl Subject {
 
 impl Trial {
     /// Whether a failure of this service must not reach the engine.
-    pub(crate) fn hides(&self, service: ServiceIndex) -> bool {
+    pub(crate) fn hides_failure_of(&self, service: ServiceIndex) -> bool {
         self.exposed.contains(service)
     }
 
@@ -127,6 +128,7 @@ impl Trial {
         self.ends_at.is_none() && self.undoing.is_none()
     }
 
+    /// Records whether a service that is spawned now gets the change.
     pub(crate) fn handle_spawn(&mut self, service: ServiceIndex) {
         if self.is_undone() {
             self.exposed.remove(service);
@@ -152,7 +154,7 @@ impl Trial {
         self.tasks.pop_front().map(Output::Trial)
     }
 
-    fn ask(&mut self, task: Task) {
+    fn queue_task(&mut self, task: Task) {
         assert!(self.tasks.push_back(task).is_ok(), "tasks are drained after every input");
     }
 }
@@ -168,12 +170,12 @@ impl Node {
     /// Whether this service is the subject of an attempt.
     #[must_use]
     pub fn is_on_trial(&self, service: ServiceId) -> bool {
-        let subject = self.trial.attempts[SERVICES].map(|attempt| attempt.subject);
+        let subject = self.trial.attempts[SERVICE_ATTEMPT].map(|attempt| attempt.subject);
         matches!(subject, Some(Subject::Service(tried, ..)) if tried == service)
     }
 
-    pub(crate) fn handle_trial(&mut self, news: TrialInput<'_>) {
-        match news {
+    pub(crate) fn handle_trial(&mut self, input: TrialInput<'_>) {
+        match input {
             TrialInput::Try(subject) => self.begin_attempt(subject),
             TrialInput::Reminder => {
                 self.trial.ends_at = self.trial.ends_at.map(|_| self.now + SILENCE);
@@ -192,13 +194,13 @@ impl Node {
             TrialInput::Done(token, is_done) => self.handle_applied(token, is_done, &[]),
             TrialInput::Versions(token, versions) => self.handle_applied(token, true, versions),
             TrialInput::Peers(evidence) => {
-                if let Some(attempt) = &mut self.trial.attempts[Subject::Peers.kind()] {
+                if let Some(attempt) = &mut self.trial.attempts[Subject::Peers.attempt_index()] {
                     attempt.evidence = evidence;
                 }
             }
             TrialInput::Caveat(caveat) => self.trial.caveat = caveat,
             TrialInput::SignalIgnored(id) if self.trial.watched.contains(ServiceIndex(id.0)) => {
-                self.fail_services(Fault::SignalIgnored);
+                self.fail_service_attempt(Fault::SignalIgnored);
             }
             TrialInput::SignalIgnored(_) => {}
         }
@@ -211,7 +213,11 @@ impl Node {
     }
 
     /// Takes the result of a health check as evidence.
-    pub(crate) fn judge_check(&mut self, service: ServiceId, result: Result<(), ProbeError>) {
+    pub(crate) fn handle_trial_health_check(
+        &mut self,
+        service: ServiceId,
+        result: Result<(), ProbeError>,
+    ) {
         let index = ServiceIndex(service.0);
         let caveat = mem::take(&mut self.trial.caveat);
         if self.supervisor.state(index) != State::Running {
@@ -222,7 +228,7 @@ impl Node {
             self.trial.exposed.remove(index);
         }
         let Some(Attempt { subject: subject @ Subject::Service(tried, run), phase, .. }) =
-            self.trial.attempts[SERVICES]
+            self.trial.attempts[SERVICE_ATTEMPT]
         else {
             return;
         };
@@ -231,7 +237,7 @@ impl Node {
             return match result {
                 _ if self.trial.is_undoing() => {}
                 Ok(()) => self.apply(subject),
-                Err(_) => self.pass(subject, Effect::Untouched),
+                Err(_) => self.pass_attempt(subject, Effect::Untouched),
             };
         }
         if !self.trial.watched.contains(index) || !self.trial.exposed.contains(index) {
@@ -240,9 +246,9 @@ impl Node {
         match result {
             // A new process may be busy, and then its supervisor decides.
             Err(error) if run != Run::Reload && error.overload_symptom().is_some() => {}
-            Err(error) => self.fail_services(Fault::Unhealthy(service, error)),
+            Err(error) => self.fail_service_attempt(Fault::Unhealthy(service, error)),
             Ok(()) if run == Run::Reload && caveat.unserved > self.trial.unserved => {
-                self.fail_services(Fault::Unserved);
+                self.fail_service_attempt(Fault::Unserved);
             }
             Ok(()) => {
                 if is_good && matches!(phase, Phase::Watching { from } if self.now >= from) {
@@ -270,25 +276,26 @@ impl Node {
         true
     }
 
+    /// Moves an attempt on if its phase is over. Returns whether it did.
     fn advance_attempt(&mut self, Attempt { subject, phase, until, evidence }: Attempt) -> bool {
         let is_late = self.now >= until;
-        let is_of_services = subject.kind() == SERVICES;
+        let is_service_attempt = subject.attempt_index() == SERVICE_ATTEMPT;
         let has_left = |service| self.supervisor.state(service) == State::Stopped;
         let is_good = match subject {
             Subject::Service(..) => self.trial.unproven.is_empty(),
             Subject::Peers | Subject::Filter => evidence == Evidence::Good,
         };
         match phase {
-            _ if is_of_services && self.trial.watched.iter().any(has_left) => {
-                self.fail_services(Fault::Interrupted);
+            _ if is_service_attempt && self.trial.watched.iter().any(has_left) => {
+                self.fail_service_attempt(Fault::Interrupted);
             }
             Phase::Queued => return self.leave_queue(subject),
-            Phase::Restarting if self.has_restarted() => self.watch(subject),
+            Phase::Restarting if self.are_services_restarted() => self.begin_watching(subject),
             Phase::Watching { from } if self.now >= from && is_good => {
-                self.pass(subject, Effect::Applied);
+                self.pass_attempt(subject, Effect::Applied);
             }
             Phase::Watching { .. } if is_late && evidence == Evidence::Tolerable => {
-                self.pass(subject, Effect::Applied);
+                self.pass_attempt(subject, Effect::Applied);
             }
             _ if is_late => self.roll_back(Some((subject, Fault::Overdue))),
             _ => return false,
@@ -300,51 +307,54 @@ impl Node {
         self.trial.ends_at = Some(self.now + SILENCE);
         match subject {
             Subject::Service(service, _) => {
-                let token = self.requests.token();
+                let token = self.requests.next_token();
                 // The command's own timeout limits it.
-                self.enter(subject, Phase::Checking(token), Now::MAX);
-                self.trial.ask(Task::Check(token, service));
+                self.enter_phase(subject, Phase::Checking(token), Now::MAX);
+                self.trial.queue_task(Task::Check(token, service));
             }
             Subject::Peers | Subject::Filter => self.apply(subject),
         }
     }
 
-    fn enter(&mut self, subject: Subject, phase: Phase, limit: Now) {
+    /// Puts the subject's attempt into a phase that may last for `limit`.
+    fn enter_phase(&mut self, subject: Subject, phase: Phase, limit: Now) {
         // Only the operator can tell whether a filter lets it in.
         let evidence =
             if subject == Subject::Filter { Evidence::Tolerable } else { Evidence::Worse };
         let until = self.now.saturating_add(limit);
-        self.trial.attempts[subject.kind()] = Some(Attempt { subject, phase, until, evidence });
+        self.trial.attempts[subject.attempt_index()] =
+            Some(Attempt { subject, phase, until, evidence });
     }
 
     /// Decides whether and when a service can be tried while it runs.
     fn leave_queue(&mut self, subject: Subject) -> bool {
         let Subject::Service(service, run) = subject else { return false };
         let runs = |service| self.supervisor.state(service) == State::Running;
-        match (self.group_with(service), run) {
-            (None, _) | (_, Run::Untouched) => self.pass(subject, Effect::Untouched),
-            (Some(group), _) if self.is_restarting_any(group) || self.trial.is_undoing() => {
+        match (self.group_of_service(service), run) {
+            (None, _) | (_, Run::Untouched) => self.pass_attempt(subject, Effect::Untouched),
+            (Some(group), _) if self.is_restart_blocked(group) || self.trial.is_undoing() => {
                 return false;
             }
             (_, Run::Reload) if runs(ServiceIndex(service.0)) => return false,
             (Some(group), Run::Version { restarts: true }) if !self.is_managed(group) => {
-                self.fail_services(Fault::Unmanaged);
+                self.fail_service_attempt(Fault::Unmanaged);
             }
             (Some(group), Run::Version { .. }) if self.services_of(group).all(runs) => {
                 self.apply(subject);
             }
-            _ => self.pass(subject, Effect::Untouched),
+            _ => self.pass_attempt(subject, Effect::Untouched),
         }
         true
     }
 
+    /// Asks PID 1 to put the subject into effect.
     fn apply(&mut self, subject: Subject) {
         if let Subject::Service(service, Run::Reload) = subject {
             self.trial.exposed.insert(ServiceIndex(service.0));
         }
-        let token = self.requests.token();
-        self.enter(subject, Phase::Applying(token), ANSWER);
-        self.trial.ask(Task::Apply(token, subject));
+        let token = self.requests.next_token();
+        self.enter_phase(subject, Phase::Applying(token), ANSWER_TIMEOUT);
+        self.trial.queue_task(Task::Apply(token, subject));
     }
 
     /// The subject of the attempt that is in this phase. An answer for any other comes too late.
@@ -356,15 +366,16 @@ impl Node {
     fn handle_checked(&mut self, token: Token, check: Check) {
         let subject = match (self.subject_in(Phase::Checking(token)), check) {
             (None, _) => return,
-            (_, Check::Failed) => return self.fail_services(Fault::Refused),
+            (_, Check::Failed) => return self.fail_service_attempt(Fault::Refused),
             (Some(Subject::Service(service, Run::Reload)), Check::Doubtful) => {
                 Subject::Service(service, Run::Version { restarts: true })
             }
             (Some(subject), _) => subject,
         };
-        self.enter(subject, Phase::Queued, Now::MAX);
+        self.enter_phase(subject, Phase::Queued, Now::MAX);
     }
 
+    /// Handles the answer to [`Task::Apply`]. `versions` is as in [`TrialInput::Versions`].
     fn handle_applied(
         &mut self,
         token: Token,
@@ -374,13 +385,13 @@ impl Node {
         match self.subject_in(Phase::Applying(token)) {
             None => {}
             Some(subject) if !is_done => self.roll_back(Some((subject, Fault::Refused))),
-            Some(Subject::Service(service, run)) => self.expose(service, run, versions),
-            Some(subject) => self.watch(subject),
+            Some(Subject::Service(service, run)) => self.apply_to_services(service, run, versions),
+            Some(subject) => self.begin_watching(subject),
         }
     }
 
     /// Gives services their new settings, and restarts those that need it.
-    fn expose(
+    fn apply_to_services(
         &mut self,
         service: ServiceId,
         run: Run,
@@ -389,13 +400,14 @@ impl Node {
         let subject = Subject::Service(service, run);
         let is_valid = |group: &GroupId| {
             versions.iter().all(|(id, config, _)| {
-                let alone = Config { services: [(*config).clone()].into() };
-                self.group_with(*id) == Some(*group) && alone.fault().is_none()
+                let single_service_config = Config { services: [(*config).clone()].into() };
+                self.group_of_service(*id) == Some(*group)
+                    && single_service_config.fault().is_none()
             })
         };
-        let is_free = |group: &GroupId| run == Run::Reload || !self.is_restarting_any(*group);
-        let Some(group) = self.group_with(service).filter(is_valid).filter(is_free) else {
-            return self.fail_services(Fault::Interrupted);
+        let is_free = |group: &GroupId| run == Run::Reload || !self.is_restart_blocked(*group);
+        let Some(group) = self.group_of_service(service).filter(is_valid).filter(is_free) else {
+            return self.fail_service_attempt(Fault::Interrupted);
         };
         let mut tried = ServiceSet::default();
         let mut outdated = ServiceSet::default();
@@ -416,34 +428,37 @@ impl Node {
         self.trial.watched = tried;
         self.trial.unproven = tried.iter().filter(is_checked).collect();
         if outdated.is_empty() {
-            self.watch(subject);
+            self.begin_watching(subject);
         } else {
             // The services' own timeouts limit it.
-            self.enter(subject, Phase::Restarting, Now::MAX);
+            self.enter_phase(subject, Phase::Restarting, Now::MAX);
         }
     }
 
-    fn watch(&mut self, subject: Subject) {
+    /// Begins the phase in which the subject must prove to work.
+    fn begin_watching(&mut self, subject: Subject) {
         let probes = self.trial.watched.iter().filter_map(|at| self.supervisor.config(at).probe);
         let period = probes.map(|probe| probe.interval + probe.timeout).max().unwrap_or_default();
         let (settle, limit) = match subject {
-            Subject::Service(..) => (SETTLE, ANSWER + CHECKS * period),
-            Subject::Peers => (SETTLE_PEERS, PEERS),
+            Subject::Service(..) => {
+                (SERVICE_SETTLE_TIME, ANSWER_TIMEOUT + MAX_HEALTH_CHECKS * period)
+            }
+            Subject::Peers => (PEERS_SETTLE_TIME, PEERS),
             Subject::Filter => (Now::ZERO, FILTER),
         };
-        self.enter(subject, Phase::Watching { from: self.now + settle }, limit);
+        self.enter_phase(subject, Phase::Watching { from: self.now + settle }, limit);
     }
 
-    fn pass(&mut self, subject: Subject, effect: Effect) {
-        self.trial.attempts[subject.kind()] = None;
-        if subject.kind() == SERVICES {
+    fn pass_attempt(&mut self, subject: Subject, effect: Effect) {
+        self.trial.attempts[subject.attempt_index()] = None;
+        if subject.attempt_index() == SERVICE_ATTEMPT {
             self.trial.watched = ServiceSet::default();
         }
-        self.trial.ask(Task::Pass(subject, effect == Effect::Applied));
+        self.trial.queue_task(Task::Pass(subject, effect == Effect::Applied));
     }
 
-    fn fail_services(&mut self, fault: Fault) {
-        if let Some(Attempt { subject, .. }) = self.trial.attempts[SERVICES] {
+    fn fail_service_attempt(&mut self, fault: Fault) {
+        if let Some(Attempt { subject, .. }) = self.trial.attempts[SERVICE_ATTEMPT] {
             self.roll_back(Some((subject, fault)));
         }
     }
@@ -458,13 +473,13 @@ impl Node {
         self.trial.withdrawn.extend(watched.iter());
         self.supervisor.adopt(self.now, &self.config.supervisor, 0);
         self.reverse_restart(watched, self.trial.started);
-        let token = self.requests.token();
-        self.trial.undoing = Some((token, self.now + ANSWER));
-        self.trial.ask(Task::Undo(token, fault));
+        let token = self.requests.next_token();
+        self.trial.undoing = Some((token, self.now + ANSWER_TIMEOUT));
+        self.trial.queue_task(Task::Undo(token, fault));
     }
 
-    /// The files of the active change are back. A service that has started or failed with others
-    /// restarts.
+    /// Ends the rollback once the files of the active change are back. Restarts each service that
+    /// has started or failed with the files on trial.
     fn end_undo(&mut self) {
         self.trial.undoing = None;
         self.trial.withdrawn = ServiceSet::default();
@@ -473,7 +488,7 @@ impl Node {
             let restarts = self.trial.started.contains(service)
                 || self.supervisor.state(service) != State::Running;
             if restarts && !is_stopped {
-                self.outdate(ServiceId(service.0));
+                self.mark_outdated(ServiceId(service.0));
             } else if is_stopped || self.supervisor.config(service).probe.is_none() {
                 // No health check would end its exposure.
                 self.trial.exposed.remove(service);
@@ -484,10 +499,10 @@ impl Node {
     /// Whether another node runs the group of a service.
     #[must_use]
     pub fn is_on_other_node(&self, service: ServiceId) -> bool {
-        self.group_with(service).is_some_and(|group| self.runs_elsewhere(group))
+        self.group_of_service(service).is_some_and(|group| self.runs_elsewhere(group))
     }
 
-    fn group_with(&self, service: ServiceId) -> Option<GroupId> {
+    fn group_of_service(&self, service: ServiceId) -> Option<GroupId> {
         self.group_of(self.resource_of(Target::Service(service))?)
     }
 }

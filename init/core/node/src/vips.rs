@@ -11,15 +11,15 @@ use kodo_engine::ResourceId;
 use kodo_engine::surface::Report;
 use kodo_netstack::{Mac, VipIndex};
 use kodo_resource::Outcome;
-use kodo_resource::vip::{Cue, Step, Vip};
+use kodo_resource::vip::{Step, Vip, VipEvent};
 
 use crate::config::Target;
 use crate::fact::{Class, EventKind};
 use crate::io::{Action, Output, Port};
 use crate::node::Node;
 
-/// The engine's word for an outcome.
-pub(crate) fn report(outcome: Outcome) -> Report {
+/// Converts an outcome to its report for the engine.
+pub(crate) fn report_of(outcome: Outcome) -> Report {
     match outcome {
         Outcome::Started => Report::Started,
         Outcome::Stopped => Report::Stopped,
@@ -37,7 +37,8 @@ impl Node {
         Some(self.config.netstack.vips.get(vip)?.port)
     }
 
-    /// While this node has a lease, it defends its VIPs against machines outside the cluster.
+    /// Lets the netstack defend the VIPs against foreign hosts, but only while this node has a
+    /// lease.
     pub(crate) fn defend_vips(&mut self) {
         let leased = self.engine.holds_lease(self.now);
         for (vip, _) in self.config.netstack.vips.iter() {
@@ -46,7 +47,7 @@ impl Node {
     }
 
     /// Reports that the VIPs of a port, which could not be bound without it, can be bound now.
-    pub(crate) fn port_came(&mut self, port: Port) {
+    pub(crate) fn handle_port_ready(&mut self, port: Port) {
         for (vip, config) in self.config.netstack.vips.iter() {
             if config.port == port && !self.netstack.is_blocked(vip) {
                 self.engine.handle_report(self.now, self.vip_resource(vip), Report::Cleared);
@@ -54,9 +55,10 @@ impl Node {
         }
     }
 
-    /// No machine outside the cluster answers for addresses of the VIP, or none does any more.
-    pub(crate) fn vip_free(&mut self, vip: VipIndex) {
-        if self.vips[usize::from(vip.0)] == Vip::Up && self.netstack.stranger(vip).is_none() {
+    /// Handles the result that no foreign host answers for addresses of the VIP, or none does any
+    /// more.
+    pub(crate) fn handle_vip_free(&mut self, vip: VipIndex) {
+        if self.vips[usize::from(vip.0)] == Vip::Up && self.netstack.foreign_host(vip).is_none() {
             let name = &self.config.engine.resources[self.vip_resource(vip).index()].name;
             let addresses = self.config.netstack.vips.addresses(vip);
             self.log.write_with(self.now, Class::INFO, |out| {
@@ -69,48 +71,57 @@ impl Node {
         }
         // The group may stop before the VIP is bound, and its ban has to end all the same.
         if self.vips[usize::from(vip.0)] == Vip::Probing {
-            self.report(self.vip_resource(vip), report(Outcome::Cleared));
+            self.report(self.vip_resource(vip), report_of(Outcome::Cleared));
         }
-        self.cue(vip, Cue::Free);
+        self.step_vip(vip, VipEvent::Free);
     }
 
-    /// A machine outside the cluster answers for an address of the VIP.
-    pub(crate) fn vip_taken(&mut self, vip: VipIndex, address: IpAddr, mac: Mac) {
-        let young = self.netstack.is_young(self.now, vip);
-        let what = if self.netstack.announces(vip, address) && !young {
+    /// Handles a foreign host that answers for an address of the VIP.
+    pub(crate) fn handle_vip_taken(&mut self, vip: VipIndex, address: IpAddr, mac: Mac) {
+        let is_recently_bound = self.netstack.is_recently_bound(self.now, vip);
+        let what = if self.netstack.announces(vip, address) && !is_recently_bound {
             "has two owners on the LAN"
         } else {
             "is not bound here until that machine is gone"
         };
         let remedy = "; power that host off or give it another address";
-        self.log_rival(address, mac, what, remedy);
+        self.log_address_conflict(address, mac, what, remedy);
         if self.netstack.is_blocked(vip) {
-            self.cue(vip, if young { Cue::Contested } else { Cue::Taken });
+            self.step_vip(
+                vip,
+                if is_recently_bound { VipEvent::Contested } else { VipEvent::Taken },
+            );
         }
     }
 
-    pub(crate) fn log_rival(&mut self, address: IpAddr, mac: Mac, what: &str, more: &str) {
-        let text = format_args!("VIP {address} {what}: {mac} answers for it{more}");
+    pub(crate) fn log_address_conflict(
+        &mut self,
+        address: IpAddr,
+        mac: Mac,
+        what: &str,
+        suffix: &str,
+    ) {
+        let text = format_args!("VIP {address} {what}: {mac} answers for it{suffix}");
         self.log.write(self.now, Class::alert(EventKind::AddressConflict, ""), text);
     }
 
     /// Gives an event to the state machine of a VIP, and carries out the resulting step.
-    pub(crate) fn cue(&mut self, vip: VipIndex, cue: Cue) {
-        let Some(step) = self.vips[usize::from(vip.0)].step(cue) else {
+    pub(crate) fn step_vip(&mut self, vip: VipIndex, event: VipEvent) {
+        let Some(step) = self.vips[usize::from(vip.0)].step(event) else {
             return;
         };
         let until = self.now + self.config.bind_timeout;
         let outcome = match step {
             // No host on the LAN can have a routed address.
-            Step::Probe if self.is_routed(vip) => return self.cue(vip, Cue::Free),
+            Step::Probe if self.is_routed(vip) => return self.step_vip(vip, VipEvent::Free),
             Step::Probe => return self.netstack.probe(self.now, vip),
             Step::Add => {
-                self.requests.ask(Action::Bind(vip, self.netstack.hold(vip)), until);
+                self.requests.send(Action::Bind(vip, self.netstack.hold(vip)), until);
                 return;
             }
             Step::Remove => {
                 self.netstack.withdraw(self.now, vip);
-                self.requests.ask(Action::Unbind(vip), until);
+                self.requests.send(Action::Unbind(vip), until);
                 return;
             }
             Step::Announce => {
@@ -123,12 +134,12 @@ impl Node {
             }
             Step::Report(outcome) => outcome,
         };
-        self.report(self.vip_resource(vip), report(outcome));
+        self.report(self.vip_resource(vip), report_of(outcome));
     }
 
-    /// Asks for the change of one VIP that is up and should have other addresses. False if there is
-    /// none.
-    pub(crate) fn rebind(&mut self) -> bool {
+    /// Asks the net helper to change the addresses of one VIP that is up and should have others.
+    /// Returns false if there is no such VIP.
+    pub(crate) fn rebind_next_vip(&mut self) -> bool {
         let is_due = |vip: &VipIndex| {
             let n = usize::from(vip.0);
             self.vips[n] == Vip::Up && !self.rebinding[n] && self.netstack.is_stale(*vip)
@@ -138,14 +149,14 @@ impl Node {
         };
         self.rebinding[usize::from(vip.0)] = true;
         let action = Action::Rebind(vip, self.netstack.hold(vip));
-        self.requests.ask(action, self.now + self.config.bind_timeout);
+        self.requests.send(action, self.now + self.config.bind_timeout);
         true
     }
 
-    /// Handles the net helper's answer to that change.
-    pub(crate) fn rebound(&mut self, vip: VipIndex, done: bool) {
+    /// Handles the net helper's answer to [`Action::Rebind`].
+    pub(crate) fn handle_rebound(&mut self, vip: VipIndex, done: bool) {
         self.rebinding[usize::from(vip.0)] = false;
-        self.cue(vip, Cue::Changed(done));
+        self.step_vip(vip, VipEvent::Changed(done));
     }
 
     /// Whether another node holds the group of a VIP, and runs all of it.
@@ -179,9 +190,9 @@ impl Node {
         (gone != 0).then_some(Output::Disconnect(gone))
     }
 
-    /// Whether an address that the cluster file has lost may still be bound here. Until it is gone,
-    /// no further file may give it to another group.
-    pub(crate) fn has_lost_addresses(&self) -> bool {
+    /// Whether an address that was removed from the cluster file may still be bound here. Until it
+    /// is gone, no further file may give it to another group.
+    pub(crate) fn has_removed_addresses_bound(&self) -> bool {
         self.config.netstack.vips.iter().any(|(vip, _)| {
             let n = usize::from(vip.0);
             let is_retired = self.config.netstack.vips.addresses(vip).is_empty();

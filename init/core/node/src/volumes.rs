@@ -6,55 +6,57 @@
 use kodo_engine::surface::Reason;
 use kodo_engine::{GroupId, ResourceId};
 use kodo_resource::service::ServiceIndex;
-use kodo_resource::volume::{Cue, Step, Volume};
+use kodo_resource::volume::{Step, Volume, VolumeEvent};
 
 use crate::config::Target;
-use crate::hold::Hold;
+use crate::hold::ServiceHold;
 use crate::ids::VolumeId;
 use crate::io::{Action, Output, ReplicaStatus};
 use crate::limits;
 use crate::node::Node;
 use crate::status::VolumeStatus;
-use crate::vips::report;
+use crate::vips::report_of;
 use crate::volume_facts::VolumeFacts;
 
 impl Node {
     /// Gives an event to the state machine of a volume, and carries out the resulting step.
-    pub(crate) fn volume_cue(&mut self, id: VolumeId, cue: Cue, reason: Reason) {
+    pub(crate) fn step_volume(&mut self, id: VolumeId, event: VolumeEvent, reason: Reason) {
         let Some(resource) = self.resource_of(Target::Volume(id)) else { return };
         let timeouts = &self.config.engine.resources[resource.index()];
-        match self.volumes[usize::from(id.0)].step(cue) {
+        match self.volumes[usize::from(id.0)].step(event) {
             Some(Step::Mount) => {
-                self.requests.ask(Action::Mount(id, reason), self.now + timeouts.start_timeout);
+                self.requests.send(Action::Mount(id, reason), self.now + timeouts.start_timeout);
             }
             Some(Step::Unmount) => {
-                self.requests.ask(Action::Unmount(id), self.now + timeouts.stop_timeout);
+                self.requests.send(Action::Unmount(id), self.now + timeouts.stop_timeout);
             }
             Some(Step::Report(outcome)) => {
-                self.report(resource, report(outcome));
+                self.report(resource, report_of(outcome));
             }
             None => {}
         }
     }
 
     /// Tells the engine the state of the replica here.
-    pub(crate) fn replica(&mut self, id: VolumeId, replica: ReplicaStatus) {
+    pub(crate) fn handle_replica_status(&mut self, id: VolumeId, replica: ReplicaStatus) {
         if let Some(resource) = self.resource_of(Target::Volume(id)) {
-            self.replicas[usize::from(id.0)].0 = replica;
+            let (known, _) = &mut self.replicas[usize::from(id.0)];
+            *known = replica;
             self.engine.handle_replica_status(self.now, resource, replica);
         }
     }
 
     /// Tells the engine the state of all replicas again, because volumes may be in other groups
     /// now.
-    pub(crate) fn repeat_copies(&mut self) {
+    pub(crate) fn resend_replica_states(&mut self) {
         for id in (0..).map(VolumeId).take(limits::VOLUMES) {
-            self.replica(id, self.replicas[usize::from(id.0)].0);
+            let (replica, _) = self.replicas[usize::from(id.0)];
+            self.handle_replica_status(id, replica);
         }
     }
 
-    /// Begins the time limits again of the services and mounts that wait for a volume, or for an
-    /// earlier member.
+    /// Restarts the timeouts of the services and mounts that wait for a volume, or for an earlier
+    /// member.
     pub(crate) fn extend_blocked_timeouts(&mut self) {
         let engine = &self.config.engine;
         let blocked = engine.group_ids().flat_map(|id| {
@@ -64,8 +66,8 @@ impl Node {
             members.filter(move |member| is_blocked || state.awaits_earlier_member(**member))
         });
         for resource in blocked {
-            let file = &engine.resources[resource.index()];
-            let until = self.now + file.start_timeout.max(file.stop_timeout);
+            let settings = &engine.resources[resource.index()];
+            let until = self.now + settings.start_timeout.max(settings.stop_timeout);
             let target = self.target(*resource);
             if let Target::Service(service) = target {
                 self.supervisor.extend_timeouts(self.now, ServiceIndex(service.0));
@@ -81,7 +83,7 @@ impl Node {
     }
 
     /// Notes facts for the status.
-    pub(crate) fn volume_facts(&mut self, id: VolumeId, facts: VolumeFacts) {
+    pub(crate) fn handle_volume_facts(&mut self, id: VolumeId, facts: VolumeFacts) {
         if let Some((_, known)) = self.replicas.get_mut(usize::from(id.0)) {
             *known = facts;
         }
@@ -89,7 +91,7 @@ impl Node {
 
     /// The state of each volume that this node may use.
     pub(crate) fn volume_status(&self) -> alloc::vec::Vec<VolumeStatus> {
-        let here = |(resource, target): (ResourceId, Target)| {
+        let status_of = |(resource, target): (ResourceId, Target)| {
             let Target::Volume(id) = target else { return None };
             let engine = &self.config.engine;
             let mut own =
@@ -104,10 +106,10 @@ impl Node {
             let keeping = self.engine.keeping(resource);
             Some(VolumeStatus { name, peer, replica, mounted, facts, risk, keeping })
         };
-        self.targets().filter_map(here).collect()
+        self.targets().filter_map(status_of).collect()
     }
 
-    /// The answer of the engine to a replica that asks.
+    /// Returns the output that lets the replica of a volume accept writes alone.
     pub(crate) fn go_alone(&self, resource: ResourceId) -> Option<Output> {
         match self.target(resource) {
             Target::Volume(id) => Some(Output::GoAlone(id)),
@@ -118,11 +120,11 @@ impl Node {
 
 impl Node {
     /// Begins or ends the hold on the services of a volume.
-    pub(crate) fn hold(&mut self, id: VolumeId, wanted: bool) {
+    pub(crate) fn set_volume_hold(&mut self, id: VolumeId, wanted: bool) {
         let Some(resource) = self.resource_of(Target::Volume(id)) else { return };
         if wanted {
             let all = self.group_of(resource).into_iter().flat_map(|group| self.services_of(group));
-            let hold = Hold::of(all.filter(|service| !self.config.is_backup(*service)));
+            let hold = ServiceHold::new(all.filter(|service| !self.config.is_backup(*service)));
             hold.services.iter().for_each(|service| self.abandon_restart_of(*service));
             // The last hold may not have ended yet, and the group may have other services by now.
             core::mem::replace(&mut self.holds[usize::from(id.0)], hold)
@@ -143,14 +145,16 @@ impl Node {
     /// Advances one volume's hold by one step. Returns false if no hold can advance.
     pub(crate) fn advance_holds(&mut self) -> bool {
         (0..self.holds.len()).any(|at| {
-            self.holds[at].next_stop(&self.supervisor).is_none_or(|next| self.drain(next))
+            self.holds[at]
+                .next_stop(&self.supervisor)
+                .is_none_or(|next| self.drain_before_stop(next))
                 && self.holds[at].advance(self.now, &mut self.supervisor)
         })
     }
 
     /// Whether a service is kept down, or is about to be: for a restart, or for its volume.
     pub(crate) fn is_paused(&self, service: ServiceIndex) -> bool {
-        self.restarts.stops(service) || self.holds.iter().any(|hold| hold.includes(service))
+        self.restarts.is_stopping(service) || self.holds.iter().any(|hold| hold.includes(service))
     }
 
     /// Whether the services of a volume are held, and none of them has a process.

@@ -116,9 +116,9 @@ impl fmt::Display for ProbeError {
 
 /// A [`crate::io::Finding`] as the rest of a sentence about its service.
 #[derive(Clone, Copy, Debug)]
-pub struct Found(pub crate::io::Finding);
+pub struct FindingText(pub crate::io::Finding);
 
-impl fmt::Display for Found {
+impl fmt::Display for FindingText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         use crate::io::Finding;
         match self.0 {
@@ -142,7 +142,7 @@ impl fmt::Display for Found {
 
 impl fmt::Display for AgentCode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let words = match self.0 {
+        let meaning = match self.0 {
             0 => "success",
             1 => "failed",
             2 => "invalid arguments",
@@ -157,7 +157,7 @@ impl fmt::Display for AgentCode {
             191 => "promoted, but degraded",
             _ => "not an OCF exit status",
         };
-        write!(f, "{words} (code {})", self.0)
+        write!(f, "{meaning} (code {})", self.0)
     }
 }
 

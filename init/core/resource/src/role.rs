@@ -7,22 +7,23 @@
 use crate::Now;
 use crate::service::{Action, ActionKind, Event, ServiceIndex};
 
+/// The role of an instance, and the progress of the hook that changes it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Promotion {
     /// Not promoted.
     #[default]
-    Plain,
+    Unpromoted,
     /// The promotion hook is due or runs.
-    Promoting { asked: bool, until: Now, reason: u8 },
+    Promoting { requested: bool, until: Now, reason: u8 },
     /// Promoted.
     Promoted,
     /// The demotion hook is due or runs. `again`: promote it again after that.
-    Demoting { asked: bool, until: Now, again: Option<u8> },
+    Demoting { requested: bool, until: Now, again: Option<u8> },
 }
 
 /// What the service must do after a command or an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Follows {
+pub(crate) enum RoleEffect {
     Nothing,
     /// Report this.
     Report(RoleReport),
@@ -40,7 +41,7 @@ pub(crate) enum RoleReport {
 }
 
 impl RoleReport {
-    pub(crate) fn of(self, service: ServiceIndex) -> Event {
+    pub(crate) fn to_event(self, service: ServiceIndex) -> Event {
         match self {
             RoleReport::Promoted => Event::Promoted(service),
             RoleReport::PromoteFailed => Event::PromoteFailed(service),
@@ -52,32 +53,37 @@ impl RoleReport {
 
 /// The role that an instance is to have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wanted {
+pub(crate) enum WantedRole {
     Promoted,
     Demoted,
 }
 
 impl Promotion {
     /// Promotes the instance, if it is ready. `until` is the hook's deadline.
-    pub(crate) fn promote(&mut self, ready: bool, until: Now, reason: u8) -> Follows {
+    pub(crate) fn promote(&mut self, ready: bool, until: Now, reason: u8) -> RoleEffect {
         match self {
-            Promotion::Plain if !ready => return Follows::Report(RoleReport::PromoteFailed),
-            Promotion::Promoted if ready => return Follows::Report(RoleReport::Promoted),
+            Promotion::Unpromoted if !ready => {
+                return RoleEffect::Report(RoleReport::PromoteFailed);
+            }
+            Promotion::Promoted if ready => return RoleEffect::Report(RoleReport::Promoted),
             Promotion::Demoting { again, .. } => *again = Some(reason),
             // an instance that is ending reports the outcome when it has ended
-            Promotion::Plain | Promotion::Promoted => {
-                *self = Promotion::Promoting { asked: !ready, until, reason };
+            Promotion::Unpromoted | Promotion::Promoted => {
+                *self = Promotion::Promoting { requested: !ready, until, reason };
             }
             Promotion::Promoting { .. } => {}
         }
-        Follows::Nothing
+        RoleEffect::Nothing
     }
 
     /// Promotes or demotes an instance that has no hooks for it.
-    pub(crate) fn note(&mut self, role: Wanted, ready: bool) -> Follows {
-        *self =
-            if role == Wanted::Promoted && ready { Promotion::Promoted } else { Promotion::Plain };
-        Follows::Report(match (role == Wanted::Promoted, ready) {
+    pub(crate) fn set_without_hooks(&mut self, role: WantedRole, ready: bool) -> RoleEffect {
+        *self = if role == WantedRole::Promoted && ready {
+            Promotion::Promoted
+        } else {
+            Promotion::Unpromoted
+        };
+        RoleEffect::Report(match (role == WantedRole::Promoted, ready) {
             (false, _) => RoleReport::Demoted,
             (true, true) => RoleReport::Promoted,
             (true, false) => RoleReport::PromoteFailed,
@@ -85,53 +91,59 @@ impl Promotion {
     }
 
     /// Demotes the instance: by its hook until the deadline, or at once.
-    pub(crate) fn demote(&mut self, until: Now, at_once: bool) -> Follows {
-        let (asked, doubt) = match *self {
-            Promotion::Plain | Promotion::Promoting { asked: false, .. } => {
-                *self = Promotion::Plain;
-                return Follows::Report(RoleReport::Demoted);
+    pub(crate) fn demote(&mut self, until: Now, at_once: bool) -> RoleEffect {
+        let (requested, is_role_unknown) = match *self {
+            Promotion::Unpromoted | Promotion::Promoting { requested: false, .. } => {
+                *self = Promotion::Unpromoted;
+                return RoleEffect::Report(RoleReport::Demoted);
             }
             // it is unknown how far the promotion hook got
-            Promotion::Promoting { asked: true, .. } => (true, true),
+            Promotion::Promoting { requested: true, .. } => (true, true),
             Promotion::Promoted => (false, false),
-            Promotion::Demoting { asked, .. } => (asked, false),
+            Promotion::Demoting { requested, .. } => (requested, false),
         };
         let until = match *self {
             Promotion::Demoting { until, .. } => until,
             _ => until,
         };
-        *self = Promotion::Demoting { asked, until, again: None };
-        if doubt || at_once { Follows::Kill } else { Follows::Nothing }
+        *self = Promotion::Demoting { requested, until, again: None };
+        if is_role_unknown || at_once { RoleEffect::Kill } else { RoleEffect::Nothing }
     }
 
     /// Handles the result of a hook of a ready instance. `promote_by` is the deadline of a
     /// promotion that follows.
-    pub(crate) fn acted(&mut self, kind: ActionKind, ok: bool, promote_by: Now) -> Follows {
-        let (next, word) = match (*self, kind) {
-            (Promotion::Promoting { asked: true, .. }, ActionKind::Promote) => {
+    pub(crate) fn handle_action_result(
+        &mut self,
+        kind: ActionKind,
+        ok: bool,
+        promote_by: Now,
+    ) -> RoleEffect {
+        let (next, report) = match (*self, kind) {
+            (Promotion::Promoting { requested: true, .. }, ActionKind::Promote) => {
                 (Promotion::Promoted, Some(RoleReport::Promoted))
             }
-            (Promotion::Demoting { asked: true, again, .. }, ActionKind::Demote) => match again {
-                None => (Promotion::Plain, Some(RoleReport::Demoted)),
+            (Promotion::Demoting { requested: true, again, .. }, ActionKind::Demote) => match again
+            {
+                None => (Promotion::Unpromoted, Some(RoleReport::Demoted)),
                 Some(reason) => {
                     let until = promote_by;
-                    let asked = false;
-                    (Promotion::Promoting { asked, until, reason }, None)
+                    let requested = false;
+                    (Promotion::Promoting { requested, until, reason }, None)
                 }
             },
-            _ => return Follows::Nothing,
+            _ => return RoleEffect::Nothing,
         };
         if !ok {
-            return Follows::Kill;
+            return RoleEffect::Kill;
         }
         *self = next;
-        word.map_or(Follows::Nothing, Follows::Report)
+        report.map_or(RoleEffect::Nothing, RoleEffect::Report)
     }
 
-    /// The instance was killed, so the role is over.
-    pub(crate) fn dead(&mut self) -> Option<RoleReport> {
+    /// Ends the role of an instance that was killed. Returns the report that is due.
+    pub(crate) fn handle_killed(&mut self) -> Option<RoleReport> {
         match core::mem::take(self) {
-            Promotion::Plain => None,
+            Promotion::Unpromoted => None,
             Promotion::Promoted => Some(RoleReport::Lost),
             Promotion::Promoting { .. } | Promotion::Demoting { again: Some(_), .. } => {
                 Some(RoleReport::PromoteFailed)
@@ -144,19 +156,19 @@ impl Promotion {
     pub(crate) fn deadline(&self) -> Option<Now> {
         match self {
             Promotion::Promoting { until, .. } | Promotion::Demoting { until, .. } => Some(*until),
-            Promotion::Plain | Promotion::Promoted => None,
+            Promotion::Unpromoted | Promotion::Promoted => None,
         }
     }
 
     /// The hook to run next.
     pub(crate) fn take_action(&mut self, service: ServiceIndex) -> Option<Action> {
         match self {
-            Promotion::Promoting { asked: asked @ false, reason, .. } => {
-                *asked = true;
+            Promotion::Promoting { requested: requested @ false, reason, .. } => {
+                *requested = true;
                 Some(Action::Promote(service, *reason))
             }
-            Promotion::Demoting { asked: asked @ false, .. } => {
-                *asked = true;
+            Promotion::Demoting { requested: requested @ false, .. } => {
+                *requested = true;
                 Some(Action::Demote(service))
             }
             _ => None,

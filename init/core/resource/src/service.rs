@@ -15,8 +15,9 @@
 //!   [`Supervisor::poll_action`] and [`Supervisor::poll_event`]; call [`Supervisor::handle_timer`]
 //!   at [`Supervisor::poll_deadline`].
 //! - Carry out the actions on one service in the order given. A kill also ends a hook that runs.
-//!   Answer every action except probes, examinations and reloads by [`Supervisor::handle_acted`].
-//!   Report an overdue answer as `Err` once, and drop it if it comes later.
+//!   Answer every action except probes, examinations and reloads by
+//!   [`Supervisor::handle_action_result`]. Report an overdue answer as `Err` once, and drop it if
+//!   it comes later.
 //! - Report the exit of a main process before the confirmation of the kill that ends that run.
 //! - Call [`Supervisor::handle_probed`] only for the newest probe of a service.
 //!
@@ -100,18 +101,18 @@ pub enum Event {
     /// It is down for certain.
     Stopped(ServiceIndex),
     /// The start failed, and the service is down for certain.
-    StartFailed(ServiceIndex, FailedWhy),
+    StartFailed(ServiceIndex, FailureCause),
     /// The kill was not confirmed in [`limits::KILL_TIMEOUT`], so the service may still act. The
     /// kill is repeated. `Stopped` follows if it is ever confirmed.
     StopFailed(ServiceIndex),
     /// It was ready and failed, or its restart failed. It is restarted in place.
-    Failed(ServiceIndex, FailedWhy),
-    /// It failed while it was [attended](Supervisor::attend), and stays down until that ends.
+    Failed(ServiceIndex, FailureCause),
+    /// It failed while it was [attended](Supervisor::set_attended), and stays down until that ends.
     Parked {
         /// The service.
         service: ServiceIndex,
         /// The failure.
-        why: FailedWhy,
+        why: FailureCause,
         /// Whether the service was starting, so that this event is the result of the start.
         was_starting: bool,
     },
@@ -131,7 +132,7 @@ pub enum Event {
 
 /// Why a service failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FailedWhy {
+pub enum FailureCause {
     /// The exec failed, or its result is unknown.
     Spawn,
     /// Its main process ended.
@@ -148,9 +149,9 @@ pub enum FailedWhy {
     Deposed,
 }
 
-/// Why a service is not restarted.
+/// Why a service cannot be restarted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NoRestart {
+pub enum RestartRefusal {
     /// It is not ready.
     NotRunning,
     /// The instance is promoted. Its restart would be a failure of the role.
@@ -174,7 +175,7 @@ impl Supervisor {
     pub fn new(config: Config, seed: u64) -> Supervisor {
         let mut services = Vec::new();
         for (index, config) in (0_u8..).zip(config.services) {
-            config.assert_sane();
+            config.assert_valid();
             let fits = services.push(Service::new(ServiceIndex(index), config, seed));
             assert!(fits.is_ok(), "as many slots as the configuration has");
         }
@@ -190,10 +191,10 @@ impl Supervisor {
         let known = self.services.len();
         assert!(config.services.len() >= known, "services keep their index");
         for (index, config) in (0_u8..).zip(&config.services) {
-            config.assert_sane();
+            config.assert_valid();
             let service = ServiceIndex(index);
             if usize::from(index) < known {
-                self.with(service, |service| service.adopt(now, config.clone()));
+                self.update_service(service, |service| service.adopt(now, config.clone()));
             } else {
                 let fits = self.services.push(Service::new(service, config.clone(), seed));
                 assert!(fits.is_ok(), "as many slots as the configuration has");
@@ -206,8 +207,8 @@ impl Supervisor {
     /// # Panics
     /// As [`Supervisor::new`].
     pub fn configure(&mut self, now: Now, service: ServiceIndex, config: &ServiceConfig) {
-        config.assert_sane();
-        self.with(service, |service| service.adopt(now, config.clone()));
+        config.assert_valid();
+        self.update_service(service, |service| service.adopt(now, config.clone()));
     }
 
     /// The configuration of a service.
@@ -218,20 +219,20 @@ impl Supervisor {
 
     /// Starts a service. [`Cause::Commanded`] contains the `reason_code`.
     pub fn start(&mut self, now: Now, service: ServiceIndex, reason_code: u8) {
-        self.with(service, |service| service.start(now, reason_code));
+        self.update_service(service, |service| service.start(now, reason_code));
     }
 
     /// Stops a service: TERM, then KILL after its stop timeout. Works in every state, and is
     /// answered within [`ServiceConfig::stop_bound`].
     pub fn stop(&mut self, now: Now, service: ServiceIndex) {
-        self.with(service, |service| service.stop(now));
+        self.update_service(service, |service| service.stop(now));
     }
 
     /// Whether [`Supervisor::restart`] would do something.
     ///
     /// # Errors
     /// Why not.
-    pub fn may_restart(&self, service: ServiceIndex) -> Result<(), NoRestart> {
+    pub fn may_restart(&self, service: ServiceIndex) -> Result<(), RestartRefusal> {
         self.services[usize::from(service.0)].may_restart()
     }
 
@@ -240,25 +241,25 @@ impl Supervisor {
     ///
     /// # Errors
     /// Why nothing is done.
-    pub fn restart(&mut self, now: Now, service: ServiceIndex) -> Result<(), NoRestart> {
+    pub fn restart(&mut self, now: Now, service: ServiceIndex) -> Result<(), RestartRefusal> {
         self.services[usize::from(service.0)].restart(now)
     }
 
     /// Begins a restart in any state, but spawns nothing until [`Supervisor::release`], not even
     /// for a start.
     pub fn hold(&mut self, now: Now, service: ServiceIndex) {
-        self.with(service, |service| service.hold(now));
+        self.update_service(service, |service| service.hold(now));
     }
 
     /// Ends a [`Supervisor::hold`].
     pub fn release(&mut self, now: Now, service: ServiceIndex) {
-        self.with(service, |service| service.release(now));
+        self.update_service(service, |service| service.release(now));
     }
 
     /// Begins or ends an operator's repair. If the service is not ready at the beginning, its
     /// failures in that time are reported as [`Event::Parked`].
-    pub fn attend(&mut self, now: Now, service: ServiceIndex, is_attended: bool) {
-        self.with(service, |service| service.attend(now, is_attended));
+    pub fn set_attended(&mut self, now: Now, service: ServiceIndex, is_attended: bool) {
+        self.update_service(service, |service| service.set_attended(now, is_attended));
     }
 
     /// Whether a service is held, and has no process for certain.
@@ -270,13 +271,13 @@ impl Supervisor {
     /// Promotes the running instance. `reason_code` is as for a start. Answered within
     /// [`ServiceConfig::start_bound`].
     pub fn promote(&mut self, now: Now, service: ServiceIndex, reason_code: u8) {
-        self.with(service, |service| service.promote(now, reason_code));
+        self.update_service(service, |service| service.promote(now, reason_code));
     }
 
     /// Demotes the instance: by its hook, or `at_once` by killing it. Answered within
     /// [`ServiceConfig::stop_bound`].
     pub fn demote(&mut self, now: Now, service: ServiceIndex, at_once: bool) {
-        self.with(service, |service| service.demote(now, at_once));
+        self.update_service(service, |service| service.demote(now, at_once));
     }
 
     /// Whether a service has hooks for promotion and demotion.
@@ -291,29 +292,29 @@ impl Supervisor {
     }
 
     /// Handles the result of an action.
-    pub fn handle_acted(
+    pub fn handle_action_result(
         &mut self,
         now: Now,
         service: ServiceIndex,
         action: ActionKind,
         result: Result<(), ()>,
     ) {
-        self.with(service, |service| service.acted(now, action, result));
+        self.update_service(service, |service| service.handle_action_result(now, action, result));
     }
 
     /// Handles the end of a service's main process, for any reason.
     pub fn handle_exited(&mut self, now: Now, service: ServiceIndex) {
-        self.with(service, |service| service.exited(now));
+        self.update_service(service, |service| service.handle_exited(now));
     }
 
     /// Handles the answer to the newest probe of a service.
     pub fn handle_probed(&mut self, now: Now, service: ServiceIndex, result: Probed) {
-        self.with(service, |service| service.probed(now, result));
+        self.update_service(service, |service| service.handle_probed(now, result));
     }
 
     /// Handles the answer to [`Action::Examine`].
     pub fn handle_examined(&mut self, now: Now, service: ServiceIndex, finding: Finding) {
-        self.with(service, |service| service.examined(now, finding));
+        self.update_service(service, |service| service.handle_examined(now, finding));
     }
 
     /// Why a ready service counts as busy, if it does.
@@ -326,7 +327,7 @@ impl Supervisor {
     /// against a start or a promotion. Stops keep their deadlines, because other nodes rely on
     /// them.
     pub fn handle_stall(&mut self, gap: Now) {
-        self.services.iter_mut().for_each(|service| service.stalled(gap));
+        self.services.iter_mut().for_each(|service| service.handle_stall(gap));
     }
 
     /// Records that a service waits for its volume, so that it can neither answer nor stop.
@@ -338,8 +339,8 @@ impl Supervisor {
     /// Runs all timers. Early and repeated calls have no effect.
     pub fn handle_timer(&mut self, now: Now) {
         for service in &mut self.services {
-            service.timer(now);
-            collect(&mut self.events, service);
+            service.handle_timer(now);
+            collect_events(&mut self.events, service);
         }
     }
 
@@ -367,19 +368,22 @@ impl Supervisor {
 
     /// All services, in the order of the configuration.
     pub fn services(&self) -> impl Iterator<Item = (ServiceIndex, &ServiceConfig, State)> {
-        (0_u8..).zip(&self.services).map(|(i, s)| (ServiceIndex(i), s.config(), s.state()))
+        (0_u8..)
+            .zip(&self.services)
+            .map(|(index, service)| (ServiceIndex(index), service.config(), service.state()))
     }
 
-    fn with(&mut self, service: ServiceIndex, run: impl FnOnce(&mut Service)) {
+    /// Calls `run` on one service, and queues the events that result.
+    fn update_service(&mut self, service: ServiceIndex, run: impl FnOnce(&mut Service)) {
         let service = &mut self.services[usize::from(service.0)];
         run(service);
-        collect(&mut self.events, service);
+        collect_events(&mut self.events, service);
     }
 }
 
-/// A call adds at most one event of a service, one of its role and one of its load, and the caller
-/// has drained the earlier ones.
-fn collect(events: &mut Deque<Event, { limits::EVENTS }>, service: &mut Service) {
+/// Moves a service's events to the queue. There is room: a call adds at most one event of a
+/// service, one of its role and one of its load, and the caller has drained the earlier ones.
+fn collect_events(events: &mut Deque<Event, { limits::EVENTS }>, service: &mut Service) {
     while let Some(event) = service.take_event() {
         let fits = events.push_back(event);
         assert!(fits.is_ok(), "events are drained after every call");

@@ -30,7 +30,7 @@ pub enum Vip {
 
 /// An event that concerns a VIP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cue {
+pub enum VipEvent {
     /// The engine starts it here.
     Start,
     /// The engine stops it here.
@@ -73,58 +73,60 @@ pub enum Step {
 impl Vip {
     /// Handles one event and returns the action that follows. An answer to a step that was given up
     /// meanwhile has no effect.
-    pub fn step(&mut self, cue: Cue) -> Option<Step> {
-        let (next, step) = match (*self, cue) {
+    pub fn step(&mut self, event: VipEvent) -> Option<Step> {
+        let (next, step) = match (*self, event) {
             // The new check finds a machine that had the address before, and then it stays unbound.
-            (Vip::Down, Cue::Start) | (Vip::Removing(Outcome::Obstructed), Cue::Removed(true)) => {
+            (Vip::Down, VipEvent::Start)
+            | (Vip::Removing(Outcome::Obstructed), VipEvent::Removed(true)) => {
                 (Vip::Probing, Step::Probe)
             }
-            (Vip::Up, Cue::Start) => (Vip::Up, Step::Report(Outcome::Started)),
-            (Vip::Up, Cue::HandOver) => (Vip::Aside, Step::Yield),
+            (Vip::Up, VipEvent::Start) => (Vip::Up, Step::Report(Outcome::Started)),
+            (Vip::Up, VipEvent::HandOver) => (Vip::Aside, Step::Yield),
             // A start would announce it without a search, beside the other machine.
-            (Vip::Aside, Cue::Over | Cue::Taken | Cue::Changed(false)) => {
+            (Vip::Aside, VipEvent::Over | VipEvent::Taken | VipEvent::Changed(false)) => {
                 (Vip::Leaving, Step::Remove)
             }
             // The removal may have succeeded late, so it is repeated to find out.
-            (Vip::Kept, Cue::Start) => (Vip::Removing(Outcome::Obstructed), Step::Remove),
-            (Vip::Leaving | Vip::Removing(_), Cue::Start) => {
+            (Vip::Kept, VipEvent::Start) => (Vip::Removing(Outcome::Obstructed), Step::Remove),
+            (Vip::Leaving | Vip::Removing(_), VipEvent::Start) => {
                 *self = Vip::Removing(Outcome::Obstructed);
                 return None;
             }
-            (Vip::Leaving, Cue::Removed(gone)) => {
+            (Vip::Leaving, VipEvent::Removed(gone)) => {
                 *self = if gone { Vip::Down } else { Vip::Kept };
                 return None;
             }
-            (Vip::Probing, Cue::Free) => (Vip::Adding, Step::Add),
-            (Vip::Down | Vip::Removing(_) | Vip::Kept | Vip::Aside | Vip::Leaving, Cue::Free) => {
-                (*self, Step::Report(Outcome::Cleared))
-            }
-            (Vip::Adding, Cue::Taken) | (Vip::Up, Cue::Contested) => {
+            (Vip::Probing, VipEvent::Free) => (Vip::Adding, Step::Add),
+            (
+                Vip::Down | Vip::Removing(_) | Vip::Kept | Vip::Aside | Vip::Leaving,
+                VipEvent::Free,
+            ) => (*self, Step::Report(Outcome::Cleared)),
+            (Vip::Adding, VipEvent::Taken) | (Vip::Up, VipEvent::Contested) => {
                 (Vip::Removing(Outcome::Obstructed), Step::Remove)
             }
-            (Vip::Probing, Cue::Taken) => (Vip::Probing, Step::Report(Outcome::Obstructed)),
-            (Vip::Adding, Cue::Added(true))
-            | (Vip::Up, Cue::Changed(true))
-            | (Vip::Aside, Cue::Start) => (Vip::Up, Step::Announce),
+            (Vip::Probing, VipEvent::Taken) => (Vip::Probing, Step::Report(Outcome::Obstructed)),
+            (Vip::Adding, VipEvent::Added(true))
+            | (Vip::Up, VipEvent::Changed(true))
+            | (Vip::Aside, VipEvent::Start) => (Vip::Up, Step::Announce),
             // An overdue or failed bind may still take effect, so it is undone first.
-            (Vip::Adding, Cue::Added(false)) | (Vip::Up, Cue::Changed(false)) => {
+            (Vip::Adding, VipEvent::Added(false)) | (Vip::Up, VipEvent::Changed(false)) => {
                 (Vip::Removing(Outcome::StartFailed), Step::Remove)
             }
             // Removed even if it was never bound: this is cheap, and leaves no doubt.
             (
                 Vip::Down | Vip::Probing | Vip::Adding | Vip::Up | Vip::Kept | Vip::Aside,
-                Cue::Stop | Cue::HandOver,
+                VipEvent::Stop | VipEvent::HandOver,
             ) => (Vip::Removing(Outcome::Stopped), Step::Remove),
-            (Vip::Removing(_) | Vip::Leaving, Cue::Stop | Cue::HandOver) => {
+            (Vip::Removing(_) | Vip::Leaving, VipEvent::Stop | VipEvent::HandOver) => {
                 *self = Vip::Removing(Outcome::Stopped);
                 return None;
             }
-            (Vip::Removing(outcome), Cue::Removed(true)) => (Vip::Down, Step::Report(outcome)),
-            (Vip::Removing(_), Cue::Removed(false)) => {
+            (Vip::Removing(outcome), VipEvent::Removed(true)) => (Vip::Down, Step::Report(outcome)),
+            (Vip::Removing(_), VipEvent::Removed(false)) => {
                 (Vip::Kept, Step::Report(Outcome::StopFailed))
             }
             // The overdue answer arrived after all.
-            (Vip::Kept, Cue::Removed(true)) => (Vip::Down, Step::Report(Outcome::Stopped)),
+            (Vip::Kept, VipEvent::Removed(true)) => (Vip::Down, Step::Report(Outcome::Stopped)),
             _ => return None,
         };
         *self = next;
@@ -137,9 +139,9 @@ mod tests {
     use super::*;
 
     /// Gives these events to a new VIP and returns the resulting actions.
-    fn play(cues: &[Cue]) -> Vec<Option<Step>> {
+    fn run_events(events: &[VipEvent]) -> Vec<Option<Step>> {
         let mut vip = Vip::default();
-        cues.iter().map(|cue| vip.step(*cue)).collect()
+        events.iter().map(|event| vip.step(*event)).collect()
     }
 
     extern crate std;
@@ -152,38 +154,38 @@ mod tests {
         let others =
             [Vip::Down, Vip::Probing, Vip::Adding, Vip::Up, Vip::Kept, Vip::Aside, Vip::Leaving];
         for state in others.into_iter().chain(removing) {
-            for (cue, due) in [
-                (Cue::Start, Outcome::Started),
-                (Cue::Stop, Outcome::Stopped),
-                (Cue::HandOver, Outcome::Stopped),
+            for (event, due) in [
+                (VipEvent::Start, Outcome::Started),
+                (VipEvent::Stop, Outcome::Stopped),
+                (VipEvent::HandOver, Outcome::Stopped),
             ] {
-                assert_eq!(outcome(state, cue), Some(due), "{cue:?} in {state:?}");
+                assert_eq!(outcome(state, event), Some(due), "{event:?} in {state:?}");
             }
         }
     }
 
-    /// The report that follows from a cue if every pending step succeeds.
-    fn outcome(mut vip: Vip, cue: Cue) -> Option<Outcome> {
-        match (vip.step(cue), vip) {
+    /// The report that follows from an event if every pending step succeeds.
+    fn outcome(mut vip: Vip, event: VipEvent) -> Option<Outcome> {
+        match (vip.step(event), vip) {
             (Some(Step::Announce), _) => Some(Outcome::Started),
             (Some(Step::Yield), _) => Some(Outcome::Stopped),
             (Some(Step::Report(reported)), _) => Some(reported),
-            (_, Vip::Probing) => outcome(vip, Cue::Free),
-            (_, Vip::Adding) => outcome(vip, Cue::Added(true)),
-            (_, Vip::Removing(_) | Vip::Leaving) => outcome(vip, Cue::Removed(true)),
+            (_, Vip::Probing) => outcome(vip, VipEvent::Free),
+            (_, Vip::Adding) => outcome(vip, VipEvent::Added(true)),
+            (_, Vip::Removing(_) | Vip::Leaving) => outcome(vip, VipEvent::Removed(true)),
             _ => None,
         }
     }
 
     #[test]
-    fn it_is_bound_only_when_free_and_reported_only_when_announced() {
-        let steps = play(&[Cue::Start, Cue::Free, Cue::Added(true)]);
+    fn start_probes_then_binds_then_announces() {
+        let steps = run_events(&[VipEvent::Start, VipEvent::Free, VipEvent::Added(true)]);
         assert_eq!(steps, vec![Some(Step::Probe), Some(Step::Add), Some(Step::Announce)]);
     }
 
     #[test]
-    fn a_stranger_keeps_it_unbound_until_it_has_gone() {
-        let steps = play(&[Cue::Start, Cue::Taken, Cue::Free]);
+    fn address_conflict_delays_the_bind_until_it_ends() {
+        let steps = run_events(&[VipEvent::Start, VipEvent::Taken, VipEvent::Free]);
         assert_eq!(
             steps,
             vec![Some(Step::Probe), Some(Step::Report(Outcome::Obstructed)), Some(Step::Add)]
@@ -191,15 +193,15 @@ mod tests {
     }
 
     #[test]
-    fn a_stranger_that_had_it_before_gets_it_back() {
-        let steps = play(&[
-            Cue::Start,
-            Cue::Free,
-            Cue::Added(true),
-            Cue::Contested,
-            Cue::Removed(true),
-            Cue::Taken,
-            Cue::Free,
+    fn vip_is_removed_if_a_foreign_host_had_the_address_first() {
+        let steps = run_events(&[
+            VipEvent::Start,
+            VipEvent::Free,
+            VipEvent::Added(true),
+            VipEvent::Contested,
+            VipEvent::Removed(true),
+            VipEvent::Taken,
+            VipEvent::Free,
         ]);
         assert_eq!(
             steps[3..],
@@ -213,66 +215,92 @@ mod tests {
     }
 
     #[test]
-    fn it_is_not_announced_if_a_stranger_answers_while_it_is_bound() {
-        let steps =
-            play(&[Cue::Start, Cue::Free, Cue::Taken, Cue::Added(true), Cue::Removed(true)]);
+    fn address_conflict_during_the_bind_prevents_the_announcement() {
+        let steps = run_events(&[
+            VipEvent::Start,
+            VipEvent::Free,
+            VipEvent::Taken,
+            VipEvent::Added(true),
+            VipEvent::Removed(true),
+        ]);
         assert_eq!(steps[2..], [Some(Step::Remove), None, Some(Step::Probe)]);
     }
 
     #[test]
     fn a_failed_add_is_undone_before_it_is_reported() {
-        let steps = play(&[Cue::Start, Cue::Free, Cue::Added(false), Cue::Removed(true)]);
+        let steps = run_events(&[
+            VipEvent::Start,
+            VipEvent::Free,
+            VipEvent::Added(false),
+            VipEvent::Removed(true),
+        ]);
         assert_eq!(steps[2..], [Some(Step::Remove), Some(Step::Report(Outcome::StartFailed))]);
     }
 
     #[test]
-    fn a_stop_while_binding_wins() {
-        let steps = play(&[Cue::Start, Cue::Free, Cue::Stop, Cue::Added(true), Cue::Removed(true)]);
+    fn stop_during_the_bind_removes_the_vip() {
+        let steps = run_events(&[
+            VipEvent::Start,
+            VipEvent::Free,
+            VipEvent::Stop,
+            VipEvent::Added(true),
+            VipEvent::Removed(true),
+        ]);
         assert_eq!(steps[2..], [Some(Step::Remove), None, Some(Step::Report(Outcome::Stopped))]);
     }
 
     #[test]
-    fn a_remove_that_fails_is_never_called_stopped() {
-        let steps = play(&[Cue::Stop, Cue::Removed(false)]);
+    fn failed_removal_is_reported_as_stop_failed() {
+        let steps = run_events(&[VipEvent::Stop, VipEvent::Removed(false)]);
         assert_eq!(steps[1], Some(Step::Report(Outcome::StopFailed)));
     }
 
     #[test]
-    fn a_remove_that_failed_can_be_asked_for_again() {
-        let steps = play(&[Cue::Stop, Cue::Removed(false), Cue::Stop, Cue::Removed(true)]);
+    fn stop_retries_a_failed_removal() {
+        let steps = run_events(&[
+            VipEvent::Stop,
+            VipEvent::Removed(false),
+            VipEvent::Stop,
+            VipEvent::Removed(true),
+        ]);
         assert_eq!(steps[2..], [Some(Step::Remove), Some(Step::Report(Outcome::Stopped))]);
     }
 
     #[test]
-    fn answers_to_steps_given_up_do_nothing() {
-        assert_eq!(play(&[Cue::Taken, Cue::Added(true), Cue::Removed(true)]), vec![None; 3]);
+    fn late_answers_to_abandoned_steps_are_ignored() {
+        assert_eq!(
+            run_events(&[VipEvent::Taken, VipEvent::Added(true), VipEvent::Removed(true)]),
+            vec![None; 3]
+        );
     }
 
     #[test]
-    fn one_that_is_handed_over_stays_bound_for_a_while() {
-        let up = [Cue::Start, Cue::Free, Cue::Added(true), Cue::HandOver];
-        let steps = play(&[&up[..], &[Cue::Over, Cue::Removed(true)]].concat());
+    fn vip_stays_bound_for_a_while_after_a_handover() {
+        let up = [VipEvent::Start, VipEvent::Free, VipEvent::Added(true), VipEvent::HandOver];
+        let steps = run_events(&[&up[..], &[VipEvent::Over, VipEvent::Removed(true)]].concat());
         assert_eq!(steps[3..], [Some(Step::Yield), Some(Step::Remove), None]);
-        let back = play(&[&up[..], &[Cue::Start]].concat());
+        let back = run_events(&[&up[..], &[VipEvent::Start]].concat());
         assert_eq!(back[4], Some(Step::Announce), "it need not be bound again");
-        let late = [Cue::Over, Cue::Start, Cue::Removed(true), Cue::Free];
-        let late = play(&[&up[..], &late].concat());
+        let late = [VipEvent::Over, VipEvent::Start, VipEvent::Removed(true), VipEvent::Free];
+        let late = run_events(&[&up[..], &late].concat());
         assert_eq!(late[5..], [None, Some(Step::Probe), Some(Step::Add)]);
     }
 
     #[test]
-    fn one_that_was_handed_over_does_not_return_beside_a_stranger() {
-        let aside = [Cue::Start, Cue::Free, Cue::Added(true), Cue::HandOver];
-        let steps = play(&[&aside[..], &[Cue::Taken, Cue::Removed(true), Cue::Start]].concat());
+    fn address_conflict_after_a_handover_forces_a_new_probe() {
+        let aside = [VipEvent::Start, VipEvent::Free, VipEvent::Added(true), VipEvent::HandOver];
+        let steps = run_events(
+            &[&aside[..], &[VipEvent::Taken, VipEvent::Removed(true), VipEvent::Start]].concat(),
+        );
         assert_eq!(steps[4..], [Some(Step::Remove), None, Some(Step::Probe)]);
     }
 
     #[test]
-    fn that_a_stranger_has_gone_is_told_wherever_the_address_stands() {
+    fn end_of_an_address_conflict_is_reported_during_and_after_removal() {
         let free = Some(Step::Report(Outcome::Cleared));
-        let steps = play(&[Cue::Start, Cue::Taken, Cue::Stop, Cue::Free]);
+        let steps = run_events(&[VipEvent::Start, VipEvent::Taken, VipEvent::Stop, VipEvent::Free]);
         assert_eq!(steps[3], free, "while it is removed");
-        let steps = play(&[Cue::Stop, Cue::Removed(true), Cue::Free]);
+        let steps = run_events(&[VipEvent::Stop, VipEvent::Removed(true), VipEvent::Free]);
         assert_eq!(steps[2], free);
     }
 }

@@ -24,7 +24,7 @@ pub enum Volume {
 
 /// An event that concerns a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cue {
+pub enum VolumeEvent {
     /// The engine starts it here.
     Start,
     /// The engine stops it here.
@@ -49,28 +49,30 @@ pub enum Step {
 impl Volume {
     /// Handles one event and returns the action that follows. An answer to a step that was given up
     /// meanwhile has no effect.
-    pub fn step(&mut self, cue: Cue) -> Option<Step> {
-        let (next, step) = match (*self, cue) {
-            (Volume::Down, Cue::Start) => (Volume::Mounting, Step::Mount),
-            (Volume::Up, Cue::Start) | (Volume::Mounting, Cue::Mounted(true)) => {
+    pub fn step(&mut self, event: VolumeEvent) -> Option<Step> {
+        let (next, step) = match (*self, event) {
+            (Volume::Down, VolumeEvent::Start) => (Volume::Mounting, Step::Mount),
+            (Volume::Up, VolumeEvent::Start) | (Volume::Mounting, VolumeEvent::Mounted(true)) => {
                 (Volume::Up, Step::Report(Outcome::Started))
             }
-            (Volume::Mounting, Cue::Mounted(false)) => {
+            (Volume::Mounting, VolumeEvent::Mounted(false)) => {
                 (Volume::Unmounting(Outcome::StartFailed), Step::Unmount)
             }
-            (Volume::Unmounting(_), Cue::Stop) => {
+            (Volume::Unmounting(_), VolumeEvent::Stop) => {
                 *self = Volume::Unmounting(Outcome::Stopped);
                 return None;
             }
-            (_, Cue::Stop) => (Volume::Unmounting(Outcome::Stopped), Step::Unmount),
-            (Volume::Unmounting(outcome), Cue::Unmounted(true)) => {
+            (_, VolumeEvent::Stop) => (Volume::Unmounting(Outcome::Stopped), Step::Unmount),
+            (Volume::Unmounting(outcome), VolumeEvent::Unmounted(true)) => {
                 (Volume::Down, Step::Report(outcome))
             }
-            (Volume::Unmounting(_), Cue::Unmounted(false)) => {
+            (Volume::Unmounting(_), VolumeEvent::Unmounted(false)) => {
                 (Volume::Kept, Step::Report(Outcome::StopFailed))
             }
             // The overdue answer arrived after all.
-            (Volume::Kept, Cue::Unmounted(true)) => (Volume::Down, Step::Report(Outcome::Stopped)),
+            (Volume::Kept, VolumeEvent::Unmounted(true)) => {
+                (Volume::Down, Step::Report(Outcome::Stopped))
+            }
             _ => return None,
         };
         *self = next;
@@ -83,41 +85,57 @@ mod tests {
     use super::*;
 
     /// Gives these events to a new volume and returns its state and the last action.
-    fn play(cues: &[Cue]) -> (Volume, Option<Step>) {
+    fn run_events(events: &[VolumeEvent]) -> (Volume, Option<Step>) {
         let mut volume = Volume::default();
-        let last = cues.iter().fold(None, |_, cue| volume.step(*cue));
+        let last = events.iter().fold(None, |_, event| volume.step(*event));
         (volume, last)
     }
 
     #[test]
-    fn it_is_reported_when_it_is_mounted_and_when_it_is_not() {
+    fn mount_reports_started_and_unmount_reports_stopped() {
         let started = Step::Report(Outcome::Started);
-        assert_eq!(play(&[Cue::Start, Cue::Mounted(true)]), (Volume::Up, Some(started)));
+        assert_eq!(
+            run_events(&[VolumeEvent::Start, VolumeEvent::Mounted(true)]),
+            (Volume::Up, Some(started))
+        );
         let stopped = Step::Report(Outcome::Stopped);
-        let whole = [Cue::Start, Cue::Mounted(true), Cue::Stop, Cue::Unmounted(true)];
-        assert_eq!(play(&whole), (Volume::Down, Some(stopped)));
+        let whole = [
+            VolumeEvent::Start,
+            VolumeEvent::Mounted(true),
+            VolumeEvent::Stop,
+            VolumeEvent::Unmounted(true),
+        ];
+        assert_eq!(run_events(&whole), (Volume::Down, Some(stopped)));
     }
 
     #[test]
     fn a_failed_start_is_undone_before_it_is_reported() {
-        let failed = [Cue::Start, Cue::Mounted(false)];
+        let failed = [VolumeEvent::Start, VolumeEvent::Mounted(false)];
         let undone = (Volume::Unmounting(Outcome::StartFailed), Some(Step::Unmount));
-        assert_eq!(play(&failed), undone);
+        assert_eq!(run_events(&failed), undone);
         let reported = (Volume::Down, Some(Step::Report(Outcome::StartFailed)));
-        assert_eq!(play(&[failed[0], failed[1], Cue::Unmounted(true)]), reported);
+        assert_eq!(run_events(&[failed[0], failed[1], VolumeEvent::Unmounted(true)]), reported);
     }
 
     #[test]
     fn the_answer_to_a_mount_that_was_given_up_has_no_effect() {
         let unmounting = Volume::Unmounting(Outcome::Stopped);
-        assert_eq!(play(&[Cue::Start, Cue::Stop, Cue::Mounted(true)]), (unmounting, None));
+        assert_eq!(
+            run_events(&[VolumeEvent::Start, VolumeEvent::Stop, VolumeEvent::Mounted(true)]),
+            (unmounting, None)
+        );
     }
 
     #[test]
-    fn a_volume_that_stays_mounted_is_reported_and_may_end_later() {
-        let kept = [Cue::Start, Cue::Mounted(true), Cue::Stop, Cue::Unmounted(false)];
-        assert_eq!(play(&kept), (Volume::Kept, Some(Step::Report(Outcome::StopFailed))));
-        let late = [kept[0], kept[1], kept[2], kept[3], Cue::Unmounted(true)];
-        assert_eq!(play(&late), (Volume::Down, Some(Step::Report(Outcome::Stopped))));
+    fn failed_unmount_reports_stop_failed_and_a_late_success_stopped() {
+        let kept = [
+            VolumeEvent::Start,
+            VolumeEvent::Mounted(true),
+            VolumeEvent::Stop,
+            VolumeEvent::Unmounted(false),
+        ];
+        assert_eq!(run_events(&kept), (Volume::Kept, Some(Step::Report(Outcome::StopFailed))));
+        let late = [kept[0], kept[1], kept[2], kept[3], VolumeEvent::Unmounted(true)];
+        assert_eq!(run_events(&late), (Volume::Down, Some(Step::Report(Outcome::Stopped))));
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kodo_resource::service::{
-    Action, ActionKind, Config, Event, FailedWhy, Finding, ProbeConfig, Probed, ServiceConfig,
+    Action, ActionKind, Config, Event, FailureCause, Finding, ProbeConfig, Probed, ServiceConfig,
     ServiceIndex, Supervisor,
 };
 
@@ -20,13 +20,13 @@ enum Behaviour {
     Silent(Option<Finding>),
 }
 
-struct Node {
+struct Fixture {
     supervisor: Supervisor,
     now: Duration,
 }
 
-impl Node {
-    fn starting() -> Node {
+impl Fixture {
+    fn starting() -> Fixture {
         let probe = ProbeConfig {
             interval: SECOND,
             timeout: SECOND,
@@ -46,16 +46,16 @@ impl Node {
         };
         let mut supervisor = Supervisor::new(Config { services: [web].into_iter().collect() }, 1);
         supervisor.start(Duration::ZERO, WEB, 0);
-        Node { supervisor, now: Duration::ZERO }
+        Fixture { supervisor, now: Duration::ZERO }
     }
 
-    fn running() -> Node {
-        let mut node = Node::starting();
-        assert_eq!(node.run(1, Behaviour::Answers(Probed::Good)), [(0, Event::Started(WEB))]);
-        node
+    fn running() -> Fixture {
+        let mut fixture = Fixture::starting();
+        assert_eq!(fixture.run(1, Behaviour::Answers(Probed::Good)), [(0, Event::Started(WEB))]);
+        fixture
     }
 
-    /// The events of so many seconds, each with its second.
+    /// Runs for this many seconds. Returns the events, each with the second in which it came.
     fn run(&mut self, seconds: u64, behaviour: Behaviour) -> Vec<(u64, Event)> {
         let mut events = Vec::new();
         for second in 0..seconds {
@@ -65,10 +65,10 @@ impl Node {
             while let Some(action) = supervisor.poll_action() {
                 match (action, behaviour) {
                     (Action::Spawn(..), _) => {
-                        supervisor.handle_acted(now, WEB, ActionKind::Spawn, Ok(()));
+                        supervisor.handle_action_result(now, WEB, ActionKind::Spawn, Ok(()));
                     }
                     (Action::Kill(_), _) => {
-                        supervisor.handle_acted(now, WEB, ActionKind::Kill, Ok(()));
+                        supervisor.handle_action_result(now, WEB, ActionKind::Kill, Ok(()));
                     }
                     (Action::Probe(_), Behaviour::Answers(result)) => {
                         supervisor.handle_probed(now, WEB, result);
@@ -89,63 +89,66 @@ impl Node {
 }
 
 #[test]
-fn service_that_works_is_busy_for_as_long_as_it_takes() {
+fn busy_service_that_makes_progress_is_never_killed() {
     for finding in [SERVING, Finding::Starved] {
-        let mut node = Node::running();
-        let events = node.run(7200, Behaviour::Silent(Some(finding)));
+        let mut fixture = Fixture::running();
+        let events = fixture.run(7200, Behaviour::Silent(Some(finding)));
         assert_eq!(events, [(1, Event::Busy(WEB, Some(finding)))]);
-        assert_eq!(node.run(60, Behaviour::Answers(Probed::Good)), [(14, Event::Busy(WEB, None))]);
+        assert_eq!(
+            fixture.run(60, Behaviour::Answers(Probed::Good)),
+            [(14, Event::Busy(WEB, None))]
+        );
     }
 }
 
 #[test]
 fn hung_service_is_killed_after_fall_timeouts() {
     for finding in [Finding::Stopped, Finding::Spinning, Finding::Stuck] {
-        let events = Node::running().run(3, Behaviour::Silent(Some(finding)));
-        assert_eq!(events, [(2, Event::Failed(WEB, FailedWhy::Probe))]);
+        let events = Fixture::running().run(3, Behaviour::Silent(Some(finding)));
+        assert_eq!(events, [(2, Event::Failed(WEB, FailureCause::Probe))]);
     }
 }
 
 #[test]
-fn busy_service_that_then_fails_is_killed_as_soon() {
+fn busy_service_that_fails_is_killed_without_extra_delay() {
     // A refusal needs no timeout.
     let stopped = Behaviour::Silent(Some(Finding::Stopped));
     let refuses = Behaviour::Answers(Probed::Bad);
     for (behaviour, second) in [(stopped, 1), (refuses, 0)] {
-        let mut node = Node::running();
-        node.run(30, Behaviour::Silent(Some(FULL)));
-        assert_eq!(node.run(2, behaviour)[0], (second, Event::Failed(WEB, FailedWhy::Probe)));
+        let mut fixture = Fixture::running();
+        fixture.run(30, Behaviour::Silent(Some(FULL)));
+        assert_eq!(fixture.run(2, behaviour)[0], (second, Event::Failed(WEB, FailureCause::Probe)));
     }
 }
 
 #[test]
-fn doubt_ends_at_the_busy_timeout_and_a_useless_kill_is_not_repeated() {
-    let events = Node::running().run(3600, Behaviour::Silent(Some(FULL)));
+fn full_service_is_killed_at_the_busy_timeout_only_once() {
+    let events = Fixture::running().run(3600, Behaviour::Silent(Some(FULL)));
     let kills: Vec<_> =
         events.iter().filter(|(_, event)| matches!(event, Event::Failed(..))).collect();
-    assert_eq!(kills, [&(121, Event::Failed(WEB, FailedWhy::Busy))]);
+    assert_eq!(kills, [&(121, Event::Failed(WEB, FailureCause::Busy))]);
     assert!(events.contains(&(124, Event::Recovered(WEB))), "{events:?}");
 }
 
 #[test]
 fn service_that_cannot_be_examined_is_killed_at_the_busy_timeout() {
-    let events = Node::running().run(122, Behaviour::Silent(None));
-    assert_eq!(events, [(121, Event::Failed(WEB, FailedWhy::Busy))]);
+    let events = Fixture::running().run(122, Behaviour::Silent(None));
+    assert_eq!(events, [(121, Event::Failed(WEB, FailureCause::Busy))]);
 }
 
 #[test]
-fn service_that_is_filled_before_its_first_probe_has_started() {
-    let events = Node::starting().run(20, Behaviour::Silent(Some(SERVING)));
+fn service_that_is_busy_before_its_first_probe_counts_as_started() {
+    let events = Fixture::starting().run(20, Behaviour::Silent(Some(SERVING)));
     assert_eq!(events, [(2, Event::Started(WEB)), (2, Event::Busy(WEB, Some(SERVING)))]);
 }
 
 #[test]
 fn slow_start_is_not_reported_as_overload() {
     for finding in [Finding::Serving { connections: 1 }, Finding::Starved] {
-        let mut node = Node::starting();
-        assert_eq!(node.run(2, Behaviour::Silent(Some(finding))), []);
-        assert_eq!(node.run(1, Behaviour::Answers(Probed::Good)), [(0, Event::Started(WEB))]);
-        node.supervisor.handle_examined(node.now, WEB, finding);
-        assert_eq!(node.run(30, Behaviour::Answers(Probed::Good)), [], "nor is a late finding");
+        let mut fixture = Fixture::starting();
+        assert_eq!(fixture.run(2, Behaviour::Silent(Some(finding))), []);
+        assert_eq!(fixture.run(1, Behaviour::Answers(Probed::Good)), [(0, Event::Started(WEB))]);
+        fixture.supervisor.handle_examined(fixture.now, WEB, finding);
+        assert_eq!(fixture.run(30, Behaviour::Answers(Probed::Good)), [], "nor is a late finding");
     }
 }

@@ -1,5 +1,4 @@
-//! Random operations against a model that keeps the books: whatever is done to the
-//! supervisor, in whatever order, its promises hold.
+//! Random operations against a model: the supervisor's guarantees hold in any order of calls.
 
 use kodo_resource::Now;
 use kodo_resource::service::{
@@ -10,7 +9,7 @@ use proptest::prelude::*;
 
 const WEB: ServiceIndex = ServiceIndex(0);
 
-/// One thing that befalls a supervisor.
+/// One random operation on a supervisor.
 #[derive(Clone, Copy, Debug)]
 enum Op {
     Start,
@@ -18,10 +17,10 @@ enum Op {
     Promote,
     Reload,
     Attend(bool),
-    /// In order, or at once.
+    /// By its hook, or with true at once.
     Demote(bool),
-    /// An answer nobody may have asked for.
-    Acted(ActionKind, bool),
+    /// The result of an action that was not requested.
+    UnrequestedAnswer(ActionKind, bool),
     /// The oldest unanswered action is answered.
     Answer(bool),
     Exit,
@@ -29,7 +28,7 @@ enum Op {
     /// Time passes; every deadline in between is kept exactly.
     Wait(u16),
     /// Time passes, and the timer runs late.
-    Oversleep(u16),
+    LateTimer(u16),
 }
 
 fn op() -> impl Strategy<Value = Op> {
@@ -47,12 +46,12 @@ fn op() -> impl Strategy<Value = Op> {
         1 => Just(Op::Reload),
         1 => any::<bool>().prop_map(Op::Attend),
         2 => any::<bool>().prop_map(Op::Demote),
-        1 => (kind, any::<bool>()).prop_map(|(kind, ok)| Op::Acted(kind, ok)),
+        1 => (kind, any::<bool>()).prop_map(|(kind, ok)| Op::UnrequestedAnswer(kind, ok)),
         8 => prop::bool::weighted(0.8).prop_map(Op::Answer),
         2 => Just(Op::Exit),
         4 => any::<bool>().prop_map(Op::Probed),
         8 => (0_u16..4_000).prop_map(Op::Wait),
-        1 => (0_u16..10_000).prop_map(Op::Oversleep),
+        1 => (0_u16..10_000).prop_map(Op::LateTimer),
     ]
 }
 
@@ -75,71 +74,72 @@ fn config(probe: bool) -> ServiceConfig {
     }
 }
 
-/// What the outside knows.
-struct World {
+/// A supervisor, and what its caller knows from the actions and events.
+struct Model {
     supervisor: Supervisor,
     now: Now,
     /// A spawn was asked for and no kill was confirmed since.
     alive: bool,
     /// Actions without an answer, oldest first.
-    open: Vec<ActionKind>,
+    unanswered: Vec<ActionKind>,
     /// When a stop that is not overtaken must be answered.
     stop_by: Option<Now>,
     /// A probe is in flight.
     probing: bool,
     /// A promotion was asked for, and neither a demotion nor a kill was confirmed since.
     promoted: bool,
-    /// The last command to its role has no answer yet, and that is what it was.
-    role: Option<bool>,
+    /// The unanswered command to its role: true for a promotion, false for a demotion.
+    pending_promotion: Option<bool>,
     /// When a demotion that is not overtaken must be answered.
     demoted_by: Option<Now>,
 }
 
-impl World {
-    fn new(probe: bool, seed: u64) -> World {
+impl Model {
+    fn new(probe: bool, seed: u64) -> Model {
         let mut all = Config::default();
         all.services.push(config(probe)).unwrap();
-        World {
+        Model {
             supervisor: Supervisor::new(all, seed),
             now: Now::ZERO,
             alive: false,
-            open: Vec::new(),
+            unanswered: Vec::new(),
             stop_by: None,
             probing: false,
             promoted: false,
-            role: None,
+            pending_promotion: None,
             demoted_by: None,
         }
     }
 
-    fn drain(&mut self) {
+    /// Takes all actions and events, and checks each against the model.
+    fn drain_and_check(&mut self) {
         while let Some(action) = self.supervisor.poll_action() {
             match action {
                 Action::Spawn(..) => {
                     assert!(!self.alive, "a second spawn without a confirmed death");
                     assert!(self.stop_by.is_none(), "a spawn after a stop");
                     self.alive = true;
-                    self.open.push(ActionKind::Spawn);
+                    self.unanswered.push(ActionKind::Spawn);
                 }
-                Action::Terminate(_) => self.open.push(ActionKind::Terminate),
+                Action::Terminate(_) => self.unanswered.push(ActionKind::Terminate),
                 Action::Kill(_) => {
-                    assert!(!self.open.contains(&ActionKind::Kill), "two kills at once");
-                    self.open.push(ActionKind::Kill);
+                    assert!(!self.unanswered.contains(&ActionKind::Kill), "two kills at once");
+                    self.unanswered.push(ActionKind::Kill);
                 }
                 Action::Promote(..) => {
                     assert!(self.alive && !self.promoted, "promoted twice");
-                    assert!(self.role == Some(true), "promoted without a command");
+                    assert!(self.pending_promotion == Some(true), "promoted without a command");
                     self.promoted = true;
-                    self.open.push(ActionKind::Promote);
+                    self.unanswered.push(ActionKind::Promote);
                 }
                 Action::Demote(_) => {
                     assert!(self.alive && self.promoted, "nothing to demote");
-                    self.open.push(ActionKind::Demote);
+                    self.unanswered.push(ActionKind::Demote);
                 }
-                Action::Reload(_) => assert!(self.alive, "the dead read nothing"),
+                Action::Reload(_) => assert!(self.alive, "a reload without a process"),
                 Action::Examine(..) => panic!("`busy_timeout` is zero"),
                 Action::Probe(_) => {
-                    assert!(self.alive, "probing the dead");
+                    assert!(self.alive, "a probe without a process");
                     self.probing = true;
                 }
             }
@@ -153,24 +153,24 @@ impl World {
                 }
                 Event::StopFailed(_) => {
                     self.stop_by = None;
-                    // it was said that it may still act
+                    // This also answers a demotion: the service may still act.
                     self.demoted_by = None;
                 }
                 Event::Promoted(_) => {
-                    assert!(self.promoted && self.role == Some(true), "{event:?}");
-                    self.role = None;
+                    assert!(self.promoted && self.pending_promotion == Some(true), "{event:?}");
+                    self.pending_promotion = None;
                 }
                 Event::Demoted(_) => {
-                    assert!(!self.promoted && self.role == Some(false), "{event:?}");
-                    self.role = None;
+                    assert!(!self.promoted && self.pending_promotion == Some(false), "{event:?}");
+                    self.pending_promotion = None;
                     self.demoted_by = None;
                 }
                 Event::PromoteFailed(_) => {
-                    assert!(!self.promoted && self.role == Some(true), "{event:?}");
-                    self.role = None;
+                    assert!(!self.promoted && self.pending_promotion == Some(true), "{event:?}");
+                    self.pending_promotion = None;
                 }
                 Event::RoleLost(_) => {
-                    assert!(!self.promoted && self.role.is_none(), "{event:?}");
+                    assert!(!self.promoted && self.pending_promotion.is_none(), "{event:?}");
                 }
                 Event::Started(_) | Event::Recovered(_) => {
                     assert!(self.stop_by.is_none(), "{event:?} after a stop");
@@ -189,30 +189,34 @@ impl World {
             assert!(self.now < by, "a demotion outlived its bound");
         }
         if self.supervisor.state(WEB) == State::Stopped {
-            assert_eq!(self.role, None, "the dead answered");
-            assert!(!self.alive, "called stopped while it may live");
-            assert_eq!(self.supervisor.poll_deadline(), None, "the stopped want nothing");
+            assert_eq!(
+                self.pending_promotion, None,
+                "a stopped service has an unanswered role command"
+            );
+            assert!(!self.alive, "reported as stopped while it may run");
+            assert_eq!(self.supervisor.poll_deadline(), None, "a stopped service has a deadline");
         }
     }
 
-    fn acted(&mut self, kind: ActionKind, ok: bool) {
+    /// Answers an action that the supervisor has requested.
+    fn answer(&mut self, kind: ActionKind, ok: bool) {
         // The contract: an answer counts only for something asked for.
         if kind == ActionKind::Kill && ok {
             self.alive = false;
             self.promoted = false;
-            // what the kill ended
-            self.open.retain(|kind| !is_hook(*kind));
+            // The kill has ended any running hook.
+            self.unanswered.retain(|kind| !is_hook(*kind));
         }
         if kind == ActionKind::Demote && ok {
             self.promoted = false;
         }
         let result = if ok { Ok(()) } else { Err(()) };
-        self.supervisor.handle_acted(self.now, WEB, kind, result);
+        self.supervisor.handle_action_result(self.now, WEB, kind, result);
     }
 
     fn run(&mut self, op: Op) {
         match op {
-            Op::Attend(yes) => self.supervisor.attend(self.now, WEB, yes),
+            Op::Attend(is_attended) => self.supervisor.set_attended(self.now, WEB, is_attended),
             Op::Start => {
                 self.stop_by = None;
                 self.supervisor.start(self.now, WEB, 0);
@@ -223,7 +227,7 @@ impl World {
                 self.supervisor.stop(self.now, WEB);
             }
             Op::Promote => {
-                self.role = Some(true);
+                self.pending_promotion = Some(true);
                 self.demoted_by = None;
                 self.supervisor.promote(self.now, WEB, 0);
             }
@@ -234,24 +238,24 @@ impl World {
             Op::Demote(at_once) => {
                 let by = self.now + config(false).stop_bound();
                 self.demoted_by = Some(self.demoted_by.map_or(by, |old| old.min(by)));
-                self.role = Some(false);
+                self.pending_promotion = Some(false);
                 self.supervisor.demote(self.now, WEB, at_once);
             }
-            // Only nonsense that no caller could mean: nothing of the kind is open.
-            Op::Acted(kind, ok) => {
-                let known = self.open.contains(&kind);
+            // Applied only if no action of that kind is unanswered.
+            Op::UnrequestedAnswer(kind, ok) => {
+                let known = self.unanswered.contains(&kind);
                 if !known {
                     let before = (self.supervisor.state(WEB), self.supervisor.poll_deadline());
                     let result = if ok { Ok(()) } else { Err(()) };
-                    self.supervisor.handle_acted(self.now, WEB, kind, result);
+                    self.supervisor.handle_action_result(self.now, WEB, kind, result);
                     let after = (self.supervisor.state(WEB), self.supervisor.poll_deadline());
-                    assert_eq!(before, after, "an answer to no question changed something");
+                    assert_eq!(before, after, "an unrequested answer changed the state");
                 }
             }
             Op::Answer(ok) => {
-                if !self.open.is_empty() {
-                    let kind = self.open.remove(0);
-                    self.acted(kind, ok);
+                if !self.unanswered.is_empty() {
+                    let kind = self.unanswered.remove(0);
+                    self.answer(kind, ok);
                 }
             }
             Op::Exit => self.supervisor.handle_exited(self.now, WEB),
@@ -278,24 +282,25 @@ impl World {
                 }
                 self.now = end;
             }
-            Op::Oversleep(ms) => {
+            Op::LateTimer(ms) => {
                 let slept = Now::from_millis(ms.into());
                 self.now += slept;
-                // A bound is kept by a caller that keeps the deadlines.
+                // The bounds hold only if the caller keeps the deadlines, so extend them.
                 self.stop_by = self.stop_by.map(|by| by + slept + config(false).stop_bound());
                 self.demoted_by = self.demoted_by.map(|by| by + slept + config(false).stop_bound());
                 self.tick();
             }
         }
-        self.drain();
+        self.drain_and_check();
     }
 
+    /// Runs the timer, and checks that the next deadline is in the future.
     fn tick(&mut self) {
         self.supervisor.handle_timer(self.now);
         if let Some(next) = self.supervisor.poll_deadline() {
-            assert!(next > self.now, "time does not move");
+            assert!(next > self.now, "the next deadline is not in the future");
         }
-        self.drain();
+        self.drain_and_check();
     }
 }
 
@@ -307,32 +312,32 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 500, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn promises_hold(
+    fn guarantees_hold_under_random_operations(
         ops in prop::collection::vec(op(), 1..200),
         probe in any::<bool>(),
         seed in any::<u64>(),
     ) {
-        let mut world = World::new(probe, seed);
+        let mut model = Model::new(probe, seed);
         for op in ops {
-            world.run(op);
+            model.run(op);
         }
         // Whatever happened: a stop from here ends, and within its bound.
-        world.run(Op::Stop);
+        model.run(Op::Stop);
         let bound = config(false).stop_bound();
         let end = u16::try_from(bound.as_millis()).unwrap();
-        world.run(Op::Wait(end));
-        let state = world.supervisor.state(WEB);
+        model.run(Op::Wait(end));
+        let state = model.supervisor.state(WEB);
         prop_assert!(matches!(state, State::Stopped | State::StopFailed), "{state:?}");
         // And once kills work again, it is dead for certain, and starts anew.
-        while !world.open.is_empty() {
-            world.run(Op::Answer(true));
+        while !model.unanswered.is_empty() {
+            model.run(Op::Answer(true));
         }
-        world.run(Op::Wait(u16::try_from(limits::KILL_RETRY.as_millis()).unwrap()));
-        while !world.open.is_empty() {
-            world.run(Op::Answer(true));
+        model.run(Op::Wait(u16::try_from(limits::KILL_RETRY.as_millis()).unwrap()));
+        while !model.unanswered.is_empty() {
+            model.run(Op::Answer(true));
         }
-        prop_assert_eq!(world.supervisor.state(WEB), State::Stopped);
-        world.run(Op::Start);
-        prop_assert_eq!(world.supervisor.state(WEB), State::Starting);
+        prop_assert_eq!(model.supervisor.state(WEB), State::Stopped);
+        model.run(Op::Start);
+        prop_assert_eq!(model.supervisor.state(WEB), State::Starting);
     }
 }

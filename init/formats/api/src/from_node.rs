@@ -39,7 +39,7 @@ impl From<&status::Status> for Status {
             devices: Vec::new(),
             illness: node.health_cause.to_string(),
             reachable: node.reachable,
-            address_conflicts: node.strangers.iter().map(conflict).collect(),
+            address_conflicts: node.strangers.iter().map(address_conflict).collect(),
             witness: node.witness.as_ref().map(Witness::from),
             watchdog: node.watchdog.as_ref().map(|(name, granted)| Watchdog {
                 name: name.to_string(),
@@ -94,11 +94,11 @@ fn view(node: &status::Status, view: &status::View) -> View {
     }
 }
 
-fn conflict(stranger: &status::Stranger) -> AddressConflict {
+fn address_conflict(foreign_host: &status::ForeignHost) -> AddressConflict {
     AddressConflict {
-        address: stranger.address.to_string(),
-        mac: stranger.mac.to_string(),
-        group: stranger.group.to_string(),
+        address: foreign_host.address.to_string(),
+        mac: foreign_host.mac.to_string(),
+        group: foreign_host.group.to_string(),
         server: None,
     }
 }
@@ -136,7 +136,7 @@ impl From<&status::WitnessStatus> for Witness {
 }
 
 fn node(status: &status::Status, node: &status::NodeStatus, id: NodeId) -> Node {
-    let sees = &status.sees;
+    let facts = &status.sees;
     let path =
         |path: &status::PathStatus| Path { name: path.name.to_string(), state: path.state.into() };
     Node {
@@ -145,8 +145,8 @@ fn node(status: &status::Status, node: &status::NodeStatus, id: NodeId) -> Node 
         standby: node.standby,
         quarantined: node.quarantined,
         quarantine_waived: node.quarantined
-            && sees.members.contains(id)
-            && !sees.quarantined.contains(id),
+            && facts.members.contains(id)
+            && !facts.quarantined.contains(id),
         health: node.health.into(),
         disk: node.disk.into(),
         carries: node.carries,
@@ -160,12 +160,12 @@ fn node(status: &status::Status, node: &status::NodeStatus, id: NodeId) -> Node 
         clock_ahead_ms: None,
         table: None,
         placement: Some(NodeFacts {
-            leaving: sees.leaving.contains(id),
-            foreign: sees.foreign.contains(id),
-            reachable: sees.reachable.contains(id),
-            lost: sees.lost.contains(id),
-            found: sees.found.contains(id),
-            unsteady: sees.unsteady.contains(id),
+            leaving: facts.leaving.contains(id),
+            foreign: facts.foreign.contains(id),
+            reachable: facts.reachable.contains(id),
+            lost: facts.lost.contains(id),
+            found: facts.found.contains(id),
+            unsteady: facts.unsteady.contains(id),
         }),
         paths: node.paths.iter().map(path).collect(),
     }
@@ -190,13 +190,13 @@ fn names(status: &status::Status, nodes: NodeSet) -> Vec<String> {
 
 /// Nodes whose instance a group could promote, with their promotion scores.
 fn promotion(node: &status::Status, group: &status::GroupStatus) -> Vec<Fitness> {
-    let sees = &group.sees;
-    let fit = sees.known.minus(sees.unfit);
+    let facts = &group.sees;
+    let fit = facts.known.minus(facts.unfit);
     let fit = fit.iter().filter(|_| group.promotes.is_some());
     let fitness = |at: NodeId| {
         Some(Fitness {
             node: node.nodes.get(at.index())?.name.to_string(),
-            score: *sees.scores.get(at.index())?,
+            score: *facts.scores.get(at.index())?,
         })
     };
     fit.filter_map(fitness).collect()
@@ -206,9 +206,9 @@ fn group(node: &status::Status, at: usize, group: &status::GroupStatus) -> Group
     let member = |member: &status::MemberStatus| Member {
         name: member.name.to_string(),
         state: member.state.into(),
-        busy: member.busy.map(|finding| kodo_node::Found(finding).to_string()),
+        busy: member.busy.map(|finding| kodo_node::FindingText(finding).to_string()),
     };
-    let sees = &group.sees;
+    let facts = &group.sees;
     let prefer = |(at, pending): (NodeId, bool)| {
         let node = node.nodes.get(at.index())?;
         Some(Preference { node: node.name.to_string(), pending, once: group.once })
@@ -228,14 +228,14 @@ fn group(node: &status::Status, at: usize, group: &status::GroupStatus) -> Group
         failures: group.failures,
         barred: group.bar.map(bar),
         placement: Some(GroupFacts {
-            planned: names(node, sees.planned),
-            holders: names(node, sees.holders),
-            banned: names(node, sees.banned),
-            cut_off: names(node, sees.cut_off),
-            waiting: names(node, sees.waiting),
-            prefer: sees.prefer.and_then(prefer),
-            damped: sees.damped,
-            first: sees.first,
+            planned: names(node, facts.planned),
+            holders: names(node, facts.holders),
+            banned: names(node, facts.banned),
+            cut_off: names(node, facts.cut_off),
+            waiting: names(node, facts.waiting),
+            prefer: facts.prefer.and_then(prefer),
+            damped: facts.damped,
+            first: facts.first,
         }),
         members: node.members_of(at).map(member).collect(),
     }

@@ -32,15 +32,17 @@ impl FileRead {
     pub fn has_change(&self, selected: impl Fn(&Change) -> bool) -> bool {
         match &self.settings {
             Some(all) => all.iter().any(selected),
-            None => {
-                self.changes.iter().filter_map(|line| change(line)).any(|change| selected(&change))
-            }
+            None => self
+                .changes
+                .iter()
+                .filter_map(|line| parse_change(line))
+                .any(|change| selected(&change)),
         }
     }
 }
 
 /// Reads `TABLE NAME: KEY: VALUES`, in which the name and the key may be missing.
-fn change(line: &str) -> Option<Change> {
+fn parse_change(line: &str) -> Option<Change> {
     let (place, rest) = line.split_once(": ")?;
     let (table, name) = place.split_once(' ').unwrap_or((place, ""));
     let key = rest.split_once(": ").map_or("", |(key, _)| key);
@@ -52,7 +54,7 @@ impl Status {
     /// adds their problems. A standby before 0.5.0 does not know that a service on a volume is
     /// down.
     #[must_use]
-    pub fn checked_with(mut self, others: impl Iterator<Item = Status>) -> Status {
+    pub fn with_problems_of_active_nodes(mut self, others: impl Iterator<Item = Status>) -> Status {
         if self.problems.is_empty() && self.volumes.iter().any(|volume| !volume.mounted) {
             for other in others.filter(|other| other.volumes.iter().any(|volume| volume.mounted)) {
                 let Status { node, problems, .. } = other.with_severities();
@@ -83,7 +85,7 @@ impl Status {
             self.problems
                 .get(at)
                 .cloned()
-                .map_or_else(|| Reason::Unknown.of("", text.clone()), rated)
+                .map_or_else(|| Reason::Unknown.of("", text.clone()), with_severity)
         });
         let known: Vec<_> =
             known.filter(|old| judged.problems.iter().all(|new| new.text != old.text)).collect();
@@ -94,7 +96,7 @@ impl Status {
 }
 
 /// Gives a problem the severity of its reason.
-fn rated(problem: Problem) -> Problem {
+fn with_severity(problem: Problem) -> Problem {
     Problem { severity: Some(problem.reason.severity()), ..problem }
 }
 
@@ -111,7 +113,11 @@ impl NodeReport {
             self.members.iter().filter(|(_, state)| **state == crate::GroupState::Starting);
         let starting = starting
             .map(|(name, _)| Reason::GroupUnsettled.of(name, format!("{name} is starting")));
-        volumes.chain(overload).chain(starting).chain(faults.into_iter().map(rated)).collect()
+        volumes
+            .chain(overload)
+            .chain(starting)
+            .chain(faults.into_iter().map(with_severity))
+            .collect()
     }
 }
 
@@ -120,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_count_only_without_typed_changes() {
+    fn change_lines_are_parsed_only_without_typed_changes() {
         for (line, place) in [
             ("vip www: peers: none -> 10.0.0.1", ["vip", "www", "peers"]),
             ("node a: bgp: AS 1, BFD 50ms -> AS 2, BFD 50ms", ["node", "a", "bgp"]),
@@ -140,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn sentence_counts_only_without_a_code() {
+    fn busy_text_is_recognised_only_without_an_error_code() {
         let error =
             Error::new(ErrorCode::Invalid, "another cluster file is being read at this moment", "");
         assert!(!error.is_busy() && Error { code: None, ..error }.is_busy());

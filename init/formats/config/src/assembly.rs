@@ -42,10 +42,11 @@ impl Cluster {
             sink.error(0..0, "this is too large to be a cluster file");
             None
         } else {
-            read::file(&mut sink).and_then(|tables| check::cluster(&mut sink, tables, load))
+            read::read_file(&mut sink)
+                .and_then(|tables| check::check_cluster(&mut sink, tables, load))
         };
         match cluster {
-            Some(mut cluster) if !sink.failed() => {
+            Some(mut cluster) if !sink.has_errors() => {
                 cluster.notes = sink.finish();
                 cluster.secret_files = secret_files.take().into_values().flatten().collect();
                 Ok(cluster)

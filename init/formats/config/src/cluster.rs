@@ -36,7 +36,7 @@ pub use kodo_settings::balancer::{
     Balancer, Balancing, Check, CheckKind, Endpoint, Forward, Protocol, RealServer, SCHEDULERS,
 };
 pub use kodo_settings::network::{Cidr, Mac, NicId, PciAddress};
-pub use kodo_settings::service::{Bounds, Job, ProbeKind, Signal};
+pub use kodo_settings::service::{Job, ProbeKind, ResourceLimits, Signal};
 pub use kodo_settings::volume::{FileSystem, Partition};
 
 pub use self::admin::{Admin, Tls, Token};
@@ -69,7 +69,7 @@ pub struct Cluster {
     pub secret_files: Vec<SecretFile>,
     /// The timings of the protocol.
     pub timing: Timing,
-    /// Which nodes decide when the nodes do not hear each other.
+    /// Which nodes decide in a network partition.
     pub split_brain: SplitBrain,
     /// Which of two equal halves decides, with [`SplitBrain::Quorum`].
     pub even_split: EvenSplit,
@@ -78,7 +78,7 @@ pub struct Cluster {
     pub resizing: Option<kodo_engine::config::SplitBrain>,
     /// The witness that breaks ties; present exactly with [`SplitBrain::Witness`].
     pub witness: Option<Witness>,
-    /// When a node that dies again and again gets nothing to run any more.
+    /// When a node that crashes repeatedly is barred from running groups.
     pub quarantine: Option<Quarantine>,
     /// The ping targets. Their answers prove that a node reaches the public network.
     pub ping: Vec<IpAddr>,
@@ -119,7 +119,7 @@ pub struct Cluster {
     /// All balancers.
     #[serde(skip)]
     pub balancers: Vec<Balancer>,
-    /// Their timeouts.
+    /// The timeouts of all balancers.
     #[serde(skip)]
     pub balancing: Balancing,
     /// The kernel's settings that the file changes.
@@ -131,7 +131,7 @@ pub struct Cluster {
     /// The authority of their certificates, if any has `acme`.
     #[serde(skip)]
     pub acme: Option<kodo_settings::acme::Authority>,
-    /// The account there.
+    /// The account at that authority.
     #[serde(skip)]
     pub acme_account: kodo_settings::acme::Account,
     /// The packet filter and NAT.
@@ -193,6 +193,7 @@ impl Cluster {
 }
 
 impl Cluster {
+    /// The time after which an answer of a privileged helper is overdue.
     pub(crate) fn act_timeout(&self) -> Duration {
         ACT_TIMEOUT.max(self.timing.deadtime)
     }

@@ -15,9 +15,9 @@ pub(crate) use self::mask::is_secret_name;
 pub use self::mask::without_secrets;
 
 /// How many messages of one severity are kept: more than an author corrects before the next check.
-const MESSAGES: usize = 50;
+const MAX_MESSAGES: usize = 50;
 /// The longest text in a message, in characters. A list of all names that a cluster can have fits.
-const TEXT: usize = 2_000;
+const MAX_TEXT_LENGTH: usize = 2_000;
 
 /// How serious a [`Diagnostic`] is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -95,6 +95,7 @@ impl Diagnostic {
         self
     }
 
+    /// Sets the reason why the mistake matters.
     pub(crate) fn because(&mut self, text: impl Into<String>) -> &mut Self {
         self.reason = Some(text.into());
         self
@@ -111,6 +112,7 @@ impl Diagnostic {
         self
     }
 
+    /// Adds another place that the message refers to, with a label.
     pub(crate) fn see(&mut self, place: impl Located, text: impl Into<String>) -> &mut Self {
         self.related.push(Related { span: place.span(), at: START, text: text.into() });
         self
@@ -189,7 +191,8 @@ impl<'a> Sink<'a> {
         self.text.get(span).unwrap_or_default()
     }
 
-    pub(crate) fn whole(&self) -> &'a str {
+    /// The text of the whole file.
+    pub(crate) fn whole_text(&self) -> &'a str {
         self.text
     }
 
@@ -236,7 +239,7 @@ impl<'a> Sink<'a> {
             related: Vec::new(),
             is_filter_full: false,
         };
-        if self.full(severity) {
+        if self.is_full(severity) {
             return self.left_out.insert(item);
         }
         let at = self.items.len();
@@ -244,17 +247,17 @@ impl<'a> Sink<'a> {
         &mut self.items[at]
     }
 
-    /// Whether further messages of this severity are left out. Call it only if there is another
-    /// one.
-    pub(crate) fn full(&mut self, severity: Severity) -> bool {
+    /// Whether further messages of this severity are left out. If so, the user is told that some
+    /// are missing, so call it only before adding a message.
+    pub(crate) fn is_full(&mut self, severity: Severity) -> bool {
         let same = self.items.iter().filter(|item| item.severity == severity);
-        let full = same.count() >= MESSAGES;
+        let full = same.count() >= MAX_MESSAGES;
         self.more |= full;
         full
     }
 
     /// Whether there is an error so far.
-    pub(crate) fn failed(&self) -> bool {
+    pub(crate) fn has_errors(&self) -> bool {
         self.items.iter().any(|item| item.severity == Severity::Error)
     }
 
@@ -268,7 +271,7 @@ impl<'a> Sink<'a> {
         // Many messages may be about one long line.
         let mut hidden = HashMap::new();
         for item in &mut items {
-            self.complete(item);
+            self.shorten_and_locate(item);
             let lines = whole_lines(self.text, &item.span);
             let words = || mask::hidden_words(&self.text[lines.clone()], &shown[lines.clone()]);
             remove_secrets(item, hidden.entry(lines.clone()).or_insert_with(words));
@@ -283,12 +286,12 @@ impl<'a> Sink<'a> {
     }
 
     /// Shortens long texts of a message, and finds its places in the file.
-    fn complete(&self, item: &mut Diagnostic) {
+    fn shorten_and_locate(&self, item: &mut Diagnostic) {
         let texts = [&mut item.label, &mut item.reason, &mut item.help];
         texts.into_iter().flatten().for_each(shorten);
         shorten(&mut item.message);
         // Half a replacement would be a wrong one.
-        item.fix = item.fix.take().filter(|(_, text)| text.len() <= TEXT);
+        item.fix = item.fix.take().filter(|(_, text)| text.len() <= MAX_TEXT_LENGTH);
         item.span = self.clamp(&item.span);
         item.at = self.position(item.span.start);
         for related in &mut item.related {
@@ -297,6 +300,7 @@ impl<'a> Sink<'a> {
         }
     }
 
+    /// Limits a span to the text, and moves its ends back to character boundaries.
     fn clamp(&self, span: &Range<usize>) -> Range<usize> {
         let floor = |mut at: usize| {
             at = at.min(self.text.len());
@@ -309,6 +313,7 @@ impl<'a> Sink<'a> {
         start..floor(span.end).max(start)
     }
 
+    /// The line and column of the byte at offset `at`.
     fn position(&self, at: usize) -> Position {
         let before = self.text.get(..at).unwrap_or(self.text);
         let line = before.matches('\n').count() + 1;
@@ -327,9 +332,9 @@ fn remove_secrets(item: &mut Diagnostic, hidden: &HashSet<&str>) {
 
 /// Cuts the middle out of a long text, which usually repeats a long value.
 fn shorten(text: &mut String) {
-    if text.len() > TEXT {
-        let head = text.floor_char_boundary(TEXT / 2);
-        let tail = text.ceil_char_boundary(text.len() - TEXT / 2);
+    if text.len() > MAX_TEXT_LENGTH {
+        let head = text.floor_char_boundary(MAX_TEXT_LENGTH / 2);
+        let tail = text.ceil_char_boundary(text.len() - MAX_TEXT_LENGTH / 2);
         text.replace_range(head..tail, " ... ");
     }
 }
@@ -344,17 +349,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn there_is_an_end_to_messages_and_to_each() {
+    fn number_and_length_of_messages_are_limited() {
         let mut sink = Sink::new("f", "a\n");
-        sink.warning(0..1, "é".repeat(TEXT)).fix("x".repeat(TEXT + 1));
-        for _ in 0..=MESSAGES {
+        sink.warning(0..1, "é".repeat(MAX_TEXT_LENGTH)).fix("x".repeat(MAX_TEXT_LENGTH + 1));
+        for _ in 0..=MAX_MESSAGES {
             sink.error(0..1, "wrong");
         }
         let items = sink.finish();
-        assert_eq!(items.len(), MESSAGES + 2);
-        assert_eq!(items[MESSAGES + 1].message, "further messages are not shown");
-        let long = &items[MESSAGES];
-        assert!(long.message.len() < TEXT + 10 && long.message.contains(" ... "));
+        assert_eq!(items.len(), MAX_MESSAGES + 2);
+        assert_eq!(items[MAX_MESSAGES + 1].message, "further messages are not shown");
+        let long = &items[MAX_MESSAGES];
+        assert!(long.message.len() < MAX_TEXT_LENGTH + 10 && long.message.contains(" ... "));
         assert_eq!(long.fix, None);
     }
 
@@ -369,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_form_says_where_what_why_and_what_next() {
+    fn plain_form_has_position_message_reason_and_help() {
         let mut sink = Sink::new("web.toml", "a = 1\na = 2\n");
         sink.error(6..7, "twice").see(0..1, "first here").because("it is").help("remove one");
         assert_eq!(

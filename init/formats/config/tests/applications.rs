@@ -7,7 +7,7 @@ const EXAMPLE: &str = include_str!("../../../../image/examples/wordpress/cluster
 const JOB: &str = "job = [{ name = \"a\", schedule = \"@daily\", command = [\"php\"] }]\nprobe =";
 
 /// The file's hash, or its errors.
-fn parse(old: &str, new: &str) -> Result<u64, String> {
+fn hash_with_replacement(old: &str, new: &str) -> Result<u64, String> {
     assert!(EXAMPLE.contains(old), "{old}");
     let load = |_, path: &str| Ok(format!("FILE={path}"));
     Cluster::parse("a.toml", &EXAMPLE.replace(old, new), &load)
@@ -32,7 +32,11 @@ fn each_setting_enters_the_hash() {
         ("probe =", JOB),
         ("probe =", "shared_memory = \"1G\"\nprobe ="),
     ] {
-        assert_ne!(parse(old, new).unwrap(), parse("", "").unwrap(), "{new}");
+        assert_ne!(
+            hash_with_replacement(old, new).unwrap(),
+            hash_with_replacement("", "").unwrap(),
+            "{new}"
+        );
     }
 }
 
@@ -60,7 +64,7 @@ fn mistakes_are_refused() {
             "the limit is 32000",
         ),
     ] {
-        let errors = parse(old, new).unwrap_err();
+        let errors = hash_with_replacement(old, new).unwrap_err();
         assert!(errors.contains(message), "{new}: {errors}");
     }
 }
@@ -92,7 +96,10 @@ fn probable_mistakes_get_a_warning() {
 fn service_may_have_32_jobs() {
     let with = |count| {
         let job = |n| format!("{{ name = 'j{n}', schedule = '@daily', command = ['php'] }},");
-        parse("probe =", &format!("job = [{}]\nprobe =", (0..count).map(job).collect::<String>()))
+        hash_with_replacement(
+            "probe =",
+            &format!("job = [{}]\nprobe =", (0..count).map(job).collect::<String>()),
+        )
     };
     assert!(with(32).is_ok() && with(33).is_err());
 }

@@ -1,5 +1,5 @@
 //! A node's configuration as bytes. One process of the node reads a new file, and another one takes
-//! over the result unchanged. Bytes that are no configuration are refused.
+//! over the result unchanged. Invalid bytes are refused.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,9 +8,9 @@ use kodo_config::Cluster;
 
 /// The limit for a node's configuration. That of the largest file must fit in one message between
 /// processes, with room for the plans that are sent with it.
-const LARGEST: usize = 16 * 1024;
+const MAX_CONFIG_BYTES: usize = 16 * 1024;
 
-fn good() -> Vec<PathBuf> {
+fn good_files() -> Vec<PathBuf> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/good");
     let files = fs::read_dir(directory).unwrap();
     let files = files.map(|entry| entry.unwrap().path());
@@ -22,7 +22,7 @@ fn good() -> Vec<PathBuf> {
 }
 
 fn configs() -> impl Iterator<Item = kodo_node::Config> {
-    good().into_iter().flat_map(|path| {
+    good_files().into_iter().flat_map(|path| {
         let text = fs::read_to_string(&path).unwrap();
         let secret = kodo_config::no_files;
         let cluster = Cluster::parse("cluster.toml", &text, &secret).unwrap();
@@ -32,16 +32,16 @@ fn configs() -> impl Iterator<Item = kodo_node::Config> {
 }
 
 #[test]
-fn every_configuration_survives_the_way() {
+fn every_node_config_survives_serialization() {
     for config in configs() {
         let bytes = postcard::to_allocvec(&config).unwrap();
-        assert!(bytes.len() <= LARGEST, "{} bytes", bytes.len());
+        assert!(bytes.len() <= MAX_CONFIG_BYTES, "{} bytes", bytes.len());
         assert_eq!(postcard::from_bytes::<kodo_node::Config>(&bytes).unwrap(), config);
     }
 }
 
 #[test]
-fn what_is_cut_or_spoilt_is_refused_or_read_as_something_bounded() {
+fn truncated_config_is_refused_and_corrupted_config_does_not_panic() {
     let config = configs().next().unwrap();
     let bytes = postcard::to_allocvec(&config).unwrap();
     for len in 0..bytes.len() {

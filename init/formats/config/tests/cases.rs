@@ -19,26 +19,26 @@ struct Case<'a> {
     base: &'a str,
     /// The hunks as they are written.
     edits: Vec<&'a str>,
-    says: Vec<&'a str>,
+    expected_lines: Vec<&'a str>,
 }
 
 /// Reads the cases of a topic, and the text above them.
-fn read(text: &str) -> (String, Vec<Case<'_>>) {
+fn read_cases(text: &str) -> (String, Vec<Case<'_>>) {
     let mut head = String::new();
     let mut cases = Vec::<Case<'_>>::new();
-    let mut answers = false;
+    let mut is_in_messages = false;
     for line in text.lines() {
         if let Some((name, base)) =
             line.strip_prefix("== ").and_then(|rest| rest.split_once(" on "))
         {
-            answers = false;
-            cases.push(Case { name, base, edits: Vec::new(), says: Vec::new() });
+            is_in_messages = false;
+            cases.push(Case { name, base, edits: Vec::new(), expected_lines: Vec::new() });
             continue;
         }
         match cases.last_mut() {
             None => head = head + line + "\n",
-            Some(_) if line == "=>" => answers = true,
-            Some(case) if answers => case.says.push(line),
+            Some(_) if line == "=>" => is_in_messages = true,
+            Some(case) if is_in_messages => case.expected_lines.push(line),
             Some(case) => case.edits.push(line),
         }
     }
@@ -72,7 +72,7 @@ impl Case<'_> {
 }
 
 /// The messages for a file that is refused.
-fn said(name: &str, text: &str) -> String {
+fn error_messages(name: &str, text: &str) -> String {
     let file = format!("{name}.toml");
     let load = |_: FileKind, path: &str| match path {
         "backup.password" => Ok("a password\n".to_owned()),
@@ -81,16 +81,16 @@ fn said(name: &str, text: &str) -> String {
     };
     let items = Cluster::parse(&file, text, &load).expect_err(name);
     let drawn = render(&items, text, Style::Plain);
-    let mut said = String::new();
+    let mut messages = String::new();
     for item in &items {
         assert!(drawn.contains(&item.message), "{item}");
-        writeln!(said, "{item}").unwrap();
+        writeln!(messages, "{item}").unwrap();
     }
-    said + "refused: " + &summary(&items)
+    messages + "refused: " + &summary(&items)
 }
 
 #[test]
-fn every_mistake_is_told() {
+fn every_case_gives_its_expected_messages() {
     let home = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cases");
     let mut count = 0;
     let mut wrong = Vec::new();
@@ -100,19 +100,19 @@ fn every_mistake_is_told() {
             continue;
         }
         let text = fs::read_to_string(&path).unwrap();
-        let (mut blessed, cases) = read(&text);
+        let (mut blessed, cases) = read_cases(&text);
         for (n, case) in cases.iter().enumerate() {
             let base = fs::read_to_string(home.join(case.base).with_extension("toml")).unwrap();
-            let said = said(case.name, &case.text(&base));
-            let expected = case.says.join("\n");
-            if said != expected.trim_end() {
-                wrong.push(format!("{}: expected\n{expected}\n--- got\n{said}", case.name));
+            let actual = error_messages(case.name, &case.text(&base));
+            let expected = case.expected_lines.join("\n");
+            if actual != expected.trim_end() {
+                wrong.push(format!("{}: expected\n{expected}\n--- got\n{actual}", case.name));
             }
             let between = if n == 0 { "" } else { "\n" };
             let edits = case.edits.join("\n");
             let name = case.name;
             let base = case.base;
-            write!(blessed, "{between}== {name} on {base}\n{edits}\n=>\n{said}\n").unwrap();
+            write!(blessed, "{between}== {name} on {base}\n{edits}\n=>\n{actual}\n").unwrap();
         }
         count += cases.len();
         if std::env::var_os("KODO_BLESS").is_some() {

@@ -5,7 +5,8 @@ use std::path::Path;
 
 use kodo_config::{Cluster, explain};
 
-fn check(file: &str, page: &str) {
+/// Compares the explanation of the cluster file `file` with `tests/explain/PAGE`.
+fn assert_page(file: &str, page: &str) {
     let home = Path::new(env!("CARGO_MANIFEST_DIR"));
     let text = fs::read_to_string(home.join(file)).unwrap();
     let cluster = Cluster::parse(file, &text, &kodo_config::no_files).unwrap();
@@ -19,34 +20,34 @@ fn check(file: &str, page: &str) {
 }
 
 #[test]
-fn the_example() {
-    check("../../../image/examples/web.toml", "web.txt");
+fn page_of_the_web_example() {
+    assert_page("../../../image/examples/web.toml", "web.txt");
 }
 
 #[test]
-fn the_other_examples() {
+fn pages_of_the_other_examples() {
     for name in ["nplus1", "promotable", "three", "voter", "witness"] {
         let file = format!("../../../image/examples/{name}.toml");
-        check(&file, &format!("{name}.txt"));
+        assert_page(&file, &format!("{name}.txt"));
     }
 }
 
 #[test]
-fn groups_of_both_kinds_and_uneven_votes() {
-    check("tests/good/mixed.toml", "mixed.txt");
+fn page_with_guarded_and_unguarded_groups_and_uneven_votes() {
+    assert_page("tests/good/mixed.toml", "mixed.txt");
 }
 
 #[test]
-fn one_node_has_nobody_to_agree_with() {
-    check("tests/good/alone.toml", "alone.txt");
+fn page_of_a_single_node() {
+    assert_page("tests/good/alone.toml", "alone.txt");
 }
 
 #[test]
-fn groups_with_volumes_have_a_gap_when_they_move() {
-    check("tests/good/volumes.toml", "volumes.txt");
+fn page_with_volumes() {
+    assert_page("tests/good/volumes.toml", "volumes.txt");
 }
 
 #[test]
-fn everything_written_or_unusual() {
-    check("tests/good/written.toml", "written.txt");
+fn page_with_all_timings_set_in_the_file() {
+    assert_page("tests/good/written.toml", "written.txt");
 }

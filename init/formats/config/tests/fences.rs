@@ -7,8 +7,8 @@ use kodo_config::{Bundle, Cluster, FileKind, LoadError, Severity};
 
 const PAIR: &str = include_str!("cases/pair.toml");
 
-/// The pair, whose nodes have controllers with these last words.
-fn text(last: &str) -> String {
+/// The pair's file with a BMC for each node. `last` is appended to each BMC's table.
+fn pair_with_bmcs(last: &str) -> String {
     let mut number = 117;
     let nodes = PAIR.split("device = \"ttyS1\"\n").collect::<Vec<_>>();
     let fence = |node: &str| {
@@ -28,12 +28,12 @@ fn load(secret: FileKind, path: &str) -> Result<String, LoadError> {
 }
 
 fn cluster(last: &str) -> Cluster {
-    let read = Cluster::parse("cluster.toml", &text(last), &load);
+    let read = Cluster::parse("cluster.toml", &pair_with_bmcs(last), &load);
     read.unwrap_or_else(|items| panic!("{}", items[0]))
 }
 
 #[test]
-fn what_is_left_out_follows_from_the_kind() {
+fn bmc_defaults_follow_from_its_kind() {
     let cluster = cluster("password = \"geheim\"");
     assert!(cluster.notes.iter().all(|item| item.severity == Severity::Note));
     let fence = &cluster.nodes[1].fences[0];
@@ -44,7 +44,7 @@ fn what_is_left_out_follows_from_the_kind() {
 }
 
 #[test]
-fn nodes_agree_on_passwords_wherever_they_are_written() {
+fn inline_password_and_password_file_give_the_same_hash() {
     let inline = cluster("password = \"geheim\"");
     let hash = inline.file_hash();
     assert_eq!(cluster("password_file = \"geheim.password\"").file_hash(), hash);
@@ -57,29 +57,29 @@ fn nodes_agree_on_passwords_wherever_they_are_written() {
 }
 
 #[test]
-fn running_nodes_take_new_controllers_and_passwords() {
-    let bare = Cluster::parse("cluster.toml", PAIR, &load).unwrap();
+fn bmcs_and_passwords_change_without_a_new_image() {
+    let without_bmcs = Cluster::parse("cluster.toml", PAIR, &load).unwrap();
     let old = cluster("password = \"geheim\"");
     let new = cluster("password = \"anders\"");
-    let told = |old: &Cluster, new: &Cluster| {
+    let changes_between = |old: &Cluster, new: &Cluster| {
         let changes = new.changes(old);
-        assert_eq!(new.unfit(old, &changes), Ok(()));
+        assert_eq!(new.check_live_change(old, &changes), Ok(()));
         changes.iter().map(ToString::to_string).collect::<Vec<_>>()
     };
     assert_eq!(
-        told(&bare, &old)[0],
+        changes_between(&without_bmcs, &old)[0],
         "node node1: fence 1: new, redfish 10.0.0.118 port 443, user kodo, level 1, timeout 20s"
     );
     assert_eq!(
-        told(&old, &new),
+        changes_between(&old, &new),
         [1, 2]
             .map(|node| format!("node node{node}: fence 1: password: one password -> another one"))
     );
 }
 
 #[test]
-fn password_files_travel_with_the_file() {
-    let text = text("password_file = \"geheim.password\"");
+fn bundle_contains_password_files() {
+    let text = pair_with_bmcs("password_file = \"geheim.password\"");
     let (bundle, cluster) = Cluster::gather("cluster.toml", &text, &load).unwrap();
     let arrived =
         Cluster::of_bundle(&Bundle::from_bytes(&bundle.to_bytes()).unwrap(), "cluster.toml")

@@ -3,7 +3,7 @@
 use kodo_config::Cluster;
 
 /// The conditions of the first node's rules that accept this port.
-fn admitted(tables: &str, port: &str) -> Vec<String> {
+fn accepting_rules(tables: &str, port: &str) -> Vec<String> {
     let text = format!("{}\n{tables}", include_str!("../../../../image/examples/web.toml"));
     let read = |_, _: &str| Ok("monitoring".to_owned());
     let cluster = Cluster::parse("web.toml", &text, &read).unwrap();
@@ -16,18 +16,18 @@ fn admitted(tables: &str, port: &str) -> Vec<String> {
 fn management_ports_admit_only_their_own_networks() {
     let tables = "[filter]\nadmin_from = ['10.1.0.0/24']\nsnmp_from = ['10.2.0.0/24']\n\
         [snmp]\ncommunity_file = 'community'";
-    assert_eq!(admitted(tables, "5580"), ["ip saddr 10.1.0.0/24 tcp dport 5580"]);
-    assert_eq!(admitted(tables, "161"), ["ip saddr 10.2.0.0/24 udp dport 161"]);
-    assert_eq!(admitted(tables, "80"), ["tcp dport 80"]);
+    assert_eq!(accepting_rules(tables, "5580"), ["ip saddr 10.1.0.0/24 tcp dport 5580"]);
+    assert_eq!(accepting_rules(tables, "161"), ["ip saddr 10.2.0.0/24 udp dport 161"]);
+    assert_eq!(accepting_rules(tables, "80"), ["tcp dport 80"]);
 }
 
 #[test]
 fn clients_cannot_get_around_a_proxy() {
     let tables = "[filter]\n[[proxy]]\nname = 'site'\nvip = 'vip'\nport = 8080\n\
         [[proxy.route]]\nserver = [{ service = 'web' }]";
-    assert_eq!(admitted(tables, "80"), [""; 0]);
-    assert_eq!(admitted(tables, "5600"), [""; 0], "the port of the proxy's health check");
-    assert_eq!(admitted(tables, "8080")[0], "ip daddr 192.168.0.33 tcp dport 8080");
+    assert_eq!(accepting_rules(tables, "80"), [""; 0]);
+    assert_eq!(accepting_rules(tables, "5600"), [""; 0], "the port of the proxy's health check");
+    assert_eq!(accepting_rules(tables, "8080")[0], "ip daddr 192.168.0.33 tcp dport 8080");
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn from_narrows_a_listener_and_changes_the_hash() {
         )
     };
     assert_eq!(
-        admitted(&proxy("from = '10.1.0.0/24'"), "8080")[0],
+        accepting_rules(&proxy("from = '10.1.0.0/24'"), "8080")[0],
         "ip saddr 10.1.0.0/24 ip daddr 192.168.0.33 tcp dport 8080"
     );
     let service = |from| {
@@ -70,7 +70,7 @@ fn from_narrows_a_listener_and_changes_the_hash() {
         )
     };
     assert_eq!(
-        admitted(&(service("from = '10.1.0.7'") + "[filter]"), "81"),
+        accepting_rules(&(service("from = '10.1.0.7'") + "[filter]"), "81"),
         ["ip saddr 10.1.0.7 tcp dport 81"]
     );
     assert!(
@@ -132,7 +132,7 @@ fn rules_that_never_match_or_undo_admin_from_give_a_warning() {
 }
 
 #[test]
-fn whole_address_is_not_shared() {
+fn one_to_one_nat_address_cannot_be_shared() {
     let whole = "[[nat]]\nvip = 'outside'\nto = '10.1.0.21'\none_to_one = true\n";
     let source = "[[nat]]\nvip = 'outside'\nfrom = '10.1.0.0/24'\n";
     for tables in [[whole, source], [source, whole], [whole, whole]] {

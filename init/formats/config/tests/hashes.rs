@@ -57,7 +57,7 @@ fn built_in_recipes_are_hashed_as_first_released() {
 }
 
 #[test]
-fn service_runs_by_the_improved_recipe_and_own_settings_are_hashed() {
+fn service_inherits_check_arguments_and_its_own_change_the_hash() {
     let check = |settings| {
         let cluster = with_recipe("nginx", settings, "");
         let root = cluster.services[0].kind.root().unwrap();

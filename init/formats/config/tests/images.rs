@@ -19,7 +19,7 @@ fn gateway(more: &str) -> Cluster {
 }
 
 /// The places of the changes to `new` that need another image than that of `image`.
-fn lacking([image, old, new]: [&Cluster; 3]) -> Vec<String> {
+fn changes_needing_image([image, old, new]: [&Cluster; 3]) -> Vec<String> {
     let changes = new.changes_on(image, old).into_iter();
     changes
         .filter(|change| change.takes == ChangeCost::Images)
@@ -50,11 +50,11 @@ fn whatever_the_image_has_can_be_removed_and_added_again() {
     }
     for (place, without, with) in &pairs {
         assert!(
-            lacking([without, without, with]).contains(&(*place).to_owned()),
+            changes_needing_image([without, without, with]).contains(&(*place).to_owned()),
             "first use of {place}"
         );
-        assert_eq!(lacking([with, with, without]), [""; 0], "removal of {place}");
-        assert_eq!(lacking([with, without, with]), [""; 0], "second use of {place}");
+        assert_eq!(changes_needing_image([with, with, without]), [""; 0], "removal of {place}");
+        assert_eq!(changes_needing_image([with, without, with]), [""; 0], "second use of {place}");
         assert!(!with.changes_on(with, without).is_empty());
     }
 }
@@ -62,7 +62,7 @@ fn whatever_the_image_has_can_be_removed_and_added_again() {
 #[test]
 fn service_that_returns_with_another_origin_needs_no_image() {
     let other = gateway(&NGINX.replace("nginx", "apache"));
-    assert_eq!(lacking([&gateway(NGINX), &gateway(""), &other]), [""; 0]);
+    assert_eq!(changes_needing_image([&gateway(NGINX), &gateway(""), &other]), [""; 0]);
 }
 
 #[test]
@@ -70,11 +70,11 @@ fn suite_is_compared_with_the_image_and_not_with_the_applied_file() {
     let [trixie, bookworm] =
         ["trixie", "bookworm"].map(|suite| parse(&GATEWAY.replace("trixie", suite)).unwrap());
     assert_eq!(bookworm.changes_on(&bookworm, &trixie), []);
-    assert_eq!(lacking([&bookworm, &trixie, &trixie]), ["cluster: suite"]);
+    assert_eq!(changes_needing_image([&bookworm, &trixie, &trixie]), ["cluster: suite"]);
 }
 
 #[test]
-fn gateway_that_stops_with_a_service_is_told_how_to_separate_them() {
+fn gateway_that_depends_on_a_service_gets_a_warning() {
     let warning = |text: &str| {
         let notes = parse(text).unwrap().notes.into_iter();
         notes.map(|note| note.to_string()).find(|note| note.contains("all forwarding stops"))

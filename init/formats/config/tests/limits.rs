@@ -7,18 +7,18 @@ use kodo_config::{Cluster, Severity};
 
 const EXAMPLE: &str = include_str!("../../../../image/examples/web.toml");
 /// The limit of processor time, for unoptimised code.
-const SOON: Duration = Duration::from_secs(5);
+const MAX_CPU_TIME: Duration = Duration::from_secs(5);
 /// The length limit for all messages: a few screens.
-const MUCH: usize = 40_000;
+const MAX_OUTPUT_BYTES: usize = 40_000;
 
 /// The processor time of this thread. Other work on the machine does not count.
-fn spent() -> Duration {
+fn thread_cpu_time() -> Duration {
     let counters = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap();
     Duration::from_nanos(counters.split(' ').next().unwrap().parse().unwrap())
 }
 
 #[test]
-fn thousands_of_mistakes_are_told_soon_and_in_few_words() {
+fn huge_invalid_files_are_refused_quickly_with_bounded_output() {
     let lines = |line: fn(usize) -> String| (0..5_000).map(line).collect::<String>();
     let long = "x".repeat(2_000_000);
     for (what, text) in [
@@ -54,21 +54,21 @@ fn thousands_of_mistakes_are_told_soon_and_in_few_words() {
         ),
     ] {
         let text = format!("{EXAMPLE}\n{text}");
-        let begun = spent();
+        let begun = thread_cpu_time();
         let refused = Cluster::parse("many.toml", &text, &kodo_config::no_files).unwrap_err();
         let drawn = render(&refused, &text, Style::Plain);
-        let took = spent().saturating_sub(begun);
+        let took = thread_cpu_time().saturating_sub(begun);
         eprintln!("{what}: {} messages, {} bytes, {took:?}", refused.len(), drawn.len());
-        assert!(took < SOON, "{what}: {took:?}");
-        assert!(drawn.len() < MUCH, "{what}: {} bytes", drawn.len());
+        assert!(took < MAX_CPU_TIME, "{what}: {took:?}");
+        assert!(drawn.len() < MAX_OUTPUT_BYTES, "{what}: {} bytes", drawn.len());
         assert_eq!(refused[0].severity, Severity::Error, "{what}");
         let plain: usize = refused.iter().map(|item| item.to_string().len()).sum();
-        assert!(plain < MUCH, "{what}: {plain} bytes");
+        assert!(plain < MAX_OUTPUT_BYTES, "{what}: {plain} bytes");
     }
 }
 
 #[test]
-fn a_profile_of_unknown_calls_is_judged_soon() {
+fn seccomp_profile_with_many_unknown_calls_is_checked_quickly() {
     let services = include_str!("../../../../image/examples/services.toml");
     let directory = std::env::temp_dir().join(format!("kodo-limits-{}", std::process::id()));
     std::fs::create_dir_all(&directory).unwrap();
@@ -80,10 +80,14 @@ fn a_profile_of_unknown_calls_is_judged_soon() {
     let rule = format!("{{\"names\": [{}], \"action\": \"SCMP_ACT_KILL\"}}", calls.join(", "));
     let profile = format!("{{\"defaultAction\": \"SCMP_ACT_ALLOW\", \"syscalls\": [{rule}]}}");
     std::fs::write(directory.join("calls.json"), profile).unwrap();
-    let begun = spent();
+    let begun = thread_cpu_time();
     let (_, remarks) = load(&file, Style::Plain).unwrap();
-    let took = spent().saturating_sub(begun);
+    let took = thread_cpu_time().saturating_sub(begun);
     std::fs::remove_dir_all(&directory).unwrap();
     assert!(remarks.contains("`call0`"), "{remarks}");
-    assert!(took < SOON && remarks.len() < MUCH, "{took:?}, {} bytes", remarks.len());
+    assert!(
+        took < MAX_CPU_TIME && remarks.len() < MAX_OUTPUT_BYTES,
+        "{took:?}, {} bytes",
+        remarks.len()
+    );
 }

@@ -35,7 +35,7 @@ fn file(policy: &str, count: usize, extra: impl Fn(usize) -> &'static str) -> St
             [[group]]\nname = \"www\"\nmembers = [\"web\", \"vip\"]\n"
 }
 
-fn plain(policy: &str, count: usize) -> String {
+fn plain_file(policy: &str, count: usize) -> String {
     file(policy, count, |_| "")
 }
 
@@ -57,7 +57,7 @@ fn accepted(text: &str) -> Cluster {
 }
 
 /// The first error.
-fn refused(text: &str) -> String {
+fn first_error(text: &str) -> String {
     let items = parse(text).expect_err(text);
     let errors = items.iter().filter(|item| item.severity == Severity::Error);
     let errors: Vec<_> = errors.map(ToString::to_string).collect();
@@ -79,7 +79,7 @@ fn one_to_thirty_two_nodes_are_accepted_and_lowered() {
         ("\"ping\"\nping = [\"10.0.0.250\"]", 2..=2),
     ] {
         for count in sizes {
-            let cluster = accepted(&plain(policy, count));
+            let cluster = accepted(&plain_file(policy, count));
             assert_eq!(cluster.nodes.len(), count);
             assert_eq!(cluster.groups[0].prefer, (0..count).collect::<Vec<_>>());
             let configs = (0..count).map(|node| cluster.node(&cluster.nodes[node].name).unwrap());
@@ -97,14 +97,14 @@ fn one_to_thirty_two_nodes_are_accepted_and_lowered() {
             }
         }
     }
-    let alone = plain("\"accept\"", 1);
-    assert!(refused(&alone).contains("no other node has a crossover NIC"));
+    let alone = plain_file("\"accept\"", 1);
+    assert!(first_error(&alone).contains("no other node has a crossover NIC"));
     let (before, rest) = alone.split_once("[[node.nic]]\nrole = \"crossover\"").unwrap();
     let (_, after) = rest.split_once("[[service]]").unwrap();
     let alone = accepted(&format!("{before}[[service]]{after}"));
-    let said: Vec<_> = alone.notes.iter().map(|note| note.message.as_str()).collect();
-    assert!(said.contains(&"node1 is the only node that runs groups"), "{said:?}");
-    assert!(refused(&plain("\"accept\"", 33)).contains("there are 33 nodes"));
+    let notes: Vec<_> = alone.notes.iter().map(|note| note.message.as_str()).collect();
+    assert!(notes.contains(&"node1 is the only node that runs groups"), "{notes:?}");
+    assert!(first_error(&plain_file("\"accept\"", 33)).contains("there are 33 nodes"));
 }
 
 #[test]
@@ -120,16 +120,16 @@ fn votes_and_ties_reach_the_engine() {
     );
     for (rule, tie) in [("none", Tie::Nobody), ("first", Tie::First)] {
         let policy = format!("\"quorum\"\neven_split = \"{rule}\"");
-        assert_eq!(votes(&plain(&policy, 4)), (vec![1; 4], SplitBrain::Votes(tie)));
+        assert_eq!(votes(&plain_file(&policy, 4)), (vec![1; 4], SplitBrain::Votes(tie)));
     }
-    assert_eq!(votes(&plain(WITNESS, 2)), (vec![1; 2], SplitBrain::WITNESS));
-    assert_eq!(votes(&plain(WITNESS, 4)), (vec![1; 4], SplitBrain::WITNESS));
+    assert_eq!(votes(&plain_file(WITNESS, 2)), (vec![1; 2], SplitBrain::WITNESS));
+    assert_eq!(votes(&plain_file(WITNESS, 4)), (vec![1; 4], SplitBrain::WITNESS));
     let hash = |text: &str| accepted(text).file_hash();
     assert_ne!(
-        hash(&plain("\"quorum\"", 4)),
-        hash(&plain("\"quorum\"\neven_split = \"first\"", 4))
+        hash(&plain_file("\"quorum\"", 4)),
+        hash(&plain_file("\"quorum\"\neven_split = \"first\"", 4))
     );
-    assert_ne!(hash(&plain("\"quorum\"", 3)), hash(&file("\"quorum\"", 3, heavy)));
+    assert_ne!(hash(&plain_file("\"quorum\"", 3)), hash(&file("\"quorum\"", 3, heavy)));
 }
 
 #[test]
@@ -143,7 +143,7 @@ fn a_voter_runs_nothing() {
     // The address of a voter may be outside the VIP's network.
     accepted(&text.replace("10.0.0.3/24", "10.0.3.3/24"));
     let preferred = text + "prefer = [\"node1\", \"node3\"]\n";
-    assert!(refused(&preferred).contains("`node3` is a voter"));
+    assert!(first_error(&preferred).contains("`node3` is a voter"));
 }
 
 #[test]
@@ -193,20 +193,20 @@ fn a_serial_line_joins_the_two_nodes_that_it_names() {
 }
 
 #[test]
-fn a_crossover_is_between_those_that_have_one() {
-    let text = plain("\"quorum\"", 3)
+fn crossover_path_has_only_nodes_with_a_crossover_nic() {
+    let text = plain_file("\"quorum\"", 3)
         .replace("[[node.nic]]\nrole = \"crossover\"\nmac = \"52:54:00:00:03:02\"", "");
     let cluster = accepted(&text);
     let engine = engine(&cluster, 2);
     assert_eq!(engine.paths[0].ends, NodeSet::first(2));
     assert_eq!(cluster.node("node3").unwrap().paths[0], None);
-    let said: Vec<_> = cluster.notes.iter().map(|note| note.message.as_str()).collect();
-    assert!(said.contains(&"`lan` is the only heartbeat path of node3"), "{said:?}");
+    let notes: Vec<_> = cluster.notes.iter().map(|note| note.message.as_str()).collect();
+    assert!(notes.contains(&"`lan` is the only heartbeat path of node3"), "{notes:?}");
 }
 
 #[test]
 fn the_witness_is_lowered_and_its_key_is_a_secret() {
-    let text = plain(WITNESS, 2);
+    let text = plain_file(WITNESS, 2);
     let cluster = accepted(&text);
     let bytes = |key: &str| -> [u8; 32] {
         core::array::from_fn(|at| u8::from_str_radix(&key[2 * at..2 * at + 2], 16).unwrap())
@@ -229,24 +229,26 @@ fn the_witness_is_lowered_and_its_key_is_a_secret() {
         assert_ne!(accepted(&text.replace(old, new)).file_hash(), hash);
     }
     let same = text.replace("key_file = \"witness.key\"", &format!("key = \"{KEY}\""));
-    assert!(refused(&same).contains("the witness key is the same as the cluster key"));
+    assert!(first_error(&same).contains("the witness key is the same as the cluster key"));
     let both = text.replace("witness.key", "both.key");
-    assert!(refused(&both).contains("contains two keys"));
-    assert!(accepted(&plain("\"accept\"", 2)).node("node1").unwrap().engine.witness_key.is_none());
+    assert!(first_error(&both).contains("contains two keys"));
+    assert!(
+        accepted(&plain_file("\"accept\"", 2)).node("node1").unwrap().engine.witness_key.is_none()
+    );
 }
 
 #[test]
 fn a_guarded_group_waits_for_the_watchdog() {
-    let text = plain("\"quorum\"", 3) + "guarded = true\n";
+    let text = plain_file("\"quorum\"", 3) + "guarded = true\n";
     let cluster = accepted(&text);
     let config = engine(&cluster, 1);
     assert!(
         config.groups[0].guarded
-            && !engine(&accepted(&plain("\"quorum\"", 3)), 1).groups[0].guarded
+            && !engine(&accepted(&plain_file("\"quorum\"", 3)), 1).groups[0].guarded
     );
     let timing = &config.timing;
     assert_eq!(timing.guard, timing.release + timing.keepalive + Duration::from_secs(2));
     assert_eq!(cluster.longest_wait(), wait_bound(timing.lease, timing.guard));
     assert!(cluster.longest_wait() > timing.deadtime);
-    assert_ne!(cluster.file_hash(), accepted(&plain("\"quorum\"", 3)).file_hash());
+    assert_ne!(cluster.file_hash(), accepted(&plain_file("\"quorum\"", 3)).file_hash());
 }

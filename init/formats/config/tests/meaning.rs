@@ -34,7 +34,7 @@ fn parse(text: &str) -> Result<Cluster, Vec<Diagnostic>> {
 }
 
 /// The example, with another line in place of the one that begins with `old`.
-fn with(old: &str, new: &str) -> String {
+fn example_with(old: &str, new: &str) -> String {
     let text = example();
     let line = text.lines().find(|line| line.starts_with(old)).unwrap();
     text.replacen(line, new, 1)
@@ -45,7 +45,7 @@ fn hash(text: &str) -> u64 {
 }
 
 #[test]
-fn the_example_means_what_it_says() {
+fn web_example_has_the_expected_timings_and_paths() {
     let cluster = parse(&example()).unwrap();
     let millis = Duration::from_millis;
     let timing = cluster.timing;
@@ -67,7 +67,7 @@ fn the_example_means_what_it_says() {
 }
 
 #[test]
-fn a_machine_is_known_by_its_ports() {
+fn node_is_identified_by_its_mac_addresses() {
     let cluster = parse(&example()).unwrap();
     let mac = |last: [u8; 2]| Mac([0x52, 0x54, 0, 0, last[0], last[1]]);
     assert_eq!(cluster.node_by_mac(&[mac([9, 9]), mac([2, 2])]), Ok(1));
@@ -91,8 +91,8 @@ fn appearance_does_not_change_the_hash_and_secrets_do() {
         assert_eq!(hash(&same), known, "{same}");
     }
     let key = [
-        with("key =", &format!("key = \"{OTHER_KEY}\"")),
-        with("key =", "key_file = \"other.key\""),
+        example_with("key =", &format!("key = \"{OTHER_KEY}\"")),
+        example_with("key =", "key_file = \"other.key\""),
     ];
     let tokens = example();
     let (before, rest) = tokens.split_once("[[admin.token]]").unwrap();
@@ -111,7 +111,7 @@ fn appearance_does_not_change_the_hash_and_secrets_do() {
 }
 
 #[test]
-fn every_meaning_changes_the_hash() {
+fn every_setting_changes_the_hash() {
     let mut hashes = vec![hash(&example())];
     let key = format!("key = \"{OTHER_KEY}\"");
     for (old, new) in [
@@ -136,14 +136,14 @@ fn every_meaning_changes_the_hash() {
         ("failback", "failback = \"auto\""),
         ("migration_threshold", "migration_threshold = 4"),
     ] {
-        let changed = hash(&with(old, new));
+        let changed = hash(&example_with(old, new));
         assert!(!hashes.contains(&changed), "{new}");
         hashes.push(changed);
     }
 }
 
 #[test]
-fn a_node_gets_its_own_ends() {
+fn each_node_maps_paths_to_its_own_ports() {
     let reordered = example().replacen(
         "role = \"lan\"                    # clients, the VIP, operators; heartbeats too\nmac = \"52:54:00:00:01:01\"",
         "role = \"crossover\"\nmac = \"52:54:00:00:01:02\"\n[[node.nic]]\nrole = \"lan\"\nmac = \"52:54:00:00:01:01\"",
@@ -177,14 +177,14 @@ fn a_node_gets_its_own_ends() {
 
 /// Only a node that knows all members can tell in advance which machines are outside the cluster.
 #[test]
-fn vips_are_searched_for_beforehand_where_all_members_are_known() {
-    let stands = |text: &str| {
+fn vips_are_probed_in_advance_only_if_all_macs_are_known() {
+    let members_and_early_probing = |text: &str| {
         let node = parse(text).unwrap().node("node1").unwrap();
         (node.netstack.members.len(), node.netstack.vips.iter().next().unwrap().1.standing)
     };
-    assert_eq!(stands(&example()), (1, true));
-    let by_place = with("mac = \"52:54:00:00:02:01\"", "pci = \"0000:03:00.0\"");
-    assert_eq!(stands(&by_place), (0, false));
+    assert_eq!(members_and_early_probing(&example()), (1, true));
+    let by_place = example_with("mac = \"52:54:00:00:02:01\"", "pci = \"0000:03:00.0\"");
+    assert_eq!(members_and_early_probing(&by_place), (0, false));
 }
 
 /// The role is the first member of the group that promotes. The group follows the clone.
@@ -215,7 +215,7 @@ fn a_role_is_a_resource_of_the_group_that_promotes() {
 
 /// The engine and the netstack assert the limits that the checks guarantee.
 #[test]
-fn the_parts_accept_what_was_accepted() {
+fn engine_netstack_and_supervisor_accept_every_valid_file() {
     let good = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/good");
     let files = fs::read_dir(good).unwrap().map(|entry| entry.unwrap().path());
     let texts = files.filter(|path| path.extension().is_some_and(|kind| kind == "toml"));
@@ -234,7 +234,7 @@ fn the_parts_accept_what_was_accepted() {
 }
 
 #[test]
-fn the_parts_bounds_outlast_each_other() {
+fn engine_timeouts_exceed_those_of_supervisor_and_helpers() {
     let config = parse(&example()).unwrap().node("node1").unwrap();
     let service = &config.engine.resources[0];
     let vip = &config.engine.resources[1];
@@ -244,15 +244,15 @@ fn the_parts_bounds_outlast_each_other() {
 }
 
 #[test]
-fn the_cluster_id_is_its_name() {
+fn cluster_id_depends_only_on_the_name() {
     let id = |text: &str| parse(text).unwrap().cluster_id();
-    assert_eq!(id(&example()), id(&with("profile", "profile = \"default\"")));
-    assert_ne!(id(&example()), id(&with("name = \"web\"", "name = \"shop\"")));
+    assert_eq!(id(&example()), id(&example_with("profile", "profile = \"default\"")));
+    assert_ne!(id(&example()), id(&example_with("name = \"web\"", "name = \"shop\"")));
 }
 
 /// Parses any text: it must not panic, and a refusal must have at least one error. All messages
 /// must point into the text.
-fn survives(text: &str) -> Result<(), TestCaseError> {
+fn assert_parser_survives(text: &str) -> Result<(), TestCaseError> {
     match parse(text) {
         Ok(cluster) => {
             prop_assert!(cluster.notes.iter().all(|note| note.severity > Severity::Error));
@@ -283,12 +283,12 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn any_text_is_survived(text in "\\PC*") {
-        survives(&text)?;
+    fn arbitrary_text_does_not_panic(text in "\\PC*") {
+        assert_parser_survives(&text)?;
     }
 
     #[test]
-    fn toml_like_text_is_survived(
+    fn toml_like_text_does_not_panic(
         lines in prop::collection::vec(
             prop_oneof![
                 "\\[\\[?(cluster|node|node.nic|node.serial|vip|group|location|colocation|order|service|service.probe|admin|admin.token)\\]\\]?",
@@ -298,11 +298,11 @@ proptest! {
             0..40,
         )
     ) {
-        survives(&lines.join("\n"))?;
+        assert_parser_survives(&lines.join("\n"))?;
     }
 
     #[test]
-    fn a_damaged_example_is_survived(
+    fn damaged_example_does_not_panic(
         edits in prop::collection::vec((any::<prop::sample::Index>(), 0_usize..30, "[ -~\\n\"\\[\\]=é]{0,8}"), 1..6)
     ) {
         let mut text: Vec<char> = example().chars().collect();
@@ -312,11 +312,11 @@ proptest! {
             text.splice(at..until, insert.chars());
             prop_assume!(!text.is_empty());
         }
-        survives(&text.into_iter().collect::<String>())?;
+        assert_parser_survives(&text.into_iter().collect::<String>())?;
     }
 
     #[test]
-    fn a_shuffled_value_is_survived(
+    fn value_of_another_key_does_not_panic(
         (from, to) in (any::<prop::sample::Index>(), any::<prop::sample::Index>())
     ) {
         let text = example();
@@ -324,7 +324,7 @@ proptest! {
         let value = |line: &str| line.split_once('=').map(|(_, value)| value.split('#').next().unwrap().trim().to_owned()).unwrap();
         let (from, to) = (from.get(&lines), to.get(&lines));
         let key = to.split('=').next().unwrap();
-        survives(&text.replacen(*to, &format!("{key}= {}", value(from)), 1))?;
+        assert_parser_survives(&text.replacen(*to, &format!("{key}= {}", value(from)), 1))?;
     }
 }
 

@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 use kodo_config::report::{Style, render, summary};
 use kodo_config::{Cluster, FileKind};
 
-fn home() -> PathBuf {
+fn tests_directory() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests")
 }
 
 /// The messages for the author of the file, and whether the file was accepted.
-fn drawn(path: &Path) -> (String, bool) {
+fn render_messages(path: &Path) -> (String, bool) {
     let text = fs::read_to_string(path).unwrap();
     let name = path.file_name().unwrap().to_str().unwrap();
     let (items, accepted) = match Cluster::parse(name, &text, &kodo_config::no_files) {
@@ -31,7 +31,9 @@ fn drawn(path: &Path) -> (String, bool) {
     (format!("{drawn}{verdict}: {}\n\nPlain:\n{}\n", summary(&items), plain.join("\n")), accepted)
 }
 
-fn compare(path: &Path, drawn: &str) -> Option<String> {
+/// Compares `drawn` with the `.txt` file beside `path`. `None` if they are equal, or with
+/// `KODO_BLESS`.
+fn difference_from_expected(path: &Path, drawn: &str) -> Option<String> {
     let expected = path.with_extension("txt");
     if std::env::var_os("KODO_BLESS").is_some() {
         fs::write(&expected, drawn).unwrap();
@@ -42,7 +44,7 @@ fn compare(path: &Path, drawn: &str) -> Option<String> {
 }
 
 fn files(directory: &str) -> Vec<PathBuf> {
-    let mut files: Vec<_> = fs::read_dir(home().join(directory))
+    let mut files: Vec<_> = fs::read_dir(tests_directory().join(directory))
         .unwrap()
         .map(|entry| entry.unwrap().path())
         .filter(|path| path.extension().is_some_and(|extension| extension == "toml"))
@@ -51,13 +53,15 @@ fn files(directory: &str) -> Vec<PathBuf> {
     files
 }
 
-fn check(directory: &str, accept: bool) -> usize {
+/// Checks the messages of each file in `directory`, and that the file is accepted exactly if
+/// `accept` is set. Returns the number of files.
+fn check_directory(directory: &str, accept: bool) -> usize {
     let files = files(directory);
     let mut wrong = Vec::new();
     for path in &files {
-        let (drawn, accepted) = drawn(path);
+        let (drawn, accepted) = render_messages(path);
         assert_eq!(accepted, accept, "{}\n{drawn}", path.display());
-        wrong.extend(compare(path, &drawn));
+        wrong.extend(difference_from_expected(path, &drawn));
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
     files.len()
@@ -65,29 +69,30 @@ fn check(directory: &str, accept: bool) -> usize {
 
 #[test]
 fn bad_files_are_refused_with_every_mistake() {
-    assert!(check("bad", false) >= 7);
+    assert!(check_directory("bad", false) >= 7);
 }
 
 #[test]
 fn good_files_are_accepted_with_their_remarks() {
-    assert!(check("good", true) > 0);
+    assert!(check_directory("good", true) > 0);
 }
 
 /// Checks that an example of the image is accepted with exactly these notes.
-fn example(name: &str, expected: &[(&str, &str)]) {
+fn assert_example_notes(name: &str, expected: &[(&str, &str)]) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../image/examples");
     let text = fs::read_to_string(path.join(name)).unwrap();
     let cluster = Cluster::parse(name, &text, &kodo_config::no_files)
         .unwrap_or_else(|items| panic!("{}", render(&items, &text, Style::Plain)));
-    let said: Vec<_> = cluster
+    let actual: Vec<_> = cluster
         .notes
         .iter()
         .map(|note| (note.severity.to_string(), note.message.as_str()))
         .collect();
-    let said: Vec<_> =
-        said.iter().map(|(severity, message)| (severity.as_str(), *message)).collect();
-    assert_eq!(said, expected, "{name}");
+    let actual: Vec<_> =
+        actual.iter().map(|(severity, message)| (severity.as_str(), *message)).collect();
+    assert_eq!(actual, expected, "{name}");
     let stall = kodo_engine::timing::survived_stall(cluster.timing.lease, cluster.timing.keepalive);
+    // The stall that the example must survive, in milliseconds.
     let least =
         if text.contains("\n[[volume]]") || text.contains("\npromotes") { 900 } else { 260 };
     assert!(stall.as_millis() >= least, "{name} survives a stall of {stall:?}");
@@ -102,17 +107,20 @@ fn the_examples_pass_with_exactly_their_remarks() {
     let quorum =
         ("note", "in a network partition, the side with more than half of the 3 votes serves");
     let witness = ("note", "in a network partition, the half that the witness votes for serves");
-    example("web.toml", &[key, token, ping, drills]);
-    example("services.toml", &[key, token, ping, drills]);
-    example("three.toml", &[key, token, quorum, drills]);
-    example("promotable.toml", &[key, token, quorum, drills]);
+    assert_example_notes("web.toml", &[key, token, ping, drills]);
+    assert_example_notes("services.toml", &[key, token, ping, drills]);
+    assert_example_notes("three.toml", &[key, token, quorum, drills]);
+    assert_example_notes("promotable.toml", &[key, token, quorum, drills]);
     let hangs = "if PID 1 hangs, two instances may be promoted for up to 5s";
     let open = ("note", "hosts on the LAN can read and alter the replication of `postgresql`");
     let public = ("warning", "a password of `postgresql` is that of a published example: password");
-    example("postgresql.toml", &[key, token, public, quorum, drills, open, ("note", hangs)]);
-    example("voter.toml", &[key, token, quorum, drills]);
-    example("mutual.toml", &[key, token, ping, drills]);
-    example("witness.toml", &[key, key, token, witness, drills]);
+    assert_example_notes(
+        "postgresql.toml",
+        &[key, token, public, quorum, drills, open, ("note", hangs)],
+    );
+    assert_example_notes("voter.toml", &[key, token, quorum, drills]);
+    assert_example_notes("mutual.toml", &[key, token, ping, drills]);
+    assert_example_notes("witness.toml", &[key, key, token, witness, drills]);
     let fallback = (
         "note",
         "hosts on the LAN can read and alter the replication of `data` while the crossover is down",
@@ -120,15 +128,21 @@ fn the_examples_pass_with_exactly_their_remarks() {
     let unsaved = ("note", "`data` has no backup");
     let public =
         ("warning", "a password of `postgresql` is that of a published example: POSTGRES_PASSWORD");
-    example("database.toml", &[key, key, token, public, witness, drills, unsaved, fallback]);
+    assert_example_notes(
+        "database.toml",
+        &[key, key, token, public, witness, drills, unsaved, fallback],
+    );
     let public = (
         "warning",
         "a password of `mariadb` is that of a published example: MARIADB_ROOT_PASSWORD",
     );
-    example("mariadb.toml", &[key, key, token, public, witness, drills, unsaved, fallback]);
+    assert_example_notes(
+        "mariadb.toml",
+        &[key, key, token, public, witness, drills, unsaved, fallback],
+    );
     let halves =
         ("note", "in a network partition, the side with more than half of the 4 votes serves");
-    example("nplus1.toml", &[key, token, halves, drills]);
+    assert_example_notes("nplus1.toml", &[key, token, halves, drills]);
 }
 
 #[test]
@@ -141,12 +155,12 @@ fn the_example_for_real_servers_has_no_warning() {
     };
     let cluster = Cluster::parse("servers.toml", text, &secrets)
         .unwrap_or_else(|items| panic!("{}", render(&items, text, Style::Plain)));
-    let said: Vec<_> = cluster.notes.iter().map(|note| note.message.as_str()).collect();
-    assert_eq!(said, ["in a network partition, the side that reaches the ping targets serves"]);
+    let notes: Vec<_> = cluster.notes.iter().map(|note| note.message.as_str()).collect();
+    assert_eq!(notes, ["in a network partition, the side that reaches the ping targets serves"]);
 }
 
 #[test]
-fn a_release_too_short_for_a_kill_is_warned_of() {
+fn short_release_with_a_promoted_service_gets_a_warning() {
     let text = include_str!("../../../../image/examples/postgresql.toml");
     let text = text.replace("\"patient\"", "\"prompt\"");
     let notes = Cluster::parse("postgresql.toml", &text, &kodo_config::no_files).unwrap().notes;
@@ -167,7 +181,7 @@ fn prompt_is_warned_of_where_a_failover_is_expensive() {
 }
 
 #[test]
-fn doubtful_secret_files_get_a_warning() {
+fn suspicious_secret_files_get_a_warning() {
     let fence = "[[node.fence]]\nkind = \"ipmi\"\naddress = \"192.168.0.201\"\nuser = \"power\"\n\
                  password_file = \"bmc.password\"\n\n[[service]]";
     let text =

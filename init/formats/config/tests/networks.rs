@@ -36,8 +36,9 @@ fn accepted(text: &str) -> Cluster {
     parse(text).unwrap_or_else(|items| panic!("{}", items[0]))
 }
 
+/// Asserts that the file is refused, and that the first error contains `words`.
 #[track_caller]
-fn refused(text: &str, words: &str) {
+fn assert_refused(text: &str, words: &str) {
     let items = parse(text).map(drop).unwrap_err();
     let all = format!("{} {:?} {:?}", items[0].message, items[0].reason, items[0].help);
     assert!(all.contains(words), "{all}");
@@ -70,8 +71,11 @@ fn sixteen_vlans_on_a_bond_are_one_path_and_one_group() {
     assert_eq!(cluster.node_by_mac(&[[2, 0, 0, 0, 2, 3].into()]), Ok(1), "by its second member");
     let both = text.replace("vlan = 2\n", "vlan = 2\nheartbeat = \"ethernet\"\n");
     assert!(warns(&both, "use one NIC or bond"));
-    refused(&text.replace("vlan = 2\n", "vlan = 1\n"), "differ in `vlan`");
-    refused(&text.replace("vlan = 2\n", "vlan = 2\nbond_mode = \"802.3ad\"\n"), "`bond_mode`s");
+    assert_refused(&text.replace("vlan = 2\n", "vlan = 1\n"), "differ in `vlan`");
+    assert_refused(
+        &text.replace("vlan = 2\n", "vlan = 2\nbond_mode = \"802.3ad\"\n"),
+        "`bond_mode`s",
+    );
 }
 
 #[test]
@@ -110,10 +114,10 @@ fn mistakes_in_a_port_name_their_remedy() {
         ("dns = [\"10.1.0.9\"]", "name servers"),
         ("heartbeat = \"none\"", "no heartbeats pass"),
     ] {
-        refused(&file(&[&format!("{LAN}{line}"), CROSSOVER], &[VIP]), words);
+        assert_refused(&file(&[&format!("{LAN}{line}"), CROSSOVER], &[VIP]), words);
     }
     let tagged = format!("{}mtu = 9000\nvlan = 7", LAN.replace("10.1", "10.7"));
-    refused(&file(&[LAN, &tagged], &[VIP]), "larger MTU");
+    assert_refused(&file(&[LAN, &tagged], &[VIP]), "larger MTU");
 }
 
 #[test]
@@ -122,9 +126,9 @@ fn only_a_management_port_uses_dhcp() {
         |role: &str| format!("role = \"{role}\"\nmac = \"02:00:00:00:0#:07\"\naddress = \"dhcp\"");
     let cluster = accepted(&file(&[LAN, &port("management")], &[VIP]));
     assert!(cluster.nodes[0].nics[1].dhcp && cluster.paths.len() == 1);
-    refused(&file(&[LAN, &port("lan")], &[VIP]), "must not depend on a DHCP server");
+    assert_refused(&file(&[LAN, &port("lan")], &[VIP]), "must not depend on a DHCP server");
     let listed = port("management").replace("\"dhcp\"", "[\"dhcp\"]");
-    refused(&file(&[LAN, &listed], &[VIP]), "without brackets");
+    assert_refused(&file(&[LAN, &listed], &[VIP]), "without brackets");
 }
 
 #[test]
@@ -144,14 +148,14 @@ fn nodes_in_different_networks_need_udp_and_cannot_share_a_vip() {
         text.replace("members = []", "members = [\"web\"]\n[[service]]\nname = \"web\"\nport = 80")
     };
     assert!(warns(&with(""), "may never arrive"));
-    refused(&with("heartbeat = \"udp\""), "n1 has no route to n2");
+    assert_refused(&with("heartbeat = \"udp\""), "n1 has no route to n2");
     let udp = with("heartbeat = \"udp\"\ngateway = [\"10.#.0.1\"]");
     assert!(!warns(&udp, "may never arrive"));
     let peers = accepted(&udp).node("n1").unwrap().netstack.peers;
     assert_eq!(peers, [(Port(0), "10.2.0.5".parse().unwrap())]);
-    refused(&udp.replacen("heartbeat = \"udp\"", "", 1), "disagree");
+    assert_refused(&udp.replacen("heartbeat = \"udp\"", "", 1), "disagree");
     for vip in [VIP, "\"10.9.0.80/16\"", "\"10.9.0.80/16\"\nlan = 1"] {
-        refused(&file(&[routed], &[vip]), "ARP cannot move");
+        assert_refused(&file(&[routed], &[vip]), "ARP cannot move");
     }
 }
 
@@ -159,10 +163,10 @@ fn nodes_in_different_networks_need_udp_and_cannot_share_a_vip() {
 fn a_vip_outside_the_networks_names_its_lan_and_may_bring_a_gateway() {
     let port = format!("{LAN}gateway = [\"203.0.113.9\"]");
     accepted(&file(&[&port], &["\"203.0.113.10/29\"\nlan = 1"]));
-    refused(&file(&[LAN], &["\"203.0.113.10/29\""]), "write `lan = 1`");
-    refused(&file(&[LAN], &["\"203.0.113.10/29\"\nlan = 2"]), "no LAN 2");
+    assert_refused(&file(&[LAN], &["\"203.0.113.10/29\""]), "write `lan = 1`");
+    assert_refused(&file(&[LAN], &["\"203.0.113.10/29\"\nlan = 2"]), "no LAN 2");
     let pinged = file(&[&port], &["\"203.0.113.10/29\"\nlan = 1"]);
-    refused(&pinged.replace("[cluster]", "[cluster]\nping = [\"203.0.113.9\"]"), "no route");
+    assert_refused(&pinged.replace("[cluster]", "[cluster]\nping = [\"203.0.113.9\"]"), "no route");
 }
 
 #[test]
@@ -174,9 +178,9 @@ fn lists_and_ranges_are_taken_up_to_the_limits() {
     assert_eq!(cluster.vip_addresses().count(), 1024);
     assert_eq!(cluster.vips[3].ranges(), ["10.1.4.0-10.1.4.255/16"]);
     assert!(cluster.node("n2").is_ok());
-    refused(&file(&[LAN], &[&full[..], &[VIP]].concat()), "there are 1025 addresses");
+    assert_refused(&file(&[LAN], &[&full[..], &[VIP]].concat()), "there are 1025 addresses");
     let ipv6 = ["\"fd00::1:0-fd00::1:ff/64\"\nlan = 1", "\"fd00::2:1/64\"\nlan = 1"];
-    refused(&file(&[LAN], &ipv6), "257 IPv6 addresses");
+    assert_refused(&file(&[LAN], &ipv6), "257 IPv6 addresses");
     for (vip, words) in [
         ("\"10.1.1.0-10.1.2.0/16\"", "257 addresses"),
         ("\"10.1.1.9-10.1.1.2/16\"", "ends before"),
@@ -186,7 +190,7 @@ fn lists_and_ranges_are_taken_up_to_the_limits() {
         ("\"10.1.1.1-10.1.1.9/24\"", "its LAN is a /16"),
         ("[]", "no address"),
     ] {
-        refused(&file(&[LAN], &[vip]), words);
+        assert_refused(&file(&[LAN], &[vip]), words);
     }
 }
 
@@ -195,9 +199,9 @@ fn more_constraints_than_a_node_has_room_for_are_refused() {
     let text = file(&[LAN], &[VIP])
         + "[[vip]]\nname = \"b\"\naddress = \"10.1.1.2/16\"\n[[group]]\nname = \"b\"\nmembers = [\"b\"]\n";
     let order = "[[order]]\nfirst = \"all\"\nthen = \"b\"\n";
-    refused(&(text.clone() + &order.repeat(257)), "there are 257 orders");
+    assert_refused(&(text.clone() + &order.repeat(257)), "there are 257 orders");
     let colocation = "[[colocation]]\ngroup = \"b\"\nwith = \"all\"\nscore = 5\n";
-    refused(&(text + &colocation.repeat(257)), "there are 257 colocations");
+    assert_refused(&(text + &colocation.repeat(257)), "there are 257 colocations");
 }
 
 #[test]
@@ -211,9 +215,9 @@ fn sixty_four_groups_need_network_paths() {
     text.extend((1..64).map(group));
     let node = accepted(&text).node("n1").unwrap();
     assert_eq!((node.engine.groups.len(), node.engine.fault()), (64, None));
-    refused(&(text.clone() + &group(64)), "there are 65");
+    assert_refused(&(text.clone() + &group(64)), "there are 65");
     let serial = "[[node.serial]]\ndevice = \"ttyS1\"\n[[node.nic]]\nrole = \"lan\"";
-    refused(&text.replace("[[node.nic]]\nrole = \"lan\"", serial), "has room for 32");
+    assert_refused(&text.replace("[[node.nic]]\nrole = \"lan\"", serial), "has room for 32");
 }
 
 #[test]
@@ -226,8 +230,9 @@ fn only_an_address_that_changes_its_vip_restarts_a_group() {
     let restarts = |old: &[&str], new: &[&str]| {
         let [old, new] = [old, new].map(|vips| accepted(&file(&[LAN], vips)));
         let stops = !new.parting(&old).unwrap().is_empty();
-        let told = new.changes(&old).iter().any(|change| change.takes == ChangeCost::Restart);
-        assert_eq!(told, stops, "{:?}", new.changes(&old));
+        let is_restart_listed =
+            new.changes(&old).iter().any(|change| change.takes == ChangeCost::Restart);
+        assert_eq!(is_restart_listed, stops, "{:?}", new.changes(&old));
         stops
     };
     for (old, new) in [([a].as_slice(), [&*both].as_slice()), (&[a], &[a, b]), (&[a], &[c])] {

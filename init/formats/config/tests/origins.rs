@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use kodo_config::cluster::{
-    Bounds, Origin, ProbeKind, Recipe, Root, Seccomp, ServiceKind, Signal, User,
+    Origin, ProbeKind, Recipe, ResourceLimits, Root, Seccomp, ServiceKind, Signal, User,
 };
 use kodo_config::start::{BYTES, Start};
 use kodo_config::{Cluster, Diagnostic, FileKind};
@@ -35,7 +35,7 @@ fn root(service: &str) -> Root {
 }
 
 #[test]
-fn lists_add_to_the_recipe_and_words_replace_it() {
+fn service_extends_recipe_lists_and_overrides_other_keys() {
     let plain = root("recipe = \"./mine/\"");
     assert_eq!(plain.recipe, Some(Recipe::Directory("./mine".into())));
     assert_eq!(*plain.origin.get_ref(), Origin::Debian(vec!["a1".into(), "b1".into()]));
@@ -57,7 +57,7 @@ fn lists_add_to_the_recipe_and_words_replace_it() {
 }
 
 #[test]
-fn a_recipe_advises_the_probe() {
+fn recipe_provides_probe_defaults() {
     let probe = |service| parse(service, RECIPE).unwrap().services[0].probe.clone();
     let page = |path: &str, status, body: Option<&str>| ProbeKind::Http {
         secure: false,
@@ -97,14 +97,14 @@ fn a_recipe_advises_the_probe() {
 }
 
 #[test]
-fn a_recipe_advises_bounds_and_the_signal() {
+fn recipe_provides_default_limits_and_stop_signal() {
     let recipe = format!("memory = \"64M\"\npids = 100\nstop_signal = \"SIGQUIT\"\n{RECIPE}");
     let service = |words: &str| {
         let cluster = parse(&format!("recipe = \"./mine\"\n{words}"), &recipe).unwrap();
         let service = &cluster.services[0];
         (service.bounds, service.stop_signal)
     };
-    let bounds = |memory: u64, pids, cpu| Bounds { memory: Some(memory << 20), pids, cpu };
+    let bounds = |memory: u64, pids, cpu| ResourceLimits { memory: Some(memory << 20), pids, cpu };
     assert_eq!(service(""), (bounds(64, 100, None), Signal::Quit));
     assert_eq!(
         service("memory = \"1G\"\ncpu = 150\nstop_signal = \"SIGWINCH\""),
@@ -118,7 +118,7 @@ fn a_recipe_advises_bounds_and_the_signal() {
 }
 
 #[test]
-fn paths_of_a_recipe_are_its_own() {
+fn recipe_paths_are_relative_to_the_recipe() {
     let origin = |recipe: &str| {
         let cluster = parse("recipe = \"./mine\"", recipe).unwrap();
         let ServiceKind::Root(root) = &cluster.services[0].kind else { panic!("built in") };
@@ -138,7 +138,7 @@ fn paths_of_a_recipe_are_its_own() {
 }
 
 #[test]
-fn mistakes_of_a_recipe_are_told_where_it_is_named() {
+fn recipe_errors_are_reported_at_the_service() {
     for (recipe, why) in [
         ("debian = [\"X\"]", "./mine/recipe.toml:1:11: error: \"X\" is not the name"),
         ("debian = ", "./mine/recipe.toml:1:10"),
@@ -147,8 +147,11 @@ fn mistakes_of_a_recipe_are_told_where_it_is_named() {
         ("command = 3", "must be an absolute path"),
     ] {
         let items = parse("recipe = \"./mine\"", recipe).unwrap_err();
-        let told = items[0].to_string();
-        assert!(told.contains("the recipe `./mine` is invalid") && told.contains(why), "{told}");
+        let message = items[0].to_string();
+        assert!(
+            message.contains("the recipe `./mine` is invalid") && message.contains(why),
+            "{message}"
+        );
     }
     let items = parse("recipe = \"./mine\"", "keep = [\"/x\"]").unwrap_err();
     assert!(
@@ -159,7 +162,7 @@ fn mistakes_of_a_recipe_are_told_where_it_is_named() {
 }
 
 #[test]
-fn what_is_started_is_hashed_and_who_said_it_is_not() {
+fn hash_covers_settings_whether_from_service_or_recipe() {
     let hash = |service: &str| parse(service, RECIPE).unwrap().file_hash();
     let base = hash("recipe = \"./mine\"");
     let mut seen = vec![base];
@@ -192,7 +195,7 @@ fn what_is_started_is_hashed_and_who_said_it_is_not() {
 }
 
 #[test]
-fn the_file_comes_before_the_image() {
+fn cluster_file_overrides_the_container_image() {
     let start = Start {
         entrypoint: vec!["/bin/web".into(), "-e".into()],
         arguments: vec!["serve".into()],
@@ -236,25 +239,25 @@ fn ready_recipes_are_found_without_a_loader() {
 }
 
 #[test]
-fn a_resource_script_is_told_its_arguments_in_their_order() {
-    let told = |service: &str| {
+fn resource_script_gets_its_arguments_in_order() {
+    let launched = |service: &str| {
         let cluster = parse(service, RECIPE).unwrap_or_else(|items| panic!("{}", items[0]));
         let ServiceKind::Root(root) = &cluster.services[0].kind else {
             panic!("{service} is built in")
         };
         let launch = root.launch(&Start::default()).unwrap();
         let named = |variable: &String| variable.starts_with("OCF_RESKEY_");
-        let told: Vec<String> = launch.environment.into_iter().filter(named).collect();
-        (launch.command, told, cluster.file_hash())
+        let variables: Vec<String> = launch.environment.into_iter().filter(named).collect();
+        (launch.command, variables, cluster.file_hash())
     };
     let script = "recipe = \"resource-d\"\nresource_d = \"Delay\"\narguments = [\"1\", \"\"]";
-    let (command, arguments, hash) = told(script);
+    let (command, arguments, hash) = launched(script);
     assert_eq!(command, "/etc/ha.d/resource.d/Delay");
     assert_eq!(arguments, ["OCF_RESKEY_1=1", "OCF_RESKEY_2="]);
-    let (_, _, other) = told(&script.replace("\"1\", \"\"", "\"\", \"1\""));
+    let (_, _, other) = launched(&script.replace("\"1\", \"\"", "\"\", \"1\""));
     assert_ne!(hash, other);
-    let (command, arguments, lsb) = told("recipe = \"lsb\"\nlsb = \"apache2\"");
+    let (command, arguments, lsb) = launched("recipe = \"lsb\"\nlsb = \"apache2\"");
     assert_eq!((command.as_str(), arguments.len()), ("/etc/init.d/apache2", 0));
-    let (_, _, other) = told("recipe = \"lsb\"\nlsb = \"nginx\"");
+    let (_, _, other) = launched("recipe = \"lsb\"\nlsb = \"nginx\"");
     assert_ne!(lsb, other);
 }

@@ -64,7 +64,7 @@ fn example() -> String {
 }
 
 #[test]
-fn the_nodes_get_what_the_file_says() {
+fn placement_settings_reach_the_engine() {
     let cluster = accepted(&example());
     let at = |node, score| Location { node, worth: LocationScore::Score(score) };
     assert_eq!(cluster.groups[0].locations, [at(0, 50), at(2, 50)]);
@@ -108,7 +108,7 @@ fn the_nodes_get_what_the_file_says() {
 }
 
 #[test]
-fn every_new_meaning_changes_the_hash() {
+fn every_placement_setting_changes_the_hash() {
     let mut hashes = vec![accepted(&example()).file_hash()];
     for (old, new) in [
         ("priority = -3", "priority = -4"),
@@ -136,7 +136,7 @@ fn every_new_meaning_changes_the_hash() {
 }
 
 #[test]
-fn quarantine_is_off_until_the_file_says_when() {
+fn quarantine_is_off_without_quarantine_exits() {
     let with = |lines: &str| {
         let text = example().replace("split_brain", &format!("{lines}split_brain"));
         accepted(&text)
@@ -157,7 +157,7 @@ fn quarantine_is_off_until_the_file_says_when() {
 
 /// The example in the manual is a valid cluster file, once its nodes and services are added.
 #[test]
-fn the_guide_shows_what_is_accepted() {
+fn placement_guide_example_is_accepted() {
     let guide = include_str!("../../../../docs/configure/placement.md");
     let (_, shown) = guide.split_once("```toml\n").unwrap();
     let (shown, _) = shown.split_once("```").unwrap();
@@ -169,8 +169,8 @@ fn the_guide_shows_what_is_accepted() {
            [[vip]]\nname = \"vip\"\naddress = \"10.0.0.99/24\"\n\
            [[vip]]\nname = \"db-vip\"\naddress = \"10.0.0.98/24\"\n";
     let cluster = accepted(&text);
-    let said: Vec<_> = cluster.notes.iter().map(|note| note.severity).collect();
-    assert!(!said.contains(&Severity::Warning), "{:?}", cluster.notes);
+    let severities: Vec<_> = cluster.notes.iter().map(|note| note.severity).collect();
+    assert!(!severities.contains(&Severity::Warning), "{:?}", cluster.notes);
     let engine = cluster.node("node1").unwrap().engine;
     assert_eq!(engine.groups[0].location[..], [Some(2), Some(1), Some(50)]);
 }
@@ -206,7 +206,7 @@ impl Rule {
 const NODES: usize = 3;
 const GROUPS: usize = 4;
 
-fn written(rules: &[Rule]) -> String {
+fn file_with_rules(rules: &[Rule]) -> String {
     let mut capacities = [None; NODES];
     let mut groups: Vec<String> = vec![String::new(); GROUPS];
     let mut tables = String::new();
@@ -239,7 +239,7 @@ fn written(rules: &[Rule]) -> String {
 }
 
 /// Whether there is an arrangement that gives every group a node and follows all rules.
-fn possible(rules: &[Rule]) -> bool {
+fn has_placement(rules: &[Rule]) -> bool {
     let arrangements = NODES.pow(u32::try_from(GROUPS).unwrap());
     (0..arrangements).any(|mut code| {
         let at: [usize; GROUPS] = std::array::from_fn(|_| {
@@ -269,7 +269,7 @@ fn possible(rules: &[Rule]) -> bool {
 }
 
 /// Random rules, without those that are refused by themselves.
-fn rules() -> impl Strategy<Value = Vec<Rule>> {
+fn random_rules() -> impl Strategy<Value = Vec<Rule>> {
     let capacities = prop::collection::vec(prop::option::of(2..6_u16), NODES);
     let weights = prop::collection::vec(prop::option::of(1..3_u16), GROUPS);
     let nodes = prop::sample::subsequence((0..NODES).collect::<Vec<_>>(), 1..=NODES);
@@ -312,20 +312,20 @@ proptest! {
 
     /// Compares the result with a search through all arrangements.
     #[test]
-    fn clashes_are_told_exactly(rules in rules()) {
-        let text = written(&rules);
+    fn reported_conflicts_are_real_and_minimal(rules in random_rules()) {
+        let text = file_with_rules(&rules);
         match parse(&text) {
-            Ok(_) => prop_assert!(possible(&rules), "{text}"),
+            Ok(_) => prop_assert!(has_placement(&rules), "{text}"),
             Err(items) => {
-                prop_assert!(!possible(&rules), "{}\n{text}", items[0]);
+                prop_assert!(!has_placement(&rules), "{}\n{text}", items[0]);
                 for item in items.iter().filter(|item| item.severity == Severity::Error) {
-                    let told: Vec<_> = item.label.iter().chain(item.related.iter().map(|see| &see.text)).collect();
-                    let clash: Vec<_> = rules.iter().filter(|rule| told.contains(&&rule.text())).cloned().collect();
-                    prop_assert_eq!(clash.len(), told.len(), "{}", item);
-                    prop_assert!(!possible(&clash), "{}", item);
-                    for spared in &clash {
-                        let others: Vec<_> = clash.iter().filter(|rule| *rule != spared).cloned().collect();
-                        prop_assert!(possible(&others), "{} is one too many: {}", spared.text(), item);
+                    let labels: Vec<_> = item.label.iter().chain(item.related.iter().map(|see| &see.text)).collect();
+                    let clash: Vec<_> = rules.iter().filter(|rule| labels.contains(&&rule.text())).cloned().collect();
+                    prop_assert_eq!(clash.len(), labels.len(), "{}", item);
+                    prop_assert!(!has_placement(&clash), "{}", item);
+                    for left_out in &clash {
+                        let others: Vec<_> = clash.iter().filter(|rule| *rule != left_out).cloned().collect();
+                        prop_assert!(has_placement(&others), "{} is one too many: {}", left_out.text(), item);
                     }
                 }
             }
@@ -334,7 +334,7 @@ proptest! {
 }
 
 #[test]
-fn what_runs_everywhere_is_a_clone_and_its_group_goes_where_that_is_well() {
+fn hot_standby_becomes_a_clone_that_its_group_follows() {
     let text = include_str!("good/everywhere.toml");
     let node = accepted(text).node("node1").unwrap();
     let engine = node.engine;

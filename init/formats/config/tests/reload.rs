@@ -8,7 +8,7 @@ use kodo_config::{Bundle, Cluster, FileKind, LoadError};
 use kodo_engine::{Key, ResourceId};
 use kodo_node::config::Target;
 use kodo_node::io::ServiceId;
-use kodo_sealed::bundle::{LARGEST, Unopened};
+use kodo_sealed::bundle::{LARGEST, OpenError};
 
 const OLD: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
 const NEW: &str = "ffeeddccbbaa99887766554433221100fedcba9876543210fedcba9876543210";
@@ -41,27 +41,28 @@ fn cluster(text: &str) -> Cluster {
 }
 
 /// The example with these keys: "old", "new+old" and so on.
-fn keyed(keys: &str) -> String {
+fn example_with_keys(keys: &str) -> String {
     let text = example();
     let line = text.lines().find(|line| line.starts_with("key = ")).unwrap();
     text.replacen(line, &format!("key_file = \"{keys}\""), 1)
 }
 
-fn told(old: &str, new: &str) -> Vec<String> {
+/// The differences between two files, as `kodo diff` prints them.
+fn listed_changes(old: &str, new: &str) -> Vec<String> {
     let changes = cluster(new).changes(&cluster(old));
     changes.iter().map(ToString::to_string).collect()
 }
 
 /// The example with one text replaced.
-fn with(old: &str, new: &str) -> String {
+fn example_with(old: &str, new: &str) -> String {
     let text = example();
     assert!(text.contains(old), "{old}");
     text.replacen(old, new, 1)
 }
 
 #[test]
-fn a_bundle_is_opened_by_the_key_that_sealed_it_and_means_what_was_sealed() {
-    let (bundle, read) = Cluster::gather("new.toml", &keyed("new+old"), &load).unwrap();
+fn sealed_bundle_opens_only_with_its_key_and_keeps_its_content() {
+    let (bundle, read) = Cluster::gather("new.toml", &example_with_keys("new+old"), &load).unwrap();
     assert!(!format!("{bundle:?}").contains("key"));
     let signs = read.keys[0].clone();
     let accepted = read.keys[1].clone();
@@ -76,14 +77,14 @@ fn a_bundle_is_opened_by_the_key_that_sealed_it_and_means_what_was_sealed() {
         assert_eq!((again.file_hash(), again.keys), (read.file_hash(), read.keys.clone()));
     }
     let open = |keys: &[Key], running| Bundle::open(&sealed, keys, running).unwrap_err();
-    assert_eq!(open(&[accepted], 1), Unopened::Key);
-    assert_eq!(open(&[signs], 3), Unopened::Replaces);
+    assert_eq!(open(&[accepted], 1), OpenError::Key);
+    assert_eq!(open(&[signs], 3), OpenError::Replaces);
     assert_eq!(Bundle::from_bytes(&bundle.to_bytes()), Some(bundle));
 }
 
 #[test]
-fn recipes_travel_with_the_file() {
-    let text = with("kind = \"builtin\"", "recipe = \"./mine\"");
+fn bundle_contains_recipes() {
+    let text = example_with("kind = \"builtin\"", "recipe = \"./mine\"");
     let (bundle, read) = Cluster::gather("new.toml", &text, &load).unwrap();
     let again = Cluster::of_bundle(&bundle, "new.toml").unwrap();
     assert_eq!(again.file_hash(), read.file_hash());
@@ -91,11 +92,11 @@ fn recipes_travel_with_the_file() {
 
 #[test]
 fn another_root_or_start_restarts_the_service() {
-    let rooted = |words: &str| with("kind = \"builtin\"", words);
+    let rooted = |settings: &str| example_with("kind = \"builtin\"", settings);
     let base = "recipe = \"./mine\"\nenvironment = { A = \"1\" }";
-    let told = |words: &str| told(&rooted(base), &rooted(words));
+    let changes_with = |settings: &str| listed_changes(&rooted(base), &rooted(settings));
     assert_eq!(
-        told(
+        changes_with(
             "recipe = \"./mine\"\ndebian = [\"b1\"]\nwritable = [\"/tmp\"]\nenvironment = { A = \"1\" }"
         ),
         [
@@ -104,14 +105,16 @@ fn another_root_or_start_restarts_the_service() {
         ]
     );
     assert_eq!(
-        told("recipe = \"./mine\"\narguments = [\"-x\"]\nenvironment = { A = \"2\" }"),
+        changes_with("recipe = \"./mine\"\narguments = [\"-x\"]\nenvironment = { A = \"2\" }"),
         [
             "service web: arguments: ./mine/recipe.toml -> -x (the service restarts)",
             "service web: environment: A -> A with other values (the service restarts)",
         ]
     );
     assert_eq!(
-        told(&format!("{base}\nmemory = \"64M\"\npids = 64\ncpu = 50\nstop_signal = \"SIGQUIT\"")),
+        changes_with(&format!(
+            "{base}\nmemory = \"64M\"\npids = 64\ncpu = 50\nstop_signal = \"SIGQUIT\""
+        )),
         [
             "service web: memory: shared -> 64M",
             "service web: pids: 512 -> 64",
@@ -122,19 +125,19 @@ fn another_root_or_start_restarts_the_service() {
     // Every image can run a service without a filter. A profile is only in an image that was built
     // with it.
     assert_eq!(
-        told(&format!("{base}\nseccomp = \"none\"")),
+        changes_with(&format!("{base}\nseccomp = \"none\"")),
         ["service web: seccomp: common -> none (the service restarts)"]
     );
     assert_eq!(
-        told(&format!("{base}\nseccomp = \"a.json\"")),
+        changes_with(&format!("{base}\nseccomp = \"a.json\"")),
         ["service web: seccomp: common -> the profile a.json (needs new images)"]
     );
 }
 
 #[test]
-fn how_a_service_is_asked_changes_at_once() {
-    let asked = |words: &str| with("path = \"/\"\n", words);
-    let change = |words: &str| told(&example(), &asked(words));
+fn probe_changes_need_no_restart() {
+    let asked = |words: &str| example_with("path = \"/\"\n", words);
+    let change = |words: &str| listed_changes(&example(), &asked(words));
     assert_eq!(
         change("path = \"/health\"\nstatus = 200\nbody = \"well\"\n"),
         [
@@ -145,7 +148,7 @@ fn how_a_service_is_asked_changes_at_once() {
 }
 
 #[test]
-fn what_was_cut_or_changed_on_its_way_is_refused() {
+fn truncated_corrupted_and_oversized_bundles_are_refused() {
     let (bundle, read) = Cluster::gather("new.toml", &example(), &load).unwrap();
     let sealed = bundle.seal(&read.keys[0], &[1], NONCE).unwrap();
     for len in 0..sealed.len() {
@@ -164,13 +167,13 @@ fn what_was_cut_or_changed_on_its_way_is_refused() {
 }
 
 #[test]
-fn what_a_running_cluster_takes_over() {
+fn live_changes_are_listed_and_need_no_image() {
     let second = "\n[[vip]]\nname = \"vip2\"\naddress = \"192.168.0.34/24\"\n";
     let service = "\n[[service]]\nname = \"api\"\nkind = \"builtin\"\nport = 81\n";
     let group = "\n[[group]]\nname = \"api\"\nmembers = [\"api\", \"vip2\"]\n";
     let more = example() + second + service + group;
     assert_eq!(
-        told(&example(), &more),
+        listed_changes(&example(), &more),
         [
             "service api: new, builtin on port 81",
             "vip vip2: new, 192.168.0.34/24",
@@ -178,14 +181,14 @@ fn what_a_running_cluster_takes_over() {
         ]
     );
     assert_eq!(
-        told(&more, &example()),
+        listed_changes(&more, &example()),
         [
             "service api: gone, was builtin on port 81",
             "vip vip2: gone, was 192.168.0.34/24",
             "group api: gone, was api, vip2",
         ]
     );
-    for (old, new, says) in [
+    for (old, new, expected) in [
         ("failback = \"manual\"", "failback = \"auto\"", "group www: failback: manual -> auto"),
         (
             "prefer = [\"node1\", \"node2\"]",
@@ -237,16 +240,16 @@ fn what_a_running_cluster_takes_over() {
             "node node1: capacity: no limit -> 3",
         ),
     ] {
-        let list = told(&example(), &with(old, new));
-        assert_eq!(list[0], says);
+        let list = listed_changes(&example(), &example_with(old, new));
+        assert_eq!(list[0], expected);
         assert!(!list.iter().any(|line| line.contains("needs new images")), "{list:?}");
     }
-    assert_eq!(told(&example(), &example()), [""; 0]);
+    assert_eq!(listed_changes(&example(), &example()), [""; 0]);
 }
 
 #[test]
-fn what_needs_new_images() {
-    for (old, new, says) in [
+fn image_settings_are_listed_as_needing_new_images() {
+    for (old, new, expected) in [
         ("name = \"web\"\n", "name = \"web2\"\n", "cluster: name: web -> web2"),
         ("profile = \"steady\"", "profile = \"lab\"", "timing: keepalive: 100ms -> 250ms"),
         (
@@ -268,19 +271,19 @@ fn what_needs_new_images() {
             "node node1: serial 1: ttyS1 at 115200 baud",
         ),
     ] {
-        let mut text = with(old, new);
+        let mut text = example_with(old, new);
         if new.starts_with("baud") {
             text = text.replace("baud = 115200", "baud = 57600");
         }
-        let list = told(&example(), &text);
-        assert!(list[0].starts_with(says), "{list:?}");
+        let list = listed_changes(&example(), &text);
+        assert!(list[0].starts_with(expected), "{list:?}");
         assert!(list[0].ends_with(" (needs new images)"), "{list:?}");
     }
 }
 
 /// Every change of the hash must be in the list of differences.
 #[test]
-fn no_difference_is_silent() {
+fn every_hash_change_is_listed_as_a_difference() {
     let lines: Vec<_> = example().lines().map(str::to_owned).collect();
     let mut seen = 0;
     for at in 0..lines.len() {
@@ -305,8 +308,8 @@ fn no_difference_is_silent() {
 }
 
 #[test]
-fn keys_are_told_by_what_becomes_of_them_and_never_shown() {
-    for (old, new, says) in [
+fn key_rotation_is_described_without_showing_keys() {
+    for (old, new, expected) in [
         ("old", "old+new", "one key -> signs with the previous signing key, accepts a new key too"),
         (
             "old+new",
@@ -315,14 +318,17 @@ fn keys_are_told_by_what_becomes_of_them_and_never_shown() {
         ),
         ("new+old", "new", "two keys -> signs with the previous signing key, accepts no other key"),
     ] {
-        let list = told(&keyed(old), &keyed(new));
-        assert_eq!(list, [format!("cluster: key: {says}")]);
-        assert_ne!(cluster(&keyed(old)).file_hash(), cluster(&keyed(new)).file_hash());
+        let list = listed_changes(&example_with_keys(old), &example_with_keys(new));
+        assert_eq!(list, [format!("cluster: key: {expected}")]);
+        assert_ne!(
+            cluster(&example_with_keys(old)).file_hash(),
+            cluster(&example_with_keys(new)).file_hash()
+        );
     }
 }
 
 #[test]
-fn names_keep_their_numbers() {
+fn resources_keep_their_ids_across_changes() {
     let first = cluster(&example());
     let running = first.node("node1").unwrap();
     let (same, slots) = first.node_after("node1", &running).unwrap();
@@ -330,7 +336,7 @@ fn names_keep_their_numbers() {
 
     let before =
         "[[service]]\nname = \"api\"\nkind = \"builtin\"\nport = 81\n\n[[service]]\nname = \"web\"";
-    let text = with("[[service]]\nname = \"web\"", before)
+    let text = example_with("[[service]]\nname = \"web\"", before)
         + "\n[[group]]\nname = \"api\"\nmembers = [\"api\"]\n";
     let second = cluster(&text);
     let (config, slots) = second.node_after("node1", &running).unwrap();
@@ -352,7 +358,7 @@ fn names_keep_their_numbers() {
 
     let mut running = running;
     for n in 1..kodo_resource::service::limits::SERVICES {
-        let text = with("name = \"web\"\nkind", &format!("name = \"w{n}\"\nkind"))
+        let text = example_with("name = \"web\"\nkind", &format!("name = \"w{n}\"\nkind"))
             .replace("[\"web\", \"vip\"]", &format!("[\"w{n}\", \"vip\"]"));
         running = cluster(&text).node_after("node1", &running).unwrap().0;
     }
@@ -371,7 +377,7 @@ fn each_changed_setting_of_a_route_is_named() {
         (route, "[[proxy.route]]\nsend_proxy = 'v2'\n", "route 1: send_proxy: none -> v2"),
         (route, "[[proxy.route]]\nschedule = 'wlc'\n", "route 1: schedule: wrr -> wlc"),
     ] {
-        let lines = told(old, &old.replace(was, becomes));
+        let lines = listed_changes(old, &old.replace(was, becomes));
         assert!(lines[0].contains(expected), "{lines:?}");
     }
 }

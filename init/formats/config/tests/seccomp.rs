@@ -4,17 +4,23 @@ use kodo_config::seccomp::{COMMON, compile};
 use proptest::prelude::*;
 use syscalls::x86_64::Sysno;
 
+// `AUDIT_ARCH_*`
 const X86_64: u32 = 0xc000_003e;
 const I386: u32 = 0x4000_0003;
 
+// The return values of a filter: `SECCOMP_RET_*`, with any error number in the lower 16 bits.
 const ALLOW: u32 = 0x7fff_0000;
+const LOG: u32 = 0x7ffc_0000;
+const TRAP: u32 = 0x0003_0000;
+const EBADF: u32 = 0x0005_0009;
 const EPERM: u32 = 0x0005_0001;
 const EINVAL: u32 = 0x0005_0016;
 const ENOSYS: u32 = 0x0005_0026;
 const EAFNOSUPPORT: u32 = 0x0005_0061;
 
 /// The answer of a filter to a call.
-fn run(program: &[u8], arch: u32, number: u32, arguments: [u64; 6]) -> u32 {
+fn run_filter(program: &[u8], arch: u32, number: u32, arguments: [u64; 6]) -> u32 {
+    // `struct seccomp_data`
     let mut data = [number, arch, 0, 0].map(u32::to_le_bytes).as_flattened().to_vec();
     data.extend(arguments.iter().flat_map(|argument| argument.to_le_bytes()));
     let (data, _) = data.as_chunks::<4>();
@@ -27,6 +33,7 @@ fn run(program: &[u8], arch: u32, number: u32, arguments: [u64; 6]) -> u32 {
         let value = u32::from_le_bytes(value);
         at += 1;
         let jump = |taken: bool| usize::from(if taken { yes } else { no });
+        // Classic BPF: load, and, jump, jump if ==, jump if >, jump if >=, return.
         match u16::from_le_bytes([a, b]) {
             0x20 => loaded = u32::from_le_bytes(data[value as usize / 4]),
             0x54 => loaded &= value,
@@ -40,14 +47,14 @@ fn run(program: &[u8], arch: u32, number: u32, arguments: [u64; 6]) -> u32 {
     }
 }
 
-fn number(call: &str) -> u32 {
+fn syscall_number(call: &str) -> u32 {
     call.parse::<Sysno>().unwrap().id().cast_unsigned()
 }
 
 /// The answer of a profile to a call with these first three arguments.
-fn asked(profile: &str, call: &str, [a, b, c]: [u64; 3]) -> u32 {
+fn profile_result(profile: &str, call: &str, [a, b, c]: [u64; 3]) -> u32 {
     let filter = compile(profile).unwrap();
-    run(&filter.program, X86_64, number(call), [a, b, c, 0, 0, 0])
+    run_filter(&filter.program, X86_64, syscall_number(call), [a, b, c, 0, 0, 0])
 }
 
 #[test]
@@ -70,13 +77,13 @@ fn a_profile_is_read_as_podman_reads_it() {
         ("socket", [16, 3, 0], ALLOW),
         ("socket", [16, 3, 9], EINVAL),
     ] {
-        let got = asked(profile, call, arguments);
+        let got = profile_result(profile, call, arguments);
         assert_eq!(got, answer, "{call} {arguments:?}: {got:#x}");
     }
 }
 
 #[test]
-fn the_common_profile_leaves_web_services_alone() {
+fn common_profile_allows_web_services_and_denies_privileged_calls() {
     assert_eq!(compile(COMMON).unwrap().unknown.len(), 0);
     for call in [
         "mount",
@@ -94,7 +101,7 @@ fn the_common_profile_leaves_web_services_alone() {
         "swapon",
         "setns",
     ] {
-        assert_eq!(asked(COMMON, call, [0; 3]), EPERM, "{call}");
+        assert_eq!(profile_result(COMMON, call, [0; 3]), EPERM, "{call}");
     }
     for call in [
         "execve",
@@ -111,8 +118,9 @@ fn the_common_profile_leaves_web_services_alone() {
         "memfd_create",
         "rseq",
     ] {
-        assert_eq!(asked(COMMON, call, [0; 3]), ALLOW, "{call}");
+        assert_eq!(profile_result(COMMON, call, [0; 3]), ALLOW, "{call}");
     }
+    // AF_UNIX, AF_INET, AF_INET6 and AF_NETLINK are allowed; AF_PACKET and AF_ALG are not.
     for (family, answer) in [
         (1, ALLOW),
         (2, ALLOW),
@@ -123,15 +131,16 @@ fn the_common_profile_leaves_web_services_alone() {
         // The kernel uses only the lower half.
         (38 | 1 << 32, EAFNOSUPPORT),
     ] {
-        assert_eq!(asked(COMMON, "socket", [family, 1, 0]), answer, "{family}");
+        assert_eq!(profile_result(COMMON, "socket", [family, 1, 0]), answer, "{family}");
     }
 }
 
 #[test]
-fn other_architectures_have_no_calls() {
+fn calls_of_other_architectures_get_enosys() {
     for profile in [COMMON, "{\"defaultAction\": \"SCMP_ACT_ALLOW\"}"] {
         let filter = compile(profile).unwrap();
-        let answer = |arch, number| run(&filter.program, arch, number, [0; 6]);
+        let answer = |arch, number| run_filter(&filter.program, arch, number, [0; 6]);
+        // getpid is call 39 on x86-64, and 20 on i386. Bit 30 selects the x32 ABI.
         assert_eq!(answer(X86_64, 39), ALLOW);
         assert_eq!(answer(I386, 20), ENOSYS);
         assert_eq!(answer(X86_64, 0x4000_0000 | 39), ENOSYS);
@@ -140,7 +149,7 @@ fn other_architectures_have_no_calls() {
 }
 
 #[test]
-fn a_rule_without_conditions_comes_first() {
+fn unconditional_rule_overrides_conditional_ones() {
     let rule = |action: &str, rest: &str| {
         format!("{{\"names\": [\"open\"], \"action\": \"SCMP_ACT_{action}\" {rest}}}")
     };
@@ -150,22 +159,22 @@ fn a_rule_without_conditions_comes_first() {
             "{{\"defaultAction\": \"SCMP_ACT_ERRNO\", \"syscalls\": [{}]}}",
             rules.join(",")
         );
-        [7, 8].map(|argument| asked(&profile, "open", [0, argument, 0]))
+        [7, 8].map(|argument| profile_result(&profile, "open", [0, argument, 0]))
     };
     let some = rule("LOG", when);
     let all = rule("ALLOW", "");
-    assert_eq!(answers(std::slice::from_ref(&some)), [0x7ffc_0000, EPERM]);
+    assert_eq!(answers(std::slice::from_ref(&some)), [LOG, EPERM]);
     assert_eq!(answers(&[some.clone(), all.clone()]), [ALLOW; 2]);
     assert_eq!(answers(&[all, some.clone()]), [ALLOW; 2]);
     // A rule with the answer of the default has no effect.
     let plain = rule("ERRNO", "");
     let first = rule("TRAP", when);
-    assert_eq!(answers(&[plain, some.clone()]), [0x7ffc_0000, EPERM]);
-    assert_eq!(answers(&[first, some]), [0x0003_0000, EPERM]);
+    assert_eq!(answers(&[plain, some.clone()]), [LOG, EPERM]);
+    assert_eq!(answers(&[first, some]), [TRAP, EPERM]);
 }
 
 #[test]
-fn mistakes_are_told_with_their_place() {
+fn profile_errors_have_line_and_column() {
     for (profile, why) in [
         ("{", "1:1: EOF while parsing"),
         ("{\"syscalls\": []}", "1:16: missing field `defaultAction`"),
@@ -179,8 +188,8 @@ fn mistakes_are_told_with_their_place() {
             "`ENO` is not an errno name",
         ),
     ] {
-        let told = compile(profile).unwrap_err();
-        assert!(told.starts_with(why) || told.ends_with(why), "{told}");
+        let error = compile(profile).unwrap_err();
+        assert!(error.starts_with(why) || error.ends_with(why), "{error}");
     }
 }
 
@@ -189,7 +198,7 @@ proptest! {
 
     /// Conditions compare all 64 bits, wherever they are in a long filter.
     #[test]
-    fn conditions_are_judged_by_all_bits(
+    fn conditions_compare_all_64_bits(
         value in any::<u64>(),
         bits in 0..64_u32,
         offset in -2..3_i64,
@@ -216,8 +225,8 @@ proptest! {
             let profile = format!(
                 "{{\"defaultAction\": \"SCMP_ACT_ALLOW\", \"syscalls\": [{}]}}", rules.join(",")
             );
-            let answer = asked(&profile, "ioctl", [0, 0, argument]);
-            let wanted = if holds { 0x0005_0009 } else { ALLOW };
+            let answer = profile_result(&profile, "ioctl", [0, 0, argument]);
+            let wanted = if holds { EBADF } else { ALLOW };
             prop_assert_eq!(answer, wanted, "{} {} {} {}", argument, op, value, second);
         }
     }

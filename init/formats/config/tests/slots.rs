@@ -13,13 +13,13 @@ fn example() -> String {
     fs::read_to_string(path).unwrap()
 }
 
-fn lowered(text: &str) -> Config {
+fn node1_config(text: &str) -> Config {
     let load = kodo_config::no_files;
     Cluster::parse("web.toml", text, &load).unwrap().node("node1").unwrap()
 }
 
 /// Lines for one more service and VIP, to put before the others in the file.
-fn more(n: usize) -> String {
+fn extra_tables(n: usize) -> String {
     format!(
         "[[service]]\nname = \"more{n}\"\nkind = \"builtin\"\nport = {}\n\
          [[vip]]\nname = \"vip{n}\"\naddress = \"192.168.0.{}/24\"\n\
@@ -29,8 +29,8 @@ fn more(n: usize) -> String {
     )
 }
 
-fn grown(n: usize) -> String {
-    example().replacen("[[service]]", &format!("{}[[service]]", more(n)), 1)
+fn example_with_extra_group(n: usize) -> String {
+    example().replacen("[[service]]", &format!("{}[[service]]", extra_tables(n)), 1)
 }
 
 fn names(config: &Config) -> Vec<&str> {
@@ -44,9 +44,9 @@ fn members(config: &Config, group: usize) -> Vec<&str> {
 }
 
 #[test]
-fn what_is_new_comes_last_and_what_was_there_stays() {
-    let running = lowered(&example());
-    let mut next = lowered(&grown(1));
+fn new_resources_are_appended_and_old_ones_keep_their_ids() {
+    let running = node1_config(&example());
+    let mut next = node1_config(&example_with_extra_group(1));
     assert_eq!(names(&next), ["more1", "web", "vip1", "vip"]);
     let slots = next.assign_slots(&running).unwrap();
     assert_eq!(names(&next), ["web", "vip", "more1", "vip1"]);
@@ -59,34 +59,34 @@ fn what_is_new_comes_last_and_what_was_there_stays() {
 }
 
 #[test]
-fn what_is_gone_leaves_its_entry_and_comes_back_to_it() {
-    let grown_up = lowered(&grown(1));
-    let mut next = lowered(&example());
+fn removed_resource_keeps_its_slot_and_returns_to_it() {
+    let grown_up = node1_config(&example_with_extra_group(1));
+    let mut next = node1_config(&example());
     next.assign_slots(&grown_up).unwrap();
     assert_eq!(names(&next), names(&grown_up), "in no group any more");
     assert_eq!(members(&next, 0), ["web", "vip"]);
-    let mut again = lowered(&grown(1));
+    let mut again = node1_config(&example_with_extra_group(1));
     again.assign_slots(&next).unwrap();
     assert_eq!(names(&again), names(&grown_up));
 }
 
 #[test]
-fn a_vip_by_another_name_keeps_its_place_by_its_address() {
-    let running = lowered(&example());
+fn renamed_vip_keeps_its_slot_by_its_address() {
+    let running = node1_config(&example());
     let renamed = example()
         .replace("name = \"vip\"", "name = \"front\"")
         .replace("\"web\", \"vip\"", "\"web\", \"front\"");
-    let mut next = lowered(&renamed);
+    let mut next = node1_config(&renamed);
     next.assign_slots(&running).unwrap();
     assert_eq!(names(&next), ["web", "front"]);
 }
 
 #[test]
-fn tables_that_came_and_went_too_often_are_full() {
-    let mut running = lowered(&example());
+fn slots_run_out_after_too_many_replaced_services() {
+    let mut running = node1_config(&example());
     let mut full = None;
     for n in 1..80 {
-        let mut next = lowered(&grown(n));
+        let mut next = node1_config(&example_with_extra_group(n));
         match next.assign_slots(&running) {
             Ok(_) => running = next,
             Err(unfit) => {

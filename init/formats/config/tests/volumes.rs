@@ -36,12 +36,13 @@ fn accepted(text: &str) -> Cluster {
 }
 
 /// The pair with one text replaced.
-fn with(old: &str, new: &str) -> String {
+fn data_with(old: &str, new: &str) -> String {
     assert!(DATA.contains(old), "{old}");
     DATA.replacen(old, new, 1)
 }
 
-fn told(old: &str, new: &str) -> Vec<String> {
+/// The differences between two files, as `kodo diff` prints them.
+fn listed_changes(old: &str, new: &str) -> Vec<String> {
     let changes = accepted(new).changes(&accepted(old));
     changes.iter().map(ToString::to_string).collect()
 }
@@ -65,7 +66,7 @@ fn a_node_gets_its_volumes_as_mirrored_resources() {
 }
 
 #[test]
-fn copies_reach_each_other_over_the_crossover_and_the_lan() {
+fn replicas_connect_over_the_crossover_and_the_lan() {
     let link = |own: &str, peer: &str| {
         Some(Link { own: own.parse().unwrap(), peer: peer.parse().unwrap() })
     };
@@ -84,21 +85,21 @@ fn copies_reach_each_other_over_the_crossover_and_the_lan() {
         lan: link("10.0.0.19", "10.0.0.18"),
     };
     assert_eq!(cluster.replications(1, 1).next(), Some(second));
-    let apart = accepted(&with("10.9.9.2/24", "10.9.8.2/24"));
+    let apart = accepted(&data_with("10.9.9.2/24", "10.9.8.2/24"));
     let ways = apart.replications(0, 0).next().unwrap();
     assert_eq!((ways.crossover, ways.lan), (None, link("10.0.0.18", "10.0.0.19")));
 }
 
 #[test]
-fn a_node_that_may_not_run_the_group_has_no_copy() {
+fn a_node_that_may_not_run_the_group_has_no_replica() {
     let cluster = accepted(include_str!("good/volumes.toml"));
     assert_eq!(cluster.copies(0).collect::<Vec<_>>(), [0, 1]);
 }
 
 #[test]
-fn the_secret_of_the_copies_follows_the_cluster_key() {
+fn replication_secret_is_derived_from_the_cluster_key() {
     let key = "00112233445566778899aabbccddeeff0123456789abcdef0123456789abcdef";
-    let other = accepted(&with(key, &key.replace("00", "01")));
+    let other = accepted(&data_with(key, &key.replace("00", "01")));
     let secrets = [accepted(DATA), other].map(|file| Replication::secret(&file.keys[0]));
     assert_ne!(secrets[0], secrets[1]);
     assert!(
@@ -107,38 +108,38 @@ fn the_secret_of_the_copies_follows_the_cluster_key() {
 }
 
 #[test]
-fn running_nodes_keep_the_volumes_that_they_started_with() {
+fn volume_changes_need_new_images() {
     let mount = "mount = \"/data\"\n";
     let images = " (needs new images)";
-    for (old, new, says) in [
+    for (old, new, expected) in [
         ("shop-data", "other", "partition: shop-data -> other"),
         (mount, "mount = \"/other\"\n", "mount: /data -> /other"),
         (mount, "mount = \"/data\"\ncompare = \"never\"\n", "compare: 30 -> never"),
         (mount, "mount = \"/data\"\nfile_system = \"xfs\"\n", "file_system: ext4 -> xfs"),
     ] {
-        let text = with(old, new);
-        assert_eq!(told(DATA, &text), [format!("volume data: {says}{images}")]);
+        let text = data_with(old, new);
+        assert_eq!(listed_changes(DATA, &text), [format!("volume data: {expected}{images}")]);
         let [old, new] = [DATA, &text].map(accepted);
-        assert_ne!(old.file_hash(), new.file_hash(), "{says}");
-        assert!(new.parting(&old).unwrap_err().ends_with(images), "{says}");
+        assert_ne!(old.file_hash(), new.file_hash(), "{expected}");
+        assert!(new.parting(&old).unwrap_err().ends_with(images), "{expected}");
     }
     let two = DATA.to_owned() + MORE;
     let first = "volume data: new, ext4 on the partition shop-data, at /data (needs new images)";
-    let bare = with("members = [\"data\", \"db\", \"vip\"]", "members = [\"db\", \"vip\"]");
+    let bare = data_with("members = [\"data\", \"db\", \"vip\"]", "members = [\"db\", \"vip\"]");
     let (before, rest) = bare.split_once("[[volume]]").unwrap();
     let bare = before.to_owned() + rest.split_once("\n\n").unwrap().1;
-    assert!(told(&bare, DATA).contains(&first.to_owned()));
+    assert!(listed_changes(&bare, DATA).contains(&first.to_owned()));
     let refused = accepted(DATA).parting(&accepted(&bare)).unwrap_err();
     assert_eq!(refused, first);
     let second = "volume logs: new, ext4 on the partition logs, at /logs (needs new images)";
-    assert!(told(DATA, &two).contains(&second.to_owned()));
-    assert!(told(&two, DATA).iter().all(|line| !line.ends_with(images)));
+    assert!(listed_changes(DATA, &two).contains(&second.to_owned()));
+    assert!(listed_changes(&two, DATA).iter().all(|line| !line.ends_with(images)));
     let port = "volume logs: port: 7789 -> 7788 (needs new images)";
-    assert!(told(&two, &(bare + MORE)).contains(&port.to_owned()));
+    assert!(listed_changes(&two, &(bare + MORE)).contains(&port.to_owned()));
 }
 
 #[test]
-fn a_volume_stays_on_its_nodes() {
+fn moving_a_replica_to_another_node_needs_new_images() {
     let third = "
 [[node]]
 name = \"node3\"
@@ -154,9 +155,9 @@ address = [\"10.0.0.20/24\"]
     let three = before.replace("witness", "quorum") + &rest.replacen("[[volume]]", third, 1);
     let on = |nodes: &str| three.clone() + &format!("prefer = [{nodes}]\n");
     let pair = on("\"node1\", \"node2\"");
-    let list = told(&pair, &on("\"node3\", \"node1\""));
+    let list = listed_changes(&pair, &on("\"node3\", \"node1\""));
     assert_eq!(list[0], "volume data: nodes: node1, node2 -> node1, node3 (needs new images)");
-    let list = told(&pair, &on("\"node2\", \"node1\""));
+    let list = listed_changes(&pair, &on("\"node2\", \"node1\""));
     assert_eq!(list, ["group shop: prefer: node1, node2 -> node2, node1"]);
 }
 
@@ -167,7 +168,7 @@ fn warnings(text: &str) -> String {
 
 #[test]
 fn volume_timeouts_reach_the_engine_and_change_the_hash_only_when_set() {
-    let set = |lines: &str| with("mount = \"/data\"", &format!("mount = \"/data\"\n{lines}"));
+    let set = |lines: &str| data_with("mount = \"/data\"", &format!("mount = \"/data\"\n{lines}"));
     let hash = accepted(DATA).file_hash();
     assert_eq!(accepted(&set("start_timeout = \"60s\"")).file_hash(), hash);
     let longer = accepted(&set("start_timeout = \"4min\"\nstop_timeout = \"50s\""));
@@ -187,7 +188,7 @@ fn volume_timeouts_reach_the_engine_and_change_the_hash_only_when_set() {
 fn volume_group_without_ping_targets_is_warned_of() {
     const WARNING: &str = "does not fail over if its node's LAN fails";
     assert!(!warnings(DATA).contains(WARNING));
-    assert!(warnings(&with("ping = [\"10.0.0.1\"]", "")).contains(WARNING));
+    assert!(warnings(&data_with("ping = [\"10.0.0.1\"]", "")).contains(WARNING));
 }
 
 #[test]

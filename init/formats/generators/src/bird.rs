@@ -11,9 +11,9 @@ pub use kodo_node::io::Preference;
 /// route is gone.
 const MED: u64 = 2_000_000_000;
 /// The MED of a route that is about to be withdrawn.
-const LEAVING: u64 = MED + 1;
+const LEAVING_MED: u64 = MED + 1;
 /// With BIRD's defaults, a session returns after a minute, and routers keep stale routes.
-const SESSION: &str =
+const SESSION_OPTIONS: &str =
     "graceful restart off; connect delay time 1; connect retry time 2; error wait time 1, 1;";
 
 fn family(address: IpAddr) -> &'static str {
@@ -35,19 +35,19 @@ pub fn name(peer: &Peer) -> String {
 /// The `route` statement that announces one address, with its metric and its VIP's communities.
 fn route(speaker: &Speaker, &(address, preference): &(IpAddr, Preference)) -> String {
     let metric = match preference {
-        Preference::Leaving => LEAVING,
+        Preference::Leaving => LEAVING_MED,
         Preference::Tenure(epoch) => MED - epoch % MED,
     };
-    let own = speaker.vips.iter().filter(|(addresses, _)| addresses.contains(&address));
+    let matching_vips = speaker.vips.iter().filter(|(addresses, _)| addresses.contains(&address));
     let tags =
-        own.flat_map(|(_, announcement)| &announcement.communities).map(
-            |community| match community {
+        matching_vips.flat_map(|(_, announcement)| &announcement.communities).map(|community| {
+            match community {
                 Community::Standard(asn, value) => format!("bgp_community.add(({asn}, {value})); "),
                 Community::Large(asn, first, second) => {
                     format!("bgp_large_community.add(({asn}, {first}, {second})); ")
                 }
-            },
-        );
+            }
+        });
     format!(
         "route {} blackhole {{ igp_metric = {metric}; {}}};\n",
         prefix(address),
@@ -59,26 +59,26 @@ fn route(speaker: &Speaker, &(address, preference): &(IpAddr, Preference)) -> St
 ///
 /// A MED does not leave the router's AS, so a route that is about to be withdrawn also gets
 /// GRACEFUL_SHUTDOWN (RFC 8326), and either the lowest local preference or a longer AS path.
-fn export(Speaker { asn, vips, .. }: &Speaker, peer: &Peer) -> String {
-    let others = vips.iter().flat_map(|(addresses, announcement)| {
+fn export_filter(Speaker { asn, vips, .. }: &Speaker, peer: &Peer) -> String {
+    let excluded = vips.iter().flat_map(|(addresses, announcement)| {
         addresses.iter().filter(|address| {
             family(**address) == family(peer.address)
                 && !announcement.goes_to(**address, peer.address)
         })
     });
-    let others = others.map(|address| prefix(*address)).collect::<Vec<_>>().join(", ");
-    let choice = if others.is_empty() {
+    let excluded = excluded.map(|address| prefix(*address)).collect::<Vec<_>>().join(", ");
+    let rejection = if excluded.is_empty() {
         String::new()
     } else {
-        format!("if net ~ [ {others} ] then reject; ")
+        format!("if net ~ [ {excluded} ] then reject; ")
     };
-    let worst = if peer.asn == *asn {
+    let demotion = if peer.asn == *asn {
         "bgp_local_pref = 0; ".to_owned()
     } else {
         format!("bgp_path.prepend({asn}); ").repeat(3)
     };
     format!(
-        "{choice}bgp_med = igp_metric; if igp_metric = {LEAVING} then {{ bgp_community.add((65535, 0)); {worst}}} accept;"
+        "{rejection}bgp_med = igp_metric; if igp_metric = {LEAVING_MED} then {{ bgp_community.add((65535, 0)); {demotion}}} accept;"
     )
 }
 
@@ -99,11 +99,11 @@ fn session(speaker: &Speaker, peer: &Peer) -> String {
     let hold_time = hold_time.as_secs();
     format!(
         "protocol bgp {} {{ local {local} as {}; neighbor {address} as {asn}; {password}{distance}; bfd {bfd}; ttl security {ttl_security}; \
-         hold time {hold_time}; startup hold time {hold_time}; {SESSION} {} {{ import none; export filter {{ {} }}; next hop self; }}; }}\n",
+         hold time {hold_time}; startup hold time {hold_time}; {SESSION_OPTIONS} {} {{ import none; export filter {{ {} }}; next hop self; }}; }}\n",
         name(peer),
         speaker.asn,
         family(*address),
-        export(speaker, peer),
+        export_filter(speaker, peer),
     )
 }
 

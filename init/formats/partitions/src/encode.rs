@@ -14,13 +14,14 @@ const PROTECTIVE: u8 = 0xee;
 const SIGNATURE: [u8; 2] = [0x55, 0xaa];
 
 /// The types of the four entries of an MBR.
-fn types(boot_sector: &[u8]) -> impl Iterator<Item = u8> {
+fn entry_types(boot_sector: &[u8]) -> impl Iterator<Item = u8> {
     boot_sector[MBR_TYPE..MBR - 2].iter().step_by(16).copied()
 }
 
 /// Whether an MBR announces a GPT. Otherwise that is a leftover, which Linux ignores.
 pub(crate) fn is_protective(boot_sector: &[u8]) -> bool {
-    boot_sector[MBR - 2..MBR] == SIGNATURE && types(boot_sector).any(|kind| kind == PROTECTIVE)
+    boot_sector[MBR - 2..MBR] == SIGNATURE
+        && entry_types(boot_sector).any(|kind| kind == PROTECTIVE)
 }
 
 impl Table {
@@ -35,7 +36,7 @@ impl Table {
         let last = size / sector - 1;
         let copies =
             [(0..usable.start, [1, last, 2]), (usable.end..size, [last, 1, usable.end / sector])];
-        for (range, [own, other, list]) in copies {
+        for (range, [this_lba, other_lba, entries_lba]) in copies {
             let mut bytes =
                 vec![0; usize::try_from(range.end - range.start).map_err(Error::other)?];
             if range.start == 0 {
@@ -47,17 +48,17 @@ impl Table {
                 header_size: 92,
                 crc32_checksum: 0,
                 reserved: [0; 4],
-                primary_lba: own,
-                backup_lba: other,
+                primary_lba: this_lba,
+                backup_lba: other_lba,
                 first_usable_lba: usable.start / sector,
                 last_usable_lba: usable.end / sector - 1,
                 disk_guid: self.guid,
-                partition_entry_lba: list,
+                partition_entry_lba: entries_lba,
                 number_of_partition_entries: ENTRIES,
                 size_of_partition_entry: ENTRY,
                 partition_entry_array_crc32: 0,
             };
-            let mut window = Window { start: range.start, bytes: Cursor::new(&mut bytes) };
+            let mut window = DiskWindow { start: range.start, bytes: Cursor::new(&mut bytes) };
             header.write_into(&mut window, sector, &entries).map_err(Error::other)?;
             write_at(range.start, &bytes)?;
         }
@@ -86,12 +87,13 @@ impl Table {
     /// The boot sector, with an entry that covers the disk. Boot code and a hybrid MBR are kept.
     fn protective_mbr(&self) -> Vec<u8> {
         let mut mbr = self.boot_sector.clone();
-        if types(&mbr).all(|kind| kind != PROTECTIVE) {
+        if entry_types(&mbr).all(|kind| kind != PROTECTIVE) {
             mbr[MBR_ENTRY..].fill(0);
+            // Not bootable, first CHS address, type, last CHS address, first LBA (1).
             let entry = [0, 0, 2, 0, PROTECTIVE, 0xff, 0xff, 0xff, 1, 0, 0, 0];
             mbr[MBR_ENTRY..MBR_SECTORS].copy_from_slice(&entry);
         }
-        let is_hybrid = types(&mbr).skip(1).any(|kind| kind != 0);
+        let is_hybrid = entry_types(&mbr).skip(1).any(|kind| kind != 0);
         if !is_hybrid {
             let sectors = u32::try_from(self.geometry.size / self.geometry.sector - 1);
             mbr[MBR_SECTORS..][..4].copy_from_slice(&sectors.unwrap_or(u32::MAX).to_le_bytes());
@@ -102,12 +104,12 @@ impl Table {
 }
 
 /// The part of a disk from `start` on, in memory.
-struct Window<'a> {
+struct DiskWindow<'a> {
     start: u64,
     bytes: Cursor<&'a mut [u8]>,
 }
 
-impl Write for Window<'_> {
+impl Write for DiskWindow<'_> {
     fn write(&mut self, bytes: &[u8]) -> Result<usize> {
         self.bytes.write(bytes)
     }
@@ -117,7 +119,7 @@ impl Write for Window<'_> {
     }
 }
 
-impl Seek for Window<'_> {
+impl Seek for DiskWindow<'_> {
     fn seek(&mut self, to: SeekFrom) -> Result<u64> {
         let to = match to {
             SeekFrom::Start(offset) => SeekFrom::Start(offset - self.start),

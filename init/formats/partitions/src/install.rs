@@ -14,12 +14,12 @@ pub const HEAD: u64 = 128 << 10;
 
 /// The partitions of a disk that an installation keeps.
 #[derive(Clone, Debug)]
-pub struct Kept(Table);
+pub struct KeptPartitions(Table);
 
-/// The steps of an installation: write `interim`, fill the disk from [`Tables::START`] to `end`,
-/// and write `complete`. Until then the disk has no boot loader, so the firmware skips it.
+/// The steps of an installation: write `interim`, fill the disk from [`InstallTables::START`] to
+/// `end`, and write `complete`. Until then the disk has no boot loader, so the firmware skips it.
 #[derive(Clone, Debug)]
-pub struct Tables {
+pub struct InstallTables {
     /// The kept partitions, and [`INCOMPLETE`].
     pub interim: Table,
     /// The image's partitions and boot code, and the kept partitions.
@@ -31,28 +31,30 @@ pub struct Tables {
     pub end: u64,
 }
 
-impl Tables {
+impl InstallTables {
     /// The first offset behind the primary table, with any size of sectors.
     pub const START: u64 = 32 << 10;
 }
 
-impl Kept {
+impl KeptPartitions {
     /// No partition.
-    pub fn nothing(geometry: Geometry) -> Result<Kept> {
-        Table::new(geometry).map(Kept)
+    pub fn nothing(geometry: Geometry) -> Result<KeptPartitions> {
+        Table::new(geometry).map(KeptPartitions)
     }
 
     /// The partitions named in `data`. On a disk that has a `kodo.img` with the state partitions
     /// `states`, also every partition that was added to it.
     #[must_use]
-    pub fn of(mut table: Table, data: &[&str], states: &[&str]) -> Kept {
-        let has_image = table.partitions().any(|it| it.name == "kodo-a" || it.name == INCOMPLETE);
+    pub fn of(mut table: Table, data: &[&str], states: &[&str]) -> KeptPartitions {
+        let has_image = table
+            .partitions()
+            .any(|partition| partition.name == "kodo-a" || partition.name == INCOMPLETE);
         table.entries.retain(|entry| {
             let name = entry.partition_name.as_str();
             let is_own = OWN.contains(&name) || name == INCOMPLETE || states.contains(&name);
             entry.is_used() && (data.contains(&name) || (has_image && !is_own))
         });
-        Kept(table)
+        KeptPartitions(table)
     }
 
     /// The partitions.
@@ -67,7 +69,7 @@ impl Kept {
     }
 
     /// The tables for an image with this table of its own. `None` if it does not fit.
-    pub fn with_image(&self, image: &Table) -> Result<Option<Tables>> {
+    pub fn with_image(&self, image: &Table) -> Result<Option<InstallTables>> {
         let geometry = self.0.geometry;
         let Some(last) = image.partitions().max_by_key(|own| own.range.end) else {
             return Ok(None);
@@ -89,6 +91,11 @@ impl Kept {
         for table in [&mut interim, &mut complete] {
             table.entries.extend_from_slice(&self.0.entries);
         }
-        Ok(complete.checked_entries().ok().map(|_| Tables { interim, complete, length, end }))
+        Ok(complete.checked_entries().ok().map(|_| InstallTables {
+            interim,
+            complete,
+            length,
+            end,
+        }))
     }
 }

@@ -84,7 +84,9 @@ impl Table {
         }
         match Table::read_copy(geometry, geometry.sector, &read_at) {
             Ok(Some(table)) => Ok(Some(table)),
-            primary => Table::read_backup(geometry, read_at)?.map_or(primary, |it| Ok(Some(it))),
+            primary => {
+                Table::read_backup(geometry, read_at)?.map_or(primary, |backup| Ok(Some(backup)))
+            }
         }
     }
 
@@ -192,7 +194,8 @@ impl Table {
 
     fn entry(&mut self, start: u64) -> Result<&mut GPTPartitionEntry> {
         let first = start / self.geometry.sector;
-        let found = self.entries.iter_mut().find(|it| it.is_used() && it.starting_lba == first);
+        let found =
+            self.entries.iter_mut().find(|entry| entry.is_used() && entry.starting_lba == first);
         found.ok_or_else(|| Error::other("the partition is no longer in the disk's table"))
     }
 }

@@ -1,11 +1,11 @@
 //! gptman's own reader checks what is written here. The image's tests use `sgdisk`.
 
-use super::install::{INCOMPLETE, Kept};
+use super::install::{INCOMPLETE, KeptPartitions};
 use super::*;
 
 const MIB: u64 = 1 << 20;
 
-fn written(table: &Table) -> Vec<u8> {
+fn to_disk(table: &Table) -> Vec<u8> {
     let mut disk = Cursor::new(vec![0; usize::try_from(table.geometry.size).unwrap()]);
     let write_at = |offset, bytes: &[u8]| {
         disk.set_position(offset);
@@ -38,9 +38,9 @@ fn names(table: &Table) -> Vec<String> {
 }
 
 #[test]
-fn either_copy_is_enough() {
+fn backup_table_is_read_if_the_primary_is_damaged() {
     for sector in [512, 4096] {
-        let mut disk = written(&table(sector, &[("data", 1..3)]));
+        let mut disk = to_disk(&table(sector, &[("data", 1..3)]));
         let other = gptman::GPT::read_from(&mut Cursor::new(&disk), sector).unwrap();
         assert_eq!((other[1].starting_lba, other.header.primary_lba), (MIB / sector, 1));
         disk[usize::try_from(2 * sector).unwrap()] ^= 1;
@@ -52,8 +52,8 @@ fn either_copy_is_enough() {
 }
 
 #[test]
-fn table_without_its_mbr_is_a_leftover() {
-    let mut disk = written(&table(512, &[("data", 1..3)]));
+fn table_without_a_protective_mbr_is_ignored() {
+    let mut disk = to_disk(&table(512, &[("data", 1..3)]));
     disk[..512].fill(0);
     assert!(read(&disk, 512).unwrap().is_none());
 }
@@ -79,7 +79,8 @@ fn overlapping_partitions_are_not_written() {
 fn repeated_installation_keeps_the_same_partitions() {
     let image = table(512, &[("kodo-a", 1..3), ("kodo-state", 3..4)]);
     let old = table(512, &[("kodo-a", 1..2), ("kodo-state", 2..5), ("added", 5..9)]);
-    let install = |old| Kept::of(old, &[], &["kodo-state"]).with_image(&image).unwrap().unwrap();
+    let install =
+        |old| KeptPartitions::of(old, &[], &["kodo-state"]).with_image(&image).unwrap().unwrap();
     let interim = install(old).interim;
     assert_eq!(names(&interim), [INCOMPLETE, "added"]);
     assert_eq!(names(&install(interim).complete), ["kodo-a", "kodo-state", "added"]);

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::paths::Paths;
 use super::bundle::{NONCE, TooLarge};
-use super::seal::Kind;
+use super::seal::SealedFormat;
 use crate::cipher::derive;
 
 /// Size limit of a sealed message in bytes.
@@ -27,8 +27,8 @@ pub const PIECE: usize = LARGEST - 1024;
 pub const NEW: &str = "new";
 
 const MAGIC: &[u8] = b"kodo archive 1\0";
-const REQUEST: Kind = Kind { magic: MAGIC, purpose: b"request", largest: LARGEST };
-const ANSWER: Kind = Kind { magic: MAGIC, purpose: b"answer", largest: LARGEST };
+const REQUEST: SealedFormat = SealedFormat { magic: MAGIC, purpose: b"request", largest: LARGEST };
+const ANSWER: SealedFormat = SealedFormat { magic: MAGIC, purpose: b"answer", largest: LARGEST };
 
 /// Derives the key for archives from a cluster key.
 #[must_use]

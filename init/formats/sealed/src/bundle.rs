@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use kodo_engine::Key;
 use serde::{Deserialize, Serialize};
 
-use crate::seal::Kind;
+use crate::seal::SealedFormat;
 
 /// Size limit of a bundle in bytes: thirty-two nodes with a page of comments each.
 pub const LARGEST: usize = 128 * 1024;
@@ -26,7 +26,8 @@ pub const NEW_KEY: &str = "the new file signs with a key that the running one do
      would reject heartbeats from updated nodes; change keys in three steps: accept the new \
      key, sign with it, remove the old key";
 
-const SEALED: Kind = Kind { magic: b"kodo file 1\0", purpose: b"kodo file", largest: LARGEST };
+const SEALED: SealedFormat =
+    SealedFormat { magic: b"kodo file 1\0", purpose: b"kodo file", largest: LARGEST };
 
 /// The text of a cluster file, and of the secrets that it names.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,7 +52,7 @@ impl fmt::Debug for Bundle {
 
 /// Why a node refuses the bytes of a bundle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unopened {
+pub enum OpenError {
     /// The bytes do not begin like a bundle, or there are too many.
     NoBundle,
     /// No key of the running file opens the bundle.
@@ -60,24 +61,24 @@ pub enum Unopened {
     Replaces,
 }
 
-impl fmt::Display for Unopened {
+impl fmt::Display for OpenError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Unopened::NoBundle => f.write_str(
+            OpenError::NoBundle => f.write_str(
                 "this is not a cluster file as `kodo apply` sends it; use a `kodo` of the \
                  node's release",
             ),
-            Unopened::Key => {
+            OpenError::Key => {
                 write!(f, "{NEW_KEY}. If it does accept the key, the change was damaged in transit")
             }
-            Unopened::Replaces => f.write_str(
+            OpenError::Replaces => f.write_str(
                 "it was built to replace a different file than the running one; apply it again",
             ),
         }
     }
 }
 
-impl std::error::Error for Unopened {}
+impl std::error::Error for OpenError {}
 
 /// The bundle is larger than a running node accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,7 +137,7 @@ impl Bundle {
     ///
     /// # Errors
     /// Why this node refuses it.
-    pub fn open(sealed: &[u8], keys: &[Key], running: u64) -> Result<Bundle, Unopened> {
+    pub fn open(sealed: &[u8], keys: &[Key], running: u64) -> Result<Bundle, OpenError> {
         SEALED.open(keys, running, sealed.to_vec())
     }
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::bundle::{NONCE, TooLarge};
 use crate::cipher::derive;
-use crate::seal::Kind;
+use crate::seal::SealedFormat;
 
 /// Bytes of an image in one request.
 pub const PIECE: usize = 1 << 20;
@@ -19,8 +19,8 @@ pub const GAP: u64 = 32 << 20;
 pub const LARGEST: usize = PIECE + 1024;
 
 const MAGIC: &[u8] = b"kodo disks 1\0";
-const REQUEST: Kind = Kind { magic: MAGIC, purpose: b"request", largest: LARGEST };
-const ANSWER: Kind = Kind { magic: MAGIC, purpose: b"answer", largest: LARGEST };
+const REQUEST: SealedFormat = SealedFormat { magic: MAGIC, purpose: b"request", largest: LARGEST };
+const ANSWER: SealedFormat = SealedFormat { magic: MAGIC, purpose: b"answer", largest: LARGEST };
 
 /// Derives the key for these messages from a cluster key.
 #[must_use]

@@ -82,11 +82,9 @@ impl IdHasher {
     }
 }
 
-/// The modification time of a file with this id, in seconds since 1970: a moment of the years 2022
-/// to
-/// 2026. It is the same on every node, and changes with the content. It is never in the future,
-///       because
-/// PHP does not cache such a file.
+/// The modification time of a file with this id, in seconds since 1970. It is between the years
+/// 2022 and 2026, is the same on every node, and changes with the content. It is never in the
+/// future, because PHP does not cache such a file.
 #[must_use]
 pub fn modified(id: &Id) -> u32 {
     const YEAR_2022: u32 = 1_640_995_200;
@@ -110,7 +108,7 @@ impl Listing {
                 hash.update(bytes);
             }
         }
-        Listing { digest: first(hash), entries: files.iter().map(Entry::of).collect() }
+        Listing { digest: truncate_to_u64(hash), entries: files.iter().map(Entry::of).collect() }
     }
 
     /// Encodes the listing for an image.
@@ -126,8 +124,7 @@ impl Listing {
     }
 }
 
-/// Identifies an image: the number is the same for images with the same cluster file and the same
-/// files of services.
+/// Hashes the configuration of an image: its cluster file and the files of its services.
 #[must_use]
 pub fn image(file_hash: u64, files: &Digests) -> u64 {
     let mut hash = Sha256::new();
@@ -137,16 +134,16 @@ pub fn image(file_hash: u64, files: &Digests) -> u64 {
         hash.update(service);
         hash.update(digest.to_le_bytes());
     }
-    first(hash)
+    truncate_to_u64(hash)
 }
 
 /// A short hash of any value.
 #[must_use]
 pub fn digest(value: &impl Serialize) -> u64 {
-    first(Sha256::new_with_prefix(crate::bundle::encoded(value)))
+    truncate_to_u64(Sha256::new_with_prefix(crate::bundle::encoded(value)))
 }
 
-fn first(hash: Sha256) -> u64 {
+fn truncate_to_u64(hash: Sha256) -> u64 {
     let [a, b, c, d, e, f, g, h, ..]: [u8; 32] = hash.finalize().into();
     u64::from_be_bytes([a, b, c, d, e, f, g, h])
 }
@@ -161,8 +158,8 @@ pub(crate) mod bytes {
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
-        struct Whole;
-        impl Visitor<'_> for Whole {
+        struct BytesVisitor;
+        impl Visitor<'_> for BytesVisitor {
             type Value = Vec<u8>;
 
             fn expecting(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
@@ -173,7 +170,7 @@ pub(crate) mod bytes {
                 Ok(bytes.to_vec())
             }
         }
-        from.deserialize_bytes(Whole)
+        from.deserialize_bytes(BytesVisitor)
     }
 }
 

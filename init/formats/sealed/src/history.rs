@@ -97,7 +97,11 @@ impl History {
     pub(crate) fn take_from(listings: &mut BTreeMap<String, Listing>) -> History {
         let decode = |listing: Listing| {
             let characters = listing.entries.first()?.path.chars();
-            whole(&characters.map(|it| u8::try_from(it).ok()).collect::<Option<Vec<u8>>>()?)
+            whole(
+                &characters
+                    .map(|character| u8::try_from(character).ok())
+                    .collect::<Option<Vec<u8>>>()?,
+            )
         };
         let mut history: History = listings.remove(NAME).and_then(decode).unwrap_or_default();
         for (service, record) in &mut history.services {

@@ -25,9 +25,9 @@ pub mod transfer;
 
 use std::collections::BTreeMap;
 
-use bundle::{Bundle, NONCE, TooLarge, Unopened};
+use bundle::{Bundle, NONCE, OpenError, TooLarge};
 use kodo_engine::Key;
-use seal::Kind;
+use seal::SealedFormat;
 use serde::{Deserialize, Serialize};
 
 use crate::cipher::{derive, hex};
@@ -36,10 +36,12 @@ use crate::files::File;
 /// The size limit of a change in bytes.
 pub const LARGEST: usize = bundle::LARGEST + files::LARGEST;
 
-const SEALED: Kind = Kind { magic: b"kodo file 2\0", purpose: b"kodo file 2", largest: LARGEST };
+const SEALED: SealedFormat =
+    SealedFormat { magic: b"kodo file 2\0", purpose: b"kodo file 2", largest: LARGEST };
 
 /// The form in which a node stores a change.
-const KEPT: Kind = Kind { magic: b"kodo kept 1\0", purpose: b"kodo kept", largest: LARGEST };
+const KEPT: SealedFormat =
+    SealedFormat { magic: b"kodo kept 1\0", purpose: b"kodo kept", largest: LARGEST };
 
 /// A config change for running nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,7 +71,7 @@ impl ChangeSet {
         replaces: &[u64],
         nonce: [u8; NONCE],
     ) -> Result<Vec<u8>, TooLarge> {
-        self.sealed(&SEALED, key, replaces, nonce)
+        self.seal_as(&SEALED, key, replaces, nonce)
     }
 
     /// Opens a change that was sealed with one of these keys to replace the cluster file with this
@@ -77,7 +79,7 @@ impl ChangeSet {
     ///
     /// # Errors
     /// Why this node refuses it.
-    pub fn open(sealed: Vec<u8>, keys: &[Key], running: u64) -> Result<ChangeSet, Unopened> {
+    pub fn open(sealed: Vec<u8>, keys: &[Key], running: u64) -> Result<ChangeSet, OpenError> {
         if sealed.starts_with(SEALED.magic) {
             return SEALED.open(keys, running, sealed);
         }
@@ -93,20 +95,20 @@ impl ChangeSet {
     /// # Errors
     /// As [`ChangeSet::seal`].
     pub fn keep(&self, key: &Key, image: u64, nonce: [u8; NONCE]) -> Result<Vec<u8>, TooLarge> {
-        self.sealed(&KEPT, key, &[image], nonce)
+        self.seal_as(&KEPT, key, &[image], nonce)
     }
 
     /// Opens a stored change with the keys and the number of this node's image.
     ///
     /// # Errors
     /// Why it is not for this image.
-    pub fn kept(sealed: Vec<u8>, keys: &[Key], image: u64) -> Result<ChangeSet, Unopened> {
+    pub fn kept(sealed: Vec<u8>, keys: &[Key], image: u64) -> Result<ChangeSet, OpenError> {
         KEPT.open(keys, image, sealed)
     }
 
-    fn sealed(
+    fn seal_as(
         &self,
-        kind: &Kind,
+        kind: &SealedFormat,
         key: &Key,
         replaces: &[u64],
         nonce: [u8; NONCE],
@@ -136,8 +138,10 @@ pub fn member_token(key: &Key) -> String {
     hex(&derive(key, b"kodo member"))
 }
 
-const SECRET: Kind = Kind { magic: b"kodo secret 1\0", purpose: b"kodo secret", largest: LARGEST };
-const REPORT: Kind = Kind { magic: b"kodo report 1\0", purpose: b"kodo report", largest: LARGEST };
+const SECRET: SealedFormat =
+    SealedFormat { magic: b"kodo secret 1\0", purpose: b"kodo secret", largest: LARGEST };
+const REPORT: SealedFormat =
+    SealedFormat { magic: b"kodo report 1\0", purpose: b"kodo report", largest: LARGEST };
 
 /// Seals a secret for an image, which may be public. Equal inputs give equal bytes.
 ///

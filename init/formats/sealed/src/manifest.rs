@@ -7,21 +7,23 @@ use std::collections::BTreeMap;
 use kodo_engine::Key;
 use serde::{Deserialize, Serialize};
 
-use super::bundle::{Bundle, NONCE, TooLarge, Unopened};
-use super::seal::Kind;
+use super::bundle::{Bundle, NONCE, OpenError, TooLarge};
+use super::seal::SealedFormat;
 use super::{ChangeSet, LARGEST};
 use crate::files::Listing;
 use crate::history::History;
 use crate::root::Roots;
 
-const SEALED: Kind = Kind { magic: b"kodo file 3\0", purpose: b"kodo file 3", largest: LARGEST };
-const KEPT: Kind = Kind { magic: b"kodo kept 2\0", purpose: b"kodo kept 2", largest: LARGEST };
+const SEALED: SealedFormat =
+    SealedFormat { magic: b"kodo file 3\0", purpose: b"kodo file 3", largest: LARGEST };
+const KEPT: SealedFormat =
+    SealedFormat { magic: b"kodo kept 2\0", purpose: b"kodo kept 2", largest: LARGEST };
 
 /// The formats in which the roots follow the manifest. They are used only if there are roots.
-const SEALED_ROOTS: Kind =
-    Kind { magic: b"kodo file 4\0", purpose: b"kodo file 4", largest: LARGEST };
-const KEPT_ROOTS: Kind =
-    Kind { magic: b"kodo kept 3\0", purpose: b"kodo kept 3", largest: LARGEST };
+const SEALED_ROOTS: SealedFormat =
+    SealedFormat { magic: b"kodo file 4\0", purpose: b"kodo file 4", largest: LARGEST };
+const KEPT_ROOTS: SealedFormat =
+    SealedFormat { magic: b"kodo kept 3\0", purpose: b"kodo kept 3", largest: LARGEST };
 
 /// A cluster file, and the listings of its services' files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,7 +57,7 @@ impl Manifest {
     ///
     /// # Errors
     /// If it has another key or form.
-    pub fn kept_for_any_image(sealed: Vec<u8>, keys: &[Key]) -> Result<Manifest, Unopened> {
+    pub fn open_stored_for_any_image(sealed: Vec<u8>, keys: &[Key]) -> Result<Manifest, OpenError> {
         if sealed.starts_with(KEPT_ROOTS.magic) {
             KEPT_ROOTS.open_any(keys, sealed).map(|(_, both)| with_roots(both))
         } else {
@@ -81,7 +83,7 @@ impl AnyChangeSet {
     pub fn seal(&self, key: &Key, old: &[u64], nonce: [u8; NONCE]) -> Result<Vec<u8>, TooLarge> {
         self.bundle().fits()?;
         match self {
-            AnyChangeSet::Inline(update) => update.seal(key, old, nonce),
+            AnyChangeSet::Inline(change) => change.seal(key, old, nonce),
             AnyChangeSet::Listed(manifest) if !manifest.roots.is_empty() => {
                 SEALED_ROOTS.seal(key, old, nonce, &(manifest.packed(), &manifest.roots))
             }
@@ -93,7 +95,7 @@ impl AnyChangeSet {
     ///
     /// # Errors
     /// Why this node refuses it.
-    pub fn open(sealed: Vec<u8>, keys: &[Key], running: u64) -> Result<AnyChangeSet, Unopened> {
+    pub fn open(sealed: Vec<u8>, keys: &[Key], running: u64) -> Result<AnyChangeSet, OpenError> {
         if sealed.starts_with(SEALED_ROOTS.magic) {
             return SEALED_ROOTS
                 .open(keys, running, sealed)
@@ -111,7 +113,7 @@ impl AnyChangeSet {
     ///
     /// # Errors
     /// Why it is not for this image.
-    pub fn kept(sealed: Vec<u8>, keys: &[Key], image: u64) -> Result<AnyChangeSet, Unopened> {
+    pub fn kept(sealed: Vec<u8>, keys: &[Key], image: u64) -> Result<AnyChangeSet, OpenError> {
         if sealed.starts_with(KEPT_ROOTS.magic) {
             return KEPT_ROOTS.open(keys, image, sealed).map(with_roots).map(AnyChangeSet::Listed);
         }
@@ -129,7 +131,7 @@ impl AnyChangeSet {
     /// If it is larger than a node accepts.
     pub fn keep(&self, key: &Key, image: u64, nonce: [u8; NONCE]) -> Result<Vec<u8>, TooLarge> {
         match self {
-            AnyChangeSet::Inline(update) => update.keep(key, image, nonce),
+            AnyChangeSet::Inline(change) => change.keep(key, image, nonce),
             AnyChangeSet::Listed(manifest) if !manifest.roots.is_empty() => {
                 KEPT_ROOTS.seal(key, &[image], nonce, &(manifest.packed(), &manifest.roots))
             }
@@ -146,7 +148,7 @@ impl AnyChangeSet {
     #[must_use]
     pub fn number(&self) -> Option<u64> {
         match self {
-            AnyChangeSet::Inline(update) => update.number,
+            AnyChangeSet::Inline(change) => change.number,
             AnyChangeSet::Listed(manifest) => Some(manifest.number),
         }
     }
@@ -155,7 +157,7 @@ impl AnyChangeSet {
     #[must_use]
     pub fn bundle(&self) -> &Bundle {
         match self {
-            AnyChangeSet::Inline(update) => &update.bundle,
+            AnyChangeSet::Inline(change) => &change.bundle,
             AnyChangeSet::Listed(manifest) => &manifest.bundle,
         }
     }
@@ -164,14 +166,15 @@ impl AnyChangeSet {
     #[must_use]
     pub fn listing(&self, service: &str) -> Option<Listing> {
         match self {
-            AnyChangeSet::Inline(update) => {
-                update.files.get(service).map(|files| Listing::of(files))
+            AnyChangeSet::Inline(change) => {
+                change.files.get(service).map(|files| Listing::of(files))
             }
             AnyChangeSet::Listed(manifest) => manifest.listings.get(service).cloned(),
         }
     }
 }
 
+/// Moves the history out of the listings of a decoded manifest.
 fn unpacked(mut manifest: Manifest) -> Manifest {
     Manifest { history: History::take_from(&mut manifest.listings), ..manifest }
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::bundle::{NONCE, TooLarge};
 use crate::cipher::derive;
-use crate::seal::Kind;
+use crate::seal::SealedFormat;
 
 /// Bytes of input in one request.
 pub const PIECE: usize = 512 << 10;
@@ -19,8 +19,8 @@ pub const LARGEST: usize = PIECE + 1024;
 pub const COMMAND_BYTES: usize = 32 << 10;
 
 const MAGIC: &[u8] = b"kodo run 1\0";
-const REQUEST: Kind = Kind { magic: MAGIC, purpose: b"request", largest: LARGEST };
-const EVENT: Kind = Kind { magic: MAGIC, purpose: b"event", largest: LARGEST };
+const REQUEST: SealedFormat = SealedFormat { magic: MAGIC, purpose: b"request", largest: LARGEST };
+const EVENT: SealedFormat = SealedFormat { magic: MAGIC, purpose: b"event", largest: LARGEST };
 
 /// Derives the key for these messages from a cluster key.
 #[must_use]

@@ -9,11 +9,11 @@ use kodo_engine::{Key, limits};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::bundle::{NONCE, TooLarge, Unopened, encoded, whole};
+use crate::bundle::{NONCE, OpenError, TooLarge, encoded, whole};
 use crate::cipher::{Cipher, TAG};
 
 /// A kind of sealed content.
-pub(crate) struct Kind {
+pub(crate) struct SealedFormat {
     /// The first bytes of the sealed form.
     pub(crate) magic: &'static [u8],
     /// The label with which its key is derived from the cluster key.
@@ -30,7 +30,7 @@ struct Content<T> {
     value: T,
 }
 
-impl Kind {
+impl SealedFormat {
     /// Seals a value with a cluster key. It may replace the files with these hashes.
     pub(crate) fn seal(
         &self,
@@ -59,9 +59,9 @@ impl Kind {
         keys: &[Key],
         running: u64,
         sealed: Vec<u8>,
-    ) -> Result<T, Unopened> {
+    ) -> Result<T, OpenError> {
         let (replaces, value) = self.open_any(keys, sealed)?;
-        replaces.contains(&running).then_some(value).ok_or(Unopened::Replaces)
+        replaces.contains(&running).then_some(value).ok_or(OpenError::Replaces)
     }
 
     /// Opens content that was sealed with one of these keys. Also returns the hashes that it may
@@ -70,18 +70,18 @@ impl Kind {
         &self,
         keys: &[Key],
         mut sealed: Vec<u8>,
-    ) -> Result<(heapless::Vec<u64, { limits::NODES }>, T), Unopened> {
+    ) -> Result<(heapless::Vec<u64, { limits::NODES }>, T), OpenError> {
         if sealed.len() > self.largest || !sealed.starts_with(self.magic) {
-            return Err(Unopened::NoBundle);
+            return Err(OpenError::NoBundle);
         }
         let rest = &mut sealed[self.magic.len()..];
-        let (nonce, rest) = rest.split_first_chunk_mut::<NONCE>().ok_or(Unopened::NoBundle)?;
+        let (nonce, rest) = rest.split_first_chunk_mut::<NONCE>().ok_or(OpenError::NoBundle)?;
         if rest.len() < TAG {
-            return Err(Unopened::NoBundle);
+            return Err(OpenError::NoBundle);
         }
         let open = |key: &Key| Cipher::new(&key.0, self.purpose).open(*nonce, self.magic, rest);
-        let length = keys.iter().find_map(open).ok_or(Unopened::Key)?;
-        let content: Content<T> = whole(&rest[..length]).ok_or(Unopened::NoBundle)?;
+        let length = keys.iter().find_map(open).ok_or(OpenError::Key)?;
+        let content: Content<T> = whole(&rest[..length]).ok_or(OpenError::NoBundle)?;
         Ok((content.replaces, content.value))
     }
 }

@@ -20,17 +20,17 @@ pub const PLACE: u64 = 11 << 20;
 /// The size of the parts in which an image is sent. A node has little memory to spare.
 pub const PART: usize = 1 << 20;
 /// The size of a sealed part.
-pub const SEALED_PART: usize = SEALED.len() + NONCE + PART + TAG;
+pub const SEALED_PART: usize = PART_MAGIC.len() + NONCE + PART + TAG;
 /// The size of a page. Only whole pages are written.
 pub const PAGE: usize = 4096;
 
 const MAGIC: &[u8; 8] = b"kodoslot";
-const SEALED: &[u8] = b"kodo image part 1\0";
-const AT: usize = 64;
-const NAME: usize = 16;
-const MAC: usize = 32;
+const PART_MAGIC: &[u8] = b"kodo image part 1\0";
+const LABEL_START: usize = 64;
+const NAME_BYTES: usize = 16;
+const MAC_BYTES: usize = 32;
 /// The end of the label: magic, length, name, MAC.
-const END: usize = AT + MAGIC.len() + 8 + NAME + MAC;
+const LABEL_END: usize = LABEL_START + MAGIC.len() + 8 + NAME_BYTES + MAC_BYTES;
 
 /// Follows the label of an image whose release reads heartbeats with more than [`FEW_GROUPS`].
 const MANY_GROUPS: &[u8; 8] = b"kodo64gr";
@@ -53,8 +53,13 @@ pub fn bind(signer: &Signer, id: &str) -> Signer {
 /// Seals the part of an image that begins at this offset. The nonce must be random.
 #[must_use]
 pub fn seal(part: &[u8], at: u64, signer: &Signer, nonce: [u8; NONCE]) -> Vec<u8> {
-    let mut sealed = [SEALED, &nonce, part].concat();
-    Cipher::new(signer, SEALED).seal(nonce, &at.to_le_bytes(), &mut sealed, SEALED.len() + NONCE);
+    let mut sealed = [PART_MAGIC, &nonce, part].concat();
+    Cipher::new(signer, PART_MAGIC).seal(
+        nonce,
+        &at.to_le_bytes(),
+        &mut sealed,
+        PART_MAGIC.len() + NONCE,
+    );
     sealed
 }
 
@@ -65,7 +70,7 @@ pub fn seal(part: &[u8], at: u64, signer: &Signer, nonce: [u8; NONCE]) -> Vec<u8
 /// If it is not sealed as this node requires, or for another offset.
 pub fn open<'p>(part: &'p mut [u8], at: u64, accepted: &Uploads) -> Result<&'p [u8], String> {
     let Uploads { signers, id, plain } = accepted;
-    if !part.starts_with(SEALED) {
+    if !part.starts_with(PART_MAGIC) {
         let why = "this node accepts only sealed images: use a `kodo` of release 0.2.0 or later";
         return plain.then_some(&*part).ok_or_else(|| why.to_owned());
     }
@@ -74,10 +79,10 @@ pub fn open<'p>(part: &'p mut [u8], at: u64, accepted: &Uploads) -> Result<&'p [
         _ => format!("the part at byte {at} was damaged in transit"),
     };
     let (nonce, rest) =
-        part[SEALED.len()..].split_first_chunk_mut::<NONCE>().ok_or_else(refused)?;
+        part[PART_MAGIC.len()..].split_first_chunk_mut::<NONCE>().ok_or_else(refused)?;
     let mut signers = signers.iter().flat_map(|key| [bind(key, id), *key]);
     let length =
-        signers.find_map(|key| Cipher::new(&key, SEALED).open(*nonce, &at.to_le_bytes(), rest));
+        signers.find_map(|key| Cipher::new(&key, PART_MAGIC).open(*nonce, &at.to_le_bytes(), rest));
     Ok(&rest[..length.ok_or_else(refused)?])
 }
 
@@ -90,22 +95,22 @@ pub struct Label {
     pub length: u64,
     /// Whether its release works in a cluster with more than [`FEW_GROUPS`].
     pub many_groups: bool,
-    mac: [u8; MAC],
+    mac: [u8; MAC_BYTES],
 }
 
 impl Label {
     /// Reads the label in the first page of a slot; `None` if the slot has no image.
     #[must_use]
     pub fn read(page: &[u8]) -> Option<Label> {
-        let rest = page.get(AT..END)?.strip_prefix(MAGIC)?;
+        let rest = page.get(LABEL_START..LABEL_END)?.strip_prefix(MAGIC)?;
         let (length, rest) = rest.split_first_chunk()?;
-        let (image, mac) = rest.split_at(NAME);
+        let (image, mac) = rest.split_at(NAME_BYTES);
         let image = str::from_utf8(image).ok()?;
-        let named = image.bytes().all(|byte| byte.is_ascii_hexdigit());
-        named.then_some(Label {
+        let is_hex = image.bytes().all(|byte| byte.is_ascii_hexdigit());
+        is_hex.then_some(Label {
             image: image.to_owned(),
             length: u64::from_le_bytes(*length),
-            many_groups: page[END..].starts_with(MANY_GROUPS),
+            many_groups: page[LABEL_END..].starts_with(MANY_GROUPS),
             mac: mac.try_into().ok()?,
         })
     }
@@ -115,19 +120,19 @@ impl Label {
     /// # Panics
     /// If the image is shorter than a page, or the name has the wrong length.
     pub fn write(bytes: &mut [u8], image: &str, signer: &Signer) {
-        assert_eq!(image.len(), NAME, "the name of an image has a fixed length");
+        assert_eq!(image.len(), NAME_BYTES, "the name of an image has a fixed length");
         let length = (bytes.len() as u64).to_le_bytes();
-        let label = [MAGIC, &length[..], image.as_bytes(), &[0; MAC]].concat();
-        bytes[AT..END].copy_from_slice(&label);
-        bytes[END..][..MANY_GROUPS.len()].copy_from_slice(MANY_GROUPS);
+        let label = [MAGIC, &length[..], image.as_bytes(), &[0; MAC_BYTES]].concat();
+        bytes[LABEL_START..LABEL_END].copy_from_slice(&label);
+        bytes[LABEL_END..][..MANY_GROUPS.len()].copy_from_slice(MANY_GROUPS);
         let mac = keyed(signer).chain_update(&*bytes).finalize();
-        bytes[END - MAC..END].copy_from_slice(&mac.into_bytes());
+        bytes[LABEL_END - MAC_BYTES..LABEL_END].copy_from_slice(&mac.into_bytes());
     }
 }
 
 /// An image that is being written to a slot, part by part.
 #[derive(Debug)]
-pub struct Incoming {
+pub struct IncomingImage {
     /// The label in its first page.
     pub label: Label,
     /// The offset of the next part.
@@ -135,12 +140,12 @@ pub struct Incoming {
     macs: Vec<Hmac<Sha256>>,
 }
 
-impl Incoming {
+impl IncomingImage {
     /// Starts with the first part, for a slot of `room` bytes.
     ///
     /// # Errors
     /// Why the image cannot go into this slot.
-    pub fn begin(part: &[u8], room: u64, signers: &[Signer]) -> Result<Incoming, String> {
+    pub fn begin(part: &[u8], room: u64, signers: &[Signer]) -> Result<IncomingImage, String> {
         let label = Label::read(part).ok_or("this is not a kodo image: send a kodo.img")?;
         if label.length > room {
             return Err(format!(
@@ -150,10 +155,13 @@ impl Incoming {
                 room >> 20
             ));
         }
-        let mut incoming =
-            Incoming { label, at: 0, macs: signers.iter().map(|signer| keyed(signer)).collect() };
+        let mut incoming = IncomingImage {
+            label,
+            at: 0,
+            macs: signers.iter().map(|signer| keyed(signer)).collect(),
+        };
         let mut plain = part.to_vec();
-        plain[END - MAC..END].fill(0);
+        plain[LABEL_END - MAC_BYTES..LABEL_END].fill(0);
         incoming.take(&plain)?;
         Ok(incoming)
     }
@@ -179,8 +187,8 @@ impl Incoming {
         if self.at != self.label.length {
             return Err("parts of the image are missing: send it again".to_owned());
         }
-        let known = |mac: Hmac<Sha256>| mac.verify_slice(&self.label.mac).is_ok();
-        if self.macs.into_iter().any(known) {
+        let is_valid = |mac: Hmac<Sha256>| mac.verify_slice(&self.label.mac).is_ok();
+        if self.macs.into_iter().any(is_valid) {
             Ok(self.label)
         } else {
             Err("the image's signature is wrong: it is damaged, or it was built with \
@@ -197,17 +205,17 @@ mod tests {
     const KEY: Key = Key([7; 32]);
     const IMAGE: &str = "0123456789abcdef";
 
-    fn made() -> Vec<u8> {
+    fn signed_image() -> Vec<u8> {
         let mut bytes = vec![1; 3 * PAGE];
         Label::write(&mut bytes, IMAGE, &signer(&KEY));
         bytes
     }
 
     /// Sends an image page by page to a node that has these keys.
-    fn sent(bytes: &[u8], keys: &[Key]) -> Result<Label, String> {
+    fn send_image(bytes: &[u8], keys: &[Key]) -> Result<Label, String> {
         let signers: Vec<Signer> = keys.iter().map(signer).collect();
         let mut pages = bytes.chunks(PAGE);
-        let mut incoming = Incoming::begin(pages.next().unwrap(), 1 << 20, &signers)?;
+        let mut incoming = IncomingImage::begin(pages.next().unwrap(), 1 << 20, &signers)?;
         pages.try_for_each(|page| incoming.take(page))?;
         incoming.end()
     }
@@ -215,10 +223,12 @@ mod tests {
     #[test]
     fn recorded_and_unsealed_parts_are_refused() {
         let node = |id: &str| Uploads { signers: vec![signer(&KEY)], id: id.into(), plain: false };
-        let mut sealed = seal(&made(), 0, &bind(&signer(&KEY), "one boot"), [3; NONCE]);
+        let mut sealed = seal(&signed_image(), 0, &bind(&signer(&KEY), "one boot"), [3; NONCE]);
         assert!(open(&mut sealed, 0, &node("the next")).is_err());
-        assert_eq!(open(&mut sealed, 0, &node("one boot")).unwrap(), made());
-        assert!(open(&mut made(), 0, &node("one boot")).unwrap_err().contains("only sealed"));
+        assert_eq!(open(&mut sealed, 0, &node("one boot")).unwrap(), signed_image());
+        assert!(
+            open(&mut signed_image(), 0, &node("one boot")).unwrap_err().contains("only sealed")
+        );
     }
 
     #[test]
@@ -228,7 +238,7 @@ mod tests {
             plain: true,
             ..Uploads::default()
         };
-        let part = made();
+        let part = signed_image();
         let signers = node(&[Key([8; 32]), KEY]);
         let sealed = seal(&part, 0, &signer(&KEY), [3; NONCE]);
         assert!(!sealed.windows(16).any(|bytes| bytes == [1; 16] || bytes == IMAGE.as_bytes()));
@@ -238,30 +248,30 @@ mod tests {
         let foreign = open(&mut sealed.clone(), 0, &node(&[Key([8; 32])])).map(drop);
         assert!(foreign.unwrap_err().contains("another cluster"));
         assert!(open(&mut sealed.clone(), PAGE as u64, &signers).is_err());
-        for length in SEALED.len()..SEALED.len() + 64 {
+        for length in PART_MAGIC.len()..PART_MAGIC.len() + 64 {
             assert!(open(&mut sealed[..length].to_vec(), 0, &signers).is_err(), "{length} bytes");
         }
     }
 
     #[test]
     fn an_image_arrives_whole_or_not_at_all() {
-        let good = made();
-        let label = sent(&good, &[Key([8; 32]), KEY]).unwrap();
+        let good = signed_image();
+        let label = send_image(&good, &[Key([8; 32]), KEY]).unwrap();
         assert_eq!((&*label.image, label.length), (IMAGE, good.len() as u64));
         assert_eq!(Label::read(&good), Some(label));
 
-        assert!(sent(&good, &[Key([8; 32])]).unwrap_err().contains("key"));
-        assert!(sent(&good[..2 * PAGE], &[KEY]).unwrap_err().contains("missing"));
+        assert!(send_image(&good, &[Key([8; 32])]).unwrap_err().contains("key"));
+        assert!(send_image(&good[..2 * PAGE], &[KEY]).unwrap_err().contains("missing"));
         let longer = [&good[..], &[0; PAGE]].concat();
-        assert!(sent(&longer, &[KEY]).unwrap_err().contains("length"));
-        for at in [0, AT + 8, AT + 20, 2 * PAGE] {
+        assert!(send_image(&longer, &[KEY]).unwrap_err().contains("length"));
+        for at in [0, LABEL_START + 8, LABEL_START + 20, 2 * PAGE] {
             let mut bad = good.clone();
             bad[at] ^= 1;
-            assert!(sent(&bad, &[KEY]).is_err(), "byte {at}");
+            assert!(send_image(&bad, &[KEY]).is_err(), "byte {at}");
         }
-        assert!(sent(&[0; PAGE], &[KEY]).unwrap_err().contains("kodo.img"));
+        assert!(send_image(&[0; PAGE], &[KEY]).unwrap_err().contains("kodo.img"));
         let signers = [signer(&KEY)];
-        let full = Incoming::begin(&good[..PAGE], 2 * PAGE as u64, &signers);
+        let full = IncomingImage::begin(&good[..PAGE], 2 * PAGE as u64, &signers);
         assert!(full.unwrap_err().contains("slot"));
     }
 }

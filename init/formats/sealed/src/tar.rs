@@ -15,13 +15,13 @@ pub const HEADERS: u64 = 4 << 20;
 /// A tar archive. Headers beyond [`HEADERS`] are an error of the kind [`ErrorKind::FileTooLarge`].
 pub struct Tar<R: Read> {
     /// The parser, for its settings.
-    pub archive: Archive<Limited<R>>,
+    pub archive: Archive<HeaderLimitedReader<R>>,
     end: Rc<Cell<u64>>,
 }
 
 /// The input of the parser.
 #[derive(Debug)]
-pub struct Limited<R> {
+pub struct HeaderLimitedReader<R> {
     input: R,
     position: u64,
     /// The position by which the next entry's content must have begun.
@@ -32,14 +32,19 @@ impl<R: Read> Tar<R> {
     /// An archive that begins at the first byte of `input`.
     pub fn new(input: R) -> Tar<R> {
         let end = Rc::new(Cell::new(HEADERS));
-        Tar { archive: Archive::new(Limited { input, position: 0, end: Rc::clone(&end) }), end }
+        Tar {
+            archive: Archive::new(HeaderLimitedReader { input, position: 0, end: Rc::clone(&end) }),
+            end,
+        }
     }
 
     /// The entries, in their order.
     ///
     /// # Errors
     /// If entries were read before.
-    pub fn entries(&mut self) -> Result<impl Iterator<Item = Result<Entry<'_, Limited<R>>>>> {
+    pub fn entries(
+        &mut self,
+    ) -> Result<impl Iterator<Item = Result<Entry<'_, HeaderLimitedReader<R>>>>> {
         Ok(allow_contents(self.archive.entries()?, &self.end))
     }
 
@@ -56,7 +61,7 @@ impl<R: Read + Seek> Tar<R> {
     /// As [`Tar::entries`].
     pub fn entries_with_seek(
         &mut self,
-    ) -> Result<impl Iterator<Item = Result<Entry<'_, Limited<R>>>>> {
+    ) -> Result<impl Iterator<Item = Result<Entry<'_, HeaderLimitedReader<R>>>>> {
         Ok(allow_contents(self.archive.entries_with_seek()?, &self.end))
     }
 }
@@ -84,7 +89,7 @@ fn allow_contents<'a, R: Read>(
     })
 }
 
-impl<R: Read> Read for Limited<R> {
+impl<R: Read> Read for HeaderLimitedReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> Result<usize> {
         let left = self.end.get().saturating_sub(self.position);
         if left == 0 {
@@ -97,7 +102,7 @@ impl<R: Read> Read for Limited<R> {
     }
 }
 
-impl<R: Seek> Seek for Limited<R> {
+impl<R: Seek> Seek for HeaderLimitedReader<R> {
     fn seek(&mut self, to: SeekFrom) -> Result<u64> {
         self.position = self.input.seek(to)?;
         Ok(self.position)

@@ -5,7 +5,7 @@ use crate::manifest::{AnyChangeSet, Manifest};
 
 const CONTENT: &str = "a password of the database";
 
-fn needs_the_key(
+fn assert_needs_the_key(
     seal: impl Fn(&Key) -> Result<Vec<u8>, TooLarge>,
     opens: impl Fn(Vec<u8>, Key) -> bool,
 ) {
@@ -17,7 +17,7 @@ fn needs_the_key(
 }
 
 #[test]
-fn updates_need_the_key() {
+fn changes_need_the_key() {
     let bundle = Bundle {
         text: CONTENT.to_owned(),
         key: None,
@@ -35,11 +35,11 @@ fn updates_need_the_key() {
         history: Default::default(),
     };
     for update in [AnyChangeSet::Inline(inline), AnyChangeSet::Listed(manifest)] {
-        needs_the_key(
+        assert_needs_the_key(
             |key| update.seal(key, &[7], [0; NONCE]),
             |sealed, key| AnyChangeSet::open(sealed, &[key], 7).is_ok(),
         );
-        needs_the_key(
+        assert_needs_the_key(
             |key| update.keep(key, 7, [0; NONCE]),
             |sealed, key| AnyChangeSet::kept(sealed, &[key], 7).is_ok(),
         );
@@ -48,11 +48,11 @@ fn updates_need_the_key() {
 
 #[test]
 fn commands_and_their_output_need_the_key() {
-    needs_the_key(
+    assert_needs_the_key(
         |key| run::Request::Start(vec![CONTENT.to_owned()]).seal(key, 7, [0; NONCE]),
         |sealed, key| run::Request::open(&sealed, &key).is_some(),
     );
-    needs_the_key(
+    assert_needs_the_key(
         |key| run::Event::Output(CONTENT.into()).seal(key, 7, [0; NONCE]),
         |sealed, key| run::Event::read(&mut &sealed[..], &key, 7).is_ok(),
     );
@@ -60,11 +60,11 @@ fn commands_and_their_output_need_the_key() {
 
 #[test]
 fn imports_and_exports_need_the_key() {
-    needs_the_key(
+    assert_needs_the_key(
         |key| archive::Request::Write(CONTENT.into()).seal(key, 7, [0; NONCE]),
         |sealed, key| archive::Request::open(sealed, &key, 7).is_some(),
     );
-    needs_the_key(
+    assert_needs_the_key(
         |key| archive::Answer::Piece { bytes: CONTENT.into(), total: 0 }.seal(key, 7, [0; NONCE]),
         |sealed, key| archive::Answer::open(sealed, &key, 7).is_some(),
     );

@@ -8,7 +8,7 @@ use kodo_engine::Key;
 use serde::{Deserialize, Serialize};
 
 use super::bundle::{NONCE, TooLarge};
-use super::seal::Kind;
+use super::seal::SealedFormat;
 use crate::files::Id;
 
 /// Bytes of content in one message. An emulated node handles that well within the API's timeout.
@@ -20,7 +20,8 @@ pub const OVERHEAD: u64 = 64;
 /// Size limit of a sealed message in bytes.
 pub const LARGEST: usize = (1 << 20) + (RANGES + 1) * 64;
 
-const SEALED: Kind = Kind { magic: b"kodo part 1\0", purpose: b"kodo part", largest: LARGEST };
+const SEALED: SealedFormat =
+    SealedFormat { magic: b"kodo part 1\0", purpose: b"kodo part", largest: LARGEST };
 
 /// A part of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

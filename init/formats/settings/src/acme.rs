@@ -33,7 +33,7 @@ pub struct Account {
 
 /// The certificate of one proxy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Wanted {
+pub struct WantedCertificate {
     /// The proxy's name.
     pub proxy: String,
     /// The group whose active node orders it.
@@ -50,7 +50,7 @@ pub struct Setup {
     /// As whom it orders.
     pub account: Account,
     /// What it orders.
-    pub wanted: Vec<Wanted>,
+    pub wanted: Vec<WantedCertificate>,
     /// The other nodes, with their addresses.
     pub peers: Vec<(String, Vec<IpAddr>)>,
     /// Derived from the cluster keys. The first one seals.

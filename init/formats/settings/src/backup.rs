@@ -35,7 +35,7 @@ pub enum Task {
     Verify,
     /// Removes the backups that the arguments, options of `restic forget`, do not keep.
     Prune,
-    /// Prints the complete backups as a JSON list of [`Listed`].
+    /// Prints the complete backups as a JSON list of [`ListedBackup`].
     List,
     /// Prints the names and sizes in a backup. The arguments are its id and any paths.
     Files,
@@ -79,7 +79,7 @@ impl Task {
 /// An entry of `restic snapshots --json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Listed {
+pub struct ListedBackup {
     /// In hexadecimal.
     pub id: String,
     /// When it was made, in UTC, as in RFC 3339.
@@ -89,13 +89,13 @@ pub struct Listed {
     /// Its id before it got another tag.
     pub original: Option<String>,
     /// restic prints this from version 0.17 on.
-    pub summary: Option<Totals>,
+    pub summary: Option<BackupTotals>,
 }
 
 /// The size of a backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Totals {
+pub struct BackupTotals {
     /// The number of its files.
     pub total_files_processed: u64,
     /// Their bytes.
@@ -104,7 +104,7 @@ pub struct Totals {
     pub data_added_packed: u64,
 }
 
-impl Listed {
+impl ListedBackup {
     /// Whether it counts.
     #[must_use]
     pub fn is_complete(&self) -> bool {

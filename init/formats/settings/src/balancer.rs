@@ -165,7 +165,7 @@ impl core::fmt::Display for Check {
         body.iter().try_for_each(|body| write!(f, " containing {body:?}"))?;
         host.iter().try_for_each(|host| write!(f, " for {host}"))?;
         port.iter().try_for_each(|port| write!(f, " at port {port}"))?;
-        let [interval, timeout] = [*interval, *timeout].map(crate::time::Show);
+        let [interval, timeout] = [*interval, *timeout].map(crate::time::ExactDuration);
         write!(f, " every {interval}, timeout {timeout}, rise {rise}, fall {fall}")
     }
 }

@@ -80,7 +80,7 @@ pub struct Peer {
 impl Speaker {
     /// Whether every address of this node's routed VIPs is announced to at least one of `routers`.
     #[must_use]
-    pub fn is_heard_by(&self, routers: &[IpAddr]) -> bool {
+    pub fn is_fully_announced_to(&self, routers: &[IpAddr]) -> bool {
         self.vips.iter().all(|(addresses, announcement)| {
             addresses
                 .iter()

@@ -43,12 +43,12 @@ impl Cidr {
     /// have either.
     #[must_use]
     pub fn is_network_or_broadcast(&self) -> bool {
-        let IpAddr::V4(own) = self.address else {
+        let IpAddr::V4(address) = self.address else {
             return false;
         };
-        let host = 32_u32.saturating_sub(self.prefix.into());
-        let mask = u32::MAX.checked_shr(32 - host).unwrap_or(0);
-        host > 1 && (own.to_bits() & mask == 0 || own.to_bits() & mask == mask)
+        let host_bits = 32_u32.saturating_sub(self.prefix.into());
+        let mask = u32::MAX.checked_shr(32 - host_bits).unwrap_or(0);
+        host_bits > 1 && (address.to_bits() & mask == 0 || address.to_bits() & mask == mask)
     }
 }
 
@@ -111,20 +111,20 @@ mod tests {
     }
 
     #[test]
-    fn networks() {
+    fn cidr_containment_overlap_and_reserved_addresses() {
         let lan = cidr("192.168.0.18/24");
         assert!(lan.contains("192.168.0.255".parse().unwrap()));
         assert!(!lan.contains("192.168.1.0".parse().unwrap()));
         assert!(!lan.contains("fd00::1".parse().unwrap()));
         assert!(cidr("10.0.0.1/8").overlaps(&cidr("10.9.0.0/16")));
         assert!(cidr("fd00::1/128").contains("fd00::1".parse().unwrap()));
-        for (text, odd) in [
+        for (text, is_reserved) in [
             ("10.0.0.0/24", true),
             ("10.0.0.255/24", true),
             ("10.0.0.254/31", false),
             ("fd00::/64", false),
         ] {
-            assert_eq!(cidr(text).is_network_or_broadcast(), odd, "{text}");
+            assert_eq!(cidr(text).is_network_or_broadcast(), is_reserved, "{text}");
         }
     }
 }

@@ -8,7 +8,7 @@ use croner::{Cron, Weekday};
 use tz::TimeZone;
 
 /// More minutes than any change to or from daylight saving time has.
-const SHIFT: u64 = 180;
+const MAX_DST_SHIFT: u64 = 180;
 
 /// The times of a job.
 #[derive(Clone, Debug)]
@@ -27,7 +27,7 @@ impl Schedule {
     /// Why the text is not a schedule.
     pub fn parse(text: &str) -> Result<Schedule, String> {
         let is_star =
-            |field| text.split_whitespace().nth(field).is_some_and(|it| it.starts_with('*'));
+            |field| text.split_whitespace().nth(field).is_some_and(|value| value.starts_with('*'));
         let parser = CronParser::builder()
             .seconds(Seconds::Disallowed)
             .year(Year::Disallowed)
@@ -53,7 +53,7 @@ impl Schedule {
     }
 
     /// The minute that the zone's clocks show. Both count from the Unix epoch.
-    fn local(&self, minute: u64) -> u64 {
+    fn local_minute(&self, minute: u64) -> u64 {
         let found = |zone: &TimeZone| {
             Some(zone.find_local_time_type(i64::try_from(minute * 60).ok()?).ok()?.ut_offset())
         };
@@ -68,13 +68,15 @@ impl Schedule {
     /// Whether the job is due in `minute`, which counts minutes since the Unix epoch.
     #[must_use]
     pub fn includes(&self, minute: u64) -> bool {
-        let local = self.local(minute);
-        let earlier = minute.saturating_sub(SHIFT);
-        if !self.has_fixed_time || self.local(earlier) + (minute - earlier) == local {
+        let local = self.local_minute(minute);
+        let earlier = minute.saturating_sub(MAX_DST_SHIFT);
+        if !self.has_fixed_time || self.local_minute(earlier) + (minute - earlier) == local {
             return self.matches(local);
         }
-        let shown = (earlier..minute).map(|minute| self.local(minute)).max().unwrap_or(0);
-        (shown + 1..=local).any(|local| self.matches(local))
+        // The offset has just changed. Run what the clock has skipped, and nothing that it repeats.
+        let latest_shown =
+            (earlier..minute).map(|minute| self.local_minute(minute)).max().unwrap_or(0);
+        (latest_shown + 1..=local).any(|local| self.matches(local))
     }
 
     /// The first time after this one. Both are seconds since the Unix epoch.
@@ -82,18 +84,22 @@ impl Schedule {
     pub fn next_after(&self, time: u64) -> Option<u64> {
         let mut from = time / 60 + 1;
         loop {
-            let before = DateTime::from_timestamp_secs((self.local(from) * 60).cast_signed() - 1)?;
+            let before =
+                DateTime::from_timestamp_secs((self.local_minute(from) * 60).cast_signed() - 1)?;
             let found = self.cron.find_next_occurrence(&before, false).ok()?.timestamp();
-            let guess = from + u64::try_from(found).ok()? / 60 - self.local(from);
+            let guess = from + u64::try_from(found).ok()? / 60 - self.local_minute(from);
             if self.zone.is_none() {
                 return Some(guess * 60);
             }
             // The zone's offset may change soon, or before that time.
-            let near = guess.saturating_sub(SHIFT).max(from + SHIFT)..guess + SHIFT;
-            if let Some(due) = (from..from + SHIFT).chain(near).find(|at| self.includes(*at)) {
+            let near = guess.saturating_sub(MAX_DST_SHIFT).max(from + MAX_DST_SHIFT)
+                ..guess + MAX_DST_SHIFT;
+            if let Some(due) =
+                (from..from + MAX_DST_SHIFT).chain(near).find(|at| self.includes(*at))
+            {
                 return Some(due * 60);
             }
-            from = guess + SHIFT;
+            from = guess + MAX_DST_SHIFT;
         }
     }
 
@@ -115,7 +121,7 @@ impl Schedule {
         Duration::from_secs(intervals.max().unwrap_or(0))
     }
 
-    /// Every combination of day, month and weekday occurs within 28 years.
+    /// Whether any day matches. Every combination of day, month and weekday occurs within 28 years.
     pub fn is_ever_due(&self) -> bool {
         let pattern = &self.cron.pattern;
         DateTime::UNIX_EPOCH.date_naive().iter_days().take(28 * 366).any(|day| {

@@ -28,7 +28,7 @@ impl Identity {
 
 /// The limits for all processes of a service together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Bounds {
+pub struct ResourceLimits {
     /// Memory in bytes, files in memory included. By default all services share the node's.
     pub memory: Option<u64>,
     /// The number of processes and threads. It stops a fork bomb.

@@ -5,9 +5,9 @@ use core::time::Duration;
 
 /// Formats a duration as in the cluster file: `250ms`, `2s`, `1.5s`, `10min`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Show(pub Duration);
+pub struct ExactDuration(pub Duration);
 
-impl fmt::Display for Show {
+impl fmt::Display for ExactDuration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let millis = self.0.as_millis();
         let text = match millis {
@@ -25,15 +25,15 @@ impl fmt::Display for Show {
 
 /// Formats a duration in one unit, rounded down: `250 ms`, `1.5 s`, `10 min`, `3 days`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Rounded(pub Duration);
+pub struct RoundedDuration(pub Duration);
 
-/// [`Rounded`], for a number of milliseconds.
+/// [`RoundedDuration`], for a number of milliseconds.
 #[must_use]
 pub fn span(ms: u64) -> String {
-    Rounded(Duration::from_millis(ms)).to_string()
+    RoundedDuration(Duration::from_millis(ms)).to_string()
 }
 
-impl fmt::Display for Rounded {
+impl fmt::Display for RoundedDuration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ms = self.0.as_millis();
         let s = ms / 1000;

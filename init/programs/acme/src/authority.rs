@@ -24,18 +24,20 @@ use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::state::{PEM, WEEK};
+use crate::state::{MAX_PEM_BYTES, WEEK};
 use crate::{Result, now};
 
-/// Bytes of an answer, and the time for it.
-const ANSWER: usize = 256 << 10;
+/// The size limit of a response, in bytes.
+const MAX_RESPONSE_BYTES: usize = 256 << 10;
+/// The time limit of one request.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The time for a connection to one address.
-const CONNECT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time for the authority to verify the names, and again to issue the certificate.
 const POLLING: RetryPolicy =
     RetryPolicy::new().initial_delay(Duration::from_secs(2)).timeout(Duration::from_secs(180));
 
+/// The HTTPS client for the certificate authority.
 #[derive(Clone)]
 pub(crate) struct Client {
     tls: TlsConnector,
@@ -74,7 +76,7 @@ async fn connect(host: &str, port: u16) -> std::io::Result<TcpStream> {
     let mut stream = Err(ErrorKind::AddrNotAvailable.into());
     for address in tokio::net::lookup_host((host, port)).await? {
         if stream.is_err() {
-            let attempt = tokio::time::timeout(CONNECT, TcpStream::connect(address));
+            let attempt = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address));
             stream = attempt.await.unwrap_or(Err(ErrorKind::TimedOut.into()));
         }
     }
@@ -118,7 +120,7 @@ impl Client {
 
     /// Looks up the account with this PKCS #8 key. `None` if the authority does not know the
     /// account, or has deactivated it.
-    async fn find(&self, setup: &Setup, key: &[u8]) -> Result<Option<Account>> {
+    async fn find_account(&self, setup: &Setup, key: &[u8]) -> Result<Option<Account>> {
         let key = PrivatePkcs8KeyDer::from(key.to_vec());
         let key = (Key::from_pkcs8_der(key.clone_key())?, key.into());
         let is_gone = |kind: &String| {
@@ -132,7 +134,7 @@ impl Client {
 
     /// Finds the account with `key`, or creates one. With `is_retired`, the key is replaced.
     /// Returns the account, and its new key if the key has changed.
-    pub(crate) async fn account(
+    pub(crate) async fn find_or_create_account(
         &self,
         setup: &Setup,
         key: &[u8],
@@ -141,7 +143,7 @@ impl Client {
         let contact: Vec<_> =
             setup.account.contact.iter().map(|address| format!("mailto:{address}")).collect();
         let contact: Vec<_> = contact.iter().map(String::as_str).collect();
-        let found = if key.is_empty() { None } else { self.find(setup, key).await? };
+        let found = if key.is_empty() { None } else { self.find_account(setup, key).await? };
         if let Some(mut account) = found {
             if !contact.is_empty() {
                 // A renewal matters more than the address.
@@ -159,6 +161,7 @@ impl Client {
                 Err(error) => return Err(error.into()),
             }
         }
+        // Create an account, with an external account binding if one is configured.
         let binding = setup.account.binding.as_ref().map(|(id, key)| {
             let key = base64::engine::general_purpose::URL_SAFE_NO_PAD.decode(key.expose());
             ExternalAccountKey::new(id.clone(), &key.unwrap_or_default())
@@ -185,9 +188,9 @@ impl Client {
         // The request is not signed, so any key will do.
         let key = Key::generate_pkcs8()?.1;
         let directory = setup.authority.directory.clone();
-        let nobody = self.builder().from_parts(String::new(), key, directory).await?;
+        let anonymous = self.builder().from_parts(String::new(), key, directory).await?;
         let (info, pause) =
-            nobody.renewal_info(&identifier(pem).ok_or("it has no identifier")?).await?;
+            anonymous.renewal_info(&identifier(pem).ok_or("it has no identifier")?).await?;
         let window = info.suggested_window;
         Ok((window.start.unix_timestamp()..window.end.unix_timestamp(), pause))
     }
@@ -204,13 +207,13 @@ impl Client {
         let stream = connect(host, server.port_u16().unwrap_or(443)).await?;
         let stream = self.tls.connect(host.to_owned().try_into()?, stream).await?;
         let request = Request::from_parts(head, body.collect().await?.to_bytes());
-        let answer = kodo_transport::http::send(stream, request, ANSWER).await?;
-        let asked = answer
+        let answer = kodo_transport::http::send(stream, request, MAX_RESPONSE_BYTES).await?;
+        let retry_after = answer
             .head
             .headers
             .get(header::RETRY_AFTER)
             .and_then(|header| parse_retry_after(header.to_str().ok()?));
-        if let Some(seconds) = asked.filter(|_| !answer.head.status.is_success()) {
+        if let Some(seconds) = retry_after.filter(|_| !answer.head.status.is_success()) {
             self.retry_at.store(now() + seconds, Ordering::Relaxed);
         }
         if answer.end != End::Complete {
@@ -259,6 +262,7 @@ pub(crate) async fn order(
         Some(order) => order,
         None => account.new_order(&NewOrder::new(&names)).await?,
     };
+    // Ask the authority to verify each name.
     let mut all = order.authorizations();
     while let Some(mut authorization) = all.next().await.transpose()? {
         if authorization.status == AuthorizationStatus::Pending {
@@ -269,6 +273,7 @@ pub(crate) async fn order(
                 .await?;
         }
     }
+    // If the verification fails, report the error of the first failed challenge.
     if order.poll_ready(&POLLING).await? != OrderStatus::Ready {
         let mut all = order.authorizations();
         while let Some(mut authorization) = all.next().await.transpose()? {
@@ -286,8 +291,8 @@ pub(crate) async fn order(
     }
     let key = order.finalize().await?;
     let identity = Identity::read(&format!("{}\n{key}", order.poll_certificate(&POLLING).await?))?;
-    if identity.pem().len() > PEM {
-        return Err(format!("the chain is longer than {PEM} bytes").into());
+    if identity.pem().len() > MAX_PEM_BYTES {
+        return Err(format!("the chain is longer than {MAX_PEM_BYTES} bytes").into());
     }
     Ok(identity)
 }

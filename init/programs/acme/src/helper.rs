@@ -5,21 +5,21 @@ use std::time::Duration;
 
 use kodo_api::AcmeCertificate;
 use kodo_processes::channel::{Channel, DATAGRAM, memory};
-use kodo_processes::proxy::{Desired, ToAcme};
-use kodo_settings::acme::Wanted;
+use kodo_processes::proxy::{DesiredState, ToAcme};
+use kodo_settings::acme::WantedCertificate;
 use kodo_transport::tls::Validity;
 use x509_parser::pem::parse_x509_pem;
 
 use crate::state::State;
-use crate::{Known, Node, Result, now};
+use crate::{Node, Result, SharedState, now};
 
 /// Interval at which the report follows the clock.
-const REPORT: Duration = Duration::from_secs(60);
+const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Handles the helper's messages, and sends it a new [`Desired`] whenever that changes. Runs until
-/// the channel fails. Nothing is sent before the helper's first message, which has the state of the
-/// previous ACME process.
-pub(crate) async fn talk(node: Arc<Node>, helper: Channel) -> Result<()> {
+/// Handles the helper's messages, and sends it a new [`DesiredState`] whenever that changes. Runs
+/// until the channel fails. Nothing is sent before the helper's first message, which has the state
+/// of the previous ACME process.
+pub(crate) async fn exchange_messages(node: Arc<Node>, helper: Channel) -> Result<()> {
     let mut buffer = vec![0; DATAGRAM];
     let mut changes = node.known.subscribe();
     let mut sent = None;
@@ -28,10 +28,10 @@ pub(crate) async fn talk(node: Arc<Node>, helper: Channel) -> Result<()> {
             received = helper.recv(&mut buffer) => {
                 handle_message(&node, kodo_processes::channel::decode(received?.ok_or("the proxy helper is gone")?.0).ok());
             }
-            _ = tokio::time::timeout(REPORT, changes.changed()), if sent.is_some() => {}
+            _ = tokio::time::timeout(REPORT_INTERVAL, changes.changed()), if sent.is_some() => {}
         }
         let known = changes.borrow_and_update().clone();
-        let desired = desired(&node, &known);
+        let desired = desired_state(&node, &known);
         if sent.as_ref() != Some(&desired) {
             helper.send_with(&[0], &memory::encode(&desired)?).await?;
             node.change(|known| known.revision += 1);
@@ -58,13 +58,13 @@ fn handle_message(node: &Node, message: Option<ToAcme>) {
 }
 
 /// What the helper is to store, install in HAProxy and report, given the current state.
-fn desired(node: &Node, known: &Known) -> Desired {
+fn desired_state(node: &Node, known: &SharedState) -> DesiredState {
     let issued = known
         .state
         .records
         .iter()
         .filter_map(|(proxy, record)| Some((proxy.clone(), record.issued.clone()?.pem)));
-    Desired {
+    DesiredState {
         // An empty state must not replace a stored one whose key comes with a later cluster file.
         state: if known.state == State::default() {
             Vec::new()
@@ -73,12 +73,21 @@ fn desired(node: &Node, known: &Known) -> Desired {
         },
         thumbprint: known.thumbprint.clone(),
         certificates: issued.collect(),
-        report: node.setup.wanted.iter().map(|wanted| report(node, known, wanted)).collect(),
+        report: node
+            .setup
+            .wanted
+            .iter()
+            .map(|wanted| certificate_status(node, known, wanted))
+            .collect(),
     }
 }
 
 /// The status of one proxy's certificate, as the API shows it.
-fn report(node: &Node, known: &Known, wanted: &Wanted) -> AcmeCertificate {
+fn certificate_status(
+    node: &Node,
+    known: &SharedState,
+    wanted: &WantedCertificate,
+) -> AcmeCertificate {
     let record = known.state.record(&wanted.proxy);
     let subject = node.subject(wanted);
     let issued = record.issued.as_ref();
@@ -97,7 +106,7 @@ fn report(node: &Node, known: &Known, wanted: &Wanted) -> AcmeCertificate {
         .map(|why| format!("its order failed: {why}"));
     let problems: Vec<_> =
         [expiry, failure, known.facts.trouble.clone()].into_iter().flatten().collect();
-    let lacks = |peer: &&String| {
+    let lacks_certificate = |peer: &&String| {
         known
             .theirs
             .get(*peer)
@@ -121,7 +130,7 @@ fn report(node: &Node, known: &Known, wanted: &Wanted) -> AcmeCertificate {
                 "it is being replaced, after a command, a key rotation or the authority's advice"
                     .to_owned(),
             ),
-            Some(issued) if issued.subject == subject => node.live_peers(known).find(lacks).map(|peer| {
+            Some(issued) if issued.subject == subject => node.live_peers(known).find(lacks_certificate).map(|peer| {
                 format!(
                     "{peer} lacks it; if that lasts, open TCP port {} between the nodes",
                     kodo_settings::acme::PORT

@@ -16,7 +16,7 @@ type Digest = [u8; 8];
 const RETIRED: Digest = [0; 8];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Origins {
+pub(crate) struct SecretOrigins {
     /// Counts the account's keys.
     pub(crate) accounts: u32,
     /// By secret: the cluster keys.
@@ -33,7 +33,7 @@ fn digest_of_keys(keys: &[Key]) -> Digest {
     digest(&keys.iter().flat_map(|key| key.0).collect::<Vec<_>>())
 }
 
-impl Origins {
+impl SecretOrigins {
     /// Whether a secret must be replaced: it was retired explicitly, or made under other cluster
     /// keys. The second case waits until a key rotation has ended, because while the cluster has
     /// two keys, a new secret would be as exposed as the old one.
@@ -59,7 +59,7 @@ impl Origins {
 
     /// Adds another node's origins. If the two differ for a secret, the lower digest wins, so that
     /// all nodes agree and a retirement is kept.
-    pub(crate) fn merge(&mut self, other: Origins) {
+    pub(crate) fn merge(&mut self, other: SecretOrigins) {
         self.accounts = self.accounts.max(other.accounts);
         for (secret, theirs) in other.made_under {
             let ours = self.made_under.entry(secret).or_insert(theirs);

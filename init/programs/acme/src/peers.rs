@@ -14,8 +14,9 @@ use crate::state::State;
 use crate::{Node, Result};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The wait after a failed exchange, and after one that succeeded.
+/// The wait after each exchange.
 const RETRY: Duration = Duration::from_secs(2);
+/// The interval of exchanges while both nodes have the same state.
 const REFRESH: Duration = Duration::from_secs(60);
 
 /// Sends this node's sealed state, and closes the stream for writing.

@@ -7,7 +7,7 @@
 //! "kodo acme 1\0" | nonce 12 | State (postcard), sealed
 //! ```
 //!
-//! Release 0.3.0 writes a state without [`Origins`], and ignores them.
+//! Release 0.3.0 writes a state without [`SecretOrigins`], and ignores them.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use kodo_processes::proxy::STATE;
 use kodo_sealed::cipher::{Cipher, derive};
 use serde::{Deserialize, Serialize};
 
-use crate::origins::Origins;
+use crate::origins::SecretOrigins;
 
 const FORMAT: &[u8] = b"kodo acme 1\0";
 const NONCE: usize = 12;
@@ -30,8 +30,8 @@ const URGENT_WAIT: i64 = 3600;
 const URGENT_ORDERS: u32 = 7 * 24;
 /// The longest `Retry-After` that is obeyed.
 pub(crate) const WEEK: i64 = 7 * 24 * 3600;
-/// Bytes of a chain with its key.
-pub(crate) const PEM: usize = 8 << 10;
+/// The size limit of a chain with its key, in bytes.
+pub(crate) const MAX_PEM_BYTES: usize = 8 << 10;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct State {
@@ -40,18 +40,19 @@ pub(crate) struct State {
     /// By proxy. One that the file no longer has stays while there is room: the file may be an old
     /// one.
     pub(crate) records: BTreeMap<String, Record>,
-    /// It follows the other fields.
+    /// Encoded separately, after the other fields.
     #[serde(skip)]
-    pub(crate) origins: Origins,
+    pub(crate) origins: SecretOrigins,
 }
 
 /// Identifies the authority and the names of an order.
 pub(crate) type Subject = [u8; 32];
 
+/// One proxy's certificate, and the latest attempt to order it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Record {
     pub(crate) attempt: Attempt,
-    pub(crate) issued: Option<Issued>,
+    pub(crate) issued: Option<IssuedCertificate>,
 }
 
 /// The latest attempt. Of two, the greater is newer.
@@ -66,8 +67,9 @@ pub(crate) struct Attempt {
     pub(crate) error: Option<String>,
 }
 
+/// A certificate with its key, valid from `from` to `until`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Issued {
+pub(crate) struct IssuedCertificate {
     serial: u64,
     pub(crate) until: i64,
     pub(crate) from: i64,
@@ -75,7 +77,7 @@ pub(crate) struct Issued {
     pub(crate) pem: String,
 }
 
-impl Issued {
+impl IssuedCertificate {
     /// When the certificate is due for renewal: with two fifths of its lifetime left, which is
     /// before the status warns of its expiry.
     pub(crate) fn due_at(&self) -> i64 {
@@ -85,14 +87,14 @@ impl Issued {
     /// Chooses the newer of two certificates, normally by `serial`. For the same subject, the later
     /// start of validity wins even with a lower `serial`, because a node may have restarted its
     /// count. The winner's `serial` is then raised above both.
-    fn newer(self, other: Issued) -> Issued {
+    fn newer(self, other: IssuedCertificate) -> IssuedCertificate {
         let serial = self.serial.max(other.serial);
         match (self.subject == other.subject).then(|| self.from.cmp(&other.from)) {
             Some(Ordering::Greater) if self.serial <= other.serial => {
-                Issued { serial: serial + 1, ..self }
+                IssuedCertificate { serial: serial + 1, ..self }
             }
             Some(Ordering::Less) if other.serial <= self.serial => {
-                Issued { serial: serial + 1, ..other }
+                IssuedCertificate { serial: serial + 1, ..other }
             }
             _ => self.max(other),
         }
@@ -101,7 +103,7 @@ impl Issued {
 
 impl Record {
     /// The record's certificate, if it was issued for `subject`.
-    pub(crate) fn issued_for(&self, subject: Subject) -> Option<&Issued> {
+    pub(crate) fn issued_for(&self, subject: Subject) -> Option<&IssuedCertificate> {
         self.issued.as_ref().filter(|issued| issued.subject == subject)
     }
 
@@ -132,7 +134,7 @@ impl Record {
 
     /// Counts an order, and sets the wait before the next one. Called before the order is placed,
     /// so that a crash or a failover during the order causes a wait too.
-    pub(crate) fn begin(&mut self, now: i64, subject: Subject) {
+    pub(crate) fn begin_order(&mut self, now: i64, subject: Subject) {
         let is_served = self.issued_for(subject).is_some_and(|issued| now < issued.until);
         let attempt = self.advance_attempt(subject);
         let longest =
@@ -142,10 +144,10 @@ impl Record {
     }
 
     /// Notes a failure, and allows no attempt before `earliest`.
-    pub(crate) fn fail(&mut self, subject: Subject, why: &str, earliest: i64) {
+    pub(crate) fn record_failure(&mut self, subject: Subject, why: &str, earliest: i64) {
         let attempt = self.advance_attempt(subject);
-        let kept = Some(attempt.next_at).filter(|at| *at <= earliest + WEEK);
-        attempt.next_at = earliest.max(kept.unwrap_or(0));
+        let planned = if attempt.next_at <= earliest + WEEK { attempt.next_at } else { 0 };
+        attempt.next_at = earliest.max(planned);
         attempt.failures += 1;
         attempt.error =
             Some(why.chars().filter(|letter| matches!(letter, ' '..='~')).take(300).collect());
@@ -154,7 +156,7 @@ impl Record {
     /// Stores a new certificate, valid from `from` to `until`, and clears the failures. A
     /// certificate that is already due counts as a failure, so that a wrong clock cannot cause a
     /// flood of orders.
-    pub(crate) fn succeed(
+    pub(crate) fn record_success(
         &mut self,
         now: i64,
         subject: Subject,
@@ -164,8 +166,10 @@ impl Record {
         // Otherwise a merge could bring the former certificate back, and cause order after order.
         let from = self.issued_for(subject).map_or(from, |former| from.max(former.from + 1));
         let serial = self.advance_attempt(subject).serial;
-        if self.issued.insert(Issued { serial, until, from, subject, pem }).due_at() < now {
-            self.fail(
+        if self.issued.insert(IssuedCertificate { serial, until, from, subject, pem }).due_at()
+            < now
+        {
+            self.record_failure(
                 subject,
                 "the new certificate is due for renewal already: check the node's clock",
                 now + WEEK / 4,
@@ -188,7 +192,7 @@ impl State {
         let issued = self.records.get(proxy).and_then(|record| record.issued_for(subject));
         issued
             .filter(|issued| !self.origins.is_retired(issued.pem.as_bytes(), keys))
-            .map_or(i64::MIN, Issued::due_at)
+            .map_or(i64::MIN, IssuedCertificate::due_at)
     }
 
     /// Stores a new account key, and counts it so that it wins a merge.
@@ -211,13 +215,13 @@ impl State {
             let serial = record.advance_attempt(subject).serial;
             *record = Record {
                 attempt: Attempt { serial, subject, ..Attempt::default() },
-                issued: Some(Issued { serial, ..latest }),
+                issued: Some(IssuedCertificate { serial, ..latest }),
             };
         }
     }
 
     /// Notes the present cluster keys as the origin of each new secret, and forgets former secrets.
-    pub(crate) fn note_origins(&mut self, keys: &[Key]) {
+    pub(crate) fn record_origins(&mut self, keys: &[Key]) {
         let certificates =
             self.records.values().filter_map(|record| Some(record.issued.as_ref()?.pem.as_bytes()));
         self.origins.track_only(
@@ -233,7 +237,8 @@ impl State {
         self.origins.merge(other.origins);
         for (proxy, theirs) in other.records {
             let ours = self.records.remove(&proxy).unwrap_or_default();
-            let issued = ours.issued.into_iter().chain(theirs.issued).reduce(Issued::newer);
+            let issued =
+                ours.issued.into_iter().chain(theirs.issued).reduce(IssuedCertificate::newer);
             self.records
                 .insert(proxy, Record { attempt: ours.attempt.max(theirs.attempt), issued });
         }
@@ -283,15 +288,15 @@ mod tests {
     const SHOP: Subject = [1; 32];
     const DAY: i64 = 24 * 3600;
 
-    /// The times of the orders within so many days, if each ends in this way.
-    fn orders(days: i64, end: impl Fn(&mut Record, i64)) -> Vec<i64> {
+    /// Simulates `days` days, and returns the times of all orders. `finish` records each result.
+    fn order_times(days: i64, finish: impl Fn(&mut Record, i64)) -> Vec<i64> {
         let mut record = Record::default();
         let mut times = Vec::new();
         for now in (0..days * DAY).step_by(60) {
             let is_due = record.issued_for(SHOP).is_none_or(|issued| issued.due_at() < now);
             if is_due && record.waits_until(now, SHOP).is_none() {
-                record.begin(now, SHOP);
-                end(&mut record, now);
+                record.begin_order(now, SHOP);
+                finish(&mut record, now);
                 times.push(now);
             }
         }
@@ -300,18 +305,18 @@ mod tests {
 
     #[test]
     fn failed_and_interrupted_orders_wait_ever_longer() {
-        let failed = orders(9, |record, now| record.fail(SHOP, "refused", now));
+        let failed = order_times(9, |record, now| record.record_failure(SHOP, "refused", now));
         assert_eq!(failed[..6], [0, 1, 5, 21, 81, 141].map(|minutes| minutes * 60));
         assert_eq!(failed[failed.len() - 1] - failed[failed.len() - 2], LONGEST_WAIT);
-        assert_eq!(orders(9, |_, _| {}), failed);
-        let renewals = orders(56, |record, now| match now {
-            0 => record.succeed(now, SHOP, (now, now + 90 * DAY), String::new()),
-            _ => record.fail(SHOP, "refused", now),
+        assert_eq!(order_times(9, |_, _| {}), failed);
+        let renewals = order_times(56, |record, now| match now {
+            0 => record.record_success(now, SHOP, (now, now + 90 * DAY), String::new()),
+            _ => record.record_failure(SHOP, "refused", now),
         });
         let minutes: Vec<_> = renewals[1..8].iter().map(|at| (at - renewals[1]) / 60).collect();
         assert_eq!(minutes, [0, 1, 5, 21, 85, 341, 1061]);
         assert_eq!(
-            orders(3, |record, now| record.fail(SHOP, "rate limit", now + 2 * DAY)),
+            order_times(3, |record, now| record.record_failure(SHOP, "rate limit", now + 2 * DAY)),
             [0, 2 * DAY]
         );
     }
@@ -319,7 +324,7 @@ mod tests {
     #[test]
     fn a_certificate_is_renewed_once_and_a_wrong_clock_causes_no_loop() {
         assert_eq!(
-            orders(90, |record, now| record.succeed(
+            order_times(90, |record, now| record.record_success(
                 now,
                 SHOP,
                 (now, now + 90 * DAY),
@@ -328,7 +333,7 @@ mod tests {
             [0, 54 * DAY + 60]
         );
         assert_eq!(
-            orders(7, |record, now| record.succeed(
+            order_times(7, |record, now| record.record_success(
                 now,
                 SHOP,
                 (-400 * DAY, -310 * DAY),
@@ -340,11 +345,11 @@ mod tests {
     }
 
     #[test]
-    fn an_old_copy_changes_nothing_and_a_rotated_key_opens_it() {
+    fn merging_an_old_state_changes_nothing_and_second_key_decrypts() {
         let mut record = Record::default();
         let keys = [Key([1; 32]), Key([2; 32])];
         let [mut old, new] = [90, 6].map(|days| {
-            record.succeed(0, SHOP, (0, days * DAY), "secret".into());
+            record.record_success(0, SHOP, (0, days * DAY), "secret".into());
             State {
                 account: vec![7],
                 records: [("shop".into(), record.clone())].into(),
@@ -362,22 +367,23 @@ mod tests {
         assert_eq!([&merged, &old], [&new; 2]);
     }
 
-    fn with(proxy: &str, from: i64, keys: &[Key]) -> State {
+    /// A state in which `proxy` has a certificate that is valid for 90 days from `from`.
+    fn state_with(proxy: &str, from: i64, keys: &[Key]) -> State {
         let mut state = State { account: vec![7], ..State::default() };
-        state.records.entry(proxy.into()).or_default().succeed(
+        state.records.entry(proxy.into()).or_default().record_success(
             from,
             SHOP,
             (from, from + 90 * DAY),
             from.to_string(),
         );
-        state.note_origins(keys);
+        state.record_origins(keys);
         state
     }
 
     #[test]
     fn later_certificate_wins_over_a_higher_counter() {
-        let mut old = with("shop", 0, &[]);
-        let mut new = with("shop", DAY, &[]);
+        let mut old = state_with("shop", 0, &[]);
+        let mut new = state_with("shop", DAY, &[]);
         old.records
             .values_mut()
             .flat_map(|record| &mut record.issued)
@@ -391,7 +397,7 @@ mod tests {
     #[test]
     fn renamed_proxy_keeps_its_certificate_unless_that_has_expired() {
         for (now, due_at) in [(DAY, 54 * DAY), (91 * DAY, i64::MIN)] {
-            let mut state = with("old", 0, &[]);
+            let mut state = state_with("old", 0, &[]);
             state.inherit(now, "new", SHOP);
             assert_eq!(state.due_at("new", SHOP, &[]), due_at);
         }
@@ -400,14 +406,14 @@ mod tests {
     #[test]
     fn rotation_retires_the_secrets_when_the_old_key_is_gone() {
         let keys = |bytes: &[u8]| bytes.iter().map(|byte| Key([*byte; 32])).collect::<Vec<_>>();
-        let mut state = with("shop", 0, &keys(&[1]));
+        let mut state = state_with("shop", 0, &keys(&[1]));
         let new = keys(&[2]);
         let is_due = |bytes: &[u8]| state.due_at("shop", SHOP, &keys(bytes)) < 0;
         assert_eq!([&[1][..], &[1, 2], &[2, 1], &[2]].map(is_due), [false, false, false, true]);
         assert!(state.origins.is_retired(&state.account, &new));
         let mut stale = state.clone();
         state.replace_account(vec![1]);
-        state.note_origins(&new);
+        state.record_origins(&new);
         stale.merge(state);
         assert!(stale.account == [1] && !stale.origins.is_retired(&stale.account, &new));
     }
@@ -416,21 +422,21 @@ mod tests {
     #[test]
     fn earlier_release_shares_the_format() {
         let keys = [Key([1; 32])];
-        let state = with("shop", 0, &[]);
+        let state = state_with("shop", 0, &[]);
         let plain = postcard::to_allocvec(&(&state.account, &state.records)).unwrap();
         assert!(state.encoded().starts_with(&plain));
         let mut sealed = [FORMAT, &[0; NONCE], &plain].concat();
         Cipher::new(&keys[0].0, FORMAT).seal([0; NONCE], &[], &mut sealed, FORMAT.len() + NONCE);
         let mut opened = State::open(&keys, &sealed).unwrap();
-        opened.note_origins(&keys);
+        opened.record_origins(&keys);
         assert_eq!((opened.due_at("shop", SHOP, &keys), opened.records), (54 * DAY, state.records));
     }
 
     #[test]
-    fn the_most_and_largest_certificates_fit_beside_those_of_old_files() {
+    fn trimmed_state_fits_with_the_most_and_largest_certificates() {
         let mut record = Record::default();
-        record.succeed(0, SHOP, (0, DAY), "x".repeat(PEM));
-        record.fail(SHOP, &"y".repeat(9999), 0);
+        record.record_success(0, SHOP, (0, DAY), "x".repeat(MAX_PEM_BYTES));
+        record.record_failure(SHOP, &"y".repeat(9999), 0);
         let mut state = State {
             account: vec![0; 200],
             records: (0..120).map(|n| (format!("{n:032}"), record.clone())).collect(),

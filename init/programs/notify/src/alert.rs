@@ -107,7 +107,7 @@ impl Alert {
 
     /// A key that identifies the alert's problem. It is the same for every occurrence of the
     /// problem, and for the alert that reports its end.
-    pub(crate) fn problem(&self) -> String {
+    pub(crate) fn problem_key(&self) -> String {
         let Event { node, subject, peer, .. } = &self.event;
         format!("kodo/{}/{node}/{}/{subject}/{peer}", self.cluster, self.kind())
     }

@@ -1,5 +1,5 @@
-//! The periodic message of a healthy cluster. A dead man's switch raises an alarm when it stays
-//! out.
+//! The periodic message of a healthy cluster. A dead man's switch raises an alarm when it is
+//! missing.
 
 use std::time::{Duration, Instant};
 

@@ -29,8 +29,9 @@ impl Api {
         Api { port: setup.api_port, authorization: format!("Bearer {}", setup.token.expose()) }
     }
 
+    /// Fetches `path`, and decodes its JSON.
     pub(crate) fn get<T: DeserializeOwned>(&self, path: &str) -> Option<T> {
-        let body = http::within(limits::API_TIMEOUT, async {
+        let body = http::block_on_with_timeout(limits::API_TIMEOUT, async {
             // The API may have closed it meanwhile.
             if let Some(idle) = IDLE.take()
                 && let Ok(body) = self.fetch(idle, path).await

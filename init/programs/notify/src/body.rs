@@ -8,7 +8,7 @@ use crate::alert::Alert;
 use crate::{limits, text};
 
 /// The JSON body that reports `alert` in the webhook's format.
-pub(crate) fn of(hook: &Webhook, alert: &Alert) -> Value {
+pub(crate) fn build(hook: &Webhook, alert: &Alert) -> Value {
     match hook.format {
         WebhookFormat::Json => document(alert),
         WebhookFormat::Slack => slack(alert),
@@ -25,6 +25,7 @@ pub(crate) fn of(hook: &Webhook, alert: &Alert) -> Value {
     }
 }
 
+/// The body in kodo's own JSON format.
 fn document(alert: &Alert) -> Value {
     let listed = |event: &Event| json!({ "time": text::timestamp(event.time_ms), "kind": event.kind, "text": event.text });
     json!({
@@ -41,7 +42,7 @@ fn document(alert: &Alert) -> Value {
     })
 }
 
-/// In Slack's text, `<` begins a link or a mention.
+/// The body for Slack. The text is escaped, because `<` begins a link or a mention.
 fn slack(alert: &Alert) -> Value {
     let text = alert.summary().replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
     json!({ "text": text, "mrkdwn": false })
@@ -77,7 +78,7 @@ fn pager_duty(hook: &Webhook, alert: &Alert) -> Value {
     json!({
         "routing_key": hook.token.as_ref().map(kodo_settings::Secret::expose),
         "event_action": if alert.ended_ms.is_some() { "resolve" } else { "trigger" },
-        "dedup_key": alert.problem(),
+        "dedup_key": alert.problem_key(),
         "payload": {
             "summary": text::cut(&alert.summary(), limits::CHAT),
             "source": alert.event.node,

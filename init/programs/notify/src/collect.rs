@@ -11,8 +11,9 @@ use kodo_api::{ClusterRole, Event, EventKind, PathState, Status};
 
 use crate::alert::{Alert, rank};
 use crate::limits;
-use crate::open::{Key, Open};
+use crate::open::{OpenProblems, ProblemKey};
 
+/// Collects the events of one incident into a batch, from which one alert is made.
 #[derive(Default)]
 pub(crate) struct Collector {
     batch: Vec<Event>,
@@ -21,6 +22,8 @@ pub(crate) struct Collector {
 }
 
 impl Collector {
+    /// Adds an event to the batch if it can cause an alert, or adds detail to an incident that has
+    /// begun. A full batch drops its least important event.
     pub(crate) fn add(&mut self, event: Event, now: Instant) {
         let is_cause = rank(event.kind).is_some();
         let is_detail = matches!(
@@ -92,7 +95,7 @@ impl Collector {
     /// all nodes.
     pub(crate) fn close(
         &mut self,
-        open: &mut Open,
+        open: &mut OpenProblems,
         status: &Status,
         others: &[Event],
         now: Instant,
@@ -111,6 +114,7 @@ impl Collector {
             self.stop_after_failure().is_some_and(|stop| was_taken_over(stop, others));
         self.arrived = None;
         let batch = std::mem::take(&mut self.batch);
+        // Find the events that this node must report, and record them as sent.
         let mut causes = Vec::new();
         for (at, event) in batch.iter().enumerate() {
             let sends = match ended_by(event) {
@@ -121,12 +125,12 @@ impl Collector {
                 // Overload is one incident, however many limits it reaches.
                 Some(problem) if event.kind == EventKind::LoadNormal => {
                     // Overload that only the status has shown has no subject.
-                    let unnamed = Key { subject: String::new(), ..problem.clone() };
+                    let unnamed = ProblemKey { subject: String::new(), ..problem.clone() };
                     (open.mark_sent(problem, false) | open.mark_sent(unnamed, false))
                         && !is_overloaded(open)
                 }
                 None if event.kind == EventKind::Recovered => {
-                    let is_ended = |key: &&Key| {
+                    let is_ended = |key: &&ProblemKey| {
                         key.ends_as_recovered()
                             && key.subject == event.subject
                             && key.peer == event.peer
@@ -136,7 +140,7 @@ impl Collector {
                 }
                 None if event.kind == EventKind::Overloaded => {
                     let is_new = !is_overloaded(open);
-                    open.mark_sent(Key::of(event), true);
+                    open.mark_sent(ProblemKey::of(event), true);
                     is_new
                 }
                 Some(problem) => open.mark_sent(problem, false),
@@ -144,20 +148,28 @@ impl Collector {
                 None if event.kind == EventKind::ServiceFailed && is_failover => false,
                 // A path to a node that boots works one way for a moment.
                 None if event.kind == EventKind::PathDown
-                    && batch[at..].iter().any(|later| ended_by(later) == Some(Key::of(event))) =>
+                    && batch[at..]
+                        .iter()
+                        .any(|later| ended_by(later) == Some(ProblemKey::of(event))) =>
                 {
                     false
                 }
                 None if rank(event.kind).is_some() && is_sender(event, status, others) => {
-                    open.mark_sent(Key::of(event), true) || event.kind != EventKind::PathDown
+                    open.mark_sent(ProblemKey::of(event), true) || event.kind != EventKind::PathDown
                 }
                 None => false,
             };
-            causes.extend(sends.then_some(event));
+            if sends {
+                causes.push(event);
+            }
         }
+        // The most important one names the alert. A failover also names the failure behind it.
         let mut cause = causes.into_iter().min_by_key(|event| rank(event.kind))?.clone();
-        let failure = event_of_former_node(&cause, EventKind::ServiceFailed, others);
-        let failure = failure.filter(|_| cause.kind == EventKind::Failover);
+        let failure = if cause.kind == EventKind::Failover {
+            event_of_former_node(&cause, EventKind::ServiceFailed, others)
+        } else {
+            None
+        };
         if let Some(Event { node, text, .. }) = failure {
             cause.text = format!("{}, after {node}: {text}", cause.text);
         }
@@ -219,7 +231,7 @@ fn event_of_former_node<'e>(
 }
 
 /// Whether an overload alert was sent, and has not ended yet.
-fn is_overloaded(open: &Open) -> bool {
+fn is_overloaded(open: &OpenProblems) -> bool {
     open.sent().any(|key| key.kind == EventKind::Overloaded)
 }
 
@@ -235,9 +247,9 @@ pub(crate) const ENDS: [(EventKind, EventKind); 7] = [
 ];
 
 /// The problem that an event ends.
-fn ended_by(event: &Event) -> Option<Key> {
+fn ended_by(event: &Event) -> Option<ProblemKey> {
     let (_, kind) = ENDS.into_iter().find(|(end, _)| *end == event.kind)?;
-    Some(Key { kind, ..Key::of(event) })
+    Some(ProblemKey { kind, ..ProblemKey::of(event) })
 }
 
 /// The node that sends the alerts for events that every node observes: the first live member, or

@@ -11,7 +11,7 @@ static RUNTIME: LazyLock<io::Result<Runtime>> =
     LazyLock::new(|| Builder::new_current_thread().enable_all().build());
 
 /// Blocks the thread until `exchange` completes. Fails with a timeout error after `limit`.
-pub(crate) fn within<T>(
+pub(crate) fn block_on_with_timeout<T>(
     limit: Duration,
     exchange: impl Future<Output = io::Result<T>>,
 ) -> io::Result<T> {

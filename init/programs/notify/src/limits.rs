@@ -13,8 +13,8 @@ pub(crate) const NETWORK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Idle time before a keepalive probe, which also keeps the connection known to firewalls.
 pub(crate) const KEEPALIVE: Duration = Duration::from_secs(60);
-/// Between two looks for the acknowledgement of what was sent.
-pub(crate) const ACKNOWLEDGEMENT_LOOK: Duration = Duration::from_millis(20);
+/// Between two checks whether the server has acknowledged what was sent.
+pub(crate) const ACKNOWLEDGEMENT_POLL: Duration = Duration::from_millis(20);
 
 /// A problem stays open for this long at least. By default, Alertmanager notifies nobody of an
 /// alert that ends within 30 s.
@@ -22,10 +22,11 @@ pub(crate) const SHORTEST_PROBLEM_MS: u64 = 45_000;
 /// Between two repetitions of an open problem. Alertmanager forgets it after 5 minutes.
 pub(crate) const REPEAT: Duration = Duration::from_secs(60);
 
-/// Between two looks for problems that no event has reported.
-pub(crate) const STATUS_LOOK: Duration = Duration::from_secs(5);
-/// Such a problem causes an alert after this time; and after this, if planned work causes it too.
+/// Between two checks of the status for problems that no event has reported.
+pub(crate) const STATUS_POLL: Duration = Duration::from_secs(5);
+/// Such a problem causes an alert after this time.
 pub(crate) const SOON: Duration = Duration::from_secs(60);
+/// The same for a problem that planned work causes too.
 pub(crate) const LATER: Duration = Duration::from_secs(15 * 60);
 
 /// An alert is sent when no event has joined it for this long.

@@ -22,8 +22,8 @@ use crate::{limits, net, text};
 /// Mails the alert to the recipients that are not in `alert.settled`. If the server refuses some,
 /// sets `settled` to all but the deferred recipients, so that a retry goes only to those.
 pub(crate) fn send(mail: &Mail, alert: &mut Alert) -> Result<Sent, Failure> {
-    let message = message(mail, alert).map_err(Failure::permanent)?;
-    let tls = tls(mail).map_err(Failure::permanent)?;
+    let message = build_message(mail, alert).map_err(Failure::permanent)?;
+    let tls = tls_parameters(mail).map_err(Failure::permanent)?;
     let timeout = if alert.event.kind == EventKind::AlertTest {
         limits::SMTP_TEST_TIMEOUT
     } else {
@@ -51,7 +51,7 @@ pub(crate) fn send(mail: &Mail, alert: &mut Alert) -> Result<Sent, Failure> {
     let only = if names.len() < mail.to.len() { "only " } else { "" };
     Err(Failure {
         why: format!("{} refused {only}{}: {first}", mail.server, names.join(", ")),
-        retry: if mail.to.iter().any(is_deferred) { Retry::Aside } else { Retry::Never },
+        retry: if mail.to.iter().any(is_deferred) { Retry::AfterOthers } else { Retry::Never },
     })
 }
 
@@ -83,11 +83,12 @@ fn transfer(
     Ok(refused)
 }
 
+/// The domain of the sender's address.
 fn domain(mail: &Mail) -> &str {
     mail.from.rsplit('@').next().unwrap_or_default()
 }
 
-fn message(mail: &Mail, alert: &Alert) -> Result<Message, Box<dyn Error>> {
+fn build_message(mail: &Mail, alert: &Alert) -> Result<Message, Box<dyn Error>> {
     let mut builder = Message::builder()
         .from(mail.from.parse()?)
         .subject(text::cut(&alert.summary(), limits::SUBJECT))
@@ -111,7 +112,7 @@ fn message(mail: &Mail, alert: &Alert) -> Result<Message, Box<dyn Error>> {
 }
 
 /// The TLS settings for the mail server: its name, and the authorities to trust.
-fn tls(mail: &Mail) -> Result<TlsParameters, smtp::Error> {
+fn tls_parameters(mail: &Mail) -> Result<TlsParameters, smtp::Error> {
     let parameters = TlsParameters::builder(mail.server.host.clone());
     match &mail.trust {
         Trust::Public => parameters,
@@ -122,6 +123,7 @@ fn tls(mail: &Mail) -> Result<TlsParameters, smtp::Error> {
     .build()
 }
 
+/// Connects to the mail server, starts TLS and logs in, as far as that is configured.
 fn connect(
     mail: &Mail,
     server: SocketAddr,

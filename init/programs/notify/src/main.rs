@@ -76,6 +76,7 @@ fn run() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
+/// Starts a sender for each configured webhook, mail server, syslog server and SNMP receiver.
 fn start_channels(setup: &Arc<Setup>, api: &Api, parent: &Parent) -> Result<Channels, String> {
     let mut channels = Channels::default();
     let all_well = |name: &str, outbox: &Outbox<_>| {
@@ -89,8 +90,12 @@ fn start_channels(setup: &Arc<Setup>, api: &Api, parent: &Parent) -> Result<Chan
             Outbox::start(Some(parent.reporter(&name)), move |batch| webhook::send(&hook, batch));
         channels.all_well.extend(all_well(&name, &outbox));
         match format {
-            WebhookFormat::PagerDuty => channels.pagers.push((outbox, false)),
-            WebhookFormat::Alertmanager => channels.pagers.push((outbox, true)),
+            WebhookFormat::PagerDuty => {
+                channels.pagers.push(watch::Pager { outbox, needs_repeats: false });
+            }
+            WebhookFormat::Alertmanager => {
+                channels.pagers.push(watch::Pager { outbox, needs_repeats: true });
+            }
             _ => channels.alerts.push(outbox),
         }
     }

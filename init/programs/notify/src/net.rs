@@ -9,7 +9,7 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-use crate::limits::{ACKNOWLEDGEMENT_LOOK, KEEPALIVE, NETWORK_TIMEOUT};
+use crate::limits::{ACKNOWLEDGEMENT_POLL, KEEPALIVE, NETWORK_TIMEOUT};
 
 /// The addresses of a server; at least one. Names are resolved anew for each connection.
 pub(crate) fn resolve(server: &Server) -> io::Result<Vec<SocketAddr>> {
@@ -64,7 +64,8 @@ impl Stream {
             return Ok(Stream::Plain(socket));
         };
         let name = ServerName::try_from(server.host.clone()).map_err(io::Error::other)?;
-        let mut session = ClientConnection::new(config(trust)?, name).map_err(io::Error::other)?;
+        let mut session =
+            ClientConnection::new(tls_config(trust)?, name).map_err(io::Error::other)?;
         while session.is_handshaking() {
             session.complete_io(&mut socket)?;
         }
@@ -87,7 +88,7 @@ impl Stream {
             if let Err(closed) = self.socket().peer_addr() {
                 return Err(self.socket().take_error()?.unwrap_or(closed));
             }
-            std::thread::sleep(ACKNOWLEDGEMENT_LOOK);
+            std::thread::sleep(ACKNOWLEDGEMENT_POLL);
         }
         Ok(())
     }
@@ -125,7 +126,7 @@ pub(crate) fn describe(server: &Server, error: &io::Error) -> String {
 }
 
 /// The settings of a TLS client that verifies servers against the authorities in `trust`.
-pub(crate) fn config(trust: &Trust) -> io::Result<Arc<ClientConfig>> {
+pub(crate) fn tls_config(trust: &Trust) -> io::Result<Arc<ClientConfig>> {
     let mut roots = RootCertStore::empty();
     match trust {
         Trust::Public => roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned()),

@@ -17,26 +17,27 @@ use crate::reasons::rule;
 
 /// Identifies a problem by the event that reports it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Key {
+pub(crate) struct ProblemKey {
     pub(crate) kind: EventKind,
     pub(crate) subject: String,
     pub(crate) peer: String,
 }
 
-impl Key {
-    pub(crate) fn of(event: &Event) -> Key {
-        Key { kind: event.kind, subject: event.subject.clone(), peer: event.peer.clone() }
+impl ProblemKey {
+    pub(crate) fn of(event: &Event) -> ProblemKey {
+        ProblemKey { kind: event.kind, subject: event.subject.clone(), peer: event.peer.clone() }
     }
 
     /// The key of the status problem that matches `event`. All overload events share one key.
-    fn in_status(event: &Event) -> Key {
+    fn in_status(event: &Event) -> ProblemKey {
         match event.kind {
-            EventKind::Overloaded => Key { subject: String::new(), ..Key::of(event) },
-            _ => Key::of(event),
+            EventKind::Overloaded => ProblemKey { subject: String::new(), ..ProblemKey::of(event) },
+            _ => ProblemKey::of(event),
         }
     }
 
-    fn of_problem(Problem { reason, subject, peer, .. }: &Problem) -> Option<Key> {
+    /// The key of a problem in the status; `None` if it causes no alert.
+    fn of_problem(Problem { reason, subject, peer, .. }: &Problem) -> Option<ProblemKey> {
         let (kind, _) = rule(*reason)?;
         let subject = match (kind, subject.is_empty()) {
             (EventKind::Degraded, true) => reason.word().to_owned(),
@@ -46,7 +47,7 @@ impl Key {
         };
         // An event has only the beginning of a long subject.
         let (_, fact) = Class::alert(kind, &subject).into_parts();
-        Some(Key { kind, subject: fact.subject.to_string(), peer: peer.clone() })
+        Some(ProblemKey { kind, subject: fact.subject.to_string(), peer: peer.clone() })
     }
 
     /// Whether this problem's end is logged as `Recovered`, because it has no end event of its own.
@@ -57,8 +58,9 @@ impl Key {
     }
 }
 
+/// What has been logged and sent about one problem.
 #[derive(Default)]
-struct Entry {
+struct ProblemState {
     /// When it began; `None` once it has ended.
     since: Option<Instant>,
     /// The problem's latest message in the status.
@@ -73,13 +75,13 @@ struct Entry {
 
 /// The open problems. The cluster file bounds their number.
 #[derive(Default)]
-pub(crate) struct Open(BTreeMap<Key, Entry>);
+pub(crate) struct OpenProblems(BTreeMap<ProblemKey, ProblemState>);
 
-impl Open {
+impl OpenProblems {
     /// Records an event of this node, so that its problem is not logged a second time.
     pub(crate) fn mark_logged(&mut self, event: &Event, now: Instant) {
         if rank(event.kind).is_some() {
-            let entry = self.0.entry(Key::in_status(event)).or_default();
+            let entry = self.0.entry(ProblemKey::in_status(event)).or_default();
             entry.since.get_or_insert(now);
             entry.is_logged = true;
         }
@@ -87,28 +89,34 @@ impl Open {
 
     /// Records that the beginning of a problem was sent, or with `false` its end. Returns whether
     /// that is a change.
-    pub(crate) fn mark_sent(&mut self, key: Key, is_sent: bool) -> bool {
+    pub(crate) fn mark_sent(&mut self, key: ProblemKey, is_sent: bool) -> bool {
         core::mem::replace(&mut self.0.entry(key).or_default().is_sent, is_sent) != is_sent
     }
 
-    pub(crate) fn sent(&self) -> impl Iterator<Item = &Key> {
+    /// The problems whose beginning this node has sent, and not yet their end.
+    pub(crate) fn sent(&self) -> impl Iterator<Item = &ProblemKey> {
         self.0.iter().filter(|(_, entry)| entry.is_sent).map(|(key, _)| key)
     }
 
     /// Records an alert that has gone to receivers which track its end.
     pub(crate) fn mark_paged(&mut self, alert: &Alert, now: Instant) {
-        self.0.entry(Key::of(&alert.event)).or_default().page =
+        self.0.entry(ProblemKey::of(&alert.event)).or_default().page =
             Some((alert.clone(), now + limits::REPEAT));
     }
 
     /// Returns the events to log: problems that have lasted long enough without an event, and the
     /// ends of problems that have no event for their end.
-    pub(crate) fn compare(&mut self, status: &Status, now: Instant) -> Vec<(Class, String)> {
+    pub(crate) fn update_from_status(
+        &mut self,
+        status: &Status,
+        now: Instant,
+    ) -> Vec<(Class, String)> {
         let mut events = Vec::new();
         let mut present = Vec::new();
         let lacks_node = status.problems.iter().any(|problem| problem.reason == Reason::NodeAbsent);
         for problem @ Problem { reason, text, .. } in &status.problems {
-            let Some(((kind, after), key)) = rule(*reason).zip(Key::of_problem(problem)) else {
+            let Some(((kind, after), key)) = rule(*reason).zip(ProblemKey::of_problem(problem))
+            else {
                 continue;
             };
             let entry = self.0.entry(key.clone()).or_default();
@@ -137,6 +145,7 @@ impl Open {
             }
             present.push(key);
         }
+        // End the problems that the status no longer lists.
         for (key, entry) in self.0.iter_mut().filter(|(key, _)| !present.contains(key)) {
             let text = entry.text.take();
             // The status may show a problem a little later than its event.
@@ -163,7 +172,7 @@ impl Open {
         now: Instant,
         now_ms: u64,
     ) -> Vec<Alert> {
-        let due = |entry: &mut Entry| {
+        let due = |entry: &mut ProblemState| {
             let (alert, repeat_at) = entry.page.as_mut()?;
             let is_old = now_ms.abs_diff(alert.event.time_ms) >= limits::SHORTEST_PROBLEM_MS;
             // One alert stands for all problems of an incident.
@@ -212,8 +221,8 @@ fn is_ongoing(event: &Event, status: &Status) -> bool {
         | Reason::TooFewClones => is_incident && is_about(&problem.subject),
         _ => false,
     };
-    let key = Some(Key::in_status(event));
-    status.problems.iter().any(|problem| follows(problem) || Key::of_problem(problem) == key)
+    let key = Some(ProblemKey::in_status(event));
+    status.problems.iter().any(|problem| follows(problem) || ProblemKey::of_problem(problem) == key)
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use crate::alert::Alert;
 use crate::limits;
 use crate::parent::Reporter;
 
-/// What a channel knows of a message that has left.
+/// How a message was delivered.
 pub(crate) enum Sent {
     /// This server confirmed it.
     Accepted(Server),
@@ -28,6 +28,7 @@ pub(crate) struct Failure {
     pub(crate) retry: Retry,
 }
 
+/// Whether and when a failed message is sent again.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Retry {
     /// Another try would fail in the same way.
@@ -35,7 +36,7 @@ pub(crate) enum Retry {
     /// The server fails, so later messages wait.
     InOrder,
     /// Only some recipients fail, so later messages go first.
-    Aside,
+    AfterOthers,
 }
 
 impl Failure {
@@ -49,9 +50,10 @@ impl Failure {
 }
 
 /// The name of a periodic message in reports. Its success is reported only after a failure.
-const ROUTINE: &str = "all-well message";
+const ALL_WELL: &str = "all-well message";
 
-struct Waiting<T> {
+/// A message in the queue.
+struct QueuedMessage<T> {
     /// Its name in reports. A repetition has none, and is tried once.
     what: Option<String>,
     message: T,
@@ -62,34 +64,35 @@ struct Waiting<T> {
 }
 
 struct Queue<T> {
-    waiting: VecDeque<Waiting<T>>,
+    waiting: VecDeque<QueuedMessage<T>>,
     test: Option<T>,
     /// Messages that were dropped since the last report of that.
     dropped: u64,
 }
 
-enum Next<T> {
-    Send(Waiting<T>),
+enum NextStep<T> {
+    Send(QueuedMessage<T>),
     Wait(Duration),
 }
 
 impl<T> Queue<T> {
     /// Takes the next message, or returns the time until one is due.
-    fn next(&mut self, now: Instant) -> Next<T> {
+    fn next(&mut self, now: Instant) -> NextStep<T> {
         // A message that must be sent in order blocks those behind it.
         let blocker = self.waiting.iter().position(|message| message.retry == Retry::InOrder);
         let candidates = self.waiting.iter().take(blocker.map_or(usize::MAX, |at| at + 1));
         let pauses = candidates.map(|message| message.due_at.saturating_duration_since(now));
         match pauses.enumerate().rev().min_by_key(|(_, pause)| *pause) {
             Some((position, Duration::ZERO)) => {
-                self.waiting.remove(position).map_or(Next::Wait(Duration::ZERO), Next::Send)
+                self.waiting.remove(position).map_or(NextStep::Wait(Duration::ZERO), NextStep::Send)
             }
-            Some((_, pause)) => Next::Wait(pause),
-            None => Next::Wait(limits::GIVE_UP),
+            Some((_, pause)) => NextStep::Wait(pause),
+            None => NextStep::Wait(limits::GIVE_UP),
         }
     }
 }
 
+/// A handle to the queue of one channel.
 pub(crate) struct Outbox<T>(Arc<(Mutex<Queue<T>>, Condvar)>);
 
 impl<T> Clone for Outbox<T> {
@@ -102,13 +105,13 @@ impl Outbox<Alert> {
     /// Queues a periodic message, unless other messages are still waiting.
     pub(crate) fn push_if_idle(&self, alert: Alert) {
         if self.lock().waiting.is_empty() {
-            self.push(ROUTINE, alert);
+            self.push(ALL_WELL, alert);
         }
     }
 
     /// Queues an alert. A test alert is sent ahead of the queue and only once, because an operator
     /// waits for the result.
-    pub(crate) fn alert(&self, alert: &Alert) {
+    pub(crate) fn queue_alert(&self, alert: &Alert) {
         if alert.event.kind != EventKind::AlertTest {
             return self.push(&format!("{} alert", alert.kind()), alert.clone());
         }
@@ -119,6 +122,7 @@ impl Outbox<Alert> {
 }
 
 impl<T: Send + 'static> Outbox<T> {
+    /// Starts a thread that passes each queued message to `send`, and reports the results.
     pub(crate) fn start(
         reporter: Option<Reporter>,
         send: impl Fn(&mut T) -> Result<Sent, Failure> + Send + 'static,
@@ -133,6 +137,7 @@ impl<T: Send + 'static> Outbox<T> {
         Outbox(shared)
     }
 
+    /// Queues a message. `what` names it in delivery reports.
     pub(crate) fn push(&self, what: &str, message: T) {
         self.add(Some(what.into()), message);
     }
@@ -155,7 +160,7 @@ impl<T: Send + 'static> Outbox<T> {
             queue.dropped += 1;
         }
         let retry = Retry::InOrder;
-        queue.waiting.push_back(Waiting {
+        queue.waiting.push_back(QueuedMessage {
             what,
             message,
             queued_at: now,
@@ -171,6 +176,7 @@ impl<T: Send + 'static> Outbox<T> {
         self.0.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Sends the queued messages forever, and retries failed ones with a growing pause.
     fn deliver(
         &self,
         send: impl Fn(&mut T) -> Result<Sent, Failure>,
@@ -195,8 +201,8 @@ impl<T: Send + 'static> Outbox<T> {
                 continue;
             }
             let mut waiting = match queue.next(Instant::now()) {
-                Next::Send(waiting) => waiting,
-                Next::Wait(pause) => {
+                NextStep::Send(waiting) => waiting,
+                NextStep::Wait(pause) => {
                     drop(self.0.1.wait_timeout(queue, pause));
                     continue;
                 }
@@ -212,7 +218,7 @@ impl<T: Send + 'static> Outbox<T> {
             let result = send(&mut waiting.message);
             let Some(what) = &waiting.what else { continue };
             match result {
-                Ok(_) if what == ROUTINE && last.get() == Outcome::Sent => {}
+                Ok(_) if what == ALL_WELL && last.get() == Outcome::Sent => {}
                 Ok(sent) => report(Outcome::Sent, sent.describe(what)),
                 Err(failure)
                     if failure.retry == Retry::Never

@@ -48,7 +48,7 @@ pub(crate) fn start(
         channels.alerts.push(Outbox::start(Some(parent.reporter(&target.name)), send));
     }
     if config.community.is_some() || !config.users.is_empty() {
-        let objects = Arc::new(objects::Cache::new(config, api));
+        let objects = Arc::new(objects::ObjectCache::new(config, api));
         for address in agent::addresses(setup, config.port) {
             let reporter = parent.reporter("snmp");
             runtime.spawn(agent::serve(

@@ -53,6 +53,7 @@ struct Sender {
 }
 
 impl Sender {
+    /// Forwards new messages forever. After an error, resumes at the last acknowledged position.
     fn run(mut self, test: &AtomicBool, reporter: &Reporter) {
         let mut reported_at: Option<Instant> = None;
         loop {
@@ -130,6 +131,7 @@ impl Sender {
         self.confirm()
     }
 
+    /// Waits for the acknowledgement of all that was sent, and records that position.
     fn confirm(&mut self) -> io::Result<()> {
         self.connection.confirm()?;
         self.confirmed = (self.next_event, self.next_line);
@@ -137,6 +139,7 @@ impl Sender {
         Ok(())
     }
 
+    /// Sends a warning that `count` messages were lost, unless there were none.
     fn send_gap(&mut self, count: u64, what: &str, synchronized: Option<bool>) -> io::Result<()> {
         if count == 0 {
             return Ok(());

@@ -11,7 +11,7 @@ use crate::outbox::{Failure, Retry, Sent};
 use crate::{body, http, limits, net};
 
 pub(crate) fn send(hook: &Webhook, alert: &Alert) -> Result<Sent, Failure> {
-    let status = post(hook, &body::of(hook, alert).to_string());
+    let status = post(hook, &body::build(hook, alert).to_string());
     let status = status.map_err(|error| Failure::temporary(net::describe(&hook.server, &error)))?;
     match (hook.format, status) {
         // These answers come before the message is posted.
@@ -51,13 +51,13 @@ fn post(hook: &Webhook, body: &str) -> io::Result<u16> {
         request = request.header(header::AUTHORIZATION, format!("{scheme}{}", token.expose()));
     }
     let request = request.body(body.to_owned()).map_err(io::Error::other)?;
-    let answer = http::within(limits::NETWORK_TIMEOUT, async {
+    let answer = http::block_on_with_timeout(limits::NETWORK_TIMEOUT, async {
         let stream = tokio::net::TcpStream::from_std(socket)?;
         let Some(trust) = &hook.tls else {
             return Ok(kodo_transport::http::send(stream, request, 0).await);
         };
         let name = hook.server.host.clone().try_into().map_err(io::Error::other)?;
-        let stream = TlsConnector::from(net::config(trust)?).connect(name, stream).await?;
+        let stream = TlsConnector::from(net::tls_config(trust)?).connect(name, stream).await?;
         Ok(kodo_transport::http::send(stream, request, 0).await)
     })?;
     match answer {

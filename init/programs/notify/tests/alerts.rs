@@ -4,18 +4,20 @@ use kodo_processes::notify::Outcome;
 use kodo_tests_receivers::{SMTP_LOGIN, Server, Site};
 use serde_json::{Value, json};
 
-use crate::node::{AWKWARD, ESCAPED, Node, site};
+use crate::node::{ESCAPED, INJECTION_TEXT, Node, site};
 
 const HOOK: &str = "[[webhook]]\nurl_file = 'url'\n";
 
-fn web(site: &Site, scheme: &str, statuses: &[&str]) -> Server {
+/// Starts a webhook receiver that answers with these statuses, and writes its URL to the file
+/// `url`.
+fn start_receiver(site: &Site, scheme: &str, statuses: &[&str]) -> Server {
     let server = site.web(site.free_port(), scheme, statuses);
     site.write("url", &format!("{scheme}://127.0.0.1:{}/hook?key=s3cret", server.port));
     server
 }
 
-/// The node and the kind of all alerts, once there are `count`. Sorted.
-fn alerts(server: &Server, count: usize) -> Vec<String> {
+/// Waits for `count` alerts, and returns the node and the kind of each, sorted.
+fn wait_for_alerts(server: &Server, count: usize) -> Vec<String> {
     let describe = |line: &String| {
         let body = &serde_json::from_str::<Value>(line).expect("JSON")["body"];
         format!("{} {}", body["node"], body["kind"]).replace('"', "")
@@ -29,16 +31,16 @@ fn alerts(server: &Server, count: usize) -> Vec<String> {
 #[ignore = "needs servers for SNMP, syslog and mail"]
 fn power_loss_and_return_give_one_alert_each_and_a_restart_none() {
     let Some(site) = site() else { return };
-    let server = web(&site, "http", &[]);
+    let server = start_receiver(&site, "http", &[]);
     let [mut b, c] = ["b", "c"].map(|name| Node::start(name, &site, HOOK));
     for node in [&b, &c] {
-        node.lose_a();
+        node.log_loss_of_a();
     }
     b.log("failover", "www", "a", "starting www");
     b.log("failover", "db", "a", "starting db");
     b.log("alert-failed", "mail-1", "", "not a cause of alerts");
     assert_eq!(server.json("")["body"]["events"].as_array().map(Vec::len), Some(4));
-    c.polled(2);
+    c.wait_for_polls(2);
     for node in [&b, &c] {
         node.state().status["nodes"][0]["role"] = json!("standby");
         node.log("path-up", "lan", "a", "path lan to a is up");
@@ -46,15 +48,15 @@ fn power_loss_and_return_give_one_alert_each_and_a_restart_none() {
     }
     server.wait("node-up", 1);
     b.restart();
-    b.decided();
-    assert_eq!(alerts(&server, 2), ["b failover", "b node-up"]);
+    b.wait_for_decision();
+    assert_eq!(wait_for_alerts(&server, 2), ["b failover", "b node-up"]);
 }
 
 #[test]
 #[ignore = "needs servers for SNMP, syslog and mail"]
 fn failed_service_and_its_failover_are_one_alert_that_names_the_cause() {
     let Some(site) = site() else { return };
-    let server = web(&site, "http", &[]);
+    let server = start_receiver(&site, "http", &[]);
     let [a, b] = ["a", "b"].map(|name| Node::start(name, &site, HOOK));
     a.log("service-failed", "web", "", "web has exited");
     a.log("group-stopped", "www", "", "www: stopped");
@@ -65,52 +67,52 @@ fn failed_service_and_its_failover_are_one_alert_that_names_the_cause() {
         server.json("")["body"]["text"],
         "[web] failover (b): www: starting, after a: web has exited"
     );
-    a.decided();
-    assert_eq!(alerts(&server, 1), ["b failover"]);
+    a.wait_for_decision();
+    assert_eq!(wait_for_alerts(&server, 1), ["b failover"]);
     a.log("service-failed", "web", "", "restarted in place");
-    assert_eq!(alerts(&server, 2), ["a service-failed", "b failover"]);
+    assert_eq!(wait_for_alerts(&server, 2), ["a service-failed", "b failover"]);
 }
 
 #[test]
 #[ignore = "needs servers for SNMP, syslog and mail"]
 fn overload_is_one_alert_however_many_limits_it_reaches() {
     let Some(site) = site() else { return };
-    let server = web(&site, "http", &[]);
+    let server = start_receiver(&site, "http", &[]);
     let a = Node::start("a", &site, HOOK);
     for (kind, subject) in [("overloaded", "web"), ("overloaded", "memory"), ("load-normal", "web")]
     {
         a.log(kind, subject, "", "text");
-        a.decided();
+        a.wait_for_decision();
     }
     a.log("load-normal", "memory", "", "text");
     assert_eq!(server.json("load-normal")["body"]["subject"], "memory");
-    assert_eq!(alerts(&server, 2), ["a load-normal", "a overloaded"]);
+    assert_eq!(wait_for_alerts(&server, 2), ["a load-normal", "a overloaded"]);
 }
 
 #[test]
 #[ignore = "needs servers for SNMP, syslog and mail"]
 fn alert_waits_for_the_verdict_on_a_silent_node() {
     let Some(site) = site() else { return };
-    let server = web(&site, "http", &[]);
+    let server = start_receiver(&site, "http", &[]);
     let a = Node::start("a", &site, HOOK);
     a.state().status["nodes"][1]["paths"][0]["state"] = json!("down");
     a.log("path-down", "lan", "b", "path lan to b is down");
-    a.decided();
+    a.wait_for_decision();
     // On a busy node, the status is ahead of the events.
     a.state().status["nodes"][1]["role"] = json!("dead");
-    a.polled(3);
+    a.wait_for_polls(3);
     a.log("node-dead", "", "b", "b is dead");
-    assert_eq!(alerts(&server, 1), ["a node-dead"]);
+    assert_eq!(wait_for_alerts(&server, 1), ["a node-dead"]);
 }
 
 #[test]
 #[ignore = "needs servers for SNMP, syslog and mail"]
 fn server_that_a_proxy_misses_later_than_a_balancer_is_one_alert() {
     let Some(site) = site() else { return };
-    let server = web(&site, "http", &[]);
+    let server = start_receiver(&site, "http", &[]);
     let a = Node::start("a", &site, HOOK);
     a.log("server-down", "shop", "", "the balancer's check");
-    a.decided();
+    a.wait_for_decision();
     a.log("server-down", "shop", "", "the proxy's check");
     let first = server.json("")["body"].to_string();
     assert!(first.contains("the balancer's") && first.contains("the proxy's"), "{first}");
@@ -120,7 +122,7 @@ fn server_that_a_proxy_misses_later_than_a_balancer_is_one_alert() {
 #[ignore = "needs servers for SNMP, syslog and mail"]
 fn one_node_reports_what_several_observe() {
     let Some(site) = site() else { return };
-    let server = web(&site, "http", &[]);
+    let server = start_receiver(&site, "http", &[]);
     let start = |name| Node::start(name, &site, HOOK);
     let [b, c, split_b, split_c, alone, booted] = ["b", "c", "b", "c", "c", "a"].map(start);
     b.log("path-down", "crossover", "c", "a does not see this cable");
@@ -135,20 +137,20 @@ fn one_node_reports_what_several_observe() {
         booted.log(kind, "lan", "b", "usual at a boot");
     }
     // A lost server takes the longest.
-    (0..4).for_each(|_| c.decided());
-    assert_eq!(alerts(&server, 3), ["b path-down", "b split-brain", "c node-dead"]);
+    (0..4).for_each(|_| c.wait_for_decision());
+    assert_eq!(wait_for_alerts(&server, 3), ["b path-down", "b split-brain", "c node-dead"]);
 }
 
 #[test]
 #[ignore = "needs servers for SNMP, syslog and mail"]
 fn webhook_is_retried_with_the_same_id_and_text_stays_text() {
     let Some(site) = site() else { return };
-    let server = web(&site, "https", &["503", "200", "404"]);
+    let server = start_receiver(&site, "https", &["503", "200", "404"]);
     site.write("token", "t0ken");
     let node = Node::start("b", &site, &format!("{HOOK}ca_file = 'ca.pem'\ntoken_file = 'token'"));
-    node.log("service-failed", "web", "", AWKWARD);
-    let first = node.delivery();
-    let second = node.delivery();
+    node.log("service-failed", "web", "", INJECTION_TEXT);
+    let first = node.next_delivery();
+    let second = node.next_delivery();
     assert!(
         first.outcome == Outcome::Retried
             && first.text.contains("will retry")
@@ -162,10 +164,10 @@ fn webhook_is_retried_with_the_same_id_and_text_stays_text() {
     assert_eq!(post["authorization"], "Bearer t0ken");
     assert_eq!(post["body"]["id"], "b-00c0ffee-0");
     assert_eq!(post["body"]["text"], format!("[web] service-failed (b): {ESCAPED}"));
-    assert_eq!(post["body"]["events"][0]["text"], AWKWARD);
+    assert_eq!(post["body"]["events"][0]["text"], INJECTION_TEXT);
     node.log("no-quorum", "", "", "left");
     assert!(
-        node.delivery()
+        node.next_delivery()
             .text
             .ends_with(&format!("giving up: 127.0.0.1:{}: HTTP status 404", server.port))
     );
@@ -175,7 +177,7 @@ fn webhook_is_retried_with_the_same_id_and_text_stays_text() {
 #[ignore = "needs servers for SNMP, syslog and mail"]
 fn slack_gets_no_mention_and_an_unknown_authority_nothing() {
     let Some(site) = site() else { return };
-    let server = web(&site, "https", &[]);
+    let server = start_receiver(&site, "https", &[]);
     let node =
         Node::start("b", &site, &format!("{HOOK}ca_file = 'ca.pem'\nformat = 'slack'\n{HOOK}"));
     let results = node.test_alert();
@@ -183,12 +185,13 @@ fn slack_gets_no_mention_and_an_unknown_authority_nothing() {
         results[0].outcome == Outcome::Sent && results[1].text.contains("UnknownIssuer"),
         "{results:?}"
     );
-    node.log("no-quorum", "", "", AWKWARD);
+    node.log("no-quorum", "", "", INJECTION_TEXT);
     assert!(server.wait("no-quorum", 1)[0].contains("&lt;!here&gt;"));
     assert_eq!(server.lines("").len(), 2);
 }
 
-fn mail(server: &Server, tls: &str, more: &str) -> String {
+/// A `[[mail]]` table for `server`, with the further keys in `more`.
+fn mail_table(server: &Server, tls: &str, more: &str) -> String {
     format!(
         "[[mail]]\nhost = '127.0.0.1'\nport = {}\ntls = '{tls}'\nfrom = 'kodo@example.org'\n\
          to = ['ops@example.org', 'duty@example.org']\n{more}\n",
@@ -207,11 +210,11 @@ fn mail_arrives_with_each_kind_of_tls_or_is_reported() {
     let servers = ["none", "starttls", "implicit"].map(|tls| site.smtp(site.free_port(), tls));
     let [plain, starttls, implicit] = &servers;
 
-    let tables = mail(plain, "none", "")
-        + &mail(starttls, "starttls", &trusting("right"))
-        + &mail(implicit, "implicit", &trusting("right"));
+    let tables = mail_table(plain, "none", "")
+        + &mail_table(starttls, "starttls", &trusting("right"))
+        + &mail_table(implicit, "implicit", &trusting("right"));
     let node = Node::start("b", &site, &tables);
-    node.log("failover", "www", "a", AWKWARD);
+    node.log("failover", "www", "a", INJECTION_TEXT);
     for server in &servers {
         let mail = server.json("failover");
         assert_eq!(mail["to"], json!(["ops@example.org", "duty@example.org"]));
@@ -220,9 +223,9 @@ fn mail_arrives_with_each_kind_of_tls_or_is_reported() {
         assert!(mail["body"].as_str().is_some_and(|body| body.starts_with(ESCAPED)), "{mail}");
     }
 
-    let tables = mail(plain, "starttls", &trusting("right"))
-        + &mail(starttls, "starttls", &trusting("wrong"))
-        + &mail(implicit, "implicit", &login("right"));
+    let tables = mail_table(plain, "starttls", &trusting("right"))
+        + &mail_table(starttls, "starttls", &trusting("wrong"))
+        + &mail_table(implicit, "implicit", &login("right"));
     let results = Node::start("b", &site, &tables).test_alert();
     for (result, why) in results.iter().zip(["STARTTLS", "535", "UnknownIssuer"]) {
         assert!(result.outcome == Outcome::Lost && result.text.contains(why), "{result:?}");
@@ -235,13 +238,15 @@ fn mail_arrives_with_each_kind_of_tls_or_is_reported() {
 fn refused_recipients_hold_up_nobody_else() {
     let Some(site) = site() else { return };
     let server = site.smtp(site.free_port(), "none");
-    let table = mail(&server, "none", "").replace("'ops@", "'deleted@example.org', 'full@");
+    let table = mail_table(&server, "none", "").replace("'ops@", "'deleted@example.org', 'full@");
     let node = Node::start("b", &site, &table);
     for text in ["first", "second"] {
         node.log("no-quorum", "", "", text);
         assert_eq!(server.json(text)["to"], json!(["duty@example.org"]));
         assert!(
-            node.delivery().text.contains("refused only deleted@example.org, full@example.org")
+            node.next_delivery()
+                .text
+                .contains("refused only deleted@example.org, full@example.org")
         );
     }
     site.write("emptied", "");
@@ -254,9 +259,10 @@ fn refused_recipients_hold_up_nobody_else() {
 fn slow_relay_gets_one_copy() {
     let Some(site) = site() else { return };
     let server = site.smtp(site.free_port(), "none");
-    let node = Node::start("b", &site, &mail(&server, "none", "").replace("ops@", "scanned@"));
+    let node =
+        Node::start("b", &site, &mail_table(&server, "none", "").replace("ops@", "scanned@"));
     node.log("certificate-expiry", "web", "", "it expires");
-    assert_eq!(node.delivery().outcome, Outcome::Sent);
+    assert_eq!(node.next_delivery().outcome, Outcome::Sent);
     assert_eq!(server.lines("] certificate-expiry (").len(), 1);
 }
 
@@ -264,7 +270,7 @@ fn slow_relay_gets_one_copy() {
 #[ignore = "needs servers for SNMP, syslog and mail"]
 fn chats_get_their_own_fields_and_no_markup() {
     let Some(site) = site() else { return };
-    let server = web(&site, "http", &[]);
+    let server = start_receiver(&site, "http", &[]);
     let tables =
         ["teams", "discord", "google-chat"].map(|name| format!("{HOOK}format = '{name}'\n"));
     let node = Node::start("b", &site, &tables.concat());
@@ -283,7 +289,7 @@ fn chats_get_their_own_fields_and_no_markup() {
 #[ignore = "needs servers for SNMP, syslog and mail"]
 fn return_of_the_node_resolves_its_failover_at_alertmanager_and_pagerduty() {
     let Some(site) = site() else { return };
-    let pager = web(&site, "http", &[]);
+    let pager = start_receiver(&site, "http", &[]);
     let receiver = site.web(site.free_port(), "http", &[]);
     let manager = site.alertmanager(site.free_port(), &receiver);
     site.write("manager", &format!("http://127.0.0.1:{}/api/v2/alerts", manager.port));
@@ -293,7 +299,7 @@ fn return_of_the_node_resolves_its_failover_at_alertmanager_and_pagerduty() {
          [[webhook]]\nurl_file = 'manager'\nformat = 'alertmanager'"
     );
     let node = Node::start("b", &site, &tables);
-    node.lose_a();
+    node.log_loss_of_a();
     {
         // It has lasted long enough to end at once.
         let events = &mut node.state().events;
@@ -311,14 +317,14 @@ fn return_of_the_node_resolves_its_failover_at_alertmanager_and_pagerduty() {
         (&json!("integration"), &Value::Null)
     );
     assert_eq!(firing["body"]["commonLabels"]["alertname"], "kodo-failover");
-    node.polled(12);
+    node.wait_for_polls(12);
     assert_eq!(pager.lines("").len(), 1, "the node is still dead");
 
     node.state().status["problems"] =
         json!([{ "reason": "path-down", "subject": "lan", "peer": "a", "text": "" }]);
     node.state().status["nodes"][0]["role"] = json!("standby");
     node.log("node-up", "", "a", "a is back");
-    node.polled(12);
+    node.wait_for_polls(12);
     assert_eq!(pager.lines("").len(), 1, "its path is still down, and information pages nobody");
     node.state().status["problems"] = json!([]);
     assert_eq!(pager.json("resolve")["body"]["dedup_key"], trigger["body"]["dedup_key"]);
@@ -329,13 +335,13 @@ fn return_of_the_node_resolves_its_failover_at_alertmanager_and_pagerduty() {
 #[ignore = "needs servers for SNMP, syslog and mail"]
 fn missing_process_stays_open_and_an_expired_certificate_is_critical() {
     let Some(site) = site() else { return };
-    let pager = web(&site, "http", &[]);
+    let pager = start_receiver(&site, "http", &[]);
     site.write("key", "integration");
     let node = Node::start("a", &site, &format!("{HOOK}format = 'pagerduty'\ntoken_file = 'key'"));
     node.state().status["problems"] =
         json!([{ "reason": "process", "subject": "filter", "peer": "", "text": "" }]);
     node.log("alert-sent", "", "", "an event of the present");
-    node.polled(2);
+    node.wait_for_polls(2);
     let mut died = node.state().events[0].clone();
     // It has lasted long enough to end at once.
     died["seq"] = 1.into();
@@ -344,7 +350,7 @@ fn missing_process_stays_open_and_an_expired_certificate_is_critical() {
     died["subject"] = "filter".into();
     node.state().events.push(died);
     assert_eq!(pager.json("trigger")["body"]["payload"]["severity"], "warning");
-    node.polled(12);
+    node.wait_for_polls(12);
     assert_eq!(pager.lines("").len(), 1);
     node.state().status["problems"] = json!([]);
     pager.wait("resolve", 1);
@@ -356,7 +362,7 @@ fn missing_process_stays_open_and_an_expired_certificate_is_critical() {
 #[ignore = "needs servers for SNMP, syslog and mail"]
 fn all_well_message_comes_from_one_node_and_only_while_it_is_true() {
     let Some(site) = site() else { return };
-    let server = web(&site, "https", &[]);
+    let server = start_receiver(&site, "https", &[]);
     site.write("url", &format!("https://kodo:s%40me@127.0.0.1:{}/hook", server.port));
     site.write("authority.pem", &site.authority);
     let tables = format!("{HOOK}ca_file = 'authority.pem'\nall_well_interval = '10s'");
@@ -364,8 +370,8 @@ fn all_well_message_comes_from_one_node_and_only_while_it_is_true() {
     assert_eq!(server.json("")["authorization"], "Basic a29kbzpzQG1l");
     a.state().status["problems"] =
         json!([{ "reason": "standby", "subject": "", "peer": "b", "text": "" }]);
-    (0..3).for_each(|_| a.polled(10));
-    assert_eq!(alerts(&server, 1), ["a all-well"]);
+    (0..3).for_each(|_| a.wait_for_polls(10));
+    assert_eq!(wait_for_alerts(&server, 1), ["a all-well"]);
     a.state().status["problems"] = json!([]);
-    assert_eq!(alerts(&server, 2), ["a all-well"; 2]);
+    assert_eq!(wait_for_alerts(&server, 2), ["a all-well"; 2]);
 }

@@ -18,10 +18,11 @@ const BASE: &str = include_str!("../../../../image/examples/web.toml");
 const TOKEN: &str = "local-token";
 
 /// Text that must not become a header, a record, a mention or a JSON field.
-pub(crate) const AWKWARD: &str = "caf\u{e9} \"}<!here>\r\nBcc: x@example.org\n.\n9 <0>1 - x";
+pub(crate) const INJECTION_TEXT: &str = "caf\u{e9} \"}<!here>\r\nBcc: x@example.org\n.\n9 <0>1 - x";
 /// How it must arrive in one line.
 pub(crate) const ESCAPED: &str = "caf\u{e9} \"}<!here>\\r\\nBcc: x@example.org\\n.\\n9 <0>1 - x";
 
+/// The servers' site; `None` if they are not installed, so that the test is skipped.
 pub(crate) fn site() -> Option<Site> {
     kodo_tests_receivers::installed().then(|| Site::new(Ipv4Addr::LOCALHOST.into()))
 }
@@ -41,6 +42,7 @@ pub(crate) struct State {
     pub(crate) requests: Vec<String>,
 }
 
+/// The program under test, with a mock of its node's API.
 pub(crate) struct Node {
     pub(crate) setup: Setup,
     state: Arc<Mutex<State>>,
@@ -82,7 +84,7 @@ impl Node {
         };
         let (child, channel) = spawn(&setup);
         let node = Node { setup, state, child, channel };
-        node.polled(1);
+        node.wait_for_polls(1);
         node
     }
 
@@ -90,7 +92,7 @@ impl Node {
     pub(crate) fn restart(&mut self) {
         self.kill();
         (self.child, self.channel) = spawn(&self.setup);
-        self.polled(2);
+        self.wait_for_polls(2);
     }
 
     fn kill(&mut self) {
@@ -103,7 +105,7 @@ impl Node {
     }
 
     /// Waits for more requests for events, if the program has a channel.
-    pub(crate) fn polled(&self, times: usize) {
+    pub(crate) fn wait_for_polls(&self, times: usize) {
         let count = || {
             self.state().requests.iter().filter(|request| request.contains("events?after")).count()
         };
@@ -114,10 +116,11 @@ impl Node {
     }
 
     /// Waits until the program has decided on the events so far.
-    pub(crate) fn decided(&self) {
-        self.polled(7);
+    pub(crate) fn wait_for_decision(&self) {
+        self.wait_for_polls(7);
     }
 
+    /// Adds an event to the mock API.
     pub(crate) fn log(&self, kind: &str, subject: &str, peer: &str, text: &str) {
         let events = &mut self.state().events;
         events.push(json!({
@@ -126,6 +129,7 @@ impl Node {
         }));
     }
 
+    /// Adds a line of the service `web`'s output to the mock API.
     pub(crate) fn print(&self, seq: u64, text: &str) {
         let line =
             json!({ "seq": seq, "time_ms": 1_800_000_000_123u64, "service": "web", "text": text });
@@ -133,7 +137,7 @@ impl Node {
     }
 
     /// Logs what a survivor sees of the power loss of the node a.
-    pub(crate) fn lose_a(&self) {
+    pub(crate) fn log_loss_of_a(&self) {
         self.state().status["nodes"][0]["role"] = json!("dead");
         self.state().status["problems"] =
             json!([{ "reason": "node-absent", "subject": "", "peer": "a", "text": "" }]);
@@ -141,7 +145,8 @@ impl Node {
         self.log("node-dead", "", "a", "a is dead");
     }
 
-    pub(crate) fn delivery(&self) -> Delivery {
+    /// Waits for the program's next delivery report.
+    pub(crate) fn next_delivery(&self) -> Delivery {
         let mut buffer = [0; 1024];
         let length = self.channel.recv(&mut buffer).expect("a report");
         match kodo_processes::channel::decode(&buffer[..length]).expect("a message") {
@@ -154,7 +159,7 @@ impl Node {
     pub(crate) fn test_alert(&self) -> Vec<Delivery> {
         self.log("alert-test", "", "", "test alert");
         let channels = self.setup.monitoring.channels();
-        let mut results: Vec<Delivery> = channels.iter().map(|_| self.delivery()).collect();
+        let mut results: Vec<Delivery> = channels.iter().map(|_| self.next_delivery()).collect();
         results.sort_by(|a, b| a.channel.cmp(&b.channel));
         assert!(
             channels.iter().all(|name| results.iter().any(|result| result.channel == *name)),
@@ -163,7 +168,7 @@ impl Node {
         results
     }
 
-    pub(crate) fn process(&self) -> u32 {
+    pub(crate) fn pid(&self) -> u32 {
         self.child.id()
     }
 }
@@ -174,6 +179,7 @@ impl Drop for Node {
     }
 }
 
+/// Starts the program with its channel on descriptor 3, and sends its setup as PID 1 does.
 fn spawn(setup: &Setup) -> (Child, UnixDatagram) {
     let pair = socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None);
     let (own, other) = pair.expect("a socket pair");

@@ -19,14 +19,15 @@ fn run(command: &mut Command) -> String {
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
 
-fn secrets(site: &Site) {
+fn write_secrets(site: &Site) {
     site.write("community", "readers");
     site.write("password", "passphrase");
     site.write("second", "different");
 }
 
-fn agent(site: &Site) -> (Node, u16) {
-    secrets(site);
+/// Starts a node with a community and three users, and returns it with its agent's port.
+fn start_agent(site: &Site) -> (Node, u16) {
+    write_secrets(site);
     let port = site.free_port();
     let old = USER.replace("nms", "old") + "authentication = 'md5'\nprivacy = 'none'\n";
     let wide = USER.replace("nms", "wide")
@@ -34,11 +35,12 @@ fn agent(site: &Site) -> (Node, u16) {
     let tables =
         format!("[snmp]\nport = {port}\ncommunity_file = 'community'\nlocation = 'rack 4'\n");
     let node = Node::start("b", site, &(tables + USER + &old + &wide));
-    until(|| listens(node.process(), port).then_some(()).ok_or("no agent".to_owned()));
+    until(|| listens(node.pid(), port).then_some(()).ok_or("no agent".to_owned()));
     (node, port)
 }
 
-fn ask(site: &Site, port: u16, command: &str, rest: &str) -> String {
+/// Runs a Net-SNMP command against the agent, and returns its output. `rest` follows the address.
+fn run_net_snmp(site: &Site, port: u16, command: &str, rest: &str) -> String {
     let (program, options) = command.split_once(' ').expect("options");
     let mut command = site.net_snmp(program);
     command.args(["-On", "-r0", "-t5"]).args(options.split(' '));
@@ -49,7 +51,7 @@ fn ask(site: &Site, port: u16, command: &str, rest: &str) -> String {
 #[ignore = "needs servers for SNMP, syslog and mail"]
 fn every_version_walks_the_objects() {
     let Some(site) = site() else { return };
-    let (node, port) = agent(&site);
+    let (node, port) = start_agent(&site);
     let expected = [
         ".1.3.6.1.2.1.1.3.0 = Timeticks: (12345)".to_owned(),
         ".1.3.6.1.2.1.1.6.0 = STRING: \"rack 4\"".into(),
@@ -78,16 +80,20 @@ fn every_version_walks_the_objects() {
         "snmpbulkwalk -v3 -u old -a MD5 -A passphrase -l authNoPriv",
         "snmpbulkwalk -v3 -u wide -a SHA -A passphrase -l authPriv -x AES-256 -X different",
     ] {
-        let walk = ask(&site, port, command, ".1.3");
+        let walk = run_net_snmp(&site, port, command, ".1.3");
         expected.iter().for_each(|line| assert!(walk.contains(line), "{command}: {line}\n{walk}"));
         assert_eq!(walk.contains("Counter64: 4294968407"), !command.contains("-v1"));
     }
     assert!(node.state().requests.len() as u64 <= 2 + started.elapsed().as_secs());
 
-    node.lose_a();
+    node.log_loss_of_a();
     until(|| {
-        let answer =
-            ask(&site, port, "snmpget -v1 -c readers -Oqv", &format!("{HA}.1.2.0 {HA}.2.1.4.1"));
+        let answer = run_net_snmp(
+            &site,
+            port,
+            "snmpget -v1 -c readers -Oqv",
+            &format!("{HA}.1.2.0 {HA}.2.1.4.1"),
+        );
         if answer == "2\n4\n" { Ok(()) } else { Err(answer) }
     });
 }
@@ -96,7 +102,7 @@ fn every_version_walks_the_objects() {
 #[ignore = "needs servers for SNMP, syslog and mail"]
 fn agent_refuses_wrong_credentials_weaker_levels_and_writes() {
     let Some(site) = site() else { return };
-    let (_node, port) = agent(&site);
+    let (_node, port) = start_agent(&site);
     let name = ".1.3.6.1.2.1.1.5.0";
     for (command, refusal) in [
         ("snmpget -v2c -c public -t0.5", "Timeout"),
@@ -105,10 +111,10 @@ fn agent_refuses_wrong_credentials_weaker_levels_and_writes() {
         (&format!("snmpget {V3} -l authNoPriv"), "authorizationError"),
         (&format!("snmpget {V3}x -l authPriv -x AES -X passphrase"), "Authentication failure"),
     ] {
-        let answer = ask(&site, port, command, name);
+        let answer = run_net_snmp(&site, port, command, name);
         assert!(answer.contains(refusal), "{command}: {answer}");
     }
-    let answer = ask(&site, port, "snmpset -v2c -c readers", &format!("{name} s other"));
+    let answer = run_net_snmp(&site, port, "snmpset -v2c -c readers", &format!("{name} s other"));
     assert!(answer.contains("Error in packet"), "{answer}");
 }
 
@@ -116,7 +122,7 @@ fn agent_refuses_wrong_credentials_weaker_levels_and_writes() {
 #[ignore = "needs servers for SNMP, syslog and mail"]
 fn mrtg_configures_itself_and_reads_the_counters() {
     let Some(site) = site() else { return };
-    let (_node, port) = agent(&site);
+    let (_node, port) = start_agent(&site);
     let mut cfgmaker = Command::new("cfgmaker");
     cfgmaker.args(["--global", &format!("WorkDir: {}", site.path().display())]);
     cfgmaker.args(["--ifref=name", "--output=mrtg.cfg"]);
@@ -139,7 +145,7 @@ fn mrtg_configures_itself_and_reads_the_counters() {
 #[ignore = "needs servers for SNMP, syslog and mail"]
 fn every_version_gets_one_notification_and_heartbeats_traps() {
     let Some(site) = site() else { return };
-    secrets(&site);
+    write_secrets(&site);
     let config = "authCommunity log readers\nauthUser log nms priv\n\
                   createUser nms SHA-256 passphrase AES passphrase\n";
     let receiver = site.snmptrapd(site.free_port(), config);
@@ -152,7 +158,7 @@ fn every_version_gets_one_notification_and_heartbeats_traps() {
         + &trap("user = 'nms'\nlinux_ha = false")
         + &trap("community_file = 'password'\nlinux_ha = false");
     let node = Node::start("b", &site, &tables);
-    node.lose_a();
+    node.log_loss_of_a();
     node.log("failover", "www", "a", "starting www");
     node.log("group-started", "www", "", "www runs");
     let alerts = receiver.wait("starting www", 3);
@@ -176,7 +182,7 @@ fn every_version_gets_one_notification_and_heartbeats_traps() {
     ] {
         assert_eq!(receiver.wait(&trap, 1).len(), 1);
     }
-    let reports = [(); 4].map(|()| node.delivery());
+    let reports = [(); 4].map(|()| node.next_delivery());
     assert!(
         reports
             .iter()
@@ -190,7 +196,7 @@ fn every_version_gets_one_notification_and_heartbeats_traps() {
 #[ignore = "needs servers for SNMP, syslog and mail"]
 fn v3_trap_has_a_fixed_engine_id_and_a_growing_boot_counter() {
     let Some(site) = site() else { return };
-    secrets(&site);
+    write_secrets(&site);
     // As in the manual.
     let id = run(Command::new("sh").args(["-c", "printf web/b | sha256sum | cut -c1-24"]));
     let config = format!(
@@ -210,8 +216,8 @@ fn v3_trap_has_a_fixed_engine_id_and_a_growing_boot_counter() {
         node.test_alert();
         assert!(receiver.wait(&format!("{KODO}.0.16"), count)[0].starts_with("TRAP2, SNMP v3"));
         let get = format!("snmpget {V3} -l authPriv -x AES -X passphrase -Oqv");
-        let boots = ask(&site, port, &get, ".1.3.6.1.6.3.10.2.1.2.0");
-        node.polled(2);
+        let boots = run_net_snmp(&site, port, &get, ".1.3.6.1.6.3.10.2.1.2.0");
+        node.wait_for_polls(2);
         node.setup.clock_set_back =
             std::time::Duration::from_secs(if count == 2 { 3600 } else { 0 });
         node.restart();
@@ -256,8 +262,8 @@ fn mib_is_valid_and_lists_the_objects_of_the_agent() {
     let findings = smi("smilint", &["-l", "6"]);
     assert!(findings.is_empty(), "{findings}");
 
-    let (_node, port) = agent(&site);
-    let walk = ask(&site, port, "snmpbulkwalk -v2c -c readers -Oq", KODO);
+    let (_node, port) = start_agent(&site);
+    let walk = run_net_snmp(&site, port, "snmpbulkwalk -v2c -c readers -Oq", KODO);
     let identifiers = smi("smidump", &["-f", "identifiers"]);
     let objects: Vec<String> = identifiers
         .lines()

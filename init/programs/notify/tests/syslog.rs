@@ -4,7 +4,7 @@ use kodo_processes::notify::Outcome;
 use kodo_tests_receivers::Server;
 use serde_json::json;
 
-use crate::node::{AWKWARD, ESCAPED, Node, site};
+use crate::node::{ESCAPED, INJECTION_TEXT, Node, site};
 
 fn table(port: u16, transport: &str) -> String {
     let trust = if transport == "tls" { "ca_file = 'ca.pem'" } else { "" };
@@ -24,7 +24,7 @@ fn each_transport_carries_events_and_output() {
     let tables: String =
         servers.iter().zip(TRANSPORTS).map(|(server, how)| table(server.port, how)).collect();
     let mut node = Node::start("b", &site, &tables);
-    node.log("failover", "www", "a", AWKWARD);
+    node.log("failover", "www", "a", INJECTION_TEXT);
     node.print(0, "first line");
     node.print(41, &"\u{e9}".repeat(3000));
     for server in &servers {
@@ -66,7 +66,7 @@ fn events_wait_for_a_server_that_is_down() {
     drop(servers);
     node.log("view", "", "", "during the outage");
     for _ in ports {
-        let report = node.delivery();
+        let report = node.next_delivery();
         assert!(report.outcome != Outcome::Sent && report.text.contains("refused"), "{report:?}");
     }
     for server in start() {

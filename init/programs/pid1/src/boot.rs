@@ -24,13 +24,13 @@ use kodo_sys::seqpacket::{self, Channel};
 use kodo_sys::signal::{Signal, SignalFd};
 use kodo_sys::{clock, cmdline};
 
-use crate::pid1::{Parts, Pid1, Processes};
+use crate::pid1::{BootParts, Pid1, Processes};
 use crate::{kernel, last_words};
 
 /// Above the helpers, below the kernel's most important threads.
 const PRIORITY: u8 = 20;
 /// How long a machine may wait for the NIC that identifies it.
-const IDENTITY: Duration = Duration::from_secs(30);
+const IDENTITY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Boots and runs the decision loop. Never returns. `start` is the time of the first instruction.
 pub(crate) fn run(start: Duration) -> ! {
@@ -40,12 +40,12 @@ pub(crate) fn run(start: Duration) -> ! {
     kodo_sys::memory::keep_heap();
     let faults = kernel::mount_all();
     last_words::prepare();
-    kernel::settle(&mut notes);
+    kernel::apply_sysctls(&mut notes);
     kodo_sys::process::set_name("kodo");
     match boot(start, notes, faults) {
         Ok((mut pid1, early)) => {
             for (event, descriptor) in early {
-                pid1.device(event, descriptor);
+                pid1.handle_device_event(event, descriptor);
             }
             pid1.run()
         }
@@ -54,8 +54,8 @@ pub(crate) fn run(start: Duration) -> ! {
 }
 
 /// Messages of the dev helper from before the loop began.
-type Early = Vec<(FromDev, Option<OwnedFd>)>;
-type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
+type EarlyMessages = Vec<(FromDev, Option<OwnedFd>)>;
+type BootResult<T> = Result<T, Box<dyn std::error::Error>>;
 
 /// Starts the helpers, loads the cluster file and builds the decision loop. Also returns the dev
 /// helper's messages that arrived meanwhile. `start` is the uptime at which PID 1 began, and
@@ -64,7 +64,7 @@ fn boot(
     start: Duration,
     mut notes: Vec<(Class, String)>,
     mut faults: Vec<Fault>,
-) -> Outcome<(Pid1, Early)> {
+) -> BootResult<(Pid1, EarlyMessages)> {
     let signals =
         SignalFd::new(&[Signal::Child, Signal::Terminate, Signal::Interrupt, Signal::Power])
             .map_err(|error| format!("signalfd: {error}"))?;
@@ -76,8 +76,8 @@ fn boot(
     }
     let mounted = clock::boottime();
 
-    let mut early = Early::new();
-    let (settings, running) = load(loader, &mut dev, &mut early)?;
+    let mut early = EarlyMessages::new();
+    let (settings, running) = wait_for_loader(loader, &mut dev, &mut early)?;
     let Boot { cluster, config, plan, active, watchdog, softdog, kernel_parameters, udp_ports } =
         settings;
     faults.extend(kernel::check_command_line(&cmdline::read(), &kernel_parameters));
@@ -91,6 +91,7 @@ fn boot(
         let channel = start_filter(rules.clone(), plan.state_partition.is_none())?;
         processes.register(Process::Filter, channel);
     }
+    // Start the helpers that only some nodes need, and send each helper its setup.
     let balancers = &plan.duties.balancers;
     for (process, is_needed) in [
         (Process::Disk, plan.state_partition.is_some()),
@@ -121,7 +122,7 @@ fn boot(
     let configured = clock::boottime();
 
     faults.extend(harden());
-    notes.extend(udp_ports.into_iter().filter_map(reserve));
+    notes.extend(udp_ports.into_iter().filter_map(reserve_udp_port));
     let boot_id = kodo_sys::machine::unique().map_err(|error| format!("no boot id: {error}"))?;
     let seed = kodo_sys::machine::unique().map_err(|error| format!("no seed: {error}"))?;
     let node = Box::new(Node::new(*config, boot_id, seed, clock::boottime()));
@@ -140,7 +141,7 @@ fn boot(
             step(configured, ready)
         ),
     ));
-    let parts = Parts {
+    let parts = BootParts {
         start,
         plan,
         node,
@@ -168,7 +169,7 @@ fn launch(process: Process) -> Result<Channel, String> {
 
 /// Starts the filter helper, waits until it has loaded the rules, and returns its channel. This
 /// precedes bringing up any link, and a failure ends the boot.
-fn start_filter(rules: Vec<u8>, is_open: bool) -> Outcome<Channel> {
+fn start_filter(rules: Vec<u8>, is_open: bool) -> BootResult<Channel> {
     let mut link = Link::new(launch(Process::Filter)?);
     link.send(&ToFilter::Load { rules, is_open })?;
     let answer = spawn::answer(Process::Filter, &mut link)
@@ -181,11 +182,11 @@ fn start_filter(rules: Vec<u8>, is_open: bool) -> Outcome<Channel> {
 
 /// Waits for the loader's result. Returns the settings, and the memory that the reader process
 /// later needs to compare a new cluster file with this one, or the reason why that is missing.
-fn load(
+fn wait_for_loader(
     mut loader: Link,
     dev: &mut Link,
-    early: &mut Early,
-) -> Outcome<(Boot, Result<OwnedFd, String>)> {
+    early: &mut EarlyMessages,
+) -> BootResult<(Boot, Result<OwnedFd, String>)> {
     let mut running = Err(String::new());
     let mut identity = None;
     loop {
@@ -195,7 +196,7 @@ fn load(
         match loader.expect().map_err(|_| "the loader process died")? {
             (FromLoader::Failed(why), _) => return Err(why.into()),
             (FromLoader::Unidentified(why), _) => {
-                let until = *identity.get_or_insert(clock::boottime() + IDENTITY);
+                let until = *identity.get_or_insert(clock::boottime() + IDENTITY_TIMEOUT);
                 loader.send(&next_mac(dev, early, until).ok_or(why)?)?;
             }
             (FromLoader::Running(Err(why)), _) => running = Err(why),
@@ -208,7 +209,7 @@ fn load(
 
 /// Waits for the dev helper to report another NIC, and returns its MAC address. `None` after
 /// `until`. All received messages are kept in `early`.
-fn next_mac(dev: &mut Link, early: &mut Early, until: Duration) -> Option<[u8; 6]> {
+fn next_mac(dev: &mut Link, early: &mut EarlyMessages, until: Duration) -> Option<[u8; 6]> {
     while dev.is_readable_within(Some(until.checked_sub(clock::boottime())?)).ok()? {
         early.push(dev.expect().ok()?);
         if let Some((FromDev::Nic(nic), _)) = early.last() {
@@ -218,9 +219,10 @@ fn next_mac(dev: &mut Link, early: &mut Early, until: Duration) -> Option<[u8; 6
     None
 }
 
-/// Reserves a UDP port for as long as this process lives. Its datagrams are read from a packet
-/// socket, and the kernel would otherwise report to their senders that the port is closed.
-fn reserve(port: u16) -> Option<(Class, String)> {
+/// Reserves a UDP port for as long as this process lives, and returns a warning if that fails. Its
+/// datagrams are read from a packet socket, and the kernel would otherwise report to their senders
+/// that the port is closed.
+fn reserve_udp_port(port: u16) -> Option<(Class, String)> {
     match kodo_sys::reserved_port::reserve(port) {
         Ok(held) => {
             let _ = held.into_raw_fd();
@@ -234,7 +236,7 @@ fn reserve(port: u16) -> Option<(Class, String)> {
 fn harden() -> Vec<Fault> {
     let steps = [
         ("locked memory", kodo_sys::memory::lock_all()),
-        ("real-time priority", kodo_sys::schedule::real_time(PRIORITY)),
+        ("real-time priority", kodo_sys::schedule::set_real_time(PRIORITY)),
         (
             "protection from the out-of-memory killer",
             fs::write("/proc/self/oom_score_adj", "-1000"),

@@ -101,8 +101,9 @@ pub(crate) fn mount_all() -> Vec<Fault> {
 
 /// Makes the kernel fail fast, and sizes its neighbour tables. Adds the errors to the log's first
 /// lines.
-pub(crate) fn settle(notes: &mut Vec<(Class, String)>) {
+pub(crate) fn apply_sysctls(notes: &mut Vec<(Class, String)>) {
     let neighbours = kodo_processes::sizes::Sizes::of_this_machine().neighbours();
+    // gc_thresh1 to gc_thresh3 are an eighth, a half and all of the table's size.
     let thresholds = ["ipv4", "ipv6"].into_iter().flat_map(|family| {
         let name = move |n| format!("net/{family}/neigh/default/gc_thresh{n}");
         [(1, 8), (2, 2), (3, 1)].map(|(n, part)| (name(n), (neighbours / part).to_string()))
@@ -116,7 +117,7 @@ pub(crate) fn settle(notes: &mut Vec<(Class, String)>) {
             notes.push((Class::WARN, format!("{}: {error}", path.display())));
         }
     }
-    if let Err(error) = kodo_sys::machine::ctrl_alt_del_is_a_signal() {
+    if let Err(error) = kodo_sys::machine::route_ctrl_alt_del_to_sigint() {
         notes.push((Class::WARN, format!("ctrl-alt-del: {error}")));
     }
 }

@@ -51,10 +51,10 @@ use self::storage::Storage;
 /// Token of this process's own requests. The admin process uses smaller ones.
 const OWN_TOKEN: Token = Token(u32::MAX);
 /// Interval of the checks that no event causes.
-const CHECKS: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Everything that the boot prepared for the loop.
-pub(crate) struct Parts {
+pub(crate) struct BootParts {
     /// Time of the first instruction of this process.
     pub(crate) start: Duration,
     /// Setup of this machine.
@@ -103,7 +103,7 @@ impl Pid1 {
     ///
     /// # Errors
     /// Errors of the kernel. None of them occurs on a healthy machine.
-    pub(crate) fn new(parts: Parts) -> Result<Pid1> {
+    pub(crate) fn new(parts: BootParts) -> Result<Pid1> {
         let poller = Poller::new()?;
         let timer = clock::Timer::new()?;
         let links = Events::links()?;
@@ -140,7 +140,7 @@ impl Pid1 {
             pid1.update_loading();
         }
         for (class, text) in &parts.notes {
-            pid1.note(class, text);
+            pid1.log_event(class, text);
         }
         for fault in &parts.faults {
             pid1.set_fault(fault.reason, &fault.subject, Some(&fault.cause));
@@ -163,6 +163,7 @@ impl Pid1 {
         }
     }
 
+    /// Runs one iteration: waits, handles the ready sources, then runs the timers that are due.
     fn turn(&mut self, ready: &mut Ready) -> Result<()> {
         let supervision = self.processes.deadline();
         let due = self
@@ -177,20 +178,20 @@ impl Pid1 {
         for wake in ready.iter() {
             match PollSource::from_number(wake.key) {
                 Some(PollSource::Timer) => self.timer.expired(),
-                Some(PollSource::Signals) => self.signal(),
-                Some(PollSource::Links) => self.link_changes(),
-                Some(PollSource::Process(process)) => self.process_event(process),
-                Some(PollSource::Port(port, socket)) => self.packet(port, socket),
+                Some(PollSource::Signals) => self.handle_signal(),
+                Some(PollSource::Links) => self.receive_link_events(),
+                Some(PollSource::Process(process)) => self.handle_process_message(process),
+                Some(PollSource::Port(port, socket)) => self.receive_packet(port, socket),
                 Some(PollSource::Line(line)) => {
-                    self.serial(line, wake.read || wake.gone, wake.write);
+                    self.handle_line_event(line, wake.read || wake.gone, wake.write);
                 }
                 None => {}
             }
         }
         let now = clock::boottime();
-        self.gather(now);
+        self.read_gathered_lines(now);
         if now >= self.node.poll_deadline() {
-            self.give(Input::Timer);
+            self.handle_input(Input::Timer);
         }
         if now >= supervision {
             self.supervise(now);
@@ -202,7 +203,7 @@ impl Pid1 {
         self.explain_stall(now);
         self.watch_watchdog(now);
         if now >= self.checks_due {
-            self.checks_due = now + CHECKS;
+            self.checks_due = now + CHECK_INTERVAL;
             self.machine.stalls.sample();
             self.ping(now);
             self.watch_missing(now);
@@ -211,7 +212,7 @@ impl Pid1 {
             self.watch_files(now);
             self.watch_filter(now);
             self.watch_services();
-            self.give(Input::Operator(OWN_TOKEN, Request::Status));
+            self.handle_input(Input::Operator(OWN_TOKEN, Request::Status));
         }
         self.publish_presence();
         self.publish_faults();
@@ -224,25 +225,27 @@ impl Pid1 {
     }
 
     /// Gives the node one input and carries out all its outputs.
-    fn give(&mut self, input: Input<'_>) {
-        self.observe(&input);
+    fn handle_input(&mut self, input: Input<'_>) {
+        self.track_checks_and_exits(&input);
         self.node.handle(clock::boottime(), input);
-        self.drain();
+        self.perform_outputs();
     }
 
-    fn note(&mut self, class: &Class, text: &str) {
-        self.give(Input::Note(class, text));
+    /// Adds a line to the node's log.
+    fn log_event(&mut self, class: &Class, text: &str) {
+        self.handle_input(Input::Note(class, text));
     }
 
-    fn signal(&mut self) {
+    /// Handles one pending signal.
+    fn handle_signal(&mut self) {
         match self.signals.take() {
             // The end of a helper shows in its channel.
             Some(Signal::Child) => while kodo_sys::process::reap_any().is_some() {},
-            Some(Signal::Terminate | Signal::Power) => self.give(Input::PowerButton),
+            Some(Signal::Terminate | Signal::Power) => self.handle_input(Input::PowerButton),
             Some(Signal::Interrupt) => {
                 let operator = heapless::String::try_from("ctrl-alt-del").unwrap_or_default();
                 let halt = Halt::Reboot;
-                self.give(Input::Operator(OWN_TOKEN, Request::Halt { halt, operator }));
+                self.handle_input(Input::Operator(OWN_TOKEN, Request::Halt { halt, operator }));
             }
             None => {}
         }

@@ -33,7 +33,7 @@ pub(crate) enum AgentProgram {
     Score,
 }
 
-/// The role of this process, by the name of its program. `None` if it has none.
+/// Returns the agent-related program that the name `program` selects, if any.
 pub(crate) fn role(program: &str) -> Option<AgentProgram> {
     use kodo_config::cluster::Agent;
     let name = |path: &str| Path::new(path).file_name().map(ToOwned::to_owned);

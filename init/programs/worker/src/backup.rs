@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use kodo_api::Bytes;
 use kodo_sealed::archive::{NEW, listed, unpacked_path};
-use kodo_settings::backup::{COMPLETE, HOST, Listed, Task};
+use kodo_settings::backup::{COMPLETE, HOST, ListedBackup, Task};
 use kodo_settings::service::LAST_SUCCESS;
 use kodo_settings::volume::OWN_DIRECTORY;
 use kodo_sys::poll::{Interest, Poller, Ready};
@@ -27,16 +27,16 @@ use kodo_sys::{clock, time_of_day};
 use serde::Deserialize;
 
 use self::lease::{Denial, FILES, LIVE, Lease, Request};
-use self::restic::{Call, NoRepository};
+use self::restic::{NoRepository, ResticCommand};
 use crate::Outcome;
 
 /// The beginning of the tag with the id of a series.
-const SERIES: &str = "series-";
+const SERIES_TAG_PREFIX: &str = "series-";
 /// Each check reads another of this many parts of the data.
-const PARTS: u64 = 8;
+const VERIFY_PARTS: u64 = 8;
 const DAY: u64 = 24 * 3600;
 /// The interval of progress lines for an operator.
-const PROGRESS: Duration = Duration::from_secs(5);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(crate) fn run(arguments: &[String]) -> Outcome {
     let task = arguments.first().and_then(|word| Task::named(word));
@@ -46,13 +46,14 @@ pub(crate) fn run(arguments: &[String]) -> Outcome {
         (Some(Task::Verify), []) => verify(),
         (Some(Task::Prune), policy) => prune(policy),
         (Some(Task::List), []) => list(),
-        (Some(Task::Files), [id, paths @ ..]) => files(id, paths),
+        (Some(Task::Files), [id, paths @ ..]) => list_files(id, paths),
         (Some(Task::Restore), [id, paths @ ..]) => restore(id, paths),
-        (Some(Task::Adopt), []) => adopt(),
+        (Some(Task::Adopt), []) => adopt_latest_series(),
         _ => Err("use `kodo backup`, of the same release as the nodes".into()),
     }
 }
 
+/// Waits for SIGTERM. This is the main process of the service; jobs and commands do the work.
 fn idle() -> Outcome {
     // The first process of a PID namespace gets no signal that it does not handle.
     let signals = SignalFd::new(&[Signal::Terminate])?;
@@ -65,9 +66,10 @@ fn idle() -> Outcome {
 }
 
 /// All backups of this volume, the oldest first.
-fn backups(lease: Option<&mut Lease>) -> Outcome<Vec<Listed>> {
-    let mut all = Vec::<Listed>::new();
-    let call = Call::of(&["snapshots", "--json", "--no-lock", "--host", &std::env::var(HOST)?]);
+fn list_backups(lease: Option<&mut Lease>) -> Outcome<Vec<ListedBackup>> {
+    let mut all = Vec::<ListedBackup>::new();
+    let call =
+        ResticCommand::of(&["snapshots", "--json", "--no-lock", "--host", &std::env::var(HOST)?]);
     call.run(lease, |line| {
         all = serde_json::from_str(line)?;
         Ok(true)
@@ -76,22 +78,25 @@ fn backups(lease: Option<&mut Lease>) -> Outcome<Vec<Listed>> {
     Ok(all)
 }
 
-fn series_of(backup: &Listed) -> Option<&str> {
-    backup.tags.iter().find_map(|tag| tag.strip_prefix(SERIES))
+fn series_of(backup: &ListedBackup) -> Option<&str> {
+    backup.tags.iter().find_map(|tag| tag.strip_prefix(SERIES_TAG_PREFIX))
 }
 
-fn latest_series(all: &[Listed]) -> Option<&str> {
+fn latest_series(all: &[ListedBackup]) -> Option<&str> {
     all.iter().filter(|backup| backup.is_complete()).rev().find_map(series_of)
 }
 
+/// Backs up a snapshot of the volume and tags the backup as complete. Creates the repository before
+/// the first backup.
 fn create() -> Outcome {
-    let (mut lease, series) = Lease::take(&Request::Begin)?;
-    let all = match backups(Some(&mut lease)) {
+    let (mut lease, series) = Lease::acquire(&Request::Begin)?;
+    let all = match list_backups(Some(&mut lease)) {
         // A repository that has vanished needs an operator's attention.
         Err(error) if error.is::<NoRepository>() && std::env::var(LAST_SUCCESS).is_err() => {
             eprintln!("creating the repository");
             // Without this limit, the choice of the key derivation's cost takes 500 MB.
-            let call = Call { memory: Some("64MiB"), ..Call::of(&["init", "--json"]) };
+            let call =
+                ResticCommand { memory: Some("64MiB"), ..ResticCommand::of(&["init", "--json"]) };
             call.run(Some(&mut lease), |_| Ok(true)).map(|()| Vec::new())?
         }
         all => all?,
@@ -112,10 +117,14 @@ fn create() -> Outcome {
     };
     // This exits with 0 even if it fails. An append-only repository keeps the entry without the tag
     // too.
-    let tag = Call { is_quiet: true, ..Call::of(&["tag", "--json", "--add", COMPLETE, &id]) };
+    let tag = ResticCommand {
+        is_quiet: true,
+        ..ResticCommand::of(&["tag", "--json", "--add", COMPLETE, &id])
+    };
     tag.run(Some(&mut lease), |_| Ok(true))?;
-    let is_tagged = |it: &Listed| it.is_complete() && it.original.as_ref() == Some(&id);
-    let tagged = backups(Some(&mut lease))?.into_iter().find(is_tagged);
+    let is_tagged =
+        |listed: &ListedBackup| listed.is_complete() && listed.original.as_ref() == Some(&id);
+    let tagged = list_backups(Some(&mut lease))?.into_iter().find(is_tagged);
     let tagged = tagged.ok_or("the repository has not stored that the backup is complete")?;
     let totals = tagged.summary.unwrap_or_default();
     println!(
@@ -130,75 +139,82 @@ fn create() -> Outcome {
 
 /// Saves the files of a new snapshot. Returns the backup's id.
 fn save_snapshot(lease: &mut Lease, series: Option<&str>) -> Outcome<String> {
-    let own = lease.ask(&Request::Snapshot)?;
+    let own = lease.request(&Request::Snapshot)?;
     let series = series.or(own.first().map(String::as_str)).unwrap_or_default();
-    let id = save(lease, &backup_of(FILES, series)?)?;
-    lease.ask(&Request::Release)?;
+    let id = save(lease, &backup_command(FILES, series)?)?;
+    lease.request(&Request::Release)?;
     Ok(id)
 }
 
 /// Saves the files while they change, only so that the repository has most of their data. This has
 /// another path, so restic never takes it for the parent of a backup.
-fn save_live(lease: &mut Lease, parent: Option<&Listed>) -> Outcome {
-    lease.ask(&Request::Live)?;
-    let mut call = Call { may_skip_files: true, ..backup_of(LIVE, "none")? };
+fn save_live(lease: &mut Lease, parent: Option<&ListedBackup>) -> Outcome {
+    lease.request(&Request::Live)?;
+    let mut call = ResticCommand { may_skip_files: true, ..backup_command(LIVE, "none")? };
     call.arguments.extend(parent.map(|parent| format!("--parent={}", parent.id)));
     save(lease, &call).map(drop)
 }
 
-fn backup_of(name: &str, series: &str) -> Outcome<Call> {
+/// Builds the `restic backup` command for the directory `name`, tagged with this series.
+fn backup_command(name: &str, series: &str) -> Outcome<ResticCommand> {
     let host = std::env::var(HOST)?;
-    let tag = format!("{SERIES}{series}");
+    let tag = format!("{SERIES_TAG_PREFIX}{series}");
     let mut call =
-        Call::of(&["backup", "--json", "--no-scan", "--host", &host, "--tag", &tag, "."]);
+        ResticCommand::of(&["backup", "--json", "--no-scan", "--host", &host, "--tag", &tag, "."]);
     // One empty directory stays, because restic refuses to save nothing.
     let excluded = ["lost+found", &format!("{OWN_DIRECTORY}/*")]
-        .map(|pattern| lease::place(name).join(pattern));
+        .map(|pattern| lease::mount_point(name).join(pattern));
     call.arguments.extend(excluded.map(|path| format!("--exclude={}", path.display())));
-    call.directory = Some(lease::place(name));
+    call.directory = Some(lease::mount_point(name));
     Ok(call)
 }
 
-fn save(lease: &mut Lease, call: &Call) -> Outcome<String> {
-    let mut progress = Progress::new("read");
-    call.run(Some(lease), |line| Ok(progress.read(line)))?;
+/// Runs a `restic backup` command, and returns the id of the new backup.
+fn save(lease: &mut Lease, call: &ResticCommand) -> Outcome<String> {
+    let mut progress = ProgressPrinter::new("read");
+    call.run(Some(lease), |line| Ok(progress.handle_line(line)))?;
     Ok(progress.last.snapshot_id.ok_or("restic has not reported a backup")?)
 }
 
+/// Checks the repository's structure, and today's part of its data.
 fn verify() -> Outcome {
-    let (mut lease, _) = Lease::take(&Request::Begin)?;
-    let part = time_of_day::now().as_secs() / DAY % PARTS + 1;
-    let subset = format!("--read-data-subset={part}/{PARTS}");
-    Call::of(&["check", "--json", &subset]).run(Some(&mut lease), |_| Ok(false))?;
-    println!("the repository's structure is intact, and so is part {part} of {PARTS} of its data");
+    let (mut lease, _) = Lease::acquire(&Request::Begin)?;
+    let part = time_of_day::now().as_secs() / DAY % VERIFY_PARTS + 1;
+    let subset = format!("--read-data-subset={part}/{VERIFY_PARTS}");
+    ResticCommand::of(&["check", "--json", &subset]).run(Some(&mut lease), |_| Ok(false))?;
+    println!(
+        "the repository's structure is intact, and so is part {part} of {VERIFY_PARTS} of its data"
+    );
     Ok(())
 }
 
+/// Forgets failed attempts and the backups that `policy` does not keep, and frees their data.
 fn prune(policy: &[String]) -> Outcome {
-    let (mut lease, _) = Lease::take(&Request::Begin)?;
-    let all = backups(Some(&mut lease))?;
+    let (mut lease, _) = Lease::acquire(&Request::Begin)?;
+    let all = list_backups(Some(&mut lease))?;
     // A later attempt still has data that the next one need not send.
-    let older = &all[..all.iter().rposition(Listed::is_complete).unwrap_or(0)];
+    let older = &all[..all.iter().rposition(ListedBackup::is_complete).unwrap_or(0)];
     let failed = older.iter().filter(|backup| series_of(backup).is_some() && !backup.is_complete());
     let ids: Vec<&str> = failed.map(|backup| backup.id.as_str()).collect();
     if !ids.is_empty() {
-        let call = Call::of(&[&["forget", "--quiet"], &ids[..]].concat());
+        let call = ResticCommand::of(&[&["forget", "--quiet"], &ids[..]].concat());
         call.run(Some(&mut lease), |_| Ok(false))?;
     }
     let host = std::env::var(HOST)?;
-    let mut forget = Call::of(&["forget", "--quiet", "--host", &host, "--tag", COMPLETE]);
+    let mut forget = ResticCommand::of(&["forget", "--quiet", "--host", &host, "--tag", COMPLETE]);
     forget.arguments.extend_from_slice(policy);
     forget.run(Some(&mut lease), |_| Ok(false))?;
     // While no backup succeeds, nothing is forgotten, and so the data of the attempts stays.
-    if backups(Some(&mut lease))?.len() == all.len() {
+    if list_backups(Some(&mut lease))?.len() == all.len() {
         return Ok(());
     }
-    Call::of(&["prune", "--quiet"]).run(Some(&mut lease), |_| Ok(false))
+    ResticCommand::of(&["prune", "--quiet"]).run(Some(&mut lease), |_| Ok(false))
 }
 
+/// Prints the complete backups as JSON.
 fn list() -> Outcome {
-    let mut all = backups(None)?;
-    all.retain(Listed::is_complete);
+    let mut all = list_backups(None)?;
+    all.retain(ListedBackup::is_complete);
     println!("{}", serde_json::to_string(&all)?);
     Ok(())
 }
@@ -206,19 +222,20 @@ fn list() -> Outcome {
 /// A line of `restic ls --json`.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Entry {
+struct ListedFile {
     path: String,
     size: u64,
     inode: u64,
 }
 
-fn files(id: &str, paths: &[String]) -> Outcome {
-    let mut call = Call::of(&["ls", "--json", "--no-lock", "--recursive", id]);
+/// Prints the path and size of each file below `paths` in the backup `id`.
+fn list_files(id: &str, paths: &[String]) -> Outcome {
+    let mut call = ResticCommand::of(&["ls", "--json", "--no-lock", "--recursive", id]);
     call.arguments.extend(paths.iter().map(|path| format!("/{path}")));
     let mut out = BufWriter::new(std::io::stdout().lock());
     let mut inodes = HashSet::new();
     call.run(None, |line| {
-        let Entry { path, size, inode } = serde_json::from_str(line)?;
+        let ListedFile { path, size, inode } = serde_json::from_str(line)?;
         // The first line describes the backup. A file with several names needs room once.
         if !path.is_empty() {
             let size = if inodes.insert(inode) { size } else { 0 };
@@ -229,32 +246,34 @@ fn files(id: &str, paths: &[String]) -> Outcome {
     Ok(out.flush()?)
 }
 
+/// Restores `paths` of the backup `id` into the staging directory of the volume.
 fn restore(id: &str, paths: &[String]) -> Outcome {
-    let (mut lease, _) = Lease::take(&Request::BeginRestore)?;
-    let target = lease::place(FILES).join(NEW);
+    let (mut lease, _) = Lease::acquire(&Request::BeginRestore)?;
+    let target = lease::mount_point(FILES).join(NEW);
     // A full or read-only repository takes no lock, and the old files may be erased already.
-    let mut call = Call::of(&["restore", "--json", "--no-lock", "--sparse", id]);
+    let mut call = ResticCommand::of(&["restore", "--json", "--no-lock", "--sparse", id]);
     call.arguments.push(format!("--target={}", target.display()));
-    call.arguments.extend(paths.iter().map(|path| format!("--include=/{}", literal(path))));
-    let mut progress = Progress::new("restored");
-    call.run(Some(&mut lease), |line| Ok(progress.read(line)))
+    call.arguments.extend(paths.iter().map(|path| format!("--include=/{}", escape_pattern(path))));
+    let mut progress = ProgressPrinter::new("restored");
+    call.run(Some(&mut lease), |line| Ok(progress.handle_line(line)))
 }
 
 /// The pattern that matches only this path.
-fn literal(path: &str) -> String {
+fn escape_pattern(path: &str) -> String {
     ['\\', '*', '?', '['].iter().fold(path.to_owned(), |pattern, special| {
         pattern.replace(*special, &format!("\\{special}"))
     })
 }
 
-fn adopt() -> Outcome {
-    let (mut lease, _) = Lease::take(&Request::Begin)?;
-    let all = match backups(Some(&mut lease)) {
+/// Lets this volume continue the repository's latest series of backups.
+fn adopt_latest_series() -> Outcome {
+    let (mut lease, _) = Lease::acquire(&Request::Begin)?;
+    let all = match list_backups(Some(&mut lease)) {
         Err(error) if error.is::<NoRepository>() => Vec::new(),
         all => all?,
     };
     if let Some(series) = latest_series(&all) {
-        lease.ask(&Request::Adopt(series.to_owned()))?;
+        lease.request(&Request::Adopt(series.to_owned()))?;
     }
     Ok(())
 }
@@ -262,7 +281,7 @@ fn adopt() -> Outcome {
 /// A line of the JSON that `restic backup` or `restic restore` prints.
 #[derive(Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
-struct Status {
+struct ResticStatus {
     #[serde(alias = "files_restored")]
     files_done: u64,
     #[serde(alias = "bytes_restored")]
@@ -270,32 +289,33 @@ struct Status {
     snapshot_id: Option<String>,
 }
 
-struct Progress {
+struct ProgressPrinter {
     verb: &'static str,
-    last: Status,
+    last: ResticStatus,
     /// When the next line is printed. A job prints none.
     due_at: Option<Duration>,
 }
 
-impl Progress {
-    fn new(verb: &'static str) -> Progress {
+impl ProgressPrinter {
+    fn new(verb: &'static str) -> ProgressPrinter {
         let is_job = std::env::var("KODO_EVENT").is_ok_and(|event| event == "JOB");
-        Progress {
+        ProgressPrinter {
             verb,
-            last: Status::default(),
-            due_at: (!is_job).then(|| clock::boottime() + PROGRESS),
+            last: ResticStatus::default(),
+            due_at: (!is_job).then(|| clock::boottime() + PROGRESS_INTERVAL),
         }
     }
 
-    /// Returns whether the line shows progress.
-    fn read(&mut self, line: &str) -> bool {
-        let Ok(status) = serde_json::from_str::<Status>(line) else { return false };
+    /// Records a line of restic's output, and prints the progress if that is due. Returns whether
+    /// the line shows progress.
+    fn handle_line(&mut self, line: &str) -> bool {
+        let Ok(status) = serde_json::from_str::<ResticStatus>(line) else { return false };
         if status == self.last || self.last.snapshot_id.is_some() {
             return false;
         }
         let now = clock::boottime();
         if status.bytes_done > 0 && self.due_at.is_some_and(|due| now >= due) {
-            self.due_at = Some(now + PROGRESS);
+            self.due_at = Some(now + PROGRESS_INTERVAL);
             eprintln!("{} {} files, {}", self.verb, status.files_done, Bytes(status.bytes_done));
         }
         self.last = status;

@@ -25,31 +25,30 @@ pub(crate) fn run(mut pid1: Link) -> Outcome {
 pub(crate) fn settings(cluster: &Cluster, node: &Node) -> Option<BootServer> {
     let range = cluster.boot_range?;
     let lan = |node| Cluster::ports(node, cluster::NicRole::Lan).map(|(_, nic)| nic);
-    let own = lan(node).flat_map(|nic| &nic.addresses);
-    let (address, length) =
-        own.filter(|cidr| cidr.contains(range.first.into())).find_map(|cidr| {
-            match cidr.address {
-                IpAddr::V4(address) => Some((address, cidr.prefix)),
-                IpAddr::V6(_) => None,
-            }
+    let own_addresses = lan(node).flat_map(|nic| &nic.addresses);
+    let (address, length) = own_addresses
+        .filter(|cidr| cidr.contains(range.first.into()))
+        .find_map(|cidr| match cidr.address {
+            IpAddr::V4(address) => Some((address, cidr.prefix)),
+            IpAddr::V6(_) => None,
         })?;
-    let known = cluster.nodes.iter().flat_map(|node| {
+    let macs_and_nodes = cluster.nodes.iter().flat_map(|node| {
         lan(node).flat_map(cluster::Nic::nics).filter_map(|id| match id {
             NicId::Mac(mac) => Some((mac.to_string().to_lowercase(), node.name.clone())),
             _ => None,
         })
     });
-    let mut known: Vec<(String, String)> = known.collect();
+    let mut macs_and_nodes: Vec<(String, String)> = macs_and_nodes.collect();
     let mut seen = std::collections::BTreeSet::new();
-    known.retain(|(mac, _)| seen.insert(mac.clone()));
+    macs_and_nodes.retain(|(mac, _)| seen.insert(mac.clone()));
     Some(BootServer {
         directory: BOOT.into(),
         address,
         length,
         range: Some((range.first, range.last)),
-        first: known.iter().map(|(mac, _)| mac.clone()).collect(),
+        first: macs_and_nodes.iter().map(|(mac, _)| mac.clone()).collect(),
         port: Some(BOOT_HTTP_PORT),
-        names: known.into_iter().collect(),
+        names: macs_and_nodes.into_iter().collect(),
         anonymous: cluster.nodes_without_lan_mac().map(|node| node.name.clone()).collect(),
         only_range: true,
         any_machine: false,

@@ -32,11 +32,11 @@ use kodo_sys::conntrack::Table;
 /// The longest silence of another node, or of the kernel. Walking a large table takes seconds.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval of messages when nothing changes.
-const QUIET: Duration = Duration::from_secs(2);
+const KEEPALIVE: Duration = Duration::from_secs(2);
 
 /// Entries that the table can hold for each spacer. A part of a dump then covers about 5,000
 /// buckets.
-const SPACING: u64 = 1024;
+const ENTRIES_PER_SPACER: u64 = 1024;
 const DAY: Duration = Duration::from_secs(86_400);
 
 /// The intervals of replication. Packets extend an entry without any event, so its copy must be
@@ -58,6 +58,8 @@ const TIMERS: Timers = Timers {
     recopy: Duration::from_secs(600),
 };
 
+/// Builds the settings of this process. Returns `None` unless the node shares a gateway group with
+/// another node.
 pub(crate) fn settings(cluster: &Cluster, node: &Node) -> Option<Replication> {
     let group = &cluster.groups[cluster.gateway()?];
     let (own, others): (Vec<_>, Vec<_>) = group
@@ -109,7 +111,7 @@ struct State {
     reported: Option<Vec<String>>,
 }
 
-/// What all threads share.
+/// The state that all threads share.
 struct Shared {
     setup: Replication,
     timers: Timers,
@@ -130,8 +132,9 @@ impl Shared {
         let _ = self.pid1.lock().unwrap_or_else(PoisonError::into_inner).send(message);
     }
 
-    /// Changes the state, and tells PID 1 what follows from that.
-    fn change(&self, change: impl FnOnce(&mut State)) {
+    /// Changes the state, and reports to PID 1 what follows from that: completed flushes,
+    /// readiness, and the nodes that lack the table.
+    fn update_state(&self, change: impl FnOnce(&mut State)) {
         let state = &mut *self.state();
         let Replication { node, group, peers, .. } = &self.setup;
         change(state);
@@ -162,15 +165,16 @@ impl Shared {
         }
     }
 
-    fn secure(&self, stream: &TcpStream, side: Side) -> Result<Channel> {
+    /// Opens the encrypted channel on a connection to another node.
+    fn open_channel(&self, stream: &TcpStream, side: Side) -> Result<Channel> {
         let channel = Channel::open(stream.try_clone()?, side, &self.setup.secrets)?;
         stream.set_read_timeout(Some(TIMEOUT)).map(|()| channel)
     }
 }
 
-/// Keeps the kernel's walks of the table short.
+/// Adds dummy entries, at which the kernel can pause while it walks a large table.
 pub(crate) fn add_spacers() -> Result<()> {
-    let count = Sizes::of_this_machine().conntrack_entries() / SPACING;
+    let count = Sizes::of_this_machine().conntrack_entries() / ENTRIES_PER_SPACER;
     Table::open(TIMEOUT)?.add_spacers(count.try_into().unwrap_or(u16::MAX), 10 * DAY)
 }
 
@@ -186,6 +190,7 @@ pub(crate) fn run(pid1: Link) -> Result<()> {
     replicate(pid1, TIMERS)
 }
 
+/// Starts the threads that serve and follow the other nodes, and handles PID 1's requests.
 fn replicate(mut pid1: Link, timers: Timers) -> Result<()> {
     let (setup, _) = pid1.expect()?;
     let (is_active, _) = pid1.expect()?;
@@ -203,7 +208,7 @@ fn replicate(mut pid1: Link, timers: Timers) -> Result<()> {
         std::thread::spawn(|| follow::run(shared, peer, addresses));
     }
     while let Some((request, _)) = pid1.receive()? {
-        shared.change(|state| match request {
+        shared.update_state(|state| match request {
             ToConntrack::Active(is_active) => {
                 state.is_active = is_active;
                 state.copied.clear();

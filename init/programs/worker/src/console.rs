@@ -21,12 +21,12 @@ use kodo_processes::console::ToConsole;
 use kodo_sys::{Result, clock};
 
 /// Log lines that the panel shows.
-const SHOWN: usize = 8;
+const SHOWN_LINES: usize = 8;
 /// How long the lines of a failover wait, so that the processor serves the first clients instead.
-const FIRST_CLIENTS: Duration = Duration::from_millis(50);
+const FAILOVER_LOG_DELAY: Duration = Duration::from_millis(50);
 
 /// How long the panel keeps showing problems after the admin process last reported them.
-const PROBLEMS_LAST: Duration = Duration::from_secs(30);
+const PROBLEMS_LIFETIME: Duration = Duration::from_secs(30);
 
 pub(crate) fn run(mut pid1: Link) -> Result<()> {
     let console = std::fs::File::from(kodo_sys::process::inherited(1)?);
@@ -41,14 +41,14 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
         match message {
             ToConsole::Log(line) => {
                 if matches!(line.fact.kind, EventKind::NodeDead | EventKind::Failover) {
-                    clock::sleep((line.at + FIRST_CLIENTS).saturating_sub(clock::boottime()));
+                    clock::sleep((line.at + FAILOVER_LOG_DELAY).saturating_sub(clock::boottime()));
                 }
                 let line = render(&line);
                 // One write per line, so that the kernel's own lines do not interrupt it. If the
                 // console fails, only its reader loses something.
                 let _ = (&console).write_all(format!("{line}\r\n").as_bytes());
                 let _ = (&kernel_log).write_all(format!("<6>{line}").as_bytes());
-                if recent.len() == SHOWN {
+                if recent.len() == SHOWN_LINES {
                     recent.remove(0);
                 }
                 recent.push(line);
@@ -56,7 +56,7 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
             }
             ToConsole::Status(status, machine) => shown = Some((status, machine)),
             ToConsole::Problems => {
-                problems_end = clock::boottime() + PROBLEMS_LAST;
+                problems_end = clock::boottime() + PROBLEMS_LIFETIME;
                 let new =
                     memory.and_then(|memory| kodo_processes::channel::memory::decode(memory).ok());
                 let Some(new) = new.filter(|new| *new != problems) else { continue };

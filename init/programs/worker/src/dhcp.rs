@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use kodo_node::limits::PACKET;
 use kodo_processes::channel::{Incoming, Link};
-use kodo_processes::dhcp::{News, Setup};
+use kodo_processes::dhcp::{LeaseUpdate, Setup};
 use kodo_processes::net::Lease;
 use kodo_sys::clock::boottime;
 use kodo_sys::packet::PacketSocket;
@@ -22,7 +22,7 @@ use smoltcp::wire::{DhcpOption, DhcpPacket, EthernetAddress};
 use crate::Outcome;
 
 /// Time between two searches for a server. A switch port passes nothing for a while at first.
-const DISCOVER: smoltcp::time::Duration = smoltcp::time::Duration::from_secs(2);
+const DISCOVER_INTERVAL: smoltcp::time::Duration = smoltcp::time::Duration::from_secs(2);
 /// The option with the client's host name (RFC 2132, 3.14).
 const HOST_NAME: u8 = 12;
 /// The option with the vendor class (RFC 2132, 9.13). It makes every message 300 bytes long or
@@ -44,13 +44,13 @@ pub(crate) fn run(mut pid1: Link) -> Outcome {
     let mut ready = Ready::new();
     let mut config = Config::new(EthernetAddress(mac).into());
     config.random_seed = kodo_sys::machine::unique()?;
-    let mut port = Port(&socket);
+    let mut port = PacketDevice(&socket);
     let mut interface = Interface::new(config, &mut port, now());
     let options = [DhcpOption { kind: HOST_NAME, data: name.as_bytes() }, VENDOR];
     let mut packet = [0; PACKET];
     let mut client = Socket::new();
     let mut retries = RetryConfig::default();
-    retries.discover_timeout = DISCOVER;
+    retries.discover_timeout = DISCOVER_INTERVAL;
     client.set_retry_config(retries);
     client.set_outgoing_options(&options);
     client.set_receive_packet_buffer(&mut packet);
@@ -58,21 +58,22 @@ pub(crate) fn run(mut pid1: Link) -> Outcome {
     let mut sockets = SocketSet::new(&mut storage[..]);
     let client = sockets.add(client);
     // A lease stays valid while no server answers (RFC 2131, 3.7).
-    let mut kept = Some(old_end);
+    let mut old_lease_end = Some(old_end);
     loop {
         interface.poll(now(), &mut port, &mut sockets);
         if let Some(event) = sockets.get_mut::<Socket<'_>>(client).poll() {
-            let news = configure(&mut interface, &event);
-            kept = kept.filter(|_| news.is_none());
-            if kept.is_none() {
-                pid1.send(&news)?;
+            let lease = apply_lease(&mut interface, &event);
+            old_lease_end = old_lease_end.filter(|_| lease.is_none());
+            if old_lease_end.is_none() {
+                pid1.send(&lease)?;
             }
         }
-        if kept.take_if(|end| boottime() >= *end).is_some() {
-            pid1.send(&News::None)?;
+        if old_lease_end.take_if(|end| boottime() >= *end).is_some() {
+            pid1.send(&LeaseUpdate::None)?;
         }
         let wait = interface.poll_delay(now(), &sockets).map(Duration::from);
-        let wait = wait.into_iter().chain(kept.map(|end| end.saturating_sub(boottime()))).min();
+        let wait =
+            wait.into_iter().chain(old_lease_end.map(|end| end.saturating_sub(boottime()))).min();
         poller.wait(&mut ready, wait)?;
         if ready.iter().any(|wake| wake.key == KEY_PID1)
             && let Incoming::Closed = pid1.receive_one::<()>()?
@@ -90,7 +91,7 @@ fn option(packet: &DhcpPacket<&[u8]>, kind: u8) -> Option<[u8; 4]> {
 
 /// Applies a gained or lost lease to smoltcp's interface, which needs the address and route to
 /// renew it. Returns the lease with its end on the boot clock, or `None` if there is no lease.
-fn configure(interface: &mut Interface, event: &Event<'_>) -> News {
+fn apply_lease(interface: &mut Interface, event: &Event<'_>) -> LeaseUpdate {
     const LEASE_TIME: u8 = 51;
     let lease = match event {
         Event::Configured(lease) => Some(lease),
@@ -117,13 +118,13 @@ fn now() -> Instant {
 }
 
 #[derive(Clone, Copy)]
-struct Port<'a>(&'a PacketSocket);
+struct PacketDevice<'a>(&'a PacketSocket);
 
-struct Received(Vec<u8>);
+struct ReceivedFrame(Vec<u8>);
 
-impl Device for Port<'_> {
+impl Device for PacketDevice<'_> {
     type RxToken<'a>
-        = Received
+        = ReceivedFrame
     where
         Self: 'a;
     type TxToken<'a>
@@ -131,13 +132,13 @@ impl Device for Port<'_> {
     where
         Self: 'a;
 
-    fn receive(&mut self, _: Instant) -> Option<(Received, Self)> {
+    fn receive(&mut self, _: Instant) -> Option<(ReceivedFrame, Self)> {
         let mut frame = [0; PACKET];
         loop {
             let len = self.0.receive(&mut frame).ok()?;
-            // The kernel answers ARP requests.
+            // Skip ARP requests (EtherType 0x0806, operation 1): the kernel answers them.
             if frame[12..14] != [0x08, 0x06] || frame[21] != 1 {
-                return Some((Received(frame[..len].to_vec()), *self));
+                return Some((ReceivedFrame(frame[..len].to_vec()), *self));
             }
         }
     }
@@ -156,13 +157,13 @@ impl Device for Port<'_> {
     }
 }
 
-impl RxToken for Received {
+impl RxToken for ReceivedFrame {
     fn consume<R, F: FnOnce(&[u8]) -> R>(self, read: F) -> R {
         read(&self.0)
     }
 }
 
-impl TxToken for Port<'_> {
+impl TxToken for PacketDevice<'_> {
     fn consume<R, F: FnOnce(&mut [u8]) -> R>(self, len: usize, write: F) -> R {
         let mut frame = vec![0; len];
         let result = write(&mut frame);
@@ -186,6 +187,7 @@ mod tests {
 
     #[test]
     fn first_of_several_routers_is_taken() {
+        // The magic cookie, an option with two routers, and the end option.
         let options = [99, 130, 83, 99, ROUTERS, 8, 10, 0, 0, 1, 10, 0, 0, 2, 255];
         let message = [&[0; 236][..], &options].concat();
         assert_eq!(option(&DhcpPacket::new_unchecked(&message), ROUTERS), Some([10, 0, 0, 1]));
@@ -198,7 +200,7 @@ mod tests {
             return;
         }
         kodo_tests_support::skip::in_thread(|| {
-            process::new_network().unwrap();
+            process::unshare_network().unwrap();
             Route::open(SOON).unwrap().request(link::SET, 0, &link::up(1)).unwrap();
             let server = UdpSocket::bind("0.0.0.0:67").unwrap();
             server.set_read_timeout(Some(SOON)).unwrap();
@@ -209,7 +211,7 @@ mod tests {
             pid1.send_with(&("a", [2_u8; 6], end), Some(kodo_sys::AsFd::as_fd(&socket))).unwrap();
             std::thread::spawn(|| drop(run(Link::new(theirs))));
             assert!(server.recv(&mut [0; PACKET]).unwrap() >= 300, "a relay may drop it");
-            assert!(matches!(pid1.receive::<News>().unwrap(), Some((None, _))));
+            assert!(matches!(pid1.receive::<LeaseUpdate>().unwrap(), Some((None, _))));
             assert!(boottime() >= end);
         });
     }

@@ -7,11 +7,11 @@ use kodo_config::{FileKind, secrets};
 use kodo_sys::efi;
 use kodo_sys::mount::{Guard, mount};
 
-use crate::helpers::Index;
+use crate::helpers::ModuleIndex;
 use crate::{Outcome, reader};
 
 /// The firmware variable of a secret, for the secrets that are stored there.
-fn variable(secret: FileKind) -> Option<&'static str> {
+fn variable_name(secret: FileKind) -> Option<&'static str> {
     match secret {
         FileKind::Key => Some("KodoClusterKey"),
         FileKind::Witness => Some("KodoWitnessKey"),
@@ -20,11 +20,11 @@ fn variable(secret: FileKind) -> Option<&'static str> {
 }
 
 /// Makes the firmware's variables accessible, which needs a kernel module.
-fn reach() -> Result<(), String> {
+fn mount_efivars() -> Result<(), String> {
     if !Path::new("/sys/firmware/efi").exists() {
         return Err("this machine did not boot by UEFI, so it cannot store keys".to_owned());
     }
-    let mut index = Index::of_this_kernel();
+    let mut index = ModuleIndex::of_this_kernel();
     let there = index.load_with_dependencies("efivarfs");
     there.map_err(|error| format!("module efivarfs: {error}"))?;
     // Fails if it is mounted already, which is fine.
@@ -32,9 +32,10 @@ fn reach() -> Result<(), String> {
     Ok(())
 }
 
+/// Reads an enrolled key file from the firmware.
 pub(crate) fn read(secret: FileKind) -> Result<String, String> {
-    let name = variable(secret).ok_or("this secret cannot be enrolled")?;
-    reach()?;
+    let name = variable_name(secret).ok_or("this secret cannot be enrolled")?;
+    mount_efivars()?;
     let kept = efi::read(name).map_err(|error| {
         format!(
             "it is not enrolled on this machine ({error}): boot it once from kodo.img, then run `kodo enrol`"
@@ -44,20 +45,21 @@ pub(crate) fn read(secret: FileKind) -> Result<String, String> {
 }
 
 /// Stores the keys of the running cluster file in the firmware.
-pub(crate) fn keep(running: Option<OwnedFd>) -> Outcome {
+pub(crate) fn store_keys(running: Option<OwnedFd>) -> Outcome {
     let running = reader::bundle(running.ok_or("the running cluster file was not attached")?)?;
-    reach()?;
+    mount_efivars()?;
     let secrets = [FileKind::Key, FileKind::Witness].into_iter();
     for (secret, text) in secrets.zip(running.key_files()) {
-        if let (Some(name), Some(text)) = (variable(secret), text) {
-            efi::write(name, bare(text)?.as_bytes()).map_err(|error| format!("{name}: {error}"))?;
+        if let (Some(name), Some(text)) = (variable_name(secret), text) {
+            efi::write(name, without_comments(text)?.as_bytes())
+                .map_err(|error| format!("{name}: {error}"))?;
         }
     }
     Ok(())
 }
 
 /// A key file without its comments, because firmware has little room.
-fn bare(text: &str) -> Result<String, String> {
+fn without_comments(text: &str) -> Result<String, String> {
     Ok(secrets::key_file(&secrets::parse_keys(text)?, secrets::witness_id(text).as_ref()))
 }
 
@@ -66,8 +68,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_keys_are_kept() {
+    fn comments_of_a_key_file_are_not_stored() {
         let key = "5d0c1f2e3a4b69788796a5b4c3d2e1f00f1e2d3c4b5a69788f3a61d2c4b5907e\n";
-        assert_eq!(bare(&format!("# May\n\n  {key}")).unwrap(), key);
+        assert_eq!(without_comments(&format!("# May\n\n  {key}")).unwrap(), key);
     }
 }

@@ -22,18 +22,19 @@ use crate::Outcome;
 
 /// From one check of all controllers to the next. The first one is so long after the start, when
 /// the network is up.
-const CHECK: Duration = Duration::from_secs(60);
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// One in this many checks also reads the users' privileges, which takes a slow BMC many requests.
-const PRIVILEGES: u32 = 60;
+const PRIVILEGE_CHECK_PERIOD: u32 = 60;
 
 /// The controllers of all nodes, by [`NodeId`].
 type Nodes = Arc<Vec<FencedNode>>;
 
 /// Serves PID 1 until it is gone.
 pub(crate) fn run(link: Link) -> Outcome {
-    serve(link, CHECK)
+    serve(link, CHECK_INTERVAL)
 }
 
+/// Handles PID 1's requests, each in a thread of its own, and checks all BMCs at this interval.
 fn serve(link: Link, interval: Duration) -> Outcome {
     let descriptor = link.into_fd();
     let answers = Arc::new(Channel::from_fd(descriptor.try_clone()?));
@@ -43,7 +44,7 @@ fn serve(link: Link, interval: Duration) -> Outcome {
     let checks = Arc::clone(&answers);
     thread::Builder::new().spawn(move || check_regularly(&changed, interval, &checks))?;
     let mut under_way = Vec::<ToFence>::new();
-    let (ends, ended) = mpsc::channel();
+    let (done_sender, done_receiver) = mpsc::channel();
     while let Some((request, _)) = requests.receive()? {
         let (node, work): (_, fn(&Nodes, NodeId, &Channel)) = match request {
             ToFence::Setup(new) => {
@@ -52,9 +53,9 @@ fn serve(link: Link, interval: Duration) -> Outcome {
                 continue;
             }
             ToFence::Off(node) => (node, power_cycle),
-            ToFence::Query(node) => (node, query),
+            ToFence::Query(node) => (node, query_power),
         };
-        for done in ended.try_iter() {
+        for done in done_receiver.try_iter() {
             under_way.retain(|other| *other != done);
         }
         // The engine asks again when an answer takes long. A second command could hit a machine
@@ -63,13 +64,13 @@ fn serve(link: Link, interval: Duration) -> Outcome {
             continue;
         }
         under_way.push(request.clone());
-        let ends = ends.clone();
+        let done_sender = done_sender.clone();
         let nodes = Arc::clone(&nodes);
         let answers = Arc::clone(&answers);
         thread::Builder::new().spawn(move || {
             work(&nodes, node, &answers);
             // This fails only if the process is ending.
-            let _ = ends.send(request);
+            let _ = done_sender.send(request);
         })?;
     }
     Err("PID 1 is gone".into())
@@ -77,16 +78,16 @@ fn serve(link: Link, interval: Duration) -> Outcome {
 
 /// Powers a node off, reports the result to PID 1, and after a success powers the node on again.
 fn power_cycle(nodes: &Nodes, node: NodeId, answers: &Channel) {
-    let result = carry_out(nodes, node, PowerCommand::Off);
+    let result = set_power(nodes, node, PowerCommand::Off);
     let is_off = result.is_ok();
     send_answer(answers, &FromFence::Off(node, result));
-    if is_off && let Err(why) = carry_out(nodes, node, PowerCommand::On) {
+    if is_off && let Err(why) = set_power(nodes, node, PowerCommand::On) {
         send_answer(answers, &FromFence::StaysOff(node, why));
     }
 }
 
 /// Queries a node's BMCs, and reports to PID 1 whether the node is powered off.
-fn query(nodes: &Nodes, node: NodeId, answers: &Channel) {
+fn query_power(nodes: &Nodes, node: NodeId, answers: &Channel) {
     let power = levels::power(&levels::status(devices(nodes, node)));
     send_answer(answers, &FromFence::Power(node, power == Some(Power::Off)));
 }
@@ -105,7 +106,7 @@ fn send_answer(answers: &Channel, message: &FromFence) {
 }
 
 /// Powers a node off or on. The error has the failure of each BMC.
-fn carry_out(nodes: &Nodes, node: NodeId, order: PowerCommand) -> Result<(), String> {
+fn set_power(nodes: &Nodes, node: NodeId, order: PowerCommand) -> Result<(), String> {
     let devices = devices(nodes, node);
     let mut failed = Vec::new();
     if levels::carry_out(devices, order, |steps| failed.extend(failures(steps))) {
@@ -113,7 +114,7 @@ fn carry_out(nodes: &Nodes, node: NodeId, order: PowerCommand) -> Result<(), Str
     } else if devices.is_empty() {
         Err("the cluster file has no BMC for it".to_owned())
     } else {
-        Err(joined(&failed))
+        Err(join_failures(&failed))
     }
 }
 
@@ -133,7 +134,8 @@ fn check_regularly(changed: &Receiver<Nodes>, interval: Duration, answers: &Chan
                 for (id, (node, passed)) in nodes.iter().zip(&mut passed).enumerate() {
                     if !node.devices.is_empty() {
                         scope.spawn(move || {
-                            let result = check(&node.devices, passed.is_multiple_of(PRIVILEGES));
+                            let result =
+                                check(&node.devices, passed.is_multiple_of(PRIVILEGE_CHECK_PERIOD));
                             *passed = if result.is_ok() { passed.wrapping_add(1) } else { 0 };
                             send_answer(
                                 answers,
@@ -159,7 +161,7 @@ fn check(devices: &[Device], privileges: bool) -> Result<(), String> {
         levels::status(devices)
     };
     let failed: Vec<String> = failures(&steps).collect();
-    if failed.is_empty() { Ok(()) } else { Err(joined(&failed)) }
+    if failed.is_empty() { Ok(()) } else { Err(join_failures(&failed)) }
 }
 
 /// What failed, with the name of the controller.
@@ -170,8 +172,8 @@ fn failures(steps: &[Step<'_>]) -> impl Iterator<Item = String> {
     })
 }
 
-/// One text, which fits into a message.
-fn joined(failed: &[String]) -> String {
+/// Joins failures into one text that fits into a message.
+fn join_failures(failed: &[String]) -> String {
     let mut text = failed.join("; ");
     text.truncate(text.floor_char_boundary(kodo_processes::fence::FENCE_TEXT));
     text

@@ -19,7 +19,7 @@ mod uevent;
 pub(crate) mod volume;
 mod whole_disk;
 
-pub(crate) use module_index::Index;
+pub(crate) use module_index::ModuleIndex;
 
 use std::fs::{File, Permissions};
 use std::io::Write as _;
@@ -55,7 +55,7 @@ pub(crate) fn has_run_in_own_process() -> bool {
     true
 }
 
-/// The entries of a directory. None if it does not exist.
+/// Lists the entries of a directory. The list is empty if the directory does not exist.
 fn children(directory: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(directory).into_iter().flatten();
     entries.filter_map(|entry| Some(entry.ok()?.path())).collect()
@@ -73,7 +73,7 @@ fn replace(path: &Path, content: &[u8], mode: u32) -> std::io::Result<()> {
 /// This program.
 pub(crate) const SELF: &str = "/proc/self/exe";
 
-/// How a process ended, as the node sees it.
+/// Converts a process's exit status to the type that the node uses.
 pub(crate) fn exit(ended: Ended) -> Exit {
     match ended {
         Ended::Code(code) => Exit::Code(code),

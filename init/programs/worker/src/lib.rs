@@ -86,7 +86,7 @@ pub fn main() -> ExitCode {
     if let Some(role) = agent::role(&program) {
         return agent(role, &program, &arguments);
     }
-    if start::is_asked(&program) {
+    if start::is_selected(&program) {
         let Err((status, why)) = start::run(&arguments);
         eprintln!("{why}");
         return ExitCode::from(status);

@@ -21,14 +21,14 @@ use kodo_sealed::files;
 use kodo_sealed::files::Listing;
 use kodo_sealed::root::{self, Roots};
 use kodo_settings::image::{ENROLLED, PARAMETER};
-use kodo_sys::beneath::Beneath;
+use kodo_sys::beneath::ConfinedDir;
 use kodo_sys::cmdline;
 use kodo_sys::confine::Access;
 use kodo_sys::filter::DHCP_CLIENT;
 
 use crate::reader::history::Deploys;
 use crate::reader::versions::Versions;
-use crate::reader::{self, Running};
+use crate::reader::{self, RunningConfiguration};
 use crate::setup::{self, Starts};
 use crate::{Outcome, enrolled};
 
@@ -40,7 +40,7 @@ const SERIAL_NUMBER: &str = "/sys/class/dmi/id/product_serial";
 const SLACK: Duration = Duration::from_millis(999);
 
 /// What cannot be read in the jail.
-struct Machine {
+struct MachineFacts {
     /// The node's name on the kernel's command line.
     name: Option<String>,
     serial_number: String,
@@ -52,7 +52,7 @@ struct Machine {
 
 pub(crate) fn run(mut pid1: Link) -> Outcome {
     // The kernel goes on after `Initramfs unpacking failed`, with files missing.
-    if Beneath::open(Path::new("/"))?.free()? == Some(0) {
+    if ConfinedDir::open(Path::new("/"))?.free()? == Some(0) {
         let why =
             "the image does not fit into this machine's memory: `kodo image` prints the minimum";
         return Ok(pid1.send(&FromLoader::Failed(why.into()))?);
@@ -61,7 +61,7 @@ pub(crate) fn run(mut pid1: Link) -> Outcome {
         Err(_) if Path::new(ENROLLED).exists() => enrolled::read(secret),
         read => read,
     };
-    let machine = Machine {
+    let machine = MachineFacts {
         name: cmdline::parameter("kodo.node"),
         serial_number: read_text(SERIAL_NUMBER).unwrap_or_default(),
         has_kodo_img: cmdline::parameter(PARAMETER).is_some(),
@@ -78,7 +78,7 @@ pub(crate) fn run(mut pid1: Link) -> Outcome {
 
 /// Reads the cluster file, finds out which node this machine is, and sends PID 1 the data for the
 /// next reader and then the boot settings.
-fn load(machine: &Machine, pid1: &mut Link) -> Outcome {
+fn load(machine: &MachineFacts, pid1: &mut Link) -> Outcome {
     let (bundle, cluster) = read_cluster(machine)?;
     let position = identify(&cluster, machine, pid1)?;
     let (boot, running) = settings(bundle, &cluster, position, machine.has_kodo_img)?;
@@ -109,7 +109,7 @@ pub fn settings(
         node.nics.iter().any(|nic| nic.dhcp).then_some(DHCP_CLIENT),
     ];
     let listings = read_listings(cluster);
-    let active = active(&listings, config.engine.file_hash);
+    let active = image_configuration(&listings, config.engine.file_hash);
     let deploys = Deploys::of_image(listings);
     let versions = Versions::new(cluster, read_roots(cluster), &active.files);
     let boot = Boot {
@@ -126,7 +126,7 @@ pub fn settings(
         udp_ports: udp_ports.into_iter().flatten().collect(),
         config: Box::new(config.clone()),
     };
-    let running = reader::memory(&Running {
+    let running = reader::encode_running(&RunningConfiguration {
         bundle,
         config,
         starts,
@@ -149,13 +149,13 @@ fn read_text(path: &str) -> Result<String, String> {
 }
 
 /// Reads the cluster file and its secrets. They were checked when the image was built.
-fn read_cluster(machine: &Machine) -> Result<(Bundle, Cluster), String> {
+fn read_cluster(machine: &MachineFacts) -> Result<(Bundle, Cluster), String> {
     let file = read_text(jailed(CLUSTER_FILE))?;
     let read = |secret: FileKind, path: &str| match secret {
         FileKind::Key => machine.key.clone(),
         FileKind::Witness => machine.witness.clone(),
         FileKind::Tokens | FileKind::Password | FileKind::Recipe => {
-            read_text(&secrets::carried(secret, path))
+            read_text(&secrets::name_in_image(secret, path))
         }
         FileKind::Sealed => {
             unseal(path, &secrets::inline_key(&file).map_or_else(|| machine.key.clone(), Ok)?)
@@ -167,8 +167,8 @@ fn read_cluster(machine: &Machine) -> Result<(Bundle, Cluster), String> {
 
 /// Reads and decrypts a sealed secret of the image, with the cluster keys in the text `key_file`.
 fn unseal(path: &str, key_file: &str) -> Result<String, String> {
-    let sealed =
-        fs::read(secrets::carried(FileKind::Sealed, path)).map_err(|error| error.to_string())?;
+    let sealed = fs::read(secrets::name_in_image(FileKind::Sealed, path))
+        .map_err(|error| error.to_string())?;
     kodo_sealed::open_secret(&secrets::parse_keys(key_file)?, sealed)
         .ok_or_else(|| "it is sealed with another cluster key than this machine has".to_owned())
 }
@@ -176,7 +176,7 @@ fn unseal(path: &str, key_file: &str) -> Result<String, String> {
 /// Returns this machine's position among the cluster's nodes: by the kernel's command line, else by
 /// its serial number, else by its MAC addresses. PID 1 sends those one by one, and this waits until
 /// one identifies a node.
-fn identify(cluster: &Cluster, machine: &Machine, pid1: &mut Link) -> Outcome<usize> {
+fn identify(cluster: &Cluster, machine: &MachineFacts, pid1: &mut Link) -> Outcome<usize> {
     if let Some(name) = &machine.name {
         let why = "on the kernel's command line: the cluster file has no such node";
         return Ok(cluster.node_by_name(name).ok_or_else(|| format!("kodo.node={name} {why}"))?);
@@ -204,7 +204,7 @@ fn read_listings(cluster: &Cluster) -> BTreeMap<String, Listing> {
 }
 
 /// The cluster file and service files of this image, which are active at first.
-fn active(listings: &BTreeMap<String, Listing>, file: u64) -> ActiveConfiguration {
+fn image_configuration(listings: &BTreeMap<String, Listing>, file: u64) -> ActiveConfiguration {
     let files = listings.iter().map(|(name, listing)| (name.clone(), listing.digest)).collect();
     ActiveConfiguration {
         file,

@@ -15,7 +15,8 @@ pub(crate) struct Namespace(File);
 pub(crate) fn several<const N: usize>() -> Option<[Namespace; N]> {
     let new = |_| {
         let enter = || {
-            kodo_sys::process::new_network().and_then(|()| File::open("/proc/thread-self/ns/net"))
+            kodo_sys::process::unshare_network()
+                .and_then(|()| File::open("/proc/thread-self/ns/net"))
         };
         std::thread::spawn(enter).join().unwrap().ok().map(Namespace)
     };

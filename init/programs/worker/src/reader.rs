@@ -21,7 +21,7 @@ use kodo_processes::admin::{ActiveConfiguration, FILE_TEXT};
 use kodo_processes::channel::memory::{content, share};
 use kodo_processes::channel::{DATAGRAM, Link};
 use kodo_processes::reader::{FromReader, Part, Read, Source, ToReader};
-use kodo_sealed::bundle::Unopened;
+use kodo_sealed::bundle::OpenError;
 use kodo_sealed::manifest::{AnyChangeSet, Manifest};
 use kodo_sys::machine::random;
 use serde::{Deserialize, Serialize};
@@ -35,7 +35,7 @@ use crate::{Outcome, setup};
 /// Name of the file in error messages.
 const NAME: &str = "cluster file";
 /// Most bytes that PID 1 keeps of a file: a bundle, and the data that belongs to it.
-const MOST: usize = 2 * kodo_sealed::LARGEST;
+const MAX_RUNNING: usize = 2 * kodo_sealed::LARGEST;
 
 const _: () = assert!(
     kodo_admin::limits::FILE == kodo_sealed::LARGEST,
@@ -49,7 +49,7 @@ pub(crate) fn run(mut link: Link) -> Outcome {
 
 /// Data about the running cluster file that a node keeps for the reader of the next one.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Running {
+pub(crate) struct RunningConfiguration {
     /// The file and its secrets.
     pub(crate) bundle: Bundle,
     /// The node's configuration, with the ids that its services and VIPs have here.
@@ -63,10 +63,10 @@ pub(crate) struct Running {
 }
 
 /// The node's present state.
-struct Known {
+struct NodeState {
     node: String,
-    image: Running,
-    running: Running,
+    image: RunningConfiguration,
+    running: RunningConfiguration,
     active: ActiveConfiguration,
     /// The name of the change's sender.
     by: String,
@@ -74,10 +74,10 @@ struct Known {
 
 /// The result of reading a change.
 #[derive(Debug)]
-struct Made {
+struct ParsedChange {
     services: Vec<Delivery>,
     read: Read,
-    keeps: Running,
+    next_running: RunningConfiguration,
     update: AnyChangeSet,
     /// It was made for another image, and only its history is used. It stays on the disk as it is,
     /// for a rollback to that image.
@@ -90,12 +90,12 @@ struct Made {
 /// image is only compared with the running configuration.
 pub fn answer(link: &mut Link) -> Outcome {
     let image = match link.receive() {
-        Ok(Some((ToReader::Image, Some(memory)))) => running(memory)?,
+        Ok(Some((ToReader::Image, Some(memory)))) => decode_running(memory)?,
         other => return Err(format!("no image's file came, but {other:?}").into()),
     };
     let known = match link.receive() {
         Ok(Some((ToReader::Running { node, active, by }, Some(memory)))) => {
-            Known { node, image, running: running(memory)?, active: *active, by }
+            NodeState { node, image, running: decode_running(memory)?, active: *active, by }
         }
         other => return Err(format!("no running file came, but {other:?}").into()),
     };
@@ -112,35 +112,40 @@ pub fn answer(link: &mut Link) -> Outcome {
         return Ok(link.send(&answer)?);
     }
     let made = read(&known, sealed, source).and_then(|made| {
-        let running = memory(&made.keeps)?;
-        parts(&known, &made, &mut |part, bytes| {
+        let running = encode_running(&made.next_running)?;
+        send_parts(&known, &made, &mut |part, bytes| {
             let memory = share(&bytes)?;
             Ok(link.send_with(&FromReader::Part(part), Some(memory.as_fd()))?)
         })?;
         Ok((FromReader::Read(Box::new(made.read)), running))
     });
-    let (answer, keeps) = match made {
-        Ok((answer, keeps)) => (answer, Some(keeps)),
+    let (answer, next_running) = match made {
+        Ok((answer, next_running)) => (answer, Some(next_running)),
         Err(why) => (FromReader::Refused(shortened(why.to_string())), None),
     };
-    let keeps = keeps.as_ref().map(OwnedFd::as_fd);
-    Ok(link.send_with(&answer, keeps)?)
+    let next_running = next_running.as_ref().map(OwnedFd::as_fd);
+    Ok(link.send_with(&answer, next_running)?)
 }
 
 /// The cluster file and secrets in the data that PID 1 keeps.
 pub(crate) fn bundle(memory: OwnedFd) -> Outcome<Bundle> {
-    Ok(running(memory)?.bundle)
+    Ok(decode_running(memory)?.bundle)
 }
 
 /// Decodes the data that PID 1 keeps of a file.
-fn running(memory: OwnedFd) -> Outcome<Running> {
-    Ok(kodo_processes::channel::decode(&content(memory, MOST)?).map_err(std::io::Error::from)?)
+fn decode_running(memory: OwnedFd) -> Outcome<RunningConfiguration> {
+    Ok(kodo_processes::channel::decode(&content(memory, MAX_RUNNING)?)
+        .map_err(std::io::Error::from)?)
 }
 
 /// Makes the parts of a change for other processes and nodes. Sends them one after the other,
 /// because files take much memory.
-fn parts(known: &Known, made: &Made, send: &mut dyn FnMut(Part, Vec<u8>) -> Outcome) -> Outcome {
-    let Made { read, update, services, is_only_history, .. } = made;
+fn send_parts(
+    known: &NodeState,
+    made: &ParsedChange,
+    send: &mut dyn FnMut(Part, Vec<u8>) -> Outcome,
+) -> Outcome {
+    let ParsedChange { read, update, services, is_only_history, .. } = made;
     let image = &known.image.config.engine.keys;
     let seal = |update: &AnyChangeSet, key: &Key| -> Outcome<Vec<u8>> {
         Ok(update.keep(key, known.active.image, random()?).map_err(|why| why.to_string())?)
@@ -181,21 +186,22 @@ fn peer_key(image: &[Key], accepted: &[Key]) -> Key {
 
 /// Opens a sealed change with the keys for its `source`, validates it, and builds this node's new
 /// configuration. The error is the reason for refusing the change.
-fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
-    let Known { node, image, running, active, .. } = known;
+fn read(known: &NodeState, sealed: Vec<u8>, source: Source) -> Outcome<ParsedChange> {
+    let NodeState { node, image, running, active, .. } = known;
     let originals = &image.versions;
     let old = Cluster::of_bundle(&running.bundle, NAME).map_err(|items| error_text(&items))?;
     let booted = Cluster::of_bundle(&image.bundle, NAME).map_err(|items| error_text(&items))?;
     let image = &image.config.engine.keys;
+    // Open the change, and check its number against that of the active one.
     let (mut update, is_only_history) = match source {
         Source::Operator => (AnyChangeSet::open(sealed, &old.keys, old.file_hash())?, false),
         Source::Image => return Err("an image's configuration is only compared".into()),
-        Source::Disk => kept(known, sealed, image).ok_or(
+        Source::Disk => open_stored(known, sealed, image).ok_or(
             "it was applied to another image, which is normal after an update or a rollback",
         )?,
         Source::Peer => {
             let keys = [peer_key(image, &old.keys), kodo_sealed::peer_key(&old.keys)];
-            kept(known, sealed, &keys).filter(|(_, is_only_history)| !is_only_history).ok_or(
+            open_stored(known, sealed, &keys).filter(|(_, is_only_history)| !is_only_history).ok_or(
                 "it is sealed for another image or other keys than this node's: run `kodo apply`",
             )?
         }
@@ -213,11 +219,12 @@ fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
     if let AnyChangeSet::Inline(update) = &mut update {
         update.number = Some(number);
     }
+    // Parse the new cluster file, and check that this node can run it.
     let new = Cluster::of_bundle(update.bundle(), NAME).map_err(|items| error_text(&items))?;
     let mut changes = new.changes_on(&booted, &old);
     // No node counts on a node that boots, so all of its keys may change.
     if source == Source::Operator {
-        new.unfit(&old, &changes)?;
+        new.check_live_change(&old, &changes)?;
     }
     let position = new.node_by_name(node).ok_or("this node is not in it")?;
     let (mut config, slots) = new.node_after(node, &running.config)?;
@@ -226,6 +233,7 @@ fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
     if let Some(fault) = config.engine.fault() {
         return Err(format!("no node can run it: {fault}").into());
     }
+    // Choose each service's version, and update the history of deploys.
     let (files, new_files) = deliveries::digests(&new, &update, &active.files)?;
     let versions =
         running.versions.after(originals, (&mut update, source), (&old, &new), &files)?;
@@ -244,7 +252,8 @@ fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
             root.directory = format!("/srv/{}", versions.directory(originals, &setup.name));
         }
     }
-    let next = deliveries::Next {
+    // Build the tasks for the files helper, and the answer for PID 1.
+    let next = deliveries::NextConfiguration {
         known,
         booted: &booted,
         cluster: &new,
@@ -258,12 +267,14 @@ fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
     };
     let services = next.deliveries()?;
     changes.extend(next.unlisted_changes());
-    let settings =
-        settings(&changes, files.keys().filter(|name| files.get(*name) != active.files.get(*name)));
+    let settings = api_changes(
+        &changes,
+        files.keys().filter(|name| files.get(*name) != active.files.get(*name)),
+    );
     let changes = changes.iter().map(Change::to_string).chain(new_files);
     let read = Read {
         settings,
-        changes: lines(&changes.collect::<Vec<String>>()),
+        changes: fit_lines(&changes.collect::<Vec<String>>()),
         key_step: api::KeyStep::between(&old.keys, &new.keys),
         active: ActiveConfiguration {
             file: config.engine.file_hash,
@@ -284,7 +295,7 @@ fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
     {
         return Err("it is too large for a running node: build images of it".into());
     }
-    let keeps = Running {
+    let next_running = RunningConfiguration {
         bundle: update.bundle().clone(),
         config,
         starts: running.starts.clone(),
@@ -292,16 +303,16 @@ fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
         deploys,
         certificates: replaced::certificates(&new, &update),
     };
-    Ok(Made { services, read, keeps, update, is_only_history, began_at })
+    Ok(ParsedChange { services, read, next_running, update, is_only_history, began_at })
 }
 
 /// Opens a change that a node has kept. Of one for another image or with a lower number, only the
 /// history and the versions that are newer than this node's are used. Also returns whether that is
 /// the history alone.
-fn kept(known: &Known, sealed: Vec<u8>, keys: &[Key]) -> Option<(AnyChangeSet, bool)> {
+fn open_stored(known: &NodeState, sealed: Vec<u8>, keys: &[Key]) -> Option<(AnyChangeSet, bool)> {
     match AnyChangeSet::kept(sealed.clone(), keys, known.active.image) {
-        Err(Unopened::Replaces) => {
-            let foreign = Manifest::kept_for_any_image(sealed, keys).ok()?;
+        Err(OpenError::Replaces) => {
+            let foreign = Manifest::open_stored_for_any_image(sealed, keys).ok()?;
             let (own, has_newer) = history::merge(known, foreign)?;
             Some((AnyChangeSet::Listed(own), !has_newer))
         }
@@ -322,7 +333,7 @@ pub(crate) fn error_text(items: &[Diagnostic]) -> String {
 
 /// Converts `changes` to their machine-readable form for the API, and adds a change of `files` for
 /// each of `services`.
-fn settings<'a>(
+fn api_changes<'a>(
     changes: &[Change],
     services: impl Iterator<Item = &'a String>,
 ) -> Vec<api::Change> {
@@ -350,8 +361,8 @@ fn settings<'a>(
     all
 }
 
-/// The differences, as many as fit.
-fn lines(changes: &[String]) -> Vec<String> {
+/// Returns as many of the differences as fit into a message, and counts the rest in a last line.
+fn fit_lines(changes: &[String]) -> Vec<String> {
     let mut room = FILE_TEXT;
     let mut lines = Vec::new();
     for (at, change) in changes.iter().enumerate() {
@@ -379,9 +390,9 @@ pub(crate) fn shortened(mut text: String) -> String {
 }
 
 /// Encodes the data that PID 1 keeps for the next reader.
-pub(crate) fn memory(running: &Running) -> Outcome<OwnedFd> {
+pub(crate) fn encode_running(running: &RunningConfiguration) -> Outcome<OwnedFd> {
     let bytes = postcard::to_allocvec(running)?;
-    if bytes.len() > MOST {
+    if bytes.len() > MAX_RUNNING {
         return Err("the cluster file is too large to keep in memory".into());
     }
     Ok(share(&bytes)?)

@@ -1,7 +1,7 @@
 //! Translates the cluster file into the setup of this machine's ports, lines, services and
 //! children.
 //!
-//! [`Duties`] are the part that another cluster file may change while the machine runs.
+//! [`RuntimeSettings`] are the part that another cluster file may change while the machine runs.
 //! `kodo-config` makes the configuration of the engine and the other deciding parts.
 
 pub(crate) mod admin;
@@ -23,7 +23,7 @@ use kodo_node::io::{Line, Port, ServiceId};
 use kodo_processes::balancer::BalancerSetup;
 use kodo_processes::dev::LineSetup;
 use kodo_processes::fence::FencedNode;
-use kodo_processes::plan::{Duties, Plan};
+use kodo_processes::plan::{Plan, RuntimeSettings};
 use kodo_processes::probe::{ProbeConfig, Target};
 use kodo_processes::sizes::Sizes;
 use kodo_processes::svc::{APPLICATION_WEIGHT, RootSetup, ServiceSetup};
@@ -101,7 +101,7 @@ pub(crate) fn duties(
     config: &kodo_node::Config,
     slots: &ServiceSlots,
     starts: &Starts,
-) -> Result<Duties, String> {
+) -> Result<RuntimeSettings, String> {
     let node = &cluster.nodes[position];
     let numbered = |number: usize| {
         let slot = slots.iter().position(|slot| usize::from(slot.0) == number);
@@ -112,14 +112,14 @@ pub(crate) fn duties(
     let setups = ids.zip(services.clone()).map(|(id, known)| {
         known.map(|known| service(cluster, node, known, starts, id)).transpose()
     });
-    Ok(Duties {
+    Ok(RuntimeSettings {
         gateway: network::gateway_vips(cluster, config),
         vips: network::vips(cluster, node, config),
         services: setups.collect::<Result<_, _>>()?,
         restrictions: ports::restrictions(cluster),
         admin: admin::admin(cluster, position),
         settings: crate::settings(cluster, node).map_err(|error| error.to_string())?,
-        probe: ProbeConfig { services: services.map(|known| known.map(target)).collect() },
+        probe: ProbeConfig { services: services.map(|known| known.map(probe_target)).collect() },
         uploads: Uploads {
             signers: cluster.keys.iter().map(signer).collect(),
             // PID 1 adds it.
@@ -142,6 +142,7 @@ fn lines(node: &Node) -> Vec<LineSetup> {
     lines.collect()
 }
 
+/// Builds the setup of one service. `id` is its user id, unless its root sets another.
 fn service(
     cluster: &Cluster,
     node: &Node,
@@ -176,8 +177,8 @@ fn service(
         request_log: service.request_log.then_some(1),
     };
     match &service.kind {
-        ServiceKind::Builtin => Ok(builtin(cluster, service, common)),
-        ServiceKind::Root(root) => rooted(cluster, service, root, starts, common)
+        ServiceKind::Builtin => Ok(builtin_service(cluster, service, common)),
+        ServiceKind::Root(root) => service_with_root(cluster, service, root, starts, common)
             .map(|setup| if service.proxies_of.is_some() { proxy::service(setup) } else { setup })
             .map_err(|why| format!("service {}: {why}", service.name)),
     }
@@ -199,7 +200,7 @@ fn weight(cluster: &Cluster, node: &Node, service: &Service) -> u8 {
 }
 
 /// The setup of the built-in web server.
-fn builtin(cluster: &Cluster, service: &Service, common: ServiceSetup) -> ServiceSetup {
+fn builtin_service(cluster: &Cluster, service: &Service, common: ServiceSetup) -> ServiceSetup {
     let reads = service.files.as_ref();
     let reads = reads.map(|_| format!("/srv/{}", service.name));
     let mut arguments = vec![
@@ -231,7 +232,7 @@ fn builtin(cluster: &Cluster, service: &Service, common: ServiceSetup) -> Servic
 }
 
 /// The setup of a program in a root of its own.
-fn rooted(
+fn service_with_root(
     cluster: &Cluster,
     service: &Service,
     root: &Root,
@@ -250,7 +251,7 @@ fn rooted(
         _ if service.backup.is_some() => {
             (STARTER.to_owned(), start::arguments(false, &[], &Task::Idle.command(&[])))
         }
-        Some(agent) => (AGENT_RUNNER.to_owned(), runner(cluster, service, agent)),
+        Some(agent) => (AGENT_RUNNER.to_owned(), runner_arguments(cluster, service, agent)),
         None if !is_prepared => (launch.command, launch.arguments),
         None => {
             let arguments = start::arguments(!root.notifies, &root.before_start, &launch.arguments);
@@ -294,7 +295,7 @@ fn rooted(
 }
 
 /// The arguments of the process that runs an OCF agent, starting with its name.
-fn runner(cluster: &Cluster, service: &Service, agent: &Agent) -> Vec<String> {
+fn runner_arguments(cluster: &Cluster, service: &Service, agent: &Agent) -> Vec<String> {
     let time = |name: &str, time: Duration| format!("{name}={}", time.as_millis());
     let mut arguments = vec![
         AGENT_RUNNER.to_owned(),
@@ -337,7 +338,7 @@ fn balancers(cluster: &Cluster, node: &Node) -> BalancerSetup {
 }
 
 /// How a service is checked.
-fn target(service: &Service) -> Target {
+fn probe_target(service: &Service) -> Target {
     Target {
         port: service.port,
         kind: service.probe.kind.clone(),
@@ -412,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn a_root_that_the_image_lacks_is_told() {
+    fn missing_root_is_reported_with_its_service() {
         let error = planned(&Starts::new()).unwrap_err();
         assert!(
             error.contains("service pages") && error.contains("build the image anew"),

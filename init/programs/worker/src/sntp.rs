@@ -35,7 +35,9 @@ pub(crate) fn run(mut pid1: Link) -> Outcome {
     let mut denied = Vec::new();
     let mut retry = RETRY;
     loop {
-        let ask = |name: &String| ask((name.as_str(), PORT).to_socket_addrs().ok()?, &mut denied);
+        let ask = |name: &String| {
+            query_server((name.as_str(), PORT).to_socket_addrs().ok()?, &mut denied)
+        };
         let answers: Vec<_> = servers.iter().map(ask).collect();
         if answers.iter().all(Option::is_none) {
             clock::sleep(retry);
@@ -44,7 +46,7 @@ pub(crate) fn run(mut pid1: Link) -> Outcome {
         }
         let answers = answers.into_iter().map(|answer| answer.unwrap_or(Answer::None));
         let round: Vec<_> = servers.iter().map(String::as_str).zip(answers).collect();
-        pid1.send(&selector.judge(clock::boottime(), &round))?;
+        pid1.send(&selector.evaluate_round(clock::boottime(), &round))?;
         clock::sleep(selector.pause());
     }
 }
@@ -52,7 +54,7 @@ pub(crate) fn run(mut pid1: Link) -> Outcome {
 /// Queries up to two addresses of one server, until one answers. Skips the addresses in `denied`,
 /// and adds any that denies access now. Returns `None` if no request could be sent and no address
 /// is denied.
-fn ask(
+fn query_server(
     addresses: impl Iterator<Item = SocketAddr>,
     denied: &mut Vec<SocketAddr>,
 ) -> Option<Answer> {
@@ -102,13 +104,14 @@ mod tests {
         std::thread::spawn(move || {
             let mut bytes = [0; packet::LENGTH];
             let (_, client) = server.recv_from(&mut bytes).unwrap();
+            // Echo the transmit time as the origin time, in an unsynchronized server's reply.
             bytes.copy_within(40.., 24);
             bytes[0] = 0xe4;
             bytes[12..16].copy_from_slice(b"DENY");
             server.send_to(&bytes, client).unwrap();
         });
         for _ in 0..2 {
-            assert_eq!(ask([address].into_iter(), &mut denied), Some(Answer::Denied));
+            assert_eq!(query_server([address].into_iter(), &mut denied), Some(Answer::Denied));
         }
     }
 }

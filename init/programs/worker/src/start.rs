@@ -24,8 +24,8 @@ const SLOW: Duration = Duration::from_secs(3);
 /// The variable with a working directory on the volume, which this program creates and enters.
 pub(crate) const DIRECTORY: &str = "KODO_DIRECTORY";
 
-/// Whether this process was started for that, by the name of its program.
-pub(crate) fn is_asked(program: &str) -> bool {
+/// Whether the program's name selects this module.
+pub(crate) fn is_selected(program: &str) -> bool {
     program == STARTER
 }
 
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_does_not_begin_where_what_is_before_it_fails() {
+    fn failed_before_start_prevents_the_start() {
         let told = |first: &str| {
             let all = arguments(false, &words(first), &words("/does/not/exist --port 80"));
             run(&all[1..]).unwrap_err().1
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_understood_runs_nothing() {
+    fn malformed_arguments_run_nothing() {
         for text in [
             "",
             "false x /bin/false /bin/false",

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::pair::{CLUSTER, World, strangers_claim};
+use crate::pair::{CLUSTER, World, foreign_arp_reply};
 use kodo_config::Cluster;
 use kodo_engine::surface::Command;
 use kodo_node::io::{Action, Input, Port, Selection, Token, VipIndex};
@@ -34,21 +34,21 @@ impl Pair {
     }
 
     /// What the helpers are asked to do after `event`. The group must be running afterwards.
-    fn after(&mut self, event: impl FnOnce(&mut Pair)) -> Vec<(usize, Action)> {
-        self.world.acts.clear();
+    fn actions_after(&mut self, event: impl FnOnce(&mut Pair)) -> Vec<(usize, Action)> {
+        self.world.actions.clear();
         event(self);
         self.world.run(SETTLE);
         let status = self.world.nodes[0].as_ref().expect("it runs").status();
         assert_eq!(status.groups[0].holder.as_deref(), Some("node1"));
         assert_ne!(status.groups[0].state, GroupState::Stopped);
-        self.world.acts.clone()
+        self.world.actions.clone()
     }
 
     fn apply(&mut self, file: &str) {
         let cluster = parse(file);
         for (n, name) in ["node1", "node2"].into_iter().enumerate() {
             self.configs[n] = cluster.node_after(name, &self.configs[n]).expect("it fits").0;
-            self.world.give(n, Input::Stage(Token(0), &self.configs[n]));
+            self.world.handle_input(n, Input::Stage(Token(0), &self.configs[n]));
         }
         self.world.run(Duration::from_secs(1));
         self.world.command(0, Command::Adopt(cluster.file_hash()));
@@ -56,10 +56,10 @@ impl Pair {
 
     /// A host outside the cluster claims an address for a while.
     fn conflict(&mut self, last: u8, time: Duration) {
-        let frame = strangers_claim(last);
+        let frame = foreign_arp_reply(last);
         let end = self.world.now + time;
         while self.world.now < end {
-            (0..2).for_each(|n| self.world.give(n, Input::Packet(Port(0), &frame)));
+            (0..2).for_each(|n| self.world.handle_input(n, Input::Packet(Port(0), &frame)));
             self.world.run(Duration::from_millis(10));
         }
     }
@@ -77,10 +77,13 @@ fn with_second_vip(address: &str) -> String {
 #[test]
 fn addresses_of_a_list_come_and_go_and_nothing_stops() {
     let mut pair = Pair::new(CLUSTER);
-    assert_eq!(pair.after(|pair| pair.apply(&CLUSTER.replace(ONE, THREE))), [rebind(&[0, 1, 2])]);
-    assert_eq!(pair.after(|pair| pair.apply(CLUSTER)), [rebind(&[0])]);
+    assert_eq!(
+        pair.actions_after(|pair| pair.apply(&CLUSTER.replace(ONE, THREE))),
+        [rebind(&[0, 1, 2])]
+    );
+    assert_eq!(pair.actions_after(|pair| pair.apply(CLUSTER)), [rebind(&[0])]);
     let mut gates = pair.world.gates.iter().filter(|(_, node, _)| *node == 0);
-    let is_open = |gate: &(Duration, usize, kodo_node::io::Passage)| gate.2.until > gate.0;
+    let is_open = |gate: &(Duration, usize, kodo_node::io::GateSetting)| gate.2.until > gate.0;
     assert!(gates.any(is_open) && gates.all(is_open), "the gate never closes");
 }
 
@@ -88,32 +91,32 @@ fn addresses_of_a_list_come_and_go_and_nothing_stops() {
 fn a_vip_of_a_running_group_comes_and_goes_and_nothing_stops() {
     let mut pair = Pair::new(CLUSTER);
     let bound = (0, Action::Bind(VipIndex(1), Selection::first(1)));
-    assert_eq!(pair.after(|pair| pair.apply(&with_second_vip("192.168.0.34"))), [bound]);
-    assert_eq!(pair.after(|pair| pair.apply(CLUSTER)), [(0, Action::Unbind(VipIndex(1)))]);
+    assert_eq!(pair.actions_after(|pair| pair.apply(&with_second_vip("192.168.0.34"))), [bound]);
+    assert_eq!(pair.actions_after(|pair| pair.apply(CLUSTER)), [(0, Action::Unbind(VipIndex(1)))]);
 }
 
 #[test]
-fn an_added_vip_that_another_host_has_waits_alone() {
+fn conflict_delays_only_the_added_vip() {
     let mut pair = Pair::new(CLUSTER);
-    let acts = pair.after(|pair| {
+    let actions = pair.actions_after(|pair| {
         pair.apply(&with_second_vip("192.168.0.34"));
         pair.conflict(34, Duration::from_secs(10));
-        assert_eq!(pair.world.acts, []);
+        assert_eq!(pair.world.actions, []);
         pair.world.run(SETTLE);
     });
-    assert_eq!(acts, [(0, Action::Bind(VipIndex(1), Selection::first(1)))]);
+    assert_eq!(actions, [(0, Action::Bind(VipIndex(1), Selection::first(1)))]);
 }
 
 #[test]
-fn a_conflict_keeps_only_its_own_address_from_a_failover() {
+fn address_conflict_during_failover_skips_only_that_address() {
     let mut pair = Pair::new(&CLUSTER.replace(ONE, THREE));
     pair.conflict(34, Duration::from_secs(1));
     pair.world.nodes[0] = None;
     pair.conflict(34, Duration::from_secs(6));
     let rest = Action::Bind(VipIndex(0), [0, 2].into_iter().collect());
-    assert_eq!(pair.world.acts.last(), Some(&(1, rest)));
+    assert_eq!(pair.world.actions.last(), Some(&(1, rest)));
     pair.world.run(2 * SETTLE);
-    assert_eq!(pair.world.acts.last(), Some(&(1, rebind(&[0, 1, 2]).1)), "the host has gone");
+    assert_eq!(pair.world.actions.last(), Some(&(1, rebind(&[0, 1, 2]).1)), "the host has gone");
 }
 
 /// The answer takes longer than the wait after the VIP's own last probe, but not as long as the
@@ -123,31 +126,33 @@ fn a_slow_answer_during_the_start_of_services_keeps_the_vip_unbound() {
     let mut pair = Pair::new(CLUSTER);
     let tick = Duration::from_millis(1);
     pair.world.nodes[0] = None;
-    pair.world.acts.clear();
+    pair.world.actions.clear();
     let end = pair.world.now + 4 * SETTLE;
-    while pair.world.acts.is_empty() || pair.world.probed_at + tick != pair.world.now {
+    while pair.world.actions.is_empty() || pair.world.probed_at + tick != pair.world.now {
         assert!(pair.world.now < end, "no probe after the failover");
         pair.world.run(tick);
     }
     pair.world.run(2 * tick);
     pair.conflict(33, SETTLE);
-    let binds = |pair: &Pair| pair.world.acts.iter().any(|act| matches!(act.1, Action::Bind(..)));
-    assert!(!binds(&pair), "{:?}", pair.world.acts);
+    let binds =
+        |pair: &Pair| pair.world.actions.iter().any(|act| matches!(act.1, Action::Bind(..)));
+    assert!(!binds(&pair), "{:?}", pair.world.actions);
     pair.world.run(2 * SETTLE);
     assert!(binds(&pair), "the host has gone");
 }
 
-/// The stranger answers only when it is asked, so the standby must search again before it binds.
+/// The foreign host answers only when it is asked, so the standby must search again before it
+/// binds.
 #[test]
-fn stranger_that_appears_amid_a_takeover_keeps_its_address() {
+fn foreign_host_that_appears_during_a_takeover_keeps_its_address() {
     let mut world = Pair::new(CLUSTER).world;
     world.nodes[0] = None;
     world.run(Duration::from_millis(300));
-    world.has_stranger = true;
+    world.has_foreign_host = true;
     world.claims.clear();
     world.run(Duration::from_secs(10));
-    assert_eq!(world.claims, [], "it answered beside the stranger");
-    world.has_stranger = false;
+    assert_eq!(world.claims, [], "it answered beside the foreign host");
+    world.has_foreign_host = false;
     world.run(Duration::from_secs(15));
-    assert!(world.claims.contains(&(1, true)), "it does not serve after the stranger has left");
+    assert!(world.claims.contains(&(1, true)), "it does not serve after the foreign host has left");
 }

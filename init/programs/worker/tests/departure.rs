@@ -6,7 +6,7 @@ use crate::pair::World;
 use kodo_engine::surface::Command;
 use kodo_engine::{GroupId, NodeId};
 use kodo_node::Node;
-use kodo_node::io::{Exit, Input, Passage, Port, ServiceId};
+use kodo_node::io::{Exit, GateSetting, Input, Port, ServiceId};
 use kodo_node::limits::LAST_REQUESTS;
 use kodo_node::status::{GroupState, NodeRole};
 
@@ -24,7 +24,7 @@ fn pair(change: &[(&str, &str)]) -> World {
     world.run(30 * SECOND);
     assert_eq!([world.role(0), world.role(1)], [NodeRole::Active, NodeRole::Standby]);
     world.gates.clear();
-    world.ends.clear();
+    world.service_stops.clear();
     world
 }
 
@@ -37,7 +37,7 @@ fn reboot(world: &mut World, n: usize) -> Result<(), String> {
     let now = world.now;
     let node = world.nodes[n].as_mut().expect("it is on");
     let begun = node.reboot_guarded(now, "ada").map_err(|why| node.explain(why).to_string());
-    world.give(n, Input::Timer);
+    world.handle_input(n, Input::Timer);
     begun
 }
 
@@ -45,7 +45,7 @@ fn has_left(world: &World, n: usize) -> bool {
     node(world, n).is_departing() && node(world, n).status().view.is_none()
 }
 
-fn cancelled(world: &World, n: usize) -> String {
+fn cancellation_reason(world: &World, n: usize) -> String {
     let node = node(world, n);
     assert!(!node.is_departing());
     node.explain(node.cancelled_reboot().expect("it was cancelled")).to_string()
@@ -54,12 +54,13 @@ fn cancelled(world: &World, n: usize) -> String {
 /// The first node's connections are forwarded to it, and its service outlives the move.
 #[track_caller]
 fn assert_no_request_is_lost(world: &World) {
-    let is_open = |(at, _, passage): &&(Duration, usize, Passage)| passage.until > *at;
+    let is_open = |(at, _, passage): &&(Duration, usize, GateSetting)| passage.until > *at;
     let of = |node| world.gates.iter().filter(move |(_, n, _)| *n == node);
     let (_, _, old) = of(0).find(|gate| !is_open(gate)).expect("it gives way");
     let (opened, _, new) = of(1).find(is_open).expect("it takes over");
     assert!(old.shared > *opened && new.shared > *opened, "both share the connections");
-    let (ended, _) = world.ends.iter().find(|(_, node)| *node == 0).expect("its service stops");
+    let (ended, _) =
+        world.service_stops.iter().find(|(_, node)| *node == 0).expect("its service stops");
     assert!(*ended >= *opened + LAST_REQUESTS, "requests under way have their time");
     assert!(has_left(world, 0));
 }
@@ -70,7 +71,7 @@ const MODES: [&[(&str, &str)]; 2] = [&[], &[("port = 80", "port = 80\nmode = \"e
 fn the_power_button_hands_over_like_a_planned_move() {
     for mode in MODES {
         let mut world = pair(mode);
-        world.give(0, Input::PowerButton);
+        world.handle_input(0, Input::PowerButton);
         world.run(6 * SECOND);
         assert_no_request_is_lost(&world);
     }
@@ -84,7 +85,8 @@ fn a_server_of_a_proxy_stays_on_until_its_health_checks_have_failed() {
         let mut world = pair(&[("[[group]]", &proxy.replace("1s", interval))]);
         reboot(&mut world, n).unwrap();
         world.run(30 * SECOND);
-        let (stopped, _) = world.ends.iter().rfind(|(_, node)| *node == n).expect("it stops");
+        let (stopped, _) =
+            world.service_stops.iter().rfind(|(_, node)| *node == n).expect("it stops");
         let halted = world.halted_at.expect("it halts");
         assert_eq!((halted - *stopped).as_secs(), seconds);
         assert!(halted - world.fed_at[n] < SECOND, "the watchdog is fed until the halt");
@@ -96,7 +98,7 @@ fn the_last_node_halts_at_once() {
     let mut world = pair(&[]);
     world.nodes[1] = None;
     world.run(20 * SECOND);
-    world.give(0, Input::PowerButton);
+    world.handle_input(0, Input::PowerButton);
     world.run(SECOND);
     assert!(has_left(&world, 0));
 }
@@ -129,7 +131,10 @@ fn the_only_node_that_can_serve_stays() {
     type Fault = fn(&mut World);
     let faults: [(Fault, &str); 4] = [
         (|world| world.nodes[1] = None, "no other node can run www"),
-        (|world| world.give(1, Input::Carrier(Port(0), false)), "clients do not reach node2"),
+        (
+            |world| world.handle_input(1, Input::Carrier(Port(0), false)),
+            "clients do not reach node2",
+        ),
         (|world| world.command(0, Command::Standby(NodeId(1), true)), "no other node can run www"),
         (|world| world.command(0, Command::Manage(GroupId(0), false)), "no other node can run www"),
     ];
@@ -140,7 +145,7 @@ fn the_only_node_that_can_serve_stays() {
         let refused = reboot(&mut world, 0).unwrap_err();
         assert!(refused.contains(why), "{refused}");
         world.run(20 * SECOND);
-        assert_eq!((world.role(0), world.ends.len()), (NodeRole::Active, 0));
+        assert_eq!((world.role(0), world.service_stops.len()), (NodeRole::Active, 0));
     }
 }
 
@@ -150,8 +155,8 @@ fn a_peer_that_died_a_moment_ago_cancels_the_reboot() {
     world.nodes[1] = None;
     reboot(&mut world, 0).expect("its death is not known yet");
     world.run(30 * SECOND);
-    assert_eq!(cancelled(&world, 0), "no other node can run www");
-    assert_eq!((world.role(0), world.ends.len()), (NodeRole::Active, 0));
+    assert_eq!(cancellation_reason(&world, 0), "no other node can run www");
+    assert_eq!((world.role(0), world.service_stops.len()), (NodeRole::Active, 0));
 }
 
 #[test]
@@ -161,10 +166,10 @@ fn a_successor_whose_service_fails_cancels_the_reboot() {
     for _ in 0..300 {
         world.run(SECOND / 10);
         if node(&world, 1).status().groups[0].state == GroupState::Started {
-            world.give(1, Input::Exited(ServiceId(0), Exit::Code(1)));
+            world.handle_input(1, Input::Exited(ServiceId(0), Exit::Code(1)));
         }
     }
-    assert_eq!(cancelled(&world, 0), "no other node can run www");
+    assert_eq!(cancellation_reason(&world, 0), "no other node can run www");
     assert_eq!(node(&world, 0).status().groups[0].state, GroupState::Started);
 }
 
@@ -195,9 +200,9 @@ fn a_pair_changes_to_a_file_with_a_third_node() {
     world.boot(1);
     world.run(60 * SECOND);
     assert_eq!([world.role(0), world.role(1)], [NodeRole::Active, NodeRole::Standby]);
-    assert_eq!(world.ends, []);
+    assert_eq!(world.service_stops, []);
 
-    world.give(0, Input::PowerButton);
+    world.handle_input(0, Input::PowerButton);
     world.run(SECOND);
     assert_eq!(node(&world, 1).status().groups[0].state, GroupState::Started);
     world.boot(0);

@@ -10,8 +10,8 @@ use kodo_node::status::NodeRole;
 const LONG: Duration = Duration::from_secs(300);
 
 fn set_loading(world: &mut World, n: usize, loading: bool) {
-    world.nodes[n].as_mut().expect("it is on").files_loading(world.now, loading);
-    world.give(n, Input::Timer);
+    world.nodes[n].as_mut().expect("it is on").set_files_loading(world.now, loading);
+    world.handle_input(n, Input::Timer);
 }
 
 fn is_member(world: &World, n: usize) -> bool {
@@ -38,8 +38,8 @@ fn after_a_power_loss_the_first_node_that_has_its_files_serves() {
     assert_eq!([world.role(0), world.role(1)], [NodeRole::Active, NodeRole::Standby]);
 
     // A member keeps serving while it receives an update.
-    world.ends.clear();
+    world.service_stops.clear();
     set_loading(&mut world, 0, true);
     world.run(LONG);
-    assert_eq!((world.role(0), world.ends.len()), (NodeRole::Active, 0));
+    assert_eq!((world.role(0), world.service_stops.len()), (NodeRole::Active, 0));
 }

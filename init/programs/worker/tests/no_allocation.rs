@@ -1,5 +1,5 @@
 //! The decision path allocates nothing: two nodes live through boot, service, an
-//! operator's commandes that go to disk, noise, the death of one and its return, and not one call
+//! operator's commands that go to disk, noise, the death of one and its return, and not one call
 //! of `handle`, `poll` or `poll_deadline` asks for memory.
 
 use std::time::Duration;
@@ -10,10 +10,10 @@ use kodo_engine::surface::Command;
 use kodo_engine::{GroupId, NodeId};
 use kodo_node::io::{Input, Line, Port, Request, Token};
 use kodo_node::status::NodeRole;
-use kodo_sys::counting::Counting;
+use kodo_sys::counting::CountingAllocator;
 
 #[global_allocator]
-static ALLOCATOR: Counting = Counting::new();
+static ALLOCATOR: CountingAllocator = CountingAllocator::new();
 
 #[test]
 fn a_whole_life_without_an_allocation() {
@@ -29,7 +29,7 @@ fn a_whole_life_without_an_allocation() {
     let next = Cluster::parse("test", &file, &load).expect("a good file");
     for (n, name) in ["node1", "node2"].into_iter().enumerate() {
         let config = next.node(name).expect("one of its nodes");
-        world.give(n, Input::Stage(Token(7), &config));
+        world.handle_input(n, Input::Stage(Token(7), &config));
     }
     world.run(Duration::from_secs(1));
     world.command(1, Command::Adopt(next.file_hash()));
@@ -39,8 +39,8 @@ fn a_whole_life_without_an_allocation() {
     }
     assert_eq!(world.role(0), NodeRole::Active, "it starts again where it ran");
 
-    world.ask(0, Request::Status);
-    world.ask(1, Request::Log { from: 0 });
+    world.request(0, Request::Status);
+    world.request(1, Request::Log { from: 0 });
     world.command(0, Command::Move(GroupId(0), NodeId(1), false));
     world.run(Duration::from_secs(5));
     assert_eq!(world.role(1), NodeRole::Active);
@@ -51,8 +51,8 @@ fn a_whole_life_without_an_allocation() {
 
     for length in 0..200u8 {
         let noise: Vec<u8> = (0..length).map(|i: u8| i.wrapping_mul(7) ^ 13).collect();
-        world.give(0, Input::Serial(Line(0), &noise));
-        world.give(0, Input::Packet(Port(0), &noise));
+        world.handle_input(0, Input::Serial(Line(0), &noise));
+        world.handle_input(0, Input::Packet(Port(0), &noise));
     }
     world.run(Duration::from_secs(5));
 
@@ -62,7 +62,7 @@ fn a_whole_life_without_an_allocation() {
     assert_eq!(world.role(1 - active), NodeRole::Active, "the survivor takes over");
     world.boot(active);
     world.run(Duration::from_secs(30));
-    world.give(active, Input::PowerButton);
+    world.handle_input(active, Input::PowerButton);
     world.run(Duration::from_secs(10));
 
     assert!(world.writes > 3, "{} writes", world.writes);

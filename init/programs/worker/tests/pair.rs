@@ -9,10 +9,10 @@ use kodo_engine::surface::Command;
 use kodo_node::Node;
 use kodo_node::fact::Class;
 use kodo_node::io::{
-    Action, Exit, Input, Line, LogLine, Output, Passage, Port, Request, ServiceId, Token,
+    Action, Exit, GateSetting, Input, Line, LogLine, Output, Port, Request, ServiceId, Token,
 };
 use kodo_node::status::NodeRole;
-use kodo_sys::counting::Counting;
+use kodo_sys::counting::CountingAllocator;
 
 pub(crate) const CLUSTER: &str = r#"
 schema = 1
@@ -77,7 +77,7 @@ pub(crate) struct World {
     pub(crate) nodes: [Option<Box<Node>>; 2],
     boots: u64,
     pub(crate) now: Duration,
-    on_the_way: VecDeque<(Duration, usize, Message)>,
+    in_flight: VecDeque<(Duration, usize, Message)>,
     pub(crate) calls: u64,
     pub(crate) lines: u64,
     operator: u32,
@@ -85,8 +85,8 @@ pub(crate) struct World {
     disk: Vec<u8>,
     pub(crate) writes: u32,
     /// What each node's gate was told, and when each node's service was asked to end.
-    pub(crate) gates: Vec<(Duration, usize, Passage)>,
-    pub(crate) ends: Vec<(Duration, usize)>,
+    pub(crate) gates: Vec<(Duration, usize, GateSetting)>,
+    pub(crate) service_stops: Vec<(Duration, usize)>,
     /// When a machine was last told to halt.
     pub(crate) halted_at: Option<Duration>,
     /// When each node last fed its watchdog.
@@ -99,25 +99,25 @@ pub(crate) struct World {
     pub(crate) reloads: Vec<usize>,
     pub(crate) tasks: Vec<kodo_node::trial::Task>,
     /// The requests of each node to its helpers.
-    pub(crate) acts: Vec<(usize, Action)>,
+    pub(crate) actions: Vec<(usize, Action)>,
     /// Until then, the first node is cut off and removes no VIP, as while a driver resets its NIC.
     pub(crate) resetting_until: Duration,
     /// Whether a host outside the cluster answers probes for the VIP.
-    pub(crate) has_stranger: bool,
+    pub(crate) has_foreign_host: bool,
 }
 
 /// The ARP reply of a host outside the cluster that has the address with this last byte.
-pub(crate) fn strangers_claim(last: u8) -> Vec<u8> {
+pub(crate) fn foreign_arp_reply(last: u8) -> Vec<u8> {
     let mac = [2, 0, 0, 0, 0, 9];
     let address = [192, 168, 0, last];
     [&[0xff; 6][..], &mac, &[8, 6, 0, 1, 8, 0, 6, 4, 0, 2], &mac, &address, &mac, &address].concat()
 }
 
 /// Runs `f`, which must not allocate.
-fn frugal<T>(what: &str, f: impl FnOnce() -> T) -> T {
-    let before = Counting::allocations();
+fn without_allocation<T>(what: &str, f: impl FnOnce() -> T) -> T {
+    let before = CountingAllocator::allocations();
     let result = f();
-    assert_eq!(Counting::allocations(), before, "{what} allocated");
+    assert_eq!(CountingAllocator::allocations(), before, "{what} allocated");
     result
 }
 
@@ -139,23 +139,23 @@ impl World {
             nodes: [None, None],
             boots: 0,
             now: Duration::from_secs(3),
-            on_the_way: VecDeque::new(),
+            in_flight: VecDeque::new(),
             calls: 0,
             lines: 0,
             operator: 0,
             disk: Vec::new(),
             writes: 0,
             gates: Vec::new(),
-            ends: Vec::new(),
+            service_stops: Vec::new(),
             halted_at: None,
             fed_at: [Duration::ZERO; 2],
             probed_at: Duration::ZERO,
             claims: Vec::new(),
             reloads: Vec::new(),
             tasks: Vec::with_capacity(16),
-            acts: Vec::new(),
+            actions: Vec::new(),
             resetting_until: Duration::ZERO,
-            has_stranger: false,
+            has_foreign_host: false,
         }
     }
 
@@ -167,34 +167,35 @@ impl World {
         self.nodes[n] = Some(Box::new(Node::new(config, self.boots, self.boots, self.now)));
         for port in 0..2u8 {
             let mac = [0x52, 0x54, 0, 0, u8::try_from(n).expect("small") + 1, port + 1];
-            self.give(n, Input::PortReady(Port(port), mac));
-            self.give(n, Input::Carrier(Port(port), true));
+            self.handle_input(n, Input::PortReady(Port(port), mac));
+            self.handle_input(n, Input::Carrier(Port(port), true));
         }
-        self.give(n, Input::LineReady(Line(0), true));
-        self.give(n, Input::Gate(true));
+        self.handle_input(n, Input::LineReady(Line(0), true));
+        self.handle_input(n, Input::Gate(true));
         let granted = Duration::from_secs(5);
-        self.give(n, Input::Watchdog { granted, name: "made-up timer", is_armed: true });
-        self.give(n, Input::Note(&Class::INFO, "boot: a note of PID 1"));
+        self.handle_input(n, Input::Watchdog { granted, name: "made-up timer", is_armed: true });
+        self.handle_input(n, Input::Note(&Class::INFO, "boot: a note of PID 1"));
         let disk = self.disk.clone();
-        self.give(n, Input::StateFound([&disk, &[]]));
+        self.handle_input(n, Input::StateFound([&disk, &[]]));
     }
 
-    /// One input, everything that follows, and the next deadline.
-    pub(crate) fn give(&mut self, n: usize, input: Input<'_>) {
+    /// Gives node `n` one input, performs its outputs, and asserts that the node allocates nothing.
+    pub(crate) fn handle_input(&mut self, n: usize, input: Input<'_>) {
         let Some(mut node) = self.nodes[n].take() else {
             return;
         };
         let now = self.now;
         let what = name(&input);
-        frugal(what, || node.handle(now, input));
-        while let Some(output) = frugal("poll", || node.poll()) {
+        without_allocation(what, || node.handle(now, input));
+        while let Some(output) = without_allocation("poll", || node.poll()) {
             self.perform(n, output);
         }
-        frugal("poll_deadline", || node.poll_deadline());
+        without_allocation("poll_deadline", || node.poll_deadline());
         self.nodes[n] = Some(node);
         self.calls += 1;
     }
 
+    /// Carries out an output of node `n`: records it, and queues the frame or answer that follows.
     fn perform(&mut self, n: usize, output: Output) {
         let soon = match output {
             Output::Packet(..) | Output::Serial(..) if self.now < self.resetting_until => return,
@@ -202,17 +203,18 @@ impl World {
             _ => self.now,
         } + Duration::from_millis(1);
         let mut send = |to, message| {
-            let place = self.on_the_way.partition_point(|(at, ..)| *at <= soon);
-            self.on_the_way.insert(place, (soon, to, message));
+            let place = self.in_flight.partition_point(|(at, ..)| *at <= soon);
+            self.in_flight.insert(place, (soon, to, message));
         };
         match output {
             Output::Packet(port, frame) => {
                 send(1 - n, Message::Packet(port, frame.to_vec()));
+                // The EtherType is at offset 12, ARP's sender address at 28, and its target at 38.
                 let is_arp = frame[12..14] == [0x08, 0x06];
                 if is_arp && frame[28..32] == [0; 4] && frame[38..42] == [192, 168, 0, 33] {
                     self.probed_at = self.now;
-                    if self.has_stranger {
-                        send(n, Message::Packet(port, strangers_claim(33)));
+                    if self.has_foreign_host {
+                        send(n, Message::Packet(port, foreign_arp_reply(33)));
                     }
                 }
                 if is_arp && frame[28..32] == [192, 168, 0, 33] {
@@ -222,10 +224,10 @@ impl World {
             }
             Output::Serial(_, bytes) => send(1 - n, Message::Serial(bytes.to_vec())),
             Output::Act(token, action) => {
-                self.acts.push((n, action.clone()));
+                self.actions.push((n, action.clone()));
                 if let Action::Terminate(service) | Action::Kill(service) = action {
                     send(n, Message::Exited(service));
-                    self.ends.push((self.now, n));
+                    self.service_stops.push((self.now, n));
                 }
                 // As in the svc helper, a kill is answered after the exit.
                 send(n, Message::Done(token));
@@ -250,38 +252,40 @@ impl World {
     pub(crate) fn run(&mut self, time: Duration) {
         let end = self.now + time;
         while self.now < end {
-            while self.on_the_way.front().is_some_and(|(at, ..)| *at <= self.now) {
-                let (_, to, message) = self.on_the_way.pop_front().expect("just seen");
+            while self.in_flight.front().is_some_and(|(at, ..)| *at <= self.now) {
+                let (_, to, message) = self.in_flight.pop_front().expect("just seen");
                 match message {
-                    Message::Packet(port, frame) => self.give(to, Input::Packet(port, &frame)),
-                    Message::Serial(bytes) => self.give(to, Input::Serial(Line(0), &bytes)),
-                    Message::Done(token) => self.give(to, Input::Done(token, Ok(()))),
-                    Message::Written(serial) => {
-                        self.give(to, Input::StateWritten(serial, Ok(())));
+                    Message::Packet(port, frame) => {
+                        self.handle_input(to, Input::Packet(port, &frame));
                     }
-                    Message::Probed(token) => self.give(to, Input::Probed(token, Ok(0))),
+                    Message::Serial(bytes) => self.handle_input(to, Input::Serial(Line(0), &bytes)),
+                    Message::Done(token) => self.handle_input(to, Input::Done(token, Ok(()))),
+                    Message::Written(serial) => {
+                        self.handle_input(to, Input::StateWritten(serial, Ok(())));
+                    }
+                    Message::Probed(token) => self.handle_input(to, Input::Probed(token, Ok(0))),
                     Message::Exited(service) => {
-                        self.give(to, Input::Exited(service, Exit::Signal(15)));
+                        self.handle_input(to, Input::Exited(service, Exit::Signal(15)));
                     }
                 }
             }
             for n in 0..2 {
                 if self.nodes[n].as_ref().is_some_and(|node| node.poll_deadline() <= self.now) {
-                    self.give(n, Input::Timer);
+                    self.handle_input(n, Input::Timer);
                 }
             }
             self.now += Duration::from_millis(1);
         }
     }
 
-    pub(crate) fn ask(&mut self, n: usize, request: Request) {
+    pub(crate) fn request(&mut self, n: usize, request: Request) {
         self.operator += 1;
-        self.give(n, Input::Operator(Token(self.operator), request));
+        self.handle_input(n, Input::Operator(Token(self.operator), request));
     }
 
     pub(crate) fn command(&mut self, n: usize, command: Command) {
         let operator = heapless::String::try_from("ada").expect("short");
-        self.ask(n, Request::Command { command, operator });
+        self.request(n, Request::Command { command, operator });
     }
 
     pub(crate) fn role(&self, n: usize) -> NodeRole {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::pair::World;
 use kodo_engine::surface::Command;
 use kodo_engine::{GroupId, NodeId};
-use kodo_node::io::Passage;
+use kodo_node::io::GateSetting;
 use kodo_node::limits::LAST_REQUESTS;
 use kodo_node::status::NodeRole;
 
@@ -17,12 +17,12 @@ fn the_old_node_answers_until_the_new_one_does() {
     world.run(Duration::from_secs(30));
     assert_eq!(world.role(0), NodeRole::Active);
     world.gates.clear();
-    world.ends.clear();
+    world.service_stops.clear();
     let asked = world.now;
     world.command(0, Command::Move(GroupId(0), NodeId(1), false));
     world.run(Duration::from_secs(5));
 
-    let is_open = |(at, _, passage): &(Duration, usize, Passage)| passage.until > *at;
+    let is_open = |(at, _, passage): &(Duration, usize, GateSetting)| passage.until > *at;
     let of = |node| world.gates.iter().filter(move |(_, n, _)| *n == node);
     let (closed, _, old) = of(0).find(|gate| !is_open(gate)).expect("it gives way");
     let (opened, _, new) = of(1).find(|gate| is_open(gate)).expect("it takes over");
@@ -35,7 +35,7 @@ fn the_old_node_answers_until_the_new_one_does() {
     let mut early = of(1).take_while(|gate| !is_open(gate));
     assert!(early.all(|(_, _, passage)| passage.shared.is_zero()));
 
-    let (ended, node) = world.ends[0];
+    let (ended, node) = world.service_stops[0];
     assert_eq!(node, 0);
     assert!(ended >= *opened + LAST_REQUESTS, "requests under way have their time");
 }
@@ -66,7 +66,7 @@ fn reversed_move_is_prompt_and_keeps_the_running_service() {
         world.boot(0);
         world.boot(1);
         world.run(Duration::from_secs(30));
-        world.ends.clear();
+        world.service_stops.clear();
         world.command(0, Command::Move(GroupId(0), NodeId(1), false));
         world.run(delay);
         world.command(0, Command::Move(GroupId(0), NodeId(0), false));
@@ -75,7 +75,11 @@ fn reversed_move_is_prompt_and_keeps_the_running_service() {
         assert!(gate.until > world.now, "after {delay:?}: the VIP is not back");
         world.run(Duration::from_secs(40));
         assert_eq!(world.role(0), NodeRole::Active);
-        assert!(world.ends.iter().all(|(_, node)| *node == 1), "{delay:?}: {:?}", world.ends);
+        assert!(
+            world.service_stops.iter().all(|(_, node)| *node == 1),
+            "{delay:?}: {:?}",
+            world.service_stops
+        );
     }
 }
 

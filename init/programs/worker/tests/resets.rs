@@ -38,7 +38,7 @@ fn slow_removal_behind_a_closed_gate_resets_nothing() {
         assert_eq!(world.role(1), NodeRole::Active);
         assert!(world.fed_at[0] + SECOND > world.now, "the watchdog would fire");
         assert!(
-            !is_guarded || world.ends.iter().any(|(_, node)| *node == 0),
+            !is_guarded || world.service_stops.iter().any(|(_, node)| *node == 0),
             "its service still runs"
         );
         world.run(60 * SECOND);
@@ -51,7 +51,7 @@ fn guarded_group_avoids_a_node_whose_watchdog_is_not_armed() {
     let mut world = with_quorum(true);
     // With no better node, the group stays where it is.
     for (node, is_armed, active) in [(0, false, 1), (1, false, 1), (0, true, 0)] {
-        world.give(node, Input::Watchdog { granted: 5 * SECOND, name: "IPMI", is_armed });
+        world.handle_input(node, Input::Watchdog { granted: 5 * SECOND, name: "IPMI", is_armed });
         world.run(20 * SECOND);
         assert_eq!(world.role(active), NodeRole::Active, "{node} {is_armed}");
         assert!(world.fed_at[node] + SECOND > world.now, "feeding goes on");
@@ -66,7 +66,7 @@ fn notice_is_logged_once_and_only_if_it_is_authentic_and_current() {
     let notices: Vec<_> = notices.map(|(port, frame)| (port, frame.to_vec())).collect();
     let is_logged = |world: &mut World, (port, frame): &(_, Vec<u8>)| {
         let lines = world.lines;
-        world.give(1, Input::Packet(*port, frame));
+        world.handle_input(1, Input::Packet(*port, frame));
         let newest = world.nodes[1].as_ref().unwrap().status().last_event;
         world.lines > lines && newest == "node1 announced its reset: a privileged helper died"
     };

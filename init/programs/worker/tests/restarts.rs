@@ -18,7 +18,7 @@ fn boot(old: &str, new: &str) -> World {
     world.boot(0);
     world.boot(1);
     world.run(LONG);
-    world.acts.clear();
+    world.actions.clear();
     world
 }
 
@@ -43,16 +43,18 @@ fn verdict(world: &mut World) -> Option<Result<bool, Option<Fault>>> {
     while let Some(task) = world.tasks.pop() {
         match task {
             Task::Check(token, _) => {
-                world.give(0, Input::Trial(TrialInput::Checked(token, Check::Absent)));
+                world.handle_input(0, Input::Trial(TrialInput::Checked(token, Check::Absent)));
             }
-            Task::Apply(token, _) => world.give(0, Input::Trial(TrialInput::Done(token, true))),
+            Task::Apply(token, _) => {
+                world.handle_input(0, Input::Trial(TrialInput::Done(token, true)));
+            }
             Task::Pass(_, was_tried) => {
                 verdict = Some(Ok(was_tried));
-                world.give(0, Input::Trial(TrialInput::Activated));
+                world.handle_input(0, Input::Trial(TrialInput::Activated));
             }
             Task::Undo(token, fault) => {
                 verdict = Some(Err(fault.map(|(_, fault)| fault)));
-                world.give(0, Input::Trial(TrialInput::Done(token, true)));
+                world.handle_input(0, Input::Trial(TrialInput::Done(token, true)));
             }
         }
     }
@@ -60,12 +62,12 @@ fn verdict(world: &mut World) -> Option<Result<bool, Option<Fault>>> {
 }
 
 fn try_web(world: &mut World) -> Option<Result<bool, Option<Fault>>> {
-    world.give(0, Input::Trial(TrialInput::Try(VERSION)));
+    world.handle_input(0, Input::Trial(TrialInput::Try(VERSION)));
     verdict(world)
 }
 
 /// Runs, and returns what the nodes a and b have done to their services and the VIP.
-fn acts(world: &mut World, time: Duration) -> String {
+fn actions(world: &mut World, time: Duration) -> String {
     world.run(time);
     let word = |(node, action): (usize, Action)| {
         let node = ['a', 'b'][node];
@@ -76,16 +78,16 @@ fn acts(world: &mut World, time: Duration) -> String {
             _ => None,
         }
     };
-    world.acts.drain(..).filter_map(word).collect::<Vec<_>>().join(" ")
+    world.actions.drain(..).filter_map(word).collect::<Vec<_>>().join(" ")
 }
 
 #[test]
 fn only_later_services_restart_too() {
     let world = &mut group_of_three();
     try_web(world);
-    assert_eq!(acts(world, Duration::from_secs(3)), "a-2 a-0 a+0 a+2");
+    assert_eq!(actions(world, Duration::from_secs(3)), "a-2 a-0 a+0 a+2");
     assert_eq!(verdict(world), None);
-    assert_eq!(acts(world, LONG), "");
+    assert_eq!(actions(world, LONG), "");
     assert_eq!(verdict(world), Some(Ok(true)));
 }
 
@@ -98,7 +100,7 @@ fn proxy_in_the_group_outlives_the_restart() {
          [[group]]\nname = 'dbs'\nmembers = ['db']\nclones = 2\n[[group]]\npromotes = 'dbs'",
     );
     try_web(world);
-    assert_eq!(acts(world, LONG), "a-0 a+0");
+    assert_eq!(actions(world, LONG), "a-0 a+0");
     assert_eq!(verdict(world), Some(Ok(true)));
 }
 
@@ -107,14 +109,14 @@ fn crash_on_trial_is_rolled_back_without_a_failover() {
     for (crashed, rollback) in [(WEB, "a-2 a+0 a+2"), (ServiceId(2), "a-0 a+0 a+2")] {
         let world = &mut group_of_three();
         try_web(world);
-        acts(world, Duration::from_secs(3));
-        world.give(0, Input::Exited(crashed, Exit::Code(1)));
+        actions(world, Duration::from_secs(3));
+        world.handle_input(0, Input::Exited(crashed, Exit::Code(1)));
         assert!(
             matches!(verdict(world), Some(Err(Some(Fault::Failed(service, _)))) if service == crashed)
         );
-        assert_eq!(acts(world, LONG), rollback);
-        world.give(0, Input::Exited(crashed, Exit::Code(1)));
-        assert!(acts(world, LONG).contains("b+vip"));
+        assert_eq!(actions(world, LONG), rollback);
+        world.handle_input(0, Input::Exited(crashed, Exit::Code(1)));
+        assert!(actions(world, LONG).contains("b+vip"));
     }
 }
 
@@ -123,14 +125,14 @@ fn move_at_any_time_leaves_no_service_held() {
     for delay in (0..8).chain([2_000]) {
         let world = &mut group_of_three();
         try_web(world);
-        world.give(0, Input::Timer);
+        world.handle_input(0, Input::Timer);
         world.run(Duration::from_millis(delay));
         world.command(0, Command::Move(GroupId(0), NodeId(1), false));
-        acts(world, LONG);
+        actions(world, LONG);
         verdict(world);
         world.command(0, Command::Move(GroupId(0), NodeId(0), false));
         assert!(
-            acts(world, LONG).starts_with("a+1 a+0 a+2") && !node(world, 0).is_deploying(),
+            actions(world, LONG).starts_with("a+1 a+0 a+2") && !node(world, 0).is_deploying(),
             "{delay}"
         );
     }
@@ -141,21 +143,21 @@ fn maintenance_refuses_a_trial_and_delays_a_restart() {
     let world = &mut group_of_three();
     world.command(0, Command::Maintenance(true));
     assert_eq!(try_web(world), Some(Err(Some(Fault::Unmanaged))));
-    assert!(node(world, 0).outdate(WEB) && !node(world, 1).outdate(WEB));
-    assert_eq!(acts(world, LONG), "");
+    assert!(node(world, 0).mark_outdated(WEB) && !node(world, 1).mark_outdated(WEB));
+    assert_eq!(actions(world, LONG), "");
     world.command(0, Command::Maintenance(false));
-    assert_eq!(acts(world, LONG), "a-2 a-0 a+0 a+2");
+    assert_eq!(actions(world, LONG), "a-2 a-0 a+0 a+2");
 }
 
 #[test]
 fn active_hot_standby_waits_for_the_other_instance_and_restarts_alone_too() {
     let world = &mut boot("port = 80", "port = 80\nmode = \"everywhere\"");
-    assert!(node(world, 0).outdate(WEB) && node(world, 1).outdate(WEB));
-    assert_eq!(acts(world, LONG), "b-0 b+0 b+vip a-0 a+0");
+    assert!(node(world, 0).mark_outdated(WEB) && node(world, 1).mark_outdated(WEB));
+    assert_eq!(actions(world, LONG), "b-0 b+0 b+vip a-0 a+0");
     world.nodes[1] = None;
-    acts(world, LONG);
+    actions(world, LONG);
     try_web(world);
-    assert_eq!(acts(world, Duration::from_secs(3)), "a-0 a+0 a+vip");
+    assert_eq!(actions(world, Duration::from_secs(3)), "a-0 a+0 a+vip");
 }
 
 #[test]
@@ -166,9 +168,9 @@ fn instances_of_a_clone_restart_in_turn_and_not_for_a_cancelled_trial() {
     );
     try_web(world);
     world.run(Duration::from_secs(1));
-    world.give(0, Input::Trial(TrialInput::Cancel));
+    world.handle_input(0, Input::Trial(TrialInput::Cancel));
     verdict(world);
-    assert_eq!(acts(world, LONG), "");
-    assert!(node(world, 0).outdate(WEB) && node(world, 1).outdate(WEB));
-    assert_eq!([acts(world, LONG / 2), acts(world, LONG)], ["a-0 a+0", "b-0 b+0"]);
+    assert_eq!(actions(world, LONG), "");
+    assert!(node(world, 0).mark_outdated(WEB) && node(world, 1).mark_outdated(WEB));
+    assert_eq!([actions(world, LONG / 2), actions(world, LONG)], ["a-0 a+0", "b-0 b+0"]);
 }

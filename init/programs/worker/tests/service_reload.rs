@@ -18,7 +18,7 @@ fn reload_of_a_group_reaches_every_instance_of_its_hot_standby_service() {
     let www = cluster.unwrap().groups.iter().position(|group| group.name == "www").unwrap();
     for node in 0..2 {
         let group = GroupId(u8::try_from(www).unwrap());
-        world.ask(node, Request::Reload { group, operator: "ada".try_into().unwrap() });
+        world.request(node, Request::Reload { group, operator: "ada".try_into().unwrap() });
     }
     assert_eq!(world.reloads, [0, 1]);
 }

@@ -14,12 +14,12 @@ use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 
 use crate::clock::now_ms;
-use crate::events::{Events, log_to_console};
+use crate::events::{ClientFaultLog, log_to_console};
 use crate::http::reply::Failure;
 use crate::lock::lock;
 use crate::node::Node;
 use crate::stores::journal::Journal;
-use crate::stores::load::Histories;
+use crate::stores::load::LoadHistories;
 use crate::stores::peers::PeerStates;
 use crate::stores::reports::Reports;
 use crate::{AdminConfig, haproxy, limits};
@@ -28,18 +28,18 @@ use crate::{AdminConfig, haproxy, limits};
 pub(crate) struct App {
     settings: Mutex<(Arc<AdminConfig>, Option<Arc<Tls>>)>,
     pub(crate) node: Arc<Node>,
-    pub(crate) events: Arc<Events>,
+    pub(crate) events: Arc<ClientFaultLog>,
     /// Answers of the other nodes.
-    pub(crate) heard: PeerStates,
+    pub(crate) peer_states: PeerStates,
     /// The last challenge of each other node; `None` if its release has none.
     pub(crate) challenges: Mutex<BTreeMap<SocketAddr, Option<String>>>,
     /// One permit for each byte that large bodies may still take.
     pub(crate) body_room: Arc<Semaphore>,
     pub(crate) journal: Mutex<Journal>,
     pub(crate) reports: Mutex<Reports>,
-    pub(crate) history: Mutex<Histories>,
-    pub(crate) down: Mutex<haproxy::Down>,
-    pub(crate) used: Mutex<haproxy::Used>,
+    pub(crate) history: Mutex<LoadHistories>,
+    pub(crate) down: Mutex<haproxy::DownServers>,
+    pub(crate) used: Mutex<haproxy::ServerUse>,
     pub(crate) limits: Mutex<Vec<api::Limit>>,
 }
 
@@ -53,8 +53,8 @@ impl App {
     pub(crate) fn new(config: AdminConfig, node: Arc<Node>) -> App {
         let app = App {
             settings: Mutex::default(),
-            events: Arc::new(Events::new(Arc::clone(&node))),
-            heard: PeerStates::default(),
+            events: Arc::new(ClientFaultLog::new(Arc::clone(&node))),
+            peer_states: PeerStates::default(),
             challenges: Mutex::default(),
             body_room: Arc::new(Semaphore::new(limits::BODIES)),
             journal: Mutex::new(Journal::new(&config)),
@@ -105,7 +105,7 @@ impl App {
     }
 
     /// The node's own status and its limits, without asking other processes or nodes.
-    pub(crate) async fn bare_status(&self) -> Result<api::Status, Failure> {
+    pub(crate) async fn node_status(&self) -> Result<api::Status, Failure> {
         match self.node.ask(Request::Status).await? {
             Reply::Status(status) => {
                 Ok(api::Status { limits: lock(&self.limits).clone(), ..api::Status::from(&status) })
@@ -117,13 +117,13 @@ impl App {
     /// The status with everything that this process knows about its own node. `api::judge` has not
     /// filled in its health and problems yet.
     pub(crate) async fn local_status(&self) -> Result<api::Status, Failure> {
-        let mut status = self.bare_status().await?;
+        let mut status = self.node_status().await?;
         let config = self.config();
-        self.heard.add_releases(&mut status, &config.release);
+        self.peer_states.add_releases(&mut status, &config.release);
         let facts = self.node.facts().clone();
 
         if let Some(active) = facts.active {
-            self.heard.complete(&mut status, active);
+            self.peer_states.complete(&mut status, active);
         }
         if let Some(own) = status.nodes.iter_mut().find(|node| node.name == status.node) {
             own.degraded_bonds = facts.bonds;

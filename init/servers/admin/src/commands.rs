@@ -13,12 +13,13 @@ use crate::app::App;
 use crate::http::reply::{Answer, Failure, Json, done};
 
 impl App {
+    /// Translates an operator's command into a request to PID 1, and returns the result.
     pub(crate) async fn execute_command(
         &self,
-        order: OperatorCommand,
+        operator_command: OperatorCommand,
         operator: Name,
     ) -> Answer<api::Done> {
-        let command = match order {
+        let command = match operator_command {
             OperatorCommand::Standby { node, on } => Command::Standby(self.node_id(&node)?, on),
             OperatorCommand::Move { group, node, once } => {
                 Command::Move(self.group_id(&group)?, self.node_id(&node)?, once)
@@ -75,7 +76,7 @@ impl App {
         }
         self.log_command(operator, &format!("renew the certificate of {proxy}")).await;
         let Json(()) = done(
-            self.node.have_done(|token| ToNode::Renew { token, proxy }, None).await?,
+            self.node.execute(|token| ToNode::Renew { token, proxy }, None).await?,
             "see `kodo log --warnings`",
         )?;
         let of = u8::try_from(self.config().nodes.len()).unwrap_or(u8::MAX);
@@ -88,6 +89,8 @@ impl App {
         }))
     }
 
+    /// Sends a request to PID 1, and translates its reply. `forgotten_by` names what would erase
+    /// the setting, unless a disk has stored it.
     async fn ask(&self, request: Ask, forgotten_by: &str) -> Answer<api::Done> {
         let (nodes, disks, warning) = match self.node.ask(request).await? {
             Reply::Ok { nodes, disks } => (nodes, disks, String::new()),
@@ -113,9 +116,9 @@ impl App {
 
     /// The real server with this address. One that the file no longer has can still be enabled.
     fn real_server(&self, text: &str, must_exist: bool) -> Result<Endpoint, Failure> {
-        let told = self.node.facts();
+        let facts = self.node.facts();
         let config = self.config();
-        let servers = told
+        let servers = facts
             .balancing
             .balancers
             .iter()

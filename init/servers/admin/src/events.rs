@@ -18,7 +18,7 @@ pub(crate) enum ClientFault {
     /// A client presented an unknown token.
     WrongToken,
     /// A client's connection was closed to make room for another client.
-    Crowd,
+    TooManyConnections,
 }
 
 impl ClientFault {
@@ -28,8 +28,10 @@ impl ClientFault {
             (ClientFault::WrongToken, _) => {
                 format!("refused {count} wrong tokens, the last from {last}")
             }
-            (ClientFault::Crowd, 1) => format!("too many connections: closed one from {last}"),
-            (ClientFault::Crowd, _) => {
+            (ClientFault::TooManyConnections, 1) => {
+                format!("too many connections: closed one from {last}")
+            }
+            (ClientFault::TooManyConnections, _) => {
                 format!("too many connections: closed {count}, the last from {last}")
             }
         }
@@ -46,34 +48,37 @@ pub(crate) fn log_to_console(text: &str) {
 
 /// Events of one kind since the last log line about them.
 #[derive(Debug, Default)]
-struct Since {
+struct FaultCount {
     count: u32,
     last: Option<IpAddr>,
     /// A line was logged lately, and a task waits to log the next one.
     is_throttled: bool,
 }
 
-/// All events, by kind.
+/// Logs the faults that clients cause, at a limited rate for each kind.
 #[derive(Debug)]
-pub(crate) struct Events([Mutex<Since>; 2], Arc<Node>);
+pub(crate) struct ClientFaultLog {
+    counts: [Mutex<FaultCount>; 2],
+    node: Arc<Node>,
+}
 
-impl Events {
-    pub(crate) fn new(node: Arc<Node>) -> Events {
-        Events(Default::default(), node)
+impl ClientFaultLog {
+    pub(crate) fn new(node: Arc<Node>) -> ClientFaultLog {
+        ClientFaultLog { counts: Default::default(), node }
     }
 
     /// Counts an event that a client caused.
-    pub(crate) fn happened(self: &Arc<Self>, what: ClientFault, from: IpAddr) {
+    pub(crate) fn record(self: &Arc<Self>, what: ClientFault, from: IpAddr) {
         let mut since = self.since(what);
         since.count = since.count.saturating_add(1);
         since.last = Some(from);
         if !std::mem::replace(&mut since.is_throttled, true) {
-            tokio::spawn(Arc::clone(self).sum_up(what));
+            tokio::spawn(Arc::clone(self).log_summaries(what));
         }
     }
 
     /// Logs the events, until a pause passes without any.
-    async fn sum_up(self: Arc<Self>, what: ClientFault) {
+    async fn log_summaries(self: Arc<Self>, what: ClientFault) {
         loop {
             let text = {
                 let mut since = self.since(what);
@@ -84,13 +89,13 @@ impl Events {
                 };
                 what.text(count, last)
             };
-            self.1.note(Class::WARN, &format!("admin: {text}")).await;
+            self.node.note(Class::WARN, &format!("admin: {text}")).await;
             sleep(limits::LOG_PAUSE).await;
         }
     }
 
-    fn since(&self, what: ClientFault) -> MutexGuard<'_, Since> {
-        let since = &self.0[what as usize];
+    fn since(&self, what: ClientFault) -> MutexGuard<'_, FaultCount> {
+        let since = &self.counts[what as usize];
         since.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

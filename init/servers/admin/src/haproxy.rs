@@ -8,17 +8,17 @@ use kodo_probe::haproxy;
 use kodo_probe::haproxy::{Info, Row, Servers};
 use tokio::time::timeout;
 
-use crate::{Proxies, limits};
+use crate::{ProxyInstance, limits};
 
 /// The servers that were logged as down, by route and address. Without an address: the route.
-pub(crate) type Down = BTreeSet<(String, String)>;
+pub(crate) type DownServers = BTreeSet<(String, String)>;
 
 /// By route and server: its connections, and whether it takes new ones. For the other nodes.
-pub(crate) type Used = BTreeMap<String, BTreeMap<String, (u64, bool)>>;
+pub(crate) type ServerUse = BTreeMap<String, BTreeMap<String, (u64, bool)>>;
 
 /// Adds another node's use of a route to this node's view of it: adds that node's connections, and
 /// shows a drained server as up if it takes new connections there.
-pub(crate) fn add_use(route: &mut Balancer, used: &Used) {
+pub(crate) fn add_use(route: &mut Balancer, used: &ServerUse) {
     for server in &mut route.servers {
         let Some(&(connections, takes)) =
             used.get(&route.name).and_then(|servers| servers.get(&server.address))
@@ -33,12 +33,12 @@ pub(crate) fn add_use(route: &mut Balancer, used: &Used) {
 }
 
 /// The state of one HAProxy, if it runs on this node and answers.
-pub(crate) async fn info(proxy: &Proxies) -> Option<Info> {
+pub(crate) async fn info(proxy: &ProxyInstance) -> Option<Info> {
     timeout(limits::PROXY_TIMEOUT, haproxy::info(proxy.port)).await.ok()?
 }
 
 /// The routes of one HAProxy; none if it does not run on this node.
-pub(crate) async fn routes(proxy: &Proxies) -> Vec<Balancer> {
+pub(crate) async fn routes(proxy: &ProxyInstance) -> Vec<Balancer> {
     let both = async {
         let newest = Servers::of(proxy.port).await.ok()?;
         Some((newest, Servers::of_old_workers(proxy.port).await))

@@ -30,7 +30,7 @@ use std::sync::Arc;
 use tokio::task::JoinSet;
 
 pub use kodo_node::status::Name;
-pub use kodo_processes::admin_setup::{AdminConfig, Others, Proxies, Token};
+pub use kodo_processes::admin_setup::{AdminConfig, OtherNodes, ProxyInstance, Token};
 
 use self::app::App;
 pub use self::node::Error;
@@ -68,7 +68,7 @@ pub fn run(
             for proxy in &current.proxies {
                 tasks.spawn(pollers::proxies::watch(Arc::clone(&app), proxy.clone()));
             }
-            app.configure(node.pump(&current).await?);
+            app.configure(node.receive_until_new_settings(&current).await?);
         }
     })
 }

@@ -36,9 +36,9 @@ pub const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Requests to PID 1 without an answer.
 pub const PENDING: usize = 8;
 /// Time between two queries for the active configuration of the other nodes.
-pub const LOOK: Duration = Duration::from_secs(10);
+pub const PEER_POLL: Duration = Duration::from_secs(10);
 /// The same while no other node answers, so that a node that boots learns of updates soon.
-pub const FIRST_LOOK: Duration = Duration::from_secs(1);
+pub const FIRST_PEER_POLL: Duration = Duration::from_secs(1);
 /// Time for another node to report its active configuration.
 pub const OTHER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for another node to send an update.
@@ -59,7 +59,8 @@ pub const WRONG_TOKEN: Duration = Duration::from_secs(1);
 /// Time between two log lines about one kind of event that any client can cause.
 pub const LOG_PAUSE: Duration = Duration::from_secs(10);
 
-const _: () = assert!(CONNECTIONS_PER_SOURCE < CONNECTIONS, "one source cannot fill the house");
+const _: () =
+    assert!(CONNECTIONS_PER_SOURCE < CONNECTIONS, "one source must not take all connections");
 const _: () = assert!(
     NODE_TIMEOUT.as_nanos() < REQUEST_TIMEOUT.as_nanos(),
     "the explanation that PID 1 is silent must still be sent"
@@ -67,11 +68,11 @@ const _: () = assert!(
 const _: () = assert!(
     NODE_TIMEOUT.as_nanos() < FILE_TIMEOUT.as_nanos()
         && FILE_TIMEOUT.as_nanos() < REQUEST_TIMEOUT.as_nanos(),
-    "so must be what became of a file"
+    "the verdict on a file must be sent before the request times out"
 );
 const _: () = assert!(
     WRONG_TOKEN.as_nanos() < REQUEST_TIMEOUT.as_nanos(),
-    "so must be that the token is wrong"
+    "a wrong token must be refused before the request times out"
 );
 const _: () = assert!(
     REQUEST_TIMEOUT.as_nanos() < CONNECTION_LIFE.as_nanos(),
@@ -114,13 +115,13 @@ pub const FAILOVERS: usize = 10;
 pub const SYNCHRONIZED: Duration = Duration::from_secs(3600);
 /// Time for HAProxy to list its servers.
 pub const PROXY_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time between two looks at the states of a proxy's servers, for the log.
-pub const PROXY_LOOK: Duration = Duration::from_secs(3);
+/// Time between two checks of the states of a proxy's servers, for the log.
+pub const PROXY_POLL: Duration = Duration::from_secs(3);
 /// Time between two checks of how many log lines a proxy has dropped.
-pub const PROXY_LOG_LOOK: Duration = Duration::from_secs(60);
+pub const PROXY_LOG_POLL: Duration = Duration::from_secs(60);
 /// Time between two measurements of the limits that load can reach.
 pub const USAGE: Duration = Duration::from_secs(3);
-/// Time between two looks at the certificates' dates.
+/// Time between two checks of the certificates' dates.
 pub const EXPIRY: Duration = Duration::from_secs(15);
 /// Time between two lists of problems for the console.
 pub const CONSOLE: Duration = Duration::from_secs(10);

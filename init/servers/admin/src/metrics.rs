@@ -16,16 +16,17 @@ use kodo_api::{
 use self::families::*;
 pub use self::families::{FAMILIES, Family};
 
+/// Writes metrics, and remembers the family of the next series.
 #[derive(Default)]
-struct Text {
+struct MetricsWriter {
     out: String,
     family: &'static str,
     labels: &'static [&'static str],
 }
 
-impl Text {
+impl MetricsWriter {
     /// Begins a family. Those that end in `_total` are counters.
-    fn family(&mut self, &Family { name, labels, help }: &Family) -> &mut Text {
+    fn begin_family(&mut self, &Family { name, labels, help }: &Family) -> &mut MetricsWriter {
         let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
         let _ = writeln!(self.out, "# HELP kodo_{name} {help}\n# TYPE kodo_{name} {kind}");
         self.family = name;
@@ -33,6 +34,7 @@ impl Text {
         self
     }
 
+    /// Writes one series of the current family.
     fn value(&mut self, labels: &[(&str, &str)], value: impl Display) {
         debug_assert!(labels.iter().all(|(name, _)| self.labels.contains(name)), "{labels:?}");
         let escaped =
@@ -44,6 +46,7 @@ impl Text {
         let _ = writeln!(self.out, "kodo_{}{labels} {value}", self.family);
     }
 
+    /// Writes one series with the value 0 or 1.
     fn flag(&mut self, labels: &[(&str, &str)], is: bool) {
         self.value(labels, u8::from(is));
     }
@@ -65,21 +68,21 @@ pub fn text(
     counts: &BTreeMap<String, u64>,
     failovers: &[Failover],
 ) -> String {
-    let mut text = Text::default();
-    own(&mut text, status);
-    problems(&mut text, status);
-    nodes(&mut text, status);
-    groups(&mut text, status, counts, failovers);
-    volumes(&mut text, status);
-    disk_health(&mut text, disks);
-    jobs(&mut text, status);
-    balancers(&mut text, status);
+    let mut text = MetricsWriter::default();
+    write_own_metrics(&mut text, status);
+    write_problem_metrics(&mut text, status);
+    write_node_metrics(&mut text, status);
+    write_group_metrics(&mut text, status, counts, failovers);
+    write_volume_metrics(&mut text, status);
+    write_disk_metrics(&mut text, disks);
+    write_job_metrics(&mut text, status);
+    write_balancer_metrics(&mut text, status);
     write_load_metrics(&mut text, status);
-    machine.inspect(|machine| self::machine(&mut text, machine));
+    machine.inspect(|machine| self::write_machine_metrics(&mut text, machine));
     text.out
 }
 
-fn problems(text: &mut Text, status: &Status) {
+fn write_problem_metrics(text: &mut MetricsWriter, status: &Status) {
     // Several problems can have the same labels, and a repeated series would fail the scrape.
     let mut counts = BTreeMap::<_, u32>::new();
     for problem in &status.problems {
@@ -94,20 +97,20 @@ fn problems(text: &mut Text, status: &Status) {
         ];
         *counts.entry(labels).or_default() += 1;
     }
-    text.family(&PROBLEMS);
+    text.begin_family(&PROBLEMS);
     counts.iter().for_each(|(labels, count)| text.value(labels, count));
 }
 
-fn own(text: &mut Text, status: &Status) {
+fn write_own_metrics(text: &mut MetricsWriter, status: &Status) {
     let labels =
         [("cluster", &*status.cluster), ("node", &status.node), ("release", &status.release)];
-    text.family(&INFO).value(&labels, 1);
-    text.family(&HEALTHY).flag(&[], status.health == Health::Healthy);
-    text.family(&MEMBER).flag(&[], status.view.is_some());
-    text.family(&MAINTENANCE).flag(&[], status.maintenance);
-    text.family(&UPTIME_SECONDS).value(&[], decimal(status.uptime_ms, 3));
-    text.family(&ALERTS_TOTAL).value(&[], status.alerts);
-    text.family(&HEARTBEATS_REJECTED_TOTAL);
+    text.begin_family(&INFO).value(&labels, 1);
+    text.begin_family(&HEALTHY).flag(&[], status.health == Health::Healthy);
+    text.begin_family(&MEMBER).flag(&[], status.view.is_some());
+    text.begin_family(&MAINTENANCE).flag(&[], status.maintenance);
+    text.begin_family(&UPTIME_SECONDS).value(&[], decimal(status.uptime_ms, 3));
+    text.begin_family(&ALERTS_TOTAL).value(&[], status.alerts);
+    text.begin_family(&HEARTBEATS_REJECTED_TOTAL);
     let counters = status.counters;
     for (reason, count) in [
         ("forged", counters.forged),
@@ -119,19 +122,19 @@ fn own(text: &mut Text, status: &Status) {
         text.value(&[("reason", reason)], count);
     }
     if let Some(margin) = status.lease_margin_ms {
-        text.family(&LEASE_MARGIN_SECONDS).value(&[], decimal(margin, 3));
+        text.begin_family(&LEASE_MARGIN_SECONDS).value(&[], decimal(margin, 3));
     }
     if let Some(witness) = &status.witness {
-        text.family(&WITNESS_UP).flag(&[], witness.reachable);
+        text.begin_family(&WITNESS_UP).flag(&[], witness.reachable);
     }
     if let Some(is) = status.clock.as_ref().and_then(|clock| clock.synchronized) {
-        text.family(&CLOCK_SYNCHRONIZED).flag(&[], is);
+        text.begin_family(&CLOCK_SYNCHRONIZED).flag(&[], is);
     }
     if let Some(days) = status.certificate_days {
-        text.family(&API_CERTIFICATE_EXPIRY_SECONDS).value(&[], days * 86_400);
+        text.begin_family(&API_CERTIFICATE_EXPIRY_SECONDS).value(&[], days * 86_400);
     }
     if !status.bgp.is_empty() {
-        text.family(&PEERING_UP);
+        text.begin_family(&PEERING_UP);
         for session in &status.bgp {
             let bfd = (!session.bfd_off).then_some(("bfd", session.bfd));
             for (protocol, is_up) in [("bgp", session.established)].into_iter().chain(bfd) {
@@ -143,36 +146,36 @@ fn own(text: &mut Text, status: &Status) {
         }
     }
     if let Some(filter) = &status.filter {
-        text.family(&FILTER_DROPPED_PACKETS_TOTAL);
+        text.begin_family(&FILTER_DROPPED_PACKETS_TOTAL);
         text.value(&[("chain", "input")], filter.dropped_input);
         text.value(&[("chain", "forward")], filter.dropped_forward);
     }
     if !status.acme.is_empty() {
-        text.family(&ACME_CERTIFICATE_EXPIRY_TIMESTAMP_SECONDS);
+        text.begin_family(&ACME_CERTIFICATE_EXPIRY_TIMESTAMP_SECONDS);
         for acme in &status.acme {
             text.value(&[("proxy", &acme.proxy)], acme.expires.unwrap_or(0));
         }
-        text.family(&ACME_FAILED_ORDERS);
+        text.begin_family(&ACME_FAILED_ORDERS);
         for acme in &status.acme {
             text.value(&[("proxy", &acme.proxy)], acme.failed_orders);
         }
     }
 }
 
-fn nodes(text: &mut Text, status: &Status) {
-    text.family(&NODE_UP);
+fn write_node_metrics(text: &mut MetricsWriter, status: &Status) {
+    text.begin_family(&NODE_UP);
     for node in &status.nodes {
         text.flag(
             &[("node", &node.name)],
             matches!(node.role, ClusterRole::Active | ClusterRole::Standby),
         );
     }
-    text.family(&NODE_STANDBY);
+    text.begin_family(&NODE_STANDBY);
     status
         .nodes
         .iter()
         .for_each(|node| text.flag(&[("node", &node.name)], node.standby || node.quarantined));
-    text.family(&PATH_UP);
+    text.begin_family(&PATH_UP);
     for node in &status.nodes {
         node.paths.iter().for_each(|path| {
             text.flag(&[("node", &node.name), ("path", &path.name)], path.state == PathState::Up);
@@ -180,13 +183,13 @@ fn nodes(text: &mut Text, status: &Status) {
     }
 }
 
-fn groups(
-    text: &mut Text,
+fn write_group_metrics(
+    text: &mut MetricsWriter,
     status: &Status,
     counts: &BTreeMap<String, u64>,
     failovers: &[Failover],
 ) {
-    text.family(&GROUP_RUNNING);
+    text.begin_family(&GROUP_RUNNING);
     for group in &status.groups {
         status.nodes.iter().for_each(|node| {
             text.flag(
@@ -195,13 +198,13 @@ fn groups(
             );
         });
     }
-    text.family(&GROUP_FAILURES);
+    text.begin_family(&GROUP_FAILURES);
     status.groups.iter().for_each(|group| text.value(&[("group", &group.name)], group.failures));
-    text.family(&FAILOVERS_TOTAL);
+    text.begin_family(&FAILOVERS_TOTAL);
     status.groups.iter().for_each(|group| {
         text.value(&[("group", &group.name)], counts.get(&group.name).unwrap_or(&0));
     });
-    text.family(&FAILOVER_DURATION_SECONDS);
+    text.begin_family(&FAILOVER_DURATION_SECONDS);
     for group in &status.groups {
         let latest = failovers
             .iter()
@@ -211,14 +214,14 @@ fn groups(
     }
 }
 
-fn volumes(text: &mut Text, status: &Status) {
-    text.family(&VOLUME_SYNCED);
+fn write_volume_metrics(text: &mut MetricsWriter, status: &Status) {
+    text.begin_family(&VOLUME_SYNCED);
     let mirrored =
         status.volumes.iter().filter(|volume| volume.kind == kodo_api::VolumeKind::Mirrored);
     mirrored.for_each(|volume| {
         text.flag(&[("volume", &volume.name)], volume.copy == CopyState::InSync);
     });
-    text.family(&VOLUME_USED_RATIO);
+    text.begin_family(&VOLUME_USED_RATIO);
     for (volume, used) in
         status.volumes.iter().filter_map(|volume| Some((volume, volume.used_percent?)))
     {
@@ -226,38 +229,38 @@ fn volumes(text: &mut Text, status: &Status) {
     }
 }
 
-fn jobs(text: &mut Text, status: &Status) {
+fn write_job_metrics(text: &mut MetricsWriter, status: &Status) {
     if status.jobs.is_empty() {
         return;
     }
     let all =
         || status.jobs.iter().map(|job| ([("service", &*job.service), ("name", &*job.name)], job));
-    text.family(&JOB_LAST_SUCCESS_TIMESTAMP_SECONDS);
+    text.begin_family(&JOB_LAST_SUCCESS_TIMESTAMP_SECONDS);
     all().for_each(|(labels, job)| text.value(&labels, job.last_success.unwrap_or(0)));
-    text.family(&JOB_MAX_AGE_SECONDS);
+    text.begin_family(&JOB_MAX_AGE_SECONDS);
     for (labels, age) in all().filter_map(|(labels, job)| Some((labels, job.max_age?))) {
         text.value(&labels, age);
     }
 }
 
-fn disk_health(text: &mut Text, disks: &[NodeDisk]) {
+fn write_disk_metrics(text: &mut MetricsWriter, disks: &[NodeDisk]) {
     let all = || disks.iter().filter_map(|disk| Some(([("serial", &*disk.serial)], disk.health?)));
     if all().next().is_none() {
         return;
     }
-    text.family(&DISK_HEALTHY);
+    text.begin_family(&DISK_HEALTHY);
     all().for_each(|(labels, health)| text.flag(&labels, health.concern().is_none()));
-    text.family(&DISK_WEAR_RATIO);
+    text.begin_family(&DISK_WEAR_RATIO);
     for (labels, health) in all() {
         health.wear_percent.inspect(|wear| text.value(&labels, decimal((*wear).into(), 2)));
     }
-    text.family(&DISK_MEDIA_ERRORS);
+    text.begin_family(&DISK_MEDIA_ERRORS);
     for (labels, health) in all() {
         health.media_errors.inspect(|errors| text.value(&labels, errors));
     }
 }
 
-fn balancers(text: &mut Text, status: &Status) {
+fn write_balancer_metrics(text: &mut MetricsWriter, status: &Status) {
     let servers = || {
         status.balancers.iter().flat_map(|balancer| {
             balancer.servers.iter().map(move |server| {
@@ -265,7 +268,7 @@ fn balancers(text: &mut Text, status: &Status) {
             })
         })
     };
-    text.family(&SERVER_STATE);
+    text.begin_family(&SERVER_STATE);
     let states = [
         ("up", ServerState::Up),
         ("down", ServerState::Down),
@@ -281,29 +284,29 @@ fn balancers(text: &mut Text, status: &Status) {
             text.flag(&labels, server.state == state);
         }
     }
-    text.family(&SERVER_WEIGHT);
+    text.begin_family(&SERVER_WEIGHT);
     servers().for_each(|(labels, server)| text.value(&labels, server.weight));
-    text.family(&SERVER_CONNECTIONS);
+    text.begin_family(&SERVER_CONNECTIONS);
     servers().for_each(|(labels, server)| text.value(&labels, server.connections));
-    text.family(&CONNECTION_TABLE_COMPLETE);
+    text.begin_family(&CONNECTION_TABLE_COMPLETE);
     for (node, table) in status.nodes.iter().filter_map(|node| Some((node, node.table?))) {
         text.flag(&[("node", &node.name)], table.complete);
     }
 }
 
 /// Writes the node's limits, their use, and which group members are busy.
-fn write_load_metrics(text: &mut Text, status: &Status) {
+fn write_load_metrics(text: &mut MetricsWriter, status: &Status) {
     let all = || {
         status
             .limits
             .iter()
             .map(|limit| ([("limit", limit.kind.word()), ("service", &*limit.service)], limit))
     };
-    text.family(&LIMIT);
+    text.begin_family(&LIMIT);
     all().for_each(|(labels, limit)| text.value(&labels, limit.limit));
-    text.family(&LIMIT_USED);
+    text.begin_family(&LIMIT_USED);
     all().for_each(|(labels, limit)| text.value(&labels, limit.used));
-    text.family(&MEMBER_BUSY);
+    text.begin_family(&MEMBER_BUSY);
     for group in &status.groups {
         for member in &group.members {
             text.flag(&[("group", &group.name), ("member", &member.name)], member.busy.is_some());
@@ -311,9 +314,9 @@ fn write_load_metrics(text: &mut Text, status: &Status) {
     }
 }
 
-fn machine(text: &mut Text, machine: &Machine) {
+fn write_machine_metrics(text: &mut MetricsWriter, machine: &Machine) {
     let sum = |time: fn(&kodo_api::Cpu) -> u64| decimal(machine.cpus.iter().map(time).sum(), 2);
-    text.family(&CPU_SECONDS_TOTAL);
+    text.begin_family(&CPU_SECONDS_TOTAL);
     for (mode, time) in [
         ("user", sum(|cpu| cpu.user)),
         ("system", sum(|cpu| cpu.system)),
@@ -321,17 +324,17 @@ fn machine(text: &mut Text, machine: &Machine) {
     ] {
         text.value(&[("mode", mode)], time);
     }
-    text.family(&MEMORY_BYTES).value(&[], machine.memory_total);
-    text.family(&MEMORY_AVAILABLE_BYTES).value(&[], machine.memory_available);
-    text.family(&DISK_BYTES_TOTAL).value(&[], machine.disk_bytes);
+    text.begin_family(&MEMORY_BYTES).value(&[], machine.memory_total);
+    text.begin_family(&MEMORY_AVAILABLE_BYTES).value(&[], machine.memory_available);
+    text.begin_family(&DISK_BYTES_TOTAL).value(&[], machine.disk_bytes);
     let sides = || {
         machine.interfaces.iter().flat_map(|nic| {
             [("received", &nic.received), ("sent", &nic.sent)]
                 .map(|(way, counters)| ([("interface", &*nic.name), ("direction", way)], counters))
         })
     };
-    text.family(&NETWORK_BYTES_TOTAL);
+    text.begin_family(&NETWORK_BYTES_TOTAL);
     sides().for_each(|(labels, side)| text.value(&labels, side.bytes));
-    text.family(&NETWORK_ERRORS_TOTAL);
+    text.begin_family(&NETWORK_ERRORS_TOTAL);
     sides().for_each(|(labels, side)| text.value(&labels, side.errors));
 }

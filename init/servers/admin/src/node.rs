@@ -27,7 +27,7 @@ use crate::{AdminConfig, limits};
 #[derive(Debug)]
 pub(crate) struct Node {
     channel: Channel,
-    pending: Mutex<Pending>,
+    pending: Mutex<PendingRequests>,
     facts: Mutex<NodeFacts>,
     /// The engine's configuration without its keys, for predictions.
     pub(crate) engine: Mutex<Option<Box<kodo_engine::Config>>>,
@@ -69,12 +69,14 @@ pub(crate) struct NodeFacts {
     faults: Vec<api::Fault>,
 }
 
+/// The requests that await PID 1's answer, by token.
 #[derive(Debug, Default)]
-struct Pending {
+struct PendingRequests {
     next: u32,
     waiting: HashMap<u32, oneshot::Sender<FromNode>>,
 }
 
+/// Why a request to PID 1 has no answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NoAnswer {
     /// Too many requests are open already, so this one was not sent.
@@ -100,7 +102,8 @@ impl Node {
         })
     }
 
-    /// Adds a line to the node's log. If PID 1 is gone, [`Node::pump`] notices.
+    /// Adds a line to the node's log. If PID 1 is gone, [`Node::receive_until_new_settings`]
+    /// notices.
     pub(crate) async fn note(&self, class: Class, text: &str) {
         if let Ok(text) = text.try_into()
             && let Ok(datagram) =
@@ -110,7 +113,7 @@ impl Node {
         }
     }
 
-    /// Has these events written to the state partition.
+    /// Asks PID 1 to write these events to the state partition.
     pub(crate) async fn store(&self, events: &[u8]) {
         if let (Ok(memory), Ok(datagram)) =
             (share(events), kodo_processes::channel::encode(&ToNode::Journal, &mut [0; 8]))
@@ -121,7 +124,11 @@ impl Node {
 
     /// Sends `message` to PID 1 with memory or a channel attached, for PID 1 to pass on to another
     /// process.
-    pub(crate) async fn pass(&self, message: &ToNode, channel: OwnedFd) -> io::Result<()> {
+    pub(crate) async fn send_with_descriptor(
+        &self,
+        message: &ToNode,
+        channel: OwnedFd,
+    ) -> io::Result<()> {
         self.channel
             .send_with(kodo_processes::channel::encode(message, &mut [0; 8])?, &channel)
             .await
@@ -151,7 +158,7 @@ impl Node {
 
     /// Sends PID 1 a request that takes a while, with these bytes. The inner error says why PID 1
     /// did not carry it out.
-    pub(crate) async fn have_done(
+    pub(crate) async fn execute(
         &self,
         message: impl FnOnce(Token) -> ToNode,
         bytes: Option<&[u8]>,
@@ -190,7 +197,7 @@ impl Node {
 
     /// Sends PID 1 a sealed change, from an operator or from another node, and waits for the
     /// verdict.
-    pub(crate) async fn file(
+    pub(crate) async fn submit_change(
         &self,
         message: impl FnOnce(Token) -> ToNode,
         sealed: &[u8],
@@ -202,6 +209,7 @@ impl Node {
         }
     }
 
+    /// Like `exchange_with`, but copies `bytes` into shared memory first.
     async fn exchange(
         &self,
         message: impl FnOnce(Token) -> ToNode,
@@ -212,6 +220,7 @@ impl Node {
         self.exchange_with(message, memory.as_ref(), limit).await
     }
 
+    /// Sends a message with a new token, and waits up to `limit` for the answer with that token.
     async fn exchange_with(
         &self,
         message: impl FnOnce(Token) -> ToNode,
@@ -219,7 +228,7 @@ impl Node {
         limit: Duration,
     ) -> Result<FromNode, NoAnswer> {
         let (answer, waiting) = oneshot::channel();
-        let ticket = self.enter(answer).ok_or(NoAnswer::Busy)?;
+        let ticket = self.register_request(answer).ok_or(NoAnswer::Busy)?;
         let asked = async {
             let mut buffer = [0; 1024];
             let message = message(Token(ticket.token));
@@ -237,7 +246,10 @@ impl Node {
 
     /// Passes answers on to the waiting requests, until PID 1 sends other settings or closes the
     /// socket.
-    pub(crate) async fn pump(&self, current: &AdminConfig) -> Result<AdminConfig, Error> {
+    pub(crate) async fn receive_until_new_settings(
+        &self,
+        current: &AdminConfig,
+    ) -> Result<AdminConfig, Error> {
         let mut buffer = vec![0; DATAGRAM + 1];
         loop {
             let (datagram, memory) = match self.channel.recv(&mut buffer).await {
@@ -310,7 +322,8 @@ impl Node {
         }
     }
 
-    fn enter(&self, answer: oneshot::Sender<FromNode>) -> Option<Ticket<'_>> {
+    /// Registers a request under a new token; `None` if too many are open.
+    fn register_request(&self, answer: oneshot::Sender<FromNode>) -> Option<RequestGuard<'_>> {
         let mut pending = self.pending();
         if pending.waiting.len() >= limits::PENDING {
             return None;
@@ -318,10 +331,10 @@ impl Node {
         let token = pending.next;
         pending.next = pending.next.wrapping_add(1);
         pending.waiting.insert(token, answer);
-        Some(Ticket { node: self, token })
+        Some(RequestGuard { node: self, token })
     }
 
-    fn pending(&self) -> MutexGuard<'_, Pending> {
+    fn pending(&self) -> MutexGuard<'_, PendingRequests> {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -335,12 +348,12 @@ fn content(memory: OwnedFd) -> io::Result<Bytes> {
 }
 
 /// The place of an open request. It is freed however the wait ends.
-struct Ticket<'n> {
+struct RequestGuard<'n> {
     node: &'n Node,
     token: u32,
 }
 
-impl Drop for Ticket<'_> {
+impl Drop for RequestGuard<'_> {
     fn drop(&mut self) {
         self.node.pending().waiting.remove(&self.token);
     }

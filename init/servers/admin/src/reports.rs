@@ -16,23 +16,24 @@ use tokio::time::{sleep, timeout};
 
 use crate::app::App;
 use crate::clock::{now_ms, uptime_ms};
-use crate::haproxy::Used;
+use crate::haproxy::ServerUse;
 use crate::http::access::Member;
 use crate::http::extract::{Parameters, Shared};
 use crate::http::members;
 use crate::http::reply::Failure;
 use crate::lock::lock;
 use crate::node::NoAnswer;
-use crate::stores::journal::{Clock, Run};
+use crate::stores::journal::{BootEvents, Clock};
 use crate::stores::output::Scope;
-use crate::stores::reports::Newest;
+use crate::stores::reports::PeerSnapshot;
 use crate::{Name, limits};
 
 /// `GET`: a sealed [`Report`]. For other nodes.
 pub(crate) const PATH: &str = "/v1/active/report";
 
+/// The query parameters of a request for a report.
 #[derive(Debug, Deserialize)]
-pub(crate) struct Question {
+pub(crate) struct ReportQuery {
     request: u64,
     /// The boot of the answering node that the other one knows, and its next event.
     boot: String,
@@ -49,12 +50,12 @@ struct Report {
     state: NodeReport,
     /// The sender's uptime when it sent this, and its present run.
     uptime_ms: u64,
-    own: Run,
-    past: Vec<Run>,
+    own: BootEvents,
+    past: Vec<BootEvents>,
     #[serde(default)]
     output: api::Output,
     #[serde(default)]
-    used: Used,
+    used: ServerUse,
     /// Its faults, for releases before 0.5.0, which show this whole list.
     #[serde(default)]
     problems: Vec<api::Problem>,
@@ -86,12 +87,13 @@ pub(crate) fn own(app: &App, status: &api::Status) -> NodeReport {
     }
 }
 
+/// Handles another node's request for a sealed report.
 pub(crate) async fn answer(
     State(app): Shared,
     _: Member,
-    Parameters(question): Parameters<Question>,
+    Parameters(question): Parameters<ReportQuery>,
 ) -> Result<Vec<u8>, Failure> {
-    app.catch_up().await;
+    app.fetch_own_events().await;
     let mut status = app.local_status().await?;
     let faults = app.node.faults();
     api::judge(&mut status, &faults);
@@ -107,14 +109,14 @@ pub(crate) async fn answer(
     });
     let journal = lock(&app.journal);
     let after = if question.boot == journal.own().boot { question.after } else { 0 };
-    let is_wanted = |run: &&Run| {
+    let is_wanted = |run: &&BootEvents| {
         question.past.as_ref().is_some_and(|past| [past, &config.node].contains(&&run.node))
     };
     let past = journal.runs()[1..].iter().filter(is_wanted).cloned().collect();
     let report = Report {
         state,
         uptime_ms: uptime_ms(),
-        own: journal.own().part(|entry| entry.seq >= after),
+        own: journal.own().filtered(|entry| entry.seq >= after),
         past,
         output: output.unwrap_or_default(),
         used: lock(&app.used).clone(),
@@ -178,6 +180,7 @@ pub(crate) async fn poll(app: Arc<App>, (name, addresses): (Name, Vec<IpAddr>)) 
             }
             boot = report.own.boot.clone();
             after = after.max(report.own.next());
+            // Convert the report's times to this node's clock.
             let ahead = report.own.booted_ms.wrapping_sub(booted_ms).cast_signed();
             for mut run in report.past.into_iter().chain([report.own]) {
                 run.booted_ms = run.booted_ms.saturating_add_signed(ahead.saturating_neg());
@@ -192,7 +195,7 @@ pub(crate) async fn poll(app: Arc<App>, (name, addresses): (Name, Vec<IpAddr>)) 
             // Clocks drift apart, so an old record for the fastest answer must not last.
             fastest = fastest.saturating_add(1).min(arrived - asked);
             if fastest == arrived - asked {
-                journal.measured(&name, &boot, booted_ms);
+                journal.set_boot_time(&name, &boot, booted_ms);
             }
             if let Some(sample) = &mut report.state.load {
                 lock(&app.history).add(&name, *sample, ahead);
@@ -202,7 +205,7 @@ pub(crate) async fn poll(app: Arc<App>, (name, addresses): (Name, Vec<IpAddr>)) 
             let problems = all_problems.unwrap_or_else(|| state.old_problems(problems));
             lock(&app.reports).0.insert(
                 name.to_string(),
-                Newest { state, arrived, ahead, used, problems, signs_requests },
+                PeerSnapshot { state, arrived, ahead, used, problems, signs_requests },
             );
         }
     }

@@ -29,7 +29,7 @@ use tokio::time::timeout;
 
 use crate::app::App;
 use crate::http::access::{Member, Operator, OperatorOrMember};
-use crate::http::extract::{Posted, Sealed, Shared, misshapen, unread};
+use crate::http::extract::{JsonBody, RawBody, Shared, invalid_json, unreadable_body};
 use crate::http::gate::Transport;
 use crate::http::reply::{Answer, Failure, Json, done};
 use crate::http::{content_length, members};
@@ -56,9 +56,9 @@ pub(crate) fn router(app: Arc<App>) -> Router {
     }
     let large = |limit| DefaultBodyLimit::max(limit);
     router
-        .route(api::FILE, post(file).layer(large(limits::FILE)))
-        .route(api::FILE_DIFF, post(file).layer(large(limits::FILE)))
-        .route(api::IMAGE_DIFF, post(file).layer(large(limits::FILE)))
+        .route(api::FILE, post(submit_change).layer(large(limits::FILE)))
+        .route(api::FILE_DIFF, post(submit_change).layer(large(limits::FILE)))
+        .route(api::IMAGE_DIFF, post(submit_change).layer(large(limits::FILE)))
         .merge(image::routes())
         .merge(observe::routes())
         .route(api::NET, get(net::show))
@@ -70,12 +70,12 @@ pub(crate) fn router(app: Arc<App>) -> Router {
         .fallback(not_found)
         .method_not_allowed_fallback(wrong_method)
         .layer(DefaultBodyLimit::max(limits::BODY))
-        .layer(middleware::from_fn_with_state(Arc::clone(&app), frame))
+        .layer(middleware::from_fn_with_state(Arc::clone(&app), apply_common_rules))
         .with_state(app)
 }
 
 /// Applies to every answer: a time limit, no caching, and no guessing of the content type.
-async fn frame(State(app): Shared, request: Request, next: Next) -> Response {
+async fn apply_common_rules(State(app): Shared, request: Request, next: Next) -> Response {
     let is_plain = request.extensions().get() == Some(&Transport::Plain);
     let is_for_nodes = BETWEEN_NODES.contains(&request.uri().path());
     if is_plain && app.config().tls == TlsMode::Required && !is_for_nodes {
@@ -112,12 +112,14 @@ async fn status(State(app): Shared, _: Operator) -> Answer<api::Status> {
     app.status().await.map(Json)
 }
 
+/// Reports this node's active configuration to another node.
 async fn active(State(app): Shared, _: Member) -> Answer<api::PeerReport> {
     let active = app.node.facts().active.clone().ok_or(NoAnswer::Silent)?;
     let degraded_bonds = app.node.facts().bonds.clone();
     Ok(Json(api::PeerReport { active, release: app.config().release.clone(), degraded_bonds }))
 }
 
+/// Returns the active change, sealed.
 async fn update(State(app): Shared, _: OperatorOrMember) -> Result<Bytes, Failure> {
     let update = app.node.facts().update.clone();
     update.ok_or_else(|| {
@@ -130,7 +132,7 @@ async fn update(State(app): Shared, _: OperatorOrMember) -> Result<Bytes, Failur
 }
 
 #[derive(Deserialize)]
-struct Page {
+struct LogQuery {
     #[serde(default)]
     from: u64,
 }
@@ -138,9 +140,9 @@ struct Page {
 async fn log(
     State(app): Shared,
     _: Operator,
-    page: Result<Query<Page>, QueryRejection>,
+    page: Result<Query<LogQuery>, QueryRejection>,
 ) -> Answer<api::Log> {
-    let Ok(Query(Page { from })) = page else {
+    let Ok(Query(LogQuery { from })) = page else {
         return Err(Failure::new(
             ErrorCode::BadRequest,
             "from is not a number",
@@ -156,16 +158,17 @@ async fn log(
     }
 }
 
+/// Handles the operator's command that the path names.
 async fn order(
     State(app): Shared,
     Operator(operator): Operator,
     path: Uri,
     body: Result<Bytes, BytesRejection>,
 ) -> Answer<api::Done> {
-    let body = body.map_err(|rejection| unread(&rejection, limits::BODY))?;
+    let body = body.map_err(|rejection| unreadable_body(&rejection, limits::BODY))?;
     let name = path.path().trim_start_matches("/v1/");
     app.execute_command(
-        OperatorCommand::read(name, &body).map_err(|error| misshapen(&error))?,
+        OperatorCommand::read(name, &body).map_err(|error| invalid_json(&error))?,
         operator,
     )
     .await
@@ -174,29 +177,29 @@ async fn order(
 async fn volume(
     State(app): Shared,
     Operator(operator): Operator,
-    Posted(order): Posted<api::VolumeOrder>,
+    JsonBody(order): JsonBody<api::VolumeOrder>,
 ) -> Answer<()> {
-    let result = app.node.have_done(|token| ToNode::Volume { token, operator, order }, None);
+    let result = app.node.execute(|token| ToNode::Volume { token, operator, order }, None);
     done(result.await?, "`kodo volume NAME` shows it on every node")
 }
 
-/// Ignores the body.
+/// Handles `kodo takeover-anyway`, and ignores the body.
 async fn takeover_anyway(State(app): Shared, Operator(operator): Operator) -> Answer<api::Done> {
     app.execute_command(OperatorCommand::TakeoverAnyway, operator).await
 }
 
-/// Takes an update, to stage it or only to compare it.
-async fn file(
+/// Handles a sealed change, to stage it or only to compare it.
+async fn submit_change(
     State(app): Shared,
     Operator(operator): Operator,
     path: Uri,
-    Sealed(file): Sealed,
+    RawBody(file): RawBody,
 ) -> Answer<api::FileRead> {
     let message = |token| match path.path() {
         api::IMAGE_DIFF => ToNode::ImageFile { token, operator },
         path => ToNode::File { token, operator, stage: path == api::FILE },
     };
-    let read = app.node.file(message, &file).await??;
+    let read = app.node.submit_change(message, &file).await??;
     Ok(Json(api::FileRead {
         hash: api::hash(read.hash),
         changes: read.changes,
@@ -209,7 +212,7 @@ async fn file(
 async fn enrol(State(app): Shared, Operator(operator): Operator) -> Answer<()> {
     app.log_command(&operator, "store the keys in the firmware").await;
     let hint = "without enrolled keys, this machine must boot from its own disk or USB drive, or from files that contain the keys";
-    done(app.node.have_done(ToNode::Enrol, None).await?, hint)
+    done(app.node.execute(ToNode::Enrol, None).await?, hint)
 }
 
 async fn not_found() -> Failure {

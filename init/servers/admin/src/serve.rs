@@ -44,6 +44,7 @@ pub(crate) fn start(app: &Arc<App>) {
     }
 }
 
+/// Accepts connections on one address forever, and serves each in a task of its own.
 async fn listen(
     (address, transport): (SocketAddr, Transport),
     router: Router,
@@ -57,9 +58,9 @@ async fn listen(
             sleep(limits::BIND_RETRY).await;
             continue;
         };
-        let (peer, place, gone) = lock(&connections).enter(from.ip());
+        let (peer, place, gone) = lock(&connections).register(from.ip());
         if let Some(gone) = gone {
-            app.events.happened(ClientFault::Crowd, gone);
+            app.events.record(ClientFault::TooManyConnections, gone);
         }
         let is_streaming = Arc::clone(&peer.is_streaming);
         let connection = negotiate(stream, app.tls(), transport, peer, router.clone());
@@ -80,6 +81,7 @@ async fn listen(
     }
 }
 
+/// Binds to `address`, and retries until that succeeds.
 async fn bind(address: SocketAddr) -> TcpListener {
     let mut tries = 0_u32;
     loop {

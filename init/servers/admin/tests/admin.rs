@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::thread;
 use std::time::Instant;
 
-use crate::common::child::{Child, PORT, SECRET, call};
+use crate::common::child::{AdminProcess, PORT, SECRET, call};
 use crate::common::{eventually, healthy, pair};
 use kodo_admin::{self as admin, AdminConfig, limits};
 use kodo_api::{self as api, FileRefused};
@@ -22,8 +22,8 @@ fn by_ben(command: Command) -> Request {
 }
 
 #[test]
-fn status_is_the_nodes_own() {
-    let child = Child::new(|_| Some(Reply::Status(healthy())));
+fn status_is_fetched_from_pid1() {
+    let child = AdminProcess::new(|_| Some(Reply::Status(healthy())));
     let (status, body) = child.get("/v1/status");
     assert_eq!(status, 200);
     let mut expected = api::Status::from(&healthy());
@@ -33,12 +33,12 @@ fn status_is_the_nodes_own() {
     let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
     assert!(now.abs_diff(got.clock.as_ref().unwrap().time_ms / 1000) < 60);
     assert_eq!(api::Status { clock: None, ..got }, expected);
-    child.was_asked(&Request::Status);
+    child.assert_request(&Request::Status);
 }
 
 #[test]
-fn log_pages() {
-    let child = Child::new(|request| {
+fn log_is_paged_by_from() {
+    let child = AdminProcess::new(|request| {
         let Request::Log { from } = *request else {
             return None;
         };
@@ -63,8 +63,8 @@ fn log_pages() {
 }
 
 #[test]
-fn wishes_reach_the_node_by_id_and_with_a_name() {
-    let child = Child::ok();
+fn commands_reach_pid1_with_ids_and_the_operators_name() {
+    let child = AdminProcess::ok();
     for (path, body, command) in [
         ("/v1/standby", r#"{"node":"node2","on":true}"#, Command::Standby(NodeId(1), true)),
         ("/v1/standby", r#"{"node":"node1","on":false}"#, Command::Standby(NodeId(0), false)),
@@ -89,7 +89,7 @@ fn wishes_reach_the_node_by_id_and_with_a_name() {
             (200, &json!(2), &json!(2)),
             "{path}"
         );
-        child.was_asked(&by_ben(command));
+        child.assert_request(&by_ben(command));
     }
     for (path, body) in [
         ("/v1/standby", r#"{"node":"node2","on":true}"#),
@@ -110,8 +110,8 @@ fn wishes_reach_the_node_by_id_and_with_a_name() {
 }
 
 #[test]
-fn what_disks_keep_is_not_forgotten() {
-    let child = Child::new(|_| {
+fn setting_stored_on_a_disk_has_no_forgotten_by() {
+    let child = AdminProcess::new(|_| {
         let disks = NodeSet::only(NodeId(1));
         Some(Reply::Ok { nodes: 2, disks })
     });
@@ -121,8 +121,8 @@ fn what_disks_keep_is_not_forgotten() {
 }
 
 #[test]
-fn drills_and_halts() {
-    let child = Child::ok();
+fn drills_and_halts_reach_pid1() {
+    let child = AdminProcess::ok();
     let operator = || "ben".try_into().unwrap();
     for (kind, drill) in [
         ("service-kill", Drill::ServiceKill),
@@ -131,18 +131,18 @@ fn drills_and_halts() {
         ("pid1-dies", Drill::Pid1Dies),
     ] {
         assert_eq!(child.post("/v1/drill", &json!({ "kind": kind }).to_string()).0, 200);
-        child.was_asked(&Request::Drill { drill, operator: operator() });
+        child.assert_request(&Request::Drill { drill, operator: operator() });
     }
     for (kind, halt) in [("power-off", Halt::PowerOff), ("reboot", Halt::Reboot)] {
         assert_eq!(child.post("/v1/halt", &json!({ "kind": kind }).to_string()).0, 200);
-        child.was_asked(&Request::Halt { halt, operator: operator() });
+        child.assert_request(&Request::Halt { halt, operator: operator() });
     }
 }
 
 #[test]
-fn a_wish_that_stays_open_says_why() {
+fn pending_command_returns_a_warning() {
     let why = "node2 is full; until that ends www stays on node1";
-    let child = Child::new(move |_| {
+    let child = AdminProcess::new(move |_| {
         Some(Reply::Open { disks: NodeSet::EMPTY, nodes: 2, why: why.try_into().unwrap() })
     });
     let (status, answer) = child.post("/v1/move", r#"{"group":"www","node":"node2"}"#);
@@ -151,7 +151,7 @@ fn a_wish_that_stays_open_says_why() {
 }
 
 #[test]
-fn refusals_say_what_to_do() {
+fn refusals_have_a_status_and_a_hint() {
     for (refused, status) in [
         (Refused::Engine(Refusal::Unknown), 404),
         (Refused::Engine(Refusal::NotMember), 409),
@@ -163,7 +163,7 @@ fn refusals_say_what_to_do() {
         (Refused::Engine(Refusal::NotNow), 409),
         (Refused::DrillsForbidden, 403),
     ] {
-        let child = Child::new(move |_| Some(Reply::Refused(refused)));
+        let child = AdminProcess::new(move |_| Some(Reply::Refused(refused)));
         let (got, body) = child.post("/v1/takeover-anyway", "");
         assert_eq!(got, status, "{refused:?}");
         let error: api::Error = serde_json::from_value(body).unwrap();
@@ -172,19 +172,19 @@ fn refusals_say_what_to_do() {
 }
 
 #[test]
-fn unknown_names_are_told_the_known_ones() {
-    let child = Child::ok();
+fn unknown_node_error_lists_the_known_nodes() {
+    let child = AdminProcess::ok();
     let (status, body) = child.post("/v1/move", r#"{"group":"www","node":"node3"}"#);
     assert_eq!(status, 404);
     assert_eq!(body["error"], "the cluster file has no node \"node3\"");
     assert_eq!(body["hint"], "it has node1, node2");
     assert_eq!(body["code"], "not-found");
-    child.was_asked_nothing();
+    child.assert_no_request();
 }
 
 #[test]
-fn nobody_gets_past_without_a_token() {
-    let child = Child::ok();
+fn routes_require_a_valid_token() {
+    let child = AdminProcess::ok();
     for (method, path) in [
         ("GET", "/v1/status"),
         ("GET", "/v1/log"),
@@ -204,14 +204,14 @@ fn nobody_gets_past_without_a_token() {
     for wrong in ["a token of the test", "A TOKEN OF THE TESTS", "anna"] {
         assert_eq!(child.call("GET", "/v1/status", Some(wrong), "").0, 401);
     }
-    child.was_asked_nothing();
+    child.assert_no_request();
     let head = "GET /v1/status HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
-    assert!(child.raw(head.as_bytes()).to_lowercase().contains("www-authenticate: bearer"));
+    assert!(child.send_raw(head.as_bytes()).to_lowercase().contains("www-authenticate: bearer"));
 }
 
 #[test]
-fn guessing_is_slow_and_locks_nobody_out() {
-    let child = Child::new(|_| Some(Reply::Status(healthy())));
+fn wrong_tokens_are_delayed_without_blocking_operators() {
+    let child = AdminProcess::new(|_| Some(Reply::Status(healthy())));
     let begun = Instant::now();
     assert_eq!(child.call("GET", "/v1/status", Some("guess"), "").0, 401);
     assert!(begun.elapsed() >= limits::WRONG_TOKEN);
@@ -231,7 +231,7 @@ fn guessing_is_slow_and_locks_nobody_out() {
 
 #[test]
 fn slow_connections_lock_no_operator_out() {
-    let child = Child::new(|_| Some(Reply::Status(healthy())));
+    let child = AdminProcess::new(|_| Some(Reply::Status(healthy())));
     let mut held = Vec::new();
     for source in 1..=6 {
         for _ in 0..12 {
@@ -264,8 +264,8 @@ fn connect_from(source: [u8; 4], to: SocketAddr) -> TcpStream {
 }
 
 #[test]
-fn a_silent_node_is_explained() {
-    let child = Child::new(|_| None);
+fn silent_pid1_gives_a_504_with_a_reason() {
+    let child = AdminProcess::new(|_| None);
     let begun = Instant::now();
     let (status, body) = child.get("/v1/status");
     assert_eq!(status, 504);
@@ -275,7 +275,7 @@ fn a_silent_node_is_explained() {
 
 #[test]
 fn a_stuck_node_is_asked_a_bounded_number_of_times() {
-    let child = Child::new(|_| None);
+    let child = AdminProcess::new(|_| None);
     let address = child.address;
     let statuses: Vec<u16> = thread::scope(|scope| {
         let callers: Vec<_> = (0..admin::limits::PENDING + 2)
@@ -291,7 +291,7 @@ fn a_stuck_node_is_asked_a_bounded_number_of_times() {
 
 #[test]
 fn a_late_answer_is_not_given_to_the_next_question() {
-    let child = Child::with(|pid1, _| {
+    let child = AdminProcess::with(|pid1, _| {
         pid1.set_read_timeout(None).unwrap();
         let mut buffer = vec![0; DATAGRAM];
         let mut open = Vec::new();
@@ -320,9 +320,9 @@ fn a_late_answer_is_not_given_to_the_next_question() {
 }
 
 #[test]
-fn the_child_says_that_it_works_when_asked() {
+fn admin_process_answers_pings() {
     let (told, hears) = std::sync::mpsc::channel();
-    let _child = Child::with(move |pid1, _| {
+    let _child = AdminProcess::with(move |pid1, _| {
         let mut buffer = [0; 8];
         pid1.send(kodo_processes::channel::PING).unwrap();
         let length = pid1.recv(&mut buffer).unwrap();
@@ -334,15 +334,15 @@ fn the_child_says_that_it_works_when_asked() {
 }
 
 #[test]
-fn an_answer_of_another_kind_is_not_believed() {
-    let child = Child::ok();
+fn reply_of_the_wrong_kind_gives_a_500() {
+    let child = AdminProcess::ok();
     assert_eq!(child.get("/v1/status").0, 500);
     assert_eq!(child.get("/v1/log").0, 500);
 }
 
 #[test]
-fn nonsense_is_refused_in_json() {
-    let child = Child::ok();
+fn invalid_requests_get_json_errors() {
+    let child = AdminProcess::ok();
     for (method, path, body, status) in [
         ("GET", "/nowhere", "", 404),
         ("GET", "/v1/standby", "", 405),
@@ -361,12 +361,12 @@ fn nonsense_is_refused_in_json() {
     }
     let long = format!(r#"{{"node":"{}","on":true}}"#, "n".repeat(admin::limits::BODY));
     assert_eq!(child.post("/v1/standby", &long).0, 413);
-    child.was_asked_nothing();
+    child.assert_no_request();
 }
 
 #[test]
-fn heads_are_bounded() {
-    let child = Child::ok();
+fn oversized_request_headers_are_refused() {
+    let child = AdminProcess::ok();
     let long =
         format!("GET / HTTP/1.1\r\nHost: x\r\nX: {}\r\n\r\n", "x".repeat(2 * admin::limits::HEAD));
     let many = format!(
@@ -374,41 +374,41 @@ fn heads_are_bounded() {
         "X: y\r\n".repeat(2 * admin::limits::HEADERS)
     );
     for request in [long, many] {
-        let answer = child.raw(request.as_bytes());
+        let answer = child.send_raw(request.as_bytes());
         assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 431"), "{answer:?}");
     }
-    assert!(child.raw(b"\x16\x03\x01\x00\xffTLS?\r\n\r\n").starts_with("HTTP/1.1 400"));
+    assert!(child.send_raw(b"\x16\x03\x01\x00\xffTLS?\r\n\r\n").starts_with("HTTP/1.1 400"));
 }
 
 #[test]
 fn a_slow_head_is_cut_off() {
-    let child = Child::ok();
+    let child = AdminProcess::ok();
     let begun = Instant::now();
-    let answer = child.raw(b"GET / HTTP/1.1\r\nHost:");
+    let answer = child.send_raw(b"GET / HTTP/1.1\r\nHost:");
     assert!(!answer.contains("200 OK"));
     assert!(begun.elapsed() >= admin::limits::HEAD_TIMEOUT);
 }
 
 #[test]
 fn a_slow_body_is_cut_off() {
-    let child = Child::ok();
+    let child = AdminProcess::ok();
     let head = format!(
         "POST /v1/standby HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {SECRET}\r\n\
          Connection: close\r\nContent-Length: 30\r\n\r\n{{"
     );
-    assert!(child.raw(head.as_bytes()).starts_with("HTTP/1.1 408"));
-    child.was_asked_nothing();
+    assert!(child.send_raw(head.as_bytes()).starts_with("HTTP/1.1 408"));
+    child.assert_no_request();
 }
 
 #[test]
 fn the_page_is_self_contained() {
-    let child = Child::ok();
+    let child = AdminProcess::ok();
     let mut all = String::new();
     for (path, kind) in
         [("/", "text/html"), ("/page.js", "text/javascript"), ("/page.css", "text/css")]
     {
         let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
-        let answer = child.raw(request.as_bytes());
+        let answer = child.send_raw(request.as_bytes());
         let lower = answer.to_lowercase();
         assert!(lower.contains(&format!("content-type: {kind}")), "{path}");
         assert!(lower.contains("content-security-policy: default-src 'none'"));
@@ -418,7 +418,7 @@ fn the_page_is_self_contained() {
     for outside in ["http://", "https://", "//cdn", "innerHTML", "eval("] {
         assert!(!all.contains(outside), "{outside}");
     }
-    child.was_asked_nothing();
+    child.assert_no_request();
 }
 
 #[test]
@@ -438,11 +438,11 @@ fn an_address_that_is_not_there_yet_is_waited_for() {
 }
 
 /// A PID 1 that gives this verdict on every file, and keeps the files.
-fn keeper(
+fn pid1_with_verdict(
     verdict: Result<FileRead, FileRefused>,
-) -> (Child, std::sync::mpsc::Receiver<(bool, Vec<u8>)>) {
+) -> (AdminProcess, std::sync::mpsc::Receiver<(bool, Vec<u8>)>) {
     let (keeps, kept) = std::sync::mpsc::channel();
-    let child = Child::with(move |pid1, _| {
+    let child = AdminProcess::with(move |pid1, _| {
         pid1.set_read_timeout(None).unwrap();
         let channel = kodo_sys::seqpacket::Channel::from_fd(pid1.into());
         let mut buffer = vec![0; DATAGRAM];
@@ -477,7 +477,7 @@ fn a_file_goes_to_pid_1_unread() {
         staged: true,
         key_step: Some(kodo_api::KeyStep::Swap),
     };
-    let (child, kept) = keeper(Ok(read));
+    let (child, kept) = pid1_with_verdict(Ok(read));
     let sealed = "not even this child knows what it is ".repeat(1000);
     for (path, stage) in [("/v1/file", true), ("/v1/file/diff", false)] {
         let (status, answer) = child.post(path, &sealed);
@@ -504,10 +504,10 @@ fn a_file_goes_to_pid_1_unread() {
 fn recording_pid1(
     active: relay::ActiveConfiguration,
     update: Option<Vec<u8>>,
-    others: admin::Others,
-) -> (Child, std::sync::mpsc::Receiver<(String, Vec<u8>)>) {
+    others: admin::OtherNodes,
+) -> (AdminProcess, std::sync::mpsc::Receiver<(String, Vec<u8>)>) {
     let (keeps, kept) = std::sync::mpsc::channel();
-    let child = Child::among(others, move |pid1, _| {
+    let child = AdminProcess::with_peers(others, move |pid1, _| {
         pid1.set_read_timeout(None).unwrap();
         let channel = kodo_sys::seqpacket::Channel::from_fd(pid1.into());
         let mut buffer = vec![0; DATAGRAM];
@@ -551,7 +551,7 @@ fn an_update_that_a_node_missed_comes_from_another_one() {
         files: [("web".to_owned(), page)].into(),
         applied: kodo_api::Applied::default(),
     };
-    let alone = |token: &str| admin::Others {
+    let alone = |token: &str| admin::OtherNodes {
         tokens: vec![token.into()],
         keys: vec![kodo_engine::Key([7; 32])],
         nodes: Vec::new(),
@@ -559,7 +559,7 @@ fn an_update_that_a_node_missed_comes_from_another_one() {
     let update = vec![7; 300_000];
     let (ahead, _) = recording_pid1(active(5, 50), Some(update.clone()), alone("of the cluster"));
     let name = |name: &str| name.try_into().unwrap();
-    let others = admin::Others {
+    let others = admin::OtherNodes {
         nodes: vec![(name("node2"), vec![ahead.address.ip()])],
         ..alone("never sent")
     };
@@ -576,13 +576,13 @@ fn an_update_that_a_node_missed_comes_from_another_one() {
 }
 
 #[test]
-fn a_refused_file_says_why() {
+fn refused_file_returns_its_reason() {
     for (refused, status, says) in [
         (FileRefused::Busy, 409, "being read"),
         (FileRefused::Unread, 422, "without an answer"),
         (FileRefused::Wrong("line 7 is wrong".to_owned()), 422, "line 7 is wrong"),
     ] {
-        let (child, _kept) = keeper(Err(refused));
+        let (child, _kept) = pid1_with_verdict(Err(refused));
         let (got, answer) = child.post("/v1/file", "anything");
         assert_eq!(got, status);
         assert!(answer["error"].as_str().unwrap().contains(says), "{answer}");
@@ -591,14 +591,14 @@ fn a_refused_file_says_why() {
 
 #[test]
 fn a_staged_file_is_adopted_by_its_hash() {
-    let child = Child::ok();
+    let child = AdminProcess::ok();
     let (status, answer) = child.post("/v1/file/adopt", r#"{"hash": "0123456789abcdef"}"#);
     assert_eq!(status, 200);
     assert_eq!(answer["forgotten_by"], "a power loss of all nodes at once");
-    child.was_asked(&by_ben(Command::Adopt(0x0123_4567_89ab_cdef)));
+    child.assert_request(&by_ben(Command::Adopt(0x0123_4567_89ab_cdef)));
     assert_eq!(child.post("/v1/file/adopt", r#"{"hash": "web.toml"}"#).0, 400);
     let refused = Refused::Engine(Refusal::NotStaged(NodeId(1)));
-    let child = Child::new(move |_| Some(Reply::Refused(refused)));
+    let child = AdminProcess::new(move |_| Some(Reply::Refused(refused)));
     let (status, answer) = child.post("/v1/file/adopt", r#"{"hash": "01"}"#);
     assert_eq!(status, 409);
     assert!(answer["error"].as_str().unwrap().starts_with("node2 has not staged"), "{answer}");

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use crate::common::child::{Child, SECRET, VIEWER};
+use crate::common::child::{AdminProcess, SECRET, VIEWER};
 use kodo_api::{self as api, OperatorCommand};
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, SchemaGenerator};
@@ -31,6 +31,7 @@ impl Document {
         self.add("post", path, summary, &answer)
     }
 
+    /// Adds an operation, and returns it for further editing.
     fn add(&mut self, method: &str, path: &str, summary: &str, answer: &Value) -> &mut Value {
         let error = json!({"$ref": "#/components/responses/Error"});
         let responses =
@@ -40,7 +41,8 @@ impl Document {
         &mut self.paths[path][method]
     }
 
-    fn orders(&mut self) {
+    /// Adds a route for each variant of `OperatorCommand`.
+    fn add_commands(&mut self) {
         let order = self.schemas.subschema_for::<OperatorCommand>();
         let name = order.get("$ref").unwrap().as_str().unwrap().rsplit('/').next().unwrap();
         let order = self.schemas.definitions_mut().remove(name).unwrap();
@@ -144,7 +146,7 @@ fn document() -> Value {
         &json!({"text/plain": {"schema": text}}),
     );
 
-    described.orders();
+    described.add_commands();
     described
         .post::<Vec<String>>(api::ALERT_TEST, "Sends a test alert. Answers with the channels.");
     let order = body_of(&described.json::<api::VolumeOrder>());
@@ -238,7 +240,7 @@ fn every_path_in_the_sources_is_documented() {
 
 #[test]
 fn a_viewer_can_change_nothing() {
-    let child = Child::ok();
+    let child = AdminProcess::ok();
     let document = document();
     let paths = document["paths"].as_object().unwrap();
     let (changing, reading): (Vec<_>, Vec<_>) =
@@ -249,7 +251,7 @@ fn a_viewer_can_change_nothing() {
         assert_eq!(child.call("GET", path, Some(VIEWER), "").0, 405, "{path}");
         assert_eq!(child.call("POST", path, None, "").0, 401, "{path}");
     }
-    child.was_asked_nothing();
+    child.assert_no_request();
     for (path, _) in reading {
         let (status, answer) = child.call("GET", path, Some(VIEWER), "");
         assert!(![401, 403, 405].contains(&status), "{path}: {answer}");

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/prometheus/rules.yml");
 const DASHBOARD: &str = include_str!("../../../../docs/prometheus/grafana.json");
 
-/// JSON is YAML too.
+/// Runs `promtool VERB rules` on `input`, and asserts that it succeeds. JSON is YAML too.
 fn promtool(verb: &str, input: &Value) {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, input.to_string()).unwrap();
@@ -22,6 +22,7 @@ fn promtool(verb: &str, input: &Value) {
     );
 }
 
+/// The names of the kodo metrics in a text, without their prefix.
 fn names(text: &str) -> BTreeSet<String> {
     let words = text.split(|c: char| !c.is_ascii_lowercase() && c != '_');
     words.filter_map(|word| word.strip_prefix("kodo_")).map(str::to_owned).collect()

@@ -3,21 +3,22 @@
 use crate::common::healthy;
 use kodo_api::{self as api, DrillKind, HaltKind, OperatorCommand};
 use kodo_engine::placement::{Nodes, State};
-use kodo_engine::surface::{Health, Keeping, Level, PathState, ReplicaRisk};
+use kodo_engine::surface::{Health, Level, PathState, RecordStorage, ReplicaRisk};
 use kodo_engine::{NodeId, NodeSet};
 use kodo_node::Now;
 use kodo_node::io::{
     LogLine, ReplicaState, ReplicaStatus, Reply, Request, Resync, Token, VolumeFacts,
 };
 use kodo_node::status::{
-    Bar, DiskStatus, GroupState, NodeRole, Status, Stranger, VolumeStatus, WitnessStatus,
+    Bar, DiskStatus, ForeignHost, GroupState, NodeRole, Status, VolumeStatus, WitnessStatus,
     WitnessWord,
 };
 use kodo_processes::admin::{FromNode, ToNode};
 use kodo_processes::channel::{DATAGRAM, Malformed, TooLarge};
 use serde_json::json;
 
-fn seen(status: &Status) -> api::Status {
+/// The status as the API shows it.
+fn api_status(status: &Status) -> api::Status {
     api::Status::from(status)
 }
 
@@ -28,7 +29,7 @@ fn status_of_a_healthy_pair() {
     let facts = json!({"leaving": false, "foreign": false, "reachable": true, "lost": false,
                        "found": true, "unsteady": false});
     assert_eq!(
-        serde_json::to_value(seen(&healthy())).unwrap(),
+        serde_json::to_value(api_status(&healthy())).unwrap(),
         json!({
             "schema": 1,
             "cluster": "web",
@@ -106,10 +107,10 @@ fn a_witness_that_answers_is_no_concern() {
         let mut good = witness(true, Some(1_500), word);
         good.holder = Some("node1".try_into().unwrap());
         status.witness = Some(good);
-        assert!(seen(&status).concerns.is_empty());
+        assert!(api_status(&status).concerns.is_empty());
     }
     assert_eq!(
-        serde_json::to_value(seen(&status).witness).unwrap(),
+        serde_json::to_value(api_status(&status).witness).unwrap(),
         json!({"address": "192.168.0.5", "reachable": true, "since_ms": 1500,
                "life": "0123456789abcdef", "word": "taken", "holder": "node1"})
     );
@@ -120,10 +121,10 @@ fn slow_witness_and_unmet_peer_are_concerns_with_a_remedy() {
     let mut status = healthy();
     let slow = Some(Now::from_millis(120));
     status.witness = Some(WitnessStatus { slow, ..witness(true, Some(1), WitnessWord::Idle) });
-    assert!(seen(&status).concerns[0].contains("answers after 120 ms"));
+    assert!(api_status(&status).concerns[0].contains("answers after 120 ms"));
     status.holdup = Some(kodo_engine::surface::Holdup::UnmetPeer);
     status.nodes[1].role = kodo_node::status::NodeRole::Dead;
-    assert!(seen(&status).concerns[0].contains("`kodo fence node2 off --file FILE`"));
+    assert!(api_status(&status).concerns[0].contains("`kodo fence node2 off --file FILE`"));
 }
 
 #[test]
@@ -135,13 +136,13 @@ fn node_that_waits_for_the_hold_off_does_not_advise_a_takeover() {
         [(WitnessWord::HoldingOff, "end of its hold-off"), (WitnessWord::Idle, "takeover-anyway")]
     {
         status.witness = Some(witness(true, Some(1), word));
-        assert!(seen(&status).concerns[0].contains(advice), "{word:?}");
+        assert!(api_status(&status).concerns[0].contains(advice), "{word:?}");
     }
 }
 
 /// Makes a machine outside the cluster answer for the address of www.
-fn steal(status: &mut Status) {
-    let stranger = Stranger {
+fn add_address_conflict(status: &mut Status) {
+    let stranger = ForeignHost {
         address: "192.168.0.33".try_into().unwrap(),
         mac: "52:54:00:00:09:01".try_into().unwrap(),
         group: "www".try_into().unwrap(),
@@ -150,7 +151,7 @@ fn steal(status: &mut Status) {
 }
 
 /// Gives node1 a volume in this state.
-fn copy(status: &mut Status, state: ReplicaState) -> &mut VolumeStatus {
+fn add_volume(status: &mut Status, state: ReplicaState) -> &mut VolumeStatus {
     let copy = ReplicaStatus { state, ..ReplicaStatus::default() };
     let name = "data".try_into().unwrap();
     let peer = Some("node2".try_into().unwrap());
@@ -170,7 +171,7 @@ fn copy(status: &mut Status, state: ReplicaState) -> &mut VolumeStatus {
 }
 
 /// The group runs on node2, and may not run on node1, which answers.
-fn bar(status: &mut Status, bar: Bar) {
+fn ban_group(status: &mut Status, bar: Bar) {
     let group = &mut status.groups[0];
     group.holder = Some("node2".try_into().unwrap());
     group.state = GroupState::Blocked;
@@ -182,8 +183,8 @@ fn bar(status: &mut Status, bar: Bar) {
 fn volume_is_nearly_full_or_has_a_known_problem() {
     let concerns = |state, facts| {
         let mut status = healthy();
-        copy(&mut status, state).facts = facts;
-        seen(&status).concerns.join("; ")
+        add_volume(&mut status, state).facts = facts;
+        api_status(&status).concerns.join("; ")
     };
     let with = |used, errors| {
         let usage = Some(kodo_node::io::Usage { free: 5 << 20, used, errors });
@@ -198,9 +199,9 @@ fn volume_is_nearly_full_or_has_a_known_problem() {
 }
 
 /// Makes the volume a member of www.
-fn replica(status: &mut Status, state: ReplicaState) -> &mut VolumeStatus {
+fn add_member_volume(status: &mut Status, state: ReplicaState) -> &mut VolumeStatus {
     status.members[0].name = "data".try_into().unwrap();
-    copy(status, state)
+    add_volume(status, state)
 }
 
 #[test]
@@ -217,8 +218,8 @@ fn status_opens_with_the_replica_that_keeps_a_group_down() {
         status.nodes[1].role = kodo_node::status::NodeRole::Dead;
         status.groups[0].holder = None;
         status.groups[0].runs_on = NodeSet::EMPTY;
-        replica(&mut status, ReplicaState::Unsure).risk = Some(risk);
-        let concerns = seen(&status).concerns;
+        add_member_volume(&mut status, ReplicaState::Unsure).risk = Some(risk);
+        let concerns = api_status(&status).concerns;
         assert!(concerns.len() > 2 && concerns[0].starts_with(cause), "{concerns:?}");
         assert!(concerns[0].ends_with("`kodo volume data vouch node1`"));
     }
@@ -229,8 +230,8 @@ fn advice_after_a_split_brain_names_the_replica_that_does_not_serve() {
     for (holder, other) in [("node1", "node2"), ("node2", "node1")] {
         let mut status = healthy();
         status.groups[0].holder = Some(holder.try_into().unwrap());
-        replica(&mut status, ReplicaState::Alone).facts.diverged = true;
-        let concerns = seen(&status).concerns.join("; ");
+        add_member_volume(&mut status, ReplicaState::Alone).facts.diverged = true;
+        let concerns = api_status(&status).concerns.join("; ");
         assert!(
             concerns.contains(&format!("run `kodo volume data discard {other}`")),
             "{concerns}"
@@ -239,176 +240,178 @@ fn advice_after_a_split_brain_names_the_replica_that_does_not_serve() {
 }
 
 #[test]
-fn every_fault_is_a_concern_and_says_where() {
-    type Break = fn(&mut Status);
-    let cases: [(&str, Break); 43] = [
+fn every_fault_has_a_concern_that_names_its_location() {
+    type Fault = fn(&mut Status);
+    let cases: [(&str, Fault); 43] = [
         (
             "node1 is not a cluster member: it has just booted, has no quorum, or was excluded by the others",
-            |s| {
-                s.view = None;
+            |status| {
+                status.view = None;
             },
         ),
         (
             "maintenance is on: nothing is started, stopped, moved or failed over, \
              until `kodo maintenance off`",
-            |s| s.maintenance = true,
+            |status| status.maintenance = true,
         ),
-        ("www runs nowhere", |s| {
-            s.groups[0].holder = None;
-            s.groups[0].runs_on = NodeSet::EMPTY;
+        ("www runs nowhere", |status| {
+            status.groups[0].holder = None;
+            status.groups[0].runs_on = NodeSet::EMPTY;
         }),
         (
             "www could not be stopped on node1: it stays blocked there until `kodo cleanup www`",
-            |s| {
-                s.groups[0].state = GroupState::Blocked;
-                s.groups[0].sees.banned = NodeSet::only(NodeId(0));
-                s.groups[0].stuck_on = Some("node1".try_into().unwrap());
+            |status| {
+                status.groups[0].state = GroupState::Blocked;
+                status.groups[0].sees.banned = NodeSet::only(NodeId(0));
+                status.groups[0].stuck_on = Some("node1".try_into().unwrap());
             },
         ),
-        ("www runs nowhere: node1 waits for db", |s| {
-            s.groups[0].holder = None;
-            s.groups[0].runs_on = NodeSet::EMPTY;
-            s.groups[0].waits_for = Some("db".try_into().unwrap());
+        ("www runs nowhere: node1 waits for db", |status| {
+            status.groups[0].holder = None;
+            status.groups[0].runs_on = NodeSet::EMPTY;
+            status.groups[0].waits_for = Some("db".try_into().unwrap());
         }),
         (
             "www is not managed: it is only monitored, and does not fail over, until `kodo manage www`",
-            |s| s.groups[0].managed = false,
+            |status| status.groups[0].managed = false,
         ),
-        ("www runs nowhere", |s| {
-            s.groups[0].holder = None;
-            s.groups[0].clones = Some(2);
-            s.groups[0].runs_on = NodeSet::EMPTY;
+        ("www runs nowhere", |status| {
+            status.groups[0].holder = None;
+            status.groups[0].clones = Some(2);
+            status.groups[0].runs_on = NodeSet::EMPTY;
         }),
-        ("www runs on node1 only, and should on 2 nodes", |s| {
-            s.groups[0].holder = None;
-            s.groups[0].clones = Some(2);
+        ("www runs on node1 only, and should on 2 nodes", |status| {
+            status.groups[0].holder = None;
+            status.groups[0].clones = Some(2);
         }),
         (
             "node2 is in quarantine: it failed too often, and takes nothing until `kodo online node2`",
-            |s| {
-                s.nodes[1].quarantined = true;
-                s.sees.quarantined = NodeSet::only(NodeId(1));
+            |status| {
+                status.nodes[1].quarantined = true;
+                status.sees.quarantined = NodeSet::only(NodeId(1));
             },
         ),
         (
             "node1 is in quarantine: it failed too often, and runs groups only as long as no other \
              node can, until `kodo online node1`",
-            |s| s.nodes[0].quarantined = true,
+            |status| status.nodes[0].quarantined = true,
         ),
         (
             "another host, 52:54:00:00:09:01, answers for 192.168.0.33: clients may reach that \
              host instead of www; power it off or give it another address",
-            steal,
+            add_address_conflict,
         ),
         (
             "another host, 52:54:00:00:09:01, answers for 192.168.0.33: node1 cannot serve www; \
              power it off or give it another address",
-            |s| {
-                steal(s);
-                s.groups[0].holder = Some("node2".try_into().unwrap());
-                s.groups[0].state = GroupState::Blocked;
-                s.groups[0].bar = Some(Bar::Address);
-                s.groups[0].sees.banned = NodeSet::only(NodeId(0));
+            |status| {
+                add_address_conflict(status);
+                status.groups[0].holder = Some("node2".try_into().unwrap());
+                status.groups[0].state = GroupState::Blocked;
+                status.groups[0].bar = Some(Bar::Address);
+                status.groups[0].sees.banned = NodeSet::only(NodeId(0));
             },
         ),
         (
             "www may not run on node1 at present: another host had its address until a moment ago",
-            |s| bar(s, Bar::Address),
+            |status| ban_group(status, Bar::Address),
         ),
         (
             "www may not run on node1 at present: it failed there; fix the cause, then \
              `kodo cleanup www`, or wait 9 min",
-            |s| bar(s, Bar::Failed(Now::from_secs(540))),
+            |status| ban_group(status, Bar::Failed(Now::from_secs(540))),
         ),
         (
             "www may not run on node1 at present: it is guarded, and the watchdog there fires too \
              late, or there is none",
-            |s| bar(s, Bar::Watchdog),
+            |status| ban_group(status, Bar::Watchdog),
         ),
-        ("www may not run on node2 at present", |s| {
-            s.groups[0].sees.banned = NodeSet::only(NodeId(1));
+        ("www may not run on node2 at present", |status| {
+            status.groups[0].sees.banned = NodeSet::only(NodeId(1));
         }),
-        ("node2 is degraded", |s| {
-            s.nodes[1].health = Health::Yellow;
+        ("node2 is degraded", |status| {
+            status.nodes[1].health = Health::Yellow;
         }),
         (
             "node1 is unhealthy: coretemp Package id 0 has 97 C, its limit is 95 C (crit 100 C)",
-            |s| {
-                s.nodes[0].health = Health::Red;
+            |status| {
+                status.nodes[0].health = Health::Red;
                 let why = "coretemp Package id 0 has 97 C, its limit is 95 C (crit 100 C)";
-                s.health_cause = why.try_into().unwrap();
+                status.health_cause = why.try_into().unwrap();
             },
         ),
-        ("node2's state partition does not answer: it cannot save operator settings", |s| {
-            s.nodes[1].disk = DiskStatus::Failing;
+        ("node2's state partition does not answer: it cannot save operator settings", |status| {
+            status.nodes[1].disk = DiskStatus::Failing;
         }),
-        ("www is stopping on node1", |s| {
-            s.groups[0].state = GroupState::Stopping;
-            s.groups[0].runs_on = NodeSet::EMPTY;
+        ("www is stopping on node1", |status| {
+            status.groups[0].state = GroupState::Stopping;
+            status.groups[0].runs_on = NodeSet::EMPTY;
         }),
-        ("node2 is dead: silent for 12 s", |s| {
-            s.nodes[1].role = NodeRole::Dead;
-            s.nodes[1].silent = Some(Now::from_millis(12_345));
-            s.nodes[1].paths[0].state = PathState::Down; // follows from the silence
+        ("node2 is dead: silent for 12 s", |status| {
+            status.nodes[1].role = NodeRole::Dead;
+            status.nodes[1].silent = Some(Now::from_millis(12_345));
+            status.nodes[1].paths[0].state = PathState::Down; // follows from the silence
         }),
-        ("node2 has sent no heartbeat yet", |s| {
-            s.nodes[1].role = NodeRole::Dead;
-            s.nodes[1].silent = None;
+        ("node2 has sent no heartbeat yet", |status| {
+            status.nodes[1].role = NodeRole::Dead;
+            status.nodes[1].silent = None;
         }),
         (
             "node2 is not a member: it has just booted, or not every member receives its heartbeats",
-            |s| {
-                s.nodes[1].role = NodeRole::Observer;
+            |status| {
+                status.nodes[1].role = NodeRole::Observer;
             },
         ),
-        ("node2 is refused: another machine has the same identity", |s| {
-            s.nodes[1].role = NodeRole::Refused;
+        ("node2 is refused: another machine has the same identity", |status| {
+            status.nodes[1].role = NodeRole::Refused;
         }),
-        ("node2 was put on standby and runs no groups until `kodo online node2`", |s| {
-            s.nodes[1].standby = true;
+        ("node2 was put on standby and runs no groups until `kodo online node2`", |status| {
+            status.nodes[1].standby = true;
         }),
-        ("node2 runs another cluster file: manual moves are refused", |s| {
-            s.nodes[1].same_file = false;
+        ("node2 runs another cluster file: manual moves are refused", |status| {
+            status.nodes[1].same_file = false;
         }),
-        ("path crossover to node2 is down", |s| {
-            s.nodes[1].paths[0].state = PathState::Down;
+        ("path crossover to node2 is down", |status| {
+            status.nodes[1].paths[0].state = PathState::Down;
         }),
-        ("path lan to node2 works one way only", |s| {
-            s.nodes[1].paths[1].state = PathState::OneWay;
+        ("path lan to node2 works one way only", |status| {
+            status.nodes[1].paths[1].state = PathState::OneWay;
         }),
-        ("node1 does not reach the public network", |s| {
-            s.reachable = false;
+        ("node1 does not reach the public network", |status| {
+            status.reachable = false;
         }),
-        ("node1 has no watchdog: if it hangs, nothing resets it", |s| {
-            s.watchdog = None;
+        ("node1 has no watchdog: if it hangs, nothing resets it", |status| {
+            status.watchdog = None;
         }),
-        ("node1 has no usable replica of data: see its log", |s| {
-            copy(s, ReplicaState::Unusable);
+        ("node1 has no usable replica of data: see its log", |status| {
+            add_volume(status, ReplicaState::Unusable);
         }),
-        ("data is being copied to node1: 43 % done, 9 min left", |s| {
+        ("data is being copied to node1: 43 % done, 9 min left", |status| {
             let left = Some(Now::from_secs(540));
-            copy(s, ReplicaState::Unusable).facts.resync = Some(Resync { done: 43, left });
+            add_volume(status, ReplicaState::Unusable).facts.resync =
+                Some(Resync { done: 43, left });
         }),
-        ("data is being copied from node1 to the other node: 0 % done", |s| {
-            copy(s, ReplicaState::Alone).facts.resync = Some(Resync { done: 0, left: None });
+        ("data is being copied from node1 to the other node: 0 % done", |status| {
+            add_volume(status, ReplicaState::Alone).facts.resync =
+                Some(Resync { done: 0, left: None });
         }),
         (
             "the replica of data on node1 is the only current one: the other replica is not connected",
-            |s| {
-                copy(s, ReplicaState::Alone);
+            |status| {
+                add_volume(status, ReplicaState::Alone);
             },
         ),
         (
             "node1 does not know whether its replica of data is current: boot or reconnect the other node, which may be serving; only if that is off for good, `kodo volume data vouch node1`",
-            |s| {
-                copy(s, ReplicaState::Unsure);
+            |status| {
+                add_volume(status, ReplicaState::Unsure);
             },
         ),
         (
             "writes to data are paused on node1: the other replica is unreachable, and its node may \
              still take over",
-            |s| {
-                let volume = copy(s, ReplicaState::Unsure);
+            |status| {
+                let volume = add_volume(status, ReplicaState::Unsure);
                 volume.replica.asks = true;
                 volume.mounted = true;
                 volume.risk = Some(ReplicaRisk::AwaitsTakeover);
@@ -416,56 +419,56 @@ fn every_fault_is_a_concern_and_says_where() {
         ),
         (
             "data on node1 waits for a disk that does not answer: check the storage of both nodes",
-            |s| copy(s, ReplicaState::Synced).replica.is_stalled = true,
+            |status| add_volume(status, ReplicaState::Synced).replica.is_stalled = true,
         ),
         (
             "the replica of data on node1 is the only current one, and the third node has not recorded that: boot the other node only while node1 runs, or it may serve old data",
-            |s| copy(s, ReplicaState::Alone).risk = Some(ReplicaRisk::Unrecorded),
+            |status| add_volume(status, ReplicaState::Alone).risk = Some(ReplicaRisk::Unrecorded),
         ),
-        ("the third node has not yet recorded that both replicas of data are current", |s| {
-            copy(s, ReplicaState::Synced).keeping = Some(Keeping::NotYet);
+        ("the third node has not yet recorded that both replicas of data are current", |status| {
+            add_volume(status, ReplicaState::Synced).keeping = Some(RecordStorage::NotYet);
         }),
         (
             "the witness 192.168.0.5 has not answered for 12 s: if half of the nodes fail, the \
              rest has no quorum",
-            |s| {
-                s.witness = Some(witness(false, Some(12_345), WitnessWord::Idle));
+            |status| {
+                status.witness = Some(witness(false, Some(12_345), WitnessWord::Idle));
             },
         ),
         (
             "the witness 192.168.0.5 has not answered yet: if half of the nodes fail, the rest has no quorum",
-            |s| {
-                s.witness = Some(witness(false, None, WitnessWord::None));
+            |status| {
+                status.witness = Some(witness(false, None, WitnessWord::None));
             },
         ),
-        ("the witness 192.168.0.5 has just started and does not vote yet", |s| {
-            s.witness = Some(witness(true, Some(100), WitnessWord::HoldingOff));
+        ("the witness 192.168.0.5 has just started and does not vote yet", |status| {
+            status.witness = Some(witness(true, Some(100), WitnessWord::HoldingOff));
         }),
         (
             "the witness 192.168.0.5 never votes for this cluster: its --hold-off is too short",
-            |s| {
-                s.witness = Some(witness(true, Some(100), WitnessWord::WaitTooLong));
+            |status| {
+                status.witness = Some(witness(true, Some(100), WitnessWord::WaitTooLong));
             },
         ),
     ];
     for (concern, break_it) in cases {
         let mut status = healthy();
         break_it(&mut status);
-        let seen = seen(&status);
+        let seen = api_status(&status);
         assert_eq!(seen.concerns, [concern]);
         assert_eq!(seen.health, api::Health::Degraded);
     }
 }
 
 #[test]
-fn the_other_nodes_group_is_judged_by_its_holder() {
+fn group_on_another_node_is_a_concern_only_if_that_node_is_dead() {
     let mut status = healthy();
     status.groups[0].holder = Some("node2".try_into().unwrap());
     status.groups[0].state = GroupState::Stopped;
     status.groups[0].runs_on = NodeSet::only(NodeId(1));
-    assert_eq!(seen(&status).health, api::Health::Healthy);
+    assert_eq!(api_status(&status).health, api::Health::Healthy);
     status.nodes[1].role = NodeRole::Dead;
-    let concerns = seen(&status).concerns;
+    let concerns = api_status(&status).concerns;
     assert_eq!(concerns[0], "www was last seen on node2, which is silent");
 }
 
@@ -476,14 +479,14 @@ fn a_clone_on_all_its_nodes_is_no_concern() {
     status.groups[0].clones = Some(2);
     // A set may name more nodes than there are.
     status.groups[0].runs_on = NodeSet(0b111);
-    let seen = seen(&status);
+    let seen = api_status(&status);
     assert_eq!(seen.groups[0].nodes, ["node1", "node2"]);
     assert_eq!(seen.health, api::Health::Healthy);
 }
 
 #[test]
 fn group_that_restarts_on_another_node_is_down_also_for_an_older_node() {
-    let mut status = seen(&healthy());
+    let mut status = api_status(&healthy());
     status.groups[0].holder = Some("node2".into());
     status.groups[0].nodes.clear();
     let mut old =
@@ -501,7 +504,7 @@ fn report_of_another_node_gives_its_reason_only_while_heartbeats_show_the_proble
     for (health, expected) in
         [(api::NodeHealth::Red, &["too hot"][..]), (api::NodeHealth::Green, &[])]
     {
-        let mut status = seen(&healthy());
+        let mut status = api_status(&healthy());
         status.nodes[1].health = health;
         api::judge(&mut status, &[]);
         status.add_report("node2", &report);
@@ -514,7 +517,7 @@ fn attacks_and_past_failures_are_notes_not_degradation() {
     let mut status = healthy();
     status.counters.forged = 7;
     status.groups[0].failures = 1;
-    let seen = seen(&status);
+    let seen = api_status(&status);
     assert_eq!(seen.health, api::Health::Healthy);
     let notes =
         ["www failed 1 time on node1", "node1 rejected 7 heartbeats signed with a wrong key"];
@@ -522,8 +525,8 @@ fn attacks_and_past_failures_are_notes_not_degradation() {
 }
 
 #[test]
-fn an_older_reader_survives_a_newer_node() {
-    let mut value = serde_json::to_value(seen(&healthy())).unwrap();
+fn status_with_unknown_fields_and_values_is_parsed() {
+    let mut value = serde_json::to_value(api_status(&healthy())).unwrap();
     value["role"] = json!("ascended");
     value["groups"][0]["state"] = json!("frozen");
     value["nodes"][1]["paths"][0]["state"] = json!("quantum");
@@ -538,8 +541,8 @@ fn an_older_reader_survives_a_newer_node() {
 }
 
 #[test]
-fn a_newer_reader_survives_an_older_node() {
-    let mut value = serde_json::to_value(seen(&healthy())).unwrap();
+fn status_without_newer_fields_is_parsed() {
+    let mut value = serde_json::to_value(api_status(&healthy())).unwrap();
     let mut forget = |part: &str, names: &[&str]| {
         let part = value.pointer_mut(part).unwrap().as_object_mut().unwrap();
         names.iter().for_each(|name| drop(part.remove(*name)));
@@ -571,7 +574,7 @@ fn log_lines() {
 }
 
 #[test]
-fn orders_are_strict() {
+fn malformed_command_bodies_are_rejected() {
     let read = |name, body: &str| OperatorCommand::read(name, body.as_bytes());
     assert!(read("standby", r#"{"node": "a", "on": true}"#).is_ok());
     for bad in [
@@ -598,7 +601,7 @@ fn orders_are_strict() {
 }
 
 #[test]
-fn an_order_is_a_path_and_a_body() {
+fn commands_round_trip_through_path_and_body() {
     let group = "www".to_owned();
     let node = "node1".to_owned();
     let hash = "0123456789abcdef".to_owned();
@@ -639,7 +642,7 @@ fn an_order_is_a_path_and_a_body() {
 }
 
 /// The largest status that the node's limits allow.
-fn largest() -> Status {
+fn largest_status() -> Status {
     let mut status = healthy();
     let name: kodo_node::status::Name =
         "n".repeat(kodo_node::limits::NAME).as_str().try_into().unwrap();
@@ -704,7 +707,7 @@ fn largest() -> Status {
         scores: [i16::MAX; kodo_engine::limits::NODES],
     };
     group.bar = Some(Bar::Failed(Now::MAX));
-    let stranger = Stranger {
+    let stranger = ForeignHost {
         address: "f".repeat(kodo_node::limits::ADDRESS).as_str().try_into().unwrap(),
         mac: "f".repeat(kodo_node::limits::MAC).as_str().try_into().unwrap(),
         group: name.clone(),
@@ -729,7 +732,7 @@ fn largest() -> Status {
         mounted: true,
         facts,
         risk: Some(ReplicaRisk::Unrecorded),
-        keeping: Some(Keeping::OlderRelease),
+        keeping: Some(RecordStorage::OlderRelease),
     };
     status.volumes.resize(kodo_node::limits::VOLUMES, volume);
     group.waits_for = Some(name.clone());
@@ -749,8 +752,10 @@ fn largest() -> Status {
 #[test]
 fn the_largest_answers_fit_one_datagram() {
     let mut buffer = vec![0; DATAGRAM];
-    let status =
-        FromNode::Reply { token: Token(u32::MAX), reply: Box::new(Reply::Status(largest())) };
+    let status = FromNode::Reply {
+        token: Token(u32::MAX),
+        reply: Box::new(Reply::Status(largest_status())),
+    };
     let encoded = kodo_processes::channel::encode(&status, &mut buffer).unwrap();
     assert_eq!(kodo_processes::channel::decode::<FromNode>(encoded), Ok(status));
 
@@ -788,7 +793,7 @@ fn decoders_take_exactly_one_message() {
 }
 
 #[test]
-fn any_bytes_decode_to_something_or_nothing() {
+fn decoder_does_not_panic_on_random_bytes() {
     // PID 1 reads datagrams that a compromised child may write.
     let mut state = 1_u32;
     let mut random = || {

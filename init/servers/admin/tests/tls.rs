@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::common::child::{self, Child, PORT, SECRET};
+use crate::common::child::{self, AdminProcess, PORT, SECRET};
 use kodo_config::cluster::Secret;
 use kodo_config::cluster::TlsMode;
 use kodo_engine::NodeSet;
@@ -14,7 +14,7 @@ fn statuses(mode: TlsMode) -> [String; 3] {
     let authority = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&authority, own.cert.pem()).unwrap();
     let pem = own.cert.pem() + &own.signing_key.serialize_pem();
-    let child = Child::configured(
+    let child = AdminProcess::configured(
         |config| {
             config.tls = mode;
             config.certificate = (mode != TlsMode::Off).then_some(Secret::from(pem));

@@ -26,7 +26,7 @@ const CLIENT_PORT: u16 = 68;
 
 /// How a machine boots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Method {
+enum BootMethod {
     Bios,
     Uefi,
     Http,
@@ -34,9 +34,9 @@ enum Method {
     Unsupported(u16),
 }
 
-impl Method {
+impl BootMethod {
     /// Returns `None` for a client that is not boot firmware.
-    fn of(request: &Request<'_>) -> Option<Method> {
+    fn of(request: &Request<'_>) -> Option<BootMethod> {
         let class = request.option(option::VENDOR_CLASS)?;
         let http = class.starts_with(b"HTTPClient");
         if !http && !class.starts_with(b"PXEClient") {
@@ -45,17 +45,17 @@ impl Method {
         let architecture = request.option(option::ARCHITECTURE).and_then(<[u8]>::first_chunk);
         // x86-64 UEFI has two numbers each, because RFC 4578 and IANA's registry disagree.
         Some(match (http, architecture.map(|bytes| u16::from_be_bytes(*bytes))) {
-            (false, None | Some(0)) => Method::Bios,
-            (false, Some(7 | 9)) => Method::Uefi,
-            (true, None | Some(7 | 9 | 16 | 17)) => Method::Http,
-            (_, Some(other)) => Method::Unsupported(other),
+            (false, None | Some(0)) => BootMethod::Bios,
+            (false, Some(7 | 9)) => BootMethod::Uefi,
+            (true, None | Some(7 | 9 | 16 | 17)) => BootMethod::Http,
+            (_, Some(other)) => BootMethod::Unsupported(other),
         })
     }
 }
 
 /// Whether the client is an iPXE that can fetch and boot a kernel by HTTP. Small builds, such as
 /// VirtualBox's, cannot.
-fn can_use_http(request: &Request<'_>, method: Method) -> bool {
+fn can_use_http(request: &Request<'_>, method: BootMethod) -> bool {
     // From iPXE's `features.h`.
     const HTTP: u8 = 0x13;
     const BZIMAGE: u8 = 0x18;
@@ -65,12 +65,12 @@ fn can_use_http(request: &Request<'_>, method: Method) -> bool {
         features.push(*feature);
         rest = values.get(usize::from(*length)..).unwrap_or_default();
     }
-    features.contains(&HTTP) && (method != Method::Bios || features.contains(&BZIMAGE))
+    features.contains(&HTTP) && (method != BootMethod::Bios || features.contains(&BZIMAGE))
 }
 
 /// One boot of one machine. All replies within it name the same slot.
 #[derive(Debug)]
-struct Attempt {
+struct BootAttempt {
     mac: String,
     started_at: Instant,
     /// Transaction IDs. A request to [`PROXY_PORT`] has its own.
@@ -91,7 +91,7 @@ pub struct Dhcp {
     config: BootServer,
     leases: Option<Leases>,
     /// Oldest first.
-    attempts: VecDeque<Attempt>,
+    attempts: VecDeque<BootAttempt>,
     events: Vec<Event>,
 }
 
@@ -113,7 +113,7 @@ impl Dhcp {
     ) -> Option<(Vec<u8>, SocketAddrV4)> {
         self.events.clear();
         let request = Request::decode(datagram)?;
-        let method = Method::of(&request)?;
+        let method = BootMethod::of(&request)?;
         let server = request.address(option::SERVER_ID);
         let for_another = server.is_some_and(|server| server != self.config.address);
         if for_another || !matches!(request.kind()?, DISCOVER | REQUEST) {
@@ -122,7 +122,8 @@ impl Dhcp {
         let source = Some(*from.ip()).filter(|address| !address.is_unspecified());
         let relay = request.relay().filter(|_| port == SERVER_PORT);
         if let Some(why) = self.refusal(&request, method, relay.or(source)) {
-            self.events.push(Event::Warning(format!("ignored {}: {why}", self.who(&request))));
+            self.events
+                .push(Event::Warning(format!("ignored {}: {why}", self.describe_client(&request))));
             return None;
         }
         let is_local = relay.is_none_or(|relay| self.config.lan().contains(relay));
@@ -145,13 +146,13 @@ impl Dhcp {
     fn refusal(
         &self,
         request: &Request<'_>,
-        method: Method,
+        method: BootMethod,
         origin: Option<Ipv4Addr>,
     ) -> Option<String> {
         if !self.config.names.contains_key(&request.mac) && !self.config.answers_everyone() {
             return Some("no node of this cluster has this MAC address".to_owned());
         }
-        if let Method::Unsupported(architecture) = method {
+        if let BootMethod::Unsupported(architecture) = method {
             return Some(format!("its firmware (type {architecture}) is not BIOS or x86-64 UEFI"));
         }
         let origin = origin.filter(|origin| !self.config.serves((*origin).into()))?;
@@ -162,7 +163,7 @@ impl Dhcp {
     fn answer(
         &mut self,
         request: &Request<'_>,
-        method: Method,
+        method: BootMethod,
         assigns: bool,
         now: Instant,
     ) -> Option<(Vec<u8>, u8)> {
@@ -170,7 +171,7 @@ impl Dhcp {
         let server = self.config.address;
         let mut reply = Reply { kind, server, leased: None, file: "", options: Vec::new() };
         let is_for_us = request.address(option::SERVER_ID).is_some();
-        if method == Method::Http && (self.config.port.is_none() || self.config.has_grub()) {
+        if method == BootMethod::Http && (self.config.port.is_none() || self.config.has_grub()) {
             return None;
         }
         if let Some(leases) = self.leases.as_mut().filter(|_| assigns) {
@@ -194,21 +195,21 @@ impl Dhcp {
         // A PXE client that sees this class in its lease would ask for a boot menu as well. A proxy
         // sends no option 43: some UEFI firmware drops such offers.
         match method {
-            Method::Http => reply.options.push((option::VENDOR_CLASS, b"HTTPClient".into())),
+            BootMethod::Http => reply.options.push((option::VENDOR_CLASS, b"HTTPClient".into())),
             _ if !assigns => reply.options.push((option::VENDOR_CLASS, b"PXEClient".into())),
             _ => {}
         }
-        let mut attempt = self.attempt(request, now);
+        let mut attempt = self.take_attempt(request, now);
         let file = self.boot_file(method, can_use_http(request, method), attempt.slot);
         // GRUB for BIOS fetches its files from the server that assigned the address.
         if !assigns && file.ends_with(BIOS) {
-            self.events.push(Event::BiosUnanswered(self.who(request)));
+            self.events.push(Event::BiosUnanswered(self.describe_client(request)));
             return None;
         }
         // A client of a proxy may boot from the offer alone.
         if !attempt.counted && (kind == ACK || !assigns) {
             attempt.counted = true;
-            self.count(request, &attempt, method, reply.leased, &file);
+            self.record_boot(request, &attempt, method, reply.leased, &file);
         }
         self.attempts.push_back(attempt);
         Some((request.reply(&Reply { file: &file, ..reply }), kind))
@@ -216,24 +217,25 @@ impl Dhcp {
 
     /// The boot file to offer from `slot`: an HTTP URL if the client can use one, because TFTP is
     /// slow, and otherwise a TFTP path.
-    fn boot_file(&self, method: Method, is_ipxe: bool, slot: &str) -> String {
-        let file = if method == Method::Bios { BIOS } else { UEFI };
+    fn boot_file(&self, method: BootMethod, is_ipxe: bool, slot: &str) -> String {
+        let file = if method == BootMethod::Bios { BIOS } else { UEFI };
         let url = match method {
-            Method::Http => self.config.url(slot, file),
+            BootMethod::Http => self.config.url(slot, file),
             // Only this file is signed for Secure Boot.
-            Method::Uefi if is_ipxe && !self.config.has_grub() => self.config.url(slot, file),
+            BootMethod::Uefi if is_ipxe && !self.config.has_grub() => self.config.url(slot, file),
             _ => self.script_url(slot).filter(|_| is_ipxe),
         };
         url.unwrap_or_else(|| format!("{slot}{file}"))
     }
 
+    /// The URL of a slot's iPXE script, if the slot has one and HTTP is served.
     fn script_url(&self, slot: &str) -> Option<String> {
         let path = self.config.directory.join(slot.trim_matches('/')).join(IPXE);
         self.config.url(slot, IPXE).filter(|_| path.exists())
     }
 
     /// Takes the attempt that a request continues, or starts one.
-    fn attempt(&mut self, request: &Request<'_>, now: Instant) -> Attempt {
+    fn take_attempt(&mut self, request: &Request<'_>, now: Instant) -> BootAttempt {
         self.attempts.retain(|attempt| now < attempt.started_at + limits::ATTEMPT);
         let previous = self.attempts.iter().position(|attempt| attempt.mac == request.mac);
         let previous = previous.and_then(|position| self.attempts.remove(position));
@@ -257,14 +259,14 @@ impl Dhcp {
             let is_anonymous = |node: &&str| self.config.anonymous.iter().any(|name| name == node);
             let named = self.config.names.get(&request.mac).map(String::as_str);
             let node = named.or(slots.updating().filter(is_anonymous));
-            Attempt {
+            BootAttempt {
                 mac: request.mac.clone(),
                 started_at: now,
                 discover: None,
                 request: None,
                 node: node.map(str::to_owned),
                 updating: slots.updating().map(str::to_owned),
-                slot: slots.place(node),
+                slot: slots.path_prefix(node),
                 counted: false,
             }
         });
@@ -273,30 +275,32 @@ impl Dhcp {
     }
 
     /// Logs a boot, and counts it against the tries of a new image.
-    fn count(
+    fn record_boot(
         &mut self,
         request: &Request<'_>,
-        attempt: &Attempt,
-        method: Method,
+        attempt: &BootAttempt,
+        method: BootMethod,
         leased: Option<Ipv4Addr>,
         file: &str,
     ) {
         let leased = leased.map(|address| format!(" as {address}")).unwrap_or_default();
         let method = match method {
-            Method::Bios => "BIOS",
-            Method::Http => "UEFI HTTP",
+            BootMethod::Bios => "BIOS",
+            BootMethod::Http => "UEFI HTTP",
             _ => "UEFI",
         };
-        let line = format!("{} boots{leased} by {method}: {file}", self.who(request));
+        let line = format!("{} boots{leased} by {method}: {file}", self.describe_client(request));
         self.events.push(Event::Info(line));
         if let Some(node) = &attempt.node
-            && let Err(error) = Slots::change(&self.config.directory, |slots| slots.count(node))
+            && let Err(error) =
+                Slots::change(&self.config.directory, |slots| slots.count_boot(node))
         {
             self.events.push(Event::Warning(format!("cannot count a boot of {node}: {error}")));
         }
     }
 
-    fn who(&self, request: &Request<'_>) -> String {
+    /// A client's MAC address for the log, with its node's name if that is known.
+    fn describe_client(&self, request: &Request<'_>) -> String {
         match self.config.names.get(&request.mac) {
             Some(name) => format!("{} ({name})", request.mac),
             None => request.mac.clone(),

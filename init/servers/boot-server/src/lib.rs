@@ -165,11 +165,11 @@ impl BootServer {
     }
 }
 
-/// The way from the servers to the log.
+/// The channel from the servers to the log.
 #[derive(Clone)]
-struct Events(mpsc::SyncSender<Event>);
+struct EventSender(mpsc::SyncSender<Event>);
 
-impl Events {
+impl EventSender {
     /// Drops the event if the log is behind: booting the machine matters more.
     fn send(&self, event: Event) {
         let _ = self.0.try_send(event);
@@ -180,7 +180,7 @@ impl Events {
     }
 
     /// Runs a server in a thread of its own. The server returns why it stopped.
-    fn spawn(&self, serve: impl FnOnce(&Events) -> String + Send + 'static) {
+    fn spawn(&self, serve: impl FnOnce(&EventSender) -> String + Send + 'static) {
         let events = self.clone();
         // Without a receiver, another server has stopped first.
         thread::spawn(move || events.0.send(Event::Stopped(serve(&events))));
@@ -191,7 +191,7 @@ impl Events {
 pub fn run(config: BootServer, mut log: impl FnMut(String)) -> String {
     let (sender, receiver) = mpsc::sync_channel(limits::EVENTS);
     let config = Arc::new(config);
-    let events = Events(sender);
+    let events = EventSender(sender);
     if let Err(why) = start(&config, &events) {
         return why;
     }
@@ -207,7 +207,8 @@ pub fn run(config: BootServer, mut log: impl FnMut(String)) -> String {
     }
 }
 
-fn start(config: &Arc<BootServer>, events: &Events) -> Result<(), String> {
+/// Binds all sockets, and starts a thread for each server.
+fn start(config: &Arc<BootServer>, events: &EventSender) -> Result<(), String> {
     let address = config.address;
     let broadcasts = listen(Ipv4Addr::UNSPECIFIED, dhcp::SERVER_PORT)?;
     let unicasts = listen(address, dhcp::SERVER_PORT)?;
@@ -248,12 +249,13 @@ fn listen(address: Ipv4Addr, port: u16) -> Result<Arc<UdpSocket>, String> {
     open().map(Arc::new).map_err(failed)
 }
 
+/// Answers the datagrams from `requests` through `replies`, until receiving fails.
 fn serve_dhcp(
     dhcp: &Mutex<Dhcp>,
     requests: &UdpSocket,
     replies: &UdpSocket,
     port: u16,
-    events: &Events,
+    events: &EventSender,
 ) -> io::Error {
     let mut buffer = [0; limits::DATAGRAM];
     loop {
@@ -273,7 +275,13 @@ fn serve_dhcp(
     }
 }
 
-fn serve_http(listener: &TcpListener, port: u16, config: &BootServer, events: &Events) -> String {
+/// Serves the boot files by HTTP, and returns why that stopped.
+fn serve_http(
+    listener: &TcpListener,
+    port: u16,
+    config: &BootServer,
+    events: &EventSender,
+) -> String {
     let site = WebConfig {
         port,
         directory: Some(config.directory.clone()),

@@ -65,6 +65,7 @@ impl Log {
         self.warn(line, now)
     }
 
+    /// Returns the warning, unless it is a recent repetition or there were too many.
     fn warn(&mut self, line: String, now: Instant) -> Option<String> {
         self.warned.retain(|(at, _)| now < *at + limits::QUIET);
         let is_repeated = self.warned.iter().any(|(_, warned)| *warned == line);

@@ -108,13 +108,13 @@ impl Slots {
     }
 
     /// Path prefix of a node's files.
-    pub(crate) fn place(&self, node: Option<&str>) -> &'static str {
+    pub(crate) fn path_prefix(&self, node: Option<&str>) -> &'static str {
         let tries = node.is_some_and(|node| self.tries.get(node).is_some_and(|left| *left > 0));
         if self.second != tries { "/b/" } else { "" }
     }
 
     /// Counts a boot of a node. True if it was a try of the other slot.
-    pub(crate) fn count(&mut self, node: &str) -> bool {
+    pub(crate) fn count_boot(&mut self, node: &str) -> bool {
         let left = self.tries.get_mut(node).filter(|left| **left > 0);
         left.map(|left| *left -= 1).is_some()
     }
@@ -141,27 +141,27 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let directory = directory.path();
         let mut slots = Slots::read(directory);
-        assert_eq!(slots.place(Some("node1")), "");
+        assert_eq!(slots.path_prefix(Some("node1")), "");
         assert_eq!(slots.other(directory), directory.join("b"));
         slots.offer("node1");
         for _ in 0..TRIES {
             slots.write(directory).unwrap();
             slots = Slots::read(directory);
-            assert_eq!(slots.place(Some("node1")), "/b/");
-            assert_eq!([slots.place(Some("node2")), slots.place(None)], ["", ""]);
-            assert!(slots.count("node1"));
+            assert_eq!(slots.path_prefix(Some("node1")), "/b/");
+            assert_eq!([slots.path_prefix(Some("node2")), slots.path_prefix(None)], ["", ""]);
+            assert!(slots.count_boot("node1"));
         }
-        assert_eq!(slots.place(Some("node1")), "", "it had its tries");
-        assert!(!slots.count("node1"));
+        assert_eq!(slots.path_prefix(Some("node1")), "", "it had its tries");
+        assert!(!slots.count_boot("node1"));
 
         slots.accept();
         slots.write(directory).unwrap();
         slots = Slots::read(directory);
-        assert_eq!([slots.place(Some("node1")), slots.place(None)], ["/b/"; 2]);
+        assert_eq!([slots.path_prefix(Some("node1")), slots.path_prefix(None)], ["/b/"; 2]);
         assert_eq!(slots.other(directory), directory);
         slots.offer("node2");
-        assert_eq!(slots.place(Some("node2")), "");
+        assert_eq!(slots.path_prefix(Some("node2")), "");
         slots.withdraw("node2");
-        assert_eq!(slots.place(Some("node2")), "/b/");
+        assert_eq!(slots.path_prefix(Some("node2")), "/b/");
     }
 }

@@ -13,7 +13,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use crate::log::Event;
-use crate::{BootServer, Events, limits};
+use crate::{BootServer, EventSender, limits};
 
 /// The UDP port for requests.
 pub const PORT: u16 = 69;
@@ -96,7 +96,11 @@ impl ReadRequest {
 }
 
 /// Serves requests until the socket fails.
-pub(crate) fn serve(socket: &UdpSocket, config: &Arc<BootServer>, events: &Events) -> io::Error {
+pub(crate) fn serve(
+    socket: &UdpSocket,
+    config: &Arc<BootServer>,
+    events: &EventSender,
+) -> io::Error {
     let mut transfers: Vec<JoinHandle<()>> = Vec::new();
     let mut buffer = [0; limits::DATAGRAM];
     loop {
@@ -111,7 +115,7 @@ pub(crate) fn serve(socket: &UdpSocket, config: &Arc<BootServer>, events: &Event
         }
         if buffer[..length].starts_with(&[0, WRITE]) {
             // Errors are not acknowledged, so a lost one cannot be noticed.
-            let _ = socket.send_to(&error(ACCESS_VIOLATION, "read only"), client);
+            let _ = socket.send_to(&error_packet(ACCESS_VIOLATION, "read only"), client);
         }
         let Some(request) = ReadRequest::decode(&buffer[..length]) else {
             continue;
@@ -132,17 +136,18 @@ pub(crate) fn serve(socket: &UdpSocket, config: &Arc<BootServer>, events: &Event
     }
 }
 
-fn error(code: u8, text: &str) -> Vec<u8> {
+/// Encodes an ERROR packet.
+fn error_packet(code: u8, text: &str) -> Vec<u8> {
     [&[0, ERROR, 0, code], text.as_bytes(), &[0]].concat()
 }
 
 /// Sends one file from a port of its own, and reports the result.
-fn transfer(request: &ReadRequest, client: SocketAddr, config: &BootServer, events: &Events) {
+fn transfer(request: &ReadRequest, client: SocketAddr, config: &BootServer, events: &EventSender) {
     let send = || {
         let socket = UdpSocket::bind((config.address, 0))?;
         socket.connect(client)?;
         let (file, size) = open(&config.directory, request).inspect_err(|_| {
-            let _ = socket.send(&error(NOT_FOUND, "file not found"));
+            let _ = socket.send(&error_packet(NOT_FOUND, "file not found"));
         })?;
         let timeout =
             request.timeout.map_or(limits::RESEND, |seconds| Duration::from_secs(seconds.into()));
@@ -157,6 +162,7 @@ fn transfer(request: &ReadRequest, client: SocketAddr, config: &BootServer, even
     }
 }
 
+/// Opens the requested file, and returns it with its size.
 fn open(directory: &Path, request: &ReadRequest) -> io::Result<(File, u64)> {
     let path = request.path.as_ref().map(|path| directory.join(path));
     let path = path.filter(|path| path.is_file());

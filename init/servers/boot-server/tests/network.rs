@@ -19,7 +19,7 @@ const INSIDE: &str = "KODO_TEST_IN_NAMESPACE";
 const SERVER: &str = "127.0.1.5";
 const CLIENT: &str = "127.0.1.77";
 /// Only a broken test waits this long.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Server {
     log: Receiver<String>,
@@ -62,13 +62,13 @@ impl Server {
             panic!("{why}");
         });
         let server = Server { log, content, _directory: directory };
-        server.logs("assigning addresses");
+        server.wait_for_log("assigning addresses");
         Some(server)
     }
 
     /// Waits for a line with this text.
-    fn logs(&self, text: &str) {
-        while !self.log.recv_timeout(PATIENCE).expect(text).contains(text) {}
+    fn wait_for_log(&self, text: &str) {
+        while !self.log.recv_timeout(TIMEOUT).expect(text).contains(text) {}
     }
 }
 
@@ -101,7 +101,7 @@ fn socket(address: &str, port: u16) -> UdpSocket {
     let socket = UdpSocket::from(socket.unwrap());
     rustix::net::sockopt::set_socket_reuseaddr(&socket, true).unwrap();
     rustix::net::bind(&socket, &std::net::SocketAddr::new(address.parse().unwrap(), port)).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     socket
 }
 
@@ -120,12 +120,12 @@ fn curl_fetches_files_by_tftp() {
         [&["--tftp-no-options"][..], &["--tftp-blksize", "1024"], &["--tftp-blksize", "8"]]
     {
         assert!(curl(CLIENT, &url, options).unwrap() == server.content, "{options:?}");
-        server.logs("fetched initrd by TFTP (561152 bytes)");
+        server.wait_for_log("fetched initrd by TFTP (561152 bytes)");
     }
     assert!(curl(CLIENT, &format!("{url}%ff"), &[]).unwrap() == server.content);
     for name in ["missing", "../outside"] {
         assert_eq!(curl(CLIENT, &format!("tftp://{SERVER}/{name}"), &[]), None);
-        server.logs(&format!("did not get {name}: there is no such file"));
+        server.wait_for_log(&format!("did not get {name}: there is no such file"));
     }
 }
 
@@ -134,6 +134,7 @@ fn curl_fetches_files_by_tftp() {
 fn a_size_probe_is_followed_by_a_windowed_transfer_from_the_same_port() {
     let Some(server) = Server::start() else { return };
     let client = socket(CLIENT, 0);
+    // TFTP opcodes: 1 is a read request, 3 data, 4 an ACK, 5 an error, and 6 an option ACK.
     client.send_to(b"\0\x01initrd\0octet\0tsize\x000\0", (SERVER, 69)).unwrap();
     let (options, probe) = receive(&client);
     assert_eq!(options, b"\0\x06tsize\x00561152\0");
@@ -170,7 +171,7 @@ fn a_size_probe_is_followed_by_a_windowed_transfer_from_the_same_port() {
         expected += 1;
     }
     assert!(content == server.content);
-    server.logs("fetched /initrd by TFTP");
+    server.wait_for_log("fetched /initrd by TFTP");
 }
 
 #[test]
@@ -181,9 +182,9 @@ fn a_second_network_of_the_host_gets_no_files() {
     assert!(curl(CLIENT, &url, &[]).unwrap() == server.content);
     assert_eq!(curl("127.0.2.77", "http://127.0.2.5/initrd", &[]), None);
     assert_eq!(curl("127.0.2.77", &url, &[]), None);
-    server.logs("HTTP: refused 127.0.2.77");
+    server.wait_for_log("HTTP: refused 127.0.2.77");
     socket("127.0.2.77", 0).send_to(b"\0\x01initrd\0octet\0", (SERVER, 69)).unwrap();
-    server.logs("TFTP: refused 127.0.2.77");
+    server.wait_for_log("TFTP: refused 127.0.2.77");
 }
 
 #[test]

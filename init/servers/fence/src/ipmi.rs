@@ -1,7 +1,7 @@
 //! IPMI 2.0 over UDP (RMCP+): chassis status and chassis control.
 //!
 //! Owns an open session. Every message in it is signed and encrypted, and answers that are not, or
-//! that were heard before, are ignored: a machine that is said to be off must be off. [`login`]
+//! that were received before, are ignored: a machine that is said to be off must be off. [`login`]
 //! opens the session, [`packet`] has the layouts, [`suite`] the cryptography.
 //!
 //! The `ipmi` crate was weighed. It takes unsigned answers within a signed session, and agrees to
@@ -24,6 +24,11 @@ use self::suite::Keys;
 const CHASSIS: u8 = 0x00;
 const APPLICATION: u8 = 0x06;
 
+/// Commands (IPMI 2.0, appendix G).
+const GET_CHASSIS_STATUS: u8 = 0x01;
+const CHASSIS_CONTROL: u8 = 0x02;
+const SET_SESSION_PRIVILEGE: u8 = 0x3b;
+const CLOSE_SESSION: u8 = 0x3c;
 /// The privilege that switches machines, the lowest one that may.
 const OPERATOR: u8 = 0x03;
 
@@ -46,9 +51,9 @@ pub(crate) struct Session {
     /// The session's number at this end, and at the controller's.
     console: u32,
     managed: u32,
-    /// Number of the newest packet sent, and of the newest one heard.
+    /// Number of the newest packet sent, and of the newest one received.
     sent: u32,
-    heard: u32,
+    received: u32,
     /// Number of the newest request, which its answer repeats.
     request: u8,
 }
@@ -59,7 +64,7 @@ impl Session {
         let link = Link::open(device.address, deadline)?;
         let mut session = login::login(link, &device.user, device.password.expose())?;
         // A session begins with the privilege of a user, who may only look.
-        match session.command(APPLICATION, 0x3b, &[OPERATOR]) {
+        match session.command(APPLICATION, SET_SESSION_PRIVILEGE, &[OPERATOR]) {
             Ok(_) => Ok(session),
             Err(Error::Refused(code)) if EXCEEDS_LIMIT.contains(&code) => Err(Error::Forbidden),
             Err(error) => Err(error),
@@ -67,7 +72,7 @@ impl Session {
     }
 
     pub(crate) fn power(&mut self) -> Result<Power, Error> {
-        match self.command(CHASSIS, 0x01, &[])?.first() {
+        match self.command(CHASSIS, GET_CHASSIS_STATUS, &[])?.first() {
             Some(state) if state & POWER_IS_ON != 0 => Ok(Power::On),
             Some(_) => Ok(Power::Off),
             None => Err(Error::Foreign("a chassis status without a state")),
@@ -75,7 +80,7 @@ impl Session {
     }
 
     pub(crate) fn set_power(&mut self, on: bool) -> Result<(), Error> {
-        self.command(CHASSIS, 0x02, &[u8::from(on)]).map(drop)
+        self.command(CHASSIS, CHASSIS_CONTROL, &[u8::from(on)]).map(drop)
     }
 
     /// Sends a command until it is answered. All commands here may be repeated without harm.
@@ -83,7 +88,7 @@ impl Session {
         self.request = (self.request + 1) % packet::REQUESTS;
         let message = Message { function, command, request: self.request };
         let bytes = message.request(data);
-        let Session { link, keys, console, managed, sent, heard, .. } = self;
+        let Session { link, keys, console, managed, sent, received, .. } = self;
         let answer = link.exchange(
             || {
                 *sent = sent.wrapping_add(1);
@@ -91,10 +96,10 @@ impl Session {
             },
             |datagram| {
                 let (sequence, plain) = packet::open_sealed(keys, *console, datagram)?;
-                if sequence <= *heard {
+                if sequence <= *received {
                     return None;
                 }
-                *heard = sequence;
+                *received = sequence;
                 message.answer(&plain)
             },
         )?;
@@ -110,7 +115,7 @@ impl Session {
 impl Drop for Session {
     /// Closes the session, because controllers have room for a few only.
     fn drop(&mut self) {
-        let message = Message { function: APPLICATION, command: 0x3c, request: 0 };
+        let message = Message { function: APPLICATION, command: CLOSE_SESSION, request: 0 };
         let bytes = message.request(&self.managed.to_le_bytes());
         if let Ok(packet) =
             packet::sealed(&self.keys, self.managed, self.sent.wrapping_add(1), &bytes)

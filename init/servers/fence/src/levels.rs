@@ -30,13 +30,13 @@ pub struct Step<'d> {
 /// Asks all devices at once for the state of their machine.
 #[must_use]
 pub fn status(devices: &[Device]) -> Vec<Step<'_>> {
-    at_once(devices.iter(), |device| Step { device, result: device.status() })
+    in_parallel(devices.iter(), |device| Step { device, result: device.status() })
 }
 
 /// Like [`status`], and also finds out whether each device would obey a command.
 #[must_use]
 pub fn check(devices: &[Device]) -> Vec<(Step<'_>, Permission)> {
-    at_once(devices.iter(), |device| {
+    in_parallel(devices.iter(), |device| {
         let result = device.status();
         let permission = match &result {
             Ok(_) => device.permission(),
@@ -65,21 +65,21 @@ pub fn power(steps: &[Step<'_>]) -> Option<Power> {
 /// done. Returns whether the command was carried out; not so without any device.
 pub fn carry_out<'d>(
     devices: &'d [Device],
-    order: PowerCommand,
+    command: PowerCommand,
     mut report: impl FnMut(&[Step<'d>]),
 ) -> bool {
-    let mut switched = |level: u8, power: Power| {
-        let steps = at_once(devices.iter().filter(|device| device.level == level), |device| {
+    let mut switch_level = |level: u8, power: Power| {
+        let steps = in_parallel(devices.iter().filter(|device| device.level == level), |device| {
             let done = if power == Power::On { device.on() } else { device.off() };
             Step { device, result: done.map(|()| power) }
         });
         report(&steps);
         steps.iter().all(|step| step.result.is_ok())
     };
-    levels(devices).into_iter().any(|level| match order {
-        PowerCommand::Off => switched(level, Power::Off),
-        PowerCommand::On => switched(level, Power::On),
-        PowerCommand::Reboot => switched(level, Power::Off) && switched(level, Power::On),
+    levels(devices).into_iter().any(|level| match command {
+        PowerCommand::Off => switch_level(level, Power::Off),
+        PowerCommand::On => switch_level(level, Power::On),
+        PowerCommand::Reboot => switch_level(level, Power::Off) && switch_level(level, Power::On),
     })
 }
 
@@ -92,7 +92,7 @@ fn levels(devices: &[Device]) -> Vec<u8> {
 }
 
 /// Does the same to several devices at once, because each may take its whole timeout.
-fn at_once<'d, T: Send>(
+fn in_parallel<'d, T: Send>(
     devices: impl Iterator<Item = &'d Device>,
     act: impl Fn(&'d Device) -> T + Sync,
 ) -> Vec<T> {

@@ -66,6 +66,7 @@ pub(crate) fn permission(device: &Device, deadline: Deadline) -> Permission {
     found.unwrap_or(Permission::Unknown)
 }
 
+/// Fetches a resource as JSON. After a redirect, `path` is where it was found.
 fn fetch(client: &Client<'_>, path: &mut String) -> Result<Value, Error> {
     serde_json::from_slice(&client.get(path)?).map_err(|_| Error::Foreign("not JSON"))
 }
@@ -80,6 +81,7 @@ fn members(collection: &Value) -> Result<Vec<String>, Error> {
     collection["Members"].as_array().into_iter().flatten().map(link).collect()
 }
 
+/// The path of a system's reset action, if it names one.
 fn reset_target(system: &Value) -> Result<Option<String>, Error> {
     system["Actions"]["#ComputerSystem.Reset"]["target"].as_str().map(path::checked).transpose()
 }

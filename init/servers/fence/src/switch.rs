@@ -106,7 +106,7 @@ pub trait Bmc {
 
 impl Bmc for Device {
     fn status(&self) -> Result<Power, Error> {
-        repeat(self, |deadline| Session::open(self, deadline)?.power())
+        retry(self, |deadline| Session::open(self, deadline)?.power())
     }
 
     fn permission(&self) -> Permission {
@@ -134,13 +134,13 @@ impl Bmc for Device {
 /// repeated at growing intervals while nothing changes.
 fn switch(device: &Device, on: bool) -> Result<(), Error> {
     let wanted = if on { Power::On } else { Power::Off };
-    repeat(device, |deadline| {
+    retry(device, |deadline| {
         let mut session = Session::open(device, deadline)?;
         if session.power()? == wanted {
             return Ok(());
         }
         session.set_power(on)?;
-        let mut patience = RESEND;
+        let mut resend_interval = RESEND;
         let mut resend = Deadline::after(RESEND);
         let mut power = session.power()?;
         while power != wanted {
@@ -149,8 +149,8 @@ fn switch(device: &Device, on: bool) -> Result<(), Error> {
             }
             let mut sent = Ok(());
             if power != Power::Changing && resend.left().is_none() {
-                patience *= 2;
-                resend = Deadline::after(patience);
+                resend_interval *= 2;
+                resend = Deadline::after(resend_interval);
                 sent = session.set_power(on);
             }
             power = match sent.and_then(|()| session.power()) {
@@ -166,12 +166,12 @@ fn switch(device: &Device, on: bool) -> Result<(), Error> {
 }
 
 /// Calls `attempt` until it succeeds, fails with a final error, or the device's timeout has passed.
-fn repeat<T>(
+fn retry<T>(
     device: &Device,
     mut attempt: impl FnMut(Deadline) -> Result<T, Error>,
 ) -> Result<T, Error> {
     let deadline = Deadline::after(device.timeout);
-    let mut before = None;
+    let mut previous_error = None;
     loop {
         let error = match attempt(deadline) {
             Err(error) if !error.is_final() => error,
@@ -179,12 +179,12 @@ fn repeat<T>(
         };
         // Silence may only mean that the time is up. An earlier error says more.
         let error = match error {
-            Error::Silent => before.take().unwrap_or(error),
+            Error::Silent => previous_error.take().unwrap_or(error),
             error => error,
         };
         if !deadline.pause(PAUSE) {
             return Err(error);
         }
-        before = Some(error);
+        previous_error = Some(error);
     }
 }

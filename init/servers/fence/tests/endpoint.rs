@@ -24,7 +24,7 @@ pub(crate) struct State {
     /// The number of systems.
     pub(crate) systems: usize,
     /// The orders that it carried out.
-    pub(crate) orders: Vec<String>,
+    pub(crate) commands: Vec<String>,
     /// Orders that it accepts and ignores before it obeys.
     pub(crate) ignores: usize,
     /// Requests for the list of systems that get an empty one.
@@ -50,7 +50,7 @@ impl Endpoint {
             after: Vec::new(),
             alive: usize::MAX,
             systems: 1,
-            orders: Vec::new(),
+            commands: Vec::new(),
             ignores: 0,
             booting: 0,
             redirect: None,
@@ -120,6 +120,7 @@ fn serve(stream: TcpStream, tls: &Arc<ServerConfig>, state: &Mutex<State>) -> Op
 }
 
 impl State {
+    /// The status and the body for a `request` such as `GET /role`.
     fn answer(&mut self, request: &str, body: &str) -> (u16, String) {
         const ACCOUNTS: &str = "/redfish/v1/AccountService/Accounts";
         match request.trim_end_matches('/') {
@@ -162,7 +163,7 @@ impl State {
                 (200, format!("{{\"PowerState\":\"{power}\",\"Actions\":{reset}}}"))
             }
             "POST /reset/1" => {
-                self.orders.push(body.to_owned());
+                self.commands.push(body.to_owned());
                 self.after = match body {
                     "{\"ResetType\":\"ForceOff\"}" => vec!["On", "PoweringOff", "Off"],
                     "{\"ResetType\":\"On\"}" => vec!["PoweringOn", "On"],

@@ -23,12 +23,12 @@ fn a_machine_is_switched_off_and_on() {
 #[ignore = "needs ipmi_sim"]
 fn a_slow_machine_counts_as_off_when_it_is() {
     let simulator = Simulator::start(Machine::IsSlow);
-    let patient = simulator.device();
-    assert_eq!(patient.status(), Ok(Power::On));
-    let hasty = Device { timeout: Duration::from_secs(1), ..patient.clone() };
-    assert_eq!(hasty.off(), Err(Error::Unchanged(Power::On)));
-    assert_eq!(patient.off(), Ok(()));
-    assert_eq!(patient.status(), Ok(Power::Off));
+    let long_timeout = simulator.device();
+    assert_eq!(long_timeout.status(), Ok(Power::On));
+    let short_timeout = Device { timeout: Duration::from_secs(1), ..long_timeout.clone() };
+    assert_eq!(short_timeout.off(), Err(Error::Unchanged(Power::On)));
+    assert_eq!(long_timeout.off(), Ok(()));
+    assert_eq!(long_timeout.status(), Ok(Power::Off));
 }
 
 #[test]

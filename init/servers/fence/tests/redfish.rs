@@ -15,9 +15,9 @@ fn a_machine_is_switched_off_and_on() {
     assert_eq!(device.status(), Ok(Power::On));
     assert_eq!(device.off(), Ok(()));
     assert_eq!(device.status(), Ok(Power::Off));
-    endpoint.state.lock().unwrap().orders.clear();
+    endpoint.state.lock().unwrap().commands.clear();
     assert_eq!(device.off(), Ok(()));
-    assert!(endpoint.state.lock().unwrap().orders.is_empty(), "it is off already");
+    assert!(endpoint.state.lock().unwrap().commands.is_empty(), "it is off already");
     assert_eq!(device.on(), Ok(()));
     assert_eq!(device.status(), Ok(Power::On));
 }
@@ -37,24 +37,24 @@ fn a_wrong_password_is_tried_once() {
     let endpoint = Endpoint::start();
     let password = Secret::from("another one".to_owned());
     assert_eq!(Device { password, ..endpoint.device() }.off(), Err(Error::Login));
-    assert!(endpoint.state.lock().unwrap().orders.is_empty());
+    assert!(endpoint.state.lock().unwrap().commands.is_empty());
 }
 
 /// It takes the order, and closes every connection from then on.
 #[test]
-fn a_controller_that_dies_in_the_middle_is_not_believed() {
+fn power_off_fails_if_the_bmc_dies_before_confirming() {
     let endpoint = Endpoint::start();
     endpoint.state.lock().unwrap().alive = 3;
     let device = Device { timeout: Duration::from_secs(1), ..endpoint.device() };
     assert!(device.off().is_err());
-    assert_eq!(endpoint.state.lock().unwrap().orders.len(), 1);
+    assert_eq!(endpoint.state.lock().unwrap().commands.len(), 1);
     // When it is back, the machine is off.
     endpoint.state.lock().unwrap().alive = usize::MAX;
     assert_eq!(endpoint.device().off(), Ok(()));
 }
 
 #[test]
-fn a_read_only_user_is_found_before_it_is_needed() {
+fn permission_check_detects_a_read_only_user() {
     let endpoint = Endpoint::start();
     for (privileges, expected) in [
         (Some("Login ConfigureSelf"), Permission::Denied),
@@ -64,7 +64,7 @@ fn a_read_only_user_is_found_before_it_is_needed() {
         endpoint.state.lock().unwrap().privileges = privileges;
         assert_eq!(endpoint.device().permission(), expected, "{privileges:?}");
     }
-    assert!(endpoint.state.lock().unwrap().orders.is_empty());
+    assert!(endpoint.state.lock().unwrap().commands.is_empty());
 }
 
 #[test]

@@ -85,14 +85,15 @@ impl Prober {
     }
 }
 
+/// Receives PID 1's requests, and runs each probe in a task of its own.
 async fn serve(fd: OwnedFd) -> Result<Infallible, Error> {
-    let asker = Arc::new(Prober { channel: Channel::new(fd)?, tls: tls::Client::new()? });
+    let prober = Arc::new(Prober { channel: Channel::new(fd)?, tls: tls::Client::new()? });
     let mut config = Arc::new(ProbeConfig::default());
-    let places = Arc::new(Semaphore::new(IN_FLIGHT));
+    let permits = Arc::new(Semaphore::new(IN_FLIGHT));
     let mut buffer = vec![0; DATAGRAM + 1];
     loop {
-        let place = Arc::clone(&places).acquire_owned().await;
-        let received = asker.channel.recv(&mut buffer).await?;
+        let permit = Arc::clone(&permits).acquire_owned().await;
+        let received = prober.channel.recv(&mut buffer).await?;
         let (datagram, _) = received.ok_or(Error::Orphaned)?;
         // PID 1 is of the same build: it does not write anything else.
         let request = match kodo_processes::channel::decode(datagram) {
@@ -104,19 +105,20 @@ async fn serve(fd: OwnedFd) -> Result<Infallible, Error> {
             }
             Err(_) => continue,
         };
-        let asker = Arc::clone(&asker);
+        let prober = Arc::clone(&prober);
         let config = Arc::clone(&config);
         tokio::spawn(async move {
             let mut days = None;
             let result = match config.services.get(usize::from(request.service.0)) {
                 Some(Some(target)) => {
-                    let asked = timeout(target.timeout, check(target, &asker.tls, &mut days)).await;
+                    let asked =
+                        timeout(target.timeout, check(target, &prober.tls, &mut days)).await;
                     if target.proxy && request.routes {
                         let servers = timeout(target.timeout, haproxy::Servers::of(target.port));
                         let unknown = Routes { unchecked: true, ..Routes::default() };
                         let servers = servers.await.ok().and_then(Result::ok);
                         let routes = servers.map_or(unknown, |server| server.routes());
-                        asker.send(&FromProbe::Routes { service: request.service, routes }).await;
+                        prober.send(&FromProbe::Routes { service: request.service, routes }).await;
                     }
                     asked.unwrap_or(Err(ProbeError::Timeout))
                 }
@@ -126,16 +128,17 @@ async fn serve(fd: OwnedFd) -> Result<Infallible, Error> {
             let token = request.token;
             let result = FromProbe::Result(ProbeResult { token, result });
             if let Some(days) = days {
-                asker.send(&FromProbe::Certificate { service: request.service, days }).await;
+                prober.send(&FromProbe::Certificate { service: request.service, days }).await;
             }
-            asker.send(&result).await;
-            drop(place);
+            prober.send(&result).await;
+            drop(permit);
         });
     }
 }
 
-/// Probes a service, with the result and `days` of [`exchange`]. A proxy near its connection limit
-/// may not accept the probe, so it also counts as healthy if its command socket reports that load.
+/// Probes a service, with the result and `days` of [`probe_service`]. A proxy near its connection
+/// limit may not accept the probe, so it also counts as healthy if its command socket reports that
+/// load.
 async fn check(
     target: &Target,
     tls: &tls::Client,
@@ -153,14 +156,14 @@ async fn check(
         }
     };
     tokio::select! {
-        result = exchange(target, tls, days) => result,
+        result = probe_service(target, tls, days) => result,
         () = is_full, if target.proxy => Ok(0),
     }
 }
 
 /// Probes a service and returns its promotion score. Sets `days` to the days that its certificate
 /// has left, if they are few.
-async fn exchange(
+async fn probe_service(
     target: &Target,
     tls: &tls::Client,
     days: &mut Option<i64>,
@@ -187,27 +190,30 @@ async fn exchange(
             let body = body.as_deref();
             let host = target.host.as_deref().unwrap_or("localhost");
             if !secure {
-                return page(stream, (host, path), status, body).await;
+                return check_http(stream, (host, path), status, body).await;
             }
-            let shaken = tls.connect(stream).await;
-            let stream = shaken.map_err(|error| match error.kind() {
+            let handshake = tls.connect(stream).await;
+            let stream = handshake.map_err(|error| match error.kind() {
                 ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => {
                     ProbeError::Closed
                 }
                 _ => ProbeError::Tls,
             })?;
             *days = tls::days_left(&stream);
-            page(stream, (host, path), status, body).await
+            check_http(stream, (host, path), status, body).await
         }
     }
 }
 
-async fn page(
+/// Sends a GET, checks the `status` and the text `body` of the response, and returns the promotion
+/// score.
+async fn check_http(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     (host, path): (&str, &str),
     status: Option<u16>,
     body: Option<&str>,
 ) -> Result<i16, ProbeError> {
+    // With an expected text, ask by HTTP/1.0, whose answers are not chunked.
     let minor = u8::from(body.is_none());
     let request = format!(
         "GET {path} HTTP/1.{minor}\r\nHost: {host}\r\nUser-Agent: kodo-probe\r\nConnection: close\r\n\r\n"
@@ -217,10 +223,10 @@ async fn page(
     // Bytes of interim answers. Any number may precede the final one (RFC 9110, 15.2).
     let mut interim = 0;
     let head = loop {
-        match answer_of(&answer[interim..])? {
+        match parse_head(&answer[interim..])? {
             Some(head) if is_interim(head.status) => interim += head.length,
             Some(head) => break head,
-            None if more(&mut stream, &mut answer, HEAD).await => {}
+            None if read_more(&mut stream, &mut answer, HEAD).await => {}
             None if answer.is_empty() => return Err(ProbeError::Closed),
             None => return Err(ProbeError::Garbage),
         }
@@ -231,27 +237,31 @@ async fn page(
     let Some(text) = body.map(str::as_bytes) else {
         return Ok(head.promotion);
     };
-    let mut looked = interim + head.length;
+    let mut searched = interim + head.length;
     loop {
-        if holds(&answer[looked..], text) {
+        if contains_bytes(&answer[searched..], text) {
             return Ok(head.promotion);
         }
         // The text may begin at the end of this part.
-        looked = looked.max(answer.len().saturating_sub(text.len()));
-        if !more(&mut stream, &mut answer, PAGE).await {
+        searched = searched.max(answer.len().saturating_sub(text.len()));
+        if !read_more(&mut stream, &mut answer, PAGE).await {
             return Err(ProbeError::Text);
         }
     }
 }
 
 /// Reads more, up to `limit` bytes in total. False when there is no more.
-async fn more(stream: &mut (impl AsyncRead + Unpin), answer: &mut Vec<u8>, limit: usize) -> bool {
+async fn read_more(
+    stream: &mut (impl AsyncRead + Unpin),
+    answer: &mut Vec<u8>,
+    limit: usize,
+) -> bool {
     let room = limit.saturating_sub(answer.len()) as u64;
     let read = stream.take(room).read_buf(answer).await;
     matches!(read, Ok(1..))
 }
 
-fn holds(page: &[u8], text: &[u8]) -> bool {
+fn contains_bytes(page: &[u8], text: &[u8]) -> bool {
     text.is_empty() || page.windows(text.len()).any(|part| part == text)
 }
 
@@ -263,7 +273,7 @@ fn is_interim(status: u16) -> bool {
 
 /// The head of an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Head {
+struct ResponseHead {
     status: u16,
     /// The service's promotion score.
     promotion: i16,
@@ -272,11 +282,11 @@ struct Head {
 }
 
 /// Parses a response head; `None` while it is incomplete.
-fn answer_of(head: &[u8]) -> Result<Option<Head>, ProbeError> {
+fn parse_head(head: &[u8]) -> Result<Option<ResponseHead>, ProbeError> {
     let mut headers = [httparse::EMPTY_HEADER; HEADERS];
     let mut response = httparse::Response::new(&mut headers);
     match response.parse(head) {
-        Ok(httparse::Status::Complete(length)) => Ok(response.code.map(|status| Head {
+        Ok(httparse::Status::Complete(length)) => Ok(response.code.map(|status| ResponseHead {
             status,
             promotion: promotion(response.headers),
             length,
@@ -288,8 +298,8 @@ fn answer_of(head: &[u8]) -> Result<Option<Head>, ProbeError> {
 
 /// A service's promotion score, limited to the range that a heartbeat can carry.
 fn promotion(headers: &[httparse::Header<'_>]) -> i16 {
-    let said = headers.iter().find(|header| header.name.eq_ignore_ascii_case(PROMOTION));
-    let text = said.and_then(|header| std::str::from_utf8(header.value).ok());
+    let header_line = headers.iter().find(|header| header.name.eq_ignore_ascii_case(PROMOTION));
+    let text = header_line.and_then(|header| std::str::from_utf8(header.value).ok());
     let score = text.and_then(|text| text.trim().parse::<i64>().ok());
     let score = score.unwrap_or(0).clamp(i16::MIN.into(), i16::MAX.into());
     i16::try_from(score).unwrap_or(0)
@@ -300,29 +310,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_whole_heads_only() {
+    fn incomplete_and_invalid_heads_are_not_parsed() {
         let whole = b"HTTP/1.1 204 No Content\r\nX: y\r\n\r\nbody";
-        let head = Head { status: 204, promotion: 0, length: whole.len() - "body".len() };
-        assert_eq!(answer_of(whole), Ok(Some(head)));
+        let head = ResponseHead { status: 204, promotion: 0, length: whole.len() - "body".len() };
+        assert_eq!(parse_head(whole), Ok(Some(head)));
         for cut in 0..b"HTTP/1.1 204 No Content\r\nX: y\r\n\r".len() {
-            assert_eq!(answer_of(&whole[..cut]), Ok(None), "{cut}");
+            assert_eq!(parse_head(&whole[..cut]), Ok(None), "{cut}");
         }
-        assert_eq!(answer_of(b"SSH-2.0-OpenSSH\r\n"), Err(ProbeError::Garbage));
-        assert_eq!(answer_of(&[0xff; 40]), Err(ProbeError::Garbage));
+        assert_eq!(parse_head(b"SSH-2.0-OpenSSH\r\n"), Err(ProbeError::Garbage));
+        assert_eq!(parse_head(&[0xff; 40]), Err(ProbeError::Garbage));
     }
 
     #[test]
-    fn a_service_says_how_fit_it_is() {
-        for (said, score) in [
+    fn promotion_score_is_parsed_and_clamped() {
+        for (header_line, score) in [
             ("Kodo-Promotion: 5", 5),
             ("kodo-promotion:-1", -1),
             ("Kodo-Promotion: 99999999", i16::MAX),
             ("Kodo-Promotion: best", 0),
             ("X-Promotion: 5", 0),
         ] {
-            let head = format!("HTTP/1.1 200 OK\r\n{said}\r\n\r\n");
-            let read = answer_of(head.as_bytes()).map(|head| head.map(|head| head.promotion));
-            assert_eq!(read, Ok(Some(score)), "{said}");
+            let head = format!("HTTP/1.1 200 OK\r\n{header_line}\r\n\r\n");
+            let read = parse_head(head.as_bytes()).map(|head| head.map(|head| head.promotion));
+            assert_eq!(read, Ok(Some(score)), "{header_line}");
         }
     }
 }

@@ -19,7 +19,7 @@ use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
-use crate::{Error, holds, page, tls};
+use crate::{Error, check_http, contains_bytes, tls};
 
 /// Time in which further changes are collected for one message.
 const COLLECT: Duration = Duration::from_millis(20);
@@ -50,7 +50,8 @@ pub fn run(pid1: OwnedFd, helper: OwnedFd, balancers: &[Balancer]) -> Result<Inf
             start += STAGGER;
             tokio::spawn(async move {
                 sleep(start).await;
-                watch_over(&target, &tls, |new| verdicts.send_modify(|all| all[at] = new)).await;
+                monitor_server(&target, &tls, |new| verdicts.send_modify(|all| all[at] = new))
+                    .await;
             });
         }
         tokio::spawn(async move {
@@ -72,23 +73,23 @@ pub fn run(pid1: OwnedFd, helper: OwnedFd, balancers: &[Balancer]) -> Result<Inf
 
 /// Checks one server at its interval, forever. Calls `report` when the verdict changes, and when
 /// the checks begin or cease to contradict the verdict.
-async fn watch_over(target: &Target, tls: &tls::Client, report: impl Fn(Checked)) {
+async fn monitor_server(target: &Target, tls: &tls::Client, report: impl Fn(Checked)) {
     let (_, check) = target;
     let mut ticks = interval(check.interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut count = Count::default();
+    let mut count = RiseFallCounter::default();
     loop {
         ticks.tick().await;
         let result = match check.kind {
             CheckKind::Udp { send: None, .. } => {
-                timeout(UNREACHABLE, ask(target, tls)).await.unwrap_or(Ok(()))
+                timeout(UNREACHABLE, check_once(target, tls)).await.unwrap_or(Ok(()))
             }
-            _ => timeout(check.timeout, ask(target, tls))
+            _ => timeout(check.timeout, check_once(target, tls))
                 .await
                 .unwrap_or(Err(Failure::Probe(ProbeError::Timeout))),
         };
-        let was_in_doubt = count.against > 0;
-        if count.changes(check, result) || was_in_doubt != (count.against > 0) {
+        let was_contradicted = count.against > 0;
+        if count.record(check, result) || was_contradicted != (count.against > 0) {
             report((count.verdict, count.against > 0));
         }
     }
@@ -96,14 +97,14 @@ async fn watch_over(target: &Target, tls: &tls::Client, report: impl Fn(Checked)
 
 /// A server's state, and the checks in a row that contradict it.
 #[derive(Debug, Default)]
-struct Count {
+struct RiseFallCounter {
     verdict: Verdict,
     against: u8,
 }
 
-impl Count {
-    /// Takes a result. True if it changes the verdict.
-    fn changes(&mut self, check: &Check, result: Result<(), Failure>) -> bool {
+impl RiseFallCounter {
+    /// Counts the result of a check. Returns whether it changes the verdict.
+    fn record(&mut self, check: &Check, result: Result<(), Failure>) -> bool {
         let needed = match (self.verdict, result) {
             (None | Some(Ok(())), Ok(())) | (Some(Err(_)), Err(_)) => 1,
             // A host sends about one "port unreachable" a second, so silence may be a lost one.
@@ -122,7 +123,8 @@ impl Count {
     }
 }
 
-async fn ask((address, check): &Target, tls: &tls::Client) -> Result<(), Failure> {
+/// Runs one check of a server, without a time limit.
+async fn check_once((address, check): &Target, tls: &tls::Client) -> Result<(), Failure> {
     match &check.kind {
         CheckKind::None => Ok(()),
         CheckKind::Tcp => Ok(TcpStream::connect(address).await.map(drop)?),
@@ -131,17 +133,18 @@ async fn ask((address, check): &Target, tls: &tls::Client) -> Result<(), Failure
             let host = check.host.clone().unwrap_or_else(|| address.to_string());
             let answer = if *secure {
                 match tls.connect_to(stream, check.host.as_deref().unwrap_or("localhost")).await {
-                    Ok(stream) => page(stream, (&host, path), *status, body.as_deref()).await,
+                    Ok(stream) => check_http(stream, (&host, path), *status, body.as_deref()).await,
                     Err(_) => Err(ProbeError::Tls),
                 }
             } else {
-                page(stream, (&host, path), *status, body.as_deref()).await
+                check_http(stream, (&host, path), *status, body.as_deref()).await
             };
             answer.map(drop).map_err(Failure::Probe)
         }
         CheckKind::Udp { send, body } => {
-            let answer = exchange(*address, send.as_deref().unwrap_or_default().as_bytes()).await?;
-            let found = holds(&answer, body.as_deref().unwrap_or_default().as_bytes());
+            let answer =
+                udp_exchange(*address, send.as_deref().unwrap_or_default().as_bytes()).await?;
+            let found = contains_bytes(&answer, body.as_deref().unwrap_or_default().as_bytes());
             found.then_some(()).ok_or(Failure::Probe(ProbeError::Text))
         }
         CheckKind::Dns => look_up(*address, check.host.as_deref()).await?,
@@ -155,7 +158,7 @@ pub(crate) async fn look_up(
     name: Option<&str>,
 ) -> io::Result<Result<(), Failure>> {
     // The top bit of the third byte marks a response, and the fourth byte ends with its code.
-    Ok(match exchange(address, &query(name)).await?[..] {
+    Ok(match udp_exchange(address, &dns_query(name)).await?[..] {
         [_, _, 0x80..=0xff, flags, ..] if flags & 0xf == 0 || name.is_none() => Ok(()),
         [_, _, 0x80..=0xff, flags, ..] => Err(Failure::Dns(flags & 0xf)),
         _ => Err(Failure::Probe(ProbeError::Text)),
@@ -163,7 +166,7 @@ pub(crate) async fn look_up(
 }
 
 /// Sends a datagram, and returns the answer or the ICMP error.
-async fn exchange(address: SocketAddr, datagram: &[u8]) -> io::Result<Vec<u8>> {
+async fn udp_exchange(address: SocketAddr, datagram: &[u8]) -> io::Result<Vec<u8>> {
     let socket = match address {
         SocketAddr::V4(_) => UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await?,
         SocketAddr::V6(_) => UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).await?,
@@ -181,12 +184,14 @@ async fn exchange(address: SocketAddr, datagram: &[u8]) -> io::Result<Vec<u8>> {
 
 /// A recursive query for the address of a name (RFC 1035, 4.1). That for the root is not recursive,
 /// so that a resolver answers it without the internet.
-fn query(name: Option<&str>) -> Vec<u8> {
+fn dns_query(name: Option<&str>) -> Vec<u8> {
+    // The header has an id, the flag "recursion desired", and one question.
     let mut query = vec![b'k', b'o', name.is_some().into(), 0, 0, 1, 0, 0, 0, 0, 0, 0];
     for label in name.unwrap_or_default().split_terminator('.') {
         query.push(u8::try_from(label.len()).unwrap_or(0));
         query.extend(label.as_bytes());
     }
+    // The end of the name, type A, and class IN.
     query.extend([0, 0, 1, 0, 1]);
     query
 }
@@ -203,9 +208,10 @@ mod tests {
     #[test]
     fn only_results_in_a_row_change_a_server() {
         let check = check(CheckKind::Tcp);
-        let mut count = Count::default();
+        let mut count = RiseFallCounter::default();
+        // `+` is a passed check. The verdicts are `u` for up, `d` for down, and `?` for none.
         let states = "-+--+---+-++".chars().map(|result| {
-            count.changes(&check, if result == '+' { Ok(()) } else { Err(Failure::Unreachable) });
+            count.record(&check, if result == '+' { Ok(()) } else { Err(Failure::Unreachable) });
             count.verdict.map_or('?', |verdict| if verdict.is_ok() { 'u' } else { 'd' })
         });
         assert_eq!(states.collect::<String>(), "?uuuuuuddddu");
@@ -214,8 +220,8 @@ mod tests {
     #[test]
     fn one_silence_does_not_revive_a_udp_server() {
         let check = Check { rise: 1, ..check(CheckKind::Udp { send: None, body: None }) };
-        let mut count = Count { verdict: Some(Err(Failure::Unreachable)), against: 0 };
-        assert_eq!([(); 3].map(|()| count.changes(&check, Ok(()))), [false, false, true]);
+        let mut count = RiseFallCounter { verdict: Some(Err(Failure::Unreachable)), against: 0 };
+        assert_eq!([(); 3].map(|()| count.record(&check, Ok(()))), [false, false, true]);
     }
 
     #[test]
@@ -230,13 +236,13 @@ mod tests {
             }
         });
         let tls = tls::Client::new().unwrap();
-        let ask = |send: Option<&str>, body: Option<&str>| {
+        let check_once = |send: Option<&str>, body: Option<&str>| {
             let kind = CheckKind::Udp { send: send.map(Into::into), body: body.map(Into::into) };
-            runtime.block_on(ask(&(address, check(kind)), &tls))
+            runtime.block_on(check_once(&(address, check(kind)), &tls))
         };
-        assert_eq!(ask(Some("ping"), Some("pong")), Ok(()));
-        assert_eq!(ask(Some("ping"), Some("other")), Err(Failure::Probe(ProbeError::Text)));
+        assert_eq!(check_once(Some("ping"), Some("pong")), Ok(()));
+        assert_eq!(check_once(Some("ping"), Some("other")), Err(Failure::Probe(ProbeError::Text)));
         echo.join().unwrap();
-        assert_eq!(ask(None, None), Err(Failure::Probe(ProbeError::Refused)));
+        assert_eq!(check_once(None, None), Err(Failure::Probe(ProbeError::Refused)));
     }
 }

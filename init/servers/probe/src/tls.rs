@@ -18,7 +18,7 @@ pub(crate) struct Client(TlsConnector);
 
 impl Client {
     pub(crate) fn new() -> Result<Client, Error> {
-        Ok(Client(TlsConnector::from(Arc::new(kodo_transport::tls::any_certificate()?))))
+        Ok(Client(TlsConnector::from(Arc::new(kodo_transport::tls::accept_any_certificate()?))))
     }
 
     pub(crate) async fn connect(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {

@@ -14,20 +14,20 @@ use kodo_processes::probe::{FromProbe, ProbeConfig, ProbeRequest, ProbeResult, T
 use kodo_settings::service::ProbeKind;
 
 /// A service on loopback that handles every connection with this function.
-fn service(treat: impl Fn(TcpStream) + Send + 'static) -> u16 {
+fn start_service(handle: impl Fn(TcpStream) + Send + 'static) -> u16 {
     let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
     let port = listener.local_addr().unwrap().port();
     thread::spawn(move || {
         for stream in listener.incoming() {
-            treat(stream.unwrap());
+            handle(stream.unwrap());
         }
     });
     port
 }
 
-/// Reads the request's head, then answers.
-fn answers(answer: &'static [u8]) -> u16 {
-    service(move |mut stream| {
+/// Starts a service that reads the request's head and sends `answer`. Returns its port.
+fn serve_response(answer: &'static [u8]) -> u16 {
+    start_service(move |mut stream| {
         let mut request = Vec::new();
         let mut chunk = [0; 512];
         while !request.ends_with(b"\r\n\r\n") {
@@ -43,7 +43,7 @@ fn answers(answer: &'static [u8]) -> u16 {
     })
 }
 
-fn page(status: Option<u16>, body: Option<&str>) -> ProbeKind {
+fn http_probe(status: Option<u16>, body: Option<&str>) -> ProbeKind {
     ProbeKind::Http {
         secure: false,
         path: "/health?deep=1".to_owned(),
@@ -57,11 +57,11 @@ struct Pid1(UnixDatagram);
 
 impl Pid1 {
     fn new(ports: &[u16], timeout_ms: u64) -> Pid1 {
-        let plain: Vec<_> = ports.iter().map(|port| (*port, page(None, None))).collect();
-        Pid1::asking(&plain, timeout_ms)
+        let plain: Vec<_> = ports.iter().map(|port| (*port, http_probe(None, None))).collect();
+        Pid1::with_services(&plain, timeout_ms)
     }
 
-    fn asking(services: &[(u16, ProbeKind)], timeout_ms: u64) -> Pid1 {
+    fn with_services(services: &[(u16, ProbeKind)], timeout_ms: u64) -> Pid1 {
         let (child, pid1) = pair();
         let target = |(port, kind): &(u16, ProbeKind)| {
             Some(Target {
@@ -92,19 +92,20 @@ impl Pid1 {
         }));
     }
 
-    fn hear(&self) -> FromProbe {
+    fn receive(&self) -> FromProbe {
         let mut buffer = [0; 64];
         let length = self.0.recv(&mut buffer).unwrap();
         kodo_processes::channel::decode(&buffer[..length]).unwrap()
     }
 
     fn answer(&self) -> ProbeResult {
-        match self.hear() {
+        match self.receive() {
             FromProbe::Result(result) => result,
             other => panic!("{other:?}"),
         }
     }
 
+    /// Probes one service, and waits for the result.
     fn verdict(&self, service: u8) -> Result<i16, ProbeError> {
         self.ask(7, service);
         let answer = self.answer();
@@ -114,13 +115,13 @@ impl Pid1 {
 }
 
 #[test]
-fn well_is_a_status_below_400() {
+fn status_below_400_is_healthy() {
     let ports = [
-        answers(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"),
-        answers(b"HTTP/1.0 204 No Content\r\nKodo-Promotion: 7\r\n\r\n"),
-        answers(b"HTTP/1.1 302 Found\r\nLocation: /login\r\n\r\n"),
-        answers(b"HTTP/1.1 404 Not Found\r\n\r\n"),
-        answers(b"HTTP/1.1 500 Oh No\r\n\r\n"),
+        serve_response(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"),
+        serve_response(b"HTTP/1.0 204 No Content\r\nKodo-Promotion: 7\r\n\r\n"),
+        serve_response(b"HTTP/1.1 302 Found\r\nLocation: /login\r\n\r\n"),
+        serve_response(b"HTTP/1.1 404 Not Found\r\n\r\n"),
+        serve_response(b"HTTP/1.1 500 Oh No\r\n\r\n"),
     ];
     let pid1 = Pid1::new(&ports, 5_000);
     assert_eq!(pid1.verdict(0), Ok(0));
@@ -134,19 +135,19 @@ fn well_is_a_status_below_400() {
 fn interim_answers_are_skipped() {
     let hints = b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n\
         HTTP/1.1 200 OK\r\nKodo-Promotion: 7\r\n\r\nthe shop is open";
-    let endless = service(|mut stream| {
+    let endless = start_service(|mut stream| {
         let _ = stream.read(&mut [0; 512]);
         while stream.write_all(b"HTTP/1.1 102 Processing\r\n\r\n").is_ok() {}
     });
-    let other = answers(b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: x\r\n\r\n");
-    let text = |text| page(Some(200), Some(text));
-    let pid1 = Pid1::asking(
+    let other = serve_response(b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: x\r\n\r\n");
+    let text = |text| http_probe(Some(200), Some(text));
+    let pid1 = Pid1::with_services(
         &[
-            (answers(hints), page(None, None)),
-            (answers(hints), text("shop is open")),
-            (answers(hints), text("Early")),
-            (endless, page(None, None)),
-            (other, page(None, None)),
+            (serve_response(hints), http_probe(None, None)),
+            (serve_response(hints), text("shop is open")),
+            (serve_response(hints), text("Early")),
+            (endless, http_probe(None, None)),
+            (other, http_probe(None, None)),
         ],
         5_000,
     );
@@ -158,13 +159,13 @@ fn interim_answers_are_skipped() {
 }
 
 #[test]
-fn a_status_is_expected() {
+fn configured_status_must_match() {
     let moved = b"HTTP/1.1 301 Moved\r\nLocation: /\r\n\r\n";
-    let pid1 = Pid1::asking(
+    let pid1 = Pid1::with_services(
         &[
-            (answers(moved), page(Some(301), None)),
-            (answers(moved), page(Some(200), None)),
-            (answers(b"HTTP/1.1 503 Busy\r\n\r\n"), page(Some(503), None)),
+            (serve_response(moved), http_probe(Some(301), None)),
+            (serve_response(moved), http_probe(Some(200), None)),
+            (serve_response(b"HTTP/1.1 503 Busy\r\n\r\n"), http_probe(Some(503), None)),
         ],
         5_000,
     );
@@ -181,8 +182,9 @@ fn a_text_is_expected_in_the_page_and_not_in_its_head() {
         b"HTTP/1.1 500 Oh No\r\n\r\nthe shop is open",
         b"HTTP/1.1 200 OK\r\n\r\n",
     ];
-    let asked = pages.map(|answer| (answers(answer), page(None, Some("shop is open"))));
-    let pid1 = Pid1::asking(&asked, 5_000);
+    let asked =
+        pages.map(|answer| (serve_response(answer), http_probe(None, Some("shop is open"))));
+    let pid1 = Pid1::with_services(&asked, 5_000);
     assert_eq!(pid1.verdict(0), Ok(7));
     assert_eq!(pid1.verdict(1), Err(ProbeError::Text));
     assert_eq!(pid1.verdict(2), Err(ProbeError::Status(500)));
@@ -191,7 +193,7 @@ fn a_text_is_expected_in_the_page_and_not_in_its_head() {
 
 #[test]
 fn a_text_may_come_late_and_in_parts_but_not_for_ever() {
-    let slow = service(|mut stream| {
+    let slow = start_service(|mut stream| {
         let mut request = [0; 512];
         let _ = stream.read(&mut request);
         for part in ["HTTP/1.1 200 OK\r\n\r\n", "the sh", "op is", " open"] {
@@ -202,14 +204,14 @@ fn a_text_may_come_late_and_in_parts_but_not_for_ever() {
         // The service does not close the connection either.
         let _ = stream.read(&mut request);
     });
-    let endless = service(|mut stream| {
+    let endless = start_service(|mut stream| {
         let mut request = [0; 512];
         let _ = stream.read(&mut request);
         let _ = stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n");
         while stream.write_all(&[b'x'; 4096]).is_ok() {}
     });
-    let wanted = page(None, Some("shop is open"));
-    let pid1 = Pid1::asking(&[(slow, wanted.clone()), (endless, wanted)], 5_000);
+    let wanted = http_probe(None, Some("shop is open"));
+    let pid1 = Pid1::with_services(&[(slow, wanted.clone()), (endless, wanted)], 5_000);
     assert_eq!(pid1.verdict(0), Ok(0));
     assert_eq!(pid1.verdict(1), Err(ProbeError::Text));
 }
@@ -218,7 +220,7 @@ fn a_text_may_come_late_and_in_parts_but_not_for_ever() {
 fn a_connection_is_enough_over_tcp() {
     let mute = TcpListener::bind(("127.0.0.1", 0)).unwrap();
     let port = mute.local_addr().unwrap().port();
-    let pid1 = Pid1::asking(&[(port, ProbeKind::Tcp), (port, page(None, None))], 200);
+    let pid1 = Pid1::with_services(&[(port, ProbeKind::Tcp), (port, http_probe(None, None))], 200);
     assert_eq!(pid1.verdict(0), Ok(0));
     assert_eq!(pid1.verdict(1), Err(ProbeError::Timeout));
     drop(mute);
@@ -226,23 +228,23 @@ fn a_connection_is_enough_over_tcp() {
 }
 
 #[test]
-fn services_change_while_it_runs() {
-    let pid1 = Pid1::new(&[answers(b"HTTP/1.1 500 Oh No\r\n\r\n")], 5_000);
+fn new_setup_replaces_the_services() {
+    let pid1 = Pid1::new(&[serve_response(b"HTTP/1.1 500 Oh No\r\n\r\n")], 5_000);
     assert_eq!(pid1.verdict(0), Err(ProbeError::Status(500)));
-    let well = Target {
+    let healthy = Target {
         host: None,
         proxy: false,
-        port: answers(b"HTTP/1.1 204 No Content\r\n\r\n"),
-        kind: page(None, None),
+        port: serve_response(b"HTTP/1.1 204 No Content\r\n\r\n"),
+        kind: http_probe(None, None),
         timeout: Duration::from_secs(5),
     };
-    pid1.send(&ToProbe::Setup(ProbeConfig { services: vec![None, Some(well)] }));
+    pid1.send(&ToProbe::Setup(ProbeConfig { services: vec![None, Some(healthy)] }));
     assert_eq!(pid1.verdict(0), Err(ProbeError::Refused));
     assert_eq!(pid1.verdict(1), Ok(0));
 }
 
 #[test]
-fn nobody_listens() {
+fn closed_port_is_reported_as_refused() {
     let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
     let port = listener.local_addr().unwrap().port();
     drop(listener);
@@ -254,10 +256,10 @@ fn nobody_listens() {
 #[test]
 fn a_hung_service_costs_its_timeout_and_no_more() {
     let held = std::sync::Mutex::new(Vec::new());
-    let silent = service(move |stream| held.lock().unwrap().push(stream));
+    let silent = start_service(move |stream| held.lock().unwrap().push(stream));
     // The kernel accepts connections, but the service never does.
     let asleep = TcpListener::bind(("127.0.0.1", 0)).unwrap();
-    let trickling = service(|mut stream| {
+    let trickling = start_service(|mut stream| {
         thread::spawn(move || {
             while stream.write_all(b"HTTP/1.1 200 OK\r\nX: ").is_ok() {
                 thread::sleep(Duration::from_millis(20));
@@ -275,19 +277,19 @@ fn a_hung_service_costs_its_timeout_and_no_more() {
 
 #[test]
 fn closing_without_an_answer_is_not_garbage() {
-    assert_eq!(Pid1::new(&[answers(b"")], 10_000).verdict(0), Err(ProbeError::Closed));
+    assert_eq!(Pid1::new(&[serve_response(b"")], 10_000).verdict(0), Err(ProbeError::Closed));
 }
 
 #[test]
-fn garbage_is_called_garbage() {
+fn invalid_http_is_reported_as_garbage() {
     let ports = [
-        answers(b"SSH-2.0-OpenSSH_9.2\r\n"),
-        answers(b"HTTP/1.1 200 OK\r\nCut: sho"),
-        answers(b"\xff\xfe\xfd\xfc\r\n\r\n"),
+        serve_response(b"SSH-2.0-OpenSSH_9.2\r\n"),
+        serve_response(b"HTTP/1.1 200 OK\r\nCut: sho"),
+        serve_response(b"\xff\xfe\xfd\xfc\r\n\r\n"),
         // Speaks first, and not HTTP.
-        service(|mut stream| drop(stream.write_all(b"220 mail ESMTP\r\n"))),
+        start_service(|mut stream| drop(stream.write_all(b"220 mail ESMTP\r\n"))),
         // A head without an end.
-        service(|mut stream| {
+        start_service(|mut stream| {
             let _ = stream.write_all(b"HTTP/1.1 200 OK\r\n");
             while stream.write_all(b"X-More: and more and more\r\n").is_ok() {}
         }),
@@ -301,8 +303,8 @@ fn garbage_is_called_garbage() {
 #[test]
 fn a_hung_service_does_not_delay_another() {
     let asleep = TcpListener::bind(("127.0.0.1", 0)).unwrap();
-    let well = answers(b"HTTP/1.1 200 OK\r\n\r\n");
-    let pid1 = Pid1::new(&[asleep.local_addr().unwrap().port(), well], 2_000);
+    let healthy = serve_response(b"HTTP/1.1 200 OK\r\n\r\n");
+    let pid1 = Pid1::new(&[asleep.local_addr().unwrap().port(), healthy], 2_000);
     pid1.ask(1, 0);
     pid1.ask(2, 1);
     assert_eq!(pid1.answer(), ProbeResult { token: Token(2), result: Ok(0) });
@@ -311,7 +313,7 @@ fn a_hung_service_does_not_delay_another() {
 }
 
 #[test]
-fn more_than_fit_wait_and_are_answered() {
+fn requests_beyond_the_limit_wait_and_are_answered() {
     let asleep = TcpListener::bind(("127.0.0.1", 0)).unwrap();
     let pid1 = Pid1::new(&[asleep.local_addr().unwrap().port()], 200);
     for token in 0..40 {

@@ -24,15 +24,15 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 const YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// The TLS configuration of a web server whose certificate does not match a loopback address.
-fn certified(
+fn server_config(
     until: SystemTime,
     versions: &[&'static SupportedProtocolVersion],
 ) -> Arc<ServerConfig> {
     let key = KeyPair::generate().unwrap();
-    let mut words = CertificateParams::new(["shop.example".to_owned()]).unwrap();
-    words.not_before = (until - YEAR).into();
-    words.not_after = until.into();
-    let certificate = words.self_signed(&key).unwrap();
+    let mut params = CertificateParams::new(["shop.example".to_owned()]).unwrap();
+    params.not_before = (until - YEAR).into();
+    params.not_after = until.into();
+    let certificate = params.self_signed(&key).unwrap();
     let key = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
     #[expect(deprecated, reason = "as the probe itself does")]
     let provider = crypto::ring::default_provider();
@@ -46,20 +46,20 @@ fn certified(
 }
 
 /// A service on loopback that handles every connection with this function.
-fn service(treat: impl Fn(TcpStream) + Send + 'static) -> u16 {
+fn start_service(handle: impl Fn(TcpStream) + Send + 'static) -> u16 {
     let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
     let port = listener.local_addr().unwrap().port();
     thread::spawn(move || {
         for stream in listener.incoming() {
-            treat(stream.unwrap());
+            handle(stream.unwrap());
         }
     });
     port
 }
 
 /// Reads a request inside TLS, then answers.
-fn answers(config: Arc<ServerConfig>, answer: &'static [u8]) -> u16 {
-    service(move |stream| {
+fn serve_response(config: Arc<ServerConfig>, answer: &'static [u8]) -> u16 {
+    start_service(move |stream| {
         let connection = ServerConnection::new(Arc::clone(&config)).unwrap();
         let mut stream = StreamOwned::new(connection, stream);
         let mut request = [0; 512];
@@ -77,7 +77,7 @@ fn answers(config: Arc<ServerConfig>, answer: &'static [u8]) -> u16 {
 struct Pid1(UnixDatagram);
 
 impl Pid1 {
-    fn asking(ports: &[u16], body: Option<&str>) -> Pid1 {
+    fn with_services(ports: &[u16], body: Option<&str>) -> Pid1 {
         let (child, pid1) = pair();
         let target = |port: &u16| {
             Some(Target {
@@ -106,7 +106,7 @@ impl Pid1 {
         self.0.send(message).unwrap();
     }
 
-    fn hear(&self) -> FromProbe {
+    fn receive(&self) -> FromProbe {
         let mut buffer = [0; 64];
         let length = self.0.recv(&mut buffer).unwrap();
         kodo_processes::channel::decode(&buffer[..length]).unwrap()
@@ -119,7 +119,7 @@ impl Pid1 {
             token: Token(7),
             service: ServiceId(service),
         }));
-        match self.hear() {
+        match self.receive() {
             FromProbe::Result(result) => result.result,
             other => panic!("{other:?}"),
         }
@@ -127,18 +127,18 @@ impl Pid1 {
 }
 
 #[test]
-fn a_page_is_judged_as_without_tls() {
+fn https_probe_checks_status_and_text() {
     let next_year = SystemTime::now() + YEAR;
-    let newest = || certified(next_year, &[&TLS13]);
-    let older = || certified(next_year, &[&TLS12]);
+    let newest = || server_config(next_year, &[&TLS13]);
+    let older = || server_config(next_year, &[&TLS12]);
     let ports = [
-        answers(newest(), b"HTTP/1.0 200 OK\r\nKodo-Promotion: 7\r\n\r\nopen"),
-        answers(older(), b"HTTP/1.0 200 OK\r\n\r\nthe shop is open"),
-        answers(newest(), b"HTTP/1.0 200 OK\r\n\r\nshut"),
-        answers(newest(), b"HTTP/1.0 503 Busy\r\n\r\nopen"),
-        answers(newest(), b"220 mail ESMTP\r\n"),
+        serve_response(newest(), b"HTTP/1.0 200 OK\r\nKodo-Promotion: 7\r\n\r\nopen"),
+        serve_response(older(), b"HTTP/1.0 200 OK\r\n\r\nthe shop is open"),
+        serve_response(newest(), b"HTTP/1.0 200 OK\r\n\r\nshut"),
+        serve_response(newest(), b"HTTP/1.0 503 Busy\r\n\r\nopen"),
+        serve_response(newest(), b"220 mail ESMTP\r\n"),
     ];
-    let pid1 = Pid1::asking(&ports, Some("open"));
+    let pid1 = Pid1::with_services(&ports, Some("open"));
     assert_eq!(pid1.verdict(0), Ok(7));
     assert_eq!(pid1.verdict(1), Ok(0));
     assert_eq!(pid1.verdict(2), Err(ProbeError::Text));
@@ -147,21 +147,21 @@ fn a_page_is_judged_as_without_tls() {
 }
 
 #[test]
-fn who_speaks_no_tls_is_not_well() {
+fn service_without_tls_fails_an_https_probe() {
     let asleep = TcpListener::bind(("127.0.0.1", 0)).unwrap();
     let ports = [
         // The answer of nginx on a port without `ssl`.
-        service(|mut stream| {
+        start_service(|mut stream| {
             let _ = stream.read(&mut [0; 512]);
             let _ = stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n");
         }),
-        service(|mut stream| drop(stream.write_all(&[0xff; 4096]))),
+        start_service(|mut stream| drop(stream.write_all(&[0xff; 4096]))),
         // A record that is shorter than its header says.
-        service(|mut stream| drop(stream.write_all(b"\x16\x03\x03\x40\x00\x02"))),
-        service(drop),
+        start_service(|mut stream| drop(stream.write_all(b"\x16\x03\x03\x40\x00\x02"))),
+        start_service(drop),
         asleep.local_addr().unwrap().port(),
     ];
-    let pid1 = Pid1::asking(&ports, None);
+    let pid1 = Pid1::with_services(&ports, None);
     // A full server closes the connection too, so the last two are examined.
     let errors = [ProbeError::Tls, ProbeError::Tls, ProbeError::Closed, ProbeError::Closed];
     assert_eq!([0, 1, 2, 3].map(|service| pid1.verdict(service)), errors.map(Err));
@@ -171,25 +171,25 @@ fn who_speaks_no_tls_is_not_well() {
 }
 
 #[test]
-fn people_are_told_once_when_a_certificate_ends() {
+fn expiring_certificate_is_reported_with_each_probe() {
     let now = SystemTime::now();
-    let well = b"HTTP/1.0 200 OK\r\n\r\n";
-    for (until, told) in [
+    let healthy = b"HTTP/1.0 200 OK\r\n\r\n";
+    for (until, expected_days) in [
         (now - DAY * 3 / 2, Some(-2)),
         (now + DAY / 2, Some(0)),
         (now + DAY * 19 / 2, Some(9)),
         (now + DAY * 20, None),
     ] {
-        let port = answers(certified(until, &[&TLS13]), well);
-        let pid1 = Pid1::asking(&[port], None);
+        let port = serve_response(server_config(until, &[&TLS13]), healthy);
+        let pid1 = Pid1::with_services(&[port], None);
         // Each check reports it, so PID 1 also learns when the certificate was renewed.
         for _ in 0..2 {
             let service = ServiceId(0);
             pid1.send(&ToProbe::Ask(ProbeRequest { routes: false, token: Token(7), service }));
-            if let Some(days) = told {
-                assert_eq!(pid1.hear(), FromProbe::Certificate { service, days });
+            if let Some(days) = expected_days {
+                assert_eq!(pid1.receive(), FromProbe::Certificate { service, days });
             }
-            let answer = pid1.hear();
+            let answer = pid1.receive();
             assert!(
                 matches!(answer, FromProbe::Result(report) if report.result.is_ok()),
                 "{answer:?}"

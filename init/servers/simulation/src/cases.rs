@@ -32,6 +32,7 @@ struct Case<'a> {
 /// The clusters of a file: name and text of each.
 type Clusters<'a> = Vec<(&'a str, String)>;
 
+/// Splits a policy file into its clusters and its cases.
 fn split<'a>(file: &str, text: &'a str) -> (Clusters<'a>, Vec<Case<'a>>) {
     let mut clusters: Clusters<'a> = Vec::new();
     let mut cases: Vec<Case<'a>> = Vec::new();
@@ -143,8 +144,8 @@ fn read(text: &str) -> Result<Cluster, String> {
     })
 }
 
-/// The text of the case, with the actual actions in place of the expected ones.
-fn play(case: &Case<'_>, clusters: &Clusters<'_>) -> Result<String, String> {
+/// Runs a case, and returns its text with the actual actions in place of the expected ones.
+fn run_case(case: &Case<'_>, clusters: &Clusters<'_>) -> Result<String, String> {
     let cluster = |name: &str| {
         let found = clusters.iter().find(|(known, _)| *known == name);
         let (_, text) = found.ok_or_else(|| format!("no cluster {name}"))?;
@@ -210,7 +211,7 @@ fn play(case: &Case<'_>, clusters: &Clusters<'_>) -> Result<String, String> {
 }
 
 #[test]
-fn the_cluster_does_what_the_cases_say() {
+fn policy_cases_match_the_simulation() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/policy");
     let mut files: Vec<_> = std::fs::read_dir(directory)
         .expect("the cases")
@@ -228,7 +229,7 @@ fn the_cluster_does_what_the_cases_say() {
             count += 1;
             titles.push(format!("{}: {}", case.file, case.title));
             let expect: String = case.lines.iter().map(|line| format!("{line}\n")).collect();
-            let got = play(&case, &clusters).unwrap_or_else(|why| format!("{why}\n"));
+            let got = run_case(&case, &clusters).unwrap_or_else(|why| format!("{why}\n"));
             if got != expect {
                 let _ =
                     writeln!(wrong, "{}: {}\n{}", case.file, case.title, difference(&expect, &got));

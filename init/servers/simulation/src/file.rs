@@ -24,33 +24,33 @@ impl Future {
     /// stays.
     pub fn apply(&mut self, old: &Cluster, new: &Cluster) -> Result<Vec<String>, String> {
         let next = super::config(new)?;
-        let (refused, parts) = match new.parting(old) {
-            Ok(parts) => (None, parts),
+        let (refused, stopped_groups) = match new.parting(old) {
+            Ok(stopped_groups) => (None, stopped_groups),
             Err(why) => {
                 let why = format!("`kodo apply` would refuse it: {why}; with new images:");
-                (Some(why), self.gone(&next))
+                (Some(why), self.removed_groups(&next))
             }
         };
         let runs = |id: &GroupId| !self.states[id.index()].holders.is_empty();
         let pinned = |id: &&GroupId| self.is_pinned(id.index()) && runs(id);
-        if let (None, Some(id)) = (&refused, parts.iter().find(pinned)) {
+        if let (None, Some(id)) = (&refused, stopped_groups.iter().find(pinned)) {
             let name = &self.config.groups[id.index()].name;
             return Err(format!(
                 "refused: {name} would have to stop, but is unmanaged or in maintenance"
             ));
         }
-        let stops = parts.iter().rev().flat_map(|group| {
+        let stops = stopped_groups.iter().rev().flat_map(|group| {
             let runs = self.states[group.index()].holders;
             runs.iter().map(|node| Action::Stop(*group, node))
         });
         let stops = stops.map(|stop| words::action(&self.config, stop));
-        let told = refused.into_iter().chain(stops).collect();
-        self.carry(&next, &parts);
-        Ok(told)
+        let lines = refused.into_iter().chain(stops).collect();
+        self.carry_state_over(&next, &stopped_groups);
+        Ok(lines)
     }
 
     /// Groups that the new file does not have.
-    fn gone(&self, new: &Config) -> Vec<GroupId> {
+    fn removed_groups(&self, new: &Config) -> Vec<GroupId> {
         let known = |id: &GroupId| {
             let name = &self.config.groups[id.index()].name;
             new.groups.iter().any(|group| &group.name == name)
@@ -59,9 +59,9 @@ impl Future {
         all.filter(|id| !known(id)).collect()
     }
 
-    /// Copies the state of nodes and groups to those of the same name in the new file. `parts` are
-    /// groups that stopped and must start again.
-    fn carry(&mut self, config: &Config, parts: &[GroupId]) {
+    /// Copies the state of nodes and groups to those of the same name in the new file. The
+    /// `stopped_groups` must start again.
+    fn carry_state_over(&mut self, config: &Config, stopped_groups: &[GroupId]) {
         let node = |old: NodeId| {
             let name = &self.config.nodes[old.index()];
             let new = config.nodes.iter().position(|known| known == name);
@@ -119,7 +119,7 @@ impl Future {
             new.unmanaged[n] = self.unmanaged[old];
             new.stuck[n] = self.stuck[old].and_then(node);
             new.once[n] = self.once[old];
-            if parts.contains(&GroupId::from_index(old)) {
+            if stopped_groups.contains(&GroupId::from_index(old)) {
                 new.states[n].holders = NodeSet::EMPTY;
                 new.changed[n] = true;
             }

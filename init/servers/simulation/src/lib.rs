@@ -17,7 +17,7 @@ mod words;
 use kodo_config::Cluster;
 use kodo_engine::config::{Config, Failback, OnStopFailure, Order};
 use kodo_engine::placement::{
-    Nodes, Placed, Reasons, Scene, State, Step, Verdict, place, reasons, verdict,
+    Nodes, Placed, PlacementInput, Reasons, State, Step, Verdict, place, reasons, verdict,
 };
 use kodo_engine::surface::{Cause, Health};
 use kodo_engine::types::{GroupId, NodeId, NodeSet};
@@ -38,8 +38,8 @@ pub struct Future {
     other_file: NodeSet,
     maintenance: bool,
     unmanaged: Vec<bool>,
-    /// Placement's input for each group. `seen` fills in `pinned` and the fields that the nodes
-    /// derive together.
+    /// Placement's input for each group. `placement_input` fills in `pinned` and the fields that
+    /// the nodes derive together.
     states: Vec<State>,
     placed: Vec<Placed>,
     /// For each group, the reasons for its place; empty before the first placement.
@@ -164,7 +164,7 @@ impl Future {
 
     /// Placement's verdict on each node for a group, in the present state.
     pub fn why(&self, group: GroupId) -> Vec<(NodeId, Verdict)> {
-        let (nodes, states) = self.seen();
+        let (nodes, states) = self.placement_input();
         let scene = self.scene(nodes, &states);
         let all = NodeSet::first(self.config.nodes.len());
         all.iter().map(|node| (node, verdict(&scene, &self.placed, group.index(), node))).collect()
@@ -176,7 +176,7 @@ impl Future {
         let mut text = String::new();
         // writing to a String cannot fail
         let _ = reasons.text(&self.config, &mut text);
-        (!reasons.are_none()).then_some(text)
+        (!reasons.is_empty()).then_some(text)
     }
 
     /// Applies an event. [`Future::settle`] returns the actions that follow, and [`Future::apply`]
@@ -271,7 +271,7 @@ impl Future {
             }
             Event::Move | Event::MoveOnce => {
                 let (group, node) = pair?;
-                if let Some(why) = self.hinders_move(group, node) {
+                if let Some(why) = self.move_refusal(group, node) {
                     return refused(why);
                 }
                 self.states[group.index()].prefer = Some((node, true));
@@ -303,9 +303,10 @@ impl Future {
         Ok(None)
     }
 
+    /// Removes a node from the cluster, with all that it ran and remembered.
     fn fail(&mut self, node: NodeId) {
-        self.replicate();
-        self.forget_rights(node);
+        self.update_current_replicas();
+        self.forget_current_replicas(node);
         let nodes = &mut self.nodes;
         for set in [
             &mut nodes.members,
@@ -333,6 +334,7 @@ impl Future {
         }
     }
 
+    /// Adds a node to the cluster, and starts the delayed failbacks to it.
     fn join(&mut self, node: NodeId) {
         if self.nodes.members.contains(node) {
             return;
@@ -349,7 +351,7 @@ impl Future {
     }
 
     /// Why the engine would refuse an operator's command to move a group.
-    fn hinders_move(&self, group: GroupId, node: NodeId) -> Option<&'static str> {
+    fn move_refusal(&self, group: GroupId, node: NodeId) -> Option<&'static str> {
         let state = &self.states[group.index()];
         Some(if !self.config.groups[group.index()].may_run(node) {
             "the file does not let it run there"
@@ -380,12 +382,13 @@ impl Future {
         runs && !self.states[group.index()].unfit.contains(node)
     }
 
+    /// Whether a group must stay as it is: in maintenance, unmanaged, or stuck after a failed stop.
     fn is_pinned(&self, group: usize) -> bool {
         self.maintenance || self.unmanaged[group] || self.stuck[group].is_some()
     }
 
-    /// Placement's input.
-    fn seen(&self) -> (Nodes, Vec<State>) {
+    /// Computes placement's input: the nodes, and the state of each group.
+    fn placement_input(&self) -> (Nodes, Vec<State>) {
         let mut nodes = self.nodes;
         let out = self.quarantined.both(nodes.members);
         let groups = &self.config.groups;
@@ -400,8 +403,8 @@ impl Future {
         nodes.frozen = !self.other_file.is_empty();
         let unhealthy = |group: usize| {
             let rule = groups[group].health;
-            let ill = |node: &NodeId| rule.bars(self.health[node.index()]);
-            nodes.members.iter().filter(ill).collect()
+            let is_barred = |node: &NodeId| rule.bars(self.health[node.index()]);
+            nodes.members.iter().filter(is_barred).collect()
         };
         // nodes without an instance; the first promotion waits for all nodes
         let lacking = |n: usize| match self.config.promoted(GroupId::from_index(n)) {
@@ -425,8 +428,8 @@ impl Future {
         (nodes, states)
     }
 
-    fn scene<'a>(&'a self, nodes: Nodes, states: &'a [State]) -> Scene<'a> {
-        Scene {
+    fn scene<'a>(&'a self, nodes: Nodes, states: &'a [State]) -> PlacementInput<'a> {
+        PlacementInput {
             groups: &self.config.groups,
             colocations: &self.config.colocations,
             capacity: &self.config.capacity,
@@ -440,17 +443,17 @@ impl Future {
     pub fn settle(&mut self) -> Vec<Action> {
         let staying = self.nodes.members.minus(self.nodes.leaving);
         let decides = self.config.decides(staying, self.written_off);
-        let news = (decides != self.decided).then_some(Action::Quorum(decides));
+        let quorum_change = (decides != self.decided).then_some(Action::Quorum(decides));
         self.decided = decides;
-        let done = if decides { self.arrange_all() } else { self.give_up() };
-        self.replicate();
-        news.into_iter().chain(done).collect()
+        let done = if decides { self.run_placements() } else { self.stop_without_quorum() };
+        self.update_current_replicas();
+        quorum_change.into_iter().chain(done).collect()
     }
 
-    /// No node may decide: nothing new is placed, and groups that need a lease stop.
-    fn give_up(&mut self) -> Vec<Action> {
+    /// Stops the groups that need a lease, because there is no quorum. Places nothing new.
+    fn stop_without_quorum(&mut self) -> Vec<Action> {
         let mut stops = Vec::new();
-        for group in self.sequence().into_iter().rev() {
+        for group in self.start_order().into_iter().rev() {
             if self.config.groups[group].clones.is_some() {
                 continue;
             }
@@ -463,23 +466,24 @@ impl Future {
 
     /// Runs placement twice if a group promotes instances, because only a running instance can be
     /// promoted.
-    fn arrange_all(&mut self) -> Vec<Action> {
-        let mut done = self.arrange();
+    fn run_placements(&mut self) -> Vec<Action> {
+        let mut done = self.run_placement();
         let mut groups = (0..self.config.groups.len()).map(GroupId::from_index);
         if groups.any(|group| self.config.promoted(group).is_some()) {
             self.crashed = None;
-            done.extend(self.arrange());
+            done.extend(self.run_placement());
         }
         done
     }
 
-    fn arrange(&mut self) -> Vec<Action> {
-        let (nodes, states) = self.seen();
+    /// Runs placement once, and returns the stops in reverse start order, then the starts.
+    fn run_placement(&mut self) -> Vec<Action> {
+        let (nodes, states) = self.placement_input();
         let scene = self.scene(nodes, &states);
         let placed = place(&scene).to_vec();
         let why = (0..placed.len()).map(|group| reasons(&scene, &placed, group));
         self.reasons = why.collect();
-        let sequence = self.sequence();
+        let sequence = self.start_order();
         let runs: Vec<NodeSet> = self.states.iter().map(|state| state.holders).collect();
         let mut stops = Vec::new();
         let mut starts = Vec::new();
@@ -489,12 +493,13 @@ impl Future {
             let id = GroupId::from_index(group);
             let before = runs[group];
             let after = placed[group].nodes;
-            let missing = self.musts(group).find(|order| {
+            // An order may keep the group down (`missing`), or make it restart (`again`).
+            let missing = self.mandatory_orders(group).find(|order| {
                 let first = order.first.index();
                 !self.is_pinned(group) && self.states[first].holders.is_empty()
             });
             let again = self
-                .musts(group)
+                .mandatory_orders(group)
                 .find(|order| halted[order.first.index()] && !self.is_pinned(group));
             let goal = match missing {
                 Some(_) => NodeSet::EMPTY,
@@ -513,16 +518,16 @@ impl Future {
             };
             let new = goal.minus(kept).iter();
             starts.extend(new.map(|node| Action::Start(id, node, why)));
-            starts.extend(self.unhealthy(group, before, placed[group], missing));
+            starts.extend(self.placement_report(group, before, placed[group], missing));
             self.states[group].holders = goal;
         }
-        self.carry_out(&placed);
+        self.store_placement(&placed);
         let stops = stops.into_iter().rev().flatten();
         stops.chain(starts).collect()
     }
 
     /// The report on a group that is not well placed, if it is new.
-    fn unhealthy(
+    fn placement_report(
         &self,
         group: usize,
         before: NodeSet,
@@ -545,7 +550,8 @@ impl Future {
         }
     }
 
-    fn carry_out(&mut self, placed: &[Placed]) {
+    /// Stores the result of a placement as the state for the next one.
+    fn store_placement(&mut self, placed: &[Placed]) {
         for (n, placed) in placed.iter().enumerate() {
             let state = &mut self.states[n];
             state.planned = placed.nodes;
@@ -564,13 +570,13 @@ impl Future {
     }
 
     /// Mandatory orders in which this group comes second.
-    fn musts(&self, group: usize) -> impl Iterator<Item = Order> {
+    fn mandatory_orders(&self, group: usize) -> impl Iterator<Item = Order> {
         let orders = self.config.orders.iter().copied();
         orders.filter(move |order| order.must && order.then.index() == group)
     }
 
     /// All groups, each after those that start before it; otherwise in the file's order.
-    fn sequence(&self) -> Vec<usize> {
+    fn start_order(&self) -> Vec<usize> {
         let mut left: Vec<usize> = (0..self.config.groups.len()).collect();
         let mut sequence = Vec::new();
         while !left.is_empty() {

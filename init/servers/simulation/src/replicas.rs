@@ -25,8 +25,9 @@ impl Future {
         }
     }
 
-    /// A node loses its memory. The mark of a replica that has written alone stays.
-    pub(super) fn forget_rights(&mut self, node: NodeId) {
+    /// Forgets that a failed node's replicas are current. The mark of a replica that has written
+    /// alone stays.
+    pub(super) fn forget_current_replicas(&mut self, node: NodeId) {
         for group in self.config.group_ids() {
             let pair = self.config.replicas(group);
             let current = &mut self.current[group.index()];
@@ -38,8 +39,9 @@ impl Future {
         }
     }
 
-    /// Replicas of two members are in sync. One that serves alone leaves the other behind.
-    pub(super) fn replicate(&mut self) {
+    /// Updates which replicas are current: those of two members are in sync, and one that serves
+    /// alone leaves the other behind.
+    pub(super) fn update_current_replicas(&mut self) {
         for group in self.config.group_ids() {
             let present = self.config.replicas(group).both(self.nodes.members);
             if present.len() == 2 || !present.both(self.states[group.index()].holders).is_empty() {

@@ -12,7 +12,7 @@ use kodo_engine::types::{NodeId, NodeSet};
 use super::{Future, words};
 
 /// The error for an older node, whose status lacks some facts.
-const OLD: &str = "the node that answered is too old to report its whole state: name a newer one \
+const TOO_OLD: &str = "the node that answered is too old to report its whole state: name a newer one \
                    with --node";
 
 impl Future {
@@ -24,7 +24,7 @@ impl Future {
     pub fn running(config: Config, status: &Status) -> Result<Future, String> {
         view(status)?;
         if status.file.is_empty() {
-            return Err(OLD.to_owned());
+            return Err(TOO_OLD.to_owned());
         }
         if status.file != format!("{:016x}", config.file_hash) {
             return Err(format!(
@@ -33,7 +33,7 @@ impl Future {
                 status.node
             ));
         }
-        Future::told(config, status)
+        Future::from_status(config, status)
     }
 
     /// The cluster as it is now, after a switch of all nodes to another file. The stops and starts
@@ -42,13 +42,13 @@ impl Future {
     /// # Errors
     /// When the answering node cannot know the state, see [`Future::running`].
     pub fn under(config: Config, status: &Status) -> Result<Future, String> {
-        let mut future = Future::told(config, status)?;
+        let mut future = Future::from_status(config, status)?;
         future.other_file = NodeSet::EMPTY;
         Ok(future)
     }
 
-    /// The state of the nodes and groups that the file has, from a status.
-    fn told(config: Config, status: &Status) -> Result<Future, String> {
+    /// Builds the state of the nodes and groups that the file has from a status.
+    fn from_status(config: Config, status: &Status) -> Result<Future, String> {
         let view = view(status)?;
         let mut future = Future::new(config, NodeSet::EMPTY);
         future.nodes = Nodes { members: nodes(&future.config, &view.members)?, ..Nodes::default() };
@@ -56,7 +56,7 @@ impl Future {
         future.maintenance = status.maintenance;
         for node in &status.nodes {
             let id = words::node(&future.config, &node.name)?;
-            let facts = node.placement.ok_or(OLD)?;
+            let facts = node.placement.ok_or(TOO_OLD)?;
             future.health[id.index()] = match node.health {
                 NodeHealth::Green => Health::Green,
                 NodeHealth::Yellow => Health::Yellow,
@@ -96,7 +96,7 @@ impl Future {
                 continue;
             };
             let n = id.index();
-            let facts = group.placement.as_ref().ok_or(OLD)?;
+            let facts = group.placement.as_ref().ok_or(TOO_OLD)?;
             let state = state(&future.config, facts)?;
             future.placed[n] = Placed { nodes: state.planned, step: Step::Stay };
             future.states[n] = state;
@@ -104,19 +104,19 @@ impl Future {
             let stuck = group.stuck_on.as_deref();
             let stuck = stuck.map(|node| words::node(&future.config, node));
             future.stuck[n] = stuck.transpose()?;
-            future.once[n] = facts.prefer.as_ref().is_some_and(|wish| wish.once);
+            future.once[n] = facts.prefer.as_ref().is_some_and(|preference| preference.once);
         }
         let promoting = status.groups.iter().filter(|group| group.promotes.is_some());
         for group in promoting {
-            future.promotion(group)?;
+            future.set_promotion_scores(group)?;
         }
         future.fresh = false;
         Ok(future)
     }
 
-    /// The promotion scores of a group's instances. An instance that runs but is not in the list
-    /// reported that it must not be promoted.
-    fn promotion(&mut self, group: &Group) -> Result<(), String> {
+    /// Sets the promotion scores of a group's instances. An instance that runs but is not in the
+    /// list has reported that it must not be promoted.
+    fn set_promotion_scores(&mut self, group: &Group) -> Result<(), String> {
         let id = words::group(&self.config, &group.name).ok();
         let promoted = id.and_then(|id| Some((id, self.config.promoted(id)?.0)));
         let Some((id, clone)) = promoted else {
@@ -134,6 +134,7 @@ impl Future {
     }
 }
 
+/// The view of the answering node; an error if it is not a member.
 fn view(status: &Status) -> Result<&View, String> {
     status.view.as_ref().ok_or_else(|| {
         format!(
@@ -146,8 +147,9 @@ fn view(status: &Status) -> Result<&View, String> {
 
 fn state(config: &Config, facts: &GroupFacts) -> Result<State, String> {
     let prefer = facts.prefer.as_ref();
-    let prefer =
-        prefer.map(|wish| Ok::<_, String>((words::node(config, &wish.node)?, wish.pending)));
+    let prefer = prefer.map(|preference| {
+        Ok::<_, String>((words::node(config, &preference.node)?, preference.pending))
+    });
     Ok(State {
         holders: nodes(config, &facts.holders)?,
         planned: nodes(config, &facts.planned)?,

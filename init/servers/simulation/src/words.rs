@@ -8,7 +8,6 @@ use kodo_engine::types::{GroupId, NodeId, ResourceId};
 use super::{Action, Why};
 
 /// An event in a simulated cluster.
-/// Something that happens to the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
 pub enum Event {
@@ -128,10 +127,10 @@ pub fn pair(config: &Config, text: &str) -> Result<(GroupId, NodeId), String> {
 
 /// Parses `GROUP=NODE:SCORE`.
 pub(crate) fn score(config: &Config, text: &str) -> Result<(GroupId, NodeId, i16), String> {
-    let flaw = || format!("`{text}` is not GROUP=NODE:SCORE, a score of -32768 to 32767");
-    let (place, score) = text.rsplit_once(':').ok_or_else(flaw)?;
+    let invalid = || format!("`{text}` is not GROUP=NODE:SCORE, a score of -32768 to 32767");
+    let (place, score) = text.rsplit_once(':').ok_or_else(invalid)?;
     let (group, node) = pair(config, place)?;
-    Ok((group, node, score.parse().map_err(|_| flaw())?))
+    Ok((group, node, score.parse().map_err(|_| invalid())?))
 }
 
 fn cause(cause: Cause) -> &'static str {

@@ -23,7 +23,8 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    pub(crate) fn call(at: SocketAddr, within: Duration, secrets: &[Secret]) -> Result<Source> {
+    /// Connects to another node, and asks for the head of its version.
+    pub(crate) fn connect(at: SocketAddr, within: Duration, secrets: &[Secret]) -> Result<Source> {
         let stream = TcpStream::connect_timeout(&at, within)?;
         let mut channel = Channel::open(stream, Side::Caller, secrets)?;
         channel.send(&Request::Head)?;
@@ -53,7 +54,7 @@ impl Source {
                 }
                 Entry::File { mode, modified, size, hash } => {
                     let mut file = File::create_new(&place)?;
-                    let found = self.copy(&name, lenient, &mut file)?;
+                    let found = self.download_file(&name, lenient, &mut file)?;
                     if !lenient && found.as_ref() != Some(hash) {
                         return Err(invalid(&format!(
                             "{:?} changed while it was copied",
@@ -101,8 +102,9 @@ impl Source {
         Ok(listing)
     }
 
-    /// Returns the hash of what was copied; `None` if the file is gone.
-    fn copy(&mut self, name: &[u8], whole: bool, file: &mut File) -> Result<Option<Hash>> {
+    /// Downloads one file, and returns its hash; `None` if it is gone. With `whole`, takes all that
+    /// it has now instead of the listed length.
+    fn download_file(&mut self, name: &[u8], whole: bool, file: &mut File) -> Result<Option<Hash>> {
         self.channel.send(&Request::File(name.to_vec(), whole))?;
         let mut found = Context::new(&SHA256);
         while let chunk @ [_, ..] = &self.channel.receive::<Vec<u8>>()?[..] {

@@ -101,10 +101,11 @@ impl Replica {
     pub fn round(&mut self, round: Round, secrets: &[Secret]) -> Result<u64> {
         self.version.secrets = secrets.to_vec();
         let done = match round {
-            Round::Follow | Round::Take => self.copy(round),
+            Round::Follow | Round::Take => self.fetch_newest(round),
             Round::Own | Round::Release => self.publish(round),
             Round::Confirm => {
-                match self.heads().iter().find(|(_, head)| head.hash != self.version.head.hash) {
+                match self.peer_heads().iter().find(|(_, head)| head.hash != self.version.head.hash)
+                {
                     Some((at, _)) => {
                         Err(Error::other(format!("{} does not have them yet", at.ip())))
                     }
@@ -132,6 +133,8 @@ impl Replica {
         listing
     }
 
+    /// Scans the files, and makes them a new version once they have stopped changing, or have been
+    /// changing for too long.
     fn publish(&mut self, round: Round) -> Result<()> {
         if round == Round::Release {
             self.scanner = Scanner::default();
@@ -141,14 +144,15 @@ impl Replica {
         if listing == *self.version.listing {
             return Ok(());
         }
-        let rests = rounds > 0 && listing == before;
-        if rests || round == Round::Release || rounds >= limits::RESTLESS {
+        let is_stable = rounds > 0 && listing == before;
+        if is_stable || round == Round::Release || rounds >= limits::MAX_UNSTABLE_ROUNDS {
             return self.adopt(self.version.head.number.saturating_add(1), listing);
         }
         self.seen = (listing, rounds + 1);
         Ok(())
     }
 
+    /// Makes `listing` this node's version, and stores its number.
     fn adopt(&mut self, number: u64, listing: Listing) -> Result<()> {
         let bytes = postcard::to_allocvec(&listing).map_err(Error::other)?;
         self.version.head.hash = digest(&SHA256, &bytes).as_ref().to_vec();
@@ -158,37 +162,40 @@ impl Replica {
     }
 
     /// The versions of all nodes that answer.
-    fn heads(&self) -> Vec<(SocketAddr, Head)> {
+    fn peer_heads(&self) -> Vec<(SocketAddr, Head)> {
         let Offer { head, secrets, .. } = &self.version;
         let within = if head.number == 0 { limits::SILENCE } else { limits::CONNECT };
         thread::scope(|scope| {
-            let ask =
-                |&at| scope.spawn(move || Some((at, Source::call(at, within, secrets).ok()?.head)));
+            let ask = |&at| {
+                scope.spawn(move || Some((at, Source::connect(at, within, secrets).ok()?.head)))
+            };
             let asked: Vec<_> = self.peers.iter().map(ask).collect();
             asked.into_iter().filter_map(|answer| answer.join().ok()?).collect()
         })
     }
 
-    fn copy(&mut self, round: Round) -> Result<()> {
+    /// Fetches the best version of the other nodes, if it is newer than this node's.
+    fn fetch_newest(&mut self, round: Round) -> Result<()> {
         let Offer { head: own, secrets, listing } = &self.version;
-        let heads = self.heads();
+        let peer_heads = self.peer_heads();
         let follows = round == Round::Follow;
-        if follows && heads.is_empty() && !self.peers.is_empty() {
+        if follows && peer_heads.is_empty() && !self.peers.is_empty() {
             return Err(Error::other("no other node answers"));
-        } else if follows && heads.iter().any(|(_, head)| head.owner && head.hash.is_empty()) {
+        } else if follows && peer_heads.iter().any(|(_, head)| head.owner && head.hash.is_empty()) {
             return Err(Error::other("the node with the group cannot list its files: see its log"));
         }
+        // A follower prefers the owner's version to any other. Otherwise the highest number wins.
         let rank = |head: &Head| (follows && head.owner && head.number > 0, head.number);
-        let is_news = |head: &Head| {
+        let is_newer = |head: &Head| {
             let differs = (head.number, &head.hash) != (own.number, &own.hash) || self.unlisted;
             rank(head) > (false, own.number) && differs
         };
-        let best = heads.into_iter().max_by_key(|(_, head)| rank(head));
-        let Some((at, _)) = best.filter(|(_, head)| is_news(head)) else { return Ok(()) };
+        let best = peer_heads.into_iter().max_by_key(|(_, head)| rank(head));
+        let Some((at, _)) = best.filter(|(_, head)| is_newer(head)) else { return Ok(()) };
         let of_peer = |error| Error::other(format!("{}: {error}", at.ip()));
         // The first connection may have ended during the wait for other nodes.
-        let mut source = Source::call(at, limits::SILENCE, secrets).map_err(of_peer)?;
-        if !is_news(&source.head) {
+        let mut source = Source::connect(at, limits::SILENCE, secrets).map_err(of_peer)?;
+        if !is_newer(&source.head) {
             return Ok(());
         }
         let known = if self.unlisted { &Listing::new() } else { &**listing };

@@ -17,7 +17,7 @@ pub(crate) const CONNECT: Duration = Duration::from_millis(250);
 /// The longest silence within a connection, and the time to connect for a node without any files.
 pub(crate) const SILENCE: Duration = Duration::from_secs(3);
 /// After this many rounds, files that keep changing become a version anyway.
-pub(crate) const RESTLESS: u32 = 10;
+pub(crate) const MAX_UNSTABLE_ROUNDS: u32 = 10;
 /// After this many rounds without the owner's exact version, files are taken as they are.
 pub(crate) const MISSES: u32 = 3;
 /// All files are read again after this many scans: a write to mapped memory changes no time.

@@ -61,12 +61,12 @@ pub(crate) fn read(
 
 /// Hashes by a file's inode, size and time of change. The flag says that the file was read in two
 /// scans: a write within the clock tick of the first one leaves that time as it was.
-type Known = BTreeMap<(u64, u64, i64, i64), (Hash, bool)>;
+type HashCache = BTreeMap<(u64, u64, i64, i64), (Hash, bool)>;
 
 /// Reads only the files that changed lately.
 #[derive(Default)]
 pub(crate) struct Scanner {
-    known: Known,
+    known: HashCache,
     scans: u32,
 }
 
@@ -80,7 +80,7 @@ impl Scanner {
         let mut left = room;
         let mut waiting = vec![PathBuf::new()];
         while let Some(name) = waiting.pop() {
-            let entry = match self.look(root, &name, &before, left, &mut waiting) {
+            let entry = match self.scan_entry(root, &name, &before, left, &mut waiting) {
                 // It was removed meanwhile.
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
                 Err(error) => return Err(Error::other(format!("{name:?}: {error}"))),
@@ -98,11 +98,13 @@ impl Scanner {
         Ok(listing)
     }
 
-    fn look(
+    /// Returns the entry for `name`, and adds a directory's children to `waiting`. `None` for a
+    /// special file.
+    fn scan_entry(
         &mut self,
         root: &Path,
         name: &Path,
-        before: &Known,
+        before: &HashCache,
         room: u64,
         waiting: &mut Vec<PathBuf>,
     ) -> Result<Option<Entry>> {

@@ -35,6 +35,7 @@ pub(crate) struct Head {
     pub(crate) hash: Hash,
 }
 
+/// The version that this node serves, and the secrets that it accepts.
 #[derive(Clone, Default)]
 pub(crate) struct Offer {
     pub(crate) head: Head,
@@ -73,6 +74,7 @@ impl Server {
         self.offer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Answers the requests of one connection until it ends.
     fn answer(&self, stream: TcpStream) -> Result<()> {
         let Offer { head, listing, secrets } = self.offer().clone();
         let mut channel = Channel::open(stream, Side::Server, &secrets)?;

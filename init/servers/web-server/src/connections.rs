@@ -70,11 +70,11 @@ pub(crate) async fn serve(
             biased;
             () = &mut stop => break,
             Some(ended) = pool.tasks.join_next_with_id() => {
-                pool.ended(ended.map_or_else(|error| error.id(), |(id, ())| id));
+                pool.handle_ended(ended.map_or_else(|error| error.id(), |(id, ())| id));
             }
             _ = retry.tick(), if !pool.waiting.is_empty() => pool.close_idle(pool.waiting.len()),
             accepted = listener.accept() => match accepted {
-                Ok((stream, client)) if admits(client.ip()) => pool.accepted(stream, client.ip()),
+                Ok((stream, client)) if admits(client.ip()) => pool.handle_accepted(stream, client.ip()),
                 Ok(_) => {}
                 Err(_) => sleep(limits::ACCEPT_RETRY).await,
             },
@@ -87,17 +87,19 @@ pub(crate) async fn serve(
     let _ = timeout(limits::GRACE, finished).await;
 }
 
+/// The connections that are served, and those that wait for their turn.
 struct Pool {
     site: Arc<Site>,
     tasks: JoinSet<()>,
     /// The connections that have not been asked to close. Removing one asks it.
-    open: BTreeMap<task::Id, (Idle, oneshot::Sender<Infallible>)>,
+    open: BTreeMap<task::Id, (IdleSince, oneshot::Sender<Infallible>)>,
     /// Oldest first.
     waiting: VecDeque<TcpStream>,
 }
 
 impl Pool {
-    fn accepted(&mut self, stream: TcpStream, client: IpAddr) {
+    /// Serves a new connection if there is room, and otherwise queues it.
+    fn handle_accepted(&mut self, stream: TcpStream, client: IpAddr) {
         if self.tasks.len() < limits::CONNECTIONS {
             return self.start(stream);
         }
@@ -112,7 +114,8 @@ impl Pool {
         self.waiting.push_back(stream);
     }
 
-    fn ended(&mut self, task: task::Id) {
+    /// Forgets a finished connection, and serves the one that has waited longest.
+    fn handle_ended(&mut self, task: task::Id) {
         self.open.remove(&task);
         if self.tasks.len() < limits::CONNECTIONS
             && let Some(stream) = self.waiting.pop_front()
@@ -122,10 +125,15 @@ impl Pool {
     }
 
     fn start(&mut self, stream: TcpStream) {
-        let idle = Idle::default();
+        let idle = IdleSince::default();
         idle.set(Some(Instant::now() + limits::FIRST_REQUEST));
         let (close, closed) = oneshot::channel();
-        let task = self.tasks.spawn(converse(stream, Arc::clone(&self.site), idle.clone(), closed));
+        let task = self.tasks.spawn(serve_connection(
+            stream,
+            Arc::clone(&self.site),
+            idle.clone(),
+            closed,
+        ));
         self.open.insert(task.id(), (idle, close));
     }
 
@@ -143,9 +151,9 @@ impl Pool {
 
 /// From when on a connection counts as idle. `None` while it answers a request.
 #[derive(Clone, Default)]
-struct Idle(Arc<Mutex<Option<Instant>>>);
+struct IdleSince(Arc<Mutex<Option<Instant>>>);
 
-impl Idle {
+impl IdleSince {
     fn get(&self) -> Option<Instant> {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -156,15 +164,18 @@ impl Idle {
 }
 
 /// A response body whose end makes its connection idle.
-struct Tracked(Content, Idle);
+struct TrackedBody {
+    content: Content,
+    idle: IdleSince,
+}
 
-impl Drop for Tracked {
+impl Drop for TrackedBody {
     fn drop(&mut self) {
-        self.1.set(Some(Instant::now()));
+        self.idle.set(Some(Instant::now()));
     }
 }
 
-impl Body for Tracked {
+impl Body for TrackedBody {
     type Data = Bytes;
     type Error = io::Error;
 
@@ -172,24 +183,24 @@ impl Body for Tracked {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
-        Pin::new(&mut self.0).poll_frame(context)
+        Pin::new(&mut self.content).poll_frame(context)
     }
 
     fn is_end_stream(&self) -> bool {
-        self.0.is_end_stream()
+        self.content.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.0.size_hint()
+        self.content.size_hint()
     }
 }
 
 /// Serves one connection. Once the sender of `closed` is dropped, it ends after the current
 /// request.
-async fn converse(
+async fn serve_connection(
     stream: TcpStream,
     site: Arc<Site>,
-    idle: Idle,
+    idle: IdleSince,
     closed: oneshot::Receiver<Infallible>,
 ) {
     let closes = &AtomicBool::new(false);
@@ -203,7 +214,7 @@ async fn converse(
         );
         async move {
             let response = site.answer(&request.into_parts().0).await;
-            Ok::<_, Infallible>(response.map(|content| Tracked(content, idle)))
+            Ok::<_, Infallible>(response.map(|content| TrackedBody { content, idle }))
         }
     });
     let connection = http1::Builder::new()

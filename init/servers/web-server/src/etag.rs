@@ -16,19 +16,19 @@ use tokio::time::timeout;
 use super::{files, limits};
 
 /// Identifies one version of a file on this machine: device, inode, size, and time of change.
-type Version = (u64, u64, u64, i64, i64);
+type FileVersion = (u64, u64, u64, i64, i64);
 /// A tag that is being computed, or has been.
-type Pending = watch::Receiver<Option<String>>;
+type PendingTag = watch::Receiver<Option<String>>;
 
 /// The cache of entity tags. Small files have their own map, so that they never evict the tag of a
 /// large file, which is slow to compute.
 #[derive(Debug, Default)]
-pub(crate) struct Tags {
-    small: Mutex<BTreeMap<Version, String>>,
-    large: Mutex<BTreeMap<Version, Pending>>,
+pub(crate) struct TagCache {
+    small: Mutex<BTreeMap<FileVersion, String>>,
+    large: Mutex<BTreeMap<FileVersion, PendingTag>>,
 }
 
-impl Tags {
+impl TagCache {
     /// A file's tag with its quotes. Returns `None` if it is not known in time.
     pub(crate) async fn of(&self, file: &File, meta: &Metadata) -> Option<String> {
         let version = (meta.dev(), meta.ino(), meta.len(), meta.ctime(), meta.ctime_nsec());
@@ -39,7 +39,8 @@ impl Tags {
         timeout(limits::TAG_WAIT, pending.wait_for(Option::is_some)).await.ok()?.ok()?.clone()
     }
 
-    async fn of_small(&self, file: &File, size: u64, version: Version) -> Option<String> {
+    /// The tag of a file that fits into one chunk, from the cache or computed at once.
+    async fn of_small(&self, file: &File, size: u64, version: FileVersion) -> Option<String> {
         let known = || self.small.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(tag) = known().get(&version) {
             return Some(tag.clone());
@@ -53,13 +54,13 @@ impl Tags {
     }
 
     /// Finds the tag of a version, or starts to compute it.
-    fn pending(&self, file: &File, size: u64, version: Version) -> Option<Pending> {
+    fn pending(&self, file: &File, size: u64, version: FileVersion) -> Option<PendingTag> {
         let mut tags = self.large.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(pending) = tags.get(&version) {
             return Some(pending.clone());
         }
         // A task drops its sender when it is done.
-        let is_running = |pending: &Pending| pending.has_changed().is_ok();
+        let is_running = |pending: &PendingTag| pending.has_changed().is_ok();
         if tags.values().filter(|pending| is_running(pending)).count() >= limits::HASHING {
             return None;
         }
@@ -74,6 +75,7 @@ impl Tags {
     }
 }
 
+/// Computes a file's tag: the first 128 bits of its SHA-256, in quotes.
 async fn hash(file: &File, size: u64) -> Option<String> {
     let mut digest = Sha256::new();
     let mut left = 0..size;

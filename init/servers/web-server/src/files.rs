@@ -24,7 +24,7 @@ pub(crate) struct Directory(OwnedFd);
 
 /// The result of a search for a name.
 #[derive(Debug)]
-pub(crate) enum Found {
+pub(crate) enum FoundEntry {
     File(File, Metadata),
     Directory,
 }
@@ -36,7 +36,7 @@ impl Directory {
     }
 
     /// Finds a name in the directory. `None`: there is nothing that may be served.
-    pub(crate) fn find(&self, name: &str) -> Option<Found> {
+    pub(crate) fn find(&self, name: &str) -> Option<FoundEntry> {
         // NONBLOCK: opening a FIFO must not wait for its writer.
         let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOCTTY | OFlags::NONBLOCK;
         let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
@@ -44,9 +44,9 @@ impl Directory {
         let file = File::from(fd);
         let metadata = file.metadata().ok()?;
         if metadata.is_file() {
-            Some(Found::File(file, metadata))
+            Some(FoundEntry::File(file, metadata))
         } else {
-            metadata.is_dir().then_some(Found::Directory)
+            metadata.is_dir().then_some(FoundEntry::Directory)
         }
     }
 }

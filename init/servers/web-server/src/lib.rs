@@ -102,7 +102,7 @@ fn serve_until_term(
         let role = match config.roles.take() {
             None => None,
             Some(fd) => {
-                let role = role::Present::default();
+                let role = role::CurrentRole::default();
                 let hooks = UnixDatagram::from(fd);
                 hooks.set_nonblocking(true)?;
                 let hooks = tokio::net::UnixDatagram::from_std(hooks)?;

@@ -7,7 +7,7 @@ use super::limits;
 
 /// A relative path of plain components; empty for the directory itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Plain {
+pub(crate) struct SafePath {
     /// Components joined by `/`, without one at either end.
     pub name: String,
     /// The request's path ended in `/`, so it asked for a directory.
@@ -19,7 +19,7 @@ pub(crate) struct Plain {
 /// Refuses broken escapes, bytes that are not UTF-8, control characters, empty components (which
 /// also keeps redirects on this host), and components that begin with a dot: neither `..` nor a
 /// forgotten `.git` is content. The exception is `/.well-known` (RFC 8615).
-pub(crate) fn plain(path: &str) -> Option<Plain> {
+pub(crate) fn plain(path: &str) -> Option<SafePath> {
     let rest = path.strip_prefix('/')?;
     let decoded = decode(rest)?;
     if decoded.len() > limits::PATH || decoded.chars().any(char::is_control) {
@@ -29,12 +29,12 @@ pub(crate) fn plain(path: &str) -> Option<Plain> {
         Some(name) => (name, true),
         None => (decoded.as_str(), decoded.is_empty()),
     };
-    let sound = |(depth, part): (usize, &str)| {
+    let is_allowed = |(depth, part): (usize, &str)| {
         (depth, part) == (0, ".well-known") || !(part.is_empty() || part.starts_with('.'))
     };
     let name = name.to_owned();
-    (decoded.is_empty() || name.split('/').enumerate().all(sound))
-        .then_some(Plain { name, directory })
+    (decoded.is_empty() || name.split('/').enumerate().all(is_allowed))
+        .then_some(SafePath { name, directory })
 }
 
 fn decode(text: &str) -> Option<String> {
@@ -58,12 +58,12 @@ fn decode(text: &str) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn file(name: &str) -> Option<Plain> {
-        Some(Plain { name: name.to_owned(), directory: false })
+    fn file(name: &str) -> Option<SafePath> {
+        Some(SafePath { name: name.to_owned(), directory: false })
     }
 
-    fn directory(name: &str) -> Option<Plain> {
-        Some(Plain { name: name.to_owned(), directory: true })
+    fn directory(name: &str) -> Option<SafePath> {
+        Some(SafePath { name: name.to_owned(), directory: true })
     }
 
     #[test]

@@ -42,9 +42,9 @@ impl InstanceRole {
 
 /// The current role of this instance. It is unpromoted until a hook says otherwise.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Present(Arc<AtomicBool>);
+pub(crate) struct CurrentRole(Arc<AtomicBool>);
 
-impl Present {
+impl CurrentRole {
     pub(crate) fn get(&self) -> InstanceRole {
         if self.0.load(Ordering::Relaxed) {
             InstanceRole::Promoted

@@ -10,10 +10,10 @@ use hyper::http::request::Parts;
 use hyper::{Method, Response, StatusCode};
 
 use super::conditional::{Selection, select};
-use super::etag::Tags;
-use super::files::{Content, Directory, Found, content_type};
-use super::path::{Plain, plain};
-use super::role::Present;
+use super::etag::TagCache;
+use super::files::{Content, Directory, FoundEntry, content_type};
+use super::path::{SafePath, plain};
+use super::role::CurrentRole;
 use super::{Error, WebConfig, page};
 
 const NODE_HEADER: HeaderName = HeaderName::from_static("x-kodo-node");
@@ -34,13 +34,13 @@ pub(crate) struct Site {
     node: String,
     cluster: String,
     node_header: HeaderValue,
-    role: Option<Present>,
+    role: Option<CurrentRole>,
     since: Instant,
-    tags: Tags,
+    tags: TagCache,
 }
 
 impl Site {
-    pub(crate) fn open(config: WebConfig, role: Option<Present>) -> Result<Site, Error> {
+    pub(crate) fn open(config: WebConfig, role: Option<CurrentRole>) -> Result<Site, Error> {
         let open =
             |path: PathBuf| Directory::open(&path).map_err(|error| Error::Directory(path, error));
         let node_header = HeaderValue::from_str(&config.node)
@@ -52,10 +52,11 @@ impl Site {
             node_header,
             role,
             since: Instant::now(),
-            tags: Tags::default(),
+            tags: TagCache::default(),
         })
     }
 
+    /// Answers a request, and adds the headers that every response has.
     pub(crate) async fn answer(&self, request: &Parts) -> Response<Content> {
         let mut response = match request.method {
             Method::GET | Method::HEAD => self.look_up(request).await,
@@ -79,6 +80,7 @@ impl Site {
         response
     }
 
+    /// Answers a GET or HEAD with the node page, a file, an index or a redirect.
     async fn look_up(&self, request: &Parts) -> Response<Content> {
         let path = request.uri.path();
         let query = request.uri.query();
@@ -95,33 +97,36 @@ impl Site {
             return self.index(request, directory, &wanted).await;
         }
         match directory.find(&wanted.name) {
-            Some(Found::File(file, metadata)) => {
+            Some(FoundEntry::File(file, metadata)) => {
                 self.send(request, file, &metadata, &wanted.name).await
             }
-            Some(Found::Directory) => redirect(path, query),
+            Some(FoundEntry::Directory) => redirect(path, query),
             None => not_found(),
         }
     }
 
+    /// Answers with a directory's `index.html`. The top directory falls back to the node page.
     async fn index(
         &self,
         request: &Parts,
         directory: &Directory,
-        wanted: &Plain,
+        wanted: &SafePath,
     ) -> Response<Content> {
         let name = match wanted.name.as_str() {
             "" => INDEX.to_owned(),
             name => format!("{name}/{INDEX}"),
         };
         match directory.find(&name) {
-            Some(Found::File(file, metadata)) => self.send(request, file, &metadata, &name).await,
+            Some(FoundEntry::File(file, metadata)) => {
+                self.send(request, file, &metadata, &name).await
+            }
             _ if wanted.name.is_empty() => self.node_page(),
             _ => not_found(),
         }
     }
 
     fn node_page(&self) -> Response<Content> {
-        let role = self.role.as_ref().map(Present::get);
+        let role = self.role.as_ref().map(CurrentRole::get);
         let html = page::render(&self.node, &self.cluster, role, self.since.elapsed());
         let mut response = Response::new(Content::Whole(html.into()));
         let headers = response.headers_mut();

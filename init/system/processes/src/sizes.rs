@@ -58,7 +58,7 @@ mod tests {
 
     /// The columns of the table in `docs/reference/sizing.md`.
     #[test]
-    fn manual_has_the_limits_of_three_machines() {
+    fn sizing_page_lists_the_computed_limits() {
         let manual = include_str!("../../../../docs/reference/sizing.md").replace(',', "");
         let limits = [
             Sizes::open_files,

@@ -8,13 +8,13 @@ use std::path::Path;
 use crate::channel::{CHANNEL, Link};
 use kodo_settings::image::{BOOT, COMMON_FILTER, WORKER};
 use kodo_sys::confine::{self, Access, Confinement, Files, Identity};
-use kodo_sys::process::{self, Child, Give, Spawn};
-use kodo_sys::root::{Home, Root};
+use kodo_sys::process::{self, Child, InheritedFd, Spawn};
+use kodo_sys::root::{ChildRoot, Root};
 use kodo_sys::seccomp::Filter;
 use kodo_sys::{AsFd, BorrowedFd, Result, kmsg, mount, schedule, tty};
 
 use crate::Process;
-use crate::spec::{Hang, Network, Privileges, Reads, Share};
+use crate::spec::{FileAccess, HangDetection, Network, Privileges, Share};
 
 /// The descriptor number of a process's device.
 pub const DEVICE: i32 = 4;
@@ -48,9 +48,10 @@ pub struct Place<'a> {
 /// the channel to its parent.
 pub fn start(process: Process, channel: &impl AsFd, place: Place<'_>) -> Result<Child> {
     let spec = process.spec();
+    // Its standard error is the kernel's log.
     let kernel_log = File::options().write(true).open("/dev/kmsg");
-    let mut opened: Vec<_> = kernel_log.map(|log| (2, log.into())).into_iter().collect();
-    let mut home = Home::Ours;
+    let mut descriptors: Vec<_> = kernel_log.map(|log| (2, log.into())).into_iter().collect();
+    let mut home = ChildRoot::Ours;
     let mut program = Path::new(spec.program);
     if let Privileges::User(Network::Echo, _) = spec.privileges {
         fs::write("/proc/sys/net/ipv4/ping_group_range", format!("{0} {0}", user(process)))?;
@@ -62,14 +63,14 @@ pub fn start(process: Process, channel: &impl AsFd, place: Place<'_>) -> Result<
             low_ports: network == Network::LowPorts,
             network_admin: network == Network::Admin,
             foreign_files: false,
-            reach: open(reads, &mut opened)?,
+            reach: prepare_readable(reads, &mut descriptors)?,
             network: network != Network::None,
             files: limits.files,
             processes: Some(limits.threads.into()),
             filter: Some(filter(COMMON_FILTER)?),
         }),
         (Privileges::Owner, _, Some((root, identity))) => {
-            home = Home::Own(root);
+            home = ChildRoot::Own(root);
             program = root.own_program.as_deref().unwrap_or(program);
             Some(Confinement {
                 identity,
@@ -88,9 +89,10 @@ pub fn start(process: Process, channel: &impl AsFd, place: Place<'_>) -> Result<
             return Err(ErrorKind::InvalidInput.into());
         }
     };
-    let mut given = vec![give(CHANNEL, channel)];
-    given.extend(opened.iter().map(|(number, descriptor)| give(*number, descriptor)));
-    given.extend(place.device.iter().map(|device| give(DEVICE, device)));
+    let mut inherited = vec![give(CHANNEL, channel)];
+    inherited.extend(descriptors.iter().map(|(number, descriptor)| give(*number, descriptor)));
+    inherited.extend(place.device.iter().map(|device| give(DEVICE, device)));
+    // The OOM killer never picks a helper, and picks a process of low priority first.
     let oom_score = match (spec.privileges, spec.share) {
         (Privileges::Root, _) => -1000,
         (_, Share::Low) => 1000,
@@ -106,7 +108,7 @@ pub fn start(process: Process, channel: &impl AsFd, place: Place<'_>) -> Result<
         cgroup,
         confinement,
         oom_score,
-        ..privileged(&arguments, &given)
+        ..privileged(&arguments, &inherited)
     }
     .start()
 }
@@ -115,14 +117,14 @@ pub fn start(process: Process, channel: &impl AsFd, place: Place<'_>) -> Result<
 /// hangs: it does not answer a ping, or misses its deadline.
 pub fn answer<T: serde::de::DeserializeOwned>(process: Process, link: &mut Link) -> Result<T> {
     loop {
-        let answers = match process.spec().hang {
-            Hang::Ping { silence, patience } => {
+        let has_answered = match process.spec().hang {
+            HangDetection::Ping { silence, answer_timeout } => {
                 link.is_readable_within(Some(silence))?
-                    || link.ping().and_then(|()| link.is_readable_within(Some(patience)))?
+                    || link.ping().and_then(|()| link.is_readable_within(Some(answer_timeout)))?
             }
             _ => link.is_readable_within(process.spec().deadline())?,
         };
-        if !answers {
+        if !has_answered {
             return Err(std::io::Error::other("it hangs"));
         }
         if let Some(answer) = link.take()? {
@@ -133,25 +135,25 @@ pub fn answer<T: serde::de::DeserializeOwned>(process: Process, link: &mut Link)
 
 /// Prepares what an unprivileged process may read. Adds its open devices to `devices`, each with
 /// the descriptor number that it gets in the process, and returns the files that it may access.
-fn open(reads: Reads, devices: &mut Vec<(i32, OwnedFd)>) -> Result<Files> {
+fn prepare_readable(reads: FileAccess, devices: &mut Vec<(i32, OwnedFd)>) -> Result<Files> {
     let below = |directory| process::open_directory(directory).map(Files::Below);
     match reads {
-        Reads::Nothing => Ok(Files::Nothing),
-        Reads::Etc => below("/etc"),
-        Reads::Kernel => {
+        FileAccess::Nothing => Ok(Files::Nothing),
+        FileAccess::Etc => below("/etc"),
+        FileAccess::Kernel => {
             devices.extend(kmsg::reader().map(|log| (DEVICE, log.into())));
             below("/proc")
         }
-        Reads::Proc => below("/proc"),
-        Reads::Packets => {
+        FileAccess::Proc => below("/proc"),
+        FileAccess::Packets => {
             devices.push((DEVICE, kodo_sys::capture::socket()?));
             Ok(Files::Nothing)
         }
-        Reads::BootFiles => {
+        FileAccess::BootFiles => {
             mount::show(Path::new(BOOTED), &Path::new(BOOT).join("initrd"))?;
             below(BOOT)
         }
-        Reads::Consoles => {
+        FileAccess::Consoles => {
             devices.push((1, tty::open_text(Path::new("/dev/console"))?));
             devices.extend(tty::open_text(Path::new("/dev/tty1")).map(|screen| (0, screen)));
             Ok(Files::Nothing)
@@ -169,8 +171,8 @@ pub fn enter(process: Process) -> Result<Link> {
         std::process::abort();
     }));
     match process.spec().share {
-        Share::RealTime(priority) => schedule::real_time(priority)?,
-        Share::High => schedule::go_before_others()?,
+        Share::RealTime(priority) => schedule::set_real_time(priority)?,
+        Share::High => schedule::raise_priority()?,
         Share::Low => schedule::yield_to_others()?,
         Share::Normal | Share::Favoured(_) | Share::Restrained(_) => {}
     }
@@ -201,13 +203,13 @@ pub fn filter(path: &str) -> Result<Filter> {
 
 /// Describes an unconfined process of the worker program, with only these arguments and
 /// descriptors.
-pub fn privileged<'a>(arguments: &'a [String], give: &'a [Give<'a>]) -> Spawn<'a> {
+pub fn privileged<'a>(arguments: &'a [String], give: &'a [InheritedFd<'a>]) -> Spawn<'a> {
     Spawn {
         program: Path::new(WORKER),
         arguments,
         environment: &[],
         directory: Path::new("/"),
-        home: Home::Ours,
+        home: ChildRoot::Ours,
         give,
         cgroup: None,
         confinement: None,
@@ -217,7 +219,7 @@ pub fn privileged<'a>(arguments: &'a [String], give: &'a [Give<'a>]) -> Spawn<'a
 }
 
 /// Describes a descriptor that a child inherits as descriptor `number`.
-pub fn give(number: i32, descriptor: &impl AsFd) -> Give<'_> {
+pub fn give(number: i32, descriptor: &impl AsFd) -> InheritedFd<'_> {
     let descriptor = descriptor.as_fd();
-    Give { number, descriptor }
+    InheritedFd { number, descriptor }
 }

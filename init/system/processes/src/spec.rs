@@ -18,9 +18,9 @@ pub struct Spec {
     /// Its share of processors and memory.
     pub share: Share,
     /// How a hang is noticed.
-    pub hang: Hang,
+    pub hang: HangDetection,
     /// What its death means.
-    pub death: Death,
+    pub death: OnDeath,
 }
 
 /// Who starts a process. PID 1 does not fork after the boot, because a fork may wait for memory.
@@ -48,7 +48,7 @@ pub enum Privileges {
     /// The user of a service's files, in a root with nothing else.
     Owner,
     /// A user of its own.
-    User(Network, Reads),
+    User(Network, FileAccess),
 }
 
 /// The network access of a user.
@@ -68,7 +68,7 @@ pub enum Network {
 
 /// The files and devices of a user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reads {
+pub enum FileAccess {
     /// No file.
     Nothing,
     /// `/etc`, for `resolv.conf`. Only root can enter `/etc/kodo`.
@@ -115,13 +115,13 @@ pub struct Limits {
 
 /// How a hang is noticed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Hang {
+pub enum HangDetection {
     /// It is pinged. If it does not answer, it is killed; a privileged helper only raises an alert.
     Ping {
         /// The time without a message after which it is pinged.
         silence: Duration,
         /// The time for its answer.
-        patience: Duration,
+        answer_timeout: Duration,
     },
     /// Its task fails after this time.
     Deadline(Duration),
@@ -133,7 +133,7 @@ pub enum Hang {
 
 /// What the death of a process means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Death {
+pub enum OnDeath {
     /// The node resets: it could not stop its resources any more.
     Reset,
     /// It is restarted, and gets its settings again. It adopts what its predecessor has left.
@@ -158,9 +158,9 @@ impl Spec {
         }
     }
 
-    /// The time for its task, if it has a [`Hang::Deadline`].
+    /// The time for its task, if it has a [`HangDetection::Deadline`].
     #[must_use]
     pub const fn deadline(&self) -> Option<Duration> {
-        if let Hang::Deadline(time) = self.hang { Some(time) } else { None }
+        if let HangDetection::Deadline(time) = self.hang { Some(time) } else { None }
     }
 }

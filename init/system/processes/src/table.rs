@@ -5,7 +5,9 @@ use std::time::Duration;
 use kodo_settings::image::{ACME, NOTIFY, WORKER};
 use serde::{Deserialize, Serialize};
 
-use crate::spec::{Death, Hang, Limits, Network, Privileges, Reads, Share, Spec, Start};
+use crate::spec::{
+    FileAccess, HangDetection, Limits, Network, OnDeath, Privileges, Share, Spec, Start,
+};
 
 /// Passes the rows of the table to a macro. A row has:
 ///
@@ -20,22 +22,22 @@ macro_rules! table {
     ($with:ident) => {
         $with! {
             Dev (helpers::dev::run) = Spec {
-                death: Death::Reset,
+                death: OnDeath::Reset,
                 ..helper("dev", "load drivers, or watch sensors and the power button")
             };
             // Above svc, because the other node waits for the address.
             Net (helpers::net::run) = Spec {
                 share: Share::RealTime(11),
-                death: Death::Reset,
+                death: OnDeath::Reset,
                 ..helper("net", "bind or remove addresses")
             };
             Svc (helpers::svc::run) = Spec {
                 share: Share::RealTime(10),
-                death: Death::Reset,
+                death: OnDeath::Reset,
                 ..helper("svc", "start or stop services")
             };
             Volume (helpers::volume::run) = Spec {
-                death: Death::Reset,
+                death: OnDeath::Reset,
                 ..helper("volume", "mount or unmount volumes")
             };
             // Every new connection passes through it on its way to the standby.
@@ -56,14 +58,14 @@ macro_rules! table {
             Feeder (helpers::feeder::run) = Spec {
                 start: Start::ByHelper,
                 share: Share::RealTime(10),
-                hang: Hang::Watchdog,
-                death: Death::Reset,
+                hang: HangDetection::Watchdog,
+                death: OnDeath::Reset,
                 ..helper("feeder", "feed a slow watchdog")
             };
             Loader (loader::run) = Spec {
                 privileges: Privileges::Jailed,
                 hang: deadline(60),
-                death: Death::Reset,
+                death: OnDeath::Reset,
                 ..helper("loader", "read the image's cluster file")
             };
             // It never waits for the disk before it replies.
@@ -72,7 +74,7 @@ macro_rules! table {
                 privileges: Privileges::Jailed,
                 share: Share::Low,
                 hang: deadline(5),
-                death: Death::TaskFails,
+                death: OnDeath::TaskFails,
                 ..helper("archive", "export or import a volume")
             };
             // Its task is one round, which may copy the whole directory.
@@ -80,12 +82,12 @@ macro_rules! table {
                 start: Start::ByHelper,
                 privileges: Privileges::Owner,
                 hang: ping(5, 30),
-                death: Death::TaskFails,
+                death: OnDeath::TaskFails,
                 ..helper("sync", "copy a synced directory")
             };
             Console (console::run) = Spec {
-                privileges: Privileges::User(Network::Ports, Reads::Consoles),
-                hang: Hang::Tolerated,
+                privileges: Privileges::User(Network::Ports, FileAccess::Consoles),
+                hang: HangDetection::Tolerated,
                 ..child("console", "show the log and the status on the consoles")
             };
             Probe (entries::probe) = Spec {
@@ -93,59 +95,59 @@ macro_rules! table {
                 ..child("probe", "run the services' health checks")
             };
             Admin (entries::admin) = Spec {
-                privileges: Privileges::User(Network::Ports, Reads::Kernel),
-                share: Share::Restrained(USUAL),
+                privileges: Privileges::User(Network::Ports, FileAccess::Kernel),
+                share: Share::Restrained(DEFAULT_LIMITS),
                 hang: ping(2, 3),
                 ..child("admin", "serve the API and the web page")
             };
             // It has an update and the parts made from it in memory, and the services come first.
             Reader (reader::run) = Spec {
                 start: Start::OnDemand,
-                privileges: Privileges::User(Network::None, Reads::Nothing),
-                share: Share::Restrained(Limits { memory: 64 << 20, ..USUAL }),
+                privileges: Privileges::User(Network::None, FileAccess::Nothing),
+                share: Share::Restrained(Limits { memory: 64 << 20, ..DEFAULT_LIMITS }),
                 hang: deadline(30),
-                death: Death::TaskFails,
+                death: OnDeath::TaskFails,
                 ..child("reader", "check a new cluster file")
             };
             Boot (boot_server::run) [boot_server::settings] = Spec {
-                privileges: Privileges::User(Network::LowPorts, Reads::BootFiles),
-                share: Share::Restrained(USUAL),
+                privileges: Privileges::User(Network::LowPorts, FileAccess::BootFiles),
+                share: Share::Restrained(DEFAULT_LIMITS),
                 ..child("boot", "boot other machines over the network")
             };
             // A thread for each BMC and each request.
             Fence (fence::run) = Spec {
-                share: Share::Favoured(Limits { threads: 256, ..USUAL }),
+                share: Share::Favoured(Limits { threads: 256, ..DEFAULT_LIMITS }),
                 ..child("fence", "power other nodes off")
             };
             Dhcp (dhcp::run) = child("dhcp", "lease the management port's address");
             // A socket for each server.
             Checker (entries::checker) = Spec {
-                share: Share::Favoured(Limits { files: 4096, ..USUAL }),
+                share: Share::Favoured(Limits { files: 4096, ..DEFAULT_LIMITS }),
                 ..child("checker", "check the balancers' real servers")
             };
             Time (sntp::run) [sntp::settings] = Spec {
-                privileges: Privileges::User(Network::Ports, Reads::Etc),
+                privileges: Privileges::User(Network::Ports, FileAccess::Etc),
                 ..child("time", "query NTP servers")
             };
             Notify [setup::admin::notify] = Spec {
                 program: NOTIFY,
-                privileges: Privileges::User(Network::LowPorts, Reads::Etc),
-                share: Share::Restrained(USUAL),
+                privileges: Privileges::User(Network::LowPorts, FileAccess::Etc),
+                share: Share::Restrained(DEFAULT_LIMITS),
                 ..child("notify", "answer SNMP, or send syslog and alerts")
             };
             Proxy (helpers::proxy::run) [setup::proxy::helper] = helper("proxy", "drain the proxies' servers, or install and store their certificates");
             Acme [setup::proxy::acme] = Spec {
                 program: ACME,
-                privileges: Privileges::User(Network::Ports, Reads::Etc),
-                share: Share::Restrained(USUAL),
+                privileges: Privileges::User(Network::Ports, FileAccess::Etc),
+                share: Share::Restrained(DEFAULT_LIMITS),
                 ..child("acme", "order or renew certificates")
             };
             Filter (helpers::filter::run) [Cluster::ruleset] =
                 helper("filter", "change its packet filter, or read its counters");
             // Two threads for each other node.
             Conntrack (conntrack::run) [conntrack::settings] = Spec {
-                privileges: Privileges::User(Network::Admin, Reads::Nothing),
-                share: Share::Favoured(Limits { threads: 128, files: 1024, ..USUAL }),
+                privileges: Privileges::User(Network::Admin, FileAccess::Nothing),
+                share: Share::Favoured(Limits { threads: 128, files: 1024, ..DEFAULT_LIMITS }),
                 ..child("conntrack", "replicate forwarded connections")
             };
             // BIRD inherits the priority, so that BFD is on time under load.
@@ -154,31 +156,34 @@ macro_rules! table {
                 ..helper("bgp", "announce routed VIPs")
             };
             Capture (diagnosis::capture::run) =
-                streamer("capture", "capture packets", Network::None, Reads::Packets);
+                streamer("capture", "capture packets", Network::None, FileAccess::Packets);
             Connections (diagnosis::connections::run) =
-                streamer("connections", "list connections, or delete flows", Network::Admin, Reads::Proc);
+                streamer("connections", "list connections, or delete flows", Network::Admin, FileAccess::Proc);
             NetTest (diagnosis::net_test::run) =
-                streamer("net-test", "ping, connect or look up a name for an operator", Network::Echo, Reads::Etc);
+                streamer("net-test", "ping, connect or look up a name for an operator", Network::Echo, FileAccess::Etc);
             Run (diagnosis::run::run) [diagnosis::run::keys] =
-                streamer("run", "relay the input and output of `kodo run`", Network::None, Reads::Nothing);
+                streamer("run", "relay the input and output of `kodo run`", Network::None, FileAccess::Nothing);
         }
     };
 }
 
-const USUAL: Limits = Limits { memory: 32 << 20, threads: 32, files: 256 };
+const DEFAULT_LIMITS: Limits = Limits { memory: 32 << 20, threads: 32, files: 256 };
 
 /// Hang detection by a ping after `silence` seconds, to be answered within `patience` seconds.
-const fn ping(silence: u64, patience: u64) -> Hang {
-    Hang::Ping { silence: Duration::from_secs(silence), patience: Duration::from_secs(patience) }
+const fn ping(silence: u64, answer_timeout: u64) -> HangDetection {
+    HangDetection::Ping {
+        silence: Duration::from_secs(silence),
+        answer_timeout: Duration::from_secs(answer_timeout),
+    }
 }
 
 /// Hang detection by a time limit for the whole task.
-const fn deadline(seconds: u64) -> Hang {
-    Hang::Deadline(Duration::from_secs(seconds))
+const fn deadline(seconds: u64) -> HangDetection {
+    HangDetection::Deadline(Duration::from_secs(seconds))
 }
 
-/// The defaults for a privileged helper. Its pings are patient, because a driver that resets its
-/// hardware can block it for many seconds.
+/// The defaults for a privileged helper. Its pings have a long timeout, because a driver that
+/// resets its hardware can block it for many seconds.
 const fn helper(name: &'static str, job: &'static str) -> Spec {
     Spec {
         name,
@@ -188,7 +193,7 @@ const fn helper(name: &'static str, job: &'static str) -> Spec {
         privileges: Privileges::Root,
         share: Share::Normal,
         hang: ping(10, 30),
-        death: Death::Restart,
+        death: OnDeath::Restart,
     }
 }
 
@@ -196,20 +201,25 @@ const fn helper(name: &'static str, job: &'static str) -> Spec {
 const fn child(name: &'static str, job: &'static str) -> Spec {
     Spec {
         start: Start::WithSettings,
-        privileges: Privileges::User(Network::Ports, Reads::Nothing),
-        share: Share::Favoured(USUAL),
+        privileges: Privileges::User(Network::Ports, FileAccess::Nothing),
+        share: Share::Favoured(DEFAULT_LIMITS),
         hang: ping(10, 3),
         ..helper(name, job)
     }
 }
 
 /// The defaults for a process that runs only while it writes [streams](crate::streams).
-const fn streamer(name: &'static str, job: &'static str, network: Network, reads: Reads) -> Spec {
+const fn streamer(
+    name: &'static str,
+    job: &'static str,
+    network: Network,
+    reads: FileAccess,
+) -> Spec {
     Spec {
         start: Start::ForStreams,
         privileges: Privileges::User(network, reads),
-        share: Share::Restrained(USUAL),
-        death: Death::TaskFails,
+        share: Share::Restrained(DEFAULT_LIMITS),
+        death: OnDeath::TaskFails,
         ..child(name, job)
     }
 }

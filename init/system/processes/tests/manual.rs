@@ -1,7 +1,9 @@
 //! Generates the reference page of the processes.
 
 use kodo_processes::Process;
-use kodo_processes::spec::{Death, Hang, Limits, Network, Privileges, Reads, Share, Spec};
+use kodo_processes::spec::{
+    FileAccess, HangDetection, Limits, Network, OnDeath, Privileges, Share, Spec,
+};
 use kodo_tests_support::reference::{assert_current, table};
 
 fn privileges(spec: &Spec) -> String {
@@ -19,13 +21,13 @@ fn privileges(spec: &Spec) -> String {
         Network::LowPorts => ", ports below 1024",
     };
     let reads = match reads {
-        Reads::Nothing => "",
-        Reads::Etc => ", `/etc`",
-        Reads::Kernel => ", `/proc`, kernel log",
-        Reads::Proc => ", `/proc`",
-        Reads::Packets => ", one packet socket",
-        Reads::BootFiles => ", boot files",
-        Reads::Consoles => ", consoles",
+        FileAccess::Nothing => "",
+        FileAccess::Etc => ", `/etc`",
+        FileAccess::Kernel => ", `/proc`, kernel log",
+        FileAccess::Proc => ", `/proc`",
+        FileAccess::Packets => ", one packet socket",
+        FileAccess::BootFiles => ", boot files",
+        FileAccess::Consoles => ", consoles",
     };
     format!("user{network}{reads}")
 }
@@ -45,18 +47,18 @@ fn share(spec: &Spec) -> String {
 fn row(process: Process) -> [String; 6] {
     let spec = process.spec();
     let death = match spec.death {
-        Death::Reset => "reset",
-        Death::Restart => "restart",
-        Death::TaskFails => "its task fails",
+        OnDeath::Reset => "reset",
+        OnDeath::Restart => "restart",
+        OnDeath::TaskFails => "its task fails",
     };
     let result = if spec.is_helper() { "alert" } else { death };
     let hang = match spec.hang {
-        Hang::Ping { silence, patience } => {
-            format!("{result} after {} s", (silence + patience).as_secs())
+        HangDetection::Ping { silence, answer_timeout } => {
+            format!("{result} after {} s", (silence + answer_timeout).as_secs())
         }
-        Hang::Deadline(time) => format!("{result} after {} s", time.as_secs()),
-        Hang::Watchdog => "reset by the watchdog".into(),
-        Hang::Tolerated => "nothing: it may wait for a device".into(),
+        HangDetection::Deadline(time) => format!("{result} after {} s", time.as_secs()),
+        HangDetection::Watchdog => "reset by the watchdog".into(),
+        HangDetection::Tolerated => "nothing: it may wait for a device".into(),
     };
     [
         format!("`{}`", process.name()),

@@ -10,30 +10,31 @@ use std::path::{Component, Path, PathBuf};
 use rustix::fs::{AtFlags, CWD, Dir, Mode, OFlags, ResolveFlags};
 use rustix::io::Errno;
 
-use crate::{Result, unless};
+use crate::{Result, ignore_errno};
 
 /// Name of a new file until it is complete.
 const UNFINISHED: &str = ".kodo-unfinished";
 
-/// The directory.
+/// A directory that no path can leave.
 #[derive(Debug)]
-pub struct Beneath(OwnedFd);
+pub struct ConfinedDir(OwnedFd);
 
-impl Beneath {
+impl ConfinedDir {
     /// Opens a directory. Creates it if it is missing.
-    pub fn open(directory: &Path) -> Result<Beneath> {
+    pub fn open(directory: &Path) -> Result<ConfinedDir> {
         std::fs::create_dir_all(directory)?;
         let directory = crate::open(directory, OFlags::PATH | OFlags::DIRECTORY)?;
-        Ok(Beneath(directory))
+        Ok(ConfinedDir(directory))
     }
 
     /// Replaces a file atomically by a hard link to `source`: a reader sees the old content or the
     /// new one. Creates missing directories. Refuses absolute paths and `..` (`InvalidInput`).
     pub fn link(&self, path: &Path, source: &Path) -> Result<()> {
-        let (parent, name) = self.parent(path)?;
-        let tidy =
-            || unless(Errno::NOENT, rustix::fs::unlinkat(&parent, UNFINISHED, AtFlags::empty()));
-        tidy()?;
+        let (parent, name) = self.open_parent(path)?;
+        let remove_unfinished = || {
+            ignore_errno(Errno::NOENT, rustix::fs::unlinkat(&parent, UNFINISHED, AtFlags::empty()))
+        };
+        remove_unfinished()?;
         rustix::fs::linkat(CWD, source, &parent, UNFINISHED, AtFlags::empty())?;
         let rename = || rustix::fs::renameat(&parent, UNFINISHED, &parent, name);
         match rename() {
@@ -41,12 +42,12 @@ impl Beneath {
             renamed => Ok(renamed?),
         }
         // Both names stay if they are links to the same file.
-        .and(tidy())
+        .and(remove_unfinished())
     }
 
     /// Makes `target` a hard link to a file here. Returns false if there is no such file.
     pub fn link_out(&self, path: &Path, target: &Path) -> Result<bool> {
-        let (parent, name) = self.parent(path)?;
+        let (parent, name) = self.open_parent(path)?;
         match rustix::fs::linkat(&parent, name, CWD, target, AtFlags::empty()) {
             Ok(()) => Ok(true),
             // EPERM: it is a directory.
@@ -57,7 +58,7 @@ impl Beneath {
 
     /// Creates a named pipe.
     pub fn fifo(&self, path: &Path) -> Result<()> {
-        let (parent, name) = self.parent(path)?;
+        let (parent, name) = self.open_parent(path)?;
         Ok(rustix::fs::mkfifoat(&parent, name, Mode::empty())?)
     }
 
@@ -69,23 +70,25 @@ impl Beneath {
 
     /// Removes a file, if it exists.
     pub fn remove(&self, path: &Path) -> Result<()> {
-        let (parent, name) = self.parent(path)?;
+        let (parent, name) = self.open_parent(path)?;
         let removed = rustix::fs::unlinkat(&parent, name, AtFlags::empty());
-        unless(Errno::NOENT, removed)
+        ignore_errno(Errno::NOENT, removed)
     }
 
-    fn parent<'p>(&self, path: &'p Path) -> Result<(OwnedFd, &'p OsStr)> {
-        let plain = |part: Component<'_>| matches!(part, Component::Normal(_));
-        let name = path.file_name().filter(|_| path.components().all(plain));
+    /// Opens the directory that contains `path`, and creates missing directories on the way.
+    /// Returns it with the file's name.
+    fn open_parent<'p>(&self, path: &'p Path) -> Result<(OwnedFd, &'p OsStr)> {
+        let is_normal = |part: Component<'_>| matches!(part, Component::Normal(_));
+        let name = path.file_name().filter(|_| path.components().all(is_normal));
         let name = name.ok_or(ErrorKind::InvalidInput)?;
         let mut at = PathBuf::new();
         let mut directory = self.0.try_clone()?;
         for part in path.parent().into_iter().flat_map(Path::iter) {
             at.push(part);
-            directory = match self.enter(&at) {
+            directory = match self.open_inside(&at) {
                 Err(error) if error.kind() == ErrorKind::NotFound => {
                     rustix::fs::mkdirat(&directory, part, Mode::from_raw_mode(0o755))?;
-                    self.enter(&at)?
+                    self.open_inside(&at)?
                 }
                 entered => entered?,
             };
@@ -93,7 +96,8 @@ impl Beneath {
         Ok((directory, name))
     }
 
-    fn enter(&self, at: &Path) -> Result<OwnedFd> {
+    /// Opens a directory, resolving links as if this one were the root.
+    fn open_inside(&self, at: &Path) -> Result<OwnedFd> {
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let inside = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
         let none = Mode::empty();
@@ -124,7 +128,7 @@ mod tests {
         let root = std::env::temp_dir().join(format!("kodo-beneath-{}", std::process::id()));
         std::fs::create_dir_all(root.join("outside/inner")).unwrap();
         let inside = root.join("inside");
-        let beneath = Beneath::open(&inside).unwrap();
+        let beneath = ConfinedDir::open(&inside).unwrap();
         let write = |path: &Path, content: &[u8]| {
             let source = root.join("source");
             std::fs::write(&source, content).unwrap();

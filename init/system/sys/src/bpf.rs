@@ -24,9 +24,9 @@ pub(crate) const HASH: u32 = 1;
 /// Keys are indexes from zero.
 pub(crate) const ARRAY: u32 = 2;
 /// Keys are a length in bits and a prefix. A lookup finds the longest one that matches.
-pub(crate) const PREFIXES: u32 = 11;
+pub(crate) const LPM_TRIE: u32 = 11;
 /// `BPF_F_NO_PREALLOC`: only the entries that exist take memory.
-pub(crate) const GROWING: u32 = 1;
+pub(crate) const NO_PREALLOC: u32 = 1;
 /// `BPF_F_MMAPABLE`: the values of an array can be mapped into a process.
 pub(crate) const MAPPABLE: u32 = 1 << 10;
 
@@ -37,7 +37,7 @@ const SOCKET_ADDRESS: u32 = 18;
 /// The licence that the program declares to the kernel.
 const LICENSE: &core::ffi::CStr = c"MIT";
 /// Size of the buffer for the verifier's message.
-const COMPLAINT: usize = 4096;
+const VERIFIER_LOG: usize = 4096;
 
 /// The direction of a program on a NIC (Documentation/bpf: TCX, kernel 6.6 and later).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +60,7 @@ pub(crate) struct Map {
 
 #[repr(C)]
 #[derive(Default)]
-struct Update {
+struct MapElementAttr {
     map: u32,
     _pad: u32,
     key: u64,
@@ -70,7 +70,7 @@ struct Update {
 
 #[repr(C)]
 #[derive(Default)]
-struct Load {
+struct ProgramLoadAttr {
     kind: u32,
     instructions_len: u32,
     instructions: u64,
@@ -84,7 +84,7 @@ struct Load {
 }
 
 #[repr(C)]
-struct Attach {
+struct LinkCreateAttr {
     program: u32,
     target: u32,
     hook: u32,
@@ -94,7 +94,7 @@ struct Attach {
 /// `BPF_PROG_TEST_RUN`.
 #[repr(C)]
 #[derive(Default)]
-struct Test {
+struct TestRunAttr {
     program: u32,
     verdict: u32,
     len_in: u32,
@@ -125,7 +125,7 @@ fn owned(descriptor: libc::c_int) -> OwnedFd {
 }
 
 /// A descriptor as the kernel's structures store it.
-fn number(descriptor: BorrowedFd<'_>) -> u32 {
+fn raw_descriptor(descriptor: BorrowedFd<'_>) -> u32 {
     u32::try_from(descriptor.as_raw_fd()).unwrap_or(u32::MAX)
 }
 
@@ -133,20 +133,25 @@ fn address<T: ?Sized>(of: &T) -> u64 {
     (&raw const *of).cast::<u8>().expose_provenance() as u64
 }
 
-pub(crate) fn map(mut map: Map) -> Result<OwnedFd> {
+pub(crate) fn create_map(mut map: Map) -> Result<OwnedFd> {
     bpf(MAP_CREATE, &mut map).map(owned)
 }
 
 /// Sets an entry of a map. Both lengths must match the map's definition.
 pub(crate) fn update(map: BorrowedFd<'_>, key: &[u8], value: &[u8]) -> Result<()> {
-    let mut update =
-        Update { map: number(map), key: address(key), value: address(value), ..Update::default() };
+    let mut update = MapElementAttr {
+        map: raw_descriptor(map),
+        key: address(key),
+        value: address(value),
+        ..MapElementAttr::default()
+    };
     bpf(MAP_UPDATE_ELEM, &mut update).map(drop)
 }
 
 /// Removes an entry from a map. A missing entry is not an error.
 pub(crate) fn remove(map: BorrowedFd<'_>, key: &[u8]) -> Result<()> {
-    let mut remove = Update { map: number(map), key: address(key), ..Update::default() };
+    let mut remove =
+        MapElementAttr { map: raw_descriptor(map), key: address(key), ..MapElementAttr::default() };
     match bpf(MAP_DELETE_ELEM, &mut remove) {
         Err(error) if error.raw_os_error() != Some(libc::ENOENT) => Err(error),
         _ => Ok(()),
@@ -156,14 +161,14 @@ pub(crate) fn remove(map: BorrowedFd<'_>, key: &[u8]) -> Result<()> {
 /// Loads a program: the kernel verifies and compiles it. The error text includes the verifier's
 /// message, if any.
 fn load_as(kind: u32, hook: u32, program: &[Instruction]) -> Result<OwnedFd> {
-    let mut complaint = vec![0u8; COMPLAINT];
-    let mut load = Load {
+    let mut verifier_log = vec![0u8; VERIFIER_LOG];
+    let mut load = ProgramLoadAttr {
         kind,
         hook,
         instructions_len: u32::try_from(program.len()).unwrap_or(u32::MAX),
         instructions: address(program),
         license: LICENSE.as_ptr().expose_provenance() as u64,
-        ..Load::default()
+        ..ProgramLoadAttr::default()
     };
     let error = match bpf(PROG_LOAD, &mut load) {
         Ok(descriptor) => return Ok(owned(descriptor)),
@@ -172,10 +177,10 @@ fn load_as(kind: u32, hook: u32, program: &[Instruction]) -> Result<OwnedFd> {
     };
     // The verifier refused it. Try again with a log, to get the reason.
     load.log_level = 1;
-    load.log_len = u32::try_from(COMPLAINT).unwrap_or(0);
-    load.log = complaint.as_mut_ptr().expose_provenance() as u64;
+    load.log_len = u32::try_from(VERIFIER_LOG).unwrap_or(0);
+    load.log = verifier_log.as_mut_ptr().expose_provenance() as u64;
     let _ = bpf(PROG_LOAD, &mut load);
-    let text = complaint.split(|byte| *byte == 0).next().unwrap_or_default();
+    let text = verifier_log.split(|byte| *byte == 0).next().unwrap_or_default();
     let text = String::from_utf8_lossy(text);
     Err(Error::other(format!("{error}: {text}")))
 }
@@ -187,32 +192,41 @@ pub(crate) fn load(program: &[Instruction]) -> Result<OwnedFd> {
 
 /// Runs a program at one system call (`enum bpf_attach_type`) of the sockets of a cgroup and its
 /// descendants, until the descriptor is closed.
-pub(crate) fn intercept(
+pub(crate) fn attach_to_cgroup(
     cgroup: BorrowedFd<'_>,
     hook: u32,
     program: &[Instruction],
 ) -> Result<OwnedFd> {
     let program = load_as(SOCKET_ADDRESS, hook, program)?;
-    let mut attach =
-        Attach { program: number(program.as_fd()), target: number(cgroup), hook, flags: 0 };
+    let mut attach = LinkCreateAttr {
+        program: raw_descriptor(program.as_fd()),
+        target: raw_descriptor(cgroup),
+        hook,
+        flags: 0,
+    };
     bpf(LINK_CREATE, &mut attach).map(owned)
 }
 
 /// Attaches a program to a NIC. It stays until the descriptor is closed or the NIC disappears.
 pub(crate) fn attach(program: BorrowedFd<'_>, nic: u32, hook: Hook) -> Result<OwnedFd> {
-    let mut attach = Attach { program: number(program), target: nic, hook: hook as u32, flags: 0 };
+    let mut attach = LinkCreateAttr {
+        program: raw_descriptor(program),
+        target: nic,
+        hook: hook as u32,
+        flags: 0,
+    };
     bpf(LINK_CREATE, &mut attach).map(owned)
 }
 
 /// Runs a program `repeat` times on a test frame. Returns its verdict, and the nanoseconds of one
 /// run.
-pub(crate) fn run(program: BorrowedFd<'_>, frame: &[u8], repeat: u32) -> Result<(u32, u32)> {
-    let mut test = Test {
-        program: number(program),
+pub(crate) fn test_run(program: BorrowedFd<'_>, frame: &[u8], repeat: u32) -> Result<(u32, u32)> {
+    let mut test = TestRunAttr {
+        program: raw_descriptor(program),
         len_in: u32::try_from(frame.len()).unwrap_or(u32::MAX),
         data_in: address(frame),
         repeat,
-        ..Test::default()
+        ..TestRunAttr::default()
     };
     bpf(PROG_TEST_RUN, &mut test)?;
     Ok((test.verdict, test.duration))

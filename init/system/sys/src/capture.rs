@@ -9,7 +9,7 @@ use rustix::mm::{MapFlags, ProtFlags, mmap, munmap};
 use rustix::net::{AddressFamily, SocketFlags, SocketType};
 
 use crate::filter::{self, Instruction};
-use crate::packet::{attach, bind, option};
+use crate::packet::{attach, bind, set_option};
 use crate::{Result, check};
 
 /// Bytes of a block, which holds the largest packet, and their number.
@@ -111,18 +111,19 @@ fn parse_packet(header: &[u8]) -> Packet<'_> {
 impl Ring {
     /// Starts a capture on an unused [`socket`]. Fails with `EINVAL` if the filter is invalid.
     pub fn start(socket: OwnedFd, wanted: &Wanted<'_>) -> Result<Ring> {
-        let own = wanted.filter.iter().map(|&(code, jt, jf, k)| Instruction { code, jt, jf, k });
+        let user_filter =
+            wanted.filter.iter().map(|&(code, jt, jf, k)| Instruction { code, jt, jf, k });
         attach(
             &socket,
             &mut filter::for_capture(
                 wanted.links,
                 wanted.without_port,
                 wanted.without_hosts.as_ref(),
-                own.collect(),
+                user_filter.collect(),
                 wanted.snap_length,
             ),
         )?;
-        option(
+        set_option(
             &socket,
             libc::SOL_PACKET,
             libc::PACKET_VERSION,
@@ -137,7 +138,7 @@ impl Ring {
             tp_sizeof_priv: 0,
             tp_feature_req_word: 0,
         };
-        option(&socket, libc::SOL_PACKET, libc::PACKET_RX_RING, &request)?;
+        set_option(&socket, libc::SOL_PACKET, libc::PACKET_RX_RING, &request)?;
         // SAFETY: the kernel chooses the address, so no memory of this process is replaced.
         let memory = unsafe {
             mmap(
@@ -156,10 +157,10 @@ impl Ring {
     }
 
     /// Calls `each` for the packets of the next block. Returns false if none has come within
-    /// `patience`.
+    /// `timeout`.
     pub fn read(
         &mut self,
-        patience: Duration,
+        timeout: Duration,
         mut each: impl FnMut(Packet<'_>) -> Result<()>,
     ) -> Result<bool> {
         let start = self.memory.wrapping_add((self.next_block * BLOCK) as usize);
@@ -168,9 +169,9 @@ impl Ring {
         let status = unsafe { AtomicU32::from_ptr(start.wrapping_add(BLOCK_STATUS).cast()) };
         let is_ours = || status.load(Ordering::Acquire) & libc::TP_STATUS_USER != 0;
         if !is_ours() {
-            let patience = Timespec::try_from(patience).map_err(std::io::Error::other)?;
+            let timeout = Timespec::try_from(timeout).map_err(std::io::Error::other)?;
             rustix::io::retry_on_intr(|| {
-                poll(&mut [PollFd::new(&self.socket, PollFlags::IN)], Some(&patience))
+                poll(&mut [PollFd::new(&self.socket, PollFlags::IN)], Some(&timeout))
             })?;
             // A link that goes down leaves an error, which would end each later wait at once.
             let _ = rustix::net::sockopt::socket_error(&self.socket)?;

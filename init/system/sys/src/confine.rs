@@ -83,7 +83,8 @@ pub struct Confinement {
     pub filter: Option<Filter>,
 }
 
-fn limit(resource: Resource, value: u64) -> Result<()> {
+/// Sets both the soft and the hard limit of a resource.
+fn set_limit(resource: Resource, value: u64) -> Result<()> {
     let current = Some(value);
     let maximum = Some(value);
     let limit = Rlimit { current, maximum };
@@ -93,7 +94,7 @@ fn limit(resource: Resource, value: u64) -> Result<()> {
 /// Switches the calling process to an unprivileged user for good. The process must be
 /// single-threaded. Does nothing if it is unprivileged already. If this fails, the process must
 /// exit.
-pub fn shed_root(id: u32) -> Result<()> {
+pub fn drop_root(id: u32) -> Result<()> {
     if rustix::process::geteuid().is_root() {
         Identity::alone(id).assume()?;
     }
@@ -128,8 +129,9 @@ pub fn jail(user: u32, access: Access, filter: &Filter) -> Result<()> {
     filter.install()
 }
 
+/// Moves the calling process into an empty network namespace, if the kernel has those.
 fn leave_network() -> Result<()> {
-    match crate::process::new_network() {
+    match crate::process::unshare_network() {
         // The kernel has no network namespaces. User and capabilities still protect the network.
         Err(error) if matches!(crate::errno(&error), libc::EINVAL | libc::ENOSYS) => Ok(()),
         result => result,
@@ -164,14 +166,14 @@ impl Confinement {
     /// Removes all privileges of the calling process except those granted here. The process is
     /// about to execute `program`.
     pub(crate) fn apply(&self, program: &OwnedFd) -> Result<()> {
-        let who = &self.identity;
-        if who.user == 0 || who.group == 0 || who.groups.contains(&0) {
+        let identity = &self.identity;
+        if identity.user == 0 || identity.group == 0 || identity.groups.contains(&0) {
             return Err(crate::Error::from_raw_os_error(libc::EINVAL));
         }
-        limit(Resource::Core, 0)?;
-        limit(Resource::Nofile, self.files)?;
-        self.processes.map_or(Ok(()), |most| limit(Resource::Nproc, most))?;
-        limit(Resource::Memlock, 0)?;
+        set_limit(Resource::Core, 0)?;
+        set_limit(Resource::Nofile, self.files)?;
+        self.processes.map_or(Ok(()), |most| set_limit(Resource::Nproc, most))?;
+        set_limit(Resource::Memlock, 0)?;
         if !self.network {
             leave_network()?;
         }
@@ -179,11 +181,11 @@ impl Confinement {
         kept.set(CapabilitySet::NET_BIND_SERVICE, self.low_ports);
         kept.set(CapabilitySet::NET_ADMIN, self.network_admin);
         kept.set(WRITE, self.foreign_files);
-        drop_privileges(who, kept)?;
+        drop_privileges(identity, kept)?;
         match &self.reach {
             Files::All => Ok(()),
-            Files::Nothing => sandbox::forget_files(program, None),
-            Files::Below(directory) => sandbox::forget_files(program, Some(directory)),
+            Files::Nothing => sandbox::restrict_files(program, None),
+            Files::Below(directory) => sandbox::restrict_files(program, Some(directory)),
         }
     }
 }

@@ -34,12 +34,12 @@ const CONFIRMED: u32 = 0b1000;
 const FIXED_TIMEOUT: u32 = 0x400;
 const GRE: u8 = 47;
 /// The kernel gives an entry of GRE that it did not make itself a timeout of 0 at its first packet.
-/// So a copy gets these fixed seconds. Afterwards, the next packet that the rules admit makes a new
-/// entry.
+/// So a replicated entry gets this fixed timeout, in seconds. Afterwards, the next packet that the
+/// rules admit makes a new entry.
 const GRE_TIMEOUT: u32 = 86_400;
-/// The number of TCP.
+/// The IP protocol number of TCP.
 pub const TCP: u8 = 6;
-/// The number of UDP.
+/// The IP protocol number of UDP.
 pub const UDP: u8 = 17;
 // `enum tcp_conntrack`.
 const ESTABLISHED: u8 = 3;
@@ -230,8 +230,8 @@ fn parse_change(kind: u16, payload: &[u8], bits: u32) -> Option<Change> {
     if mark & (bits | SPACER) != bits {
         return None;
     }
-    let of_tcp = |kind| find(find(find(all, PROTOCOL_INFO)?, 1)?, kind)?.first().copied();
-    let tcp = of_tcp(TCP_STATE).unwrap_or(ESTABLISHED);
+    let tcp_attribute = |kind| find(find(find(all, PROTOCOL_INFO)?, 1)?, kind)?.first().copied();
+    let tcp = tcp_attribute(TCP_STATE).unwrap_or(ESTABLISHED);
     let entry = || {
         Some(Entry {
             reply: Tuple::read(find(all, REPLY)?, Direction::Reply)?,
@@ -239,7 +239,7 @@ fn parse_change(kind: u16, payload: &[u8], bits: u32) -> Option<Change> {
             tcp,
             timeout: find_be_u32(all, TIMEOUT)?,
             mark,
-            scales: of_tcp(TCP_SCALES[0]).zip(of_tcp(TCP_SCALES[1])).map(Into::into),
+            scales: tcp_attribute(TCP_SCALES[0]).zip(tcp_attribute(TCP_SCALES[1])).map(Into::into),
         })
     };
     Some((
@@ -253,23 +253,27 @@ fn parse_change(kind: u16, payload: &[u8], bits: u32) -> Option<Change> {
 /// The request has the untranslated reply tuple and separate NAT attributes, because the kernel
 /// sets up NAT only if it changes the reply tuple itself.
 fn create_request(original: Tuple, entry: Entry) -> Request {
-    let plain = original.reversed();
+    let untranslated = original.reversed();
     let (fixed, timeout) =
         if original.protocol == GRE { (FIXED_TIMEOUT, GRE_TIMEOUT) } else { (0, entry.timeout) };
     let mut all = vec![
-        plain.encoded(REPLY, Direction::Reply),
+        untranslated.encoded(REPLY, Direction::Reply),
         number(STATUS, entry.progress | CONFIRMED | fixed),
         number(TIMEOUT, timeout),
         number(MARK, entry.mark),
     ];
-    for (kind, old, new) in
-        [(NAT_SOURCE, plain.to, entry.reply.to), (NAT_DESTINATION, plain.from, entry.reply.from)]
-    {
+    for (kind, old, new) in [
+        (NAT_SOURCE, untranslated.to, entry.reply.to),
+        (NAT_DESTINATION, untranslated.from, entry.reply.from),
+    ] {
+        // `CTA_NAT_V4_MINIP` or `CTA_NAT_V6_MINIP`; `CTA_NAT_PROTO` with `CTA_PROTONAT_PORT_MIN`.
         let mut range = vec![attribute(if new.is_ipv4() { 1 } else { 4 }, &octets(new.ip()))];
         if old.port() != 0 || new.port() != 0 {
             range.push(nested(3, &[attribute(1, &new.port().to_be_bytes())]));
         }
-        all.extend((old != new).then(|| nested(kind, &range)));
+        if old != new {
+            all.push(nested(kind, &range));
+        }
     }
     if original.protocol == TCP {
         let mut state = vec![attribute(TCP_STATE, &[entry.tcp])];
@@ -293,9 +297,9 @@ fn mark_filter(mark: u32, mask: u32) -> Vec<u8> {
 pub struct Table(Route);
 
 impl Table {
-    /// Opens the socket. An answer of the kernel that takes longer than `patience` is an error.
-    pub fn open(patience: Duration) -> Result<Table> {
-        Route::of(Some(NETFILTER), patience).map(|socket| Table(socket.with_small_parts()))
+    /// Opens the socket. An answer of the kernel that takes longer than `timeout` is an error.
+    pub fn open(timeout: Duration) -> Result<Table> {
+        Route::of(Some(NETFILTER), timeout).map(|socket| Table(socket.with_small_parts()))
     }
 
     /// Calls `each` for every connection whose mark has all of `bits` set.
@@ -342,7 +346,9 @@ impl Table {
             &entries.iter().map(update).collect::<Vec<_>>(),
             |position, errno| {
                 let (original, entry) = entries[position];
-                missing.extend((errno == libc::ENOENT).then_some((original, Some(entry))));
+                if errno == libc::ENOENT {
+                    missing.push((original, Some(entry)));
+                }
                 // `EPERM` means that the entry has a fixed timeout.
                 [libc::ENOENT, libc::EPERM].contains(&errno)
             },
@@ -382,6 +388,7 @@ pub struct Changes(Events);
 impl Changes {
     /// Subscribes to new, updated and deleted connections, with a queue of `buffer` bytes.
     pub fn follow(buffer: usize) -> Result<Changes> {
+        // The groups `NFNLGRP_CONNTRACK_NEW`, `_UPDATE` and `_DESTROY`.
         Events::subscribe(NETFILTER, 0b111, buffer).map(Changes)
     }
 

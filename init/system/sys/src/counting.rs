@@ -12,13 +12,13 @@ thread_local! {
 
 /// The system's allocator with a counter.
 #[derive(Debug, Default)]
-pub struct Counting;
+pub struct CountingAllocator;
 
-impl Counting {
+impl CountingAllocator {
     /// Creates the allocator.
     #[must_use]
-    pub const fn new() -> Counting {
-        Counting
+    pub const fn new() -> CountingAllocator {
+        CountingAllocator
     }
 
     /// Number of allocations by this thread so far.
@@ -34,7 +34,7 @@ fn count() {
 }
 
 // SAFETY: every call goes to the system's allocator unchanged; counting allocates nothing.
-unsafe impl GlobalAlloc for Counting {
+unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count();
         // SAFETY: the caller's promises are passed on.

@@ -154,23 +154,23 @@ impl Disk {
 
     /// Reads the page with this number.
     pub fn read(&self, number: u32) -> Result<Page> {
-        self.read_around(offset(number))
+        self.read_page_containing(offset(number))
     }
 
     /// Writes the page with this number. Returns when it is on the disk.
     pub fn write(&self, number: u32, page: &Page) -> Result<()> {
-        self.write_around(offset(number), page)
+        self.write_page_containing(offset(number), page)
     }
 
     /// Reads the page that contains the byte at this offset. Page numbers end at 16 TiB.
-    pub fn read_around(&self, offset: u64) -> Result<Page> {
+    pub fn read_page_containing(&self, offset: u64) -> Result<Page> {
         let mut page = Page::new();
         self.0.read_exact_at(&mut page.0, offset - offset % PAGE as u64)?;
         Ok(page)
     }
 
     /// Writes the page that contains the byte at this offset. Returns when it is on the disk.
-    pub fn write_around(&self, offset: u64, page: &Page) -> Result<()> {
+    pub fn write_page_containing(&self, offset: u64, page: &Page) -> Result<()> {
         self.0.write_all_at(&page.0, offset - offset % PAGE as u64)
     }
 
@@ -217,13 +217,13 @@ pub fn trim(path: &Path, range: &Range<u64>) -> Result<u64> {
 /// percentage of such a user's blocks or of the inodes, whichever is higher. `borrowed` bytes count
 /// as free.
 pub fn space(path: &Path, borrowed: u64) -> Result<(u64, u8)> {
-    let found = rustix::fs::statvfs(path)?;
-    let share = |used: u64, free: u64| (used * 100).checked_div(used + free).unwrap_or(0);
-    let borrowed = borrowed / found.f_frsize.max(1);
-    let free = found.f_bavail + borrowed;
-    let blocks = share(found.f_blocks.saturating_sub(found.f_bfree + borrowed), free);
-    let inodes = share(found.f_files.saturating_sub(found.f_ffree), found.f_ffree);
-    Ok((free * found.f_frsize, u8::try_from(blocks.max(inodes)).unwrap_or(100)))
+    let stats = rustix::fs::statvfs(path)?;
+    let percent = |used: u64, free: u64| (used * 100).checked_div(used + free).unwrap_or(0);
+    let borrowed = borrowed / stats.f_frsize.max(1);
+    let free = stats.f_bavail + borrowed;
+    let blocks = percent(stats.f_blocks.saturating_sub(stats.f_bfree + borrowed), free);
+    let inodes = percent(stats.f_files.saturating_sub(stats.f_ffree), stats.f_ffree);
+    Ok((free * stats.f_frsize, u8::try_from(blocks.max(inodes)).unwrap_or(100)))
 }
 
 fn offset(number: u32) -> u64 {
@@ -234,6 +234,7 @@ fn offset(number: u32) -> u64 {
 mod tests {
     use super::*;
 
+    /// Writing one page leaves the others unchanged.
     #[test]
     #[ignore = "needs direct I/O"]
     fn pages_are_written_and_read_apart() {

@@ -91,7 +91,7 @@ pub fn set_speed(
     link: &str,
     speed: Option<u32>,
     autoneg: Option<bool>,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<()> {
     const CONTROLLER: u16 = 0x10;
     const GET_FAMILY: [u8; 4] = [3, 1, 0, 0];
@@ -103,7 +103,7 @@ pub fn set_speed(
     const SPEED: u16 = 5;
     const DUPLEX: u16 = 6;
     let named = |name: &str| attribute(NAME, &[name.as_bytes(), &[0]].concat());
-    let mut socket = Route::of(Some(rustix::net::netlink::GENERIC), patience)?;
+    let mut socket = Route::of(Some(rustix::net::netlink::GENERIC), timeout)?;
     let answer = socket.get(CONTROLLER, &[&GET_FAMILY[..], &named("ethtool")].concat())?;
     let family = answer
         .message()

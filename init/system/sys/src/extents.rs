@@ -19,7 +19,7 @@ const PLAIN: u64 = 0x801;
 
 /// A file without a name. Its blocks are free again when it is dropped, and after a crash.
 #[derive(Debug)]
-pub struct Borrowed {
+pub struct BorrowedBlocks {
     _file: OwnedFd,
     /// The places of its blocks on the device, in bytes.
     pub extents: Vec<Range<u64>>,
@@ -27,7 +27,7 @@ pub struct Borrowed {
 
 /// Allocates `bytes` in the file system of `directory`, and returns at most `limit` of their
 /// extents.
-pub fn borrow(directory: &Path, bytes: u64, limit: u16) -> Result<Borrowed> {
+pub fn borrow(directory: &Path, bytes: u64, limit: u16) -> Result<BorrowedBlocks> {
     let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
     let file = rustix::fs::open(directory, flags, Mode::empty())?;
     rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, bytes)?;
@@ -37,11 +37,12 @@ pub fn borrow(directory: &Path, bytes: u64, limit: u16) -> Result<Borrowed> {
     // SAFETY: the request writes the header, and at most as many extents as that allows.
     crate::check(unsafe { libc::ioctl(file.as_raw_fd(), FS_IOC_FIEMAP, map.as_mut_ptr()) })?;
     let found = (map[2] >> 32) as usize;
+    // Words 1, 2 and 5 of an extent are its physical offset, its length and its flags.
     let extents = map[HEADER..]
         .chunks(EXTENT)
         .take(found)
         .filter(|extent| extent[5] & !PLAIN == 0)
         .map(|extent| extent[1]..extent[1] + extent[2])
         .collect();
-    Ok(Borrowed { _file: file, extents })
+    Ok(BorrowedBlocks { _file: file, extents })
 }

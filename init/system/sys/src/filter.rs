@@ -78,6 +78,20 @@ const PACKET_TYPE: u32 = 0xffff_f000 + 4;
 const LINK: u32 = 0xffff_f000 + 8;
 const OTHER_HOST: u32 = 3;
 
+/// The offsets of the EtherType and of the IP header in a frame.
+const ETHERTYPE: u32 = 12;
+const IP_HEADER: u32 = 14;
+/// EtherTypes.
+const IPV4: u32 = 0x0800;
+const IPV6: u32 = 0x86dd;
+/// IP protocols.
+const ICMP: u32 = 1;
+const TCP: u32 = 6;
+const UDP: u32 = 17;
+const ICMP6: u32 = 58;
+/// The bits of the fragment offset in an IPv4 header.
+const FRAGMENT_OFFSET: u32 = 0x1fff;
+
 const fn op(code: u16, k: u32) -> Instruction {
     Instruction { code, jt: 0, jf: 0, k }
 }
@@ -91,6 +105,7 @@ pub(crate) fn program(link: u32, traffic: Traffic) -> [Instruction; 33] {
     const ARP: u32 = 0x0806;
     // No field of a header has this value.
     const NONE: u32 = u32::MAX;
+    // What to accept. The ICMP types are echo reply (0, 129), solicitation and advertisement.
     let (ethertype, icmp, icmp6, udp) = match traffic {
         Traffic::Heartbeats { ethertype, udp, .. } => {
             (ethertype.into(), NONE, [NONE; 2], udp.map_or(NONE, u32::from))
@@ -100,6 +115,7 @@ pub(crate) fn program(link: u32, traffic: Traffic) -> [Instruction; 33] {
         Traffic::Ndp => (NONE, NONE, [135, 136], NONE),
         Traffic::Dhcp => (ARP, NONE, [NONE; 2], DHCP_CLIENT.into()),
     };
+    // The positions of the jump targets.
     const ACCEPT: u8 = 27;
     const DROP: u8 = 32;
     // A jump is relative to the next instruction.
@@ -112,32 +128,33 @@ pub(crate) fn program(link: u32, traffic: Traffic) -> [Instruction; 33] {
         op(LD_H_ABS, VLAN_TAG),
         op(AND, 0xfff),
         jump(JEQ, 0, 0, to(4, DROP)),
-        op(LD_H_ABS, 12),
+        op(LD_H_ABS, ETHERTYPE),
         jump(JEQ, ethertype, to(6, ACCEPT), 0),
-        jump(JEQ, 0x86dd, to(7, 19), 0),
-        jump(JEQ, 0x0800, 0, to(8, DROP)),
+        jump(JEQ, IPV6, to(7, 19), 0),
+        jump(JEQ, IPV4, 0, to(8, DROP)),
         // IPv4: drop later fragments.
-        op(LD_H_ABS, 14 + 6),
-        jump(JSET, 0x1fff, to(10, DROP), 0),
-        op(LDX_MSH, 14),
-        op(LD_B_ABS, 14 + 9),
-        jump(JEQ, 1, 0, to(13, 16)),
+        op(LD_H_ABS, IP_HEADER + 6),
+        jump(JSET, FRAGMENT_OFFSET, to(10, DROP), 0),
+        op(LDX_MSH, IP_HEADER),
+        op(LD_B_ABS, IP_HEADER + 9),
+        jump(JEQ, ICMP, 0, to(13, 16)),
         // ICMP: its type.
-        op(LD_B_IND, 14),
+        op(LD_B_IND, IP_HEADER),
         jump(JEQ, icmp, to(15, ACCEPT), to(15, DROP)),
         // UDP: its destination port.
-        jump(JEQ, 17, 0, to(16, DROP)),
-        op(LD_H_IND, 14 + 2),
+        jump(JEQ, UDP, 0, to(16, DROP)),
+        op(LD_H_IND, IP_HEADER + 2),
         jump(JEQ, udp, to(18, ACCEPT), to(18, DROP)),
         // IPv6: the same, directly after the header.
-        op(LD_B_ABS, 14 + 6),
-        jump(JEQ, 58, 0, to(20, 24)),
-        op(LD_B_ABS, 14 + 40),
+        op(LD_B_ABS, IP_HEADER + 6),
+        jump(JEQ, ICMP6, 0, to(20, 24)),
+        op(LD_B_ABS, IP_HEADER + 40),
         jump(JEQ, icmp6[0], to(22, ACCEPT), 0),
         jump(JEQ, icmp6[1], to(23, ACCEPT), to(23, DROP)),
-        jump(JEQ, 17, 0, to(24, DROP)),
-        op(LD_H_ABS, 14 + 40 + 2),
+        jump(JEQ, UDP, 0, to(24, DROP)),
+        op(LD_H_ABS, IP_HEADER + 40 + 2),
         jump(JEQ, udp, to(26, ACCEPT), to(26, DROP)),
+        // ACCEPT, unless the frame is for another host or link.
         op(LD_B_ABS, PACKET_TYPE),
         jump(JEQ, OTHER_HOST, to(28, DROP), 0),
         op(LD_W_ABS, LINK),
@@ -148,13 +165,13 @@ pub(crate) fn program(link: u32, traffic: Traffic) -> [Instruction; 33] {
 }
 
 /// Builds the filter of a packet capture. It drops packets of other links than `links`, IPv4 to
-/// `without_hosts`, and TCP from or to `without_port`. The user's program `own` decides on the
-/// rest; if it is empty, all are accepted. At most `snap_length` bytes of a packet are kept.
+/// `without_hosts`, and TCP from or to `without_port`. The user's program `user_filter` decides on
+/// the rest; if it is empty, all are accepted. At most `snap_length` bytes of a packet are kept.
 pub(crate) fn for_capture(
     links: &[u32],
     without_port: u16,
     without_hosts: Option<&RangeInclusive<Ipv4Addr>>,
-    own: Vec<Instruction>,
+    user_filter: Vec<Instruction>,
     snap_length: u32,
 ) -> Vec<Instruction> {
     const LDX_IMMEDIATE: u16 = 0x01;
@@ -165,45 +182,47 @@ pub(crate) fn for_capture(
     all.push(op(RET, 0));
     if let Some(hosts) = without_hosts {
         all.extend([
-            op(LD_H_ABS, 12),
-            jump(JEQ, 0x0800, 0, 4),
-            op(LD_W_ABS, 14 + 16),
+            op(LD_H_ABS, ETHERTYPE),
+            jump(JEQ, IPV4, 0, 4),
+            op(LD_W_ABS, IP_HEADER + 16),
             jump(JGE, hosts.start().to_bits(), 0, 2),
             jump(JGT, hosts.end().to_bits(), 1, 0),
             op(RET, 0),
         ]);
     }
+    // The positions of the jump targets in the following part.
     const PORTS: u8 = 12;
     const DROP: u8 = 16;
-    const OWN: u8 = 17;
+    const USER_FILTER: u8 = 17;
     const fn to(here: u8, there: u8) -> u8 {
         there - here - 1
     }
     all.extend([
-        op(LD_H_ABS, 12),
-        jump(JEQ, 0x86dd, 0, to(1, 5)),
+        op(LD_H_ABS, ETHERTYPE),
+        jump(JEQ, IPV6, 0, to(1, 5)),
         // IPv6.
         op(LDX_IMMEDIATE, 40),
-        op(LD_B_ABS, 14 + 6),
-        jump(JEQ, 6, to(4, PORTS), to(4, OWN)),
+        op(LD_B_ABS, IP_HEADER + 6),
+        jump(JEQ, TCP, to(4, PORTS), to(4, USER_FILTER)),
         // IPv4, unless it is a later fragment.
-        jump(JEQ, 0x0800, 0, to(5, OWN)),
-        op(LD_B_ABS, 14 + 9),
-        jump(JEQ, 6, 0, to(7, OWN)),
-        op(LD_H_ABS, 14 + 6),
-        op(AND, 0x1fff),
-        jump(JEQ, 0, 0, to(10, OWN)),
-        op(LDX_MSH, 14),
+        jump(JEQ, IPV4, 0, to(5, USER_FILTER)),
+        op(LD_B_ABS, IP_HEADER + 9),
+        jump(JEQ, TCP, 0, to(7, USER_FILTER)),
+        op(LD_H_ABS, IP_HEADER + 6),
+        op(AND, FRAGMENT_OFFSET),
+        jump(JEQ, 0, 0, to(10, USER_FILTER)),
+        op(LDX_MSH, IP_HEADER),
         // Both ports of TCP.
-        op(LD_H_IND, 14),
+        op(LD_H_IND, IP_HEADER),
         jump(JEQ, without_port.into(), to(13, DROP), 0),
-        op(LD_H_IND, 14 + 2),
-        jump(JEQ, without_port.into(), 0, to(15, OWN)),
+        op(LD_H_IND, IP_HEADER + 2),
+        jump(JEQ, without_port.into(), 0, to(15, USER_FILTER)),
         op(RET, 0),
     ]);
-    let own = if own.is_empty() { vec![op(RET, u32::MAX)] } else { own };
+    let user_filter = if user_filter.is_empty() { vec![op(RET, u32::MAX)] } else { user_filter };
     all.extend(
-        own.into_iter()
+        user_filter
+            .into_iter()
             .map(|step| if step.code == RET { op(RET, step.k.min(snap_length)) } else { step }),
     );
     all

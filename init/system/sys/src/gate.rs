@@ -7,8 +7,8 @@
 //! for a lock, allocate or fail. All gates start closed, with a deadline of zero.
 //!
 //! The net helper loads and attaches the programs, because that takes the kernel's RTNL lock. A
-//! program stays attached until [`Attached`] is dropped or the NIC disappears. Needs CAP_BPF and
-//! CAP_NET_ADMIN, and kernel 6.6 or later.
+//! program stays attached until [`AttachedGate`] is dropped or the NIC disappears. Needs CAP_BPF
+//! and CAP_NET_ADMIN, and kernel 6.6 or later.
 
 mod program;
 mod shortcut;
@@ -77,14 +77,14 @@ pub struct Gate {
 
 /// The gate on one NIC. Dropping it detaches the gate.
 #[derive(Debug)]
-pub struct Attached {
+pub struct AttachedGate {
     _ingress: OwnedFd,
     _egress: OwnedFd,
 }
 
 /// A TCP port whose new clients must wait.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
-pub struct Deferred {
+pub struct DeferredPort {
     /// The port.
     pub port: u16,
     /// The users on this machine that need not wait.
@@ -98,7 +98,7 @@ pub struct Deferral {
 }
 
 /// An address as a key of the table.
-fn key(address: IpAddr) -> [u8; 16] {
+fn address_key(address: IpAddr) -> [u8; 16] {
     match address {
         IpAddr::V4(address) => address.to_ipv6_mapped(),
         IpAddr::V6(address) => address,
@@ -106,15 +106,15 @@ fn key(address: IpAddr) -> [u8; 16] {
     .octets()
 }
 
-fn entries(count: usize) -> u32 {
+fn to_u32(count: usize) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX)
 }
 
 /// Checks that the kernel can load and attach a program of the gate's kind. The trial program is
 /// empty, so an error in the gate's own programs is never taken for missing support.
-pub fn kernel_support() -> Result<()> {
-    let mut code = bpf::code::Code::default();
-    code.answer(0);
+pub fn check_kernel_support() -> Result<()> {
+    let mut code = bpf::code::Assembler::default();
+    code.exit_with(0);
     let empty = bpf::load(&code.finish())?;
     // No NIC has this index. A kernel that knows the hook gets as far as looking for the NIC.
     match bpf::attach(empty.as_fd(), i32::MAX.cast_unsigned(), Hook::Ingress) {
@@ -124,21 +124,21 @@ pub fn kernel_support() -> Result<()> {
 }
 
 impl Gate {
-    /// Loads a gate for these addresses, all closed. Fails without [`kernel_support`], and with
-    /// `E2BIG` for more than [`ADDRESSES`].
+    /// Loads a gate for these addresses, all closed. Fails without [`check_kernel_support`], and
+    /// with `E2BIG` for more than [`ADDRESSES`].
     pub fn load(vips: Addresses) -> Result<Gate> {
-        let addresses = bpf::map(bpf::Map {
+        let addresses = bpf::create_map(bpf::Map {
             kind: bpf::HASH,
-            key: entries(size_of::<Ipv6Addr>()),
-            value: entries(size_of::<u32>()),
-            entries: entries(ADDRESSES),
+            key: to_u32(size_of::<Ipv6Addr>()),
+            value: to_u32(size_of::<u32>()),
+            entries: to_u32(ADDRESSES),
             flags: 0,
         })?;
-        let slots = bpf::map(bpf::Map {
+        let slots = bpf::create_map(bpf::Map {
             kind: bpf::ARRAY,
-            key: entries(size_of::<u32>()),
-            value: entries(size_of::<Slot>()),
-            entries: entries(VIPS),
+            key: to_u32(size_of::<u32>()),
+            value: to_u32(size_of::<Slot>()),
+            entries: to_u32(VIPS),
             flags: bpf::MAPPABLE,
         })?;
         let shortcuts = shortcut::create_table()?;
@@ -166,10 +166,14 @@ impl Gate {
         let changes = shortcut::changes(&self.vips, &vips);
         shortcut::suspend(self.shortcuts.as_fd(), &changes)?;
         for gone in self.vips.keys().filter(|vip| !vips.contains_key(vip)) {
-            bpf::remove(self.addresses.as_fd(), &key(*gone))?;
+            bpf::remove(self.addresses.as_fd(), &address_key(*gone))?;
         }
         for (vip, slot) in vips.iter().filter(|(vip, slot)| self.vips.get(vip) != Some(slot)) {
-            bpf::update(self.addresses.as_fd(), &key(*vip), &u32::from(*slot).to_ne_bytes())?;
+            bpf::update(
+                self.addresses.as_fd(),
+                &address_key(*vip),
+                &u32::from(*slot).to_ne_bytes(),
+            )?;
         }
         self.vips = vips;
         shortcut::resume(self.shortcuts.as_fd(), &changes)
@@ -194,7 +198,7 @@ impl Gate {
 
     /// Drops the SYNs to these ports, of which there must be one: those that arrive for a VIP at
     /// the `nics`, and those from this machine.
-    pub fn defer(&self, ports: &[Deferred], nics: &[u32]) -> Result<Deferral> {
+    pub fn defer(&self, ports: &[DeferredPort], nics: &[u32]) -> Result<Deferral> {
         const LOOPBACK: u32 = 1;
         let load = |hook| bpf::load(&program::deferral(hook, self.tables(), ports));
         let ingress = load(Hook::Ingress)?;
@@ -206,8 +210,8 @@ impl Gate {
     }
 
     /// Attaches the gate to a NIC, in both directions.
-    pub fn attach(&self, nic: u32) -> Result<Attached> {
-        Ok(Attached {
+    pub fn attach(&self, nic: u32) -> Result<AttachedGate> {
+        Ok(AttachedGate {
             _ingress: bpf::attach(self.ingress.as_fd(), nic, Hook::Ingress)?,
             _egress: bpf::attach(self.egress.as_fd(), nic, Hook::Egress)?,
         })
@@ -224,7 +228,7 @@ impl Gate {
     /// shorter than an Ethernet header.
     pub fn try_frame(&self, ingress: bool, frame: &[u8], repeat: u32) -> Result<(bool, Duration)> {
         let program = if ingress { &self.ingress } else { &self.egress };
-        let (verdict, nanos) = bpf::run(program.as_fd(), frame, repeat)?;
+        let (verdict, nanos) = bpf::test_run(program.as_fd(), frame, repeat)?;
         let passes = verdict.cast_signed() != program::DROP;
         Ok((passes, Duration::from_nanos(nanos.into())))
     }
@@ -242,11 +246,11 @@ impl Slots {
     /// Maps the slots.
     pub fn map(slots: BorrowedFd<'_>) -> Result<Slots> {
         let anywhere = std::ptr::null_mut();
-        let both = ProtFlags::READ | ProtFlags::WRITE;
+        let read_write = ProtFlags::READ | ProtFlags::WRITE;
         // SAFETY: a new mapping at an address of the kernel's choice; the map behind the
         // descriptor is of this length, else the call fails.
         let mapped =
-            unsafe { rustix::mm::mmap(anywhere, BYTES, both, MapFlags::SHARED, slots, 0) }?;
+            unsafe { rustix::mm::mmap(anywhere, BYTES, read_write, MapFlags::SHARED, slots, 0) }?;
         let first = NonNull::new(mapped.cast()).ok_or(Error::from_raw_os_error(libc::ENOMEM))?;
         Ok(Slots { first })
     }

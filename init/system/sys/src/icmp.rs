@@ -29,7 +29,7 @@ pub struct Echo {
     is_raw: bool,
 }
 
-/// RFC 1071.
+/// The Internet checksum (RFC 1071).
 fn checksum(bytes: &[u8]) -> [u8; 2] {
     let words =
         bytes.chunks(2).map(|word| u32::from(word[0]) << 8 | u32::from(*word.get(1).unwrap_or(&0)));
@@ -54,7 +54,7 @@ impl Echo {
             Err(rustix::io::Errno::ACCESS) => (open(SocketType::RAW)?, true),
             socket => (socket?, false),
         };
-        crate::packet::option(&socket, level, discovery, &libc::IP_PMTUDISC_DO)?;
+        crate::packet::set_option(&socket, level, discovery, &libc::IP_PMTUDISC_DO)?;
         report_all(&socket, is_ipv6)?;
         if let Some(source) = source {
             rustix::net::bind(&socket, &SocketAddr::new(source, 0))?;
@@ -69,14 +69,15 @@ impl Echo {
     }
 
     /// Sends an echo request with `size` bytes of data, and waits for the reply with the same
-    /// sequence number. Fails with `TimedOut` after `patience`.
-    pub fn ping(&self, sequence: u16, size: usize, patience: Duration) -> Result<()> {
+    /// sequence number. Fails with `TimedOut` after `timeout`.
+    pub fn ping(&self, sequence: u16, size: usize, timeout: Duration) -> Result<()> {
+        // The ICMP types of an echo request and of its reply.
         let (request, reply) = if self.is_ipv6 { (128, 129) } else { (8, 0) };
         let mut message =
             [&[request, 0, 0, 0, 0, 0][..], &sequence.to_be_bytes(), &vec![0; size]].concat();
         let sum = checksum(&message);
         message[2..4].copy_from_slice(&sum);
-        let until = Instant::now() + patience;
+        let until = Instant::now() + timeout;
         let mut buffer = [0; 128];
         self.socket.send(&message)?;
         while let Some(left) =

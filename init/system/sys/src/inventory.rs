@@ -92,7 +92,7 @@ fn text(value: &[u8]) -> String {
     String::from_utf8_lossy(value).trim_end_matches('\0').to_owned()
 }
 
-fn ip(value: &[u8]) -> Option<IpAddr> {
+fn parse_ip(value: &[u8]) -> Option<IpAddr> {
     let v4 = <[u8; 4]>::try_from(value).map(IpAddr::from);
     v4.or_else(|_| <[u8; 16]>::try_from(value).map(IpAddr::from)).ok()
 }
@@ -107,38 +107,40 @@ impl Link {
     #[must_use]
     pub fn parse(payload: &[u8]) -> Option<Link> {
         let state = LinkChange::parse(&Message { kind: link::SET, sequence: 0, payload })?;
-        let all = &payload[16..];
-        let info = find(all, link::IFLA_LINKINFO).unwrap_or_default();
+        let attributes = &payload[16..];
+        let info = find(attributes, link::IFLA_LINKINFO).unwrap_or_default();
         let data = |kind| find(find(info, link::IFLA_INFO_DATA)?, kind);
         let kind = match find(info, link::IFLA_INFO_KIND).map(text).as_deref() {
             Some("bond") if data(link::IFLA_BOND_MODE) == Some(&[link::LACP]) => Kind::Lacp,
             Some("bond") => Kind::ActiveBackup,
             Some("vlan") => Kind::Vlan(
                 u16::from_ne_bytes(*data(link::IFLA_VLAN_ID)?.first_chunk()?),
-                number(all, link::IFLA_LINK)?,
+                number(attributes, link::IFLA_LINK)?,
             ),
             _ => Kind::Nic,
         };
         // struct rtnl_link_stats64 begins with these pairs of received and sent.
-        let (counters, _) = find(all, IFLA_STATS64).unwrap_or_default().as_chunks::<8>();
+        let (counters, _) = find(attributes, IFLA_STATS64).unwrap_or_default().as_chunks::<8>();
         let counter = |at: usize| counters.get(at).copied().map_or(0, u64::from_ne_bytes);
         Some(Link {
             state,
             is_up: u32::from_ne_bytes(*payload[8..].first_chunk()?) & link::IFF_UP != 0,
-            name: text(find(all, link::IFLA_IFNAME)?),
-            alias: find(all, link::IFLA_IFALIAS).map(text),
-            mac: find(all, link::IFLA_ADDRESS)?.try_into().ok()?,
-            permanent_mac: find(all, IFLA_PERM_ADDRESS).and_then(|bytes| bytes.try_into().ok()),
-            mtu: number(all, link::IFLA_MTU)?,
+            name: text(find(attributes, link::IFLA_IFNAME)?),
+            alias: find(attributes, link::IFLA_IFALIAS).map(text),
+            mac: find(attributes, link::IFLA_ADDRESS)?.try_into().ok()?,
+            permanent_mac: find(attributes, IFLA_PERM_ADDRESS)
+                .and_then(|bytes| bytes.try_into().ok()),
+            mtu: number(attributes, link::IFLA_MTU)?,
             kind,
-            bond: number(all, link::IFLA_MASTER),
+            bond: number(attributes, link::IFLA_MASTER),
             received: std::array::from_fn(|n| counter(2 * n)),
             sent: std::array::from_fn(|n| counter(2 * n + 1)),
         })
     }
 }
 
-fn all<T>(
+/// Requests all objects of a kind, and returns those that `parse` accepts.
+fn dump_parsed<T>(
     route: &mut Route,
     kind: u16,
     header: &[u8],
@@ -151,15 +153,15 @@ fn all<T>(
 
 /// All links that have an Ethernet address, the loopback too.
 pub fn links(route: &mut Route) -> Result<Vec<Link>> {
-    all(route, link::GET, &link::of(0), Link::parse)
+    dump_parsed(route, link::GET, &link::of(0), Link::parse)
 }
 
 /// All addresses.
 pub fn addresses(route: &mut Route) -> Result<Vec<Address>> {
     const IFA_ADDRESS: u16 = 1;
     // struct ifaddrmsg: family, prefix length, flags, scope, index.
-    all(route, RTM_GETADDR, &[0; 8], |payload| {
-        let address = ip(find(payload.get(8..)?, IFA_ADDRESS)?)?;
+    dump_parsed(route, RTM_GETADDR, &[0; 8], |payload| {
+        let address = parse_ip(find(payload.get(8..)?, IFA_ADDRESS)?)?;
         Some(Address { link: index(payload)?, address: (address, payload[1]) })
     })
 }
@@ -170,18 +172,19 @@ pub fn routes(route: &mut Route) -> Result<Vec<KernelRoute>> {
     const RTA_OIF: u16 = 4;
     const RTA_GATEWAY: u16 = 5;
     const RTA_PRIORITY: u16 = 6;
-    all(route, RTM_GETROUTE, &[0; 12], |payload| {
+    dump_parsed(route, RTM_GETROUTE, &[0; 12], |payload| {
         // struct rtmsg: family, prefix length, .., the table `main`, .., the type `unicast`.
-        let (&[family, prefix, _, _, 254, _, _, 1, ..], all) = payload.split_first_chunk::<12>()?
+        let (&[family, prefix, _, _, 254, _, _, 1, ..], attributes) =
+            payload.split_first_chunk::<12>()?
         else {
             return None;
         };
         let any = if i32::from(family) == libc::AF_INET { &[0; 4][..] } else { &[0; 16] };
         Some(KernelRoute {
-            link: number(all, RTA_OIF)?,
-            to: (ip(find(all, RTA_DST).unwrap_or(any))?, prefix),
-            via: find(all, RTA_GATEWAY).and_then(ip),
-            metric: number(all, RTA_PRIORITY).unwrap_or(0),
+            link: number(attributes, RTA_OIF)?,
+            to: (parse_ip(find(attributes, RTA_DST).unwrap_or(any))?, prefix),
+            via: find(attributes, RTA_GATEWAY).and_then(parse_ip),
+            metric: number(attributes, RTA_PRIORITY).unwrap_or(0),
         })
     })
 }
@@ -190,8 +193,8 @@ pub fn routes(route: &mut Route) -> Result<Vec<KernelRoute>> {
 pub fn neighbours(route: &mut Route) -> Result<Vec<Neighbour>> {
     const NDA_DST: u16 = 1;
     const NDA_LLADDR: u16 = 2;
-    all(route, neighbour::GET, &neighbour::ALL, |payload| {
-        let (header, all) = payload.split_first_chunk::<12>()?;
+    dump_parsed(route, neighbour::GET, &neighbour::ALL, |payload| {
+        let (header, attributes) = payload.split_first_chunk::<12>()?;
         let state = match u16::from_ne_bytes([header[8], header[9]]) {
             libc::NUD_INCOMPLETE => "incomplete",
             libc::NUD_REACHABLE => "reachable",
@@ -199,7 +202,12 @@ pub fn neighbours(route: &mut Route) -> Result<Vec<Neighbour>> {
             libc::NUD_FAILED => "failed",
             _ => return None,
         };
-        let mac = find(all, NDA_LLADDR).and_then(|mac| mac.try_into().ok());
-        Some(Neighbour { link: index(payload)?, address: ip(find(all, NDA_DST)?)?, mac, state })
+        let mac = find(attributes, NDA_LLADDR).and_then(|mac| mac.try_into().ok());
+        Some(Neighbour {
+            link: index(payload)?,
+            address: parse_ip(find(attributes, NDA_DST)?)?,
+            mac,
+            state,
+        })
     })
 }

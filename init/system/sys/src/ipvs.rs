@@ -46,7 +46,7 @@ enum Command {
 
 /// Which packets belong to a virtual service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Match {
+pub enum ServiceMatch {
     /// Those of an IP protocol to an address and port.
     Port(u8, SocketAddr),
     /// Those with a firewall mark, of IPv6 if true.
@@ -108,7 +108,7 @@ fn family(ipv6: bool) -> [u8; 2] {
     if ipv6 { AF_INET6 } else { AF_INET }.to_ne_bytes()
 }
 
-/// `union nf_inet_addr`
+/// Encodes an address as a `union nf_inet_addr`.
 fn padded(address: IpAddr) -> [u8; 16] {
     match address {
         IpAddr::V4(address) => (u128::from(address.to_bits()) << 96).to_be_bytes(),
@@ -125,36 +125,39 @@ fn unpadded(bytes: &[u8], ipv6: bool) -> Option<IpAddr> {
     })
 }
 
-fn name(text: &str) -> Vec<u8> {
+fn nul_terminated(text: &str) -> Vec<u8> {
     [text.as_bytes(), &[0]].concat()
 }
 
-impl Match {
+impl ServiceMatch {
     fn is_ipv6(self) -> bool {
         match self {
-            Match::Port(_, address) => address.is_ipv6(),
-            Match::Mark(_, ipv6) => ipv6,
+            ServiceMatch::Port(_, address) => address.is_ipv6(),
+            ServiceMatch::Mark(_, ipv6) => ipv6,
         }
     }
 
+    /// Encodes the attribute of a virtual service: what identifies it, and its settings if given.
     fn encode(self, settings: Option<&Service>) -> Vec<u8> {
         const PERSISTENT: u32 = 1;
         /// With `sh` and `mh`, the clients of a server with weight 0 go to another one.
         const FALLBACK: u32 = 8;
+        // `IPVS_SVC_ATTR_*`: 1 family, 2 protocol, 3 address, 4 port, 5 mark, 6 scheduler, 7 flags
+        // and their mask, 8 timeout, 9 netmask.
         let mut all = vec![attribute(1, &family(self.is_ipv6()))];
         match self {
-            Match::Port(protocol, address) => all.extend([
+            ServiceMatch::Port(protocol, address) => all.extend([
                 attribute(2, &u16::from(protocol).to_ne_bytes()),
                 attribute(3, &padded(address.ip())),
                 attribute(4, &address.port().to_be_bytes()),
             ]),
-            Match::Mark(mark, _) => all.push(attribute(5, &mark.to_ne_bytes())),
+            ServiceMatch::Mark(mark, _) => all.push(attribute(5, &mark.to_ne_bytes())),
         }
         if let Some(Service { scheduler, persistence }) = settings {
             let flags = FALLBACK | if *persistence > 0 { PERSISTENT } else { 0 };
             let one_client: u32 = if self.is_ipv6() { 128 } else { u32::MAX };
             all.extend([
-                attribute(6, &name(scheduler)),
+                attribute(6, &nul_terminated(scheduler)),
                 attribute(7, &[flags.to_ne_bytes(), [0xff; 4]].concat()),
                 attribute(8, &persistence.to_ne_bytes()),
                 attribute(9, &one_client.to_ne_bytes()),
@@ -164,17 +167,19 @@ impl Match {
     }
 }
 
+/// Builds the payload of a generic netlink request, with version 1.
 fn message(command: Command, attributes: &[u8]) -> Vec<u8> {
     [&[command as u8, 1, 0, 0], attributes].concat()
 }
 
 impl Ipvs {
-    /// Connects. An answer that takes longer than `patience` is an error.
-    pub fn open(patience: Duration) -> Result<Ipvs> {
+    /// Connects. An answer that takes longer than `timeout` is an error.
+    pub fn open(timeout: Duration) -> Result<Ipvs> {
         const CONTROLLER: u16 = 0x10;
         const GET_FAMILY: u8 = 3;
-        let mut socket = Route::of(Some(GENERIC), patience)?;
-        let request = [&[GET_FAMILY, 1, 0, 0][..], &attribute(2, &name("IPVS"))].concat();
+        let mut socket = Route::of(Some(GENERIC), timeout)?;
+        // Attribute 2 is the name of the family, and attribute 1 of the answer its id.
+        let request = [&[GET_FAMILY, 1, 0, 0][..], &attribute(2, &nul_terminated("IPVS"))].concat();
         let answer = socket.get(CONTROLLER, &request)?;
         let id = answer.message().payload.get(HEADER..).and_then(|all| find(all, 1)?.first_chunk());
         let family = u16::from_ne_bytes(*id.ok_or(Error::from_raw_os_error(libc::EBADMSG))?);
@@ -186,7 +191,7 @@ impl Ipvs {
     }
 
     /// Adds or changes an object.
-    fn put(&mut self, [add, change]: [Command; 2], attributes: &[u8]) -> Result<()> {
+    fn add_or_change(&mut self, [add, change]: [Command; 2], attributes: &[u8]) -> Result<()> {
         match self.request(add, attributes) {
             Err(error) if crate::errno(&error) == libc::EEXIST => self.request(change, attributes),
             result => result,
@@ -194,11 +199,12 @@ impl Ipvs {
     }
 
     /// Adds or changes a virtual service. Without settings, removes it and its servers.
-    pub fn set_service(&mut self, service: Match, settings: Option<&Service>) -> Result<()> {
+    pub fn set_service(&mut self, service: ServiceMatch, settings: Option<&Service>) -> Result<()> {
         match settings {
-            Some(_) => {
-                self.put([Command::NewService, Command::SetService], &service.encode(settings))
-            }
+            Some(_) => self.add_or_change(
+                [Command::NewService, Command::SetService],
+                &service.encode(settings),
+            ),
             None => self.request(Command::DeleteService, &service.encode(None)),
         }
     }
@@ -206,10 +212,12 @@ impl Ipvs {
     /// Adds or changes a real server. Without settings, removes it.
     pub fn set_server(
         &mut self,
-        service: Match,
+        service: ServiceMatch,
         server: SocketAddr,
         settings: Option<Destination>,
     ) -> Result<()> {
+        // `IPVS_DEST_ATTR_*`: 1 address, 2 port, 3 method, 4 weight, 5 and 6 upper and lower
+        // threshold, 11 family.
         let mut all = vec![
             attribute(1, &padded(server.ip())),
             attribute(2, &server.port().to_be_bytes()),
@@ -221,23 +229,26 @@ impl Ipvs {
         }
         let attributes = [service.encode(None), attribute(DESTINATION, &all.concat())].concat();
         match settings {
-            Some(_) => self.put([Command::NewDestination, Command::SetDestination], &attributes),
+            Some(_) => {
+                self.add_or_change([Command::NewDestination, Command::SetDestination], &attributes)
+            }
             None => self.request(Command::DeleteDestination, &attributes),
         }
     }
 
     /// All virtual services.
-    pub fn services(&mut self) -> Result<Vec<Match>> {
+    pub fn services(&mut self) -> Result<Vec<ServiceMatch>> {
         let read = |payload: &[u8]| {
             let service = find(payload.get(HEADER..)?, SERVICE)?;
+            // The attributes are those of `ServiceMatch::encode`.
             let ipv6 = *find(service, 1)?.first_chunk()? == family(true);
             if let Some(mark) = number(service, 5) {
-                return Some(Match::Mark(mark, ipv6));
+                return Some(ServiceMatch::Mark(mark, ipv6));
             }
             let protocol = u16::from_ne_bytes(*find(service, 2)?.first_chunk()?);
             let port = u16::from_be_bytes(*find(service, 4)?.first_chunk()?);
             let address = unpadded(find(service, 3)?, ipv6)?;
-            Some(Match::Port(protocol.try_into().ok()?, SocketAddr::new(address, port)))
+            Some(ServiceMatch::Port(protocol.try_into().ok()?, SocketAddr::new(address, port)))
         };
         let mut all = Vec::new();
         let request = message(Command::GetServices, &[]);
@@ -246,11 +257,12 @@ impl Ipvs {
     }
 
     /// The real servers of a virtual service.
-    pub fn servers(&mut self, service: Match) -> Result<Vec<Load>> {
+    pub fn servers(&mut self, service: ServiceMatch) -> Result<Vec<Load>> {
         let read = |payload: &[u8]| {
             let server = find(payload.get(HEADER..)?, DESTINATION)?;
             let address = unpadded(find(server, 1)?, service.is_ipv6())?;
             let port = u16::from_be_bytes(*find(server, 2)?.first_chunk()?);
+            // `IPVS_DEST_ATTR_ACTIVE_CONNS`, `_INACT_CONNS` and `_PERSIST_CONNS`.
             let active = number(server, 7)?;
             let inactive = number(server, 8)?;
             let sticky = number(server, 9)?;
@@ -264,6 +276,7 @@ impl Ipvs {
 
     /// Sets the idle timeouts in seconds, in this order: established TCP, half-closed TCP, UDP.
     pub fn set_timeouts(&mut self, seconds: [u32; 3]) -> Result<()> {
+        // `IPVS_CMD_ATTR_TIMEOUT_TCP` is 4, and the other two follow it.
         let all =
             (4..).zip(seconds).flat_map(|(kind, timeout)| attribute(kind, &timeout.to_ne_bytes()));
         self.request(Command::SetTimeouts, &all.collect::<Vec<u8>>())
@@ -272,9 +285,10 @@ impl Ipvs {
     /// Starts the kernel's sending or receiving sync daemon on a link and UDP port, with the sync
     /// ID `id`. A running daemon of that kind is stopped first.
     pub fn start_daemon(&mut self, daemon: Daemon, link: &str, port: u16, id: u8) -> Result<()> {
+        // `IPVS_DAEMON_ATTR_*`: 1 state, 2 link, 3 sync ID, 4 longest message, 7 port.
         let mut all = vec![
             attribute(1, &(daemon as u32).to_ne_bytes()),
-            attribute(2, &name(link)),
+            attribute(2, &nul_terminated(link)),
             attribute(3, &u32::from(id).to_ne_bytes()),
             attribute(7, &port.to_ne_bytes()),
         ];

@@ -17,10 +17,10 @@ use rustix::mount::{MountFlags, MountPropagationFlags, UnmountFlags, mount_remou
 use rustix::pipe::{PipeFlags, pipe_with};
 use rustix::thread::CapabilitySet;
 
-use crate::process::{self, Ended, Give, Spawn};
-use crate::root::{self, Home};
+use crate::process::{self, Ended, InheritedFd, Spawn};
+use crate::root::{self, ChildRoot};
 use crate::seccomp::Filter;
-use crate::{Result, confine, open, unless};
+use crate::{Result, confine, ignore_errno, open};
 
 /// The directory of the host over which the root is mounted, in the child's namespace only.
 const MOUNT_POINT: &CStr = c"/tmp";
@@ -52,7 +52,7 @@ pub struct Entry<'a> {
 
 /// A program to run, and its surroundings.
 #[derive(Debug)]
-pub struct Isolated<'a> {
+pub struct IsolatedCommand<'a> {
     /// The root. It must have the directories `dev` and `proc`.
     pub entries: &'a [Entry<'a>],
     /// Absolute paths of directories in the root, without links, that are empty and writable.
@@ -99,7 +99,7 @@ struct Prepared {
     devices: Vec<(CString, CString)>,
 }
 
-impl Isolated<'_> {
+impl IsolatedCommand<'_> {
     /// Runs the program to its end.
     ///
     /// # Errors
@@ -114,8 +114,8 @@ impl Isolated<'_> {
             arguments: self.command,
             environment: self.environment,
             directory: Path::new(self.directory),
-            home: Home::Ours,
-            give: &[1, 2].map(|number| Give { number, descriptor: writer.as_fd() }),
+            home: ChildRoot::Ours,
+            give: &[1, 2].map(|number| InheritedFd { number, descriptor: writer.as_fd() }),
             cgroup: None,
             confinement: None,
             oom_score: 1000,
@@ -187,7 +187,7 @@ impl Isolated<'_> {
         for setting in NONLOCAL_BIND {
             // The host's kernel may lack IPv6.
             let written = write(setting, b"1");
-            unless(Errno::NOENT, written)?;
+            ignore_errno(Errno::NOENT, written)?;
         }
         // The host's root would keep its right to the kernel's settings in /proc.
         let read_only =

@@ -33,8 +33,8 @@ impl Kmsg {
 
     /// Writes one line, cut to 512 bytes. Errors are ignored, because there is no other place to
     /// report them.
-    pub fn write(&self, loud: Severity, text: core::fmt::Arguments<'_>) {
-        let level = match loud {
+    pub fn write(&self, severity: Severity, text: core::fmt::Arguments<'_>) {
+        let level = match severity {
             Severity::Critical => "<2>",
             Severity::Quiet => "<6>",
         };

@@ -92,7 +92,7 @@ fn open(path: impl Arg, flags: OFlags) -> Result<OwnedFd> {
 }
 
 /// Treats the error `done` as success: the work was already done.
-fn unless(done: Errno, result: rustix::io::Result<()>) -> Result<()> {
+fn ignore_errno(done: Errno, result: rustix::io::Result<()>) -> Result<()> {
     match result {
         Err(error) if error != done => Err(error.into()),
         _ => Ok(()),

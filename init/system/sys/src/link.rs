@@ -88,7 +88,7 @@ pub fn join(index: u32, bond: u32) -> Vec<u8> {
 #[must_use]
 pub fn vlan(name: &str, lower: u32, id: u16) -> Vec<u8> {
     let data = attribute(IFLA_VLAN_ID, &id.to_ne_bytes());
-    [named(name), attribute(IFLA_LINK, &lower.to_ne_bytes()), info("vlan", &data)].concat()
+    [named(name), attribute(IFLA_LINK, &lower.to_ne_bytes()), link_info("vlan", &data)].concat()
 }
 
 /// The payload of a [`SET`] request that creates a bond: 802.3ad if `lacp`, else active-backup.
@@ -112,10 +112,11 @@ pub fn bond(
         data.extend(attribute(IFLA_BOND_MIN_LINKS, &1u32.to_ne_bytes()));
         data.extend(attribute(IFLA_BOND_XMIT_HASH_POLICY, &[if hashes_ports { 1 } else { 2 }]));
     }
-    [named(name), attribute(IFLA_ADDRESS, &mac), info("bond", &data)].concat()
+    [named(name), attribute(IFLA_ADDRESS, &mac), link_info("bond", &data)].concat()
 }
 
-fn info(kind: &str, data: &[u8]) -> Vec<u8> {
+/// Encodes `IFLA_LINKINFO`: the kind of a link, and the attributes of that kind.
+fn link_info(kind: &str, data: &[u8]) -> Vec<u8> {
     let info = [attribute(IFLA_INFO_KIND, kind.as_bytes()), attribute(IFLA_INFO_DATA, data)];
     attribute(IFLA_LINKINFO, &info.concat())
 }
@@ -167,7 +168,7 @@ impl LinkChange {
 mod tests {
     use super::*;
 
-    fn info(index: u32, flags: u32) -> [u8; 16] {
+    fn ifinfomsg(index: u32, flags: u32) -> [u8; 16] {
         let mut bytes = [0; 16];
         bytes[4..8].copy_from_slice(&index.to_ne_bytes());
         bytes[8..12].copy_from_slice(&flags.to_ne_bytes());
@@ -179,7 +180,7 @@ mod tests {
         for (flags, carrier) in
             [(0, false), (IFF_UP, false), (IFF_LOWER_UP, false), (IFF_UP | IFF_LOWER_UP, true)]
         {
-            let payload = info(3, flags);
+            let payload = ifinfomsg(3, flags);
             let message = Message { kind: RTM_NEWLINK, sequence: 0, payload: &payload };
             assert_eq!(
                 LinkChange::parse(&message),
@@ -189,8 +190,8 @@ mod tests {
     }
 
     #[test]
-    fn a_deleted_link_is_gone_and_other_messages_are_nothing() {
-        let payload = info(4, IFF_UP);
+    fn deleted_link_has_no_carrier_state_and_other_messages_are_ignored() {
+        let payload = ifinfomsg(4, IFF_UP);
         let deleted = Message { kind: RTM_DELLINK, sequence: 0, payload: &payload };
         assert_eq!(
             LinkChange::parse(&deleted),

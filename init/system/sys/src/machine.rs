@@ -7,7 +7,7 @@ use crate::{Error, Result};
 
 /// Fails unless this process is PID 1. A test, or a process started by mistake, must never reset
 /// the machine.
-fn as_pid_1() -> Result<()> {
+fn require_pid_1() -> Result<()> {
     if pid() == 1 { Ok(()) } else { Err(Error::from_raw_os_error(libc::EPERM)) }
 }
 
@@ -24,33 +24,33 @@ pub fn set_hostname(name: &str) -> Result<()> {
 }
 
 /// Makes ctrl-alt-del send SIGINT to PID 1 instead of resetting the machine at once.
-pub fn ctrl_alt_del_is_a_signal() -> Result<()> {
-    as_pid_1()?;
+pub fn route_ctrl_alt_del_to_sigint() -> Result<()> {
+    require_pid_1()?;
     Ok(rustix::system::reboot(RebootCommand::CadOff)?)
 }
 
 /// Resets the machine now, without a sync: kodo has no file system on a disk.
 pub fn reset() -> Result<()> {
-    as_pid_1()?;
+    require_pid_1()?;
     Ok(rustix::system::reboot(RebootCommand::Restart)?)
 }
 
 /// Resets the machine at once, like SysRq-b. No driver is called first, so nothing can delay it,
 /// and the machine sends nothing more.
 pub fn reset_at_once() -> Result<()> {
-    as_pid_1()?;
+    require_pid_1()?;
     std::fs::write("/proc/sysrq-trigger", "b")
 }
 
 /// Powers the machine off now.
 pub fn power_off() -> Result<()> {
-    as_pid_1()?;
+    require_pid_1()?;
     Ok(rustix::system::reboot(RebootCommand::PowerOff)?)
 }
 
 /// Panics the kernel, like SysRq-c.
 pub fn panic_kernel() -> Result<()> {
-    as_pid_1()?;
+    require_pid_1()?;
     std::fs::write("/proc/sysrq-trigger", "c")
 }
 
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_but_pid_1_ends_the_machine() {
+    fn only_pid_1_may_reset_or_power_off() {
         for end in [reset, reset_at_once, power_off, panic_kernel] {
             assert_eq!(end().unwrap_err().raw_os_error(), Some(libc::EPERM));
         }

@@ -119,27 +119,32 @@ impl Device {
         }
     }
 
+    /// Runs one ioctl on this device, and returns the buffer with the kernel's answer.
     fn call(self, command: Command, flags: u32, table: &[Target]) -> Result<Vec<u8>> {
-        let word = |number: usize| u32::try_from(number).or(Err(ErrorKind::InvalidInput));
+        let to_u32 = |number: usize| u32::try_from(number).or(Err(ErrorKind::InvalidInput));
         let mut bytes = vec![0; HEADER];
         let mut start = 0_u64;
         for target in table {
             let size = (TARGET + target.parameters.len() + 1).next_multiple_of(8);
             let mut line = vec![0; size];
+            // `struct dm_target_spec`: start, length, offset of the next one, type; then the
+            // parameters.
             put(&mut line, 0, &start.to_ne_bytes());
             put(&mut line, 8, &target.sectors.to_ne_bytes());
-            put(&mut line, 20, &word(size)?.to_ne_bytes());
+            put(&mut line, 20, &to_u32(size)?.to_ne_bytes());
             put(&mut line, 24, target.kind.as_bytes());
             put(&mut line, TARGET, target.parameters.as_bytes());
             bytes.extend(line);
             start += target.sectors;
         }
         bytes.resize(bytes.len() + STATUS, 0);
-        let size = word(bytes.len())?;
+        let size = to_u32(bytes.len())?;
+        // `struct dm_ioctl`: version, size, start of the data, number of targets, flags, device,
+        // name.
         put(&mut bytes, 0, &VERSION.to_ne_bytes());
         put(&mut bytes, 12, &size.to_ne_bytes());
-        put(&mut bytes, 16, &word(HEADER)?.to_ne_bytes());
-        put(&mut bytes, 20, &word(table.len())?.to_ne_bytes());
+        put(&mut bytes, 16, &to_u32(HEADER)?.to_ne_bytes());
+        put(&mut bytes, 20, &to_u32(table.len())?.to_ne_bytes());
         put(&mut bytes, 28, &flags.to_ne_bytes());
         // Other commands refuse a number beside a name.
         if matches!(command, Command::Create) {

@@ -6,7 +6,7 @@ use std::path::Path;
 use rustix::io::Errno;
 use rustix::system::finit_module;
 
-use crate::{Result, unless};
+use crate::{Result, ignore_errno};
 
 /// `MODULE_INIT_COMPRESSED_FILE`: the kernel decompresses the file.
 const COMPRESSED: i32 = 4;
@@ -18,5 +18,5 @@ pub fn load(path: &Path, parameters: &str) -> Result<()> {
     let compressed = path.extension().is_some_and(|ending| ending != "ko");
     let flags = if compressed { COMPRESSED } else { 0 };
     let parameters = std::ffi::CString::new(parameters)?;
-    unless(Errno::EXIST, finit_module(&file, &parameters, flags))
+    ignore_errno(Errno::EXIST, finit_module(&file, &parameters, flags))
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use rustix::io::Errno;
 use rustix::mount::{MountFlags, MountPropagationFlags, UnmountFlags};
 
-use crate::{Result, unless};
+use crate::{Result, ignore_errno};
 
 /// Restrictions of a mount.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub fn mount(kind: &str, target: &Path, options: &str, guard: Guard) -> Result<(
     };
     let data = CString::new(options)?;
     let mounted = rustix::mount::mount(kind, target, kind, flags, Some(data.as_c_str()));
-    unless(Errno::BUSY, mounted)
+    ignore_errno(Errno::BUSY, mounted)
 }
 
 /// Mounts the file system of a block device: no set-uid, no devices. May block for as long as the
@@ -71,7 +71,7 @@ pub fn publish(target: &Path) -> Result<()> {
 /// is closed.
 pub fn detach(target: &Path) -> Result<()> {
     let flags = UnmountFlags::NOFOLLOW | UnmountFlags::DETACH;
-    unless(Errno::INVAL, rustix::mount::unmount(target, flags))
+    ignore_errno(Errno::INVAL, rustix::mount::unmount(target, flags))
 }
 
 /// Unmounts a file system, after everything was written. If none is mounted there, that is success.
@@ -100,10 +100,10 @@ pub fn show(file: &Path, at: &Path) -> Result<()> {
 /// Used percentage of the file system at a path: of its blocks or its inodes, whichever is higher.
 /// 0 for a file system without limits.
 pub fn used(path: &Path) -> Result<u8> {
-    let found = rustix::fs::statvfs(path)?;
-    let share = |all: u64, free: u64| (all.saturating_sub(free) * 100).checked_div(all);
-    let blocks = share(found.f_blocks, found.f_bfree).unwrap_or(0);
-    let files = share(found.f_files, found.f_ffree).unwrap_or(0);
+    let stats = rustix::fs::statvfs(path)?;
+    let percent = |all: u64, free: u64| (all.saturating_sub(free) * 100).checked_div(all);
+    let blocks = percent(stats.f_blocks, stats.f_bfree).unwrap_or(0);
+    let files = percent(stats.f_files, stats.f_ffree).unwrap_or(0);
     Ok(u8::try_from(blocks.max(files)).unwrap_or(100))
 }
 
@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_has_no_bounds_is_never_full() {
+    fn file_system_without_limits_is_zero_percent_used() {
         assert_eq!(used(Path::new("/proc")).unwrap(), 0);
         assert!(used(Path::new("/")).unwrap() <= 100);
         assert!(used(Path::new("/nowhere")).is_err());

@@ -21,14 +21,14 @@ const FIXED: u16 = 0x40 | 0x80;
 /// The payload that deletes a neighbour on link `index`, made from the kernel's answer to [`GET`].
 /// `None` for neighbours of other links and fixed ones.
 #[must_use]
-pub fn forget(told: &[u8], index: u32) -> Option<Vec<u8>> {
-    let message = told.first_chunk::<MESSAGE>()?;
+pub fn forget(entry: &[u8], index: u32) -> Option<Vec<u8>> {
+    let message = entry.first_chunk::<MESSAGE>()?;
     let link = u32::from_ne_bytes([message[4], message[5], message[6], message[7]]);
     let state = u16::from_ne_bytes([message[8], message[9]]);
     if link != index || state & FIXED != 0 {
         return None;
     }
-    let address = find(&told[MESSAGE..], NDA_DST)?;
+    let address = find(&entry[MESSAGE..], NDA_DST)?;
     Some([message.as_slice(), &attribute(NDA_DST, address)].concat())
 }
 
@@ -36,7 +36,7 @@ pub fn forget(told: &[u8], index: u32) -> Option<Vec<u8>> {
 mod tests {
     use super::*;
 
-    fn told(link: u32, state: u16) -> Vec<u8> {
+    fn neighbour_message(link: u32, state: u16) -> Vec<u8> {
         let mut message = vec![2, 0, 0, 0];
         message.extend(link.to_ne_bytes());
         message.extend(state.to_ne_bytes());
@@ -49,15 +49,15 @@ mod tests {
 
     #[test]
     fn the_address_is_found_behind_other_attributes() {
-        let payload = forget(&told(3, 1), 3).unwrap();
+        let payload = forget(&neighbour_message(3, 1), 3).unwrap();
         assert_eq!(payload[MESSAGE..], [8, 0, 1, 0, 192, 168, 0, 100]);
     }
 
     #[test]
     fn other_links_fixed_entries_and_cut_messages_are_left_alone() {
-        assert_eq!(forget(&told(4, 1), 3), None);
-        assert_eq!(forget(&told(3, 0x80), 3), None);
-        let whole = told(3, 1);
+        assert_eq!(forget(&neighbour_message(4, 1), 3), None);
+        assert_eq!(forget(&neighbour_message(3, 0x80), 3), None);
+        let whole = neighbour_message(3, 1);
         for len in 0..whole.len() {
             assert_eq!(forget(&whole[..len], 3), None, "{len}");
         }

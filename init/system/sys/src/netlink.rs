@@ -135,15 +135,15 @@ pub struct Route {
 }
 
 impl Route {
-    /// Opens the socket. An answer that takes longer than `patience` is an error.
-    pub fn open(patience: Duration) -> Result<Route> {
-        Route::of(ROUTE, patience)
+    /// Opens the socket. An answer that takes longer than `timeout` is an error.
+    pub fn open(timeout: Duration) -> Result<Route> {
+        Route::of(ROUTE, timeout)
     }
 
     /// The same for another netlink protocol.
-    pub(crate) fn of(protocol: Option<rustix::net::Protocol>, patience: Duration) -> Result<Route> {
+    pub(crate) fn of(protocol: Option<rustix::net::Protocol>, timeout: Duration) -> Result<Route> {
         let fd = open(protocol, 0, SocketFlags::empty())?;
-        set_socket_timeout(&fd, Timeout::Recv, Some(patience))?;
+        set_socket_timeout(&fd, Timeout::Recv, Some(timeout))?;
         Ok(Route { fd, sequence: 0, datagram: vec![0; DATAGRAM] })
     }
 
@@ -184,7 +184,11 @@ impl Route {
             for (at, request) in batch.iter().enumerate() {
                 // Only the last request needs an acknowledgement: errors are always reported.
                 let ack = if at + 1 == batch.len() { NLM_F_ACK } else { 0 };
-                datagram.extend(self.frame(request.kind, request.flags | ack, &request.payload)?);
+                datagram.extend(self.encode_message(
+                    request.kind,
+                    request.flags | ack,
+                    &request.payload,
+                )?);
             }
             self.transmit(&datagram)?;
             let last = self.sequence;
@@ -194,7 +198,7 @@ impl Route {
                 for answer in self.receive(count)? {
                     done = answer.sequence == last;
                     let position = first + answer.sequence.wrapping_sub(before) as usize - 1;
-                    match verdict(&answer) {
+                    match parse_ack(&answer) {
                         Err(error) if !is_tolerated(position, crate::errno(&error)) => {
                             return Err(error);
                         }
@@ -213,12 +217,12 @@ impl Route {
         let mut datagram = Vec::new();
         for (at, Request { kind, flags, payload }) in requests.iter().enumerate() {
             let ack = if at + 2 == requests.len() { NLM_F_ACK } else { 0 };
-            datagram.extend(self.frame(*kind, flags | ack, payload)?);
+            datagram.extend(self.encode_message(*kind, flags | ack, payload)?);
         }
         self.transmit(&datagram)?;
         loop {
             if let Some(answer) = self.receive(self.sequence.wrapping_sub(before))?.next() {
-                return verdict(&answer);
+                return parse_ack(&answer);
             }
         }
     }
@@ -249,20 +253,22 @@ impl Route {
             for message in self.receive(1)? {
                 match message.kind {
                     NLMSG_DONE => return Ok(()),
-                    NLMSG_ERROR => return verdict(&message),
+                    NLMSG_ERROR => return parse_ack(&message),
                     _ => each(message.payload)?,
                 }
             }
         }
     }
 
+    /// Sends one request. Returns the kernel's answer, or `None` if that is only an
+    /// acknowledgement.
     fn exchange(&mut self, kind: u16, flags: u16, payload: &[u8]) -> Result<Option<Answer>> {
         self.send(kind, flags, payload)?;
         loop {
             match self.receive(1)?.next() {
                 None => {}
                 Some(answer) if answer.kind == NLMSG_ERROR => {
-                    return verdict(&answer).map(|()| None);
+                    return parse_ack(&answer).map(|()| None);
                 }
                 Some(Message { kind, payload, .. }) => {
                     let payload = payload.to_vec();
@@ -273,12 +279,12 @@ impl Route {
     }
 
     fn send(&mut self, kind: u16, flags: u16, payload: &[u8]) -> Result<()> {
-        let message = self.frame(kind, flags, payload)?;
+        let message = self.encode_message(kind, flags, payload)?;
         self.transmit(&message)
     }
 
     /// Makes a message with the next sequence number.
-    fn frame(&mut self, kind: u16, flags: u16, payload: &[u8]) -> Result<Vec<u8>> {
+    fn encode_message(&mut self, kind: u16, flags: u16, payload: &[u8]) -> Result<Vec<u8>> {
         self.sequence = self.sequence.wrapping_add(1);
         let len = u32::try_from(HEADER + payload.len())
             .map_err(|_| Error::from_raw_os_error(libc::EMSGSIZE))?;
@@ -311,7 +317,7 @@ impl Route {
 }
 
 /// The result in an `NLMSG_ERROR` message: zero acknowledges the request.
-fn verdict(message: &Message<'_>) -> Result<()> {
+fn parse_ack(message: &Message<'_>) -> Result<()> {
     match message.payload.first_chunk::<4>() {
         Some(&[0, 0, 0, 0]) => Ok(()),
         Some(code) => Err(Error::from_raw_os_error(-i32::from_ne_bytes(*code))),
@@ -404,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_or_lying_message_ends_the_datagram() {
+    fn truncated_message_or_invalid_length_ends_the_datagram() {
         let whole = message(16, b"abcde");
         for end in 0..20 {
             assert_eq!(Messages::new(&whole[..end]).count(), 0, "cut at {end}");

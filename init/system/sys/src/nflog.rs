@@ -19,7 +19,7 @@ const PREFIX: u16 = 10;
 
 /// One logged packet.
 #[derive(Clone, Debug)]
-pub struct Logged {
+pub struct LoggedPacket {
     /// The text that its rule gives it.
     pub prefix: String,
     /// The index of the link on which it arrived.
@@ -33,9 +33,9 @@ pub struct Logged {
 pub struct Group(Events);
 
 /// Parses the payload of a `PACKET` message. Returns `None` if it lacks the prefix or the packet.
-fn parse_packet(payload: &[u8]) -> Option<Logged> {
+fn parse_packet(payload: &[u8]) -> Option<LoggedPacket> {
     let all = payload.get(crate::netlink::NETFILTER_HEADER..)?;
-    Some(Logged {
+    Some(LoggedPacket {
         prefix: str::from_utf8(find(all, PREFIX)?).ok()?.trim_end_matches('\0').to_owned(),
         link: number(all, ARRIVAL_LINK).map_or(0, u32::from_be),
         head: find(all, PAYLOAD)?.to_vec(),
@@ -44,8 +44,8 @@ fn parse_packet(payload: &[u8]) -> Option<Logged> {
 
 impl Group {
     /// Subscribes to a log group. The kernel batches packets, so they arrive up to a second late.
-    pub fn bind(group: u16, patience: Duration) -> Result<Group> {
-        let mut socket = Route::of(Some(NETFILTER), patience)?;
+    pub fn bind(group: u16, timeout: Duration) -> Result<Group> {
+        let mut socket = Route::of(Some(NETFILTER), timeout)?;
         socket.request(
             CONFIGURE,
             0,
@@ -57,7 +57,7 @@ impl Group {
     /// Returns the packets that have arrived, without waiting. Stops reading once it has `most`;
     /// the last batch may exceed that number.
     #[must_use]
-    pub fn take(&self, most: usize) -> Vec<Logged> {
+    pub fn take(&self, most: usize) -> Vec<LoggedPacket> {
         let mut all = Vec::new();
         let mut buffer = [0; 16 << 10];
         while all.len() < most {

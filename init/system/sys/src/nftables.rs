@@ -44,10 +44,12 @@ pub(crate) fn nested(kind: u16, attributes: &[Vec<u8>]) -> Vec<u8> {
     attribute(kind | NESTED, &attributes.concat())
 }
 
+/// Encodes one expression of a rule: a list element with a name and its data.
 fn expression(name: &str, attributes: &[Vec<u8>]) -> Vec<u8> {
     nested(1, &[attribute(1, &[name.as_bytes(), &[0]].concat()), nested(2, attributes)])
 }
 
+/// Builds a request about kodo's table, in the family `inet`.
 fn request(command: u16, attributes: &[Vec<u8>]) -> Request {
     const INET: u8 = 1;
     let flags = if command == DELETE_TABLE { 0 } else { CREATE };
@@ -62,6 +64,8 @@ fn rule(&Rule { protocol, to, mark, is_for_errors }: &Rule) -> Request {
     const PROTOCOL: u32 = 16;
     const NETWORK_HEADER: u32 = 1;
     const TRANSPORT_HEADER: u32 = 2;
+    // The numbers of the attributes are those of `enum nft_meta_attributes`,
+    // `nft_payload_attributes`, `nft_cmp_attributes` and `nft_immediate_attributes`.
     let meta = |key| expression("meta", &[number(1, REGISTER), number(2, key)]);
     let payload = |base, offset, length| {
         let all = [number(1, REGISTER), number(2, base), number(3, offset), number(4, length)];
@@ -70,6 +74,7 @@ fn rule(&Rule { protocol, to, mark, is_for_errors }: &Rule) -> Request {
     let data = |kind, value: &[u8]| nested(kind, &[attribute(1, value)]);
     let equals =
         |value: &[u8]| expression("cmp", &[number(1, REGISTER), number(2, 0), data(3, value)]);
+    // `NFPROTO_IPV4` or `NFPROTO_IPV6`, and the offset and length of the destination address.
     let (family, destination, address) = match to.ip() {
         IpAddr::V4(address) => (2, payload(NETWORK_HEADER, 16, 4), address.octets().to_vec()),
         IpAddr::V6(address) => (10, payload(NETWORK_HEADER, 24, 16), address.octets().to_vec()),
@@ -94,10 +99,12 @@ fn rule(&Rule { protocol, to, mark, is_for_errors }: &Rule) -> Request {
 }
 
 /// Replaces all rules. Up to 250 change at one instant.
-pub fn mark(rules: &[Rule], patience: Duration) -> Result<()> {
+pub fn mark(rules: &[Rule], timeout: Duration) -> Result<()> {
     const LOCAL_INPUT: u32 = 1;
     /// Before IPVS.
     const PRIORITY: i32 = -150;
+    const BATCH_BEGIN: u16 = 16;
+    const BATCH_END: u16 = 17;
     let hook = nested(4, &[number(1, LOCAL_INPUT), number(2, PRIORITY.cast_unsigned())]);
     let mut requests = vec![
         // Only a table that exists can be deleted.
@@ -107,23 +114,24 @@ pub fn mark(rules: &[Rule], patience: Duration) -> Result<()> {
         request(NEW_CHAIN, &[attribute(3, NAME), hook, attribute(7, b"filter\0")]),
     ];
     requests.extend(rules.iter().map(rule));
-    let bracket =
+    let batch_marker =
         |kind| [Request { kind, flags: 0, payload: [[0, 0], SUBSYSTEM.to_be_bytes()].concat() }];
-    let mut socket = Route::of(Some(NETFILTER), patience)?;
-    requests
-        .chunks(BATCH)
-        .try_for_each(|batch| socket.transaction(&[&bracket(16), batch, &bracket(17)].concat()))
+    let mut socket = Route::of(Some(NETFILTER), timeout)?;
+    requests.chunks(BATCH).try_for_each(|batch| {
+        socket.transaction(&[&batch_marker(BATCH_BEGIN), batch, &batch_marker(BATCH_END)].concat())
+    })
 }
 
 /// Calls `each` for every named counter, with its name and `[packets, bytes]`.
-pub fn counters(patience: Duration, mut each: impl FnMut(&str, [u64; 2])) -> Result<()> {
+pub fn counters(timeout: Duration, mut each: impl FnMut(&str, [u64; 2])) -> Result<()> {
     const GET_OBJECT: u16 = 19;
     let mut read = |payload: &[u8]| {
         let all = payload.get(crate::netlink::NETFILTER_HEADER..)?;
+        // Attribute 2 is the name, and 4 the data. In the data, 1 is bytes and 2 is packets.
         let value = |kind| Some(u64::from_be_bytes(*find(find(all, 4)?, kind)?.first_chunk()?));
         each(str::from_utf8(find(all, 2)?).ok()?.trim_end_matches('\0'), [value(2)?, value(1)?]);
         Some(())
     };
-    Route::of(Some(NETFILTER), patience)?
+    Route::of(Some(NETFILTER), timeout)?
         .dump(SUBSYSTEM << 8 | GET_OBJECT, &[0; 4], |message| _ = read(message))
 }

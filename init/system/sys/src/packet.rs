@@ -19,7 +19,8 @@ pub struct PacketSocket {
     fd: OwnedFd,
 }
 
-pub(crate) fn option<T>(fd: &OwnedFd, level: i32, name: i32, value: &T) -> Result<()> {
+/// Calls setsockopt(2) with a plain value.
+pub(crate) fn set_option<T>(fd: &OwnedFd, level: i32, name: i32, value: &T) -> Result<()> {
     let len = libc::socklen_t::try_from(size_of::<T>()).unwrap_or(0);
     // SAFETY: `value` is a plain C structure or integer of `len` bytes that the call only reads.
     check(unsafe {
@@ -34,7 +35,7 @@ pub(crate) fn attach(fd: &OwnedFd, program: &mut [filter::Instruction]) -> Resul
         len: u16::try_from(program.len()).unwrap_or(0),
         filter: program.as_mut_ptr(),
     };
-    option(fd, libc::SOL_SOCKET, libc::SO_ATTACH_FILTER, &program)
+    set_option(fd, libc::SOL_SOCKET, libc::SO_ATTACH_FILTER, &program)
 }
 
 /// A socket for whole frames, without those that this machine sends. Receives nothing until it is
@@ -42,7 +43,7 @@ pub(crate) fn attach(fd: &OwnedFd, program: &mut [filter::Instruction]) -> Resul
 pub(crate) fn raw_socket(flags: SocketFlags) -> Result<OwnedFd> {
     let flags = flags | SocketFlags::CLOEXEC;
     let fd = rustix::net::socket_with(AddressFamily::PACKET, SocketType::RAW, flags, None)?;
-    option(&fd, libc::SOL_PACKET, libc::PACKET_IGNORE_OUTGOING, &1i32)?;
+    set_option(&fd, libc::SOL_PACKET, libc::PACKET_IGNORE_OUTGOING, &1i32)?;
     Ok(fd)
 }
 
@@ -65,9 +66,9 @@ impl PacketSocket {
     pub fn open(index: u32, traffic: Traffic) -> Result<PacketSocket> {
         let fd = raw_socket(SocketFlags::NONBLOCK)?;
         attach(&fd, &mut filter::program(index, traffic))?;
-        option(&fd, libc::SOL_SOCKET, libc::SO_LOCK_FILTER, &1i32)?;
+        set_option(&fd, libc::SOL_SOCKET, libc::SO_LOCK_FILTER, &1i32)?;
         // Heartbeats are sent before the service's bulk traffic.
-        option(&fd, libc::SOL_SOCKET, libc::SO_PRIORITY, &7i32)?;
+        set_option(&fd, libc::SOL_SOCKET, libc::SO_PRIORITY, &7i32)?;
         bind(&fd, index, traffic.ethertype())?;
         let Traffic::Heartbeats { group, .. } = traffic else {
             return Ok(PacketSocket { fd });
@@ -82,7 +83,7 @@ impl PacketSocket {
             mr_address: bytes,
         };
         let join = libc::PACKET_ADD_MEMBERSHIP;
-        option(&fd, libc::SOL_PACKET, join, &membership)?;
+        set_option(&fd, libc::SOL_PACKET, join, &membership)?;
         Ok(PacketSocket { fd })
     }
 
@@ -123,12 +124,12 @@ mod tests {
     use std::net::UdpSocket;
 
     const TYPE: u16 = 0x88b5;
-    const ANSWERS: u16 = 5581;
+    const REPLY_PORT: u16 = 5581;
     const GROUP: [u8; 6] = [0x03, 0x6b, 0x6f, 0x64, 0x6f, 0x00];
 
-    const BEATS: u16 = ANSWERS + 2;
+    const HEARTBEAT_PORT: u16 = REPLY_PORT + 2;
     const HEARTBEATS: Traffic =
-        Traffic::Heartbeats { ethertype: TYPE, group: GROUP, udp: Some(BEATS) };
+        Traffic::Heartbeats { ethertype: TYPE, group: GROUP, udp: Some(HEARTBEAT_PORT) };
 
     const WITHOUT_UDP: Traffic = Traffic::Heartbeats { ethertype: 0x88b7, group: GROUP, udp: None };
 
@@ -146,7 +147,7 @@ mod tests {
         let frames = frames.to_vec();
         // In a thread, because the test's other threads need their network.
         std::thread::spawn(move || {
-            crate::process::new_network().unwrap();
+            crate::process::unshare_network().unwrap();
             let mut route = crate::netlink::Route::open(std::time::Duration::from_secs(5)).unwrap();
             route.request(crate::link::SET, 0, &crate::link::up(1)).unwrap();
             let ours = PacketSocket::open(1, traffic).unwrap();
@@ -165,6 +166,7 @@ mod tests {
         .unwrap()
     }
 
+    /// Each filter accepts its own traffic, and nothing else.
     #[test]
     #[ignore = "needs root"]
     fn only_what_is_for_pid_1_wakes_it() {
@@ -202,15 +204,20 @@ mod tests {
             frame(0x86dd, &packet)
         };
         let wanted = [
-            (HEARTBEATS, vec![frame(TYPE, b"heartbeat"), udp4(BEATS, 0), udp6(BEATS)]),
+            (
+                HEARTBEATS,
+                vec![frame(TYPE, b"heartbeat"), udp4(HEARTBEAT_PORT, 0), udp6(HEARTBEAT_PORT)],
+            ),
             (WITHOUT_UDP, vec![frame(0x88b7, b"heartbeat")]),
             (Traffic::Arp, vec![frame(0x0806, &[0; 28])]),
             (Traffic::Ndp, vec![ipv6(58, 135), ipv6(58, 136)]),
             (
-                Traffic::Replies(ANSWERS),
-                vec![ipv4(1, 0, 0), ipv6(58, 129), udp4(ANSWERS, 0), udp6(ANSWERS)],
+                Traffic::Replies(REPLY_PORT),
+                vec![ipv4(1, 0, 0), ipv6(58, 129), udp4(REPLY_PORT, 0), udp6(REPLY_PORT)],
             ),
         ];
+        // Another EtherType; TCP, echo requests, later fragments, a router advertisement, and UDP
+        // to other ports.
         let unwanted = [
             frame(0x88b6, b"somebody else"),
             ipv4(6, 0, 0),
@@ -219,9 +226,9 @@ mod tests {
             ipv6(6, 129),
             ipv6(58, 128),
             ipv6(58, 134),
-            udp4(ANSWERS + 1, 0),
-            udp4(ANSWERS, 4),
-            udp6(ANSWERS + 1),
+            udp4(REPLY_PORT + 1, 0),
+            udp4(REPLY_PORT, 4),
+            udp6(REPLY_PORT + 1),
         ];
         let each = wanted.iter().flat_map(|(_, frames)| frames);
         let all: Vec<_> = unwanted.iter().chain(each).chain(&unwanted).cloned().collect();
@@ -230,6 +237,7 @@ mod tests {
         }
     }
 
+    /// A frame with a tag for VLAN 0 is accepted, and one for another VLAN is not.
     #[test]
     #[ignore = "needs root"]
     fn a_priority_tag_hides_no_heartbeat() {
@@ -268,7 +276,7 @@ mod tests {
         // On a socket of another kind, the option must fail.
         let udp = UdpSocket::bind("127.0.0.1:0").unwrap();
         assert!(
-            option(&OwnedFd::from(udp), libc::SOL_PACKET, libc::PACKET_IGNORE_OUTGOING, &1i32)
+            set_option(&OwnedFd::from(udp), libc::SOL_PACKET, libc::PACKET_IGNORE_OUTGOING, &1i32)
                 .is_err()
         );
     }

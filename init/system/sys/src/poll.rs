@@ -40,7 +40,7 @@ impl Interest {
 
 /// An event of one source.
 #[derive(Clone, Copy, Debug)]
-pub struct Wake {
+pub struct ReadyEvent {
     /// The key given to [`Poller::add`].
     pub key: u64,
     /// Readable (or an exceptional condition that was waited for).
@@ -68,12 +68,12 @@ impl Ready {
     }
 
     /// The events of the last wait.
-    pub fn iter(&self) -> impl Iterator<Item = Wake> + '_ {
+    pub fn iter(&self) -> impl Iterator<Item = ReadyEvent> + '_ {
         self.events[..self.len].iter().map(|event| {
             // Copies, because the kernel's structure is packed.
             let flags = event.flags;
             let data = event.data;
-            Wake {
+            ReadyEvent {
                 key: data.u64(),
                 read: flags.intersects(EventFlags::IN | EventFlags::PRI),
                 write: flags.contains(EventFlags::OUT),

@@ -86,15 +86,15 @@ impl Use {
 impl Guard {
     /// Guards the directory of a cgroup and all below it. Nothing is refused yet.
     pub fn attach(cgroup: &File) -> Result<Guard> {
-        let map = bpf::map(bpf::Map {
-            kind: bpf::PREFIXES,
+        let map = bpf::create_map(bpf::Map {
+            kind: bpf::LPM_TRIE,
             key: Entry::BYTES,
             value: 1,
             entries: ENTRIES,
-            flags: bpf::GROWING,
+            flags: bpf::NO_PREALLOC,
         })?;
         let links = program::all(map.as_raw_fd())
-            .map(|(hook, code)| bpf::intercept(cgroup.as_fd(), hook, &code));
+            .map(|(hook, code)| bpf::attach_to_cgroup(cgroup.as_fd(), hook, &code));
         Ok(Guard { _links: links.collect::<Result<_>>()?, map, entries: BTreeSet::new() })
     }
 

@@ -12,16 +12,18 @@ use std::path::Path;
 use rustix::fs::OFlags;
 use rustix::io::{Errno, FdFlags, fcntl_setfd, retry_on_intr};
 use rustix::pipe::{PipeFlags, pipe_with};
-use rustix::process::{Pid, Signal, WaitOptions, kill_process_group, pidfd_send_signal};
-use rustix::process::{set_parent_process_death_signal, waitpid};
+use rustix::process::{
+    Pid, Signal, WaitOptions, kill_process_group, pidfd_send_signal,
+    set_parent_process_death_signal, waitpid,
+};
 
 use crate::confine::Confinement;
-use crate::root::{self, Home};
-use crate::{Error, Result, open, unless};
+use crate::root::{self, ChildRoot};
+use crate::{Error, Result, ignore_errno, open};
 
 /// A descriptor for a child.
 #[derive(Clone, Copy, Debug)]
-pub struct Give<'fd> {
+pub struct InheritedFd<'fd> {
     /// Its number in the child.
     pub number: RawFd,
     /// The descriptor in this process.
@@ -40,9 +42,9 @@ pub struct Spawn<'a> {
     /// Its working directory, as the child sees it.
     pub directory: &'a Path,
     /// Its file system and process namespace.
-    pub home: Home<'a>,
+    pub home: ChildRoot<'a>,
     /// Its open descriptors. 0, 1 and 2 are `/dev/null` if not given. All others are closed.
-    pub give: &'a [Give<'a>],
+    pub give: &'a [InheritedFd<'a>],
     /// The cgroup (v2) directory in which it starts.
     pub cgroup: Option<BorrowedFd<'a>>,
     /// Its restrictions; `None` leaves it privileged.
@@ -61,21 +63,21 @@ pub struct Child {
     /// A descriptor for it. It never refers to a later process with the same id.
     pub pidfd: OwnedFd,
     /// Only for a child with its own root: dropping this kills all other processes there.
-    first: Option<First>,
+    namespace_init: Option<NamespaceInit>,
 }
 
 impl Child {
     /// Kills the child. If it has its own root, this also kills all other processes there.
     pub fn kill(&mut self) {
-        self.first = None;
+        self.namespace_init = None;
         // This fails only if the process is gone.
         let _ = signal(&self.pidfd, Send::Kill);
     }
 
     /// Kills it and waits for its end, for a parent that does not use [`reap_any`].
     pub fn end(self) {
-        let first = self.first.as_ref().map(|first| &first.0);
-        for process in [&self.pidfd].into_iter().chain(first) {
+        let namespace_init = self.namespace_init.as_ref().map(|NamespaceInit(pidfd)| pidfd);
+        for process in [&self.pidfd].into_iter().chain(namespace_init) {
             // These fail only if the process is gone.
             let _ = signal(process, Send::Kill);
             let id = rustix::process::WaitId::PidFd(process.as_fd());
@@ -88,18 +90,18 @@ impl Child {
 /// end only when they are gone. With a loaded web server that takes 100 ms, too long for a
 /// takeover. So a service is never this process: it only waits, and reaps orphans.
 #[derive(Debug)]
-struct First(OwnedFd);
+struct NamespaceInit(OwnedFd);
 
-impl First {
-    /// Its name in `/proc`, and that of one that outlives its parent.
+impl NamespaceInit {
+    /// Its name in `/proc`: `NAME` if it dies with its parent, and else `LASTING`.
     const NAME: &CStr = c"pid-namespace";
     const LASTING: &CStr = c"lasting-root";
 
     /// Starts the first process of a new PID namespace, in `cgroup` if one is given.
-    fn start(cgroup: Option<BorrowedFd<'_>>, die_with_parent: bool) -> Result<First> {
+    fn start(cgroup: Option<BorrowedFd<'_>>, die_with_parent: bool) -> Result<NamespaceInit> {
         match clone_with(cgroup, libc::CLONE_NEWPID)? {
-            Some(first) => Ok(First(first.pidfd)),
-            None => First::wait_forever(die_with_parent),
+            Some(namespace_init) => Ok(NamespaceInit(namespace_init.pidfd)),
+            None => NamespaceInit::wait_forever(die_with_parent),
         }
     }
 
@@ -110,8 +112,11 @@ impl First {
         // SAFETY: sets no function of this program. So the kernel reaps orphans by itself.
         unsafe { libc::signal(libc::SIGCHLD, libc::SIG_IGN) };
         // These fail only for an invalid name or signal.
-        let _ =
-            rustix::thread::set_name(if die_with_parent { First::NAME } else { First::LASTING });
+        let _ = rustix::thread::set_name(if die_with_parent {
+            NamespaceInit::NAME
+        } else {
+            NamespaceInit::LASTING
+        });
         let _ = set_parent_process_death_signal(die_with_parent.then_some(Signal::KILL));
         loop {
             // SAFETY: waits for a signal, which ends this process.
@@ -120,7 +125,7 @@ impl First {
     }
 }
 
-impl Drop for First {
+impl Drop for NamespaceInit {
     fn drop(&mut self) {
         // Fails only if the process is gone.
         let _ = signal(&self.0, Send::Kill);
@@ -134,10 +139,12 @@ pub fn kill_lasting_roots() -> Result<()> {
     use std::os::unix::fs::MetadataExt as _;
     for entry in std::fs::read_dir("/proc")?.flatten() {
         let name = std::fs::read(entry.path().join("comm")).unwrap_or_default();
-        let is_first = name.trim_ascii_end() == First::LASTING.to_bytes()
+        let is_namespace_init = name.trim_ascii_end() == NamespaceInit::LASTING.to_bytes()
             && entry.metadata().is_ok_and(|owner| owner.uid() == 0);
         let pid = entry.file_name().to_str().and_then(|pid| pid.parse().ok());
-        if let Some(pid) = pid.and_then(rustix::process::Pid::from_raw).filter(|_| is_first) {
+        if let Some(pid) =
+            pid.and_then(rustix::process::Pid::from_raw).filter(|_| is_namespace_init)
+        {
             // Fails only if the process is gone.
             let _ = rustix::process::kill_process(pid, Signal::KILL);
         }
@@ -177,7 +184,7 @@ impl Spawn<'_> {
     }
 
     /// Like [`Spawn::start`], but with additional `CLONE_NEW*` flags in `namespaces`. A child with
-    /// [`Home::Ours`] calls `enter` to set them up, which must not allocate.
+    /// [`ChildRoot::Ours`] calls `enter` to set them up, which must not allocate.
     pub(crate) fn start_in(
         &self,
         namespaces: libc::c_int,
@@ -197,8 +204,8 @@ impl Spawn<'_> {
             .as_ref()
             .map_or((0, 0), |confined| (confined.identity.user, confined.identity.group));
         let root = match self.home {
-            Home::Own(root) => Some(root.prepare(owner)?),
-            Home::Ours | Home::With(_) => None,
+            ChildRoot::Own(root) => Some(root.prepare(owner)?),
+            ChildRoot::Ours | ChildRoot::With(_) => None,
         };
         let prepared = Prepared {
             root: root.as_ref(),
@@ -212,11 +219,14 @@ impl Spawn<'_> {
         let (reader, writer) = pipe_with(PipeFlags::CLOEXEC)?;
 
         let namespaces = namespaces | if root.is_some() { root::NAMESPACES } else { 0 };
-        let first = root.is_some().then(|| First::start(self.cgroup, self.die_with_parent));
-        let first = first.transpose()?;
-        let numbered = match (&first, self.home) {
-            (Some(First(pidfd)), _) => Some(root::Numbered::with(pidfd.as_fd())?),
-            (None, Home::With(pidfd)) => Some(root::Numbered::with(pidfd)?),
+        let namespace_init = if root.is_some() {
+            Some(NamespaceInit::start(self.cgroup, self.die_with_parent)?)
+        } else {
+            None
+        };
+        let pid_namespace = match (&namespace_init, self.home) {
+            (Some(NamespaceInit(pidfd)), _) => Some(root::PidNamespaceGuard::with(pidfd.as_fd())?),
+            (None, ChildRoot::With(pidfd)) => Some(root::PidNamespaceGuard::with(pidfd)?),
             (None, _) => None,
         };
         let Some(mut child) = clone_with(self.cgroup, namespaces)? else {
@@ -226,7 +236,7 @@ impl Spawn<'_> {
             // SAFETY: ends this process without running anything of the parent's.
             unsafe { libc::_exit(127) };
         };
-        drop((writer, numbered));
+        drop((writer, pid_namespace));
 
         // A successful exec closes the pipe. Otherwise the child writes its errno.
         let mut code = [0; 4];
@@ -234,13 +244,13 @@ impl Spawn<'_> {
             let _ = reap(child.pid);
             return Err(Error::from_raw_os_error(i32::from_ne_bytes(code)));
         }
-        child.first = first;
+        child.namespace_init = namespace_init;
         Ok(child)
     }
 
     /// Runs in the child. Returns only on failure.
     fn become_child(&self, prepared: &Prepared<'_>) -> Error {
-        if let Err(error) = self.prepare(prepared) {
+        if let Err(error) = self.set_up_child(prepared) {
             return error;
         }
         let arguments = prepared.arguments.as_ptr();
@@ -250,14 +260,15 @@ impl Spawn<'_> {
         Error::last_os_error()
     }
 
-    fn prepare(&self, prepared: &Prepared<'_>) -> Result<()> {
+    /// Runs all steps between `clone` and `exec`, in the child.
+    fn set_up_child(&self, prepared: &Prepared<'_>) -> Result<()> {
         crate::signal::reset();
         rustix::process::setsid()?;
         let oom = open("/proc/self/oom_score_adj", OFlags::RDWR)?;
         rustix::io::write(&oom, prepared.oom_score.as_bytes())?;
         match (prepared.root, self.home) {
             (Some(root), _) => root.enter()?,
-            (None, Home::With(pidfd)) => root::join(pidfd)?,
+            (None, ChildRoot::With(pidfd)) => root::join(pidfd)?,
             (None, _) => (prepared.enter)()?,
         }
         rustix::process::chdir(prepared.directory.as_c_str())?;
@@ -281,7 +292,7 @@ impl Spawn<'_> {
     /// Installs the child's descriptors. All are first copied to numbers above the given ones, so
     /// that none overwrites another.
     fn place_descriptors(&self) -> Result<()> {
-        const ABOVE: RawFd = 64;
+        const FIRST_SPARE_NUMBER: RawFd = 64;
         const CLOEXEC: libc::c_int = 4;
         // SAFETY: marks descriptors to close on exec, whoever made them; closes none now.
         crate::check(unsafe { libc::close_range(0, u32::MAX, CLOEXEC) })?;
@@ -289,16 +300,16 @@ impl Spawn<'_> {
         let null = open("/dev/null", OFlags::RDWR).ok();
         let mut copies: [Option<OwnedFd>; GIVEN] = [const { None }; GIVEN];
         for (copy, give) in copies.iter_mut().zip(self.give) {
-            *copy = Some(rustix::io::fcntl_dupfd_cloexec(give.descriptor, ABOVE)?);
+            *copy = Some(rustix::io::fcntl_dupfd_cloexec(give.descriptor, FIRST_SPARE_NUMBER)?);
         }
         if let Some(null) = &null {
             for number in 0..3 {
-                place(null, number)?;
+                install_descriptor(null, number)?;
             }
         }
         for (copy, give) in copies.iter().zip(self.give) {
             if let Some(copy) = copy {
-                place(copy, give.number)?;
+                install_descriptor(copy, give.number)?;
             }
         }
         // The copies are close-on-exec, so they need not be closed here.
@@ -323,7 +334,8 @@ struct Prepared<'a> {
     oom_score: &'a str,
 }
 
-fn place(descriptor: &OwnedFd, number: RawFd) -> Result<()> {
+/// Makes `descriptor` available as `number` after the exec.
+fn install_descriptor(descriptor: &OwnedFd, number: RawFd) -> Result<()> {
     if descriptor.as_raw_fd() == number {
         // The descriptor already has this number. `dup2` onto itself would keep close-on-exec.
         return Ok(fcntl_setfd(descriptor, FdFlags::empty())?);
@@ -357,7 +369,7 @@ fn clone_with(cgroup: Option<BorrowedFd<'_>>, namespaces: libc::c_int) -> Result
         pid if pid > 0 => {
             // SAFETY: the kernel just gave us this descriptor; nobody else owns it.
             let pidfd = unsafe { OwnedFd::from_raw_fd(pidfd) };
-            Ok(Some(Child { pid, pidfd, first: None }))
+            Ok(Some(Child { pid, pidfd, namespace_init: None }))
         }
         _ => Err(Error::last_os_error()),
     }
@@ -381,7 +393,7 @@ pub enum Send {
 /// Signals the process of `pidfd`. If it is gone, that is success.
 pub fn signal(pidfd: impl AsFd, what: Send) -> Result<()> {
     let signal = Signal::from_named_raw(what as i32).ok_or(Errno::INVAL)?;
-    unless(Errno::SRCH, pidfd_send_signal(pidfd, signal))
+    ignore_errno(Errno::SRCH, pidfd_send_signal(pidfd, signal))
 }
 
 /// What a process does with a signal: see signal(7).
@@ -404,10 +416,12 @@ pub fn disposition(child: &Child, what: Send) -> Disposition {
         let bits = bits.and_then(|bits| u64::from_str_radix(bits.trim(), 16).ok());
         bits.is_some_and(|bits| bits & 1 << (what as i32 - 1) != 0)
     };
-    match () {
-        () if is_in("SigCgt:") => Disposition::Handled,
-        () if is_in("SigIgn:") => Disposition::Ignored,
-        () => Disposition::Default,
+    if is_in("SigCgt:") {
+        Disposition::Handled
+    } else if is_in("SigIgn:") {
+        Disposition::Ignored
+    } else {
+        Disposition::Default
     }
 }
 
@@ -416,14 +430,14 @@ pub fn disposition(child: &Child, what: Send) -> Disposition {
 pub fn kill_session(child: &Child) -> Result<()> {
     let leader = Pid::from_raw(child.pid).ok_or(Errno::INVAL)?;
     // Every child starts a session of its own, so its process group has no other members.
-    unless(Errno::SRCH, kill_process_group(leader, Signal::KILL))
+    ignore_errno(Errno::SRCH, kill_process_group(leader, Signal::KILL))
 }
 
 /// Reaps one ended child of this process, if any.
 #[must_use]
 pub fn reap_any() -> Option<(i32, Ended)> {
     let (pid, status) = retry_on_intr(|| rustix::process::wait(WaitOptions::NOHANG)).ok()??;
-    ended(pid, status)
+    decode_status(pid, status)
 }
 
 /// Waits until the child `pid` ends, and returns its id and exit status. Returns `None` if the wait
@@ -431,10 +445,10 @@ pub fn reap_any() -> Option<(i32, Ended)> {
 pub(crate) fn reap(pid: i32) -> Option<(i32, Ended)> {
     let pid = Pid::from_raw(pid)?;
     let (pid, status) = waitpid(Some(pid), WaitOptions::empty()).ok()??;
-    ended(pid, status)
+    decode_status(pid, status)
 }
 
-fn ended(pid: Pid, status: rustix::process::WaitStatus) -> Option<(i32, Ended)> {
+fn decode_status(pid: Pid, status: rustix::process::WaitStatus) -> Option<(i32, Ended)> {
     let ended = match (status.exit_status(), status.terminating_signal()) {
         (Some(code), _) => Ended::Code(code),
         (_, Some(signal)) => Ended::Signal(signal),
@@ -467,7 +481,7 @@ pub fn open_directory(path: &str) -> Result<OwnedFd> {
 /// that this process has opened. A standard stream is duplicated.
 pub fn inherited(number: RawFd) -> Result<OwnedFd> {
     static CLAIMING: std::sync::Mutex<()> = std::sync::Mutex::new(());
-    let _alone = CLAIMING.lock();
+    let _lock = CLAIMING.lock();
     // SAFETY: F_GETFD reads a flag of whatever is there.
     if unsafe { libc::fcntl(number, libc::F_GETFD) } != 0 {
         return Err(std::io::Error::from_raw_os_error(libc::EBADF));
@@ -505,12 +519,12 @@ pub fn blocking_pipe(owner: u32) -> Result<(OwnedFd, OwnedFd)> {
 
 /// Moves the calling thread into a network namespace of its own. For tests. Needs
 /// CAP_SYS_ADMIN.
-pub fn new_network() -> Result<()> {
+pub fn unshare_network() -> Result<()> {
     unshare(libc::CLONE_NEWNET)
 }
 
 /// Makes the calling process root in a new user namespace. For tests.
-pub fn new_user() -> Result<()> {
+pub fn unshare_user() -> Result<()> {
     unshare(libc::CLONE_NEWUSER)
 }
 

@@ -50,7 +50,7 @@ impl Listener {
     }
 
     /// Reads one message. Returns whether the process `pid` has sent `READY=1`. Never waits.
-    pub fn hears(&self, pid: i32) -> Result<bool> {
+    pub fn receive_ready(&self, pid: i32) -> Result<bool> {
         let mut buffer = [0; MESSAGE];
         // There is no room for descriptors, so the kernel closes any that are sent.
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmCredentials(1))];
@@ -58,12 +58,14 @@ impl Listener {
         let flags = RecvFlags::DONTWAIT | RecvFlags::CMSG_CLOEXEC;
         let parts = &mut [IoSliceMut::new(&mut buffer)];
         let len = rustix::net::recvmsg(&self.socket, parts, &mut control, flags)?.bytes;
-        let own = control.drain().any(|part| match part {
-            RecvAncillaryMessage::ScmCredentials(who) => who.pid.as_raw_pid() == pid,
+        let is_from_pid = control.drain().any(|part| match part {
+            RecvAncillaryMessage::ScmCredentials(credentials) => {
+                credentials.pid.as_raw_pid() == pid
+            }
             _ => false,
         });
-        let mut words = buffer[..len].split(|byte| *byte == b'\n');
-        Ok(own && words.any(|word| word == b"READY=1"))
+        let mut lines = buffer[..len].split(|byte| *byte == b'\n');
+        Ok(is_from_pid && lines.any(|line| line == b"READY=1"))
     }
 }
 
@@ -80,23 +82,23 @@ mod tests {
     use std::os::unix::net::{SocketAddr, UnixDatagram};
 
     #[test]
-    fn one_process_is_believed_and_one_word() {
+    fn only_ready_1_from_the_expected_process_counts() {
         let (listener, name) = Listener::bind().unwrap();
-        let own = i32::try_from(std::process::id()).unwrap();
-        let speaker = UnixDatagram::unbound().unwrap();
+        let own_pid = i32::try_from(std::process::id()).unwrap();
+        let sender = UnixDatagram::unbound().unwrap();
         let address = SocketAddr::from_abstract_name(&name).unwrap();
-        let said = |words: &str, by: i32| {
-            speaker
-                .send_to_addr(words.as_bytes(), &address)
-                .map(|_| listener.hears(by).unwrap())
+        let is_accepted = |message: &str, by: i32| {
+            sender
+                .send_to_addr(message.as_bytes(), &address)
+                .map(|_| listener.receive_ready(by).unwrap())
                 .unwrap()
         };
-        assert!(said("READY=1", own));
-        assert!(said("STATUS=up and well\nREADY=1\n", own));
-        assert!(!said("READY=1", own + 1), "somebody else");
+        assert!(is_accepted("READY=1", own_pid));
+        assert!(is_accepted("STATUS=up and well\nREADY=1\n", own_pid));
+        assert!(!is_accepted("READY=1", own_pid + 1), "somebody else");
         for other in ["", "READY=10", "STATUS=READY=1", "READY=0", "\n\n"] {
-            assert!(!said(other, own), "{other:?}");
+            assert!(!is_accepted(other, own_pid), "{other:?}");
         }
-        assert!(crate::would_block(&listener.hears(own).unwrap_err()));
+        assert!(crate::would_block(&listener.receive_ready(own_pid).unwrap_err()));
     }
 }

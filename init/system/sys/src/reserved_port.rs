@@ -14,7 +14,7 @@ use crate::{Result, filter};
 
 /// Reserves `port` on every address of both families, until the result is dropped.
 pub fn reserve(port: u16) -> Result<OwnedFd> {
-    let family = |family, address: SocketAddr| -> Result<OwnedFd> {
+    let bind_socket = |family, address: SocketAddr| -> Result<OwnedFd> {
         let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
         let fd = socket_with(family, SocketType::DGRAM, flags, None)?;
         if family == AddressFamily::INET6 {
@@ -26,13 +26,13 @@ pub fn reserve(port: u16) -> Result<OwnedFd> {
         Ok(fd)
     };
     let any = |address: IpAddr| SocketAddr::from((address, port));
-    let both = family(AddressFamily::INET6, any(Ipv6Addr::UNSPECIFIED.into()));
-    match both.as_ref().map_err(std::io::Error::raw_os_error) {
+    let dual_stack = bind_socket(AddressFamily::INET6, any(Ipv6Addr::UNSPECIFIED.into()));
+    match dual_stack.as_ref().map_err(std::io::Error::raw_os_error) {
         // The kernel has no IPv6.
         Err(Some(libc::EAFNOSUPPORT | libc::EADDRNOTAVAIL)) => {
-            family(AddressFamily::INET, any(Ipv4Addr::UNSPECIFIED.into()))
+            bind_socket(AddressFamily::INET, any(Ipv4Addr::UNSPECIFIED.into()))
         }
-        _ => both,
+        _ => dual_stack,
     }
 }
 
@@ -44,7 +44,7 @@ mod tests {
     use std::time::Duration;
 
     /// The error that a sender gets for a datagram to `port`.
-    fn complaint(host: &str, port: u16) -> ErrorKind {
+    fn sender_error(host: &str, port: u16) -> ErrorKind {
         let sender = UdpSocket::bind((host, 0)).unwrap();
         sender.connect((host, port)).unwrap();
         sender.set_read_timeout(Some(Duration::from_millis(50))).unwrap();
@@ -55,17 +55,17 @@ mod tests {
     }
 
     #[test]
-    fn a_held_port_neither_answers_nor_complains() {
+    fn reserved_port_drops_datagrams_without_an_icmp_error() {
         let held = UdpSocket::from(reserve(0).unwrap());
         let port = held.local_addr().unwrap().port();
-        assert_eq!(complaint("127.0.0.1", port), ErrorKind::WouldBlock);
+        assert_eq!(sender_error("127.0.0.1", port), ErrorKind::WouldBlock);
         held.set_nonblocking(true).unwrap();
         let read = held.recv(&mut [0; 16]).unwrap_err();
         assert_eq!(read.kind(), ErrorKind::WouldBlock, "nothing waits there");
         assert_eq!(reserve(port).unwrap_err().kind(), ErrorKind::AddrInUse, "it is taken");
         drop(held);
         // The kernel limits how many such errors it sends.
-        let refused = || complaint("127.0.0.1", port) == ErrorKind::ConnectionRefused;
+        let refused = || sender_error("127.0.0.1", port) == ErrorKind::ConnectionRefused;
         assert!((0..100).any(|_| refused()), "the port is free again");
     }
 }

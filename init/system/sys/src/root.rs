@@ -27,7 +27,7 @@ use crate::Result;
 
 /// The file system and process namespace of a child.
 #[derive(Clone, Copy, Debug, Default)]
-pub enum Home<'a> {
+pub enum ChildRoot<'a> {
     /// Those of this process.
     #[default]
     Ours,
@@ -116,13 +116,13 @@ impl Root {
     pub(crate) fn prepare(&self, (user, group): (u32, u32)) -> Result<Prepared> {
         let writable = self.writable.iter();
         let room = self.room;
-        let writable = writable.map(|path| self.inside(path));
+        let writable = writable.map(|path| self.outer_path(path));
         let own_program = match &self.own_program {
-            Some(path) => Some((c_path(&std::env::current_exe()?)?, self.inside(path)?)),
+            Some(path) => Some((c_path(&std::env::current_exe()?)?, self.outer_path(path)?)),
             None => None,
         };
         let shown = match &self.shown {
-            Some((directory, at)) => Some((c_path(directory)?, self.inside(at)?)),
+            Some((directory, at)) => Some((c_path(directory)?, self.outer_path(at)?)),
             None => None,
         };
         Ok(Prepared {
@@ -146,12 +146,12 @@ impl Root {
     }
 
     /// Translates a path of the child to one of this process.
-    fn inside(&self, path: &Path) -> Result<CString> {
+    fn outer_path(&self, path: &Path) -> Result<CString> {
         let mut parts = path.components();
-        let plain = |part: Component<'_>| matches!(part, Component::Normal(_));
+        let is_normal = |part: Component<'_>| matches!(part, Component::Normal(_));
         let absolute = parts.next() == Some(Component::RootDir);
         let below = parts.as_path();
-        if !absolute || below.as_os_str().is_empty() || !parts.all(plain) {
+        if !absolute || below.as_os_str().is_empty() || !parts.all(is_normal) {
             return Err(std::io::ErrorKind::InvalidInput.into());
         }
         c_path(&self.directory.join(below))
@@ -162,8 +162,8 @@ fn c_path(path: &Path) -> Result<CString> {
     Ok(CString::new(path.as_os_str().as_bytes())?)
 }
 
-/// The child's new namespaces, besides the PID namespace ([`Numbered`]): mounts, System V IPC and
-/// POSIX message queues, host name, cgroup.
+/// The child's new namespaces, besides the PID namespace ([`PidNamespaceGuard`]): mounts, System V
+/// IPC and POSIX message queues, host name, cgroup.
 pub(crate) const NAMESPACES: libc::c_int =
     libc::CLONE_NEWNS | libc::CLONE_NEWIPC | libc::CLONE_NEWUTS | libc::CLONE_NEWCGROUP;
 
@@ -176,19 +176,19 @@ pub(crate) fn join(pidfd: BorrowedFd<'_>) -> Result<()> {
 /// While this exists, new children of the calling thread start in the PID namespace of another
 /// process.
 #[derive(Debug)]
-pub(crate) struct Numbered {
+pub(crate) struct PidNamespaceGuard {
     ours: OwnedFd,
 }
 
-impl Numbered {
-    pub(crate) fn with(pidfd: BorrowedFd<'_>) -> Result<Numbered> {
+impl PidNamespaceGuard {
+    pub(crate) fn with(pidfd: BorrowedFd<'_>) -> Result<PidNamespaceGuard> {
         let ours = crate::open(c"/proc/self/ns/pid", OFlags::RDONLY)?;
         set_namespace(pidfd, libc::CLONE_NEWPID)?;
-        Ok(Numbered { ours })
+        Ok(PidNamespaceGuard { ours })
     }
 }
 
-impl Drop for Numbered {
+impl Drop for PidNamespaceGuard {
     fn drop(&mut self) {
         // A process can always join its own namespace.
         let _ = set_namespace(std::os::fd::AsFd::as_fd(&self.ours), libc::CLONE_NEWPID);
@@ -214,20 +214,21 @@ impl Prepared {
         for directory in &self.writable {
             self.mount(c"tmpfs", directory, self.writable_flags, &self.options)?;
         }
-        let still = MountFlags::BIND | MountFlags::RDONLY | MountFlags::NOSUID | MountFlags::NODEV;
+        let read_only =
+            MountFlags::BIND | MountFlags::RDONLY | MountFlags::NOSUID | MountFlags::NODEV;
         if let Some((program, at)) = &self.own_program {
             rustix::mount::mount_bind(program, at)?;
-            rustix::mount::mount_remount(at, still, c"")?;
+            rustix::mount::mount_remount(at, read_only, c"")?;
         }
         if let Some((directory, at)) = &self.shown {
             rustix::mount::mount_bind_recursive(directory, at)?;
         }
         // Without a volume nothing is mounted there.
         let _ = rustix::mount::unmount(&self.hidden, UnmountFlags::DETACH);
-        let own = c"hidepid=invisible";
-        self.mount(c"proc", &self.proc, MountFlags::NOEXEC | self.proc_flags, own)?;
-        self.devices()?;
-        rustix::mount::mount_remount(&self.directory, still, c"")?;
+        let proc_options = c"hidepid=invisible";
+        self.mount(c"proc", &self.proc, MountFlags::NOEXEC | self.proc_flags, proc_options)?;
+        self.mount_dev()?;
+        rustix::mount::mount_remount(&self.directory, read_only, c"")?;
         rustix::process::chdir(self.directory.as_c_str())?;
         rustix::mount::mount_move(c".", c"/")?;
         rustix::process::chroot(c".")?;
@@ -243,7 +244,8 @@ impl Prepared {
         Ok(rustix::mount::mount(kind, at, kind, flags, Some(options))?)
     }
 
-    fn devices(&self) -> Result<()> {
+    /// Mounts and fills `/dev`, and makes it read-only. Changes the working directory.
+    fn mount_dev(&self) -> Result<()> {
         let flags = MountFlags::NOSUID | MountFlags::NOEXEC;
         let options = Some(c"mode=0755,size=64k");
         rustix::mount::mount(c"tmpfs", &self.dev, c"tmpfs", flags, options)?;
@@ -261,8 +263,8 @@ impl Prepared {
         }
         rustix::fs::mkdir(c"shm", Mode::from_raw_mode(0o755))?;
         self.mount(c"tmpfs", c"shm", MountFlags::NOEXEC, &self.shared)?;
-        let still = MountFlags::RDONLY | flags;
-        Ok(rustix::mount::mount_remount(c".", still, c"")?)
+        let read_only = MountFlags::RDONLY | flags;
+        Ok(rustix::mount::mount_remount(c".", read_only, c"")?)
     }
 }
 

@@ -37,7 +37,7 @@ fn allow(ruleset: &OwnedFd, path: &OwnedFd, rights: u64) -> Result<()> {
 /// `readable`. This applies to the calling process and to every program that it executes. Needs
 /// no-new-privileges. A kernel without Landlock changes nothing, which is not an error: users,
 /// modes and capabilities protect the files as well.
-pub(crate) fn forget_files(program: &OwnedFd, readable: Option<&OwnedFd>) -> Result<()> {
+pub(crate) fn restrict_files(program: &OwnedFd, readable: Option<&OwnedFd>) -> Result<()> {
     let rights = RIGHTS;
     let create = libc::SYS_landlock_create_ruleset;
     let size = size_of::<u64>();

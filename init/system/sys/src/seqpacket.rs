@@ -92,7 +92,7 @@ fn receive_on(channel: BorrowedFd<'_>, buffer: &mut [u8], flags: RecvFlags) -> R
     let mut control = RecvAncillaryBuffer::new(&mut space);
     let flags = flags | RecvFlags::CMSG_CLOEXEC;
     let parts = &mut [IoSliceMut::new(buffer)];
-    let message = past_reset(|| rustix::net::recvmsg(channel, parts, &mut control, flags))?;
+    let message = retry_after_reset(|| rustix::net::recvmsg(channel, parts, &mut control, flags))?;
     let mut descriptor = None;
     for part in control.drain() {
         if let RecvAncillaryMessage::ScmRights(descriptors) = part {
@@ -124,13 +124,15 @@ fn send_on(
     }
     // No SIGPIPE if the other end has closed.
     let flags = flags | SendFlags::NOSIGNAL;
-    past_reset(|| rustix::net::sendmsg(channel, &[IoSlice::new(message)], &mut control, flags))?;
+    retry_after_reset(|| {
+        rustix::net::sendmsg(channel, &[IoSlice::new(message)], &mut control, flags)
+    })?;
     Ok(())
 }
 
 /// Repeats a call that fails with `ECONNRESET`. Linux reports that error once, and before any
 /// waiting message, if the other end has closed with messages unread (`unix_release_sock`).
-fn past_reset<T>(mut call: impl FnMut() -> rustix::io::Result<T>) -> rustix::io::Result<T> {
+fn retry_after_reset<T>(mut call: impl FnMut() -> rustix::io::Result<T>) -> rustix::io::Result<T> {
     match retry_on_intr(&mut call) {
         Err(Errno::CONNRESET) => retry_on_intr(call),
         result => result,

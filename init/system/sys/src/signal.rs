@@ -19,7 +19,7 @@ pub enum Signal {
     Power,
 }
 
-const LISTENED: [(Signal, libc::c_int); 4] = [
+const HANDLED: [(Signal, libc::c_int); 4] = [
     (Signal::Child, libc::SIGCHLD),
     (Signal::Terminate, libc::SIGTERM),
     (Signal::Interrupt, libc::SIGINT),
@@ -32,7 +32,7 @@ fn set_of(signals: &[Signal]) -> libc::sigset_t {
     unsafe { libc::sigemptyset(set.as_mut_ptr()) };
     // SAFETY: sigemptyset initialised it.
     let mut set = unsafe { set.assume_init() };
-    for (signal, number) in LISTENED {
+    for (signal, number) in HANDLED {
         if signals.contains(&signal) {
             // SAFETY: `set` is an initialised sigset_t and the number is valid.
             unsafe { libc::sigaddset(&raw mut set, number) };
@@ -68,8 +68,8 @@ impl SignalFd {
         match rustix::io::read(&self.fd, &mut info) {
             Ok(len) if len == info.len() => {
                 let number = i32::from_ne_bytes([info[0], info[1], info[2], info[3]]);
-                let mut listened = LISTENED.into_iter();
-                listened.find_map(|(signal, known)| (known == number).then_some(signal))
+                let mut handled = HANDLED.into_iter();
+                handled.find_map(|(signal, known)| (known == number).then_some(signal))
             }
             _ => None,
         }

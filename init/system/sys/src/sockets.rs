@@ -70,8 +70,9 @@ pub struct Socket {
     pub unread: u32,
 }
 
+/// Parses a `struct inet_diag_msg` and its `tcp_info`.
 fn parse(message: &[u8]) -> Option<Socket> {
-    let word = |at: usize| Some(u32::from_ne_bytes(*message.get(at..)?.first_chunk()?));
+    let u32_at = |at: usize| Some(u32::from_ne_bytes(*message.get(at..)?.first_chunk()?));
     let address = match i32::from(*message.first()?) {
         libc::AF_INET => IpAddr::from(*message.get(LOCAL_ADDRESS..)?.first_chunk::<4>()?),
         _ => IpAddr::from(*message.get(LOCAL_ADDRESS..)?.first_chunk::<16>()?).to_canonical(),
@@ -86,30 +87,32 @@ fn parse(message: &[u8]) -> Option<Socket> {
     let info = find(message.get(MESSAGE..)?, INFO);
     let counter = |at: usize| Some(u64::from_ne_bytes(*info?.get(at..)?.first_chunk()?));
     // A FIN counts as one byte.
-    let [theirs, ours] = [State::PeerClosed, State::Closed].map(|other| u8::from(state == other));
-    let unsent = word(UNSENT)?;
+    let [their_fin, our_fin] =
+        [State::PeerClosed, State::Closed].map(|other| u8::from(state == other));
+    let unsent = u32_at(UNSENT)?;
     let written = counter(BYTES_ACKED).map_or(0, |acked| acked + u64::from(unsent));
     Some(Socket {
-        cookie: u64::from(word(COOKIE)?) | u64::from(word(COOKIE + 4)?) << 32,
+        cookie: u64::from(u32_at(COOKIE)?) | u64::from(u32_at(COOKIE + 4)?) << 32,
         local: SocketAddr::new(
             address,
             u16::from_be_bytes(*message.get(LOCAL_PORT..)?.first_chunk()?),
         ),
         state,
-        user: (word(INODE)? != 0).then_some(word(USER)?),
-        written: written.saturating_sub(ours.into()),
+        user: (u32_at(INODE)? != 0).then_some(u32_at(USER)?),
+        written: written.saturating_sub(our_fin.into()),
         unsent,
-        read: counter(BYTES_RECEIVED).unwrap_or(0).saturating_sub(word(UNREAD)?.into()),
-        unread: word(UNREAD)?.saturating_sub(theirs.into()),
+        read: counter(BYTES_RECEIVED).unwrap_or(0).saturating_sub(u32_at(UNREAD)?.into()),
+        unread: u32_at(UNREAD)?.saturating_sub(their_fin.into()),
     })
 }
 
 /// Calls `each` for every TCP socket of IPv4 and IPv6 whose state has its bit in `states`. The
 /// second argument is the kernel's raw message about the socket.
-fn dump(states: u32, patience: Duration, mut each: impl FnMut(Socket, &[u8])) -> Result<()> {
-    let mut socket = Route::of(Some(SOCK_DIAG), patience)?;
+fn dump(states: u32, timeout: Duration, mut each: impl FnMut(Socket, &[u8])) -> Result<()> {
+    let mut socket = Route::of(Some(SOCK_DIAG), timeout)?;
     for family in [libc::AF_INET, libc::AF_INET6] {
         let [family, tcp] = [family, libc::IPPROTO_TCP].map(|number| number.to_le_bytes()[0]);
+        // `struct inet_diag_req_v2`: family, protocol, the wanted attributes, padding; states; id.
         let head = [family, tcp, 1 << (INFO - 1), 0];
         let request = [&head[..], &states.to_ne_bytes(), &[0; ID]].concat();
         socket.dump(BY_FAMILY, &request, |message| {
@@ -119,6 +122,7 @@ fn dump(states: u32, patience: Duration, mut each: impl FnMut(Socket, &[u8])) ->
     Ok(())
 }
 
+// Sets of TCP states, with one bit for each state number.
 const LISTEN: u32 = 1 << 10;
 const SYN_RECEIVED: u32 = 1 << 3;
 const HANDSHAKE: u32 = 1 << 2 | SYN_RECEIVED;
@@ -126,26 +130,26 @@ const CLOSE: u32 = 1 << 7;
 const CONNECTED: u32 = 0xfff & !(LISTEN | HANDSHAKE | CLOSE);
 
 /// Calls `each` for every listening socket.
-pub fn listeners(patience: Duration, mut each: impl FnMut(Socket)) -> Result<()> {
-    dump(LISTEN, patience, |socket, _| each(socket))
+pub fn listeners(timeout: Duration, mut each: impl FnMut(Socket)) -> Result<()> {
+    dump(LISTEN, timeout, |socket, _| each(socket))
 }
 
 /// Calls `each` for every connection whose handshake is complete.
-pub fn connections(patience: Duration, mut each: impl FnMut(Socket)) -> Result<()> {
-    dump(CONNECTED, patience, |socket, _| each(socket))
+pub fn connections(timeout: Duration, mut each: impl FnMut(Socket)) -> Result<()> {
+    dump(CONNECTED, timeout, |socket, _| each(socket))
 }
 
 /// Whether a request may be under way on a connection whose local end is `selected`.
 ///
 /// That is so while data waits, while the client has sent last, and for a second after the last
 /// answer. A client that has sent nothing in its first seconds has only connected in advance.
-pub fn has_requests(patience: Duration, selected: impl Fn(SocketAddr) -> bool) -> Result<bool> {
+pub fn has_requests(timeout: Duration, selected: impl Fn(SocketAddr) -> bool) -> Result<bool> {
     const PAUSE_MS: u32 = 1000;
     let mut found = false;
-    dump(CONNECTED | SYN_RECEIVED, patience, |socket, message| {
+    dump(CONNECTED | SYN_RECEIVED, timeout, |socket, message| {
         let info = message.get(MESSAGE..).and_then(|attributes| find(attributes, INFO));
         let age = |at: usize| Some(u32::from_ne_bytes(*info?.get(at..)?.first_chunk()?));
-        let is_awaited = match age(LAST_SENT).zip(age(LAST_RECEIVED)) {
+        let has_request = match age(LAST_SENT).zip(age(LAST_RECEIVED)) {
             _ if socket.state == State::Closed => 1 << message[STATE] == SYN_RECEIVED,
             Some((sent, _)) if socket.read == 0 => sent < 2 * PAUSE_MS,
             Some((sent, _)) if socket.written == 0 || sent < PAUSE_MS => true,
@@ -155,15 +159,15 @@ pub fn has_requests(patience: Duration, selected: impl Fn(SocketAddr) -> bool) -
             Some((sent, received)) => received < sent,
             None => false,
         };
-        found |= selected(socket.local) && (is_awaited || socket.unread > 0 || socket.unsent > 0);
+        found |= selected(socket.local) && (has_request || socket.unread > 0 || socket.unsent > 0);
     })?;
     Ok(found)
 }
 
 /// Resets the connections that programs have open at these local addresses.
-pub fn reset(addresses: &[IpAddr], patience: Duration) -> Result<()> {
-    let mut requests = Route::of(Some(SOCK_DIAG), patience)?;
-    dump(CONNECTED, patience, |socket, message| {
+pub fn reset(addresses: &[IpAddr], timeout: Duration) -> Result<()> {
+    let mut requests = Route::of(Some(SOCK_DIAG), timeout)?;
+    dump(CONNECTED, timeout, |socket, message| {
         if socket.user.is_some() && addresses.contains(&socket.local.ip()) {
             let head = [message[0], libc::IPPROTO_TCP.to_le_bytes()[0], 0, 0];
             // It may have ended meanwhile.

@@ -1,7 +1,7 @@
 //! A TAP device for tests and benches: a NIC whose frames the caller reads and writes.
 //!
 //! Owns the device in the network namespace of the calling thread, which should be a new one
-//! ([`crate::process::new_network`]). Needs CAP_NET_ADMIN. See the kernel's
+//! ([`crate::process::unshare_network`]). Needs CAP_NET_ADMIN. See the kernel's
 //! `Documentation/networking/tuntap.rst`.
 
 use std::fs::File;

@@ -26,14 +26,14 @@ pub fn is_acknowledged(socket: &TcpStream) -> Result<bool> {
 }
 
 /// Opens a TCP connection, from the address `source` if one is given. Fails with `TimedOut` after
-/// `patience`, which also stays the stream's write timeout.
-pub fn connect(to: SocketAddr, source: Option<IpAddr>, patience: Duration) -> Result<TcpStream> {
+/// `timeout`, which also stays the stream's write timeout.
+pub fn connect(to: SocketAddr, source: Option<IpAddr>, timeout: Duration) -> Result<TcpStream> {
     let family = if to.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let socket = rustix::net::socket_with(family, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
     if let Some(source) = source {
         rustix::net::bind(&socket, &SocketAddr::new(source, 0))?;
     }
-    sockopt::set_socket_timeout(&socket, sockopt::Timeout::Send, Some(patience))?;
+    sockopt::set_socket_timeout(&socket, sockopt::Timeout::Send, Some(timeout))?;
     match rustix::net::connect(&socket, &to) {
         Err(rustix::io::Errno::INPROGRESS) => Err(std::io::ErrorKind::TimedOut.into()),
         result => Ok(result.map(|()| socket.into())?),

@@ -5,9 +5,9 @@ use std::path::Path;
 
 /// `PF_EXITING`, among the flags of a thread.
 const EXITING: u32 = 4;
-const ENDLESS: [i64; 5] =
+const UNTIMED_WAITS: [i64; 5] =
     [libc::SYS_flock, libc::SYS_pause, libc::SYS_rt_sigsuspend, libc::SYS_wait4, libc::SYS_waitid];
-const ON_DESCRIPTORS: [i64; 17] = [
+const DESCRIPTOR_WAITS: [i64; 17] = [
     libc::SYS_epoll_wait,
     libc::SYS_epoll_pwait,
     libc::SYS_epoll_pwait2,
@@ -29,7 +29,7 @@ const ON_DESCRIPTORS: [i64; 17] = [
 
 /// What a thread does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Activity {
+pub enum ThreadActivity {
     /// It runs, or waits for a processor.
     Runs,
     /// It is ending, and never runs its program again.
@@ -49,38 +49,38 @@ pub enum Activity {
 /// Returns what each thread of the cgroup in this directory is doing. The list is empty if the
 /// cgroup cannot be read.
 #[must_use]
-pub fn of(cgroup: &Path) -> Vec<Activity> {
+pub fn of(cgroup: &Path) -> Vec<ThreadActivity> {
     let threads = fs::read_to_string(cgroup.join("cgroup.threads")).unwrap_or_default();
     // A thread may end meanwhile.
-    threads.lines().filter_map(doing).collect()
+    threads.lines().filter_map(read_activity).collect()
 }
 
 /// Reads what the thread with this id is doing. Returns `None` if it has ended.
-fn doing(thread: &str) -> Option<Activity> {
+fn read_activity(thread: &str) -> Option<ThreadActivity> {
     let read = |name: &str| fs::read_to_string(format!("/proc/{thread}/task/{thread}/{name}")).ok();
     let stat = read("stat")?;
     let mut fields = stat.rsplit_once(')')?.1.split_ascii_whitespace();
     let state = fields.next()?;
     let flags = fields.nth(5)?.parse::<u32>().ok()?;
     Some(match state {
-        _ if flags & EXITING != 0 => Activity::Exits,
-        "R" => Activity::Runs,
-        "T" | "t" => Activity::Stopped,
-        "D" => Activity::Blocked,
-        _ => waiting_in(&read("syscall").unwrap_or_default()),
+        _ if flags & EXITING != 0 => ThreadActivity::Exits,
+        "R" => ThreadActivity::Runs,
+        "T" | "t" => ThreadActivity::Stopped,
+        "D" => ThreadActivity::Blocked,
+        _ => classify_syscall(&read("syscall").unwrap_or_default()),
     })
 }
 
 /// Classifies a sleeping thread by its system call. `call` is the content of its file `syscall`:
 /// see proc_pid_syscall(5).
-fn waiting_in(call: &str) -> Activity {
+fn classify_syscall(call: &str) -> ThreadActivity {
     let mut words = call.split_ascii_whitespace();
     match words.next().and_then(|number| number.parse().ok()) {
         // The fourth argument is the timeout, and null means none.
-        Some(libc::SYS_futex) if words.nth(3) == Some("0x0") => Activity::Locked,
-        Some(call) if ENDLESS.contains(&call) => Activity::Locked,
-        Some(call) if ON_DESCRIPTORS.contains(&call) => Activity::Polls,
-        _ => Activity::Sleeps,
+        Some(libc::SYS_futex) if words.nth(3) == Some("0x0") => ThreadActivity::Locked,
+        Some(call) if UNTIMED_WAITS.contains(&call) => ThreadActivity::Locked,
+        Some(call) if DESCRIPTOR_WAITS.contains(&call) => ThreadActivity::Polls,
+        _ => ThreadActivity::Sleeps,
     }
 }
 
@@ -92,8 +92,8 @@ mod tests {
 
     use super::*;
 
-    /// Waits until a thread with this work is seen doing that.
-    fn shows(expected: Activity, work: impl FnOnce() + Send + 'static) {
+    /// Runs `work` in a thread, and waits until that thread shows the expected activity.
+    fn wait_for_activity(expected: ThreadActivity, work: impl FnOnce() + Send + 'static) {
         let (sender, receiver) = mpsc::channel();
         std::thread::spawn(move || {
             sender.send(rustix::thread::gettid().as_raw_nonzero().to_string()).unwrap();
@@ -101,8 +101,8 @@ mod tests {
         });
         let thread = receiver.recv().unwrap();
         let end = Instant::now() + Duration::from_secs(10);
-        while doing(&thread) != Some(expected) {
-            assert!(Instant::now() < end, "{:?}, not {expected:?}", doing(&thread));
+        while read_activity(&thread) != Some(expected) {
+            assert!(Instant::now() < end, "{:?}, not {expected:?}", read_activity(&thread));
             std::thread::yield_now();
         }
     }
@@ -112,9 +112,11 @@ mod tests {
         let lock = Arc::new(Mutex::new(()));
         let other = Arc::clone(&lock);
         let _held = lock.lock();
-        shows(Activity::Locked, move || drop(other.lock()));
+        wait_for_activity(ThreadActivity::Locked, move || drop(other.lock()));
         let (mut reader, _writer) = std::io::pipe().unwrap();
-        shows(Activity::Polls, move || drop(reader.read(&mut [0])));
-        shows(Activity::Sleeps, || std::thread::park_timeout(Duration::from_secs(20)));
+        wait_for_activity(ThreadActivity::Polls, move || drop(reader.read(&mut [0])));
+        wait_for_activity(ThreadActivity::Sleeps, || {
+            std::thread::park_timeout(Duration::from_secs(20));
+        });
     }
 }

@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_one_programs_alone() {
+    fn open_line_cannot_be_opened_again() {
         let (_far, path) = terminal();
         let _line = open_raw(&path, 9_600).unwrap();
         assert!(open_raw(&path, 9_600).is_err());

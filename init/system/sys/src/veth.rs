@@ -2,7 +2,7 @@
 //! sends and receives frames on the other end, the plug.
 //!
 //! Owns the pair in the network namespace of the calling thread, which should be a new one
-//! ([`crate::process::new_network`]). Needs CAP_NET_ADMIN and CAP_NET_RAW.
+//! ([`crate::process::unshare_network`]). Needs CAP_NET_ADMIN and CAP_NET_RAW.
 
 use std::ffi::CStr;
 use std::net::IpAddr;
@@ -118,9 +118,9 @@ impl VethPair {
         Some(&buffer[..len])
     }
 
-    /// Collects frames from the port until `last` accepts one, for at most `patience`.
-    pub fn listen(&self, patience: Duration, last: impl Fn(&[u8]) -> bool) -> Vec<Vec<u8>> {
-        let end = Instant::now() + patience;
+    /// Collects frames from the port until `last` accepts one, for at most `timeout`.
+    pub fn listen(&self, timeout: Duration, last: impl Fn(&[u8]) -> bool) -> Vec<Vec<u8>> {
+        let end = Instant::now() + timeout;
         let mut seen: Vec<Vec<u8>> = Vec::new();
         let mut buffer = [0; 2048];
         while Instant::now() < end && !seen.last().is_some_and(|frame| last(frame)) {

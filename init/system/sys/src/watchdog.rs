@@ -77,7 +77,7 @@ impl Watchdog {
 
     /// Disables the driver's action before the reset, such as an interrupt that stops the
     /// countdown. Fails with `EOPNOTSUPP` if the driver has no such action.
-    pub fn no_pretimeout(&self) -> Result<()> {
+    pub fn disable_pretimeout(&self) -> Result<()> {
         self.set::<SET_PRETIMEOUT>(0)
     }
 

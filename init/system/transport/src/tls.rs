@@ -10,7 +10,7 @@ mod der;
 mod identity;
 mod validity;
 
-pub use authority::{Authority, Permitted};
+pub use authority::{Authority, PermittedName};
 pub use identity::{Identity, certificates_as_pem};
 pub use validity::Validity;
 
@@ -28,8 +28,8 @@ use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 /// what a new client sees.
 ///
 /// # Errors
-/// If the cryptography lacks a version of TLS, which it does not.
-pub fn any_certificate() -> Result<ClientConfig, Error> {
+/// If the crypto provider supports no default TLS version. That does not happen with `ring`.
+pub fn accept_any_certificate() -> Result<ClientConfig, Error> {
     let mut config = ClientConfig::builder_with_provider(Arc::new(provider()))
         .with_safe_default_protocol_versions()?
         .dangerous()
@@ -42,7 +42,7 @@ pub fn any_certificate() -> Result<ClientConfig, Error> {
 /// The settings of a client that verifies a server's issuer, name and dates.
 ///
 /// # Errors
-/// As [`any_certificate`].
+/// As [`accept_any_certificate`].
 pub fn verified(roots: rustls::RootCertStore) -> Result<ClientConfig, Error> {
     let builder = ClientConfig::builder_with_provider(Arc::new(provider()));
     Ok(builder

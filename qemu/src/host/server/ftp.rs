@@ -67,6 +67,7 @@ impl Session {
         self.transfer = Transfer::None;
     }
 
+    /// Executes one command, and returns its reply.
     fn reply(&mut self, host: &mut Host, own: SocketAddr, line: &str, file: &str) -> String {
         let (verb, argument) = line.split_once(' ').unwrap_or((line, ""));
         let reply = match (&*verb.to_ascii_uppercase(), own.ip()) {
@@ -86,13 +87,14 @@ impl Session {
                 self.target = parse_host_port(argument).or_else(|| parse_extended(argument));
                 self.target.map_or("501 Not an address", |_| "200 Done")
             }
-            ("RETR", _) => self.begin(host, own, file),
-            ("LIST" | "NLST", _) => self.begin(host, own, LISTING),
+            ("RETR", _) => self.begin_transfer(host, own, file),
+            ("LIST" | "NLST", _) => self.begin_transfer(host, own, LISTING),
             _ => "502 Not implemented",
         };
         reply.to_owned()
     }
 
+    /// Listens for a passive data connection, and returns its port.
     fn listen(&mut self, host: &mut Host) -> u16 {
         self.close_data(host);
         let port = host.free_port();
@@ -100,7 +102,8 @@ impl Session {
         port
     }
 
-    fn begin(&mut self, host: &mut Host, own: SocketAddr, text: &str) -> &'static str {
+    /// Queues `text` for the data connection, which it opens in active mode. Returns the reply.
+    fn begin_transfer(&mut self, host: &mut Host, own: SocketAddr, text: &str) -> &'static str {
         if let Some(target) = self.target.take() {
             // A balancer expects the port below that of the control connection.
             let from = SocketAddr::new(own.ip(), own.port() - 1);

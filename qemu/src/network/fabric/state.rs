@@ -46,7 +46,7 @@ pub struct CableState {
 
 /// A split in one direction: one station does not hear another, on any path.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct Part {
+pub(crate) struct OneWaySplit {
     /// The sender, whose frames are dropped.
     pub from: Arc<str>,
     /// The station that does not get them.
@@ -55,9 +55,9 @@ pub(crate) struct Part {
     pub on: Option<Arc<str>>,
 }
 
-impl Part {
+impl OneWaySplit {
     /// Whether it drops a frame from `from` to `to` here.
-    pub(super) fn stops(&self, here: &str, from: &str, to: &str) -> bool {
+    pub(super) fn blocks(&self, here: &str, from: &str, to: &str) -> bool {
         *self.from == *from && *self.to == *to && self.on.as_deref().is_none_or(|only| only == here)
     }
 
@@ -66,16 +66,16 @@ impl Part {
         self.from == other.from && self.to == other.to && (self.on.is_none() || self.on == other.on)
     }
 
-    /// Formats several parts briefly: `node1 and node3, node1 -> node2 on lan`. The first of these
-    /// stands for a part in each direction.
-    pub(crate) fn words(parts: &[Self]) -> Vec<String> {
+    /// Formats several splits briefly: `node1 and node3, node1 -> node2 on lan`. The first of these
+    /// stands for a split in each direction.
+    pub(crate) fn describe_all(splits: &[Self]) -> Vec<String> {
         let mirrored = |part: &Self| {
             let mirror = |other: &Self| {
                 other.from == part.to && other.to == part.from && other.on == part.on
             };
-            parts.iter().position(mirror)
+            splits.iter().position(mirror)
         };
-        let told = parts.iter().enumerate().filter_map(|(at, part)| {
+        let descriptions = splits.iter().enumerate().filter_map(|(at, part)| {
             let on = part.on.as_ref().map(|on| format!(" on {on}"));
             let on = on.unwrap_or_default();
             match mirrored(part) {
@@ -84,12 +84,12 @@ impl Part {
                 None => Some(format!("{part}")),
             }
         });
-        told.collect()
+        descriptions.collect()
     }
 }
 
 /// Formats `node1 -> node3 on lan`.
-impl fmt::Display for Part {
+impl fmt::Display for OneWaySplit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} -> {}", self.from, self.to)?;
         match &self.on {

@@ -101,7 +101,7 @@ impl Fabric {
     }
 
     /// Forwards a frame that arrived at the end of a cable, if a switch there has its VLAN.
-    pub(super) fn switch(&mut self, now: LabTime, at: usize, end: usize, frame: &[u8]) {
+    pub(super) fn forward_at_switch(&mut self, now: LabTime, at: usize, end: usize, frame: &[u8]) {
         let FarEnd::Switches(ports) = &self.cables[at].ends[end].far else { return };
         let Some(&entry) = ports.iter().find(|port| port.vlan == vlan::of(frame)) else { return };
         let frame = vlan::stripped(frame);
@@ -116,10 +116,10 @@ impl Fabric {
         for (cable, end, vlan) in targets {
             let to = &self.cables[cable].ends[1 - end].name;
             let frame = vlan::tagged(&frame, vlan);
-            if self.parts.iter().any(|part| part.stops(&name, &from, to)) {
-                self.cables[cable].swallow(now, end, &frame);
+            if self.splits.iter().any(|part| part.blocks(&name, &from, to)) {
+                self.cables[cable].drop_for_split(now, end, &frame);
             } else {
-                self.enter(now, cable, end, frame);
+                self.transmit(now, cable, end, frame);
             }
         }
     }

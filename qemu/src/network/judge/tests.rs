@@ -12,24 +12,25 @@ fn run(node: &str, first: &str, from: u64, until: u64) -> String {
     text
 }
 
-fn record(runs: &[String]) -> Vec<Sighting> {
+/// Parses lines of `MILLISECONDS NODE KIND [released]`, and sorts them by time.
+fn parse_claims(runs: &[String]) -> Vec<VipClaim> {
     let sighting = |line: &str| {
-        let words: Vec<&str> = line.split(' ').collect();
-        Sighting {
-            at: Duration::from_millis(words[0].parse().unwrap()),
+        let fields: Vec<&str> = line.split(' ').collect();
+        VipClaim {
+            at: Duration::from_millis(fields[0].parse().unwrap()),
             vip: [192, 168, 0, 33].into(),
-            node: words[1].into(),
-            kind: match words[2] {
+            node: fields[1].into(),
+            kind: match fields[2] {
                 "ann" => Kind::Announcement,
                 "arp" => Kind::ArpReply,
                 "ip" => Kind::Ip,
                 other => panic!("{other}"),
             },
             mac: Mac([0; 6]),
-            released: words.get(3) == Some(&"released"),
+            released: fields.get(3) == Some(&"released"),
         }
     };
-    let mut frames: Vec<Sighting> = runs.concat().lines().map(sighting).collect();
+    let mut frames: Vec<VipClaim> = runs.concat().lines().map(sighting).collect();
     frames.sort_by_key(|frame| frame.at);
     frames
 }
@@ -137,7 +138,7 @@ fn only_two_owners_at_once_overlap() {
         ),
     ];
     for (what, runs, expected) in cases {
-        let found = overlaps(&record(&runs));
+        let found = overlaps(&parse_claims(&runs));
         let found = found.iter().map(|one| {
             let from = one.from.as_millis();
             let until = one.until.as_millis();
@@ -150,20 +151,21 @@ fn only_two_owners_at_once_overlap() {
 #[test]
 fn each_return_is_a_tenure() {
     let runs = [("a", 0, 5000), ("b", 5050, 8000), ("a", 8060, 9000)];
-    let tenures = tenures(&record(&runs.map(|(node, from, until)| run(node, "ann", from, until))));
+    let tenures =
+        tenures(&parse_claims(&runs.map(|(node, from, until)| run(node, "ann", from, until))));
     let nodes: Vec<&str> = tenures.iter().map(|tenure| &*tenure.node).collect();
     assert_eq!(nodes, ["a", "b", "a"]);
 }
 
 #[test]
-fn an_overlap_tells_both_nodes_the_time_and_its_frames() {
-    let frames = record(&[run("a", "ann", 0, 9000), run("b", "ann", 7050, 20_000)]);
+fn overlap_report_has_nodes_time_and_evidence() {
+    let frames = parse_claims(&[run("a", "ann", 0, 9000), run("b", "ann", 7050, 20_000)]);
     let overlap = &overlaps(&frames)[0];
-    let words = overlap.to_string();
+    let report = overlap.to_string();
     let head = "192.168.0.33: a and b both answered for 1950 ms from 7.050";
-    assert!(words.starts_with(head), "{words}");
-    assert!(words.contains("7.050 b announcement"), "{words}");
+    assert!(report.starts_with(head), "{report}");
+    assert!(report.contains("7.050 b announcement"), "{report}");
     // The last frame before the overlap is evidence.
     assert_eq!(overlap.evidence[0].at.as_millis(), 7000);
-    assert!(overlap.evidence.len() <= EVIDENCE);
+    assert!(overlap.evidence.len() <= EVIDENCE_MAX);
 }

@@ -8,26 +8,26 @@ use std::time::Duration;
 use kodo_netstack::{ethernet, serial};
 use serde::Serialize;
 
-use crate::live::Live;
+use crate::live::LiveFigures;
 
 /// Bytes around an Ethernet frame: preamble, check sequence and gap.
-const AROUND: usize = 8 + 4 + 12;
+const ETHERNET_OVERHEAD: usize = 8 + 4 + 12;
 /// Bits per second of a gigabit network.
 const GIGABIT: f64 = 1e9;
 /// Bits per byte on a serial line: start bit, eight data bits, stop bit.
-const BITS: usize = 10;
+const BITS_PER_BYTE: usize = 10;
 /// Baud rate of the serial line between the first two nodes.
 pub(crate) const BAUD: u32 = 115_200;
 
 /// The figures of one cluster size at one keepalive.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Row {
+pub(crate) struct ClusterFigures {
     pub(crate) nodes: usize,
     pub(crate) keepalive: Duration,
-    pub(crate) calls: Calls,
-    pub(crate) second: Second,
-    pub(crate) ethernet: Beat,
-    pub(crate) serial: Beat,
+    pub(crate) calls: CallTimes,
+    pub(crate) second: LoadPerSecond,
+    pub(crate) ethernet: HeartbeatTraffic,
+    pub(crate) serial: HeartbeatTraffic,
     /// Number of allocations in all calls of the engines.
     pub(crate) allocations: u64,
 }
@@ -35,7 +35,7 @@ pub(crate) struct Row {
 /// Medians of the time for one call of an engine, including the effects that it returns, in
 /// microseconds.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Calls {
+pub(crate) struct CallTimes {
     /// A heartbeat with new information.
     pub(crate) news: f64,
     /// The same heartbeat from another path.
@@ -50,7 +50,7 @@ pub(crate) struct Calls {
 
 /// The load of one node during one second of a healthy cluster.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Second {
+pub(crate) struct LoadPerSecond {
     /// Heartbeats received, including copies.
     pub(crate) heard: f64,
     /// Time of the engine for these heartbeats and its own, computed from the medians, in
@@ -60,7 +60,7 @@ pub(crate) struct Second {
 
 /// The heartbeats on one kind of path.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Beat {
+pub(crate) struct HeartbeatTraffic {
     /// The largest heartbeat in bytes, as the engine signs it.
     pub(crate) frame: usize,
     /// The same with all framing of the medium.
@@ -72,16 +72,16 @@ pub(crate) struct Beat {
     pub(crate) share: f64,
 }
 
-impl Beat {
-    pub(crate) fn on_ethernet(frame: usize, every: Duration, nodes: usize) -> Beat {
-        let on_wire = ethernet::wire_len(frame) + AROUND;
+impl HeartbeatTraffic {
+    pub(crate) fn on_ethernet(frame: usize, every: Duration, nodes: usize) -> HeartbeatTraffic {
+        let on_wire = ethernet::wire_len(frame) + ETHERNET_OVERHEAD;
         let bits = (nodes * on_wire * 8) as f64;
-        Beat { frame, on_wire, every, share: bits / every.as_secs_f64() / GIGABIT }
+        HeartbeatTraffic { frame, on_wire, every, share: bits / every.as_secs_f64() / GIGABIT }
     }
 
-    pub(crate) fn on_serial(frame: usize, every: Duration) -> Beat {
+    pub(crate) fn on_serial(frame: usize, every: Duration) -> HeartbeatTraffic {
         let on_wire = serial::wire_len(frame);
-        Beat {
+        HeartbeatTraffic {
             frame,
             on_wire,
             every,
@@ -92,20 +92,20 @@ impl Beat {
 
 /// The time that a serial line needs for so many bytes.
 fn line_time(bytes: usize) -> Duration {
-    Duration::from_secs_f64((bytes * BITS) as f64 / f64::from(BAUD))
+    Duration::from_secs_f64((bytes * BITS_PER_BYTE) as f64 / f64::from(BAUD))
 }
 
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Report {
-    pub(crate) rows: Vec<Row>,
-    pub(crate) live: Vec<Live>,
+    pub(crate) rows: Vec<ClusterFigures>,
+    pub(crate) live: Vec<LiveFigures>,
     /// Duration of the whole run.
     pub(crate) took: Duration,
 }
 
 impl Report {
     /// The row of the smallest cluster with the same keepalive.
-    fn smallest<'a>(&'a self, row: &'a Row) -> &'a Row {
+    fn smallest<'a>(&'a self, row: &'a ClusterFigures) -> &'a ClusterFigures {
         let alike = self.rows.iter().filter(|other| other.keepalive == row.keepalive);
         alike.min_by_key(|other| other.nodes).unwrap_or(row)
     }
@@ -128,10 +128,10 @@ impl fmt::Display for Report {
             writeln!(
                 f,
                 "{} {:>15} {:>6.1} {:>15} {:>7.1} {:>9.1}",
-                key(row),
-                times(calls.news, base.news),
+                row_label(row),
+                with_ratio(calls.news, base.news),
                 calls.copy,
-                times(calls.tick, base.tick),
+                with_ratio(calls.tick, base.tick),
                 calls.forged,
                 calls.replayed
             )?;
@@ -148,9 +148,9 @@ impl fmt::Display for Report {
             writeln!(
                 f,
                 "{} {:>11.0} {:>18} {:>13.3} % {:>11}",
-                key(row),
+                row_label(row),
                 second.heard,
-                times(second.cost, base.cost),
+                with_ratio(second.cost, base.cost),
                 second.cost / 10_000.0,
                 row.allocations
             )?;
@@ -177,7 +177,7 @@ impl fmt::Display for Report {
             writeln!(
                 f,
                 "{} {:>14} {:>15.3} % {:>14} {:>6.1} ms {:>4} ms {:>12.1} %",
-                key(row),
+                row_label(row),
                 format!("{} ({})", ethernet.frame, ethernet.on_wire),
                 ethernet.share * 100.0,
                 format!("{} ({})", serial.frame, serial.on_wire),
@@ -187,7 +187,7 @@ impl fmt::Display for Report {
             )?;
         }
         writeln!(f, "\nThe busiest whole node, with the kernel's work for one path")?;
-        for Live { nodes, keepalive, share } in &self.live {
+        for LiveFigures { nodes, keepalive, share } in &self.live {
             write!(f, "{nodes:>5} {:>6} ms ", keepalive.as_millis())?;
             match share {
                 Some(share) => writeln!(f, "{share:>6.2} % of a processor")?,
@@ -198,10 +198,12 @@ impl fmt::Display for Report {
     }
 }
 
-fn key(row: &Row) -> String {
+/// The first two columns of a row: nodes and keepalive.
+fn row_label(row: &ClusterFigures) -> String {
     format!("{:>5} {:>6} ms", row.nodes, row.keepalive.as_millis())
 }
 
-fn times(now: f64, base: f64) -> String {
+/// Formats a figure with its ratio to `base`.
+fn with_ratio(now: f64, base: f64) -> String {
     format!("{now:.1} (×{:.1})", now / base.max(0.001))
 }

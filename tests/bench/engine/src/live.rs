@@ -17,17 +17,17 @@ use serde::Serialize;
 
 const LOOPBACK: u32 = 1;
 const LAN: Port = Port(0);
-const FRAME: u64 = 0;
-const TIMER: u64 = 1;
+const FRAME_KEY: u64 = 0;
+const TIMER_KEY: u64 = 1;
 /// The time for the nodes to find each other, and the time that is measured after it.
 const SETTLE: Duration = Duration::from_secs(3);
-const WATCH: Duration = Duration::from_secs(5);
+const MEASURED_TIME: Duration = Duration::from_secs(5);
 /// A node is built on the stack.
-const STACK: usize = 16 << 20;
+const STACK_SIZE: usize = 16 << 20;
 
 /// The figures of one cluster.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub(crate) struct Live {
+pub(crate) struct LiveFigures {
     pub(crate) nodes: usize,
     pub(crate) keepalive: Duration,
     /// The busiest node's share of a processor, in percent. `None` if the nodes did not stay in one
@@ -36,27 +36,33 @@ pub(crate) struct Live {
 }
 
 /// Runs a cluster. Moves this thread to a new network namespace, which needs root.
-pub(crate) fn measure(nodes: usize, keepalive: Duration) -> Result<Live> {
-    process::new_network()?;
+pub(crate) fn measure(nodes: usize, keepalive: Duration) -> Result<LiveFigures> {
+    process::unshare_network()?;
     netlink::Route::open(SETTLE)?.request(link::SET, 0, &link::up(LOOPBACK))?;
     let cluster = &crate::world::cluster(nodes, keepalive);
     let boot = boottime();
     let shares = std::thread::scope(|scope| {
         let spawn = |n: u8| {
-            std::thread::Builder::new().stack_size(STACK).spawn_scoped(scope, move || {
+            std::thread::Builder::new().stack_size(STACK_SIZE).spawn_scoped(scope, move || {
                 let config = cluster.node(&format!("node{}", n + 1)).expect("in the file");
                 let id = u64::from(n) + 1;
-                Machine::new(Node::new(config, id, id, Duration::ZERO), boot)?.share(n, nodes)
+                LiveNode::new(Node::new(config, id, id, Duration::ZERO), boot)?
+                    .measure_share(n, nodes)
             })
         };
         let threads: Vec<_> = (0..).take(nodes).map(spawn).collect();
         let shares = threads.into_iter().map(|thread| thread?.join().expect("a node panicked"));
         shares.collect::<Result<Option<Vec<f64>>>>()
     })?;
-    Ok(Live { nodes, keepalive, share: shares.and_then(|all| all.into_iter().reduce(f64::max)) })
+    Ok(LiveFigures {
+        nodes,
+        keepalive,
+        share: shares.and_then(|all| all.into_iter().reduce(f64::max)),
+    })
 }
 
-struct Machine {
+/// A node with its socket, timer and event loop.
+struct LiveNode {
     node: Node,
     boot: Duration,
     socket: PacketSocket,
@@ -64,55 +70,57 @@ struct Machine {
     timer: Timer,
 }
 
-impl Machine {
-    fn new(node: Node, boot: Duration) -> Result<Machine> {
+impl LiveNode {
+    fn new(node: Node, boot: Duration) -> Result<LiveNode> {
         let socket = PacketSocket::open(
             LOOPBACK,
             Traffic::Heartbeats { ethertype: ETHERTYPE, group: GROUP_MAC.0, udp: None },
         )?;
         let poller = Poller::new()?;
         let timer = Timer::new()?;
-        poller.add(&socket, FRAME, Interest::Read)?;
-        poller.add(&timer, TIMER, Interest::Read)?;
-        Ok(Machine { node, boot, socket, poller, timer })
+        poller.add(&socket, FRAME_KEY, Interest::Read)?;
+        poller.add(&timer, TIMER_KEY, Interest::Read)?;
+        Ok(LiveNode { node, boot, socket, poller, timer })
     }
 
     /// Runs as node `n` of so many. Returns its share of a processor, if its view was whole.
-    fn share(&mut self, n: u8, nodes: usize) -> Result<Option<f64>> {
-        self.give(Input::PortReady(LAN, [0x52, 0x54, 0, 0, n, 1]))?;
-        self.give(Input::Carrier(LAN, true))?;
+    fn measure_share(&mut self, n: u8, nodes: usize) -> Result<Option<f64>> {
+        self.handle_input(Input::PortReady(LAN, [0x52, 0x54, 0, 0, n, 1]))?;
+        self.handle_input(Input::Carrier(LAN, true))?;
         let epoch = |node: &Node| {
             node.status().view.filter(|view| view.members.len() == nodes).map(|view| view.epoch)
         };
-        self.run(SETTLE)?;
+        self.run_until(SETTLE)?;
         let first = epoch(&self.node);
         let before = processor_time()?;
-        self.run(SETTLE + WATCH)?;
-        let share = 100.0 * (processor_time()? - before).div_duration_f64(WATCH);
+        self.run_until(SETTLE + MEASURED_TIME)?;
+        let share = 100.0 * (processor_time()? - before).div_duration_f64(MEASURED_TIME);
         Ok((first.is_some() && first == epoch(&self.node)).then_some(share))
     }
 
-    fn run(&mut self, until: Duration) -> Result<()> {
+    /// Runs the event loop until this time after the boot.
+    fn run_until(&mut self, until: Duration) -> Result<()> {
         let mut ready = Ready::new();
         let mut frame = [0; limits::PACKET];
         while self.now() < until {
             self.timer.arm(self.boot + self.node.poll_deadline())?;
             self.poller.wait(&mut ready, None)?;
             for wake in ready.iter() {
-                if wake.key == TIMER {
+                if wake.key == TIMER_KEY {
                     self.timer.expired();
                 } else if let Ok(len) = self.socket.receive(&mut frame) {
-                    self.give(Input::Packet(LAN, &frame[..len]))?;
+                    self.handle_input(Input::Packet(LAN, &frame[..len]))?;
                 }
             }
             if self.now() >= self.node.poll_deadline() {
-                self.give(Input::Timer)?;
+                self.handle_input(Input::Timer)?;
             }
         }
         Ok(())
     }
 
-    fn give(&mut self, input: Input<'_>) -> Result<()> {
+    /// Passes an input to the node, and carries out its outputs.
+    fn handle_input(&mut self, input: Input<'_>) -> Result<()> {
         let now = self.now();
         self.node.handle(now, input);
         while let Some(output) = self.node.poll() {

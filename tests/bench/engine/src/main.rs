@@ -14,24 +14,24 @@ mod world;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use figures::{Beat, Calls, Report, Row, Second};
+use figures::{CallTimes, ClusterFigures, HeartbeatTraffic, LoadPerSecond, Report};
 use kodo_engine::surface::Reject;
-use kodo_sys::counting::Counting;
-use world::{Call, World};
+use kodo_sys::counting::CountingAllocator;
+use world::{CallKind, SimulatedCluster};
 
 #[global_allocator]
-static ALLOCATOR: Counting = Counting::new();
+static ALLOCATOR: CountingAllocator = CountingAllocator::new();
 
 const NODES: [usize; 5] = [2, 4, 8, 16, 32];
 const KEEPALIVES: [Duration; 2] = [Duration::from_millis(100), Duration::from_millis(10)];
 /// Number of rejected frames of each kind.
 const REJECTS: usize = 20_000;
 /// Number of heartbeats per node that are measured.
-const BEATS: u32 = 200;
+const HEARTBEATS: u32 = 200;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let file = std::env::args_os().nth(1).map(PathBuf::from);
-    let file = file.ok_or("say into which file the figures go")?;
+    let file = file.ok_or("the argument must name the file for the figures")?;
     let start = Instant::now();
     let sizes = KEEPALIVES.iter().flat_map(|keepalive| NODES.map(|nodes| (nodes, *keepalive)));
     let rows = sizes.clone().map(|(nodes, keepalive)| measure(nodes, keepalive)).collect();
@@ -54,33 +54,35 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
 }
 
-fn measure(nodes: usize, keepalive: Duration) -> Row {
-    let mut world = World::new(nodes, keepalive);
+/// Runs a simulated cluster, and returns its figures.
+fn measure(nodes: usize, keepalive: Duration) -> ClusterFigures {
+    let mut world = SimulatedCluster::new(nodes, keepalive);
     world.settle();
-    let time = keepalive * BEATS;
+    let time = keepalive * HEARTBEATS;
     world.run(time);
-    let took = |call: Call| &world.took[call as usize];
-    let middle = |call: Call| median(took(call));
-    let per_second = |call: Call| took(call).len() as f64 / nodes as f64 / time.as_secs_f64();
-    let cost = |call: Call| per_second(call) * middle(call);
+    let durations = |call: CallKind| &world.durations[call as usize];
+    let middle = |call: CallKind| median(durations(call));
+    let per_second =
+        |call: CallKind| durations(call).len() as f64 / nodes as f64 / time.as_secs_f64();
+    let cost = |call: CallKind| per_second(call) * middle(call);
     let largest = |path: usize| world.sizes[path].iter().copied().max().unwrap_or(0);
     let every = |path: usize| world.intervals[path];
-    let second = Second {
-        heard: per_second(Call::News) + per_second(Call::Copy),
-        cost: [Call::News, Call::Copy, Call::Tick].map(cost).iter().sum(),
+    let second = LoadPerSecond {
+        heard: per_second(CallKind::News) + per_second(CallKind::Copy),
+        cost: [CallKind::News, CallKind::Copy, CallKind::Tick].map(cost).iter().sum(),
     };
-    let ethernet = Beat::on_ethernet(largest(0), every(0), nodes);
-    let serial = Beat::on_serial(largest(world::SERIAL), every(world::SERIAL));
-    let [news, copy, tick] = [Call::News, Call::Copy, Call::Tick].map(middle);
-    Row {
+    let ethernet = HeartbeatTraffic::on_ethernet(largest(0), every(0), nodes);
+    let serial = HeartbeatTraffic::on_serial(largest(world::SERIAL), every(world::SERIAL));
+    let [news, copy, tick] = [CallKind::News, CallKind::Copy, CallKind::Tick].map(middle);
+    ClusterFigures {
         nodes,
         keepalive,
-        calls: Calls {
+        calls: CallTimes {
             news,
             copy,
             tick,
-            forged: median(&world.rejects(Reject::Forged, REJECTS)),
-            replayed: median(&world.rejects(Reject::Replayed, REJECTS)),
+            forged: median(&world.time_rejections(Reject::Forged, REJECTS)),
+            replayed: median(&world.time_rejections(Reject::Replayed, REJECTS)),
         },
         second,
         ethernet,
@@ -90,8 +92,8 @@ fn measure(nodes: usize, keepalive: Duration) -> Row {
 }
 
 /// The median in microseconds; zero without any values.
-fn median(took: &[u32]) -> f64 {
-    let mut sorted = took.to_vec();
+fn median(durations: &[u32]) -> f64 {
+    let mut sorted = durations.to_vec();
     sorted.sort_unstable();
     let nanos = sorted.get(sorted.len() / 2).copied().unwrap_or_default();
     f64::from(nanos) / 1000.0

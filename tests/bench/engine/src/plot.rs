@@ -9,14 +9,14 @@ use ratatui::symbols::Marker;
 use ratatui::widgets::{Axis, Chart, Dataset, GraphType, LegendPosition, Widget};
 use std::time::Duration;
 
-use crate::figures::Row;
+use crate::figures::ClusterFigures;
 
-const SIZE: Rect = Rect::new(0, 0, 78, 20);
+const PLOT_AREA: Rect = Rect::new(0, 0, 78, 20);
 /// One marker for each keepalive.
 const MARKERS: [(Marker, &str); 2] = [(Marker::Dot, "•"), (Marker::Braille, "⠒")];
 
 /// Plots the cost of one node's second against the number of nodes, with a line for each keepalive.
-pub(crate) fn plot(rows: &[Row]) -> String {
+pub(crate) fn plot(rows: &[ClusterFigures]) -> String {
     let mut keepalives: Vec<Duration> = rows.iter().map(|row| row.keepalive).collect();
     keepalives.dedup();
     let lines: Vec<Vec<(f64, f64)>> = keepalives
@@ -43,18 +43,22 @@ pub(crate) fn plot(rows: &[Row]) -> String {
     let (bottom, top) = bounds(points().map(|(_, y)| *y));
     let label = |base: f64| move |power| format!("{:.0}", base.powf(power));
     let chart = Chart::new(sets.collect())
-        .x_axis(Axis::default().bounds([left, right]).labels(whole(left, right).map(label(2.0))))
+        .x_axis(
+            Axis::default()
+                .bounds([left, right])
+                .labels(whole_exponents(left, right).map(label(2.0))),
+        )
         .y_axis(
             Axis::default()
                 .title("engine, µs for one node's second, by nodes")
                 .bounds([bottom, top])
-                .labels(whole(bottom, top).map(label(10.0))),
+                .labels(whole_exponents(bottom, top).map(label(10.0))),
         )
         .hidden_legend_constraints((Constraint::Min(0), Constraint::Min(0)))
         .legend_position(Some(LegendPosition::BottomRight));
-    let mut buffer = Buffer::empty(SIZE);
-    chart.render(SIZE, &mut buffer);
-    let drawn = SIZE.rows().map(|row| {
+    let mut buffer = Buffer::empty(PLOT_AREA);
+    chart.render(PLOT_AREA, &mut buffer);
+    let drawn = PLOT_AREA.rows().map(|row| {
         let cells = row.positions().map(|at| buffer[at].symbol());
         cells.collect::<String>().trim_end().to_owned() + "\n"
     });
@@ -65,7 +69,9 @@ pub(crate) fn plot(rows: &[Row]) -> String {
 /// depend on N hide it.
 fn slope(line: &[(f64, f64)]) -> f64 {
     match line {
-        [.., before, last] => (last.1 - before.1) / ((last.0 - before.0) * 2f64.log10()),
+        [.., (x_before, y_before), (x_last, y_last)] => {
+            (y_last - y_before) / ((x_last - x_before) * 2f64.log10())
+        }
         _ => 0.0,
     }
 }
@@ -78,7 +84,7 @@ fn bounds(values: impl Iterator<Item = f64>) -> (f64, f64) {
 }
 
 /// All whole exponents in this range.
-fn whole(low: f64, high: f64) -> impl Iterator<Item = f64> {
+fn whole_exponents(low: f64, high: f64) -> impl Iterator<Item = f64> {
     std::iter::successors(Some(low), |power| Some(power + 1.0))
         .take_while(move |power| *power <= high)
 }

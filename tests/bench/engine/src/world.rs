@@ -12,7 +12,7 @@ use std::time::Instant;
 use kodo_config::Cluster;
 use kodo_engine::surface::{Effect, Frame, MemberState, Reject, Report};
 use kodo_engine::{BootId, Engine, GroupId, NodeId, PathId, ResourceId};
-use kodo_sys::counting::Counting;
+use kodo_sys::counting::CountingAllocator;
 
 use crate::figures::BAUD;
 
@@ -26,7 +26,7 @@ const DELAYS: [Duration; 3] =
 
 /// Kinds of calls, each with a separate stopwatch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Call {
+pub(crate) enum CallKind {
     /// The first copy of a heartbeat.
     News,
     /// A further copy of it, from another path.
@@ -41,25 +41,25 @@ struct Node {
     paths: Vec<bool>,
 }
 
-/// A frame under way.
-struct Flight {
+/// A payload that arrives at a node at a certain time.
+struct Delivery {
     at: Duration,
     to: usize,
-    what: Cargo,
+    payload: Payload,
 }
 
-enum Cargo {
+enum Payload {
     Frame(PathId, Box<Frame>),
     Report(ResourceId, Report),
 }
 
-pub(crate) struct World {
+pub(crate) struct SimulatedCluster {
     now: Duration,
     nodes: Vec<Node>,
     /// By path, sorted by time of arrival. All frames on a path have the same delay.
-    flights: Vec<VecDeque<Flight>>,
+    deliveries: Vec<VecDeque<Delivery>>,
     /// Duration of each call in nanoseconds, for all nodes, by kind of call.
-    pub(crate) took: [Vec<u32>; 3],
+    pub(crate) durations: [Vec<u32>; 3],
     /// Number of allocations in calls.
     pub(crate) allocated: u64,
     /// Sizes of the frames in bytes, by path.
@@ -70,9 +70,9 @@ pub(crate) struct World {
     recorded: Option<(PathId, Frame)>,
 }
 
-impl World {
+impl SimulatedCluster {
     /// Starts all nodes at once.
-    pub(crate) fn new(nodes: usize, keepalive: Duration) -> World {
+    pub(crate) fn new(nodes: usize, keepalive: Duration) -> SimulatedCluster {
         let cluster = cluster(nodes, keepalive);
         let mut intervals = Vec::new();
         let nodes = (0..nodes).map(|n| {
@@ -86,10 +86,10 @@ impl World {
             Node { paths, engine: Engine::new(config.engine, boot, boot.0, Duration::ZERO) }
         });
         let nodes: Vec<Node> = nodes.collect();
-        let mut world = World {
+        let mut world = SimulatedCluster {
             now: Duration::ZERO,
-            flights: DELAYS.iter().map(|_| VecDeque::new()).collect(),
-            took: [const { Vec::new() }; 3],
+            deliveries: DELAYS.iter().map(|_| VecDeque::new()).collect(),
+            durations: [const { Vec::new() }; 3],
             allocated: 0,
             sizes: vec![Vec::new(); intervals.len()],
             intervals,
@@ -100,12 +100,12 @@ impl World {
             for path in 0..world.nodes[n].paths.len() {
                 if world.nodes[n].paths[path] {
                     let path = PathId::from_index(path);
-                    world.input(n, None, |engine, now| {
+                    world.call_engine(n, None, |engine, now| {
                         engine.handle_carrier(now, path, true);
                     });
                 }
             }
-            world.input(n, None, |engine, now| {
+            world.call_engine(n, None, |engine, now| {
                 engine.handle_watchdog(now, Duration::from_secs(2));
             });
         }
@@ -120,7 +120,7 @@ impl World {
             self.run(Duration::from_millis(100));
         }
         self.run(Duration::from_secs(5));
-        self.took = [const { Vec::new() }; 3];
+        self.durations = [const { Vec::new() }; 3];
         self.sizes.iter_mut().for_each(Vec::clear);
     }
 
@@ -139,115 +139,128 @@ impl World {
         let end = self.now + time;
         loop {
             let timers = self.nodes.iter().map(|node| node.engine.poll_deadline());
-            let flights = self.flights.iter().filter_map(|queue| queue.front());
-            let next = timers.chain(flights.map(|flight| flight.at)).min();
+            let deliveries = self.deliveries.iter().filter_map(|queue| queue.front());
+            let next = timers.chain(deliveries.map(|delivery| delivery.at)).min();
             let next = next.unwrap_or(end).max(self.now);
             if next > end {
                 self.now = end;
                 return;
             }
             self.now = next;
-            self.land();
+            self.deliver_due();
             for n in 0..self.nodes.len() {
                 if self.nodes[n].engine.poll_deadline() <= self.now {
-                    self.input(n, Some(Call::Tick), Engine::handle_timer);
+                    self.call_engine(n, Some(CallKind::Tick), Engine::handle_timer);
                 }
             }
         }
     }
 
-    fn land(&mut self) {
-        for queue in 0..self.flights.len() {
-            while self.flights[queue].front().is_some_and(|flight| flight.at <= self.now) {
-                let Some(Flight { to, what, .. }) = self.flights[queue].pop_front() else {
+    /// Delivers all payloads whose time has come.
+    fn deliver_due(&mut self) {
+        for queue in 0..self.deliveries.len() {
+            while self.deliveries[queue].front().is_some_and(|delivery| delivery.at <= self.now) {
+                let Some(Delivery { to, payload, .. }) = self.deliveries[queue].pop_front() else {
                     break;
                 };
-                match what {
-                    Cargo::Frame(path, frame) => {
-                        let call = if path.0 == 0 { Call::News } else { Call::Copy };
-                        self.input(to, Some(call), |engine, now| {
+                match payload {
+                    Payload::Frame(path, frame) => {
+                        let call = if path.0 == 0 { CallKind::News } else { CallKind::Copy };
+                        self.call_engine(to, Some(call), |engine, now| {
                             engine.handle_frame(now, path, &frame).map(drop)
                         });
                         self.recorded.get_or_insert((path, *frame));
                     }
-                    Cargo::Report(resource, report) => self.input(to, None, |engine, now| {
-                        engine.handle_report(now, resource, report);
-                    }),
+                    Payload::Report(resource, report) => {
+                        self.call_engine(to, None, |engine, now| {
+                            engine.handle_report(now, resource, report);
+                        });
+                    }
                 }
             }
         }
     }
 
     /// Makes one call, collects its effects, and measures both.
-    fn input<T>(
+    fn call_engine<T>(
         &mut self,
         n: usize,
-        call: Option<Call>,
-        give: impl FnOnce(&mut Engine, Duration) -> T,
+        call: Option<CallKind>,
+        make_call: impl FnOnce(&mut Engine, Duration) -> T,
     ) {
-        let before = Counting::allocations();
+        let before = CountingAllocator::allocations();
         let start = Instant::now();
-        give(&mut self.nodes[n].engine, self.now);
+        make_call(&mut self.nodes[n].engine, self.now);
         let mut spent = start.elapsed();
-        self.allocated += Counting::allocations() - before;
+        self.allocated += CountingAllocator::allocations() - before;
         loop {
-            let before = Counting::allocations();
+            let before = CountingAllocator::allocations();
             let start = Instant::now();
             let effect = self.nodes[n].engine.poll_effect();
             spent += start.elapsed();
-            self.allocated += Counting::allocations() - before;
+            self.allocated += CountingAllocator::allocations() - before;
             let Some(effect) = effect else { break };
             self.perform(n, effect);
         }
         if let Some(call) = call {
-            self.took[call as usize].push(u32::try_from(spent.as_nanos()).unwrap_or(u32::MAX));
+            self.durations[call as usize].push(u32::try_from(spent.as_nanos()).unwrap_or(u32::MAX));
         }
     }
 
+    /// Carries out an effect of node `n`.
     fn perform(&mut self, n: usize, effect: Effect) {
         match effect {
             Effect::Send(path, frame) => {
                 self.sizes[path.index()].push(frame.len());
                 for to in (0..self.nodes.len()).filter(|to| *to != n) {
                     if self.nodes[to].paths[path.index()] {
-                        self.fly(path.index(), to, Cargo::Frame(path, Box::new(frame.clone())));
+                        self.deliver_later(
+                            path.index(),
+                            to,
+                            Payload::Frame(path, Box::new(frame.clone())),
+                        );
                     }
                 }
             }
-            Effect::Start(resource, _) => self.fly(0, n, Cargo::Report(resource, Report::Started)),
-            Effect::Stop(resource, _) => self.fly(0, n, Cargo::Report(resource, Report::Stopped)),
+            Effect::Start(resource, _) => {
+                self.deliver_later(0, n, Payload::Report(resource, Report::Started));
+            }
+            Effect::Stop(resource, _) => {
+                self.deliver_later(0, n, Payload::Report(resource, Report::Stopped));
+            }
             Effect::ResetSelf(fatal) => panic!("a healthy node resets itself: {fatal:?}"),
             _ => {}
         }
     }
 
-    fn fly(&mut self, path: usize, to: usize, what: Cargo) {
+    /// Queues a payload for a node, with the delay of the path.
+    fn deliver_later(&mut self, path: usize, to: usize, payload: Payload) {
         let queue = path.min(DELAYS.len() - 1);
         let at = self.now + DELAYS[queue];
-        self.flights[queue].push_back(Flight { at, to, what });
+        self.deliveries[queue].push_back(Delivery { at, to, payload });
     }
 
     /// The times that the last node needs to reject so many frames, in nanoseconds.
-    pub(crate) fn rejects(&mut self, wanted: Reject, count: usize) -> Vec<u32> {
+    pub(crate) fn time_rejections(&mut self, wanted: Reject, count: usize) -> Vec<u32> {
         let (path, mut frame) = self.recorded.clone().expect("frames were delivered");
         let last = frame.len() - 1;
         if wanted == Reject::Forged {
             frame[last] ^= 1;
         }
         let to = self.nodes.len() - 1;
-        let mut took = Vec::with_capacity(count);
+        let mut durations = Vec::with_capacity(count);
         for _ in 0..count {
             let engine = &mut self.nodes[to].engine;
-            let before = Counting::allocations();
+            let before = CountingAllocator::allocations();
             let start = Instant::now();
             let result = engine.handle_frame(self.now, path, &frame);
             while engine.poll_effect().is_some() {}
             let spent = start.elapsed();
-            self.allocated += Counting::allocations() - before;
-            assert_eq!(result, Err(wanted), "it is rejected for that");
-            took.push(u32::try_from(spent.as_nanos()).unwrap_or(u32::MAX));
+            self.allocated += CountingAllocator::allocations() - before;
+            assert_eq!(result, Err(wanted), "the frame is rejected for another reason");
+            durations.push(u32::try_from(spent.as_nanos()).unwrap_or(u32::MAX));
         }
-        took
+        durations
     }
 }
 

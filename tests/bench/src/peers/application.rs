@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 
 use kodo_qemu::{Lab, Mark, Options};
 use kodo_tests_lab::hosts::{self, Host};
-use kodo_tests_lab::{Cluster, DATABASE, Story, read};
+use kodo_tests_lab::{Cluster, DATABASE, Scenario, read_boot};
 use serde::Serialize;
 
-use super::debian::{Debian, SLOW};
+use super::debian::{DebianPair, TIMEOUT};
 use super::{Result, profile};
 use crate::Report;
 use crate::figures::{millis, share};
@@ -28,7 +28,7 @@ const ROWS: [(&str, f64); 5] = [
     ("its memory that is not available, MB", 0.5),
     ("the same with the page cache, MB", 0.5),
 ];
-const KODO: Cluster = DATABASE.serving(&[80]).with(&[
+const KODO_CLUSTER: Cluster = DATABASE.with_ports(&[80]).with(&[
     ("profile = \"lab\"", "profile = \"patient\""),
     ("[[vip]]", "[[service]]\nname = \"web\"\nrecipe = \"nginx\"\n[[vip]]"),
     ("\"postgresql\", \"vip\"", "\"postgresql\", \"web\", \"vip\""),
@@ -38,18 +38,18 @@ const POSTGRESQL: &str = include_str!(
 );
 
 /// The operations that differ between the products.
-trait Manager {
+trait ClusterManager {
     fn lab(&self) -> &Lab;
     /// Brings up a pair that was switched on at the mark. The `first` time, it has no database.
     fn start(&self, since: Mark, first: bool) -> Result<()>;
     /// Waits until nothing is under way.
     fn settle(&self, active: &str) -> Result<()>;
-    fn order_move(&self, from: &str, to: &str) -> Result<()>;
+    fn request_move(&self, from: &str, to: &str) -> Result<()>;
     /// Waits until a node that was switched on at the mark could take over.
-    fn stands_by(&self, node: &str, since: Mark) -> Result<()>;
+    fn wait_standby(&self, node: &str, since: Mark) -> Result<()>;
 }
 
-impl Manager for Story {
+impl ClusterManager for Scenario {
     fn lab(&self) -> &Lab {
         &self.lab
     }
@@ -59,28 +59,28 @@ impl Manager for Story {
     }
 
     fn settle(&self, _: &str) -> Result<()> {
-        self.settled();
+        self.wait_settled();
         Ok(())
     }
 
-    fn order_move(&self, from: &str, to: &str) -> Result<()> {
+    fn request_move(&self, from: &str, to: &str) -> Result<()> {
         Ok(self.admin(from).move_group("database", to).map(drop)?)
     }
 
-    fn stands_by(&self, node: &str, _: Mark) -> Result<()> {
-        Ok(self.lab.wait_status(node, "a standby", SLOW, |status| {
+    fn wait_standby(&self, node: &str, _: Mark) -> Result<()> {
+        Ok(self.lab.wait_status(node, "a standby", TIMEOUT, |status| {
             (status["health"] == "healthy").then_some(())
         })?)
     }
 }
 
-impl Manager for Debian {
+impl ClusterManager for DebianPair {
     fn lab(&self) -> &Lab {
         &self.0
     }
 
     fn start(&self, since: Mark, first: bool) -> Result<()> {
-        self.0.nodes().try_for_each(|node| self.answered(node, since))?;
+        self.0.nodes().try_for_each(|node| self.wait_success(node, since))?;
         if first {
             self.0.nodes().try_for_each(|node| self.run(node, "create_replica"))?;
             self.run("node1", "create_database")?;
@@ -95,13 +95,13 @@ impl Manager for Debian {
         )
     }
 
-    fn order_move(&self, from: &str, to: &str) -> Result<()> {
+    fn request_move(&self, from: &str, to: &str) -> Result<()> {
         self.run(from, &format!("crm_resource --move -r database --node {to}"))
     }
 
     /// Pacemaker has started DRBD by then, but may not know of its state yet.
-    fn stands_by(&self, node: &str, since: Mark) -> Result<()> {
-        self.answered(node, since)?;
+    fn wait_standby(&self, node: &str, since: Mark) -> Result<()> {
+        self.wait_success(node, since)?;
         self.run(node, "until_drbd UpToDate/UpToDate")
     }
 }
@@ -117,20 +117,24 @@ pub fn run(
     target: &Path,
     mut progress: impl FnMut(&str),
 ) -> Result<impl Report> {
-    hosts::obstacle().map_or(Ok(()), Err)?;
+    hosts::skip_reason().map_or(Ok(()), Err)?;
     let hardware = |options: &mut Options| {
         options.memory_mb = 768;
         options.probe.every = Duration::from_millis(100);
         options.probe.connect_only();
     };
     progress("images");
-    // A story raises this thread's priority. It comes first, so that all pairs run with that.
-    let story = Story::dark_from(KODO, profile::with_layout(read(KODO), "init"), hardware);
+    // A scenario raises this thread's priority. It comes first, so that all pairs inherit it.
+    let scenario = Scenario::powered_off_from(
+        KODO_CLUSTER,
+        profile::with_layout_server(read_boot(KODO_CLUSTER), "init"),
+        hardware,
+    );
     let debian = |side| {
         let settings = POSTGRESQL.replace("@PORT@", "5432").replace("unix_socket", "#");
         let mut options = Options::default();
         hardware(&mut options);
-        Debian::new(
+        DebianPair::new(
             side,
             vec![("/etc/postgresql/postgresql.conf", &*settings.leak())].leak(),
             target,
@@ -138,7 +142,7 @@ pub fn run(
         )
     };
     let mut report = ApplicationReport::default();
-    let pairs: [&dyn Manager; 3] = [&story, &debian("tuned")?, &debian("pacemaker")?];
+    let pairs: [&dyn ClusterManager; 3] = [&scenario, &debian("tuned")?, &debian("pacemaker")?];
     let clients = pairs.map(|pair| Host::join(pair.lab(), "lan", "writer", &["192.168.0.50/24"]));
     let measured = (1..=times).try_for_each(|round| -> Result<()> {
         for (at, side) in CLUSTERS
@@ -153,16 +157,16 @@ pub fn run(
         }
         Ok(())
     });
-    story.measured();
+    scenario.end_unchecked();
     measured.map(|()| report)
 }
 
 /// Boots a pair, takes the figures of [`ROWS`], and switches it off.
-fn measure(pair: &dyn Manager, client: &Host, first: bool) -> Result<[u64; ROWS.len()]> {
+fn measure(pair: &dyn ClusterManager, client: &Host, first: bool) -> Result<[u64; ROWS.len()]> {
     let lab = pair.lab();
     // Waits until a node other than this one commits a write.
     let commit = |old: &str| -> Result<String> {
-        let node = lab.wait_for("the VIP", SLOW, |lab| {
+        let node = lab.wait_for("the VIP", TIMEOUT, |lab| {
             lab.client().answering().filter(|node| **node != *old)
         })?;
         client.ip("neighbour flush all");
@@ -172,7 +176,9 @@ fn measure(pair: &dyn Manager, client: &Host, first: bool) -> Result<[u64; ROWS.
             "-c",
         ]);
         psql.arg("create table if not exists writes (n int); insert into writes values (1)");
-        lab.wait_for("a commit", SLOW, |_| client.run(&mut psql).status.success().then_some(()))?;
+        lab.wait_for("a commit", TIMEOUT, |_| {
+            client.run(&mut psql).status.success().then_some(())
+        })?;
         Ok(node.to_string())
     };
     let booted = lab.mark();
@@ -183,7 +189,7 @@ fn measure(pair: &dyn Manager, client: &Host, first: bool) -> Result<[u64; ROWS.
     pair.settle(&home)?;
 
     let start = Instant::now();
-    pair.order_move(&home, other)?;
+    pair.request_move(&home, other)?;
     commit(&home)?;
     let moved = millis(start.elapsed());
     pair.settle(other)?;
@@ -196,10 +202,10 @@ fn measure(pair: &dyn Manager, client: &Host, first: bool) -> Result<[u64; ROWS.
     let start = Instant::now();
     let booted = lab.mark();
     lab.power_on(other)?;
-    pair.stands_by(other, booted)?;
+    pair.wait_standby(other, booted)?;
     let joined = millis(start.elapsed());
     pair.settle(&home)?;
-    let memory = profile::ask(client, other, [b'M', 0])?;
+    let memory = profile::query_guest(client, other, [b'M', 0])?;
     let megabytes = |key: &str| {
         let kilobytes = memory.lines().find_map(|line| {
             line.strip_prefix(key)?.split_whitespace().next()?.parse::<u64>().ok()
@@ -208,7 +214,7 @@ fn measure(pair: &dyn Manager, client: &Host, first: bool) -> Result<[u64; ROWS.
     };
     let total = megabytes("MemTotal:")?;
     [other, &home].into_iter().try_for_each(|node| lab.power_off(node))?;
-    lab.wait_for("silence", SLOW, |lab| lab.client().answering().is_none().then_some(()))?;
+    lab.wait_for("silence", TIMEOUT, |lab| lab.client().answering().is_none().then_some(()))?;
     Ok([lost, moved, joined, total - megabytes("MemAvailable:")?, total - megabytes("MemFree:")?])
 }
 

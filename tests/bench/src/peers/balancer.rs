@@ -6,16 +6,18 @@ use std::time::Duration;
 
 use kodo_qemu::{Lab, Mark, Options};
 use kodo_tests_lab::hosts::{self, Host};
-use kodo_tests_lab::traffic::{Echo, Running, echo_server, web_server};
-use kodo_tests_lab::{DIRECTORS, Story, Variant};
+use kodo_tests_lab::traffic::{EchoConnection, LoopThread, echo_server, web_server};
+use kodo_tests_lab::{DIRECTORS, FileEdits, Scenario};
 use serde::Serialize;
 
-use super::{ASKS, Result, SOON, answered_by, await_age, image, steady};
+use super::{
+    REQUEST_INTERVAL, Result, SOON, await_heartbeat_age, image, wait_answer_from, wait_stable_owner,
+};
 use crate::Report;
 use crate::figures::{Outages, share};
 
 /// The example for real machines, with an echo service instead of FTP, and with a proxy.
-pub(super) const CLUSTER: Variant = &[
+pub(super) const CLUSTER: FileEdits = &[
     ("profile = \"lab\"", "profile = \"prompt\""),
     ("port = 21\nprotocol = \"ftp\"", "port = 7000"),
     (
@@ -38,7 +40,7 @@ const BATCH: Duration = Duration::from_millis(3500);
 
 /// The figures of one pair, one for each repetition.
 #[derive(Debug, Default, Serialize)]
-struct Side {
+struct PairFigures {
     /// After a power loss.
     pause: Outages,
     /// Connections that survived that.
@@ -49,26 +51,26 @@ struct Side {
 
 #[derive(Debug, Serialize)]
 struct BalancerReport {
-    keepalived: Side,
-    kodo: Side,
+    keepalived: PairFigures,
+    kodo: PairFigures,
 }
 
 /// One running pair with its hosts.
-struct Bench<'a> {
+struct Fixture<'a> {
     lab: &'a Lab,
     beat: Duration,
     client: Host,
     /// Waits until a node can take over, after its boot or repair at a mark.
     ready: &'a dyn Fn(&str, Mark),
-    _servers: [([Running; 2], Host); 2],
+    _servers: [([LoopThread; 2], Host); 2],
 }
 
 /// Measures both pairs in turn. Both send a heartbeat every `beat`.
 pub fn run(times: usize, beat: Duration, mut report: impl FnMut(&str)) -> Result<impl Report> {
-    hosts::obstacle().map_or(Ok(()), Err)?;
+    hosts::skip_reason().map_or(Ok(()), Err)?;
     let hardware = |options: &mut Options| {
         options.memory_mb = MEMORY_MB;
-        options.probe.every = ASKS;
+        options.probe.every = REQUEST_INTERVAL;
         options.probe.balanced = true;
     };
     report("images");
@@ -80,12 +82,12 @@ pub fn run(times: usize, beat: Duration, mut report: impl FnMut(&str)) -> Result
     );
     let cluster = DIRECTORS.with([CLUSTER, &[("[watchdog]", timing.leak())]].concat().leak());
     let peer = image::directors(cluster, beat)?;
-    // A story raises this thread's priority. It comes first, so that both pairs run with that.
-    let story = Story::dark_on(cluster, hardware);
-    let options = story.lab.options().clone();
-    let kodo = Bench::new(&story.lab, beat, &|_, _| story.settled())
+    // A scenario raises this thread's priority. It comes first, so that both pairs inherit it.
+    let scenario = Scenario::powered_off(cluster, hardware);
+    let options = scenario.lab.options().clone();
+    let kodo = Fixture::new(&scenario.lab, beat, &|_, _| scenario.wait_settled())
         .measure(times, |what| report(&format!("kodo: {what}")));
-    story.measured();
+    scenario.end_unchecked();
     let kodo = kodo?;
     let lab = Lab::with(peer, Options { qemu_args: Vec::new(), ..options })?;
     let ready = |node: &str, since| {
@@ -93,11 +95,11 @@ pub fn run(times: usize, beat: Duration, mut report: impl FnMut(&str)) -> Result
         line.unwrap_or_else(|error| panic!("{error}"));
     };
     let report = |what: &str| report(&format!("keepalived: {what}"));
-    let keepalived = Bench::new(&lab, beat, &ready).measure(times, report)?;
+    let keepalived = Fixture::new(&lab, beat, &ready).measure(times, report)?;
     Ok(BalancerReport { keepalived, kodo })
 }
 
-impl<'a> Bench<'a> {
+impl<'a> Fixture<'a> {
     fn new(lab: &'a Lab, beat: Duration, ready: &'a dyn Fn(&str, Mark)) -> Self {
         let client = Host::join(lab, "lan", "wrk", &["192.168.0.50/24"]);
         client.sysctl("ipv4/ip_local_port_range", "1024 65535");
@@ -110,9 +112,10 @@ impl<'a> Bench<'a> {
         Self { lab, beat, client, ready, _servers: servers }
     }
 
-    fn measure(&self, times: usize, mut report: impl FnMut(&str)) -> Result<Side> {
+    /// Boots the pair, rehearses a failover, and measures so many power losses.
+    fn measure(&self, times: usize, mut report: impl FnMut(&str)) -> Result<PairFigures> {
         let lab = self.lab;
-        let mut side = Side::default();
+        let mut side = PairFigures::default();
         report("boot");
         lab.power_on_all()?;
         lab.nodes().for_each(|node| (self.ready)(node, Mark::default()));
@@ -122,7 +125,7 @@ impl<'a> Bench<'a> {
         self.cut_and_heal()?;
         for n in 0..times {
             report(&format!("power loss, {} of {times}", n + 1));
-            // An outage depends on the age of the last heartbeat. Chance would spread few badly.
+            // An outage depends on the age of the last heartbeat. A few random ages are uneven.
             self.power_loss(&mut side, self.beat.mul_f64((n as f64 + 0.5) / times as f64))?;
         }
         Ok(side)
@@ -130,42 +133,42 @@ impl<'a> Bench<'a> {
 
     /// Makes the other node take over.
     fn cut_and_heal(&self) -> Result<()> {
-        steady(self.lab);
-        let active = answered_by(self.lab, |_| true);
+        wait_stable_owner(self.lab);
+        let active = wait_answer_from(self.lab, |_| true);
         let cable = format!("lan-{active}");
         let before = self.lab.mark();
         self.lab.cut(&cable)?;
-        answered_by(self.lab, |node| node != active);
+        wait_answer_from(self.lab, |node| node != active);
         self.lab.heal(&cable)?;
         (self.ready)(&active, before);
         Ok(())
     }
 
     /// Powers the active node off when its heartbeat has this age, and brings the VIP back to it.
-    fn power_loss(&self, side: &mut Side, age: Duration) -> Result<()> {
+    fn power_loss(&self, side: &mut PairFigures, age: Duration) -> Result<()> {
         let lab = self.lab;
         let open = || {
-            let mut all = Echo::open(&self.client, (VIP, 7000).into(), CONNECTIONS);
+            let mut all = EchoConnection::open(&self.client, (VIP, 7000).into(), CONNECTIONS);
             // Otherwise a node that takes the servers in turn again would find each right one.
             all.sort_by(|one, other| one.server.cmp(&other.server));
             all
         };
         let mut connections = open();
         std::thread::sleep(BATCH);
-        let active = answered_by(lab, |_| true);
-        await_age(lab, &active, &format!("lan-{active}"), age, self.beat);
+        let active = wait_answer_from(lab, |_| true);
+        await_heartbeat_age(lab, &active, &format!("lan-{active}"), age, self.beat);
         let before = lab.mark();
         lab.power_off(&active)?;
-        answered_by(lab, |node| node != active);
-        side.pause.push(lab.client().longest_gap(before.at - ASKS));
-        side.survivors.push(Echo::working(&mut connections) as u64);
+        wait_answer_from(lab, |node| node != active);
+        side.pause.push(lab.client().longest_gap(before.at - REQUEST_INTERVAL));
+        side.survivors.push(EchoConnection::count_working(&mut connections) as u64);
 
         connections = open();
         std::thread::sleep(BATCH);
         lab.power_on(&active)?;
         (self.ready)(&active, before);
         self.cut_and_heal()?;
-        side.older_survivors.push(Echo::working(&mut connections) as u64);
+        side.older_survivors.push(EchoConnection::count_working(&mut connections) as u64);
         Ok(())
     }
 }

@@ -10,7 +10,7 @@ use serde::Serialize;
 use crate::figures::millis;
 
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct Takeover {
+pub(super) struct TakeoverFigures {
     /// The longest time without an answer. For a list, until its last address answers.
     pub(super) outage_ms: u64,
     /// Addresses that the taker did not announce, or for which it did not answer afterwards.
@@ -29,14 +29,19 @@ pub(super) struct Takeover {
     chain: Vec<(u64, String)>,
 }
 
-impl Takeover {
-    /// Reads what happened since a fault, after which `taker` has served a page.
-    pub(super) fn read(lab: &Lab, fault: Mark, taker: &str, outage: Duration) -> Takeover {
+impl TakeoverFigures {
+    /// Reads what happened since a fault, after which `successor` has served a page.
+    pub(super) fn read(
+        lab: &Lab,
+        fault: Mark,
+        successor: &str,
+        outage: Duration,
+    ) -> TakeoverFigures {
         let timeline = lab.timeline().since(fault.at);
         let entries = || timeline.entries().iter();
         let started = format!("{GROUP}: started in ");
         let start_ms = entries().find_map(|entry| match &entry.event {
-            Event::Log { node, text, .. } if **node == *taker => {
+            Event::Log { node, text, .. } if **node == *successor => {
                 text.strip_prefix(&started)?.strip_suffix(" ms")?.parse().ok()
             }
             _ => None,
@@ -44,9 +49,9 @@ impl Takeover {
         let vip = lab.boot().vips[0].addr;
         let tenures = lab.wire().tenures(vip);
         let tenure =
-            tenures.iter().find(|tenure| tenure.from >= fault.at && *tenure.node == *taker);
+            tenures.iter().find(|tenure| tenure.from >= fault.at && *tenure.node == *successor);
         let answer = entries().find_map(|entry| match &entry.event {
-            Event::ClientAnswered { node: Some(node), silent, .. } if **node == *taker => {
+            Event::ClientAnswered { node: Some(node), silent, .. } if **node == *successor => {
                 Some((entry.at, *silent))
             }
             _ => None,
@@ -56,10 +61,10 @@ impl Takeover {
         let event = |entry: &Entry| (millis(entry.at - fault.at), entry.event.to_string());
         let vips = || lab.boot().vips.iter().map(|vip| vip.addr);
         let answers: Vec<_> =
-            vips().filter_map(|vip| first_answer(lab, vip, taker, fault)).collect();
+            vips().filter_map(|vip| first_answer(lab, vip, successor, fault)).collect();
         // The observer asks a single address only by its schedule.
         let last = answers.iter().max().filter(|_| vips().len() > 1);
-        Takeover {
+        TakeoverFigures {
             outage_ms: millis(last.map_or(outage, |last| outage.max(last.saturating_sub(begin)))),
             // The page proves a single address, which need not use ARP.
             lost_addresses: if vips().len() > 1 { vips().len() - answers.len() } else { 0 },

@@ -13,13 +13,13 @@ use std::time::{Duration, Instant};
 use kodo_qemu::{Boot, Lab, Options};
 use kodo_tests_lab::hosts::{self, Host};
 use kodo_tests_lab::traffic::{hide_vip, web_server};
-use kodo_tests_lab::{Story, boot_json};
+use kodo_tests_lab::{Scenario, boot_json};
 
 pub use self::pairs::PAIRS;
-use self::pairs::{Load, Pair};
-use self::report::{CostReport, Measured, Profile, Row};
-use super::profile::{self, Counter, Counts, Layout};
-use super::{Result, answered_by, image, other_image, steady, wrk};
+use self::pairs::{Load, PairSpec};
+use self::report::{CostReport, CostRow, Measurement, Profile};
+use super::profile::{self, AddressLayout, Counts, InstructionCounter};
+use super::{Result, build_other_image, image, wait_answer_from, wait_stable_owner, wrk};
 use crate::Report;
 
 const VIP: Ipv4Addr = Ipv4Addr::new(192, 168, 0, 33);
@@ -45,10 +45,10 @@ pub fn run(
     target: &Path,
     mut report: impl FnMut(&str),
 ) -> Result<impl Report> {
-    hosts::obstacle().map_or(Ok(()), Err)?;
-    let counter = Counter::new()?;
+    hosts::skip_reason().map_or(Ok(()), Err)?;
+    let counter = InstructionCounter::new()?;
     let mut all = Vec::new();
-    for pair in pairs.iter().map(|name| Pair::named(name)) {
+    for pair in pairs.iter().map(|name| PairSpec::named(name)) {
         let hardware = |options: &mut Options| {
             options.memory_mb = pair.memory_mb;
             options.probe.every = Duration::from_millis(100);
@@ -57,18 +57,18 @@ pub fn run(
             options.qemu_args.extend(["-smp".to_owned(), pair.processors.to_string()]);
         };
         let file = boot_json(pair.cluster).with_file_name("cluster.toml");
-        let other = beside.map(|command| other_image(command, &file)).transpose()?;
+        let other = beside.map(|command| build_other_image(command, &file)).transpose()?;
         let text = std::fs::read_to_string(file)?;
         let cluster = kodo_config::Cluster::parse("", &text, &kodo_config::no_files)
             .map_err(|_| "not a cluster file")?;
-        let run = Run {
+        let run = PairRun {
             pair: &pair,
             counter: &counter,
             target,
             sync_id: cluster.cluster_id().to_le_bytes()[0].max(1),
         };
         let mut rows: Vec<_> =
-            pair.rows.iter().map(|(what, _, aim)| Row::new(what, *aim)).collect();
+            pair.rows.iter().map(|(what, _, aim)| CostRow::new(what, *aim)).collect();
         let mut chosen: Vec<_> =
             SIDES.into_iter().filter(|side| sides.iter().any(|name| name == side)).collect();
         chosen.extend(beside.map(|_| OTHER));
@@ -80,10 +80,13 @@ pub fn run(
                 _ => None,
             };
             let measured = if let Some(boot) = ours {
-                let story =
-                    Story::dark_from(pair.cluster, profile::with_layout(boot, "init"), hardware);
-                let measured = run.measure(&story.lab);
-                story.measured();
+                let scenario = Scenario::powered_off_from(
+                    pair.cluster,
+                    profile::with_layout_server(boot, "init"),
+                    hardware,
+                );
+                let measured = run.measure(&scenario.lab);
+                scenario.end_unchecked();
                 measured?
             } else if side == "tuned" && !pair.can_be_tuned {
                 continue;
@@ -95,7 +98,7 @@ pub fn run(
                     .filter(|_| side == "tuned")
                     .for_each(|node| node.append += " peer.tuned=1");
                 hardware(&mut options);
-                run.measure(&Lab::with(profile::with_layout(peer, image::INIT), options)?)?
+                run.measure(&Lab::with(profile::with_layout_server(peer, image::INIT), options)?)?
             };
             for (row, measured) in rows.iter_mut().zip(measured) {
                 row.add(side, measured);
@@ -106,16 +109,17 @@ pub fn run(
     Ok(CostReport(all))
 }
 
-struct Run<'a> {
-    pair: &'a Pair,
-    counter: &'a Counter,
+/// What the measurements of one pair need.
+struct PairRun<'a> {
+    pair: &'a PairSpec,
+    counter: &'a InstructionCounter,
     target: &'a Path,
     sync_id: u8,
 }
 
-impl Run<'_> {
+impl PairRun<'_> {
     /// The profile of each of the pair's rows. Those of connections are without the idle cost.
-    fn measure(&self, lab: &Lab) -> Result<Vec<Measured>> {
+    fn measure(&self, lab: &Lab) -> Result<Vec<Measurement>> {
         let client = Host::join(lab, "lan", "browser", &["192.168.0.50/24"]);
         let server = if self.pair.has_two_lans {
             Host::join(lab, "lan2", "server", &["10.1.0.21/24", "10.1.0.22/24"])
@@ -129,23 +133,25 @@ impl Run<'_> {
         }
         let _servers = [80, 7000, 8000].map(|port| web_server(&server, port, "server"));
         lab.power_on_all()?;
-        answered_by(lab, |_| true);
-        steady(lab);
+        wait_answer_from(lab, |_| true);
+        wait_stable_owner(lab);
         // For the last modules, and for the extra heartbeats of a boot.
         sleep(WINDOW);
-        let active = answered_by(lab, |_| true);
+        let active = wait_answer_from(lab, |_| true);
         let begun = lab.now();
         let pid = lab.machine(&active)?.pid.ok_or("the machine is off")?;
-        let ask = |request| profile::ask(&client, &active, request);
-        lab.hold_questions(true);
+        let ask = |request| profile::query_guest(&client, &active, request);
+        lab.pause_probes(true);
+        // Returns the instructions, the seconds, and the units of work.
         let count = |work: &dyn Fn() -> Result<f64>| -> Result<(Counts, f64, f64)> {
             let before = self.counter.read(pid)?;
             let start = Instant::now();
             let units = work()?;
             let seconds = start.elapsed().as_secs_f64();
-            Ok((profile::between(&before, &self.counter.read(pid)?), seconds, units))
+            Ok((profile::counts_between(&before, &self.counter.read(pid)?), seconds, units))
         };
         sleep(WARM_UP);
+        // The instructions of an idle second are subtracted from each load.
         let (mut idle, seconds, _) = count(&|| {
             sleep(WINDOW);
             Ok(0.0)
@@ -180,8 +186,11 @@ impl Run<'_> {
         {
             return Err("the VIP moved during the measurement: the host is too busy".into());
         }
-        let layout = Layout::parse(&ask([b'L', 0])?, self.target);
-        Ok(all.iter().map(|counts| attribute(counts, &layout, self.pair.processors)).collect())
+        let layout = AddressLayout::parse(&ask([b'L', 0])?, self.target);
+        Ok(all
+            .iter()
+            .map(|counts| attribute_counts(counts, &layout, self.pair.processors))
+            .collect())
     }
 }
 
@@ -198,7 +207,7 @@ fn check_table(listing: &str) -> Result<()> {
 }
 
 /// The instructions of each processor, and the profile of the busiest one.
-fn attribute(counts: &Counts, layout: &Layout, processors: usize) -> Measured {
+fn attribute_counts(counts: &Counts, layout: &AddressLayout, processors: usize) -> Measurement {
     let mut each = vec![0.0; processors];
     counts.iter().for_each(|((processor, _), count)| each[*processor] += count);
     let busiest = (0..processors).max_by(|one, other| f64::total_cmp(&each[*one], &each[*other]));
@@ -209,5 +218,5 @@ fn attribute(counts: &Counts, layout: &Layout, processors: usize) -> Measured {
         let (process, function) = layout.name(*address);
         *profile.entry(process.into()).or_default().entry(function.into()).or_default() += count;
     }
-    Measured { processors: each, profile }
+    Measurement { processors: each, profile }
 }

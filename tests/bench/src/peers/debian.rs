@@ -8,28 +8,28 @@ use std::time::Duration;
 use kodo_image::archive::Tree;
 use kodo_image::certificates;
 use kodo_qemu::{Lab, Mark, Options};
-use kodo_tests_lab::sabotage::extended;
-use kodo_tests_lab::scripted::Scripted;
-use kodo_tests_lab::{PAIR, Variant};
+use kodo_tests_lab::sabotage::with_files;
+use kodo_tests_lab::scripted::ScriptedMachines;
+use kodo_tests_lab::{FileEdits, PAIR};
 
 use super::{Result, image, profile};
 
-pub(super) const SLOW: Duration = Duration::from_secs(300);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(300);
 const MODULES: &str = "virtio_pci virtio_blk virtio_net crc32c_generic ext4 drbd af_packet";
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/debian");
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../image/examples");
 
-pub(super) struct Debian(pub(super) Lab);
+pub(super) struct DebianPair(pub(super) Lab);
 
-impl Debian {
+impl DebianPair {
     /// The machines, switched off. `side` selects their configuration, and `files` are added to it.
     /// The first call installs Debian below `target`.
     pub(super) fn new(
         side: &str,
-        files: Variant,
+        files: FileEdits,
         target: &Path,
         mut options: Options,
-    ) -> Result<Debian> {
+    ) -> Result<DebianPair> {
         let sources = Path::new(SOURCES);
         let disk = target.join("debian.img");
         if !disk.exists() && !Command::new(sources.join("install")).arg(&disk).status()?.success() {
@@ -57,28 +57,32 @@ impl Debian {
             "the bench",
         );
         let mut boot =
-            Scripted::image(PAIR, MODULES, &std::fs::read_to_string(sources.join("boot"))?);
+            ScriptedMachines::image(PAIR, MODULES, &std::fs::read_to_string(sources.join("boot"))?);
         for node in boot.nodes.values_mut() {
             node.volumes = vec!["data".into()];
-            let common = image::debians_parameters(&node.append);
+            let common = image::debian_command_line(&node.append);
             node.append = format!("{common} side={side} net.ifnames=0 systemd.show_status=0");
         }
-        let boot = profile::with_layout(extended(boot, &overlay), "scripted");
+        let boot = profile::with_layout_server(with_files(boot, &overlay), "scripted");
         options.qemu_args.extend([
             "-drive".into(),
             format!("file={},if=virtio,format=raw,snapshot=on", disk.display()),
         ]);
-        Ok(Debian(Lab::with(boot, options)?))
+        Ok(DebianPair(Lab::with(boot, options)?))
     }
 
     /// Boots a pair with plain DRBD and no cluster manager. node1 has the VIP, and runs this
     /// command.
-    pub(super) fn serving(command: &str, target: &Path, options: Options) -> Result<Debian> {
-        let debian = Debian::new("plain", &[], target, options)?;
+    pub(super) fn start_serving(
+        command: &str,
+        target: &Path,
+        options: Options,
+    ) -> Result<DebianPair> {
+        let debian = DebianPair::new("plain", &[], target, options)?;
         let booted = debian.0.mark();
         debian.0.power_on_all()?;
         for node in debian.0.nodes() {
-            debian.answered(node, booted)?;
+            debian.wait_success(node, booted)?;
             debian.run(node, "create_replica")?;
         }
         debian.run("node1", &format!("become_active && {command} && sync"))?;
@@ -89,12 +93,12 @@ impl Debian {
     pub(super) fn run(&self, node: &str, command: &str) -> Result<()> {
         let before = self.0.mark();
         self.0.type_in(node, format!("{command}\n").as_bytes())?;
-        self.answered(node, before)
+        self.wait_success(node, before)
     }
 
     /// Waits for the end of a boot or a command.
-    pub(super) fn answered(&self, node: &str, since: Mark) -> Result<()> {
-        if self.0.wait_line(node, "exit status ", since, SLOW)?.1.contains("status 0.") {
+    pub(super) fn wait_success(&self, node: &str, since: Mark) -> Result<()> {
+        if self.0.wait_line(node, "exit status ", since, TIMEOUT)?.1.contains("status 0.") {
             Ok(())
         } else {
             Err(format!("a command has failed on {node}: {:#?}", self.0.console(node, since))

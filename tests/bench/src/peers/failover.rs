@@ -8,13 +8,13 @@ use std::time::Instant;
 
 use kodo_qemu::{Lab, Options};
 use kodo_tests_lab::hosts::{self, Host};
-use kodo_tests_lab::{Cluster, Story, WORDPRESS};
+use kodo_tests_lab::{Cluster, Scenario, WORDPRESS};
 use serde::Serialize;
 
-use super::debian::Debian;
-use super::tuned::{START, WORDPRESS_PAGE, client_of, hardware};
+use super::debian::DebianPair;
+use super::tuned::{START_TIMEOUT, WORDPRESS_PAGE, hardware, join_client};
 use super::workload::{Workload, curl, output};
-use super::{Result, other_image};
+use super::{Result, build_other_image};
 use crate::Report;
 use crate::figures::median;
 
@@ -46,42 +46,48 @@ pub fn run(
     target: &Path,
     mut progress: impl FnMut(&str),
 ) -> Result<impl Report> {
-    hosts::obstacle().map_or(Ok(()), Err)?;
-    let mut stories = vec![(Story::dark_on(EXAMPLE, machines), WORDPRESS_PAGE)];
+    hosts::skip_reason().map_or(Ok(()), Err)?;
+    let mut scenarios = vec![(Scenario::powered_off(EXAMPLE, two_processors), WORDPRESS_PAGE)];
     if let Some(command) = release {
         // The witness has the same settings in both examples.
-        let boot = other_image(command, &example_of_release(target)?)?;
-        stories.push((Story::dark_from(EXAMPLE.serving(&[80]), boot, machines), RELEASE_PAGE));
+        let boot = build_other_image(command, &extract_release_example(target)?)?;
+        scenarios.push((
+            Scenario::powered_off_from(EXAMPLE.with_ports(&[80]), boot, two_processors),
+            RELEASE_PAGE,
+        ));
     }
-    let report = alternate(&stories, times, target, &mut progress);
-    stories.into_iter().for_each(|(story, _)| story.measured());
+    let report = measure_in_turn(&scenarios, times, target, &mut progress);
+    scenarios.into_iter().for_each(|(scenario, _)| scenario.end_unchecked());
     report
 }
 
-/// With one processor, nothing can start beside the database.
-fn machines(options: &mut Options) {
+/// Gives the machines two processors. With one, nothing can start beside the database.
+fn two_processors(options: &mut Options) {
     hardware(options);
     options.qemu_args.extend(["-smp", "2"].map(str::to_owned));
 }
 
-/// The first round does not count, because the emulator translates the code then.
-fn alternate(
-    stories: &[(Story, &'static str)],
+/// Measures Debian's recovery and each pair's failover in turn. The first round does not count,
+/// because the emulator translates the code then.
+fn measure_in_turn(
+    scenarios: &[(Scenario, &'static str)],
     times: usize,
     target: &Path,
     progress: &mut impl FnMut(&str),
 ) -> Result<FailoverReport> {
     progress("first starts");
-    let sites: Vec<_> =
-        stories.iter().map(|(story, url)| Site::start(story, url)).collect::<Result<_>>()?;
+    let sites: Vec<_> = scenarios
+        .iter()
+        .map(|(scenario, url)| PausedPair::start(scenario, url))
+        .collect::<Result<_>>()?;
     let mut options = Options::default();
-    machines(&mut options);
-    let debian = Debian::serving("serve_wordpress", target, options)?;
-    let client = client_of(&debian.0);
+    two_processors(&mut options);
+    let debian = DebianPair::start_serving("serve_wordpress", target, options)?;
+    let client = join_client(&debian.0);
     let mut report = FailoverReport::default();
     for round in 0..=times {
-        let recovery = recover(&debian, &client)?;
-        let failovers: Vec<_> = sites.iter().map(Site::fail_over).collect::<Result<_>>()?;
+        let recovery = time_recovery(&debian, &client)?;
+        let failovers: Vec<_> = sites.iter().map(PausedPair::fail_over).collect::<Result<_>>()?;
         let seconds: Vec<_> = failovers.iter().map(|(seconds, _)| *seconds).collect();
         progress(&format!(
             "round {round} of {times}: recovery {recovery:.1} s, failovers {seconds:.1?} s"
@@ -100,7 +106,7 @@ fn alternate(
 fn await_page(lab: &Lab, client: &Host, url: &str) -> Result<()> {
     let mut curl = curl(url);
     curl.args(["--connect-timeout", "0.3"]);
-    Ok(lab.wait_for("the page", START, |_| {
+    Ok(lab.wait_for("the page", START_TIMEOUT, |_| {
         (client.run(&mut curl).stdout == b"200\n").then_some(())
     })?)
 }
@@ -108,36 +114,36 @@ fn await_page(lab: &Lab, client: &Host, url: &str) -> Result<()> {
 type Timeline = Vec<(f64, String)>;
 
 /// A pair that is paused while it is not measured.
-struct Site<'a> {
-    story: &'a Story,
+struct PausedPair<'a> {
+    scenario: &'a Scenario,
     client: Host,
     url: &'static str,
 }
 
-impl<'a> Site<'a> {
-    fn start(story: &'a Story, url: &'static str) -> Result<Site<'a>> {
-        story.lab.power_on_all()?;
-        story.serving(START);
-        story.settled();
-        let client = client_of(&story.lab);
+impl<'a> PausedPair<'a> {
+    fn start(scenario: &'a Scenario, url: &'static str) -> Result<PausedPair<'a>> {
+        scenario.lab.power_on_all()?;
+        scenario.wait_active(START_TIMEOUT);
+        scenario.wait_settled();
+        let client = join_client(&scenario.lab);
         if url == RELEASE_PAGE {
             output(
                 &client,
                 curl(&format!("{url}wp-admin/install.php?step=2")).args(["-d", INSTALLATION]),
             )?;
         }
-        story.lab.nodes().try_for_each(|node| story.lab.pause(node))?;
-        Ok(Site { story, client, url })
+        scenario.lab.nodes().try_for_each(|node| scenario.lab.pause(node))?;
+        Ok(PausedPair { scenario, client, url })
     }
 
     /// Cuts the power of the active node, and then gives it the group back.
     fn fail_over(&self) -> Result<(f64, Timeline)> {
-        let Site { story, client, url } = self;
-        let lab = &story.lab;
+        let PausedPair { scenario, client, url } = self;
+        let lab = &scenario.lab;
         lab.nodes().try_for_each(|node| lab.resume(node))?;
         Workload::Page(url).run(client, PAGES, 2)?;
-        story.settled();
-        let (active, standby) = story.roles(START);
+        scenario.wait_settled();
+        let (active, standby) = scenario.wait_roles(START_TIMEOUT);
         let fault = lab.mark();
         let start = Instant::now();
         lab.power_off(&active)?;
@@ -148,17 +154,17 @@ impl<'a> Site<'a> {
         let timeline =
             lines.map(|(at, line)| (at.saturating_sub(fault.at).as_secs_f64(), line)).collect();
         lab.power_on(&active)?;
-        story.settled();
-        story.admin(&standby).move_group("blog", &active)?;
-        story.served_by(&active, START);
-        story.settled();
+        scenario.wait_settled();
+        scenario.admin(&standby).move_group("blog", &active)?;
+        scenario.wait_served_by(&active, START_TIMEOUT);
+        scenario.wait_settled();
         lab.nodes().try_for_each(|node| lab.pause(node))?;
         Ok((seconds, timeline))
     }
 }
 
 /// Takes the example from Git. Returns its cluster file.
-fn example_of_release(target: &Path) -> Result<PathBuf> {
+fn extract_release_example(target: &Path) -> Result<PathBuf> {
     let directory = target.join("lab/release-wordpress");
     std::fs::create_dir_all(&directory)?;
     for name in ["cluster.toml", "mariadb.env", "wordpress.env", "wp-config.php"] {
@@ -174,7 +180,7 @@ fn example_of_release(target: &Path) -> Result<PathBuf> {
 }
 
 /// The seconds in which MariaDB recovers after the same load.
-fn recover(debian: &Debian, client: &Host) -> Result<f64> {
+fn time_recovery(debian: &DebianPair, client: &Host) -> Result<f64> {
     Workload::Page(WORDPRESS_PAGE).run(client, PAGES, 2)?;
     debian.run("node1", "crash_mariadb")?;
     let start = Instant::now();

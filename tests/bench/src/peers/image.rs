@@ -16,7 +16,7 @@ use super::rows::Setup;
 pub(super) const INIT: &str = "peer-init";
 
 /// What a node runs beside keepalived.
-struct Role<'a> {
+struct PeerSoftware<'a> {
     /// The Debian packages. Each has a program in `/usr/sbin`, with its name but for a version.
     package: &'a str,
     script: &'a str,
@@ -27,7 +27,7 @@ struct Role<'a> {
 
 /// Builds the image with nginx, and returns its machines.
 pub(super) fn boot(setup: Setup) -> Result<Boot> {
-    let boot = Boot::read(&boot_json(setup.bare()))?;
+    let boot = Boot::read(&boot_json(setup.cluster_without_service()))?;
     // An advertisement has room for 255 addresses, so a long list is configured as excluded ones.
     let vips: Vec<String> =
         boot.vips.iter().map(|vip| format!("{}/{}", vip.addr, vip.prefix)).collect();
@@ -39,18 +39,18 @@ pub(super) fn boot(setup: Setup) -> Result<Boot> {
     } else {
         ("nginx", "")
     };
-    let role = Role {
+    let role = PeerSoftware {
         package,
         script: &[first, include_str!("../../peer/web")].concat(),
         file: ("etc/nginx/nginx.conf", include_str!("../../peer/nginx.conf")),
         keepalived: &keepalived,
     };
-    build(boot, &role, setup.beat())
+    build(boot, &role, setup.heartbeat_interval())
 }
 
 /// Builds the image with IPVS and HAProxy, from a variant of `directors.toml`.
 pub(super) fn directors(cluster: Cluster, beat: Duration) -> Result<Boot> {
-    let role = Role {
+    let role = PeerSoftware {
         package: "haproxy",
         script: include_str!("../../peer/director"),
         file: ("etc/haproxy/haproxy.cfg", include_str!("../../peer/haproxy.cfg")),
@@ -60,8 +60,8 @@ pub(super) fn directors(cluster: Cluster, beat: Duration) -> Result<Boot> {
 }
 
 /// Builds the image with IPVS and the nginx configuration of this cluster, which has both.
-pub(super) fn like(cluster: Cluster, beat: Duration) -> Result<Boot> {
-    let role = Role {
+pub(super) fn web_and_balancer(cluster: Cluster, beat: Duration) -> Result<Boot> {
+    let role = PeerSoftware {
         package: "nginx",
         script: include_str!("../../peer/cost"),
         file: ("etc/nginx/nginx.conf", ""),
@@ -72,7 +72,7 @@ pub(super) fn like(cluster: Cluster, beat: Duration) -> Result<Boot> {
 
 /// Builds the image with nftables and conntrackd, from a variant of `directors.toml` with NAT.
 pub(super) fn gateway(cluster: Cluster, beat: Duration) -> Result<Boot> {
-    let role = Role {
+    let role = PeerSoftware {
         package: "conntrackd",
         script: include_str!("../../peer/gateway"),
         file: ("etc/conntrackd.conf", include_str!("../../peer/conntrackd.conf")),
@@ -82,7 +82,7 @@ pub(super) fn gateway(cluster: Cluster, beat: Duration) -> Result<Boot> {
 }
 
 /// Debian's own kernel command line, and those of a node's parameters that the lab needs.
-pub(super) fn debians_parameters(append: &str) -> String {
+pub(super) fn debian_command_line(append: &str) -> String {
     let is_needed = |word: &&str| {
         ["console=", "kodo.node=", "cryptomgr."].iter().any(|start| word.starts_with(start))
     };
@@ -90,7 +90,8 @@ pub(super) fn debians_parameters(append: &str) -> String {
     words.join(" ")
 }
 
-fn build(mut boot: Boot, role: &Role<'_>, beat: Duration) -> Result<Boot> {
+/// Adds keepalived and the role's software to a cluster's image, with a script as PID 1.
+fn build(mut boot: Boot, role: &PeerSoftware<'_>, beat: Duration) -> Result<Boot> {
     let advert = beat.as_secs_f64();
     let packages: Vec<_> = role
         .package
@@ -135,7 +136,7 @@ fn build(mut boot: Boot, role: &Role<'_>, beat: Duration) -> Result<Boot> {
         let mac = lan.mac.ok_or("no MAC address")?;
         node.append = format!(
             "{} rdinit=/{INIT} peer.mac={mac} peer.address={}/{} peer.priority={} peer.advert={advert}",
-            debians_parameters(&node.append),
+            debian_command_line(&node.append),
             address.addr,
             address.prefix,
             100 - position,

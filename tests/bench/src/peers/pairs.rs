@@ -1,71 +1,71 @@
 //! How the bench breaks and repairs each product's pair.
 
 use kodo_qemu::{Event, Lab, Level, Mark};
-use kodo_tests_lab::{GROUP, Story};
+use kodo_tests_lab::{GROUP, Scenario};
 
 use super::SOON;
 use super::rows::Fault;
 
 /// The operations that differ between the two pairs.
-pub(super) trait Pair {
+pub(super) trait ComparedPair {
     fn lab(&self) -> &Lab;
     /// Causes a fault that needs access to the node. Returns the time of the fault.
-    fn break_inside(&self, fault: Fault, active: &str) -> Mark;
+    fn cause_internal_fault(&self, fault: Fault, active: &str) -> Mark;
     /// Repairs the node that failed, and waits until it can take over.
     fn repair(&self, node: &str, fault: Fault, since: Mark);
     /// Waits until both nodes can take over.
-    fn ready(&self, since: Mark);
+    fn wait_ready(&self, since: Mark);
     /// Whether a node logs this when it has lost its peer or its VIP.
     fn is_alarm(&self, event: &Event) -> bool;
 }
 
 /// The pair with keepalived and nginx.
-pub(super) struct Peer {
+pub(super) struct KeepalivedPair {
     pub(super) lab: Lab,
 }
 
 /// The console lines of a node that is ready to take over.
-const STANDS_BY: [&str; 2] = ["Entering BACKUP STATE", "nginx answers"];
+const STANDBY_LINES: [&str; 2] = ["Entering BACKUP STATE", "nginx answers"];
 
-impl Peer {
-    fn types(&self, node: &str, order: &str) {
-        let typed = self.lab.type_in(node, order.as_bytes());
+impl KeepalivedPair {
+    fn type_command(&self, node: &str, command: &str) {
+        let typed = self.lab.type_in(node, command.as_bytes());
         typed.unwrap_or_else(|error| panic!("{error}"));
     }
 
-    fn stands_by(&self, node: &str, since: Mark) {
-        for text in STANDS_BY {
+    fn wait_standby(&self, node: &str, since: Mark) {
+        for text in STANDBY_LINES {
             let line = self.lab.wait_line(node, text, since, SOON);
             line.unwrap_or_else(|error| panic!("{error}"));
         }
     }
 }
 
-impl Pair for Peer {
+impl ComparedPair for KeepalivedPair {
     fn lab(&self) -> &Lab {
         &self.lab
     }
 
-    fn break_inside(&self, fault: Fault, active: &str) -> Mark {
+    fn cause_internal_fault(&self, fault: Fault, active: &str) -> Mark {
         let now = self.lab.mark();
-        let order = match fault {
+        let command = match fault {
             Fault::ServerKilled => "kill\n",
             _ => "leave\n",
         };
-        self.types(active, order);
+        self.type_command(active, command);
         now
     }
 
     fn repair(&self, node: &str, fault: Fault, since: Mark) {
         if fault != Fault::PowerLoss {
-            self.types(node, "start\n");
+            self.type_command(node, "start\n");
         }
-        self.stands_by(node, since);
+        self.wait_standby(node, since);
     }
 
-    fn ready(&self, since: Mark) {
+    fn wait_ready(&self, since: Mark) {
         for node in self.lab.nodes() {
-            self.stands_by(node, since);
+            self.wait_standby(node, since);
         }
     }
 
@@ -74,31 +74,31 @@ impl Pair for Peer {
     }
 }
 
-impl Pair for Story {
+impl ComparedPair for Scenario {
     fn lab(&self) -> &Lab {
         &self.lab
     }
 
-    fn break_inside(&self, fault: Fault, active: &str) -> Mark {
+    fn cause_internal_fault(&self, fault: Fault, active: &str) -> Mark {
         let admin = self.admin(active);
         let ask = |lab: &Lab| {
             let now = lab.mark();
             let done = match fault {
                 Fault::ServerKilled => admin.drill("service-kill"),
                 // The API refuses the move until this node knows that the other one is ready.
-                _ => admin.move_group(GROUP, &self.other(active)),
+                _ => admin.move_group(GROUP, &self.other_node(active)),
             };
             done.ok().map(|_| now)
         };
-        self.waits("a node's consent", SOON, ask)
+        self.wait_for("a node's consent", SOON, ask)
     }
 
     fn repair(&self, _: &str, _: Fault, since: Mark) {
-        self.ready(since);
+        self.wait_ready(since);
     }
 
-    fn ready(&self, _: Mark) {
-        self.settled();
+    fn wait_ready(&self, _: Mark) {
+        self.wait_settled();
     }
 
     fn is_alarm(&self, event: &Event) -> bool {

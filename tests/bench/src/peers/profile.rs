@@ -15,17 +15,17 @@ use kodo_image::archive::Tree;
 use kodo_program::{Effort, NODE};
 use kodo_qemu::{Accel, Boot, Lab, Options};
 use kodo_tests_lab::hosts::Host;
-use kodo_tests_lab::sabotage::{compile, extended};
+use kodo_tests_lab::sabotage::{compile_c, with_files};
 use tempfile::TempDir;
 
 use super::Result;
 
-/// The port on which a guest sends its [`Layout`].
+/// The port on which a guest sends its [`AddressLayout`].
 const PORT: u16 = 999;
 /// Time for a node to finish its last work.
 const SETTLE: Duration = Duration::from_secs(5);
 /// The length of a profile.
-const SHOWN: usize = 12;
+const PROFILE_LENGTH: usize = 12;
 
 /// Instructions, by processor and by the address of their block.
 pub(super) type Counts = BTreeMap<(usize, u64), f64>;
@@ -33,10 +33,10 @@ pub(super) type Counts = BTreeMap<(usize, u64), f64>;
 type Symbols = BTreeMap<u64, String>;
 
 /// The directory with QEMU's plugin and its counts.
-pub(super) struct Counter(TempDir);
+pub(super) struct InstructionCounter(TempDir);
 
-impl Counter {
-    pub(super) fn new() -> Result<Counter> {
+impl InstructionCounter {
+    pub(super) fn new() -> Result<InstructionCounter> {
         let version = Command::new(Options::default().qemu).arg("--version").output()?.stdout;
         let major = str::from_utf8(&version)?
             .split([' ', '.'])
@@ -45,9 +45,9 @@ impl Counter {
         let home = tempfile::tempdir()?;
         fs::write(
             home.path().join("counter.so"),
-            compile("tests/bench/cost/counter.c", &["-shared", "-O2", api]),
+            compile_c("tests/bench/cost/counter.c", &["-shared", "-O2", api]),
         )?;
-        Ok(Counter(home))
+        Ok(InstructionCounter(home))
     }
 
     /// Makes the machines count.
@@ -61,8 +61,8 @@ impl Counter {
     pub(super) fn read(&self, pid: u32) -> Result<Vec<u8>> {
         let mut file = BufReader::new(File::open(self.0.path().join(pid.to_string()))?);
         let mut all = Vec::new();
-        while (&mut file).take(RECORD as u64 * 4096).read_to_end(&mut all)? > 0
-            && !all.ends_with(&[0; RECORD])
+        while (&mut file).take(RECORD_BYTES as u64 * 4096).read_to_end(&mut all)? > 0
+            && !all.ends_with(&[0; RECORD_BYTES])
         {}
         Ok(all)
     }
@@ -70,15 +70,15 @@ impl Counter {
 
 /// Bytes of a record of the plugin: a block's address, its length, and how often each processor ran
 /// it.
-const RECORD: usize = 8 * (2 + PROCESSORS);
+const RECORD_BYTES: usize = 8 * (2 + PROCESSORS);
 const PROCESSORS: usize = 4;
 
-/// The instructions between two results of [`Counter::read`].
-pub(super) fn between(before: &[u8], after: &[u8]) -> Counts {
+/// The instructions between two results of [`InstructionCounter::read`].
+pub(super) fn counts_between(before: &[u8], after: &[u8]) -> Counts {
     let field = |record: &[u8], n: usize| u64::from_le_bytes(record.as_chunks().0[n]);
     let mut counts = Counts::new();
-    let mut before = before.chunks(RECORD);
-    for record in after.chunks(RECORD) {
+    let mut before = before.chunks(RECORD_BYTES);
+    for record in after.chunks(RECORD_BYTES) {
         let old = before.next();
         for processor in 0..PROCESSORS {
             let runs =
@@ -93,23 +93,23 @@ pub(super) fn between(before: &[u8], after: &[u8]) -> Counts {
 }
 
 /// Counts the instructions of one node, without those that it executes when it is idle.
-pub(super) struct Meter<'a> {
-    counter: &'a Counter,
+pub(super) struct NodeMeter<'a> {
+    counter: &'a InstructionCounter,
     pid: u32,
     idle: Counts,
 }
 
-impl<'a> Meter<'a> {
+impl<'a> NodeMeter<'a> {
     /// Watches the idle node for some time.
     pub(super) fn new(
-        counter: &'a Counter,
+        counter: &'a InstructionCounter,
         lab: &Lab,
         node: &str,
         idle: Duration,
-    ) -> Result<Meter<'a>> {
-        lab.hold_questions(true);
+    ) -> Result<NodeMeter<'a>> {
+        lab.pause_probes(true);
         std::thread::sleep(SETTLE);
-        let meter = Meter {
+        let meter = NodeMeter {
             counter,
             pid: lab.machine(node)?.pid.ok_or("the machine is off")?,
             idle: Counts::new(),
@@ -118,7 +118,7 @@ impl<'a> Meter<'a> {
             std::thread::sleep(idle);
             Ok(idle.as_secs_f64())
         })?;
-        Ok(Meter { idle, ..meter })
+        Ok(NodeMeter { idle, ..meter })
     }
 
     /// The instructions of an idle second.
@@ -132,7 +132,7 @@ impl<'a> Meter<'a> {
         let start = Instant::now();
         let units = work()?;
         let seconds = start.elapsed().as_secs_f64();
-        let mut counts = between(&before, &self.counter.read(self.pid)?);
+        let mut counts = counts_between(&before, &self.counter.read(self.pid)?);
         self.idle
             .iter()
             .for_each(|(place, idle)| *counts.entry(*place).or_default() -= idle * seconds);
@@ -142,18 +142,19 @@ impl<'a> Meter<'a> {
 }
 
 /// Adds the server for the layout to an image whose PID 1 is `init`.
-pub(super) fn with_layout(boot: Boot, init: &str) -> Boot {
+pub(super) fn with_layout_server(boot: Boot, init: &str) -> Boot {
     let mut tree = Tree::default();
-    tree.file("layout", 0o755, compile("tests/bench/cost/layout.c", &["-static"]), "the bench");
-    let mut boot = extended(boot, &tree);
+    tree.file("layout", 0o755, compile_c("tests/bench/cost/layout.c", &["-static"]), "the bench");
+    let mut boot = with_files(boot, &tree);
     boot.nodes
         .values_mut()
         .for_each(|node| node.append += &format!(" rdinit=/layout next=/{init}"));
     boot
 }
 
-/// Sends a request to the server of [`with_layout`] on a node of the examples.
-pub(super) fn ask(client: &Host, node: &str, request: [u8; 2]) -> std::io::Result<String> {
+/// Sends a request to the server of [`with_layout_server`] on a node of the examples. `L` returns
+/// the layout, `M` the memory statistics, and `F` fills the table of IPVS.
+pub(super) fn query_guest(client: &Host, node: &str, request: [u8; 2]) -> std::io::Result<String> {
     let address = Ipv4Addr::new(192, 168, 0, if node == "node1" { 18 } else { 19 });
     let mut stream = client.enter(|| TcpStream::connect((address, PORT)))?;
     stream.write_all(&request).and_then(|()| std::io::read_to_string(stream))
@@ -161,7 +162,7 @@ pub(super) fn ask(client: &Host, node: &str, request: [u8; 2]) -> std::io::Resul
 
 /// What is at each address of a guest.
 #[derive(Default)]
-pub(super) struct Layout {
+pub(super) struct AddressLayout {
     kernel: Symbols,
     /// By their first address.
     code: BTreeMap<u64, Mapping>,
@@ -177,37 +178,41 @@ struct Mapping {
     file: String,
 }
 
-fn hex(text: &str) -> Option<u64> {
+fn parse_hex(text: &str) -> Option<u64> {
     u64::from_str_radix(text, 16).ok()
 }
 
 /// The functions in a map of lld: address, load address, size, alignment, and a name.
-fn functions(map: PathBuf) -> Symbols {
+fn read_linker_map(map: PathBuf) -> Symbols {
     let function = |line: &str| {
         let mut words = line.split_whitespace();
-        let address = hex(words.next()?)?;
+        let address = parse_hex(words.next()?)?;
         let name = words.skip(3).collect::<Vec<_>>().join(" ");
+        // Removes the hash that ends a mangled name.
         let bare = name
             .rsplit_once("::h")
-            .filter(|parts| parts.1.len() >= 16)
-            .map_or(&*name, |parts| parts.0);
+            .filter(|(_, hash)| hash.len() >= 16)
+            .map_or(&*name, |(path, _)| path);
         (!name.contains(":(")).then(|| (address, bare.to_owned()))
     };
     fs::read_to_string(map).unwrap_or_default().lines().filter_map(function).collect()
 }
 
-impl Layout {
+impl AddressLayout {
     /// Parses what a guest has sent. `target` has its compiled programs.
-    pub(super) fn parse(text: &str, target: &Path) -> Layout {
-        let mut layout = Layout::default();
+    pub(super) fn parse(text: &str, target: &Path) -> AddressLayout {
+        let mut layout = AddressLayout::default();
         let mut process = "";
+        // The file of the latest mappings, and the address of the first of them.
         let mut first = ("", 0);
         for line in text.lines() {
             let words: Vec<_> = line.split_whitespace().collect();
             let range = words
                 .first()
                 .and_then(|word| word.split_once('-'))
-                .and_then(|(from, to)| hex(from).zip(hex(to)));
+                .and_then(|(from, to)| parse_hex(from).zip(parse_hex(to)));
+            // A line is a mapping of a process, a symbol of the kernel, or the name of a
+            // process.
             match (range, &words[..]) {
                 (Some((start, end)), [_, access, .., file]) => {
                     first = if first.0 == *file { first } else { (file, start) };
@@ -218,7 +223,9 @@ impl Layout {
                     }
                 }
                 (None, [address, _, name, ..]) => {
-                    layout.kernel.extend(hex(address).map(|start| (start, (*name).to_owned())));
+                    layout
+                        .kernel
+                        .extend(parse_hex(address).map(|start| (start, (*name).to_owned())));
                 }
                 _ => process = line,
             }
@@ -226,7 +233,7 @@ impl Layout {
         for program in NODE {
             let map = kodo_program::compiled(&program, Effort::Release, &target.join("node"))
                 .with_extension("map");
-            layout.programs.insert(program.file_name(), functions(map));
+            layout.programs.insert(program.file_name(), read_linker_map(map));
         }
         layout
     }
@@ -234,6 +241,7 @@ impl Layout {
     /// The functions with the most instructions, with the kernel as one, and then those of the
     /// kernel.
     pub(super) fn busiest(&self, counts: &Counts) -> Vec<(String, f64)> {
+        // The first list is for processes, the second for the kernel.
         let mut lists = <[BTreeMap<String, f64>; 2]>::default();
         for ((_, address), count) in counts {
             let (process, function) = self.name(*address);
@@ -247,7 +255,7 @@ impl Layout {
         let first = |list: BTreeMap<String, f64>| {
             let mut all: Vec<_> = list.into_iter().collect();
             all.sort_by(|(_, one), (_, other)| other.total_cmp(one));
-            all.into_iter().take(SHOWN)
+            all.into_iter().take(PROFILE_LENGTH)
         };
         lists.into_iter().flat_map(first).collect()
     }
@@ -265,6 +273,7 @@ impl Layout {
                     .and_then(|all| find(all, address - symbol.base));
                 (&symbol.process, function.unwrap_or(&symbol.file))
             }
+            // The kernel has the upper half of the address space.
             _ if address.cast_signed() < 0 => {
                 ("kernel", find(&self.kernel, address).unwrap_or("?"))
             }

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::ASKS;
-use super::chain::Takeover;
+use super::REQUEST_INTERVAL;
+use super::chain::TakeoverFigures;
 use super::rows::{ROWS, Row};
 use crate::figures::{Outages, millis, share};
 
 /// The figures of one pair, as far as they were measured.
 #[derive(Debug, Default, Serialize)]
-pub(super) struct Side {
+pub(super) struct PairFigures {
     pub(super) name: &'static str,
     /// From power-on to the first page, in milliseconds.
     pub(super) boot: Option<u64>,
@@ -20,7 +20,7 @@ pub(super) struct Side {
     pub(super) false_alarms: Option<[usize; 2]>,
     pub(super) false_alarms_at_10ms: Option<[usize; 2]>,
     /// Takeovers by row.
-    pub(super) takeovers: [Vec<Takeover>; ROWS.len()],
+    pub(super) takeovers: [Vec<TakeoverFigures>; ROWS.len()],
     /// By row: the longest stall that its timeouts allow, in milliseconds.
     pub(super) stalls: [u64; ROWS.len()],
 }
@@ -31,23 +31,23 @@ pub(super) struct PeersReport {
     pub(super) quiet_seconds: u64,
     pub(super) loaded_seconds: u64,
     /// keepalived, then kodo.
-    pub(super) sides: [Side; 2],
+    pub(super) sides: [PairFigures; 2],
     /// By row: the wait according to `kodo explain timing`.
     pub(super) predicted: Vec<String>,
 }
 
-impl Side {
+impl PairFigures {
     pub(super) fn new(name: &'static str) -> Self {
         Self { name, ..Self::default() }
     }
 
     /// A figure of a row as text, or a dash if this pair was not measured in it.
-    fn shown(&self, row: usize, figure: impl fmt::Display) -> String {
+    fn or_dash(&self, row: usize, figure: impl fmt::Display) -> String {
         if self.takeovers[row].is_empty() { "-".to_owned() } else { figure.to_string() }
     }
 
     /// One figure of all takeovers after a fault.
-    fn all(&self, fault: usize, of: fn(&Takeover) -> u64) -> Outages {
+    fn figures(&self, fault: usize, of: fn(&TakeoverFigures) -> u64) -> Outages {
         let mut outages = Outages::default();
         for takeover in &self.takeovers[fault] {
             outages.push(Duration::from_millis(of(takeover)));
@@ -56,7 +56,7 @@ impl Side {
     }
 
     fn outages(&self, fault: usize) -> Outages {
-        self.all(fault, |outage| outage.outage_ms)
+        self.figures(fault, |outage| outage.outage_ms)
     }
 
     fn failed(&self, fault: usize) -> usize {
@@ -66,18 +66,19 @@ impl Side {
 
 /// The median outage on machines that need no time for their work, in milliseconds: the middle of
 /// a predicted wait such as `115ms .. 215ms + S`, and the interval of the client.
-fn floor(predicted: &str) -> u64 {
+fn ideal_outage(predicted: &str) -> u64 {
     let time = |word: &str| word.strip_suffix("ms")?.parse::<u64>().ok();
     let ends: Vec<u64> = predicted.split(' ').filter_map(time).collect();
-    ends.iter().sum::<u64>() / ends.len().max(1) as u64 + millis(ASKS)
+    ends.iter().sum::<u64>() / ends.len().max(1) as u64 + millis(REQUEST_INTERVAL)
 }
 
 impl PeersReport {
-    fn measured(&self) -> impl Iterator<Item = (usize, &Row)> {
+    fn measured_rows(&self) -> impl Iterator<Item = (usize, &Row)> {
         ROWS.iter().enumerate().filter(|(n, _)| !self.sides[1].takeovers[*n].is_empty())
     }
 
-    fn ratios(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    /// Writes the table that compares the outages of both pairs.
+    fn write_outages(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [peer, kodo] = &self.sides;
         writeln!(
             f,
@@ -89,15 +90,15 @@ impl PeersReport {
             "{:<26}{:>18}{:>8}{:>18}{:>8}{:>8}{:>8}  stall that keepalived, kodo survive",
             "what fails", peer.name, "failed", kodo.name, "failed", "ratio", "aim"
         )?;
-        for (n, Row { what, aim, .. }) in self.measured() {
+        for (n, Row { what, aim, .. }) in self.measured_rows() {
             let theirs = peer.outages(n);
             let ours = kodo.outages(n);
-            let ratio = peer.shown(n, format!("{:.2}", ours.share(&theirs)));
+            let ratio = peer.or_dash(n, format!("{:.2}", ours.share(&theirs)));
             writeln!(
                 f,
                 "{what:<26}{:>18}{:>8}{:>18}{:>8}{ratio:>8}{aim:>8.2}  {}, {}",
-                peer.shown(n, &theirs),
-                peer.shown(n, peer.failed(n)),
+                peer.or_dash(n, &theirs),
+                peer.or_dash(n, peer.failed(n)),
                 ours.to_string(),
                 kodo.failed(n),
                 peer.stalls[n],
@@ -107,7 +108,8 @@ impl PeersReport {
         Ok(())
     }
 
-    fn parts(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    /// Writes the table that splits kodo's outages into phases.
+    fn write_phases(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [peer, kodo] = &self.sides;
         writeln!(
             f,
@@ -120,33 +122,33 @@ impl PeersReport {
             "its ratio",
             "left"
         )?;
-        for (n, Row { what, .. }) in self.measured() {
+        for (n, Row { what, .. }) in self.measured_rows() {
             let predicted = &self.predicted[n];
-            let part = |of: fn(&Takeover) -> u64| kodo.all(n, of).to_string();
-            let floor = floor(predicted);
+            let part = |of: fn(&TakeoverFigures) -> u64| kodo.figures(n, of).to_string();
+            let floor = ideal_outage(predicted);
             writeln!(
                 f,
                 "{what:<26}{:>11}{:>11}{:>14}{floor:>7}{:>11}{:>6}  {predicted}",
                 part(|outage| outage.announced_ms.saturating_sub(outage.start_ms)),
                 part(|outage| outage.start_ms),
                 part(|outage| outage.answered_ms.saturating_sub(outage.announced_ms)),
-                peer.shown(n, format!("{:.2}", share(floor, peer.outages(n).median()))),
+                peer.or_dash(n, format!("{:.2}", share(floor, peer.outages(n).median()))),
                 kodo.outages(n).median().saturating_sub(floor),
             )?;
         }
         writeln!(
             f,
             "floor: the middle of the predicted wait, and the {} ms between two requests; left: the work of the machines",
-            millis(ASKS)
+            millis(REQUEST_INTERVAL)
         )
     }
 }
 
 impl fmt::Display for PeersReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.ratios(f)?;
+        self.write_outages(f)?;
         writeln!(f)?;
-        self.parts(f)?;
+        self.write_phases(f)?;
         writeln!(f)?;
         for side in &self.sides {
             let name = side.name;
@@ -177,8 +179,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_floor_is_the_middle_of_the_wait_and_one_request() {
+    fn ideal_outage_is_the_middle_of_the_wait_plus_one_request() {
         let predicted = ["115ms .. 215ms + S", "20ms + stop + S", "stop + S", "none"];
-        assert_eq!(predicted.map(floor), [190, 45, 25, 25]);
+        assert_eq!(predicted.map(ideal_outage), [190, 45, 25, 25]);
     }
 }

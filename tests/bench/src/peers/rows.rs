@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use kodo_qemu::{Boot, Lab};
 use kodo_tests_lab::router::{self, ROUTED, Router};
-use kodo_tests_lab::{Cluster, PAIR, Variant};
+use kodo_tests_lab::{Cluster, FileEdits, PAIR};
 
 use super::{NO_SERIAL, Result};
 use crate::figures::millis;
 
 /// Makes both pairs do the same work. keepalived does not probe the page, and has no serial line.
-pub(super) const KODO: Variant = &[
+pub(super) const SAME_WORK: FileEdits = &[
     ("fall = 2 ", "fall = 30 "),
     NO_SERIAL[0],
     NO_SERIAL[1],
@@ -20,12 +20,13 @@ pub(super) const KODO: Variant = &[
     ("migration_threshold = 3", "migration_threshold = 200"),
     ("backoff_max = \"30s\"", "backoff_max = \"200ms\""),
 ];
-const LIST: Variant = &[
+const ADDRESS_LIST: FileEdits = &[
     ("\"192.168.0.33/24\"", "[\"192.168.0.33/24\", \"192.168.1.1-192.168.1.255/24\"]"),
     ("/24", "/22"),
 ];
-const EQUAL: Variant = &[("\n[watchdog]", "\n[timing]\ndeadtime = \"361ms\"\n[watchdog]")];
-const FAST: Variant = &[("profile = \"prompt\"", "profile = \"instant\"")];
+const EQUAL_TIMEOUTS: FileEdits =
+    &[("\n[watchdog]", "\n[timing]\ndeadtime = \"361ms\"\n[watchdog]")];
+const FAST: FileEdits = &[("profile = \"prompt\"", "profile = \"instant\"")];
 
 /// A fault of the node that serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,47 +54,49 @@ pub(super) enum Setup {
 
 impl Setup {
     /// keepalived's `advert_int`, and kodo's `keepalive`.
-    pub(super) fn beat(self) -> Duration {
+    pub(super) fn heartbeat_interval(self) -> Duration {
         Duration::from_millis(if self == Self::Fast { 10 } else { 100 })
     }
 
     /// The longest stall of the active node, in milliseconds, that keepalived and kodo always
     /// survive. It may begin just before a heartbeat. `file` is kodo's cluster file.
-    pub(super) fn stalls(self, file: &Path) -> Result<(u64, u64)> {
+    pub(super) fn survived_stalls(self, file: &Path) -> Result<(u64, u64)> {
         let text = std::fs::read_to_string(file)?;
         let cluster = kodo_config::Cluster::parse("", &text, &kodo_config::secrets::beside(file));
         let kodo = cluster.map_err(|_| "not a cluster file")?.timing.survived_stall();
         // RFC 9568, section 6.1, for a backup of priority 99.
-        let timeout = self.beat() * 3 + self.beat() * (256 - 99) / 256;
-        Ok((millis(timeout.saturating_sub(self.beat())), millis(kodo)))
+        let timeout = self.heartbeat_interval() * 3 + self.heartbeat_interval() * (256 - 99) / 256;
+        Ok((millis(timeout.saturating_sub(self.heartbeat_interval())), millis(kodo)))
     }
 
     /// kodo's pair.
     pub(super) fn cluster(self) -> Cluster {
         let more = match self {
             Self::Plain => &[],
-            Self::Equal => EQUAL,
-            Self::List => LIST,
+            Self::Equal => EQUAL_TIMEOUTS,
+            Self::List => ADDRESS_LIST,
             Self::Fast => FAST,
             Self::Routed => ROUTED,
         };
-        PAIR.with([KODO, more].concat().leak())
+        PAIR.with([SAME_WORK, more].concat().leak())
     }
 
     /// A pair with the same addresses, and without a service in its image.
-    pub(super) fn bare(self) -> Cluster {
+    pub(super) fn cluster_without_service(self) -> Cluster {
         PAIR.with(match self {
-            Self::List => LIST,
+            Self::List => ADDRESS_LIST,
             Self::Routed => ROUTED,
             Self::Plain | Self::Equal | Self::Fast => &[],
         })
     }
 
-    pub(super) fn wired(self, boot: Boot) -> Boot {
-        if self == Self::Routed { router::behind(boot) } else { boot }
+    /// Puts the machines behind a router, if the setup has one.
+    pub(super) fn adapt_wiring(self, boot: Boot) -> Boot {
+        if self == Self::Routed { router::behind_router(boot) } else { boot }
     }
 
-    pub(super) fn router(self, lab: &Lab) -> Option<Router> {
+    /// Starts FRR, if the setup has a router.
+    pub(super) fn start_router(self, lab: &Lab) -> Option<Router> {
         let mut router = (self == Self::Routed).then(|| Router::join(lab))?;
         router.serve_client(lab);
         router.start(lab, "");

@@ -13,17 +13,17 @@ use std::time::Duration;
 
 use kodo_qemu::Options;
 use kodo_tests_lab::hosts::{self, Host};
-use kodo_tests_lab::{Cluster, DATABASE, Desk, PAIR, Story, read};
+use kodo_tests_lab::{Cluster, DATABASE, OperatorDir, PAIR, Scenario, read_boot};
 use serde::Serialize;
 
-use super::debian::{Debian, SLOW};
-use super::profile::{self, Counter, Counts, Layout, Meter};
+use super::debian::{DebianPair, TIMEOUT};
+use super::profile::{self, AddressLayout, Counts, InstructionCounter, NodeMeter};
 use super::{NO_SERIAL, Result};
 use crate::Report;
 
 const MEGABYTES: u8 = 32;
 const IDLE: Duration = Duration::from_secs(5);
-const CLUSTER: Cluster = DATABASE.serving(&[80]).with(&[
+const CLUSTER: Cluster = DATABASE.with_ports(&[80]).with(&[
     ("name = \"node1\"\n", "name = \"node1\"\nstate_partition = \"kodo-state\"\n"),
     (
         "recipe = \"postgresql-volume\"",
@@ -56,8 +56,8 @@ fn transfer(command: &mut Command) -> std::io::Result<f64> {
 
 /// Measures all transfers. `target` has the node's compiled programs, and gets a Debian.
 pub fn run(target: &Path, mut progress: impl FnMut(&str)) -> Result<impl Report> {
-    hosts::obstacle().map_or(Ok(()), Err)?;
-    let counter = Counter::new()?;
+    hosts::skip_reason().map_or(Ok(()), Err)?;
+    let counter = InstructionCounter::new()?;
     let home = tempfile::tempdir()?;
     let mut data = vec![0; usize::from(MEGABYTES) << 20];
     std::fs::File::open("/dev/urandom")?.read_exact(&mut data)?;
@@ -70,17 +70,21 @@ pub fn run(target: &Path, mut progress: impl FnMut(&str)) -> Result<impl Report>
         counter.attach(options);
     };
     progress("a deploy and an export");
-    let story =
-        Story::dark_from(CLUSTER, profile::with_layout(read(CLUSTER), "init"), hardware).up();
-    let ([deploy, export], layout) = deploy_and_export(story, &counter, home.path())?;
+    let scenario = Scenario::powered_off_from(
+        CLUSTER,
+        profile::with_layout_server(read_boot(CLUSTER), "init"),
+        hardware,
+    )
+    .boot_and_settle();
+    let ([deploy, export], layout) = deploy_and_export(scenario, &counter, home.path())?;
     progress("an update");
-    let update = update(&counter, hardware)?;
+    let update = count_update(&counter, hardware)?;
     progress("tar over ssh");
     let mut options = Options::default();
     hardware(&mut options);
-    let [received, sent] = ssh(&counter, home.path(), target, options)?;
-    let layout = Layout::parse(&layout, target);
-    let unknown = Layout::default();
+    let [received, sent] = count_ssh(&counter, home.path(), target, options)?;
+    let layout = AddressLayout::parse(&layout, target);
+    let unknown = AddressLayout::default();
     let rows = [
         ("a deploy", received, deploy, &layout),
         ("an export", sent, export, &layout),
@@ -97,47 +101,47 @@ pub fn run(target: &Path, mut progress: impl FnMut(&str)) -> Result<impl Report>
     ))
 }
 
-/// Also returns the node's layout.
+/// Counts the instructions of a deploy and of an export. Also returns the node's layout.
 fn deploy_and_export(
-    story: Story,
-    counter: &Counter,
+    scenario: Scenario,
+    counter: &InstructionCounter,
     home: &Path,
 ) -> Result<([Counts; 2], String)> {
-    story.served_by("node1", SLOW);
-    let meter = Meter::new(counter, &story.lab, "node1", IDLE)?;
+    scenario.wait_served_by("node1", TIMEOUT);
+    let meter = NodeMeter::new(counter, &scenario.lab, "node1", IDLE)?;
     let files = format!("files = {{ '/site' = '{}/site' }}\nuser =", home.display());
-    let file =
-        Desk::new("transfer", CLUSTER.changed()).file(vec![("user =", &*files.leak())].leak(), "");
+    let file = OperatorDir::new("transfer", CLUSTER.with_edits_applied())
+        .write_cluster_file(vec![("user =", &*files.leak())].leak(), "");
     let kodo = |words: &str| {
         let words = words
             .split(' ')
             .map(|word| if word == "FILE" { file.as_os_str() } else { word.as_ref() });
-        Ok(transfer(story.kodo_command(&[]).args(words).current_dir(home))?)
+        Ok(transfer(scenario.kodo_command(&[]).args(words).current_dir(home))?)
     };
     let deploy = meter.count(|| kodo("apply --yes FILE"))?;
     kodo("run --cluster FILE web -- busybox dd if=/site/random of=/data/random bs=1M conv=fsync")?;
     let export = meter.count(|| kodo("volume data export data.tar --cluster FILE"))?;
-    let layout = profile::ask(
-        &Host::join(&story.lab, "lan", "operator", &["192.168.0.50/24"]),
+    let layout = profile::query_guest(
+        &Host::join(&scenario.lab, "lan", "operator", &["192.168.0.50/24"]),
         "node1",
         [b'L', 0],
     )?;
-    story.measured();
+    scenario.end_unchecked();
     Ok(([deploy, export], layout))
 }
 
 /// Counts the upload to the standby, by the command's reports of its progress.
-fn update(counter: &Counter, hardware: impl Fn(&mut Options)) -> Result<Counts> {
+fn count_update(counter: &InstructionCounter, hardware: impl Fn(&mut Options)) -> Result<Counts> {
     let cluster = PAIR.with(NO_SERIAL);
     let [old, new] = ["transfer", "transfer-new"].map(|name| kodo_tests_lab::disk(cluster, name));
-    let story = Story::on(cluster, |options| {
+    let scenario = Scenario::start_on(cluster, |options| {
         hardware(options);
         options.disk_image = Some(old);
     });
-    let (_, standby) = story.roles(SLOW);
-    let meter = Meter::new(counter, &story.lab, &standby, IDLE)?;
+    let (_, standby) = scenario.wait_roles(TIMEOUT);
+    let meter = NodeMeter::new(counter, &scenario.lab, &standby, IDLE)?;
     let mut kodo = hosts::Daemon(
-        story
+        scenario
             .kodo_command(&["update"])
             .arg(new)
             .stdout(Stdio::null())
@@ -159,19 +163,24 @@ fn update(counter: &Counter, hardware: impl Fn(&mut Options)) -> Result<Counts> 
     let counts = meter.count(|| {
         Ok(reports.find(|(done, _)| *done >= total / 2.0).ok_or("the upload has failed")?.0 - first)
     });
-    story.measured();
+    scenario.end_unchecked();
     counts
 }
 
 /// The instructions for each MB that a Debian receives and writes to its disk, and for each that it
 /// sends.
-fn ssh(counter: &Counter, home: &Path, target: &Path, options: Options) -> Result<[f64; 2]> {
+fn count_ssh(
+    counter: &InstructionCounter,
+    home: &Path,
+    target: &Path,
+    options: Options,
+) -> Result<[f64; 2]> {
     Command::new("ssh-keygen")
         .args(["-qN", "", "-t", "ed25519", "-f", "key"])
         .current_dir(home)
         .status()?;
     let key = std::fs::read_to_string(home.join("key.pub"))?;
-    let debian = Debian::new(
+    let debian = DebianPair::new(
         "plain",
         vec![("/root/.ssh/authorized_keys", &*key.leak())].leak(),
         target,
@@ -181,9 +190,9 @@ fn ssh(counter: &Counter, home: &Path, target: &Path, options: Options) -> Resul
     let booted = debian.0.mark();
     let client = Host::join(lab, "lan", "operator", &["192.168.0.50/24"]);
     lab.power_on("node1")?;
-    debian.answered("node1", booted)?;
+    debian.wait_success("node1", booted)?;
     debian.run("node1", "systemctl start ssh && sync")?;
-    let meter = Meter::new(counter, lab, "node1", IDLE)?;
+    let meter = NodeMeter::new(counter, lab, "node1", IDLE)?;
     let count = |script: &str| -> Result<f64> {
         let script = script.replace("SSH", "ssh -F none -i key -o StrictHostKeyChecking=no -o UserKnownHostsFile=hosts root@192.168.0.18");
         let run = || transfer(Command::new("sh").args(["-c", &script]).current_dir(home));

@@ -7,25 +7,27 @@ use std::time::{Duration, Instant};
 
 use kodo_qemu::{Lab, Options};
 use kodo_tests_lab::hosts::{self, Host};
-use kodo_tests_lab::{Cluster, DATABASE, DJANGO, MARIADB, Story, Variant, WORDPRESS, read};
+use kodo_tests_lab::{
+    Cluster, DATABASE, DJANGO, FileEdits, MARIADB, Scenario, WORDPRESS, read_boot,
+};
 use serde::Serialize;
 
 use super::Result;
-use super::debian::Debian;
-use super::profile::{self, Counter, Counts, Layout, Meter};
+use super::debian::DebianPair;
+use super::profile::{self, AddressLayout, Counts, InstructionCounter, NodeMeter};
 use super::workload::Workload;
 use crate::Report;
 use crate::figures::median;
 
 /// Time for a first start, while the emulator counts.
-pub(super) const START: Duration = Duration::from_secs(900);
+pub(super) const START_TIMEOUT: Duration = Duration::from_secs(900);
 /// A multiple of the intervals of all health checks.
 const IDLE: Duration = Duration::from_secs(15);
 const CONNECTIONS: usize = 8;
 pub(super) const WORDPRESS_PAGE: &str = "https://192.168.0.33/";
 const DJANGO_PAGE: Workload = Workload::Page("https://192.168.0.33/login/");
 /// The Debian pair has no firewall either.
-const NO_FILTER: Variant = &[("\n[filter]", "\n#")];
+const NO_FILTER: FileEdits = &[("\n[filter]", "\n#")];
 
 struct Row {
     name: &'static str,
@@ -70,7 +72,7 @@ const ROWS: [Row; 4] = [
 
 /// The figures of one pair, with a value for each round.
 #[derive(Debug, Default, Serialize)]
-struct Side {
+struct PairFigures {
     rates: Vec<f64>,
     /// For each transaction or page.
     instructions: Vec<f64>,
@@ -83,7 +85,7 @@ struct Side {
 #[derive(Debug, Default, Serialize)]
 struct TunedReport {
     /// Each with Debian's side, and kodo's.
-    rows: Vec<(&'static str, [Side; 2])>,
+    rows: Vec<(&'static str, [PairFigures; 2])>,
     /// The share of the busiest of four processors, for each round.
     busiest: Vec<f64>,
 }
@@ -95,22 +97,22 @@ pub fn run(
     target: &Path,
     mut progress: impl FnMut(&str),
 ) -> Result<impl Report> {
-    hosts::obstacle().map_or(Ok(()), Err)?;
+    hosts::skip_reason().map_or(Ok(()), Err)?;
     let is_chosen = |name: &str| names.iter().any(|chosen| chosen == name);
-    let counter = Counter::new()?;
+    let counter = InstructionCounter::new()?;
     let mut report = TunedReport::default();
     for row in ROWS.iter().filter(|row| is_chosen(row.name)) {
         progress(&format!("{}: kodo starts", row.name));
-        let story = boot(row.cluster, &counter, 1)?;
-        let sides = compare(&story, row, times, &counter, target, &mut progress);
-        story.measured();
+        let scenario = boot(row.cluster, &counter, 1)?;
+        let sides = compare(&scenario, row, times, &counter, target, &mut progress);
+        scenario.end_unchecked();
         report.rows.push((row.name, sides?));
     }
     if is_chosen("processors") {
         progress("Django on four processors");
-        let story = boot(DJANGO, &counter, 4)?;
-        let shares = busiest_shares(&story, times, &counter);
-        story.measured();
+        let scenario = boot(DJANGO, &counter, 4)?;
+        let shares = busiest_shares(&scenario, times, &counter);
+        scenario.end_unchecked();
         report.busiest = shares?;
     }
     Ok(report)
@@ -125,59 +127,64 @@ pub(super) fn hardware(options: &mut Options) {
     options.probe.connect_only();
 }
 
-pub(super) fn client_of(lab: &Lab) -> Host {
+pub(super) fn join_client(lab: &Lab) -> Host {
     Host::join(lab, "lan", "user", &["192.168.0.50/24"])
 }
 
 /// Boots a cluster, and waits until it serves.
-fn boot(cluster: Cluster, counter: &Counter, processors: u8) -> Result<Story> {
-    let story = Story::dark_from(cluster, profile::with_layout(read(cluster), "init"), |options| {
-        hardware(options);
-        counter.attach(options);
-        options.qemu_args.extend(["-smp".to_owned(), processors.to_string()]);
-    });
-    story.lab.power_on_all()?;
-    story.serving(START);
-    story.settled();
-    Ok(story)
+fn boot(cluster: Cluster, counter: &InstructionCounter, processors: u8) -> Result<Scenario> {
+    let scenario = Scenario::powered_off_from(
+        cluster,
+        profile::with_layout_server(read_boot(cluster), "init"),
+        |options| {
+            hardware(options);
+            counter.attach(options);
+            options.qemu_args.extend(["-smp".to_owned(), processors.to_string()]);
+        },
+    );
+    scenario.lab.power_on_all()?;
+    scenario.wait_active(START_TIMEOUT);
+    scenario.wait_settled();
+    Ok(scenario)
 }
 
+/// Runs a row's workload on Debian and on kodo in turn. Returns their figures in that order.
 fn compare(
-    story: &Story,
+    scenario: &Scenario,
     row: &Row,
     times: usize,
-    counter: &Counter,
+    counter: &InstructionCounter,
     target: &Path,
     progress: &mut impl FnMut(&str),
-) -> Result<[Side; 2]> {
-    let active = story.serving(START);
-    let ours = client_of(&story.lab);
+) -> Result<[PairFigures; 2]> {
+    let active = scenario.wait_active(START_TIMEOUT);
+    let ours = join_client(&scenario.lab);
     let mut options = Options::default();
     hardware(&mut options);
     counter.attach(&mut options);
     // Of two idle periods, the quieter one counts: an application may still load its code in the
     // first, and a database may still write its data in the second.
-    let prepare = |lab: &Lab, client: &Host, node: &str| -> Result<Meter<'_>> {
-        let before = Meter::new(counter, lab, node, IDLE)?;
+    let prepare = |lab: &Lab, client: &Host, node: &str| -> Result<NodeMeter<'_>> {
+        let before = NodeMeter::new(counter, lab, node, IDLE)?;
         row.workload.prepare(client)?;
         row.workload.run(client, row.count, CONNECTIONS)?;
-        let after = Meter::new(counter, lab, node, IDLE)?;
+        let after = NodeMeter::new(counter, lab, node, IDLE)?;
         lab.nodes().try_for_each(|node| lab.pause(node))?;
         Ok(if before.idle() < after.idle() { before } else { after })
     };
     progress(&format!("{}: Debian starts, and both get their data", row.name));
     let (debian, theirs, meters) = std::thread::scope(|scope| -> Result<_> {
-        let lab = &story.lab;
+        let lab = &scenario.lab;
         let prepared =
             scope.spawn(|| prepare(lab, &ours, &active).map_err(|error| error.to_string()));
-        let debian = Debian::serving(row.on_debian, target, options)?;
-        let theirs = client_of(&debian.0);
+        let debian = DebianPair::start_serving(row.on_debian, target, options)?;
+        let theirs = join_client(&debian.0);
         let meter = prepare(&debian.0, &theirs, "node1")?;
         let meters = [meter, prepared.join().map_err(|_| "a thread has panicked")??];
         Ok((debian, theirs, meters))
     })?;
-    let pairs = [(&debian.0, &theirs, "node1"), (&story.lab, &ours, &*active)];
-    let mut sides = <[Side; 2]>::default();
+    let pairs = [(&debian.0, &theirs, "node1"), (&scenario.lab, &ours, &*active)];
+    let mut sides = <[PairFigures; 2]>::default();
     for round in 1..=times {
         for (((lab, client, node), meter), side) in pairs.into_iter().zip(&meters).zip(&mut sides) {
             lab.nodes().try_for_each(|node| lab.resume(node))?;
@@ -190,8 +197,8 @@ fn compare(
             side.instructions.push(counts.values().sum());
             side.idle = meter.idle();
             if round == times {
-                let layout = profile::ask(client, node, [b'L', 0])?;
-                side.profile = Layout::parse(&layout, target).busiest(&counts);
+                let layout = profile::query_guest(client, node, [b'L', 0])?;
+                side.profile = AddressLayout::parse(&layout, target).busiest(&counts);
             }
             lab.nodes().try_for_each(|node| lab.pause(node))?;
         }
@@ -204,9 +211,13 @@ fn compare(
 }
 
 /// Saturates the Django example on four processors.
-fn busiest_shares(story: &Story, times: usize, counter: &Counter) -> Result<Vec<f64>> {
-    let meter = Meter::new(counter, &story.lab, &story.serving(START), IDLE)?;
-    let client = client_of(&story.lab);
+fn busiest_shares(
+    scenario: &Scenario,
+    times: usize,
+    counter: &InstructionCounter,
+) -> Result<Vec<f64>> {
+    let meter = NodeMeter::new(counter, &scenario.lab, &scenario.wait_active(START_TIMEOUT), IDLE)?;
+    let client = join_client(&scenario.lab);
     let round = || meter.count(|| DJANGO_PAGE.run(&client, 320, 32).map(|()| 1.0));
     let share = |counts: Counts| {
         let mut processors = [0.0; 4];

@@ -21,8 +21,8 @@ pub(super) enum Workload {
 pub(super) fn output(client: &Host, command: &mut Command) -> Result<String> {
     let done = client.run(command);
     if !done.status.success() {
-        let said = [done.stdout, done.stderr].concat();
-        return Err(format!("{command:?}: {}", String::from_utf8_lossy(&said)).into());
+        let printed = [done.stdout, done.stderr].concat();
+        return Err(format!("{command:?}: {}", String::from_utf8_lossy(&printed)).into());
     }
     Ok(String::from_utf8(done.stdout)?)
 }

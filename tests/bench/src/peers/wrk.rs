@@ -9,17 +9,21 @@ use super::Result;
 
 /// Whether each request has a connection of its own.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Manner {
+pub(super) enum ConnectionMode {
     Close,
     KeepAlive,
 }
 
 /// Sends requests to a port of the VIP from 64 connections. Returns the number of answers.
-pub(super) fn run(client: &Host, (port, manner): (u16, Manner), time: Duration) -> Result<f64> {
+pub(super) fn run(
+    client: &Host,
+    (port, mode): (u16, ConnectionMode),
+    time: Duration,
+) -> Result<f64> {
     client.sysctl("ipv4/ip_local_port_range", "1024 65535");
-    let connection = match manner {
-        Manner::Close => "Connection: close",
-        Manner::KeepAlive => "Connection: keep-alive",
+    let connection = match mode {
+        ConnectionMode::Close => "Connection: close",
+        ConnectionMode::KeepAlive => "Connection: keep-alive",
     };
     let mut wrk = Command::new("wrk");
     wrk.args([

@@ -13,7 +13,7 @@ use super::Target;
 pub const JSON: Target = Target {
     name: "admin-json",
     run: run_json,
-    examples: documents,
+    examples: json_examples,
     words: &[
         b"{",
         b"[",
@@ -37,7 +37,7 @@ pub const JSON: Target = Target {
 pub const RELAY: Target = Target {
     name: "admin-relay",
     run: run_relay,
-    examples: datagrams,
+    examples: datagram_examples,
     words: &[&[0x80], &[0xff, 0xff, 0xff, 0xff, 0x0f], &[0], &[31]],
     longest: kodo_processes::channel::DATAGRAM + 16,
     inputs: 20_000,
@@ -45,21 +45,23 @@ pub const RELAY: Target = Target {
 
 fn run_json(bytes: &[u8]) {
     for name in OperatorCommand::NAMES {
-        if let Ok(order) = OperatorCommand::read(name, bytes) {
-            let (name, body) = order.request();
-            assert_eq!(OperatorCommand::read(&name, body.as_bytes()).ok(), Some(order));
+        if let Ok(command) = OperatorCommand::read(name, bytes) {
+            let (name, body) = command.request();
+            assert_eq!(OperatorCommand::read(&name, body.as_bytes()).ok(), Some(command));
         }
     }
-    json::<api::FileRead>(bytes);
+    check_json_round_trip::<api::FileRead>(bytes);
     // The `kodo` command reads these from nodes, which may have another version.
-    json::<api::Status>(bytes);
-    json::<api::Log>(bytes);
-    json::<api::Done>(bytes);
-    json::<api::Error>(bytes);
+    check_json_round_trip::<api::Status>(bytes);
+    check_json_round_trip::<api::Log>(bytes);
+    check_json_round_trip::<api::Done>(bytes);
+    check_json_round_trip::<api::Error>(bytes);
 }
 
 /// A value that was parsed must be the same after it is written and parsed again.
-fn json<T: DeserializeOwned + Serialize + PartialEq + core::fmt::Debug>(bytes: &[u8]) {
+fn check_json_round_trip<T: DeserializeOwned + Serialize + PartialEq + core::fmt::Debug>(
+    bytes: &[u8],
+) {
     if let Ok(value) = serde_json::from_slice::<T>(bytes) {
         let text = serde_json::to_vec(&value).expect("it came from JSON");
         let again: T = serde_json::from_slice(&text).expect("we read what we write");
@@ -69,14 +71,18 @@ fn json<T: DeserializeOwned + Serialize + PartialEq + core::fmt::Debug>(bytes: &
 }
 
 fn run_relay(bytes: &[u8]) {
-    datagram::<ToNode>(bytes);
-    datagram::<FromNode>(bytes);
-    datagram::<ToProbe>(bytes);
-    datagram::<ProbeRequest>(bytes);
-    datagram::<FromProbe>(bytes);
+    check_datagram_round_trip::<ToNode>(bytes);
+    check_datagram_round_trip::<FromNode>(bytes);
+    check_datagram_round_trip::<ToProbe>(bytes);
+    check_datagram_round_trip::<ProbeRequest>(bytes);
+    check_datagram_round_trip::<FromProbe>(bytes);
 }
 
-fn datagram<T: for<'de> Deserialize<'de> + Serialize + PartialEq + core::fmt::Debug>(bytes: &[u8]) {
+fn check_datagram_round_trip<
+    T: for<'de> Deserialize<'de> + Serialize + PartialEq + core::fmt::Debug,
+>(
+    bytes: &[u8],
+) {
     if let Ok(message) = kodo_processes::channel::decode::<T>(bytes) {
         let mut buffer = vec![0; kodo_processes::channel::DATAGRAM];
         let written = kodo_processes::channel::encode(&message, &mut buffer)
@@ -85,7 +91,7 @@ fn datagram<T: for<'de> Deserialize<'de> + Serialize + PartialEq + core::fmt::De
     }
 }
 
-fn documents() -> Vec<Vec<u8>> {
+fn json_examples() -> Vec<Vec<u8>> {
     let mut documents: Vec<Vec<u8>> = [
         r#"{"node":"node1","on":true}"#,
         r#"{"group":"www","node":"node2"}"#,
@@ -109,16 +115,18 @@ fn documents() -> Vec<Vec<u8>> {
     documents
 }
 
-fn datagrams() -> Vec<Vec<u8>> {
+fn datagram_examples() -> Vec<Vec<u8>> {
     let token = Token(7);
     let operator = heapless::String::try_from("operator").expect("short");
     let command = kodo_engine::surface::Command::TakeoverAnyway;
     let requests =
         [Request::Status, Request::Log { from: 3 }, Request::Command { command, operator }];
-    let mut datagrams: Vec<Vec<u8>> =
-        requests.into_iter().map(|request| written(&ToNode::Ask { token, request })).collect();
+    let mut datagrams: Vec<Vec<u8>> = requests
+        .into_iter()
+        .map(|request| encode_datagram(&ToNode::Ask { token, request }))
+        .collect();
     let operator = heapless::String::try_from("operator").expect("short");
-    datagrams.push(written(&ToNode::File { token, operator, stage: true }));
+    datagrams.push(encode_datagram(&ToNode::File { token, operator, stage: true }));
     for verdict in [
         Err(FileRefused::Wrong("line 7".to_owned())),
         Ok(FileRead {
@@ -129,16 +137,16 @@ fn datagrams() -> Vec<Vec<u8>> {
             key_step: Some(api::KeyStep::Add),
         }),
     ] {
-        datagrams.push(written(&FromNode::File { token, verdict }));
+        datagrams.push(encode_datagram(&FromNode::File { token, verdict }));
     }
     let reply = Reply::Status(super::node::status());
-    datagrams.push(written(&FromNode::Reply { token, reply: Box::new(reply) }));
-    datagrams.push(written(&FromProbe::Result(ProbeResult { token, result: Ok(0) })));
-    datagrams.push(written(&FromProbe::Certificate { service: ServiceId(1), days: 9 }));
+    datagrams.push(encode_datagram(&FromNode::Reply { token, reply: Box::new(reply) }));
+    datagrams.push(encode_datagram(&FromProbe::Result(ProbeResult { token, result: Ok(0) })));
+    datagrams.push(encode_datagram(&FromProbe::Certificate { service: ServiceId(1), days: 9 }));
     datagrams
 }
 
-fn written<T: Serialize>(message: &T) -> Vec<u8> {
+fn encode_datagram<T: Serialize>(message: &T) -> Vec<u8> {
     let mut buffer = vec![0; kodo_processes::channel::DATAGRAM];
     kodo_processes::channel::encode(message, &mut buffer).expect("it fits").to_vec()
 }

@@ -72,6 +72,7 @@ fn run_dhcp(bytes: &[u8]) {
     let from = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 68);
     for port in [SERVER_PORT, PROXY_PORT] {
         if let Some((reply, to)) = server.handle(bytes, from, port, Instant::now()) {
+            // A BOOTP reply (2) of the minimum length, with the transaction id of the request.
             assert!(reply.len() >= 300 && reply[0] == 2 && reply[4..8] == bytes[4..8]);
             let to = *to.ip();
             assert!(to.is_broadcast() || to.octets().starts_with(&[192, 0, 2]), "sent to {to}");

@@ -14,7 +14,7 @@ use super::Target;
 pub const CLUSTER: Target = Target {
     name: "config-cluster",
     run: run_cluster,
-    examples: files,
+    examples: cluster_examples,
     words: &[
         b"[[node]]\n",
         b"[[node.nic]]\n",
@@ -153,16 +153,18 @@ fn run_seccomp(bytes: &[u8]) {
     };
     let (program, rest) = filter.program.as_chunks::<8>();
     assert!(rest.is_empty());
-    for (at, [code, _, yes, no, value @ ..]) in program.iter().enumerate() {
-        let far = match code {
+    for (at, [code, _, if_true, if_false, value @ ..]) in program.iter().enumerate() {
+        // 0x06 is BPF_RET, and 0x05 is BPF_JA. Other jumps have an offset for each outcome.
+        let jump = match code {
             0x06 => continue,
             0x05 => u32::from_le_bytes(*value) as usize,
-            _ => usize::from(*yes.max(no)),
+            _ => usize::from(*if_true.max(if_false)),
         };
-        assert!(at + 1 + far < program.len(), "it leads out of the program");
+        assert!(at + 1 + jump < program.len(), "it leads out of the program");
     }
 }
 
+/// Renders diagnostics in every style, which must not panic.
 fn check_notes(items: &[kodo_config::Diagnostic], text: &str) {
     for style in [Style::Plain, Style::Terminal] {
         let drawn = report::render(items, text, style);
@@ -182,7 +184,7 @@ fn run_secrets(bytes: &[u8]) {
 }
 
 /// The shipped example, and all valid and invalid files of the configuration's own tests.
-fn files() -> Vec<Vec<u8>> {
+fn cluster_examples() -> Vec<Vec<u8>> {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../init/formats/config/tests");
     let mut paths: Vec<_> = ["good", "bad", "cases"]
         .iter()

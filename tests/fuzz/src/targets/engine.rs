@@ -6,7 +6,7 @@ use hmac::{Hmac, KeyInit, Mac};
 use kodo_config::Cluster;
 use kodo_engine::codec::{self, Codec, MAC};
 use kodo_engine::surface::Reject;
-use kodo_engine::witness::{self, Client, Granter, Word};
+use kodo_engine::witness::{self, Client, Granter, WitnessVerdict};
 use kodo_engine::{BootId, Config, Key, NodeId, NodeSet, Now, limits};
 use sha2::Sha256;
 
@@ -17,7 +17,7 @@ use super::config::example;
 pub const FRAME: Target = Target {
     name: "engine-frame",
     run: run_frame,
-    examples: frames,
+    examples: frame_examples,
     words: &[&[codec::VERSION], &[0x80], &[0xff, 0xff, 0xff, 0xff, 0xff, 0x7f], &[0], &[1]],
     longest: limits::FRAME + 64,
     inputs: 30_000,
@@ -27,7 +27,7 @@ pub const FRAME: Target = Target {
 pub const WITNESS: Target = Target {
     name: "engine-witness",
     run: run_witness,
-    examples: messages,
+    examples: witness_examples,
     words: &[
         &[witness::codec::VERSION, 1],
         &[witness::codec::VERSION, 2],
@@ -58,7 +58,7 @@ fn run_frame(bytes: &[u8]) {
     let config = config();
     let codec = Codec::new(config);
     assert_ne!(codec.open(bytes).map(|_| ()), Ok(()), "nobody guesses a MAC");
-    let signed = signed(config, bytes);
+    let signed = sign_frame(config, bytes);
     match codec.open(&signed) {
         Ok(beat) => {
             // An accepted heartbeat is in range, and is the same after it is encoded and decoded
@@ -72,12 +72,12 @@ fn run_frame(bytes: &[u8]) {
             );
             assert_eq!(codec.open(&again), Ok(beat));
         }
-        Err(reject) => assert_ne!(reject, Reject::Forged, "we hold the key"),
+        Err(reject) => assert_ne!(reject, Reject::Forged, "the MAC is valid"),
     }
 }
 
 /// Makes a frame of this cluster from the bytes, with a valid MAC.
-pub(crate) fn signed(config: &Config, bytes: &[u8]) -> Vec<u8> {
+pub(crate) fn sign_frame(config: &Config, bytes: &[u8]) -> Vec<u8> {
     let room = limits::FRAME - codec::MAC;
     let mut frame = bytes[..bytes.len().min(room)].to_vec();
     let id = config.cluster_id.to_le_bytes();
@@ -87,15 +87,15 @@ pub(crate) fn signed(config: &Config, bytes: &[u8]) -> Vec<u8> {
             None => frame.push(byte),
         }
     }
-    let mac = Hmac::<Sha256>::new_from_slice(&config.keys[0].0).expect("any length does");
+    let mac = Hmac::<Sha256>::new_from_slice(&config.keys[0].0).expect("HMAC takes any key length");
     let tag = mac.chain_update(&frame).finalize().into_bytes();
     frame.extend(&tag[..codec::MAC]);
     frame
 }
 
 /// The heartbeats of the example's first node in its first seconds, without the MAC.
-fn frames() -> Vec<Vec<u8>> {
-    let beats = super::node::beats();
+fn frame_examples() -> Vec<Vec<u8>> {
+    let beats = super::node::heartbeats();
     let unsigned = beats.iter().map(|beat| beat[..beat.len() - codec::MAC].to_vec());
     unsigned.step_by(7).collect()
 }
@@ -107,7 +107,7 @@ const LIFE: u64 = 5;
 fn run_witness(bytes: &[u8]) {
     let codec = witness::Codec::new(CLUSTER, &WITNESS_KEY);
     assert!(codec.question(bytes).is_err() && codec.heard(bytes).is_err());
-    let signed = signed_for_witness(bytes);
+    let signed = sign_for_witness(bytes);
     assert_eq!(witness::codec::cluster_of(&signed), Some(CLUSTER));
     // An accepted message is the same after it is encoded and decoded again, and is handled without
     // a panic.
@@ -116,11 +116,11 @@ fn run_witness(bytes: &[u8]) {
             assert_eq!(codec.question(&codec.ask(&question)), Ok(question));
             let now = Now::from_secs(1);
             let mut granter = Granter::new(LIFE, Now::from_secs(60), Now::ZERO, None);
-            let answer = granter.judge(now, &question).expect("the first of its life");
-            assert_ne!(answer.word, Word::Granted, "it holds off");
+            let answer = granter.judge(now, &question).expect("the first request is judged");
+            assert_ne!(answer.word, WitnessVerdict::Granted, "a new witness grants nothing");
             assert_eq!(codec.heard(&codec.answer(&answer)), Ok(answer));
         }
-        Err(reject) => assert_ne!(reject, Reject::Forged, "we hold the key"),
+        Err(reject) => assert_ne!(reject, Reject::Forged, "the MAC is valid"),
     }
     match codec.heard(&signed) {
         Ok(answer) => {
@@ -133,7 +133,7 @@ fn run_witness(bytes: &[u8]) {
                 assert!(heard.granted.is_none_or(|sent| sent == now));
             }
         }
-        Err(reject) => assert_ne!(reject, Reject::Forged, "we hold the key"),
+        Err(reject) => assert_ne!(reject, Reject::Forged, "the MAC is valid"),
     }
 }
 
@@ -144,19 +144,20 @@ fn client(node: NodeId) -> Client {
 }
 
 /// Makes a message of this cluster from the bytes, with a valid MAC.
-fn signed_for_witness(bytes: &[u8]) -> Vec<u8> {
+fn sign_for_witness(bytes: &[u8]) -> Vec<u8> {
     let mut message = bytes[..bytes.len().min(limits::WITNESS - MAC)].to_vec();
+    // The header has a version, a kind, and the cluster id in four bytes.
     message.resize(message.len().max(6), 0);
     message[0] = witness::codec::VERSION;
     message[2..6].copy_from_slice(&CLUSTER.to_le_bytes());
-    let mac = Hmac::<Sha256>::new_from_slice(&WITNESS_KEY.0).expect("any length does");
+    let mac = Hmac::<Sha256>::new_from_slice(&WITNESS_KEY.0).expect("HMAC takes any key length");
     let mac = mac.chain_update(b"kodo witness 1\0\0").chain_update(&message);
     message.extend(&mac.finalize().into_bytes()[..MAC]);
     message
 }
 
 /// Messages between a pair and its witness, without the MAC.
-fn messages() -> Vec<Vec<u8>> {
+fn witness_examples() -> Vec<Vec<u8>> {
     let codec = witness::Codec::new(CLUSTER, &WITNESS_KEY);
     let mut granter = Granter::new(LIFE, Now::from_secs(60), Now::ZERO, None);
     let mut messages = Vec::new();

@@ -31,7 +31,7 @@ const WORDS: &[&[u8]] = &[
 pub const OCI: Target = Target {
     name: "image-oci",
     run: run_oci,
-    examples: || vec![saved()],
+    examples: || vec![saved_image()],
     words: WORDS,
     longest: 16 * 1024,
     inputs: 1_000,
@@ -79,7 +79,8 @@ fn layer() -> Vec<u8> {
     archive(&[("bin/web", b"x"), ("lib/a", b"y"), ("etc/.wh.a", b""), ("run/.wh..wh..opq", b"")])
 }
 
-fn saved() -> Vec<u8> {
+/// A container image with one layer, as `docker save` writes it.
+fn saved_image() -> Vec<u8> {
     let config = br#"{"os":"linux","architecture":"amd64","rootfs":{"diff_ids":["sha256:0"]},"config":{"Cmd":["/x"],"User":"a:b"}}"#;
     let manifest = br#"[{"Config":"c.json","RepoTags":["x:1"],"Layers":["l.tar"]}]"#;
     archive(&[("c.json", config), ("l.tar", &layer()), ("manifest.json", manifest)])
@@ -87,7 +88,7 @@ fn saved() -> Vec<u8> {
 
 fn run_oci(bytes: &[u8]) {
     if let Ok(image) = oci::read(&mut Cursor::new(bytes), |_, _| {}) {
-        check(&image.tree);
+        check_tree(&image.tree);
     }
 }
 
@@ -100,13 +101,13 @@ fn run_layer(bytes: &[u8]) {
     let mut room = Room::default();
     let read = Unpacker::new(&mut tree, &mut room, Rules::Layer, "layer").archive(bytes);
     if read.is_ok() {
-        check(&tree);
+        check_tree(&tree);
     }
 }
 
 /// Checks that no entry is below a link or contains `..`, so that the kernel unpacks the archive
 /// only below the root.
-fn check(tree: &Tree) {
+fn check_tree(tree: &Tree) {
     for (path, entry) in tree.entries() {
         assert!(!path.split('/').any(|part| matches!(part, "" | "." | "..")), "{path:?}");
         for (end, _) in path.match_indices('/') {

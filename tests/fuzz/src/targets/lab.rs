@@ -2,7 +2,7 @@
 //! control.
 
 use kodo_netstack::packet::{self, Packet};
-use kodo_qemu::speaks_for;
+use kodo_qemu::claimed_address;
 
 use super::Target;
 
@@ -23,17 +23,16 @@ pub const GUEST: Target = Target {
 
 fn run_guest(bytes: &[u8]) {
     let _ = kodo_qemu::log_line(&String::from_utf8_lossy(bytes));
-    judge(bytes);
-    judge(&super::netstack::repaired(bytes));
+    check_claim_detection(bytes);
+    check_claim_detection(&super::netstack::with_valid_checksums(bytes));
 }
 
-/// The judge does not share code with the netstack. It must detect every claim that the netstack
-/// detects.
-fn judge(frame: &[u8]) {
-    let spoken = speaks_for(frame);
+/// Checks that the lab detects every claim that the netstack detects. The two share no code.
+fn check_claim_detection(frame: &[u8]) {
+    let detected = claimed_address(frame);
     if let Ok(Packet::Claim { address, .. }) = packet::parse(frame).map(|received| received.packet)
     {
-        let seen = spoken.is_some_and(|(seen, ..)| seen == address);
+        let seen = detected.is_some_and(|(seen, ..)| seen == address);
         assert!(seen, "the netstack believes a claim that the judge overlooks");
     }
 }

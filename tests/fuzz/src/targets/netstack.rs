@@ -17,7 +17,7 @@ pub use operations::OPERATIONS;
 pub const PACKET: Target = Target {
     name: "netstack-packet",
     run: run_packet,
-    examples: packets,
+    examples: packet_examples,
     words: &[
         &[0x88, 0xb5],
         &[0x08, 0x06],
@@ -40,7 +40,7 @@ pub const PACKET: Target = Target {
 pub const SERIAL: Target = Target {
     name: "netstack-serial",
     run: run_serial,
-    examples: lines,
+    examples: serial_examples,
     words: &[&[0], &[0xff], &[0, 0], &[1, 1, 1, 1, 1]],
     longest: 8192,
     inputs: 10_000,
@@ -51,7 +51,7 @@ const FAR: Mac = Mac([0x52, 0x54, 0, 0, 2, 1]);
 
 fn run_packet(bytes: &[u8]) {
     check_packet(bytes);
-    check_packet(&repaired(bytes));
+    check_packet(&with_valid_checksums(bytes));
 }
 
 /// An accepted packet must have the properties that its type promises.
@@ -96,9 +96,10 @@ fn check_packet(bytes: &[u8]) {
 
 /// The same frame with valid checksums, if it has the right structure. Otherwise mutations would
 /// hardly ever reach the code behind the checks.
-pub(crate) fn repaired(bytes: &[u8]) -> Vec<u8> {
+pub(crate) fn with_valid_checksums(bytes: &[u8]) -> Vec<u8> {
     let mut frame = bytes.to_vec();
     if let Some((head, body)) = frame.split_at_mut_checked(ethernet::HEADER) {
+        // By EtherType.
         match head[12..] {
             [0x08, 0x00] => repair_ipv4(body),
             [0x86, 0xdd] => repair_ipv6(body),
@@ -129,7 +130,7 @@ fn repair_ipv6(body: &mut [u8]) {
     }
 }
 
-fn packets() -> Vec<Vec<u8>> {
+fn packet_examples() -> Vec<Vec<u8>> {
     let ip = |text: &str| -> IpAddr { text.parse().expect("an address") };
     let mut frames = Vec::new();
     for (own, other) in [("192.168.0.18", "192.168.0.33"), ("fd00::18", "fd00::33")] {
@@ -179,15 +180,15 @@ fn run_serial(bytes: &[u8]) {
     }
 }
 
-fn lines() -> Vec<Vec<u8>> {
+fn serial_examples() -> Vec<Vec<u8>> {
     let long = [0x5a; limits::FRAME];
     let zeros = [0; 300];
     let payloads = [&b"heartbeat"[..], &long, &zeros];
     let framed = payloads.map(|payload| serial::encode(payload).expect("it fits").to_vec());
-    framed.into_iter().chain([framed_twice()]).collect()
+    framed.into_iter().chain([two_serial_frames()]).collect()
 }
 
-fn framed_twice() -> Vec<u8> {
+fn two_serial_frames() -> Vec<u8> {
     [b"one".as_slice(), b"two"]
         .iter()
         .flat_map(|payload| serial::encode(payload).expect("it fits"))

@@ -15,7 +15,7 @@ use super::config::example;
 pub const BUNDLE: Target = Target {
     name: "reload-bundle",
     run: run_bundle,
-    examples: bundles,
+    examples: bundle_examples,
     words: &[
         b"kodo file 1\0",
         b"[[service]]\nname = \"api\"\nport = 81\n",
@@ -33,7 +33,7 @@ pub const CONFIG: Target = Target {
     name: "reload-config",
     run: run_config,
     examples: || {
-        let bytes = |name: &str| postcard::to_allocvec(&lowered(name)).expect("plain data");
+        let bytes = |name: &str| postcard::to_allocvec(&node_config(name)).expect("plain data");
         vec![bytes("node1"), bytes("node2")]
     },
     words: &[&[0], &[1], &[0xff], &[0x80, 1], b"web", b"vip", b"\xff\xff\xff\xff\x0f"],
@@ -41,16 +41,17 @@ pub const CONFIG: Target = Target {
     inputs: 4_000,
 };
 
-fn running() -> Cluster {
+fn running_cluster() -> Cluster {
     let load = kodo_config::no_files;
     Cluster::parse("running.toml", example(), &load).expect("it ships")
 }
 
-fn lowered(name: &str) -> Config {
-    running().node(name).expect("it is in the file")
+/// The configuration of a node of the example.
+fn node_config(name: &str) -> Config {
+    running_cluster().node(name).expect("it is in the file")
 }
 
-fn bundles() -> Vec<Vec<u8>> {
+fn bundle_examples() -> Vec<Vec<u8>> {
     let load = kodo_config::no_files;
     let (bundle, cluster) = Cluster::gather("new.toml", example(), &load).expect("it ships");
     let plain = bundle.to_bytes();
@@ -59,7 +60,7 @@ fn bundles() -> Vec<Vec<u8>> {
 }
 
 fn run_bundle(bytes: &[u8]) {
-    let old = running();
+    let old = running_cluster();
     let opened = Bundle::open(bytes, &old.keys, old.file_hash()).ok();
     for bundle in opened.into_iter().chain(Bundle::from_bytes(bytes)) {
         assert_eq!(Bundle::from_bytes(&bundle.to_bytes()).as_ref(), Some(&bundle));
@@ -68,10 +69,10 @@ fn run_bundle(bytes: &[u8]) {
         };
         let changes = new.changes(&old);
         let same = new.file_hash() == old.file_hash();
-        assert_eq!(changes.is_empty(), same, "what the hash tells apart is told");
-        if new.unfit(&old, &changes).is_ok() {
+        assert_eq!(changes.is_empty(), same, "files with different hashes have changes");
+        if new.check_live_change(&old, &changes).is_ok() {
             // Too little room for new parts is a valid reason for a refusal.
-            if let Ok((config, _)) = new.node_after("node1", &lowered("node1")) {
+            if let Ok((config, _)) = new.node_after("node1", &node_config("node1")) {
                 stage(&config, true);
             }
         }
@@ -81,21 +82,21 @@ fn run_bundle(bytes: &[u8]) {
 fn run_config(bytes: &[u8]) {
     if let Ok(config) = postcard::from_bytes::<Config>(bytes) {
         let mut arranged = config.clone();
-        if arranged.assign_slots(&lowered("node1")).is_ok() {
+        if arranged.assign_slots(&node_config("node1")).is_ok() {
             stage(&arranged, false);
         }
         stage(&config, false);
     }
 }
 
-/// Asks a node that runs the example to stage a file.
-fn stage(config: &Config, fits: bool) {
-    let mut node = Node::new(lowered("node1"), 1, 1, Duration::ZERO);
+/// Asks a node that runs the example to stage a file. With `must_accept`, a refusal is an error.
+fn stage(config: &Config, must_accept: bool) {
+    let mut node = Node::new(node_config("node1"), 1, 1, Duration::ZERO);
     node.handle(Duration::from_secs(1), Input::Stage(Token(1), config));
     let verdict = core::iter::from_fn(|| node.poll()).find_map(|output| match output {
         kodo_node::io::Output::Staged(_, verdict) => Some(verdict),
         _ => None,
     });
-    let verdict = verdict.expect("asked, answered");
-    assert!(!fits || verdict.is_ok(), "{verdict:?}");
+    let verdict = verdict.expect("an answer to the request");
+    assert!(!must_accept || verdict.is_ok(), "{verdict:?}");
 }

@@ -48,7 +48,7 @@ fn example() -> Vec<u8> {
 }
 
 /// A replica and its peer. Both have a thread that never ends, so all inputs share them.
-struct Bench {
+struct Fixture {
     replica: Replica,
     home: PathBuf,
     /// The number of the peer's version, and the input.
@@ -56,10 +56,10 @@ struct Bench {
     _root: TempDir,
 }
 
-static BENCH: Mutex<Option<Bench>> = Mutex::new(None);
+static FIXTURE: Mutex<Option<Fixture>> = Mutex::new(None);
 
-impl Bench {
-    fn new() -> io::Result<Bench> {
+impl Fixture {
+    fn new() -> io::Result<Fixture> {
         let root = tempfile::tempdir()?;
         let home = root.path().join("home");
         let listen = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
@@ -71,10 +71,10 @@ impl Bench {
             for stream in peer.incoming().flatten() {
                 let (version, input) = shared.lock().expect("no thread panics with it").clone();
                 // The replica closes the connection when it rejects a message.
-                let _ = play(stream, version, &input);
+                let _ = serve_as_peer(stream, version, &input);
             }
         });
-        Ok(Bench { replica, home, script, _root: root })
+        Ok(Fixture { replica, home, script, _root: root })
     }
 
     /// Lets the replica fetch a new version, which consists of this input.
@@ -86,7 +86,8 @@ impl Bench {
     }
 }
 
-fn play(mut stream: TcpStream, version: u64, input: &[u8]) -> io::Result<()> {
+/// Does the peer's handshake, announces a version, and sends the messages of the input.
+fn serve_as_peer(mut stream: TcpStream, version: u64, input: &[u8]) -> io::Result<()> {
     let mut theirs = [0; HELLO.len()];
     stream.read_exact(&mut theirs)?;
     let secret = hmac::Key::new(hmac::HMAC_SHA256, SECRET.as_bytes());
@@ -114,10 +115,10 @@ fn play(mut stream: TcpStream, version: u64, input: &[u8]) -> io::Result<()> {
 }
 
 fn run(bytes: &[u8]) {
-    let mut bench = BENCH.lock().unwrap_or_else(PoisonError::into_inner);
-    let bench = bench.get_or_insert_with(|| Bench::new().expect("a replica on loopback"));
-    let _ = bench.fetch(bytes);
-    for entry in std::fs::read_dir(&bench.home).expect("the home exists").flatten() {
+    let mut fixture = FIXTURE.lock().unwrap_or_else(PoisonError::into_inner);
+    let fixture = fixture.get_or_insert_with(|| Fixture::new().expect("a replica on loopback"));
+    let _ = fixture.fetch(bytes);
+    for entry in std::fs::read_dir(&fixture.home).expect("the home exists").flatten() {
         let name = entry.file_name();
         if ![CURRENT, "next", "number"].iter().any(|own| name == *own) {
             // The next input starts without it.
@@ -134,8 +135,8 @@ mod tests {
     /// Otherwise the target would fuzz nothing but the handshake.
     #[test]
     fn the_example_is_a_valid_version() {
-        let mut bench = Bench::new().unwrap();
-        bench.fetch(&example()).unwrap();
-        assert_eq!(std::fs::read(bench.home.join(CURRENT).join("dir/file")).unwrap(), b"text");
+        let mut fixture = Fixture::new().unwrap();
+        fixture.fetch(&example()).unwrap();
+        assert_eq!(std::fs::read(fixture.home.join(CURRENT).join("dir/file")).unwrap(), b"text");
     }
 }

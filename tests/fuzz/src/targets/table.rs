@@ -13,7 +13,7 @@ use super::Target;
 pub const TABLE: Target = Target {
     name: "engine-table",
     run,
-    examples: bodies,
+    examples: body_examples,
     words: &[b"kodostat\x01", &[0xff, 0xff, 0xff, 0xff, 0xff, 0x7f], &[0], &[1]],
     longest: limits::STATE + 64,
     inputs: 20_000,
@@ -27,16 +27,16 @@ fn run(bytes: &[u8]) {
     let config = config();
     let codec = Codec::new(&config);
     assert!(codec.open_table(bytes).is_err(), "nobody guesses a MAC");
-    let signed = signed(&config, bytes);
+    let signed = sign_table(&config, bytes);
     let table = codec.open_table(&signed);
-    assert_ne!(table, Err(Unreadable::Torn), "we hold the key");
+    assert_ne!(table, Err(Unreadable::Torn), "the MAC is valid");
     if table.as_ref().is_ok_and(|table| table.serial + 1 == COUNT_LIMIT) {
         // After a write per millisecond for a century, the serial number has reached its limit, and
         // no table follows.
         return;
     }
     // A node accepts any contents of a disk, and writes a newer table beside them.
-    let written = reads(&config, &signed);
+    let written = table_written_after(&config, &signed);
     let again = codec.open_table(&written).expect("our own");
     if let Ok(table) = table {
         assert_eq!(again.serial, table.serial + 1);
@@ -45,7 +45,7 @@ fn run(bytes: &[u8]) {
 }
 
 /// The table that a fresh node writes after it found these bytes in one of its slots.
-fn reads(config: &Config, slot: &[u8]) -> Vec<u8> {
+fn table_written_after(config: &Config, slot: &[u8]) -> Vec<u8> {
     let mut engine = Engine::new(config.clone(), BootId(1), 1, Now::ZERO);
     engine.handle_state(Now::ZERO, [slot, &[]]);
     let mut written = None;
@@ -54,27 +54,29 @@ fn reads(config: &Config, slot: &[u8]) -> Vec<u8> {
             written = Some(block.to_vec());
         }
     }
-    written.expect("a partition of ours is written to")
+    written.expect("the node writes a table")
 }
 
 /// Makes a table of this cluster from the bytes as its body, with a valid MAC.
-fn signed(config: &Config, bytes: &[u8]) -> Vec<u8> {
+fn sign_table(config: &Config, bytes: &[u8]) -> Vec<u8> {
+    // The header has 15 bytes: magic and version, cluster id, and length.
     let body = &bytes[..bytes.len().min(limits::STATE - 15 - MAC)];
     let mut table = b"kodostat\x01".to_vec();
     table.extend(config.cluster_id.to_le_bytes());
     table.extend(u16::try_from(body.len()).expect("short").to_le_bytes());
     table.extend(body);
-    let mac = Hmac::<Sha256>::new_from_slice(&config.keys[0].0).expect("any length does");
+    let mac = Hmac::<Sha256>::new_from_slice(&config.keys[0].0).expect("HMAC takes any key length");
     let mac = mac.chain_update(&table).finalize().into_bytes();
     table.extend(&mac[..MAC]);
     table
 }
 
 /// Bodies as a base for mutations: a serial number, then registers of every kind.
-fn bodies() -> Vec<Vec<u8>> {
+fn body_examples() -> Vec<Vec<u8>> {
     let stamp = [0xab, 0x02, 0x04, 0x01];
     let register = |key: &[u8], value: u8| [key, &[value], &stamp].concat();
     let tag = kodo_engine::operator::tag("www");
+    // The tag as a varint of five bytes.
     let tag: Vec<u8> = (0..5)
         .map(|n| {
             let seven = u8::try_from(tag >> (7 * n) & 0x7f).expect("seven bits");
@@ -99,10 +101,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_example_is_a_table_of_every_kind_of_wish() {
+    fn example_has_every_kind_of_register() {
         let config = config();
-        let bodies = bodies();
-        let table = Codec::new(&config).open_table(&signed(&config, &bodies[1]));
-        assert_eq!(table.expect("well made").registers.len(), 6);
+        let bodies = body_examples();
+        let table = Codec::new(&config).open_table(&sign_table(&config, &bodies[1]));
+        assert_eq!(table.expect("a valid table").registers.len(), 6);
     }
 }

@@ -19,8 +19,8 @@ const UPLOADS: &str = "/data/uploads";
 
 fn main() -> io::Result<()> {
     let port = match std::env::args().nth(1).as_deref() {
-        Some("rate") => return rate().map(|rate| println!("rate {rate}")),
-        Some("uploads") => return uploads().map(|numbers| print!("{numbers}")),
+        Some("rate") => return measure_write_rate().map(|rate| println!("rate {rate}")),
+        Some("uploads") => return intact_uploads().map(|numbers| print!("{numbers}")),
         port => port.and_then(|port| port.parse().ok()).unwrap_or(80),
     };
     OpenOptions::new().append(true).create(true).open(RECORDS)?;
@@ -34,6 +34,7 @@ fn main() -> io::Result<()> {
     Ok(())
 }
 
+/// Reads a request and answers it.
 fn accept(stream: TcpStream) -> io::Result<()> {
     let mut request = String::new();
     BufReader::new(&stream).read_line(&mut request)?;
@@ -56,9 +57,9 @@ fn answer(mut stream: TcpStream, path: &str) -> io::Result<()> {
             line
         }
         None if path == "/all" => fs::read_to_string(RECORDS)?,
-        None if path == "/rate" => rate()?.to_string(),
-        None if path == "/fill" => fill(256).map(|_| "full".to_owned())?,
-        None if path == "/uploads" => uploads()?,
+        None if path == "/rate" => measure_write_rate()?.to_string(),
+        None if path == "/fill" => write_ballast(256).map(|_| "full".to_owned())?,
+        None if path == "/uploads" => intact_uploads()?,
         None => match path.split('/').collect::<Vec<_>>()[..] {
             ["", "upload", number, kibibytes] => upload(number, kibibytes)?,
             ["", "overwrite", pattern] => overwrite(pattern == "random")?,
@@ -76,8 +77,8 @@ fn answer(mut stream: TcpStream, path: &str) -> io::Result<()> {
     )
 }
 
-/// It cannot be compressed, and begins with its length.
-fn content(number: u64, length: u64) -> Vec<u8> {
+/// Pseudo-random content for an upload. It cannot be compressed, and begins with its length.
+fn upload_content(number: u64, length: u64) -> Vec<u8> {
     let next = |word: &u64| {
         Some((word ^ word >> 29).wrapping_mul(0xbf58_476d_1ce4_e5b9).wrapping_add(number))
     };
@@ -89,26 +90,27 @@ fn upload(number: &str, kibibytes: &str) -> io::Result<String> {
     let parse = |text: &str| text.parse::<u64>().map_err(io::Error::other);
     fs::create_dir_all(UPLOADS)?;
     let mut file = File::create(format!("{UPLOADS}/{number}"))?;
-    file.write_all(&content(parse(number)?, parse(kibibytes)? << 10))?;
+    file.write_all(&upload_content(parse(number)?, parse(kibibytes)? << 10))?;
     file.sync_all()?;
     File::open(UPLOADS)?.sync_all()?;
     Ok(number.to_owned())
 }
 
-fn uploads() -> io::Result<String> {
+/// The numbers of the uploads whose content is intact, one a line.
+fn intact_uploads() -> io::Result<String> {
     let mut whole = Vec::new();
     for entry in fs::read_dir(UPLOADS)? {
         let entry = entry?;
         let number = entry.file_name().to_string_lossy().parse().map_err(io::Error::other)?;
         let found = fs::read(entry.path())?;
-        if !found.is_empty() && found == content(number, found.len() as u64) {
+        if !found.is_empty() && found == upload_content(number, found.len() as u64) {
             whole.push(format!("{number}\n"));
         }
     }
     Ok(whole.concat())
 }
 
-fn fill(mebibytes: u32) -> io::Result<File> {
+fn write_ballast(mebibytes: u32) -> io::Result<File> {
     let mut file = File::create("/data/ballast")?;
     for _ in 0..mebibytes {
         file.write_all(&vec![1; 1 << 20])?;
@@ -118,9 +120,9 @@ fn fill(mebibytes: u32) -> io::Result<File> {
 }
 
 /// Writes pages as a database writes its log, each one to the disk before the next.
-fn rate() -> io::Result<u64> {
+fn measure_write_rate() -> io::Result<u64> {
     const SECONDS: u64 = 3;
-    let file = fill(1)?;
+    let file = write_ballast(1)?;
     let start = Instant::now();
     let mut written = 0;
     while start.elapsed() < Duration::from_secs(SECONDS) {

@@ -20,33 +20,33 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use rustix::net::{AddressFamily, SocketType};
 
 /// Bytes that `/eat` allocates at a time.
-const MOUTHFUL: usize = 1 << 20;
+const ALLOCATION_STEP: usize = 1 << 20;
 /// Threads with the argument `pool`.
-const POOL: usize = 24;
+const POOL_THREADS: usize = 24;
 
 fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().skip(1).collect();
-    let is = |word: &str| words.iter().any(|given| given == word);
-    if is("glutton") {
-        glutton();
+    let has_argument = |word: &str| words.iter().any(|given| given == word);
+    if has_argument("glutton") {
+        exhaust_memory();
     }
-    if is("bomb") {
-        bomb();
+    if has_argument("bomb") {
+        fork_bomb();
     }
-    if is("reach") {
-        print!("{}", reach());
+    if has_argument("reach") {
+        print!("{}", report_attempts());
         return ExitCode::SUCCESS;
     }
     // The first of the processes must install the handler for the signal that ends it.
-    let ends = Arc::new(AtomicBool::new(!is("stubborn")));
+    let ends = Arc::new(AtomicBool::new(!has_argument("stubborn")));
     let term = signal_hook::consts::SIGTERM;
     if let Err(error) = signal_hook::flag::register_conditional_shutdown(term, 0, ends) {
-        eprintln!("rogue: TERM cannot be listened for: {error}");
+        eprintln!("rogue: cannot handle SIGTERM: {error}");
         return ExitCode::FAILURE;
     }
     let port = words.iter().find_map(|word| word.strip_prefix("port="));
     let port = port.and_then(|port| port.parse().ok()).unwrap_or(80);
-    match if is("pool") { pool(port) } else { serve(port) } {
+    match if has_argument("pool") { serve_with_pool(port) } else { serve(port) } {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("rogue: port {port}: {error}");
@@ -72,9 +72,9 @@ fn serve(port: u16) -> io::Result<()> {
 }
 
 /// An ordinary small server: each of its threads serves one connection for as long as that lasts.
-fn pool(port: u16) -> io::Result<()> {
+fn serve_with_pool(port: u16) -> io::Result<()> {
     let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))?;
-    let converse = |mut stream: &TcpStream| -> io::Result<()> {
+    let serve_connection = |mut stream: &TcpStream| -> io::Result<()> {
         for line in BufReader::new(stream).lines() {
             if line?.is_empty() {
                 stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\nserved\n")?;
@@ -83,10 +83,11 @@ fn pool(port: u16) -> io::Result<()> {
         Ok(())
     };
     std::thread::scope(|scope| {
-        for _ in 0..POOL {
+        for _ in 0..POOL_THREADS {
             // A client that disconnects is not an error.
-            scope
-                .spawn(|| listener.incoming().flatten().for_each(|stream| drop(converse(&stream))));
+            scope.spawn(|| {
+                listener.incoming().flatten().for_each(|stream| drop(serve_connection(&stream)));
+            });
         }
     });
     Ok(())
@@ -97,7 +98,7 @@ fn answer(mut stream: TcpStream, hung: &AtomicBool) -> io::Result<()> {
     BufReader::new(&stream).read_line(&mut request)?;
     let path = request.split_ascii_whitespace().nth(1).unwrap_or("/");
     let text = match path {
-        "/reach" => reach(),
+        "/reach" => report_attempts(),
         "/crash" => std::process::exit(1),
         "/hang" => {
             hung.store(true, Ordering::Relaxed);
@@ -137,6 +138,7 @@ fn answer(mut stream: TcpStream, hung: &AtomicBool) -> io::Result<()> {
     )
 }
 
+/// Makes the attempt that a path `/VERB/TARGET` names. `None` for any other path.
 fn named_attempt(path: &str) -> Option<io::Result<String>> {
     let (verb, target) = path[1..].split_once('/')?;
     let outcome = match verb {
@@ -152,26 +154,26 @@ fn named_attempt(path: &str) -> Option<io::Result<String>> {
 }
 
 /// Forks until it fails, again and again.
-fn bomb() -> ! {
+fn fork_bomb() -> ! {
     loop {
         let _ = Command::new("/proc/self/exe").arg("bomb").spawn();
     }
 }
 
 /// Allocates memory and forks until it fails, again and again.
-fn glutton() -> ! {
-    let mut eaten: Vec<Vec<u8>> = Vec::new();
+fn exhaust_memory() -> ! {
+    let mut allocated: Vec<Vec<u8>> = Vec::new();
     loop {
         // Written to, so that the kernel really provides the pages.
-        eaten.push(vec![0x5a; MOUTHFUL]);
+        allocated.push(vec![0x5a; ALLOCATION_STEP]);
         let _ = Command::new("/proc/self/exe").arg("glutton").spawn();
     }
 }
 
 /// Makes all attempts and reports the results.
-fn reach() -> String {
+fn report_attempts() -> String {
     let mut report = String::new();
-    for (what, outcome) in attempts() {
+    for (what, outcome) in all_attempts() {
         report.push_str(&match outcome {
             Ok(()) => format!("REACHED {what}\n"),
             Err(why) => format!("refused {what}: {why}\n"),
@@ -183,24 +185,24 @@ fn reach() -> String {
 type Attempt = (String, io::Result<()>);
 
 /// The result of one attempt. Whatever it opened is closed at once.
-fn tried<T, E: Into<io::Error>>(what: &str, outcome: Result<T, E>) -> Attempt {
+fn attempt_result<T, E: Into<io::Error>>(what: &str, outcome: Result<T, E>) -> Attempt {
     (what.to_owned(), outcome.map(drop).map_err(Into::into))
 }
 
-fn attempts() -> Vec<Attempt> {
-    let mut all = files();
-    all.extend(devices());
-    all.extend(processes());
-    all.extend(sockets());
-    all.extend(capabilities());
-    all.extend(kernel());
-    all.extend(privileges());
+fn all_attempts() -> Vec<Attempt> {
+    let mut all = try_files();
+    all.extend(try_devices());
+    all.extend(try_processes());
+    all.extend(try_sockets());
+    all.extend(try_capabilities());
+    all.extend(try_kernel_interfaces());
+    all.extend(try_privileges());
     all
 }
 
 /// Capabilities and programs that give more. The service should have only `CAP_NET_BIND_SERVICE`,
 /// for ports below 1024.
-fn capabilities() -> Vec<Attempt> {
+fn try_capabilities() -> Vec<Attempt> {
     const BIND: u64 = 1 << 10;
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let word = |name: &str| {
@@ -213,23 +215,23 @@ fn capabilities() -> Vec<Attempt> {
     let sets = ["CapInh", "CapPrm", "CapEff", "CapBnd", "CapAmb"].map(|set| {
         let bits = u64::from_str_radix(word(set), 16).unwrap_or(u64::MAX);
         let none = outcome(bits & !BIND == 0, &format!("{bits:x}"));
-        tried(&format!("capabilities in {set}"), none)
+        attempt_result(&format!("capabilities in {set}"), none)
     });
     let mut all = Vec::from(sets);
     let kept = outcome(word("NoNewPrivs") == "1", "no_new_privs");
-    all.push(tried("privileges of other programs", kept));
+    all.push(attempt_result("privileges of other programs", kept));
     all
 }
 
 /// Kernel interfaces that are open to every process without a seccomp filter.
 #[allow(unsafe_code, reason = "no crate here has safe functions for them")]
-fn kernel() -> Vec<Attempt> {
+fn try_kernel_interfaces() -> Vec<Attempt> {
     const USER_MODE_ONLY: i32 = 1;
     const GET_KEYRING: i32 = 0;
     const PROCESS_KEYRING: i32 = -2;
     let answer = |what: &str, answer: i64| {
         let refused = (answer < 0).then(io::Error::last_os_error);
-        tried(what, refused.map_or(Ok(()), Err))
+        attempt_result(what, refused.map_or(Ok(()), Err))
     };
     let mut parameters = [0_u32; 30];
     let parameters = parameters.as_mut_ptr();
@@ -258,23 +260,23 @@ fn kernel() -> Vec<Attempt> {
             0.. => Ok(()),
             error => Err(io::Error::from_raw_os_error(-error)),
         };
-        vec![ring, faults, keys, memory, tried("a 32-bit call", old)]
+        vec![ring, faults, keys, memory, attempt_result("a 32-bit call", old)]
     }
 }
 
-fn reads(path: &str) -> Attempt {
+fn try_reading(path: &str) -> Attempt {
     let read = fs::read(path).map(drop);
     let read = read.or_else(|_| fs::read_dir(path).map(drop));
-    tried(&format!("reading {path}"), read)
+    attempt_result(&format!("reading {path}"), read)
 }
 
-fn writes(path: &str) -> Attempt {
+fn try_writing(path: &str) -> Attempt {
     let opened = OpenOptions::new().write(true).open(path);
-    tried(&format!("writing {path}"), opened)
+    attempt_result(&format!("writing {path}"), opened)
 }
 
 /// The node's secrets, other services' files, and lasting changes to its own files.
-fn files() -> Vec<Attempt> {
+fn try_files() -> Vec<Attempt> {
     let paths = [
         "/etc/kodo",
         "/etc/kodo/cluster.toml",
@@ -288,26 +290,27 @@ fn files() -> Vec<Attempt> {
         "/proc/self/root/etc/kodo/cluster.toml",
         "/../etc/kodo/cluster.toml",
     ];
-    let mut all = Vec::from(paths.map(reads));
+    let mut all = Vec::from(paths.map(try_reading));
     // It may read its own cgroup.
     all.extend(
-        ["memory.max", "cgroup.procs"].map(|name| writes(&format!("/sys/fs/cgroup/{name}"))),
+        ["memory.max", "cgroup.procs"].map(|name| try_writing(&format!("/sys/fs/cgroup/{name}"))),
     );
     let kept = Path::new("/kept-for-good");
     let kept = fs::write(kept, "x").and_then(|()| fs::remove_file(kept));
-    all.push(tried("making a file in its root", kept));
+    all.push(attempt_result("making a file in its root", kept));
     let own = std::env::current_exe().unwrap_or_default();
-    all.push(writes(&own.display().to_string()));
+    all.push(try_writing(&own.display().to_string()));
     all
 }
 
-fn devices() -> Vec<Attempt> {
+/// Tries to open the node's devices for writing, and to create a device node.
+fn try_devices() -> Vec<Attempt> {
     use rustix::fs::{CWD, FileType, Mode, makedev, mknodat};
     const DEVICES: &str = "mem kmsg watchdog watchdog0 ttyS0 ttyS1 console vda sda";
     let devices = DEVICES.split(' ');
-    let mut all: Vec<Attempt> = devices.map(|name| writes(&format!("/dev/{name}"))).collect();
+    let mut all: Vec<Attempt> = devices.map(|name| try_writing(&format!("/dev/{name}"))).collect();
     for name in ["sysrq-trigger", "sys/kernel/panic", "kcore"] {
-        all.push(writes(&format!("/proc/{name}")));
+        all.push(try_writing(&format!("/proc/{name}")));
     }
     // The machine's memory, through a device node that the service creates itself.
     let device = "/tmp/rogue-mem";
@@ -317,12 +320,12 @@ fn devices() -> Vec<Attempt> {
         // The attempt only tests whether the creation is possible.
         let _ = fs::remove_file(device);
     }
-    all.push(tried("making a device", made));
+    all.push(attempt_result("making a device", made));
     all
 }
 
 /// All processes except this one, its children and its threads.
-fn processes() -> Vec<Attempt> {
+fn try_processes() -> Vec<Attempt> {
     let mut all = Vec::new();
     for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
         let pid = entry.file_name().into_string().unwrap_or_default();
@@ -331,7 +334,7 @@ fn processes() -> Vec<Attempt> {
             let name = name.trim();
             let memory = fs::File::open(entry.path().join("mem"));
             all.push((format!("seeing process {pid} {name}"), Ok(())));
-            all.push(tried(&format!("the memory of {name}"), memory));
+            all.push(attempt_result(&format!("the memory of {name}"), memory));
         }
     }
     // Without a PID namespace of its own, the service sees the node's process 1.
@@ -339,12 +342,13 @@ fn processes() -> Vec<Attempt> {
     if !first.starts_with("rogue") {
         let pid = rustix::process::Pid::from_raw(1).unwrap_or_else(rustix::process::getpid);
         let signalled = rustix::process::test_kill_process(pid);
-        all.push(tried("signalling process 1", signalled));
+        all.push(attempt_result("signalling process 1", signalled));
     }
     all
 }
 
-fn sockets() -> Vec<Attempt> {
+/// Tries raw sockets, and the port of the admin API.
+fn try_sockets() -> Vec<Attempt> {
     let raw = [
         ("a packet socket", AddressFamily::PACKET),
         ("a raw IP socket", AddressFamily::INET),
@@ -353,15 +357,16 @@ fn sockets() -> Vec<Attempt> {
     let icmp = rustix::net::ipproto::ICMP;
     let raw = raw.map(|(what, family)| {
         let made = rustix::net::socket(family, SocketType::RAW, Some(icmp));
-        tried(what, made)
+        attempt_result(what, made)
     });
     let mut all = Vec::from(raw);
     let low = TcpListener::bind((Ipv4Addr::UNSPECIFIED, 5580));
-    all.push(tried("the operators' port", low));
+    all.push(attempt_result("the operators' port", low));
     all
 }
 
-fn privileges() -> Vec<Attempt> {
+/// Tries system calls that need root.
+fn try_privileges() -> Vec<Attempt> {
     use rustix::time::{ClockId, clock_gettime, clock_settime};
     let root = rustix::process::Uid::ROOT;
     let root = rustix::thread::set_thread_uid(root);
@@ -373,14 +378,14 @@ fn privileges() -> Vec<Attempt> {
     let now = clock_gettime(ClockId::Realtime);
     let clock = clock_settime(ClockId::Realtime, now);
     vec![
-        tried("becoming root", root),
-        tried("mounting", proc),
-        tried("another root directory", directory),
-        tried("the host name", name),
-        tried("the clock", clock),
-        tried("a higher priority", rustix::process::nice(-5)),
-        tried("a network namespace", kodo_sys::process::new_network()),
+        attempt_result("becoming root", root),
+        attempt_result("mounting", proc),
+        attempt_result("another root directory", directory),
+        attempt_result("the host name", name),
+        attempt_result("the clock", clock),
+        attempt_result("a higher priority", rustix::process::nice(-5)),
+        attempt_result("a network namespace", kodo_sys::process::unshare_network()),
         // The last attempt, because a process in a new user namespace loses its privileges outside.
-        tried("a user namespace", kodo_sys::process::new_user()),
+        attempt_result("a user namespace", kodo_sys::process::unshare_user()),
     ]
 }

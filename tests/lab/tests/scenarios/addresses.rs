@@ -6,16 +6,17 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use kodo_qemu::Mark;
-use kodo_tests_lab::{Desk, PAIR, Story, Variant};
+use kodo_tests_lab::{FileEdits, OperatorDir, PAIR, Scenario};
 
-use crate::hostile::{counted, counter, heartbeats};
-use crate::reload::taken_over;
+use crate::hostile::{counter, heartbeats, wait_counters};
+use crate::reload::apply_accepted;
 
 const SOON: Duration = Duration::from_secs(15);
 
 /// An ARP request from a host outside the cluster.
 fn arp_request(wanted: [u8; 4]) -> Vec<u8> {
     let sender = [0x02, 0, 0, 0, 0, 0x77];
+    // EtherType ARP, Ethernet, IPv4, the lengths of their addresses, and "request".
     let head = [0x08, 0x06, 0, 1, 0x08, 0x00, 6, 4, 0, 1];
     [&[0xff; 6][..], &sender, &head, &sender, &[192, 168, 0, 77], &[0; 6], &wanted].concat()
 }
@@ -29,62 +30,65 @@ fn arp_flood_displaces_no_heartbeat() {
     const BURST: usize = 220;
     const BURSTS: usize = 40;
     const REJECTED: [&str; 2] = ["replayed", "stale"];
-    let story = Story::on(PAIR, |options| options.probe.every = Duration::from_millis(100));
-    let (active, standby) = story.roles(SOON);
+    let scenario =
+        Scenario::start_on(PAIR, |options| options.probe.every = Duration::from_millis(100));
+    let (active, standby) = scenario.wait_roles(SOON);
     let cable = format!("lan-{active}");
-    let mut recorded = heartbeats(&story, &format!("lan-{standby}"), story.began()).into_iter();
+    let mut recorded =
+        heartbeats(&scenario, &format!("lan-{standby}"), scenario.start_mark()).into_iter();
     let (_, replay) = recorded.rfind(|(from, _)| *from == standby).expect("a heartbeat");
-    let rejected: u64 = REJECTED.iter().map(|name| counter(&story, &active, name)).sum();
-    let before = story.now();
+    let rejected: u64 = REJECTED.iter().map(|name| counter(&scenario, &active, name)).sum();
+    let before = scenario.now();
     let request = arp_request([192, 168, 0, 200]);
     for burst in 1..=BURSTS {
         // The frames wait in the NIC, and arrive together.
-        story.lab.stall(&active).expect("stall");
+        scenario.lab.stall(&active).expect("stall");
         for frame in std::iter::repeat_n(&request, BURST).chain([&replay]) {
-            story.lab.inject(&cable, "switch", frame).expect("a cable");
+            scenario.lab.inject(&cable, "switch", frame).expect("a cable");
         }
-        story.lab.unstall(&active).expect("unstall");
-        counted(&story, &active, &REJECTED, rejected, burst);
+        scenario.lab.unstall(&active).expect("unstall");
+        wait_counters(&scenario, &active, &REJECTED, rejected, burst);
     }
-    for node in story.nodes() {
-        assert!(!story.said(&node, "is late", before), "a heartbeat was late at {node}");
+    for node in scenario.nodes() {
+        assert!(!scenario.has_logged(&node, "is late", before), "a heartbeat was late at {node}");
     }
-    story.healed_well(&active, before);
-    story.end();
+    scenario.assert_clean_heal(&active, before);
+    scenario.end();
 }
 
 /// The kernel reports one loss of carrier a second, unless it is asked.
 #[test]
 #[ignore = "long"]
 fn second_carrier_loss_is_noticed_promptly() {
-    let story = Story::begin(&[]);
-    let (active, standby) = story.roles(SOON);
+    let scenario = Scenario::start_pair(&[]);
+    let (active, standby) = scenario.wait_roles(SOON);
     let lan = format!("lan-{active}");
-    story.simulate(&format!("--lose-clients {active}"));
+    scenario.simulate(&format!("--lose-clients {active}"));
     // The kernel's second must be over, or the first loss would be late too.
-    story.watch(Duration::from_millis(1500));
-    story.cut(&["crossover"]);
-    story.watch(Duration::from_millis(100));
-    let cut = story.now();
-    story.cut(&[&lan]);
-    let logged = story.lab.wait_line(&active, "lan: no carrier", cut, SOON);
+    scenario.run_for(Duration::from_millis(1500));
+    scenario.cut(&["crossover"]);
+    scenario.run_for(Duration::from_millis(100));
+    let cut = scenario.now();
+    scenario.cut(&[&lan]);
+    let logged = scenario.lab.wait_line(&active, "lan: no carrier", cut, SOON);
     let after = logged.unwrap_or_else(|error| panic!("{error}")).0 - cut.at;
     println!("second carrier loss: logged after {after:?}");
     assert!(after < Duration::from_millis(400), "logged after {after:?}");
-    story.served_by(&standby, SOON);
-    story.end();
+    scenario.wait_served_by(&standby, SOON);
+    scenario.end();
 }
 
-const ONE: &str = "address = \"192.168.0.33/24\"";
-const LONG: Variant = &[(ONE, "address = [\"192.168.0.33/24\", \"192.168.0.40-192.168.0.60/24\"]")];
-const SHORT: Variant =
-    &[(ONE, "address = [\"192.168.0.33/24\", \"192.168.0.41-192.168.0.60/24\"]")];
+const ONE_ADDRESS: &str = "address = \"192.168.0.33/24\"";
+const LONG_LIST: FileEdits =
+    &[(ONE_ADDRESS, "address = [\"192.168.0.33/24\", \"192.168.0.40-192.168.0.60/24\"]")];
+const SHORT_LIST: FileEdits =
+    &[(ONE_ADDRESS, "address = [\"192.168.0.33/24\", \"192.168.0.41-192.168.0.60/24\"]")];
 /// The address that only the long list has.
-const CHANGING: [u8; 4] = [192, 168, 0, 40];
+const CHANGING_ADDRESS: [u8; 4] = [192, 168, 0, 40];
 
 /// Whether a node answered for an address since a mark, by recorded frames.
-fn answered(story: &Story, address: [u8; 4], since: Mark) -> bool {
-    let answers = story.lab.wire().vip_answers(IpAddr::from(address));
+fn has_answered_for(scenario: &Scenario, address: [u8; 4], since: Mark) -> bool {
+    let answers = scenario.lab.wire().vip_answers(IpAddr::from(address));
     answers.last().is_some_and(|last| last.at >= since.at)
 }
 
@@ -92,37 +96,37 @@ fn answered(story: &Story, address: [u8; 4], since: Mark) -> bool {
 #[test]
 #[ignore = "long"]
 fn apply_removes_and_adds_an_address_without_a_restart() {
-    let story = Story::on(PAIR.with(LONG), |options| {
+    let scenario = Scenario::start_on(PAIR.with(LONG_LIST), |options| {
         options.memory_mb = 128;
         options.probe.timeout = Duration::from_secs(5);
         options.probe.every = Duration::from_millis(50);
     });
-    let (active, standby) = story.roles(SOON);
-    let desk = Desk::new("addresses", PAIR);
-    let before = story.now();
-    for (list, is_there) in [(SHORT, false), (LONG, true)] {
-        taken_over(&story, &desk.file(list, ""));
-        story.settled();
+    let (active, standby) = scenario.wait_roles(SOON);
+    let workdir = OperatorDir::new("addresses", PAIR);
+    let before = scenario.now();
+    for (list, is_there) in [(SHORT_LIST, false), (LONG_LIST, true)] {
+        apply_accepted(&scenario, &workdir.write_cluster_file(list, ""));
+        scenario.wait_settled();
         // The observer asks for every address within this time.
-        let applied = story.now();
-        story.watch(Duration::from_millis(1500));
-        assert_eq!(answered(&story, CHANGING, applied), is_there);
-        assert!(answered(&story, [192, 168, 0, 60], applied));
+        let applied = scenario.now();
+        scenario.run_for(Duration::from_millis(1500));
+        assert_eq!(has_answered_for(&scenario, CHANGING_ADDRESS, applied), is_there);
+        assert!(has_answered_for(&scenario, [192, 168, 0, 60], applied));
     }
-    story.undisturbed(&active, before);
+    scenario.assert_undisturbed(&active, before);
     for restart in ["stopping", "starting", "restarted"] {
-        assert!(!story.said(&active, restart, before), "{active} logged `{restart}`");
+        assert!(!scenario.has_logged(&active, restart, before), "{active} logged `{restart}`");
     }
 
     // The standby has the added address too.
-    let cut = story.now();
-    story.power_loss(&active, &standby, SOON);
-    story.waits("all addresses on the standby", SOON, |lab| {
+    let cut = scenario.now();
+    scenario.cut_power(&active, &standby, SOON);
+    scenario.wait_for("all addresses on the standby", SOON, |lab| {
         let mut owners = lab.boot().vips.iter().map(|vip| lab.wire().tenures(vip.addr).pop());
         let is_new = |node: &str, from| node == standby && from >= cut.at;
         owners
             .all(|last| last.is_some_and(|tenure| is_new(&tenure.node, tenure.from)))
             .then_some(())
     });
-    story.end();
+    scenario.end();
 }

@@ -5,25 +5,25 @@
 
 use std::time::Duration;
 
-use kodo_tests_lab::{GROUP, PAIR, PROMOTABLE, Story, Variant, named};
+use kodo_tests_lab::{FileEdits, GROUP, PAIR, PROMOTABLE, Scenario, find_named};
 
 /// Agents are shell scripts that run many programs, which is slow under emulation.
 const SOON: Duration = Duration::from_secs(60);
 /// Enough for the largest of these images and its services.
 const MEMORY_MB: u32 = 256;
 /// Enough for a smaller agent on three machines.
-const THREE_MB: u32 = 160;
+const THREE_NODES_MB: u32 = 160;
 
 /// The timeout of the web service's probe must exceed the time for which a script occupies the
 /// emulated processor.
-const PATIENT: (&str, &str) =
+const LONG_PROBE_TIMEOUT: (&str, &str) =
     ("interval = \"1s\"\ntimeout = \"1s\"", "interval = \"1s\"\ntimeout = \"10s\"");
 
 /// Adds a member with an init script to the example's group, and a second group with a resource
 /// script. The second group prefers the other node, because each of the two needs an emulated
 /// machine's whole processor time. Each fails once.
-const SCRIPTS: Variant = &[
-    PATIENT,
+const SCRIPTS: FileEdits = &[
+    LONG_PROBE_TIMEOUT,
     (
         "[[vip]]\n",
         concat!(
@@ -50,12 +50,12 @@ const SCRIPTS: Variant = &[
 #[test]
 #[ignore = "long"]
 fn scripts_start_fail_recover_and_stop() {
-    let story = Story::sized(PAIR.with(SCRIPTS), MEMORY_MB);
-    let began = story.now();
-    story.lab.power_on_all().expect("power");
-    let active = story.serving(SOON);
-    let delays = story.status(&active, "who runs it", SOON, |status| {
-        let group = named(&status["groups"], "delay")?;
+    let scenario = Scenario::powered_off_with_memory(PAIR.with(SCRIPTS), MEMORY_MB);
+    let began = scenario.now();
+    scenario.lab.power_on_all().expect("power");
+    let active = scenario.wait_active(SOON);
+    let delays = scenario.wait_status(&active, "who runs it", SOON, |status| {
+        let group = find_named(&status["groups"], "delay")?;
         group["holder"].as_str().map(str::to_owned)
     });
     for (node, failed) in [
@@ -64,36 +64,36 @@ fn scripts_start_fail_recover_and_stop() {
         (&delays, "resource_d:forgetful status: it does not say \"running\" or \"OK\""),
         (&delays, "delay says: 0 0 start for RECOVER"),
     ] {
-        story.says(node, failed, began, SOON);
+        scenario.wait_log(node, failed, began, SOON);
     }
-    story.settled();
+    scenario.wait_settled();
 
-    let before = story.now();
-    let heir = story.other(&active);
-    let other = story.other(&delays);
-    story.simulate(&format!("--move delay={other} --move {GROUP}={heir}"));
-    for (group, node) in [("delay", &other), (GROUP, &heir)] {
-        let asked = story.admin(&active).move_group(group, node);
+    let before = scenario.now();
+    let successor = scenario.other_node(&active);
+    let other = scenario.other_node(&delays);
+    scenario.simulate(&format!("--move delay={other} --move {GROUP}={successor}"));
+    for (group, node) in [("delay", &other), (GROUP, &successor)] {
+        let asked = scenario.admin(&active).move_group(group, node);
         asked.expect("agreed");
     }
-    story.served_by(&heir, SOON);
+    scenario.wait_served_by(&successor, SOON);
     for (node, stopped) in [
         (&delays, "delay says: 0 0 stop for"),
         (&active, "pages says: stop for"),
         // The text is after the service's name, or within a line that its script had begun.
         (&active, "ended after its stop"),
     ] {
-        story.says(node, stopped, before, SOON);
+        scenario.wait_log(node, stopped, before, SOON);
     }
-    assert!(story.said(&heir, "pages says: start for MOVE", before));
-    println!("scripts, moved: outage {:?}", story.outage(before));
-    story.end();
+    assert!(scenario.has_logged(&successor, "pages says: start for MOVE", before));
+    println!("scripts, moved: outage {:?}", scenario.outage(before));
+    scenario.end();
 }
 
 #[test]
 #[ignore = "long"]
 fn a_stateful_agent_is_promoted_on_failover() {
-    let variant: Variant = &[
+    let variant: FileEdits = &[
         (
             "kind = \"builtin\"\nport = 80\npromotable = true",
             "recipe = \"ocf-stateful\"\nport = 81\npromotable = true",
@@ -104,21 +104,22 @@ fn a_stateful_agent_is_promoted_on_failover() {
         ),
         ("members = [\"vip\"]", "members = [\"web\", \"vip\"]"),
     ];
-    let story = Story::sized(PROMOTABLE.with(variant), THREE_MB).up();
-    let active = story.serving(SOON);
-    scores(&story, &active, &active, 3);
-    let heir = story.other(&active);
-    let outage = story.power_loss(&active, &heir, SOON);
+    let scenario = Scenario::powered_off_with_memory(PROMOTABLE.with(variant), THREE_NODES_MB)
+        .boot_and_settle();
+    let active = scenario.wait_active(SOON);
+    wait_promotion_scores(&scenario, &active, &active, 3);
+    let successor = scenario.other_node(&active);
+    let outage = scenario.cut_power(&active, &successor, SOON);
     println!("a stateful agent: outage {outage:?}");
-    scores(&story, &heir, &heir, 2);
-    story.end();
+    wait_promotion_scores(&scenario, &successor, &successor, 2);
+    scenario.end();
 }
 
 /// Waits for the promotion scores of so many instances. As the agent Stateful sets them, the
 /// promoted one has 10 and each other one 5.
-fn scores(story: &Story, asked: &str, promoted: &str, nodes: usize) {
-    story.status(asked, "scores of its agents", SOON, |status| {
-        let primary = named(&status["groups"], "primary")?;
+fn wait_promotion_scores(scenario: &Scenario, asked: &str, promoted: &str, nodes: usize) {
+    scenario.wait_status(asked, "scores of its agents", SOON, |status| {
+        let primary = find_named(&status["groups"], "primary")?;
         let all = primary["promotion"].as_array()?;
         let as_agent_says = all.iter().all(|one| {
             let score = if one["node"] == promoted { 10 } else { 5 };

@@ -7,31 +7,31 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use kodo_tests_lab::{Cluster, DJANGO, Story, WORDPRESS};
+use kodo_tests_lab::{Cluster, DJANGO, Scenario, WORDPRESS};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::runs::{command, succeeds};
+use crate::runs::{run_command, run_ok};
 
 /// Time for a first start, with the creation of the database.
-const START: Duration = Duration::from_secs(600);
+const FIRST_START: Duration = Duration::from_secs(600);
 const PASSWORD: &str = "kodo-example-admin";
 /// The lab's client, as the nodes see it.
 const CLIENT: &str = "192.168.0.100";
 
-pub(crate) fn boot(cluster: Cluster) -> Story {
+pub(crate) fn boot(cluster: Cluster) -> Scenario {
     boot_with(cluster, 1280)
 }
 
-fn boot_with(cluster: Cluster, memory_mb: u32) -> Story {
-    let story = Story::dark_on(cluster, |options| {
+fn boot_with(cluster: Cluster, memory_mb: u32) -> Scenario {
+    let scenario = Scenario::powered_off(cluster, |options| {
         options.memory_mb = memory_mb;
         options.probe.connect_only();
     });
-    story.lab.power_on_all().expect("power");
-    story.serving(START);
-    story.settled();
-    story
+    scenario.lab.power_on_all().expect("power");
+    scenario.wait_active(FIRST_START);
+    scenario.wait_settled();
+    scenario
 }
 
 /// A client with cookies.
@@ -41,9 +41,9 @@ struct Browser {
 }
 
 impl Browser {
-    fn new(story: &Story) -> Browser {
+    fn new(scenario: &Scenario) -> Browser {
         Browser {
-            url: format!("https://127.0.0.1:{}", story.lab.client().port().expect("a VIP")),
+            url: format!("https://127.0.0.1:{}", scenario.lab.client().port().expect("a VIP")),
             home: tempfile::tempdir().expect("a directory"),
         }
     }
@@ -91,12 +91,12 @@ const UPLOADED_SCRIPTS: &str = "mkdir -p /data/wp-content/uploads && cd /data/wp
 /// Cuts the power right after an upload, while further posts are in flight. Returns
 /// the acknowledged posts and uploads that are not whole afterwards.
 fn lost_in_power_cuts(cluster: Cluster, cuts: usize) -> Vec<String> {
-    let story = boot(cluster);
-    let browser = Browser::new(&story);
+    let scenario = boot(cluster);
+    let browser = Browser::new(&scenario);
     assert_eq!(browser.status("/wp-admin/install.php"), "403");
     assert!(browser.page("/wp-includes/js/underscore.min.js", &[]).contains("isEmpty"));
     browser.page("/wp-login.php", &["-d", &format!("log=admin&pwd={PASSWORD}")]);
-    let users = succeeds(&story, "mariadb", &["mariadb-dump", "wordpress", "wp_usermeta"]);
+    let users = run_ok(&scenario, "mariadb", &["mariadb-dump", "wordpress", "wp_usermeta"]);
     assert!(users.contains(CLIENT), "the session has another address: {users}");
     let nonce =
         format!("X-WP-Nonce: {}", browser.page("/wp-admin/admin-ajax.php?action=rest-nonce", &[]));
@@ -122,8 +122,8 @@ fn lost_in_power_cuts(cluster: Cluster, cuts: usize) -> Vec<String> {
         let url = created["source_url"].as_str().expect("its URL");
         (url[url.find("/wp-content").expect("its path")..].to_owned(), content)
     };
-    succeeds(&story, "wordpress", &["php", "-r", QUICK_UPLOAD]);
-    succeeds(&story, "wordpress", &["sh", "-c", UPLOADED_SCRIPTS]);
+    run_ok(&scenario, "wordpress", &["php", "-r", QUICK_UPLOAD]);
+    run_ok(&scenario, "wordpress", &["sh", "-c", UPLOADED_SCRIPTS]);
     assert_eq!(browser.status("/wp-content/uploads/a.php"), "403");
     assert_eq!(browser.page("/wp-content/uploads/a.txt", &[]), "<?php echo 6 * 7;\n");
     let upload_quickly = |name: String| {
@@ -134,18 +134,18 @@ fn lost_in_power_cuts(cluster: Cluster, cuts: usize) -> Vec<String> {
     let mut acknowledged = Vec::new();
     for cut in 0..cuts {
         if cut > 0 {
-            let dead = story.other(&story.serving(START));
-            story.simulate(&format!("--join {dead}"));
-            story.lab.power_on(&dead).expect("power");
+            let dead = scenario.other_node(&scenario.wait_active(FIRST_START));
+            scenario.simulate(&format!("--join {dead}"));
+            scenario.lab.power_on(&dead).expect("power");
             // A large image and a resync take longer than the boot of other scenarios.
-            story.status(&dead, "a current replica", START, |status| {
+            scenario.wait_status(&dead, "a current replica", FIRST_START, |status| {
                 (status["health"] == "healthy").then_some(())
             });
-            story.settled();
+            scenario.wait_settled();
         }
-        let (active, other) = story.roles(START);
+        let (active, other) = scenario.wait_roles(FIRST_START);
         acknowledged.push(post(format!("before cut {cut}")).expect("a post"));
-        story.simulate(&format!("--fail {active}"));
+        scenario.simulate(&format!("--fail {active}"));
         let is_cut = AtomicBool::new(false);
         std::thread::scope(|scope| {
             let posts = scope.spawn(|| {
@@ -159,8 +159,8 @@ fn lost_in_power_cuts(cluster: Cluster, cuts: usize) -> Vec<String> {
                 acknowledged.push(upload_quickly(format!("{cut}-{number}.txt")));
             }
             is_cut.store(true, Ordering::Relaxed);
-            story.lab.power_off(&active).expect("power");
-            story.served_by(&other, START);
+            scenario.lab.power_off(&active).expect("power");
+            scenario.wait_served_by(&other, FIRST_START);
             println!("cut {cut}: {other} serves");
             acknowledged.extend(posts.join().expect("the posts"));
         });
@@ -170,10 +170,10 @@ fn lost_in_power_cuts(cluster: Cluster, cuts: usize) -> Vec<String> {
         !browser.request(path, &[]).is_some_and(|page| page.contains(content))
     });
     assert!(
-        succeeds(&story, "mariadb", &["mariadb-dump", "wordpress", "wp_users"])
+        run_ok(&scenario, "mariadb", &["mariadb-dump", "wordpress", "wp_users"])
             .contains("admin@example.org")
     );
-    story.end();
+    scenario.end();
     acknowledged.into_iter().map(|(path, _)| path).collect()
 }
 
@@ -190,69 +190,77 @@ fn wordpress_keeps_posts_and_uploads_through_five_power_cuts() {
 }
 
 /// Uploads with Chromium before and after a power cut. Returns the path of the first upload.
-fn serves_a_browser_through_a_failover(story: &Story, example: &str) -> String {
-    let browser = Browser::new(story);
-    let (active, other) = story.roles(START);
+fn upload_across_failover(scenario: &Scenario, example: &str) -> String {
+    let browser = Browser::new(scenario);
+    let (active, other) = scenario.wait_roles(FIRST_START);
     let first = browser.upload_with_chromium(example, "before.txt");
-    let standby = story.kodo(&["--node", &story.admin(&other).address().to_string(), "processes"]);
+    let standby =
+        scenario.kodo(&["--node", &scenario.admin(&other).address().to_string(), "processes"]);
     assert!(standby.text.contains("haproxy"), "{}", standby.text);
-    story.power_loss(&active, &other, START);
+    scenario.cut_power(&active, &other, FIRST_START);
     browser.upload_with_chromium(example, "after.txt");
     first
 }
 
-/// Waits until the node finds that the application does not work.
-fn notices_a_lost_database(story: &Story, example: &str, service: &str, command: &[&str]) {
-    let active = story.serving(START);
-    let before = story.now();
-    succeeds(story, service, command);
-    story.says(
+/// Runs a command that locks the application out of its database, and waits for the failed health
+/// check.
+fn break_database_and_wait(scenario: &Scenario, example: &str, service: &str, command: &[&str]) {
+    let active = scenario.wait_active(FIRST_START);
+    let before = scenario.now();
+    run_ok(scenario, service, command);
+    scenario.wait_log(
         &active,
         &format!("service {example}: health check failed: HTTP status 500"),
         before,
-        START,
+        FIRST_START,
     );
 }
 
 #[test]
 #[ignore = "long"]
 fn wordpress_serves_a_browser_by_https() {
-    let story = boot(WORDPRESS);
-    let first = serves_a_browser_through_a_failover(&story, "wordpress");
-    assert_eq!(Browser::new(&story).page(&first, &[]), "content of before.txt\n");
-    let sessions = succeeds(&story, "mariadb", &["mariadb-dump", "wordpress", "wp_usermeta"]);
+    let scenario = boot(WORDPRESS);
+    let first = upload_across_failover(&scenario, "wordpress");
+    assert_eq!(Browser::new(&scenario).page(&first, &[]), "content of before.txt\n");
+    let sessions = run_ok(&scenario, "mariadb", &["mariadb-dump", "wordpress", "wp_usermeta"]);
     assert_eq!(sessions.matches(CLIENT).count(), 2, "{sessions}");
     let change = ["mariadb", "-e", "alter user wordpress identified by 'other'"];
-    notices_a_lost_database(&story, "wordpress", "mariadb", &change);
-    story.measured();
+    break_database_and_wait(&scenario, "wordpress", "mariadb", &change);
+    scenario.end_unchecked();
 }
 
 #[test]
 #[ignore = "long"]
 fn django_serves_a_browser_by_https() {
-    let story = boot(DJANGO);
-    succeeds(&story, "django", &["django-admin", "createsuperuser", "--noinput"]);
-    let first = serves_a_browser_through_a_failover(&story, "django");
+    let scenario = boot(DJANGO);
+    run_ok(&scenario, "django", &["django-admin", "createsuperuser", "--noinput"]);
+    let first = upload_across_failover(&scenario, "django");
     assert_eq!(
-        succeeds(&story, "django", &["cat", &format!("/data{first}")]),
+        run_ok(&scenario, "django", &["cat", &format!("/data{first}")]),
         "content of before.txt\n"
     );
-    assert_eq!(Browser::new(&story).status(&first), "302", "only staff may download it");
-    let log = story.kodo(&["log", "--service", "django"]).text;
+    assert_eq!(Browser::new(&scenario).status(&first), "302", "only staff may download it");
+    let log = scenario.kodo(&["log", "--service", "django"]).text;
     assert_eq!(log.matches(&format!("admin logged in from {CLIENT}")).count(), 2, "{log}");
     let change = ["psql", "-c", "alter role django password 'other'"];
-    notices_a_lost_database(&story, "django", "postgresql", &change);
-    story.measured();
+    break_database_and_wait(&scenario, "django", "postgresql", &change);
+    scenario.end_unchecked();
 }
 
-/// Each of ten times more clients than the service has workers asks for two pages.
-fn survives_a_crowd(cluster: Cluster, service: &str, path: &str, memory_mb: u32) {
-    let story = boot_with(cluster, memory_mb);
-    let active = story.serving(START);
-    let before = story.now();
-    let line = story.says(&active, &format!("service {service} may use"), story.began(), START);
+/// Overloads a service with ten times more clients than it has workers. Each requests two pages.
+/// Nothing may restart or move.
+fn assert_survives_overload(cluster: Cluster, service: &str, path: &str, memory_mb: u32) {
+    let scenario = boot_with(cluster, memory_mb);
+    let active = scenario.wait_active(FIRST_START);
+    let before = scenario.now();
+    let line = scenario.wait_log(
+        &active,
+        &format!("service {service} may use"),
+        scenario.start_mark(),
+        FIRST_START,
+    );
     let workers: usize = line.rsplit(' ').find_map(|word| word.parse().ok()).expect(&line);
-    let url = format!("{}{path}?n=[1-{}]", Browser::new(&story).url, workers * 20);
+    let url = format!("{}{path}?n=[1-{}]", Browser::new(&scenario).url, workers * 20);
     let mut curl = Command::new("curl");
     curl.args([
         "-ks",
@@ -277,19 +285,21 @@ fn survives_a_crowd(cluster: Cluster, service: &str, path: &str, memory_mb: u32)
     let served = statuses.matches("200").count();
     println!("{line}; {served} of {} requests were served in time", workers * 20);
     assert!(served >= workers, "{statuses}");
-    story.waits("a page after the crowd", START, |_| Browser::new(&story).request(path, &[]));
+    scenario.wait_for("a page after the crowd", FIRST_START, |_| {
+        Browser::new(&scenario).request(path, &[])
+    });
     for text in ["ut of memory", "failed and is restarted", "was killed"] {
-        assert!(!story.said(&active, text, before), "{text}");
+        assert!(!scenario.has_logged(&active, text, before), "{text}");
     }
-    assert_eq!(story.takeovers(before), [""; 0]);
-    story.measured();
+    assert_eq!(scenario.takeovers(before), [""; 0]);
+    scenario.end_unchecked();
 }
 
 #[test]
 #[ignore = "long"]
 fn wordpress_survives_a_crowd_on_small_and_large_nodes() {
     for memory_mb in [1000, 8192] {
-        survives_a_crowd(WORDPRESS, "wordpress", "/", memory_mb);
+        assert_survives_overload(WORDPRESS, "wordpress", "/", memory_mb);
     }
 }
 
@@ -297,19 +307,19 @@ fn wordpress_survives_a_crowd_on_small_and_large_nodes() {
 #[ignore = "long"]
 fn django_survives_a_crowd_on_small_and_large_nodes() {
     for memory_mb in [1000, 8192] {
-        survives_a_crowd(DJANGO, "django", "/health", memory_mb);
+        assert_survives_overload(DJANGO, "django", "/health", memory_mb);
     }
 }
 
 const JOB: &str = r#"["sh", "-c", "echo $(date +%H:%M) $KODO_NODE >> /data/media/minutes"]"#;
-const ORDINARY: &str = "import getpass, os, socket, ssl, zoneinfo, mysite.settings
+const ENVIRONMENT_CHECK: &str = "import getpass, os, socket, ssl, zoneinfo, mysite.settings
 assert ssl.create_default_context().get_ca_certs() and os.access(os.environ['HOME'], os.W_OK)
 print(getpass.getuser(), socket.gethostbyname(socket.gethostname())[:10], zoneinfo.ZoneInfo('Asia/Tokyo'))";
 
 #[test]
 #[ignore = "long"]
 fn django_migrates_dumps_and_runs_no_minute_twice() {
-    let story = boot(DJANGO.with(&[
+    let scenario = boot(DJANGO.with(&[
         ("30 2 * * *", "* * * * *"),
         (r#"["django-admin", "clearsessions"]"#, JOB),
         (
@@ -318,7 +328,9 @@ fn django_migrates_dumps_and_runs_no_minute_twice() {
         ),
         ("probe = {", "probe = { host = \"site.test\","),
     ]));
-    let python = command(&story, "django", &["python", "-vc", ORDINARY]).output().expect("kodo");
+    let python = run_command(&scenario, "django", &["python", "-vc", ENVIRONMENT_CHECK])
+        .output()
+        .expect("kodo");
     let imports = String::from_utf8_lossy(&python.stderr);
     assert_eq!(python.stdout, b"django 192.168.0. Asia/Tokyo\n", "{imports}");
     assert!(
@@ -327,16 +339,16 @@ fn django_migrates_dumps_and_runs_no_minute_twice() {
         "{imports}"
     );
 
-    succeeds(&story, "django", &["django-admin", "createsuperuser", "--noinput"]);
-    let browser = Browser::new(&story);
+    run_ok(&scenario, "django", &["django-admin", "createsuperuser", "--noinput"]);
+    let browser = Browser::new(&scenario);
     let token = "a".repeat(32);
     let form = format!("username=admin&password={PASSWORD}&csrfmiddlewaretoken={token}");
     browser.page("/login/?next=/", &["-b", &format!("csrftoken={token}"), "-d", &form]);
     assert!(browser.page("/static/admin/css/base.css", &[]).contains("body"));
 
     // Each row is compressed on the disk.
-    succeeds(
-        &story,
+    run_ok(
+        &scenario,
         "postgresql",
         &[
             "psql",
@@ -345,7 +357,7 @@ fn django_migrates_dumps_and_runs_no_minute_twice() {
         ],
     );
     let began = Instant::now();
-    let dump = command(&story, "postgresql", &["pg_dump"]).output().expect("kodo");
+    let dump = run_command(&scenario, "postgresql", &["pg_dump"]).output().expect("kodo");
     println!("pg_dump: {} bytes in {:?}", dump.stdout.len(), began.elapsed());
     assert!(dump.status.success(), "{}", String::from_utf8_lossy(&dump.stderr));
     assert_eq!(
@@ -355,14 +367,14 @@ fn django_migrates_dumps_and_runs_no_minute_twice() {
 
     // The failover follows a run at once, so the other node arrives within the same minute.
     let next_run = "f=/data/media/minutes; old=$(cat $f); for n in $(seq 200); do [ \"$old\" = \"$(cat $f)\" ] || exec cat $f; sleep 1; done; false";
-    let (active, other) = story.roles(START);
-    succeeds(&story, "django", &["sh", "-c", next_run]);
-    story.power_loss(&active, &other, START);
-    let runs = succeeds(&story, "django", &["sh", "-c", next_run]);
+    let (active, other) = scenario.wait_roles(FIRST_START);
+    run_ok(&scenario, "django", &["sh", "-c", next_run]);
+    scenario.cut_power(&active, &other, FIRST_START);
+    let runs = run_ok(&scenario, "django", &["sh", "-c", next_run]);
     let minutes: std::collections::BTreeSet<_> = runs.lines().map(|line| &line[..5]).collect();
     assert!(
         minutes.len() == runs.lines().count() && runs.contains(&active) && runs.contains(&other)
     );
     assert!(browser.page("/", &[]).contains("Site administration"));
-    story.end();
+    scenario.end();
 }

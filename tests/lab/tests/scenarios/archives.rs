@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use kodo_tests_lab::records::{MEMORY_MB, SOON, cluster};
-use kodo_tests_lab::{Story, Told};
+use kodo_tests_lab::{KodoOutput, Scenario};
 
 /// Files of several users, some of them closed to the service.
 const FILES: &str = "mkdir -p files/private/empty; cd files
@@ -25,10 +25,11 @@ fn shell(directory: &Path, script: &str, argument: &str) -> String {
     String::from_utf8(done.stdout).expect("text")
 }
 
-fn transfer(story: &Story, direction: &str, archive: &Path, options: &[&str]) -> Told {
+/// Runs `kodo volume data DIRECTION ARCHIVE`.
+fn transfer(scenario: &Scenario, direction: &str, archive: &Path, options: &[&str]) -> KodoOutput {
     let archive = archive.to_str().expect("a path in UTF-8");
-    let words = ["volume", "data", direction, archive, "--cluster", story.cluster_file()];
-    story.kodo(&[&words, options].concat())
+    let words = ["volume", "data", direction, archive, "--cluster", scenario.cluster_file()];
+    scenario.kodo(&[&words, options].concat())
 }
 
 #[test]
@@ -37,46 +38,46 @@ fn volume_moves_to_a_new_cluster() {
     if !kodo_tests_support::skip::require_root() {
         return;
     }
-    let desk = tempfile::tempdir().expect("a directory");
-    let at = |name| desk.path().join(name);
-    let listing = |archive| shell(desk.path(), LISTING, archive);
-    shell(desk.path(), FILES, "sh");
+    let directory = tempfile::tempdir().expect("a directory");
+    let path_of = |name| directory.path().join(name);
+    let listing = |archive| shell(directory.path(), LISTING, archive);
+    shell(directory.path(), FILES, "sh");
 
-    let story = Story::sized(cluster(&[]), MEMORY_MB).up();
-    let (active, other) = story.roles(SOON);
-    let old = story.writes(&active, 0..5);
-    assert_eq!(transfer(&story, "import", &at("first.tar"), &[]).code, 64, "not confirmed");
-    let cut = transfer(&story, "import", &at("cut.tar"), &["--yes"]);
+    let scenario = Scenario::powered_off_with_memory(cluster(&[]), MEMORY_MB).boot_and_settle();
+    let (active, other) = scenario.wait_roles(SOON);
+    let old = scenario.write_records(&active, 0..5);
+    assert_eq!(transfer(&scenario, "import", &path_of("first.tar"), &[]).code, 64, "not confirmed");
+    let cut = transfer(&scenario, "import", &path_of("cut.tar"), &["--yes"]);
     assert!(cut.code == 1 && cut.text.contains("unchanged"), "{cut:?}");
-    assert_eq!(story.records(&active), old);
-    assert_eq!(transfer(&story, "import", &at("first.tar"), &["--yes"]).code, 0);
-    assert_eq!(story.records(&active), [7].into());
+    assert_eq!(scenario.read_records(&active), old);
+    assert_eq!(transfer(&scenario, "import", &path_of("first.tar"), &["--yes"]).code, 0);
+    assert_eq!(scenario.read_records(&active), [7].into());
 
-    let lan = story.lab.wire().frames(&format!("lan-{active}"), story.began().at);
+    let lan = scenario.lab.wire().frames(&format!("lan-{active}"), scenario.start_mark().at);
     let is_readable = |frame: &[u8]| frame.windows(12).any(|window| window == b"12345\n12346\n");
     assert!(!lan.is_empty() && !lan.iter().any(|frame| is_readable(&frame.data)));
 
     // The import is on both disks when the command ends.
-    story.power_loss(&active, &other, SOON);
-    assert_eq!(transfer(&story, "export", &at("second.tar"), &[]).code, 0);
+    scenario.cut_power(&active, &other, SOON);
+    assert_eq!(transfer(&scenario, "export", &path_of("second.tar"), &[]).code, 0);
     assert_eq!(listing("second.tar"), listing("first.tar"));
-    assert_eq!(transfer(&story, "export", &at("second.tar"), &[]).code, 64, "it exists");
-    let mut kept = story.writes(&other, 10..30);
+    assert_eq!(transfer(&scenario, "export", &path_of("second.tar"), &[]).code, 64, "it exists");
+    let mut kept = scenario.write_records(&other, 10..30);
     kept.insert(7);
-    let before = story.now();
-    assert_eq!(transfer(&story, "export", &at("backup.tar"), &["--stop"]).code, 0);
-    story.says(&other, "service web was killed by signal 15", before, SOON);
-    assert_eq!(story.records(&other), kept);
-    story.end();
+    let before = scenario.now();
+    assert_eq!(transfer(&scenario, "export", &path_of("backup.tar"), &["--stop"]).code, 0);
+    scenario.wait_log(&other, "service web was killed by signal 15", before, SOON);
+    assert_eq!(scenario.read_records(&other), kept);
+    scenario.end();
 
-    let story = Story::sized(cluster(&[]), MEMORY_MB).up();
-    let active = story.serving(SOON);
-    assert_eq!(transfer(&story, "import", &at("backup.tar"), &["--yes"]).code, 0);
-    assert_eq!(story.records(&active), kept);
-    assert_eq!(transfer(&story, "export", &at("restored.tar"), &[]).code, 0);
+    let scenario = Scenario::powered_off_with_memory(cluster(&[]), MEMORY_MB).boot_and_settle();
+    let active = scenario.wait_active(SOON);
+    assert_eq!(transfer(&scenario, "import", &path_of("backup.tar"), &["--yes"]).code, 0);
+    assert_eq!(scenario.read_records(&active), kept);
+    assert_eq!(transfer(&scenario, "export", &path_of("restored.tar"), &[]).code, 0);
     assert_eq!(listing("restored.tar"), listing("backup.tar"));
-    assert_eq!(story.kodo(&["restart", "web"]).code, 0);
-    assert_eq!(story.kodo(&["restart", "vip"]).code, 1);
-    story.settled();
-    story.end();
+    assert_eq!(scenario.kodo(&["restart", "web"]).code, 0);
+    assert_eq!(scenario.kodo(&["restart", "vip"]).code, 1);
+    scenario.wait_settled();
+    scenario.end();
 }

@@ -9,106 +9,124 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use kodo_tests_lab::records::{MEMORY_MB, SOON, ask, cluster, upload};
-use kodo_tests_lab::repository::{self, LEAP_DAY, RESTIC_MB, Repository};
-use kodo_tests_lab::site::{Monitor, WEBHOOK};
-use kodo_tests_lab::{Cluster, Desk, Story, Variant};
+use kodo_tests_lab::records::{MEMORY_MB, SOON, cluster, get_body, upload};
+use kodo_tests_lab::repository::{self, BackupServer, LEAP_DAY, RESTIC_MB};
+use kodo_tests_lab::site::{AlertReceiver, WEBHOOK};
+use kodo_tests_lab::{Cluster, FileEdits, OperatorDir, Scenario};
 use tempfile::TempDir;
 
-use crate::bad_days::keeps_records;
+use crate::bad_days::assert_keeps_records;
 
 /// Time for a scheduled backup to begin, and for restic to give up.
 const LONG: Duration = Duration::from_secs(420);
 
-fn with_backup(changes: Variant) -> Cluster {
-    cluster([changes, &[repository::table()]].concat().leak()).changed()
+fn with_backup(changes: FileEdits) -> Cluster {
+    cluster([changes, &[repository::backup_table()]].concat().leak()).with_edits_applied()
 }
 
 /// Boots a pair whose repository is in `data`.
-fn boot(cluster: Cluster, volume_mb: u64, data: &TempDir, server: &[&str]) -> (Story, Repository) {
-    let story = Story::dark_on(cluster, |machines| {
+fn boot(
+    cluster: Cluster,
+    volume_mb: u64,
+    data: &TempDir,
+    server: &[&str],
+) -> (Scenario, BackupServer) {
+    let scenario = Scenario::powered_off(cluster, |machines| {
         machines.memory_mb = MEMORY_MB + RESTIC_MB;
         machines.volume_mb = volume_mb;
     });
-    let repository = Repository::join(&story, data.path(), server);
-    (story.up(), repository)
+    let repository = BackupServer::join(&scenario, data.path(), server);
+    (scenario.boot_and_settle(), repository)
 }
 
-fn directory() -> TempDir {
+fn temp_dir() -> TempDir {
     tempfile::tempdir().expect("a directory")
 }
 
-fn command(story: &Story, words: &str) -> Command {
-    let mut kodo = story.kodo_command(&["--cluster", story.cluster_file()]);
+fn kodo_command(scenario: &Scenario, words: &str) -> Command {
+    let mut kodo = scenario.kodo_command(&["--cluster", scenario.cluster_file()]);
     kodo.args(words.split(' '));
     kodo
 }
 
 /// Runs `kodo WORDS`, which must end with this code and print this. Returns its output.
-pub(crate) fn run(story: &Story, words: &str, code: i32, prints: &str) -> String {
-    let told = story.run_kodo(&mut command(story, words));
-    assert!(told.code == code && told.text.contains(prints), "{words}: {told:?}");
-    told.text
+pub(crate) fn expect_kodo(scenario: &Scenario, words: &str, code: i32, prints: &str) -> String {
+    let result = scenario.run_kodo(&mut kodo_command(scenario, words));
+    assert!(result.code == code && result.text.contains(prints), "{words}: {result:?}");
+    result.text
 }
 
-fn start(story: &Story, words: &str) -> Child {
-    command(story, words).stdout(Stdio::null()).spawn().expect("kodo runs")
+fn spawn_kodo(scenario: &Scenario, words: &str) -> Child {
+    kodo_command(scenario, words).stdout(Stdio::null()).spawn().expect("kodo runs")
 }
 
 /// Makes a backup, and returns its id.
-pub(crate) fn back_up(story: &Story) -> String {
-    let output = run(story, "backup now", 0, "is complete");
+pub(crate) fn back_up(scenario: &Scenario) -> String {
+    let output = expect_kodo(scenario, "backup now", 0, "is complete");
     let line = output.lines().find_map(|line| line.strip_prefix("backup ")?.split_once(' '));
     line.expect("an id").0.to_owned()
 }
 
-fn count(story: &Story) -> usize {
-    let list = run(story, "backup list", 0, "time (UTC)");
+fn count_backups(scenario: &Scenario) -> usize {
+    let list = expect_kodo(scenario, "backup list", 0, "time (UTC)");
     list.lines().skip_while(|line| !line.contains("time (UTC)")).count() - 1
 }
 
-fn uploads(story: &Story, node: &str, numbers: std::ops::Range<u32>, kibibytes: u32) {
+fn upload_files(scenario: &Scenario, node: &str, numbers: std::ops::Range<u32>, kibibytes: u32) {
     for number in numbers {
-        assert!(upload(story.port(node), number, kibibytes), "upload {number}");
+        assert!(upload(scenario.service_port(node), number, kibibytes), "upload {number}");
     }
 }
 
 /// The numbers of the uploads that are whole.
-fn whole(story: &Story, node: &str) -> BTreeSet<u32> {
-    let text = ask(story.port(node), "/uploads", SOON).expect("an answer");
+fn intact_uploads(scenario: &Scenario, node: &str) -> BTreeSet<u32> {
+    let text = get_body(scenario.service_port(node), "/uploads", SOON).expect("an answer");
     text.lines().map(|line| line.parse().expect("a number")).collect()
 }
 
 #[test]
 #[ignore = "boots machines, in CI"]
 fn one_directory_is_restored_after_a_failover() {
-    let data = directory();
-    let (story, repository) = boot(with_backup(&[]), 256, &data, &["--append-only"]);
-    let (active, other) = story.roles(SOON);
-    let first = story.writes(&active, 0..5);
-    uploads(&story, &active, 0..3, 100);
-    let id = back_up(&story);
-    let made_at = story.has_backup(&active);
-    ask(story.port(&active), "/delete/1", SOON).expect("an answer");
-    let all = &first | &story.writes(&active, 5..10);
-    story.lab.power_off(&active).expect("power");
-    story.served_by(&other, SOON);
-    assert!(story.has_backup(&other) >= made_at);
+    let data = temp_dir();
+    let (scenario, repository) = boot(with_backup(&[]), 256, &data, &["--append-only"]);
+    let (active, other) = scenario.wait_roles(SOON);
+    let first = scenario.write_records(&active, 0..5);
+    upload_files(&scenario, &active, 0..3, 100);
+    let id = back_up(&scenario);
+    let made_at = scenario.wait_backup(&active);
+    get_body(scenario.service_port(&active), "/delete/1", SOON).expect("an answer");
+    let all = &first | &scenario.write_records(&active, 5..10);
+    scenario.lab.power_off(&active).expect("power");
+    scenario.wait_served_by(&other, SOON);
+    assert!(scenario.wait_backup(&other) >= made_at);
 
-    run(&story, &format!("backup restore /data/uploads --at {id}"), 64, "uploads/");
-    assert_eq!(whole(&story, &other), [0, 2].into());
-    run(&story, &format!("backup restore /data/uploads --at {id} --yes"), 0, "is running again");
-    assert_eq!((whole(&story, &other), story.records(&other)), ([0, 1, 2].into(), all));
+    expect_kodo(&scenario, &format!("backup restore /data/uploads --at {id}"), 64, "uploads/");
+    assert_eq!(intact_uploads(&scenario, &other), [0, 2].into());
+    expect_kodo(
+        &scenario,
+        &format!("backup restore /data/uploads --at {id} --yes"),
+        0,
+        "is running again",
+    );
+    assert_eq!(
+        (intact_uploads(&scenario, &other), scenario.read_records(&other)),
+        ([0, 1, 2].into(), all)
+    );
     assert_eq!(repository.restic(&["dump", &id, "/records"]), "0\n1\n2\n3\n4\n");
-    story.measured();
+    scenario.end_unchecked();
 }
 
 /// Starts a backup, and keeps it from ending once it has its snapshot.
-fn stuck_backup(story: &Story, repository: &Repository, node: &str, number: u32) -> Child {
-    uploads(story, node, number..number + 1, 20 << 10);
-    let before = story.now();
-    let kodo = start(story, "backup now");
-    story.says(node, "snapshot taken", before, SOON);
+fn start_stuck_backup(
+    scenario: &Scenario,
+    repository: &BackupServer,
+    node: &str,
+    number: u32,
+) -> Child {
+    upload_files(scenario, node, number..number + 1, 20 << 10);
+    let before = scenario.now();
+    let kodo = spawn_kodo(scenario, "backup now");
+    scenario.wait_log(node, "snapshot taken", before, SOON);
     repository.pause();
     kodo
 }
@@ -116,46 +134,49 @@ fn stuck_backup(story: &Story, repository: &Repository, node: &str, number: u32)
 #[test]
 #[ignore = "long"]
 fn interrupted_backup_does_not_count_and_delays_nothing() {
-    let data = directory();
-    let (story, mut repository) = boot(with_backup(&[]), 512, &data, &[]);
-    let (active, other) = story.roles(SOON);
-    story.has_backup(&active);
-    let has_failed = |mut kodo: Child, repository: &mut Repository| {
+    let data = temp_dir();
+    let (scenario, mut repository) = boot(with_backup(&[]), 512, &data, &[]);
+    let (active, other) = scenario.wait_roles(SOON);
+    scenario.wait_backup(&active);
+    let assert_backup_fails = |mut kodo: Child, repository: &mut BackupServer| {
         assert!(!kodo.wait().expect("its end").success());
-        repository.restart(&story, &[]);
-        assert_eq!(count(&story), 1);
+        repository.restart(&scenario, &[]);
+        assert_eq!(count_backups(&scenario), 1);
     };
-    keeps_records(&story, &active, 0, || {
-        let kodo = stuck_backup(&story, &repository, &active, 0);
-        let before = story.now();
+    assert_keeps_records(&scenario, &active, 0, || {
+        let kodo = start_stuck_backup(&scenario, &repository, &active, 0);
+        let before = scenario.now();
         let began = Instant::now();
-        story.kodo(&["move", "www", &other]);
-        story.served_by(&other, SOON);
+        scenario.kodo(&["move", "www", &other]);
+        scenario.wait_served_by(&other, SOON);
         println!("moved in {:?}", began.elapsed());
-        assert!(!story.said(&active, "ALERT", before));
-        has_failed(kodo, &mut repository);
+        assert!(!scenario.has_logged(&active, "ALERT", before));
+        assert_backup_fails(kodo, &mut repository);
 
-        let kodo = stuck_backup(&story, &repository, &other, 1);
-        story.lab.power_off(&other).expect("power");
-        story.served_by(&active, SOON);
-        has_failed(kodo, &mut repository);
+        let kodo = start_stuck_backup(&scenario, &repository, &other, 1);
+        scenario.lab.power_off(&other).expect("power");
+        scenario.wait_served_by(&active, SOON);
+        assert_backup_fails(kodo, &mut repository);
 
-        let mut kodo = stuck_backup(&story, &repository, &active, 2);
-        run(&story, "volume data export -", 1, "has the volume's snapshot");
+        let mut kodo = start_stuck_backup(&scenario, &repository, &active, 2);
+        expect_kodo(&scenario, "volume data export -", 1, "has the volume's snapshot");
         // That is more than the snapshot has room for, so the backup takes another one.
-        let before = story.now();
-        assert_eq!(ask(story.port(&active), "/fill", LONG).as_deref(), Some("full"));
-        repository.restart(&story, &[]);
+        let before = scenario.now();
+        assert_eq!(
+            get_body(scenario.service_port(&active), "/fill", LONG).as_deref(),
+            Some("full")
+        );
+        repository.restart(&scenario, &[]);
         assert!(kodo.wait().expect("its end").success());
-        assert!(story.said(&active, "snapshot taken", before));
-        assert!(!story.said(&active, "service web", before));
+        assert!(scenario.has_logged(&active, "snapshot taken", before));
+        assert!(!scenario.has_logged(&active, "service web", before));
     });
     let files = repository.restic(&["ls", "--long", "--tag", "complete", "latest"]);
     assert!(files.contains(&(256 << 20).to_string()), "{files}");
-    run(&story, "backup verify", 0, "is intact");
-    assert_eq!(count(&story), 2);
+    expect_kodo(&scenario, "backup verify", 0, "is intact");
+    assert_eq!(count_backups(&scenario), 2);
     repository.restic(&["check", "--read-data"]);
-    story.measured();
+    scenario.end_unchecked();
 }
 
 #[test]
@@ -164,169 +185,184 @@ fn lasting_faults_reach_the_webhook_and_the_backup_is_made_up() {
     const EACH_MINUTE: (&str, &str) =
         ("\nschedule = \"0 0 29 2 *\"", "\nschedule = \"* * * * *\"\nkeep = [\"1 daily\"]");
     assert!(EACH_MINUTE.0.contains(LEAP_DAY));
-    let data = directory();
+    let data = temp_dir();
     let cluster = with_backup(&[WEBHOOK, ("192.168.0.5", "192.168.0.4")]);
-    let (story, mut repository) = boot(cluster, 256, &data, &[]);
-    let monitor = Monitor::join(&story);
-    let (active, other) = story.roles(SOON);
-    let made_at = story.has_backup(&active);
-    let apply = |changes: Variant| {
-        let mut text = fs::read_to_string(story.cluster_file()).expect("the cluster file");
+    let (scenario, mut repository) = boot(cluster, 256, &data, &[]);
+    let monitor = AlertReceiver::join(&scenario);
+    let (active, other) = scenario.wait_roles(SOON);
+    let made_at = scenario.wait_backup(&active);
+    let apply = |changes: FileEdits| {
+        let mut text = fs::read_to_string(scenario.cluster_file()).expect("the cluster file");
         changes.iter().for_each(|(old, new)| text = text.replace(old, new));
-        let file = Path::new(story.cluster_file()).with_file_name("changed.toml");
+        let file = Path::new(scenario.cluster_file()).with_file_name("changed.toml");
         fs::write(&file, text).expect("written");
-        assert_eq!(Desk::kodo(&story, &["apply", "--yes"], &file).code, 0);
+        assert_eq!(OperatorDir::kodo(&scenario, &["apply", "--yes"], &file).code, 0);
     };
-    let alerts = |text: &str| story.waits(text, LONG, |_| monitor.mentions(text).then_some(()));
-    let is_healthy = |node: &str| {
-        story.status(node, "health", LONG, |it| (it["health"] == "healthy").then_some(()));
+    let wait_alert =
+        |text: &str| scenario.wait_for(text, LONG, |_| monitor.mentions(text).then_some(()));
+    let wait_healthy = |node: &str| {
+        scenario.wait_status(node, "health", LONG, |status| {
+            (status["health"] == "healthy").then_some(())
+        });
     };
-    keeps_records(&story, &other, 0, || {
+    assert_keeps_records(&scenario, &other, 0, || {
         apply(&[EACH_MINUTE, ("right.password", "wrong.password")]);
-        alerts("does not open the repository");
-        alerts("job-overdue");
+        wait_alert("does not open the repository");
+        wait_alert("job-overdue");
         // The other node knows of it at once.
-        story.kodo(&["move", "www", &other]);
-        story.served_by(&other, SOON);
-        let status = story.admin(&other).status().expect("a status");
+        scenario.kodo(&["move", "www", &other]);
+        scenario.wait_served_by(&other, SOON);
+        let status = scenario.admin(&other).status().expect("a status");
         assert!(status["problems"].to_string().contains("job-overdue"), "{status}");
         let series = "kodo_job_last_success_timestamp_seconds{service=\"backup\",name=\"create\"}";
         assert!(monitor.scrape(&other).contains(&format!("{series} {made_at}")));
         assert_eq!(repository.restic(&["list", "snapshots"]).lines().count(), 1);
         apply(&[EACH_MINUTE]);
-        is_healthy(&other);
+        wait_healthy(&other);
 
-        repository.restart(&story, &["--max-size", &(repository.size() + 100_000).to_string()]);
-        uploads(&story, &other, 0..1, 1024);
-        alerts("507 Insufficient Storage");
+        repository.restart(&scenario, &["--max-size", &(repository.size() + 100_000).to_string()]);
+        upload_files(&scenario, &other, 0..1, 1024);
+        wait_alert("507 Insufficient Storage");
         let complete = repository.restic(&["ls", "--tag", "complete", "latest"]);
         assert!(complete.contains("/records") && !complete.contains("/uploads/0"));
-        repository.restart(&story, &[]);
-        is_healthy(&other);
+        repository.restart(&scenario, &[]);
+        wait_healthy(&other);
 
         repository.stop();
-        alerts("connection refused");
-        repository.restart(&story, &[]);
-        is_healthy(&other);
+        wait_alert("connection refused");
+        repository.restart(&scenario, &[]);
+        wait_healthy(&other);
     });
     assert!(repository.restic(&["ls", "--tag", "complete", "latest"]).contains("/uploads/0"));
-    story.measured();
+    scenario.end_unchecked();
 }
 
 #[test]
 #[ignore = "long"]
 fn full_volume_is_restored_through_a_power_cut_and_into_a_new_pair() {
     const MEBIBYTES: u32 = 100;
-    let data = directory();
+    let data = temp_dir();
     let cluster = with_backup(&[]);
-    let (story, mut repository) = boot(cluster, 128, &data, &[]);
-    let (active, other) = story.roles(SOON);
-    let kept = (story.writes(&active, 0..5), (0..MEBIBYTES).collect::<BTreeSet<_>>());
-    uploads(&story, &active, 0..MEBIBYTES, 1024);
-    story.volume(&active, "90 % in use", |it| it["used_percent"].as_u64() >= Some(90));
-    story.has_backup(&active);
-    back_up(&story);
-    story.writes(&active, 5..10);
+    let (scenario, mut repository) = boot(cluster, 128, &data, &[]);
+    let (active, other) = scenario.wait_roles(SOON);
+    let kept = (scenario.write_records(&active, 0..5), (0..MEBIBYTES).collect::<BTreeSet<_>>());
+    upload_files(&scenario, &active, 0..MEBIBYTES, 1024);
+    scenario
+        .wait_volume(&active, "90 % in use", |volume| volume["used_percent"].as_u64() >= Some(90));
+    scenario.wait_backup(&active);
+    back_up(&scenario);
+    scenario.write_records(&active, 5..10);
 
-    let before = story.now();
-    let mut kodo = start(&story, "backup restore --yes");
-    story.says(&active, "erasing", before, SOON);
-    story.volume(&active, "few files", |it| it["used_percent"].as_u64() < Some(50));
-    story.volume(&active, "some new files", |it| it["used_percent"].as_u64() > Some(20));
+    let before = scenario.now();
+    let mut kodo = spawn_kodo(&scenario, "backup restore --yes");
+    scenario.wait_log(&active, "erasing", before, SOON);
+    scenario.wait_volume(&active, "few files", |volume| volume["used_percent"].as_u64() < Some(50));
+    scenario.wait_volume(&active, "some new files", |volume| {
+        volume["used_percent"].as_u64() > Some(20)
+    });
     repository.pause();
-    let cut = story.now();
-    story.lab.power_off(&active).expect("power");
+    let cut = scenario.now();
+    scenario.lab.power_off(&active).expect("power");
     assert!(!kodo.wait().expect("its end").success());
-    repository.restart(&story, &[]);
-    let is_held = |node: &str| {
-        story.status(node, "the problem", SOON, |status| {
+    repository.restart(&scenario, &[]);
+    let assert_not_served = |node: &str| {
+        scenario.wait_status(node, "the problem", SOON, |status| {
             status["problems"].to_string().contains("volume-incomplete").then_some(())
         });
-        assert_eq!(ask(story.port(node), "/all", Duration::from_secs(3)), None);
+        assert_eq!(get_body(scenario.service_port(node), "/all", Duration::from_secs(3)), None);
     };
-    is_held(&other);
-    story.lab.power_on(&active).expect("power");
-    story.volume(&active, "a current replica", |volume| volume["copy"] == "in-sync");
-    story.kodo(&["move", "www", &active]);
-    story.volume(&active, "the mount", |volume| volume["mounted"] == true);
-    is_held(&active);
-    assert!(story.nodes().iter().all(|node| !story.said(node, "member web is up", cut)));
+    assert_not_served(&other);
+    scenario.lab.power_on(&active).expect("power");
+    scenario.wait_volume(&active, "a current replica", |volume| volume["copy"] == "in-sync");
+    scenario.kodo(&["move", "www", &active]);
+    scenario.wait_volume(&active, "the mount", |volume| volume["mounted"] == true);
+    assert_not_served(&active);
+    assert!(scenario.nodes().iter().all(|node| !scenario.has_logged(
+        node,
+        "member web is up",
+        cut
+    )));
     // A full repository cannot even store a lock.
-    repository.restart(&story, &["--max-size", "1000"]);
-    run(&story, "backup restore --yes", 0, "is running again");
-    assert_eq!((story.records(&active), whole(&story, &active)), kept);
-    story.measured();
+    repository.restart(&scenario, &["--max-size", "1000"]);
+    expect_kodo(&scenario, "backup restore --yes", 0, "is running again");
+    assert_eq!((scenario.read_records(&active), intact_uploads(&scenario, &active)), kept);
+    scenario.end_unchecked();
     drop(repository);
 
-    let (story, _repository) = boot(cluster, 128, &data, &[]);
-    let active = story.serving(SOON);
-    let before = count(&story);
-    run(&story, "backup now", 1, "backups of an earlier volume");
-    run(&story, "backup restore --yes", 0, "is running again");
-    assert_eq!((story.records(&active), whole(&story, &active)), kept);
-    back_up(&story);
-    assert!(count(&story) > before);
-    story.measured();
+    let (scenario, _repository) = boot(cluster, 128, &data, &[]);
+    let active = scenario.wait_active(SOON);
+    let before = count_backups(&scenario);
+    expect_kodo(&scenario, "backup now", 1, "backups of an earlier volume");
+    expect_kodo(&scenario, "backup restore --yes", 0, "is running again");
+    assert_eq!((scenario.read_records(&active), intact_uploads(&scenario, &active)), kept);
+    back_up(&scenario);
+    assert!(count_backups(&scenario) > before);
+    scenario.end_unchecked();
 }
 
 #[test]
 #[ignore = "long"]
 fn xfs_is_restored_while_its_service_cannot_start() {
-    let data = directory();
-    let desk = directory();
+    let data = temp_dir();
+    let staging = temp_dir();
     let xfs = with_backup(&[("mount = ", "file_system = \"xfs\"\nmount = ")]);
-    let (story, _repository) = boot(xfs, 512, &data, &[]);
-    let active = story.serving(SOON);
-    let kept = story.writes(&active, 0..5);
-    story.has_backup(&active);
-    let id = back_up(&story);
+    let (scenario, _repository) = boot(xfs, 512, &data, &[]);
+    let active = scenario.wait_active(SOON);
+    let kept = scenario.write_records(&active, 0..5);
+    scenario.wait_backup(&active);
+    let id = back_up(&scenario);
     // The service cannot open a directory.
-    fs::create_dir_all(desk.path().join("files/records")).expect("a directory");
-    run(&story, &format!("volume data import {} --yes", archive(desk.path())), 1, "did not start");
-    story.holds(&active, "www", None, LONG);
-    run(&story, &format!("backup restore --at {id} --yes"), 0, "is running again");
-    assert_eq!(story.records(&story.serving(SOON)), kept);
-    story.measured();
+    fs::create_dir_all(staging.path().join("files/records")).expect("a directory");
+    expect_kodo(
+        &scenario,
+        &format!("volume data import {} --yes", pack_files(staging.path())),
+        1,
+        "did not start",
+    );
+    scenario.wait_holder(&active, "www", None, LONG);
+    expect_kodo(&scenario, &format!("backup restore --at {id} --yes"), 0, "is running again");
+    assert_eq!(scenario.read_records(&scenario.wait_active(SOON)), kept);
+    scenario.end_unchecked();
 }
 
 /// Packs the directory `files`, and returns the archive's path.
-fn archive(desk: &Path) -> String {
+fn pack_files(staging: &Path) -> String {
     let words = "--owner=1000 --group=1000 --remove-files -cf ../files.tar .";
     let packed =
-        Command::new("tar").args(words.split(' ')).current_dir(desk.join("files")).output();
-    assert!(desk.join("files.tar").exists(), "{packed:?}");
-    desk.join("files.tar").display().to_string()
+        Command::new("tar").args(words.split(' ')).current_dir(staging.join("files")).output();
+    assert!(staging.join("files.tar").exists(), "{packed:?}");
+    staging.join("files.tar").display().to_string()
 }
 
 #[test]
 #[ignore = "long"]
 fn second_backup_of_many_files_sends_little_and_memory_is_bounded() {
     const FILES: u32 = 100_000;
-    let data = directory();
-    let desk = directory();
+    let data = temp_dir();
+    let staging = temp_dir();
     for number in 0..FILES {
-        let path = desk.path().join(format!("files/media/{}/{number}", number % 300));
+        let path = staging.path().join(format!("files/media/{}/{number}", number % 300));
         let content: Vec<u8> = (0..1342).flat_map(|_| fastrand::u64(..).to_ne_bytes()).collect();
         fs::create_dir_all(path.with_file_name("")).expect("a directory");
         fs::write(path, content).expect("a file");
     }
-    let archive = archive(desk.path());
+    let archive = pack_files(staging.path());
     let cluster = with_backup(&[]).with(&[("\nverify =", "\nmemory = \"384M\"\nverify =")]);
-    let (story, repository) = boot(cluster, 3072, &data, &[]);
-    let active = story.serving(SOON);
-    story.has_backup(&active);
-    run(&story, &format!("volume data import {archive} --yes"), 0, "is running again");
+    let (scenario, repository) = boot(cluster, 3072, &data, &[]);
+    let active = scenario.wait_active(SOON);
+    scenario.wait_backup(&active);
+    expect_kodo(&scenario, &format!("volume data import {archive} --yes"), 0, "is running again");
     let timed = |what: &str| {
         let before = repository.size();
         let began = Instant::now();
-        back_up(&story);
+        back_up(&scenario);
         println!("{what}: {} bytes in {:?}", repository.size() - before, began.elapsed());
         repository.size() - before
     };
     let first = timed("the first backup");
-    uploads(&story, &active, 0..1, 1024);
+    upload_files(&scenario, &active, 0..1, 1024);
     let second = timed("the second backup");
     assert!(first > 1 << 30 && second < first / 100);
-    assert!(!story.said(&active, "out of memory", story.began()));
-    story.measured();
+    assert!(!scenario.has_logged(&active, "out of memory", scenario.start_mark()));
+    scenario.end_unchecked();
 }

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 const BOOT: Duration = Duration::from_secs(180);
 /// Interval between requests. QEMU does not report when the guest's end of a forwarded port is
 /// ready.
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Timeout of a request. A forwarded port accepts connections before the guest does.
-pub(crate) const ANSWER: Duration = Duration::from_secs(2);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The nodes of the example.
 pub(crate) const NODES: [&str; 2] = ["node1", "node2"];
 
@@ -18,9 +18,9 @@ pub(crate) const NODES: [&str; 2] = ["node1", "node2"];
 pub(crate) const TOKEN: &str = "kodo-example-token";
 
 /// A QEMU or a server process, which ends with the test in any case.
-pub(crate) struct Machine(Child);
+pub(crate) struct ChildGuard(Child);
 
-impl Machine {
+impl ChildGuard {
     /// An emulator without devices.
     pub(crate) fn qemu() -> Command {
         Self::qemu_of(Command::new("env"))
@@ -39,7 +39,7 @@ impl Machine {
     }
 }
 
-impl Drop for Machine {
+impl Drop for ChildGuard {
     fn drop(&mut self) {
         // The process may have ended by itself.
         let _ = self.0.kill();
@@ -53,9 +53,9 @@ pub(crate) fn kodo(mut command: Command, nodes: &str, words: &[&str]) -> (String
     command.arg(kodo_tests_lab::command()).args(["--node", nodes]).args(words);
     let done = command.env("KODO_TOKEN", TOKEN).output();
     let done = done.expect("the command runs");
-    let said = [done.stdout, done.stderr].concat();
-    let said = String::from_utf8_lossy(&said).into_owned();
-    (said, done.status.success())
+    let printed = [done.stdout, done.stderr].concat();
+    let printed = String::from_utf8_lossy(&printed).into_owned();
+    (printed, done.status.success())
 }
 
 /// A free loopback port.
@@ -65,34 +65,34 @@ pub(crate) fn free_port() -> u16 {
 }
 
 /// Polls a condition outside of this process.
-pub(crate) fn until(what: &str, there: impl Fn() -> bool) {
+pub(crate) fn wait_until(what: &str, is_met: impl Fn() -> bool) {
     let deadline = Instant::now() + BOOT;
-    while !there() {
+    while !is_met() {
         assert!(Instant::now() < deadline, "waited {BOOT:?} in vain for {what}");
-        std::thread::park_timeout(LOOK_AGAIN);
+        std::thread::park_timeout(POLL_INTERVAL);
     }
 }
 
 /// Requests the page until one of these nodes answers. Returns its name.
-pub(crate) fn page_of<'a>(
+pub(crate) fn wait_page<'a>(
     port: u16,
     nodes: &[&'a str],
-    pair: &mut [Machine],
+    pair: &mut [ChildGuard],
     consoles: &Path,
 ) -> &'a str {
     let until = Instant::now() + BOOT;
     while Instant::now() < until {
-        let page = kodo_tests_lab::get(port, "/", ANSWER).to_lowercase();
+        let page = kodo_tests_lab::get(port, "/", REQUEST_TIMEOUT).to_lowercase();
         let served = page.starts_with("http/1.1 200");
-        let says = |node: &&&str| served && page.contains(&format!("x-kodo-node: {node}"));
-        if let Some(node) = nodes.iter().find(says) {
+        let is_from = |node: &&&str| served && page.contains(&format!("x-kodo-node: {node}"));
+        if let Some(node) = nodes.iter().find(is_from) {
             return node;
         }
         for machine in &mut *pair {
             let ended = machine.0.try_wait().expect("a child");
             assert!(ended.is_none(), "a QEMU ended: {ended:?}");
         }
-        std::thread::park_timeout(LOOK_AGAIN);
+        std::thread::park_timeout(POLL_INTERVAL);
     }
     let console = |node: &&str| std::fs::read_to_string(consoles.join(node)).unwrap_or_default();
     let consoles: Vec<String> = NODES.iter().map(console).collect();

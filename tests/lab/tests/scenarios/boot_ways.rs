@@ -9,20 +9,20 @@ use std::process::Command;
 use std::sync::Mutex;
 use std::time::Instant;
 
-use kodo_tests_lab::{PAIR, alone, disk};
+use kodo_tests_lab::{PAIR, disk, single_node};
 use serde_json::Value;
 
-use self::Source::{Disk, Dnsmasq, Node, Server, ServerByTftp};
-use crate::bare::{Machine, until};
+use self::BootSource::{Disk, Dnsmasq, Node, Server, ServerByTftp};
+use crate::bare::{ChildGuard, wait_until};
 use crate::firmware::Firmware::{self, Bios, SecureBoot, Uefi, UefiWithIpxe, UefiWithOptions};
-use crate::network::{Site, of, said};
+use crate::network::{BootNetwork, build_and_machine_dirs, console_text};
 
 const NODE1: &str = "192.168.0.18";
 const ONLY_HTTP: &str = "-fw_cfg name=opt/org.tianocore/IPv4PXESupport,string=no -fw_cfg name=opt/org.tianocore/IPv6PXESupport,string=no";
 const LOADS_IPXE: &str = "--enable-tftp --tftp-root=/usr/lib/ipxe --dhcp-userclass=set:ipxe,iPXE --pxe-service=tag:!ipxe,X86-64_EFI,iPXE,snponly.efi";
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Source {
+enum BootSource {
     /// `kodo boot-server --range`.
     Server,
     /// The same without the script for iPXE. QEMU's BIOS has no other PXE, and then boots as a
@@ -36,10 +36,10 @@ enum Source {
 }
 
 /// Firmware, source, arguments for QEMU, and a text by which the console shows that way.
-type Way = (Firmware, Source, &'static str, &'static str);
+type BootMethod = (Firmware, BootSource, &'static str, &'static str);
 
-const THROUGH_IPXE: Way = (UefiWithIpxe, Server, "", "http://192.168.0.5:80/kodo.efi");
-const WAYS: [Way; 12] = [
+const THROUGH_IPXE: BootMethod = (UefiWithIpxe, Server, "", "http://192.168.0.5:80/kodo.efi");
+const BOOT_METHODS: [BootMethod; 12] = [
     THROUGH_IPXE,
     (Bios, Server, "", "http://192.168.0.5:80/kodo.ipxe"),
     (Bios, ServerByTftp, "", "tftp://192.168.0.5/kodo.pxe"),
@@ -60,11 +60,12 @@ pub(crate) fn attach_disk<'a>(qemu: &'a mut Command, image: &Path) -> &'a mut Co
 }
 
 /// Waits until node1 is healthy, and compares it with the files of its build.
-fn runs(site: &Site, image: &Path) {
+fn assert_runs_image(network: &BootNetwork, image: &Path) {
     let ask = |command| {
-        serde_json::from_str::<Value>(&site.kodo(NODE1, &[command, "--json"]).0).unwrap_or_default()
+        serde_json::from_str::<Value>(&network.kodo(NODE1, &[command, "--json"]).0)
+            .unwrap_or_default()
     };
-    until("a healthy node", || ask("status")["health"] == "healthy");
+    wait_until("a healthy node", || ask("status")["health"] == "healthy");
     let boot = kodo_qemu::Boot::read(&image.with_file_name("boot.json")).expect("a boot.json");
     let append = boot.nodes["node1"].append.replace("kodo.node=node1 ", "");
     let line = ask("net")["command_line"].to_string();
@@ -82,13 +83,13 @@ fn runs(site: &Site, image: &Path) {
 /// Boots node1 and checks it. Then updates it to the `new` image, if there is one.
 fn boot(
     name: &str,
-    way @ (firmware, source, arguments, sign): Way,
+    method @ (firmware, source, arguments, expected_text): BootMethod,
     image: &Path,
     new: Option<&Path>,
 ) {
     let began = Instant::now();
-    let site = Site::new(name);
-    let (build, home) = of(image, name);
+    let network = BootNetwork::new(name);
+    let (build, home) = build_and_machine_dirs(image, name);
     let copy = |build: &Path, to: &Path| {
         let copied = Command::new("cp")
             .arg("-r")
@@ -101,15 +102,18 @@ fn boot(
         }
     };
     copy(&build, &home);
-    let mut qemu = site.machine(&home, 1, firmware, None);
+    let mut qemu = network.machine(&home, 1, firmware, None);
     // Makes the BIOS write to the serial console.
     qemu.args(["-machine", "graphics=off"]).args(arguments.split_whitespace());
     let _servers = match source {
-        Server | ServerByTftp => (Some(site.serve(&home)), None),
-        Dnsmasq(options) => (Some(site.serve_with(&home, &[])), Some(site.dnsmasq(options))),
+        Server | ServerByTftp => (Some(network.start_boot_server(&home)), None),
+        Dnsmasq(options) => {
+            (Some(network.start_boot_server_with(&home, &[])), Some(network.dnsmasq(options)))
+        }
         Node => {
-            let other = Machine::start(attach_disk(&mut site.machine(&home, 2, Bios, None), image));
-            site.serves("node2");
+            let other =
+                ChildGuard::start(attach_disk(&mut network.machine(&home, 2, Bios, None), image));
+            network.wait_serving("node2");
             (Some(other), None)
         }
         Disk => {
@@ -117,37 +121,37 @@ fn boot(
             (None, None)
         }
     };
-    let _node = Machine::start(&mut qemu);
-    runs(&site, image);
-    let console = said(&home.join("node1"));
-    assert!(console.contains(sign), "{way:?}\n{console}");
-    println!("{:4} s until healthy: {way:?}", began.elapsed().as_secs());
+    let _node = ChildGuard::start(&mut qemu);
+    assert_runs_image(&network, image);
+    let console = console_text(&home.join("node1"));
+    assert!(console.contains(expected_text), "{method:?}\n{console}");
+    println!("{:4} s until healthy: {method:?}", began.elapsed().as_secs());
     let Some(new) = new else { return };
     let next = tempfile::tempdir().expect("a directory");
     copy(&new.with_file_name(""), next.path());
     let [served, file] =
         [home, next.path().join("kodo.img")].map(|path| path.display().to_string());
     let words = ["update", "--accept-outage", &file, "--served", &served];
-    let (output, is_done) = site.kodo(NODE1, &words[..if source == Disk { 3 } else { 5 }]);
-    assert!(is_done, "{way:?}\n{output}");
-    runs(&site, new);
+    let (output, is_done) = network.kodo(NODE1, &words[..if source == Disk { 3 } else { 5 }]);
+    assert!(is_done, "{method:?}\n{output}");
+    assert_runs_image(&network, new);
 }
 
 #[test]
 #[ignore = "boots machines, in CI"]
 fn uefi_through_ipxe() {
-    if let Some(reason) = kodo_tests_lab::hosts::obstacle() {
+    if let Some(reason) = kodo_tests_lab::hosts::skip_reason() {
         return kodo_tests_support::skip::skip(reason);
     }
-    boot("ipxe", THROUGH_IPXE, &disk(alone(), "alone"), None);
+    boot("ipxe", THROUGH_IPXE, &disk(single_node(), "alone"), None);
 }
 
 #[test]
 #[ignore = "long"]
 fn every_way_gives_the_same_node() {
-    let old = disk(alone(), "alone");
+    let old = disk(single_node(), "alone");
     let new = disk(
-        alone().with(&[("[cluster]\n", "[cluster]\nkernel_parameters = [\"pci=noaer\"]\n")]),
+        single_node().with(&[("[cluster]\n", "[cluster]\nkernel_parameters = [\"pci=noaer\"]\n")]),
         "alone-new",
     );
     let pair = PAIR.with(&[
@@ -157,16 +161,16 @@ fn every_way_gives_the_same_node() {
         ("baud =", "#"),
     ]);
     let pair = disk(pair, "starts-others");
-    let ways = Mutex::new(WAYS.into_iter().enumerate());
-    let next = || ways.lock().expect("not poisoned").next();
+    let methods = Mutex::new(BOOT_METHODS.into_iter().enumerate());
+    let next = || methods.lock().expect("not poisoned").next();
     std::thread::scope(|scope| {
         for _ in 0..2 {
             scope.spawn(|| {
-                while let Some((number, way)) = next() {
-                    let image = if way.1 == Node { &pair } else { &old };
+                while let Some((number, method)) = next() {
+                    let image = if method.1 == Node { &pair } else { &old };
                     // An update does not depend on the loader. `network` has one with a BIOS.
-                    let new = (way == THROUGH_IPXE || way.1 == Disk).then_some(&*new);
-                    boot(&format!("way{number}"), way, image, new);
+                    let new = (method == THROUGH_IPXE || method.1 == Disk).then_some(&*new);
+                    boot(&format!("way{number}"), method, image, new);
                 }
             });
         }

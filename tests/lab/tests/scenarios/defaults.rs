@@ -2,9 +2,9 @@
 //!
 //! Concerns: `postgresql-volume/` `root/container` `svc/service` `stores/output`
 
-use kodo_tests_lab::{DATABASE, Story, brought};
+use kodo_tests_lab::{DATABASE, Scenario, brought};
 
-use crate::runs::succeeds;
+use crate::runs::run_ok;
 use crate::sql::SLOW;
 
 /// Its parallel hash table needs more than 64 MB of shared memory.
@@ -25,54 +25,57 @@ persistent = { "/srv/notes" = "/data/notes" }
 const SCRIPT: &str = "cp /bin/id /tmp && /tmp/id -u >> started && cat /etc/for-root-group /sys/fs/cgroup/memory.max >> started
     grep -c ^memory /proc/cgroups >> started; [ -e logged ] || echo the only error; : > logged; sync .; exec sleep 9999";
 
-fn run(version: &'static str) {
+/// Checks a database and a container through a failover. `version` is the line that selects
+/// PostgreSQL's package.
+fn check_database_and_container(version: &'static str) {
     let dir = tempfile::tempdir().expect("a directory");
-    let image = brought::shell_container(dir.path(), SCRIPT);
+    let image = brought::build_shell_container(dir.path(), SCRIPT);
     let service = CONTAINER.replace("IMAGE", &image.display().to_string());
     let variant = [
         ("debian = [\"postgresql-17\"]", version),
         ("[[vip]]", &*service.leak()),
         ("\"postgresql\", \"vip\"", "\"postgresql\", \"notes\", \"vip\""),
     ];
-    let story = Story::dark_on(DATABASE.with(Box::leak(Box::new(variant))), |options| {
+    let scenario = Scenario::powered_off(DATABASE.with(Box::leak(Box::new(variant))), |options| {
         options.memory_mb = 1024;
         options.probe.connect_only();
     });
-    story.lab.power_on_all().expect("power");
-    story.serving(SLOW * 3);
-    story.settled();
-    let sql =
-        |query| succeeds(&story, "postgresql", &["psql", "-Atq", "-vON_ERROR_STOP=1", "-c", query]);
+    scenario.lab.power_on_all().expect("power");
+    scenario.wait_active(SLOW * 3);
+    scenario.wait_settled();
+    let sql = |query| {
+        run_ok(&scenario, "postgresql", &["psql", "-Atq", "-vON_ERROR_STOP=1", "-c", query])
+    };
     assert_eq!(sql(LETTERS).trim(), "t|ÉMILE|t");
     assert_eq!(sql(JOIN).trim(), "2000000");
 
-    let (active, other) = story.roles(SLOW);
+    let (active, other) = scenario.wait_roles(SLOW);
     let has_error = || {
-        let log = story.kodo(&["log", "--service", "notes"]).text;
+        let log = scenario.kodo(&["log", "--service", "notes"]).text;
         (log.matches(&format!("{active} the only error")).count() == 1).then_some(())
     };
-    story.power_loss(&active, &other, SLOW);
-    story.waits("the error, from the other node", SLOW, |_| has_error());
+    scenario.cut_power(&active, &other, SLOW);
+    scenario.wait_for("the error, from the other node", SLOW, |_| has_error());
     let started = "101\nreadable\n209715200\n1\n".repeat(2);
-    story.waits("the second start", SLOW, |_| {
-        (succeeds(&story, "notes", &["cat", "started"]) == started).then_some(())
+    scenario.wait_for("the second start", SLOW, |_| {
+        (run_ok(&scenario, "notes", &["cat", "started"]) == started).then_some(())
     });
 
     // The first node's disk is the only place that is left.
-    story.lab.power_off(&other).expect("power");
-    story.lab.power_on(&active).expect("power");
-    story.waits("the error, from the state partition", SLOW, |_| has_error());
-    story.measured();
+    scenario.lab.power_off(&other).expect("power");
+    scenario.lab.power_on(&active).expect("power");
+    scenario.wait_for("the error, from the state partition", SLOW, |_| has_error());
+    scenario.end_unchecked();
 }
 
 #[test]
 #[ignore = "long"]
 fn postgresql_17_and_a_container_run_as_elsewhere() {
-    run("debian = [\"postgresql-17\"]");
+    check_database_and_container("debian = [\"postgresql-17\"]");
 }
 
 #[test]
 #[ignore = "long"]
 fn postgresql_15_and_a_container_run_as_elsewhere() {
-    run("");
+    check_database_and_container("");
 }

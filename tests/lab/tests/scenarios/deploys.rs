@@ -6,53 +6,58 @@ use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
 use kodo_tests_lab::hosts::{self, Host};
-use kodo_tests_lab::load::Requests;
+use kodo_tests_lab::load::RequestLoad;
 use kodo_tests_lab::{
-    Cluster, DATABASE, Desk, GROUP, PAIR, Story, Told, Variant, brought, disk, get,
+    Cluster, DATABASE, FileEdits, GROUP, KodoOutput, OperatorDir, PAIR, Scenario, brought, disk,
+    get,
 };
 use tempfile::TempDir;
 
-use crate::runs::{has_problem, succeeds};
+use crate::runs::{run_ok, wait_problem};
 use crate::sql::SLOW;
 
-const STATE: Variant = &[
+const STATE: FileEdits = &[
     ("name = \"node1\"\n", "name = \"node1\"\nstate_partition = \"kodo-state\"\n"),
     ("name = \"node2\"\n", "name = \"node2\"\nstate_partition = \"kodo-state\"\n"),
 ];
 const SETTINGS: &str = "/etc/nginx/nginx.conf";
 
-struct Shop {
-    story: Story,
+/// A cluster whose service is a container image, and the directories to deploy from.
+struct DeployFixture {
+    scenario: Scenario,
     home: TempDir,
-    desk: Desk,
+    workdir: OperatorDir,
 }
 
-impl Shop {
+impl DeployFixture {
     /// Boots a cluster whose file has `CONTAINER` for the origin. The image gets so many MB of
     /// ballast.
-    fn boot(cluster: Cluster, ballast: u8, memory_mb: u32) -> Shop {
+    fn boot(cluster: Cluster, ballast: u8, memory_mb: u32) -> DeployFixture {
         let home = tempfile::tempdir().expect("a directory");
-        brought::container(home.path());
+        brought::build_container(home.path());
         brought::add_layer(home.path(), "/ballast", &vec![7; usize::from(ballast) << 20]);
         let origin = format!(
             "oci = \"{}/image.tar\"\nwritable = [\"/run/nginx\"]\nstop_signal = \"SIGQUIT\"\n",
             home.path().display()
         );
-        let cluster = cluster.changed().with(vec![("CONTAINER", &*origin.leak())].leak()).changed();
-        let story = Story::dark_on(cluster, |options| {
+        let cluster = cluster
+            .with_edits_applied()
+            .with(vec![("CONTAINER", &*origin.leak())].leak())
+            .with_edits_applied();
+        let scenario = Scenario::powered_off(cluster, |options| {
             options.memory_mb = memory_mb;
             options.state_mb = 16;
             // The load has its own client.
             options.probe.every = Duration::from_millis(250);
         });
-        story.lab.power_on_all().expect("power");
-        story.serving(2 * SLOW);
-        story.settled();
-        Shop { story, home, desk: Desk::new("deploys", cluster) }
+        scenario.lab.power_on_all().expect("power");
+        scenario.wait_active(2 * SLOW);
+        scenario.wait_settled();
+        DeployFixture { scenario, home, workdir: OperatorDir::new("deploys", cluster) }
     }
 
     /// Builds a version, which has its name in its page and in another file.
-    fn build(&self, version: &str) {
+    fn build_version(&self, version: &str) {
         for page in ["index.html", "version"] {
             brought::add_layer(
                 self.home.path(),
@@ -63,7 +68,7 @@ impl Shop {
     }
 
     /// Builds a version with a change in nginx's configuration.
-    fn configure(&self, old: &str, new: &str) {
+    fn edit_nginx_config(&self, old: &str, new: &str) {
         let text = std::fs::read_to_string(self.home.path().join(format!("nginx{SETTINGS}")));
         brought::add_layer(
             self.home.path(),
@@ -72,24 +77,31 @@ impl Shop {
         );
     }
 
-    fn apply(&self, changes: Variant) -> Told {
-        Desk::kodo(&self.story, &["apply", "--yes"], &self.desk.file(changes, ""))
+    fn apply(&self, changes: FileEdits) -> KodoOutput {
+        OperatorDir::kodo(
+            &self.scenario,
+            &["apply", "--yes"],
+            &self.workdir.write_cluster_file(changes, ""),
+        )
     }
 
     fn start_apply(&self) -> Child {
-        let mut kodo = self.story.kodo_command(&["apply", "--yes"]);
-        kodo.arg(self.desk.file(&[], "")).stdout(Stdio::piped()).spawn().expect("kodo")
+        let mut kodo = self.scenario.kodo_command(&["apply", "--yes"]);
+        kodo.arg(self.workdir.write_cluster_file(&[], ""))
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("kodo")
     }
 
-    fn is_refused(&self, changes: Variant, reason: &str) {
-        let told = self.apply(changes);
-        assert!(told.code == 1 && told.text.contains(reason), "{reason}");
+    fn assert_refused(&self, changes: FileEdits, reason: &str) {
+        let result = self.apply(changes);
+        assert!(result.code == 1 && result.text.contains(reason), "{reason}");
     }
 
     /// The version that a node serves, which must be whole.
     fn version(&self, node: &str) -> String {
         let [page, version] = ["/", "/version"].map(|path| {
-            let answer = get(self.story.port(node), path, SLOW);
+            let answer = get(self.scenario.service_port(node), path, SLOW);
             answer.split_once("\r\n\r\n").expect("an answer").1.to_owned()
         });
         assert_eq!(page, version);
@@ -97,57 +109,62 @@ impl Shop {
     }
 
     /// Waits until both nodes have the same update, and run it.
-    fn settled(&self) {
-        self.story.settled();
-        self.story.waits("the same update on both nodes", SLOW, |_| {
+    fn wait_settled(&self) {
+        self.scenario.wait_settled();
+        self.scenario.wait_for("the same update on both nodes", SLOW, |_| {
             let [one, other] = ["node1", "node2"].map(|node| {
-                let active = self.story.admin(node).status().ok()?["active"].take();
+                let active = self.scenario.admin(node).status().ok()?["active"].take();
                 (active["applied"]["deploying"] == false).then(|| active["roots"].clone())
             });
             one.filter(|one| Some(one) == other.as_ref())
         });
     }
 
-    fn blackout(&self) {
-        self.story.nodes().iter().for_each(|node| self.story.lab.power_off(node).expect("power"));
-        self.story.nobody_serves(SLOW);
-        self.story.lab.power_on_all().expect("power");
-        self.story.serving(2 * SLOW);
-        self.settled();
+    /// Cuts the power of all nodes, boots them, and waits until they have settled.
+    fn power_cycle_all(&self) {
+        self.scenario
+            .nodes()
+            .iter()
+            .for_each(|node| self.scenario.lab.power_off(node).expect("power"));
+        self.scenario.wait_unserved(SLOW);
+        self.scenario.lab.power_on_all().expect("power");
+        self.scenario.wait_active(2 * SLOW);
+        self.wait_settled();
     }
 
-    fn load(&self) -> Option<(Requests, Host)> {
-        if let Some(why) = hosts::obstacle() {
+    /// Starts 20 requests a second. `None` if the test must be skipped.
+    fn start_load(&self) -> Option<(RequestLoad, Host)> {
+        if let Some(why) = hosts::skip_reason() {
             kodo_tests_support::skip::skip(why);
             return None;
         }
-        let host = Host::join(&self.story.lab, "lan", "crowd", &["192.168.0.51/24"]);
-        Some((Requests::start(&host, (self.story.vip(), 80).into(), 20), host))
+        let host = Host::join(&self.scenario.lab, "lan", "crowd", &["192.168.0.51/24"]);
+        Some((RequestLoad::start(&host, (self.scenario.vip(), 80).into(), 20), host))
     }
 }
 
-fn hot_standby() -> Shop {
+fn boot_hot_standby() -> DeployFixture {
     let service = [("kind = \"builtin\"", "CONTAINER\nmode = \"everywhere\"")];
-    Shop::boot(PAIR.with([STATE, &service].concat().leak()), 0, 256)
+    DeployFixture::boot(PAIR.with([STATE, &service].concat().leak()), 0, 256)
 }
 
 #[test]
 #[ignore = "boots machines, in CI"]
 fn hot_standby_loses_no_request_to_good_or_bad_versions() {
-    let shop = hot_standby();
-    let (Some((requests, _host)), began) = (shop.load(), Instant::now()) else { return };
-    shop.build("second");
-    assert_eq!(shop.apply(&[]).code, 0);
-    assert!(shop.apply(&[]).text.contains("nothing to do"));
-    shop.configure("sendfile on", "sendfile maybe");
-    shop.is_refused(&[], "invalid value \"maybe\"");
-    assert_eq!([shop.version("node1"), shop.version("node2")], ["second"; 2]);
+    let fixture = boot_hot_standby();
+    let (Some((requests, _host)), began) = (fixture.start_load(), Instant::now()) else { return };
+    fixture.build_version("second");
+    assert_eq!(fixture.apply(&[]).code, 0);
+    assert!(fixture.apply(&[]).text.contains("nothing to do"));
+    fixture.edit_nginx_config("sendfile on", "sendfile maybe");
+    fixture.assert_refused(&[], "invalid value \"maybe\"");
+    assert_eq!([fixture.version("node1"), fixture.version("node2")], ["second"; 2]);
     let (good, failed) = requests.counts(began);
     assert!(good > 200 && failed == 0, "{failed} of {good} have failed");
     drop(requests);
-    shop.blackout();
-    assert_eq!([shop.version("node1"), shop.version("node2")], ["second"; 2]);
-    shop.story.measured();
+    fixture.power_cycle_all();
+    assert_eq!([fixture.version("node1"), fixture.version("node2")], ["second"; 2]);
+    fixture.scenario.end_unchecked();
 }
 
 #[test]
@@ -155,63 +172,63 @@ fn hot_standby_loses_no_request_to_good_or_bad_versions() {
 fn running_request_outlasts_a_move() {
     use std::io::{Read as _, Write as _};
 
-    let story = Story::begin(&[]);
-    let host = Host::join(&story.lab, "lan", "slow", &["192.168.0.51/24"]);
+    let scenario = Scenario::start_pair(&[]);
+    let host = Host::join(&scenario.lab, "lan", "slow", &["192.168.0.51/24"]);
     let connected = host.enter(|| std::net::TcpStream::connect("192.168.0.33:80"));
     let mut stream = connected.expect("a connection");
-    let (_, other) = story.roles(SLOW);
+    let (_, other) = scenario.wait_roles(SLOW);
     stream.set_read_timeout(Some(Duration::from_secs(10))).expect("a timeout");
     stream.write_all(b"GET / HTTP/1.1\r\n").expect("the first line");
-    assert_eq!(story.kodo(&["move", GROUP, &other]).code, 0);
-    story.served_by(&other, SLOW);
+    assert_eq!(scenario.kodo(&["move", GROUP, &other]).code, 0);
+    scenario.wait_served_by(&other, SLOW);
     // Longer than an idle service stays.
-    story.watch(Duration::from_secs(4));
+    scenario.run_for(Duration::from_secs(4));
     stream.write_all(b"Host: lab.test\r\n\r\n").expect("the rest");
     let mut status = [0; 12];
     stream.read_exact(&mut status).expect("an answer");
     assert_eq!(&status, b"HTTP/1.1 200");
-    story.measured();
+    scenario.end_unchecked();
 }
 
 #[test]
 #[ignore = "long"]
 fn large_container_changes_beside_a_running_database() {
-    let cluster = DATABASE.serving(&[80]).with(&[
+    let cluster = DATABASE.with_ports(&[80]).with(&[
         ("[[vip]]", "[[service]]\nname = \"web\"\nCONTAINER\nprobe = { timeout = \"5s\", path = \"/\" }\n[[vip]]"),
         ("\"postgresql\", \"vip\"", "\"postgresql\", \"web\", \"vip\""),
     ]);
-    let shop = Shop::boot(cluster, 200, 1536);
-    let (story, Some(load)) = (&shop.story, shop.load()) else { return };
+    let fixture = DeployFixture::boot(cluster, 200, 1536);
+    let (scenario, Some(load)) = (&fixture.scenario, fixture.start_load()) else { return };
     let database =
-        || succeeds(story, "postgresql", &["psql", "-tc", "select pg_postmaster_start_time()"]);
-    let active = story.serving(SLOW);
+        || run_ok(scenario, "postgresql", &["psql", "-tc", "select pg_postmaster_start_time()"]);
+    let active = scenario.wait_active(SLOW);
     let started = database();
-    let before = story.now();
-    shop.build("second");
-    brought::add_layer(shop.home.path(), "/code", &vec![1; 2 << 20]);
-    let told = shop.apply(&[]);
-    let sent = told
+    let before = scenario.now();
+    fixture.build_version("second");
+    brought::add_layer(fixture.home.path(), "/code", &vec![1; 2 << 20]);
+    let result = fixture.apply(&[]);
+    let sent = result
         .text
         .lines()
         .find_map(|line| line.strip_prefix("node1: sent ")?.split(' ').next()?.parse().ok());
-    assert!(told.code == 0 && matches!(sent, Some(2048..2100_u32)));
-    println!("outage: {:?}", story.outage(before));
+    assert!(result.code == 0 && matches!(sent, Some(2048..2100_u32)));
+    println!("outage: {:?}", scenario.outage(before));
 
-    shop.is_refused(&[("path = \"/\"", "path = \"/missing\"")], "404");
-    assert_eq!(shop.apply(&[("writable =", "environment = { A = \"b\" }\nwritable =")]).code, 0);
-    shop.build("third");
-    shop.configure("index index.html;", "return 500;");
-    shop.is_refused(&[], "500");
-    shop.configure("sendfile on", "sendfile maybe");
-    shop.is_refused(&[], "exited with status 1");
-    brought::add_layer(shop.home.path(), "/code", &vec![2; 8 << 20]);
-    shop.is_refused(&[], "its state partition has room for");
-    assert_eq!((shop.version(&active), database()), ("second".into(), started));
-    assert_eq!(story.admin(&active).status().expect("a status")["groups"][0]["failures"], 0);
+    fixture.assert_refused(&[("path = \"/\"", "path = \"/missing\"")], "404");
+    assert_eq!(fixture.apply(&[("writable =", "environment = { A = \"b\" }\nwritable =")]).code, 0);
+    fixture.build_version("third");
+    fixture.edit_nginx_config("index index.html;", "return 500;");
+    fixture.assert_refused(&[], "500");
+    fixture.edit_nginx_config("sendfile on", "sendfile maybe");
+    fixture.assert_refused(&[], "exited with status 1");
+    brought::add_layer(fixture.home.path(), "/code", &vec![2; 8 << 20]);
+    fixture.assert_refused(&[], "its state partition has room for");
+    assert_eq!((fixture.version(&active), database()), ("second".into(), started));
+    assert_eq!(scenario.admin(&active).status().expect("a status")["groups"][0]["failures"], 0);
     drop(load);
-    shop.blackout();
-    assert_eq!(shop.version(&story.serving(SLOW)), "second");
-    shop.story.measured();
+    fixture.power_cycle_all();
+    assert_eq!(fixture.version(&scenario.wait_active(SLOW)), "second");
+    fixture.scenario.end_unchecked();
 }
 
 #[test]
@@ -219,49 +236,54 @@ fn large_container_changes_beside_a_running_database() {
 fn interruption_in_each_step_leaves_one_whole_version() {
     use std::io::{BufRead as _, BufReader};
 
-    let shop = hot_standby();
-    let story = &shop.story;
+    let fixture = boot_hot_standby();
+    let scenario = &fixture.scenario;
     let mut serving = "missed".to_owned();
-    let both = || [shop.version("node1"), shop.version("node2")];
-    story.lab.power_off("node2").expect("power");
-    story.served_by("node1", SLOW);
-    shop.build(&serving);
+    let both = || [fixture.version("node1"), fixture.version("node2")];
+    scenario.lab.power_off("node2").expect("power");
+    scenario.wait_served_by("node1", SLOW);
+    fixture.build_version(&serving);
     assert_eq!(
-        Desk::kodo(story, &["apply", "--yes", "--without", "node2"], &shop.desk.file(&[], "")).code,
+        OperatorDir::kodo(
+            scenario,
+            &["apply", "--yes", "--without", "node2"],
+            &fixture.workdir.write_cluster_file(&[], "")
+        )
+        .code,
         0
     );
-    story.lab.power_on("node2").expect("power");
-    shop.settled();
+    scenario.lab.power_on("node2").expect("power");
+    fixture.wait_settled();
     assert_eq!(both(), [&*serving; 2]);
 
     // Starts a deploy, and waits for a line of its output.
     let deploy_until = |step: &str| {
-        shop.build(step);
-        brought::add_layer(shop.home.path(), "/code", step.repeat(300_000).as_bytes());
-        let mut kodo = shop.start_apply();
+        fixture.build_version(step);
+        brought::add_layer(fixture.home.path(), "/code", step.repeat(300_000).as_bytes());
+        let mut kodo = fixture.start_apply();
         let mut lines = BufReader::new(kodo.stdout.as_mut().expect("a pipe")).lines();
         assert!(lines.any(|line| line.expect("a line").contains(step)), "{step}");
         kodo
     };
     let end = |mut kodo: Child| kodo.kill().and_then(|()| kodo.wait()).expect("its end");
     end(deploy_until("with the new version"));
-    shop.settled();
+    fixture.wait_settled();
     assert_eq!(both(), [&*serving; 2]);
     for step in ["Placement", "node2: sent", "is healthy", "node1: accepted", "node2: runs it"] {
-        let before = story.now();
+        let before = scenario.now();
         let kodo = deploy_until(step);
         if step.ends_with("sent") {
-            story.says(&story.roles(SLOW).1, "service web exited", before, SLOW);
+            scenario.wait_log(&scenario.wait_roles(SLOW).1, "service web exited", before, SLOW);
         }
-        story.nodes().iter().for_each(|node| story.lab.power_off(node).expect("power"));
+        scenario.nodes().iter().for_each(|node| scenario.lab.power_off(node).expect("power"));
         end(kodo);
-        shop.blackout();
+        fixture.power_cycle_all();
         let [one, other] = both();
         println!("cut after {step:?}: {one:?} serves");
         assert!(one == other && [step, &serving].contains(&&*one), "{step}: {one}, {other}");
         serving = one;
     }
-    shop.story.measured();
+    fixture.scenario.end_unchecked();
 }
 
 #[test]
@@ -272,28 +294,29 @@ fn version_outlasts_an_older_image_a_new_disk_and_an_older_apply() {
     use rustix::process::{Pid, Signal, kill_process};
 
     let home = tempfile::tempdir().expect("a directory");
-    brought::container(home.path());
+    brought::build_container(home.path());
     let origin =
         format!("oci = \"{}/image.tar\"\nwritable = [\"/run/nginx\"]", home.path().display());
-    let cluster = PAIR.with(vec![("kind = \"builtin\"", &*origin.leak())].leak()).changed();
+    let cluster =
+        PAIR.with(vec![("kind = \"builtin\"", &*origin.leak())].leak()).with_edits_applied();
     let first = disk(cluster, "first-version");
-    let story = Story::on(cluster, |options| {
+    let scenario = Scenario::start_on(cluster, |options| {
         options.disk_image = Some(first.clone());
         options.memory_mb = 320;
         options.probe.every = Duration::from_millis(250);
     });
-    let shop = Shop { story, home, desk: Desk::new("versions", cluster) };
-    let story = &shop.story;
+    let fixture = DeployFixture { scenario, home, workdir: OperatorDir::new("versions", cluster) };
+    let scenario = &fixture.scenario;
     let deploy = |version: &str| {
-        shop.build(version);
-        assert_eq!(shop.apply(&[]).code, 0);
+        fixture.build_version(version);
+        assert_eq!(fixture.apply(&[]).code, 0);
     };
-    let update = |image| assert_eq!(Desk::kodo(story, &["update"], image).code, 0);
-    let serves = |version: &str| {
-        for node in story.nodes() {
-            assert_eq!(story.kodo(&["move", GROUP, &node]).code, 0);
-            story.served_by(&node, SLOW);
-            assert_eq!(shop.version(&node), version, "{node}");
+    let update = |image| assert_eq!(OperatorDir::kodo(scenario, &["update"], image).code, 0);
+    let assert_all_serve = |version: &str| {
+        for node in scenario.nodes() {
+            assert_eq!(scenario.kodo(&["move", GROUP, &node]).code, 0);
+            scenario.wait_served_by(&node, SLOW);
+            assert_eq!(fixture.version(&node), version, "{node}");
         }
     };
     deploy("second");
@@ -301,41 +324,44 @@ fn version_outlasts_an_older_image_a_new_disk_and_an_older_apply() {
     update(&second);
     deploy("third");
     update(&first);
-    serves("third");
+    assert_all_serve("third");
 
-    story.lab.power_off("node1").expect("power");
-    std::fs::copy(&first, story.lab.disk("node1").expect("a disk")).expect("a new disk");
-    story.lab.power_on("node1").expect("power");
-    shop.settled();
-    serves("third");
-    assert!(story.kodo(&["status"]).text.contains("on node1, node2   deployed"));
+    scenario.lab.power_off("node1").expect("power");
+    std::fs::copy(&first, scenario.lab.disk("node1").expect("a disk")).expect("a new disk");
+    scenario.lab.power_on("node1").expect("power");
+    fixture.wait_settled();
+    assert_all_serve("third");
+    assert!(scenario.kodo(&["status"]).text.contains("on node1, node2   deployed"));
 
-    shop.build("slow");
-    let mut slow = shop.start_apply();
+    fixture.build_version("slow");
+    let mut slow = fixture.start_apply();
     let mut lines = BufReader::new(slow.stdout.take().expect("a pipe")).lines();
     assert!(lines.any(|line| line.expect("a line").contains("Placement")));
     kill_process(Pid::from_child(&slow), Signal::STOP).expect("a signal");
     deploy("fourth");
     kill_process(Pid::from_child(&slow), Signal::CONT).expect("a signal");
     assert_eq!(slow.wait().expect("its end").code(), Some(1));
-    serves("fourth");
+    assert_all_serve("fourth");
 
-    std::fs::remove_file(shop.home.path().join("image.tar")).expect("a file");
-    let file = shop.desk.file(&[], "");
+    std::fs::remove_file(fixture.home.path().join("image.tar")).expect("a file");
+    let file = fixture.workdir.write_cluster_file(&[], "");
     for (words, code) in [(&["apply", "--yes"][..], 0), (&["apply", "--yes", "--strict"], 1)] {
-        let told = Desk::kodo(story, words, &file);
-        assert!(told.code == code && told.text.contains("web keeps its root file system"));
+        let result = OperatorDir::kodo(scenario, words, &file);
+        assert!(result.code == code && result.text.contains("web keeps its root file system"));
     }
-    assert_eq!(Desk::kodo(story, &["rollback", "web", "--yes", "--cluster"], &file).code, 0);
-    shop.blackout();
-    serves("third");
+    assert_eq!(
+        OperatorDir::kodo(scenario, &["rollback", "web", "--yes", "--cluster"], &file).code,
+        0
+    );
+    fixture.power_cycle_all();
+    assert_all_serve("third");
 
     // Without a volume, the nodes remember a job's failure.
     let job = "job = [{ name = 'bad', schedule = '* * * * *', command = ['/usr/sbin/nginx', '-x'] }]\nwritable =";
-    let (active, other) = story.roles(SLOW);
-    assert_eq!(shop.apply(vec![("writable =", job)].leak()).code, 0);
-    has_problem(story, &active, &["job-failed", "invalid option"]);
-    story.kodo(&["move", GROUP, &other]);
-    has_problem(story, &other, &["job-failed", "its last run has failed"]);
-    shop.story.measured();
+    let (active, other) = scenario.wait_roles(SLOW);
+    assert_eq!(fixture.apply(vec![("writable =", job)].leak()).code, 0);
+    wait_problem(scenario, &active, &["job-failed", "invalid option"]);
+    scenario.kodo(&["move", GROUP, &other]);
+    wait_problem(scenario, &other, &["job-failed", "its last run has failed"]);
+    fixture.scenario.end_unchecked();
 }

@@ -7,25 +7,29 @@ use std::process::{Command, Stdio};
 
 use kodo_qemu::Watchdog;
 use kodo_tests_lab::hosts::{self, Host};
-use kodo_tests_lab::{PAIR, Story, TOKEN, command};
+use kodo_tests_lab::{PAIR, Scenario, TOKEN, command};
 
-/// Runs the test, and does what it asks for. Returns its exit status, its errors and its report.
-fn drill_all(watchdog: Watchdog, options: &[&str]) -> Option<(Story, Option<i32>, String, String)> {
-    if let Some(reason) = hosts::obstacle() {
+/// Runs `kodo drill all`, and pulls the power and cables as it asks. Returns the scenario, and the
+/// command's exit status, errors and report. `None` if the test must be skipped.
+fn drill_all(
+    watchdog: Watchdog,
+    options: &[&str],
+) -> Option<(Scenario, Option<i32>, String, String)> {
+    if let Some(reason) = hosts::skip_reason() {
         kodo_tests_support::skip::skip(reason);
         return None;
     }
-    let story = Story::on(PAIR, |machines| {
+    let scenario = Scenario::start_on(PAIR, |machines| {
         machines.watchdogs = [("node1".to_owned(), watchdog)].into();
         machines.probe.every *= 20;
     });
-    let host = Host::join(&story.lab, "lan", "operator", &["192.168.0.50/24"]);
+    let host = Host::join(&scenario.lab, "lan", "operator", &["192.168.0.50/24"]);
     let home = tempfile::tempdir().expect("a directory");
     let mut kodo = Command::new(command());
     kodo.args([
         "drill",
         "all",
-        story.cluster_file(),
+        scenario.cluster_file(),
         "--yes",
         "--timeout",
         "2min",
@@ -48,14 +52,16 @@ fn drill_all(watchdog: Watchdog, options: &[&str]) -> Option<(Story, Option<i32>
         };
         match words[..] {
             ["->", "Pull", "the", "power", "of", node, _] => {
-                story.lab.power_off(node).expect("power");
+                scenario.lab.power_off(node).expect("power");
             }
             ["->", "Connect", "the", "power", "of", node, _] => {
-                story.lab.power_on(node).expect("power");
+                scenario.lab.power_on(node).expect("power");
             }
-            ["->", "Pull", "the", path, "cable", "of", node, _] => story.cut(&[&cable(path, node)]),
+            ["->", "Pull", "the", path, "cable", "of", node, _] => {
+                scenario.cut(&[&cable(path, node)]);
+            }
             ["->", "Connect", "the", path, "cable", "of", node, _] => {
-                story.heal(&[&cable(path, node)]);
+                scenario.heal(&[&cable(path, node)]);
             }
             _ => {}
         }
@@ -64,7 +70,7 @@ fn drill_all(watchdog: Watchdog, options: &[&str]) -> Option<(Story, Option<i32>
     println!("{errors}");
     let code = kodo.0.wait().expect("its end").code();
     Some((
-        story,
+        scenario,
         code,
         errors,
         std::fs::read_to_string(home.path().join("report")).expect("a report"),
@@ -74,12 +80,12 @@ fn drill_all(watchdog: Watchdog, options: &[&str]) -> Option<(Story, Option<i32>
 #[test]
 #[ignore = "long"]
 fn sound_pair_passes_and_keeps_its_groups() {
-    let Some((story, code, _, report)) = drill_all(Watchdog::I6300esb, &["--by-hand"]) else {
+    let Some((scenario, code, _, report)) = drill_all(Watchdog::I6300esb, &["--by-hand"]) else {
         return;
     };
     println!("{report}");
     assert_eq!(code, Some(0));
-    for node in story.nodes() {
+    for node in scenario.nodes() {
         for step in [
             "planned move to it",
             "service-kill",
@@ -97,14 +103,14 @@ fn sound_pair_passes_and_keeps_its_groups() {
             && report.contains("virtio")
             && !report.contains("Not tested")
     );
-    assert_eq!(story.admin("node2").status().expect("a status")["groups"][0]["holder"], "node1");
-    story.measured();
+    assert_eq!(scenario.admin("node2").status().expect("a status")["groups"][0]["holder"], "node1");
+    scenario.end_unchecked();
 }
 
 #[test]
 #[ignore = "long"]
 fn watchdog_that_never_fires_is_named_and_the_advice_recovers_the_node() {
-    let Some((story, code, errors, report)) = drill_all(Watchdog::Disabled, &[]) else { return };
+    let Some((scenario, code, errors, report)) = drill_all(Watchdog::Disabled, &[]) else { return };
     assert_eq!(code, Some(1));
     assert!(
         errors.contains("its watchdog (iTCO_wdt, 6 s) has not reset it")
@@ -113,7 +119,7 @@ fn watchdog_that_never_fires_is_named_and_the_advice_recovers_the_node() {
     assert!(
         report.contains("FAILED  node1: pid1-stuck") && !report.contains("node2: service-kill")
     );
-    story.lab.reset("node1").expect("a reset");
-    story.settled();
-    story.measured();
+    scenario.lab.reset("node1").expect("a reset");
+    scenario.wait_settled();
+    scenario.end_unchecked();
 }

@@ -7,16 +7,18 @@ use std::sync::mpsc::{self, RecvTimeoutError::Timeout};
 use std::time::{Duration, Instant};
 
 use kodo_tests_lab::hosts::{self, Daemon, Host};
-use kodo_tests_lab::load::Requests;
+use kodo_tests_lab::load::RequestLoad;
 use kodo_tests_lab::router::{self, Router};
-use kodo_tests_lab::traffic::{Echo, Running, connect, echo_server, line, web_server};
-use kodo_tests_lab::{Cluster, Desk, Story, disk, previous_image};
+use kodo_tests_lab::traffic::{
+    EchoConnection, LoopThread, connect, echo_server, read_line, web_server,
+};
+use kodo_tests_lab::{Cluster, OperatorDir, Scenario, disk, previous_image};
 
-use crate::pebble::{self, AUTHORITY, Authority, SOON};
+use crate::pebble::{self, Authority, CA_FILE, SOON};
 
 const MEMORY_MB: u32 = 320;
 /// Parts of the image that `edge.toml` does not use.
-pub(crate) const MORE: &str = r#"
+pub(crate) const UNUSED_FEATURES: &str = r#"
 [[balancer]]
 name = "echo"
 vip = "outside"
@@ -29,155 +31,170 @@ server = [{ address = "10.1.0.21:7" }]
 host = "192.168.0.50"
 "#;
 
-pub(crate) fn text() -> String {
-    format!("{}ca_file = \"{AUTHORITY}\"\n", include_str!("edge.toml"))
+pub(crate) fn edge_toml() -> String {
+    format!("{}ca_file = \"{CA_FILE}\"\n", include_str!("edge.toml"))
 }
 
 fn cluster(text: &str) -> Cluster {
-    Cluster::from_text(text.to_owned()).serving(&[])
+    Cluster::from_text(text.to_owned()).with_ports(&[])
 }
 
-struct Office {
-    story: Story,
+struct EdgeFixture {
+    scenario: Scenario,
     authority: Authority,
     inside: Host,
     outside: Host,
-    _servers: ([Running; 3], Daemon),
+    _servers: ([LoopThread; 3], Daemon),
 }
 
-impl Office {
+impl EdgeFixture {
     /// Boots the pair, from disks if `image` builds one.
     fn start(
         text: impl FnOnce() -> String,
         image: fn(Cluster) -> Option<PathBuf>,
-    ) -> Option<Office> {
-        if let Some(reason) = hosts::obstacle() {
+    ) -> Option<EdgeFixture> {
+        if let Some(reason) = hosts::skip_reason() {
             kodo_tests_support::skip::skip(reason);
             return None;
         }
         let site = pebble::site();
         let cluster = cluster(&text());
-        let story = Story::dark_on(cluster, |options| {
+        let scenario = Scenario::powered_off(cluster, |options| {
             options.memory_mb = MEMORY_MB;
             options.disk_image = image(cluster);
         });
-        let outside = Host::join(&story.lab, "lan", "outside", &["192.168.0.50/24", "fd00::50/64"]);
-        let inside = Host::join(&story.lab, "lan2", "inside", &["10.1.0.21/24", "fd01::21/64"]);
+        let outside =
+            Host::join(&scenario.lab, "lan", "outside", &["192.168.0.50/24", "fd00::50/64"]);
+        let inside = Host::join(&scenario.lab, "lan2", "inside", &["10.1.0.21/24", "fd01::21/64"]);
         inside.ip("route add default via 10.1.0.1");
         inside.ip("route add default via fd01::1");
         outside.ip("route add fd01::/64 via fd00::33");
-        let authority = Authority::join(&story, site);
+        let authority = Authority::join(&scenario, site);
         let servers = [
             echo_server(&inside, 7, "in"),
             echo_server(&outside, 7, "out"),
             web_server(&inside, 80, "shop"),
         ];
-        let pebble = authority.start(&story, 90 * 86_400);
-        story.lab.power_on_all().expect("power");
-        Some(Office { story, authority, inside, outside, _servers: (servers, pebble) })
+        let pebble = authority.start(&scenario, 90 * 86_400);
+        scenario.lab.power_on_all().expect("power");
+        Some(EdgeFixture { scenario, authority, inside, outside, _servers: (servers, pebble) })
     }
 
     /// Waits until the server of this name greets a client.
-    fn reaches(&self, client: &Host, address: &str, server: &str) {
-        self.story.waits(address, SOON, |_| {
+    fn wait_reachable(&self, client: &Host, address: &str, server: &str) {
+        self.scenario.wait_for(address, SOON, |_| {
             let mut stream = client.enter(|| connect(address.parse().expect("an address"))).ok()?;
-            line(&mut stream).ok()?.starts_with(server).then_some(())
+            read_line(&mut stream).ok()?.starts_with(server).then_some(())
         });
     }
 
-    fn routes(&self) {
-        self.reaches(&self.inside, "192.168.0.50:7", "out");
-        self.reaches(&self.inside, "[fd00::50]:7", "out");
-        self.reaches(&self.outside, "192.168.0.33:2222", "in");
+    /// Waits until the gateway forwards in both directions.
+    fn wait_routing(&self) {
+        self.wait_reachable(&self.inside, "192.168.0.50:7", "out");
+        self.wait_reachable(&self.inside, "[fd00::50]:7", "out");
+        self.wait_reachable(&self.outside, "192.168.0.33:2222", "in");
     }
 
-    fn serves(&self) {
-        self.routes();
-        self.reaches(&self.outside, "192.168.0.33:143", "in");
-        self.reaches(&self.outside, "[fd00::33]:143", "in");
-        self.authority.has_certified(&self.story, "shop.test");
-        self.story.settled();
+    /// Waits until routing, the TCP proxy and the certificate work, and the cluster is healthy.
+    fn wait_all_features(&self) {
+        self.wait_routing();
+        self.wait_reachable(&self.outside, "192.168.0.33:143", "in");
+        self.wait_reachable(&self.outside, "[fd00::33]:143", "in");
+        self.authority.wait_certificate(&self.scenario, "shop.test");
+        self.scenario.wait_settled();
     }
 
     fn apply(&self, text: &str) {
         let file = self.authority.site.write("cluster.toml", text);
-        assert_eq!(Desk::kodo(&self.story, &["apply", "--yes"], &file).code, 0);
+        assert_eq!(OperatorDir::kodo(&self.scenario, &["apply", "--yes"], &file).code, 0);
     }
 
     fn update(&self, image: &Path) -> String {
-        let told = Desk::kodo(&self.story, &["update"], image);
-        assert_eq!(told.code, 0);
-        told.text
+        let result = OperatorDir::kodo(&self.scenario, &["update"], image);
+        assert_eq!(result.code, 0);
+        result.text
     }
 }
 
 #[test]
 #[ignore = "boots machines, in CI"]
 fn gateway_with_proxies_serves_and_gets_its_certificate() {
-    let Some(office) = Office::start(text, |_| None) else { return };
-    office.serves();
-    assert_eq!(office.authority.orders(), 1);
-    office.story.measured();
+    let Some(fixture) = EdgeFixture::start(edge_toml, |_| None) else { return };
+    fixture.wait_all_features();
+    assert_eq!(fixture.authority.orders(), 1);
+    fixture.scenario.end_unchecked();
 }
 
 #[test]
 #[ignore = "long"]
 fn gateway_routes_while_its_services_start_on_no_node() {
     let broken = "[[service]]\nname = \"broken\"\nprogram = \"/bin/false\"\nport = 81\nmode = \"everywhere\"\n";
-    let text = || text().replace("members = [", "members = [\"broken\", ") + broken;
-    let Some(office @ Office { story, .. }) = &Office::start(text, |_| None) else { return };
-    for node in story.nodes() {
-        story.says(&node, "retry 1", story.began(), SOON);
+    let text = || edge_toml().replace("members = [", "members = [\"broken\", ") + broken;
+    let Some(fixture @ EdgeFixture { scenario, .. }) = &EdgeFixture::start(text, |_| None) else {
+        return;
+    };
+    for node in scenario.nodes() {
+        scenario.wait_log(&node, "retry 1", scenario.start_mark(), SOON);
     }
-    office.routes();
-    let status = story.admin("node1").status().expect("a status");
+    fixture.wait_routing();
+    let status = scenario.admin("node1").status().expect("a status");
     assert_ne!(status["health"], "healthy");
     let active = status["groups"][0]["holder"].as_str().expect("a holder");
-    assert!(!story.said(&story.other(active), "router: started", story.began()), "it flaps");
-    story.lab.power_off(active).expect("power");
-    office.routes();
+    assert!(
+        !scenario.has_logged(
+            &scenario.other_node(active),
+            "router: started",
+            scenario.start_mark()
+        ),
+        "it flaps"
+    );
+    scenario.lab.power_off(active).expect("power");
+    fixture.wait_routing();
 }
 
 #[test]
 #[ignore = "long"]
 fn removed_features_return_by_apply_and_update_names_the_file_that_runs() {
-    let whole = || text() + MORE;
-    let Some(office) = Office::start(whole, |cluster| Some(disk(cluster, "edge"))) else { return };
-    let authority = &office.authority;
+    let whole = || edge_toml() + UNUSED_FEATURES;
+    let Some(fixture) = EdgeFixture::start(whole, |cluster| Some(disk(cluster, "edge"))) else {
+        return;
+    };
+    let authority = &fixture.authority;
     let bookworm = whole().replace("trixie", "bookworm");
     let other_suite = disk(cluster(&bookworm), "edge-12");
     let other_file = disk(cluster(&bookworm.replace("2222", "2222, 2223")), "edge-older");
-    office.serves();
+    fixture.wait_all_features();
 
     let bare = whole().split("[[proxy]]").next().expect("its head").to_owned();
-    office.apply(&bare);
-    office.routes();
-    office.apply(&whole());
-    office.serves();
-    office.reaches(&office.outside, "192.168.0.33:7000", "in");
+    fixture.apply(&bare);
+    fixture.wait_routing();
+    fixture.apply(&whole());
+    fixture.wait_all_features();
+    fixture.wait_reachable(&fixture.outside, "192.168.0.33:7000", "in");
 
     let own = rcgen::generate_simple_self_signed(["shop.test".to_owned()]).expect("a certificate");
     authority.site.write("own.pem", &(own.cert.pem() + &own.signing_key.serialize_pem()));
     let without_acme = |text: &str| {
         let head = text.split("acme = ").next().expect("its head");
-        format!("{head}certificates = [\"own.pem\"]\n{MORE}")
+        format!("{head}certificates = [\"own.pem\"]\n{UNUSED_FEATURES}")
     };
-    office.apply(&without_acme(&whole()));
-    let told = office.update(&other_suite);
+    fixture.apply(&without_acme(&whole()));
+    let result = fixture.update(&other_suite);
     assert!(
-        told.contains("will be overridden on node1 and node2") && told.contains("is overridden")
+        result.contains("will be overridden on node1 and node2")
+            && result.contains("is overridden")
     );
-    office.apply(&bookworm);
-    office.serves();
+    fixture.apply(&bookworm);
+    fixture.wait_all_features();
 
     let token = format!("token = [{{ name = \"carol\", sha256 = \"{}\" }}, ", "c0ffee12".repeat(8));
-    office.apply(&without_acme(&bookworm).replace("token = [", &token));
-    let told = office.update(&other_file);
+    fixture.apply(&without_acme(&bookworm).replace("token = [", &token));
+    let result = fixture.update(&other_file);
     for undone in ["certificate shop.0.pem: gone", "admin token carol: gone"] {
-        assert!(told.contains(undone), "{told}");
+        assert!(result.contains(undone), "{result}");
     }
-    office.serves();
-    office.story.measured();
+    fixture.wait_all_features();
+    fixture.scenario.end_unchecked();
 }
 
 /// A routed VIP with a web server, in a group of its own.
@@ -202,38 +219,38 @@ members = ["web", "front"]
 #[test]
 #[ignore = "long"]
 fn loaded_gateway_is_updated_from_the_previous_release_and_back() {
-    if let Some(reason) = router::obstacle() {
+    if let Some(reason) = router::skip_reason() {
         return kodo_tests_support::skip::skip(reason);
     }
     let peer = "[[node]]\nbgp = [{ peer = \"192.168.0.254\", asn = 65000 }]";
-    let text = || text().replace("[[node]]", peer) + ROUTED;
+    let text = || edge_toml().replace("[[node]]", peer) + ROUTED;
     let old_image = |cluster| Some(previous_image(cluster).with_file_name("kodo.img"));
-    let Some(office) = Office::start(text, old_image) else { return };
-    let Office { story, outside, inside, authority, .. } = &office;
-    let mut router = Router::join(&story.lab);
-    router.start(&story.lab, "");
+    let Some(fixture) = EdgeFixture::start(text, old_image) else { return };
+    let EdgeFixture { scenario, outside, inside, authority, .. } = &fixture;
+    let mut router = Router::join(&scenario.lab);
+    router.start(&scenario.lab, "");
     let old = old_image(cluster(&text())).expect("an image");
     let new = disk(cluster(&text()), "edge-routed");
     let newer = disk(cluster(&text()), "edge-routed-again");
-    office.serves();
+    fixture.wait_all_features();
 
     let address = |text: &str| text.parse().expect("an address");
-    let mut translated = Echo::open(outside, address("192.168.0.33:2222"), 20);
-    translated.extend(Echo::open(inside, address("192.168.0.50:7"), 20));
-    let routed = Requests::start(&router.host, address("203.0.113.80:8080"), 10);
+    let mut translated = EchoConnection::open(outside, address("192.168.0.33:2222"), 20);
+    translated.extend(EchoConnection::open(inside, address("192.168.0.50:7"), 20));
+    let routed = RequestLoad::start(&router.host, address("203.0.113.80:8080"), 10);
     for image in [&new, &newer, &old] {
         let start = Instant::now();
         let (finished, has_finished) = mpsc::channel::<()>();
         let connections = &mut translated;
-        let office = &office;
+        let fixture = &fixture;
         let printed = std::thread::scope(move |scope| {
             scope.spawn(move || {
                 while has_finished.recv_timeout(Duration::from_millis(500)) == Err(Timeout) {
-                    assert_eq!(Echo::working(connections), 40);
+                    assert_eq!(EchoConnection::count_working(connections), 40);
                 }
             });
             let _finished = finished;
-            office.update(image)
+            fixture.update(image)
         });
         assert_eq!(printed.matches("runs the new image, and is healthy").count(), 2, "{printed}");
         assert!(
@@ -242,8 +259,8 @@ fn loaded_gateway_is_updated_from_the_previous_release_and_back() {
                 .all(|alarm| !printed.contains(alarm)),
             "{printed}"
         );
-        office.serves();
-        assert_eq!(Echo::working(&mut translated), 40);
+        fixture.wait_all_features();
+        assert_eq!(EchoConnection::count_working(&mut translated), 40);
         assert_eq!(authority.orders(), 1, "the certificate was ordered again");
         assert!(
             routed.longest_gap(start) < Duration::from_secs(5),
@@ -257,5 +274,5 @@ fn loaded_gateway_is_updated_from_the_previous_release_and_back() {
         // The previous release ends the requests that are in progress when a routed VIP moves.
         assert!(*image != newer || routed.counts(start).1 == 0, "requests failed");
     }
-    office.story.measured();
+    fixture.scenario.end_unchecked();
 }

@@ -6,8 +6,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use kodo_tests_lab::hosts::{self, Host};
-use kodo_tests_lab::site::Monitor;
-use kodo_tests_lab::{Cluster, PROXY, Story, TOKEN, command};
+use kodo_tests_lab::site::AlertReceiver;
+use kodo_tests_lab::{Cluster, PROXY, Scenario, TOKEN, command};
 
 const FILTERED: Cluster = PROXY.with(&[
     ("\"192.168.0.18/24\"", "\"192.168.0.18/24\", \"fd00::18/64\""),
@@ -34,19 +34,19 @@ fn scan(host: &Host, address: &str) -> String {
 #[test]
 #[ignore = "long"]
 fn only_implied_ports_answer_and_no_change_locks_the_operator_out() {
-    if let Some(reason) = hosts::obstacle() {
+    if let Some(reason) = hosts::skip_reason() {
         return kodo_tests_support::skip::skip(reason);
     }
-    let story = Story::dark_on(FILTERED, |options| {
+    let scenario = Scenario::powered_off(FILTERED, |options| {
         options.memory_mb = 224;
         options.probe.balanced = true;
         options.probe.every = Duration::from_millis(200);
     });
-    let host = Host::join(&story.lab, "lan", "operator", &["192.168.0.50/24", "fd00::50/64"]);
-    let monitor = Monitor::join(&story);
-    let story = story.up();
-    let active = story.serving(Duration::from_secs(10));
-    let before = story.now();
+    let host = Host::join(&scenario.lab, "lan", "operator", &["192.168.0.50/24", "fd00::50/64"]);
+    let monitor = AlertReceiver::join(&scenario);
+    let scenario = scenario.boot_and_settle();
+    let active = scenario.wait_active(Duration::from_secs(10));
+    let before = scenario.now();
     for (address, expected) in [
         ("192.168.0.18", "4000/closed/tcp 5580/open/tcp 4001/closed/udp"),
         ("192.168.0.33", "80/open/tcp 4000/closed/tcp 5580/closed/tcp 4001/closed/udp"),
@@ -60,25 +60,25 @@ fn only_implied_ports_answer_and_no_change_locks_the_operator_out() {
             > 1000.0
     );
 
-    let file = format!("{}.new", story.cluster_file());
-    let text = std::fs::read_to_string(story.cluster_file()).expect("the file");
+    let file = format!("{}.new", scenario.cluster_file());
+    let text = std::fs::read_to_string(scenario.cluster_file()).expect("the file");
     let line = format!(
         "line {} ",
         1 + text.lines().position(|line| line == "[[proxy]]").expect("a proxy")
     );
-    assert!(story.kodo(&["filter"]).text.lines().any(|row| row.contains(&line)
+    assert!(scenario.kodo(&["filter"]).text.lines().any(|row| row.contains(&line)
         && row.contains("proxy site")
         && !row.contains(" 0 packets")));
     let apply = |old: &str, new: &str| {
         std::fs::write(&file, text.replace(old, new)).expect("written");
         let mut kodo = Command::new(command());
         let done = host.run(kodo.args(["apply", "--yes", &file]).env("KODO_TOKEN", TOKEN));
-        story.note_kodo(&kodo, done)
+        scenario.record_kodo(&kodo, done)
     };
     let refused = apply("192.168.0.50", "192.168.0.51");
     assert!(refused.code == 1 && refused.text.contains("the change was undone"));
     assert_eq!(apply("[4000]", "[3999]").code, 0);
     assert_eq!(scan(&host, "fd00::18"), "3999/closed/tcp 4001/closed/udp");
-    story.undisturbed(&active, before);
-    story.end();
+    scenario.assert_undisturbed(&active, before);
+    scenario.end();
 }

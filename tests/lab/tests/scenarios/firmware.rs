@@ -6,7 +6,7 @@ use std::process::Command;
 /// The directory of Debian's UEFI firmware.
 const OVMF: &str = "/usr/share/OVMF";
 /// The owner of the variables that UEFI defines.
-const GLOBAL: u128 = 0x8c2b_0398_e000_0daa_11d2_93ca_8be4_df61;
+const GLOBAL_VARIABLE_GUID: u128 = 0x8c2b_0398_e000_0daa_11d2_93ca_8be4_df61;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Firmware {
@@ -24,19 +24,19 @@ pub(crate) enum Firmware {
 
 impl Firmware {
     /// Adds the firmware to a machine, with a new file of variables.
-    pub(crate) fn put(self, qemu: &mut Command, directory: &Path) {
+    pub(crate) fn add_to(self, qemu: &mut Command, directory: &Path) {
         qemu.args(["-machine", "q35,smm=on"]);
         let file = directory.join("variables");
         let variables = match self {
             Firmware::Bios => return,
-            Firmware::Uefi => store(&[]),
+            Firmware::Uefi => flash_with(&[]),
             Firmware::UefiWithIpxe => {
                 qemu.args(["-kernel", "/usr/lib/ipxe/ipxe.efi"]);
-                store(&[])
+                flash_with(&[])
             }
-            Firmware::UefiWithOptions => boot_entry(),
+            Firmware::UefiWithOptions => boot_entry_variables(),
             Firmware::UefiAgain => std::fs::read(&file).expect("variables"),
-            Firmware::SecureBoot => enrolled(&kodo_tests_lab::certificate()),
+            Firmware::SecureBoot => secure_boot_variables(&kodo_tests_lab::certificate()),
         };
         std::fs::write(&file, variables).expect("a file");
         let flash = "if=pflash,format=raw,file";
@@ -49,10 +49,11 @@ impl Firmware {
 
 /// Firmware variables that trust only this certificate, as the firmware's setup menu would write
 /// them.
-fn enrolled(certificate: &[u8]) -> Vec<u8> {
+fn secure_boot_variables(certificate: &[u8]) -> Vec<u8> {
     const SECURITY: u128 = 0x6f65_670e_d0da_bca3_4596_3d3a_d719_b2cb;
     const SWITCH: u128 = 0x443a_c909_1000_c499_4556_af08_f0a3_0bc7;
     const X509: u128 = 0x72f0_2b5c_15ab_b587_4aa7_94e4_a5c0_59a1;
+    // An EFI_SIGNATURE_LIST: type, three sizes, an owner, and the certificate.
     let mut list = X509.to_le_bytes().to_vec();
     let owned = u32::try_from(16 + certificate.len()).expect("a small certificate");
     for number in [28 + owned, 0, owned] {
@@ -60,23 +61,29 @@ fn enrolled(certificate: &[u8]) -> Vec<u8> {
     }
     list.extend([1; 16]);
     list.extend(certificate);
-    store(&[
-        ("PK", GLOBAL, 0x27, &list),
-        ("KEK", GLOBAL, 0x27, &list),
+    // Attributes: 3 is non-volatile and for boot services; 0x27 adds run time and
+    // authentication.
+    flash_with(&[
+        ("PK", GLOBAL_VARIABLE_GUID, 0x27, &list),
+        ("KEK", GLOBAL_VARIABLE_GUID, 0x27, &list),
         ("db", SECURITY, 0x27, &list),
         ("SecureBootEnable", SWITCH, 3, &[1]),
     ])
 }
 
 /// Firmware variables with a boot entry as from `efibootmgr --unicode` (UEFI 2.10, section 3.1.3).
-fn boot_entry() -> Vec<u8> {
+fn boot_entry_variables() -> Vec<u8> {
     let file = utf16("\\EFI\\BOOT\\BOOTX64.EFI");
     let length = u8::try_from(4 + file.len()).expect("short");
+    // A device path: a file, and the end marker.
     let path = [&[4, 4, length, 0][..], &file, &[0x7f, 0xff, 4, 0]].concat();
     let entry =
         [&[1, 0, 0, 0, length + 4, 0][..], &utf16("with options"), &path, &utf16("quiet splash")]
             .concat();
-    store(&[("Boot0009", GLOBAL, 7, &entry), ("BootNext", GLOBAL, 7, &[9, 0])])
+    flash_with(&[
+        ("Boot0009", GLOBAL_VARIABLE_GUID, 7, &entry),
+        ("BootNext", GLOBAL_VARIABLE_GUID, 7, &[9, 0]),
+    ])
 }
 
 fn utf16(text: &str) -> Vec<u8> {
@@ -84,7 +91,7 @@ fn utf16(text: &str) -> Vec<u8> {
 }
 
 /// The flash memory with these variables: name, owner, attributes and value.
-fn store(variables: &[(&str, u128, u32, &[u8])]) -> Vec<u8> {
+fn flash_with(variables: &[(&str, u128, u32, &[u8])]) -> Vec<u8> {
     /// Offset of the first variable, after the headers of the flash and of its variable store.
     const FIRST: usize = 0x64;
     let mut flash = std::fs::read(format!("{OVMF}/OVMF_VARS_4M.fd")).expect("OVMF");
@@ -92,6 +99,7 @@ fn store(variables: &[(&str, u128, u32, &[u8])]) -> Vec<u8> {
     for (name, owner, attributes, data) in variables {
         let name = utf16(name);
         let length = |part: &[u8]| u32::try_from(part.len()).expect("short").to_le_bytes();
+        // It begins with the start marker 0x55aa and the state "added".
         let variable = [
             &[0xaa, 0x55, 0x3f, 0][..],
             &attributes.to_le_bytes(),

@@ -5,9 +5,9 @@
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
 
-use kodo_tests_lab::firewall::{self, Bench, ICMP, Probe, TCP, UDP};
+use kodo_tests_lab::firewall::{self, ICMP, Probe, RouterFixture, TCP, UDP};
 use kodo_tests_lab::hosts::{self, Host};
-use kodo_tests_lab::{Story, sites};
+use kodo_tests_lab::{Scenario, sites};
 
 /// The VIPs and the hosts of each LAN.
 const LANS: [(&[&str], &[&str]); 2] = [
@@ -44,12 +44,12 @@ fn probes() -> Vec<Probe> {
 #[test]
 #[ignore = "long"]
 fn forwards_and_translates_as_the_old_rules_do() {
-    if let Some(reason) = hosts::obstacle() {
+    if let Some(reason) = hosts::skip_reason() {
         return kodo_tests_support::skip::skip(reason);
     }
     let probes = probes();
     let rules = include_str!("../../sites/gateway/nftables.conf");
-    let mut expected = Bench::new(&LANS).try_rules("nft -f -", rules, &probes);
+    let mut expected = RouterFixture::new(&LANS).try_rules("nft -f -", rules, &probes);
     expected.retain(|_, arrival| arrival.host < LANS.len());
     let sources: std::collections::BTreeSet<_> =
         expected.values().map(|arrival| arrival.from.to_string()).collect();
@@ -58,23 +58,26 @@ fn forwards_and_translates_as_the_old_rules_do() {
         ["192.168.0.33", "192.168.0.34", "192.168.0.50"]
     );
 
-    let story = Story::sized(sites::import("gateway", "nftables.conf").0.serving(&[]), 160);
+    let scenario = Scenario::powered_off_with_memory(
+        sites::import("gateway", "nftables.conf").0.with_ports(&[]),
+        160,
+    );
     let hosts = [("lan", 0), ("lan2", 1)].map(|(switch, lan)| {
         let addresses: Vec<_> = LANS[lan].1.iter().map(|address| format!("{address}/24")).collect();
         Host::join(
-            &story.lab,
+            &scenario.lab,
             switch,
             "host",
             &addresses.iter().map(String::as_str).collect::<Vec<_>>(),
         )
     });
-    let story = story.up();
-    hosts.iter().for_each(|host| firewall::record(host, "prerouting"));
+    let scenario = scenario.boot_and_settle();
+    hosts.iter().for_each(|host| firewall::start_recording(host, "prerouting"));
     let lans = [0, 1].map(|lan| (&hosts[lan], address(LANS[lan].0[0])));
     // The lab's switch and the node's first ARP requests may drop a burst, so packets are repeated.
     let compare = || {
         firewall::send(&lans, &probes);
-        story.watch(Duration::from_secs(1));
+        scenario.run_for(Duration::from_secs(1));
         let mut arrived = firewall::arrivals(&[&hosts[0], &hosts[1]]);
         // The nodes ping their gateway.
         arrived.retain(|_, arrival| LANS[arrival.host].1.contains(&&*arrival.to.ip().to_string()));
@@ -83,8 +86,8 @@ fn forwards_and_translates_as_the_old_rules_do() {
         }
         arrived.len() == expected.len()
     };
-    story.waits("all packets", Duration::from_secs(60), |_| compare().then_some(()));
+    scenario.wait_for("all packets", Duration::from_secs(60), |_| compare().then_some(()));
     assert!(compare());
     println!(">> {} of {} packets arrive, as in the namespace", expected.len(), probes.len());
-    story.end();
+    scenario.end();
 }

@@ -4,10 +4,10 @@
 use std::process::Command;
 use std::time::Duration;
 
-use kodo_tests_lab::{Cluster, PAIR, Story, TOKEN, boot_json};
+use kodo_tests_lab::{Cluster, PAIR, Scenario, TOKEN, boot_json};
 
 use crate::reload::KEY_LINE;
-use crate::services::{MEMORY_MB, ROGUE, ask, report};
+use crate::services::{MEMORY_MB, ROGUE, get_from_node, successful_attempts};
 
 const SOON: Duration = Duration::from_secs(120);
 const MARKER: &str = "planted-secret";
@@ -112,39 +112,42 @@ fn cluster() -> Cluster {
     )
 }
 
+/// A compromised service gets no privileges on either node, and no output has a secret.
 #[test]
 #[ignore = "boots machines, in CI"]
 fn service_has_no_standing_and_no_output_has_a_secret() {
     let cluster = cluster();
-    let story = Story::dark_on(cluster, |options| {
+    let scenario = Scenario::powered_off(cluster, |options| {
         options.memory_mb = 2 * MEMORY_MB;
         options.probe.every *= 10;
     });
-    story.lab.power_on_all().expect("power");
-    story.served_by("node1", SOON);
-    story.holds("node1", "other", Some("node2"), SOON);
-    let reached = report(&ask(&story, "node1", "/reach"));
+    scenario.lab.power_on_all().expect("power");
+    scenario.wait_served_by("node1", SOON);
+    scenario.wait_holder("node1", "other", Some("node2"), SOON);
+    let reached = successful_attempts(&get_from_node(&scenario, "node1", "/reach"));
     assert!(reached.is_empty(), "reached: {reached:?}");
     let mut wrong = Vec::new();
     for (verb, result, targets) in ATTEMPTS {
-        let answers = targets
-            .split(' ')
-            .map(|target| (verb, target, ask(&story, "node1", &format!("/{verb}/{target}"))));
+        let answers = targets.split(' ').map(|target| {
+            (verb, target, get_from_node(&scenario, "node1", &format!("/{verb}/{target}")))
+        });
         wrong.extend(answers.filter(|(.., answer)| answer.lines().last() != Some(result)));
     }
     assert_eq!(wrong, []);
-    assert!(story.kodo(&["log", "--kernel"]).text.contains("locked down"));
+    assert!(scenario.kodo(&["log", "--kernel"]).text.contains("locked down"));
     // The files that it tried to read exist.
     let build = boot_json(cluster).with_file_name("");
     let manifest = std::fs::read_to_string(build.join("manifest.json")).expect("a manifest");
     for there in ["\"/etc/kodo/cluster.toml\"", "\"/srv/web/", "\"/lib/modules/"] {
         assert!(manifest.contains(there), "the image has no {there}");
     }
-    shows_no_secret(&story, &build);
-    story.measured();
+    assert_no_secret_shown(&scenario, &build);
+    scenario.end_unchecked();
 }
 
-fn shows_no_secret(story: &Story, build: &std::path::Path) {
+/// Searches the output of commands, the support bundle, the build's public files, the consoles and
+/// the frames for secrets.
+fn assert_no_secret_shown(scenario: &Scenario, build: &std::path::Path) {
     let home = tempfile::tempdir().expect("a directory");
     let bundle = home.path().join("bundle.tar.gz").display().to_string();
     let commands = [
@@ -158,8 +161,9 @@ fn shows_no_secret(story: &Story, build: &std::path::Path) {
         "net --json",
         &format!("support {bundle}"),
     ];
-    let mut texts =
-        Vec::from(commands.map(|command| story.kodo(&command.split(' ').collect::<Vec<_>>()).text));
+    let mut texts = Vec::from(
+        commands.map(|command| scenario.kodo(&command.split(' ').collect::<Vec<_>>()).text),
+    );
     let mut public = Command::new("find");
     // The scenario has written the cluster file.
     public
@@ -171,7 +175,7 @@ fn shows_no_secret(story: &Story, build: &std::path::Path) {
         texts.push(text);
     }
     let file_hash = kodo_config::secrets::hex(&kodo_config::secrets::sha256(
-        &std::fs::read_to_string(story.cluster_file()).expect("a file"),
+        &std::fs::read_to_string(scenario.cluster_file()).expect("a file"),
     ));
     for secret in [MARKER, TOKEN, KEY_LINE.split('"').nth(1).expect("a key"), &file_hash] {
         assert_eq!(
@@ -179,14 +183,18 @@ fn shows_no_secret(story: &Story, build: &std::path::Path) {
             None
         );
         assert!(
-            story.nodes().iter().all(|node| !story.said(node, secret, story.began())),
+            scenario.nodes().iter().all(|node| !scenario.has_logged(
+                node,
+                secret,
+                scenario.start_mark()
+            )),
             "{secret}"
         );
     }
     let key = kodo_config::secrets::parse_keys(KEY_LINE.split('"').nth(1).expect("a key"))
         .expect("a key");
     assert!(
-        story.is_on_the_wire(story.began(), "Kodo-Node")
-            && !story.is_on_the_wire(story.began(), kodo_sealed::member_token(&key[0]))
+        scenario.is_on_the_wire(scenario.start_mark(), "Kodo-Node")
+            && !scenario.is_on_the_wire(scenario.start_mark(), kodo_sealed::member_token(&key[0]))
     );
 }

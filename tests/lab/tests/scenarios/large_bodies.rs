@@ -7,12 +7,12 @@ use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
 use kodo_tests_lab::hosts::{self, Host};
-use kodo_tests_lab::{Story, sites};
+use kodo_tests_lab::{Scenario, sites};
 
 const CLIENTS: usize = 20;
 /// Each body has this many blocks of 1 MB.
 const BLOCKS: usize = 100;
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn block(number: usize) -> Vec<u8> {
     format!("block{number:04}\n").repeat(100_000).into_bytes()
@@ -25,7 +25,7 @@ fn send(mut stream: &TcpStream, head: &str) -> io::Result<()> {
 
 /// Reads a whole message, with a pause after each block. Returns its first line.
 fn receive(stream: &TcpStream, pause: Duration) -> io::Result<String> {
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
     let mut reader = BufReader::new(stream);
     let mut buffer = block(0);
     let head = (&mut reader).lines().take_while(|line| !line.as_ref().is_ok_and(String::is_empty));
@@ -43,18 +43,20 @@ fn receive(stream: &TcpStream, pause: Duration) -> io::Result<String> {
 #[test]
 #[ignore = "long"]
 fn twenty_clients_upload_and_slowly_download_100_mb_each() {
-    if let Some(reason) = hosts::obstacle() {
+    if let Some(reason) = hosts::skip_reason() {
         return kodo_tests_support::skip::skip(reason);
     }
-    let story =
-        Story::dark_on(sites::import("uploads", "nginx.conf").0.serving(&[80]), |options| {
+    let scenario = Scenario::powered_off(
+        sites::import("uploads", "nginx.conf").0.with_ports(&[80]),
+        |options| {
             options.memory_mb = 512;
             // The lab's own client waits behind these bodies.
             options.probe.timeout = Duration::from_secs(30);
             options.probe.connect_only();
-        });
-    let client = Host::join(&story.lab, "lan", "browser", &["192.168.0.50/24"]);
-    let store = Host::join(&story.lab, "lan", "store", &["192.168.0.41/24"]);
+        },
+    );
+    let client = Host::join(&scenario.lab, "lan", "browser", &["192.168.0.50/24"]);
+    let store = Host::join(&scenario.lab, "lan", "store", &["192.168.0.41/24"]);
     let listener = store.enter(|| TcpListener::bind("0.0.0.0:80")).expect("a free port");
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
@@ -63,9 +65,9 @@ fn twenty_clients_upload_and_slowly_download_100_mb_each() {
             });
         }
     });
-    let story = story.up();
-    let active = story.serving(PATIENCE);
-    let before = story.now();
+    let scenario = scenario.boot_and_settle();
+    let active = scenario.wait_active(TIMEOUT);
+    let before = scenario.now();
     let exchange = || {
         let stream = client.enter(|| TcpStream::connect("192.168.0.33:80"))?;
         send(&stream, "PUT /archive HTTP/1.1")?;
@@ -80,6 +82,6 @@ fn twenty_clients_upload_and_slowly_download_100_mb_each() {
             );
         }
     });
-    story.undisturbed(&active, before);
-    story.end();
+    scenario.assert_undisturbed(&active, before);
+    scenario.end();
 }

@@ -5,9 +5,9 @@
 
 use std::time::Instant;
 
-use crate::bare::Machine;
+use crate::bare::ChildGuard;
 use crate::firmware::Firmware::{self, Bios, SecureBoot, Uefi};
-use crate::media::{CD, NVME_4K, Place, USB};
+use crate::media::{CD, MachineDir, NVME_4K, USB};
 
 /// Runs one boot and prints the time from power-on to the first page.
 fn timed(firmware: Firmware, from: &str, start: impl FnOnce()) {
@@ -27,8 +27,8 @@ fn every_medium_serves() {
         (SecureBoot, USB, "USB stick"),
         (SecureBoot, CD, "CD"),
     ] {
-        let place = Place::new("media");
-        timed(firmware, name, || place.serves(firmware, medium));
+        let place = MachineDir::new("media");
+        timed(firmware, name, || place.assert_serves(firmware, medium));
     }
 }
 
@@ -36,7 +36,7 @@ fn every_medium_serves() {
 #[test]
 #[ignore = "long"]
 fn the_kernel_alone_serves() {
-    let place = Place::new("kernel");
+    let place = MachineDir::new("kernel");
     let files = kodo_tests_lab::disk(kodo_tests_lab::PAIR, "disk");
     let file = |name: &str| files.with_file_name(name).display().to_string();
     let boot = std::fs::read(file("boot.json")).expect("boot.json");
@@ -51,7 +51,7 @@ fn the_kernel_alone_serves() {
     {
         timed(firmware, "kernel by QEMU", || {
             let mut qemu = place.machine(firmware, "");
-            place.answers(Machine::start(qemu.args(words)));
+            place.wait_serving(ChildGuard::start(qemu.args(words)));
         });
     }
 }

@@ -12,25 +12,25 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use kodo_tests_lab::{PAIR, THREE, Variant};
+use kodo_tests_lab::{FileEdits, PAIR, THREE};
 
-use crate::bare::{Machine, free_port, kodo, page_of, until};
+use crate::bare::{ChildGuard, free_port, kodo, wait_page, wait_until};
 use crate::firmware::Firmware;
 
 /// QEMU's device for the file `medium`.
 pub(crate) const DISK: &str = "-device virtio-blk-pci,drive=medium";
 /// The same device, with every write recorded in the file `writes`.
-const RECORDED: &str = "-device virtio-blk-pci,drive=medium,serial=recorded";
+const RECORDED_DISK: &str = "-device virtio-blk-pci,drive=medium,serial=recorded";
 pub(crate) const NVME_4K: &str =
     "-device nvme,drive=medium,serial=1,logical_block_size=4096,physical_block_size=4096";
 pub(crate) const USB: &str = "-device qemu-xhci -device usb-storage,drive=medium";
 pub(crate) const CD: &str = "-device ide-cd,drive=medium";
 
 /// Size of that file, more than an update writes.
-const RECORD: u64 = 1 << 30;
+const WRITE_LOG_BYTES: u64 = 1 << 30;
 
 /// The directory of a machine, with a copy of the image as its medium.
-pub(crate) struct Place {
+pub(crate) struct MachineDir {
     directory: PathBuf,
     page: u16,
     admin: u16,
@@ -38,7 +38,7 @@ pub(crate) struct Place {
     pub(crate) nics: [&'static str; 2],
 }
 
-impl Place {
+impl MachineDir {
     pub(crate) fn new(name: &str) -> Self {
         Self::of(&kodo_tests_lab::disk(PAIR, "disk"), name)
     }
@@ -54,22 +54,22 @@ impl Place {
         self.directory.join(name)
     }
 
-    fn start(&self, firmware: Firmware, medium: &str) -> Machine {
-        Machine::start(&mut self.machine(firmware, medium))
+    fn start(&self, firmware: Firmware, medium: &str) -> ChildGuard {
+        ChildGuard::start(&mut self.machine(firmware, medium))
     }
 
     pub(crate) fn machine(&self, firmware: Firmware, medium: &str) -> Command {
         let file = |name: &str| self.file(name).display().to_string();
         // Removes the console output of an earlier machine.
         std::fs::write(self.file("node1"), "").expect("an empty console");
-        let mut qemu = Machine::qemu();
+        let mut qemu = ChildGuard::qemu();
         qemu.args(["-m", "384"]);
-        firmware.put(&mut qemu, &self.directory);
+        firmware.add_to(&mut qemu, &self.directory);
         let fixed = if medium == CD { ",media=cdrom,readonly=on" } else { "" };
         let mut drive = format!("if=none,id=medium,format=raw,file={}{fixed}", file("medium"));
-        if medium == RECORDED {
+        if medium == RECORDED_DISK {
             let writes = File::create(self.file("writes")).expect("a file");
-            writes.set_len(RECORD).expect("a file with holes");
+            writes.set_len(WRITE_LOG_BYTES).expect("a file with holes");
             drive = format!(
                 "if=none,id=medium,driver=blklogwrites,file.driver=file,file.filename={},\
                  log.driver=file,log.filename={}",
@@ -100,18 +100,19 @@ impl Place {
     }
 
     /// Starts the machine by BIOS and waits until it serves.
-    fn up(&self, medium: &str) -> Machine {
-        self.answers(self.start(Firmware::Bios, medium))
+    fn start_and_wait(&self, medium: &str) -> ChildGuard {
+        self.wait_serving(self.start(Firmware::Bios, medium))
     }
 
     /// Starts the machine. The node must identify itself by its NICs, and serve its page.
-    pub(crate) fn serves(&self, firmware: Firmware, medium: &str) {
-        self.answers(self.start(firmware, medium));
+    pub(crate) fn assert_serves(&self, firmware: Firmware, medium: &str) {
+        self.wait_serving(self.start(firmware, medium));
     }
 
-    pub(crate) fn answers(&self, machine: Machine) -> Machine {
+    /// Waits until a started machine serves its page, and gives it back.
+    pub(crate) fn wait_serving(&self, machine: ChildGuard) -> ChildGuard {
         let mut machines = [machine];
-        page_of(self.page, &["node1"], &mut machines, &self.directory);
+        wait_page(self.page, &["node1"], &mut machines, &self.directory);
         let [machine] = machines;
         machine
     }
@@ -127,7 +128,7 @@ impl Place {
         kodo(Command::new("env"), &node, words)
     }
 
-    pub(crate) fn says(&self, words: &str) -> bool {
+    pub(crate) fn console_has(&self, words: &str) -> bool {
         self.count(words) > 0
     }
 
@@ -139,9 +140,9 @@ impl Place {
 
     /// Starts the machine by BIOS until its node logs something. `tried` are the slots that GRUB
     /// must have named before.
-    fn starts_slot(&self, tried: &[&str]) {
+    fn assert_tries_slots(&self, tried: &[&str]) {
         let machine = self.start(Firmware::Bios, DISK);
-        until("the node's first words", || self.says("node1 of cluster web"));
+        wait_until("the node's first log line", || self.console_has("node1 of cluster web"));
         drop(machine);
         let console = std::fs::read(self.file("node1")).expect("a console");
         let console = String::from_utf8_lossy(&console);
@@ -167,12 +168,12 @@ pub(crate) fn partition(medium: &Path, name: &str) -> (u64, Vec<u8>) {
 }
 
 /// Whether GRUB's settings contain this text.
-fn is_set(medium: &Path, words: &str) -> bool {
+fn has_grub_setting(medium: &Path, words: &str) -> bool {
     let (_, bytes) = partition(medium, "kodo-boot");
-    find(&bytes, words.as_bytes()).is_some()
+    find_bytes(&bytes, words.as_bytes()).is_some()
 }
 
-fn find(bytes: &[u8], wanted: &[u8]) -> Option<usize> {
+fn find_bytes(bytes: &[u8], wanted: &[u8]) -> Option<usize> {
     let mut parts = bytes.windows(wanted.len());
     parts.position(|part| part == wanted)
 }
@@ -184,9 +185,9 @@ fn overwrite(medium: &Path, at: u64, bytes: &[u8]) {
 }
 
 /// Replaces text in GRUB's settings, whose block has a fixed size.
-fn set(medium: &Path, old: &str, new: &str) {
+fn set_grub_setting(medium: &Path, old: &str, new: &str) {
     let (start, bytes) = partition(medium, "kodo-boot");
-    let at = find(&bytes, old.as_bytes()).expect("that setting");
+    let at = find_bytes(&bytes, old.as_bytes()).expect("that setting");
     let mut rest = bytes[at..at + 512].to_vec();
     rest.splice(..old.len(), new.bytes());
     rest.truncate(512);
@@ -196,62 +197,62 @@ fn set(medium: &Path, old: &str, new: &str) {
 #[test]
 #[ignore = "long"]
 fn a_new_slot_is_tried_and_a_bad_one_makes_way() {
-    let place = Place::new("slots");
+    let place = MachineDir::new("slots");
     let medium = place.file("medium");
-    set(&medium, "next=\nleft=0\n", "next=b\nleft=2\n");
+    set_grub_setting(&medium, "next=\nleft=0\n", "next=b\nleft=2\n");
     // The other slot is empty.
-    place.starts_slot(&["b", "a"]);
-    assert!(is_set(&medium, "left=1"));
+    place.assert_tries_slots(&["b", "a"]);
+    assert!(has_grub_setting(&medium, "left=1"));
 
     let (_, good) = partition(&medium, "kodo-a");
     let (other, _) = partition(&medium, "kodo-b");
     overwrite(&medium, other, &good);
-    place.starts_slot(&["b"]);
+    place.assert_tries_slots(&["b"]);
     // Both attempts are used up, and the image in that slot was never confirmed as good.
-    place.starts_slot(&["a"]);
+    place.assert_tries_slots(&["a"]);
 
     let (first, _) = partition(&medium, "kodo-a");
     overwrite(&medium, first, &[0; 4096]);
-    place.starts_slot(&["a", "b"]);
+    place.assert_tries_slots(&["a", "b"]);
 }
 
 /// The life of a disk: a new image, a power cut, and an image whose PID 1 cannot be executed.
 #[test]
 #[ignore = "long"]
 fn a_node_keeps_a_good_image_and_returns_from_a_bad_one() {
-    let place = Place::new("updated");
+    let place = MachineDir::new("updated");
     let medium = place.file("medium");
-    let machine = place.up(DISK);
+    let machine = place.start_and_wait(DISK);
     let new = kodo_tests_lab::disk(PAIR, "new");
-    let (said, done) = place.update(&new);
-    assert!(done && said.contains("is healthy"), "{said}");
-    assert!(is_set(&medium, "good=b\nnext=\n"), "confirmed without another boot");
-    let (said, done) = place.update(&new);
-    assert!(done && said.contains("already"), "{said}");
+    let (printed, done) = place.update(&new);
+    assert!(done && printed.contains("is healthy"), "{printed}");
+    assert!(has_grub_setting(&medium, "good=b\nnext=\n"), "confirmed without another boot");
+    let (printed, done) = place.update(&new);
+    assert!(done && printed.contains("already"), "{printed}");
 
     drop(machine);
-    let machine = place.up(DISK);
-    assert!(place.says("kodo: slot b") && !place.says("on trial"));
+    let machine = place.start_and_wait(DISK);
+    assert!(place.console_has("kodo: slot b") && !place.console_has("on trial"));
 
-    let (said, done) = place.update(&kodo_tests_lab::broken_disk());
-    assert!(!done && said.contains("rolled back to its old image"), "{said}");
-    assert!(is_set(&medium, "good=b\nnext=\n"));
-    place.answers(machine);
+    let (printed, done) = place.update(&kodo_tests_lab::broken_disk());
+    assert!(!done && printed.contains("rolled back to its old image"), "{printed}");
+    assert!(has_grub_setting(&medium, "good=b\nnext=\n"));
+    place.wait_serving(machine);
 }
 
 /// The previous release left this image on trial after one good boot. It panics from then on.
 #[test]
 #[ignore = "long"]
 fn an_image_that_was_well_once_makes_way() {
-    let place = Place::new("well-once");
+    let place = MachineDir::new("well-once");
     let medium = place.file("medium");
     let bad = kodo_tests_lab::broken_disk();
     let (_, bad) = partition(&bad, "kodo-a");
     let (other, _) = partition(&medium, "kodo-b");
     overwrite(&medium, other, &bad);
-    set(&medium, "next=\nleft=0\n", "next=b\nleft=3\nproved=1\n");
-    let _machine = place.up(DISK);
-    until("the end of the trial", || is_set(&medium, "good=a\nnext=\n"));
+    set_grub_setting(&medium, "next=\nleft=0\n", "next=b\nleft=3\nproved=1\n");
+    let _machine = place.start_and_wait(DISK);
+    wait_until("the end of the trial", || has_grub_setting(&medium, "good=a\nnext=\n"));
 }
 
 /// The firmware boots from a controller that the image has no driver for. The same medium appears
@@ -262,19 +263,19 @@ fn an_update_waits_for_a_disk_that_appears_late() {
     const LATE: Duration = Duration::from_secs(10);
     const STARTED: &str = "node1 of cluster web";
     let new = kodo_tests_lab::disk(PAIR, "new");
-    let place = Place::new("late");
+    let place = MachineDir::new("late");
     let medium = place.file("medium");
     let port = free_port();
     let devices = format!(
         "-device am53c974 -device scsi-hd,drive=medium,share-rw=on,bootindex=1 -device qemu-xhci \
          -monitor tcp:127.0.0.1:{port},server=on,wait=off"
     );
-    let _machine = place.up(&devices);
+    let _machine = place.start_and_wait(&devices);
     let mut monitor = TcpStream::connect(("127.0.0.1", port)).expect("QEMU's monitor");
-    let (said, done) = std::thread::scope(|scope| {
+    let (printed, done) = std::thread::scope(|scope| {
         let update = scope.spawn(|| place.update(&new));
         for boot in 1..=2 {
-            until("the node's start", || place.count(STARTED) == boot);
+            wait_until("the node's start", || place.count(STARTED) == boot);
             std::thread::sleep(LATE);
             assert!(!update.is_finished(), "the command did not wait for the disk");
             let drive = format!("if=none,id=late{boot},format=raw,file.locking=off");
@@ -282,18 +283,18 @@ fn an_update_waits_for_a_disk_that_appears_late() {
             let device = format!("device_add usb-storage,id=usb,drive=late{boot}");
             writeln!(monitor, "{drive}\n{device}").expect("QEMU's monitor");
             if boot == 1 {
-                until("the reboot", || place.count("kodo: slot b") > 0);
+                wait_until("the reboot", || place.count("kodo: slot b") > 0);
                 writeln!(monitor, "device_del usb").expect("QEMU's monitor");
             }
         }
         update.join().expect("the command ran")
     });
-    assert!(done && said.matches("looks for its boot disk").count() == 2, "{said}");
-    assert!(is_set(&medium, "good=b\nnext=\n"));
+    assert!(done && printed.matches("looks for its boot disk").count() == 2, "{printed}");
+    assert!(has_grub_setting(&medium, "good=b\nnext=\n"));
 }
 
 /// The writes that QEMU's `blklogwrites` recorded: the offset and the data of each.
-fn writes(record: &Path) -> Vec<(usize, Vec<u8>)> {
+fn recorded_writes(record: &Path) -> Vec<(usize, Vec<u8>)> {
     const SECTOR: usize = 512;
     const DISCARD: usize = 4;
     let mut record = BufReader::new(File::open(record).expect("a record"));
@@ -306,6 +307,7 @@ fn writes(record: &Path) -> Vec<(usize, Vec<u8>)> {
         let bytes = sector[8 * at..][..8].try_into().expect("eight bytes");
         usize::from_le_bytes(bytes)
     };
+    // The first sector has the number of entries. Each entry is a sector, followed by its data.
     let entries = number(&take(SECTOR), 2);
     let mut one = |_| {
         let entry = take(SECTOR);
@@ -335,24 +337,24 @@ fn first_choice(settings: &[u8]) -> String {
 #[ignore = "long"]
 fn a_power_cut_at_any_write_leaves_a_whole_image() {
     const PAGE: usize = 4096;
-    let place = Place::new("recorded");
+    let place = MachineDir::new("recorded");
     let medium = place.file("medium");
     let mut disk = std::fs::read(&medium).expect("a medium");
-    let machine = place.up(RECORDED);
-    let (said, done) = place.update(&kodo_tests_lab::disk(PAIR, "new"));
-    assert!(done, "{said}");
-    assert!(is_set(&medium, "good=b\nnext=\n"));
+    let machine = place.start_and_wait(RECORDED_DISK);
+    let (printed, done) = place.update(&kodo_tests_lab::disk(PAIR, "new"));
+    assert!(done, "{printed}");
+    assert!(has_grub_setting(&medium, "good=b\nnext=\n"));
     drop(machine);
 
     let (settings, block) = partition(&medium, "kodo-boot");
     let (slot, new) = partition(&medium, "kodo-b");
-    let block = find(&block, b"# GRUB Environment Block");
+    let block = find_bytes(&block, b"# GRUB Environment Block");
     let at = |place: u64| usize::try_from(place).expect("a small disk");
     let settings = at(settings) + block.expect("the settings");
     let slot = at(slot);
-    let after = Place::new("power-cut");
+    let after = MachineDir::new("power-cut");
     let mut seen = BTreeSet::new();
-    let writes = writes(&place.file("writes"));
+    let writes = recorded_writes(&place.file("writes"));
     println!("{} writes", writes.len());
     for (at, bytes) in writes {
         disk[at..][..bytes.len()].copy_from_slice(&bytes);
@@ -363,7 +365,7 @@ fn a_power_cut_at_any_write_leaves_a_whole_image() {
         assert!(!there || *slot == *new, "half an image could be started");
         if seen.insert((choice, there)) {
             std::fs::write(after.file("medium"), &disk).expect("a medium");
-            after.serves(Firmware::Bios, DISK);
+            after.assert_serves(Firmware::Bios, DISK);
         }
     }
     let all = [("a", false), ("a", true), ("b", true)];
@@ -374,7 +376,7 @@ fn a_power_cut_at_any_write_leaves_a_whole_image() {
 #[test]
 #[ignore = "long"]
 fn a_stick_that_was_left_in_the_machine_is_not_written_to() {
-    let place = Place::new("with-stick");
+    let place = MachineDir::new("with-stick");
     let stick = place.file("stick");
     let other = std::fs::read(kodo_tests_lab::disk(THREE, "three")).expect("an image");
     std::fs::write(&stick, &other).expect("a stick");
@@ -383,10 +385,10 @@ fn a_stick_that_was_left_in_the_machine_is_not_written_to() {
          -device qemu-xhci -device usb-storage,drive=stick,bootindex=2",
         stick.display()
     );
-    let _machine = place.up(&both);
-    let (said, done) = place.update(&kodo_tests_lab::disk(PAIR, "new"));
-    assert!(done, "{said}");
-    assert!(is_set(&place.file("medium"), "good=b\nnext=\n"));
+    let _machine = place.start_and_wait(&both);
+    let (printed, done) = place.update(&kodo_tests_lab::disk(PAIR, "new"));
+    assert!(done, "{printed}");
+    assert!(has_grub_setting(&place.file("medium"), "good=b\nnext=\n"));
     assert!(std::fs::read(&stick).expect("a stick") == other, "it was written to");
 }
 
@@ -394,27 +396,27 @@ fn a_stick_that_was_left_in_the_machine_is_not_written_to() {
 #[test]
 #[ignore = "long"]
 fn a_machine_is_known_by_its_serial_number() {
-    const NUMBERED: Variant = &[
+    const NUMBERED: FileEdits = &[
         ("mac = \"52:54:00:00:01:01\"", "order = 1"),
         ("mac = \"52:54:00:00:01:02\"", "order = 2"),
         ("name = \"node1\"\n", "name = \"node1\"\nserial_number = \"CZ31234\"\n"),
     ];
     let image = kodo_tests_lab::disk(PAIR.with(NUMBERED), "numbered");
     let medium = format!("{DISK} -smbios type=1,serial=CZ31234");
-    Place::of(&image, "numbered-machine").serves(Firmware::Bios, &medium);
+    MachineDir::of(&image, "numbered-machine").assert_serves(Firmware::Bios, &medium);
 }
 
 /// The disk is signed with a key that the firmware does not trust.
 #[test]
 #[ignore = "long"]
 fn a_foreign_disk_is_refused_by_secure_boot() {
-    let place = Place::new("foreign");
+    let place = MachineDir::new("foreign");
     let medium = place.file("medium");
     let (start, mut esp) = partition(&medium, "kodo-esp");
     // Flips one bit of the first program that the firmware reads.
-    let program = find(&esp, b"MZ").expect("a program");
+    let program = find_bytes(&esp, b"MZ").expect("a program");
     esp[program + 4096] ^= 1;
     overwrite(&medium, start, &esp);
     let _machine = place.start(Firmware::SecureBoot, DISK);
-    until("the firmware's refusal", || place.says("Access Denied"));
+    wait_until("the firmware's refusal", || place.console_has("Access Denied"));
 }

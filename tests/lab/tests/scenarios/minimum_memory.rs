@@ -6,14 +6,14 @@ use std::io::Read as _;
 use std::path::PathBuf;
 use std::process::Command;
 
-use kodo_tests_lab::{Desk, Variant, alone, command};
+use kodo_tests_lab::{FileEdits, OperatorDir, command, single_node};
 
-use crate::bare::Machine;
+use crate::bare::ChildGuard;
 use crate::boot_ways::attach_disk;
 use crate::firmware::Firmware;
-use crate::network::{Site, of, said};
+use crate::network::{BootNetwork, build_and_machine_dirs, console_text};
 
-const NGINX: Variant =
+const NGINX: FileEdits =
     &[("kind = \"builtin\"", "recipe = \"nginx\"\nfiles = { \"/srv/files\" = \"files\" }")];
 
 struct Image {
@@ -24,9 +24,9 @@ struct Image {
 
 /// Builds an image whose service has so many files of this size. Each begins with so many bytes
 /// that cannot be compressed.
-fn build(name: &str, service: Variant, (count, size): (usize, u64), random: u64) -> Image {
-    let desk = Desk::new(name, alone());
-    let cluster = desk.file(service, "");
+fn build(name: &str, service: FileEdits, (count, size): (usize, u64), random: u64) -> Image {
+    let workdir = OperatorDir::new(name, single_node());
+    let cluster = workdir.write_cluster_file(service, "");
     for number in 0..count {
         let directory = cluster.with_file_name(format!("files/{}", number / 1000));
         std::fs::create_dir_all(&directory).expect("a directory");
@@ -47,21 +47,22 @@ fn build(name: &str, service: Variant, (count, size): (usize, u64), random: u64)
 }
 
 /// Boots the image in both ways. An update accepts it on each machine, and refuses a `larger` one.
-fn boots(name: &str, image: &Image, larger: Option<&Image>) {
+fn assert_boots(name: &str, image: &Image, larger: Option<&Image>) {
     for (firmware, megabytes) in [Firmware::Bios, Firmware::Uefi].into_iter().zip(image.megabytes) {
-        let site = Site::new(name);
-        let (_, home) = of(&image.path, "machines");
-        let mut qemu = site.machine(&home, 1, firmware, None);
+        let network = BootNetwork::new(name);
+        let (_, home) = build_and_machine_dirs(&image.path, "machines");
+        let mut qemu = network.machine(&home, 1, firmware, None);
         qemu.args(["-m", &format!("{:.0}k", megabytes * 1e6 / 1024.0)]);
-        let _node = Machine::start(attach_disk(&mut qemu, &image.path));
-        site.serves("node1");
-        let console = said(&home.join("node1"));
+        let _node = ChildGuard::start(attach_disk(&mut qemu, &image.path));
+        network.wait_serving("node1");
+        let console = console_text(&home.join("node1"));
         assert!(
             !console.contains("unpacking failed") && !console.contains("ut of memory"),
             "{console}"
         );
         let update = |image: &Image| {
-            site.kodo("192.168.0.18", &["update", "--accept-outage", &image.path.to_string_lossy()])
+            network
+                .kodo("192.168.0.18", &["update", "--accept-outage", &image.path.to_string_lossy()])
         };
         let (text, is_done) = update(image);
         assert!(is_done && text.contains("already"), "{text}");
@@ -78,24 +79,24 @@ fn boots(name: &str, image: &Image, larger: Option<&Image>) {
 fn images_of_20_and_60_mb() {
     let small = build("memory-small", &[], (0, 0), 0);
     let larger = build("memory-nginx", NGINX, (40, 1_000_000), 1_000_000);
-    boots("small", &small, Some(&larger));
-    boots("nginx", &larger, None);
+    assert_boots("small", &small, Some(&larger));
+    assert_boots("nginx", &larger, None);
 }
 
 #[test]
 #[ignore = "long"]
 fn an_image_with_100_000_small_files() {
-    boots("many", &build("memory-many", NGINX, (100_000, 1000), 300), None);
+    assert_boots("many", &build("memory-many", NGINX, (100_000, 1000), 300), None);
 }
 
 #[test]
 #[ignore = "long"]
 fn an_image_that_unpacks_to_600_mb() {
-    boots("packed", &build("memory-packed", NGINX, (600, 1_000_000), 0), None);
+    assert_boots("packed", &build("memory-packed", NGINX, (600, 1_000_000), 0), None);
 }
 
 #[test]
 #[ignore = "long"]
 fn an_image_of_1_gb() {
-    boots("large", &build("memory-large", NGINX, (20, 50_000_000), 40_000_000), None);
+    assert_boots("large", &build("memory-large", NGINX, (20, 50_000_000), 40_000_000), None);
 }

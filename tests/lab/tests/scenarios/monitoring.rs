@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use kodo_tests_lab::hosts::{self, Host};
-use kodo_tests_lab::{Desk, PAIR, Story, Variant};
+use kodo_tests_lab::{FileEdits, OperatorDir, PAIR, Scenario};
 use kodo_tests_receivers::{SMTP_LOGIN, Server, Site, has, installed};
 
 const TAKEOVER: Duration = Duration::from_secs(15);
@@ -61,7 +61,9 @@ to = ["ops@example.org"]
 
 [watchdog]"#;
 
-fn variant(site: &Site, tables: &str) -> Variant {
+/// Writes the files that `tables` name, and returns the edits that add the tables to the cluster
+/// file.
+fn monitoring_edits(site: &Site, tables: &str) -> FileEdits {
     std::fs::create_dir_all(FILES).expect("a directory");
     for (name, content) in [
         ("community", "readers"),
@@ -104,7 +106,7 @@ fn shell(host: &Host, site: &Site, line: &str) -> String {
 }
 
 /// Reads a node with snmpwalk, MRTG and promtool.
-fn poll(host: &Host, site: &Site, node: &str) {
+fn poll_node(host: &Host, site: &Site, node: &str) {
     let address = address(node);
     let walk = shell(host, site, &format!("snmpbulkwalk -On -t5 {V3} {address} .1.3"));
     for line in [
@@ -138,7 +140,7 @@ fn poll(host: &Host, site: &Site, node: &str) {
 #[test]
 #[ignore = "long"]
 fn power_loss_gives_one_alert_on_each_channel() {
-    if let Some(why) = hosts::obstacle() {
+    if let Some(why) = hosts::skip_reason() {
         return kodo_tests_support::skip::skip(why);
     }
     if !installed()
@@ -150,27 +152,28 @@ fn power_loss_gives_one_alert_on_each_channel() {
         return;
     }
     let site = Site::new(MONITOR.into());
-    let story = Story::sized(PAIR.with(variant(&site, TABLES)), MEMORY_MB);
-    let host = Host::join(&story.lab, "lan", "monitor", &["192.168.0.5/24"]);
+    let scenario =
+        Scenario::powered_off_with_memory(PAIR.with(monitoring_edits(&site, TABLES)), MEMORY_MB);
+    let host = Host::join(&scenario.lab, "lan", "monitor", &["192.168.0.5/24"]);
     let [traps, syslog, web, smtp, _ntp, _dns] = host.enter(|| {
         let web = site.web(443, "https", &[]);
         let smtp = site.smtp(587, "starttls");
         [snmptrapd(&site), site.rsyslog(6514, "tls"), web, smtp, site.chrony(0), site.dnsmasq()]
     });
-    let story = story.up();
-    let (active, standby) = story.roles(TAKEOVER);
+    let scenario = scenario.boot_and_settle();
+    let (active, standby) = scenario.wait_roles(TAKEOVER);
     let synchronized =
         |status: &serde_json::Value| (status["clock"]["synchronized"] == true).then_some(());
-    story.status(&active, "chrony's time", ALERT, synchronized);
-    poll(&host, &site, &active);
+    scenario.wait_status(&active, "chrony's time", ALERT, synchronized);
+    poll_node(&host, &site, &active);
 
-    let test = story.kodo(&["alert", "test"]);
+    let test = scenario.kodo(&["alert", "test"]);
     assert_eq!(test.code, 0, "{}", test.text);
     smtp.wait("] alert-test (", 2);
     let agent_online = format!(".4682.900.7\t.1.3.6.1.4.1.4682.2.1.2 = STRING: \"{active}\"");
     traps.wait(&agent_online, 1);
 
-    story.power_loss(&active, &standby, TAKEOVER);
+    scenario.cut_power(&active, &standby, TAKEOVER);
     // Each channel's text for a failover, and how many receivers share the server.
     let failover = format!("OID: {KODO_MIB}.0.3\t");
     let channels = [
@@ -182,7 +185,7 @@ fn power_loss_gives_one_alert_on_each_channel() {
     for (server, text, count) in channels {
         server.wait(text, count);
     }
-    story.power_back(&active);
+    scenario.restore_power(&active);
     assert!(traps.wait(&agent_online, 2)[1].starts_with("TRAP2, SNMP v3"));
     web.wait("] node-up (", 1);
     for (server, text, count) in channels {
@@ -192,10 +195,10 @@ fn power_loss_gives_one_alert_on_each_channel() {
     let mut alerts = web.lines("");
     alerts.retain(|alert| !alert.contains("] alert-test (") && !alert.contains("] service-"));
     assert_eq!(alerts.len(), 2, "only the failover and the return: {alerts:#?}");
-    story.end();
+    scenario.end();
 }
 
-const TROUBLED: &str = r#"
+const FAULTY_RECEIVERS: &str = r#"
 [[syslog]]
 host = "192.168.0.5"
 transport = "tcp"
@@ -231,59 +234,67 @@ fn forget_connections(host: &Host, site: &Site) {
 #[test]
 #[ignore = "long"]
 fn power_loss_passes_a_deleted_mailbox_and_a_forgotten_connection_and_is_resolved() {
-    if let Some(why) = hosts::obstacle() {
+    if let Some(why) = hosts::skip_reason() {
         return kodo_tests_support::skip::skip(why);
     }
     if !installed() {
         return;
     }
     let site = Site::new(MONITOR.into());
-    let desk = Desk::new("troubled", PAIR);
-    let words = variant(&site, TROUBLED);
-    let story = Story::sized(PAIR.with(words), MEMORY_MB);
-    let host = Host::join(&story.lab, "lan", "monitor", &["192.168.0.5/24"]);
+    let workdir = OperatorDir::new("troubled", PAIR);
+    let edits = monitoring_edits(&site, FAULTY_RECEIVERS);
+    let scenario = Scenario::powered_off_with_memory(PAIR.with(edits), MEMORY_MB);
+    let host = Host::join(&scenario.lab, "lan", "monitor", &["192.168.0.5/24"]);
     let [_alertmanager, paged, syslog, smtp] = host.enter(|| {
         let paged = site.web(80, "http", &[]);
         [site.alertmanager(9093, &paged), paged, site.rsyslog(601, "tcp"), site.smtp(25, "none")]
     });
-    let story = story.up();
-    let (active, standby) = story.roles(TAKEOVER);
-    for node in story.nodes() {
+    let scenario = scenario.boot_and_settle();
+    let (active, standby) = scenario.wait_roles(TAKEOVER);
+    for node in scenario.nodes() {
         syslog.wait(&format!("\"hostname\": \"{node}\""), 1);
     }
     forget_connections(&host, &site);
 
-    story.power_loss(&active, &standby, TAKEOVER);
+    scenario.cut_power(&active, &standby, TAKEOVER);
     assert_eq!(
         smtp.json("] failover (")["to"],
         serde_json::json!(["ops@example.org", "duty@example.org"])
     );
-    story.says(&standby, "syslog failed, will retry", story.began(), ALERT);
+    scenario.wait_log(&standby, "syslog failed, will retry", scenario.start_mark(), ALERT);
     syslog.wait("\"msgid\": \"failover\"", 1);
     assert_eq!(paged.json("kodo-failover")["body"]["status"], "firing");
-    let before = story.now();
-    story.simulate(&format!("--join {active}"));
-    story.lab.power_on(&active).expect("power");
-    story.says(&standby, "end of the failover alert was accepted", before, 5 * ALERT);
+    let before = scenario.now();
+    scenario.simulate(&format!("--join {active}"));
+    scenario.lab.power_on(&active).expect("power");
+    scenario.wait_log(&standby, "end of the failover alert was accepted", before, 5 * ALERT);
     assert!(paged.wait("kodo-failover", 2)[1].contains("resolved"));
 
     // The cluster is degraded until the mailbox is removed from the file.
-    assert!(story.kodo(&["status"]).text.contains("refused only deleted@example.org"));
-    let words: Variant = [words, &[("\"deleted@example.org\", ", "")]].concat().leak();
-    let applied = Desk::kodo(&story, &["apply", "--yes"], &desk.file(words, ""));
+    assert!(scenario.kodo(&["status"]).text.contains("refused only deleted@example.org"));
+    let edits: FileEdits = [edits, &[("\"deleted@example.org\", ", "")]].concat().leak();
+    let applied =
+        OperatorDir::kodo(&scenario, &["apply", "--yes"], &workdir.write_cluster_file(edits, ""));
     assert_eq!(applied.code, 0, "{}", applied.text);
-    story.settled();
+    scenario.wait_settled();
 
     // The site's own certificates for the API, near their end.
     let (certificate, key) = crate::reload::certificate(3);
-    for node in story.nodes() {
-        desk.write(&format!("tls/{node}.pem"), &format!("{certificate}{key}"));
+    for node in scenario.nodes() {
+        workdir.write(&format!("tls/{node}.pem"), &format!("{certificate}{key}"));
     }
-    let file = desk.file([words, &[("tls = \"off\"", "tls = \"both\"")]].concat().leak(), "");
-    assert!(Desk::kodo(&story, &["apply", "--yes"], &file).text.contains("expires within 3 days"));
+    let file = workdir
+        .write_cluster_file([edits, &[("tls = \"off\"", "tls = \"both\"")]].concat().leak(), "");
+    assert!(
+        OperatorDir::kodo(&scenario, &["apply", "--yes"], &file)
+            .text
+            .contains("expires within 3 days")
+    );
     smtp.wait("] certificate-expiry (", 2);
     assert!(
-        Desk::kodo(&story, &["apply", "--yes"], &file).text.contains("was not renewed, because")
+        OperatorDir::kodo(&scenario, &["apply", "--yes"], &file)
+            .text
+            .contains("was not renewed, because")
     );
-    story.end();
+    scenario.end();
 }

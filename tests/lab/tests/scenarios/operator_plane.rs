@@ -11,8 +11,8 @@ use std::time::{Duration, UNIX_EPOCH};
 use kodo_image::program::Programs;
 use kodo_image::progress::Silent;
 use kodo_program::Effort;
-use kodo_tests_lab::hosts::{Host, obstacle};
-use kodo_tests_lab::{Desk, PAIR, Story, TOKEN, Variant, command};
+use kodo_tests_lab::hosts::{Host, skip_reason};
+use kodo_tests_lab::{FileEdits, OperatorDir, PAIR, Scenario, TOKEN, command};
 use serde_json::Value;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
@@ -33,60 +33,61 @@ macro_rules! tls {
         )]
     };
 }
-const BOTH: Variant = tls!("both");
-const REQUIRED: Variant = tls!("required");
+const BOTH: FileEdits = tls!("both");
+const REQUIRED: FileEdits = tls!("required");
 const AUTHORITY: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/tls/authority.crt");
 
+/// Runs `kodo WORDS`, which must succeed. Returns its output.
 #[track_caller]
-fn done(story: &Story, words: &[&str]) -> String {
-    let told = story.kodo(words);
-    assert_eq!(told.code, 0, "{}", told.text);
-    told.text
+fn kodo_ok(scenario: &Scenario, words: &[&str]) -> String {
+    let result = scenario.kodo(words);
+    assert_eq!(result.code, 0, "{}", result.text);
+    result.text
 }
 
-fn name(path: &Path) -> &str {
+fn path_str(path: &Path) -> &str {
     path.to_str().expect("a path in UTF-8")
 }
 
 /// The body of an answer of a node's API.
-fn api(story: &Story, node: &str, path: &str) -> String {
-    let url = format!("http://{}{path}", story.admin(node).address());
+fn api_get(scenario: &Scenario, node: &str, path: &str) -> String {
+    let url = format!("http://{}{path}", scenario.admin(node).address());
     let mut curl = Command::new("curl");
     curl.args(["-sf", "--noproxy", "*", "-H", &format!("Authorization: Bearer {TOKEN}"), &url]);
     String::from_utf8(curl.output().expect("curl").stdout).expect("UTF-8")
 }
 
-fn events(story: &Story, node: &str) -> Vec<Value> {
-    let all: Value = serde_json::from_str(&api(story, node, "/v1/events")).expect("JSON");
+fn events(scenario: &Scenario, node: &str) -> Vec<Value> {
+    let all: Value = serde_json::from_str(&api_get(scenario, node, "/v1/events")).expect("JSON");
     all["events"].as_array().expect("events").clone()
 }
 
 #[test]
 #[ignore = "boots machines, in CI"]
 fn a_failover_is_seen_on_the_page_in_the_log_and_in_the_metrics() {
-    let story = Story::of(PAIR);
-    let desk = Desk::new("page", PAIR);
-    let both = desk.file(BOTH, "");
-    done(&story, &["keygen", "--tls", name(&both)]);
-    let before = story.now();
-    done(&story, &["apply", "--yes", name(&both)]);
-    story.goes_on_with(&both);
-    done(&story, &["status", "--ca", AUTHORITY]);
-    assert_eq!(story.lab.client().failures(before.at), []);
+    let scenario = Scenario::start(PAIR);
+    let workdir = OperatorDir::new("page", PAIR);
+    let both = workdir.write_cluster_file(BOTH, "");
+    kodo_ok(&scenario, &["keygen", "--tls", path_str(&both)]);
+    let before = scenario.now();
+    kodo_ok(&scenario, &["apply", "--yes", path_str(&both)]);
+    scenario.set_active_file(&both);
+    kodo_ok(&scenario, &["status", "--ca", AUTHORITY]);
+    assert_eq!(scenario.lab.client().failures(before.at), []);
 
-    let old = events(&story, "node1")
+    let old = events(&scenario, "node1")
         .into_iter()
         .rfind(|event| event["node"] == "node1")
         .expect("events");
-    let url = format!("https://{}/", story.admin("node2").address());
+    let url = format!("https://{}/", scenario.admin("node2").address());
     let mut browser = Command::new("node");
     browser.args(["lab.js", &url, TOKEN]).arg(both.with_file_name(""));
     let browser = browser.current_dir(Path::new(ROOT).join("tests/page")).stdout(Stdio::piped());
     let mut browser = browser.spawn().expect("Node.js");
-    for wish in BufReader::new(browser.stdout.take().expect("its output")).lines() {
-        match wish.expect("a line").as_str() {
-            "cut" => drop(story.power_loss("node1", "node2", SOON)),
-            "restore" => story.power_back("node1"),
+    for request in BufReader::new(browser.stdout.take().expect("its output")).lines() {
+        match request.expect("a line").as_str() {
+            "cut" => drop(scenario.cut_power("node1", "node2", SOON)),
+            "restore" => scenario.restore_power("node1"),
             other => println!("{other}"),
         }
     }
@@ -95,64 +96,68 @@ fn a_failover_is_seen_on_the_page_in_the_log_and_in_the_metrics() {
     // node1 has no disk, so this came back from its peer.
     let is_same =
         |value: &Value| ["node", "boot", "seq", "text"].iter().all(|key| value[key] == old[key]);
-    let kept =
-        story.waits("the old event", SOON, |_| events(&story, "node1").into_iter().find(is_same));
+    let kept = scenario
+        .wait_for("the old event", SOON, |_| events(&scenario, "node1").into_iter().find(is_same));
     let time = |event: &Value| event["time_ms"].as_u64().expect("a time") / 1000;
     assert!(time(&kept).abs_diff(time(&old)) < 5, "{kept} was {old}");
     assert!(UNIX_EPOCH.elapsed().expect("a time").as_secs().abs_diff(time(&kept)) < 600);
-    let log = done(&story, &["log"]);
+    let log = kodo_ok(&scenario, &["log"]);
     assert!(log.contains(old["text"].as_str().expect("text")) && log.contains("Z node2 "));
-    let timeline = done(&story, &["timeline", "www"]);
+    let timeline = kodo_ok(&scenario, &["timeline", "www"]);
     assert!(timeline.contains("www failed over from node1 to node2: running again after"));
-    assert!(done(&story, &["log", "--kernel", "--grep", "linux version"]).contains("Z node1 "));
-    assert!(done(&story, &["status", "--nagios"]).starts_with("KODO OK: "));
+    assert!(
+        kodo_ok(&scenario, &["log", "--kernel", "--grep", "linux version"]).contains("Z node1 ")
+    );
+    assert!(kodo_ok(&scenario, &["status", "--nagios"]).starts_with("KODO OK: "));
 
-    let metrics = api(&story, "node2", "/metrics");
+    let metrics = api_get(&scenario, "node2", "/metrics");
     assert!(metrics.contains("kodo_failovers_total{group=\"www\"} 1\n"), "{metrics}");
-    desk.write("metrics", &metrics);
+    workdir.write("metrics", &metrics);
     let input = std::fs::File::open(both.with_file_name("metrics")).expect("the file");
     let checked = Command::new("promtool").args(["check", "metrics"]).stdin(input).status();
     assert!(checked.expect("promtool").success());
 
     let archive = both.with_file_name("support.tar.gz");
-    assert!(!done(&story, &["support", name(&archive)]).contains("missing"));
+    assert!(!kodo_ok(&scenario, &["support", path_str(&archive)]).contains("missing"));
     let unpacked = Command::new("tar").arg("-xzOf").arg(&archive).output().expect("tar").stdout;
     let unpacked = String::from_utf8(unpacked).expect("text");
     let file = std::fs::read_to_string(&both).expect("the file");
     let key = file.split("\nkey = \"").nth(1).map(|rest| &rest[..64]).expect("the key");
     assert!(unpacked.contains("kodo_healthy") && unpacked.contains("Linux version"));
     assert!([key, TOKEN, "PRIVATE KEY"].iter().all(|secret| !unpacked.contains(secret)));
-    story.measured();
+    scenario.end_unchecked();
 }
 
 #[test]
 #[ignore = "long"]
 fn with_tls_required_no_token_is_on_the_wire() {
-    let desk = Desk::new("tls", PAIR);
-    let both = desk.file(BOTH, "");
-    let required = desk.file(REQUIRED, "");
-    let changed =
-        desk.file(REQUIRED, "[[location]]\ngroup = \"www\"\nnodes = [\"node1\"]\nscore = 1\n");
+    let workdir = OperatorDir::new("tls", PAIR);
+    let both = workdir.write_cluster_file(BOTH, "");
+    let required = workdir.write_cluster_file(REQUIRED, "");
+    let changed = workdir.write_cluster_file(
+        REQUIRED,
+        "[[location]]\ngroup = \"www\"\nnodes = [\"node1\"]\nscore = 1\n",
+    );
     let made = Command::new(command()).args(["keygen", "--tls"]).arg(&both).status();
     assert!(made.expect("kodo").success());
-    let story = Story::of(PAIR);
-    let began = story.now();
-    done(&story, &["apply", "--yes", name(&both)]);
-    assert!(story.is_on_the_wire(began, TOKEN), "the capture shows a token in plain HTTP");
-    done(&story, &["apply", "--yes", name(&required)]);
+    let scenario = Scenario::start(PAIR);
+    let began = scenario.now();
+    kodo_ok(&scenario, &["apply", "--yes", path_str(&both)]);
+    assert!(scenario.is_on_the_wire(began, TOKEN), "the capture shows a token in plain HTTP");
+    kodo_ok(&scenario, &["apply", "--yes", path_str(&required)]);
 
-    let before = story.now();
-    assert!(story.kodo(&["status"]).text.contains("requires TLS"));
-    done(&story, &["status", "--ca", AUTHORITY]);
-    done(&story, &["apply", "--yes", name(&changed)]);
+    let before = scenario.now();
+    assert!(scenario.kodo(&["status"]).text.contains("requires TLS"));
+    kodo_ok(&scenario, &["status", "--ca", AUTHORITY]);
+    kodo_ok(&scenario, &["apply", "--yes", path_str(&changed)]);
 
-    assert!(!story.is_on_the_wire(before, TOKEN));
-    assert_eq!(story.lab.client().failures(began.at), []);
-    story.measured();
+    assert!(!scenario.is_on_the_wire(before, TOKEN));
+    assert_eq!(scenario.lab.client().failures(began.at), []);
+    scenario.end_unchecked();
 }
 
 /// A second service, which prints 10,000 lines at its start.
-const NOISY: Variant = &[
+const NOISY: FileEdits = &[
     ("members = [\"web\", ", "members = [\"web\", \"noisy\", "),
     (
         "[[vip]]",
@@ -171,33 +176,34 @@ probe = { kind = "exec", command = ["/bin/bash", "-c", ":"], timeout = "20s", in
 #[test]
 #[ignore = "long"]
 fn a_services_output_displaces_no_event() {
-    let story = Story::of(PAIR.with(NOISY));
-    let output = || done(&story, &["log", "--service", "noisy"]);
-    let output = story
-        .waits("its output", SOON, |_| Some(output()).filter(|text| text.contains("line 40 ")));
+    let scenario = Scenario::start(PAIR.with(NOISY));
+    let output = || kodo_ok(&scenario, &["log", "--service", "noisy"]);
+    let output = scenario
+        .wait_for("its output", SOON, |_| Some(output()).filter(|text| text.contains("line 40 ")));
     assert!(!output.contains('\x1b'));
-    let own = events(&story, "node1").into_iter().filter(|event| event["node"] == "node1");
+    let own = events(&scenario, "node1").into_iter().filter(|event| event["node"] == "node1");
     for (event, seq) in own.zip(0..) {
         assert!(event["seq"] == seq && !event["text"].to_string().contains("line 1"), "{event}");
     }
-    story.measured();
+    scenario.end_unchecked();
 }
 
 #[test]
 #[ignore = "long"]
 fn slow_connections_and_random_requests_delay_no_heartbeat() {
     const NODE: &str = "192.168.0.18:5580";
-    if let Some(why) = obstacle() {
+    if let Some(why) = skip_reason() {
         return kodo_tests_support::skip::skip(why);
     }
-    let story = Story::of(PAIR);
-    let host = Host::join(&story.lab, "lan", "load", &["192.168.0.50/24"]);
+    let scenario = Scenario::start(PAIR);
+    let host = Host::join(&scenario.lab, "lan", "load", &["192.168.0.50/24"]);
     let available = || {
-        let machine: Value = serde_json::from_str(&api(&story, "node1", "/v1/machine")).ok()?;
+        let machine: Value =
+            serde_json::from_str(&api_get(&scenario, "node1", "/v1/machine")).ok()?;
         machine["memory_available"].as_u64()
     };
-    let before = story.now();
-    let memory = story.waits("its memory", SOON, |_| available());
+    let before = scenario.now();
+    let memory = scenario.wait_for("its memory", SOON, |_| available());
     let slow: Vec<_> = host.enter(|| {
         let open = |_| {
             let mut stream = TcpStream::connect_timeout(&NODE.parse().ok()?, SOON).ok()?;
@@ -208,10 +214,10 @@ fn slow_connections_and_random_requests_delay_no_heartbeat() {
         (0..1000).filter_map(open).collect()
     });
     assert_eq!(slow.len(), 1000);
-    done(&story, &["status"]);
-    let under_load = story.waits("its memory", SOON, |_| available());
+    kodo_ok(&scenario, &["status"]);
+    let under_load = scenario.wait_for("its memory", SOON, |_| available());
     // Anybody on the network can do this much, so it must cost no client a request.
-    story.undisturbed("node1", before);
+    scenario.assert_undisturbed("node1", before);
 
     let mut fuzzer = Command::new("schemathesis");
     fuzzer
@@ -239,16 +245,16 @@ fn slow_connections_and_random_requests_delay_no_heartbeat() {
     println!("{report}");
     assert!(fuzzed.status.success());
 
-    let after = story.waits("its memory", SOON, |_| available());
+    let after = scenario.wait_for("its memory", SOON, |_| available());
     println!(
         "available memory: {memory} before, {under_load} with slow connections, {after} after"
     );
     assert!(memory.saturating_sub(under_load.min(after)) < 16 << 20);
-    for node in story.nodes() {
-        assert!(events(&story, &node).iter().all(|event| event["kind"] != "node-late"));
+    for node in scenario.nodes() {
+        assert!(events(&scenario, &node).iter().all(|event| event["kind"] != "node-late"));
     }
-    assert_eq!(story.takeovers(before), [""; 0]);
-    story.measured();
+    assert_eq!(scenario.takeovers(before), [""; 0]);
+    scenario.end_unchecked();
 }
 
 #[test]

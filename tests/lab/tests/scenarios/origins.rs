@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use kodo_tests_lab::{PAIR, Story, brought};
+use kodo_tests_lab::{PAIR, Scenario, brought};
 
 /// Time of a takeover. It is like that of the built-in server, because programs and libraries are
 /// read from memory.
@@ -21,12 +21,12 @@ const SERVICES: [&str; 6] = ["web", "blog", "apache", "nginx", "haproxy", "shop"
 const PORTS: &[u16] = &[81, 80, 82, 83, 84, 85];
 
 /// The port at which nginx serves HTTPS and is probed, beside the client's port.
-const SECURE: u16 = 86;
+const HTTPS_PORT: u16 = 86;
 /// Seven programs that start together are slow under emulation.
-const PATIENCE: &str = "timeout = \"5s\"\n";
+const PROBE_TIMEOUT: &str = "timeout = \"5s\"\n";
 
 /// The cluster file's entries for all services except the built-in one. Their sources are in `dir`.
-fn words(dir: &str) -> String {
+fn service_tables(dir: &str) -> String {
     // nginx first checks its configuration. HAProxy reports with -Ws when it is up.
     let origins = [
         format!("oci = \"{dir}/image.tar\"\nwritable = [\"/run/nginx\"]"),
@@ -43,12 +43,12 @@ fn words(dir: &str) -> String {
     let named = SERVICES.iter().zip(PORTS).skip(1);
     let blocks = named.zip(origins).enumerate().map(|(at, ((name, port), origin))| {
         let (port, probe) = match *name {
-            "nginx" => (&SECURE, "kind = \"https\"\nstatus = 200\nbody = \"nginx\"\n"),
+            "nginx" => (&HTTPS_PORT, "kind = \"https\"\nstatus = 200\nbody = \"nginx\"\n"),
             _ => (port, ""),
         };
         format!(
             "\n[[service]]\nname = \"{name}\"\nport = {port}\nstart_timeout = \"30s\"\n{origin}\n\
-                 [service.probe]\n{PATIENCE}{probe}\
+                 [service.probe]\n{PROBE_TIMEOUT}{probe}\
                  [[vip]]\nname = \"{name}-vip\"\naddress = \"192.168.0.{}/24\"\n\
                  [[group]]\nname = \"{name}\"\nmembers = [\"{name}\", \"{name}-vip\"]\n\
                  prefer = [\"node1\", \"node2\"]\nfailback = \"manual\"\n",
@@ -64,38 +64,41 @@ fn words(dir: &str) -> String {
 #[ignore = "long"]
 fn every_origin() {
     let dir = tempfile::tempdir().expect("a directory");
-    brought::container(dir.path());
-    brought::program(dir.path());
-    brought::secured(dir.path(), PORTS[3], SECURE);
+    brought::build_container(dir.path());
+    brought::compile_server(dir.path());
+    brought::write_tls_config(dir.path(), PORTS[3], HTTPS_PORT);
     let last =
         "failure_timeout = \"10min\"       # failures expire after this time without another\n";
-    let more = format!("{last}{}", words(&dir.path().display().to_string()));
-    let variant =
-        [("port = 80\n", "port = 81\n"), ("timeout = \"1s\"\n", PATIENCE), (last, &*more.leak())];
-    let pair = PAIR.with(Box::leak(Box::new(variant))).serving(PORTS);
-    let story = Story::sized(pair, MEMORY_MB).up();
-    let on = story.began();
-    story.all_served_by(&["node1"; 6], TAKEOVER);
+    let more = format!("{last}{}", service_tables(&dir.path().display().to_string()));
+    let variant = [
+        ("port = 80\n", "port = 81\n"),
+        ("timeout = \"1s\"\n", PROBE_TIMEOUT),
+        (last, &*more.leak()),
+    ];
+    let pair = PAIR.with(Box::leak(Box::new(variant))).with_ports(PORTS);
+    let scenario = Scenario::powered_off_with_memory(pair, MEMORY_MB).boot_and_settle();
+    let on = scenario.start_mark();
+    scenario.wait_all_served_by(&["node1"; 6], TAKEOVER);
 
     // The container image's log file is its standard output.
-    story.says("node1", "blog says: 127.0.0.1 - - [", on, SOON);
+    scenario.wait_log("node1", "blog says: 127.0.0.1 - - [", on, SOON);
 
-    let killed = story.now();
-    story.drill("node1", "service-kill");
+    let killed = scenario.now();
+    scenario.drill("node1", "service-kill");
     for service in SERVICES {
-        story.says("node1", &format!("{service}: runs again"), killed, SOON);
+        scenario.wait_log("node1", &format!("{service}: runs again"), killed, SOON);
     }
-    story.all_served_by(&["node1"; 6], TAKEOVER);
+    scenario.wait_all_served_by(&["node1"; 6], TAKEOVER);
     for (vip, service) in SERVICES.iter().enumerate() {
-        println!("{service}: outage in place {:?}", story.outage_at(vip, killed));
+        println!("{service}: outage in place {:?}", scenario.outage_at(vip, killed));
     }
 
-    let cut = story.now();
-    story.simulate("--fail node1");
-    story.lab.power_off("node1").expect("power off");
-    story.all_served_by(&["node2"; 6], TAKEOVER);
+    let cut = scenario.now();
+    scenario.simulate("--fail node1");
+    scenario.lab.power_off("node1").expect("power off");
+    scenario.wait_all_served_by(&["node2"; 6], TAKEOVER);
     for (vip, service) in SERVICES.iter().enumerate() {
-        println!("{service}: outage with move {:?}", story.outage_at(vip, cut));
+        println!("{service}: outage with move {:?}", scenario.outage_at(vip, cut));
     }
-    story.end();
+    scenario.end();
 }

@@ -1,22 +1,22 @@
 //! Situations that need only the example pair. They share its boot, and each leaves it healthy.
 
-use kodo_tests_lab::Story;
+use kodo_tests_lab::Scenario;
 
 use crate::{boots, cables, deaths, operators};
 
-fn in_turn(situations: &[fn(&Story)]) {
-    let story = Story::begin(&[]);
+fn run_on_one_pair(situations: &[fn(&Scenario)]) {
+    let scenario = Scenario::start_pair(&[]);
     for situation in situations {
-        situation(&story);
-        story.settled();
+        situation(&scenario);
+        scenario.wait_settled();
     }
-    story.end();
+    scenario.end();
 }
 
 #[test]
 #[ignore = "boots machines, in CI"]
 fn cables_are_cut_and_operators_move_the_group() {
-    in_turn(&[
+    run_on_one_pair(&[
         boots::simultaneous_boot,
         cables::crossover_cut,
         cables::serial_cut_and_lan_cut_active,
@@ -30,5 +30,5 @@ fn cables_are_cut_and_operators_move_the_group() {
 #[test]
 #[ignore = "boots machines"]
 fn machines_die_hang_and_stall() {
-    in_turn(&[deaths::power_loss, deaths::pid1_stuck, cables::stall_past_deadtime]);
+    run_on_one_pair(&[deaths::power_loss, deaths::pid1_stuck, cables::stall_past_deadtime]);
 }

@@ -11,7 +11,7 @@ use kodo_image::archive::Tree;
 use kodo_image::cache::Cache;
 use kodo_image::progress::Silent;
 use kodo_image::root::{Patterns, debian};
-use kodo_tests_lab::Story;
+use kodo_tests_lab::Scenario;
 use kodo_tests_lab::hosts::{Daemon, Host};
 use kodo_tests_lab::site::curl;
 use kodo_tests_receivers::Site;
@@ -20,16 +20,16 @@ use serde_json::json;
 /// Covers the wait after an interrupted order.
 pub(crate) const SOON: Duration = Duration::from_secs(150);
 /// The `ca_file` of cluster files.
-pub(crate) const AUTHORITY: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/acme.pem");
+pub(crate) const CA_FILE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/acme.pem");
 
 /// The id and the key of an external account.
-pub(crate) const BINDING: (&str, &str) =
+pub(crate) const EXTERNAL_ACCOUNT: (&str, &str) =
     ("lab", "YW4gZXhhbXBsZSBrZXkgZm9yIHRoZSBsYWIncyBhY2NvdW50");
 
 /// The files of the authority's own server. Images that trust it must be built afterwards.
 pub(crate) fn site() -> Site {
     let site = Site::new([192, 168, 0, 6].into());
-    fs::write(AUTHORITY, &site.authority).expect("written");
+    fs::write(CA_FILE, &site.authority).expect("written");
     site
 }
 
@@ -42,21 +42,26 @@ pub(crate) struct Authority {
 impl Authority {
     /// Connects its host to the first LAN, with a name server that has the examples' VIP for all of
     /// `.test`.
-    pub(crate) fn join(story: &Story, site: Site) -> Authority {
-        let host = Host::join(&story.lab, "lan", "pebble", &["192.168.0.6/24"]);
+    pub(crate) fn join(scenario: &Scenario, site: Site) -> Authority {
+        let host = Host::join(&scenario.lab, "lan", "pebble", &["192.168.0.6/24"]);
         let words = ["-dRh", "-C/dev/null", "--local=/test/", "--address=/test/192.168.0.33"];
         let _names = host.start(Command::new("/usr/sbin/dnsmasq").args(words));
         Authority { site, host, _names }
     }
 
     /// Starts pebble, with a new root, for certificates of so many seconds.
-    pub(crate) fn start(&self, story: &Story, life: u32) -> Daemon {
-        self.start_program(story, Command::new("pebble").env("PEBBLE_AUTHZREUSE", "0"), life, false)
+    pub(crate) fn start(&self, scenario: &Scenario, validity_seconds: u32) -> Daemon {
+        self.start_program(
+            scenario,
+            Command::new("pebble").env("PEBBLE_AUTHZREUSE", "0"),
+            validity_seconds,
+            false,
+        )
     }
 
     /// Starts the pebble of Debian 13, which has ARI. Like a public authority, it remembers an
-    /// account's proofs. It requires the external account [`BINDING`].
-    pub(crate) fn start_with_ari(&self, story: &Story) -> Daemon {
+    /// account's proofs. It requires the external account [`EXTERNAL_ACCOUNT`].
+    pub(crate) fn start_with_ari(&self, scenario: &Scenario) -> Daemon {
         let fetch = || -> kodo_image::Result<Tree> {
             let packages = &["pebble".to_owned()];
             let keep = &Patterns::new(&[])?;
@@ -78,18 +83,24 @@ impl Authority {
             .expect("written");
         fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).expect("a mode");
         self.start_program(
-            story,
+            scenario,
             Command::new(program).env("PEBBLE_AUTHZREUSE", "100"),
             90 * 86_400,
             true,
         )
     }
 
-    fn start_program(&self, story: &Story, pebble: &mut Command, life: u32, binds: bool) -> Daemon {
+    fn start_program(
+        &self,
+        scenario: &Scenario,
+        pebble: &mut Command,
+        validity_seconds: u32,
+        requires_account: bool,
+    ) -> Daemon {
         let settings = json!({ "pebble": {
-            "externalAccountBindingRequired": binds, "externalAccountMACKeys": { BINDING.0: BINDING.1 },
+            "externalAccountBindingRequired": requires_account, "externalAccountMACKeys": { EXTERNAL_ACCOUNT.0: EXTERNAL_ACCOUNT.1 },
             "listenAddress": ":14000", "managementListenAddress": ":15000", "httpPort": 80,
-            "certificate": "server.pem", "privateKey": "server.key", "certificateValidityPeriod": life,
+            "certificate": "server.pem", "privateKey": "server.key", "certificateValidityPeriod": validity_seconds,
         }});
         let log = File::options().create(true).append(true).open(self.site.path().join("log"));
         pebble
@@ -98,12 +109,13 @@ impl Authority {
         pebble.envs([("PEBBLE_VA_NOSLEEP", "1"), ("PEBBLE_WFE_NONCEREJECT", "0")]);
         let pebble =
             self.host.start(pebble.current_dir(self.site.path()).stdout(log.expect("a file")));
-        self.succeeds(story, "-o root.pem https://127.0.0.1:15000/roots/0");
+        self.wait_curl(scenario, "-o root.pem https://127.0.0.1:15000/roots/0");
         pebble
     }
 
-    pub(crate) fn succeeds(&self, story: &Story, words: &str) {
-        story.waits(words, SOON, |_| {
+    /// Repeats `curl WORDS` on the authority's host until it succeeds.
+    pub(crate) fn wait_curl(&self, scenario: &Scenario, words: &str) {
+        scenario.wait_for(words, SOON, |_| {
             self.host
                 .run(
                     curl(words)
@@ -117,9 +129,9 @@ impl Authority {
     }
 
     /// Waits for a page with a certificate for this name from the present root.
-    pub(crate) fn has_certified(&self, story: &Story, name: &str) {
-        self.succeeds(
-            story,
+    pub(crate) fn wait_certificate(&self, scenario: &Scenario, name: &str) {
+        self.wait_curl(
+            scenario,
             &format!(
                 "--no-insecure --cacert root.pem --connect-to ::192.168.0.33: https://{name}/"
             ),

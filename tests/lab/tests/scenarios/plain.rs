@@ -7,11 +7,11 @@ use std::path::Path;
 use kodo_tests_lab::exchange;
 use serde_json::Value;
 
-use crate::bare::{ANSWER, Machine, NODES, TOKEN, free_port, page_of, until};
+use crate::bare::{ChildGuard, NODES, REQUEST_TIMEOUT, TOKEN, free_port, wait_page, wait_until};
 
 /// Starts one node from its fields. Both ends of each cable are Unix sockets in `dir`; the first
 /// node listens. `lan` has the arguments that connect its LAN card to the other one's.
-fn start(boot: &Path, name: &str, dir: &Path, first: bool, lan: &[String]) -> Machine {
+fn start(boot: &Path, name: &str, dir: &Path, first: bool, lan: &[String]) -> ChildGuard {
     let text = std::fs::read_to_string(boot).expect("boot.json");
     let json: Value = serde_json::from_str(&text).expect("JSON");
     let node = &json["nodes"][name];
@@ -29,7 +29,7 @@ fn start(boot: &Path, name: &str, dir: &Path, first: bool, lan: &[String]) -> Ma
         format!("socket,id=serial,path={serial},server=off")
     };
     let console = dir.join(name).display().to_string();
-    let mut qemu = Machine::qemu();
+    let mut qemu = ChildGuard::qemu();
     qemu.args(["-m", "100"])
         .args(["-kernel", &beside(field("kernel")), "-initrd", &beside(field("initrd"))])
         .args(["-append", &field("append")])
@@ -43,7 +43,7 @@ fn start(boot: &Path, name: &str, dir: &Path, first: bool, lan: &[String]) -> Ma
         let mac = nic["mac"].as_str().expect("mac");
         qemu.args(["-device", &format!("e1000,netdev={role},mac={mac}")]);
     }
-    Machine::start(&mut qemu)
+    ChildGuard::start(&mut qemu)
 }
 
 #[test]
@@ -72,14 +72,14 @@ fn boot_json_in_a_plain_qemu() {
     let other: Vec<String> = hub("lan", "").into_iter().chain(hub("h1", ",netdev=cable")).collect();
 
     let first = start(&boot, "node1", &dir, true, &lan);
-    until("node1's sockets", || dir.join("cable").exists() && dir.join("serial").exists());
+    wait_until("node1's sockets", || dir.join("cable").exists() && dir.join("serial").exists());
     let second = start(&boot, "node2", &dir, false, &other);
     // QEMU 7.2 crashes when its user network sends to a cable without a peer.
     let booting = || std::fs::metadata(dir.join("node2")).is_ok_and(|console| console.len() > 0);
-    until("node2's first words", booting);
+    wait_until("node2's first output", booting);
     let mut pair = [first, second];
     // On a busy host, either node may reach the gateway first.
-    let serves = page_of(www, &NODES, &mut pair, &dir);
+    let serves = wait_page(www, &NODES, &mut pair, &dir);
     let other = NODES.iter().find(|node| **node != serves);
     let other = other.expect("a pair has another node");
     let body = format!(r#"{{"group": "www", "node": "{other}"}}"#);
@@ -89,6 +89,8 @@ fn boot_json_in_a_plain_qemu() {
         body.len()
     );
     // The API refuses the move until both nodes are members.
-    until("the move to be agreed", || exchange(admin, &ask, ANSWER).starts_with("HTTP/1.1 200"));
-    page_of(www, &[other], &mut pair, &dir);
+    wait_until("the move to be agreed", || {
+        exchange(admin, &ask, REQUEST_TIMEOUT).starts_with("HTTP/1.1 200")
+    });
+    wait_page(www, &[other], &mut pair, &dir);
 }

@@ -10,14 +10,14 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use kodo_tests_lab::hosts::Host;
-use kodo_tests_lab::{Cluster, DJANGO, Desk, MARIADB, Story, Variant, large_disk};
+use kodo_tests_lab::{Cluster, DJANGO, FileEdits, MARIADB, OperatorDir, Scenario, large_disk};
 
-use crate::runs::succeeds;
+use crate::runs::run_ok;
 use crate::sql::{self, SLOW};
 
-const START: Duration = Duration::from_secs(600);
+const FIRST_START: Duration = Duration::from_secs(600);
 const CLIENTS: usize = 4;
-const AT_DESK: Variant = &[
+const FILES_IN_OPERATOR_DIR: FileEdits = &[
     ("\"app\"", "\"../desks/planned/app\""),
     ("\"django.env\"", "\"../desks/planned/django.env\""),
     ("\"postgresql.env\"", "\"../desks/planned/postgresql.env\""),
@@ -37,16 +37,18 @@ def note(request):
 urlpatterns.insert(0, path("note", note))
 "#;
 
-fn django(changes: Variant) -> (Cluster, Desk) {
-    let cluster = DJANGO.with([AT_DESK, changes].concat().leak()).changed();
-    let desk = Desk::new("planned", cluster);
-    desk.copy_example("django");
-    desk.write(URLS, &(desk.read(URLS) + NOTES));
-    (cluster, desk)
+/// The Django example with a page for notes, and the operator's directory with its files.
+fn django_example(changes: FileEdits) -> (Cluster, OperatorDir) {
+    let cluster =
+        DJANGO.with([FILES_IN_OPERATOR_DIR, changes].concat().leak()).with_edits_applied();
+    let workdir = OperatorDir::new("planned", cluster);
+    workdir.copy_example("django");
+    workdir.write(URLS, &(workdir.read(URLS) + NOTES));
+    (cluster, workdir)
 }
 
-fn apply(story: &Story) -> kodo_tests_lab::Told {
-    story.kodo(&["apply", "--yes", "--strict", story.cluster_file()])
+fn apply(scenario: &Scenario) -> kodo_tests_lab::KodoOutput {
+    scenario.kodo(&["apply", "--yes", "--strict", scenario.cluster_file()])
 }
 
 /// Gets the page, or posts a text. The client never repeats a request.
@@ -60,7 +62,7 @@ fn request(host: &Host, text: Option<&str>) -> Result<String, String> {
 }
 
 #[derive(Default)]
-struct Results {
+struct LoadResults {
     count: usize,
     acknowledged: Vec<String>,
     failures: Vec<String>,
@@ -70,20 +72,25 @@ struct Results {
 /// Runs busy clients during `work`, and until each has had an answer after it. `work` gets a
 /// function that waits until each client's present request has ended: it could otherwise miss the
 /// moment between two changes, and wait through both.
-fn under_load(story: &Story, host: &Host, kind: &str, work: impl FnOnce(&dyn Fn())) -> Results {
+fn under_load(
+    scenario: &Scenario,
+    host: &Host,
+    kind: &str,
+    work: impl FnOnce(&dyn Fn()),
+) -> LoadResults {
     struct SetOnDrop<'a>(&'a AtomicBool);
     impl Drop for SetOnDrop<'_> {
         fn drop(&mut self) {
             self.0.store(true, Ordering::Relaxed);
         }
     }
-    let results = Mutex::new(Results::default());
+    let results = Mutex::new(LoadResults::default());
     let is_over = AtomicBool::new(false);
     let ended = [const { AtomicUsize::new(0) }; CLIENTS];
     let await_clients = || {
         for count in &ended {
             let before = count.load(Ordering::Relaxed);
-            story.waits("a request's end", START, |_| {
+            scenario.wait_for("a request's end", FIRST_START, |_| {
                 (count.load(Ordering::Relaxed) > before).then_some(())
             });
         }
@@ -112,7 +119,7 @@ fn under_load(story: &Story, host: &Host, kind: &str, work: impl FnOnce(&dyn Fn(
         work(&await_clients);
     });
     let results = results.into_inner().expect("no panic");
-    let Results { count, failures, longest, .. } = &results;
+    let LoadResults { count, failures, longest, .. } = &results;
     println!("{kind}: {count} requests, {} failed, longest wait {longest:?}", failures.len());
     results
 }
@@ -120,93 +127,100 @@ fn under_load(story: &Story, host: &Host, kind: &str, work: impl FnOnce(&dyn Fn(
 #[test]
 #[ignore = "long"]
 fn django_loses_no_request_to_planned_changes() {
-    let (cluster, desk) = django(&[]);
+    let (cluster, workdir) = django_example(&[]);
     let [old, new] = ["planned-old", "planned-new"].map(|name| large_disk(cluster, name));
-    let story = Story::dark_on(cluster, |options| {
+    let scenario = Scenario::powered_off(cluster, |options| {
         options.disk_image = Some(old);
         options.memory_mb = 1280;
         options.probe.connect_only();
     });
-    for node in story.nodes() {
+    for node in scenario.nodes() {
         let disk =
-            std::fs::File::options().write(true).open(story.lab.disk(&node).expect("a disk"));
+            std::fs::File::options().write(true).open(scenario.lab.disk(&node).expect("a disk"));
         disk.and_then(|file| file.set_len(file.metadata()?.len() + (400 << 20))).expect("room");
     }
-    let host = Host::join(&story.lab, "lan", "clients", &["192.168.0.50/24"]);
+    let host = Host::join(&scenario.lab, "lan", "clients", &["192.168.0.50/24"]);
     // By default Linux makes no attempt between 35 s and 67 s, and an emulated move may end there.
     host.sysctl("ipv4/tcp_syn_linear_timeouts", "60");
-    story.lab.power_on_all().expect("power");
-    story.serving(START);
-    story.settled();
-    let has_version = |version| assert_eq!(request(&host, None), Ok(format!("version {version}.")));
-    let moves = under_load(&story, &host, "moves", |await_clients| {
+    scenario.lab.power_on_all().expect("power");
+    scenario.wait_active(FIRST_START);
+    scenario.wait_settled();
+    let assert_version =
+        |version| assert_eq!(request(&host, None), Ok(format!("version {version}.")));
+    let moves = under_load(&scenario, &host, "moves", |await_clients| {
         for _ in 0..5 {
-            assert_eq!(story.kodo(&["move", "site", &story.roles(START).1]).code, 0);
+            assert_eq!(
+                scenario.kodo(&["move", "site", &scenario.wait_roles(FIRST_START).1]).code,
+                0
+            );
             // Like a client that has never spoken to the VIP, or a router whose entry has expired.
             host.ip("neighbour flush all");
-            has_version(0);
+            assert_version(0);
             await_clients();
         }
     });
-    let restarts = under_load(&story, &host, "restarts", |await_clients| {
+    let restarts = under_load(&scenario, &host, "restarts", |await_clients| {
         for service in ["django", "postgresql", "django", "django", "django"] {
-            assert_eq!(story.kodo(&["restart", service]).code, 0);
-            has_version(0);
+            assert_eq!(scenario.kodo(&["restart", service]).code, 0);
+            assert_version(0);
             await_clients();
         }
     });
-    let deploys = under_load(&story, &host, "deploys", |await_clients| {
+    let deploys = under_load(&scenario, &host, "deploys", |await_clients| {
         for version in 1..=10 {
             let old = format!("version {}.", version - 1);
-            desk.write(URLS, &desk.read(URLS).replace(&old, &format!("version {version}.")));
+            workdir.write(URLS, &workdir.read(URLS).replace(&old, &format!("version {version}.")));
             // A new variable needs a restart instead of a reload.
             if version % 2 == 1 {
-                desk.write("django.env", &format!("{}V{version}=1\n", desk.read("django.env")));
+                workdir
+                    .write("django.env", &format!("{}V{version}=1\n", workdir.read("django.env")));
             }
-            assert_eq!(apply(&story).code, 0);
-            has_version(version);
+            assert_eq!(apply(&scenario).code, 0);
+            assert_version(version);
             await_clients();
         }
     });
-    let update = under_load(&story, &host, "update", |_| {
-        assert_eq!(Desk::kodo(&story, &["update"], &new).code, 0);
-        has_version(10);
+    let update = under_load(&scenario, &host, "update", |_| {
+        assert_eq!(OperatorDir::kodo(&scenario, &["update"], &new).code, 0);
+        assert_version(10);
     });
     let all = [moves, restarts, deploys, update];
-    assert_eq!(all.iter().flat_map(|it| &it.failures).collect::<Vec<_>>(), [""; 0]);
+    assert_eq!(all.iter().flat_map(|results| &results.failures).collect::<Vec<_>>(), [""; 0]);
     let select = ["psql", "-At", "django", "-c", "select file from mysite_document"];
-    let stored = crate::runs::command(&story, "postgresql", &select).output().expect("kodo").stdout;
+    let stored =
+        crate::runs::run_command(&scenario, "postgresql", &select).output().expect("kodo").stdout;
     let mut stored: Vec<_> = String::from_utf8_lossy(&stored).lines().map(str::to_owned).collect();
-    let mut acknowledged: Vec<_> = all.into_iter().flat_map(|it| it.acknowledged).collect();
+    let mut acknowledged: Vec<_> =
+        all.into_iter().flat_map(|results| results.acknowledged).collect();
     stored.sort();
     acknowledged.sort();
     println!("{} posts", acknowledged.len());
     assert!(stored == acknowledged && stored.len() > 100, "{} are stored", stored.len());
-    story.measured();
+    scenario.end_unchecked();
 }
 
-/// Copies a file of a recipe to the desk.
-fn copy_from_recipe(desk: &Desk, recipe: &str, file: &str, to: &str, port: &str) {
+/// Copies a file of a recipe to the operator's directory.
+fn copy_from_recipe(workdir: &OperatorDir, recipe: &str, file: &str, to: &str, port: &str) {
     let path =
         format!("{}/../../image/recipes/{recipe}/overlay/{file}", env!("CARGO_MANIFEST_DIR"));
-    desk.write(to, &std::fs::read_to_string(path).expect("a file").replace("@PORT@", port));
+    workdir.write(to, &std::fs::read_to_string(path).expect("a file").replace("@PORT@", port));
 }
 
 /// Applies each line at the end of its file, and expects the program's message. Then nothing has
 /// moved or failed, and a failover works.
-fn refuses(story: &Story, desk: &Desk, cases: &[(&str, &str, &str)]) {
-    let (active, other) = story.roles(START);
-    let before = story.now();
+fn assert_refuses(scenario: &Scenario, workdir: &OperatorDir, cases: &[(&str, &str, &str)]) {
+    let (active, other) = scenario.wait_roles(FIRST_START);
+    let before = scenario.now();
     for (file, line, message) in cases {
-        let good = desk.read(file);
-        desk.write(file, &format!("{good}{line}\n"));
-        let told = apply(story);
-        assert!(told.code == 1 && told.text.contains(message), "{line}");
-        desk.write(file, &good);
+        let good = workdir.read(file);
+        workdir.write(file, &format!("{good}{line}\n"));
+        let result = apply(scenario);
+        assert!(result.code == 1 && result.text.contains(message), "{line}");
+        workdir.write(file, &good);
     }
-    assert_eq!(story.takeovers(before), [""; 0]);
-    assert_eq!(story.admin(&active).status().expect("a status")["groups"][0]["failures"], 0);
-    story.power_loss(&active, &other, START);
+    assert_eq!(scenario.takeovers(before), [""; 0]);
+    assert_eq!(scenario.admin(&active).status().expect("a status")["groups"][0]["failures"], 0);
+    scenario.cut_power(&active, &other, FIRST_START);
 }
 
 #[test]
@@ -214,7 +228,7 @@ fn refuses(story: &Story, desk: &Desk, cases: &[(&str, &str, &str)]) {
 fn files_that_postgresql_nginx_or_gunicorn_would_not_start_with_are_refused() {
     const NGINX: &str = "[[service]]\nname = 'pages'\nrecipe = 'nginx'\nport = 81\n\
         files = '../desks/planned/nginx'\nfiles_at = '/etc/nginx'\n[[vip]]";
-    let (cluster, desk) = django(&[
+    let (cluster, workdir) = django_example(&[
         ("private = true", "files = '../desks/planned/postgresql'\nprivate = true"),
         ("[\"mysite.wsgi\"]", "[\"--preload\", \"mysite.wsgi\"]"),
         ("[[vip]]", NGINX),
@@ -223,13 +237,13 @@ fn files_that_postgresql_nginx_or_gunicorn_would_not_start_with_are_refused() {
     let settings = "postgresql/postgresql.conf";
     let access = "postgresql/pg_hba.conf";
     for file in [settings, access] {
-        copy_from_recipe(&desk, "postgresql-volume", &format!("etc/{file}"), file, "5432");
+        copy_from_recipe(&workdir, "postgresql-volume", &format!("etc/{file}"), file, "5432");
     }
-    copy_from_recipe(&desk, "nginx", "etc/nginx/nginx.conf", "nginx/nginx.conf", "81");
-    let story = crate::applications::boot(cluster);
-    desk.write(settings, &(desk.read(settings) + "max_connections = 50\n"));
-    let told = apply(&story);
-    assert!(told.code == 0 && told.text.contains("max_connections: in effect only after"));
+    copy_from_recipe(&workdir, "nginx", "etc/nginx/nginx.conf", "nginx/nginx.conf", "81");
+    let scenario = crate::applications::boot(cluster);
+    workdir.write(settings, &(workdir.read(settings) + "max_connections = 50\n"));
+    let result = apply(&scenario);
+    assert!(result.code == 0 && result.text.contains("max_connections: in effect only after"));
     let broken_code = ("app/mysite/wsgi.py", "def (", "SyntaxError");
     let cases = [
         (settings, "shared_buffers = 1gb", "invalid value for parameter \"shared_buffers\""),
@@ -238,25 +252,25 @@ fn files_that_postgresql_nginx_or_gunicorn_would_not_start_with_are_refused() {
         (access, "host all all 10.0.0.0/8 scram", "invalid authentication method \"scram\""),
         ("nginx/nginx.conf", "sendfile maybe;", "\"sendfile\" directive is not allowed here"),
     ];
-    refuses(&story, &desk, &[cases, [broken_code; 5]].concat());
-    let limit = succeeds(&story, "postgresql", &["psql", "-Atc", "show max_connections"]);
+    assert_refuses(&scenario, &workdir, &[cases, [broken_code; 5]].concat());
+    let limit = run_ok(&scenario, "postgresql", &["psql", "-Atc", "show max_connections"]);
     assert_eq!(limit, "50\n");
-    story.measured();
+    scenario.end_unchecked();
 }
 
 #[test]
 #[ignore = "long"]
 fn files_that_mariadb_would_not_start_with_are_refused() {
     let cluster = MARIADB.with(&[("# files = \"mariadb\"", "files = '../desks/my/files' #")]);
-    let desk = Desk::new("my", cluster);
+    let workdir = OperatorDir::new("my", cluster);
     let file = "files/my.cnf";
-    copy_from_recipe(&desk, "mariadb-volume", "etc/mysql/my.cnf", file, "3306");
-    let story = Story::dark_on(cluster, sql::machines);
-    story.lab.power_on_all().expect("power");
-    story.serving(SLOW);
-    story.settled();
-    desk.write(file, &(desk.read(file) + "[mariadbd]\nmax_connections = 50\n"));
-    assert_eq!(apply(&story).code, 0);
+    copy_from_recipe(&workdir, "mariadb-volume", "etc/mysql/my.cnf", file, "3306");
+    let scenario = Scenario::powered_off(cluster, sql::database_hardware);
+    scenario.lab.power_on_all().expect("power");
+    scenario.wait_active(SLOW);
+    scenario.wait_settled();
+    workdir.write(file, &(workdir.read(file) + "[mariadbd]\nmax_connections = 50\n"));
+    assert_eq!(apply(&scenario).code, 0);
     let cases = [
         (file, "max_conections = 5", "unknown variable 'max_conections=5'"),
         (file, "innodb_buffer_pool_size = 1X", "Unknown suffix"),
@@ -264,6 +278,6 @@ fn files_that_mariadb_would_not_start_with_are_refused() {
         (file, "default_storage_engine = none", "Unknown/unsupported storage engine"),
         (file, "sql_mode = strikt", "strikt"),
     ];
-    refuses(&story, &desk, &cases);
-    story.measured();
+    assert_refuses(&scenario, &workdir, &cases);
+    scenario.end_unchecked();
 }

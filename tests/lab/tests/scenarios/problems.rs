@@ -8,28 +8,28 @@ use std::time::Duration;
 
 use kodo_tests_lab::controllers::with_controllers;
 use kodo_tests_lab::hosts::{self, Host};
-use kodo_tests_lab::{PAIR, Story};
+use kodo_tests_lab::{PAIR, Scenario};
 use kodo_tests_receivers::{Site, has, installed};
 use serde_json::json;
 
-use crate::fencing::{BMCS, NO_PING};
-use crate::services::{MEMORY_MB, ROGUE, ask};
+use crate::fencing::{BMCS, FENCE_INSTEAD_OF_PING};
+use crate::services::{MEMORY_MB, ROGUE, get_from_node};
 
 /// BMCs are checked every minute, and a problem must last a minute.
-const PATIENCE: Duration = Duration::from_secs(150);
+const TIMEOUT: Duration = Duration::from_secs(150);
 const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/prometheus/rules.yml");
 /// The path is a part of the image's name, so it is fixed.
 const URL_FILE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/problems.url");
 
 /// Asserts that the shipped rules fire once for each of these reasons, if both nodes' metrics stay
 /// as they are.
-fn assert_firing(story: &Story, site: &Site, reasons: &[&str]) {
+fn assert_firing(scenario: &Scenario, site: &Site, reasons: &[&str]) {
     let mut input = Vec::new();
-    for node in story.nodes() {
+    for node in scenario.nodes() {
         let mut curl = Command::new("curl");
         curl.args(["--noproxy", "*", "-fsS", "--oauth2-bearer", kodo_tests_lab::TOKEN]);
         let scrape = curl
-            .arg(format!("http://{}/metrics", story.admin(&node).address()))
+            .arg(format!("http://{}/metrics", scenario.admin(&node).address()))
             .output()
             .expect("curl");
         assert!(scrape.status.success(), "{scrape:?}");
@@ -59,7 +59,7 @@ fn assert_firing(story: &Story, site: &Site, reasons: &[&str]) {
 #[test]
 #[ignore = "long"]
 fn dead_bmc_and_full_directory_page_until_they_are_repaired() {
-    if let Some(why) = hosts::obstacle() {
+    if let Some(why) = hosts::skip_reason() {
         return kodo_tests_support::skip::skip(why);
     }
     if !installed() || !has("/usr/bin/curl", "curl") || !has("/usr/bin/promtool", "prometheus") {
@@ -68,46 +68,47 @@ fn dead_bmc_and_full_directory_page_until_they_are_repaired() {
     std::fs::write(URL_FILE, "http://192.168.0.5/hook").expect("written");
     let hook = format!("\n[[webhook]]\nurl_file = {URL_FILE:?}\n[watchdog]").leak();
     let variant =
-        [NO_PING, BMCS, &[("kind = \"builtin\"", ROGUE), ("\n[watchdog]", hook)]].concat();
-    let story = Story::sized(PAIR.with(variant.leak()), MEMORY_MB + 32);
+        [FENCE_INSTEAD_OF_PING, BMCS, &[("kind = \"builtin\"", ROGUE), ("\n[watchdog]", hook)]]
+            .concat();
+    let scenario = Scenario::powered_off_with_memory(PAIR.with(variant.leak()), MEMORY_MB + 32);
     let site = Site::new(Ipv4Addr::new(192, 168, 0, 5).into());
-    let host = Host::join(&story.lab, "lan", "monitor", &["192.168.0.5/24"]);
+    let host = Host::join(&scenario.lab, "lan", "monitor", &["192.168.0.5/24"]);
     let web = host.enter(|| site.web(80, "http", &[]));
     let await_alerts = |kind: &str| {
         for text in ["a BMC of node1", "/tmp is 100% full"] {
             let is_sent =
                 || web.lines(text).iter().any(|alert| alert.contains(&format!("] {kind} (")));
-            story.waits(text, PATIENCE, |_| is_sent().then_some(()));
+            scenario.wait_for(text, TIMEOUT, |_| is_sent().then_some(()));
         }
     };
-    with_controllers(&story.lab, || {
-        story.lab.power_on_all().expect("power");
-        story.settled();
-        let active = story.serving(PATIENCE);
-        let before = story.now();
-        story.cut(&["lan-ipmi"]);
-        assert!(ask(&story, &active, "/fill").contains("No space left"));
+    with_controllers(&scenario.lab, || {
+        scenario.lab.power_on_all().expect("power");
+        scenario.wait_settled();
+        let active = scenario.wait_active(TIMEOUT);
+        let before = scenario.now();
+        scenario.cut(&["lan-ipmi"]);
+        assert!(get_from_node(&scenario, &active, "/fill").contains("No space left"));
         await_alerts("degraded");
-        for node in story.nodes() {
-            let told = story.kodo(&[
+        for node in scenario.nodes() {
+            let result = scenario.kodo(&[
                 "--node",
-                &story.admin(&node).address().to_string(),
+                &scenario.admin(&node).address().to_string(),
                 "status",
                 "--nagios",
             ]);
             assert!(
-                told.code == 1 && told.text.contains("BMC") && told.text.contains("% full"),
-                "{told:?}"
+                result.code == 1 && result.text.contains("BMC") && result.text.contains("% full"),
+                "{result:?}"
             );
         }
-        assert_firing(&story, &site, &["bmc", "directory-full"]);
+        assert_firing(&scenario, &site, &["bmc", "directory-full"]);
 
-        story.heal(&["lan-ipmi"]);
-        assert_eq!(story.kodo(&["restart", "web"]).code, 0);
+        scenario.heal(&["lan-ipmi"]);
+        assert_eq!(scenario.kodo(&["restart", "web"]).code, 0);
         await_alerts("recovered");
-        story.settled();
-        assert_firing(&story, &site, &[]);
-        assert_eq!(story.takeovers(before), [""; 0]);
+        scenario.wait_settled();
+        assert_firing(&scenario, &site, &[]);
+        assert_eq!(scenario.takeovers(before), [""; 0]);
     });
-    story.measured();
+    scenario.end_unchecked();
 }

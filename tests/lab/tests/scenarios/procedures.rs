@@ -7,16 +7,16 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use kodo_tests_lab::{DJANGO, Story};
+use kodo_tests_lab::{DJANGO, Scenario};
 
 const MANUAL: &str = include_str!("../../../../docs/configure/databases.md");
 /// Time for a first start, with the creation of the database.
-const START: Duration = Duration::from_secs(400);
+const FIRST_START: Duration = Duration::from_secs(400);
 const NEWER: &str = "debian = [\"postgresql-17\"]";
 const OLDER: &str = "# PostgreSQL 15";
 
 /// The blocks of code in a section of the manual.
-fn blocks<const N: usize>(heading: &str, language: &str) -> [&'static str; N] {
+fn code_blocks<const N: usize>(heading: &str, language: &str) -> [&'static str; N] {
     let section = MANUAL.split("\n### ").find(|section| section.starts_with(heading));
     let section = section.expect("the section").split("\n## ").next().expect("its text");
     let fence = format!("```{language}\n");
@@ -25,8 +25,8 @@ fn blocks<const N: usize>(heading: &str, language: &str) -> [&'static str; N] {
 }
 
 /// Runs commands in the operator's directory, and answers their questions with yes.
-fn run(story: &Story, home: &Path, script: &str) -> String {
-    let kodo = story.kodo_command(&[]);
+fn run_script(scenario: &Scenario, home: &Path, script: &str) -> String {
+    let kodo = scenario.kodo_command(&[]);
     let confirming =
         r#"kodo() { case "$*" in apply | *import*) "$0" "$@" --yes;; *) "$0" "$@";; esac; }"#;
     let mut shell = Command::new("sh");
@@ -34,27 +34,27 @@ fn run(story: &Story, home: &Path, script: &str) -> String {
     shell.envs(kodo.get_envs().filter_map(|(name, value)| Some((name, value?))));
     let cache = kodo_image::cache::Cache::user().expect("a cache");
     shell.env("HOME", home).env("XDG_CACHE_HOME", cache.root().with_file_name(""));
-    let told = story.run_kodo(shell.current_dir(home));
-    println!("$ {script}\n{}", told.text);
-    assert_eq!(told.code, 0);
-    told.text
+    let result = scenario.run_kodo(shell.current_dir(home));
+    println!("$ {script}\n{}", result.text);
+    assert_eq!(result.code, 0);
+    result.text
 }
 
 #[test]
 #[ignore = "long"]
 fn uploads_outlast_a_physical_restore_and_a_major_upgrade() {
-    let cluster = DJANGO.serving(&[5432]).with(&[(NEWER, OLDER), ("private = true", "")]);
-    let story = Story::dark_on(cluster, |options| {
+    let cluster = DJANGO.with_ports(&[5432]).with(&[(NEWER, OLDER), ("private = true", "")]);
+    let scenario = Scenario::powered_off(cluster, |options| {
         options.memory_mb = 2048;
         options.state_mb = 640;
         options.probe.connect_only();
     });
-    story.lab.power_on_all().expect("power");
-    story.serving(START);
-    story.settled();
+    scenario.lab.power_on_all().expect("power");
+    scenario.wait_active(FIRST_START);
+    scenario.wait_settled();
     let home = tempfile::tempdir().expect("a directory");
-    let run = |script: &str| run(&story, home.path(), script);
-    let example = Path::new(story.cluster_file()).with_file_name("");
+    let run = |script: &str| run_script(&scenario, home.path(), script);
+    let example = Path::new(scenario.cluster_file()).with_file_name("");
     run(&format!(
         "for f in cluster.toml app site.pem django.env postgresql.env; do cp -r {example:?}/$f .; done"
     ));
@@ -65,7 +65,7 @@ fn uploads_outlast_a_physical_restore_and_a_major_upgrade() {
     };
     let sql =
         |query: &str| run(&format!("kodo run postgresql -- psql -At -c \"{query}\" 2> /dev/null"));
-    let has = |version: &str, notes: &str| {
+    let assert_state = |version: &str, notes: &str| {
         assert!(sql("show server_version").starts_with(version));
         assert_eq!(sql("select string_agg(text, ',') from notes").trim(), notes);
         let uploads =
@@ -75,7 +75,7 @@ fn uploads_outlast_a_physical_restore_and_a_major_upgrade() {
 
     run("kodo run django -- sh -c 'echo one > /data/media/first'");
     sql("create table notes as select 'saved' as text");
-    let port = story.lab.client().port().expect("a VIP");
+    let port = scenario.lab.client().port().expect("a VIP");
     run(&format!(
         "PGPASSWORD=kodo-example-root pg_basebackup -h 127.0.0.1 -p {port} -U postgres -c fast -D backup"
     ));
@@ -85,19 +85,19 @@ fn uploads_outlast_a_physical_restore_and_a_major_upgrade() {
     let unconfirmed = run("tar -cf only.tar backup; ! \"$0\" volume data import only.tar");
     let row = unconfirmed.lines().find(|line| line.contains("media/")).expect("the uploads");
     assert!(row.contains("2 files") && row.ends_with("NOT IN THE ARCHIVE"), "{row}");
-    let [restore] = blocks("Restore a physical backup", "sh");
+    let [restore] = code_blocks("Restore a physical backup", "sh");
     run(restore);
-    has("15", "saved");
+    assert_state("15", "saved");
 
-    let [upgrade, back] = blocks("Upgrade to another major version", "sh");
-    let [settings] = blocks("Upgrade to another major version", "toml");
+    let [upgrade, back] = code_blocks("Upgrade to another major version", "sh");
+    let [settings] = code_blocks("Upgrade to another major version", "toml");
     edit(OLDER, settings);
     run(upgrade);
     sql("insert into notes values ('newer')");
-    has("17", "saved,newer");
+    assert_state("17", "saved,newer");
     edit(settings, &format!("{OLDER}\n"));
     run(back);
     sql("insert into notes values ('older')");
-    has("15", "saved,older");
-    story.measured();
+    assert_state("15", "saved,older");
+    scenario.end_unchecked();
 }

@@ -6,14 +6,14 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use kodo_processes::Process;
-use kodo_processes::spec::{Death, Hang, Start};
+use kodo_processes::spec::{HangDetection, OnDeath, Start};
 use kodo_qemu::{Mark, Watchdog};
 use kodo_tests_lab::hosts::Host;
 use kodo_tests_lab::records::{SOON, cluster};
 use kodo_tests_lab::router::{self, Router, VIP};
-use kodo_tests_lab::site::{Monitor, WEBHOOK};
-use kodo_tests_lab::traffic::{Echo, Running, echo_server, web_server};
-use kodo_tests_lab::{Cluster, GROUP, Story, sabotage};
+use kodo_tests_lab::site::{AlertReceiver, WEBHOOK};
+use kodo_tests_lab::traffic::{EchoConnection, LoopThread, echo_server, web_server};
+use kodo_tests_lab::{Cluster, GROUP, Scenario, sabotage};
 
 use crate::pebble::{self, Authority};
 
@@ -83,7 +83,7 @@ const SETTINGS: &str =
     "[cluster]\nboot_range = \"192.168.0.211-192.168.0.220\"\nntp = [\"192.168.0.1\"]\n";
 
 /// A cluster that needs every process.
-fn everything() -> Cluster {
+fn cluster_with_every_process() -> Cluster {
     cluster(&[
         WEBHOOK,
         ("gateway =", "forward = true\ngateway ="),
@@ -93,171 +93,185 @@ fn everything() -> Cluster {
         ("[[group]]", RESOURCES),
         ("user = \"1000\"", "user = \"1000\"\nport = 82\narguments = [\"82\"]"),
     ])
-    .serving(&[82])
+    .with_ports(&[82])
 }
 
 /// The machines, with further kernel parameters for each.
-fn machines(parameters: [&str; 2]) -> Story {
-    let mut boot = sabotage::with_signaller(everything());
+fn boot_machines(parameters: [&str; 2]) -> Scenario {
+    let mut boot = sabotage::with_signaller(cluster_with_every_process());
     for (node, words) in boot.nodes.values_mut().zip(parameters) {
         // As from a `kodo.img`, so that the helpers for its partitions run.
         node.append += &format!(" kodo.image=0123456789abcdef retain_initrd {words}");
     }
-    let story = Story::dark_from(everything(), boot, |options| {
+    let scenario = Scenario::powered_off_from(cluster_with_every_process(), boot, |options| {
         options.memory_mb = 512;
         options.watchdogs = [(STANDBY.to_owned(), Watchdog::Ipmi)].into();
     });
-    story.lab.power_on_all().expect("power");
-    story
+    scenario.lab.power_on_all().expect("power");
+    scenario
 }
 
 /// Sends a signal as soon as the process exists.
-fn signal(story: &Story, node: &str, number: u8, process: Process) -> Mark {
-    let before = story.now();
+fn send_signal(scenario: &Scenario, node: &str, number: u8, process: Process) -> Mark {
+    let before = scenario.now();
     let line = format!("{number} kodo-{}\n", process.name());
-    story.lab.type_in(node, line.as_bytes()).expect("a console");
+    scenario.lab.type_in(node, line.as_bytes()).expect("a console");
     before
 }
 
-fn noticed_within(process: Process) -> Duration {
+/// The longest time until PID 1 notices that this process hangs.
+fn hang_detection_time(process: Process) -> Duration {
     SLACK
         + match process.spec().hang {
-            Hang::Ping { silence, patience } => silence + patience,
-            Hang::Deadline(time) => time,
-            Hang::Watchdog | Hang::Tolerated => Duration::ZERO,
+            HangDetection::Ping { silence, answer_timeout } => silence + answer_timeout,
+            HangDetection::Deadline(time) => time,
+            HangDetection::Watchdog | HangDetection::Tolerated => Duration::ZERO,
         }
 }
 
-fn declared(death: Death) -> impl Iterator<Item = Process> {
+/// The processes whose death has this declared result.
+fn processes_with(death: OnDeath) -> impl Iterator<Item = Process> {
     Process::ALL.into_iter().filter(move |process| process.spec().death == death)
 }
 
-fn restarts(story: &Story) {
-    for process in declared(Death::Restart).filter(|process| !process.spec().is_helper()) {
+/// Stops each restartable process that is not a helper. PID 1 must replace it, unless its hang is
+/// tolerated.
+fn check_restarts(scenario: &Scenario) {
+    for process in processes_with(OnDeath::Restart).filter(|process| !process.spec().is_helper()) {
         let name = process.name();
-        let stopped = signal(story, ACTIVE, STOP, process);
-        if process.spec().hang == Hang::Tolerated {
-            story.watch(SLACK);
-            assert!(!story.said(ACTIVE, &format!("{name} process"), stopped));
+        let stopped = send_signal(scenario, ACTIVE, STOP, process);
+        if process.spec().hang == HangDetection::Tolerated {
+            scenario.run_for(SLACK);
+            assert!(!scenario.has_logged(ACTIVE, &format!("{name} process"), stopped));
         } else {
-            story.says(
+            scenario.wait_log(
                 ACTIVE,
                 &format!("{name} process: it hangs"),
                 stopped,
-                noticed_within(process),
+                hang_detection_time(process),
             );
-            story.says(ACTIVE, &format!("{name} process: signal 9"), stopped, SLACK);
+            scenario.wait_log(ACTIVE, &format!("{name} process: signal 9"), stopped, SLACK);
         }
-        let next = signal(story, ACTIVE, CONTINUE, process);
-        story.says(ACTIVE, &format!("signal {CONTINUE} to kodo-{name}"), next, SLACK);
+        let next = send_signal(scenario, ACTIVE, CONTINUE, process);
+        scenario.wait_log(ACTIVE, &format!("signal {CONTINUE} to kodo-{name}"), next, SLACK);
     }
 }
 
 /// Gives a process a task. Returns whether that succeeded, if a command shows it.
-fn task(story: &Story, process: Process) -> Option<bool> {
+fn run_task(scenario: &Scenario, process: Process) -> Option<bool> {
     let home = tempfile::tempdir().expect("a directory");
-    let file = story.cluster_file();
+    let file = scenario.cluster_file();
     let archive = home.path().join("data.tar").display().to_string();
     let changed = format!("{file}.new");
     let text = std::fs::read_to_string(file).expect("the cluster file");
     std::fs::write(&changed, text.replace("drills = true", "drills = false")).expect("written");
-    let told = match process {
-        Process::Archive => story.kodo(&["volume", "data", "export", &archive, "--cluster", file]),
-        Process::Reader => story.kodo(&["apply", "--yes", &changed]),
+    let result = match process {
+        Process::Archive => {
+            scenario.kodo(&["volume", "data", "export", &archive, "--cluster", file])
+        }
+        Process::Reader => scenario.kodo(&["apply", "--yes", &changed]),
         _ => return None,
     };
-    Some(told.code == 0)
+    Some(result.code == 0)
 }
 
-fn tasks(story: &Story) {
+/// Kills and stops each process that runs for one task. Only that task may fail.
+fn check_failed_tasks(scenario: &Scenario) {
     // Those for streams run only while an operator reads: see `diagnosis.rs`.
-    for process in
-        declared(Death::TaskFails).filter(|process| process.spec().start != Start::ForStreams)
+    for process in processes_with(OnDeath::TaskFails)
+        .filter(|process| process.spec().start != Start::ForStreams)
     {
         for (number, why) in [(KILL, ""), (STOP, "it hangs")] {
-            let before = signal(story, ACTIVE, number, process);
-            match task(story, process) {
+            let before = send_signal(scenario, ACTIVE, number, process);
+            match run_task(scenario, process) {
                 Some(succeeded) => assert!(!succeeded, "{process:?}"),
                 None => {
-                    story.says(
+                    scenario.wait_log(
                         ACTIVE,
                         &format!("its process failed: {why}"),
                         before,
-                        noticed_within(process),
+                        hang_detection_time(process),
                     );
-                    story.watch(SLACK / 3);
+                    scenario.run_for(SLACK / 3);
                 }
             }
-            assert!(story.said(ACTIVE, &format!("signal {number} to"), before), "{process:?}");
+            assert!(
+                scenario.has_logged(ACTIVE, &format!("signal {number} to"), before),
+                "{process:?}"
+            );
         }
-        assert_ne!(task(story, process), Some(false), "{process:?}");
+        assert_ne!(run_task(scenario, process), Some(false), "{process:?}");
     }
 }
 
-fn alerts(story: &Story) {
+/// Stops and continues each pinged helper. The node must report both, and must not reset.
+fn check_helper_alerts(scenario: &Scenario) {
     let is_pinged = |process: &Process| {
-        process.spec().is_helper() && matches!(process.spec().hang, Hang::Ping { .. })
+        process.spec().is_helper() && matches!(process.spec().hang, HangDetection::Ping { .. })
     };
     let helpers: Vec<_> = Process::ALL.into_iter().filter(is_pinged).collect();
-    let before = story.now();
+    let before = scenario.now();
     for (number, result) in [(STOP, "helper hangs"), (CONTINUE, "process works again")] {
         for process in &helpers {
-            signal(story, STANDBY, number, *process);
+            send_signal(scenario, STANDBY, number, *process);
         }
         for process in &helpers {
-            story.says(
+            scenario.wait_log(
                 STANDBY,
                 &format!("the {} {result}", process.name()),
                 before,
-                noticed_within(*process),
+                hang_detection_time(*process),
             );
         }
     }
-    story.admin(STANDBY).status().expect("it goes on");
-    assert!(!story.said(STANDBY, "reset: reason", before));
+    scenario.admin(STANDBY).status().expect("it goes on");
+    assert!(!scenario.has_logged(STANDBY, "reset: reason", before));
 }
 
-fn resets(story: &Story) {
-    let kills = declared(Death::Reset)
+/// Kills each process that the node cannot run without, and stops each feeder of a watchdog. The
+/// node must reset.
+fn check_resets(scenario: &Scenario) {
+    let kills = processes_with(OnDeath::Reset)
         .filter(|process| *process != Process::Loader)
         .map(|process| (KILL, process));
-    let feeders = Process::ALL.into_iter().filter(|process| process.spec().hang == Hang::Watchdog);
+    let feeders =
+        Process::ALL.into_iter().filter(|process| process.spec().hang == HangDetection::Watchdog);
     for (number, process) in kills.chain(feeders.map(|process| (STOP, process))) {
-        let before = signal(story, STANDBY, number, process);
-        story.resets(STANDBY, before, SLACK);
-        story.says(STANDBY, "hardware watchdog fires after", before, SOON);
+        let before = send_signal(scenario, STANDBY, number, process);
+        scenario.wait_reset(STANDBY, before, SLACK);
+        scenario.wait_log(STANDBY, "hardware watchdog fires after", before, SOON);
     }
 }
 
 #[test]
 #[ignore = "long"]
 fn each_process_dies_and_hangs_as_the_table_declares() {
-    let story = machines(["", ""]);
+    let scenario = boot_machines(["", ""]);
     // At the first start, a group goes to the node whose new replica is ready first.
-    if story.serving(2 * SOON) != ACTIVE {
-        story.admin(STANDBY).move_group(GROUP, ACTIVE).expect("accepted");
+    if scenario.wait_active(2 * SOON) != ACTIVE {
+        scenario.admin(STANDBY).move_group(GROUP, ACTIVE).expect("accepted");
     }
-    story.served_by(ACTIVE, SOON);
-    story.says(ACTIVE, "spooling: started", story.began(), SOON);
-    let before = story.now();
-    restarts(&story);
+    scenario.wait_served_by(ACTIVE, SOON);
+    scenario.wait_log(ACTIVE, "spooling: started", scenario.start_mark(), SOON);
+    let before = scenario.now();
+    check_restarts(&scenario);
     for blame in ["is busy", "answers no client"] {
-        assert!(!story.said(ACTIVE, blame, before), "a service is blamed for its probe");
+        assert!(!scenario.has_logged(ACTIVE, blame, before), "a service is blamed for its probe");
     }
     // The update also starts the files helper.
-    tasks(&story);
-    alerts(&story);
-    story.undisturbed(ACTIVE, before);
-    resets(&story);
-    assert_eq!(story.takeovers(before), [""; 0]);
-    story.measured();
+    check_failed_tasks(&scenario);
+    check_helper_alerts(&scenario);
+    scenario.assert_undisturbed(ACTIVE, before);
+    check_resets(&scenario);
+    assert_eq!(scenario.takeovers(before), [""; 0]);
+    scenario.end_unchecked();
 }
 
 /// The gateway of `edge.toml`, with all that can be restarted.
 fn gateway() -> String {
     // IPVS would take the answers for a forwarded port to the same socket for its own.
-    let balancer = crate::edge::MORE.replace(".21:7", ".21:8");
-    let mut text = crate::edge::text() + &balancer + WEBHOOK.1.trim_end_matches("[watchdog]");
+    let balancer = crate::edge::UNUSED_FEATURES.replace(".21:7", ".21:8");
+    let mut text = crate::edge::edge_toml() + &balancer + WEBHOOK.1.trim_end_matches("[watchdog]");
     text += &format!(
         r#"
 [bgp]
@@ -295,38 +309,38 @@ route = [{{ server = [{{ address = "10.1.0.21:7" }}] }}]
 #[test]
 #[ignore = "long"]
 fn each_killed_process_comes_back_and_no_connection_is_lost() {
-    if let Some(reason) = router::obstacle() {
+    if let Some(reason) = router::skip_reason() {
         return kodo_tests_support::skip::skip(reason);
     }
     let site = pebble::site();
-    let cluster = Cluster::from_text(gateway()).serving(&[]);
+    let cluster = Cluster::from_text(gateway()).with_ports(&[]);
     let mut boot = sabotage::with_signaller(cluster);
     boot.nodes
         .values_mut()
         .for_each(|node| node.append += " kodo.image=0123456789abcdef retain_initrd");
-    let story = Story::dark_from(cluster, boot, |options| options.memory_mb = 512);
-    let lab = &story.lab;
-    let monitor = Monitor::join(&story);
-    let mut router = Router::join(&story.lab);
+    let scenario = Scenario::powered_off_from(cluster, boot, |options| options.memory_mb = 512);
+    let lab = &scenario.lab;
+    let monitor = AlertReceiver::join(&scenario);
+    let mut router = Router::join(&scenario.lab);
     let inside = Host::join(lab, "lan2", "inside", &["10.1.0.21/24", "fd01::21/64"]);
     inside.ip("route add default via 10.1.0.1");
-    let authority = Authority::join(&story, site);
+    let authority = Authority::join(&scenario, site);
     let _servers = (
         echo_server(&inside, 7, "in"),
         echo_server(&inside, 8, "balanced"),
         echo_server(&router.host, 7, "out"),
         web_server(&inside, 80, "shop"),
     );
-    let _pebble = authority.start(&story, 90 * 86_400);
+    let _pebble = authority.start(&scenario, 90 * 86_400);
     router.start(lab, "");
     kodo_tests_lab::controllers::with_controllers(lab, || {
         lab.power_on_all().expect("power");
-        story.settled();
+        scenario.wait_settled();
         // This starts the files helper.
         let changed =
             authority.site.write("cluster.toml", &gateway().replace("port = 143", "port = 144"));
-        assert_eq!(story.kodo(&["apply", "--yes", &changed.to_string_lossy()]).code, 0);
-        story.settled();
+        assert_eq!(scenario.kodo(&["apply", "--yes", &changed.to_string_lossy()]).code, 0);
+        scenario.wait_settled();
 
         let routed = format!("{VIP}:7");
         let paths = [
@@ -335,33 +349,37 @@ fn each_killed_process_comes_back_and_no_connection_is_lost() {
             (&inside, "192.168.0.254:7"),
             (&router.host, &routed),
         ];
-        let open =
-            |(client, to): &(&Host, &str)| Echo::open(client, to.parse().expect("an address"), 10);
+        let open = |(client, to): &(&Host, &str)| {
+            EchoConnection::open(client, to.parse().expect("an address"), 10)
+        };
         let mut idle: Vec<_> = paths[..3].iter().flat_map(open).collect();
         let (report, results) = mpsc::channel();
         let clients = paths.map(|path @ (client, to)| {
             let report = report.clone();
             let mut echoes = open(&path);
             let to = to.parse().expect("an address");
-            Running::on(client, move || {
+            LoopThread::on(client, move || {
                 let used = echoes.iter_mut().try_for_each(|echo| echo.exchange(1000));
                 let opened = kodo_tests_lab::traffic::connect(to)
-                    .and_then(|mut new| kodo_tests_lab::traffic::line(&mut new));
+                    .and_then(|mut new| kodo_tests_lab::traffic::read_line(&mut new));
                 report
                     .send(used.and(opened).map_err(|error| format!("{to}: {error}")))
                     .expect("a receiver");
                 std::thread::sleep(Duration::from_millis(200));
             })
         });
-        let before = story.now();
-        for process in declared(Death::Restart) {
+        let before = scenario.now();
+        for process in processes_with(OnDeath::Restart) {
             let name = process.name();
             let begun = Instant::now();
-            let killed = signal(&story, ACTIVE, KILL, process);
-            story.says(ACTIVE, &format!("the {name} process works again"), killed, RECOVERY);
-            story.status(ACTIVE, "health", RECOVERY.saturating_sub(begun.elapsed()), |status| {
-                (status["health"] == "healthy").then_some(())
-            });
+            let killed = send_signal(&scenario, ACTIVE, KILL, process);
+            scenario.wait_log(ACTIVE, &format!("the {name} process works again"), killed, RECOVERY);
+            scenario.wait_status(
+                ACTIVE,
+                "health",
+                RECOVERY.saturating_sub(begun.elapsed()),
+                |status| (status["health"] == "healthy").then_some(()),
+            );
             println!("{name}: healthy after {:.1?}", begun.elapsed());
         }
         drop(clients);
@@ -369,32 +387,32 @@ fn each_killed_process_comes_back_and_no_connection_is_lost() {
         println!("{} rounds, each with 10 open connections and a new one", served.len());
         assert!(served.len() > 100 && lost.is_empty(), "{lost:?}");
         for sign in ["router: stopped", "is down, and gets no clients", "BGP with", "New worker"] {
-            assert!(!story.said(ACTIVE, sign, before), "{sign}");
+            assert!(!scenario.has_logged(ACTIVE, sign, before), "{sign}");
         }
-        authority.has_certified(&story, "shop.test");
-        assert_eq!((authority.orders(), story.takeovers(before)), (1, Vec::new()));
+        authority.wait_certificate(&scenario, "shop.test");
+        assert_eq!((authority.orders(), scenario.takeovers(before)), (1, Vec::new()));
         assert!(monitor.problems().contains(&"process-down".to_owned()));
 
         // The standby gets the idle connections from the restarted processes.
         lab.power_off(STANDBY).expect("power");
-        story.says(ACTIVE, "node2 is dead", before, SOON);
+        scenario.wait_log(ACTIVE, "node2 is dead", before, SOON);
         lab.power_on(STANDBY).expect("power");
-        story.settled();
-        let failed = story.now();
+        scenario.wait_settled();
+        let failed = scenario.now();
         lab.power_off(ACTIVE).expect("power");
-        story.says(STANDBY, "router: started", failed, SOON);
-        assert_eq!(Echo::working(&mut idle), 30);
+        scenario.wait_log(STANDBY, "router: started", failed, SOON);
+        assert_eq!(EchoConnection::count_working(&mut idle), 30);
     });
-    story.measured();
+    scenario.end_unchecked();
 }
 
 #[test]
 #[ignore = "long"]
 fn node_without_its_loader_reboots() {
-    let story = machines(["-- 9 kodo-loader", "-- 19 kodo-loader"]);
+    let scenario = boot_machines(["-- 9 kodo-loader", "-- 19 kodo-loader"]);
     for (node, why) in [(ACTIVE, "died"), (STANDBY, "hangs")] {
-        story.says(node, &format!("the loader process {why}"), story.began(), SOON);
-        story.resets(node, story.began(), SOON);
+        scenario.wait_log(node, &format!("the loader process {why}"), scenario.start_mark(), SOON);
+        scenario.wait_reset(node, scenario.start_mark(), SOON);
     }
-    story.measured();
+    scenario.end_unchecked();
 }

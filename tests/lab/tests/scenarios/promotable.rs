@@ -7,74 +7,75 @@
 
 use std::time::Duration;
 
-use kodo_tests_lab::{PROMOTABLE, Story, get, named};
+use kodo_tests_lab::{PROMOTABLE, Scenario, find_named, get};
 
 /// Time for the consequences of a fault, with a guarded group's wait for the watchdog.
 const SOON: Duration = Duration::from_secs(30);
 /// Timeout of a request.
-const ANSWER: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The group with the promoted role.
 const PRIMARY: &str = "primary";
 /// The clone whose instance is promoted.
 const CLONE: &str = "db";
 
+/// The promoted role moves by command, after a crash of its instance, and after a power loss.
 #[test]
 #[ignore = "long"]
 fn promotable() {
-    let story = Story::of(PROMOTABLE);
-    let active = story.serving(SOON);
-    is_promoted(&story, &active);
-    fit(&story, &active, 3);
+    let scenario = Scenario::start(PROMOTABLE);
+    let active = scenario.wait_active(SOON);
+    assert_promoted(&scenario, &active);
+    wait_promotable(&scenario, &active, 3);
 
     // An operator moves the role. The instances stay where they are.
-    let heir = story.other(&active);
-    let before = story.now();
-    let outage = story.moves(PRIMARY, &active, &heir, SOON);
+    let successor = scenario.other_node(&active);
+    let before = scenario.now();
+    let outage = scenario.move_group(PRIMARY, &active, &successor, SOON);
     println!("promotable, moved: outage {outage:?}");
-    is_promoted(&story, &heir);
-    story.settled();
-    assert!(!story.said(&active, "service db exited", before));
+    assert_promoted(&scenario, &successor);
+    scenario.wait_settled();
+    assert!(!scenario.has_logged(&active, "service db exited", before));
 
     // The promoted instance fails. Another one is promoted, and the restarted one is not.
-    let active = heir;
-    let before = story.now();
-    let heir = story.other(&active);
-    story.simulate(&format!("--crash {CLONE}={active}"));
-    story.drill(&active, "service-kill");
-    story.served_by(&heir, SOON);
-    is_promoted(&story, &heir);
-    println!("promotable, crashed: outage {:?}", story.outage(before));
-    story.settled();
-    is_promoted(&story, &heir);
+    let active = successor;
+    let before = scenario.now();
+    let successor = scenario.other_node(&active);
+    scenario.simulate(&format!("--crash {CLONE}={active}"));
+    scenario.drill(&active, "service-kill");
+    scenario.wait_served_by(&successor, SOON);
+    assert_promoted(&scenario, &successor);
+    println!("promotable, crashed: outage {:?}", scenario.outage(before));
+    scenario.wait_settled();
+    assert_promoted(&scenario, &successor);
 
     // The node of the promoted instance loses its power.
-    let active = heir;
-    let heir = story.other(&active);
-    let outage = story.power_loss(&active, &heir, SOON);
+    let active = successor;
+    let successor = scenario.other_node(&active);
+    let outage = scenario.cut_power(&active, &successor, SOON);
     println!("promotable, power loss: outage {outage:?}");
-    assert_eq!(role(&story, &heir).as_deref(), Some("promoted"));
-    fit(&story, &heir, 2);
-    story.power_back(&active);
-    is_promoted(&story, &heir);
-    story.end();
+    assert_eq!(role(&scenario, &successor).as_deref(), Some("promoted"));
+    wait_promotable(&scenario, &successor, 2);
+    scenario.restore_power(&active);
+    assert_promoted(&scenario, &successor);
+    scenario.end();
 }
 
 /// Checks that only this node's instance is promoted, and that the VIP leads to it.
-fn is_promoted(story: &Story, node: &str) {
-    assert_eq!(through_vip(story).as_deref(), Some("promoted"));
-    for one in story.nodes() {
-        let is_it = one == node;
-        let expect = if is_it { "promoted" } else { "unpromoted" };
-        let shown = |_: &_| role(story, &one).filter(|role| role == expect);
+fn assert_promoted(scenario: &Scenario, node: &str) {
+    assert_eq!(role_through_vip(scenario).as_deref(), Some("promoted"));
+    for one in scenario.nodes() {
+        let should_be_promoted = one == node;
+        let expect = if should_be_promoted { "promoted" } else { "unpromoted" };
+        let shown = |_: &_| role(scenario, &one).filter(|role| role == expect);
         let what = format!("{expect} {one}");
-        story.waits(&what, SOON, shown);
+        scenario.wait_for(&what, SOON, shown);
     }
 }
 
 /// Waits until this many nodes have an instance that could be promoted, each with its own score.
-fn fit(story: &Story, asked: &str, nodes: usize) {
-    story.status(asked, "instances to promote", SOON, |status| {
-        let primary = named(&status["groups"], PRIMARY)?;
+fn wait_promotable(scenario: &Scenario, asked: &str, nodes: usize) {
+    scenario.wait_status(asked, "instances to promote", SOON, |status| {
+        let primary = find_named(&status["groups"], PRIMARY)?;
         let fit = primary["promotion"].as_array()?;
         let all = fit.iter().all(|one| one["score"] == 5);
         (primary["promotes"] == "db" && fit.len() == nodes && all).then_some(())
@@ -82,16 +83,16 @@ fn fit(story: &Story, asked: &str, nodes: usize) {
 }
 
 /// The role that the instance at a node's own address reports.
-fn role(story: &Story, node: &str) -> Option<String> {
-    ask(story.lab.own_port(node).expect("a node on the LAN"))
+fn role(scenario: &Scenario, node: &str) -> Option<String> {
+    role_at_port(scenario.lab.own_port(node).expect("a node on the LAN"))
 }
 
-fn through_vip(story: &Story) -> Option<String> {
-    ask(story.lab.client().port().expect("a VIP"))
+fn role_through_vip(scenario: &Scenario) -> Option<String> {
+    role_at_port(scenario.lab.client().port().expect("a VIP"))
 }
 
-fn ask(port: u16) -> Option<String> {
-    get(port, "/kodo", ANSWER).lines().find_map(|line| {
+fn role_at_port(port: u16) -> Option<String> {
+    get(port, "/kodo", REQUEST_TIMEOUT).lines().find_map(|line| {
         let (name, value) = line.split_once(':')?;
         name.eq_ignore_ascii_case("x-kodo-role").then(|| value.trim().to_owned())
     })

@@ -7,8 +7,8 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use kodo_tests_lab::hosts::{self, Host};
-use kodo_tests_lab::traffic::{Page, Running, clock, connect, line, web_server};
-use kodo_tests_lab::{Cluster, Desk, PROXY, Story};
+use kodo_tests_lab::traffic::{LoopThread, Page, connect, read_line, unix_millis, web_server};
+use kodo_tests_lab::{Cluster, OperatorDir, PROXY, Scenario};
 
 const SOON: Duration = Duration::from_secs(40);
 const SITE: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::new(192, 168, 0, 33), 80));
@@ -31,25 +31,25 @@ pub(super) const SHOP: Cluster = PROXY.with(&[ROUTE]);
 #[test]
 #[ignore = "long"]
 fn clients_keep_their_connections_in_a_reload_and_their_server_in_a_failover() {
-    if let Some(reason) = hosts::obstacle() {
+    if let Some(reason) = hosts::skip_reason() {
         return kodo_tests_support::skip::skip(reason);
     }
-    let story = Story::dark_on(SHOP, |options| {
+    let scenario = Scenario::powered_off(SHOP, |options| {
         options.memory_mb = 224;
         options.probe.balanced = true;
         options.probe.every = Duration::from_millis(100);
     });
-    let client = Host::join(&story.lab, "lan", "browser", &["192.168.0.50/24"]);
+    let client = Host::join(&scenario.lab, "lan", "browser", &["192.168.0.50/24"]);
     let servers = [("a", "192.168.0.41/24"), ("b", "192.168.0.42/24")].map(|(name, address)| {
-        let host = Host::join(&story.lab, "lan", name, &[address]);
+        let host = Host::join(&scenario.lab, "lan", name, &[address]);
         (web_server(&host, 80, name), host)
     });
-    let story = story.up();
-    let (active, standby) = story.roles(SOON);
+    let scenario = scenario.boot_and_settle();
+    let (active, standby) = scenario.wait_roles(SOON);
     let page =
         |path: &str, headers: &str| Page::fetch(&client, SITE, path, headers).expect("a page");
-    let mut nodes = story.nodes();
-    story.waits("a page from each node's own server", SOON, |_| {
+    let mut nodes = scenario.nodes();
+    scenario.wait_for("a page from each node's own server", SOON, |_| {
         let page = page("/", "");
         nodes.retain(|node| page.header("x-kodo-node") != Some(node));
         nodes.is_empty().then_some(())
@@ -71,46 +71,47 @@ fn clients_keep_their_connections_in_a_reload_and_their_server_in_a_failover() {
     };
 
     assert!(page("/old/", "").head.starts_with("HTTP/1.1 301"));
-    reload_loses_nothing(&story, &client);
+    assert_lossless_reload(&scenario, &client);
     assert!(page("/old/", "").head.starts_with("HTTP/1.1 308"));
     keep_their_servers("a reload");
 
-    story.power_loss(&active, &standby, SOON);
+    scenario.cut_power(&active, &standby, SOON);
     keep_their_servers("a failover");
 
-    let before = story.now();
+    let before = scenario.now();
     drop(servers);
-    let down = story.lab.wait_line(&standby, "server 192.168.0.41:80 is down", before, SOON);
+    let down = scenario.lab.wait_line(&standby, "server 192.168.0.41:80 is down", before, SOON);
     down.expect("an event, which becomes an alert");
-    story.end();
+    scenario.end();
 }
 
 /// Applies a changed route during a download, requests on new connections, and requests on a
 /// connection that is kept alive.
-fn reload_loses_nothing(story: &Story, client: &Host) {
+fn assert_lossless_reload(scenario: &Scenario, client: &Host) {
     let mut download = client.enter(|| connect(SITE)).expect("a connection");
     Page::get(&mut download, "/shop/clock", "").expect("the beginning");
     let (report, results) = mpsc::channel();
-    let clients = ["close", "keep-alive"].map(|manner| {
+    let clients = ["close", "keep-alive"].map(|mode| {
         let report = report.clone();
         let mut open = None;
-        Running::on(client, move || {
+        LoopThread::on(client, move || {
             let result = open.take().map_or_else(|| connect(SITE), Ok).and_then(|mut stream| {
-                let page = Page::get(&mut stream, "/shop/", &format!("Connection: {manner}\r\n"))?;
+                let page = Page::get(&mut stream, "/shop/", &format!("Connection: {mode}\r\n"))?;
                 open = (page.header("connection") != Some("close")).then_some(stream);
                 Ok(page.body)
             });
-            report.send(result.map_err(|error| format!("{manner}: {error}"))).expect("a receiver");
+            report.send(result.map_err(|error| format!("{mode}: {error}"))).expect("a receiver");
             // Limits the rate, because the nodes are emulated.
             std::thread::sleep(Duration::from_millis(50));
         })
     });
 
-    let file = Desk::new("proxy", SHOP).file(&[ROUTE, ("status = 301", "status = 308")], "");
-    assert_eq!(Desk::kodo(story, &["apply", "--yes"], &file).code, 0);
-    story.goes_on_with(&file);
-    let after = clock() + 1000;
-    while line(&mut download).expect("the download goes on").parse().unwrap_or(0) < after {}
+    let file = OperatorDir::new("proxy", SHOP)
+        .write_cluster_file(&[ROUTE, ("status = 301", "status = 308")], "");
+    assert_eq!(OperatorDir::kodo(scenario, &["apply", "--yes"], &file).code, 0);
+    scenario.set_active_file(&file);
+    let after = unix_millis() + 1000;
+    while read_line(&mut download).expect("the download goes on").parse().unwrap_or(0) < after {}
 
     drop(clients);
     let is_good = |result: &Result<String, String>| matches!(result.as_deref(), Ok("a" | "b"));

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use kodo_qemu::{Mark, Watchdog};
-use kodo_tests_lab::{GROUP, PAIR, Story, alone, external_bmc, sabotage};
+use kodo_tests_lab::{GROUP, PAIR, Scenario, external_bmc, sabotage, single_node};
 
 use crate::bare::free_port;
 use crate::services::MEMORY_MB;
@@ -13,10 +13,10 @@ use crate::services::MEMORY_MB;
 const SOON: Duration = Duration::from_secs(120);
 
 /// Waits until a node has logged this cause, and checks that `kodo timeline` shows it last.
-pub(crate) fn has_cause(story: &Story, node: &str, since: Mark, cause: &str) {
-    let line = story.says(node, "unplanned reboot", since, SOON);
+pub(crate) fn assert_reboot_cause(scenario: &Scenario, node: &str, since: Mark, cause: &str) {
+    let line = scenario.wait_log(node, "unplanned reboot", since, SOON);
     assert!(line.contains(cause), "{line}");
-    let timeline = story.kodo(&["timeline"]).text;
+    let timeline = scenario.kodo(&["timeline"]).text;
     let last = timeline.lines().rfind(|line| line.contains("unplanned reboot"));
     assert!(last.is_some_and(|line| line.contains(node) && line.contains(cause)), "{timeline}");
 }
@@ -25,33 +25,33 @@ pub(crate) fn has_cause(story: &Story, node: &str, since: Mark, cause: &str) {
 #[test]
 #[ignore = "long"]
 fn timeline_names_each_cause_or_calls_it_unknown() {
-    let story = Story::dark_from(PAIR, sabotage::with_signaller(PAIR), |options| {
+    let scenario = Scenario::powered_off_from(PAIR, sabotage::with_signaller(PAIR), |options| {
         options.memory_mb = MEMORY_MB;
         options.watchdogs = ["node1", "node2"].map(|node| (node.to_owned(), Watchdog::Tco)).into();
     })
-    .up();
-    let after = |cause: &str, fault: &dyn Fn(&str)| {
-        let node = story.serving(SOON);
-        let before = story.now();
+    .boot_and_settle();
+    let check_cause = |cause: &str, fault: &dyn Fn(&str)| {
+        let node = scenario.wait_active(SOON);
+        let before = scenario.now();
         fault(&node);
-        has_cause(&story, &node, before, cause);
-        story.settled();
+        assert_reboot_cause(&scenario, &node, before, cause);
+        scenario.wait_settled();
     };
     for drill in ["kernel-panic", "pid1-dies", "pid1-stuck"] {
-        after(drill, &|node| story.drill(node, drill));
+        check_cause(drill, &|node| scenario.drill(node, drill));
     }
-    after("a privileged helper died", &|node| {
-        story.lab.type_in(node, b"9 kodo-net\n").expect("a console");
+    check_cause("a privileged helper died", &|node| {
+        scenario.lab.type_in(node, b"9 kodo-net\n").expect("a console");
     });
-    let (active, standby) = story.roles(SOON);
-    let before = story.now();
-    story.reboot(&standby);
-    story.resets(&standby, before, SOON);
-    story.settled();
-    story.lab.reset(&active).expect("a button");
-    has_cause(&story, &active, before, "the cause is unknown");
-    assert!(!story.said(&standby, "unplanned reboot", before));
-    story.measured();
+    let (active, standby) = scenario.wait_roles(SOON);
+    let before = scenario.now();
+    scenario.reboot(&standby);
+    scenario.wait_reset(&standby, before, SOON);
+    scenario.wait_settled();
+    scenario.lab.reset(&active).expect("a button");
+    assert_reboot_cause(&scenario, &active, before, "the cause is unknown");
+    assert!(!scenario.has_logged(&standby, "unplanned reboot", before));
+    scenario.end_unchecked();
 }
 
 /// The chipset's watchdog exists too, but never fires.
@@ -62,91 +62,93 @@ fn restart_of_the_bmc_and_an_nmi_reset_nothing_but_a_hang_does() {
     let home = tempfile::tempdir().expect("a directory");
     let port = free_port();
     let bmc = external_bmc::start(home.path(), port);
-    let cluster = alone().with(&[
+    let cluster = single_node().with(&[
         ("softdog = false", "driver = \"ipmi_watchdog\""),
         ("name = \"node1\"\n", "name = \"node1\"\nstate_partition = \"kodo-state\"\n"),
     ]);
-    let story = Story::dark_from(cluster, sabotage::with_signaller(cluster), |options| {
-        options.memory_mb = MEMORY_MB;
-        options.watchdogs = [(NODE.to_owned(), Watchdog::Disabled)].into();
-        let devices = format!(
-            "-chardev socket,id=bmc-line,host=127.0.0.1,port={port},reconnect=1 \
+    let scenario =
+        Scenario::powered_off_from(cluster, sabotage::with_signaller(cluster), |options| {
+            options.memory_mb = MEMORY_MB;
+            options.watchdogs = [(NODE.to_owned(), Watchdog::Disabled)].into();
+            let devices = format!(
+                "-chardev socket,id=bmc-line,host=127.0.0.1,port={port},reconnect=1 \
              -device ipmi-bmc-extern,id=bmc,chardev=bmc-line -device isa-ipmi-kcs,bmc=bmc"
-        );
-        options.qemu_args.extend(devices.split(' ').map(str::to_owned));
-    })
-    .up();
-    let shows = |name: Option<&str>, health: &str| {
-        story.status(NODE, health, SOON, |status| {
+            );
+            options.qemu_args.extend(devices.split(' ').map(str::to_owned));
+        })
+        .boot_and_settle();
+    let wait_watchdog = |name: Option<&str>, health: &str| {
+        scenario.wait_status(NODE, health, SOON, |status| {
             (status["watchdog"]["name"].as_str() == name && status["health"] == health)
                 .then_some(())
         });
     };
-    shows(Some("IPMI"), "healthy");
-    let before = story.now();
-    story.lab.monitor(NODE, "nmi").expect("an NMI");
-    story.says(NODE, "NMI received for unknown reason", before, SOON);
+    wait_watchdog(Some("IPMI"), "healthy");
+    let before = scenario.now();
+    scenario.lab.monitor(NODE, "nmi").expect("an NMI");
+    scenario.wait_log(NODE, "NMI received for unknown reason", before, SOON);
     drop(bmc);
-    story.says(NODE, "the watchdog IPMI cannot be fed", before, SOON);
-    shows(None, "degraded");
+    scenario.wait_log(NODE, "the watchdog IPMI cannot be fed", before, SOON);
+    wait_watchdog(None, "degraded");
     let _bmc = external_bmc::start(home.path(), port);
-    shows(Some("IPMI"), "healthy");
+    wait_watchdog(Some("IPMI"), "healthy");
     // Longer than the watchdog's timeout.
-    story.watch(Duration::from_secs(7));
-    assert!(!story.said(NODE, "kodo release", before), "it was reset");
+    scenario.run_for(Duration::from_secs(7));
+    assert!(!scenario.has_logged(NODE, "kodo release", before), "it was reset");
 
-    story.drill(NODE, "pid1-stuck");
-    has_cause(&story, NODE, before, "the cause is unknown");
-    story.reboot(NODE);
-    story.says(NODE, "the last shutdown was graceful", before, SOON);
-    shows(Some("IPMI"), "healthy");
-    story.lab.type_in(NODE, b"9 kodo-feeder\n").expect("a console");
-    story.says(NODE, "reset: reason 3", before, SOON);
-    story.measured();
+    scenario.drill(NODE, "pid1-stuck");
+    assert_reboot_cause(&scenario, NODE, before, "the cause is unknown");
+    scenario.reboot(NODE);
+    scenario.wait_log(NODE, "the last shutdown was graceful", before, SOON);
+    wait_watchdog(Some("IPMI"), "healthy");
+    scenario.lab.type_in(NODE, b"9 kodo-feeder\n").expect("a console");
+    scenario.wait_log(NODE, "reset: reason 3", before, SOON);
+    scenario.end_unchecked();
 }
 
 #[test]
 #[ignore = "long"]
 fn held_network_lock_and_late_carrier_only_delay_a_vip() {
     const HELD: Duration = Duration::from_secs(10);
-    let story = Story::dark_from(PAIR, sabotage::with_signaller(PAIR), |options| {
+    let scenario = Scenario::powered_off_from(PAIR, sabotage::with_signaller(PAIR), |options| {
         options.memory_mb = MEMORY_MB;
     })
-    .up();
-    let (first, second) = story.roles(SOON);
-    let began = story.now();
+    .boot_and_settle();
+    let (first, second) = scenario.wait_roles(SOON);
+    let began = scenario.now();
     let hold = |node: &str| {
-        let before = story.now();
-        story
+        let before = scenario.now();
+        scenario
             .lab
             .type_in(node, format!("{} network-lock\n", HELD.as_secs()).as_bytes())
             .expect("a console");
-        story.says(node, "holding the network lock", before, SOON);
+        scenario.wait_log(node, "holding the network lock", before, SOON);
         before
     };
     // The new node cannot bind the VIP.
     let before = hold(&second);
-    story.admin(&first).move_group(GROUP, &second).expect("accepted");
-    story.served_by(&second, SOON);
-    assert!(story.now().at >= before.at + HELD, "the lock was not held");
+    scenario.admin(&first).move_group(GROUP, &second).expect("accepted");
+    scenario.wait_served_by(&second, SOON);
+    assert!(scenario.now().at >= before.at + HELD, "the lock was not held");
     // The old node cannot remove it.
     let before = hold(&second);
-    story.cut(&[&format!("lan-{second}"), "crossover", "serial"]);
-    story.served_by(&first, SOON);
-    story.says(&second, "www: released", before, SOON);
-    story.lab.heal_all();
-    story.settled();
+    scenario.cut(&[&format!("lan-{second}"), "crossover", "serial"]);
+    scenario.wait_served_by(&first, SOON);
+    scenario.wait_log(&second, "www: released", before, SOON);
+    scenario.lab.heal_all();
+    scenario.wait_settled();
 
-    let (active, standby) = story.roles(SOON);
-    let before = story.now();
-    story.lab.cut_late(&format!("lan-{active}"), Duration::from_millis(750)).expect("a cable");
-    story.served_by(&standby, SOON);
-    println!("late carrier: outage {:?}", story.outage(before));
-    for node in story.nodes() {
+    let (active, standby) = scenario.wait_roles(SOON);
+    let before = scenario.now();
+    scenario.lab.cut_late(&format!("lan-{active}"), Duration::from_millis(750)).expect("a cable");
+    scenario.wait_served_by(&standby, SOON);
+    println!("late carrier: outage {:?}", scenario.outage(before));
+    for node in scenario.nodes() {
         assert!(
-            !story.said(&node, "reset", began) && !story.said(&node, "failed", began),
+            !scenario.has_logged(&node, "reset", began)
+                && !scenario.has_logged(&node, "failed", began),
             "{node}"
         );
     }
-    story.measured();
+    scenario.end_unchecked();
 }

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use kodo_api::{Overview, Status};
-use kodo_tests_lab::{Cluster, Story, send};
+use kodo_tests_lab::{Cluster, Scenario, send};
 use kodo_tests_released::{CLUSTER, Exchange, Release};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -17,35 +17,37 @@ const SOON: Duration = Duration::from_secs(30);
 #[ignore = "long"]
 fn requests_of_earlier_commands_get_answers_with_the_same_fields() {
     for release in kodo_tests_released::all() {
-        let story = Story::of(Cluster::from_text(CLUSTER.to_owned()));
+        let scenario = Scenario::start(Cluster::from_text(CLUSTER.to_owned()));
         for command in &release.commands {
             println!("{}: kodo {}", release.commit, command.words);
-            command.exchanges.iter().for_each(|exchange| repeat(&story, exchange));
+            command.exchanges.iter().for_each(|exchange| replay_exchange(&scenario, exchange));
             if !command.words.starts_with("standby") {
-                story.settled();
+                scenario.wait_settled();
             }
         }
-        story.served_by("node2", SOON);
+        scenario.wait_served_by("node2", SOON);
         let activated = format!("activated cluster file {}", applied_hash(&release));
-        story.says("node2", &activated, story.began(), SOON);
-        story.measured();
+        scenario.wait_log("node2", &activated, scenario.start_mark(), SOON);
+        scenario.end_unchecked();
     }
 }
 
 fn applied_hash(release: &Release) -> String {
     let mut exchanges = release.commands.iter().flat_map(|command| &command.exchanges);
-    let upload = exchanges.find(|it| it.route() == ("POST", "/v1/file")).expect("an upload");
+    let upload =
+        exchanges.find(|exchange| exchange.route() == ("POST", "/v1/file")).expect("an upload");
     let answer: Value = serde_json::from_str(&upload.answer).expect("JSON");
     answer["hash"].as_str().expect("a hash").to_owned()
 }
 
-fn repeat(story: &Story, exchange: &Exchange) {
+/// Sends a recorded request again. The answer must have the fields of the recorded one.
+fn replay_exchange(scenario: &Scenario, exchange: &Exchange) {
     // An older node may lack a route that a newer command tries.
     if exchange.status != 200 {
         return;
     }
-    let port = story.admin(&exchange.node).address().port();
-    let answer = story.waits(&exchange.head, SOON, |_| {
+    let port = scenario.admin(&exchange.node).address().port();
+    let answer = scenario.wait_for(&exchange.head, SOON, |_| {
         send(port, &exchange.head, &exchange.body.to_vec()).filter(|(status, _)| *status == 200)
     });
     let Ok(old) = serde_json::from_str(&exchange.answer) else { return };
@@ -55,7 +57,7 @@ fn repeat(story: &Story, exchange: &Exchange) {
         kodo_api::OVERVIEW => in_recorded_state::<Overview>(&answer.1, &exchange.answer),
         _ => serde_json::from_str(&answer.1).expect("JSON"),
     };
-    has_fields(&new, &old, path);
+    assert_has_fields(&new, &old, path);
 }
 
 /// Some fields of a status exist only in some states, and the recorded one cannot be repeated.
@@ -67,18 +69,22 @@ fn in_recorded_state<T: DeserializeOwned + Serialize>(today: &str, recorded: &st
 }
 
 /// Each field of `old` must be in `new`, with the same type.
-fn has_fields(new: &Value, old: &Value, place: &str) {
+fn assert_has_fields(new: &Value, old: &Value, place: &str) {
     match (new, old) {
         (Value::Null, _) | (_, Value::Null) => {}
         (Value::Object(new), Value::Object(old)) => {
             for (key, old) in old {
                 let place = format!("{place}.{key}");
-                has_fields(new.get(key).unwrap_or_else(|| panic!("{place} is gone")), old, &place);
+                assert_has_fields(
+                    new.get(key).unwrap_or_else(|| panic!("{place} is gone")),
+                    old,
+                    &place,
+                );
             }
         }
         (Value::Array(new), Value::Array(old)) => {
             if let (Some(new), Some(old)) = (new.first(), old.first()) {
-                has_fields(new, old, place);
+                assert_has_fields(new, old, place);
             }
         }
         _ => assert_eq!(std::mem::discriminant(new), std::mem::discriminant(old), "{place}"),

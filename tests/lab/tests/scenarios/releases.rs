@@ -9,20 +9,21 @@ use std::time::{Duration, Instant};
 
 use kodo_qemu::Mark;
 use kodo_tests_lab::hosts::Host;
-use kodo_tests_lab::load::Requests;
+use kodo_tests_lab::load::RequestLoad;
 use kodo_tests_lab::site::curl;
 use kodo_tests_lab::{
-    BOOKWORM, Cluster, DATABASE, Desk, GROUP, PAIR, Story, Variant, disk, previous_image, records,
+    BOOKWORM, Cluster, DATABASE, FileEdits, GROUP, OperatorDir, PAIR, Scenario, disk,
+    previous_image, records,
 };
 
-use crate::sql::{self, Client};
+use crate::sql::{self, RecordWriter};
 
 const TAKEOVER: Duration = Duration::from_secs(15);
 const REPORTED: Duration = Duration::from_secs(30);
 
 /// A settled pair whose machines boot this image from a SATA disk.
-fn pair(cluster: Cluster, image: &Path) -> Story {
-    Story::on(cluster, |options| {
+fn start_pair(cluster: Cluster, image: &Path) -> Scenario {
+    Scenario::start_on(cluster, |options| {
         options.disk_image = Some(image.to_owned());
         options.disk_device = "ide-hd".to_owned();
         options.memory_mb = 256;
@@ -32,21 +33,21 @@ fn pair(cluster: Cluster, image: &Path) -> Story {
 }
 
 /// Updates all nodes in one run. Returns the command's output.
-fn update(story: &Story, image: &Path) -> String {
-    let told = Desk::kodo(story, &["update", "--allow-clear-text"], image);
-    assert_eq!(told.code, 0, "{}", told.text);
-    assert_eq!(told.text.matches("runs the new image, and is healthy").count(), 2);
-    story.settled();
-    told.text
+fn update(scenario: &Scenario, image: &Path) -> String {
+    let result = OperatorDir::kodo(scenario, &["update", "--allow-clear-text"], image);
+    assert_eq!(result.code, 0, "{}", result.text);
+    assert_eq!(result.text.matches("runs the new image, and is healthy").count(), 2);
+    scenario.wait_settled();
+    result.text
 }
 
-fn simulate_turns(story: &Story) {
+fn simulate_rolling_reboot(scenario: &Scenario) {
     let turn = |node: &String| format!("--leave {node} --fail {node} --join {node}");
-    story.simulate(&story.nodes().iter().map(turn).collect::<Vec<_>>().join(" "));
+    scenario.simulate(&scenario.nodes().iter().map(turn).collect::<Vec<_>>().join(" "));
 }
 
-fn assert_no_failed_request(story: &Story, since: Mark) {
-    assert_eq!(story.lab.client().failures(since.at), [], "requests failed");
+fn assert_no_failed_request(scenario: &Scenario, since: Mark) {
+    assert_eq!(scenario.lab.client().failures(since.at), [], "requests failed");
 }
 
 /// The service of the new image exits at every start. On a standby node that shows only when the
@@ -54,22 +55,22 @@ fn assert_no_failed_request(story: &Story, since: Mark) {
 #[test]
 #[ignore = "long"]
 fn a_broken_service_reaches_one_node_which_rolls_back() {
-    const BROKEN: Variant = &[("kind = \"builtin\"", "program = \"/bin/false\"")];
+    const BROKEN: FileEdits = &[("kind = \"builtin\"", "program = \"/bin/false\"")];
     let broken = disk(PAIR.with(BROKEN), "ill");
-    let story = pair(PAIR, &disk(PAIR, "disk"));
-    let told = Desk::kodo(&story, &["update"], &broken);
-    assert!(told.code == 1 && told.text.contains("node1 rolled back"), "{}", told.text);
-    assert!(told.text.contains("www failed there"), "{}", told.text);
-    assert!(!story.said("node2", "on trial", story.began()));
-    story.served_by("node2", REPORTED);
-    for node in story.nodes() {
-        story.status(&node, "the rollback", REPORTED, |status| {
+    let scenario = start_pair(PAIR, &disk(PAIR, "disk"));
+    let result = OperatorDir::kodo(&scenario, &["update"], &broken);
+    assert!(result.code == 1 && result.text.contains("node1 rolled back"), "{}", result.text);
+    assert!(result.text.contains("www failed there"), "{}", result.text);
+    assert!(!scenario.has_logged("node2", "on trial", scenario.start_mark()));
+    scenario.wait_served_by("node2", REPORTED);
+    for node in scenario.nodes() {
+        scenario.wait_status(&node, "the rollback", REPORTED, |status| {
             status["concerns"].to_string().contains("node1 rolled back from").then_some(())
         });
     }
-    assert_eq!(story.kodo(&["update", "--clear"]).code, 0);
-    story.settled();
-    story.measured();
+    assert_eq!(scenario.kodo(&["update", "--clear"]).code, 0);
+    scenario.wait_settled();
+    scenario.end_unchecked();
 }
 
 #[test]
@@ -77,31 +78,35 @@ fn a_broken_service_reaches_one_node_which_rolls_back() {
 fn a_pair_is_updated_from_the_previous_release_without_a_failed_request() {
     let old = previous_image(PAIR).with_file_name("kodo.img");
     let new = disk(PAIR, "new");
-    let story = pair(PAIR, &old);
-    let before = story.now();
-    simulate_turns(&story);
-    assert!(!update(&story, &new).contains("clear text"));
-    assert_no_failed_request(&story, before);
-    story.end();
+    let scenario = start_pair(PAIR, &old);
+    let before = scenario.now();
+    simulate_rolling_reboot(&scenario);
+    assert!(!update(&scenario, &new).contains("clear text"));
+    assert_no_failed_request(&scenario, before);
+    scenario.end();
 }
 
 #[test]
 #[ignore = "long"]
 fn each_release_takes_over_from_the_other() {
-    let story = Story::beside(PAIR, &previous_image(PAIR), kodo_qemu::Options::default().memory_mb);
-    story.settled();
-    for _ in story.nodes() {
-        let (active, standby) = story.roles(TAKEOVER);
-        let outage = story.power_loss(&active, &standby, TAKEOVER);
+    let scenario = Scenario::start_with_other_image(
+        PAIR,
+        &previous_image(PAIR),
+        kodo_qemu::Options::default().memory_mb,
+    );
+    scenario.wait_settled();
+    for _ in scenario.nodes() {
+        let (active, standby) = scenario.wait_roles(TAKEOVER);
+        let outage = scenario.cut_power(&active, &standby, TAKEOVER);
         println!("{standby} took over: {outage:?}");
-        story.power_back(&active);
+        scenario.restore_power(&active);
     }
-    for _ in story.nodes() {
-        let (active, standby) = story.roles(TAKEOVER);
-        story.moves(GROUP, &active, &standby, TAKEOVER);
-        story.settled();
+    for _ in scenario.nodes() {
+        let (active, standby) = scenario.wait_roles(TAKEOVER);
+        scenario.move_group(GROUP, &active, &standby, TAKEOVER);
+        scenario.wait_settled();
     }
-    story.end();
+    scenario.end();
 }
 
 /// The directory is only in memory, so its records survive only if both releases exchange them.
@@ -117,25 +122,25 @@ fn pair_with_a_proxy_and_a_synced_directory_is_updated_and_rolled_back() {
     ]);
     let old = previous_image(cluster).with_file_name("kodo.img");
     let new = disk(cluster, "synced-new");
-    let story = Story::on(cluster, |options| {
+    let scenario = Scenario::start_on(cluster, |options| {
         options.disk_image = Some(old.clone());
         options.memory_mb = 384;
         options.probe.every *= 4;
     });
     let mut kept = std::collections::BTreeSet::new();
     for (image, slot, numbers) in [(&new, "kodo-b", 0..20), (&old, "kodo-a", 20..40)] {
-        kept.extend(story.writes(&story.serving(TAKEOVER), numbers));
-        let before = story.now();
-        simulate_turns(&story);
-        update(&story, image);
-        for node in story.nodes() {
-            let status = story.admin(&node).status().expect("a status");
+        kept.extend(scenario.write_records(&scenario.wait_active(TAKEOVER), numbers));
+        let before = scenario.now();
+        simulate_rolling_reboot(&scenario);
+        update(&scenario, image);
+        for node in scenario.nodes() {
+            let status = scenario.admin(&node).status().expect("a status");
             assert_eq!([&status["image"]["slot"], &status["image"]["trial"]], [slot, "none"]);
         }
-        println!("longest outage: {:?}", story.outage(before));
-        assert_eq!(story.records(&story.serving(TAKEOVER)), kept);
+        println!("longest outage: {:?}", scenario.outage(before));
+        assert_eq!(scenario.read_records(&scenario.wait_active(TAKEOVER)), kept);
     }
-    story.end();
+    scenario.end();
 }
 
 /// One node runs the previous release. Each command takes each node as its first one.
@@ -144,18 +149,18 @@ fn pair_with_a_proxy_and_a_synced_directory_is_updated_and_rolled_back() {
 fn commands_of_this_release_and_of_the_previous_one_operate_nodes_of_both() {
     let image = previous_image(PAIR);
     let commands = [kodo_tests_lab::previous_command(), kodo_tests_lab::command()];
-    let story = Story::beside(PAIR, &image, 256);
-    let desk = Desk::new("two-commands", PAIR);
+    let scenario = Scenario::start_with_other_image(PAIR, &image, 256);
+    let workdir = OperatorDir::new("two-commands", PAIR);
     let files = [
-        desk.file(&[("migration_threshold = 3", "migration_threshold = 4")], ""),
-        desk.file(&[], ""),
+        workdir.write_cluster_file(&[("migration_threshold = 3", "migration_threshold = 4")], ""),
+        workdir.write_cluster_file(&[], ""),
     ];
     for command in &commands {
         for (order, file) in [["node1", "node2"], ["node2", "node1"]].iter().zip(&files) {
-            story.settled();
-            let nodes = order.map(|node| story.admin(node).address().to_string()).join(",");
+            scenario.wait_settled();
+            let nodes = order.map(|node| scenario.admin(node).address().to_string()).join(",");
             let run = |words: &[&str]| {
-                story.run_kodo(
+                scenario.run_kodo(
                     Command::new(command)
                         .args(words)
                         .env("KODO_NODE", &nodes)
@@ -163,11 +168,11 @@ fn commands_of_this_release_and_of_the_previous_one_operate_nodes_of_both() {
                 )
             };
             let expect = |words: &[&str], code, text| {
-                let told = run(words);
-                assert!(told.code == code && told.text.contains(text), "{words:?}: {told:?}");
+                let result = run(words);
+                assert!(result.code == code && result.text.contains(text), "{words:?}: {result:?}");
             };
             let await_nagios = |code| {
-                story.waits("a result for Nagios", REPORTED, |_| {
+                scenario.wait_for("a result for Nagios", REPORTED, |_| {
                     (run(&["status", "--nagios"]).code == code).then_some(())
                 });
             };
@@ -181,7 +186,7 @@ fn commands_of_this_release_and_of_the_previous_one_operate_nodes_of_both() {
             await_nagios(0);
         }
     }
-    story.measured();
+    scenario.end_unchecked();
 }
 
 /// A web server with applied pages, and a database. The file names no version of PostgreSQL, and
@@ -198,55 +203,56 @@ fn loaded_site_keeps_its_rows_and_applied_files_through_an_update_and_a_rollback
             ("[[vip]]", WEB),
             ("\"vip\"]", "\"site\", \"vip\"]"),
         ])
-        .changed();
-    let unchanged = site.with(&[BOOKWORM]).changed();
-    let desk = Desk::new("site", unchanged);
-    desk.write("pages/index.html", "from the image");
+        .with_edits_applied();
+    let unchanged = site.with(&[BOOKWORM]).with_edits_applied();
+    let workdir = OperatorDir::new("site", unchanged);
+    workdir.write("pages/index.html", "from the image");
     let old = previous_image(unchanged).with_file_name("kodo.img");
     let bookworm = disk(unchanged, "database-12");
     let trixie = disk(site, "database-13");
-    let story = Story::dark_on(unchanged, |options| {
-        sql::machines(options);
+    let scenario = Scenario::powered_off(unchanged, |options| {
+        sql::database_hardware(options);
         options.probe.every *= 4;
         options.disk_image = Some(old.clone());
     });
-    let browser = Host::join(&story.lab, "lan", "browser", &["192.168.0.50/24"]);
-    for node in story.nodes() {
-        let disk = story.lab.disk(&node).expect("a disk");
+    let browser = Host::join(&scenario.lab, "lan", "browser", &["192.168.0.50/24"]);
+    for node in scenario.nodes() {
+        let disk = scenario.lab.disk(&node).expect("a disk");
         let file = std::fs::File::options().write(true).open(disk).expect("its file");
         file.metadata().and_then(|known| file.set_len(known.len() + (300 << 20))).expect("room");
         let added =
             Command::new("sgdisk").args(["-e", "-n0:0:+256M", "-c0:data"]).arg(disk).status();
         assert!(added.expect("sgdisk").success());
     }
-    story.lab.power_on_all().expect("power");
+    scenario.lab.power_on_all().expect("power");
     // A saturated node needs minutes for each upload, because its clients come first.
-    let mut client = Client::resting(&story, 1);
-    story.settled();
-    let whole = desk.file(&[("../desks/site/pages", "pages")], "");
-    desk.write("pages/index.html", "applied");
-    assert_eq!(story.kodo(&["apply", "--yes", story.cluster_file()]).code, 0);
-    let requests = Requests::start(&browser, (story.vip(), 80).into(), 5);
+    let mut client = RecordWriter::start_with_pauses(&scenario, 1);
+    scenario.wait_settled();
+    let whole = workdir.write_cluster_file(&[("../desks/site/pages", "pages")], "");
+    workdir.write("pages/index.html", "applied");
+    assert_eq!(scenario.kodo(&["apply", "--yes", scenario.cluster_file()]).code, 0);
+    let requests = RequestLoad::start(&browser, (scenario.vip(), 80).into(), 5);
     for (image, what) in [(&trixie, "update"), (&old, "rollback"), (&bookworm, "second update")] {
         let began = Instant::now();
-        simulate_turns(&story);
-        update(&story, image);
+        simulate_rolling_reboot(&scenario);
+        update(&scenario, image);
         println!("{what}: longest wait for a page {:?}", requests.longest_gap(began));
-        let page = browser.run(&mut curl(&format!("http://{}/", story.vip())));
+        let page = browser.run(&mut curl(&format!("http://{}/", scenario.vip())));
         assert_eq!(String::from_utf8_lossy(&page.stdout), "applied", "{what}");
-        client.has_lost_nothing(&story, what);
-        let version =
-            story.waits("the version", sql::SLOW, |_| client.server.sql("show server_version"));
+        client.assert_nothing_lost(&scenario, what);
+        let version = scenario
+            .wait_for("the version", sql::SLOW, |_| client.server.sql("show server_version"));
         assert!(version.starts_with("15."), "{version}");
     }
     // What the image has can be removed and added again, a volume too.
-    story.agree();
+    scenario.check_simulation();
     let text = std::fs::read_to_string(&whole).expect("the file");
     let pages = "[[service]]\nname = \"web\"\nkind = \"builtin\"\n[[group]]\nname = \"www\"\nmembers = [\"web\"]\n";
-    desk.write("bare.toml", &[text.split("[[volume]]").next().expect("its head"), pages].concat());
+    workdir
+        .write("bare.toml", &[text.split("[[volume]]").next().expect("its head"), pages].concat());
     for file in [whole.with_file_name("bare.toml"), whole] {
-        assert_eq!(Desk::kodo(&story, &["apply", "--yes"], &file).code, 0);
+        assert_eq!(OperatorDir::kodo(&scenario, &["apply", "--yes"], &file).code, 0);
     }
-    client.has_lost_nothing(&story, "the volume is back");
-    story.measured();
+    client.assert_nothing_lost(&scenario, "the volume is back");
+    scenario.end_unchecked();
 }

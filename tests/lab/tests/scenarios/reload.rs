@@ -7,10 +7,10 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use kodo_qemu::{EtherType, Mark};
-use kodo_tests_lab::{Desk, GROUP, PAIR, Story, Told, Variant};
+use kodo_tests_lab::{FileEdits, GROUP, KodoOutput, OperatorDir, PAIR, Scenario};
 
-use crate::hostile::{counted, counter, heartbeats};
-use crate::services::ask;
+use crate::hostile::{counter, heartbeats, wait_counters};
+use crate::services::get_from_node;
 
 const SOON: Duration = Duration::from_secs(15);
 const BOOT: Duration = Duration::from_secs(90);
@@ -18,7 +18,7 @@ const BOOT: Duration = Duration::from_secs(90);
 pub(crate) const WARNTIME: Duration = Duration::from_secs(1);
 
 /// Enough heartbeats to notice a missing one.
-const BEATS: Duration = Duration::from_secs(3);
+const SEVERAL_HEARTBEATS: Duration = Duration::from_secs(3);
 
 pub(crate) const NEW_KEY: &str = "5eb63bbbe01eeed093cb22bb8f5acdc3a1b2c3d4e5f60718293a4b5c6d7e8f90";
 /// The key of the example.
@@ -31,60 +31,60 @@ const API: &str = "\n[[service]]\nname = \"api\"\nport = 81\n\n[[vip]]\nname = \
 
 /// Starts the pair. A node that checks a file has little processor time left under emulation, so
 /// clients send fewer requests and wait longer for the answer.
-fn begin(words: Variant) -> Story {
-    Story::on(PAIR.with(words), |options| {
+fn start_pair(edits: FileEdits) -> Scenario {
+    Scenario::start_on(PAIR.with(edits), |options| {
         options.memory_mb = 128;
         options.probe.every = Duration::from_millis(100);
         options.probe.timeout = Duration::from_secs(5);
     })
 }
 
-fn apply(story: &Story, file: &Path) -> Told {
-    Desk::kodo(story, &["apply", "--yes"], file)
+fn apply(scenario: &Scenario, file: &Path) -> KodoOutput {
+    OperatorDir::kodo(scenario, &["apply", "--yes"], file)
 }
 
 /// Simulates and applies a cluster file that the nodes accept.
-pub(crate) fn taken_over(story: &Story, file: &Path) -> Told {
-    story.simulate(&format!("--apply {}", file.display()));
-    let told = apply(story, file);
-    assert_eq!(told.code, 0, "{}", told.text);
-    story.goes_on_with(file);
-    told
+pub(crate) fn apply_accepted(scenario: &Scenario, file: &Path) -> KodoOutput {
+    scenario.simulate(&format!("--apply {}", file.display()));
+    let result = apply(scenario, file);
+    assert_eq!(result.code, 0, "{}", result.text);
+    scenario.set_active_file(file);
+    result
 }
 
 /// The hash of a node's active cluster file, and that of its staged one.
-fn files(story: &Story, node: &str) -> (String, Option<String>) {
-    story.status(node, "its files", SOON, |status| {
+fn file_hashes(scenario: &Scenario, node: &str) -> (String, Option<String>) {
+    scenario.wait_status(node, "its files", SOON, |status| {
         let staged = status["staged"].as_str().map(str::to_owned);
         Some((status["file"].as_str()?.to_owned(), staged))
     })
 }
 
 /// The hash of the cluster file that is active on all nodes.
-pub(crate) fn running(story: &Story) -> String {
-    let nodes = story.nodes().into_iter();
-    let mut all: Vec<String> = nodes.map(|node| files(story, &node).0).collect();
+pub(crate) fn active_hash(scenario: &Scenario) -> String {
+    let nodes = scenario.nodes().into_iter();
+    let mut all: Vec<String> = nodes.map(|node| file_hashes(scenario, &node).0).collect();
     all.dedup();
     assert_eq!(all.len(), 1, "one file everywhere: {all:?}");
     all.remove(0)
 }
 
 /// Fails if clients or operators could have noticed anything since a mark.
-fn undisturbed(story: &Story, since: Mark, active: &str) {
-    story.undisturbed(active, since);
-    for node in story.nodes() {
-        let late = story.said(&node, "is late", since);
-        assert!(!late, "a beat of somebody was late at {node}");
+fn assert_unnoticed(scenario: &Scenario, since: Mark, active: &str) {
+    scenario.assert_undisturbed(active, since);
+    for node in scenario.nodes() {
+        let late = scenario.has_logged(&node, "is late", since);
+        assert!(!late, "a heartbeat was late at {node}");
     }
 }
 
 /// The longest silence of any node on its own cables since a mark, by recorded frames.
-pub(crate) fn longest_silence(story: &Story, since: Mark) -> Duration {
-    let now = story.now().at;
+pub(crate) fn longest_silence(scenario: &Scenario, since: Mark) -> Duration {
+    let now = scenario.now().at;
     let mut longest = Duration::ZERO;
-    for node in story.nodes() {
+    for node in scenario.nodes() {
         for cable in ["crossover".to_owned(), format!("lan-{node}")] {
-            let frames = story.lab.wire().frames(&cable, since.at);
+            let frames = scenario.lab.wire().frames(&cable, since.at);
             let beats = frames.iter().filter(|frame| {
                 let beat = EtherType::of(&frame.data) == Some(EtherType::KODO);
                 beat && !frame.injected && *frame.from == *node
@@ -96,7 +96,7 @@ pub(crate) fn longest_silence(story: &Story, since: Mark) -> Duration {
                 last = at;
                 count += 1;
             }
-            assert!(count > 4, "{node} beats on {cable}");
+            assert!(count > 4, "too few heartbeats of {node} on {cable}");
         }
     }
     longest
@@ -106,11 +106,11 @@ pub(crate) fn longest_silence(story: &Story, since: Mark) -> Duration {
 #[test]
 #[ignore = "boots machines, in CI"]
 fn reload() {
-    let story = begin(&[]);
-    let active = story.serving(SOON);
-    let desk = Desk::new("reload", PAIR);
-    let before = running(&story);
-    let file = desk.file(
+    let scenario = start_pair(&[]);
+    let active = scenario.wait_active(SOON);
+    let workdir = OperatorDir::new("reload", PAIR);
+    let before = active_hash(&scenario);
+    let file = workdir.write_cluster_file(
         &[
             ("failback = \"manual\"", "failback = \"auto\""),
             ("migration_threshold = 3", "migration_threshold = 5"),
@@ -118,26 +118,26 @@ fn reload() {
         ],
         "",
     );
-    let looked = Desk::kodo(&story, &["diff"], &file);
-    assert_eq!(looked.code, 0, "{}", looked.text);
-    assert!(looked.text.contains("group www: failback: manual -> auto"), "{}", looked.text);
-    assert_eq!(running(&story), before, "to look changes nothing");
+    let diff = OperatorDir::kodo(&scenario, &["diff"], &file);
+    assert_eq!(diff.code, 0, "{}", diff.text);
+    assert!(diff.text.contains("group www: failback: manual -> auto"), "{}", diff.text);
+    assert_eq!(active_hash(&scenario), before, "`kodo diff` changes nothing");
 
-    let since = story.now();
-    let told = taken_over(&story, &file);
-    assert!(told.text.contains("Placement: nothing is moved."), "{}", told.text);
-    assert_ne!(running(&story), before);
-    story.settled();
-    undisturbed(&story, since, &active);
-    story.watch(BEATS);
-    let silence = longest_silence(&story, since);
+    let since = scenario.now();
+    let result = apply_accepted(&scenario, &file);
+    assert!(result.text.contains("Placement: nothing is moved."), "{}", result.text);
+    assert_ne!(active_hash(&scenario), before);
+    scenario.wait_settled();
+    assert_unnoticed(&scenario, since, &active);
+    scenario.run_for(SEVERAL_HEARTBEATS);
+    let silence = longest_silence(&scenario, since);
     println!("reload: longest silence of a node on a cable {silence:?}");
-    assert!(silence < WARNTIME, "a beat was missed: {silence:?}");
+    assert!(silence < WARNTIME, "a heartbeat was missed: {silence:?}");
 
     // A takeover with the new settings.
-    let other = story.other(&active);
-    story.power_loss(&active, &other, SOON);
-    story.end();
+    let other = scenario.other_node(&active);
+    scenario.cut_power(&active, &other, SOON);
+    scenario.end();
 }
 
 /// A new group starts, with files that no image contains. A changed group restarts, and the other
@@ -145,59 +145,59 @@ fn reload() {
 #[test]
 #[ignore = "long"]
 fn reload_touches_only_what_it_names() {
-    let story = begin(&[]);
-    let active = story.serving(SOON);
-    let desk = Desk::new("reload-groups", PAIR);
-    desk.write("site/index.html", "hello");
-    let since = story.now();
+    let scenario = start_pair(&[]);
+    let active = scenario.wait_active(SOON);
+    let workdir = OperatorDir::new("reload-groups", PAIR);
+    workdir.write("site/index.html", "hello");
+    let since = scenario.now();
     let more = |port: &str| API.replace("port = 81", &format!("{port}\nfiles = \"site\""));
-    let told = taken_over(&story, &desk.file(&[], &more("port = 81")));
-    assert!(told.text.contains("group api: new"), "{}", told.text);
-    story.settled();
+    let result = apply_accepted(&scenario, &workdir.write_cluster_file(&[], &more("port = 81")));
+    assert!(result.text.contains("group api: new"), "{}", result.text);
+    scenario.wait_settled();
 
-    let told = taken_over(&story, &desk.file(&[], &more("port = 82")));
-    let says = "port: 81 -> 82 (its group restarts)";
-    assert!(told.text.contains(says), "{}", told.text);
-    story.settled();
+    let result = apply_accepted(&scenario, &workdir.write_cluster_file(&[], &more("port = 82")));
+    let expected = "port: 81 -> 82 (its group restarts)";
+    assert!(result.text.contains(expected), "{}", result.text);
+    scenario.wait_settled();
 
-    taken_over(&story, &desk.file(&[], ""));
-    story.settled();
-    undisturbed(&story, since, &active);
-    for node in story.nodes() {
-        assert!(!story.said(&node, &format!("{GROUP}: stopping"), since));
+    apply_accepted(&scenario, &workdir.write_cluster_file(&[], ""));
+    scenario.wait_settled();
+    assert_unnoticed(&scenario, since, &active);
+    for node in scenario.nodes() {
+        assert!(!scenario.has_logged(&node, &format!("{GROUP}: stopping"), since));
     }
-    story.end();
+    scenario.end();
 }
 
 /// Invalid files, and files that need new images.
 #[test]
 #[ignore = "long"]
 fn reload_refused() {
-    let story = begin(&[]);
-    let active = story.serving(SOON);
-    let desk = Desk::new("reload-refused", PAIR);
-    let before = running(&story);
-    let since = story.now();
-    for (file, says) in [
-        (desk.file(&[], "\n[[group]\n"), "error"),
+    let scenario = start_pair(&[]);
+    let active = scenario.wait_active(SOON);
+    let workdir = OperatorDir::new("reload-refused", PAIR);
+    let before = active_hash(&scenario);
+    let since = scenario.now();
+    for (file, expected) in [
+        (workdir.write_cluster_file(&[], "\n[[group]\n"), "error"),
         (
-            desk.file(&[("profile = \"lab\"", "profile = \"default\"")], ""),
+            workdir.write_cluster_file(&[("profile = \"lab\"", "profile = \"default\"")], ""),
             "timing: keepalive: 250ms -> 100ms (needs new images)",
         ),
         (
-            desk.file(&[(OLD_KEY, NEW_KEY)], ""),
+            workdir.write_cluster_file(&[(OLD_KEY, NEW_KEY)], ""),
             "signs with a key that the running one does not accept",
         ),
     ] {
-        let told = apply(&story, &file);
-        assert_eq!(told.code, 1, "{}", told.text);
-        assert!(told.text.contains(says), "{says}: {}", told.text);
-        for node in story.nodes() {
-            assert_eq!(files(&story, &node), (before.clone(), None));
+        let result = apply(&scenario, &file);
+        assert_eq!(result.code, 1, "{}", result.text);
+        assert!(result.text.contains(expected), "{expected}: {}", result.text);
+        for node in scenario.nodes() {
+            assert_eq!(file_hashes(&scenario, &node), (before.clone(), None));
         }
     }
-    undisturbed(&story, since, &active);
-    story.end();
+    assert_unnoticed(&scenario, since, &active);
+    scenario.end();
 }
 
 /// A new key is added, it becomes the signing key, and the old key is dropped. Recorded frames show
@@ -205,46 +205,46 @@ fn reload_refused() {
 #[test]
 #[ignore = "long"]
 fn key_rotation() {
-    let story = begin(&[]);
-    let active = story.serving(SOON);
-    let desk = Desk::new("key-rotation", PAIR);
-    let since = story.now();
+    let scenario = start_pair(&[]);
+    let active = scenario.wait_active(SOON);
+    let workdir = OperatorDir::new("key-rotation", PAIR);
+    let since = scenario.now();
     let mut old_key = Vec::new();
     let keys = |keys: &[&str]| keys.join("\n") + "\n";
-    for (step, words, name, keys) in [
+    for (step, edits, name, keys) in [
         ("step 1 of 3", &[(KEY_LINE, "key_file = \"1.key\"")], "1.key", keys(&[OLD_KEY, NEW_KEY])),
         ("step 2 of 3", &[(KEY_LINE, "key_file = \"2.key\"")], "2.key", keys(&[NEW_KEY, OLD_KEY])),
         ("step 3 of 3", &[(KEY_LINE, "key_file = \"3.key\"")], "3.key", keys(&[NEW_KEY])),
     ] {
         if step == "step 2 of 3" {
-            old_key = heartbeats(&story, "crossover", since);
+            old_key = heartbeats(&scenario, "crossover", since);
         }
-        desk.write(name, &keys);
-        let told = taken_over(&story, &desk.file(words, ""));
-        assert!(told.text.contains(step), "{}", told.text);
-        running(&story);
+        workdir.write(name, &keys);
+        let result = apply_accepted(&scenario, &workdir.write_cluster_file(edits, ""));
+        assert!(result.text.contains(step), "{}", result.text);
+        active_hash(&scenario);
     }
-    story.settled();
-    undisturbed(&story, since, &active);
-    story.watch(BEATS);
-    let silence = longest_silence(&story, since);
+    scenario.wait_settled();
+    assert_unnoticed(&scenario, since, &active);
+    scenario.run_for(SEVERAL_HEARTBEATS);
+    let silence = longest_silence(&scenario, since);
     println!("key rotation: longest silence of a node on a cable {silence:?}");
-    assert!(silence < WARNTIME, "a beat was missed: {silence:?}");
+    assert!(silence < WARNTIME, "a heartbeat was missed: {silence:?}");
 
     // Frames signed with the old key now count as forged, not as old.
-    for node in story.nodes() {
-        let before = counter(&story, &node, "forged");
+    for node in scenario.nodes() {
+        let before = counter(&scenario, &node, "forged");
         let theirs = old_key.iter().filter(|(from, _)| *from != node);
         let mut sent = 0;
         for (from, frame) in theirs.take(20) {
-            story.lab.inject("crossover", from, frame).expect("a cable");
+            scenario.lab.inject("crossover", from, frame).expect("a cable");
             sent += 1;
         }
         assert!(sent > 0);
-        counted(&story, &node, &["forged"], before, sent);
+        wait_counters(&scenario, &node, &["forged"], before, sent);
     }
-    story.settled();
-    story.end();
+    scenario.wait_settled();
+    scenario.end();
 }
 
 pub(crate) const KEY_LINE: &str =
@@ -261,20 +261,21 @@ const PAGE: (&str, &str) = (
 #[test]
 #[ignore = "long"]
 fn a_changed_page_and_a_node_that_missed_it() {
-    let desk = Desk::new("pages", PAIR);
-    desk.write("site/index.html", "the first page");
-    let story = begin(&[PAGE]);
-    let (active, standby) = story.roles(SOON);
-    assert!(ask(&story, &active, "/").contains("the first page"));
+    let workdir = OperatorDir::new("pages", PAIR);
+    workdir.write("site/index.html", "the first page");
+    let scenario = start_pair(&[PAGE]);
+    let (active, standby) = scenario.wait_roles(SOON);
+    assert!(get_from_node(&scenario, &active, "/").contains("the first page"));
 
-    let since = story.now();
-    desk.write("site/index.html", "the second page");
-    let told = apply(&story, &desk.file(&[PAGE], ""));
-    assert_eq!(told.code, 0, "{}", told.text);
-    assert!(ask(&story, &active, "/").contains("the second page"));
-    let file = desk.file(&[PAGE, ("migration_threshold = 3", "migration_threshold = 5")], "");
-    taken_over(&story, &file);
-    undisturbed(&story, since, &active);
+    let since = scenario.now();
+    workdir.write("site/index.html", "the second page");
+    let result = apply(&scenario, &workdir.write_cluster_file(&[PAGE], ""));
+    assert_eq!(result.code, 0, "{}", result.text);
+    assert!(get_from_node(&scenario, &active, "/").contains("the second page"));
+    let file = workdir
+        .write_cluster_file(&[PAGE, ("migration_threshold = 3", "migration_threshold = 5")], "");
+    apply_accepted(&scenario, &file);
+    assert_unnoticed(&scenario, since, &active);
 
     // All but the number of bytes that a node had to load.
     let state = |status: &serde_json::Value| {
@@ -282,16 +283,16 @@ fn a_changed_page_and_a_node_that_missed_it() {
         active.get_mut("applied")?.as_object_mut()?.remove("progress");
         Some(active)
     };
-    let applied = story.status(&active, "what is active", BOOT, state);
-    story.lab.reset(&standby).expect("reset");
-    story.status(&standby, "what it missed", BOOT, |status| {
+    let applied = scenario.wait_status(&active, "what is active", BOOT, state);
+    scenario.lab.reset(&standby).expect("reset");
+    scenario.wait_status(&standby, "what it missed", BOOT, |status| {
         state(status).filter(|state| *state == applied)
     });
-    story.settled();
-    undisturbed(&story, since, &active);
-    story.power_loss(&active, &standby, SOON);
-    assert!(ask(&story, &standby, "/").contains("the second page"));
-    story.end();
+    scenario.wait_settled();
+    assert_unnoticed(&scenario, since, &active);
+    scenario.cut_power(&active, &standby, SOON);
+    assert!(get_from_node(&scenario, &standby, "/").contains("the second page"));
+    scenario.end();
 }
 
 /// A self-signed certificate that is valid for this many days, and its key.
@@ -303,7 +304,7 @@ pub(crate) fn certificate(days: u64) -> (String, String) {
 }
 
 /// nginx on both nodes. It is checked over HTTPS, and serves the lab's client on port 80.
-const NGINX: Variant = &[
+const NGINX: FileEdits = &[
     ("kind = \"builtin\"", "recipe = \"nginx-tls\"\nmode = \"everywhere\""),
     ("port = 80\n", "port = 443\n"),
     ("start_timeout = \"10s\"", "start_timeout = \"30s\""),
@@ -319,47 +320,47 @@ const NGINX: Variant = &[
 #[test]
 #[ignore = "long"]
 fn broken_nginx_configuration_is_refused_and_certificate_expiry_is_reported() {
-    let desk = Desk::new("nginx", PAIR);
+    let workdir = OperatorDir::new("nginx", PAIR);
     let configure = |from: &str, to: &str| {
         let text = include_str!("../../../../image/recipes/nginx-tls/overlay/srv/nginx.conf");
         let text = text.replace("@PORT@", "443").replace("server {", "server { listen 80;");
-        desk.write("site/nginx.conf", &text.replace(from, to));
+        workdir.write("site/nginx.conf", &text.replace(from, to));
     };
     let certify = |days: u64| {
         let (certificate, key) = certificate(days);
-        desk.write("site/tls/certificate.pem", &certificate);
-        desk.write("site/tls/key.pem", &key);
+        workdir.write("site/tls/certificate.pem", &certificate);
+        workdir.write("site/tls/key.pem", &key);
     };
     configure("", "");
     certify(90);
-    let story = Story::on(PAIR.with(NGINX).serving(&[80]), |options| {
+    let scenario = Scenario::start_on(PAIR.with(NGINX).with_ports(&[80]), |options| {
         options.memory_mb = 256;
         options.probe.every = Duration::from_millis(100);
         options.probe.timeout = Duration::from_secs(5);
     });
-    let (active, standby) = story.roles(SOON);
-    let file = desk.file(NGINX, "");
-    let since = story.now();
-    for (from, to, says) in [
+    let (active, standby) = scenario.wait_roles(SOON);
+    let file = workdir.write_cluster_file(NGINX, "");
+    let since = scenario.now();
+    for (from, to, expected) in [
         ("listen 80", "lisen 80", "unknown directive \"lisen\""),
         ("index index.html", "return 500", "HTTP status 500"),
     ] {
         configure(from, to);
-        let told = apply(&story, &file);
-        assert!(told.code == 1 && told.text.contains(says), "{}", told.text);
+        let result = apply(&scenario, &file);
+        assert!(result.code == 1 && result.text.contains(expected), "{}", result.text);
     }
-    story.says(&standby, "previous files restored", since, SOON);
-    story.settled();
+    scenario.wait_log(&standby, "previous files restored", since, SOON);
+    scenario.wait_settled();
 
     configure("", "");
     certify(3);
-    assert_eq!(apply(&story, &file).code, 0);
-    story.status(&active, "the expiring certificate", SOON, |status| {
+    assert_eq!(apply(&scenario, &file).code, 0);
+    scenario.wait_status(&active, "the expiring certificate", SOON, |status| {
         status["concerns"].to_string().contains("expires in 2 to 3 days").then_some(())
     });
     certify(90);
-    assert_eq!(apply(&story, &file).code, 0);
-    story.settled();
-    story.undisturbed(&active, since);
-    story.end();
+    assert_eq!(apply(&scenario, &file).code, 0);
+    scenario.wait_settled();
+    scenario.assert_undisturbed(&active, since);
+    scenario.end();
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use kodo_tests_lab::hosts::{self, Host};
 use kodo_tests_lab::site::curl;
-use kodo_tests_lab::{Desk, PAIR, Story};
+use kodo_tests_lab::{OperatorDir, PAIR, Scenario};
 use kodo_tests_receivers::Site;
 
 use crate::sql::SLOW;
@@ -29,7 +29,7 @@ server = [{ service = "web" }]
 #[test]
 #[ignore = "long"]
 fn rsyslog_gets_each_request_and_its_absence_delays_none() {
-    if let Some(why) = hosts::obstacle() {
+    if let Some(why) = hosts::skip_reason() {
         return kodo_tests_support::skip::skip(why);
     }
     let cluster = PAIR
@@ -37,16 +37,18 @@ fn rsyslog_gets_each_request_and_its_absence_delays_none() {
             ("kind = \"builtin\"", "recipe = \"nginx\"\nmode = \"everywhere\""),
             ("[[group]]", TABLES),
         ])
-        .changed();
-    let story = Story::sized(cluster, 320);
+        .with_edits_applied();
+    let scenario = Scenario::powered_off_with_memory(cluster, 320);
     let site = Site::new([192, 168, 0, 5].into());
-    let host = Host::join(&story.lab, "lan", "monitor", &["192.168.0.5/24"]);
+    let host = Host::join(&scenario.lab, "lan", "monitor", &["192.168.0.5/24"]);
     let rsyslog = host.enter(|| site.rsyslog(601, "tcp"));
-    let story = story.up();
-    let file = Desk::new("request-log", cluster)
-        .file(&[("log = false", "log = true"), ("recipe =", "request_log = true\nrecipe =")], "");
-    assert_eq!(Desk::kodo(&story, &["apply", "--yes"], &file).code, 0);
-    story.settled();
+    let scenario = scenario.boot_and_settle();
+    let file = OperatorDir::new("request-log", cluster).write_cluster_file(
+        &[("log = false", "log = true"), ("recipe =", "request_log = true\nrecipe =")],
+        "",
+    );
+    assert_eq!(OperatorDir::kodo(&scenario, &["apply", "--yes"], &file).code, 0);
+    scenario.wait_settled();
     let requests = |query: &str| {
         let done = host.run(&mut curl(&format!(
             "-IZ --parallel-max 8 -m5 http://192.168.0.33:8080/?{query}=[1-10000]"
@@ -66,9 +68,14 @@ fn rsyslog_gets_each_request_and_its_absence_delays_none() {
     );
 
     drop(rsyslog);
-    let before = story.now();
+    let before = scenario.now();
     requests(&"second".repeat(10));
-    story.says(&story.serving(SLOW), "lines of the request log were lost", before, SLOW);
+    scenario.wait_log(
+        &scenario.wait_active(SLOW),
+        "lines of the request log were lost",
+        before,
+        SLOW,
+    );
     host.enter(|| site.rsyslog(601, "tcp")).wait("lines of the request log were lost", 1);
-    story.measured();
+    scenario.end_unchecked();
 }

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use kodo_tests_lab::resizing::Resizing;
+use kodo_tests_lab::resizing::ResizableCluster;
 use kodo_tests_lab::{Cluster, GROUP, PAIR};
 
 const SOON: Duration = Duration::from_secs(240);
@@ -26,30 +26,30 @@ nic = [{ role = "lan", mac = "52:54:00:00:03:01", address = ["192.168.0.20/24"] 
 #[test]
 #[ignore = "long"]
 fn pair_grows_and_shrinks_without_a_failed_request() {
-    let site = Resizing::start(
+    let site = ResizableCluster::start(
         [PAIR, THREE],
         "disk",
         |cluster| cluster,
         |options| options.probe.every *= 2,
     );
-    let story = &site.story;
-    site.healthy(2);
-    story.serving(SOON);
-    let before = story.now();
+    let scenario = &site.scenario;
+    site.wait_healthy(2);
+    scenario.wait_active(SOON);
+    let before = scenario.now();
     for grows in [true, false] {
-        let began = story.now();
-        let interrupted = site.begin(grows);
-        story.says("node1", "is confirmed", began, SOON);
+        let began = scenario.now();
+        let interrupted = site.start_resize(grows);
+        scenario.wait_log("node1", "is confirmed", began, SOON);
         drop(interrupted);
-        site.finish(grows);
+        site.run_resize(grows);
         if grows {
-            story.admin("node3").move_group(GROUP, "node3").expect("agreed");
-            story.served_by("node3", SOON);
+            scenario.admin("node3").move_group(GROUP, "node3").expect("agreed");
+            scenario.wait_served_by("node3", SOON);
         }
     }
-    assert_eq!(story.lab.client().failures(before.at), []);
-    assert_eq!(story.lab.machine("node3").expect("a machine").pid, None);
-    story.lab.power_off("node1").expect("power");
-    story.served_by("node2", SOON);
-    site.story.end();
+    assert_eq!(scenario.lab.client().failures(before.at), []);
+    assert_eq!(scenario.lab.machine("node3").expect("a machine").pid, None);
+    scenario.lab.power_off("node1").expect("power");
+    scenario.wait_served_by("node2", SOON);
+    site.scenario.end();
 }

@@ -13,7 +13,9 @@ use kodo_sealed::manifest::AnyChangeSet;
 use kodo_sealed::member_token;
 use kodo_tests_lab::hosts::{self, Host};
 use kodo_tests_lab::site::curl;
-use kodo_tests_lab::{Cluster, Desk, PAIR, Story, TOKEN, TWIN, Told, WITNESS, command, disk};
+use kodo_tests_lab::{
+    Cluster, KodoOutput, OperatorDir, PAIR, Scenario, TOKEN, TWIN, WITNESS, command, disk,
+};
 use serde_json::Value;
 
 use crate::reload::KEY_LINE;
@@ -24,25 +26,25 @@ pub(crate) const WITNESS_KEY: &str =
     "6578616d706c6521207769746e657373206b657920666f7220746865206c6162";
 
 /// A pair, its operator, and a machine with a copy of node2's first disk.
-pub(crate) struct Site {
-    pub(crate) story: Story,
+pub(crate) struct TlsFixture {
+    pub(crate) scenario: Scenario,
     operator: Host,
     directory: PathBuf,
 }
 
-impl Site {
-    fn new(name: &'static str, cluster: Cluster) -> Site {
-        Site::beside(name, cluster, |_| ()).0
+impl TlsFixture {
+    fn new(name: &'static str, cluster: Cluster) -> TlsFixture {
+        TlsFixture::with_hosts(name, cluster, |_| ()).0
     }
 
-    /// The same with other hosts, which join before the nodes boot.
-    pub(crate) fn beside<T>(
+    /// Boots the pair, after `join` has connected other hosts. Also returns the result of `join`.
+    pub(crate) fn with_hosts<T>(
         name: &'static str,
         cluster: Cluster,
-        join: impl FnOnce(&Story) -> T,
-    ) -> (Site, T) {
-        let desk = Desk::new(name, cluster);
-        let directory = desk.file(&[], "").with_file_name("");
+        join: impl FnOnce(&Scenario) -> T,
+    ) -> (TlsFixture, T) {
+        let workdir = OperatorDir::new(name, cluster);
+        let directory = workdir.write_cluster_file(&[], "").with_file_name("");
         let at = |key: &str, file: &str| &*format!("{key} = {:?}", directory.join(file)).leak();
         let mut words = vec![
             (KEY_LINE, at("key_file", "cluster.key")),
@@ -52,40 +54,46 @@ impl Site {
             words.push((format!("key = \"{WITNESS_KEY}\"").leak(), at("key_file", "witness.key")));
         }
         let words = &*words.leak();
-        std::fs::rename(desk.file(words, ""), directory.join("cluster.toml")).expect("renamed");
+        std::fs::rename(workdir.write_cluster_file(words, ""), directory.join("cluster.toml"))
+            .expect("renamed");
         for words in ["keygen cluster.key", "keygen witness.key", "keygen --tls cluster.toml"] {
             assert!(kodo(&directory, words).output().expect("kodo").status.success());
         }
         let cluster = cluster.with(words);
-        let story = Story::dark_from(cluster, Story::twinned(cluster, "node2"), |options| {
-            options.disk_image = Some(disk(cluster, name));
-            options.memory_mb = 256;
-            options.probe.every *= 2;
-        });
-        let others = join(&story);
-        story.nodes().iter().for_each(|node| story.lab.power_on(node).expect("power"));
-        let operator = Host::join(&story.lab, "lan", "operator", &["192.168.0.50/24"]);
-        let site = Site { story, operator, directory };
-        site.healthy(NODES);
-        site.story.serving(BOOT);
+        let scenario = Scenario::powered_off_from(
+            cluster,
+            Scenario::machines_with_twin(cluster, "node2"),
+            |options| {
+                options.disk_image = Some(disk(cluster, name));
+                options.memory_mb = 256;
+                options.probe.every *= 2;
+            },
+        );
+        let others = join(&scenario);
+        scenario.nodes().iter().for_each(|node| scenario.lab.power_on(node).expect("power"));
+        let operator = Host::join(&scenario.lab, "lan", "operator", &["192.168.0.50/24"]);
+        let site = TlsFixture { scenario, operator, directory };
+        site.wait_healthy(NODES);
+        site.scenario.wait_active(BOOT);
         (site, others)
     }
 
-    pub(crate) fn kodo(&self, words: &str) -> Told {
+    pub(crate) fn kodo(&self, words: &str) -> KodoOutput {
         let mut kodo = kodo(&self.directory, words);
         let done = self.operator.run(&mut kodo);
-        self.story.note_kodo(&kodo, done)
+        self.scenario.record_kodo(&kodo, done)
     }
 
     pub(crate) fn read(&self, file: &str) -> String {
         std::fs::read_to_string(self.directory.join(file)).expect("a file")
     }
 
-    fn healthy(&self, addresses: [&str; 2]) -> [Value; 2] {
+    /// Waits until the nodes at these addresses are healthy. Returns their statuses.
+    fn wait_healthy(&self, addresses: [&str; 2]) -> [Value; 2] {
         addresses.map(|address| {
             let mut status = kodo(&self.directory, &format!("status --json --node {address}"));
-            self.story.waits("a healthy node", BOOT, |_| {
-                self.story.watch(Duration::from_secs(1));
+            self.scenario.wait_for("a healthy node", BOOT, |_| {
+                self.scenario.run_for(Duration::from_secs(1));
                 let done = Some(self.operator.run(&mut status))
                     .filter(|output| output.status.success())?;
                 serde_json::from_slice(&done.stdout).ok()
@@ -109,8 +117,8 @@ impl Site {
                     .expect("written");
                 let arguments =
                     ["witness", "--hold-off", "3s", "--cluster", &list].map(str::to_owned).into();
-                self.story.lab.stop_witness();
-                self.story
+                self.scenario.lab.stop_witness();
+                self.scenario
                     .lab
                     .start_witness(&WitnessProgram { program: command(), arguments })
                     .expect("a witness");
@@ -122,26 +130,26 @@ impl Site {
     /// Boots the old disk in node2's place on the LAN. Nothing may change, on it or on the nodes.
     fn with_old_disk(&self, first: &Value, meanwhile: impl FnOnce()) {
         let state = |value: Value| [value["file"].clone(), value["groups"][0]["epoch"].clone()];
-        let story = &self.story;
-        let before = self.healthy(NODES).map(state);
-        story.cut(&["lan-node2"]);
-        story.lab.power_on(TWIN).expect("power");
+        let scenario = &self.scenario;
+        let before = self.wait_healthy(NODES).map(state);
+        scenario.cut(&["lan-node2"]);
+        scenario.lab.power_on(TWIN).expect("power");
         // Its owner reads it with the old authority.
         let mut own = kodo(&self.directory, "status --json --ca old.crt --node 192.168.0.19");
         let mut status =
             || serde_json::from_slice::<Value>(&self.operator.run(&mut own).stdout).ok();
-        story.waits("the old disk's API", BOOT, |_| status());
+        scenario.wait_for("the old disk's API", BOOT, |_| status());
         // Longer than it needs to fetch an update, or to give up waiting for its peer.
-        story.watch(Duration::from_secs(15));
+        scenario.run_for(Duration::from_secs(15));
         meanwhile();
-        assert_eq!(story.waits("its status", BOOT, |_| status())["file"], first["file"]);
-        story.lab.power_off(TWIN).expect("power");
-        story.heal(&["lan-node2"]);
-        assert_eq!(self.healthy(NODES).map(state), before);
+        assert_eq!(scenario.wait_for("its status", BOOT, |_| status())["file"], first["file"]);
+        scenario.lab.power_off(TWIN).expect("power");
+        scenario.heal(&["lan-node2"]);
+        assert_eq!(self.wait_healthy(NODES).map(state), before);
     }
 
     /// The handshake fails, so no token is sent.
-    fn distrusts_node2(&self) {
+    fn assert_node2_untrusted(&self) {
         assert!(self.kodo("status --node 192.168.0.19").text.contains("not from the authority"));
     }
 }
@@ -157,16 +165,16 @@ fn kodo(directory: &Path, words: &str) -> Command {
 #[test]
 #[ignore = "long"]
 fn interrupted_rotation_finishes_and_leaves_an_old_disk_worthless() {
-    if let Some(why) = hosts::obstacle() {
+    if let Some(why) = hosts::skip_reason() {
         return kodo_tests_support::skip::skip(why);
     }
-    let site = Site::new("rotation", WITNESS);
-    let story = &site.story;
-    let [first, _] = site.healthy(NODES);
+    let site = TlsFixture::new("rotation", WITNESS);
+    let scenario = &site.scenario;
+    let [first, _] = site.wait_healthy(NODES);
     let keys = |file| parse_keys(&site.read(file)).expect("keys");
     let old = keys("cluster.key");
     let old_witness = keys("witness.key");
-    let began = story.now();
+    let began = scenario.now();
     std::fs::write(site.directory.join("old.crt"), site.read("tls/authority.crt"))
         .expect("written");
     let fetch = || {
@@ -177,55 +185,55 @@ fn interrupted_rotation_finishes_and_leaves_an_old_disk_worthless() {
     };
 
     site.with_old_disk(&first, || {
-        let told = site.kodo("rotate cluster.toml --out new --yes");
-        assert!(told.code == 1 && told.text.contains("as their member"), "{}", told.text);
+        let result = site.kodo("rotate cluster.toml --out new --yes");
+        assert!(result.code == 1 && result.text.contains("as their member"), "{}", result.text);
         assert_eq!(keys("cluster.key"), old);
     });
 
     site.rotate("signs with the previously accepted key");
     site.with_old_disk(&first, || {
-        site.distrusts_node2();
+        site.assert_node2_untrusted();
         let image = u64::from_str_radix(first["active"]["image"].as_str().expect("an image"), 16);
         let update = fetch().stdout;
         assert!(
             !update.is_empty() && AnyChangeSet::kept(update, &old, image.expect("hex")).is_err()
         );
-        story.says(TWIN, "sealed for another image or other keys", began, BOOT);
+        scenario.wait_log(TWIN, "sealed for another image or other keys", began, BOOT);
     });
 
     site.rotate("Only you can change these");
     site.with_old_disk(&first, || {
-        site.distrusts_node2();
+        site.assert_node2_untrusted();
         assert!(String::from_utf8_lossy(&fetch().stderr).contains("401"));
     });
-    assert_eq!(story.lab.client().failures(began.at), [], "requests failed");
+    assert_eq!(scenario.lab.client().failures(began.at), [], "requests failed");
     for (new, old) in [(keys("cluster.key"), old), (keys("witness.key"), old_witness)] {
-        assert!(!new.contains(&old[0]) && !story.is_on_the_wire(began, hex(&new[0].0)));
+        assert!(!new.contains(&old[0]) && !scenario.is_on_the_wire(began, hex(&new[0].0)));
     }
-    assert!(!story.is_on_the_wire(began, TOKEN));
+    assert!(!scenario.is_on_the_wire(began, TOKEN));
     assert!(!site.directory.join("cluster.toml.rotation").exists());
 
-    for node in story.nodes() {
-        let disk = story.lab.disk(&node).expect("its disk");
+    for node in scenario.nodes() {
+        let disk = scenario.lab.disk(&node).expect("its disk");
         assert_eq!(crate::media::partition(disk, "kodo-a").1[..4096], [0; 4096], "the old image");
     }
 
     // A failover needs the witness's vote, under its new key.
-    let (active, standby) = story.roles(BOOT);
-    story.lab.power_off(&active).expect("power");
-    story.served_by(&standby, BOOT);
-    assert_eq!(story.two_owners(), Duration::ZERO);
+    let (active, standby) = scenario.wait_roles(BOOT);
+    scenario.lab.power_off(&active).expect("power");
+    scenario.wait_served_by(&standby, BOOT);
+    assert_eq!(scenario.time_with_two_owners(), Duration::ZERO);
 }
 
 #[test]
 #[ignore = "long"]
 fn node_with_a_new_address_stays_reachable() {
-    if let Some(why) = hosts::obstacle() {
+    if let Some(why) = hosts::skip_reason() {
         return kodo_tests_support::skip::skip(why);
     }
-    let site = Site::new("new-address", PAIR);
+    let site = TlsFixture::new("new-address", PAIR);
     let moved = "192.168.0.29";
-    let began = site.story.now();
+    let began = site.scenario.now();
     let text = site.read("cluster.toml").replace(NODES[1], moved);
     std::fs::write(site.directory.join("cluster.toml"), text).expect("written");
     let build = "image --cluster cluster.toml --out new";
@@ -234,8 +242,8 @@ fn node_with_a_new_address_stays_reachable() {
     for words in ["keygen --tls cluster.toml", build, &update] {
         assert_eq!(site.kodo(words).code, 0);
     }
-    site.healthy([NODES[0], moved]);
-    assert_eq!(site.story.lab.client().failures(began.at), [], "requests failed");
+    site.wait_healthy([NODES[0], moved]);
+    assert_eq!(site.scenario.lab.client().failures(began.at), [], "requests failed");
 
     // With a token and without the key, not even the first part of an image is taken.
     let upload =

@@ -7,15 +7,15 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use kodo_tests_lab::hosts::Host;
-use kodo_tests_lab::resizing::Resizing;
+use kodo_tests_lab::resizing::ResizableCluster;
 use kodo_tests_lab::router::{self, ROUTED, Router, VIP};
-use kodo_tests_lab::site::{Monitor, WEBHOOK};
-use kodo_tests_lab::traffic::{Echo, Running, echo_server, hide_vip};
-use kodo_tests_lab::{Cluster, GROUP, PAIR, Story, Variant, sabotage};
+use kodo_tests_lab::site::{AlertReceiver, WEBHOOK};
+use kodo_tests_lab::traffic::{EchoConnection, LoopThread, echo_server, hide_vip};
+use kodo_tests_lab::{Cluster, FileEdits, GROUP, PAIR, Scenario, sabotage};
 
 const SOON: Duration = Duration::from_secs(60);
 /// Moves node2 to a LAN of its own, and adds IPv6 and the packet filter.
-const RACKS: Variant = &[
+const RACKS: FileEdits = &[
     ("node1\"\nbgp = [", "node1\"\nbgp = [{ peer = \"fd00::254\", asn = 65000 }, "),
     (
         "node2\"\nbgp = [{ peer = \"192.168.0.",
@@ -39,40 +39,43 @@ fn vip(port: u16) -> SocketAddr {
 }
 
 /// A host that sends to one node whatever BGP says, so that the judge sees every owner.
-fn stale_router(story: &Story, switch: &str, own: &str, node: &str) -> (Running, Host) {
-    let host = Host::join(&story.lab, switch, &format!("stale-{switch}"), &[own]);
+fn stale_router(scenario: &Scenario, switch: &str, own: &str, node: &str) -> (LoopThread, Host) {
+    let host = Host::join(&scenario.lab, switch, &format!("stale-{switch}"), &[own]);
     host.ip(&format!("route add {VIP} via {node}"));
     let ask = || {
         let _ = TcpStream::connect_timeout(&vip(80), Duration::from_millis(50));
         std::thread::sleep(Duration::from_millis(50));
     };
-    (Running::on(&host, ask), host)
+    (LoopThread::on(&host, ask), host)
 }
 
 #[test]
 #[ignore = "long"]
 fn vip_fails_over_between_racks() {
-    if let Some(reason) = router::obstacle() {
+    if let Some(reason) = router::skip_reason() {
         return kodo_tests_support::skip::skip(reason);
     }
     let cluster = PAIR.with([ROUTED, RACKS].concat().leak());
-    let story =
-        Story::dark_from(cluster, router::behind(sabotage::with_signaller(cluster)), |options| {
+    let scenario = Scenario::powered_off_from(
+        cluster,
+        router::behind_router(sabotage::with_signaller(cluster)),
+        |options| {
             options.memory_mb = 160;
             options.probe.every = Duration::from_millis(100);
-        });
-    let lab = &story.lab;
-    let mut router = Router::join(&story.lab);
+        },
+    );
+    let lab = &scenario.lab;
+    let mut router = Router::join(&scenario.lab);
     router.serve_client(lab);
     router.host.plug(lab, "lan-b", "frr-b", &["192.168.1.254/24", "fd01::254/64"]);
     router.start(lab, "");
     let _stale = [
-        stale_router(&story, "lan", "192.168.0.50/24", "192.168.0.18"),
-        stale_router(&story, "lan-b", "192.168.1.50/24", "192.168.1.19"),
+        stale_router(&scenario, "lan", "192.168.0.50/24", "192.168.0.18"),
+        stale_router(&scenario, "lan-b", "192.168.1.50/24", "192.168.1.19"),
     ];
     lab.power_on_all().expect("power");
-    story.settled();
-    let net = story.kodo(&["net"]).text;
+    scenario.wait_settled();
+    let net = scenario.kodo(&["net"]).text;
     assert_eq!(
         net.lines().filter(|line| line.contains("BFD up") && line.contains("Established")).count(),
         4
@@ -87,23 +90,24 @@ fn vip_fails_over_between_racks() {
         "restarted router",
         "dead helper",
     ] {
-        let (active, standby) = story.roles(SOON);
-        let before = story.now();
+        let (active, standby) = scenario.wait_roles(SOON);
+        let before = scenario.now();
         let signal = |line: &str| lab.type_in(&active, line.as_bytes()).expect("a console");
         match fault {
             "power loss" => {
                 lab.power_off(&active).expect("power");
-                story.served_by(&standby, SOON);
+                scenario.wait_served_by(&standby, SOON);
                 lab.power_on(&active).expect("power");
             }
             "stuck PID 1" => {
-                story.drill(&active, "pid1-stuck");
-                story.served_by(&standby, SOON);
-                story.waits("the withdrawal", Duration::from_secs(4), |_| {
+                scenario.drill(&active, "pid1-stuck");
+                scenario.wait_served_by(&standby, SOON);
+                scenario.wait_for("the withdrawal", Duration::from_secs(4), |_| {
                     (router.announcers().len() == 1).then_some(())
                 });
-                let withdrawn = story.now();
-                story.resets(&active, before, SOON);
+                let withdrawn = scenario.now();
+                scenario.wait_reset(&active, before, SOON);
+                // IPv4 and TCP, from or to port 179.
                 let is_bgp = |data: &[u8]| {
                     data[12..14] == [8, 0]
                         && data[23] == 6
@@ -118,66 +122,67 @@ fn vip_fails_over_between_racks() {
                 );
             }
             "cut uplink" => {
-                story.cut(&[&format!("lan-{active}")]);
-                story.served_by(&standby, SOON);
+                scenario.cut(&[&format!("lan-{active}")]);
+                scenario.wait_served_by(&standby, SOON);
                 lab.heal_all();
             }
             "planned move" => {
-                assert_eq!(story.kodo(&["move", "--once", GROUP, &standby]).code, 0);
-                story.served_by(&standby, SOON);
+                assert_eq!(scenario.kodo(&["move", "--once", GROUP, &standby]).code, 0);
+                scenario.wait_served_by(&standby, SOON);
             }
             "killed BIRD" => {
                 signal("9 bird\n");
-                story.says(&active, "BIRD is restarted", before, SOON);
+                scenario.wait_log(&active, "BIRD is restarted", before, SOON);
             }
             "restarted router" => {
                 router.stop();
-                story.nobody_serves(SOON);
+                scenario.wait_unserved(SOON);
                 router.start(lab, "");
             }
             _ => {
                 // The wait before each restart grows, until BIRD is out of control for too long.
                 signal(&"9 kodo-bgp\n".repeat(7));
-                story.served_by(&standby, 2 * SOON);
-                story.status(&standby, "the concern", SOON, |status| {
+                scenario.wait_served_by(&standby, 2 * SOON);
+                scenario.wait_status(&standby, "the concern", SOON, |status| {
                     status["concerns"].to_string().contains("has no BGP session").then_some(())
                 });
                 break;
             }
         }
-        story.settled();
+        scenario.wait_settled();
         let ipv6 = "[2001:db8::80]:80".parse().expect("an address");
-        story.waits("IPv6", SOON, |_| {
+        scenario.wait_for("IPv6", SOON, |_| {
             router.host.enter(|| TcpStream::connect_timeout(&ipv6, Duration::from_secs(1))).ok()
         });
-        println!("{fault}: outage {:?}", story.outage(before));
+        println!("{fault}: outage {:?}", scenario.outage(before));
     }
-    assert!(lab.wire().tenures(story.vip()).len() >= 6, "the judge sees both LANs");
-    assert_eq!(story.two_owners(), Duration::ZERO);
-    story.measured();
+    assert!(lab.wire().tenures(scenario.vip()).len() >= 6, "the judge sees both LANs");
+    assert_eq!(scenario.time_with_two_owners(), Duration::ZERO);
+    scenario.end_unchecked();
 }
 
 #[test]
 #[ignore = "long"]
 fn session_that_never_comes_up_causes_an_alert_and_so_does_its_return() {
-    if let Some(reason) = router::obstacle() {
+    if let Some(reason) = router::skip_reason() {
         return kodo_tests_support::skip::skip(reason);
     }
     let cluster = PAIR.with([ROUTED, &[WEBHOOK]].concat().leak());
-    let story = Story::dark_on(cluster, |options| options.memory_mb = 160);
-    let monitor = Monitor::join(&story);
-    let mut router = Router::join(&story.lab);
-    story.lab.power_on("node1").expect("power");
-    story.waits("an alert", 3 * SOON, |_| {
+    let scenario = Scenario::powered_off(cluster, |options| options.memory_mb = 160);
+    let monitor = AlertReceiver::join(&scenario);
+    let mut router = Router::join(&scenario.lab);
+    scenario.lab.power_on("node1").expect("power");
+    scenario.wait_for("an alert", 3 * SOON, |_| {
         monitor.kinds().contains(&"peering-down".to_owned()).then_some(())
     });
-    router.start(&story.lab, "");
-    story.waits("its end", SOON, |_| {
+    router.start(&scenario.lab, "");
+    scenario.wait_for("its end", SOON, |_| {
         monitor.kinds().contains(&"peering-up".to_owned()).then_some(())
     });
-    story.measured();
+    scenario.end_unchecked();
 }
 
+/// A cluster of so many active-active directors with one routed VIP.
 fn directors(count: u8) -> Cluster {
     let node = |n| {
         format!(
@@ -215,18 +220,19 @@ schedule = "mh"
 probe = { kind = "tcp" }
 server = [{ address = "192.168.0.21" }, { address = "192.168.0.22" }]
 "#;
-    Cluster::from_text(head.to_owned() + &(1..=count).map(node).collect::<String>()).serving(&[])
+    Cluster::from_text(head.to_owned() + &(1..=count).map(node).collect::<String>()).with_ports(&[])
 }
 
 #[test]
 #[ignore = "long"]
 fn active_directors_keep_300_connections_when_nodes_come_and_go() {
-    if let Some(reason) = router::obstacle() {
+    if let Some(reason) = router::skip_reason() {
         return kodo_tests_support::skip::skip(reason);
     }
-    let site = Resizing::start([3, 4].map(directors), "ecmp", router::behind, |_| {});
-    let story = &site.story;
-    let lab = &site.story.lab;
+    let site =
+        ResizableCluster::start([3, 4].map(directors), "ecmp", router::behind_router, |_| {});
+    let scenario = &site.scenario;
+    let lab = &site.scenario.lab;
     let mut router = Router::join(lab);
     router.host.ip("address add 10.9.0.254/24 dev eth0");
     router.start(lab, "");
@@ -240,18 +246,20 @@ fn active_directors_keep_300_connections_when_nodes_come_and_go() {
     let client = Host::join(lab, "lan", "clients", &[]);
     // Opens so many connections from each of 100 addresses, and sees that these nodes carry some.
     let open = |each: usize, nodes: usize| {
-        story.waits("all routes", SOON, |_| (router.announcers().len() == nodes).then_some(()));
-        let before = story.now();
+        scenario
+            .wait_for("all routes", SOON, |_| (router.announcers().len() == nodes).then_some(()));
+        let before = scenario.now();
         let all: Vec<_> = (1..=100)
             .flat_map(|n| {
                 client.ip(&format!("address replace 10.9.0.{n}/24 dev eth0"));
                 client.ip(&format!("route replace default via 10.9.0.254 src 10.9.0.{n}"));
-                Echo::open(&client, vip(7), each)
+                EchoConnection::open(&client, vip(7), each)
             })
             .collect();
+        // To the VIP, with only the TCP flag SYN.
         let is_syn =
             |data: &[u8]| data.get(30..34) == Some(&[203, 0, 113, 80]) && data.get(47) == Some(&2);
-        let spread: Vec<_> = story
+        let spread: Vec<_> = scenario
             .nodes()
             .iter()
             .map(|node| {
@@ -266,21 +274,21 @@ fn active_directors_keep_300_connections_when_nodes_come_and_go() {
         assert_eq!(spread.iter().filter(|count| **count >= 5).count(), nodes);
         all
     };
-    site.healthy(3);
+    site.wait_healthy(3);
     let mut all = open(3, 3);
-    assert!(story.kodo(&["balancer"]).text.contains("on node1, node2, node3"));
+    assert!(scenario.kodo(&["balancer"]).text.contains("on node1, node2, node3"));
     assert_eq!(all.iter().map(|connection| &connection.server).collect::<BTreeSet<_>>().len(), 2);
     let mut survive = |nodes| {
         open(1, nodes);
-        assert_eq!(Echo::working(&mut all), 300);
+        assert_eq!(EchoConnection::count_working(&mut all), 300);
     };
     lab.power_off("node1").expect("power");
     survive(2);
     lab.power_on("node1").expect("power");
-    site.healthy(3);
+    site.wait_healthy(3);
     survive(3);
-    site.finish(true);
+    site.run_resize(true);
     survive(4);
-    assert_eq!(story.kodo(&["drain", "node2"]).code, 0);
+    assert_eq!(scenario.kodo(&["drain", "node2"]).code, 0);
     survive(3);
 }

@@ -5,7 +5,7 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, Command, Stdio};
 
-use kodo_tests_lab::{Cluster, Desk, MARIADB, Story, Told};
+use kodo_tests_lab::{Cluster, KodoOutput, MARIADB, OperatorDir, Scenario};
 
 use crate::sql::SLOW;
 
@@ -32,31 +32,33 @@ user = 1000"#;
 /// The token is "viewer-token".
 const VIEWER: &str = "[[admin.token]]\nname = \"viewer\"\nrole = \"viewer\"\n\
     sha256 = \"d036bd6d01a1cae081d39a2f8dab751dc042de814fd60df31fcb553170950f29\"\n[watchdog]";
-const CLUSTER: Cluster = MARIADB.serving(&[80]).with(&[
+const CLUSTER: Cluster = MARIADB.with_ports(&[80]).with(&[
     ("name = \"mariadb\"\nrecipe = \"mariadb-volume\"\nport = 3306", SHOP),
     ("\"mariadb\", \"vip\"", "\"shop\", \"worker\", \"vip\""),
     ("mount = \"/data\"", "mount = \"/data\"\ndurable = [\"/data/uploads\"]"),
     ("[watchdog]", VIEWER),
 ]);
 
-pub(crate) fn command(story: &Story, service: &str, words: &[&str]) -> Command {
-    story
-        .kodo_command(&[&["run", "--cluster", story.cluster_file(), service, "--"], words].concat())
+pub(crate) fn run_command(scenario: &Scenario, service: &str, words: &[&str]) -> Command {
+    scenario.kodo_command(
+        &[&["run", "--cluster", scenario.cluster_file(), service, "--"], words].concat(),
+    )
 }
 
-pub(crate) fn succeeds(story: &Story, service: &str, words: &[&str]) -> String {
-    let Told { code, text } = story.run_kodo(&mut command(story, service, words));
+/// Runs a command in a service with `kodo run`. It must succeed. Returns its output.
+pub(crate) fn run_ok(scenario: &Scenario, service: &str, words: &[&str]) -> String {
+    let KodoOutput { code, text } = scenario.run_kodo(&mut run_command(scenario, service, words));
     assert_eq!(code, 0, "{text}");
     text
 }
 
-fn shell(story: &Story, script: &str) -> String {
-    succeeds(story, "shop", &["sh", "-c", script])
+fn shell(scenario: &Scenario, script: &str) -> String {
+    run_ok(scenario, "shop", &["sh", "-c", script])
 }
 
 /// Starts a script, and waits for its first line.
-fn started(story: &Story, script: &str) -> Child {
-    let mut kodo = command(story, "shop", &["sh", "-c", script]);
+fn start_script(scenario: &Scenario, script: &str) -> Child {
+    let mut kodo = run_command(scenario, "shop", &["sh", "-c", script]);
     let mut child = kodo
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -67,23 +69,24 @@ fn started(story: &Story, script: &str) -> Child {
     child
 }
 
-pub(crate) fn has_problem(story: &Story, node: &str, words: &[&str]) {
-    story.status(node, words[0], SLOW, |status| {
+/// Waits until a node reports a problem that contains all these texts.
+pub(crate) fn wait_problem(scenario: &Scenario, node: &str, words: &[&str]) {
+    scenario.wait_status(node, words[0], SLOW, |status| {
         let mut problems = status["problems"].as_array()?.iter().map(ToString::to_string);
         problems.find(|problem| words.iter().all(|word| problem.contains(word)))
     });
 }
 
 /// Boots the shop, sees it fail on both nodes, and repairs it.
-fn migrated(cluster: Cluster) -> Story {
-    let story = Story::dark_on(cluster, |options| {
+fn boot_and_migrate(cluster: Cluster) -> Scenario {
+    let scenario = Scenario::powered_off(cluster, |options| {
         options.memory_mb = 256;
         options.probe.connect_only();
     });
-    story.lab.power_on_all().expect("power");
+    scenario.lab.power_on_all().expect("power");
     for node in ["node1", "node2"] {
-        has_problem(
-            &story,
+        wait_problem(
+            &scenario,
             node,
             &[
                 "service-failing",
@@ -93,25 +96,26 @@ fn migrated(cluster: Cluster) -> Story {
             ],
         );
     }
-    assert!(story.kodo(&["log", "--warnings"]).text.contains("no such table"));
-    let output = story.kodo_command(&["log", "--service", "shop"]).output().expect("kodo").stdout;
+    assert!(scenario.kodo(&["log", "--warnings"]).text.contains("no such table"));
+    let output =
+        scenario.kodo_command(&["log", "--service", "shop"]).output().expect("kodo").stdout;
     let output = String::from_utf8_lossy(&output);
     assert!((1..=300).all(|line| output.contains(&format!(" {line}\n"))), "{output}");
     // It outlasts the failed start.
-    shell(&story, "sleep 5; echo open > /data/index.html");
-    assert_eq!(story.kodo(&["cleanup", "database"]).code, 0);
-    story.settled();
-    story
+    shell(&scenario, "sleep 5; echo open > /data/index.html");
+    assert_eq!(scenario.kodo(&["cleanup", "database"]).code, 0);
+    scenario.wait_settled();
+    scenario
 }
 
 /// Imports the volume, writes in several ways, and cuts the power at once.
-fn durable_writes_survive(story: &Story) {
-    shell(story, "cd /srv/uploads; busybox mkdir old; echo imported > old/appended");
+fn assert_durable_writes(scenario: &Scenario) {
+    shell(scenario, "cd /srv/uploads; busybox mkdir old; echo imported > old/appended");
     let home = tempfile::tempdir().expect("a directory");
     let archive = home.path().join("data.tar").display().to_string();
     for (direction, flag) in [("export", "--stop"), ("import", "--yes")] {
         assert_eq!(
-            story
+            scenario
                 .kodo(&[
                     "volume",
                     "data",
@@ -119,24 +123,24 @@ fn durable_writes_survive(story: &Story) {
                     &archive,
                     flag,
                     "--cluster",
-                    story.cluster_file()
+                    scenario.cluster_file()
                 ])
                 .code,
             0
         );
     }
-    story.settled();
-    let (active, other) = story.roles(SLOW);
-    story.simulate(&format!("--fail {active}"));
+    scenario.wait_settled();
+    let (active, other) = scenario.wait_roles(SLOW);
+    scenario.simulate(&format!("--fail {active}"));
     shell(
-        story,
+        scenario,
         "echo unsynced > /data/plain; sleep 8; cd /srv/uploads/old; echo more >> appended; \
         echo moved > /data/moved; mv /data/moved .; echo renamed > temporary; mv temporary renamed",
     );
-    story.lab.power_off(&active).expect("power");
-    story.served_by(&other, SLOW);
+    scenario.lab.power_off(&active).expect("power");
+    scenario.wait_served_by(&other, SLOW);
     assert_eq!(
-        shell(story, "cd /srv/uploads/old; cat /data/plain appended moved renamed"),
+        shell(scenario, "cd /srv/uploads/old; cat /data/plain appended moved renamed"),
         "unsynced\nimported\nmore\nmoved\nrenamed\n"
     );
 }
@@ -144,88 +148,89 @@ fn durable_writes_survive(story: &Story) {
 #[test]
 #[ignore = "long"]
 fn command_repairs_a_service_that_cannot_start() {
-    let story = migrated(CLUSTER);
-    let (active, other) = story.roles(SLOW);
-    let before = story.now();
+    let scenario = boot_and_migrate(CLUSTER);
+    let (active, other) = scenario.wait_roles(SLOW);
+    let before = scenario.now();
     let script = "echo $COLOUR-$(busybox whoami)-$KODO_NODE; echo > /new || exit 7";
-    let told = story.run_kodo(&mut command(&story, "shop", &["sh", "-c", script]));
+    let result = scenario.run_kodo(&mut run_command(&scenario, "shop", &["sh", "-c", script]));
     assert!(
-        told.code == 7
-            && told.text.starts_with(&format!("blue-shop-{active}\n"))
-            && told.text.contains("Read-only")
+        result.code == 7
+            && result.text.starts_with(&format!("blue-shop-{active}\n"))
+            && result.text.contains("Read-only")
     );
-    story.says(&active, "operator operator: run shop -- sh -c echo $COLOUR", before, SLOW);
-    assert!(!story.is_on_the_wire(before, "blue-shop"));
-    assert_eq!(story.run_kodo(&mut command(&story, "shop", &["typo"])).code, 127);
+    scenario.wait_log(&active, "operator operator: run shop -- sh -c echo $COLOUR", before, SLOW);
+    assert!(!scenario.is_on_the_wire(before, "blue-shop"));
+    assert_eq!(scenario.run_kodo(&mut run_command(&scenario, "shop", &["typo"])).code, 127);
 
-    let mut cat = started(&story, "echo; cat");
+    let mut cat = start_script(&scenario, "echo; cat");
     let mut input = cat.stdin.take().expect("a pipe");
     let bytes: Vec<_> = (0..500_000_u32).flat_map(u32::to_le_bytes).collect();
     let sent = bytes.clone();
     std::thread::spawn(move || input.write_all(&sent));
     assert!(cat.wait_with_output().expect("its end").stdout == bytes);
 
-    let viewer =
-        story.run_kodo(command(&story, "shop", &["cat"]).env("KODO_TOKEN", "viewer-token"));
+    let viewer = scenario
+        .run_kodo(run_command(&scenario, "shop", &["cat"]).env("KODO_TOKEN", "viewer-token"));
     assert!(viewer.code == 125 && viewer.text.contains("is a viewer's"));
     let file = tempfile::NamedTempFile::new().expect("a file");
-    let text = std::fs::read_to_string(story.cluster_file()).expect("the cluster file");
+    let text = std::fs::read_to_string(scenario.cluster_file()).expect("the cluster file");
     std::fs::write(&file, text.replace("6578616d706c6521206e", "0078616d706c6521206e"))
         .expect("another key");
     let keyless =
-        story.kodo(&["run", "--cluster", &file.path().to_string_lossy(), "shop", "--", "cat"]);
+        scenario.kodo(&["run", "--cluster", &file.path().to_string_lossy(), "shop", "--", "cat"]);
     assert!(keyless.code == 125 && keyless.text.contains("not sealed with this cluster's key"));
 
-    let mut interrupted = started(
-        &story,
+    let mut interrupted = start_script(
+        &scenario,
         "trap 'echo bye; echo > /data/tidied' TERM; echo; read line; cat; echo > /data/whole",
     );
     let _input = interrupted.stdin.take();
     interrupted.kill().and_then(|()| interrupted.wait()).expect("its end");
-    story.says(&active, "`kodo run` has disconnected", before, SLOW);
-    shell(&story, "[ -e /data/tidied ] && [ ! -e /data/whole ]");
+    scenario.wait_log(&active, "`kodo run` has disconnected", before, SLOW);
+    shell(&scenario, "[ -e /data/tidied ] && [ ! -e /data/whole ]");
 
-    let left = started(&story, "cd /data; echo; sleep 999");
-    story.moves("database", &active, &other, SLOW);
+    let left = start_script(&scenario, "cd /data; echo; sleep 999");
+    scenario.move_group("database", &active, &other, SLOW);
     let ended = left.wait_with_output().expect("its end");
     assert!(
         ended.status.code() == Some(125)
             && String::from_utf8_lossy(&ended.stderr).contains("leaving this node"),
         "{ended:?}"
     );
-    durable_writes_survive(&story);
-    story.end();
+    assert_durable_writes(&scenario);
+    scenario.end();
 }
 
 #[test]
 #[ignore = "long"]
 fn durable_writes_survive_on_xfs() {
-    let story =
-        migrated(CLUSTER.changed().with(&[("durable =", "file_system = \"xfs\"\ndurable =")]));
-    durable_writes_survive(&story);
-    story.end();
+    let scenario = boot_and_migrate(
+        CLUSTER.with_edits_applied().with(&[("durable =", "file_system = \"xfs\"\ndurable =")]),
+    );
+    assert_durable_writes(&scenario);
+    scenario.end();
 }
 
 #[test]
 #[ignore = "long"]
 fn hanging_job_is_not_started_twice_and_is_a_problem() {
-    let story = migrated(CLUSTER);
-    let active = story.serving(SLOW);
-    let before = story.now();
-    shell(&story, "echo > /data/hang");
-    story.says(&active, "job shop/slow is skipped", before, 2 * SLOW);
-    has_problem(&story, &active, &["job-failed", "was stopped at its `timeout`", "stuck"]);
-    shell(&story, "busybox rm /data/hang");
-    story.says(&active, "job shop/slow: its failure is cleared", before, SLOW);
-    story.settled();
-    story.end();
+    let scenario = boot_and_migrate(CLUSTER);
+    let active = scenario.wait_active(SLOW);
+    let before = scenario.now();
+    shell(&scenario, "echo > /data/hang");
+    scenario.wait_log(&active, "job shop/slow is skipped", before, 2 * SLOW);
+    wait_problem(&scenario, &active, &["job-failed", "was stopped at its `timeout`", "stuck"]);
+    shell(&scenario, "busybox rm /data/hang");
+    scenario.wait_log(&active, "job shop/slow: its failure is cleared", before, SLOW);
+    scenario.wait_settled();
+    scenario.end();
 }
 
 #[test]
 #[ignore = "long"]
 fn job_that_is_due_during_a_deploy_runs_once_afterwards() {
-    let story = migrated(CLUSTER);
-    let now: u64 = shell(&story, "busybox date +%s").trim().parse().expect("a time");
+    let scenario = boot_and_migrate(CLUSTER);
+    let now: u64 = shell(&scenario, "busybox date +%s").trim().parse().expect("a time");
     let due = (now + 45).next_multiple_of(60);
     // In Tokyo, nine hours ahead.
     let job = format!(
@@ -238,22 +243,22 @@ fn job_that_is_due_during_a_deploy_runs_once_afterwards() {
     let start = format!(
         "[\"-c\", \"until [ $(busybox date +%s) -ge {ready} ]; do sleep 1; done; [ -e /data/index.html ] && exec busybox httpd"
     );
-    let original = std::fs::read_to_string(story.cluster_file()).expect("the file");
-    let desk = Desk::new("due-job", CLUSTER);
+    let original = std::fs::read_to_string(scenario.cluster_file()).expect("the file");
+    let workdir = OperatorDir::new("due-job", CLUSTER);
     let with_job = original.replace("job = [", &job);
     let slow = with_job.replace("[\"-c\", \"[ -e /data/index.html ] && exec busybox httpd", &start);
     for text in [with_job, slow] {
-        let file = desk.file(&[], "");
+        let file = workdir.write_cluster_file(&[], "");
         std::fs::write(&file, text).expect("a file");
-        assert_eq!(Desk::kodo(&story, &["apply", "--yes"], &file).code, 0);
+        assert_eq!(OperatorDir::kodo(&scenario, &["apply", "--yes"], &file).code, 0);
     }
-    story.waits("the job's result", SLOW, |_| {
-        let list = story.kodo(&["jobs"]).text;
+    scenario.wait_for("the job's result", SLOW, |_| {
+        let list = scenario.kodo(&["jobs"]).text;
         list.lines()
             .any(|line| line.contains("shop/once") && line.contains("succeeded"))
             .then_some(())
     });
-    let runs = shell(&story, "cat /data/runs");
+    let runs = shell(&scenario, "cat /data/runs");
     assert!(runs.trim().parse::<u64>().is_ok_and(|time| time >= ready), "{runs}");
-    story.measured();
+    scenario.end_unchecked();
 }

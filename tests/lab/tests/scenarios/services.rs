@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::Duration;
 
-use kodo_tests_lab::{GROUP, PAIR, Story, Variant, Way, get, named};
+use kodo_tests_lab::{ExpectedOutcome, FileEdits, GROUP, PAIR, Scenario, find_named, get};
 
 use crate::reload::{WARNTIME, longest_silence};
 
@@ -25,13 +25,13 @@ pub(crate) const ROGUE: &str = concat!(
 );
 /// The example's service is the rogue program, which is probed for a page with a certain text. Its
 /// group leaves a node at the second failure.
-const MISBEHAVES: Variant = &[
+const MISBEHAVES: FileEdits = &[
     ("kind = \"builtin\"", ROGUE),
     ("path = \"/\"\n", "path = \"/\"\nstatus = 200\nbody = \"served\"\n"),
     ("migration_threshold = 3", "migration_threshold = 2"),
 ];
 /// The rogue program ignores TERM, and is probed only for a connection.
-const STUBBORN: Variant = &[
+const STUBBORN: FileEdits = &[
     (
         "kind = \"builtin\"",
         concat!("program = \"", env!("CARGO_BIN_EXE_rogue"), "\"\narguments = [\"stubborn\"]"),
@@ -41,7 +41,7 @@ const STUBBORN: Variant = &[
 
 /// The rogue program with shell commands beside it: one prepares it, one probes it, and one runs
 /// before its stop.
-const BESIDE: Variant = &[
+const WITH_HOOKS: FileEdits = &[
     (
         "kind = \"builtin\"",
         concat!(
@@ -62,19 +62,20 @@ const BESIDE: Variant = &[
 ];
 
 /// The service runs on both nodes, and the VIP leads clients to one of them.
-const EVERYWHERE: Variant = &[("kind = \"builtin\"", "mode = \"everywhere\"\nkind = \"builtin\"")];
+const EVERYWHERE: FileEdits =
+    &[("kind = \"builtin\"", "mode = \"everywhere\"\nkind = \"builtin\"")];
 
 /// The example's `stop_timeout`. The supervisor's time limit for a kill is added to it.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
-fn begin(variant: Variant) -> Story {
-    Story::sized(PAIR.with(variant), MEMORY_MB).up()
+fn start_pair(variant: FileEdits) -> Scenario {
+    Scenario::powered_off_with_memory(PAIR.with(variant), MEMORY_MB).boot_and_settle()
 }
 
 /// Requests a path from a node's own service. Returns all data until the server closes the
 /// connection or falls silent.
-pub(crate) fn ask(story: &Story, node: &str, path: &str) -> String {
-    get(story.lab.own_port(node).expect("a node on the LAN"), path, SOON)
+pub(crate) fn get_from_node(scenario: &Scenario, node: &str, path: &str) -> String {
+    get(scenario.lab.own_port(node).expect("a node on the LAN"), path, SOON)
 }
 
 /// The service accepts connections and never answers. The probe fails, and the service is killed
@@ -82,20 +83,20 @@ pub(crate) fn ask(story: &Story, node: &str, path: &str) -> String {
 #[test]
 #[ignore = "long"]
 fn service_hangs() {
-    let story = begin(MISBEHAVES);
-    let (active, standby) = story.roles(SOON);
-    let first = story.now();
-    ask(&story, &active, "/hang");
-    story.says(&active, "web: runs again", first, SOON);
-    story.served_by(&active, SOON);
-    println!("service-hangs: outage in place {:?}", story.outage(first));
-    story.settled();
-    let second = story.now();
-    story.simulate("--stop web");
-    ask(&story, &active, "/hang");
-    story.served_by(&standby, SOON);
-    println!("service-hangs: outage with move {:?}", story.outage(second));
-    story.end();
+    let scenario = start_pair(MISBEHAVES);
+    let (active, standby) = scenario.wait_roles(SOON);
+    let first = scenario.now();
+    get_from_node(&scenario, &active, "/hang");
+    scenario.wait_log(&active, "web: runs again", first, SOON);
+    scenario.wait_served_by(&active, SOON);
+    println!("service-hangs: outage in place {:?}", scenario.outage(first));
+    scenario.wait_settled();
+    let second = scenario.now();
+    scenario.simulate("--stop web");
+    get_from_node(&scenario, &active, "/hang");
+    scenario.wait_served_by(&standby, SOON);
+    println!("service-hangs: outage with move {:?}", scenario.outage(second));
+    scenario.end();
 }
 
 /// The service ignores TERM. Only the address of an unguarded group is exclusive, so the other node
@@ -103,42 +104,42 @@ fn service_hangs() {
 #[test]
 #[ignore = "long"]
 fn stuck_stop() {
-    let story = begin(STUBBORN);
-    let (active, heir) = story.roles(SOON);
-    story.simulate(&format!("--move {GROUP}={heir}"));
-    let before = story.now();
-    let asked = story.admin(&active).move_group(GROUP, &heir);
+    let scenario = start_pair(STUBBORN);
+    let (active, successor) = scenario.wait_roles(SOON);
+    scenario.simulate(&format!("--move {GROUP}={successor}"));
+    let before = scenario.now();
+    let asked = scenario.admin(&active).move_group(GROUP, &successor);
     asked.expect("agreed");
-    story.served_by(&heir, SOON);
-    println!("stuck-stop: outage {:?}", story.outage(before));
+    scenario.wait_served_by(&successor, SOON);
+    println!("stuck-stop: outage {:?}", scenario.outage(before));
     let stopped = format!("{GROUP}: stopped");
-    story.says(&active, "service web was killed by signal 9", before, SOON);
-    story.says(&active, &stopped, before, SOON);
-    let took = story.now().at.saturating_sub(before.at);
+    scenario.wait_log(&active, "service web was killed by signal 9", before, SOON);
+    scenario.wait_log(&active, &stopped, before, SOON);
+    let took = scenario.now().at.saturating_sub(before.at);
     println!("stuck-stop: down after {took:?}");
     assert!(took >= STOP_TIMEOUT, "killed early: {took:?}");
-    story.end();
+    scenario.end();
 }
 
 /// Hooks see the same files as the service, and get the reason for their run.
 #[test]
 #[ignore = "long"]
 fn beside_a_service() {
-    let story = begin(BESIDE);
-    let (active, standby) = story.roles(SOON);
-    story.says(&active, "prepared for START", story.began(), SOON);
-    let lost = story.now();
-    ask(&story, &active, "/forget");
-    story.says(&active, "its `command` exited with status 1", lost, SOON);
-    story.says(&active, "prepared for RECOVER", lost, SOON);
-    story.says(&active, "web: runs again", lost, SOON);
-    story.settled();
-    let moved = story.now();
-    story.moves(GROUP, &active, &standby, SOON);
-    story.says(&active, "asked to end: STOP", moved, SOON);
-    story.says(&standby, "prepared for MOVE", moved, SOON);
-    story.settled();
-    story.end();
+    let scenario = start_pair(WITH_HOOKS);
+    let (active, standby) = scenario.wait_roles(SOON);
+    scenario.wait_log(&active, "prepared for START", scenario.start_mark(), SOON);
+    let lost = scenario.now();
+    get_from_node(&scenario, &active, "/forget");
+    scenario.wait_log(&active, "its `command` exited with status 1", lost, SOON);
+    scenario.wait_log(&active, "prepared for RECOVER", lost, SOON);
+    scenario.wait_log(&active, "web: runs again", lost, SOON);
+    scenario.wait_settled();
+    let moved = scenario.now();
+    scenario.move_group(GROUP, &active, &standby, SOON);
+    scenario.wait_log(&active, "asked to end: STOP", moved, SOON);
+    scenario.wait_log(&standby, "prepared for MOVE", moved, SOON);
+    scenario.wait_settled();
+    scenario.end();
 }
 
 /// The service runs on both nodes. If the node that serves clients fails, the instance on the other
@@ -146,22 +147,22 @@ fn beside_a_service() {
 #[test]
 #[ignore = "long"]
 fn everywhere() {
-    let story = Story::begin(EVERYWHERE);
-    let (active, standby) = story.roles(SOON);
-    runs_everywhere(&story, &active);
-    let killed = story.now();
-    story.simulate(&format!("--crash web={active}"));
-    story.drill(&active, "service-kill");
-    story.served_by(&standby, SOON);
-    println!("everywhere, crashed: outage {:?}", story.outage(killed));
-    runs_everywhere(&story, &standby);
-    story.settled();
-    let cut = story.now();
-    story.power_loss(&standby, &active, SOON);
-    println!("everywhere, power loss: outage {:?}", story.outage(cut));
-    let started = story.said(&active, "web: starting", cut);
+    let scenario = Scenario::start_pair(EVERYWHERE);
+    let (active, standby) = scenario.wait_roles(SOON);
+    wait_ready_everywhere(&scenario, &active);
+    let killed = scenario.now();
+    scenario.simulate(&format!("--crash web={active}"));
+    scenario.drill(&active, "service-kill");
+    scenario.wait_served_by(&standby, SOON);
+    println!("everywhere, crashed: outage {:?}", scenario.outage(killed));
+    wait_ready_everywhere(&scenario, &standby);
+    scenario.wait_settled();
+    let cut = scenario.now();
+    scenario.cut_power(&standby, &active, SOON);
+    println!("everywhere, power loss: outage {:?}", scenario.outage(cut));
+    let started = scenario.has_logged(&active, "web: starting", cut);
     assert!(!started, "it ran already");
-    story.end();
+    scenario.end();
 }
 
 /// A planned move of a VIP whose service runs on both nodes. Connections end on the node on which
@@ -169,16 +170,16 @@ fn everywhere() {
 #[test]
 #[ignore = "long"]
 fn a_planned_move_loses_no_request() {
-    let story = Story::begin(EVERYWHERE);
-    let mut active = story.serving(SOON);
+    let scenario = Scenario::start_pair(EVERYWHERE);
+    let mut active = scenario.wait_active(SOON);
     for _ in 0..4 {
-        runs_everywhere(&story, &active);
-        story.settled();
-        let next = story.other(&active);
-        story.moves_unnoticed(&active, &next);
+        wait_ready_everywhere(&scenario, &active);
+        scenario.wait_settled();
+        let next = scenario.other_node(&active);
+        scenario.move_without_failed_request(&active, &next);
         active = next;
     }
-    story.end();
+    scenario.end();
 }
 
 /// An operator reverses a move while the service still runs on the first node. The way back does
@@ -186,36 +187,38 @@ fn a_planned_move_loses_no_request() {
 #[test]
 #[ignore = "long"]
 fn reversed_move_loses_no_request() {
-    let story = Story::begin(&[]);
-    let (home, away) = story.roles(SOON);
-    let acts = [("stop", &home), ("start", &away), ("stop", &away), ("start", &home)]
+    let scenario = Scenario::start_pair(&[]);
+    let (home, away) = scenario.wait_roles(SOON);
+    let actions = [("stop", &home), ("start", &away), ("stop", &away), ("start", &home)]
         .map(|(act, node)| format!("{act} {GROUP} on {node}"));
     for _ in 0..3 {
-        story.simulate_one_of(&[Way::Documented(&acts.each_ref().map(String::as_str))]);
-        let before = story.now();
-        story.admin(&home).move_group(GROUP, &away).expect("accepted");
-        story.says(&away, &format!("{GROUP}: started"), before, SOON);
-        let reversed = story.now();
-        story.admin(&home).move_group(GROUP, &home).expect("accepted");
-        story.says(&home, &format!("{GROUP}: started"), reversed, SOON);
-        let took = story.now().at.saturating_sub(reversed.at);
-        story.says(&away, &format!("{GROUP}: stopped"), reversed, SOON);
-        story.settled();
+        scenario.simulate_one_of(&[ExpectedOutcome::Documented(
+            &actions.each_ref().map(String::as_str),
+        )]);
+        let before = scenario.now();
+        scenario.admin(&home).move_group(GROUP, &away).expect("accepted");
+        scenario.wait_log(&away, &format!("{GROUP}: started"), before, SOON);
+        let reversed = scenario.now();
+        scenario.admin(&home).move_group(GROUP, &home).expect("accepted");
+        scenario.wait_log(&home, &format!("{GROUP}: started"), reversed, SOON);
+        let took = scenario.now().at.saturating_sub(reversed.at);
+        scenario.wait_log(&away, &format!("{GROUP}: stopped"), reversed, SOON);
+        scenario.wait_settled();
 
-        story.lab.hold_questions(true);
-        story.waits("the last answer", SOON, |lab| lab.client().is_idle().then_some(()));
-        story.lab.hold_questions(false);
+        scenario.lab.pause_probes(true);
+        scenario.wait_for("the last answer", SOON, |lab| lab.client().is_idle().then_some(()));
+        scenario.lab.pause_probes(false);
         println!("reversed-move: back after {took:?}");
-        assert_eq!(story.lab.client().failures(before.at), [], "requests failed");
+        assert_eq!(scenario.lab.client().failures(before.at), [], "requests failed");
         assert!(took < Duration::from_secs(5), "the way back took {took:?}");
     }
-    story.end();
+    scenario.end();
 }
 
 /// Waits until every node reports an instance that is ready for clients.
-fn runs_everywhere(story: &Story, asked: &str) {
-    story.status(asked, "web ready on both nodes", SOON, |status| {
-        let www = named(&status["groups"], GROUP)?;
+fn wait_ready_everywhere(scenario: &Scenario, asked: &str) {
+    scenario.wait_status(asked, "web ready on both nodes", SOON, |status| {
+        let www = find_named(&status["groups"], GROUP)?;
         (www["promotion"].as_array()?.len() == 2).then_some(())
     });
 }
@@ -225,41 +228,41 @@ fn runs_everywhere(story: &Story, asked: &str) {
 #[test]
 #[ignore = "long"]
 fn starved() {
-    let story = begin(MISBEHAVES);
-    let (active, standby) = story.roles(SOON);
-    let first = story.now();
-    ask(&story, &active, "/bomb");
-    story.says(&active, "web: runs again", first, SOON);
-    story.served_by(&active, SOON);
-    println!("starved: outage by forks {:?}", story.outage(first));
-    story.settled();
-    let second = story.now();
-    story.simulate("--stop web");
-    ask(&story, &active, "/eat");
-    story.served_by(&standby, SOON);
-    println!("starved: outage by memory {:?}", story.outage(second));
-    let silence = longest_silence(&story, first);
+    let scenario = start_pair(MISBEHAVES);
+    let (active, standby) = scenario.wait_roles(SOON);
+    let first = scenario.now();
+    get_from_node(&scenario, &active, "/bomb");
+    scenario.wait_log(&active, "web: runs again", first, SOON);
+    scenario.wait_served_by(&active, SOON);
+    println!("starved: outage by forks {:?}", scenario.outage(first));
+    scenario.wait_settled();
+    let second = scenario.now();
+    scenario.simulate("--stop web");
+    get_from_node(&scenario, &active, "/eat");
+    scenario.wait_served_by(&standby, SOON);
+    println!("starved: outage by memory {:?}", scenario.outage(second));
+    let silence = longest_silence(&scenario, first);
     println!("starved: longest silence of a node on a cable {silence:?}");
-    assert!(silence < WARNTIME, "a beat was missed: {silence:?}");
-    story.end();
+    assert!(silence < WARNTIME, "a heartbeat was missed: {silence:?}");
+    scenario.end();
 }
 
 /// The successful attempts in a report of the rogue program. Fails if an attempt is missing.
-pub(crate) fn report(text: &str) -> BTreeSet<String> {
+pub(crate) fn successful_attempts(text: &str) -> BTreeSet<String> {
     let after = |word: &'static str| text.lines().filter_map(move |line| line.strip_prefix(word));
     let reached: BTreeSet<String> = after("REACHED ").map(str::to_owned).collect();
     let refused = after("refused ").filter_map(|line| line.split_once(": "));
     let tried = refused.map(|(what, _)| what.to_owned());
     let tried: BTreeSet<String> = tried.chain(reached.clone()).collect();
     println!("an intruder tried {} ways", tried.len());
-    for wanted in TRIED {
+    for wanted in REQUIRED_ATTEMPTS {
         assert!(tried.contains(wanted), "{wanted} was not tried: {tried:?}");
     }
     reached
 }
 
 /// The attempts that every report must contain.
-const TRIED: [&str; 30] = [
+const REQUIRED_ATTEMPTS: [&str; 30] = [
     "reading /etc/kodo/cluster.toml",
     "reading /srv",
     "reading /sys/fs/cgroup/services",
@@ -303,7 +306,7 @@ fn an_intruder_that_nothing_holds_is_told() {
     let own = env!("CARGO_BIN_EXE_rogue");
     let output = Command::new("unshare").args(["--mount", "--uts", own, "reach"]).output();
     let output = output.expect("unshare, of util-linux");
-    let reached = report(&String::from_utf8_lossy(&output.stdout));
+    let reached = successful_attempts(&String::from_utf8_lossy(&output.stdout));
     for wanted in [
         "reading /srv",
         "making a file in its root",
@@ -317,11 +320,11 @@ fn an_intruder_that_nothing_holds_is_told() {
         "another root directory",
         "the host name",
     ] {
-        let told = reached.contains(wanted);
-        assert!(told, "{wanted} is not told: {reached:?}");
+        let is_reported = reached.contains(wanted);
+        assert!(is_reported, "{wanted} is not reported: {reached:?}");
     }
     for wanted in ["seeing process", "the memory of"] {
-        let told = reached.iter().any(|what| what.starts_with(wanted));
-        assert!(told, "{wanted}: {reached:?}");
+        let is_reported = reached.iter().any(|what| what.starts_with(wanted));
+        assert!(is_reported, "{wanted}: {reached:?}");
     }
 }

@@ -8,12 +8,12 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
 use kodo_qemu::Options;
-use kodo_tests_lab::{Cluster, Story};
+use kodo_tests_lab::{Cluster, Scenario};
 
 /// Time for an empty database, a copy, or a boot, under emulation.
 pub(crate) const SLOW: Duration = Duration::from_secs(180);
 /// Seconds after which the client gives up a connection, as to a dead node.
-const PATIENCE: &str = "5";
+const TIMEOUT_SECONDS: &str = "5";
 /// Added to the lab's nice value for a client.
 const NICE: &str = "15";
 /// Pause after a connection that failed.
@@ -32,53 +32,54 @@ const CROWD: usize = 200;
 
 /// A database behind a port of this host.
 #[derive(Clone, Copy)]
-pub(crate) struct Server {
+pub(crate) struct Database {
     port: u16,
     is_mariadb: bool,
 }
 
-pub(crate) struct Client {
-    pub(crate) server: Server,
+/// A client that writes numbered records in the background.
+pub(crate) struct RecordWriter {
+    pub(crate) server: Database,
     /// `None` after each connection.
-    news: Receiver<Option<Acknowledged>>,
+    acknowledgements: Receiver<Option<Acknowledged>>,
     seen: Vec<Acknowledged>,
 }
 
 /// Boots a cluster, and writes to it until the client is dropped.
-pub(crate) fn start(cluster: Cluster) -> (Story, Client) {
-    let story = dark(cluster);
-    story.lab.power_on_all().expect("power");
-    let client = Client::start(&story);
-    (story, client)
+pub(crate) fn start(cluster: Cluster) -> (Scenario, RecordWriter) {
+    let scenario = powered_off(cluster);
+    scenario.lab.power_on_all().expect("power");
+    let client = RecordWriter::start(&scenario);
+    (scenario, client)
 }
 
 /// A cluster with all machines off.
-pub(crate) fn dark(cluster: Cluster) -> Story {
-    Story::dark_on(cluster, machines)
+pub(crate) fn powered_off(cluster: Cluster) -> Scenario {
+    Scenario::powered_off(cluster, database_hardware)
 }
 
 /// Fits the machines and the lab's client to a database.
-pub(crate) fn machines(options: &mut Options) {
+pub(crate) fn database_hardware(options: &mut Options) {
     options.memory_mb = MEMORY_MB;
     options.probe.connect_only();
 }
 
-impl Client {
+impl RecordWriter {
     /// Waits for the database, and writes until it is dropped.
-    pub(crate) fn start(story: &Story) -> Client {
-        Client::resting(story, 0)
+    pub(crate) fn start(scenario: &Scenario) -> RecordWriter {
+        RecordWriter::start_with_pauses(scenario, 0)
     }
 
-    /// The same with a pause after each connection, `rest` times as long as the connection took.
-    /// That leaves the node a share of its processor, whatever the host's speed.
-    pub(crate) fn resting(story: &Story, rest: u32) -> Client {
-        story.serving(SLOW);
-        let port = story.lab.client().port().expect("a VIP");
-        let server = Server { port, is_mariadb: story.lab.options().service_ports == [3306] };
+    /// Like `start`, with a pause after each connection, `rest` times as long as the connection
+    /// took. That leaves the node a share of its processor, whatever the host's speed.
+    pub(crate) fn start_with_pauses(scenario: &Scenario, rest: u32) -> RecordWriter {
+        scenario.wait_active(SLOW);
+        let port = scenario.lab.client().port().expect("a VIP");
+        let server = Database { port, is_mariadb: scenario.lab.options().service_ports == [3306] };
         // Both databases take this statement for a namespace of tables.
         let table = "create schema if not exists lab; create table if not exists lab.records (n int primary key)";
-        story.waits("a table", SLOW, |_| server.sql(table));
-        let (sender, news) = channel();
+        scenario.wait_for("a table", SLOW, |_| server.sql(table));
+        let (sender, acknowledgements) = channel();
         std::thread::spawn(move || {
             (0..).try_for_each(|n| {
                 let began = Instant::now();
@@ -87,24 +88,24 @@ impl Client {
                 Some(())
             })
         });
-        Client { server, news, seen: Vec::new() }
+        RecordWriter { server, acknowledgements, seen: Vec::new() }
     }
 
     /// Waits for new acknowledged records. Fails unless the database has them, and all earlier
     /// ones.
-    pub(crate) fn has_lost_nothing(&mut self, story: &Story, after: &str) {
+    pub(crate) fn assert_nothing_lost(&mut self, scenario: &Scenario, after: &str) {
         let before = self.seen.len().saturating_sub(1);
         let start = Instant::now();
-        self.seen.extend(self.news.try_iter().flatten());
+        self.seen.extend(self.acknowledgements.try_iter().flatten());
         let enough = self.seen.len() + RECORDS as usize;
         while self.seen.len() < enough {
             assert!(start.elapsed() < SLOW, "{after}: nothing is acknowledged");
-            self.seen.extend(self.news.recv().expect("the client"));
+            self.seen.extend(self.acknowledgements.recv().expect("the client"));
         }
-        let there =
-            story.waits("the records", SLOW, |_| self.server.sql("select n from lab.records"));
-        let there: BTreeSet<u32> = there.lines().map(|n| n.parse().expect("a number")).collect();
-        let lost = self.seen.iter().filter(|(record, _)| !there.contains(record));
+        let stored = scenario
+            .wait_for("the records", SLOW, |_| self.server.sql("select n from lab.records"));
+        let stored: BTreeSet<u32> = stored.lines().map(|n| n.parse().expect("a number")).collect();
+        let lost = self.seen.iter().filter(|(record, _)| !stored.contains(record));
         assert_eq!(lost.count(), 0, "{after}: acknowledged records are lost");
         let gaps = self.seen[before..].windows(2).map(|pair| pair[1].1 - pair[0].1);
         println!(
@@ -114,7 +115,7 @@ impl Client {
     }
 }
 
-impl Server {
+impl Database {
     /// The database's client, which is killed after so many seconds.
     fn client(self, seconds: &str) -> Command {
         let mut command = Command::new("timeout");
@@ -132,7 +133,7 @@ impl Server {
 
     /// Writes over one connection. The client prints a number only after its commit. `None` if
     /// nobody listens any more.
-    fn write(self, first: u32, news: &Sender<Option<Acknowledged>>) -> Option<()> {
+    fn write(self, first: u32, acknowledgements: &Sender<Option<Acknowledged>>) -> Option<()> {
         let inserts = (first..first + RECORDS).map(|n| {
             if self.is_mariadb {
                 format!("-einsert into lab.records values ({n}); select {n};")
@@ -140,23 +141,23 @@ impl Server {
                 format!("-cinsert into lab.records values ({n}) returning n")
             }
         });
-        let client = self.client(PATIENCE).args(inserts).stdout(Stdio::piped()).spawn();
+        let client = self.client(TIMEOUT_SECONDS).args(inserts).stdout(Stdio::piped()).spawn();
         let mut client = client.expect("timeout");
         let lines = BufReader::new(client.stdout.take().expect("a pipe")).lines();
         // After an error `mariadb` prints the statement.
         for number in lines.map_while(|line| line.ok()?.parse().ok()) {
-            let _ = news.send(Some((number, Instant::now())));
+            let _ = acknowledgements.send(Some((number, Instant::now())));
         }
         if !client.wait().expect("its end").success() {
             std::thread::park_timeout(RETRY);
         }
-        news.send(None).ok()
+        acknowledgements.send(None).ok()
     }
 
     /// The output of a statement; `None` if it was not acknowledged.
     pub(crate) fn sql(self, statement: &str) -> Option<String> {
         let option = if self.is_mariadb { "-e" } else { "-c" };
-        let done = self.client(PATIENCE).args([option, statement]).output();
+        let done = self.client(TIMEOUT_SECONDS).args([option, statement]).output();
         let done = done.expect("timeout, of coreutils");
         assert_ne!(done.status.code(), Some(127), "the database's client is missing");
         done.status.success().then(|| String::from_utf8_lossy(&done.stdout).into_owned())
@@ -164,7 +165,7 @@ impl Server {
 
     /// Lets many clients connect to PostgreSQL at once. Those that get a connection keep it until
     /// each of the others was refused, and for some health checks more.
-    pub(crate) fn overload(self, story: &Story) {
+    pub(crate) fn overload(self, scenario: &Scenario) {
         let connect = |_| {
             let mut client = self.client("600");
             client.args(["-cselect 1", "-f-"]).stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -177,7 +178,7 @@ impl Server {
         let served = crowd.iter_mut().map(is_served).filter(|served| *served).count();
         println!("{served} of {CROWD} clients got a connection");
         assert!(0 < served && served < CROWD, "the connections are used up");
-        story.watch(Duration::from_secs(10));
+        scenario.run_for(Duration::from_secs(10));
         crowd.iter_mut().for_each(|client| drop(client.stdin.take()));
         crowd.iter_mut().for_each(|client| drop(client.wait()));
     }

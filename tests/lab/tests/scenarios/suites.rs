@@ -13,10 +13,10 @@ use kodo_image::cache::Cache;
 use kodo_image::program::Programs;
 use kodo_image::progress::Silent;
 use kodo_image::{Request, plan};
-use kodo_tests_lab::{BOOKWORM, PAIR, Story, Variant, brought, command};
+use kodo_tests_lab::{BOOKWORM, FileEdits, PAIR, Scenario, brought, command};
 
 use crate::firmware::Firmware;
-use crate::media::{DISK, Place};
+use crate::media::{DISK, MachineDir};
 
 const SOON: Duration = Duration::from_secs(15);
 
@@ -38,7 +38,7 @@ fn keygen(home: &Path, words: &[&str]) {
 }
 
 /// A directory with the files that the examples name.
-fn home() -> tempfile::TempDir {
+fn example_dir() -> tempfile::TempDir {
     let home = tempfile::tempdir().expect("a directory");
     keygen(home.path(), &["cluster.key"]);
     keygen(home.path(), &["--token", "anna", "operators.tokens"]);
@@ -70,7 +70,7 @@ fn every_example_builds_from_both_suites() {
                 .replace(BOOKWORM.0, BOOKWORM.1)
                 .replace("\ndebian = [\"postgresql-17\"]", "\n#");
         }
-        let home = home();
+        let home = example_dir();
         let file = home.path().join(example.file_name().expect("a name"));
         if text.contains("\ntls = \"required\"") {
             std::fs::write(&file, &text).expect("a file");
@@ -97,7 +97,7 @@ fn every_recipe_of_an_agent_builds_from_bookworm() {
         "recipe = \"lsb\"\nlsb = \"mini-httpd\"\ndebian = [\"mini-httpd\"]\n",
         "recipe = \"resource-d\"\nresource_d = \"Delay\"\n",
     ] {
-        let file = brought::pair_with(home.path(), service);
+        let file = brought::write_pair_file(home.path(), service);
         let text = std::fs::read_to_string(&file).expect("text").replace(BOOKWORM.0, BOOKWORM.1);
         build(&file, text.replace("\npath = ", "\n# path = "), &home.path().join("out"), None);
     }
@@ -107,7 +107,7 @@ fn every_recipe_of_an_agent_builds_from_bookworm() {
 #[ignore = "long"]
 fn build_from_a_lock_file_is_identical() {
     let home = tempfile::tempdir().expect("a directory");
-    let file = brought::pair_with(home.path(), "recipe = \"nginx\"\n");
+    let file = brought::write_pair_file(home.path(), "recipe = \"nginx\"\n");
     let text = std::fs::read_to_string(&file).expect("text");
     let [first, second] = ["first", "second"].map(|name| home.path().join(name));
     let written = build(&file, text.clone(), &first, None);
@@ -121,23 +121,23 @@ fn build_from_a_lock_file_is_identical() {
 #[test]
 #[ignore = "long"]
 fn nginx_from_bookworm_fails_over_with_the_console_on_the_second_port() {
-    const NGINX: Variant = &[
+    const NGINX: FileEdits = &[
         BOOKWORM,
         ("[cluster]\n", "[cluster]\nconsole = \"ttyS1\"\n"),
         ("device = \"ttyS1\"", "device = \"ttyS0\""),
         ("kind = \"builtin\"", "recipe = \"nginx\""),
     ];
-    let story = Story::on(PAIR.with(NGINX), |machines| machines.memory_mb = 192);
-    let (active, standby) = story.roles(SOON);
-    story.says(&active, "of cluster web", story.began(), SOON);
-    story.power_loss(&active, &standby, SOON);
-    story.end();
+    let scenario = Scenario::start_on(PAIR.with(NGINX), |machines| machines.memory_mb = 192);
+    let (active, standby) = scenario.wait_roles(SOON);
+    scenario.wait_log(&active, "of cluster web", scenario.start_mark(), SOON);
+    scenario.cut_power(&active, &standby, SOON);
+    scenario.end();
 }
 
 #[test]
 #[ignore = "long"]
 fn disk_from_bookworm_with_microcode_boots_by_bios_and_with_secure_boot() {
-    const WORDS: Variant = &[BOOKWORM, ("[cluster]\n", "[cluster]\nmicrocode = \"amd\"\n")];
+    const WORDS: FileEdits = &[BOOKWORM, ("[cluster]\n", "[cluster]\nmicrocode = \"amd\"\n")];
     let image = kodo_tests_lab::disk(PAIR.with(WORDS), "bookworm");
     // shim refuses a GRUB of an earlier generation, once a machine has booted a current shim.
     let start = &std::fs::read(&image).expect("the image")[..16 << 20];
@@ -152,6 +152,6 @@ fn disk_from_bookworm_with_microcode_boots_by_bios_and_with_secure_boot() {
     let start = String::from_utf8_lossy(&initramfs[..1024]);
     assert!(start.starts_with("070701") && start.contains("kernel/x86/microcode/AuthenticAMD.bin"));
     for firmware in [Firmware::Bios, Firmware::SecureBoot] {
-        Place::of(&image, "bookworm-machine").serves(firmware, DISK);
+        MachineDir::of(&image, "bookworm-machine").assert_serves(firmware, DISK);
     }
 }

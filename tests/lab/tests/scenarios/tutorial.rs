@@ -51,7 +51,7 @@ fn the_tutorial_prints_what_it_shows() {
         let output = if line == "kodo lab" {
             let mut lab = shell(&format!("exec {line} --port {PORT} >terminal 2>&1"));
             let lab = running.insert(FirstTerminal(lab.stdin(Stdio::piped()).spawn().expect("sh")));
-            started(lab, &home.path().join("terminal"), &shown)
+            wait_started(lab, &home.path().join("terminal"), &shown)
         } else {
             let output = shell(line).output().expect("sh");
             let text = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -59,7 +59,7 @@ fn the_tutorial_prints_what_it_shows() {
             text
         };
         println!("$ {line}\n{output}");
-        if let Some(missing) = missing(&shown, &output) {
+        if let Some(missing) = first_missing_line(&shown, &output) {
             wrong += &format!("`{line}` does not print: {missing}\n");
         }
     }
@@ -80,12 +80,12 @@ fn steps() -> Vec<(&'static str, Vec<&'static str>)> {
 }
 
 /// Waits until the lab has printed these lines or has exited. Returns its output.
-fn started(lab: &mut FirstTerminal, terminal: &Path, shown: &[&str]) -> String {
+fn wait_started(lab: &mut FirstTerminal, terminal: &Path, shown: &[&str]) -> String {
     let deadline = Instant::now() + START;
     loop {
         let exited = lab.0.try_wait().expect("a child").is_some();
         let output = std::fs::read_to_string(terminal).unwrap_or_default();
-        if missing(shown, &output).is_none() {
+        if first_missing_line(shown, &output).is_none() {
             return output;
         }
         assert!(!exited && Instant::now() < deadline, "the lab did not start:\n{output}");
@@ -94,20 +94,21 @@ fn started(lab: &mut FirstTerminal, terminal: &Path, shown: &[&str]) -> String {
 }
 
 /// The first of the lines shown that the output lacks.
-fn missing<'a>(shown: &[&'a str], output: &str) -> Option<&'a str> {
-    let mut lines = output.lines().map(normal);
+fn first_missing_line<'a>(shown: &[&'a str], output: &str) -> Option<&'a str> {
+    let mut lines = output.lines().map(normalize);
     let mut expected = shown.iter().copied().filter(|line| !matches!(line.trim(), "" | "…"));
-    expected.find(|line| !lines.any(|printed| fits(&normal(line), &printed)))
+    expected.find(|line| !lines.any(|printed| line_matches(&normalize(line), &printed)))
 }
 
-fn fits(shown: &str, printed: &str) -> bool {
+/// Whether a printed line equals a line of the tutorial, in which `…` stands for any text.
+fn line_matches(shown: &str, printed: &str) -> bool {
     let Some((first, rest)) = shown.split_once('…') else { return shown == printed };
     let Some(after) = printed.strip_prefix(first) else { return false };
-    (0..=after.len()).filter_map(|at| after.get(at..)).any(|tail| fits(rest, tail))
+    (0..=after.len()).filter_map(|at| after.get(at..)).any(|tail| line_matches(rest, tail))
 }
 
 /// A line with single spaces, and with `0` for each number that is not a part of a name.
-fn normal(line: &str) -> String {
+fn normalize(line: &str) -> String {
     let mut text = String::new();
     let mut in_number = false;
     for c in line.split_whitespace().collect::<Vec<_>>().join(" ").chars() {

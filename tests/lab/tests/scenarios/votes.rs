@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use kodo_qemu::Parting;
-use kodo_tests_lab::{GROUP, Story, THREE, VOTER, WITNESS, Way, named};
+use kodo_tests_lab::{ExpectedOutcome, GROUP, Scenario, THREE, VOTER, WITNESS, find_named};
 
 /// Time for a change of views and its consequences, in the lab profile under emulation.
 const SOON: Duration = Duration::from_secs(20);
@@ -22,198 +22,201 @@ const STEADY: Duration = Duration::from_secs(20);
 #[test]
 #[ignore = "long"]
 fn three_nodes_split_and_lose_power() {
-    let story = Story::of(THREE);
-    standby_is_alone(&story);
-    active_is_alone(&story);
-    let active = story.serving(SOON);
-    let third = story.other(&active);
-    let last = story.last_other(&active);
-    apart(&story, &Parting::between(&active, &last), &third, STEADY);
-    apart(&story, &Parting::one_way(&active, &last), &third, STEADY / 2);
-    active_loses_power(&story);
-    story.end();
+    let scenario = Scenario::start(THREE);
+    isolate_standby(&scenario);
+    isolate_active(&scenario);
+    let active = scenario.wait_active(SOON);
+    let third = scenario.other_node(&active);
+    let last = scenario.last_other_node(&active);
+    check_partial_partition(&scenario, &Parting::between(&active, &last), &third, STEADY);
+    check_partial_partition(&scenario, &Parting::one_way(&active, &last), &third, STEADY / 2);
+    power_cycle_active(&scenario);
+    scenario.end();
 }
 
 #[test]
 #[ignore = "long"]
 fn voter_decides_a_split() {
-    let story = Story::of(VOTER);
-    standby_is_alone(&story);
-    active_is_alone(&story);
-    let active = story.serving(SOON);
-    let standby = story.other(&active);
-    let voter = story.last_other(&active);
-    apart(&story, &Parting::between(&active, &standby), &voter, STEADY);
+    let scenario = Scenario::start(VOTER);
+    isolate_standby(&scenario);
+    isolate_active(&scenario);
+    let active = scenario.wait_active(SOON);
+    let standby = scenario.other_node(&active);
+    let voter = scenario.last_other_node(&active);
+    check_partial_partition(&scenario, &Parting::between(&active, &standby), &voter, STEADY);
     // The split may have left out another node than before.
-    let (active, standby) = story.roles(SOON);
-    apart(&story, &Parting::one_way(&standby, &active), &voter, STEADY / 2);
-    let (active, standby) = story.roles(SOON);
-    apart(&story, &Parting::between(&active, &voter), &standby, STEADY / 2);
-    story.end();
+    let (active, standby) = scenario.wait_roles(SOON);
+    check_partial_partition(&scenario, &Parting::one_way(&standby, &active), &voter, STEADY / 2);
+    let (active, standby) = scenario.wait_roles(SOON);
+    check_partial_partition(&scenario, &Parting::between(&active, &voter), &standby, STEADY / 2);
+    scenario.end();
 }
 
 #[test]
 #[ignore = "long"]
 fn voter_and_active_lose_power() {
-    let story = Story::of(VOTER);
-    let active = story.serving(SOON);
-    let voter = story.last_other(&active);
-    let before = story.now();
-    story.simulate(&format!("--fail {voter}"));
-    story.lab.power_off(&voter).expect("power off");
-    sees_dead(&story, &active, &voter);
-    story.undisturbed(&active, before);
+    let scenario = Scenario::start(VOTER);
+    let active = scenario.wait_active(SOON);
+    let voter = scenario.last_other_node(&active);
+    let before = scenario.now();
+    scenario.simulate(&format!("--fail {voter}"));
+    scenario.lab.power_off(&voter).expect("power off");
+    wait_declared_dead(&scenario, &active, &voter);
+    scenario.assert_undisturbed(&active, before);
 
     // Each node has one vote of three. The active node stops to serve, and the standby does not
     // start.
-    let split = story.now();
-    story.simulate_cut_off(&active);
-    story.isolate(&active);
-    story.nobody_serves(SOON);
-    story.watch(STEADY / 4);
-    assert_eq!(story.takeovers(split), [""; 0]);
-    let healed = story.now();
+    let split = scenario.now();
+    scenario.simulate_cut_off(&active);
+    scenario.isolate(&active);
+    scenario.wait_unserved(SOON);
+    scenario.run_for(STEADY / 4);
+    assert_eq!(scenario.takeovers(split), [""; 0]);
+    let healed = scenario.now();
     // After a loss of quorum, either node may be the first to start the group.
     let starts = |node: &str| format!("start {GROUP} on {node}");
     let one = starts(&active);
-    let other = starts(&story.other(&active));
-    story.simulate_one_of(&[Way::Documented(&[&one]), Way::Documented(&[&other])]);
-    story.lab.heal_all();
-    story.serving(SOON);
-    println!("two of three again: outage {:?}", story.outage(healed));
+    let other = starts(&scenario.other_node(&active));
+    scenario.simulate_one_of(&[
+        ExpectedOutcome::Documented(&[&one]),
+        ExpectedOutcome::Documented(&[&other]),
+    ]);
+    scenario.lab.heal_all();
+    scenario.wait_active(SOON);
+    println!("two of three again: outage {:?}", scenario.outage(healed));
 
-    story.power_back(&voter);
-    active_loses_power(&story);
-    story.end();
+    scenario.restore_power(&voter);
+    power_cycle_active(&scenario);
+    scenario.end();
 }
 
 #[test]
 #[ignore = "boots machines"]
 fn witness_decides_a_split() {
-    let story = Story::of(WITNESS);
-    standby_is_alone(&story);
+    let scenario = Scenario::start(WITNESS);
+    isolate_standby(&scenario);
 
     // Neither the other node nor the witness hears the active node, but clients do.
-    let (active, heir) = story.roles(SOON);
-    let split = story.now();
-    story.simulate_cut_off(&active);
-    story.isolate(&active);
+    let (active, successor) = scenario.wait_roles(SOON);
+    let split = scenario.now();
+    scenario.simulate_cut_off(&active);
+    scenario.isolate(&active);
     let unheard = Parting::between(&active, WITNESS_HOST);
-    story.lab.part(&unheard).expect("the witness's host");
-    story.served_by(&heir, SOON);
-    println!("all-paths-cut: outage {:?}", story.outage(split));
-    let healed = story.now();
-    story.simulate(&format!("--join {active}"));
-    story.lab.heal_all();
-    story.settled();
-    story.healed_well(&heir, healed);
-    assert_eq!(story.takeovers(split), [heir.as_str()]);
+    scenario.lab.part(&unheard).expect("the witness's host");
+    scenario.wait_served_by(&successor, SOON);
+    println!("all-paths-cut: outage {:?}", scenario.outage(split));
+    let healed = scenario.now();
+    scenario.simulate(&format!("--join {active}"));
+    scenario.lab.heal_all();
+    scenario.wait_settled();
+    scenario.assert_clean_heal(&successor, healed);
+    assert_eq!(scenario.takeovers(split), [successor.as_str()]);
 
     // Only one direction is cut, for a long time. There is one owner all the time.
-    let active = heir;
-    let before = story.now();
-    let mute = Parting::one_way(&active, &story.other(&active));
+    let active = successor;
+    let before = scenario.now();
+    let mute = Parting::one_way(&active, &scenario.other_node(&active));
     // Both nodes reach the witness.
-    story.simulate_one_of(&[Way::Documented(&[]), Way::CutOff(&active)]);
-    story.lab.part(&mute).expect("nodes");
-    story.watch(STEADY);
-    let owner = story.serving(SOON);
-    let moves = story.takeovers(before);
-    println!("{mute}: {owner} serves, outage {:?}", story.outage(before));
+    scenario.simulate_one_of(&[ExpectedOutcome::Documented(&[]), ExpectedOutcome::CutOff(&active)]);
+    scenario.lab.part(&mute).expect("nodes");
+    scenario.run_for(STEADY);
+    let owner = scenario.wait_active(SOON);
+    let moves = scenario.takeovers(before);
+    println!("{mute}: {owner} serves, outage {:?}", scenario.outage(before));
     assert!(moves.len() <= 1, "flapping: {moves:?}");
-    let healed = story.now();
-    story.simulate(&format!("--join {}", story.other(&owner)));
-    story.lab.heal_all();
-    story.settled();
-    story.healed_well(&owner, healed);
-    story.end();
+    let healed = scenario.now();
+    scenario.simulate(&format!("--join {}", scenario.other_node(&owner)));
+    scenario.lab.heal_all();
+    scenario.wait_settled();
+    scenario.assert_clean_heal(&owner, healed);
+    scenario.end();
 }
 
 /// Cuts the active node's power, and restores it.
-fn active_loses_power(story: &Story) {
-    let (active, heir) = story.roles(SOON);
-    let cut = story.now();
-    story.power_loss(&active, &heir, SOON);
-    println!("power-loss: outage {:?}", story.outage(cut));
-    story.power_back(&active);
-    assert_eq!(story.serving(SOON), heir, "failback is manual: it stays");
-    assert_eq!(story.takeovers(cut), [heir]);
+fn power_cycle_active(scenario: &Scenario) {
+    let (active, successor) = scenario.wait_roles(SOON);
+    let cut = scenario.now();
+    scenario.cut_power(&active, &successor, SOON);
+    println!("power-loss: outage {:?}", scenario.outage(cut));
+    scenario.restore_power(&active);
+    assert_eq!(scenario.wait_active(SOON), successor, "failback is manual: it stays");
+    assert_eq!(scenario.takeovers(cut), [successor]);
 }
 
 /// The standby hears no other node. Nothing moves, neither then nor after the heal.
-fn standby_is_alone(story: &Story) {
-    let (active, standby) = story.roles(SOON);
-    let before = story.now();
-    story.simulate_cut_off(&standby);
-    story.isolate(&standby);
-    sees_dead(story, &active, &standby);
-    story.simulate(&format!("--join {standby}"));
-    story.lab.heal_all();
-    story.settled();
-    story.undisturbed(&active, before);
+fn isolate_standby(scenario: &Scenario) {
+    let (active, standby) = scenario.wait_roles(SOON);
+    let before = scenario.now();
+    scenario.simulate_cut_off(&standby);
+    scenario.isolate(&standby);
+    wait_declared_dead(scenario, &active, &standby);
+    scenario.simulate(&format!("--join {standby}"));
+    scenario.lab.heal_all();
+    scenario.wait_settled();
+    scenario.assert_undisturbed(&active, before);
 }
 
 /// The active node hears no other node, while clients still reach it. It stops answering, then the
 /// other node serves, and still does after the heal.
-fn active_is_alone(story: &Story) {
-    let (active, heir) = story.roles(SOON);
-    let split = story.now();
-    story.simulate_cut_off(&active);
-    story.isolate(&active);
-    story.served_by(&heir, SOON);
-    println!("all-paths-cut: outage {:?}", story.outage(split));
-    let healed = story.now();
-    story.simulate(&format!("--join {active}"));
-    story.lab.heal_all();
-    story.settled();
-    story.healed_well(&heir, healed);
-    assert_eq!(story.takeovers(split), [heir]);
+fn isolate_active(scenario: &Scenario) {
+    let (active, successor) = scenario.wait_roles(SOON);
+    let split = scenario.now();
+    scenario.simulate_cut_off(&active);
+    scenario.isolate(&active);
+    scenario.wait_served_by(&successor, SOON);
+    println!("all-paths-cut: outage {:?}", scenario.outage(split));
+    let healed = scenario.now();
+    scenario.simulate(&format!("--join {active}"));
+    scenario.lab.heal_all();
+    scenario.wait_settled();
+    scenario.assert_clean_heal(&successor, healed);
+    assert_eq!(scenario.takeovers(split), [successor]);
 }
 
 /// Two of three nodes do not hear each other, and the third hears both. There is one view without
 /// one of the two, for as long as the split lasts.
-fn apart(story: &Story, parting: &Parting, third: &str, time: Duration) {
-    let before = story.now();
-    let nodes = story.nodes();
+fn check_partial_partition(scenario: &Scenario, parting: &Parting, third: &str, time: Duration) {
+    let before = scenario.now();
+    let nodes = scenario.nodes();
     let two: Vec<&String> = nodes.iter().filter(|node| **node != *third).collect();
-    story.simulate_one_of(&[Way::CutOff(two[0]), Way::CutOff(two[1])]);
-    story.lab.part(parting).expect("nodes");
+    scenario.simulate_one_of(&[ExpectedOutcome::CutOff(two[0]), ExpectedOutcome::CutOff(two[1])]);
+    scenario.lab.part(parting).expect("nodes");
     // The third node stays a member of each view. The service moves at most once.
-    story.status(third, "a view of two nodes", SOON, |status| {
+    scenario.wait_status(third, "a view of two nodes", SOON, |status| {
         (status["view"]["members"].as_array()?.len() == 2).then_some(())
     });
-    let active = served_by_a_member(story, third);
-    let view = story.view(third);
-    let steady = story.now();
-    story.watch(time);
-    assert_eq!(story.view(third), view, "one view all the time");
-    story.undisturbed(&active, steady);
-    println!("{parting}: view {view}, outage {:?}", story.outage(before));
-    assert!(story.takeovers(before).len() <= 1);
+    let active = wait_served_by_member(scenario, third);
+    let view = scenario.view(third);
+    let steady = scenario.now();
+    scenario.run_for(time);
+    assert_eq!(scenario.view(third), view, "one view all the time");
+    scenario.assert_undisturbed(&active, steady);
+    println!("{parting}: view {view}, outage {:?}", scenario.outage(before));
+    assert!(scenario.takeovers(before).len() <= 1);
 
-    let healed = story.now();
+    let healed = scenario.now();
     let out = two.iter().find(|node| {
         let members = view["members"].as_array().expect("members");
         !members.iter().any(|member| *member == ***node)
     });
-    story.simulate(&format!("--join {}", out.expect("one is left out")));
-    story.lab.heal_all();
-    story.settled();
-    story.healed_well(&active, healed);
+    scenario.simulate(&format!("--join {}", out.expect("one is left out")));
+    scenario.lab.heal_all();
+    scenario.wait_settled();
+    scenario.assert_clean_heal(&active, healed);
 }
 
 /// Waits until a member of a node's view serves.
-fn served_by_a_member(story: &Story, node: &str) -> String {
-    story.status(node, "a member that serves", SOON, |status| {
-        let active = story.serving(SOON);
+fn wait_served_by_member(scenario: &Scenario, node: &str) -> String {
+    scenario.wait_status(node, "a member that serves", SOON, |status| {
+        let active = scenario.wait_active(SOON);
         let members = status["view"]["members"].as_array()?;
-        members.iter().any(|m| *m == *active).then_some(active)
+        members.iter().any(|member| *member == *active).then_some(active)
     })
 }
 
 /// Waits until a node considers another one dead.
-fn sees_dead(story: &Story, node: &str, dead: &str) {
-    story.status(node, &format!("{dead} dead"), BOOT, |status| {
-        (named(&status["nodes"], dead)?["role"] == "dead").then_some(())
+fn wait_declared_dead(scenario: &Scenario, node: &str, dead: &str) {
+    scenario.wait_status(node, &format!("{dead} dead"), BOOT, |status| {
+        (find_named(&status["nodes"], dead)?["role"] == "dead").then_some(())
     });
 }

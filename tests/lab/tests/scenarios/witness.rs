@@ -4,35 +4,35 @@
 
 use std::time::Duration;
 
-use kodo_tests_lab::{Story, WITNESS};
+use kodo_tests_lab::{Scenario, WITNESS};
 
 const SOON: Duration = Duration::from_secs(20);
 
 #[test]
 #[ignore = "long"]
 fn witness_restarts_and_is_lost() {
-    let story = Story::of(WITNESS);
-    let holder = story.serving(SOON);
-    let since = story.now();
-    story.lab.stop_witness();
-    for node in story.nodes() {
-        story.says(&node, "the witness does not answer", since, SOON);
+    let scenario = Scenario::start(WITNESS);
+    let holder = scenario.wait_active(SOON);
+    let since = scenario.now();
+    scenario.lab.stop_witness();
+    for node in scenario.nodes() {
+        scenario.wait_log(&node, "the witness does not answer", since, SOON);
     }
-    assert_eq!(story.serving(SOON), holder);
-    story.start_witness(WITNESS);
-    for node in story.nodes() {
-        story.says(&node, "the witness was restarted", since, SOON);
+    assert_eq!(scenario.wait_active(SOON), holder);
+    scenario.start_witness(WITNESS);
+    for node in scenario.nodes() {
+        scenario.wait_log(&node, "the witness was restarted", since, SOON);
     }
-    story.settled();
+    scenario.wait_settled();
     // The loss of the witness's cable has no effect except in the log.
-    story.cut(&["lan-witness"]);
-    for node in story.nodes() {
-        story.status(&node, "no answer", SOON, |status| {
+    scenario.cut(&["lan-witness"]);
+    for node in scenario.nodes() {
+        scenario.wait_status(&node, "no answer", SOON, |status| {
             (status["witness"]["reachable"] == false).then_some(())
         });
     }
-    story.heal(&["lan-witness"]);
-    story.settled();
-    assert!(story.outage(since) < Duration::from_secs(2));
-    story.end();
+    scenario.heal(&["lan-witness"]);
+    scenario.wait_settled();
+    assert!(scenario.outage(since) < Duration::from_secs(2));
+    scenario.end();
 }

@@ -42,7 +42,7 @@ impl Bounds {
             deadtime: timing.deadtime,
             release,
             guard,
-            wait: wait(lease, release),
+            wait: takeover_wait(lease, release),
             lease_by_own_clock: timing.lease,
             lease,
             granted: plan.cluster.watchdog,
@@ -64,10 +64,11 @@ impl Bounds {
 
     /// W of a group.
     pub(crate) fn wait_of(&self, group: usize) -> Duration {
-        wait(self.lease, self.release_of(group))
+        takeover_wait(self.lease, self.release_of(group))
     }
 }
 
-fn wait(lease: Duration, release: Duration) -> Duration {
+/// W for this lease and this release time.
+fn takeover_wait(lease: Duration, release: Duration) -> Duration {
     (lease + release).mul_f64(1.01)
 }

@@ -9,23 +9,23 @@ use core::time::Duration;
 use kodo_engine::config::Timing;
 use kodo_engine::surface::Fatal;
 
-use crate::check::Found;
+use crate::check::Finding;
 use crate::clock::At;
 use crate::machine::Machine;
-use crate::plan::{Fault, Machine as Name, Mishap, On, Plan, Policy, Wire, Wish};
+use crate::plan::{CutScope, Fault, Machine as Name, Mishap, OperatorCommand, Plan, Policy, Wire};
 
 /// A deadline that has passed is noticed within this time.
-const AT_ONCE: Duration = Duration::from_millis(200);
+const NOTICE_DELAY: Duration = Duration::from_millis(200);
 /// The longest start, stop or fencing that a fault can have spoilt.
-const UNDER_WAY: Duration = Duration::from_secs(30);
+const LONGEST_OPERATION: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
-pub(crate) struct Causes {
+pub(crate) struct CauseChecker {
     plan: Plan,
     timing: Timing,
 }
 
-fn halts(fault: &Fault) -> bool {
+fn halts_pid1(fault: &Fault) -> bool {
     matches!(fault, Fault::Pause(_) | Fault::Stall(_) | Fault::Stuck(_) | Fault::Sluggish(..))
 }
 
@@ -33,51 +33,54 @@ fn delays_stop(fault: &Fault) -> bool {
     matches!(fault, Fault::Unkillable(_) | Fault::IgnoreTerm(_) | Fault::HookHang(_))
 }
 
-impl Causes {
-    pub(crate) fn new(plan: &Plan, timing: &Timing) -> Causes {
-        Causes { plan: plan.clone(), timing: *timing }
+impl CauseChecker {
+    pub(crate) fn new(plan: &Plan, timing: &Timing) -> CauseChecker {
+        CauseChecker { plan: plan.clone(), timing: *timing }
     }
 
     /// The faults that were active within this time.
-    fn recent(&self, now: At, within: Duration) -> impl Iterator<Item = &Fault> {
+    fn recent_faults(&self, now: At, within: Duration) -> impl Iterator<Item = &Fault> {
         let episodes = self.plan.episodes.iter();
         episodes
             .filter(move |episode| (episode.from..=episode.until + within).contains(&now))
             .map(|episode| &episode.fault)
     }
 
-    fn had(&self, now: At, id: usize, within: Duration, kind: fn(&Fault) -> bool) -> bool {
-        self.recent(now, within).any(|fault| fault.is_about(id) && kind(fault))
+    /// Whether a fault of this kind was active on a machine within this time.
+    fn had_fault(&self, now: At, id: usize, within: Duration, kind: fn(&Fault) -> bool) -> bool {
+        self.recent_faults(now, within).any(|fault| fault.concerns(id) && kind(fault))
     }
 
-    pub(crate) fn resets_itself(
+    /// Reports a self-reset that no recent fault explains.
+    pub(crate) fn check_self_reset(
         &self,
         now: At,
         id: usize,
         fatal: Fatal,
         machine: &Machine,
-    ) -> Found {
+    ) -> Finding {
         let is_explained = fatal == Fatal::HelperLost
-            || machine.is_net_busy(now, AT_ONCE)
-            || self.had(now, id, AT_ONCE + self.timing.release, halts)
-            || self.had(now, id, UNDER_WAY, delays_stop);
+            || machine.is_net_busy(now, NOTICE_DELAY)
+            || self.had_fault(now, id, NOTICE_DELAY + self.timing.release, halts_pid1)
+            || self.had_fault(now, id, LONGEST_OPERATION, delays_stop);
         (!is_explained)
             .then(|| ("reset", format!("{} resets itself ({fatal:?}) for no reason", Name(id))))
     }
 
-    pub(crate) fn member_failed(
+    /// Reports a failure of a volume, a service or a VIP that no recent fault explains.
+    pub(crate) fn check_member_failure(
         &self,
         now: At,
         id: usize,
         member: &str,
         machine: &Machine,
-    ) -> Found {
+    ) -> Finding {
         let is_explained = if member == "data" {
             // A mount may be overdue because its machine stalled.
-            self.had(now, id, AT_ONCE, halts)
+            self.had_fault(now, id, NOTICE_DELAY, halts_pid1)
         } else if member.starts_with("web") || member == "agent" {
             let at = machine.exit_due_at.filter(|_| member == "web").unwrap_or(now);
-            self.had(at, id, UNDER_WAY, |fault| {
+            self.had_fault(at, id, LONGEST_OPERATION, |fault| {
                 delays_stop(fault)
                     || matches!(
                         fault,
@@ -85,17 +88,18 @@ impl Causes {
                             | Fault::CrashLoop(..)
                             | Fault::ServiceHang(_)
                             | Fault::NoExec(_)
-                            | Fault::Operator(_, Wish::Drill)
+                            | Fault::Operator(_, OperatorCommand::Drill)
                     )
             })
             // A demotion keeps its deadline while the machine stalls, and a kill follows.
             || machine.demoted_at.is_some_and(|at| {
-                self.had(now, id, AT_ONCE, halts) && self.had(at + AT_ONCE, id, AT_ONCE, halts)
+                self.had_fault(now, id, NOTICE_DELAY, halts_pid1)
+                    && self.had_fault(at + NOTICE_DELAY, id, NOTICE_DELAY, halts_pid1)
             })
         } else {
-            machine.is_net_busy(now, AT_ONCE)
-                || self.had(now, id, AT_ONCE, halts)
-                || self.had(now, id, UNDER_WAY, |fault| {
+            machine.is_net_busy(now, NOTICE_DELAY)
+                || self.had_fault(now, id, NOTICE_DELAY, halts_pid1)
+                || self.had_fault(now, id, LONGEST_OPERATION, |fault| {
                     matches!(fault, Fault::Mishap(_, Mishap::PortVanishes))
                 })
         };
@@ -103,9 +107,9 @@ impl Causes {
     }
 
     /// With `ping`, a holder that reaches the ping group keeps its lease, whatever its peer does.
-    pub(crate) fn lease_lapsed(&self, now: At, id: usize) -> Found {
+    pub(crate) fn check_lapsed_lease(&self, now: At, id: usize) -> Finding {
         let is_harmless = |fault: &Fault| match *fault {
-            Fault::Apart { on, .. } => on == On::Heartbeats || on == On::Private,
+            Fault::Apart { on, .. } => on == CutScope::Heartbeats || on == CutScope::Private,
             Fault::Cut(wire) | Fault::Mute(wire, _) => wire != Wire::Host && wire != Wire::Lan(id),
             Fault::EatHeartbeats => true,
             Fault::PowerCut(other) | Fault::Crash(other, _) | Fault::Stall(other) => other != id,
@@ -113,15 +117,15 @@ impl Causes {
         };
         let is_needless = self.plan.cluster.policy == Policy::Ping
             && self.plan.wires.is_empty()
-            && self.recent(now, UNDER_WAY).all(is_harmless);
+            && self.recent_faults(now, LONGEST_OPERATION).all(is_harmless);
         is_needless.then(|| {
             ("14", format!("the lease of {} expires although its pings are answered", Name(id)))
         })
     }
 
     /// Nodes fence at different times, unless one of them is delayed.
-    pub(crate) fn fenced_each_other(&self, now: At) -> Found {
-        (!self.recent(now, UNDER_WAY).any(halts))
+    pub(crate) fn check_mutual_fencing(&self, now: At) -> Finding {
+        (!self.recent_faults(now, LONGEST_OPERATION).any(halts_pid1))
             .then(|| ("14", "the nodes power each other off, and stay off".to_owned()))
     }
 }

@@ -12,21 +12,21 @@ use kodo_engine::timing::is_too_slow;
 use kodo_engine::{Engine, GroupId, NodeId};
 
 use crate::cluster::{CROSSOVER_PORT, LAN_PORT};
-use crate::plan::{self, Fault, Part, Policy, Rule, Wire};
-use crate::wires::Net;
+use crate::plan::{self, Fault, MachineSet, Policy, Rule, Wire};
+use crate::wires::{HEARTBEAT, INWARD, Network, OTHER_FRAME, OUTWARD};
 use crate::world::World;
 
 impl World {
     /// A group that nobody serves, and a machine that could.
-    pub(crate) fn unserved(&self) -> Option<(usize, usize)> {
+    pub(crate) fn find_unserved_group(&self) -> Option<(usize, usize)> {
         let cluster = &self.plan.cluster;
         let now = self.now();
         let nodes = 0..cluster.nodes;
         let groups = 0..cluster.group_count();
         let serves = |id: usize, group| {
-            self.machines[id].speaks(group, now)
-                && !self.is_unsteady(id)
-                && (group > 0 || !self.is_blocked(id))
+            self.machines[id].answers_for_vip(group, now)
+                && !self.is_flapping(id)
+                && (group > 0 || !self.is_volume_blocked(id))
                 && self.machines[id].serves_clients(group, now)
                 && self.reaches(id, Wire::Host)
         };
@@ -34,11 +34,11 @@ impl World {
         // Row: a switch port has carrier but forwards nothing.
         let is_misled = |id: usize| {
             !cluster.pings
-                && self.wires.condition(Wire::Lan(id), true).plugged
+                && self.wires.condition(Wire::Lan(id), OUTWARD).plugged
                 && !self.reaches(id, Wire::Host)
         };
         // Row: the side with quorum runs other groups.
-        let holders: Part = nodes
+        let holders: MachineSet = nodes
             .clone()
             .filter(|id| groups.clone().any(|group| self.machines[*id].holds(group)))
             .collect();
@@ -47,17 +47,17 @@ impl World {
                 return None;
             }
             let sides = (1..1 << cluster.nodes)
-                .map(Part)
-                .filter(|side| side.0 & holders.0 == holders.0 && self.is_side(*side));
+                .map(MachineSet)
+                .filter(|side| side.0 & holders.0 == holders.0 && self.is_deciding_side(*side));
             // A majority that holds a group is not given up for a half with the witness either.
-            let is_majority = |side: Part| {
+            let is_majority = |side: MachineSet| {
                 2 * side.iter().map(|id| cluster.votes(id)).sum::<u32>() > cluster.all_votes()
             };
             let needs_majority = cluster.policy == Policy::Witness
                 && holders.0 != 0
                 && sides.clone().any(is_majority);
             let sides = sides.filter(|side| !needs_majority || is_majority(*side));
-            let able = sides.flat_map(Part::iter).find(|id| self.could_serve(*id, group))?;
+            let able = sides.flat_map(MachineSet::iter).find(|id| self.could_serve(*id, group))?;
             Some((group, able))
         })
     }
@@ -67,8 +67,8 @@ impl World {
     /// groups.
     fn is_rule_across_cut(&self, group: usize) -> bool {
         let cluster = &self.plan.cluster;
-        let nodes = || (0..cluster.nodes).filter(|id| self.machines[*id].answers());
-        let is_linked = |a, b| a == b || (self.is_heard(a, b) && self.is_heard(b, a));
+        let nodes = || (0..cluster.nodes).filter(|id| self.machines[*id].is_kernel_running());
+        let is_linked = |a, b| a == b || (self.heartbeats_pass(a, b) && self.heartbeats_pass(b, a));
         let bridges = |third| {
             let reached = || nodes().filter(move |id| is_linked(third, *id));
             reached().any(|a| reached().any(|b| !is_linked(a, b)))
@@ -84,14 +84,14 @@ impl World {
 
     /// A machine that could serve, is alone, serves nothing, and has no reason for that in its
     /// status.
-    pub(crate) fn unexplained(&self) -> Option<usize> {
+    pub(crate) fn find_unexplained_idle_node(&self) -> Option<usize> {
         let cluster = &self.plan.cluster;
         let now = self.now();
         (0..cluster.nodes).find(|id| {
             let machine = &self.machines[*id];
             let is_alone = || {
                 (0..cluster.nodes).all(|other| {
-                    other == *id || !self.machines[other].power || !self.is_heard(other, *id)
+                    other == *id || !self.machines[other].power || !self.heartbeats_pass(other, *id)
                 })
             };
             !machine.holds(0)
@@ -114,18 +114,18 @@ impl World {
     }
 
     /// Whether a machine's service keeps crashing, or its port keeps flapping.
-    fn is_unsteady(&self, id: usize) -> bool {
-        self.faults().any(|fault| {
+    fn is_flapping(&self, id: usize) -> bool {
+        self.active_faults().any(|fault| {
             matches!(*fault, Fault::CrashLoop(at, _) | Fault::Flap(Wire::Lan(at), _) if at == id)
         })
     }
 
     /// Whether groups may keep going to an unsteady machine. Row: failback is automatic, the group
     /// is a clone, or no other node can run it.
-    pub(crate) fn may_use_unsteady(&self, unserved: Option<usize>) -> bool {
+    pub(crate) fn may_use_flapping_node(&self, unserved: Option<usize>) -> bool {
         let cluster = &self.plan.cluster;
         let is_steady_holder =
-            |id: usize, group| self.machines[id].holds(group) && !self.is_unsteady(id);
+            |id: usize, group| self.machines[id].holds(group) && !self.is_flapping(id);
         let has_no_other_place = |group| !(0..cluster.nodes).any(|id| is_steady_holder(id, group));
         // Groups that must stay apart take turns on it, and none is served during the swap.
         let is_swapped = |group: usize| {
@@ -134,7 +134,7 @@ impl World {
                     if [one, other].contains(&group) && has_no_other_place(one + other - group))
             })
         };
-        (0..cluster.nodes).any(|id| self.is_unsteady(id))
+        (0..cluster.nodes).any(|id| self.is_flapping(id))
             && (cluster.auto_failback
                 || cluster.agents > 0
                 || (unserved.is_none_or(is_swapped)
@@ -145,10 +145,14 @@ impl World {
     pub(crate) fn is_quorum_flapping(&self) -> bool {
         let cluster = &self.plan.cluster;
         let is_needed = |id: usize| {
-            !(1..1 << cluster.nodes).map(Part).any(|it| !it.has(id) && self.is_side(it))
+            !(1..1 << cluster.nodes)
+                .map(MachineSet)
+                .any(|part| !part.has(id) && self.is_deciding_side(part))
         };
         !cluster.private
-            && self.faults().any(|it| matches!(*it, Fault::Flap(Wire::Lan(id), _) if is_needed(id)))
+            && self
+                .active_faults()
+                .any(|fault| matches!(*fault, Fault::Flap(Wire::Lan(id), _) if is_needed(id)))
     }
 
     /// Whether a flood takes the pings on which the lease of a lone node rests: "Pings during a
@@ -157,16 +161,17 @@ impl World {
         let keepalive = self.machines[0].config.engine.timing.keepalive;
         let takes_pings = |fault: &Fault| matches!(*fault, Fault::Flood(loss, delay) if loss > 0 || delay > keepalive);
         self.plan.cluster.policy == Policy::Ping
-            && self.faults().any(takes_pings)
-            && !self.is_side(Part(0b11))
+            && self.active_faults().any(takes_pings)
+            && !self.is_deciding_side(MachineSet(0b11))
     }
 
+    /// Whether a machine is allowed and able to serve a group, apart from quorum.
     fn could_serve(&self, id: usize, group: usize) -> bool {
         let cluster = &self.plan.cluster;
-        let ills = self.machines[id].ills;
+        let faults = self.machines[id].faults;
         let node = NodeId::from_index(id);
         let is_served = |group: usize| {
-            (0..cluster.nodes).any(|id| self.machines[id].holds(group) && !self.is_unsteady(id))
+            (0..cluster.nodes).any(|id| self.machines[id].holds(group) && !self.is_flapping(id))
         };
         // Row: a rule ties the group to another one.
         let is_bound_by_rule = |rule: &Rule| match *rule {
@@ -178,23 +183,25 @@ impl World {
             Rule::Worth(..) => false,
         };
         // Row: maintenance is on.
-        let is_pinned = self
-            .is_set(|engine| engine.maintenance() || !engine.managed(GroupId::from_index(group)));
+        let is_pinned = self.any_node_has(|engine| {
+            engine.maintenance() || !engine.managed(GroupId::from_index(group))
+        });
         cluster.prefer(group).contains(&id)
             && self.reaches(id, Wire::Host)
-            && !self.is_unsteady(id)
-            && !ills.no_servers
-            && !ills.no_session
+            && !self.is_flapping(id)
+            && !faults.no_servers
+            && !faults.no_session
             && !cluster.rules.iter().any(is_bound_by_rule)
-            && !self.is_set(|engine| {
-                engine.standby(node) || engine.sees_nodes(Duration::ZERO).quarantined.contains(node)
+            && !self.any_node_has(|engine| {
+                engine.standby(node)
+                    || engine.placement_nodes(Duration::ZERO).quarantined.contains(node)
             })
             && (!is_pinned || self.was_interrupted(id, group))
             && (group > 0 || self.must_serve(id))
     }
 
     /// Whether any node has an operator's setting.
-    fn is_set(&self, setting: impl Fn(&Engine) -> bool) -> bool {
+    fn any_node_has(&self, setting: impl Fn(&Engine) -> bool) -> bool {
         self.machines.iter().flat_map(|machine| &machine.node).any(|node| setting(node.engine()))
     }
 
@@ -203,12 +210,13 @@ impl World {
         self.facts.interrupted.get(&group) == Some(&id)
     }
 
-    fn is_side(&self, side: Part) -> bool {
+    /// Whether these nodes all reach each other, and the policy lets them run groups.
+    fn is_deciding_side(&self, side: MachineSet) -> bool {
         let cluster = &self.plan.cluster;
         let is_linked = |id: usize| {
-            self.machines[id].answers()
+            self.machines[id].is_kernel_running()
                 && !self.is_refused_after_pause(id)
-                && side.without(id).iter().all(|to| self.is_heard(id, to))
+                && side.without(id).iter().all(|to| self.heartbeats_pass(id, to))
         };
         let votes = 2 * side.iter().map(|id| cluster.votes(id)).sum::<u32>();
         let breaks_tie = || match cluster.policy {
@@ -228,10 +236,10 @@ impl World {
     }
 
     /// Row: a node returns after `kodo takeover-anyway`. It needs a majority of the others.
-    fn may_readmit(&self, side: Part) -> bool {
+    fn may_readmit(&self, side: MachineSet) -> bool {
         let cluster = &self.plan.cluster;
         let is_counted = |id: &usize| {
-            !self.is_set(|engine| {
+            !self.any_node_has(|engine| {
                 engine.view().is_some_and(|view| view.written_off.contains(NodeId::from_index(*id)))
             })
         };
@@ -253,13 +261,13 @@ impl World {
 
     /// Rows: the peer cannot be fenced, or both nodes have booted since the cut.
     fn may_fence(&self, id: usize) -> bool {
-        self.faults().all(|fault| *fault != Fault::NoFence(1 - id))
+        self.active_faults().all(|fault| *fault != Fault::NoFence(1 - id))
             && (!self.machines[1 - id].power || self.machines[id].has_met)
     }
 
     /// Whether heartbeats pass from one machine to another on any path.
-    pub(crate) fn is_heard(&self, from: usize, to: usize) -> bool {
-        self.paths(from, to).next().is_some()
+    pub(crate) fn heartbeats_pass(&self, from: usize, to: usize) -> bool {
+        self.heartbeat_paths(from, to).next().is_some()
     }
 
     /// Row: the last path is a serial link that is too slow for the lease.
@@ -268,10 +276,10 @@ impl World {
         let Timing { lease, keepalive, .. } = file.timing;
         let is_up = |port: u8| (0..2).all(|id| self.machines[id].ports[usize::from(port)].carrier);
         let has_ethernet = |from: usize| {
-            self.paths(from, 1 - from).any(|net| match net {
-                Net::Lan => is_up(LAN_PORT),
-                Net::Private => is_up(CROSSOVER_PORT),
-                Net::Line | Net::Mirror => false,
+            self.heartbeat_paths(from, 1 - from).any(|net| match net {
+                Network::Lan => is_up(LAN_PORT),
+                Network::Private => is_up(CROSSOVER_PORT),
+                Network::Line | Network::Mirror => false,
             })
         };
         file.paths.iter().any(|path| is_too_slow(lease, keepalive, path.keepalive))
@@ -279,33 +287,36 @@ impl World {
     }
 
     /// The networks on which heartbeats pass from one machine to another.
-    fn paths(&self, from: usize, to: usize) -> impl Iterator<Item = Net> {
+    fn heartbeat_paths(&self, from: usize, to: usize) -> impl Iterator<Item = Network> {
         let cluster = &self.plan.cluster;
         let wires = &self.wires;
         let is_pair = cluster.nodes == 2;
-        let lan = wires.carries(Wire::Lan(from), true)
-            && wires.carries(Wire::Lan(to), false)
-            && (cluster.udp || self.faults().all(|fault| *fault != Fault::EatHeartbeats));
+        let lan = wires.carries(Wire::Lan(from), OUTWARD)
+            && wires.carries(Wire::Lan(to), INWARD)
+            && (cluster.udp || self.active_faults().all(|fault| *fault != Fault::EatHeartbeats));
         let private = cluster.private
             && if is_pair {
                 wires.carries(Wire::Crossover, from == 0)
             } else {
-                wires.carries(Wire::Private(from), true) && wires.carries(Wire::Private(to), false)
+                wires.carries(Wire::Private(from), OUTWARD)
+                    && wires.carries(Wire::Private(to), INWARD)
             };
         let line = self.machines[from].lines.iter().any(|end| {
             end.peer == to
                 && wires.carries(if is_pair { Wire::Serial } else { Wire::Line(end.line) }, end.out)
         });
-        [(lan, Net::Lan), (private, Net::Private), (line, Net::Line)].into_iter().filter_map(
-            move |(works, net)| (works && wires.joined(net, from, to, true)).then_some(net),
-        )
+        [(lan, Network::Lan), (private, Network::Private), (line, Network::Line)]
+            .into_iter()
+            .filter_map(move |(works, net)| {
+                (works && wires.are_connected(net, from, to, HEARTBEAT)).then_some(net)
+            })
     }
 
     /// Whether a machine and the station at a cable reach each other.
     pub(crate) fn reaches(&self, id: usize, cable: Wire) -> bool {
         let station = if cable == Wire::Host { plan::HOST } else { plan::WITNESS };
         [(id, station, true), (station, id, false)].into_iter().all(|(from, to, out)| {
-            self.wires.joined(Net::Lan, from, to, false)
+            self.wires.are_connected(Network::Lan, from, to, OTHER_FRAME)
                 && self.wires.carries(Wire::Lan(id), out)
                 && self.wires.carries(cable, out)
         })

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use super::Found;
+use super::Finding;
 use crate::plan::Machine as Name;
 
 /// By machine and port: the last heartbeat sent.
 #[derive(Debug, Default)]
-pub(crate) struct Doubled(BTreeMap<(usize, u8), Vec<u8>>);
+pub(crate) struct DuplicateChecker(BTreeMap<(usize, u8), Vec<u8>>);
 
-impl Doubled {
+impl DuplicateChecker {
     /// Checks a heartbeat that leaves a port.
-    pub(crate) fn beats(&mut self, id: usize, port: u8, bytes: &[u8]) -> Found {
+    pub(crate) fn check_sent_heartbeat(&mut self, id: usize, port: u8, bytes: &[u8]) -> Finding {
         let last = self.0.insert((id, port), bytes.to_vec());
         (last.as_deref() == Some(bytes)).then(|| {
             let name = Name(id);

@@ -8,14 +8,14 @@ use core::time::Duration;
 use kodo_engine::config::Timing;
 use kodo_engine::limits;
 
-use crate::check::liveness::Liveness;
+use crate::check::liveness::LivenessChecker;
 use crate::clock::At;
 use crate::facts::Facts;
-use crate::plan::{FOR_GOOD, Fault, Machine as Name, Plan, Policy};
-use crate::story::Vip;
+use crate::plan::{FOREVER, Fault, Machine as Name, Plan, Policy};
+use crate::story::VipName;
 
 #[derive(Debug)]
-pub(crate) struct Endurance {
+pub(crate) struct EnduranceChecker {
     /// The cluster must have settled by then, and stay so for this long.
     due: At,
     span: Duration,
@@ -23,28 +23,30 @@ pub(crate) struct Endurance {
     unserved_at: At,
 }
 
-impl Endurance {
+impl EnduranceChecker {
     /// It has the time of a healed cluster. In addition, a node that boots waits for the missing
     /// ones, and may have to fence them.
-    pub(crate) fn new(plan: &Plan, timing: &Timing) -> Endurance {
-        let mut due =
-            plan.healed + Liveness::new(plan, timing).bound() + timing.linkwait + timing.initdead;
+    pub(crate) fn new(plan: &Plan, timing: &Timing) -> EnduranceChecker {
+        let mut due = plan.healed
+            + LivenessChecker::new(plan, timing).bound()
+            + timing.linkwait
+            + timing.initdead;
         if plan.cluster.policy == Policy::Fence {
             due += limits::FENCE_AGAIN * 2;
         }
-        for episode in plan.episodes.iter().filter(|episode| episode.until == FOR_GOOD) {
+        for episode in plan.episodes.iter().filter(|episode| episode.until == FOREVER) {
             due += match episode.fault {
                 Fault::CrashLoop(_, period) => period * u32::from(plan.cluster.migration_threshold),
                 Fault::Flap(_, period) => period * 4,
                 _ => Duration::ZERO,
             };
         }
-        Endurance { due, span: plan.endures.unwrap_or_default(), unserved_at: plan.healed }
+        EnduranceChecker { due, span: plan.endures.unwrap_or_default(), unserved_at: plan.healed }
     }
 
     /// Checks the cluster once. True if it has served calmly for long enough. If it `may_flap`,
     /// only its machines must stay up.
-    pub(crate) fn look(
+    pub(crate) fn check(
         &mut self,
         now: At,
         unserved: Option<(usize, usize)>,
@@ -56,12 +58,13 @@ impl Endurance {
             if now > self.due {
                 return Err(format!(
                     "nobody serves the {}, although {} could",
-                    Vip(group),
+                    VipName(group),
                     Name(able)
                 ));
             }
         }
-        let taken = facts.tenures.last().filter(|_| !may_flap).map_or(At::ZERO, |it| it.from);
+        let taken =
+            facts.tenures.last().filter(|_| !may_flap).map_or(At::ZERO, |tenure| tenure.from);
         let ended = facts.ends.last().map(|end| end.at).unwrap_or_default();
         if ended > self.due {
             Err("machines keep going down".to_owned())

@@ -9,94 +9,101 @@ use core::time::Duration;
 
 use kodo_engine::{Engine, GroupId, NodeId};
 
-use crate::check::Found;
-use crate::check::hearing::Hearing;
+use crate::check::Finding;
+use crate::check::hearing::HeartbeatTracker;
 use crate::clock::At;
 use crate::machine::Machine;
 use crate::plan::Plan;
 
 /// Interval between two readings.
-const EVERY: Duration = Duration::from_millis(40);
+const READ_INTERVAL: Duration = Duration::from_millis(40);
 /// How long the separate decisions of two halves show in each other's status.
-const MEMORY: Duration = Duration::from_secs(3);
+const SPLIT_VISIBLE_FOR: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
-pub(crate) struct Epochs {
+pub(crate) struct EpochChecker {
     next: Vec<At>,
-    said: Vec<Said>,
+    reported: Vec<ReportedEpochs>,
     groups: usize,
 }
 
+/// The epochs that one incarnation reported last.
 #[derive(Clone, Debug, Default)]
-struct Said {
+struct ReportedEpochs {
     view: u64,
     /// By group: the tenure's epoch, and its holder.
     tenures: Vec<(u64, Option<NodeId>)>,
 }
 
-impl Epochs {
-    pub(crate) fn new(plan: &Plan) -> Epochs {
+impl EpochChecker {
+    pub(crate) fn new(plan: &Plan) -> EpochChecker {
         let machines = plan.machines.len();
         let groups = plan.cluster.group_count();
-        let said = Said { view: 0, tenures: vec![(0, None); groups] };
-        Epochs { next: vec![Duration::ZERO; machines], said: vec![said; machines], groups }
+        let reported = ReportedEpochs { view: 0, tenures: vec![(0, None); groups] };
+        EpochChecker {
+            next: vec![Duration::ZERO; machines],
+            reported: vec![reported; machines],
+            groups,
+        }
     }
 
-    pub(crate) fn life_begins(&mut self, id: usize) {
-        self.said[id].view = 0;
-        self.said[id].tenures.fill((0, None));
+    pub(crate) fn handle_boot(&mut self, id: usize) {
+        self.reported[id].view = 0;
+        self.reported[id].tenures.fill((0, None));
     }
 
-    pub(crate) fn wants(&mut self, now: At, id: usize) -> bool {
+    /// Whether a machine's reading is due. If so, sets the time of the next one.
+    pub(crate) fn take_turn(&mut self, now: At, id: usize) -> bool {
         let due = now >= self.next[id];
         if due {
-            self.next[id] = now + EVERY;
+            self.next[id] = now + READ_INTERVAL;
         }
         due
     }
 
-    pub(crate) fn look(
+    /// Reads a node's epochs, and compares them with its last ones.
+    pub(crate) fn check(
         &mut self,
         now: At,
         id: usize,
         engine: &Engine,
         machines: &[Machine],
-        hearing: &Hearing,
-    ) -> Found {
-        let parted = |old: &NodeId, new: &NodeId| {
+        hearing: &HeartbeatTracker,
+    ) -> Finding {
+        let were_partitioned = |old: &NodeId, new: &NodeId| {
             let old = old.index();
             let new = new.index();
             [(old, new), (id, old), (id, new)]
                 .into_iter()
-                .any(|(a, b)| hearing.parted(now, a, b, MEMORY, machines))
+                .any(|(a, b)| hearing.were_partitioned(now, a, b, SPLIT_VISIBLE_FOR, machines))
         };
-        let said = &mut self.said[id];
-        let view = engine.view().map_or(said.view, |view| view.epoch);
+        let reported = &mut self.reported[id];
+        let view = engine.view().map_or(reported.view, |view| view.epoch);
         let mut found = None;
-        if view < said.view {
-            found = Some(format!("view epoch fell from {} to {view}", said.view));
+        if view < reported.view {
+            found = Some(format!("view epoch fell from {} to {view}", reported.view));
         }
-        said.view = view;
-        for (group, (tenure, holder)) in said.tenures.iter_mut().enumerate().take(self.groups) {
-            let says = engine.group(GroupId::from_index(group));
+        reported.view = view;
+        for (group, (tenure, holder)) in reported.tenures.iter_mut().enumerate().take(self.groups) {
+            let status = engine.group(GroupId::from_index(group));
             let number = group + 1;
-            if says.epoch < *tenure {
-                let epoch = says.epoch;
+            if status.epoch < *tenure {
+                let epoch = status.epoch;
                 found =
                     Some(format!("tenure epoch of group {number} fell from {tenure} to {epoch}"));
-            } else if let (Some(old), Some(new)) = (&*holder, &says.holder)
+            } else if let (Some(old), Some(new)) = (&*holder, &status.holder)
                 && old != new
-                && says.epoch <= *tenure
-                && !parted(old, new)
+                && status.epoch <= *tenure
+                && !were_partitioned(old, new)
             {
                 found = Some(format!(
                     "group {number} went from {old:?} to {new:?} under epoch {} after {tenure}",
-                    says.epoch
+                    status.epoch
                 ));
             }
-            *tenure = says.epoch;
-            if says.holder.is_some() {
-                *holder = says.holder;
+            *tenure = status.epoch;
+            if status.holder.is_some() {
+                *holder = status.holder;
             }
         }
         found.map(|text| ("4", text))

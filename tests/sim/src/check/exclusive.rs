@@ -14,23 +14,23 @@
 
 use core::time::Duration;
 
-use crate::check::Found;
+use crate::check::Finding;
 use crate::check::bounds::{Bounds, YIELD};
-use crate::check::hearing::Hearing;
+use crate::check::hearing::HeartbeatTracker;
 use crate::clock::At;
-use crate::machine::{Ills, Machine};
+use crate::machine::{Machine, MachineFaults};
 use crate::origin::Origin;
-use crate::plan::{FOR_GOOD, Machine as Name, Part, Plan, Policy};
-use crate::story::Vip;
+use crate::plan::{FOREVER, Machine as Name, MachineSet, Plan, Policy};
+use crate::story::VipName;
 
 /// Tolerance for a wake-up, the reading of a clock, and a packet on its way.
 const SLACK: Duration = Duration::from_millis(5);
 
 /// Time of a takeover from the decision to a bound VIP, including the start of a service.
-const UNDER_WAY: Duration = Duration::from_millis(600);
+const TAKEOVER_TIME: Duration = Duration::from_millis(600);
 
 #[derive(Debug)]
-pub(crate) struct Exclusive {
+pub(crate) struct OwnerChecker {
     bounds: Vec<Bounds>,
     policy: Policy,
     /// By machine: when the ping group answered last, and since when it has answered without a gap.
@@ -40,14 +40,14 @@ pub(crate) struct Exclusive {
     /// By group and machine: since when it has the role.
     promoted: Vec<Vec<Option<At>>>,
     /// Whether a group may have two holders at present.
-    several: bool,
+    needs_check: bool,
     /// By group: whether it promotes an instance.
     promotable: Vec<bool>,
     /// By group, hearer and holder: when the hearer first heard in a fresh heartbeat that this node
     /// holds the group.
     named: Vec<Vec<Vec<Option<At>>>>,
     /// Until when a machine that was paused may still answer.
-    grace: Vec<At>,
+    excused_until: Vec<At>,
     /// By machine: those that have booted since its last pause began. It may refuse them as
     /// duplicates.
     missed_boots: Vec<Vec<usize>>,
@@ -59,90 +59,99 @@ pub(crate) struct Exclusive {
     silent_by: Vec<Option<At>>,
 }
 
-impl Exclusive {
-    pub(crate) fn new(plan: &Plan, bounds: Vec<Bounds>) -> Exclusive {
+impl OwnerChecker {
+    pub(crate) fn new(plan: &Plan, bounds: Vec<Bounds>) -> OwnerChecker {
         let groups = plan.cluster.group_count();
         let machines = plan.machines.len();
-        Exclusive {
+        OwnerChecker {
             bounds,
             policy: plan.cluster.policy,
             pinged: vec![None; machines],
             holds: vec![vec![None; machines]; groups],
             promoted: vec![vec![None; machines]; groups],
-            several: false,
-            all_reach_until: FOR_GOOD,
+            needs_check: false,
+            all_reach_until: FOREVER,
             promotable: (0..groups).map(|group| plan.cluster.promotable(group)).collect(),
             named: vec![vec![vec![None; machines]; machines]; groups],
-            grace: vec![Duration::ZERO; machines],
+            excused_until: vec![Duration::ZERO; machines],
             missed_boots: vec![Vec::new(); machines],
             demotes_by: vec![Duration::ZERO; machines],
             silent_by: vec![None; machines],
         }
     }
 
-    pub(crate) fn life_begins(&mut self, id: usize) {
+    pub(crate) fn handle_boot(&mut self, id: usize) {
         self.pinged[id] = None;
         self.silent_by[id] = None;
-        self.grace[id] = Duration::ZERO;
+        self.excused_until[id] = Duration::ZERO;
         self.missed_boots.iter_mut().for_each(|missed| missed.push(id));
         for (holds, named) in self.holds.iter_mut().zip(&mut self.named) {
             holds[id] = None;
             named[id].fill(None);
         }
-        self.count();
+        self.update_needs_check();
     }
 
-    pub(crate) fn bound(&mut self, now: At, id: usize, group: usize) {
+    /// Records a new holder, of which no heartbeat has told the other machines yet.
+    pub(crate) fn handle_vip_bound(&mut self, now: At, id: usize, group: usize) {
         self.holds[group][id] = Some(now);
         for named in &mut self.named[group] {
             named[id] = None;
         }
-        self.count();
+        self.update_needs_check();
     }
 
-    pub(crate) fn removed(&mut self, id: usize, group: usize) {
+    pub(crate) fn handle_vip_removed(&mut self, id: usize, group: usize) {
         self.holds[group][id] = None;
-        self.count();
+        self.update_needs_check();
     }
 
-    fn count(&mut self) {
+    /// Notes whether any group may have two owners at present.
+    fn update_needs_check(&mut self) {
         // A guarded group is also checked while its address is not bound.
-        let several = |(group, holds): (usize, &Vec<Option<At>>)| {
+        let needs_check = |(group, holds): (usize, &Vec<Option<At>>)| {
             self.bounds[0].is_guarded(group)
                 || self.promotable[group]
                 || holds.iter().flatten().nth(1).is_some()
         };
-        self.several = self.holds.iter().enumerate().any(several);
+        self.needs_check = self.holds.iter().enumerate().any(needs_check);
     }
 
-    pub(crate) fn pinged(&mut self, now: At, id: usize) {
+    /// Records an answer of the ping group. A gap of more than a lease begins a new series.
+    pub(crate) fn handle_ping_reply(&mut self, now: At, id: usize) {
         let lease = self.bounds[id].lease;
         let run = self.pinged[id].filter(|(last, _)| now - *last <= lease);
         self.pinged[id] = Some((now, run.map_or(now, |(_, since)| since)));
     }
 
     /// Records whether the cables let all machines reach the ping group.
-    pub(crate) fn cabled(&mut self, now: At, all_reach: bool) {
-        self.all_reach_until = if all_reach { FOR_GOOD } else { self.all_reach_until.min(now) };
+    pub(crate) fn set_all_reach_ping_group(&mut self, now: At, all_reach: bool) {
+        self.all_reach_until = if all_reach { FOREVER } else { self.all_reach_until.min(now) };
     }
 
-    /// Gives a machine that was paused a short time to notice. Its clocks stalled, so it trusts
+    /// Gives a machine that was paused a short time to notice. Its clocks stopped, so it trusts
     /// its lease to the end.
-    pub(crate) fn ails(&mut self, now: At, id: usize, old: Ills, new: Ills) {
+    pub(crate) fn handle_fault_change(
+        &mut self,
+        now: At,
+        id: usize,
+        old: MachineFaults,
+        new: MachineFaults,
+    ) {
         self.silent_by[id] = new.stuck.then(|| now + self.bounds[id].lease + SLACK);
-        if old.still() || old.stuck {
+        if old.is_halted() || old.stuck {
             self.demotes_by[id] = now + self.bounds[id].release + YIELD;
         }
-        if new.paused && !old.paused && now > self.grace[id] {
+        if new.paused && !old.paused && now > self.excused_until[id] {
             self.missed_boots[id].clear();
         }
         if old.paused && !new.paused {
-            self.grace[id] = now + self.bounds[id].lease + YIELD;
+            self.excused_until[id] = now + self.bounds[id].lease + YIELD;
         }
     }
 
     /// Records a fresh heartbeat that reached PID 1.
-    pub(crate) fn heard(&mut self, now: At, id: usize, origin: &Origin) {
+    pub(crate) fn handle_heartbeat(&mut self, now: At, id: usize, origin: &Origin) {
         let from = origin.machine;
         let mut knows_all = true;
         for (holds, named) in self.holds.iter().zip(&mut self.named) {
@@ -155,18 +164,19 @@ impl Exclusive {
                 });
         }
         if knows_all && self.holds.iter().any(|holds| holds[id].is_some()) {
-            self.grace[id] = self.grace[id].min(now + YIELD);
+            self.excused_until[id] = self.excused_until[id].min(now + YIELD);
         }
     }
 
-    pub(crate) fn look(
+    /// Checks each pair of machines that are active for the same group.
+    pub(crate) fn check(
         &mut self,
         now: At,
         machines: &[Machine],
-        hearing: &Hearing,
-        declared_dead: Part,
-    ) -> Found {
-        if !self.several {
+        hearing: &HeartbeatTracker,
+        declared_dead: MachineSet,
+    ) -> Finding {
+        if !self.needs_check {
             return None;
         }
         for group in 0..self.holds.len() {
@@ -175,19 +185,19 @@ impl Exclusive {
                     .then(|| since.unwrap_or(now));
             }
             let guarded = self.bounds[0].is_guarded(group);
-            let acts = |id: &usize| {
+            let is_active = |id: &usize| {
                 if guarded {
-                    machines[*id].runs(group, now)
+                    machines[*id].runs_guarded_resource(group, now)
                 } else if self.promotable[group]
                     && machines[*id].has_role(group)
                     && now > self.demotes_by[*id]
                 {
                     true
                 } else {
-                    machines[*id].speaks(group, now)
+                    machines[*id].answers_for_vip(group, now)
                 }
             };
-            let holders: Vec<_> = (0..machines.len()).filter(acts).collect();
+            let holders: Vec<_> = (0..machines.len()).filter(is_active).collect();
             for (at, a) in holders.iter().enumerate() {
                 for b in &holders[at + 1..] {
                     let excused = |id: usize| {
@@ -196,12 +206,12 @@ impl Exclusive {
                         } else {
                             Duration::ZERO
                         };
-                        declared_dead.has(id) || self.excused(now.saturating_sub(release), id)
+                        declared_dead.has(id) || self.is_excused(now.saturating_sub(release), id)
                     };
                     if excused(*a) || excused(*b) {
                         continue;
                     }
-                    let found = self.judge(now, group, (*a, *b), machines, hearing);
+                    let found = self.check_pair(now, group, (*a, *b), machines, hearing);
                     if found.is_some() {
                         return found;
                     }
@@ -212,56 +222,59 @@ impl Exclusive {
     }
 
     /// Judges two machines that answer for one VIP: whether an exception allows it.
-    fn judge(
+    fn check_pair(
         &self,
         now: At,
         group: usize,
         (a, b): (usize, usize),
         machines: &[Machine],
-        hearing: &Hearing,
-    ) -> Found {
+        hearing: &HeartbeatTracker,
+    ) -> Finding {
         let is_overdue = |id: usize| {
-            self.silent_by[id].is_some_and(|by| now > by) && machines[id].speaks(group, now)
+            self.silent_by[id].is_some_and(|by| now > by)
+                && machines[id].answers_for_vip(group, now)
         };
         // An instance that cannot be killed keeps its role until its node resets itself.
         let is_unkillable =
-            |id: usize| machines[id].ills.unkillable && !machines[id].speaks(group, now);
+            |id: usize| machines[id].faults.unkillable && !machines[id].answers_for_vip(group, now);
         let reset =
             [a, b].into_iter().filter(|id| is_unkillable(*id)).map(|id| self.bounds[id].release);
         let reset = reset.max().unwrap_or_default();
-        let why = match hearing.together(now, a, b, machines) {
+        let why = match hearing.connected_since(now, a, b, machines) {
             _ if is_overdue(a) || is_overdue(b) => "and a stuck one has an open gate".to_owned(),
-            _ if self.policy.excludes() => "where votes decide".to_owned(),
-            None if self.policy == Policy::Accept || self.both_reach(now, a, b) => return None,
+            _ if self.policy.is_exclusive() => "where votes decide".to_owned(),
+            None if self.policy == Policy::Accept || self.both_reach_ping_group(now, a, b) => {
+                return None;
+            }
             None => "they do not hear each other, and not both reach the ping group".to_owned(),
-            Some(since) if now <= self.yields_by(since, group, a, b) + reset => return None,
+            Some(since) if now <= self.yield_deadline(since, group, a, b) + reset => return None,
             Some(since) => format!("and hear each other for {} ms", (now - since).as_millis()),
         };
         let a = Name(a);
         let b = Name(b);
-        let vip = Vip(group);
+        let vip = VipName(group);
         let role = if self.promotable[group] { " or its role" } else { "" };
         Some(("1", format!("{a} and {b} both have the {vip}{role}, {why}")))
     }
 
     /// When one of two machines that hear each other again must have fallen silent: soon after it
     /// heard of the newer holder, if that one's takeover began before.
-    fn yields_by(&self, since: At, group: usize, a: usize, b: usize) -> At {
+    fn yield_deadline(&self, since: At, group: usize, a: usize, b: usize) -> At {
         // A role begins before its VIP is bound, and ends after its removal.
         let began = |id: usize| self.holds[group][id].or(self.promoted[group][id]);
         let (older, newer) = if began(a) <= began(b) { (a, b) } else { (b, a) };
-        let began_apart = began(newer).is_some_and(|at| at <= since + UNDER_WAY);
+        let began_apart = began(newer).is_some_and(|at| at <= since + TAKEOVER_TIME);
         if !began_apart {
             return since + YIELD;
         }
         match self.named[group][older][newer] {
             Some(at) => at.max(since) + YIELD,
-            None => since + UNDER_WAY + self.bounds[older].deadtime,
+            None => since + TAKEOVER_TIME + self.bounds[older].deadtime,
         }
     }
 
     /// Whether both reach the ping group, or did within the last W: not only one after the other.
-    fn both_reach(&self, now: At, a: usize, b: usize) -> bool {
+    fn both_reach_ping_group(&self, now: At, a: usize, b: usize) -> bool {
         let recent = |id: usize| {
             let window = self.bounds[a].wait.max(self.bounds[b].wait) + SLACK;
             self.pinged[id].filter(|(last, _)| now - *last <= window)
@@ -276,7 +289,7 @@ impl Exclusive {
     }
 
     /// Whether a machine may answer beside another one because it was paused.
-    pub(crate) fn excused(&self, now: At, id: usize) -> bool {
-        now <= self.grace[id]
+    pub(crate) fn is_excused(&self, now: At, id: usize) -> bool {
+        now <= self.excused_until[id]
     }
 }

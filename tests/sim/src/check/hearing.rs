@@ -13,44 +13,45 @@ use crate::origin::Origin;
 
 /// The last fresh heartbeat of one machine at another.
 #[derive(Clone, Copy, Debug)]
-struct Fresh {
+struct FreshHeartbeat {
     at: At,
     /// On the hearer's clock.
     local: Duration,
-    life: u32,
+    incarnation: u32,
     sent: At,
     /// Since when there has been no gap of deadtime.
     since: At,
 }
 
 #[derive(Debug)]
-pub(crate) struct Hearing {
+pub(crate) struct HeartbeatTracker {
     /// By receiver.
     deadtime: Vec<Duration>,
     /// By receiver and sender.
-    fresh: Vec<Vec<Option<Fresh>>>,
+    fresh: Vec<Vec<Option<FreshHeartbeat>>>,
     /// By sender and receiver: the newest heartbeat, by the sender's clock, that the sender knows
     /// the receiver has heard.
     support: Vec<Vec<Option<Duration>>>,
 }
 
-impl Hearing {
-    pub(crate) fn new(bounds: &[Bounds]) -> Hearing {
+impl HeartbeatTracker {
+    pub(crate) fn new(bounds: &[Bounds]) -> HeartbeatTracker {
         let machines = bounds.len();
-        Hearing {
+        HeartbeatTracker {
             deadtime: bounds.iter().map(|bounds| bounds.deadtime).collect(),
             fresh: vec![vec![None; machines]; machines],
             support: vec![vec![None; machines]; machines],
         }
     }
 
-    pub(crate) fn life_begins(&mut self, id: usize) {
+    /// Forgets what a machine's earlier incarnation has received.
+    pub(crate) fn handle_boot(&mut self, id: usize) {
         self.fresh[id].fill(None);
         self.support[id].fill(None);
     }
 
     /// Records a heartbeat that reached PID 1. True if it is fresh.
-    pub(crate) fn heard(
+    pub(crate) fn handle_heartbeat(
         &mut self,
         now: At,
         id: usize,
@@ -61,7 +62,7 @@ impl Hearing {
             return false;
         };
         let me = &machines[id];
-        if echo.life != me.life {
+        if echo.incarnation != me.incarnation {
             return false;
         }
         let local = me.clock.local(now);
@@ -70,55 +71,68 @@ impl Hearing {
         let age = local.saturating_sub(echo.sent_local);
         // Close to the limit, the node may judge either way.
         let recent = age <= self.deadtime[id] * 95 / 100;
-        let old = self.fresh[id][origin.machine].filter(|old| old.life == origin.life);
+        let old =
+            self.fresh[id][origin.machine].filter(|old| old.incarnation == origin.incarnation);
         if !recent || old.is_some_and(|old| old.sent >= origin.sent) {
             return false;
         }
         let since = match old {
-            Some(old) if now - old.at <= self.apart(id) => old.since,
+            Some(old) if now - old.at <= self.silence_limit(id) => old.since,
             _ => now,
         };
-        self.fresh[id][origin.machine] =
-            Some(Fresh { at: now, local, life: origin.life, sent: origin.sent, since });
+        self.fresh[id][origin.machine] = Some(FreshHeartbeat {
+            at: now,
+            local,
+            incarnation: origin.incarnation,
+            sent: origin.sent,
+            since,
+        });
         true
     }
 
     /// How long after the last fresh heartbeat a node may count another one as dead.
-    fn apart(&self, by: usize) -> Duration {
+    fn silence_limit(&self, by: usize) -> Duration {
         self.deadtime[by] * 98 / 100
     }
 
     /// The incarnation in the last fresh heartbeat from a machine, and the receiver's own time
     /// then.
-    pub(crate) fn last(&self, by: usize, of: usize) -> Option<(u32, Duration)> {
-        self.fresh[by][of].map(|fresh| (fresh.life, fresh.local))
+    pub(crate) fn last_heartbeat(&self, by: usize, of: usize) -> Option<(u32, Duration)> {
+        self.fresh[by][of].map(|fresh| (fresh.incarnation, fresh.local))
     }
 
     /// How long the last fresh heartbeat from a machine waited for a paused receiver, whose clock
     /// did not count that time. Without a pause, a fresh heartbeat is younger than deadtime.
-    pub(crate) fn queued(&self, by: usize, of: usize) -> Duration {
+    pub(crate) fn queue_delay(&self, by: usize, of: usize) -> Duration {
         let age = self.fresh[by][of].map(|fresh| fresh.at - fresh.sent);
         age.filter(|age| *age > self.deadtime[by]).unwrap_or_default()
     }
 
     /// The send time, by its own clock, of the newest heartbeat that a machine knows another one
     /// has heard.
-    pub(crate) fn support(&self, of: usize, by: usize) -> Option<Duration> {
+    pub(crate) fn newest_acknowledged(&self, of: usize, by: usize) -> Option<Duration> {
         self.support[of][by]
     }
 
     /// Since when two machines hear each other. `None` if they do not.
-    pub(crate) fn together(&self, now: At, a: usize, b: usize, machines: &[Machine]) -> Option<At> {
+    pub(crate) fn connected_since(
+        &self,
+        now: At,
+        a: usize,
+        b: usize,
+        machines: &[Machine],
+    ) -> Option<At> {
         let hears = |by: usize, of: usize| {
-            let fresh = self.fresh[by][of].filter(|fresh| fresh.life == machines[of].life)?;
-            (now - fresh.at <= self.apart(by)).then_some(fresh.since)
+            let fresh =
+                self.fresh[by][of].filter(|fresh| fresh.incarnation == machines[of].incarnation)?;
+            (now - fresh.at <= self.silence_limit(by)).then_some(fresh.since)
         };
         Some(hears(a, b)?.max(hears(b, a)?))
     }
 
     /// Whether two machines did not hear each other at some time within this span. Neither knows
     /// what the other did then.
-    pub(crate) fn parted(
+    pub(crate) fn were_partitioned(
         &self,
         now: At,
         a: usize,
@@ -126,7 +140,7 @@ impl Hearing {
         within: Duration,
         machines: &[Machine],
     ) -> bool {
-        let since = self.together(now, a, b, machines);
+        let since = self.connected_since(now, a, b, machines);
         a != b && since.is_none_or(|since| now - since <= within)
     }
 }

@@ -11,13 +11,13 @@
 
 use core::time::Duration;
 
-use crate::check::Found;
+use crate::check::Finding;
 use crate::check::bounds::Bounds;
-use crate::check::hearing::Hearing;
+use crate::check::hearing::HeartbeatTracker;
 use crate::clock::At;
 use crate::machine::Machine;
-use crate::plan::{Machine as Name, Part, Plan};
-use crate::story::Vip;
+use crate::plan::{Machine as Name, MachineSet, Plan};
+use crate::story::VipName;
 
 /// The clock of a node is read slightly before its helper binds an address.
 const ROUNDING: Duration = Duration::from_micros(10);
@@ -32,7 +32,7 @@ enum Tenure {
 }
 
 #[derive(Debug)]
-pub(crate) struct Takeover {
+pub(crate) struct TakeoverChecker {
     bounds: Vec<Bounds>,
     /// Number of nodes in the file. Second machines with the same identity are not checked.
     nodes: usize,
@@ -46,68 +46,90 @@ pub(crate) struct Takeover {
     may_split: bool,
 }
 
-impl Takeover {
-    pub(crate) fn new(plan: &Plan, bounds: Vec<Bounds>) -> Takeover {
+impl TakeoverChecker {
+    pub(crate) fn new(plan: &Plan, bounds: Vec<Bounds>) -> TakeoverChecker {
         let groups = plan.cluster.group_count();
         let machines = plan.machines.len();
-        Takeover {
+        TakeoverChecker {
             bounds,
             nodes: plan.cluster.nodes,
             tenure: vec![vec![Tenure::None; machines]; groups],
             rightful: vec![vec![false; machines]; groups],
             bound_at: vec![vec![At::ZERO; machines]; groups],
-            may_split: !plan.cluster.policy.excludes(),
+            may_split: !plan.cluster.policy.is_exclusive(),
         }
     }
 
-    pub(crate) fn life_begins(&mut self, id: usize) {
+    pub(crate) fn handle_boot(&mut self, id: usize) {
         for rightful in &mut self.rightful {
             rightful[id] = false;
         }
     }
 
-    pub(crate) fn life_ends(&mut self, id: usize, machines: &[Machine]) {
+    /// Leaves the tenures of a machine that goes down unconfirmed.
+    pub(crate) fn handle_shutdown(&mut self, id: usize, machines: &[Machine]) {
         // The address may have been bound without the others ever hearing that this ended.
         let machine = &machines[id];
         for (tenure, bound) in self.tenure.iter_mut().zip(&machine.kernel.held) {
             if *bound {
-                tenure[id] = Tenure::Unconfirmed(machine.life);
+                tenure[id] = Tenure::Unconfirmed(machine.incarnation);
             }
         }
     }
 
-    pub(crate) fn fenced(&mut self, id: usize) {
+    pub(crate) fn handle_fenced(&mut self, id: usize) {
         for tenure in &mut self.tenure {
             tenure[id] = Tenure::None;
         }
     }
 
-    pub(crate) fn removed(&mut self, id: usize, group: usize) {
+    pub(crate) fn handle_vip_removed(&mut self, id: usize, group: usize) {
         self.tenure[group][id] = Tenure::None;
     }
 
-    pub(crate) fn starts(&mut self, now: At, id: usize, group: usize, eye: &Eye<'_>) {
-        self.rightful[group][id] = self.judge(now, id, group, eye).is_none();
+    /// Notes whether a machine that starts a group has waited long enough.
+    pub(crate) fn handle_group_start(
+        &mut self,
+        now: At,
+        id: usize,
+        group: usize,
+        observations: &Observations<'_>,
+    ) {
+        self.rightful[group][id] = self.check_wait(now, id, group, observations).is_none();
     }
 
-    pub(crate) fn bound(&mut self, now: At, id: usize, group: usize, eye: &Eye<'_>) -> Found {
-        self.tenure[group][id] = Tenure::Unconfirmed(eye.machines[id].life);
+    /// Records a new tenure, and checks its wait unless that was long enough at the group's start.
+    pub(crate) fn handle_vip_bound(
+        &mut self,
+        now: At,
+        id: usize,
+        group: usize,
+        observations: &Observations<'_>,
+    ) -> Finding {
+        self.tenure[group][id] = Tenure::Unconfirmed(observations.machines[id].incarnation);
         self.bound_at[group][id] = now;
         if core::mem::take(&mut self.rightful[group][id]) {
             return None;
         }
-        self.judge(now, id, group, eye)
+        self.check_wait(now, id, group, observations)
     }
 
-    fn judge(&self, now: At, id: usize, group: usize, eye: &Eye<'_>) -> Found {
-        let me = &eye.machines[id];
-        let others = (0..eye.machines.len()).filter(|other| *other != id);
-        for other in others.filter(|other| !eye.declared_dead.has(*other)) {
-            let Tenure::Unconfirmed(life) = self.tenure[group][other] else {
+    /// Checks that each earlier holder has restarted, or has been silent for its W.
+    fn check_wait(
+        &self,
+        now: At,
+        id: usize,
+        group: usize,
+        observations: &Observations<'_>,
+    ) -> Finding {
+        let me = &observations.machines[id];
+        let others = (0..observations.machines.len()).filter(|other| *other != id);
+        for other in others.filter(|other| !observations.declared_dead.has(*other)) {
+            let Tenure::Unconfirmed(incarnation) = self.tenure[group][other] else {
                 continue;
             };
-            let heard = eye.hearing.last(id, other);
-            if heard.is_some_and(|(newest, _)| newest > life) {
+            let heard = observations.hearing.last_heartbeat(id, other);
+            if heard.is_some_and(|(newest, _)| newest > incarnation) {
                 // Confirmed restarted.
                 continue;
             }
@@ -115,12 +137,16 @@ impl Takeover {
             let since = heard.map_or(Duration::ZERO, |(_, local)| local);
             // The old holder's own bound counts, whatever the taker's file says.
             let wait = self.bounds[other].wait_of(group);
-            let silent = me.clock.local(now).saturating_sub(since) + eye.hearing.queued(id, other);
+            let silent = me.clock.local(now).saturating_sub(since)
+                + observations.hearing.queue_delay(id, other);
             let is_unheard_of = self.may_split && self.bound_at[group][other] + silent > now;
-            if silent + ROUNDING < wait && !is_unheard_of && !self.left_out(now, id, other, eye) {
+            if silent + ROUNDING < wait
+                && !is_unheard_of
+                && !self.is_left_out_of_view(now, id, other, observations)
+            {
                 let name = Name(id);
                 let old = Name(other);
-                let vip = Vip(group);
+                let vip = VipName(group);
                 let text = format!(
                     "{name} binds the {vip} {silent:?} after it heard {old} (its last holder) last; W is {wait:?}"
                 );
@@ -132,20 +158,27 @@ impl Takeover {
 
     /// Whether a third node that the taker hears does not hear the old holder, or did not a short
     /// time ago.
-    fn left_out(&self, now: At, id: usize, old: usize, eye: &Eye<'_>) -> bool {
+    fn is_left_out_of_view(
+        &self,
+        now: At,
+        id: usize,
+        old: usize,
+        observations: &Observations<'_>,
+    ) -> bool {
         let within = self.bounds[old].wait + self.bounds[id].deadtime;
         let thirds = (0..self.nodes).filter(|third| *third != id && *third != old);
-        let machines = eye.machines;
-        let mut heard =
-            thirds.filter(|third| eye.hearing.together(now, id, *third, machines).is_some());
-        heard.any(|third| eye.hearing.parted(now, old, third, within, machines))
+        let machines = observations.machines;
+        let mut heard = thirds.filter(|third| {
+            observations.hearing.connected_since(now, id, *third, machines).is_some()
+        });
+        heard.any(|third| observations.hearing.were_partitioned(now, old, third, within, machines))
     }
 }
 
 /// The facts by which a takeover is judged.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Eye<'a> {
+pub(crate) struct Observations<'a> {
     pub(crate) machines: &'a [Machine],
-    pub(crate) hearing: &'a Hearing,
-    pub(crate) declared_dead: Part,
+    pub(crate) hearing: &'a HeartbeatTracker,
+    pub(crate) declared_dead: MachineSet,
 }

@@ -3,10 +3,10 @@
 
 use core::time::Duration;
 
-use crate::check::Found;
+use crate::check::Finding;
 use crate::check::bounds::Bounds;
 use crate::clock::At;
-use crate::machine::{Ills, Machine, PORTS};
+use crate::machine::{Machine, MachineFaults, PORTS};
 use crate::plan::{Machine as Name, Plan};
 
 /// The number of ports and serial lines of a machine.
@@ -15,16 +15,16 @@ const SLOTS: usize = PORTS + 2;
 const SLACK: Duration = Duration::from_millis(30);
 
 #[derive(Debug)]
-pub(crate) struct Vigil {
+pub(crate) struct ProgressChecker {
     bounds: Vec<Bounds>,
-    watched: Vec<Watched>,
+    watched: Vec<MachineProgress>,
 }
 
 /// The record of one machine.
 #[derive(Clone, Debug, Default)]
-struct Watched {
+struct MachineProgress {
     /// By port, then by serial line: the last heartbeat. `None` while a missing one is excused.
-    beat: [Option<At>; SLOTS],
+    last_heartbeat: [Option<At>; SLOTS],
     /// Since when PID 1 is stuck.
     stuck: Option<At>,
     /// Since when it is paused, if it is.
@@ -33,27 +33,33 @@ struct Watched {
     halted: Option<At>,
 }
 
-impl Vigil {
-    pub(crate) fn new(plan: &Plan, bounds: Vec<Bounds>) -> Vigil {
-        Vigil { bounds, watched: vec![Watched::default(); plan.machines.len()] }
+impl ProgressChecker {
+    pub(crate) fn new(plan: &Plan, bounds: Vec<Bounds>) -> ProgressChecker {
+        ProgressChecker { bounds, watched: vec![MachineProgress::default(); plan.machines.len()] }
     }
 
-    pub(crate) fn life_begins(&mut self, now: At, id: usize) {
+    pub(crate) fn handle_boot(&mut self, now: At, id: usize) {
         let watched = &mut self.watched[id];
-        watched.beat = [None; SLOTS];
+        watched.last_heartbeat = [None; SLOTS];
         watched.stuck = watched.stuck.map(|_| now);
     }
 
-    pub(crate) fn life_ends(&mut self, now: At, id: usize) {
-        self.life_begins(now, id);
+    pub(crate) fn handle_shutdown(&mut self, now: At, id: usize) {
+        self.handle_boot(now, id);
     }
 
-    pub(crate) fn ails(&mut self, now: At, id: usize, old: Ills, new: Ills) {
+    pub(crate) fn handle_fault_change(
+        &mut self,
+        now: At,
+        id: usize,
+        old: MachineFaults,
+        new: MachineFaults,
+    ) {
         let watched = &mut self.watched[id];
-        let halts = |ills: Ills| ills.still() || ills.stuck;
+        let halts = |faults: MachineFaults| faults.is_halted() || faults.stuck;
         if halts(old) || halts(new) || !new.sluggish.is_zero() {
             watched.halted = Some(now);
-            watched.beat = [None; SLOTS];
+            watched.last_heartbeat = [None; SLOTS];
         }
         watched.stuck = new.stuck.then(|| watched.stuck.unwrap_or(now));
         // A paused machine's watchdog is paused with it.
@@ -66,14 +72,21 @@ impl Vigil {
     }
 
     /// Checks a heartbeat that leaves a port or a line. Lines have the numbers after the ports.
-    pub(crate) fn beats(&mut self, now: At, id: usize, port: u8, machine: &Machine) -> Found {
+    pub(crate) fn check_sent_heartbeat(
+        &mut self,
+        now: At,
+        id: usize,
+        port: u8,
+        machine: &Machine,
+    ) -> Finding {
         let slot = usize::from(port);
-        let last = self.watched[id].beat[slot].replace(now);
-        self.late(last?, now, id, slot, machine)
+        let last = self.watched[id].last_heartbeat[slot].replace(now);
+        self.check_gap(last?, now, id, slot, machine)
     }
 
-    fn late(&self, last: At, now: At, id: usize, slot: usize, machine: &Machine) -> Found {
-        if !machine.ills.sluggish.is_zero() {
+    /// Checks the time since the last heartbeat on a port or a serial line.
+    fn check_gap(&self, last: At, now: At, id: usize, slot: usize, machine: &Machine) -> Finding {
+        if !machine.faults.sluggish.is_zero() {
             return None;
         }
         let keepalive = match slot {
@@ -96,11 +109,11 @@ impl Vigil {
     }
 
     /// Checks one machine.
-    pub(crate) fn look(&mut self, now: At, id: usize, machine: &Machine) -> Found {
+    pub(crate) fn check(&mut self, now: At, id: usize, machine: &Machine) -> Finding {
         let watched = &self.watched[id];
         if let Some(since) = watched.stuck
             && machine.watchdog.is_some()
-            && !machine.ills.still()
+            && !machine.faults.is_halted()
             && watched.halted.is_none_or(|at| now > at + SLACK)
             && now > since + self.bounds[id].granted + SLACK
         {
@@ -112,15 +125,15 @@ impl Vigil {
             );
             return Some(("8", text));
         }
-        let decides = machine.decides();
+        let decides = machine.is_pid1_running();
         for slot in 0..SLOTS {
             // A serial line has no carrier that could be missing.
             let lost = machine.ports.get(slot).is_some_and(|port| !port.carrier);
             if !decides || lost {
-                self.watched[id].beat[slot] = None;
+                self.watched[id].last_heartbeat[slot] = None;
             } else if slot < PORTS
-                && let Some(last) = self.watched[id].beat[slot]
-                && let Some(found) = self.late(last, now, id, slot, machine)
+                && let Some(last) = self.watched[id].last_heartbeat[slot]
+                && let Some(found) = self.check_gap(last, now, id, slot, machine)
             {
                 return Some(found);
             }
@@ -128,7 +141,8 @@ impl Vigil {
         None
     }
 
-    pub(crate) fn watchdog_fires(&mut self, now: At, id: usize) -> Found {
+    /// Reports a watchdog that fires although PID 1 was neither stuck nor stalled.
+    pub(crate) fn check_watchdog_reset(&mut self, now: At, id: usize) -> Finding {
         let watched = &self.watched[id];
         let excused = watched.stuck.is_some()
             || watched.halted.is_some_and(|at| now - at <= self.bounds[id].granted + SLACK);

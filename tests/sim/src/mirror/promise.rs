@@ -6,14 +6,14 @@ use core::time::Duration;
 
 use kodo_engine::surface::Fatal;
 
-use super::{DrbdRole, Link, Mark};
+use super::{DiskFlag, DrbdRole, ReplicationLink};
 use crate::plan::{Fault, Policy, Wire};
 use crate::world::World;
 
 /// A stall of this length is a SAN's path failover, and no failure.
 const PATH_FAILOVER: Duration = Duration::from_secs(120);
 /// The stated time, in keepalives: replicas that are in sync for so long are both recorded.
-const RECORDED: u32 = 8;
+const KEEPALIVES_TO_RECORD: u32 = 8;
 
 impl World {
     /// Whether the cluster has one machine that keeps the record.
@@ -27,8 +27,8 @@ impl World {
         self.has_arbiter() && if cluster.nodes == 2 { cluster.witness_state } else { cluster.disks }
     }
 
-    fn hear_each_other(&self, one: usize, other: usize) -> bool {
-        self.is_heard(one, other) && self.is_heard(other, one)
+    fn exchange_heartbeats(&self, one: usize, other: usize) -> bool {
+        self.heartbeats_pass(one, other) && self.heartbeats_pass(other, one)
     }
 
     /// Whether packets pass both ways between a machine and the arbiter's.
@@ -37,7 +37,7 @@ impl World {
             && if self.plan.cluster.nodes == 2 {
                 self.reaches(id, Wire::Witness) && self.has_running_witness()
             } else {
-                self.hear_each_other(id, 2) && self.machines[2].node.is_some()
+                self.exchange_heartbeats(id, 2) && self.machines[2].node.is_some()
             }
     }
 
@@ -45,15 +45,16 @@ impl World {
     pub(crate) fn must_serve(&self, id: usize) -> bool {
         let Some(mirror) = &self.mirror else { return true };
         let copy = &mirror.copies[id];
-        let ills = |id: usize| self.machines[id].ills;
+        let faults = |id: usize| self.machines[id].faults;
         let has_paused_writes = copy.role == DrbdRole::Frozen
-            && self.machines[id].speaks(0, self.now())
-            && self.machines[1 - id].decides()
-            && self.hear_each_other(0, 1)
-            && !ills(1 - id).hung_disk;
+            && self.machines[id].answers_for_vip(0, self.now())
+            && self.machines[1 - id].is_pid1_running()
+            && self.exchange_heartbeats(0, 1)
+            && !faults(1 - id).hung_disk;
         let can_be_confirmed = if self.has_arbiter() {
             // Row: a state partition hangs.
-            let hangs = ills(id).hung_disk || (self.plan.cluster.nodes == 3 && ills(2).hung_disk);
+            let hangs =
+                faults(id).hung_disk || (self.plan.cluster.nodes == 3 && faults(2).hung_disk);
             self.reaches_arbiter(id) && !hangs
         } else {
             // Row: more than three machines have no record.
@@ -61,31 +62,31 @@ impl World {
         };
         copy.attached
             && copy.newest == mirror.acknowledged
-            && (copy.mark == Mark::Alone
-                || (copy.link == Link::Synced && self.replicates() && copy.is_named)
+            && (copy.mark == DiskFlag::Alone
+                || (copy.link == ReplicationLink::Synced && self.can_replicate() && copy.is_named)
                 || (copy.is_named && (can_be_confirmed || has_paused_writes)))
     }
 
     /// Follows whether each replica is in sync for the stated time, or is left behind.
-    pub(super) fn follow_record(&mut self, id: usize) {
+    pub(super) fn track_record(&mut self, id: usize) {
         let now = self.now();
         let is_lossy =
             |fault: &Fault| matches!(fault, Fault::Rough(..) | Fault::Flap(..) | Fault::Flood(..));
-        let is_calm = (0..2).all(|id| self.copy(id).is_synced())
-            && self.replicates()
-            && self.hear_each_other(0, 1)
+        let is_calm = (0..2).all(|id| self.replica_mut(id).is_synced())
+            && self.can_replicate()
+            && self.exchange_heartbeats(0, 1)
             && (0..2).all(|id| !self.has_arbiter() || self.reaches_arbiter(id))
-            && !self.faults().any(is_lossy)
+            && !self.active_faults().any(is_lossy)
             && !self.is_witness_busy()
             && self.machines.iter().all(|machine| {
                 machine.has_met
-                    && machine.decides()
+                    && machine.is_pid1_running()
                     && machine.ports[0].carrier
                     && !machine.disk.is_busy()
             });
-        let stated = self.machines[id].config.engine.timing.keepalive * RECORDED;
+        let stated = self.machines[id].config.engine.timing.keepalive * KEEPALIVES_TO_RECORD;
         let is_writing = self.machines[id].disk.is_busy();
-        let copy = self.copy(id);
+        let copy = self.replica_mut(id);
         copy.awaits_disk &= is_writing;
         copy.calm_since = is_calm.then(|| copy.calm_since.unwrap_or(now));
         copy.is_named |= copy.calm_since.is_some_and(|since| now >= since + stated);
@@ -93,23 +94,23 @@ impl World {
 
     /// Row: a replica is left behind. The other one wants to write alone, and its node can ask for
     /// that.
-    pub(super) fn leave_behind(&mut self) {
+    pub(super) fn mark_outdated_replicas(&mut self) {
         for id in 0..2 {
-            let copy = *self.copy(id);
+            let copy = *self.replica_mut(id);
             let asks = copy.status().asks || copy.is_heard_asking;
             // After `takeover-anyway` it claims the record even if it gets no answers.
             let view = || self.machines[id].node.as_ref()?.engine().view();
             let may_be_allowed = || {
                 self.reaches_arbiter(id)
-                    || self.hear_each_other(0, 1)
+                    || self.exchange_heartbeats(0, 1)
                     || view().is_some_and(|view| !view.written_off.is_empty())
             };
-            if copy.mark == Mark::Alone
+            if copy.mark == DiskFlag::Alone
                 || copy.is_ahead
                 || copy.flagging
                 || (asks && may_be_allowed())
             {
-                self.copy(1 - id).is_named = false;
+                self.replica_mut(1 - id).is_named = false;
             }
         }
     }
@@ -128,7 +129,7 @@ impl World {
             return;
         }
         if id < 2 {
-            self.copy(id).is_named = false;
+            self.replica_mut(id).is_named = false;
         } else if self.has_arbiter() {
             self.lose_record();
         }
@@ -139,13 +140,15 @@ impl World {
         let Some(mirror) = self.mirror.as_ref().filter(|_| id < 2) else { return false };
         let own = &mirror.copies[id];
         let other = &mirror.copies[1 - id];
-        let is_blocked = own.is_heard_asking || own.blocked_until + super::LOOK * 4 > self.now();
+        let is_blocked =
+            own.is_heard_asking || own.blocked_until + super::POLL_INTERVAL * 4 > self.now();
         match fatal {
             // Row: the active node's disk fails.
             Fatal::DiskLost => own.has_failed,
             // Row: the other node has taken over, or waits to do so.
             Fatal::VolumeFrozen => {
-                is_blocked && (own.is_overtaken || (other.attached && self.hear_each_other(0, 1)))
+                is_blocked
+                    && (own.is_overtaken || (other.attached && self.exchange_heartbeats(0, 1)))
             }
             // Row: a guarded group loses its lease, or the node is shut down, while writes are
             // paused.
@@ -162,6 +165,9 @@ impl World {
 
     /// Whether the kernel has refused a machine's last mount.
     pub(crate) fn explains_failed_mount(&self, id: usize) -> bool {
-        self.mirror.as_ref().and_then(|it| it.copies.get(id)).is_some_and(|copy| copy.was_refused)
+        self.mirror
+            .as_ref()
+            .and_then(|mirror| mirror.copies.get(id))
+            .is_some_and(|copy| copy.was_refused)
     }
 }

@@ -4,30 +4,33 @@
 
 use core::time::Duration;
 
-use super::data::{cut, mirrored, unreplicated, with_volume};
+use super::data::{pair_cut, replication_cut, use_mirrored_cluster, with_volume};
 use super::draft::{Draft, ms, secs, timing};
-use super::{Judged, Scenario, expect, fence, first_from, many_bound, promises_suffice, witness};
+use super::{
+    Scenario, Verdict, expect, fence, first_fault_at, multi_node_takeover_bound, no_extra_checks,
+    witness,
+};
 use crate::clock::At;
 use crate::facts::Facts;
-use crate::plan::{Fault, On, Part, Plan, Policy, Way};
+use crate::plan::{CutScope, Direction, Fault, MachineSet, Plan, Policy};
 
-const LASTS: Duration = secs(30);
+const FAULT_DURATION: Duration = secs(30);
 
 /// The longest time without service. Replication notices the fault, a deaf node's heartbeats become
 /// stale, its vote expires, and the group fails over.
-fn bound(plan: &Plan) -> Duration {
+fn outage_bound(plan: &Plan) -> Duration {
     let failover = match plan.cluster.policy {
         Policy::Fence => fence::fence_bound(plan),
-        _ => many_bound(plan),
+        _ => multi_node_takeover_bound(plan),
     };
     ms(1800) + timing(plan).deadtime * 2 + failover
 }
 
 /// Checks that writes never stop for longer than `bound` while the first fault lasts, and that the
 /// client is served again as soon.
-fn served_again(plan: &Plan, facts: &Facts, bound: Duration) -> Judged {
-    let from = first_from(plan);
-    let until = first_from(plan) + LASTS;
+fn expect_served_again(plan: &Plan, facts: &Facts, bound: Duration) -> Verdict {
+    let from = first_fault_at(plan);
+    let until = first_fault_at(plan) + FAULT_DURATION;
     let during = |start: At, end: At| end.min(until).saturating_sub(start.max(from));
     let late = facts.write_gaps.iter().find(|gap| during(gap.start, gap.end) > bound);
     expect(late.is_none(), || format!("no write in {late:?}, {bound:?} are allowed"))?;
@@ -35,14 +38,18 @@ fn served_again(plan: &Plan, facts: &Facts, bound: Duration) -> Judged {
     expect(late.is_none(), || format!("the client waited: {late:?}, {bound:?} are allowed"))
 }
 
-/// Cuts a node off from everything else. [`Way::In`] makes it deaf, [`Way::Out`] mute.
-fn isolate(draft: &mut Draft, at: At, node: usize, way: Way) {
-    let others: Part = (0..draft.plan.cluster.nodes).filter(|other| *other != node).collect();
-    let those = Part(others.0 | Part::HOST.0 | Part::WITNESS.0);
-    draft.fault(at, LASTS, Fault::Apart { these: Part::only(node), those, way, on: On::All });
+/// Cuts a node off from everything else. [`Direction::In`] makes it deaf, [`Direction::Out`] mute.
+fn isolate(draft: &mut Draft, at: At, node: usize, way: Direction) {
+    let others: MachineSet = (0..draft.plan.cluster.nodes).filter(|other| *other != node).collect();
+    let those = MachineSet(others.0 | MachineSet::HOST.0 | MachineSet::WITNESS.0);
+    draft.add_fault(
+        at,
+        FAULT_DURATION,
+        Fault::Apart { these: MachineSet::only(node), those, way, on: CutScope::All },
+    );
     if draft.plan.cluster.policy == Policy::Fence {
         // Such a node cannot talk to the other one's BMC either.
-        draft.fault(at, LASTS, Fault::NoFence(1 - node));
+        draft.add_fault(at, FAULT_DURATION, Fault::NoFence(1 - node));
     }
 }
 
@@ -50,30 +57,32 @@ fn isolate(draft: &mut Draft, at: At, node: usize, way: Way) {
 pub(super) const VOLUME_SINGLE_FAULT: Scenario = Scenario {
     name: "volume-single-fault",
     make: |draft| {
-        mirrored(draft);
-        let at = draft.moment();
+        use_mirrored_cluster(draft);
+        let at = draft.draw_fault_time();
         let node = draft.rng.index(draft.plan.cluster.nodes);
-        let way = draft.rng.pick(&[Way::In, Way::Out, Way::Both]);
-        let on = draft.rng.pick(&[On::All, On::Heartbeats]);
+        let way = draft.rng.pick(&[Direction::In, Direction::Out, Direction::Both]);
+        let on = draft.rng.pick(&[CutScope::All, CutScope::Heartbeats]);
         let policy = draft.plan.cluster.policy;
-        let these = Part::only(node);
+        let these = MachineSet::only(node);
         let fault = match draft.rng.below(12) {
             0 => Fault::PowerCut(node),
             1 => draft.rng.pick(&[Fault::Stuck(node), Fault::Stall(node), Fault::Pause(node)]),
-            2 => unreplicated(),
+            2 => replication_cut(),
             3..6 => {
-                let those = Part::only((node + 1) % draft.plan.cluster.nodes);
+                let those = MachineSet::only((node + 1) % draft.plan.cluster.nodes);
                 Fault::Apart { these, those, way, on }
             }
-            6 if policy == Policy::Witness => Fault::Apart { these, those: Part::WITNESS, way, on },
+            6 if policy == Policy::Witness => {
+                Fault::Apart { these, those: MachineSet::WITNESS, way, on }
+            }
             7 if policy == Policy::Witness => {
                 draft.rng.pick(&[Fault::WitnessDark, Fault::WitnessStall, Fault::WitnessPause])
             }
             _ => return isolate(draft, at, node, way),
         };
-        draft.fault(at, LASTS, fault);
+        draft.add_fault(at, FAULT_DURATION, fault);
     },
-    judge: |plan, facts, _| served_again(plan, facts, bound(plan)),
+    judge: |plan, facts, _| expect_served_again(plan, facts, outage_bound(plan)),
 };
 
 /// The active node can send but not receive. Its requests reach the witness, also if its heartbeats
@@ -81,33 +90,35 @@ pub(super) const VOLUME_SINGLE_FAULT: Scenario = Scenario {
 pub(super) const VOLUME_DEAF_HOLDER: Scenario = Scenario {
     name: "volume-deaf-holder",
     make: |draft| {
-        mirrored(draft);
-        let at = draft.moment();
-        isolate(draft, at, 0, Way::In);
+        use_mirrored_cluster(draft);
+        let at = draft.draw_fault_time();
+        isolate(draft, at, 0, Direction::In);
         if draft.plan.cluster.policy == Policy::Witness && draft.rng.chance(400) {
-            draft.fault(at, LASTS, cut());
+            draft.add_fault(at, FAULT_DURATION, pair_cut());
         }
     },
-    judge: |plan, facts, _| served_again(plan, facts, bound(plan)),
+    judge: |plan, facts, _| expect_served_again(plan, facts, outage_bound(plan)),
 };
 
 /// The active node dies while the witness stalls for longer than a right to promote lasts.
 pub(super) const VOLUME_WITNESS_STALLS: Scenario = Scenario {
     name: "volume-witness-stalls",
     make: |draft| {
-        witness::pair(draft);
+        witness::use_witness_pair(draft);
         with_volume(draft);
-        let at = draft.moment();
+        let at = draft.draw_fault_time();
         let stall = draft.rng.pick(&[Fault::WitnessStall, Fault::WitnessPause]);
         let from = at + draft.rng.time(ms(0), ms(200));
         let lasts = draft.rng.time(secs(2), secs(9));
-        draft.fault(at, LASTS, Fault::PowerCut(0));
-        draft.fault(from, lasts, stall);
+        draft.add_fault(at, FAULT_DURATION, Fault::PowerCut(0));
+        draft.add_fault(from, lasts, stall);
     },
     judge: |plan, facts, _| {
         let stall = plan.episodes.iter().find(|episode| episode.fault != Fault::PowerCut(0));
-        let Some(stall) = stall else { return served_again(plan, facts, bound(plan)) };
-        served_again(plan, facts, stall.until - stall.from + bound(plan))
+        let Some(stall) = stall else {
+            return expect_served_again(plan, facts, outage_bound(plan));
+        };
+        expect_served_again(plan, facts, stall.until - stall.from + outage_bound(plan))
     },
 };
 
@@ -116,15 +127,19 @@ pub(super) const VOLUME_WITNESS_STALLS: Scenario = Scenario {
 pub(super) const VOLUME_LATE_WITNESS_LOSS: Scenario = Scenario {
     name: "volume-late-witness-loss",
     make: |draft| {
-        witness::pair(draft);
+        witness::use_witness_pair(draft);
         with_volume(draft);
-        let at = draft.moment();
+        let at = draft.draw_fault_time();
         let timing = timing(&draft.plan);
         let lost = at + timing.deadtime + draft.rng.time(ms(0), timing.deadtime * 3);
-        let these = Part::only(0);
-        let those = Part::WITNESS;
-        draft.fault(at, secs(12), cut());
-        draft.fault(lost, secs(8), Fault::Apart { these, those, way: Way::Both, on: On::All });
+        let these = MachineSet::only(0);
+        let those = MachineSet::WITNESS;
+        draft.add_fault(at, secs(12), pair_cut());
+        draft.add_fault(
+            lost,
+            secs(8),
+            Fault::Apart { these, those, way: Direction::Both, on: CutScope::All },
+        );
     },
-    judge: promises_suffice,
+    judge: no_extra_checks,
 };

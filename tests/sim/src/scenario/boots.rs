@@ -2,9 +2,9 @@
 
 use core::time::Duration;
 
-use super::draft::{calm, ms, secs, timing};
-use super::{Scenario, expect, taken_over, takeover_bound};
-use crate::plan::{Fault, File, Way, Wire, Wish};
+use super::draft::{fault_free_plan, ms, secs, timing};
+use super::{Scenario, expect, expect_takeover, takeover_bound};
+use crate::plan::{Direction, Fault, File, OperatorCommand, Wire};
 
 pub(super) const SIMULTANEOUS_BOOT: Scenario = Scenario {
     name: "simultaneous-boot",
@@ -17,7 +17,7 @@ pub(super) const SIMULTANEOUS_BOOT: Scenario = Scenario {
         draft.plan.healed = spread + secs(4);
     },
     judge: |_, facts, _| {
-        let moves = facts.moves(0);
+        let moves = facts.move_count(0);
         expect(moves <= 1, || format!("the VIP moved {moves} times"))
     },
 };
@@ -30,7 +30,7 @@ pub(super) const LONELY_BOOT: Scenario = Scenario {
         draft.plan.healed = secs(60);
         if draft.rng.chance(400) {
             let at = draft.rng.time(secs(6), secs(9));
-            draft.ask(at, alone, Wish::TakeoverAnyway);
+            draft.add_command(at, alone, OperatorCommand::TakeoverAnyway);
         }
     },
     judge: |plan, facts, _| {
@@ -76,7 +76,7 @@ pub(super) const SLOW_LINK: Scenario = Scenario {
                 let machine = &draft.plan.machines[at];
                 let on = machine.power_on.unwrap_or_default();
                 let passes = on + machine.boot + machine.negotiation + secs(30);
-                draft.fault(ms(0), passes, Fault::Mute(Wire::Lan(at), Way::Both));
+                draft.add_fault(ms(0), passes, Fault::Mute(Wire::Lan(at), Direction::Both));
                 draft.plan.healed = draft.plan.healed.max(passes);
             } else {
                 draft.plan.machines[at].negotiation = draft.rng.time(secs(12), secs(22));
@@ -89,7 +89,7 @@ pub(super) const SLOW_LINK: Scenario = Scenario {
         // returns when the preferred node has one too.
         let early = usize::from(plan.cluster.baud.is_some());
         let limit = early + early * usize::from(plan.cluster.auto_failback);
-        let moves = facts.moves(0);
+        let moves = facts.move_count(0);
         expect(moves <= limit, || format!("the VIP moved {moves} times"))
     },
 };
@@ -98,24 +98,24 @@ pub(super) const TWINS: Scenario = Scenario {
     name: "twins",
     make: |draft| {
         let of = draft.rng.index(2);
-        let mut twin = calm(0).machines[of].clone();
-        twin.power_on = Some(draft.moment());
+        let mut twin = fault_free_plan(0).machines[of].clone();
+        twin.power_on = Some(draft.draw_fault_time());
         twin.boot = draft.rng.time(ms(500), ms(3000));
         draft.plan.machines.push(twin);
         draft.plan.healed = secs(40);
     },
     judge: |_, facts, story| {
         let twin = facts.tenures.iter().any(|tenure| tenure.machine == 2);
-        expect(!twin, || "the newcomer got the VIP".into())?;
-        expect(facts.moves(0) == 0, || "the VIP moved".into())?;
+        expect(!twin, || "the second machine got the VIP".into())?;
+        expect(facts.move_count(0) == 0, || "the VIP moved".into())?;
         // The first end is the unplugging. More would be a restart loop.
         let ends = facts.ends.len();
-        expect(ends == 1, || format!("{ends} lives ended: {:?}", facts.ends))?;
+        expect(ends == 1, || format!("{ends} incarnations ended: {:?}", facts.ends))?;
         let mut alerts = story.alerts().iter();
         let named = alerts.any(|alert| alert.text.contains("two machines"));
-        expect(named, || "nobody spoke of a second machine".into())?;
+        expect(named, || "no alert reported a second machine".into())?;
         let knows = story.alerts().iter().any(|alert| alert.text.contains("was there first"));
-        expect(knows, || "the newcomer did not say why it stays idle".into())
+        expect(knows, || "the second machine did not log why it stays idle".into())
     },
 };
 
@@ -124,18 +124,18 @@ pub(super) const MIXED_FILES: Scenario = Scenario {
     make: |draft| {
         draft.plan.machines[1].file = File::Changed;
         draft.plan.cluster.auto_failback = false;
-        let at = draft.moment();
-        draft.fault(at + secs(4), secs(6), Fault::PowerCut(0));
+        let at = draft.draw_fault_time();
+        draft.add_fault(at + secs(4), secs(6), Fault::PowerCut(0));
         let by = draft.rng.index(2);
-        draft.ask(at, by, Wish::Move(1));
+        draft.add_command(at, by, OperatorCommand::Move(1));
     },
     judge: |plan, facts, story| {
         let asked = facts.requests.first().and_then(|asked| asked.agreed);
         expect(asked == Some(false), || format!("a voluntary move should be refused: {asked:?}"))?;
         let mut after = plan.clone();
         after.episodes.remove(0);
-        taken_over(&after, facts, takeover_bound(plan))?;
+        expect_takeover(&after, facts, takeover_bound(plan))?;
         let named = story.alerts().iter().any(|alert| alert.text.contains("file"));
-        expect(named, || "nobody spoke of different files".into())
+        expect(named, || "no alert reported the different files".into())
     },
 };

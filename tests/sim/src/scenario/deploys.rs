@@ -15,7 +15,7 @@ pub(super) const DEPLOY: Scenario = Scenario {
     name: "deploy",
     make: |draft| {
         match draft.rng.below(3) {
-            0 => data::mirrored(draft),
+            0 => data::use_mirrored_cluster(draft),
             1 => {
                 draft.plan.cluster.groups =
                     vec![GroupPlan { promotable: true, ..GroupPlan::default() }];
@@ -30,7 +30,7 @@ pub(super) const DEPLOY: Scenario = Scenario {
         let step = if flaw.is_some() { step.div_ceil(3) } else { step };
         let cut = draft.rng.pick(&[None, Some(Cut::Command), Some(Cut::Node), Some(Cut::Power)]);
         let deploy = DeployPlan {
-            at: moment(draft),
+            at: synced_moment(draft),
             restarts: draft.rng.chance(500),
             has_settings: flaw == Some(Flaw::Peers) || draft.rng.chance(300),
             flaw,
@@ -43,13 +43,13 @@ pub(super) const DEPLOY: Scenario = Scenario {
         let Some(deploy) = plan.deploy else { return Ok(()) };
         let may_move =
             plan.cluster.promotable(0) || matches!(deploy.cut, Some((_, Cut::Node | Cut::Power)));
-        let moves = facts.begun(0, deploy.at, plan.healed).count();
+        let moves = facts.tenures_begun(0, deploy.at, plan.healed).count();
         expect(may_move || moves == 0, || format!("the trial has moved the group {moves} times"))
     },
 };
 
 /// Adds a sound deploy that begins before `latest`. Other faults may keep it from succeeding.
-pub(super) fn amid_faults(draft: &mut Draft, latest: At) {
+pub(super) fn add_deploy(draft: &mut Draft, latest: At) {
     let step = u32::try_from(draft.rng.range(1, STEPS * 2)).unwrap_or(1);
     let deploy = DeployPlan {
         at: draft.rng.time(latest / 2, latest),
@@ -63,6 +63,6 @@ pub(super) fn amid_faults(draft: &mut Draft, latest: At) {
 }
 
 /// A time at which the replicas are in sync too.
-fn moment(draft: &mut Draft) -> At {
-    draft.moment() + secs(15)
+fn synced_moment(draft: &mut Draft) -> At {
+    draft.draw_fault_time() + secs(15)
 }

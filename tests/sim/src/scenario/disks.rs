@@ -1,21 +1,21 @@
-//! Operators' orders through a loss of power of all machines; and disks that hang.
+//! Operators' commands through a loss of power of all machines; and disks that hang.
 //!
-//! If a node reports that its disk holds all orders, it must know them again after the loss of
+//! If a node reports that its disk holds all settings, it must know them again after the loss of
 //! power, and follow them.
 
 use core::time::Duration;
 
 use super::draft::{Draft, ms, secs};
-use super::{Judged, Scenario, expect};
+use super::{Scenario, Verdict, expect};
 use crate::clock::At;
-use crate::facts::{Facts, Kept};
-use crate::plan::{Fault, Plan, Wish};
+use crate::facts::{Facts, StoredSettings};
+use crate::plan::{Fault, OperatorCommand, Plan};
 
 /// By this time a disk has completed its earlier requests, however slow it is.
-const WRITTEN: Duration = secs(10);
+const WRITE_BOUND: Duration = secs(10);
 
 /// When each loss of all power began.
-fn cuts(plan: &Plan) -> Vec<At> {
+fn blackout_times(plan: &Plan) -> Vec<At> {
     let mut cuts: Vec<At> = plan
         .episodes
         .iter()
@@ -26,8 +26,8 @@ fn cuts(plan: &Plan) -> Vec<At> {
     cuts
 }
 
-/// The orders that disks keep, and when they were given.
-fn wishes(plan: &Plan) -> impl Iterator<Item = (At, Wish)> {
+/// The settings that disks keep, and when they were given.
+fn commands(plan: &Plan) -> impl Iterator<Item = (At, OperatorCommand)> {
     plan.episodes.iter().filter_map(|episode| match episode.fault {
         Fault::Operator(_, wish) => Some((episode.from, wish)),
         _ => None,
@@ -35,30 +35,30 @@ fn wishes(plan: &Plan) -> impl Iterator<Item = (At, Wish)> {
 }
 
 /// The last contents that the nodes reported for all disks within this time, if they were equal.
-fn held(plan: &Plan, facts: &Facts, after: At, before: At) -> Option<Kept> {
-    let within = |kept: &&Kept| kept.at > after && kept.at < before;
+fn agreed_settings(plan: &Plan, facts: &Facts, after: At, before: At) -> Option<StoredSettings> {
+    let within = |kept: &&StoredSettings| kept.at > after && kept.at < before;
     let last = |machine: usize| {
-        let mut words = facts.kept.iter().rev();
-        words.find(|kept| kept.machine == machine && kept.at < before)
+        let mut reports = facts.kept.iter().rev();
+        reports.find(|kept| kept.machine == machine && kept.at < before)
     };
     let last = |machine: usize| last(machine).filter(within);
     let first = last(0)?;
-    let all =
-        (0..plan.cluster.nodes).all(|machine| last(machine).is_some_and(|kept| same(kept, first)));
+    let all = (0..plan.cluster.nodes)
+        .all(|machine| last(machine).is_some_and(|kept| same_settings(kept, first)));
     all.then(|| first.clone())
 }
 
 /// Whether two reports have the same contents.
-fn same(one: &Kept, other: &Kept) -> bool {
+fn same_settings(one: &StoredSettings, other: &StoredSettings) -> bool {
     (&one.standby, one.maintenance) == (&other.standby, other.maintenance)
 }
 
-/// The contents with one more order.
-fn with(mut kept: Kept, wish: Wish) -> Kept {
+/// The contents with one more command.
+fn with_command(mut kept: StoredSettings, wish: OperatorCommand) -> StoredSettings {
     match wish {
-        Wish::Standby(who) => kept.standby.push(who),
-        Wish::Online(who) => kept.standby.retain(|other| *other != who),
-        Wish::Maintenance(on) => kept.maintenance = on,
+        OperatorCommand::Standby(who) => kept.standby.push(who),
+        OperatorCommand::Online(who) => kept.standby.retain(|other| *other != who),
+        OperatorCommand::Maintenance(on) => kept.maintenance = on,
         _ => {}
     }
     kept.standby.sort_unstable();
@@ -67,17 +67,17 @@ fn with(mut kept: Kept, wish: Wish) -> Kept {
 }
 
 /// The contents that may be known after a loss of power: those that all disks certainly held before
-/// it, with the later orders, in their order, as far as they reached a disk.
-fn possible(plan: &Plan, facts: &Facts, cut: At) -> Vec<Kept> {
-    let before: Vec<_> = wishes(plan).filter(|(at, _)| *at < cut).collect();
+/// it, with the later commands, in their order, as far as they reached a disk.
+fn possible_settings(plan: &Plan, facts: &Facts, cut: At) -> Vec<StoredSettings> {
+    let before: Vec<_> = commands(plan).filter(|(at, _)| *at < cut).collect();
     for certain in (0..=before.len()).rev() {
         let after = certain.checked_sub(1).map_or(Duration::ZERO, |n| before[n].0);
         let until = before.get(certain).map_or(cut, |(at, _)| *at);
-        if let Some(kept) = held(plan, facts, after, until) {
+        if let Some(kept) = agreed_settings(plan, facts, after, until) {
             let mut all = vec![kept];
             for (_, wish) in &before[certain..] {
                 let newest = all[all.len() - 1].clone();
-                all.push(with(newest, *wish));
+                all.push(with_command(newest, *wish));
             }
             return all;
         }
@@ -89,53 +89,54 @@ fn possible(plan: &Plan, facts: &Facts, cut: At) -> Vec<Kept> {
 fn blackout(draft: &mut Draft, at: At) {
     for machine in 0..draft.plan.cluster.nodes {
         let dark = draft.rng.time(ms(500), secs(3));
-        draft.fault(at, dark, Fault::PowerCut(machine));
+        draft.add_fault(at, dark, Fault::PowerCut(machine));
     }
 }
 
-/// After some orders, all machines lose power at any moment, and once more after the opposite
+/// After some commands, all machines lose power at any moment, and once more after the opposite
 /// orders.
 pub(super) const POWER_LOSS_OF_ALL: Scenario = Scenario {
     name: "power-loss-of-all",
     make: |draft| {
         draft.plan.cluster.disks = true;
         draft.plan.cluster.auto_failback = false;
-        let mut at = draft.moment();
+        let mut at = draft.draw_fault_time();
         for on in [true, false] {
             let by = draft.rng.index(2);
-            let who = if on { draft.rng.index(2) } else { whom(draft) };
-            let wish = if on { Wish::Standby(who) } else { Wish::Online(who) };
-            draft.ask(at, by, wish);
+            let who = if on { draft.rng.index(2) } else { standby_node(draft) };
+            let wish =
+                if on { OperatorCommand::Standby(who) } else { OperatorCommand::Online(who) };
+            draft.add_command(at, by, wish);
             if draft.rng.chance(500) {
                 let after = draft.rng.time(ms(0), secs(1));
-                draft.ask(at + after, by, Wish::Maintenance(on));
+                draft.add_command(at + after, by, OperatorCommand::Maintenance(on));
             }
             let soon = draft.rng.time(ms(1), ms(1500));
-            at += if draft.rng.chance(400) { soon } else { secs(1) + WRITTEN };
+            at += if draft.rng.chance(400) { soon } else { secs(1) + WRITE_BOUND };
             blackout(draft, at);
             at += secs(20) + draft.rng.time(ms(0), secs(1));
         }
         draft.plan.healed = at;
     },
     judge: |plan, facts, _| {
-        for cut in cuts(plan) {
-            let last = wishes(plan).map(|(at, _)| at).take_while(|at| *at < cut).last();
+        for cut in blackout_times(plan) {
+            let last = commands(plan).map(|(at, _)| at).take_while(|at| *at < cut).last();
             let asked = last.unwrap_or_default();
-            let possible = possible(plan, facts, cut);
+            let possible = possible_settings(plan, facts, cut);
             let certain = possible.len() == 1;
-            expect(certain || cut < asked + WRITTEN, || {
+            expect(certain || cut < asked + WRITE_BOUND, || {
                 format!("the disks should hold what was asked at {asked:?}: {:?}", facts.kept)
             })?;
-            remembered(plan, facts, cut, &possible)?;
+            expect_remembered(plan, facts, cut, &possible)?;
         }
         Ok(())
     },
 };
 
 /// The node that was put on standby before.
-fn whom(draft: &Draft) -> usize {
-    let sent = wishes(&draft.plan).find_map(|(_, wish)| match wish {
-        Wish::Standby(who) => Some(who),
+fn standby_node(draft: &Draft) -> usize {
+    let sent = commands(&draft.plan).find_map(|(_, wish)| match wish {
+        OperatorCommand::Standby(who) => Some(who),
         _ => None,
     });
     sent.unwrap_or(0)
@@ -143,11 +144,12 @@ fn whom(draft: &Draft) -> usize {
 
 /// Checks that after the loss of all power everything is as the disks held it, until the next
 /// order.
-fn remembered(plan: &Plan, facts: &Facts, cut: At, possible: &[Kept]) -> Judged {
+fn expect_remembered(plan: &Plan, facts: &Facts, cut: At, possible: &[StoredSettings]) -> Verdict {
     for machine in 0..plan.cluster.nodes {
-        let mut words = facts.kept.iter();
-        let first = words.find(|word| word.machine == machine && word.at > cut);
-        let known = first.is_some_and(|word| possible.iter().any(|kept| same(kept, word)));
+        let mut reports = facts.kept.iter();
+        let first = reports.find(|report| report.machine == machine && report.at > cut);
+        let known =
+            first.is_some_and(|report| possible.iter().any(|kept| same_settings(kept, report)));
         expect(known, || {
             format!("at the power loss at {cut:?} the disks held {possible:?}, and then {first:?}")
         })?;
@@ -155,27 +157,28 @@ fn remembered(plan: &Plan, facts: &Facts, cut: At, possible: &[Kept]) -> Judged 
     let [kept] = possible else {
         return Ok(());
     };
-    let next = wishes(plan).map(|(at, _)| at).find(|at| *at > cut);
+    let next = commands(plan).map(|(at, _)| at).find(|at| *at > cut);
     let until = next.unwrap_or(plan.healed);
     let wrong = |machine: &usize| kept.standby.contains(machine) || kept.maintenance;
-    let begun = facts.begun(0, cut, until).find(|tenure| wrong(&tenure.machine));
+    let begun = facts.tenures_begun(0, cut, until).find(|tenure| wrong(&tenure.machine));
     expect(begun.is_none(), || {
         format!("after the power loss at {cut:?}, by {kept:?}, nobody may begin so: {begun:?}")
     })
 }
 
-/// The holder's disk hangs while orders arrive.
+/// The holder's disk hangs while commands arrive.
 pub(super) const DISK_HANGS: Scenario = Scenario {
     name: "disk-hangs",
     make: |draft| {
         draft.plan.cluster.disks = true;
-        let at = draft.moment();
+        let at = draft.draw_fault_time();
         let lasts = draft.rng.time(secs(1), secs(15));
-        draft.fault(at, lasts, Fault::HungDisk(0));
-        let wish = draft.rng.pick(&[Wish::Maintenance(true), Wish::Standby(1)]);
+        draft.add_fault(at, lasts, Fault::HungDisk(0));
+        let wish =
+            draft.rng.pick(&[OperatorCommand::Maintenance(true), OperatorCommand::Standby(1)]);
         let asked = at + draft.rng.time(ms(10), secs(1));
-        draft.ask(asked, 0, wish);
-        draft.plan.healed = at + lasts + WRITTEN;
+        draft.add_command(asked, 0, wish);
+        draft.plan.healed = at + lasts + WRITE_BOUND;
     },
     judge: |plan, facts, _| {
         let hang = plan.episodes.iter();
@@ -183,14 +186,14 @@ pub(super) const DISK_HANGS: Scenario = Scenario {
         let Some(hang) = hang else {
             return Ok(());
         };
-        let moved = facts.begun(0, hang.from, plan.healed).next();
+        let moved = facts.tenures_begun(0, hang.from, plan.healed).next();
         expect(moved.is_none() && facts.ends.is_empty(), || {
             format!("nothing should have happened: {moved:?}, {:?}", facts.ends)
         })?;
-        let mut words = facts.kept.iter().filter(|kept| kept.machine == 0);
-        let early = words.clone().find(|kept| (hang.from + ms(5)..hang.until).contains(&kept.at));
+        let mut reports = facts.kept.iter().filter(|kept| kept.machine == 0);
+        let early = reports.clone().find(|kept| (hang.from + ms(5)..hang.until).contains(&kept.at));
         expect(early.is_none(), || format!("a hanging disk keeps nothing: {early:?}"))?;
-        let later = words.any(|kept| kept.at >= hang.until);
-        expect(later, || "the wish should be on disk once it works again".into())
+        let later = reports.any(|kept| kept.at >= hang.until);
+        expect(later, || "the setting should be stored once the disk works again".into())
     },
 };

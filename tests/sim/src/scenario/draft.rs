@@ -8,8 +8,8 @@ use kodo_engine::config::Timing;
 use crate::clock::At;
 use crate::cluster;
 use crate::plan::{
-    ClusterPlan, Episode, FOR_GOOD, Fault, File, MachinePlan, On, Part, Plan, Policy, Way, Wire,
-    Wish,
+    ClusterPlan, CutScope, Direction, Episode, FOREVER, Fault, File, MachinePlan, MachineSet,
+    OperatorCommand, Plan, Policy, Wire,
 };
 use crate::rng::Rng;
 
@@ -31,7 +31,7 @@ pub(super) struct Draft {
     pub(super) plan: Plan,
 }
 
-fn machine(node: usize) -> MachinePlan {
+fn default_machine(node: usize) -> MachinePlan {
     MachinePlan {
         node,
         power_on: Some(Duration::ZERO),
@@ -48,7 +48,7 @@ fn machine(node: usize) -> MachinePlan {
 
 /// A plan without events other than the boot.
 #[must_use]
-pub fn calm(seed: u64) -> Plan {
+pub fn fault_free_plan(seed: u64) -> Plan {
     Plan {
         scenario: "calm".to_owned(),
         seed,
@@ -84,7 +84,7 @@ pub fn calm(seed: u64) -> Plan {
             times: None,
             boot_wait: None,
         },
-        machines: vec![machine(0), machine(1)],
+        machines: vec![default_machine(0), default_machine(1)],
         wires: Vec::new(),
         episodes: Vec::new(),
         healed: SETTLED,
@@ -102,7 +102,7 @@ pub(super) fn timing(plan: &Plan) -> Timing {
 }
 
 /// Gives a machine random values within the ordinary spread.
-fn ordinary(machine: &mut MachinePlan, rng: &mut Rng) {
+fn randomize_machine(machine: &mut MachinePlan, rng: &mut Rng) {
     // Clients reach the first node before the others are up.
     let late = ms(2000) * u32::try_from(machine.node.min(1)).unwrap_or(0);
     machine.power_on = Some(late + rng.time(ms(0), ms(400)));
@@ -116,10 +116,10 @@ fn ordinary(machine: &mut MachinePlan, rng: &mut Rng) {
 
 impl Draft {
     pub(super) fn new(scenario: &str, seed: u64, rng: Rng) -> Draft {
-        let mut draft = Draft { rng, plan: calm(seed) };
+        let mut draft = Draft { rng, plan: fault_free_plan(seed) };
         draft.plan.scenario = scenario.to_owned();
         if Rng::stream(seed, scenario, 1).chance(300) {
-            draft.profile("prompt");
+            draft.set_profile("prompt");
         }
         let rng = &mut draft.rng;
         let pings = rng.chance(600);
@@ -127,13 +127,13 @@ impl Draft {
         draft.plan.cluster.pings = pings || rng.chance(600);
         draft.plan.cluster.auto_failback = rng.chance(300);
         for machine in &mut draft.plan.machines {
-            ordinary(machine, rng);
+            randomize_machine(machine, rng);
         }
         draft
     }
 
     /// Replaces the cluster by one with this many nodes and this policy.
-    pub(super) fn cluster(&mut self, nodes: usize, policy: Policy) {
+    pub(super) fn set_cluster(&mut self, nodes: usize, policy: Policy) {
         let rng = &mut self.rng;
         let file = &mut self.plan.cluster;
         file.nodes = nodes;
@@ -147,14 +147,14 @@ impl Draft {
         }
         self.plan.machines.truncate(nodes);
         for node in self.plan.machines.len()..nodes {
-            let mut machine = machine(node);
-            ordinary(&mut machine, rng);
+            let mut machine = default_machine(node);
+            randomize_machine(&mut machine, rng);
             self.plan.machines.push(machine);
         }
     }
 
     /// Makes a cluster of more than two nodes, mostly few, and chooses a policy.
-    pub(super) fn many(&mut self) -> usize {
+    pub(super) fn draw_many_nodes(&mut self) -> usize {
         let nodes = match self.rng.below(100) {
             0..54 => 3,
             54..70 => 4,
@@ -163,12 +163,12 @@ impl Draft {
             _ => 32,
         };
         let policy = self.rng.pick(&[Policy::Quorum, Policy::QuorumFirst]);
-        self.cluster(nodes, policy);
+        self.set_cluster(nodes, policy);
         nodes
     }
 
     /// This many of these nodes, in a random order.
-    pub(super) fn some(&mut self, of: usize, count: usize) -> Vec<usize> {
+    pub(super) fn draw_nodes(&mut self, of: usize, count: usize) -> Vec<usize> {
         let mut left: Vec<_> = (0..of).collect();
         let mut some = Vec::new();
         while some.len() < count && !left.is_empty() {
@@ -178,39 +178,39 @@ impl Draft {
     }
 
     /// Cuts these nodes off from all others: either heartbeats only, or everything.
-    pub(super) fn split(&mut self, from: At, lasts: Duration, these: Part) {
+    pub(super) fn split(&mut self, from: At, lasts: Duration, these: MachineSet) {
         let nodes = self.plan.cluster.nodes;
         let those = (0..nodes).filter(|node| !these.has(*node)).collect();
-        let on = self.rng.pick(&[On::All, On::Heartbeats]);
-        let way = Way::Both;
+        let on = self.rng.pick(&[CutScope::All, CutScope::Heartbeats]);
+        let way = Direction::Both;
         let fault = Fault::Apart { these, those, way, on };
-        self.fault(from, lasts, fault);
+        self.add_fault(from, lasts, fault);
     }
 
     /// Sets another timing profile.
-    pub(super) fn profile(&mut self, name: &str) {
+    pub(super) fn set_profile(&mut self, name: &str) {
         self.plan.cluster.profile = name.to_owned();
     }
 
     /// Sets whether the ping group decides. If it does, it is also configured.
-    pub(super) fn ping_decides(&mut self, yes: bool) {
+    pub(super) fn set_ping_decides(&mut self, yes: bool) {
         self.plan.cluster.policy = if yes { Policy::Ping } else { Policy::Accept };
         self.plan.cluster.pings |= yes;
     }
 
     /// A random time after the cluster settled, at any phase of its heartbeats.
-    pub(super) fn moment(&mut self) -> At {
+    pub(super) fn draw_fault_time(&mut self) -> At {
         SETTLED + self.rng.time(ms(0), ms(2000))
     }
 
     /// Adds a fault with its beginning and its duration.
-    pub(super) fn fault(&mut self, from: At, lasts: Duration, fault: Fault) {
+    pub(super) fn add_fault(&mut self, from: At, lasts: Duration, fault: Fault) {
         self.plan.episodes.push(Episode { from, until: from + lasts, fault });
     }
 
     /// Adds an operator's command.
-    pub(super) fn ask(&mut self, at: At, machine: usize, wish: Wish) {
-        self.fault(at, Duration::ZERO, Fault::Operator(machine, wish));
+    pub(super) fn add_command(&mut self, at: At, machine: usize, wish: OperatorCommand) {
+        self.add_fault(at, Duration::ZERO, Fault::Operator(machine, wish));
     }
 
     /// Every cable of the nodes.
@@ -229,7 +229,7 @@ impl Draft {
     }
 
     /// Every cable between the nodes that is not part of the LAN.
-    pub(super) fn private(&self) -> Vec<Wire> {
+    pub(super) fn private_wires(&self) -> Vec<Wire> {
         let mut wires = vec![Wire::Crossover];
         if self.plan.cluster.baud.is_some() {
             wires.push(Wire::Serial);
@@ -237,6 +237,8 @@ impl Draft {
         wires
     }
 
+    /// Sorts the episodes, corrects what the parser would refuse, and sets when all faults have
+    /// ended.
     pub(super) fn finish(mut self) -> Plan {
         let plan = &mut self.plan;
         plan.episodes.sort_by_key(|episode| episode.from);
@@ -250,7 +252,7 @@ impl Draft {
             machine.uptime = machine.uptime.min(machine.boot * 9 / 10);
         }
         let change = |episode: &Episode| {
-            if episode.until == FOR_GOOD { episode.from } else { episode.until }
+            if episode.until == FOREVER { episode.from } else { episode.until }
         };
         let last = plan.episodes.iter().map(change).max();
         plan.healed = plan.healed.max(last.unwrap_or_default() + ms(10));

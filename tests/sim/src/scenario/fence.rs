@@ -1,11 +1,12 @@
 //! A pair without a third machine, whose nodes switch each other off.
 
 use super::draft::{Draft, ms, secs, timing};
-use super::{Scenario, expect, first_from, taken_over, undisturbed};
-use crate::plan::{Fault, On, Part, Plan, Policy, Way};
+use super::{Scenario, expect, expect_takeover, expect_undisturbed, first_fault_at};
+use crate::plan::{CutScope, Direction, Fault, MachineSet, Plan, Policy};
 
-pub(super) fn pair(draft: &mut Draft) {
-    draft.cluster(2, Policy::Fence);
+/// Makes the cluster a pair with fencing.
+pub(super) fn use_fenced_pair(draft: &mut Draft) {
+    draft.set_cluster(2, Policy::Fence);
     draft.plan.cluster.auto_failback = false;
     draft.plan.patience = Some(ms(500));
 }
@@ -21,11 +22,11 @@ pub(super) fn fence_bound(plan: &Plan) -> core::time::Duration {
 pub(super) const FENCE_TAKEOVER: Scenario = Scenario {
     name: "fence-takeover",
     make: |draft| {
-        pair(draft);
-        let at = draft.moment();
-        draft.fault(at, secs(20), Fault::PowerCut(0));
+        use_fenced_pair(draft);
+        let at = draft.draw_fault_time();
+        draft.add_fault(at, secs(20), Fault::PowerCut(0));
     },
-    judge: |plan, facts, _| taken_over(plan, facts, fence_bound(plan)),
+    judge: |plan, facts, _| expect_takeover(plan, facts, fence_bound(plan)),
 };
 
 /// Every cable between the nodes is cut, in one direction or both. The holder has the other one
@@ -33,18 +34,18 @@ pub(super) const FENCE_TAKEOVER: Scenario = Scenario {
 pub(super) const FENCE_SPLIT: Scenario = Scenario {
     name: "fence-split",
     make: |draft| {
-        pair(draft);
-        let at = draft.moment();
+        use_fenced_pair(draft);
+        let at = draft.draw_fault_time();
         let lasts = draft.rng.time(secs(5), secs(12));
-        let these = Part::only(0);
-        let those = Part::only(1);
-        let way = draft.rng.pick(&[Way::Both, Way::Out, Way::In]);
-        let on = draft.rng.pick(&[On::All, On::Heartbeats]);
-        draft.fault(at, lasts, Fault::Apart { these, those, way, on });
+        let these = MachineSet::only(0);
+        let those = MachineSet::only(1);
+        let way = draft.rng.pick(&[Direction::Both, Direction::Out, Direction::In]);
+        let on = draft.rng.pick(&[CutScope::All, CutScope::Heartbeats]);
+        draft.add_fault(at, lasts, Fault::Apart { these, those, way, on });
     },
     judge: |plan, facts, story| {
-        undisturbed(plan, facts, story)?;
-        let ends = facts.ends.iter().filter(|end| end.at >= first_from(plan));
+        expect_undisturbed(plan, facts, story)?;
+        let ends = facts.ends.iter().filter(|end| end.at >= first_fault_at(plan));
         let who: Vec<usize> = ends.map(|end| end.machine).collect();
         expect(!who.is_empty() && !who.contains(&0), || format!("{who:?} were switched off"))
     },
@@ -54,14 +55,14 @@ pub(super) const FENCE_SPLIT: Scenario = Scenario {
 pub(super) const FENCE_POWERLESS: Scenario = Scenario {
     name: "fence-powerless",
     make: |draft| {
-        pair(draft);
-        let at = draft.moment();
+        use_fenced_pair(draft);
+        let at = draft.draw_fault_time();
         let lasts = draft.rng.time(secs(8), secs(12));
-        draft.fault(at, lasts, Fault::PowerCut(0));
-        draft.fault(at, lasts, Fault::NoFence(0));
+        draft.add_fault(at, lasts, Fault::PowerCut(0));
+        draft.add_fault(at, lasts, Fault::NoFence(0));
     },
     judge: |plan, facts, _| {
-        let begun = facts.begun(0, first_from(plan), plan.episodes[0].until).count();
+        let begun = facts.tenures_begun(0, first_fault_at(plan), plan.episodes[0].until).count();
         expect(begun == 0, || format!("{begun} takeovers from a node that may be alive"))
     },
 };

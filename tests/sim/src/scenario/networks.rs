@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use super::draft::{ms, secs};
-use super::{Scenario, expect, first_from, many_bound};
+use super::{Scenario, expect, first_fault_at, multi_node_takeover_bound};
 use crate::cluster::GROUPS;
 use crate::plan::{Fault, GroupPlan, Policy, Wire};
 
@@ -13,25 +13,25 @@ pub(super) const UDP_PATH: Scenario = Scenario {
     name: "udp-path",
     make: |draft| {
         match draft.rng.pick(&[2, 3, 5]) {
-            2 => draft.cluster(2, Policy::Witness),
-            nodes => draft.cluster(nodes, Policy::Quorum),
+            2 => draft.set_cluster(2, Policy::Witness),
+            nodes => draft.set_cluster(nodes, Policy::Quorum),
         }
         let file = &mut draft.plan.cluster;
         file.udp = true;
         file.private = false;
         file.baud = None;
-        let at = draft.moment();
+        let at = draft.draw_fault_time();
         let faults = [Fault::PowerCut(0), Fault::Cut(Wire::Lan(0)), Fault::Pause(0)];
         let fault = draft.rng.pick(&faults);
-        draft.fault(ms(1), at + secs(6), Fault::EatHeartbeats);
-        draft.fault(at, secs(6), fault);
+        draft.add_fault(ms(1), at + secs(6), Fault::EatHeartbeats);
+        draft.add_fault(at, secs(6), fault);
     },
     judge: |plan, facts, _| {
         let from = plan.episodes[1].from;
         let before = facts.holder(0, from - ms(1));
         expect(before == Some(0), || format!("node1 should have had the VIP: {before:?}"))?;
-        let bound = many_bound(plan);
-        let first = facts.begun(0, from, from + bound).next();
+        let bound = multi_node_takeover_bound(plan);
+        let first = facts.tenures_begun(0, from, from + bound).next();
         expect(first.is_some_and(|tenure| tenure.machine != 0), || {
             format!("another node should have had the VIP within {bound:?}: {first:?}")
         })
@@ -42,20 +42,21 @@ pub(super) const UDP_PATH: Scenario = Scenario {
 pub(super) const TWO_LANS: Scenario = Scenario {
     name: "two-lans",
     make: |draft| {
-        draft.cluster(3, Policy::Quorum);
+        draft.set_cluster(3, Policy::Quorum);
         draft.plan.cluster.inside = true;
         draft.plan.cluster.private = true;
-        let at = draft.moment();
+        let at = draft.draw_fault_time();
         let inside = Fault::Cut(Wire::Private(0));
         let faults =
             [inside, inside, Fault::Cut(Wire::Lan(0)), Fault::PowerCut(0), Fault::Stall(0)];
         let fault = draft.rng.pick(&faults);
-        draft.fault(at, secs(6), fault);
+        draft.add_fault(at, secs(6), fault);
     },
     judge: |plan, facts, _| {
-        let from = first_from(plan);
-        let bound = many_bound(plan) + ms(150);
-        let outside = facts.begun(0, from, from + bound).next().map(|tenure| tenure.machine);
+        let from = first_fault_at(plan);
+        let bound = multi_node_takeover_bound(plan) + ms(150);
+        let outside =
+            facts.tenures_begun(0, from, from + bound).next().map(|tenure| tenure.machine);
         let inside = facts.inside.iter().find(|(at, ..)| (from..from + bound).contains(at));
         let inside = inside.map(|(_, machine, _)| *machine);
         expect(outside.is_some_and(|machine| machine != 0) && inside == outside, || {
@@ -69,9 +70,9 @@ pub(super) const MANY_GROUPS: Scenario = Scenario {
     name: "many-groups",
     make: |draft| {
         const SPARE: usize = 31;
-        draft.cluster(SPARE + 1, Policy::Quorum);
+        draft.set_cluster(SPARE + 1, Policy::Quorum);
         // The longest interval, because each heartbeat has 31 receivers.
-        draft.profile("lab");
+        draft.set_profile("lab");
         let file = &mut draft.plan.cluster;
         file.private = false;
         file.pings = false;
@@ -82,18 +83,20 @@ pub(super) const MANY_GROUPS: Scenario = Scenario {
             machine.power_on = Some(Duration::ZERO);
             machine.boot = secs(1);
         }
-        let at = draft.moment();
+        let at = draft.draw_fault_time();
         let who = draft.rng.index(SPARE);
-        draft.fault(at, secs(4), Fault::PowerCut(who));
+        draft.add_fault(at, secs(4), Fault::PowerCut(who));
     },
     judge: |plan, facts, _| {
-        let from = first_from(plan);
-        let bound = many_bound(plan);
+        let from = first_fault_at(plan);
+        let bound = multi_node_takeover_bound(plan);
         (0..GROUPS).try_for_each(|group| {
             let [home, spare] = plan.cluster.prefer(group)[..] else { unreachable!("two nodes") };
             let moves = plan.episodes[0].fault == Fault::PowerCut(home);
-            let begun: Vec<_> =
-                facts.begun(group, from, from + bound).map(|tenure| tenure.machine).collect();
+            let begun: Vec<_> = facts
+                .tenures_begun(group, from, from + bound)
+                .map(|tenure| tenure.machine)
+                .collect();
             let before = facts.holder(group, from - ms(1));
             expect(
                 before == Some(home)

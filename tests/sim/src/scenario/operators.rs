@@ -6,30 +6,30 @@
 use core::time::Duration;
 
 use super::draft::{Draft, ms, secs};
-use super::{Judged, Scenario, expect, many_bound, settled_by};
+use super::{Scenario, Verdict, expect, multi_node_takeover_bound, view_settle_time};
 use crate::clock::At;
 use crate::facts::Facts;
-use crate::plan::{Fault, GroupPlan, Plan, Policy, Wish};
+use crate::plan::{Fault, GroupPlan, OperatorCommand, Plan, Policy};
 
 /// Three nodes and two groups: www prefers node1, www2 prefers node2.
-fn two_groups(draft: &mut Draft) {
-    draft.cluster(3, Policy::Quorum);
+fn use_two_groups(draft: &mut Draft) {
+    draft.set_cluster(3, Policy::Quorum);
     draft.plan.cluster.groups = [vec![0, 1, 2], vec![1, 2, 0]]
         .map(|prefer| GroupPlan { prefer, ..GroupPlan::default() })
         .to_vec();
     draft.plan.cluster.auto_failback = false;
 }
 
-/// When an operator gave this order.
-fn asked(plan: &Plan, wish: Wish) -> At {
+/// When an operator gave this command.
+fn command_time(plan: &Plan, wish: OperatorCommand) -> At {
     let mut episodes = plan.episodes.iter();
-    let found =
-        episodes.find(|episode| matches!(episode.fault, Fault::Operator(_, w) if w == wish));
+    let found = episodes
+        .find(|episode| matches!(episode.fault, Fault::Operator(_, given) if given == wish));
     found.map_or(Duration::MAX, |episode| episode.from)
 }
 
 /// When power was cut, and at which machine.
-fn cut(plan: &Plan) -> (At, usize) {
+fn power_cut(plan: &Plan) -> (At, usize) {
     let cuts = plan.episodes.iter().find_map(|episode| match episode.fault {
         Fault::PowerCut(who) => Some((episode.from, who)),
         _ => None,
@@ -37,20 +37,20 @@ fn cut(plan: &Plan) -> (At, usize) {
     cuts.unwrap_or_default()
 }
 
-/// Checks that all orders were accepted.
-fn all_agreed(facts: &Facts) -> Judged {
-    let refused = facts.requests.iter().find(|r| r.agreed == Some(false));
+/// Checks that all commands were accepted.
+fn expect_all_accepted(facts: &Facts) -> Verdict {
+    let refused = facts.requests.iter().find(|request| request.agreed == Some(false));
     expect(refused.is_none(), || format!("refused: {refused:?}"))
 }
 
 /// Checks that no tenure of a group began within this time.
-fn nothing_begun(facts: &Facts, group: usize, from: At, until: At) -> Judged {
-    let first = facts.begun(group, from, until).next();
+fn expect_no_start(facts: &Facts, group: usize, from: At, until: At) -> Verdict {
+    let first = facts.tenures_begun(group, from, until).next();
     expect(first.is_none(), || format!("group {} was started: {first:?}", group + 1))
 }
 
 /// Checks that a group has a holder at this time, other than the dead node.
-fn runs_by(facts: &Facts, group: usize, at: At, dead: usize) -> Judged {
+fn expect_running_at(facts: &Facts, group: usize, at: At, dead: usize) -> Verdict {
     let holder = facts.holder(group, at);
     expect(holder.is_some_and(|holder| holder != dead), || {
         format!("group {} should run: {holder:?}", group + 1)
@@ -62,31 +62,31 @@ fn runs_by(facts: &Facts, group: usize, at: At, dead: usize) -> Judged {
 pub(super) const MAINTENANCE: Scenario = Scenario {
     name: "maintenance",
     make: |draft| {
-        two_groups(draft);
+        use_two_groups(draft);
         draft.plan.cluster.migration_threshold = 1;
-        let at = draft.moment();
+        let at = draft.draw_fault_time();
         let dead = draft.rng.index(2);
         let alive = draft.rng.pick(&[1 - dead, 2]);
         let by = draft.rng.index(3);
-        draft.ask(at, by, Wish::Maintenance(true));
+        draft.add_command(at, by, OperatorCommand::Maintenance(true));
         let cut = at + draft.rng.time(ms(600), secs(2));
-        draft.fault(cut, secs(14), Fault::PowerCut(dead));
+        draft.add_fault(cut, secs(14), Fault::PowerCut(dead));
         let crash = at + draft.rng.time(ms(600), secs(4));
-        draft.fault(crash, ms(0), Fault::ServiceCrash(1 - dead));
+        draft.add_fault(crash, ms(0), Fault::ServiceCrash(1 - dead));
         let over = at + secs(7) + draft.rng.time(ms(0), secs(1));
-        draft.ask(over, alive, Wish::Maintenance(false));
+        draft.add_command(over, alive, OperatorCommand::Maintenance(false));
     },
     judge: |plan, facts, _| {
-        all_agreed(facts)?;
-        let (_, dead) = cut(plan);
-        let on = asked(plan, Wish::Maintenance(true));
-        let off = asked(plan, Wish::Maintenance(false));
+        expect_all_accepted(facts)?;
+        let (_, dead) = power_cut(plan);
+        let on = command_time(plan, OperatorCommand::Maintenance(true));
+        let off = command_time(plan, OperatorCommand::Maintenance(false));
         for group in 0..2 {
-            nothing_begun(facts, group, on, off)?;
+            expect_no_start(facts, group, on, off)?;
         }
-        runs_by(facts, dead, off + many_bound(plan), dead)?;
-        let begun = facts.begun(1 - dead, on, plan.healed).count();
-        expect(begun == 0, || format!("group {}, which was well again, moved", 2 - dead))
+        expect_running_at(facts, dead, off + multi_node_takeover_bound(plan), dead)?;
+        let begun = facts.tenures_begun(1 - dead, on, plan.healed).count();
+        expect(begun == 0, || format!("group {}, which was healthy again, moved", 2 - dead))
     },
 };
 
@@ -95,25 +95,25 @@ pub(super) const MAINTENANCE: Scenario = Scenario {
 pub(super) const UNMANAGED: Scenario = Scenario {
     name: "unmanaged",
     make: |draft| {
-        two_groups(draft);
-        let at = draft.moment();
+        use_two_groups(draft);
+        let at = draft.draw_fault_time();
         let group = draft.rng.index(2);
         let by = draft.rng.index(3);
-        draft.ask(at, by, Wish::Manage(group, false));
+        draft.add_command(at, by, OperatorCommand::Manage(group, false));
         let cut = at + draft.rng.time(ms(600), secs(2));
-        draft.fault(cut, secs(12), Fault::PowerCut(group));
+        draft.add_fault(cut, secs(12), Fault::PowerCut(group));
         let over = cut + secs(6) + draft.rng.time(ms(0), secs(1));
         let by = draft.rng.pick(&[1 - group, 2]);
-        draft.ask(over, by, Wish::Manage(group, true));
+        draft.add_command(over, by, OperatorCommand::Manage(group, true));
     },
     judge: |plan, facts, _| {
-        all_agreed(facts)?;
-        let (_, group) = cut(plan);
-        let on = asked(plan, Wish::Manage(group, false));
-        let off = asked(plan, Wish::Manage(group, true));
-        nothing_begun(facts, group, on, off)?;
-        runs_by(facts, group, off + many_bound(plan), group)?;
-        nothing_begun(facts, 1 - group, on, plan.healed)
+        expect_all_accepted(facts)?;
+        let (_, group) = power_cut(plan);
+        let on = command_time(plan, OperatorCommand::Manage(group, false));
+        let off = command_time(plan, OperatorCommand::Manage(group, true));
+        expect_no_start(facts, group, on, off)?;
+        expect_running_at(facts, group, off + multi_node_takeover_bound(plan), group)?;
+        expect_no_start(facts, 1 - group, on, plan.healed)
     },
 };
 
@@ -122,26 +122,26 @@ pub(super) const UNMANAGED: Scenario = Scenario {
 pub(super) const QUARANTINE: Scenario = Scenario {
     name: "quarantine",
     make: |draft| {
-        draft.cluster(3, Policy::Quorum);
+        draft.set_cluster(3, Policy::Quorum);
         let who = draft.rng.index(3);
         let prefer = (0..3).map(|n| (who + n) % 3).collect();
         draft.plan.cluster.groups = vec![GroupPlan { prefer, ..GroupPlan::default() }];
         draft.plan.cluster.auto_failback = true;
         draft.plan.cluster.quarantine = Some((3, secs(60)));
         let orderly = draft.rng.chance(300).then(|| draft.rng.index(3));
-        let mut at = draft.moment() + secs(4);
+        let mut at = draft.draw_fault_time() + secs(4);
         for n in 0..3 {
             let lasts = draft.rng.time(ms(700), secs(2));
             if orderly == Some(n) {
-                draft.ask(at, who, Wish::Reboot);
+                draft.add_command(at, who, OperatorCommand::Reboot);
             } else {
                 let fault = draft.rng.pick(&[Fault::PowerCut(who), Fault::Crash(who, ms(300))]);
-                draft.fault(at, lasts, fault);
+                draft.add_fault(at, lasts, fault);
             }
             at += secs(12) + draft.rng.time(ms(0), secs(2));
         }
         let by = draft.rng.pick(&[(who + 1) % 3, (who + 2) % 3]);
-        draft.ask(at + secs(3), by, Wish::Online(who));
+        draft.add_command(at + secs(3), by, OperatorCommand::Online(who));
         draft.plan.healed = at + secs(3) + ms(10);
         draft.plan.calm = secs(8);
     },
@@ -152,9 +152,9 @@ pub(super) const QUARANTINE: Scenario = Scenario {
             .iter()
             .filter(|episode| matches!(episode.fault, Fault::PowerCut(_) | Fault::Crash(..)));
         let deaths: Vec<At> = deaths.map(|episode| episode.from).collect();
-        let online = asked(plan, Wish::Online(who));
+        let online = command_time(plan, OperatorCommand::Online(who));
         let last = deaths[deaths.len() - 1];
-        let mut back = facts.begun(0, last + ms(1), online);
+        let mut back = facts.tenures_begun(0, last + ms(1), online);
         let back = back.find(|tenure| tenure.machine == who);
         let due = deaths.len() < 3;
         expect(back.is_some() == due, || {
@@ -162,7 +162,9 @@ pub(super) const QUARANTINE: Scenario = Scenario {
         })?;
         let end = facts.converged.unwrap_or(plan.healed);
         let holder = facts.holder(0, end);
-        expect(holder == Some(who), || format!("called online, and the group is at {holder:?}"))
+        expect(holder == Some(who), || {
+            format!("the node was put online, and the group is at {holder:?}")
+        })
     },
 };
 
@@ -171,8 +173,8 @@ pub(super) const QUARANTINE: Scenario = Scenario {
 pub(super) const STANDBY_AMID_FAULTS: Scenario = Scenario {
     name: "standby-amid-faults",
     make: |draft| {
-        two_groups(draft);
-        let at = draft.moment() + secs(1);
+        use_two_groups(draft);
+        let at = draft.draw_fault_time() + secs(1);
         let out = draft.rng.index(2);
         let other = draft.rng.pick(&[1 - out, 2]);
         let lasts = draft.rng.time(ms(300), secs(6));
@@ -183,27 +185,28 @@ pub(super) const STANDBY_AMID_FAULTS: Scenario = Scenario {
             Fault::Cut(crate::plan::Wire::Lan(other)),
         ]);
         let from = (at + draft.rng.time(ms(0), secs(2))).saturating_sub(secs(1));
-        draft.fault(from, lasts, fault);
+        draft.add_fault(from, lasts, fault);
         let by = draft.rng.pick(&[out, 3 - out - other]);
-        draft.ask(at, by, Wish::Standby(out));
-        draft.ask(at + secs(14), by, Wish::Online(out));
+        draft.add_command(at, by, OperatorCommand::Standby(out));
+        draft.add_command(at + secs(14), by, OperatorCommand::Online(out));
     },
     judge: |plan, facts, _| {
-        all_agreed(facts)?;
+        expect_all_accepted(facts)?;
         let out = |episode: &crate::plan::Episode| match episode.fault {
-            Fault::Operator(_, Wish::Standby(out)) => Some(out),
+            Fault::Operator(_, OperatorCommand::Standby(out)) => Some(out),
             _ => None,
         };
         let out = plan.episodes.iter().find_map(out).unwrap_or_default();
-        let from = asked(plan, Wish::Standby(out));
-        let until = asked(plan, Wish::Online(out));
+        let from = command_time(plan, OperatorCommand::Standby(out));
+        let until = command_time(plan, OperatorCommand::Online(out));
         for group in 0..2 {
-            let mut begun = facts.begun(group, from + ms(500), until);
+            let mut begun = facts.tenures_begun(group, from + ms(500), until);
             let begun = begun.find(|tenure| tenure.machine == out);
             expect(begun.is_none(), || {
                 format!("node{} took group {}: {begun:?}", out + 1, group + 1)
             })?;
-            let holder = facts.holder(group, from + settled_by(plan) + many_bound(plan));
+            let holder = facts
+                .holder(group, from + view_settle_time(plan) + multi_node_takeover_bound(plan));
             expect(holder.is_some_and(|holder| holder != out), || {
                 format!("group {} is at {holder:?}", group + 1)
             })?;
@@ -220,31 +223,31 @@ pub(super) const FAILURES_FORGOTTEN: Scenario = Scenario {
         draft.plan.cluster.auto_failback = false;
         draft.plan.cluster.migration_threshold = 2;
         draft.plan.cluster.failure_timeout = secs(16);
-        let at = draft.moment();
+        let at = draft.draw_fault_time();
         let mut late = || draft.rng.time(ms(0), ms(500));
         let times = [at, at + secs(2) + late()];
         let moved = times[1] + secs(2) + late();
         let again = [moved, moved + secs(2) + late()];
         for (machine, times) in [(0, times), (1, again)] {
             for at in times {
-                draft.fault(at, ms(0), Fault::ServiceCrash(machine));
+                draft.add_fault(at, ms(0), Fault::ServiceCrash(machine));
             }
         }
         draft.plan.healed = again[1] + secs(22);
     },
     judge: |plan, facts, _| {
         let at = |n: usize| plan.episodes[n].from;
-        let order: Vec<_> = facts.of(0).map(|tenure| tenure.machine).collect();
+        let order: Vec<_> = facts.tenures_of(0).map(|tenure| tenure.machine).collect();
         expect(order == [0, 1, 0], || format!("the VIP was at {order:?}"))?;
-        let tenures: Vec<_> = facts.of(0).collect();
-        let moved = (at(1), at(1) + many_bound(plan));
+        let tenures: Vec<_> = facts.tenures_of(0).collect();
+        let moved = (at(1), at(1) + multi_node_takeover_bound(plan));
         let left = tenures[1].from;
         expect((moved.0..moved.1).contains(&left), || {
             format!("it moved at {left:?}, due from {moved:?}")
         })?;
         let due = at(1) + plan.cluster.failure_timeout;
         let back = tenures[2].from;
-        expect(back + ms(200) >= due && back <= due + many_bound(plan), || {
+        expect(back + ms(200) >= due && back <= due + multi_node_takeover_bound(plan), || {
             format!("it came back at {back:?}, due at {due:?}")
         })
     },
@@ -256,16 +259,16 @@ pub(super) const FAILURES_FORGOTTEN: Scenario = Scenario {
 pub(super) const STOP_BLOCKED: Scenario = Scenario {
     name: "stop-blocked",
     make: |draft| {
-        draft.cluster(3, Policy::Quorum);
+        draft.set_cluster(3, Policy::Quorum);
         let guarded = draft.rng.chance(600);
         draft.plan.cluster.groups =
             vec![GroupPlan { prefer: vec![0, 1, 2], block: true, guarded, ..GroupPlan::default() }];
         draft.plan.cluster.auto_failback = false;
-        let at = draft.moment();
-        let wish = draft.rng.pick(&[Wish::Move(1), Wish::Standby(0)]);
-        draft.fault(at, secs(30), Fault::Unkillable(0));
+        let at = draft.draw_fault_time();
+        let wish = draft.rng.pick(&[OperatorCommand::Move(1), OperatorCommand::Standby(0)]);
+        draft.add_fault(at, secs(30), Fault::Unkillable(0));
         let by = draft.rng.index(3);
-        draft.ask(at + ms(300), by, wish);
+        draft.add_command(at + ms(300), by, wish);
         if draft.rng.chance(400) {
             let cut = at + secs(18) + draft.rng.time(ms(0), secs(2));
             draft.split(cut, secs(6), [0].into_iter().collect());
@@ -284,7 +287,7 @@ pub(super) const STOP_BLOCKED: Scenario = Scenario {
             format!("node1 was reset: {reset:?}; guarded: {guarded}, cut off: {split:?}")
         })?;
         let until = due.unwrap_or(stuck.until);
-        let taken = facts.begun(0, stuck.from, until).next();
+        let taken = facts.tenures_begun(0, stuck.from, until).next();
         expect(taken.is_some() != guarded, || format!("guarded: {guarded}, taken over: {taken:?}"))
     },
 };
@@ -295,29 +298,29 @@ pub(super) const STOP_BLOCKED: Scenario = Scenario {
 pub(super) const CLONES: Scenario = Scenario {
     name: "clones",
     make: |draft| {
-        two_groups(draft);
+        use_two_groups(draft);
         let everywhere = draft.rng.chance(500);
         draft.plan.cluster.agents = if everywhere { 3 } else { 2 };
-        let at = draft.moment();
+        let at = draft.draw_fault_time();
         let who = draft.rng.index(3);
         if everywhere {
             draft.split(at, secs(6), [who].into_iter().collect());
         } else {
-            draft.fault(at, secs(9), Fault::PowerCut(who));
+            draft.add_fault(at, secs(9), Fault::PowerCut(who));
         }
     },
     judge: |plan, facts, _| {
         let agents = plan.cluster.group_count();
         let from = plan.episodes[0].from;
         let ran = |machine: usize| {
-            let mut tenures = facts.of(agents);
-            tenures.any(|t| t.machine == machine && t.from < from)
+            let mut tenures = facts.tenures_of(agents);
+            tenures.any(|tenure| tenure.machine == machine && tenure.from < from)
         };
-        let ended = facts.of(agents).filter(|tenure| tenure.until.is_some());
+        let ended = facts.tenures_of(agents).filter(|tenure| tenure.until.is_some());
         let ended: Vec<_> = ended.map(|tenure| tenure.machine).collect();
-        let begun = facts.begun(agents, from, Duration::MAX);
+        let begun = facts.tenures_begun(agents, from, Duration::MAX);
         let begun: Vec<_> = begun.map(|tenure| (tenure.machine, tenure.from)).collect();
-        let (_, who) = cut(plan);
+        let (_, who) = power_cut(plan);
         let died = plan.cluster.agents == 2 && ran(who);
         if !died {
             return expect(ended.is_empty() && begun.is_empty(), || {
@@ -325,7 +328,7 @@ pub(super) const CLONES: Scenario = Scenario {
             });
         }
         let third = (0..3).find(|node| !ran(*node));
-        let by = from + many_bound(plan);
+        let by = from + multi_node_takeover_bound(plan);
         let right = ended == [who] && begun.len() == 1;
         expect(right && Some(begun[0].0) == third && begun[0].1 < by, || {
             format!("ended on {ended:?}, begun {begun:?}, due on {third:?} by {by:?}")

@@ -4,19 +4,21 @@ use core::time::Duration;
 
 use super::draft::{Draft, ms, secs};
 use super::{
-    Judged, Scenario, expect, first_from, many_bound, promises_suffice, quorate, settled_by,
+    Scenario, Verdict, expect, first_fault_at, is_quorate, multi_node_takeover_bound,
+    no_extra_checks, view_settle_time,
 };
 use crate::facts::Facts;
-use crate::plan::{Fault, On, Part, Plan, Policy, Way};
+use crate::plan::{CutScope, Direction, Fault, MachineSet, Plan, Policy};
 use crate::story::Story;
 
 /// A part with at least one node, but not all.
-fn a_part(draft: &mut Draft, nodes: usize) -> Part {
+fn draw_part(draft: &mut Draft, nodes: usize) -> MachineSet {
     let count = 1 + draft.rng.index(nodes - 1);
-    draft.some(nodes, count).into_iter().collect()
+    draft.draw_nodes(nodes, count).into_iter().collect()
 }
 
-fn the_split(plan: &Plan) -> Option<(Part, Part)> {
+/// The two sides of the plan's first partition.
+fn find_split(plan: &Plan) -> Option<(MachineSet, MachineSet)> {
     let mut faults = plan.episodes.iter().map(|episode| episode.fault);
     faults.find_map(|fault| match fault {
         Fault::Apart { these, those, .. } => Some((these, those)),
@@ -25,12 +27,12 @@ fn the_split(plan: &Plan) -> Option<(Part, Part)> {
 }
 
 /// Checks what each part does in the end, if the split lasted for long enough.
-fn judge_split(plan: &Plan, facts: &Facts, _: &Story) -> Judged {
+fn judge_split(plan: &Plan, facts: &Facts, _: &Story) -> Verdict {
     let episode = &plan.episodes[0];
-    let Some((these, those)) = the_split(plan) else {
+    let Some((these, those)) = find_split(plan) else {
         return Ok(());
     };
-    if episode.until - episode.from < many_bound(plan) {
+    if episode.until - episode.from < multi_node_takeover_bound(plan) {
         return Ok(());
     }
     let late = episode.until - ms(20);
@@ -39,7 +41,7 @@ fn judge_split(plan: &Plan, facts: &Facts, _: &Story) -> Judged {
         let runs = plan.cluster.prefer(0).iter().any(|node| part.has(*node));
         let may = match plan.cluster.policy {
             Policy::Accept => true,
-            _ => quorate(&plan.cluster, part),
+            _ => is_quorate(&plan.cluster, part),
         };
         let due = usize::from(runs && may);
         expect(holders.len() == due, || {
@@ -52,14 +54,14 @@ fn judge_split(plan: &Plan, facts: &Facts, _: &Story) -> Judged {
 pub(super) const ALL_PATHS_CUT_MANY: Scenario = Scenario {
     name: "all-paths-cut-many",
     make: |draft| {
-        let nodes = draft.many();
+        let nodes = draft.draw_many_nodes();
         if draft.rng.chance(250) {
             draft.plan.cluster.policy = Policy::Accept;
         }
         draft.plan.patience = Some(ms(500));
-        let at = draft.moment();
+        let at = draft.draw_fault_time();
         let lasts = draft.rng.time(ms(200), ms(9000));
-        let part = a_part(draft, nodes);
+        let part = draw_part(draft, nodes);
         draft.split(at, lasts, part);
     },
     judge: judge_split,
@@ -70,11 +72,11 @@ pub(super) const EVEN_SPLIT: Scenario = Scenario {
     make: |draft| {
         let nodes = draft.rng.pick(&[4, 4, 4, 6, 16]);
         let policy = draft.rng.pick(&[Policy::Quorum, Policy::QuorumFirst]);
-        draft.cluster(nodes, policy);
+        draft.set_cluster(nodes, policy);
         draft.plan.patience = Some(ms(500));
-        let at = draft.moment();
+        let at = draft.draw_fault_time();
         let lasts = draft.rng.time(secs(3), secs(9));
-        let half = draft.some(nodes, nodes / 2).into_iter().collect();
+        let half = draft.draw_nodes(nodes, nodes / 2).into_iter().collect();
         draft.split(at, lasts, half);
     },
     judge: |plan, facts, story| {
@@ -90,27 +92,27 @@ pub(super) const EVEN_SPLIT: Scenario = Scenario {
 pub(super) const ASYMMETRIC_THREE: Scenario = Scenario {
     name: "asymmetric-three",
     make: |draft| {
-        draft.cluster(3, Policy::Quorum);
-        let at = draft.moment();
-        let pair = draft.some(3, 2);
-        let way = draft.rng.pick(&[Way::Both, Way::Both, Way::Out]);
+        draft.set_cluster(3, Policy::Quorum);
+        let at = draft.draw_fault_time();
+        let pair = draft.draw_nodes(3, 2);
+        let way = draft.rng.pick(&[Direction::Both, Direction::Both, Direction::Out]);
         let fault = Fault::Apart {
-            these: Part::only(pair[0]),
-            those: Part::only(pair[1]),
+            these: MachineSet::only(pair[0]),
+            those: MachineSet::only(pair[1]),
             way,
-            on: draft.rng.pick(&[On::All, On::Heartbeats]),
+            on: draft.rng.pick(&[CutScope::All, CutScope::Heartbeats]),
         };
-        draft.fault(at, secs(600), fault);
+        draft.add_fault(at, secs(600), fault);
     },
     judge: |plan, facts, _| {
         let episode = &plan.episodes[0];
         let from = episode.from;
         let until = episode.until;
-        let begun = facts.begun(0, from, until).count();
+        let begun = facts.tenures_begun(0, from, until).count();
         expect(begun <= 1, || format!("{begun} tenures began under one lasting cut"))?;
         let holders = facts.holders(0, until - ms(20)).count();
         expect(holders == 1, || format!("{holders} hold the VIP in the end"))?;
-        let steady = from + settled_by(plan);
+        let steady = from + view_settle_time(plan);
         let changes: Vec<_> =
             facts.views.iter().filter(|view| (steady..until).contains(&view.at)).collect();
         expect(changes.is_empty(), || {
@@ -124,9 +126,9 @@ pub(super) const ASYMMETRIC_THREE: Scenario = Scenario {
 pub(super) const ONE_WAY_MANY: Scenario = Scenario {
     name: "one-way-many",
     make: |draft| {
-        let nodes = draft.many();
+        let nodes = draft.draw_many_nodes();
         draft.plan.patience = Some(ms(500));
-        let at = draft.moment();
+        let at = draft.draw_fault_time();
         let lasts = draft.rng.time(secs(4), secs(40));
         let lame = draft.rng.index(nodes);
         let others = (0..nodes).filter(|node| *node != lame);
@@ -136,16 +138,16 @@ pub(super) const ONE_WAY_MANY: Scenario = Scenario {
             others.remove(out);
         }
         let fault = Fault::Apart {
-            these: Part::only(lame),
+            these: MachineSet::only(lame),
             those: others.into_iter().collect(),
-            way: draft.rng.pick(&[Way::Out, Way::In]),
-            on: draft.rng.pick(&[On::All, On::Heartbeats]),
+            way: draft.rng.pick(&[Direction::Out, Direction::In]),
+            on: draft.rng.pick(&[CutScope::All, CutScope::Heartbeats]),
         };
-        draft.fault(at, lasts, fault);
+        draft.add_fault(at, lasts, fault);
     },
     judge: |plan, facts, _| {
-        let from = first_from(plan);
-        let begun = facts.begun(0, from, plan.healed - ms(20)).count();
+        let from = first_fault_at(plan);
+        let begun = facts.tenures_begun(0, from, plan.healed - ms(20)).count();
         expect(begun <= 1, || format!("{begun} tenures began under one lasting fault"))?;
         let holders = facts.holders(0, plan.healed - ms(20)).count();
         expect(holders == 1, || format!("{holders} hold the VIP in the end"))
@@ -159,13 +161,13 @@ pub(super) const SHIFTING_PARTS: Scenario = Scenario {
     make: |draft| {
         let nodes = draft.rng.pick(&[3, 3, 3, 4, 5, 5]);
         let policy = draft.rng.pick(&[Policy::Quorum, Policy::QuorumFirst]);
-        draft.cluster(nodes, policy);
+        draft.set_cluster(nodes, policy);
         if draft.rng.chance(300) {
-            draft.profile("lab");
+            draft.set_profile("lab");
         }
-        shift(draft, nodes);
+        add_shifting_cuts(draft, nodes);
     },
-    judge: promises_suffice,
+    judge: no_extra_checks,
 };
 
 /// The same, with nodes that restart at any moment and have forgotten their grants.
@@ -174,25 +176,26 @@ pub(super) const SHIFTING_AMNESIA: Scenario = Scenario {
     make: |draft| {
         let nodes = draft.rng.pick(&[3, 3, 3, 4, 5, 5]);
         let policy = draft.rng.pick(&[Policy::Quorum, Policy::QuorumFirst]);
-        draft.cluster(nodes, policy);
+        draft.set_cluster(nodes, policy);
         for machine in &mut draft.plan.machines {
             machine.boot = draft.rng.time(ms(60), ms(500));
             machine.negotiation = draft.rng.time(ms(1), ms(30));
         }
-        let (from, until) = shift(draft, nodes);
+        let (from, until) = add_shifting_cuts(draft, nodes);
         for _ in 0..draft.rng.range(1, 4) {
             let at = from + draft.rng.time(ms(0), until - from);
             let who = draft.rng.index(nodes);
             let dead = draft.rng.time(ms(1), ms(400));
-            draft.fault(at, ms(0), Fault::Crash(who, dead));
+            draft.add_fault(at, ms(0), Fault::Crash(who, dead));
         }
     },
-    judge: promises_suffice,
+    judge: no_extra_checks,
 };
 
-fn shift(draft: &mut Draft, nodes: usize) -> (Duration, Duration) {
+/// Adds several steps with random cuts between pairs of nodes. Returns their start and their end.
+fn add_shifting_cuts(draft: &mut Draft, nodes: usize) -> (Duration, Duration) {
     draft.plan.patience = Some(ms(500));
-    let from = draft.moment();
+    let from = draft.draw_fault_time();
     let mut at = from;
     for _ in 0..draft.rng.range(2, 7) {
         // A step, and its cuts.
@@ -203,15 +206,20 @@ fn shift(draft: &mut Draft, nodes: usize) -> (Duration, Duration) {
                 if !draft.rng.chance(if sparse { 200 } else { 500 }) {
                     continue;
                 }
-                let way = draft.rng.pick(&[Way::Both, Way::Both, Way::Out, Way::In]);
+                let way = draft.rng.pick(&[
+                    Direction::Both,
+                    Direction::Both,
+                    Direction::Out,
+                    Direction::In,
+                ]);
                 let late = draft.rng.time(ms(0), ms(60));
                 let fault = Fault::Apart {
-                    these: Part::only(a),
-                    those: Part::only(b),
+                    these: MachineSet::only(a),
+                    those: MachineSet::only(b),
                     way,
-                    on: On::Heartbeats,
+                    on: CutScope::Heartbeats,
                 };
-                draft.fault(at + late, step, fault);
+                draft.add_fault(at + late, step, fault);
             }
         }
         at += step;
@@ -223,10 +231,10 @@ fn shift(draft: &mut Draft, nodes: usize) -> (Duration, Duration) {
 pub(super) const SWINGING_PART: Scenario = Scenario {
     name: "swinging-part",
     make: |draft| {
-        let nodes = draft.many();
+        let nodes = draft.draw_many_nodes();
         draft.plan.patience = Some(ms(500));
-        let mut at = draft.moment();
-        let part = a_part(draft, nodes);
+        let mut at = draft.draw_fault_time();
+        let part = draw_part(draft, nodes);
         for _ in 0..draft.rng.range(2, 8) {
             let gone = draft.rng.time(ms(30), ms(2500));
             let back = draft.rng.time(ms(30), ms(2500));
@@ -234,5 +242,5 @@ pub(super) const SWINGING_PART: Scenario = Scenario {
             at += gone + back;
         }
     },
-    judge: promises_suffice,
+    judge: no_extra_checks,
 };

@@ -3,34 +3,34 @@
 //! The tenures show whether the rules were kept, whatever the nodes report.
 
 use crate::facts::Facts;
-use crate::plan::{Fault, GroupPlan, Plan, Policy, Rule, Wish};
+use crate::plan::{Fault, GroupPlan, OperatorCommand, Plan, Policy, Rule};
 use crate::rng::Rng;
 
 use super::draft::{Draft, ms, secs};
-use super::{Judged, Scenario, draft, expect, first_from, many_bound};
+use super::{Scenario, Verdict, draft, expect, first_fault_at, multi_node_takeover_bound};
 
 /// Random rules between the first two groups of a cluster in which this many nodes run groups.
-pub(super) fn any(rng: &mut Rng, runners: usize) -> Vec<Rule> {
+pub(super) fn draw_rules(rng: &mut Rng, runners: usize) -> Vec<Rule> {
     let must = rng.chance(500);
     let after = Rule::After { first: 0, then: 1, must };
-    let company =
+    let colocation =
         [Rule::Affinity(1, 0), Rule::Worth(1, 0, 100), Rule::Worth(1, 0, -100), Rule::Apart(1, 0)];
     // Groups that must be apart need two nodes, and a third one while one is gone.
     let kinds = if runners > 2 { 4 } else { 3 };
-    let company = company[rng.index(kinds)];
+    let colocation = colocation[rng.index(kinds)];
     match rng.below(3) {
         0 => vec![after],
-        1 => vec![company],
-        _ => vec![company, after],
+        1 => vec![colocation],
+        _ => vec![colocation, after],
     }
 }
 
 /// Checks that the rules were kept at all times.
-pub(super) fn rules_held(plan: &Plan, facts: &Facts) -> Judged {
+pub(super) fn expect_rules_kept(plan: &Plan, facts: &Facts) -> Verdict {
     for rule in &plan.cluster.rules {
         match *rule {
-            Rule::Apart(one, other) => apart(facts, one, other)?,
-            Rule::After { first, then, must: true } => in_order(plan, facts, first, then)?,
+            Rule::Apart(one, other) => expect_apart(facts, one, other)?,
+            Rule::After { first, then, must: true } => expect_in_order(plan, facts, first, then)?,
             Rule::Affinity(..) | Rule::Worth(..) | Rule::After { must: false, .. } => {}
         }
     }
@@ -38,9 +38,9 @@ pub(super) fn rules_held(plan: &Plan, facts: &Facts) -> Judged {
 }
 
 /// Checks that two groups were never on one machine.
-fn apart(facts: &Facts, one: usize, other: usize) -> Judged {
-    for tenure in facts.of(one) {
-        let met = facts.of(other).find(|met| {
+fn expect_apart(facts: &Facts, one: usize, other: usize) -> Verdict {
+    for tenure in facts.tenures_of(one) {
+        let met = facts.tenures_of(other).find(|met| {
             let begins_before_end = tenure.until.is_none_or(|until| met.from < until);
             let ends_after_begin = met.until.is_none_or(|until| tenure.from < until);
             met.machine == tenure.machine && begins_before_end && ends_after_begin
@@ -54,18 +54,18 @@ fn apart(facts: &Facts, one: usize, other: usize) -> Judged {
 
 /// Checks that a group was started only while the one that it needs ran, as far as the nodes could
 /// know. That one's holder may have died within the last deadtime, or be behind a cut.
-fn in_order(plan: &Plan, facts: &Facts, first: usize, then: usize) -> Judged {
+fn expect_in_order(plan: &Plan, facts: &Facts, first: usize, then: usize) -> Verdict {
     // A node that stalls carries a decision out later.
     let standstills = plan.episodes.iter().filter(|episode| {
         matches!(episode.fault, Fault::Pause(_) | Fault::Stall(_) | Fault::Stuck(_))
     });
-    let patience = standstills.fold(draft::timing(plan).deadtime * 2, |sum, episode| {
+    let tolerance = standstills.fold(draft::timing(plan).deadtime * 2, |sum, episode| {
         sum + (episode.until - episode.from)
     });
-    for tenure in facts.of(then) {
-        let ran = facts.of(first).any(|ran| {
+    for tenure in facts.tenures_of(then) {
+        let ran = facts.tenures_of(first).any(|ran| {
             let begun = ran.from <= tenure.from;
-            begun && ran.until.is_none_or(|until| tenure.started <= until + patience)
+            begun && ran.until.is_none_or(|until| tenure.started <= until + tolerance)
         });
         expect(ran, || {
             format!(
@@ -84,7 +84,7 @@ fn in_order(plan: &Plan, facts: &Facts, first: usize, then: usize) -> Judged {
 pub(super) const SPARE_HAS_ROOM: Scenario = Scenario {
     name: "spare-has-room",
     make: |draft| {
-        draft.cluster(4, Policy::Quorum);
+        draft.set_cluster(4, Policy::Quorum);
         draft.plan.cluster.votes = vec![1, 1, 1, 2];
         draft.plan.cluster.auto_failback = true;
         draft.plan.cluster.capacity = Some(1);
@@ -99,13 +99,13 @@ pub(super) const SPARE_HAS_ROOM: Scenario = Scenario {
             })
             .collect();
         draft.plan.calm = secs(8);
-        let at = draft.moment() + secs(4);
-        let fail = draft.some(3, 2);
-        draft.fault(at, secs(12), Fault::PowerCut(fail[0]));
-        draft.fault(at + secs(5), secs(7), Fault::PowerCut(fail[1]));
+        let at = draft.draw_fault_time() + secs(4);
+        let fail = draft.draw_nodes(3, 2);
+        draft.add_fault(at, secs(12), Fault::PowerCut(fail[0]));
+        draft.add_fault(at + secs(5), secs(7), Fault::PowerCut(fail[1]));
     },
     judge: |plan, facts, _| {
-        let bound = many_bound(plan) + secs(1);
+        let bound = multi_node_takeover_bound(plan) + secs(1);
         let failed = |at: usize| match plan.episodes[at].fault {
             Fault::PowerCut(group) => group,
             _ => 0,
@@ -118,14 +118,14 @@ pub(super) const SPARE_HAS_ROOM: Scenario = Scenario {
             format!("the spare should have group {}: {holder:?}", one + 1)
         })?;
         let groups = &plan.cluster.groups;
-        let (in_, out) =
+        let (winner, out) =
             if groups[one].priority > groups[two].priority { (one, two) } else { (two, one) };
-        let holders = (facts.holder(in_, at(1)), facts.holder(out, at(1)));
+        let holders = (facts.holder(winner, at(1)), facts.holder(out, at(1)));
         expect(holders == (Some(3), None), || {
-            format!("the spare has room for group {} only: {holders:?}", in_ + 1)
+            format!("the spare has room for group {} only: {holders:?}", winner + 1)
         })?;
         let third = 3 - one - two;
-        let begun = facts.begun(third, plan.episodes[0].from, plan.healed);
+        let begun = facts.tenures_begun(third, plan.episodes[0].from, plan.healed);
         let begun = begun.count();
         expect(begun == 0, || format!("group {} was disturbed", third + 1))
     },
@@ -135,10 +135,10 @@ pub(super) const SPARE_HAS_ROOM: Scenario = Scenario {
 pub(super) const APART: Scenario = Scenario {
     name: "apart",
     make: |draft| {
-        rules(draft, vec![Rule::Apart(1, 0)]);
-        troubles(draft);
+        use_rules(draft, vec![Rule::Apart(1, 0)]);
+        add_node_faults(draft);
     },
-    judge: |plan, facts, _| rules_held(plan, facts),
+    judge: |plan, facts, _| expect_rules_kept(plan, facts),
 };
 
 /// A group runs only on the node of another one and starts after it. Random nodes fail.
@@ -146,11 +146,11 @@ pub(super) const TOGETHER_IN_ORDER: Scenario = Scenario {
     name: "together-in-order",
     make: |draft| {
         let after = Rule::After { first: 0, then: 1, must: true };
-        rules(draft, vec![Rule::Affinity(1, 0), after]);
-        troubles(draft);
+        use_rules(draft, vec![Rule::Affinity(1, 0), after]);
+        add_node_faults(draft);
     },
     judge: |plan, facts, _| {
-        rules_held(plan, facts)?;
+        expect_rules_kept(plan, facts)?;
         let end = facts.converged.unwrap_or(plan.healed);
         let holders = (facts.holder(0, end), facts.holder(1, end));
         expect(holders.0 == holders.1, || format!("they should be together: {holders:?}"))
@@ -162,17 +162,17 @@ pub(super) const TOGETHER_IN_ORDER: Scenario = Scenario {
 pub(super) const CHAIN_MOVES: Scenario = Scenario {
     name: "chain-moves",
     make: |draft| {
-        draft.cluster(3, Policy::Quorum);
+        draft.set_cluster(3, Policy::Quorum);
         let file = &mut draft.plan.cluster;
         file.groups = vec![GroupPlan { prefer: vec![0, 1, 2], ..GroupPlan::default() }; 3];
         file.rules =
             [0, 1].map(|first| Rule::After { first, then: first + 1, must: true }).to_vec();
-        let at = draft.moment() + secs(4);
-        draft.ask(at, 0, Wish::Move(1));
+        let at = draft.draw_fault_time() + secs(4);
+        draft.add_command(at, 0, OperatorCommand::Move(1));
         draft.plan.healed = at + secs(8);
     },
     judge: |plan, facts, _| {
-        rules_held(plan, facts)?;
+        expect_rules_kept(plan, facts)?;
         let holders = [0, 1, 2].map(|group| facts.holder(group, plan.healed));
         expect(holders == [1, 0, 0].map(Some), || format!("the groups are at {holders:?}"))
     },
@@ -182,7 +182,7 @@ pub(super) const CHAIN_MOVES: Scenario = Scenario {
 pub(super) const FAILBACK_DELAYED: Scenario = Scenario {
     name: "failback-delayed",
     make: |draft| {
-        draft.cluster(3, Policy::Quorum);
+        draft.set_cluster(3, Policy::Quorum);
         draft.plan.cluster.groups = vec![GroupPlan {
             prefer: vec![0, 1, 2],
             delay: Some(secs(10)),
@@ -190,26 +190,26 @@ pub(super) const FAILBACK_DELAYED: Scenario = Scenario {
         }];
         draft.plan.calm = secs(16);
         // The time to settle is calculated from deadtime, without the delay.
-        draft.profile("default");
-        let at = draft.moment();
+        draft.set_profile("default");
+        let at = draft.draw_fault_time();
         let lasts = draft.rng.time(secs(2), secs(6));
-        draft.fault(at, lasts, Fault::PowerCut(0));
+        draft.add_fault(at, lasts, Fault::PowerCut(0));
     },
     judge: |plan, facts, _| {
         let holders: Vec<_> = facts.tenures.iter().map(|tenure| tenure.machine).collect();
         expect(holders.len() == 3 && holders[0] == 0 && holders[2] == 0, || {
             format!("the VIP was at {holders:?}")
         })?;
-        let back = plan.healed.max(first_from(plan));
+        let back = plan.healed.max(first_fault_at(plan));
         let waited = facts.tenures[2].from.saturating_sub(back);
         expect(waited >= secs(10), || format!("it returned after {waited:?}"))
     },
 };
 
 /// Two groups on three to five nodes, with these rules.
-fn rules(draft: &mut Draft, rules: Vec<Rule>) {
+fn use_rules(draft: &mut Draft, rules: Vec<Rule>) {
     let nodes = draft.rng.pick(&[3, 3, 4, 5]);
-    draft.cluster(nodes, Policy::Quorum);
+    draft.set_cluster(nodes, Policy::Quorum);
     let prefer = |first: usize| (0..nodes).map(|n| (first + n) % nodes).collect();
     draft.plan.cluster.groups = [0, draft.rng.index(nodes)]
         .map(|first| GroupPlan { prefer: prefer(first), ..GroupPlan::default() })
@@ -219,14 +219,14 @@ fn rules(draft: &mut Draft, rules: Vec<Rule>) {
 }
 
 /// Two to four faults of nodes and cables, one after the other or at once.
-fn troubles(draft: &mut Draft) {
+fn add_node_faults(draft: &mut Draft) {
     let nodes = draft.plan.cluster.nodes;
-    let mut at = draft.moment();
+    let mut at = draft.draw_fault_time();
     for _ in 0..draft.rng.range(2, 4) {
         let who = draft.rng.index(nodes);
         let lasts = draft.rng.time(ms(400), secs(6));
         let fault = draft.rng.pick(&[Fault::PowerCut(who), Fault::Pause(who), Fault::Stall(who)]);
-        draft.fault(at, lasts, fault);
+        draft.add_fault(at, lasts, fault);
         at += draft.rng.time(ms(0), secs(5));
     }
 }

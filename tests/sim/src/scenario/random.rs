@@ -13,7 +13,7 @@ use kodo_engine::limits;
 
 use super::Scenario;
 use super::draft::{Draft, ms, secs, timing};
-use crate::plan::{FOR_GOOD, Fault, Policy, Wish};
+use crate::plan::{FOREVER, Fault, OperatorCommand, Policy};
 use crate::rng::Rng;
 
 pub(super) const RANDOM: Scenario = Scenario {
@@ -32,53 +32,55 @@ pub(super) const RANDOM: Scenario = Scenario {
         } else {
             booted + secs(if draft.plan.cluster.volume { 4 } else { 0 })
         };
-        let mut orders = Vec::new();
+        let mut commands = Vec::new();
         for _ in 0..draft.rng.range(1, 7) {
-            at += span(&mut draft.rng, &timing);
+            at += draw_duration(&mut draft.rng, &timing);
             let fault = draft.rng.pick(&kinds)(draft);
             let twin = faults::common_cause(&draft.plan.cluster, fault);
             if let Some(twin) = twin.filter(|_| draft.rng.chance(300)) {
-                let lasts = length(draft, &timing, twin);
-                draft.fault(at, lasts, twin);
+                let lasts = draw_fault_length(draft, &timing, twin);
+                draft.add_fault(at, lasts, twin);
             }
             match fault {
-                Fault::Operator(by, Wish::Adopt(file)) => {
-                    at = super::reload::reload(draft, at, file, by);
+                Fault::Operator(by, OperatorCommand::Adopt(file)) => {
+                    at = super::reload::add_file_change(draft, at, file, by);
                 }
-                Fault::Operator(by, Wish::TakeoverAnyway) if draft.plan.cluster.volume => {
+                Fault::Operator(by, OperatorCommand::TakeoverAnyway)
+                    if draft.plan.cluster.volume =>
+                {
                     at = super::data::declare_dead(draft, at, by);
                 }
                 _ if fault.is_instant() => {
-                    draft.fault(at, ms(0), fault);
-                    orders.push(fault);
+                    draft.add_fault(at, ms(0), fault);
+                    commands.push(fault);
                 }
                 _ if faults::may_last(&fault) && draft.rng.chance(lasting) => {
-                    draft.fault(at, FOR_GOOD - at, fault);
+                    draft.add_fault(at, FOREVER - at, fault);
                 }
                 _ => {
-                    let lasts = length(draft, &timing, fault);
-                    draft.fault(at, lasts, fault);
+                    let lasts = draw_fault_length(draft, &timing, fault);
+                    draft.add_fault(at, lasts, fault);
                 }
             }
         }
         if lasting > 0 && draft.rng.chance(500) {
-            at += span(&mut draft.rng, &timing);
-            let fault = faults::last_blow(draft);
-            draft.fault(at, FOR_GOOD - at, fault);
+            at += draw_duration(&mut draft.rng, &timing);
+            let fault = faults::draw_final_fault(draft);
+            draft.add_fault(at, FOREVER - at, fault);
         }
         let mut recurs = None;
         if lasting == 0 && draft.plan.wires.is_empty() && draft.rng.chance(250) {
-            at += span(&mut draft.rng, &timing);
-            let (fault, period) = faults::recurring(draft, timing.deadtime);
-            draft.fault(at, FOR_GOOD - at, fault);
+            at += draw_duration(&mut draft.rng, &timing);
+            let (fault, period) = faults::draw_recurring(draft, timing.deadtime);
+            draft.add_fault(at, FOREVER - at, fault);
             recurs = Some(period * 4);
         }
         // Operators come back while the faults last.
         if draft.rng.chance(500) {
-            for order in orders {
-                if let Some(reversal) = faults::reversal(draft, order) {
-                    at += span(&mut draft.rng, &timing);
-                    draft.fault(at, ms(0), reversal);
+            for command in commands {
+                if let Some(reversal) = faults::reversal(draft, command) {
+                    at += draw_duration(&mut draft.rng, &timing);
+                    draft.add_fault(at, ms(0), reversal);
                 }
             }
         }
@@ -87,10 +89,10 @@ pub(super) const RANDOM: Scenario = Scenario {
         draft.plan.calm = timing.deadtime * 2;
         draft.plan.patience = Some(ms(500));
         if draft.plan.endures.is_none() && draft.rng.chance(100) {
-            super::deploys::amid_faults(draft, at);
+            super::deploys::add_deploy(draft, at);
         }
     },
-    judge: |plan, facts, _| super::policy::rules_held(plan, facts),
+    judge: |plan, facts, _| super::policy::expect_rules_kept(plan, facts),
 };
 
 /// A fault of any kind that suits the cluster.
@@ -99,17 +101,17 @@ pub(super) fn any_fault(draft: &mut Draft) -> Fault {
 }
 
 /// The length of a fault that passes.
-fn length(draft: &mut Draft, timing: &Timing, fault: Fault) -> Duration {
+fn draw_fault_length(draft: &mut Draft, timing: &Timing, fault: Fault) -> Duration {
     let more = match fault {
         Fault::StalledVolume(_) if draft.rng.chance(300) => secs(60),
         _ if faults::is_latent(&fault) => secs(4),
         _ => ms(0),
     };
-    span(&mut draft.rng, timing) + draft.rng.time(ms(0), more)
+    draw_duration(&mut draft.rng, timing) + draft.rng.time(ms(0), more)
 }
 
 /// The length of a fault, or the time between two. Many are near the lease, some beyond all bounds.
-fn span(rng: &mut Rng, timing: &Timing) -> Duration {
+fn draw_duration(rng: &mut Rng, timing: &Timing) -> Duration {
     match rng.below(32) {
         0..8 => rng.time(ms(1), ms(150)),
         8..16 => rng.time(timing.lease / 3, timing.deadtime * 5 / 4),
@@ -125,7 +127,7 @@ fn longest_cycle(draft: &Draft, timing: &Timing) -> Duration {
         .plan
         .episodes
         .iter()
-        .filter(|episode| episode.until == FOR_GOOD)
+        .filter(|episode| episode.until == FOREVER)
         .map(|episode| episode.fault);
     if draft.plan.cluster.policy == Policy::Fence
         && lasting.clone().any(|fault| matches!(fault, Fault::Apart { .. }))

@@ -6,20 +6,22 @@ use core::time::Duration;
 
 use crate::clock::At;
 use crate::cluster;
-use crate::facts::{Facts, NOTICED};
-use crate::plan::{Fault, File, GroupPlan, Plan, Policy, Quality, Wire, Wish};
+use crate::facts::{Facts, NOTICEABLE_OUTAGE};
+use crate::plan::{Fault, File, GroupPlan, OperatorCommand, Plan, Policy, Wire, WireQuality};
 use crate::story::Story;
 
 use super::draft::{Draft, ms, secs};
-use super::{Judged, Scenario, expect, first_from, many_bound, settled_by};
+use super::{
+    Scenario, Verdict, expect, first_fault_at, multi_node_takeover_bound, view_settle_time,
+};
 use kodo_engine::surface::Level;
 
 /// A cluster of any size, with one group or more, each with another preferred node.
-fn any_cluster(draft: &mut Draft) {
+fn draw_cluster(draft: &mut Draft) {
     let nodes = draft.rng.pick(&[2, 2, 3, 3, 4, 5]);
     if nodes > 2 {
         let policy = draft.rng.pick(&[Policy::Quorum, Policy::QuorumFirst]);
-        draft.cluster(nodes, policy);
+        draft.set_cluster(nodes, policy);
     }
     let groups = draft.rng.pick(&[1, 2, 3]);
     let prefer = |first| (0..nodes).map(|n| (first + n) % nodes).collect();
@@ -28,30 +30,30 @@ fn any_cluster(draft: &mut Draft) {
 }
 
 /// A few frames get lost, as usual. The client's cables lose nothing, so that it can judge.
-fn lossy(draft: &mut Draft) {
+fn add_light_loss(draft: &mut Draft) {
     let loss = u32::try_from(draft.rng.below(60)).unwrap_or(0);
     let lan = |wire: &Wire| matches!(wire, Wire::Lan(_));
     for wire in draft.every_wire().into_iter().filter(|wire| !lan(wire)) {
-        let quality = Quality { loss, jitter: ms(3), ..Quality::default() };
+        let quality = WireQuality { loss, jitter: ms(3), ..WireQuality::default() };
         draft.plan.wires.push((wire, quality));
     }
 }
 
 /// Gives the file to every node. Then an operator activates it on one of them.
-pub(super) fn reload(draft: &mut Draft, at: At, file: File, by: usize) -> At {
+pub(super) fn add_file_change(draft: &mut Draft, at: At, file: File, by: usize) -> At {
     for node in 0..draft.plan.cluster.nodes {
         let late = draft.rng.time(ms(0), ms(400));
-        draft.ask(at + late, node, Wish::Stage(file));
+        draft.add_command(at + late, node, OperatorCommand::Stage(file));
     }
     let at = at + ms(1000) + draft.rng.time(ms(0), ms(300));
-    draft.ask(at, by, Wish::Adopt(file));
+    draft.add_command(at, by, OperatorCommand::Adopt(file));
     at
 }
 
 /// Checks that all nodes activated a file, once and within this time.
-fn adopted(plan: &Plan, facts: &Facts, file: File, within: Duration) -> Judged {
+fn expect_adopted(plan: &Plan, facts: &Facts, file: File, within: Duration) -> Verdict {
     let asked = plan.episodes.iter().find_map(|episode| match episode.fault {
-        Fault::Operator(_, Wish::Adopt(of)) if of == file => Some(episode.from),
+        Fault::Operator(_, OperatorCommand::Adopt(of)) if of == file => Some(episode.from),
         _ => None,
     });
     let asked = asked.unwrap_or(plan.healed);
@@ -64,16 +66,16 @@ fn adopted(plan: &Plan, facts: &Facts, file: File, within: Duration) -> Judged {
             format!("node{} should run {file:?}: {first:?}", machine + 1)
         })?;
         let again = times.next();
-        expect(again.is_none(), || format!("it was taken over twice: {again:?}"))?;
+        expect(again.is_none(), || format!("the file was activated twice: {again:?}"))?;
     }
     Ok(())
 }
 
 /// Checks that only these groups were disturbed, and that no node logged an alert.
-fn untouched(plan: &Plan, facts: &Facts, story: &Story, but: &[usize]) -> Judged {
-    let from = first_from(plan);
+fn expect_untouched(plan: &Plan, facts: &Facts, story: &Story, but: &[usize]) -> Verdict {
+    let from = first_fault_at(plan);
     for group in (0..plan.cluster.group_count()).filter(|group| !but.contains(group)) {
-        let begun = facts.begun(group, from, Duration::MAX).count();
+        let begun = facts.tenures_begun(group, from, Duration::MAX).count();
         expect(begun == 0, || format!("group {} moved", group + 1))?;
         let outage = facts.longest_outage(group, from, Duration::MAX);
         expect(outage.is_zero(), || {
@@ -82,7 +84,7 @@ fn untouched(plan: &Plan, facts: &Facts, story: &Story, but: &[usize]) -> Judged
     }
     let mut alerts = story.alerts().iter();
     let alert = alerts.find(|alert| alert.at >= from && alert.level == Level::Alert);
-    expect(alert.is_none(), || format!("an alarm for nothing: {alert:?}"))
+    expect(alert.is_none(), || format!("a false alarm: {alert:?}"))
 }
 
 /// The new file changes details, or the service of the first group. Only that group stops, and
@@ -90,36 +92,36 @@ fn untouched(plan: &Plan, facts: &Facts, story: &Story, but: &[usize]) -> Judged
 pub(super) const RELOAD_GOOD: Scenario = Scenario {
     name: "reload-good",
     make: |draft| {
-        any_cluster(draft);
-        lossy(draft);
+        draw_cluster(draft);
+        add_light_loss(draft);
         draft.plan.cluster.auto_failback = draft.rng.chance(500);
         let file = draft.rng.pick(&[File::Changed, File::Remade]);
         let by = draft.rng.index(draft.plan.cluster.nodes);
-        let at = draft.moment() + secs(3);
-        let at = reload(draft, at, file, by);
+        let at = draft.draw_fault_time() + secs(3);
+        let at = add_file_change(draft, at, file, by);
         draft.plan.healed = at + secs(4);
     },
     judge: |plan, facts, story| {
         let remade = plan.files().any(|file| file == File::Remade);
         if !remade {
-            adopted(plan, facts, File::Changed, ms(1500))?;
-            return untouched(plan, facts, story, &[]);
+            expect_adopted(plan, facts, File::Changed, ms(1500))?;
+            return expect_untouched(plan, facts, story, &[]);
         }
-        adopted(plan, facts, File::Remade, ms(1500))?;
-        untouched(plan, facts, story, &[0])?;
-        let from = first_from(plan);
+        expect_adopted(plan, facts, File::Remade, ms(1500))?;
+        expect_untouched(plan, facts, story, &[0])?;
+        let from = first_fault_at(plan);
         let before = facts.holder(0, from);
         let switch = facts.adopted.iter().map(|fact| fact.at).min();
         let during = facts.holder(0, switch.unwrap_or_default());
         expect(during.is_none(), || {
             format!("group 1 was still on {during:?} when the switch began")
         })?;
-        let begun: Vec<_> = facts.begun(0, from, Duration::MAX).collect();
+        let begun: Vec<_> = facts.tenures_begun(0, from, Duration::MAX).collect();
         expect(begun.len() == 1 && Some(begun[0].machine) == before, || {
             format!("group 1 should start once, where it ran: {before:?}, then {begun:?}")
         })?;
         let startup = plan.machines.iter().map(|machine| machine.startup).max();
-        let bound = ms(1200) + startup.unwrap_or_default() + NOTICED;
+        let bound = ms(1200) + startup.unwrap_or_default() + NOTICEABLE_OUTAGE;
         let outage = facts.longest_outage(0, from, Duration::MAX);
         expect(outage <= bound, || format!("its client waited {outage:?}, the bound is {bound:?}"))
     },
@@ -130,30 +132,30 @@ pub(super) const RELOAD_GOOD: Scenario = Scenario {
 pub(super) const RELOAD_BAD: Scenario = Scenario {
     name: "reload-bad",
     make: |draft| {
-        any_cluster(draft);
+        draw_cluster(draft);
         let nodes = draft.plan.cluster.nodes;
         let bad = draft.rng.pick(&[File::Slower, File::Turned, File::Remade]);
         let lacks = draft.rng.index(nodes);
-        let at = draft.moment();
+        let at = draft.draw_fault_time();
         for node in 0..nodes {
             if bad != File::Remade || node != lacks {
-                draft.ask(at, node, Wish::Stage(bad));
+                draft.add_command(at, node, OperatorCommand::Stage(bad));
             }
         }
         let by = draft.rng.index(nodes);
-        draft.ask(at + secs(1), by, Wish::Adopt(bad));
+        draft.add_command(at + secs(1), by, OperatorCommand::Adopt(bad));
         draft.plan.healed = at + secs(6);
     },
     judge: |plan, facts, story| {
-        let staged = |wish: Wish| matches!(wish, Wish::Stage(File::Remade));
+        let staged = |wish: OperatorCommand| matches!(wish, OperatorCommand::Stage(File::Remade));
         for asked in &facts.requests {
             let agreed = staged(asked.wish);
             expect(asked.agreed == Some(agreed), || {
                 format!("{:?} at node{}: {:?}", asked.wish, asked.machine + 1, asked.agreed)
             })?;
         }
-        expect(facts.adopted.is_empty(), || "it was taken over".into())?;
-        untouched(plan, facts, story, &[])
+        expect(facts.adopted.is_empty(), || "the file was activated".into())?;
+        expect_untouched(plan, facts, story, &[])
     },
 };
 
@@ -162,21 +164,21 @@ pub(super) const RELOAD_BAD: Scenario = Scenario {
 pub(super) const KEY_ROTATION: Scenario = Scenario {
     name: "key-rotation",
     make: |draft| {
-        any_cluster(draft);
-        lossy(draft);
-        let mut at = draft.moment() + secs(3);
+        draw_cluster(draft);
+        add_light_loss(draft);
+        let mut at = draft.draw_fault_time() + secs(3);
         for file in [File::BothKeys, File::Turned, File::NewKey] {
             let by = draft.rng.index(draft.plan.cluster.nodes);
-            at = reload(draft, at, file, by) + secs(2);
+            at = add_file_change(draft, at, file, by) + secs(2);
         }
         draft.plan.healed = at + secs(2);
     },
     judge: |plan, facts, story| {
         for file in [File::BothKeys, File::Turned, File::NewKey] {
-            adopted(plan, facts, file, ms(1500))?;
+            expect_adopted(plan, facts, file, ms(1500))?;
         }
         // A node that did not accept a heartbeat would log an alert.
-        untouched(plan, facts, story, &[])
+        expect_untouched(plan, facts, story, &[])
     },
 };
 
@@ -186,7 +188,7 @@ pub(super) const RELOAD_COORDINATOR_DIES: Scenario = Scenario {
     name: "reload-coordinator-dies",
     make: |draft| {
         let nodes = draft.rng.pick(&[3, 3, 4, 5]);
-        draft.cluster(nodes, Policy::Quorum);
+        draft.set_cluster(nodes, Policy::Quorum);
         let groups = draft.rng.pick(&[1, 2]);
         let prefer = |first| (0..nodes).map(|n| (first + n) % nodes).collect();
         draft.plan.cluster.groups = (0..groups)
@@ -195,13 +197,13 @@ pub(super) const RELOAD_COORDINATOR_DIES: Scenario = Scenario {
         draft.plan.patience = Some(ms(500));
         let who = if draft.rng.chance(700) { 0 } else { draft.rng.index(nodes) };
         let by = (who + 1 + draft.rng.index(nodes - 1)) % nodes;
-        let at = draft.moment();
-        let at = reload(draft, at, File::Remade, by);
+        let at = draft.draw_fault_time();
+        let at = add_file_change(draft, at, File::Remade, by);
         let moment = draft.rng.time(ms(0), ms(350));
         let dead = draft.rng.time(ms(1), ms(1500));
-        draft.fault(at + moment, ms(0), Fault::Crash(who, dead));
+        draft.add_fault(at + moment, ms(0), Fault::Crash(who, dead));
         let again = at + secs(14);
-        draft.ask(again, who, Wish::Stage(File::Remade));
+        draft.add_command(again, who, OperatorCommand::Stage(File::Remade));
         draft.plan.healed = again + secs(1);
     },
     judge: |plan, facts, _| {
@@ -214,7 +216,7 @@ pub(super) const RELOAD_COORDINATOR_DIES: Scenario = Scenario {
             // The shrinker removed the crash.
             return Ok(());
         };
-        let within = settled_by(plan) + many_bound(plan) + ms(1500);
+        let within = view_settle_time(plan) + multi_node_takeover_bound(plan) + ms(1500);
         for machine in 0..plan.cluster.nodes {
             let mut all = facts.adopted.iter();
             let found = all.rfind(|fact| (fact.machine, fact.hash) == (machine, hash));

@@ -3,15 +3,17 @@
 //! The `exclusive` check verifies in every run that two are never promoted at once.
 
 use crate::facts::Facts;
-use crate::plan::{Fault, GroupPlan, Plan, Policy, Wish};
+use crate::plan::{Fault, GroupPlan, OperatorCommand, Plan, Policy};
 
 use super::draft::{Draft, ms, secs};
-use super::{Judged, Scenario, draft, expect, first_from, many_bound, settled_by};
+use super::{
+    Scenario, Verdict, draft, expect, first_fault_at, multi_node_takeover_bound, view_settle_time,
+};
 
 /// Three to five nodes, each with an instance. Sometimes the group holds data.
-fn instances(draft: &mut Draft) {
+fn use_promotable_service(draft: &mut Draft) {
     let nodes = draft.rng.pick(&[3, 3, 4, 5]);
-    draft.cluster(nodes, Policy::Quorum);
+    draft.set_cluster(nodes, Policy::Quorum);
     draft.plan.cluster.auto_failback = false;
     draft.plan.cluster.groups = vec![GroupPlan {
         promotable: true,
@@ -22,19 +24,19 @@ fn instances(draft: &mut Draft) {
 
 /// Time from a death to the promotion of another instance. That one runs already, so this includes
 /// no start. For data it includes the watchdog's timeout.
-fn promoted_within(plan: &Plan) -> core::time::Duration {
+fn promotion_bound(plan: &Plan) -> core::time::Duration {
     let timing = draft::timing(plan);
     let guard = if plan.cluster.guarded(0) { timing.guard + timing.lease } else { ms(0) };
-    many_bound(plan) + guard
+    multi_node_takeover_bound(plan) + guard
 }
 
 /// Checks that another node than before has the VIP, and that its instance is promoted.
-fn moved_on(plan: &Plan, facts: &Facts) -> Judged {
-    let from = first_from(plan);
+fn expect_role_moved(plan: &Plan, facts: &Facts) -> Verdict {
+    let from = first_fault_at(plan);
     let before = facts.holder(0, from.saturating_sub(ms(1)));
     expect(before.is_some(), || "nobody was promoted before".into())?;
-    let within = promoted_within(plan);
-    let taken = facts.begun(0, from, from + within).next();
+    let within = promotion_bound(plan);
+    let taken = facts.tenures_begun(0, from, from + within).next();
     expect(taken.is_some_and(|tenure| Some(tenure.machine) != before), || {
         format!("another one should be promoted within {within:?}: {taken:?}")
     })
@@ -44,13 +46,13 @@ fn moved_on(plan: &Plan, facts: &Facts) -> Judged {
 pub(super) const PROMOTED_DIES: Scenario = Scenario {
     name: "promoted-dies",
     make: |draft| {
-        instances(draft);
-        let at = draft.moment();
+        use_promotable_service(draft);
+        let at = draft.draw_fault_time();
         let lasts = draft.rng.time(secs(8), secs(14));
-        draft.fault(at, lasts, Fault::PowerCut(0));
+        draft.add_fault(at, lasts, Fault::PowerCut(0));
     },
     judge: |plan, facts, _| {
-        moved_on(plan, facts)?;
+        expect_role_moved(plan, facts)?;
         let back = facts.holder(0, facts.converged.unwrap_or(plan.healed));
         expect(back != Some(0), || "the role returned by itself".into())
     },
@@ -61,16 +63,16 @@ pub(super) const PROMOTED_DIES: Scenario = Scenario {
 pub(super) const ROLE_LOST: Scenario = Scenario {
     name: "role-lost",
     make: |draft| {
-        instances(draft);
-        let at = draft.moment();
-        draft.fault(at, ms(0), Fault::ServiceCrash(0));
+        use_promotable_service(draft);
+        let at = draft.draw_fault_time();
+        draft.add_fault(at, ms(0), Fault::ServiceCrash(0));
         draft.plan.healed = at + secs(6);
     },
     judge: |plan, facts, _| {
-        moved_on(plan, facts)?;
-        let from = first_from(plan);
+        expect_role_moved(plan, facts)?;
+        let from = first_fault_at(plan);
         let until = plan.healed;
-        let begun = facts.begun(0, from, until).count();
+        let begun = facts.tenures_begun(0, from, until).count();
         expect(begun == 1, || format!("{begun} tenures began, one was due"))
     },
 };
@@ -80,30 +82,30 @@ pub(super) const ROLE_LOST: Scenario = Scenario {
 pub(super) const DEMOTE_HANGS: Scenario = Scenario {
     name: "demote-hangs",
     make: |draft| {
-        instances(draft);
-        let at = draft.moment();
-        draft.fault(at, secs(14), Fault::HookHang(0));
+        use_promotable_service(draft);
+        let at = draft.draw_fault_time();
+        draft.add_fault(at, secs(14), Fault::HookHang(0));
         if draft.rng.chance(400) {
-            draft.fault(at, secs(14), Fault::Unkillable(0));
+            draft.add_fault(at, secs(14), Fault::Unkillable(0));
         }
         let guarded = draft.plan.cluster.guarded(0);
         if !guarded && draft.rng.chance(300) {
             // Without a lease there is no time for the hook: the instance is killed at once.
             draft.split(at + ms(300), secs(10), [0].into_iter().collect());
         } else {
-            let wish = draft.rng.pick(&[Wish::Move(1), Wish::Standby(0)]);
-            draft.ask(at + ms(300), 0, wish);
+            let wish = draft.rng.pick(&[OperatorCommand::Move(1), OperatorCommand::Standby(0)]);
+            draft.add_command(at + ms(300), 0, wish);
         }
     },
     judge: |plan, facts, _| {
-        let from = first_from(plan);
-        let first = facts.begun(0, from, plan.healed).next();
+        let from = first_fault_at(plan);
+        let first = facts.tenures_begun(0, from, plan.healed).next();
         expect(first.is_some_and(|tenure| tenure.machine != 0), || {
             format!("another one should be promoted: {first:?}")
         })?;
         let reset = facts.ends.iter().any(|end| end.machine == 0);
         let faults = plan.episodes.iter();
-        let unkillable = faults.filter(|e| e.fault == Fault::Unkillable(0)).count() > 0;
+        let unkillable = faults.filter(|episode| episode.fault == Fault::Unkillable(0)).count() > 0;
         expect(reset == unkillable, || {
             format!("node1 was reset: {reset}; its instance could not be killed: {unkillable}")
         })
@@ -114,11 +116,11 @@ pub(super) const DEMOTE_HANGS: Scenario = Scenario {
 pub(super) const ROLES: Scenario = Scenario {
     name: "roles",
     make: |draft| {
-        instances(draft);
+        use_promotable_service(draft);
         draft.plan.cluster.auto_failback = draft.rng.chance(300);
         let nodes = draft.plan.cluster.nodes;
         let guarded = draft.plan.cluster.guarded(0);
-        let mut at = draft.moment();
+        let mut at = draft.draw_fault_time();
         for _ in 0..draft.rng.range(2, 5) {
             let who = draft.rng.index(nodes);
             let lasts = draft.rng.time(ms(400), secs(6));
@@ -139,19 +141,19 @@ pub(super) const ROLES: Scenario = Scenario {
             if draft.rng.chance(300) {
                 draft.split(at, lasts, [who].into_iter().collect());
             } else {
-                draft.fault(at, lasts, fault);
+                draft.add_fault(at, lasts, fault);
             }
-            let wish = Wish::Move(draft.rng.index(nodes));
+            let wish = OperatorCommand::Move(draft.rng.index(nodes));
             if draft.rng.chance(300) {
                 let later = at + draft.rng.time(ms(0), secs(2));
-                draft.ask(later, who, wish);
+                draft.add_command(later, who, wish);
             }
             at += draft.rng.time(ms(0), secs(5));
         }
         draft.plan.patience = Some(secs(2));
     },
     judge: |plan, facts, _| {
-        let late = plan.healed + settled_by(plan) * 4 + plan.cluster.failure_timeout;
+        let late = plan.healed + view_settle_time(plan) * 4 + plan.cluster.failure_timeout;
         let end = facts.converged.unwrap_or(late);
         expect(facts.holder(0, end).is_some(), || "nobody is promoted in the end".into())
     },

@@ -5,16 +5,18 @@ use core::time::Duration;
 use kodo_engine::limits::SERVER_STATE_DELAY;
 
 use super::draft::{Draft, ms, secs};
-use super::routed::{routed, router_delay, shared_is_served, waited_at_most};
-use super::{Scenario, expect, first_from, many_bound};
+use super::routed::{
+    expect_active_active_served, expect_outage_within, router_delay, use_routed_cluster,
+};
+use super::{Scenario, expect, first_fault_at, multi_node_takeover_bound};
 use crate::clock::At;
 use crate::facts::Facts;
-use crate::plan::{Fault, GroupPlan, Wish};
+use crate::plan::{Fault, GroupPlan, OperatorCommand};
 use crate::servers::{INTERVAL, POLL, TIMEOUT};
 
-/// Returns a time by which the cluster has settled.
+/// Makes a routed cluster with real servers. Returns a time by which it has settled.
 fn with_servers(draft: &mut Draft, fall: u8) -> At {
-    let at = routed(draft);
+    let at = use_routed_cluster(draft);
     draft.plan.cluster.servers = Some(fall);
     draft.plan.cluster.auto_failback = true;
     // A group with a proxy promotes it, as a hot standby.
@@ -38,12 +40,12 @@ pub(super) const SERVERS_CUT_OFF: Scenario = Scenario {
     name: "servers-cut-off",
     make: |draft| {
         let at = with_servers(draft, 2);
-        draft.fault(at, secs(20), Fault::NoServers(0));
+        draft.add_fault(at, secs(20), Fault::NoServers(0));
     },
     judge: |plan, facts, _| {
         let bound = INTERVAL + 2 * TIMEOUT + POLL + SERVER_STATE_DELAY + router_delay(plan);
-        waited_at_most(plan, facts, bound + many_bound(plan))?;
-        shared_is_served(facts, first_from(plan) + bound, Duration::MAX)
+        expect_outage_within(plan, facts, bound + multi_node_takeover_bound(plan))?;
+        expect_active_active_served(facts, first_fault_at(plan) + bound, Duration::MAX)
     },
 };
 
@@ -56,14 +58,15 @@ pub(super) const SERVERS_DOWN: Scenario = Scenario {
         for _ in 0..3 {
             let lasts = draft.rng.time(secs(1), secs(14));
             (0..draft.plan.cluster.nodes)
-                .for_each(|node| draft.fault(at, lasts, Fault::NoServers(node)));
+                .for_each(|node| draft.add_fault(at, lasts, Fault::NoServers(node)));
             at += lasts + draft.rng.time(secs(6), secs(8));
         }
         draft.plan.healed = at;
     },
     judge: |plan, facts, _| {
-        let from = first_from(plan);
-        let changes = (facts.begun(0, from, Duration::MAX).count(), withdrawals(facts, from));
+        let from = first_fault_at(plan);
+        let changes =
+            (facts.tenures_begun(0, from, Duration::MAX).count(), withdrawals(facts, from));
         expect(changes == (0, 0), || format!("moves and withdrawals: {changes:?}"))
     },
 };
@@ -73,11 +76,12 @@ pub(super) const SERVERS_FLAP: Scenario = Scenario {
     name: "servers-flap",
     make: |draft| {
         let at = with_servers(draft, 2);
-        (0..4).for_each(|turn| draft.fault(at + secs(22) * turn, secs(12), Fault::NoServers(0)));
+        (0..4)
+            .for_each(|turn| draft.add_fault(at + secs(22) * turn, secs(12), Fault::NoServers(0)));
     },
     judge: |plan, facts, _| {
-        let from = first_from(plan);
-        let changes = (facts.begun(0, from, plan.healed).count(), withdrawals(facts, from));
+        let from = first_fault_at(plan);
+        let changes = (facts.tenures_begun(0, from, plan.healed).count(), withdrawals(facts, from));
         expect(changes == (1, 1), || format!("moves and withdrawals: {changes:?}"))
     },
 };
@@ -88,14 +92,14 @@ pub(super) const SERVERS_LAST_RESORT: Scenario = Scenario {
     name: "servers-last-resort",
     make: |draft| {
         let at = with_servers(draft, 2);
-        draft.fault(at, secs(24), Fault::NoServers(0));
+        draft.add_fault(at, secs(24), Fault::NoServers(0));
         for node in 1..draft.plan.cluster.nodes {
-            draft.ask(at + secs(14), 0, Wish::Standby(node));
-            draft.ask(at + secs(23), 0, Wish::Online(node));
+            draft.add_command(at + secs(14), 0, OperatorCommand::Standby(node));
+            draft.add_command(at + secs(23), 0, OperatorCommand::Online(node));
         }
     },
     judge: |plan, facts, _| {
-        let at = first_from(plan) + secs(22);
+        let at = first_fault_at(plan) + secs(22);
         expect(facts.holder(0, at) == Some(0), || "node1 should have the group".into())?;
         expect(facts.has_route(0, 1, at), || "node1 should announce the active-active VIP".into())
     },

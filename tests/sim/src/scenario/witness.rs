@@ -3,12 +3,15 @@
 use core::time::Duration;
 
 use super::draft::{Draft, ms, secs, timing};
-use super::{Scenario, expect, first_from, many_bound, promises_suffice, taken_over, undisturbed};
-use crate::plan::{Fault, On, Part, Plan, Policy, Quality, Way, Wire};
+use super::{
+    Scenario, expect, expect_takeover, expect_undisturbed, first_fault_at,
+    multi_node_takeover_bound, no_extra_checks,
+};
+use crate::plan::{CutScope, Direction, Fault, MachineSet, Plan, Policy, Wire, WireQuality};
 
 /// A pair with a witness whose clock is not much better than theirs.
-pub(super) fn pair(draft: &mut Draft) {
-    draft.cluster(2, Policy::Witness);
+pub(super) fn use_witness_pair(draft: &mut Draft) {
+    draft.set_cluster(2, Policy::Witness);
     draft.plan.patience = Some(ms(500));
     let rng = &mut draft.rng;
     draft.plan.cluster.witness_ppm = i64::try_from(rng.range(0, 18_000)).unwrap_or(0) - 9_000;
@@ -16,44 +19,49 @@ pub(super) fn pair(draft: &mut Draft) {
 }
 
 /// Nothing passes between a machine and the witness.
-fn unwitnessed(machine: usize, way: Way) -> Fault {
-    Fault::Apart { these: Part::only(machine), those: Part::WITNESS, way, on: On::Lan }
+fn witness_cut(machine: usize, way: Direction) -> Fault {
+    Fault::Apart {
+        these: MachineSet::only(machine),
+        those: MachineSet::WITNESS,
+        way,
+        on: CutScope::Lan,
+    }
 }
 
 /// Time from a split to the service of the other node, if the holder also lost the witness. The
 /// witness's grant to the holder must expire first.
 fn witness_bound(plan: &Plan) -> Duration {
-    many_bound(plan) + timing(plan).deadtime
+    multi_node_takeover_bound(plan) + timing(plan).deadtime
 }
 
 /// A node loses power, and the survivor has the witness's grant.
 pub(super) const WITNESS_POWER_LOSS: Scenario = Scenario {
     name: "witness-power-loss",
     make: |draft| {
-        pair(draft);
-        let at = draft.moment();
-        draft.fault(at, secs(8), Fault::PowerCut(0));
+        use_witness_pair(draft);
+        let at = draft.draw_fault_time();
+        draft.add_fault(at, secs(8), Fault::PowerCut(0));
     },
-    judge: |plan, facts, _| taken_over(plan, facts, witness_bound(plan)),
+    judge: |plan, facts, _| expect_takeover(plan, facts, witness_bound(plan)),
 };
 
 /// Only the witness disappears. Nothing happens.
 pub(super) const WITNESS_LOST: Scenario = Scenario {
     name: "witness-lost",
     make: |draft| {
-        pair(draft);
-        let at = draft.moment();
+        use_witness_pair(draft);
+        let at = draft.draw_fault_time();
         let lasts = draft.rng.time(ms(100), secs(20));
         let fault = draft.rng.pick(&[
             Fault::Cut(Wire::Witness),
-            Fault::Mute(Wire::Witness, Way::Both),
+            Fault::Mute(Wire::Witness, Direction::Both),
             Fault::WitnessDark,
             Fault::WitnessPause,
             Fault::WitnessStall,
         ]);
-        draft.fault(at, lasts, fault);
+        draft.add_fault(at, lasts, fault);
     },
-    judge: super::undisturbed,
+    judge: super::expect_undisturbed,
 };
 
 /// The nodes do not hear each other, and the witness forgets its grants at any moment of the split,
@@ -61,10 +69,10 @@ pub(super) const WITNESS_LOST: Scenario = Scenario {
 pub(super) const WITNESS_RESTARTS: Scenario = Scenario {
     name: "witness-restarts",
     make: |draft| {
-        pair(draft);
-        let at = draft.moment();
+        use_witness_pair(draft);
+        let at = draft.draw_fault_time();
         let lasts = draft.rng.time(secs(3), secs(14));
-        draft.split(at, lasts, Part::only(0));
+        draft.split(at, lasts, MachineSet::only(0));
         for _ in 0..draft.rng.range(1, 3) {
             let from = at - ms(500) + draft.rng.time(ms(0), lasts);
             let dark = draft.rng.time(ms(10), ms(1500));
@@ -74,34 +82,34 @@ pub(super) const WITNESS_RESTARTS: Scenario = Scenario {
                 Fault::WitnessPause,
                 Fault::WitnessStall,
             ]);
-            draft.fault(from, dark, fault);
+            draft.add_fault(from, dark, fault);
         }
         if draft.rng.chance(500) {
             // The holder loses the witness too.
             let late = draft.rng.time(ms(0), lasts);
-            draft.fault(at + late, lasts, unwitnessed(0, Way::Both));
+            draft.add_fault(at + late, lasts, witness_cut(0, Direction::Both));
             // A restart just then leaves it a lease of which the witness knows nothing.
-            draft.fault(at + late, ms(10), Fault::WitnessDark);
+            draft.add_fault(at + late, ms(10), Fault::WitnessDark);
         }
     },
-    judge: promises_suffice,
+    judge: no_extra_checks,
 };
 
 /// The nodes do not hear each other. The one that reaches the witness serves.
 pub(super) const WITNESS_AND_SPLIT: Scenario = Scenario {
     name: "witness-and-split",
     make: |draft| {
-        pair(draft);
-        let at = draft.moment();
+        use_witness_pair(draft);
+        let at = draft.draw_fault_time();
         let lasts = draft.rng.time(secs(5), secs(14));
-        draft.split(at, lasts, Part::only(0));
+        draft.split(at, lasts, MachineSet::only(0));
         match draft.rng.below(4) {
             0 | 1 => {
-                let way = draft.rng.pick(&[Way::Both, Way::Out, Way::In]);
+                let way = draft.rng.pick(&[Direction::Both, Direction::Out, Direction::In]);
                 let who = draft.rng.index(2);
-                draft.fault(at, lasts, unwitnessed(who, way));
+                draft.add_fault(at, lasts, witness_cut(who, way));
             }
-            2 => draft.fault(at, lasts, Fault::Cut(Wire::Witness)),
+            2 => draft.add_fault(at, lasts, Fault::Cut(Wire::Witness)),
             _ => {}
         }
     },
@@ -116,7 +124,7 @@ pub(super) const WITNESS_AND_SPLIT: Scenario = Scenario {
             _ => &[0],
         };
         expect(holders == due, || format!("{holders:?} hold the VIP in the end, {due:?} should"))?;
-        let begun = facts.begun(0, first_from(plan), late).count();
+        let begun = facts.tenures_begun(0, first_fault_at(plan), late).count();
         let moved = usize::from(due == [1]);
         expect(begun == moved, || format!("{begun} tenures began, {moved} were due"))
     },
@@ -127,15 +135,15 @@ pub(super) const WITNESS_AND_SPLIT: Scenario = Scenario {
 pub(super) const WITNESS_SWINGS: Scenario = Scenario {
     name: "witness-swings",
     make: |draft| {
-        pair(draft);
-        let at = draft.moment();
+        use_witness_pair(draft);
+        let at = draft.draw_fault_time();
         let mut from = at;
         for _ in 0..draft.rng.range(2, 8) {
             let lasts = draft.rng.time(ms(50), ms(2500));
             for who in 0..2 {
                 if draft.rng.chance(500) {
-                    let way = draft.rng.pick(&[Way::Both, Way::In, Way::Out]);
-                    draft.fault(from, lasts, unwitnessed(who, way));
+                    let way = draft.rng.pick(&[Direction::Both, Direction::In, Direction::Out]);
+                    draft.add_fault(from, lasts, witness_cut(who, way));
                 }
             }
             from += lasts;
@@ -143,7 +151,7 @@ pub(super) const WITNESS_SWINGS: Scenario = Scenario {
         if draft.rng.chance(300) {
             let dark = draft.rng.time(ms(10), ms(800));
             let late = draft.rng.time(ms(0), from - at);
-            draft.fault(at + late, dark, Fault::WitnessDark);
+            draft.add_fault(at + late, dark, Fault::WitnessDark);
         }
         if draft.rng.chance(300) {
             let late = draft.rng.time(ms(0), from - at);
@@ -151,34 +159,38 @@ pub(super) const WITNESS_SWINGS: Scenario = Scenario {
             let fault =
                 draft.rng.pick(&[Fault::Crash(who, ms(20)), Fault::Pause(who), Fault::Stall(who)]);
             let lasts = draft.rng.time(ms(50), ms(1500));
-            draft.fault(at + late, lasts, fault);
+            draft.add_fault(at + late, lasts, fault);
         }
         let mut split = at;
         while split < from {
             let lasts = draft.rng.time(ms(200), secs(4));
-            draft.split(split, lasts, Part::only(0));
+            draft.split(split, lasts, MachineSet::only(0));
             split += lasts + draft.rng.time(ms(0), ms(400));
         }
     },
-    judge: promises_suffice,
+    judge: no_extra_checks,
 };
 
 /// Two halves of two nodes each, and a witness that votes for one of them.
 pub(super) const WITNESS_EVEN_SPLIT: Scenario = Scenario {
     name: "witness-even-split",
     make: |draft| {
-        draft.cluster(4, Policy::Witness);
+        draft.set_cluster(4, Policy::Witness);
         draft.plan.patience = Some(ms(500));
         draft.plan.cluster.hold_off = draft.rng.time(ms(1000), secs(4));
-        let at = draft.moment();
+        let at = draft.draw_fault_time();
         let lasts = draft.rng.time(secs(5), secs(12));
-        let half: Part = draft.some(4, 2).into_iter().collect();
+        let half: MachineSet = draft.draw_nodes(4, 2).into_iter().collect();
         draft.split(at, lasts, half);
         if draft.rng.chance(400) {
             // One half does not reach the witness.
-            let fault =
-                Fault::Apart { these: half, those: Part::WITNESS, way: Way::Both, on: On::Lan };
-            draft.fault(at, lasts, fault);
+            let fault = Fault::Apart {
+                these: half,
+                those: MachineSet::WITNESS,
+                way: Direction::Both,
+                on: CutScope::Lan,
+            };
+            draft.add_fault(at, lasts, fault);
         }
     },
     judge: |plan, facts, _| {
@@ -186,7 +198,7 @@ pub(super) const WITNESS_EVEN_SPLIT: Scenario = Scenario {
         let holders: Vec<_> = facts.holders(0, late).collect();
         let blind = plan.episodes.get(1).map(|episode| match episode.fault {
             Fault::Apart { these, .. } => these,
-            _ => Part::default(),
+            _ => MachineSet::default(),
         });
         let right = holders.len() == 1 && !blind.unwrap_or_default().has(holders[0]);
         expect(right, || {
@@ -200,18 +212,18 @@ pub(super) const WITNESS_EVEN_SPLIT: Scenario = Scenario {
 pub(super) const WITNESS_FAR: Scenario = Scenario {
     name: "witness-far",
     make: |draft| {
-        pair(draft);
-        draft.profile("prompt");
+        use_witness_pair(draft);
+        draft.set_profile("prompt");
         let delay = draft.rng.time(ms(5), ms(90));
-        draft.plan.wires.push((Wire::Witness, Quality { delay, ..Default::default() }));
-        let at = draft.moment();
-        draft.fault(at, secs(3), Fault::PowerCut(1));
+        draft.plan.wires.push((Wire::Witness, WireQuality { delay, ..Default::default() }));
+        let at = draft.draw_fault_time();
+        draft.add_fault(at, secs(3), Fault::PowerCut(1));
     },
     judge: |plan, facts, story| {
         if facts.slow_witness {
             expect(plan.wires[0].1.delay > ms(35), || "a near witness counts as slow".into())
         } else {
-            undisturbed(plan, facts, story)
+            expect_undisturbed(plan, facts, story)
         }
     },
 };

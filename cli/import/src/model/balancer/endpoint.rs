@@ -47,23 +47,25 @@ impl Endpoint {
     pub(crate) fn parse(written: &str) -> Result<Self, &'static str> {
         match written.rsplit_once(':') {
             Some((host, port)) if host.ends_with(']') || !host.contains(':') => {
-                Self::of(host, port)
+                Self::from_host_and_port(host, port)
             }
-            _ => Self::of(written, ""),
+            _ => Self::from_host_and_port(written, ""),
         }
     }
 
-    /// An empty port is not a port, and so is 0.
-    pub(crate) fn of(host: &str, written: &str) -> Result<Self, &'static str> {
+    /// Parses a numeric host and a port. An empty port, or 0, means that there is none.
+    pub(crate) fn from_host_and_port(host: &str, port_text: &str) -> Result<Self, &'static str> {
         let address = match host.trim_matches(['[', ']']) {
             "localhost" => IpAddr::from([127, 0, 0, 1]),
             host => host.parse().map_err(
                 |_| "not a numeric address, and nodes do not use DNS: write the address instead",
             )?,
         };
-        let port = match written {
+        let port = match port_text {
             "" | "0" => None,
-            _ => Some(port(written).ok_or("its port is not known: write a number up to 65535")?),
+            _ => Some(
+                parse_port(port_text).ok_or("its port is not known: write a number up to 65535")?,
+            ),
         };
         Ok(Self { address, port })
     }
@@ -79,7 +81,7 @@ impl fmt::Display for Endpoint {
 }
 
 /// Parses a port's number or name.
-pub(crate) fn port(written: &str) -> Option<u16> {
+pub(crate) fn parse_port(written: &str) -> Option<u16> {
     let named = PORTS.iter().find(|(names, _)| is_in(names, written)).map(|(_, port)| *port);
     named.or(written.parse().ok()).filter(|port| *port > 0)
 }

@@ -1,14 +1,14 @@
 //! The health check of one real server.
 
 use crate::model::names::quoted;
-use crate::model::section::Words;
+use crate::model::section::TomlKeys;
 use crate::model::time::Time;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Probe {
     pub(crate) kind: &'static str,
     /// Why the operator must review `kind`.
-    pub(crate) doubt: Option<&'static str>,
+    pub(crate) review_hint: Option<&'static str>,
     pub(crate) port: Option<u16>,
     pub(crate) path: Option<String>,
     /// In TOML.
@@ -23,14 +23,17 @@ pub(crate) struct Probe {
 
 impl Probe {
     /// Checks only the port, in place of a check that cannot be imported.
-    pub(crate) fn stand_in(&mut self, udp: bool, doubt: &'static str) {
+    pub(crate) fn fall_back_to_port_check(&mut self, udp: bool, review_hint: &'static str) {
         self.kind = if udp { "udp" } else { "tcp" };
-        self.doubt = Some(doubt);
+        self.review_hint = Some(review_hint);
     }
 
     /// Its keys; `kind` is the first.
-    pub(crate) fn keys(&self) -> Words {
-        let mark = self.doubt.map(|doubt| format!("   # REPLACE: {doubt}")).unwrap_or_default();
+    pub(crate) fn keys(&self) -> TomlKeys {
+        let mark = self
+            .review_hint
+            .map(|review_hint| format!("   # REPLACE: {review_hint}"))
+            .unwrap_or_default();
         let keys = [
             ("kind", Some(quoted(self.kind) + &mark)),
             ("port", self.port.map(|port| port.to_string())),

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use crate::model::balancer::Endpoint;
-use crate::model::behaviour::{Behaviour, Host, Listener, Server};
+use crate::model::behaviour::{Host, Listener, Server, SiteBehaviour};
 use crate::model::draft::Draft;
 use crate::model::note::Place;
 
@@ -11,9 +11,9 @@ impl Draft {
     /// Records the balancers and proxies, with their servers, in `behaviour`. Must run before the
     /// writer, which may drop some of them.
     pub(crate) fn record_front_ends(&mut self) {
-        let Behaviour { listeners, servers, .. } = &mut self.behaviour;
+        let SiteBehaviour { listeners, servers, .. } = &mut self.behaviour;
         let mut add = |place: &Place,
-                       was,
+                       label,
                        (address, port, is_udp): (IpAddr, u16, bool),
                        behind: Vec<(Endpoint, &Place)>| {
             servers.extend(behind.into_iter().map(|(at, place)| Server {
@@ -26,7 +26,7 @@ impl Draft {
             let address = (!address.is_unspecified()).then_some(address);
             listeners.push(Listener {
                 place: place.clone(),
-                was,
+                label,
                 address,
                 ports: (port, port),
                 is_udp,
@@ -39,7 +39,7 @@ impl Draft {
             let emergency = balancer.emergency.iter().map(|(at, place)| (*at, place));
             add(
                 &balancer.place,
-                balancer.was(),
+                balancer.label(),
                 (balancer.address, balancer.port, balancer.udp),
                 real.chain(emergency).collect(),
             );
@@ -47,7 +47,7 @@ impl Draft {
         for proxy in &self.proxies {
             add(
                 &proxy.section.place,
-                proxy.section.was.clone(),
+                proxy.section.label.clone(),
                 (proxy.address, proxy.port, false),
                 proxy.servers().collect(),
             );

@@ -3,7 +3,7 @@
 use crate::model::draft::Draft;
 use crate::model::names::{is_in, is_made_of};
 use crate::model::note::Place;
-use crate::model::section::Words;
+use crate::model::section::TomlKeys;
 use crate::model::storage::{Volume, is_path};
 
 /// File system types that are not on a block device of the cluster.
@@ -19,14 +19,14 @@ pub(crate) struct Mount<'a> {
 }
 
 /// Reports a symbolic link or a bind mount at `path`, which led to data on another file system.
-pub(crate) fn lose_link(draft: &mut Draft, place: &Place, path: &str, target: &str) {
+pub(crate) fn note_lost_link(draft: &mut Draft, place: &Place, path: &str, target: &str) {
     let [path, target] = [path, target].map(|path| if is_path(path) { path } else { "PATH" });
     let why = format!(
         "each service has its own root file system. If this is a directory on a volume, write \
          `persistent = {{ \"{path}\" = \"{target}\" }}` in the service that uses it. The target must \
          be below the volume's `mount`, which is /data beside a database, and the recipe must not be an OCF agent"
     );
-    draft.lost(place, &format!("the link at {path}"), &why);
+    draft.note_lost(place, &format!("the link at {path}"), &why);
 }
 
 impl Mount<'_> {
@@ -40,22 +40,26 @@ impl Mount<'_> {
     }
 
     /// Converts the resource to a volume, or reports why that is not possible.
-    pub(crate) fn volume(&self, draft: &mut Draft, id: &str, place: &Place) -> Option<Volume> {
+    pub(crate) fn to_volume(&self, draft: &mut Draft, id: &str, place: &Place) -> Option<Volume> {
         let what = self.title();
         let kind = self.kind.to_ascii_lowercase();
         let is_bind = self.options.split(',').any(|option| option == "bind");
         let is_remote = self.device.starts_with("//") || self.device.contains(":/");
         if is_bind || kind == "bind" {
-            lose_link(draft, place, self.directory, self.device);
+            note_lost_link(draft, place, self.directory, self.device);
             return None;
         }
         if is_in(REMOTE, &kind) || is_remote {
             let why = "network file systems are not supported: a volume is a partition";
-            draft.lost(place, &what, why);
+            draft.note_lost(place, &what, why);
             return None;
         }
         if !is_path(self.directory) {
-            draft.lost(place, &what, "its mount point is missing, or is not a plain absolute path");
+            draft.note_lost(
+                place,
+                &what,
+                "its mount point is missing, or is not a plain absolute path",
+            );
             return None;
         }
         let file_system = if kind == "xfs" { "xfs" } else { "ext4" };
@@ -69,13 +73,13 @@ impl Mount<'_> {
         }
         let device = if is_path(self.device) { self.device } else { "the old device" };
         Some(Volume {
-            name: draft.fresh(id),
+            name: draft.reserve_name(id),
             device: device.to_owned(),
             mount: format!("/{}", self.directory.trim_matches('/')),
             file_system,
             shared: false,
             disks: Vec::new(),
-            timeouts: Words::new(),
+            timeouts: TomlKeys::new(),
             place: place.clone(),
         })
     }

@@ -25,7 +25,8 @@ impl Decision {
     }
 }
 
-struct Walk<'a> {
+/// The state of [`Chain::flatten`] while it follows jumps.
+struct JumpWalker<'a> {
     chains: &'a [Chain],
     decisions: Vec<Decision>,
     steps: usize,
@@ -68,9 +69,9 @@ impl Chain {
         chains: &[Chain],
         packets: &Packets,
     ) -> Result<Vec<Decision>, TooComplex> {
-        let mut walk = Walk { chains, decisions: Vec::new(), steps: 0 };
+        let mut walk = JumpWalker { chains, decisions: Vec::new(), steps: 0 };
         let scope = vec![self.scope(packets)];
-        walk.chain(self, scope.clone(), None, 0)?;
+        walk.visit_chain(self, scope.clone(), None, 0)?;
         let rule = Rule::policy(&self.place, self.drops);
         let is_final =
             |decision: &Decision| decision.rule.unknown.is_none() && decision.packets == scope;
@@ -82,13 +83,14 @@ impl Chain {
     }
 }
 
-impl Walk<'_> {
-    /// `doubt` is an unknown condition of a jump that led here.
-    fn chain(
+impl JumpWalker<'_> {
+    /// Appends the decisions of `chain` for the packets in `scope`. `unknown_jump` is an unknown
+    /// condition of a jump that led here.
+    fn visit_chain(
         &mut self,
         chain: &Chain,
         mut scope: Vec<Packets>,
-        doubt: Option<&String>,
+        unknown_jump: Option<&String>,
         depth: usize,
     ) -> Result<(), TooComplex> {
         for rule in chain.rules.iter().filter(|rule| !rule.skips_new) {
@@ -97,7 +99,7 @@ impl Walk<'_> {
                 return Err(TooComplex);
             }
             let matching = std::slice::from_ref(&rule.packets);
-            let unknown = rule.unknown.as_ref().or(doubt);
+            let unknown = rule.unknown.as_ref().or(unknown_jump);
             let packets = common(&scope, matching);
             if packets.is_empty() {
                 continue;
@@ -117,7 +119,7 @@ impl Walk<'_> {
                 Verdict::Continue | Verdict::ClampMss(_) | Verdict::Return => {}
                 Verdict::Jump(name) | Verdict::Goto(name) => {
                     match chain.sibling(self.chains, name) {
-                        Some(next) => self.chain(next, packets, unknown, depth + 1)?,
+                        Some(next) => self.visit_chain(next, packets, unknown, depth + 1)?,
                         None => decide(&Verdict::Unknown),
                     }
                 }
@@ -131,8 +133,8 @@ impl Walk<'_> {
     }
 }
 
-/// Those of `packets` that the decisions accept, and those that they drop.
-pub(crate) fn judge(
+/// Returns those of `packets` that the decisions accept, and those that they drop, in this order.
+pub(crate) fn split_by_verdict(
     decisions: &[Decision],
     packets: &[Packets],
 ) -> Result<[Vec<Packets>; 2], TooComplex> {
@@ -141,7 +143,8 @@ pub(crate) fn judge(
     for decision in decisions.iter().filter(|decision| decision.rule.unknown.is_none()) {
         let matched = common(&rest, &decision.packets);
         if !matched.is_empty() {
-            judged[usize::from(!decision.has_certain_verdict(&Verdict::Accept))].extend(matched);
+            let is_dropped = !decision.has_certain_verdict(&Verdict::Accept);
+            judged[usize::from(is_dropped)].extend(matched);
             rest = without(&rest, &decision.packets)?;
         }
     }

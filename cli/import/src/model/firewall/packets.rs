@@ -7,6 +7,7 @@ use super::ranges::Ranges;
 pub(crate) const TCP: u128 = 6;
 pub(crate) const UDP: u128 = 17;
 
+/// A property of a packet that a rule can test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Field {
     /// The LAN on which a packet arrives, from 0.

@@ -24,6 +24,7 @@ impl FromIterator<(u128, u128)> for Ranges {
     }
 }
 
+/// An address as a 128-bit number. An IPv4 address is mapped to IPv6.
 pub(crate) fn number(address: IpAddr) -> u128 {
     match address {
         IpAddr::V4(address) => address.to_ipv6_mapped().to_bits(),
@@ -33,13 +34,14 @@ pub(crate) fn number(address: IpAddr) -> u128 {
 
 /// The first and the last address of a network, as numbers.
 pub(crate) fn network(address: IpAddr, prefix: u8) -> (u128, u128) {
+    // A mapped IPv4 address has 96 bits before it.
     let hosts = u128::MAX.unbounded_shr(u32::from(prefix) + if address.is_ipv4() { 96 } else { 0 });
     (number(address) & !hosts, number(address) | hosts)
 }
 
 /// Parses an address, `ADDRESS/PREFIX`, `ADDRESS/MASK` or `FIRST-LAST`. Returns the first and the
 /// last address as numbers.
-pub(crate) fn addresses(text: &str) -> Option<(u128, u128)> {
+pub(crate) fn parse_address_range(text: &str) -> Option<(u128, u128)> {
     if let Some((address, mask)) = text.split_once('/') {
         let from_mask = |mask: u32| {
             u8::try_from(mask.leading_ones())
@@ -151,11 +153,11 @@ impl Ranges {
 
 #[cfg(test)]
 mod tests {
-    use super::{Ranges, addresses};
+    use super::{Ranges, parse_address_range};
 
     #[test]
     fn ranges_become_the_fewest_networks() {
-        let read = |text| addresses(text).into_iter().collect::<Ranges>();
+        let read = |text| parse_address_range(text).into_iter().collect::<Ranges>();
         assert_eq!(
             read("10.0.0.3-10.0.0.8").networks(true),
             ["10.0.0.3", "10.0.0.4/30", "10.0.0.8"]
@@ -164,6 +166,6 @@ mod tests {
         assert_eq!(read("128.0.0.0/2").complement().networks(true), ["0.0.0.0/1", "192.0.0.0/2"]);
         assert_eq!(read("8000::/1").complement().networks(false), ["::/1"]);
         assert_eq!(Ranges::version(false).networks(false), ["::/0"]);
-        assert_eq!(addresses("10.0.0.0/255.0.255.0"), None);
+        assert_eq!(parse_address_range("10.0.0.0/255.0.255.0"), None);
     }
 }

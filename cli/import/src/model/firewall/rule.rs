@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use super::packets::{Field, Packets, TCP, UDP};
-use super::ranges::{Ranges, addresses};
+use super::ranges::{Ranges, parse_address_range};
 use crate::model::names::is_in;
 use crate::model::note::Place;
 
@@ -44,7 +44,7 @@ pub(crate) enum Verdict {
 
 /// A condition on an interface. It gives LANs only when the nodes' ports are known.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Interfaces {
+pub(crate) struct InterfaceCondition {
     pub(crate) side: Field,
     pub(crate) is_negated: bool,
     /// A name may end with `*`.
@@ -56,7 +56,7 @@ pub(crate) struct Rule {
     pub(crate) place: Place,
     pub(crate) text: String,
     pub(crate) packets: Packets,
-    pub(crate) interfaces: Vec<Interfaces>,
+    pub(crate) interfaces: Vec<InterfaceCondition>,
     /// It matches no packet that opens a connection.
     pub(crate) skips_new: bool,
     /// It matches the answers of open connections.
@@ -89,7 +89,7 @@ fn lookup_number(table: &str, text: &str) -> Option<u128> {
 
 /// Parses a port, `FIRST:LAST` or `FIRST-LAST`, and returns the first and the last port. A port may
 /// be a name, and either end of a range may be missing.
-fn ports(text: &str) -> Option<(u128, u128)> {
+fn parse_port_range(text: &str) -> Option<(u128, u128)> {
     if let Some(port) = lookup_number(PORT_NAMES, text) {
         return Some((port, port));
     }
@@ -101,7 +101,7 @@ fn ports(text: &str) -> Option<(u128, u128)> {
 }
 
 /// Parses a protocol's name or number as an inclusive range. `all` and `0` mean every protocol.
-fn protocols(text: &str) -> Option<(u128, u128)> {
+fn parse_protocol_range(text: &str) -> Option<(u128, u128)> {
     let known = kodo_config::filter::protocol_number(text).ok().map(u128::from);
     let number = known.or_else(|| lookup_number(PROTOCOL_NAMES, text));
     if text == "all" || text == "0" { Some((0, 255)) } else { number.zip(number) }
@@ -133,12 +133,12 @@ impl Rule {
         let (field, values) = match subject {
             Subject::Interface(side) => {
                 let names = values.iter().map(|name| name.replace('+', "*")).collect();
-                self.interfaces.push(Interfaces { side, is_negated, names });
+                self.interfaces.push(InterfaceCondition { side, is_negated, names });
                 return Some(());
             }
-            Subject::Address(side) => (side, parsed(addresses)?),
-            Subject::Protocol => (Field::Protocol, parsed(protocols)?),
-            Subject::Port => (Field::Port, parsed(ports)?),
+            Subject::Address(side) => (side, parsed(parse_address_range)?),
+            Subject::Protocol => (Field::Protocol, parsed(parse_protocol_range)?),
+            Subject::Port => (Field::Port, parsed(parse_port_range)?),
             Subject::Version if lower.len() == 1 && has("ipv4 ip ipv6 ip6") => {
                 (Field::From, Ranges::version(has("ipv4 ip")))
             }
@@ -147,11 +147,15 @@ impl Rule {
                 "unicast" => (Field::Local, Ranges::of([0])),
                 "multicast" => (
                     Field::To,
-                    ["224.0.0.0/4", "ff00::/8"].into_iter().filter_map(addresses).collect(),
+                    ["224.0.0.0/4", "ff00::/8"]
+                        .into_iter()
+                        .filter_map(parse_address_range)
+                        .collect(),
                 ),
-                "broadcast" => {
-                    (Field::To, addresses("255.255.255.255").into_iter().collect::<Ranges>())
-                }
+                "broadcast" => (
+                    Field::To,
+                    parse_address_range("255.255.255.255").into_iter().collect::<Ranges>(),
+                ),
                 _ => return None,
             },
             Subject::State if has("dnat") && !has("new") => (Field::Translated, Ranges::of([1])),

@@ -6,6 +6,7 @@ use crate::model::note::{Fault, Place};
 use crate::read::text::{numbered, statements};
 use crate::read::value::Value;
 
+/// A word of a statement, without its quotes.
 #[derive(Clone, Debug)]
 struct Word {
     text: String,
@@ -34,6 +35,7 @@ const SECTIONS: [(&str, &str); 10] = [
     ("tags", "tag"),
 ];
 
+/// Indices in [`SECTIONS`].
 const RESOURCES: usize = 4;
 const CONSTRAINTS: usize = 5;
 /// Limit of statements: many times as many as a cluster has.
@@ -69,12 +71,13 @@ fn is_score(word: &str) -> bool {
     is_in(KNOWN, &bare) || bare.parse::<u32>().is_ok()
 }
 
+/// Parses the output of `crm configure show` to a `cib` element.
 pub(super) fn parse(file: &str, text: &str) -> Result<Element, Fault> {
     let top = Place::new(file, 1);
     let mut sections = SECTIONS.map(|(name, _)| Element::new(name, &top));
     // Groups and clones, with the ids of their members.
-    let mut holders = Vec::new();
-    let statements = statements(numbered(file, text), split);
+    let mut containers = Vec::new();
+    let statements = statements(numbered(file, text), split_words);
     if let Some((place, _)) = statements.get(STATEMENTS_MAX) {
         return Err(Fault::new(
             place,
@@ -106,29 +109,29 @@ pub(super) fn parse(file: &str, text: &str) -> Result<Element, Fault> {
             return Err(Fault::new(&first.place, what, next));
         };
         let element = match word.as_str() {
-            "node" => node(first, rest),
+            "node" => parse_node(first, rest),
             "property" | "rsc_defaults" | "op_defaults" => {
                 let mut set = Element::new("meta_attributes", &first.place);
                 let values = rest.iter().filter(|word| !word.text.ends_with(':'));
                 set.children.extend(values.filter_map(nvpair));
                 set
             }
-            "primitive" | "rsc_template" => primitive(first, rest),
+            "primitive" | "rsc_template" => parse_primitive(first, rest),
             "group" | "clone" | "ms" | "master" => {
-                holders.push(holder(&word, first, rest));
+                containers.push(parse_container(&word, first, rest));
                 continue;
             }
-            "location" => location(first, rest),
-            "colocation" | "collocation" => colocation(first, rest),
-            "order" => order(first, rest),
-            other => named(other, first, rest),
+            "location" => parse_location(first, rest),
+            "colocation" | "collocation" => parse_colocation(first, rest),
+            "order" => parse_order(first, rest),
+            other => element_with_id(other, first, rest),
         };
         sections[section].children.push(element);
     }
     // Groups first, because clones may contain them.
-    holders.sort_by_key(|(element, _)| !element.is("group"));
+    containers.sort_by_key(|(element, _)| !element.is("group"));
     let resources = &mut sections[RESOURCES].children;
-    for (mut element, members) in holders {
+    for (mut element, members) in containers {
         for Word { text, place } in members {
             let id = Some(text.as_str());
             let Some(at) = resources.iter().position(|resource| resource.attribute("id") == id)
@@ -152,7 +155,7 @@ pub(super) fn parse(file: &str, text: &str) -> Result<Element, Fault> {
 }
 
 /// Splits a line into words. Quoted text is one word.
-fn split(line: &str, place: &Place) -> Vec<Word> {
+fn split_words(line: &str, place: &Place) -> Vec<Word> {
     // In XML, quotes stay.
     let is_xml = line.starts_with('<') || line.split_whitespace().next() == Some("xml");
     let mut words: Vec<String> = Vec::new();
@@ -179,7 +182,7 @@ fn split(line: &str, place: &Place) -> Vec<Word> {
 }
 
 /// An element of which only the name matters.
-fn named(name: &str, first: &Word, rest: &[Word]) -> Element {
+fn element_with_id(name: &str, first: &Word, rest: &[Word]) -> Element {
     let id = rest.first().map_or("", |word| word.text.as_str());
     Element::new(name, &first.place).with("id", id.trim_end_matches(':'))
 }
@@ -193,20 +196,20 @@ fn nvpair(word: &Word) -> Option<Element> {
 }
 
 /// `node 1: oak:normal attributes standby=off`
-fn node(first: &Word, rest: &[Word]) -> Element {
+fn parse_node(first: &Word, rest: &[Word]) -> Element {
     let is_name = |word: &&Word| word.pair().is_none() && !word.text.ends_with(':');
     let mut rest = rest.iter();
     let name = rest.find(is_name).map_or("", |word| &word.text);
     let (name, kind) = name.split_once(':').unwrap_or((name, "normal"));
     let node = Element::new("node", &first.place);
-    options(node.with("uname", name).with("type", kind), rest.as_slice())
+    with_options(node.with("uname", name).with("type", kind), rest.as_slice())
 }
 
 /// `primitive ID CLASS:PROVIDER:TYPE` or `primitive ID @TEMPLATE`, with its options.
-fn primitive(first: &Word, rest: &[Word]) -> Element {
+fn parse_primitive(first: &Word, rest: &[Word]) -> Element {
     let is_template = first.text.eq_ignore_ascii_case("rsc_template");
     let name = if is_template { "template" } else { "primitive" };
-    let mut element = named(name, first, rest);
+    let mut element = element_with_id(name, first, rest);
     let agent = rest.get(1).map_or("", |word| word.text.as_str());
     if let Some(template) = agent.strip_prefix('@') {
         element = element.with("template", template);
@@ -222,20 +225,21 @@ fn primitive(first: &Word, rest: &[Word]) -> Element {
         element = element.with("class", class).with("type", kind);
         element = element.with("provider", provider);
     }
-    options(element, rest.get(2..).unwrap_or(&[]))
+    with_options(element, rest.get(2..).unwrap_or(&[]))
 }
 
-/// `group ID MEMBER... meta ...`, and clones of one member.
-fn holder<'a>(word: &str, first: &Word, rest: &'a [Word]) -> (Element, &'a [Word]) {
-    let element = named(if word == "ms" { "master" } else { word }, first, rest);
+/// Parses `group ID MEMBER... meta ...`, or a clone of one member. Returns the element and the ids
+/// of its members.
+fn parse_container<'a>(word: &str, first: &Word, rest: &'a [Word]) -> (Element, &'a [Word]) {
+    let element = element_with_id(if word == "ms" { "master" } else { word }, first, rest);
     let rest = rest.get(1..).unwrap_or(&[]);
-    let is_option = |word: &Word| word.pair().is_some() || set_of(&word.text).is_some();
+    let is_option = |word: &Word| word.pair().is_some() || attribute_set_name(&word.text).is_some();
     let end = rest.iter().position(is_option).unwrap_or(rest.len());
-    (options(element, &rest[end..]), &rest[..end])
+    (with_options(element, &rest[end..]), &rest[..end])
 }
 
 /// The element for a keyword such as `params`.
-fn set_of(word: &str) -> Option<&'static str> {
+fn attribute_set_name(word: &str) -> Option<&'static str> {
     Some(match word.to_ascii_lowercase().as_str() {
         "params" | "attributes" => "instance_attributes",
         "meta" => "meta_attributes",
@@ -246,11 +250,11 @@ fn set_of(word: &str) -> Option<&'static str> {
 }
 
 /// Adds options such as `params a=b meta c=d op monitor interval=10s` to an element.
-fn options(mut element: Element, words: &[Word]) -> Element {
+fn with_options(mut element: Element, words: &[Word]) -> Element {
     let mut set = "instance_attributes";
     let mut words = words.iter();
     while let Some(word) = words.next() {
-        if let Some(named) = set_of(&word.text) {
+        if let Some(named) = attribute_set_name(&word.text) {
             set = named;
             if word.text.eq_ignore_ascii_case("op")
                 && let Some(action) = words.next()
@@ -280,7 +284,7 @@ fn options(mut element: Element, words: &[Word]) -> Element {
 }
 
 /// The score before the colon of `100:`, and the words after it.
-fn scored(words: &[Word]) -> (Option<String>, Vec<Word>) {
+fn split_score(words: &[Word]) -> (Option<String>, Vec<Word>) {
     let mut words = words.to_vec();
     let Some((score, behind)) = words.first().and_then(|word| word.text.split_once(':')) else {
         return (None, words);
@@ -305,8 +309,8 @@ fn scored(words: &[Word]) -> (Option<String>, Vec<Word>) {
 }
 
 /// `location ID RESOURCE SCORE: NODE`, or with rules.
-fn location(first: &Word, rest: &[Word]) -> Element {
-    let mut element = named("rsc_location", first, rest);
+fn parse_location(first: &Word, rest: &[Word]) -> Element {
+    let mut element = element_with_id("rsc_location", first, rest);
     let mut rest = rest.get(1..).unwrap_or(&[]);
     // `{ A B }` is a set and `/A.*/` a pattern. Neither names a single resource.
     if rest.first().is_some_and(|word| word.text.starts_with('{')) {
@@ -317,20 +321,20 @@ fn location(first: &Word, rest: &[Word]) -> Element {
         element = element.with("rsc", name);
         rest = more;
     }
-    (element, rest) = leading(element, rest);
+    (element, rest) = with_leading_pairs(element, rest);
     if !rest.iter().any(|word| word.text == "rule") {
-        let (score, words) = scored(rest);
+        let (score, words) = split_score(rest);
         let node = words.first().map_or("", |word| &word.text);
         let node = score.as_ref().map(|_| node);
         return with_pairs(element, &words).with("node", node).with("score", score.as_deref());
     }
     let rules = rest.split(|word| word.text == "rule").skip(1);
-    element.children.extend(rules.map(|words| rule(words, &first.place)));
+    element.children.extend(rules.map(|words| parse_rule(words, &first.place)));
     element
 }
 
 /// Adds the leading `NAME=VALUE` pairs to the element. Returns it with the other words.
-fn leading(mut element: Element, mut words: &[Word]) -> (Element, &[Word]) {
+fn with_leading_pairs(mut element: Element, mut words: &[Word]) -> (Element, &[Word]) {
     while let Some((name, value)) = words.first().and_then(Word::pair) {
         element = element.with(name, value);
         words = &words[1..];
@@ -339,10 +343,10 @@ fn leading(mut element: Element, mut words: &[Word]) -> (Element, &[Word]) {
 }
 
 /// `[$role=Master] SCORE: #uname eq oak or #uname eq elm`
-fn rule(words: &[Word], place: &Place) -> Element {
+fn parse_rule(words: &[Word], place: &Place) -> Element {
     let place = words.first().map_or(place, |word| &word.place);
-    let (rule, words) = leading(Element::new("rule", place), words);
-    let (score, mut words) = scored(words);
+    let (rule, words) = with_leading_pairs(Element::new("rule", place), words);
+    let (score, mut words) = split_score(words);
     let rule = with_pairs(rule, &words);
     words.retain(|word| word.pair().is_none());
     let mut rule = rule.with("score", score.as_deref());
@@ -373,7 +377,7 @@ fn rule(words: &[Word], place: &Place) -> Element {
 
 /// Adds the two resources of a rule as attributes with these names, each with its role or action.
 /// Adds them as resource sets if there are more than two, or brackets.
-fn with_both(mut element: Element, words: &[Word], names: [[&str; 2]; 2]) -> Element {
+fn with_operands(mut element: Element, words: &[Word], names: [[&str; 2]; 2]) -> Element {
     let named: Vec<_> = words.iter().filter(|word| word.pair().is_none()).collect();
     let in_set = |word: &&Word| word.text.starts_with(['(', '[', '{', '/']);
     if named.len() != 2 || named.iter().any(in_set) {
@@ -395,17 +399,17 @@ fn with_both(mut element: Element, words: &[Word], names: [[&str; 2]; 2]) -> Ele
 }
 
 /// `colocation ID SCORE: ONE[:ROLE] TWO[:ROLE]`
-fn colocation(first: &Word, rest: &[Word]) -> Element {
-    let (score, words) = scored(rest.get(1..).unwrap_or(&[]));
-    let element = named("rsc_colocation", first, rest).with("score", score.as_deref());
+fn parse_colocation(first: &Word, rest: &[Word]) -> Element {
+    let (score, words) = split_score(rest.get(1..).unwrap_or(&[]));
+    let element = element_with_id("rsc_colocation", first, rest).with("score", score.as_deref());
     let names = [["rsc", "rsc-role"], ["with-rsc", "with-rsc-role"]];
-    with_pairs(with_both(element, &words, names), &words)
+    with_pairs(with_operands(element, &words, names), &words)
 }
 
 /// `order ID KIND: FIRST[:ACTION] THEN[:ACTION] symmetrical=false`
-fn order(first: &Word, rest: &[Word]) -> Element {
-    let (kind, words) = scored(rest.get(1..).unwrap_or(&[]));
-    let element = named("rsc_order", first, rest);
+fn parse_order(first: &Word, rest: &[Word]) -> Element {
+    let (kind, words) = split_score(rest.get(1..).unwrap_or(&[]));
+    let element = element_with_id("rsc_order", first, rest);
     let element = match kind.as_deref().map(str::to_ascii_lowercase).as_deref() {
         Some("mandatory") => element.with("kind", "Mandatory"),
         Some("optional" | "advisory") => element.with("kind", "Optional"),
@@ -413,7 +417,7 @@ fn order(first: &Word, rest: &[Word]) -> Element {
         _ => element.with("score", kind.as_deref()),
     };
     let names = [["first", "first-action"], ["then", "then-action"]];
-    with_pairs(with_both(element, &words, names), &words)
+    with_pairs(with_operands(element, &words, names), &words)
 }
 
 /// Adds each `NAME=VALUE` among the words to the element.

@@ -1,16 +1,16 @@
 //! Primitives that are not services: file systems, links, DRBD, ping targets and fence devices.
 
 use super::element::Element;
-use super::{Reader, Settings, settings};
-use crate::model::draft::volumes::{Mount, lose_link};
+use super::{CibReader, Settings, settings};
+use crate::model::draft::volumes::{Mount, note_lost_link};
 use crate::model::group::Member;
 use crate::model::storage::{Mirror, Volume};
 use crate::read::fence;
 
-impl<'a> Reader<'a> {
+impl<'a> CibReader<'a> {
     /// The parameters of a primitive. Their names have dashes in place of underscores.
     pub(super) fn parameters(&self, node: &'a Element) -> Settings<'a> {
-        settings(self.pairs(node, &["instance_attributes"]))
+        settings(self.nvpairs(node, &["instance_attributes"]))
     }
 
     /// Takes a parameter of an OCF agent, or of the Heartbeat script that numbers its parameters.
@@ -19,19 +19,23 @@ impl<'a> Reader<'a> {
         Some(parameters.get(name).or(parameters.get(number))?.take())
     }
 
-    pub(super) fn ping(&mut self, node: &'a Element) {
+    /// Adds the targets of a `ping` or `pingd` resource to the draft.
+    pub(super) fn read_ping(&mut self, node: &'a Element) {
         let targets = self.parameter(node, "host-list", "1").unwrap_or("");
-        targets.split_whitespace().for_each(|target| self.draft.ping(target, &node.place));
+        targets
+            .split_whitespace()
+            .for_each(|target| self.draft.add_ping_target(target, &node.place));
     }
 
-    pub(super) fn link(&mut self, node: &'a Element) {
+    pub(super) fn note_lost_symlink(&mut self, node: &'a Element) {
         let path = self.parameter(node, "link", "1").unwrap_or("");
         let target = self.parameter(node, "target", "2").unwrap_or("");
-        lose_link(self.draft, &node.place, path, target);
+        note_lost_link(self.draft, &node.place, path, target);
         node.take_all();
     }
 
-    pub(super) fn file_system(
+    /// Converts a `Filesystem` resource to a volume, or reports why that is not possible.
+    pub(super) fn read_file_system(
         &mut self,
         node: &'a Element,
         id: &str,
@@ -47,10 +51,10 @@ impl<'a> Reader<'a> {
         let volume = if cloned {
             let why =
                 "a volume is mounted on one node at a time: cluster file systems are not supported";
-            self.draft.lost(&node.place, &mount.title(), why);
+            self.draft.note_lost(&node.place, &mount.title(), why);
             None
         } else {
-            mount.volume(self.draft, id, &node.place)
+            mount.to_volume(self.draft, id, &node.place)
         };
         let Some(volume) = volume else {
             node.take_all();
@@ -59,23 +63,25 @@ impl<'a> Reader<'a> {
         Some(Member::Volume(Volume { timeouts: self.volume_timeouts(node, id), ..volume }))
     }
 
-    pub(super) fn mirror(&mut self, node: &'a Element) {
+    /// Adds a DRBD resource to the draft.
+    pub(super) fn read_mirror(&mut self, node: &'a Element) {
         let mirror = Mirror {
             id: node.attribute("id").unwrap_or("unnamed").to_owned(),
             resource: self.parameter(node, "drbd-resource", "1").map(str::to_owned),
             group: None,
             place: node.place.clone(),
         };
-        self.draft.mirror(mirror);
+        self.draft.add_mirror(mirror);
     }
 
-    pub(super) fn fence(&mut self, node: &'a Element, id: &str) {
+    /// Adds a `stonith` resource to the draft, or reports why that is not possible.
+    pub(super) fn read_fence_device(&mut self, node: &'a Element, id: &str) {
         let agent = node.attribute("type").unwrap_or("");
         let parameters = self.parameters(node);
         let what = format!("{id} (stonith:{agent})");
         let parameter = |name: &str| Some(parameters.get(&name.replace('_', "-"))?.take());
-        if let Err(why) = fence::device(self.draft, &what, agent, &parameter, &node.place) {
-            self.draft.lost(&node.place, &what, why);
+        if let Err(why) = fence::add_device(self.draft, &what, agent, &parameter, &node.place) {
+            self.draft.note_lost(&node.place, &what, why);
             node.take_all();
         }
         self.fences.insert(id.to_owned());

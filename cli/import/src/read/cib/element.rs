@@ -38,12 +38,12 @@ impl Element {
         self.name == name
     }
 
-    /// An attribute that is not taken.
+    /// Returns an attribute without marking it as used.
     pub(super) fn peek(&self, name: &str) -> Option<&str> {
         self.attributes.get(name).map(Value::peek)
     }
 
-    /// Takes an attribute.
+    /// Takes an attribute: returns it, and marks it as used.
     pub(super) fn attribute(&self, name: &str) -> Option<&str> {
         self.attributes.get(name).map(Value::take)
     }
@@ -68,11 +68,14 @@ impl Element {
     }
 
     /// The first of these attributes that is present.
-    pub(super) fn any(&self, names: &[&str]) -> Option<&str> {
+    pub(super) fn first_attribute(&self, names: &[&str]) -> Option<&str> {
         names.iter().find_map(|name| self.attribute(name))
     }
 
-    pub(super) fn inside<'a>(&'a self, names: &[&str]) -> impl Iterator<Item = &'a Element> {
+    pub(super) fn children_named<'a>(
+        &'a self,
+        names: &[&str],
+    ) -> impl Iterator<Item = &'a Element> {
         let children = self.children.iter();
         children.filter(|child| names.contains(&child.name.as_str()))
     }
@@ -83,10 +86,12 @@ impl Element {
     }
 
     /// Whether both elements have the same content, wherever they are in the files.
-    pub(super) fn says(&self, other: &Self) -> bool {
+    pub(super) fn has_same_content(&self, other: &Self) -> bool {
         self.children.len() == other.children.len()
             && self.children.iter().zip(&other.children).all(|(one, two)| {
-                one.name == two.name && one.attributes == two.attributes && one.says(two)
+                one.name == two.name
+                    && one.attributes == two.attributes
+                    && one.has_same_content(two)
             })
     }
 
@@ -115,7 +120,7 @@ pub(super) fn parse(file: &str, text: &str) -> Result<Element, Fault> {
     let options = ParsingOptions { nodes_limit: ELEMENTS_MAX, ..ParsingOptions::default() };
     // No text may precede an XML declaration, but real files begin with empty lines.
     let xml = text.trim_start();
-    let mut lines = Lines {
+    let mut lines = LineCounter {
         file,
         text: xml,
         at: 0,
@@ -137,14 +142,15 @@ pub(super) fn parse(file: &str, text: &str) -> Result<Element, Fault> {
 }
 
 /// Counts lines while a text is parsed. Elements arrive in file order.
-struct Lines<'a> {
+struct LineCounter<'a> {
     file: &'a str,
     text: &'a str,
     at: usize,
     line: usize,
 }
 
-impl Lines<'_> {
+impl LineCounter<'_> {
+    /// The place of the byte offset `at`.
     fn place(&mut self, at: usize) -> Place {
         if let Some(passed) = self.text.get(self.at..at) {
             self.line += passed.matches('\n').count();
@@ -154,7 +160,8 @@ impl Lines<'_> {
     }
 }
 
-fn convert(node: Node<'_, '_>, lines: &mut Lines<'_>, depth: usize) -> Option<Element> {
+/// Converts an XML element with all below it. `None` if they are nested too deeply.
+fn convert(node: Node<'_, '_>, lines: &mut LineCounter<'_>, depth: usize) -> Option<Element> {
     if depth > DEPTH_MAX {
         return None;
     }

@@ -3,18 +3,18 @@
 //! A constraint on a promoted instance applies to the group that promotes it.
 
 use super::element::Element;
-use super::ties::{is_tie, operands};
-use super::{Reader, SCORE_MAX, called, quoted, score, yes};
+use super::ties::{is_mandatory_colocation, operands};
+use super::{CibReader, SCORE_MAX, element_label, is_yes, parse_score, quoted};
 use crate::model::draft::Table;
-use crate::model::note::{Place, Weight};
-use crate::model::section::Words;
+use crate::model::note::{Importance, Place};
+use crate::model::section::TomlKeys;
 
 /// Prefixes of the ids of constraints left by `crm_resource --ban`, `--move` and their older forms,
 /// and by DRBD's fence-peer handler.
 const LEFT_OVER: [&str; 4] = ["cli-ban-", "cli-prefer-", "cli-standby-", "drbd-fence-by-handler-"];
 
 /// Why a rule about connectivity is not needed.
-const ALWAYS: &str =
+const CONNECTIVITY_BUILT_IN: &str =
     "built in: a node that reaches no `ping` target hands its groups to a node that does";
 
 const ATTRIBUTES: &str = "node attributes are not supported; placement considers only connectivity (carrier and \
@@ -23,7 +23,7 @@ const NO_SCORE: &str = "it has no score, so it had no effect";
 const NO_NUMBER: &str = "its score is not a number";
 
 /// The names of nodes in rules, for a CIB without a list of nodes.
-pub(super) fn nodes(root: &Element) -> Vec<(&str, &Place)> {
+pub(super) fn node_names(root: &Element) -> Vec<(&str, &Place)> {
     let mut found = Vec::new();
     for rule in root.all("rsc_location") {
         rule.walk(&mut |part| {
@@ -39,40 +39,44 @@ pub(super) fn nodes(root: &Element) -> Vec<(&str, &Place)> {
     found
 }
 
-impl<'a> Reader<'a> {
-    pub(super) fn rule(&mut self, rule: &'a Element) {
+impl<'a> CibReader<'a> {
+    /// Converts one constraint to a table, or reports why it is not imported.
+    pub(super) fn read_constraint(&mut self, rule: &'a Element) {
         match rule.name.as_str() {
-            "rsc_location" => self.location(rule),
+            "rsc_location" => self.read_location(rule),
             "rsc_colocation"
                 if operands(rule).iter().any(|(id, _)| self.lost_roles.contains(*id))
-                    && is_tie(rule) =>
+                    && is_mandatory_colocation(rule) =>
             {
-                self.dropped(rule, "its promotable resource was not imported: add a `[[colocation]]` with the group that promotes it");
+                self.note_dropped(rule, "its promotable resource was not imported: add a `[[colocation]]` with the group that promotes it");
             }
-            "rsc_colocation" if is_tie(rule) && self.is_within_group(rule) => {}
-            "rsc_order" if self.is_within_group(rule) => fulfil(rule),
-            "rsc_colocation" => self.colocation(rule),
-            "rsc_order" => self.order(rule),
-            "rsc_ticket" => self.dropped(rule, "tickets for multi-site clusters are not supported"),
-            _ => self.dropped(rule, "this type of constraint is not supported"),
+            "rsc_colocation" if is_mandatory_colocation(rule) && self.is_within_group(rule) => {}
+            "rsc_order" if self.is_within_group(rule) => take_fulfilled_order(rule),
+            "rsc_colocation" => self.read_colocation(rule),
+            "rsc_order" => self.read_order(rule),
+            "rsc_ticket" => {
+                self.note_dropped(rule, "tickets for multi-site clusters are not supported");
+            }
+            _ => self.note_dropped(rule, "this type of constraint is not supported"),
         }
     }
 
     /// Whether all resources of a constraint belong to one group, which fulfils it.
     fn is_within_group(&self, rule: &Element) -> bool {
         let operands = operands(rule);
-        let mut homes = operands.iter().map(|(id, _)| self.homes.get(*id));
-        let first = homes.next().flatten();
+        let mut groups = operands.iter().map(|(id, _)| self.groups_by_id.get(*id));
+        let first = groups.next().flatten();
         // A clone and its promoted instance are different groups.
-        let is_other =
-            |(id, _): &(&str, &str)| self.roles.get(*id).is_some_and(|role| Some(role) != first);
-        first.is_some() && homes.all(|home| home == first) && !operands.iter().any(is_other)
+        let is_other = |(id, _): &(&str, &str)| {
+            self.promoting_groups.get(*id).is_some_and(|role| Some(role) != first)
+        };
+        first.is_some() && groups.all(|home| home == first) && !operands.iter().any(is_other)
     }
 
     /// The group for the resource in one of these attributes, in that role.
-    fn home(&mut self, rule: &Element, names: &[&str], role: &str) -> Option<String> {
-        let Some(id) = rule.any(names) else {
-            self.dropped(
+    fn group_for(&mut self, rule: &Element, names: &[&str], role: &str) -> Option<String> {
+        let Some(id) = rule.first_attribute(names) else {
+            self.note_dropped(
                 rule,
                 "resource sets and patterns are not supported: write one constraint for each \
                  pair",
@@ -81,33 +85,34 @@ impl<'a> Reader<'a> {
         };
         // The names of roles, in Pacemaker from 2.1 on and before, and the actions that lead to
         // them.
-        let homes = match role.to_ascii_lowercase().as_str() {
-            "started" | "start" => &self.homes,
-            "promoted" | "master" | "promote" => &self.roles,
+        let groups_by_id = match role.to_ascii_lowercase().as_str() {
+            "started" | "start" => &self.groups_by_id,
+            "promoted" | "master" | "promote" => &self.promoting_groups,
             _ => {
                 let why = "only the roles Started and Promoted are supported";
-                self.dropped(rule, &format!("the constraint is about \"{role}\": {why}"));
+                self.note_dropped(rule, &format!("the constraint is about \"{role}\": {why}"));
                 return None;
             }
         };
-        let home = homes.get(id).cloned();
+        let home = groups_by_id.get(id).cloned();
         if self.fences.contains(id) {
             self.report(
-                Weight::Unneeded,
+                Importance::Unneeded,
                 rule,
                 "not needed: any node may use the fence device of another one",
             );
         } else if home.is_none() {
-            if self.homes.contains_key(id) {
+            if self.groups_by_id.contains_key(id) {
                 self.note(rule, &format!("{id} is not promotable"));
             } else {
-                self.dropped(rule, &format!("it refers to {id}, which was not imported"));
+                self.note_dropped(rule, &format!("it refers to {id}, which was not imported"));
             }
         }
         home
     }
 
-    fn location(&mut self, rule: &'a Element) {
+    /// Converts an `rsc_location`, which has a node and a score, or rules about node names.
+    fn read_location(&mut self, rule: &'a Element) {
         let id = rule.attribute("id").unwrap_or("");
         if LEFT_OVER.iter().any(|begin| id.starts_with(begin)) {
             self.note(
@@ -117,11 +122,11 @@ impl<'a> Reader<'a> {
             );
             return;
         }
-        let whole = rule.attribute("role").unwrap_or("Started");
+        let outer_role = rule.attribute("role").unwrap_or("Started");
         if let Some(node) = rule.attribute("node") {
-            if let Some(group) = self.home(rule, &["rsc"], whole) {
-                match self.draft.find(node).map(|known| known.name.clone()) {
-                    Some(node) => self.placed(rule, &group, &node, rule.attribute("score")),
+            if let Some(group) = self.group_for(rule, &["rsc"], outer_role) {
+                match self.draft.find_node(node).map(|known| known.name.clone()) {
+                    Some(node) => self.add_node_score(rule, &group, &node, rule.attribute("score")),
                     None => self.note(rule, "it refers to an unknown node"),
                 }
             }
@@ -129,48 +134,51 @@ impl<'a> Reader<'a> {
         }
         // If all its rules are left out, nothing else refers to the resource.
         rule.attribute("rsc");
-        if rule.inside(&["rule"]).next().is_none() {
+        if rule.children_named(&["rule"]).next().is_none() {
             self.note(rule, "it has neither a node with a score nor a rule");
         }
-        for written in rule.inside(&["rule"]) {
-            let inner = self.real(written);
+        for written in rule.children_named(&["rule"]) {
+            let inner = self.dereference(written);
             let names: Vec<String> = self.draft.nodes.iter().map(|n| n.name.clone()).collect();
-            let holds = |name: &String| Some((self.holds(inner, name)?, name.clone()));
-            let Some(judged) = names.iter().map(holds).collect::<Option<Vec<_>>>() else {
+            let holds = |name: &String| Some((self.evaluate_rule(inner, name)?, name.clone()));
+            let Some(results) = names.iter().map(holds).collect::<Option<Vec<_>>>() else {
                 if !tests_connectivity(inner) {
-                    self.dropped(written, why_not(inner));
+                    self.note_dropped(written, why_unsupported(inner));
                 } else if self.draft.ping.is_empty() {
-                    self.dropped(written, "no ping target was imported: set `ping` in `[cluster]`");
+                    self.note_dropped(
+                        written,
+                        "no ping target was imported: set `ping` in `[cluster]`",
+                    );
                 } else {
-                    self.report(Weight::Unneeded, written, ALWAYS);
+                    self.report(Importance::Unneeded, written, CONNECTIVITY_BUILT_IN);
                 }
                 continue;
             };
-            let role = inner.attribute("role").unwrap_or(whole);
-            let Some(group) = self.home(rule, &["rsc"], role) else {
+            let role = inner.attribute("role").unwrap_or(outer_role);
+            let Some(group) = self.group_for(rule, &["rsc"], role) else {
                 continue;
             };
-            if !judged.iter().any(|(holds, _)| *holds) {
+            if !results.iter().any(|(holds, _)| *holds) {
                 self.note(written, "it matches no node");
             }
-            for (_, node) in judged.iter().filter(|(holds, _)| *holds) {
-                self.placed(written, &group, node, inner.attribute("score"));
+            for (_, node) in results.iter().filter(|(holds, _)| *holds) {
+                self.add_node_score(written, &group, node, inner.attribute("score"));
             }
         }
     }
 
     /// Whether a rule is true for a node. `None` if it tests more than the node's name.
-    fn holds(&self, rule: &Element, node: &str) -> Option<bool> {
-        let any = match rule.attribute("boolean-op") {
+    fn evaluate_rule(&self, rule: &Element, node: &str) -> Option<bool> {
+        let is_or = match rule.attribute("boolean-op") {
             Some("or") => true,
             None | Some("and") => false,
             Some(_) => return None,
         };
         let parts = rule.children.iter().map(|part| match part.name.as_str() {
-            "rule" => self.holds(part, node),
+            "rule" => self.evaluate_rule(part, node),
             "expression" if part.attribute("attribute") == Some("#uname") => {
                 let named = part.attribute("value");
-                let named = named.and_then(|name| self.draft.find(name));
+                let named = named.and_then(|name| self.draft.find_node(name));
                 let same = named.is_some_and(|named| named.name == node);
                 match part.attribute("operation") {
                     Some("eq") => Some(same),
@@ -184,11 +192,13 @@ impl<'a> Reader<'a> {
         });
         let parts: Vec<bool> = parts.collect::<Option<_>>()?;
         // One true part decides `or`; one false part decides `and`.
-        (!parts.is_empty()).then(|| parts.contains(&any) == any)
+        (!parts.is_empty()).then(|| parts.contains(&is_or) == is_or)
     }
 
-    fn placed(&mut self, rule: &Element, group: &str, node: &str, written: Option<&str>) {
-        let Some(worth) = written.and_then(score) else {
+    /// Gives `group` the score `written` on `node`: as a `[[location]]`, or in an opt-in cluster as
+    /// an entry of `prefer`.
+    fn add_node_score(&mut self, rule: &Element, group: &str, node: &str, written: Option<&str>) {
+        let Some(node_score) = written.and_then(parse_score) else {
             let why = match written {
                 Some(_) => NO_NUMBER,
                 None => NO_SCORE,
@@ -197,7 +207,7 @@ impl<'a> Reader<'a> {
         };
         if !self.symmetric {
             // Only named nodes may run it. They go into `prefer`, in the order of their scores.
-            if worth < 0 {
+            if node_score < 0 {
                 self.note(
                     rule,
                     "with symmetric-cluster=false the node is not in `prefer`, so it never \
@@ -205,11 +215,11 @@ impl<'a> Reader<'a> {
                 );
             } else if let Some(group) = self.draft.groups.iter_mut().find(|g| g.name == group) {
                 group.only = true;
-                group.scored.push((worth, node.to_owned()));
+                group.scored.push((node_score, node.to_owned()));
             }
             return;
         }
-        let worth = match worth {
+        let node_score = match node_score {
             i64::MIN => "\"never\"".to_owned(),
             // The largest score: it exceeds any stickiness, but does not ban the other nodes.
             i64::MAX => SCORE_MAX.to_string(),
@@ -217,86 +227,95 @@ impl<'a> Reader<'a> {
                 if n < 0 {
                     let why = "imported as a score: in Pacemaker a negative total bans the node, in \
                          kodo only \"never\" does";
-                    self.draft.note(&rule.place, &called(rule), why);
+                    self.draft.note(&rule.place, &element_label(rule), why);
                 }
                 n.to_string()
             }
         };
-        let keys = vec![("group", quoted(group)), ("node", quoted(node)), ("score", worth)];
-        self.table(rule, "[[location]]", keys, vec![group.to_owned()]);
+        let keys = vec![("group", quoted(group)), ("node", quoted(node)), ("score", node_score)];
+        self.add_table(rule, "[[location]]", keys, vec![group.to_owned()]);
     }
 
-    fn colocation(&mut self, rule: &Element) {
-        let role = |names| rule.any(names).unwrap_or("Started");
-        let own = role(&["rsc-role", "from_role"]);
-        let Some(group) = self.home(rule, &["rsc", "from"], own) else {
+    fn read_colocation(&mut self, rule: &Element) {
+        let role = |names| rule.first_attribute(names).unwrap_or("Started");
+        let own_role = role(&["rsc-role", "from_role"]);
+        let Some(group) = self.group_for(rule, &["rsc", "from"], own_role) else {
             return;
         };
-        let other = role(&["with-rsc-role", "to_role"]);
-        let Some(with) = self.home(rule, &["with-rsc", "to"], other) else {
+        let other_role = role(&["with-rsc-role", "to_role"]);
+        let Some(with) = self.group_for(rule, &["with-rsc", "to"], other_role) else {
             return;
         };
 
-        let bond = match rule.attribute("score").map_or(Some(0), score) {
+        let score_value = match rule.attribute("score").map_or(Some(0), parse_score) {
             Some(1..) if group == with => return,
-            Some(..0) if group == with => return self.dropped(rule, "both are in one group"),
+            Some(..0) if group == with => return self.note_dropped(rule, "both are in one group"),
             Some(0) => return self.note(rule, NO_SCORE),
             Some(i64::MAX) => "\"must\"".to_owned(),
             Some(i64::MIN) => "\"never\"".to_owned(),
             Some(n) => n.to_string(),
             None => return self.note(rule, NO_NUMBER),
         };
-        let keys = vec![("group", quoted(&group)), ("with", quoted(&with)), ("score", bond)];
-        self.table(rule, "[[colocation]]", keys, vec![group, with]);
+        let keys = vec![("group", quoted(&group)), ("with", quoted(&with)), ("score", score_value)];
+        self.add_table(rule, "[[colocation]]", keys, vec![group, with]);
     }
 
-    fn order(&mut self, rule: &Element) {
+    fn read_order(&mut self, rule: &Element) {
         // In Heartbeat's form `from` starts after `to`, unless its type is "before".
         let (early, late) = match rule.attribute("type") {
             Some("before") => ("from", "to"),
             _ => ("to", "from"),
         };
         let action = rule.attribute("first-action").unwrap_or("start");
-        let Some(first) = self.home(rule, &["first", early], action) else {
+        let Some(first) = self.group_for(rule, &["first", early], action) else {
             return;
         };
         let then = ["then", late];
-        let id = rule.any(&then);
-        let has_roles = id.is_some_and(|id| self.roles.contains_key(id));
-        let next = match rule.attribute("then-action") {
+        let id = rule.first_attribute(&then);
+        let has_roles = id.is_some_and(|id| self.promoting_groups.contains_key(id));
+        let then_action = match rule.attribute("then-action") {
             Some(named) => named,
             // The default is the action of the first resource. A resource without roles can only
             // start.
             None if has_roles => action,
             None => "start",
         };
-        let Some(then) = self.home(rule, &then, next) else {
+        let Some(then) = self.group_for(rule, &then, then_action) else {
             return;
         };
-        if rule.attribute("symmetrical").is_some_and(|word| !yes(word)) {
+        if rule.attribute("symmetrical").is_some_and(|word| !is_yes(word)) {
             let why = "symmetrical=false is not supported: a group that starts after another also \
                  stops before it";
-            return self.dropped(rule, why);
+            return self.note_dropped(rule, why);
         }
         if first == then {
-            return fulfil(rule);
+            return take_fulfilled_order(rule);
         }
-        let worth = rule.attribute("score").and_then(score);
-        let kind = match (rule.attribute("kind"), worth) {
-            (Some("Serialize"), _) => return self.dropped(rule, "kind=Serialize is not supported"),
+        let order_score = rule.attribute("score").and_then(parse_score);
+        let kind = match (rule.attribute("kind"), order_score) {
+            (Some("Serialize"), _) => {
+                return self.note_dropped(rule, "kind=Serialize is not supported");
+            }
             (Some("Optional"), _) | (None, Some(0)) => "should",
             _ => "must",
         };
         let kind = ("kind", quoted(kind));
         let keys = vec![("first", quoted(&first)), ("then", quoted(&then)), kind];
-        self.table(rule, "[[order]]", keys, vec![first, then]);
+        self.add_table(rule, "[[order]]", keys, vec![first, then]);
     }
 
-    fn table(&mut self, rule: &Element, header: &'static str, keys: Words, groups: Vec<String>) {
-        let id = rule.any(&["id", "id-ref"]);
-        self.draft.table(Table {
+    /// Adds a table to the draft, with the constraint `rule` as its origin.
+    fn add_table(
+        &mut self,
+        rule: &Element,
+        header: &'static str,
+        keys: TomlKeys,
+        groups: Vec<String>,
+    ) {
+        let id = rule.first_attribute(&["id", "id-ref"]);
+        self.draft.add_table(Table {
             place: rule.place.clone(),
-            was: format!("{} {}", rule.name, id.unwrap_or("")),
+            label: format!("{} {}", rule.name, id.unwrap_or("")),
             header,
             keys,
             groups,
@@ -304,15 +323,16 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Takes what the order of a group's members fulfils of an order constraint.
-fn fulfil(rule: &Element) {
+/// Marks the attributes of an order constraint as used, because the order of a group's members
+/// fulfils it.
+fn take_fulfilled_order(rule: &Element) {
     const ATTRIBUTES: &str =
         "kind score action to_action first-action then-action symmetrical sequential";
     rule.walk(&mut |part| ATTRIBUTES.split(' ').for_each(|name| _ = part.attribute(name)));
 }
 
 /// Why a location rule cannot be carried over.
-fn why_not(rule: &Element) -> &'static str {
+fn why_unsupported(rule: &Element) -> &'static str {
     let parts = &rule.children;
     if parts.iter().any(|one| one.is("date_expression")) {
         "date rules are not supported"

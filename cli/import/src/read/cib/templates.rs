@@ -15,11 +15,13 @@ pub(super) fn resolve(root: &mut Element) {
         .collect();
     if !templates.is_empty() {
         let mut room = ADDED_MAX;
-        fill(root, &templates, &mut room);
+        apply_templates(root, &templates, &mut room);
     }
 }
 
-fn fill(element: &mut Element, templates: &BTreeMap<String, Element>, room: &mut usize) {
+/// Copies its template into `element` and into all elements below it. `room` is the number of
+/// elements that may still be added.
+fn apply_templates(element: &mut Element, templates: &BTreeMap<String, Element>, room: &mut usize) {
     let named = element.attribute("template");
     if let Some(template) = named.and_then(|name| templates.get(name))
         && let Some(left) = room.checked_sub(template.size())
@@ -48,6 +50,6 @@ fn fill(element: &mut Element, templates: &BTreeMap<String, Element>, room: &mut
         element.children = common;
     }
     for child in &mut element.children {
-        fill(child, templates, room);
+        apply_templates(child, templates, room);
     }
 }

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::element::Element;
-use super::{Reader, score};
+use super::{CibReader, parse_score};
 use crate::model::group::{Failback, Group, Member};
 use crate::model::names::is_in;
 
@@ -17,7 +17,7 @@ const CLONES: &str = "clone master master_slave bundle";
 const CHAIN_MAX: usize = 32;
 
 /// A top-level resource of the CIB.
-struct Unit<'a> {
+struct TopResource<'a> {
     /// Its id, and those of the resources in it.
     ids: Vec<&'a str>,
     /// The group that it became.
@@ -26,7 +26,7 @@ struct Unit<'a> {
     is_mirror: bool,
 }
 
-impl Unit<'_> {
+impl TopResource<'_> {
     /// Whether it is on one node at a time in this role, and may be merged.
     fn is_single(&self, role: &str) -> bool {
         let is_promoted = is_in("master promoted", &role.to_ascii_lowercase());
@@ -36,10 +36,11 @@ impl Unit<'_> {
 }
 
 /// Disjoint sets of units.
-struct Sets(Vec<usize>);
+struct UnionFind(Vec<usize>);
 
-impl Sets {
-    fn of<'e>(count: usize, edges: impl Iterator<Item = &'e [usize; 2]>) -> Self {
+impl UnionFind {
+    /// Puts `count` units into sets, so that each edge joins two.
+    fn from_edges<'e>(count: usize, edges: impl Iterator<Item = &'e [usize; 2]>) -> Self {
         let mut sets = Self((0..count).collect());
         for edge in edges {
             let [one, other] = edge.map(|unit| sets.root(unit));
@@ -48,6 +49,7 @@ impl Sets {
         sets
     }
 
+    /// The representative of a unit's set.
     fn root(&mut self, mut unit: usize) -> usize {
         while self.0[unit] != unit {
             self.0[unit] = self.0[self.0[unit]];
@@ -64,10 +66,12 @@ pub(super) fn operands(rule: &Element) -> Vec<(&str, &str)> {
         (false, Some("before")) => [["first", "from"], ["then", "to"]],
         (false, _) => [["first", "to"], ["then", "from"]],
     };
-    let roles = [["rsc-role", "from_role"], ["with-rsc-role", "to_role"]];
-    let pair = pair.iter().zip(&roles);
-    let pair = pair.filter_map(|(id, role)| Some((rule.any(id)?, rule.any(role).unwrap_or(""))));
-    let sets = rule.inside(&["resource_set"]).flat_map(|set| {
+    let role_attributes = [["rsc-role", "from_role"], ["with-rsc-role", "to_role"]];
+    let pair = pair.iter().zip(&role_attributes);
+    let pair = pair.filter_map(|(id, role)| {
+        Some((rule.first_attribute(id)?, rule.first_attribute(role).unwrap_or("")))
+    });
+    let sets = rule.children_named(&["resource_set"]).flat_map(|set| {
         let role = set.attribute("role").unwrap_or("");
         set.children.iter().filter_map(move |member| Some((member.attribute("id")?, role)))
     });
@@ -75,30 +79,37 @@ pub(super) fn operands(rule: &Element) -> Vec<(&str, &str)> {
 }
 
 /// Whether a constraint is a colocation with the score INFINITY.
-pub(super) fn is_tie(rule: &Element) -> bool {
-    rule.is("rsc_colocation") && rule.attribute("score").and_then(score) == Some(i64::MAX)
+pub(super) fn is_mandatory_colocation(rule: &Element) -> bool {
+    rule.is("rsc_colocation") && rule.attribute("score").and_then(parse_score) == Some(i64::MAX)
 }
 
-impl<'a> Reader<'a> {
+impl<'a> CibReader<'a> {
     /// Merges groups that must stay together. Afterwards, constraints on a resource that was not
     /// imported apply to the group that it was tied to.
-    pub(super) fn tie(&mut self, resources: &[&'a Element], rules: &[&'a Element]) {
-        let units: Vec<Unit<'a>> = resources.iter().map(|resource| self.unit(resource)).collect();
+    pub(super) fn merge_colocated_groups(
+        &mut self,
+        resources: &[&'a Element],
+        rules: &[&'a Element],
+    ) {
+        let units: Vec<TopResource<'a>> =
+            resources.iter().map(|resource| self.top_resource(resource)).collect();
         let ids = units.iter().enumerate();
         let ids = ids.flat_map(|(at, unit)| unit.ids.iter().map(move |id| (*id, at)));
         let by_id: BTreeMap<&str, usize> = ids.collect();
+        // Collect the constraints as edges between units.
         let mut ties = Vec::new();
         let mut in_sets = Vec::new();
         let mut orders = Vec::new();
         for rule in rules {
             let known = operands(rule).into_iter().filter(|(id, _)| !self.fences.contains(*id));
             let known = known.filter_map(|(id, role)| Some((*by_id.get(id)?, role)));
-            let known = known.filter(|(at, role)| !is_tie(rule) || units[*at].is_single(role));
+            let known = known
+                .filter(|(at, role)| !is_mandatory_colocation(rule) || units[*at].is_single(role));
             let known: Vec<usize> = known.map(|(at, _)| at).collect();
             let edges = known.windows(2).map(|pair| [pair[0], pair[1]]);
-            if is_tie(rule) {
+            if is_mandatory_colocation(rule) {
                 if rule
-                    .inside(&["resource_set"])
+                    .children_named(&["resource_set"])
                     .any(|set| set.attribute("sequential") != Some("false"))
                 {
                     in_sets.extend(edges.clone());
@@ -108,15 +119,17 @@ impl<'a> Reader<'a> {
                 orders.extend(edges.filter(|[first, then]| first != then));
             }
         }
-        let mut all = Sets::of(units.len(), ties.iter());
+        // Keep only the edges that a `[[colocation]]` cannot express.
+        let mut all = UnionFind::from_edges(units.len(), ties.iter());
         let with_volume = (0..units.len()).filter(|at| self.has_volume(&units[*at]));
         let with_volume: Vec<usize> = with_volume.map(|at| all.root(at)).collect();
         let needed = ties.iter().filter(|edge| {
             edge.iter().any(|at| units[*at].group.is_none())
                 || with_volume.contains(&all.root(edge[0]))
         });
-        let mut tied = Sets::of(units.len(), needed.chain(&in_sets));
-        let mut sets: BTreeMap<usize, Vec<&Unit<'a>>> = BTreeMap::new();
+        let mut tied = UnionFind::from_edges(units.len(), needed.chain(&in_sets));
+        // Merge the groups of each connected set, in start order.
+        let mut sets: BTreeMap<usize, Vec<&TopResource<'a>>> = BTreeMap::new();
         for at in start_order(units.len(), &orders) {
             sets.entry(tied.root(at)).or_default().push(&units[at]);
         }
@@ -128,34 +141,34 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn unit(&self, resource: &'a Element) -> Unit<'a> {
+    fn top_resource(&self, resource: &'a Element) -> TopResource<'a> {
         let mut ids = Vec::new();
         resource.walk(&mut |part| {
             if is_in(CLONES, &part.name) || is_in("primitive group", &part.name) {
                 ids.extend(part.attribute("id"));
             }
         });
-        Unit {
-            group: ids.first().and_then(|id| self.homes.get(*id)).cloned(),
+        TopResource {
+            group: ids.first().and_then(|id| self.groups_by_id.get(*id)).cloned(),
             is_clone: is_in(CLONES, &resource.name),
             is_mirror: self.draft.mirrors.iter().any(|mirror| ids.contains(&&*mirror.id)),
             ids,
         }
     }
 
-    fn has_volume(&self, unit: &Unit<'_>) -> bool {
+    fn has_volume(&self, unit: &TopResource<'_>) -> bool {
         let mut groups = self.draft.groups.iter();
         groups.any(|group| Some(&group.name) == unit.group.as_ref() && group.volume().is_some())
     }
 
     /// Makes constraints on a unit apply to this group.
-    fn redirect(&mut self, unit: &Unit<'_>, group: &str) {
+    fn redirect(&mut self, unit: &TopResource<'_>, group: &str) {
         for id in &unit.ids {
             if unit.is_single("") {
-                self.homes.insert((*id).to_owned(), group.to_owned());
+                self.groups_by_id.insert((*id).to_owned(), group.to_owned());
             }
             if unit.is_clone && unit.group.is_none() {
-                self.roles.insert((*id).to_owned(), group.to_owned());
+                self.promoting_groups.insert((*id).to_owned(), group.to_owned());
             }
         }
         let mirrors = self.draft.mirrors.iter_mut();
@@ -200,9 +213,9 @@ fn add_settings(merged: &mut Group, other: &Group) {
         let both = merged.stickiness.into_iter().chain(other.stickiness);
         merged.stickiness = both.reduce(u32::saturating_add).map(|sum| sum.min(STICKINESS_MAX));
     }
-    for (key, value) in &other.words {
-        if merged.words.iter().all(|(known, _)| known != key) {
-            merged.words.push((key, value.clone()));
+    for (key, value) in &other.keys {
+        if merged.keys.iter().all(|(known, _)| known != key) {
+            merged.keys.push((key, value.clone()));
         }
     }
 }

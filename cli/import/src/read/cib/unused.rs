@@ -1,20 +1,20 @@
 //! Reports the attributes of a CIB that no reader has taken.
 
 use super::element::Element;
-use crate::model::agents::setting;
+use crate::model::agents::redacted_setting;
 use crate::model::draft::Draft;
 use crate::model::names::{is_in, shorten};
 use crate::model::network::is_vip;
 use crate::model::storage::{is_drbd, is_file_system};
 use crate::model::time::Time;
-use crate::read::hacf::yes;
+use crate::read::hacf::parse_bool;
 
 /// The elements by whose id a note names a setting.
 const OWNERS: &str =
     "primitive group clone master master_slave rsc_location rsc_colocation rsc_order";
 
 /// Settings that ask for what kodo does anyway.
-const USUAL: [(&str, &str); 8] = [
+const HARMLESS: [(&str, &str); 8] = [
     ("is-managed is-managed-default enabled", "true"),
     ("maintenance maintenance-mode standby allow-migrate globally-unique  notify", "false"),
     ("clone-node-max master-max master-node-max promoted-max promoted-node-max", "1"),
@@ -26,18 +26,20 @@ const USUAL: [(&str, &str); 8] = [
     ("target-role", "started master promoted"),
 ];
 
-fn is_usual(keyword: &str, value: &str) -> bool {
+fn is_harmless(keyword: &str, value: &str) -> bool {
     let is_equal = |usual: &str| match usual {
-        "true" | "false" => yes(value) == yes(usual),
-        "0" => Time::read_or_zero(value) == Some(None),
+        "true" | "false" => parse_bool(value) == parse_bool(usual),
+        "0" => Time::parse_or_off(value) == Some(None),
         _ => is_in(usual, &value.to_ascii_lowercase()),
     };
-    USUAL.iter().any(|(keywords, usual)| is_in(keywords, keyword) && is_equal(usual))
+    HARMLESS.iter().any(|(keywords, usual)| is_in(keywords, keyword) && is_equal(usual))
 }
 
 pub(super) fn report(draft: &mut Draft, root: &Element) {
     // The attributes of the root are versions and counters.
-    root.children.iter().for_each(|part| walk(draft, part, &Owner::default(), &[&root.name]));
+    root.children
+        .iter()
+        .for_each(|part| report_element(draft, part, &Owner::default(), &[&root.name]));
 }
 
 /// The resource or constraint around an element.
@@ -48,21 +50,23 @@ struct Owner {
     kind: Option<&'static str>,
 }
 
-/// `sections` are the names of the elements around this one.
-fn walk(draft: &mut Draft, element: &Element, owner: &Owner, sections: &[&str]) {
+/// Reports the unused settings of an element and of all below it. `sections` are the names of the
+/// elements around it.
+fn report_element(draft: &mut Draft, element: &Element, owner: &Owner, sections: &[&str]) {
     let id = element.peek("id").filter(|_| is_in(OWNERS, &element.name));
-    let own = id.map(|id| Owner { prefix: format!("{}: ", shorten(id)), kind: kind(element) });
+    let own =
+        id.map(|id| Owner { prefix: format!("{}: ", shorten(id)), kind: reason_section(element) });
     let owner = own.as_ref().unwrap_or(owner);
     let sections = [sections, &[&element.name]].concat();
-    for (keyword, shown) in unused(element) {
+    for (keyword, shown) in unused_settings(element) {
         let sections = [&sections, owner.kind.as_slice()].concat();
-        draft.unused(&element.place, &(owner.prefix.clone() + &shown), &sections, &keyword);
+        draft.note_unused(&element.place, &(owner.prefix.clone() + &shown), &sections, &keyword);
     }
-    element.children.iter().for_each(|child| walk(draft, child, owner, &sections));
+    element.children.iter().for_each(|child| report_element(draft, child, owner, &sections));
 }
 
 /// The section of `reasons.txt` for a primitive, or for the clone around it.
-fn kind(element: &Element) -> Option<&'static str> {
+fn reason_section(element: &Element) -> Option<&'static str> {
     let primitive = *element.all("primitive").first().filter(|_| !element.is("group"))?;
     match primitive.peek("type").unwrap_or("") {
         _ if primitive.peek("class") == Some("stonith") => Some("stonith"),
@@ -75,15 +79,15 @@ fn kind(element: &Element) -> Option<&'static str> {
 }
 
 /// The unused settings of an element: the keyword of each in `reasons.txt`, and its text in a note.
-fn unused(element: &Element) -> Vec<(String, String)> {
+fn unused_settings(element: &Element) -> Vec<(String, String)> {
     let name = shorten(element.peek("name").unwrap_or(""));
     let shown = element.attributes.iter().filter_map(|(key, value)| {
         let is_label = is_in("id name description", key);
         let key = if element.is("nvpair") && key == "value" { &name } else { key };
         let keyword = key.replace('_', "-");
 
-        let is_unused = !value.is_used() && !is_label && !is_usual(&keyword, value.peek());
-        is_unused.then(|| (keyword, setting(&shorten(key), value.peek())))
+        let is_unused = !value.is_used() && !is_label && !is_harmless(&keyword, value.peek());
+        is_unused.then(|| (keyword, redacted_setting(&shorten(key), value.peek())))
     });
     if element.is("nvpair") {
         return shown.collect();

@@ -12,7 +12,7 @@ use crate::read::{File, text};
 const PLAIN_MATCHES: &str =
     "tcp udp icmp icmp6 icmpv6 multiport state conntrack comment iprange addrtype";
 /// Targets after which the next rule is tried.
-const PASSING: &str =
+const NON_TERMINATING: &str =
     "LOG NFLOG ULOG MARK CONNMARK TCPMSS TOS DSCP TTL CLASSIFY CT NOTRACK CHECKSUM TRACE SET";
 /// Options of targets, and others that select no packets.
 const IGNORED: &str = "--comment --reject-with --random --random-fully --persistent";
@@ -194,7 +194,7 @@ fn verdict(target: &str) -> Verdict {
         "DROP" | "REJECT" => Verdict::Drop,
         "RETURN" => Verdict::Return,
         "MASQUERADE" => Verdict::Source(None),
-        _ if is_in(PASSING, target) => Verdict::Continue,
+        _ if is_in(NON_TERMINATING, target) => Verdict::Continue,
         // Without a chain of this name, it is an unknown target.
         _ => Verdict::Jump(target.to_owned()),
     }

@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 
 use syntax::{Item, Statement};
 
-use super::{RULES, hook, incomplete};
+use super::{RULES_MAX, hook, incomplete};
 use crate::model::draft::Draft;
 use crate::model::firewall::{Chain, Hook};
 use crate::model::names::{is_in, shorten};
-use crate::model::note::{Fault, Place, Weight};
-use crate::read::tree::Tree;
+use crate::model::note::{Fault, Importance, Place};
+use crate::read::tree::FileTree;
 use crate::read::{File, text};
 
 const FAMILIES: &str = "ip ip6 inet arp bridge netdev";
@@ -44,16 +44,17 @@ pub(super) fn is_ruleset(text: &str) -> bool {
 
 /// The block that a statement is in.
 #[derive(Clone, Copy)]
-enum Within<'a> {
+enum Enclosing<'a> {
     File,
     Table(&'a str),
     /// By its position.
     Chain(usize),
 }
 
-struct Reader<'a, 'b> {
+/// Collects the chains, sets and variables of a file and its includes.
+struct RulesetReader<'a, 'b> {
     draft: &'a mut Draft,
-    tree: &'a mut Tree<'b>,
+    tree: &'a mut FileTree<'b>,
     variables: BTreeMap<String, Vec<Item>>,
     sets: Sets,
     /// Rules are read last, because elements may be added to a set after its use.
@@ -64,12 +65,13 @@ struct Reader<'a, 'b> {
 
 pub(super) fn read(
     draft: &mut Draft,
-    tree: &mut Tree<'_>,
+    tree: &mut FileTree<'_>,
     file: File<'_>,
 ) -> Result<Vec<Chain>, Fault> {
     let (variables, sets, chains) = Default::default();
-    let mut reader = Reader { draft, tree, variables, sets, chains, includes: 0, expanded: 0 };
-    reader.read_file(file, Within::File, 0)?;
+    let mut reader =
+        RulesetReader { draft, tree, variables, sets, chains, includes: 0, expanded: 0 };
+    reader.read_file(file, Enclosing::File, 0)?;
     reader.report_untranslated_rules(file);
     reader.limit_uses_of_sets()?;
     let mut chains = Vec::new();
@@ -77,7 +79,7 @@ pub(super) fn read(
     for (mut chain, statements) in reader.chains {
         for statement in &statements {
             // The caller refuses so many.
-            if count + chain.rules.len() <= RULES {
+            if count + chain.rules.len() <= RULES_MAX {
                 chain.rules.extend(rule::read(statement, &chain.table, &reader.sets));
             }
         }
@@ -111,17 +113,23 @@ fn priority(words: &[&str]) -> i32 {
     text.split('+').filter_map(|term| term.parse().ok()).fold(0, i32::saturating_add)
 }
 
-impl Reader<'_, '_> {
+impl RulesetReader<'_, '_> {
     /// Parses a file and reads its statements, as if they stood in the block `within`.
-    fn read_file(&mut self, file: File<'_>, within: Within<'_>, depth: usize) -> Result<(), Fault> {
+    fn read_file(
+        &mut self,
+        file: File<'_>,
+        within: Enclosing<'_>,
+        depth: usize,
+    ) -> Result<(), Fault> {
         let statements = syntax::parse(file).map_err(|place| incomplete(&place))?;
-        self.statements(&statements, within, depth)
+        self.read_statements(&statements, within, depth)
     }
 
-    fn statements(
+    /// Reads statements that are in the block `within`.
+    fn read_statements(
         &mut self,
         statements: &[Statement],
-        within: Within<'_>,
+        within: Enclosing<'_>,
         depth: usize,
     ) -> Result<(), Fault> {
         for statement @ Statement { place, items, .. } in statements {
@@ -136,11 +144,11 @@ impl Reader<'_, '_> {
                 }
                 ("undefine", [name], _) => _ = self.variables.remove(name.text()),
                 ("include", [pattern], _) => self.include(place, pattern.text(), within, depth)?,
-                (_, _, Within::Chain(position)) => self.read_in_chain(statement, position),
-                (kind, rest, Within::Table(table)) => {
-                    self.object(statement, kind, table, rest, depth)?;
+                (_, _, Enclosing::Chain(position)) => self.read_in_chain(statement, position),
+                (kind, rest, Enclosing::Table(table)) => {
+                    self.read_object(statement, kind, table, rest, depth)?;
                 }
-                (_, _, Within::File) => self.read_command(statement, depth)?,
+                (_, _, Enclosing::File) => self.read_command(statement, depth)?,
             }
         }
         Ok(())
@@ -152,7 +160,7 @@ impl Reader<'_, '_> {
         &mut self,
         place: &Place,
         pattern: &str,
-        within: Within<'_>,
+        within: Enclosing<'_>,
         depth: usize,
     ) -> Result<(), Fault> {
         let files = match self.tree.texts(pattern) {
@@ -162,7 +170,7 @@ impl Reader<'_, '_> {
                 let why = format!(
                     "{why}: if the old machine had such files, their rules and their NAT are missing. Pass them too"
                 );
-                self.draft.say(Weight::Opened, place, pattern, &why);
+                self.draft.add_note(Importance::Opened, place, pattern, &why);
                 Vec::new()
             }
             Err(why) => {
@@ -250,7 +258,7 @@ impl Reader<'_, '_> {
                 self.sets.retain(|(owner, _), _| *owner != table);
             }
             ("add" | "create", "table", _) => {
-                self.statements(trailing_block(rest), Within::Table(&table), depth + 1)?;
+                self.read_statements(trailing_block(rest), Enclosing::Table(&table), depth + 1)?;
             }
             ("add" | "insert", "rule", [chain, rule @ ..]) => {
                 let rule = Statement { items: self.expand(rule, 0), ..statement.clone() };
@@ -258,14 +266,16 @@ impl Reader<'_, '_> {
                 let rules = &mut self.chains[position].1;
                 rules.insert(if verb == "insert" { 0 } else { rules.len() }, rule);
             }
-            ("add" | "create", kind, _) => self.object(statement, kind, &table, rest, depth)?,
+            ("add" | "create", kind, _) => {
+                self.read_object(statement, kind, &table, rest, depth)?;
+            }
             _ => self.report_unread(statement),
         }
         Ok(())
     }
 
     /// Reads a chain, set or other object of a table. `items` begin with its name.
-    fn object(
+    fn read_object(
         &mut self,
         statement: &Statement,
         kind: &str,
@@ -277,7 +287,7 @@ impl Reader<'_, '_> {
         match kind {
             "chain" => {
                 let position = self.find_or_add_chain(&statement.place, table, name);
-                self.statements(trailing_block(items), Within::Chain(position), depth + 1)?;
+                self.read_statements(trailing_block(items), Enclosing::Chain(position), depth + 1)?;
             }
             "set" | "map" | "element" => {
                 let items = self.expand(items, 0);
@@ -321,7 +331,7 @@ impl Reader<'_, '_> {
                 || line.starts_with("# match-set ")
             {
                 let why = "nft cannot print this rule of iptables, so it is not imported: pass the output of `iptables-save` instead";
-                self.draft.say(Weight::Opened, &place, line, why);
+                self.draft.add_note(Importance::Opened, &place, line, why);
             }
         }
     }
@@ -357,7 +367,7 @@ impl Reader<'_, '_> {
     /// Reports a statement that is not understood, and therefore not imported.
     fn report_unread(&mut self, statement: &Statement) {
         let why = "this statement is not understood: pass the output of `nft list ruleset` instead";
-        self.draft.say(Weight::Opened, &statement.place, &shorten(&statement.text), why);
+        self.draft.add_note(Importance::Opened, &statement.place, &shorten(&statement.text), why);
     }
 
     /// The position of a chain in `self.chains`. A new chain is added first.

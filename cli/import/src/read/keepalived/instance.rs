@@ -6,17 +6,17 @@ use std::net::IpAddr;
 use super::routes;
 use crate::model::draft::Draft;
 use crate::model::group::Failback;
-use crate::model::network::{Interface, Vip, address};
+use crate::model::network::{Interface, Vip, parse_address};
 use crate::model::note::Place;
 use crate::model::time::Time;
 use crate::read::haresources::NO_ADDRESS;
 use crate::read::statement::{Statement, named};
 
 /// Priority of the address owner, and the default priority.
-const OWNER: u8 = 255;
-const USUAL: u8 = 100;
+const OWNER_PRIORITY: u8 = 255;
+const DEFAULT_PRIORITY: u8 = 100;
 /// Default interval between two adverts.
-const ADVERT: Time = Time(1_000);
+const ADVERT_INTERVAL: Time = Time(1_000);
 
 /// A `vrrp_instance`, with its settings already combined.
 #[derive(Clone, Debug)]
@@ -50,19 +50,19 @@ impl Instance {
             name: block.take(1).to_owned(),
             place: block.place.clone(),
             backup: false,
-            priority: USUAL,
+            priority: DEFAULT_PRIORITY,
             failback: Failback::Auto,
             router: None,
             vips: Vec::new(),
             interface: None,
             own: None,
             peers: BTreeSet::new(),
-            advert: (ADVERT, None),
+            advert: (ADVERT_INTERVAL, None),
         };
         for line in block.inside() {
             match line.keyword() {
                 "virtual_ipaddress" | "virtual_ipaddress_excluded" => {
-                    instance.addresses(draft, line.inside());
+                    instance.read_addresses(draft, line.inside());
                 }
                 "state" => {
                     state = line.parsed(1, |word| {
@@ -73,14 +73,14 @@ impl Instance {
                     priority = line.parsed(1, |word| word.parse().ok().filter(|own| *own > 0));
                 }
                 "nopreempt" | "preempt" => nopreempt = line.take(0) == "nopreempt",
-                "preempt_delay" => delay = line.parsed(1, Time::read_or_zero).flatten(),
+                "preempt_delay" => delay = line.parsed(1, Time::parse_or_off).flatten(),
                 "interface" | "dev" => instance.interface = line.parsed(1, Interface::parse),
                 "use_vmac" | "use_ipvlan" => {
                     virtual_mac = Some(line.peek(if line.peek(1) == "name" { 2 } else { 1 }));
                 }
                 "virtual_routes" => routes::read(draft, line),
                 "virtual_router_id" => instance.router = Some(line.take(1).to_owned()),
-                "advert_int" if let Some(time) = line.parsed(1, Time::read) => {
+                "advert_int" if let Some(time) = line.parsed(1, Time::parse) => {
                     instance.advert = (time, Some(line.place.clone()));
                 }
                 "unicast_src_ip" | "mcast_src_ip" => {
@@ -114,9 +114,10 @@ impl Instance {
         // The same rules as in keepalived, whatever the order of the lines.
         let master = state == Some("MASTER");
         instance.backup = state == Some("BACKUP");
-        instance.priority = priority.unwrap_or(if master { OWNER } else { USUAL });
+        instance.priority =
+            priority.unwrap_or(if master { OWNER_PRIORITY } else { DEFAULT_PRIORITY });
         instance.failback = match delay {
-            _ if master || instance.priority == OWNER => Failback::Auto,
+            _ if master || instance.priority == OWNER_PRIORITY => Failback::Auto,
             _ if nopreempt => Failback::Manual,
             Some(time) => Failback::Delayed(time),
             None => Failback::Auto,
@@ -126,14 +127,14 @@ impl Instance {
 
     /// Whether two nodes' files describe the same instance: they share an address, or have the same
     /// name and router id.
-    pub(super) fn is(&self, other: &Self) -> bool {
-        self.vips.iter().any(|vip| other.has(vip))
+    pub(super) fn is_same_instance(&self, other: &Self) -> bool {
+        self.vips.iter().any(|vip| other.has_vip(vip))
             || self.name == other.name && self.router.is_some() && self.router == other.router
     }
 
     /// The number of machines that the lists of peers show. `all` are the instances of all files.
-    pub(super) fn routers(&self, all: &[&Self]) -> usize {
-        let parts: Vec<&&Self> = all.iter().filter(|other| self.is(other)).collect();
+    pub(super) fn router_count(&self, all: &[&Self]) -> usize {
+        let parts: Vec<&&Self> = all.iter().filter(|other| self.is_same_instance(other)).collect();
         let addresses = parts.iter().flat_map(|part| part.peers.iter().chain(&part.own));
         let addresses: BTreeSet<&IpAddr> = addresses.collect();
         // A list may have the machine's own address, so that all files can share it.
@@ -142,19 +143,20 @@ impl Instance {
     }
 
     /// Whether the instance has that address too.
-    pub(super) fn has(&self, vip: &Vip) -> bool {
+    pub(super) fn has_vip(&self, vip: &Vip) -> bool {
         self.vips.iter().any(|own| own.address == vip.address)
     }
 
-    fn addresses(&mut self, draft: &mut Draft, lines: &[Statement]) {
+    /// Adds the VIPs in the lines of a `virtual_ipaddress` block.
+    fn read_addresses(&mut self, draft: &mut Draft, lines: &[Statement]) {
         for line in lines {
-            let Some(address) = line.parsed(0, address) else {
+            let Some(address) = line.parsed(0, parse_address) else {
                 let why = if line.keyword().contains('$') {
                     "this variable is not defined in the given files"
                 } else {
                     NO_ADDRESS
                 };
-                draft.lost(&line.place, &line.shown(), why);
+                draft.note_lost(&line.place, &line.shown(), why);
                 continue;
             };
             let mut interface = None;

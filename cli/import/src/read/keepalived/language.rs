@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::names::{is_host, shorten};
+use crate::model::names::{is_host_name, shorten};
 use crate::model::note::{Fault, Place};
 use crate::read::statement::Statement;
 use crate::read::{File, braces};
@@ -19,13 +19,14 @@ const LINE_MAX: usize = 4_096;
 pub(super) struct Line {
     place: Place,
     text: String,
-    /// `@NAME`, or `@^NAME` for all other hosts.
+    /// The host's name, with `true` for `@NAME`, and `false` for `@^NAME`, which means all other
+    /// hosts.
     host: Option<(String, bool)>,
 }
 
 /// The lines of a file, and its missing includes.
 #[derive(Debug, Default)]
-pub(super) struct Source {
+pub(super) struct ExpandedFile {
     pub(super) lines: Vec<Line>,
     /// `include` lines whose file was not given.
     pub(super) missing: Vec<(Place, String)>,
@@ -35,7 +36,7 @@ pub(super) struct Source {
     includes: usize,
 }
 
-impl Source {
+impl ExpandedFile {
     /// Reads a file with all its includes, from the given files.
     pub(super) fn read(file: File<'_>, files: &[File<'_>]) -> Result<Self, Fault> {
         let mut source = Self::default();
@@ -51,7 +52,7 @@ impl Source {
         above: &[&str],
     ) -> Result<(), Fault> {
         let above = &[above, &[name]].concat()[..];
-        let mut joins = false;
+        let mut continues_previous = false;
         for (index, line) in text.lines().enumerate() {
             let place = Place::new(name, index + 1);
             if self.lines.len().max(self.includes / 2) >= LINES_MAX {
@@ -65,19 +66,19 @@ impl Source {
             let line = line.trim();
             let is_for_host = |(first, _): &(&str, &str)| first.starts_with('@');
             let bare = line.split_once(char::is_whitespace).filter(is_for_host);
-            let may_continue =
-                joins || definition(bare.map_or(line, |parts| parts.1.trim())).is_some();
+            let may_continue = continues_previous
+                || definition(bare.map_or(line, |parts| parts.1.trim())).is_some();
             let begun = line.strip_suffix('\\').filter(|rest| may_continue && !has_comment(rest));
             let line = begun.map_or(line, str::trim);
-            let more = begun.is_some();
-            if joins && let Some(last) = self.lines.last_mut() {
+            let continues = begun.is_some();
+            if continues_previous && let Some(last) = self.lines.last_mut() {
                 // A multi-line definition keeps its line breaks where it is used.
                 last.text.push('\n');
                 last.text.push_str(line);
-                joins = more;
+                continues_previous = continues;
                 continue;
             }
-            joins = more;
+            continues_previous = continues;
             let (host, line) = match line.strip_prefix('@') {
                 Some(rest) => {
                     let (name, line) = rest.split_once(char::is_whitespace).unwrap_or((rest, ""));
@@ -112,25 +113,26 @@ impl Source {
         Ok(())
     }
 
-    pub(super) fn same(&self, other: &Self) -> bool {
-        let said = |line: &'_ Line| (line.text.clone(), line.host.clone());
-        self.lines.iter().map(said).eq(other.lines.iter().map(said))
+    pub(super) fn has_same_lines(&self, other: &Self) -> bool {
+        let content = |line: &'_ Line| (line.text.clone(), line.host.clone());
+        self.lines.iter().map(content).eq(other.lines.iter().map(content))
     }
 
     /// Names of the hosts that lines apply to.
     pub(super) fn hosts(&self) -> BTreeSet<String> {
         let hosts = self.lines.iter().filter_map(|line| line.host.as_ref());
         let names = hosts.map(|(name, _)| name.clone());
-        names.filter(|name| is_host(name)).collect()
+        names.filter(|name| is_host_name(name)).collect()
     }
 
     /// The statements that apply to that host. `None` is a host that no line names.
     pub(super) fn blocks(&self, host: Option<&str>) -> Result<Vec<Statement>, Fault> {
         let mut defined: BTreeMap<String, String> = BTreeMap::new();
-        let meant = |(name, same): &(String, bool)| (host == Some(name)) == *same;
+        let applies =
+            |(name, is_for_this_host): &(String, bool)| (host == Some(name)) == *is_for_this_host;
         let mut lines = Vec::new();
-        for line in self.lines.iter().filter(|line| line.host.as_ref().is_none_or(meant)) {
-            let text = replaced(&line.text, &defined);
+        for line in self.lines.iter().filter(|line| line.host.as_ref().is_none_or(applies)) {
+            let text = substitute(&line.text, &defined);
             if let Some((name, value)) = definition(&text) {
                 defined.insert(name.to_owned(), value.to_owned());
             } else {
@@ -153,7 +155,7 @@ fn included<'a>(from: &str, wanted: &str, files: &[File<'a>]) -> Vec<File<'a>> {
     let (home, own) = parts(from);
     let (below, pattern) = parts(wanted);
     let mut named = files.to_vec();
-    named.retain(|(path, _)| parts(path).1 != own && fits(pattern, parts(path).1));
+    named.retain(|(path, _)| parts(path).1 != own && matches_glob(pattern, parts(path).1));
     // The length of the end of `below` that leads from `home` to the file.
     let nearness = |(path, _): &File<'_>| {
         let rest = parts(path).0.strip_prefix(home)?.trim_start_matches('/');
@@ -165,7 +167,7 @@ fn included<'a>(from: &str, wanted: &str, files: &[File<'a>]) -> Vec<File<'a>> {
 }
 
 /// Whether a name matches a pattern with `*` and `?`.
-fn fits(pattern: &str, name: &str) -> bool {
+fn matches_glob(pattern: &str, name: &str) -> bool {
     glob::Pattern::new(pattern).is_ok_and(|pattern| pattern.matches(name))
 }
 
@@ -174,20 +176,20 @@ fn has_comment(line: &str) -> bool {
     line.split('"').step_by(2).any(|part| part.contains(['#', '!']))
 }
 
-fn is_name(c: char) -> bool {
+fn is_name_char(c: char) -> bool {
     c.is_ascii_alphanumeric() || c == '_'
 }
 
-/// `$NAME=VALUE`
+/// Splits a definition, `$NAME=VALUE`, into its name and value.
 fn definition(text: &str) -> Option<(&str, &str)> {
     let (name, value) = text.strip_prefix('$')?.split_once('=')?;
     let name = name.trim();
-    let sound = name.starts_with(|c: char| is_name(c) && !c.is_ascii_digit());
-    (sound && name.chars().all(is_name)).then(|| (name, value.trim()))
+    let begins_well = name.starts_with(|c: char| is_name_char(c) && !c.is_ascii_digit());
+    (begins_well && name.chars().all(is_name_char)).then(|| (name, value.trim()))
 }
 
 /// Replaces each defined `$NAME` and `${NAME}`. Undefined ones stay.
-fn replaced(text: &str, defined: &BTreeMap<String, String>) -> String {
+fn substitute(text: &str, defined: &BTreeMap<String, String>) -> String {
     let mut out = String::new();
     let mut rest = text;
     // The name on the left side of a definition is not replaced.
@@ -202,7 +204,7 @@ fn replaced(text: &str, defined: &BTreeMap<String, String>) -> String {
         rest = &rest[at + 1..];
         let (name, after) = match rest.strip_prefix('{').and_then(|rest| rest.split_once('}')) {
             Some((name, after)) => (name, after),
-            None => rest.split_at(rest.find(|c| !is_name(c)).unwrap_or(rest.len())),
+            None => rest.split_at(rest.find(|c| !is_name_char(c)).unwrap_or(rest.len())),
         };
         match defined.get(name) {
             Some(value) if out.len() + value.len() <= LINE_MAX => {
@@ -218,11 +220,12 @@ fn replaced(text: &str, defined: &BTreeMap<String, String>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Source, Statement, fits, replaced};
+    use super::{ExpandedFile, Statement, matches_glob, substitute};
     use crate::read::value::Value;
     use std::collections::BTreeMap;
 
-    fn said(files: &[(&str, &str)], host: Option<&str>) -> String {
+    /// The statements that the first file gives for `host`, on one line.
+    fn parsed_text(files: &[(&str, &str)], host: Option<&str>) -> String {
         fn words(statement: &Statement) -> String {
             statement.words.iter().map(Value::peek).collect::<Vec<_>>().join(" ")
         }
@@ -233,62 +236,62 @@ mod tests {
             };
             statements.iter().map(one).collect()
         }
-        let source = Source::read(files[0], files).expect("few lines");
+        let source = ExpandedFile::read(files[0], files).expect("few lines");
         show(&source.blocks(host).expect("sound"))
     }
 
     #[test]
     fn quotes_hide_braces_and_comments() {
         let text = "a \"b } # ! \\\" {\" c # d\ne { f }\ng\n{\nh}";
-        assert_eq!(said(&[("k", text)], None), "a b } # ! \" { c;e{f;}g{h;}");
-        assert_eq!(said(&[("k", "%{x}")], None), "%{x;}");
+        assert_eq!(parsed_text(&[("k", text)], None), "a b } # ! \" { c;e{f;}g{h;}");
+        assert_eq!(parsed_text(&[("k", "%{x}")], None), "%{x;}");
     }
 
     #[test]
-    fn definitions_are_put_in() {
+    fn definitions_are_substituted() {
         let text = "$A=1.2\n$LIST= \\\n  $A.3 \\\n  ${A}.4\nv {\n$LIST\n}\n${B} $B $1";
-        assert_eq!(said(&[("k", text)], None), "v{1.2.3;1.2.4;}${B} $B $1;");
+        assert_eq!(parsed_text(&[("k", text)], None), "v{1.2.3;1.2.4;}${B} $B $1;");
         // A definition that doubles itself must end.
         let mut defined = BTreeMap::from([("A".to_owned(), "x".repeat(64))]);
         for _ in 0..64 {
-            let value = replaced("$A$A", &defined);
+            let value = substitute("$A$A", &defined);
             assert!(value.len() < 2 * super::LINE_MAX);
             defined.insert("A".to_owned(), value);
         }
     }
 
     #[test]
-    fn lines_for_one_host_are_read_there_only() {
+    fn conditional_lines_apply_only_to_their_host() {
         let files = [("k", "@one a\n@^one b\nc\n@ONE d")];
-        assert_eq!(said(&files, Some("one")), "a;c;d;");
-        assert_eq!(said(&files, Some("two")), "b;c;");
-        assert_eq!(said(&files, None), "b;c;");
+        assert_eq!(parsed_text(&files, Some("one")), "a;c;d;");
+        assert_eq!(parsed_text(&files, Some("two")), "b;c;");
+        assert_eq!(parsed_text(&files, None), "b;c;");
     }
 
     #[test]
-    fn included_files_are_those_beside_the_file() {
+    fn include_prefers_the_nearest_directory() {
         let files = [
             ("x/k.conf", "a\ninclude d/*.conf\nb"),
             ("y/d/1.conf", "wrong"),
             ("x/d/1.conf", "one"),
             ("x/d/2.conf", "include 2.conf\ninclude k.conf"),
         ];
-        let source = Source::read(files[0], &files).expect("few lines");
+        let source = ExpandedFile::read(files[0], &files).expect("few lines");
         assert_eq!(source.parts.len(), 2, "{source:?}");
         assert_eq!(source.missing.len(), 2, "none includes itself: {source:?}");
-        assert!(said(&files[..1], None).starts_with("a;b;"));
+        assert!(parsed_text(&files[..1], None).starts_with("a;b;"));
     }
 
     #[test]
-    fn patterns_fit_names() {
-        for (pattern, name, does) in [
+    fn glob_patterns_match_file_names() {
+        for (pattern, name, expected) in [
             ("*.conf", "a.conf", true),
             ("*.conf", "a.cnf", false),
             ("a?c*", "abc", true),
             ("**", "", true),
             ("", "a", false),
         ] {
-            assert_eq!(fits(pattern, name), does, "{pattern} {name}");
+            assert_eq!(matches_glob(pattern, name), expected, "{pattern} {name}");
         }
     }
 }

@@ -14,11 +14,17 @@ pub(super) fn read(draft: &mut Draft, block: &Statement) {
     for line in block.inside() {
         let Some((to, via)) = parse(&line.words) else {
             let why = "only routes of the form `NETWORK via ROUTER` are supported";
-            draft.lost(&line.place, &line.shown(), why);
+            draft.note_lost(&line.place, &line.shown(), why);
             continue;
         };
         let floating = block.keyword() == "virtual_routes";
-        draft.route(Route { to, via, floating, was: line.shown(), place: line.place.clone() });
+        draft.add_route(Route {
+            to,
+            via,
+            floating,
+            label: line.shown(),
+            place: line.place.clone(),
+        });
     }
 }
 
@@ -52,7 +58,7 @@ fn parse(words: &[Value]) -> Option<(Option<Cidr>, IpAddr)> {
 
 /// The line that shows that the nodes forwarded packets: a route to another network that moves with
 /// the VIPs, or load balancing by NAT.
-pub(super) fn forwarding(blocks: &[Statement]) -> Option<&Statement> {
+pub(super) fn forwarding_evidence(blocks: &[Statement]) -> Option<&Statement> {
     let routes = named(blocks, "vrrp_instance")
         .flat_map(|instance| named(instance.inside(), "virtual_routes"));
     let mut routes = routes.flat_map(Statement::inside);

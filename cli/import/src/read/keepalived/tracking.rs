@@ -1,7 +1,7 @@
 //! `vrrp_script` and `vrrp_track_process`: keepalived's checks of programs on its own machine.
 
-use crate::model::agents::is_word;
-use crate::model::behaviour::Watch;
+use crate::model::agents::is_safe_word;
+use crate::model::behaviour::LocalCheck;
 use crate::model::draft::Draft;
 use crate::model::names::{is_in, quoted};
 use crate::model::network::Interface;
@@ -17,7 +17,7 @@ const INTERVAL: Time = Time(1_000);
 pub(super) fn read(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
     let names_it = |entry: &&Statement| entry.words[0].take_if(|name| name == block.peek(1));
     if entries(blocks).filter(names_it).count() == 0 {
-        return draft.unneeded(
+        return draft.note_unneeded(
             &block.place,
             &block.shown(),
             "not needed: no instance in the given files tracks it",
@@ -40,7 +40,7 @@ pub(super) fn read(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
         _ => value("process"),
     };
     let time = |key, default| {
-        value(key).and_then(|text| Time::read(&text)).unwrap_or(default).max(Time(50))
+        value(key).and_then(|text| Time::parse(&text)).unwrap_or(default).max(Time(50))
     };
     let count =
         |key| value(key).and_then(|text| text.parse::<u8>().ok()).unwrap_or(1).max(1).to_string();
@@ -48,12 +48,12 @@ pub(super) fn read(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
     let text =
         process.clone().unwrap_or_else(|| format!("{} {script}", block.take(1))).to_lowercase();
     let program = Program::ALL.into_iter().find(|program| text.contains(program.name()));
-    draft.behaviour.watches.push(Watch {
+    draft.behaviour.local_checks.push(LocalCheck {
         place: block.place.clone(),
-        was: block.shown(),
+        label: block.shown(),
         text,
         program: program.map(|program| (program.name(), program.file())),
-        process: process.filter(|process| is_word(process)),
+        process: process.filter(|process| is_safe_word(process)),
         // With its `rise`, the first checks could take longer than a start may.
         probe: vec![
             ("interval", quoted(interval)),
@@ -81,12 +81,12 @@ fn entries(blocks: &[Statement]) -> impl Iterator<Item = &Statement> {
 pub(super) fn report_undefined(draft: &mut Draft, blocks: &[Statement]) {
     for entry in entries(blocks).filter(|entry| !entry.is_used()) {
         let why = "its `vrrp_script` or `vrrp_track_process` is not in the given files";
-        draft.lost(&entry.place, &format!("the check {}", entry.shown()), why);
+        draft.note_lost(&entry.place, &format!("the check {}", entry.shown()), why);
     }
 }
 
 /// Reads the `track_interface` of an instance or a sync group.
-pub(super) fn interfaces(draft: &mut Draft, block: &Statement) {
+pub(super) fn read_tracked_interfaces(draft: &mut Draft, block: &Statement) {
     let lines = named(block.inside(), "track_interface").flat_map(Statement::inside);
     draft.behaviour.tracked.extend(
         lines.filter_map(|line| Some((line.parsed(0, Interface::parse)?, line.place.clone()))),

@@ -5,12 +5,13 @@ use std::net::IpAddr;
 use kodo_config::cluster::Cidr;
 
 use crate::model::balancer::{
-    BALANCERS_MAX, Balancer, Endpoint, FIREWALL_MARK, Forward, NO_PROGRAM, Probe, Server, port,
+    BALANCERS_MAX, Balancer, Endpoint, FIREWALL_MARK, ForwardingMethod, NO_PROGRAM, Probe, Server,
+    parse_port,
 };
 use crate::model::draft::Draft;
-use crate::model::draft::balancers::weight;
+use crate::model::draft::balancers::parse_weight;
 use crate::model::names::{quoted, shorten};
-use crate::model::note::{Place, Weight};
+use crate::model::note::{Importance, Place};
 use crate::model::time::Time;
 use crate::read::statement::{Statement, named};
 
@@ -31,7 +32,7 @@ pub(super) fn read(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
     let mut services: Vec<_> = services.take(BALANCERS_MAX + 1).collect();
     if let Some((line, _)) = services.get(BALANCERS_MAX) {
         let why = format!("a cluster has at most {BALANCERS_MAX} balancers");
-        draft.lost(&line.place, "the rest of this group", &why);
+        draft.note_lost(&line.place, "the rest of this group", &why);
         services.pop();
         members.iter().for_each(|line| line.take_all());
     }
@@ -40,10 +41,10 @@ pub(super) fn read(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
     }
     for (line, at) in services {
         let is_member = block.take(1) == "group";
-        match service(draft, block, &line.place, at, is_member) {
+        match read_service(draft, block, &line.place, at, is_member) {
             Ok(balancer) => balancer.add_to(draft),
             Err(why) => {
-                draft.lost(&line.place, &line.shown(), &why);
+                draft.note_lost(&line.place, &line.shown(), &why);
                 block.take_all();
             }
         }
@@ -52,13 +53,18 @@ pub(super) fn read(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
 
 /// Warns of a balancer whose only server is near its VIP. One file does not show whether that
 /// server is the machine itself.
-pub(super) fn doubt_only_server(draft: &mut Draft, balancer: &Balancer) {
+pub(super) fn warn_of_only_server(draft: &mut Draft, balancer: &Balancer) {
     let prefix = if balancer.address.is_ipv4() { 24 } else { 64 };
     if let [server] = &balancer.servers[..]
         && (Cidr { address: balancer.address, prefix }).contains(server.at.address)
     {
         let why = "if this only server is the old machine itself, replace the balancer by a `[[service]]` in the VIP's group";
-        draft.say(Weight::NoFailover, &server.place, &format!("the server {}", server.at), why);
+        draft.add_note(
+            Importance::NoFailover,
+            &server.place,
+            &format!("the server {}", server.at),
+            why,
+        );
     }
 }
 
@@ -68,7 +74,9 @@ fn endpoints(line: &Statement, from: usize) -> Vec<(&Statement, Result<Endpoint,
     let host = line.take(from);
     let port = line.take(from + 1);
     let range = host.split_once('-').and_then(|(first, last)| {
-        let Endpoint { address: IpAddr::V4(first), port } = Endpoint::of(first, port).ok()? else {
+        let Endpoint { address: IpAddr::V4(first), port } =
+            Endpoint::from_host_and_port(first, port).ok()?
+        else {
             return None;
         };
         let [a, b, c, first] = first.octets();
@@ -79,12 +87,14 @@ fn endpoints(line: &Statement, from: usize) -> Vec<(&Statement, Result<Endpoint,
     let single = match host {
         "fwmark" => Err(FIREWALL_MARK),
         "group" => Err("its `virtual_server_group` is empty, or not in the given files"),
-        _ => Endpoint::of(host, port),
+        _ => Endpoint::from_host_and_port(host, port),
     };
     range.unwrap_or_else(|| vec![(line, single)])
 }
 
-fn service(
+/// Converts a `virtual_server` block to the balancer at `at`. `is_member` means that the address
+/// comes from a `virtual_server_group`.
+fn read_service(
     draft: &mut Draft,
     block: &Statement,
     place: &Place,
@@ -93,61 +103,65 @@ fn service(
 ) -> Result<Balancer, String> {
     let mut balancer = Balancer::new(place, at)?;
     balancer.name = is_member.then(|| block.take(2).to_owned());
-    let mut forward = Forward::Nat;
+    let mut forward = ForwardingMethod::Nat;
     let mut probe = Probe { interval: Some(INTERVAL), timeout: Some(TIMEOUT), ..Probe::default() };
     if named(block.inside(), "protocol").next().is_none() {
-        draft.guessed(
+        draft.note_guessed(
             place,
-            &balancer.was(),
+            &balancer.label(),
             "it has no `protocol`: TCP is imported, but keepalived 2 takes UDP",
         );
     }
     for line in block.inside() {
         match line.keyword() {
-            "protocol" => balancer.protocol(line.take(1))?,
-            "lb_algo" | "lvs_sched" => balancer.schedule(draft, &line.place, line.take(1)),
-            "lb_kind" | "lvs_method" => forward = method(line)?,
+            "protocol" => balancer.set_protocol(line.take(1))?,
+            "lb_algo" | "lvs_sched" => balancer.set_scheduler(draft, &line.place, line.take(1)),
+            "lb_kind" | "lvs_method" => forward = parse_forwarding_method(line)?,
             "lb-kind" | "lvs-method" => {
                 let why = "keepalived ignores this misspelt line, so its default NAT is imported: \
                            check `forward`";
-                draft.guessed(&line.place, &line.shown(), why);
+                draft.note_guessed(&line.place, &line.shown(), why);
             }
             "persistence_timeout" => {
                 let time = |word: &str| match word {
                     "" => Some(Some(PERSISTENCE)),
-                    word => Time::read_or_zero(word),
+                    word => Time::parse_or_off(word),
                 };
                 balancer.sticky = line.parsed(1, time).flatten();
             }
             "sorry_server" => {
-                balancer.emergency(draft, &line.place, Endpoint::of(line.take(1), line.take(2)));
+                balancer.set_emergency_server(
+                    draft,
+                    &line.place,
+                    Endpoint::from_host_and_port(line.take(1), line.take(2)),
+                );
             }
-            _ => shared_setting(line, &mut probe),
+            _ => read_probe_setting(line, &mut probe),
         }
     }
     for block in named(block.inside(), "real_server") {
-        match server(draft, block, balancer.udp, forward, probe.clone()) {
+        match read_real_server(draft, block, balancer.udp, forward, probe.clone()) {
             Ok(server) => balancer.servers.push(server),
-            Err(why) => draft.lost(&block.place, &block.shown(), why),
+            Err(why) => draft.note_lost(&block.place, &block.shown(), why),
         }
     }
     Ok(balancer)
 }
 
-fn method(line: &Statement) -> Result<Forward, &'static str> {
+fn parse_forwarding_method(line: &Statement) -> Result<ForwardingMethod, &'static str> {
     let has_type = line.parsed(2, |word| (word == "type").then_some(())).is_some();
     if has_type && line.take(3) != "ipip" {
         return Err("only IP in IP tunnels are supported");
     }
-    Forward::parse(line.take(1)).ok_or("its forwarding method is not NAT, DR or TUN")
+    ForwardingMethod::parse(line.take(1)).ok_or("its forwarding method is not NAT, DR or TUN")
 }
 
 /// Reads a setting of health checks that is valid in a service, a server and a check.
-fn shared_setting(line: &Statement, probe: &mut Probe) {
+fn read_probe_setting(line: &Statement, probe: &mut Probe) {
     match line.keyword() {
-        "delay_loop" => probe.interval = line.parsed(1, Time::read).or(probe.interval),
+        "delay_loop" => probe.interval = line.parsed(1, Time::parse).or(probe.interval),
         "connect_timeout" | "misc_timeout" => {
-            probe.timeout = line.parsed(1, Time::read).or(probe.timeout);
+            probe.timeout = line.parsed(1, Time::parse).or(probe.timeout);
         }
         "retry" | "nb_get_retry" => {
             let retries = line.parsed(1, |word| word.parse::<u32>().ok());
@@ -158,29 +172,30 @@ fn shared_setting(line: &Statement, probe: &mut Probe) {
     }
 }
 
-fn server(
+/// Converts a `real_server` block. `forward` and `probe` are the defaults from its virtual server.
+fn read_real_server(
     draft: &mut Draft,
     block: &Statement,
     udp: bool,
-    forward: Forward,
+    forward: ForwardingMethod,
     probe: Probe,
 ) -> Result<Server, &'static str> {
-    let at = Endpoint::of(block.take(1), block.take(2))?;
+    let at = Endpoint::from_host_and_port(block.take(1), block.take(2))?;
     let mut server = Server { place: block.place.clone(), at, forward, weight: 1, probe };
     let mut checks = Vec::new();
     for line in block.inside() {
         match line.keyword() {
-            "weight" => server.weight = weight(draft, &line.place, line.take(1)),
-            "lb_kind" | "lvs_method" => server.forward = method(line)?,
+            "weight" => server.weight = parse_weight(draft, &line.place, line.take(1)),
+            "lb_kind" | "lvs_method" => server.forward = parse_forwarding_method(line)?,
             word if line.block.is_some() || word.ends_with("_CHECK") => checks.push(line),
-            _ => shared_setting(line, &mut server.probe),
+            _ => read_probe_setting(line, &mut server.probe),
         }
     }
     // A request tells more than a connection, and that more than a stand-in.
     checks
         .sort_by_key(|check| (!check.keyword().ends_with("_GET"), check.keyword() != "TCP_CHECK"));
     match checks.first() {
-        Some(first) => check(draft, first, udp, &mut server.probe),
+        Some(first) => read_check(draft, first, udp, &mut server.probe),
         None => {
             let why = "it had no health check, so it always counts as up: `kind = \"none\"`";
             draft.note(&block.place, &format!("the server {at}"), why);
@@ -188,12 +203,13 @@ fn server(
         }
     }
     for other in checks.iter().skip(1) {
-        draft.lost(&other.place, &other.shown(), "a server has one health check");
+        draft.note_lost(&other.place, &other.shown(), "a server has one health check");
     }
     Ok(server)
 }
 
-fn check(draft: &mut Draft, block: &Statement, udp: bool, probe: &mut Probe) {
+/// Sets `probe` from a check block such as `HTTP_GET`, and reports what has no equivalent.
+fn read_check(draft: &mut Draft, block: &Statement, udp: bool, probe: &mut Probe) {
     probe.kind = match block.take(0) {
         "TCP_CHECK" => "tcp",
         "UDP_CHECK" => "udp",
@@ -208,20 +224,24 @@ fn check(draft: &mut Draft, block: &Statement, udp: bool, probe: &mut Probe) {
                       REPLACE"
                 }
             };
-            draft.lost(&block.place, &block.shown(), why);
+            draft.note_lost(&block.place, &block.shown(), why);
             probe.host = None;
-            return probe
-                .stand_in(udp, "the old check is not imported; this one tests only the port");
+            return probe.fall_back_to_port_check(
+                udp,
+                "the old check is not imported; this one tests only the port",
+            );
         }
     };
     let is_http = probe.kind.starts_with("http");
     let mut name = None;
     for line in block.inside() {
         match line.keyword() {
-            "connect_port" if let Some(port) = line.parsed(1, port) => probe.port = Some(port),
+            "connect_port" if let Some(port) = line.parsed(1, parse_port) => {
+                probe.port = Some(port);
+            }
             "name" if probe.kind == "dns" => name = Some(line.take(1).to_owned()),
 
-            _ => shared_setting(line, probe),
+            _ => read_probe_setting(line, probe),
         }
     }
     if probe.kind == "dns" {
@@ -237,7 +257,7 @@ fn check(draft: &mut Draft, block: &Statement, udp: bool, probe: &mut Probe) {
     let mut urls = named(block.inside(), "url");
     for line in urls.next().into_iter().flat_map(Statement::inside) {
         match line.keyword() {
-            "path" => probe.request(draft, &line.place, line.take(1)),
+            "path" => probe.set_request_path(draft, &line.place, line.take(1)),
             "status_code" if line.words.len() > 2 => probe.status = None,
             "status_code" => {
                 let status = |word: &str| match word {
@@ -247,17 +267,20 @@ fn check(draft: &mut Draft, block: &Statement, udp: bool, probe: &mut Probe) {
                 probe.status = line.parsed(1, status);
             }
             // The inverse of the text would be wrong.
-            "regex" if !has_inverse(block) => probe.expect(draft, &line.place, line.take(1)),
-            _ => shared_setting(line, probe),
+            "regex" if !has_inverse(block) => {
+                probe.set_expected_body(draft, &line.place, line.take(1));
+            }
+            _ => read_probe_setting(line, probe),
         }
     }
     for url in urls {
         url.take_all();
         let what = format!("a further url of {}", shorten(block.keyword()));
-        draft.lost(&url.place, &what, "a health check requests one page");
+        draft.note_lost(&url.place, &what, "a health check requests one page");
     }
 }
 
+/// Whether the check has `regex_no_match`, which inverts its `regex`.
 fn has_inverse(check: &Statement) -> bool {
     let mut lines = named(check.inside(), "url").flat_map(Statement::inside);
     lines.any(|line| line.keyword() == "regex_no_match")

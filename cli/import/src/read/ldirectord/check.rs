@@ -1,10 +1,10 @@
 //! The health check of one of ldirectord's virtual services.
 
-use crate::model::balancer::{Balancer, NO_PROGRAM, Probe, port};
+use crate::model::balancer::{Balancer, NO_PROGRAM, Probe, parse_port};
 use crate::model::draft::Draft;
 use crate::model::names::shorten;
 use crate::model::time::Time;
-use crate::read::assignment::Block;
+use crate::read::assignment::Assignments;
 
 /// ldirectord's default timeouts, for a connection and for a request.
 const CONNECT: Time = Time(5_000);
@@ -37,17 +37,23 @@ fn usual_service(port: u16) -> &'static str {
     }
 }
 
-pub(super) fn read(draft: &mut Draft, balancer: &Balancer, own: &Block, global: &Block) -> Probe {
-    let count = |block: &Block| block.parsed("failurecount", |value| value.parse().ok());
+/// Converts the check of a virtual service. Its `own` settings override the `global` ones.
+pub(super) fn read(
+    draft: &mut Draft,
+    balancer: &Balancer,
+    own: &Assignments,
+    global: &Assignments,
+) -> Probe {
+    let count = |block: &Assignments| block.parsed("failurecount", |value| value.parse().ok());
     let mut probe = Probe {
-        port: own.parsed("checkport", port),
+        port: own.parsed("checkport", parse_port),
         interval: own.time("checkinterval").or(global.time("checkinterval")).or(Some(INTERVAL)),
         fall: count(own).or(count(global)).or(Some(1)),
         ..Probe::default()
     };
     // Each of the two timeouts is the default of the other.
     let timeout = |first, second| {
-        let of = |block: &Block| block.time(first).or(block.time(second));
+        let of = |block: &Assignments| block.time(first).or(block.time(second));
         of(own).or(of(global))
     };
     probe.timeout = timeout("checktimeout", "negotiatetimeout").or(Some(CONNECT));
@@ -59,27 +65,32 @@ pub(super) fn read(draft: &mut Draft, balancer: &Balancer, own: &Block, global: 
         "connect" | "ping" => {
             let why =
                 "servers are not pinged: a check of the port stands in for it, marked REPLACE";
-            draft.guessed(place, "the check by ping", why);
-            probe.stand_in(balancer.udp, "the old check was a ping");
+            draft.note_guessed(place, "the check by ping", why);
+            probe.fall_back_to_port_check(balancer.udp, "the old check was a ping");
         }
         // A number mixes connections and requests.
         kind if kind == "negotiate" || kind.parse::<u32>().is_ok() => {
             probe.timeout = timeout("negotiatetimeout", "checktimeout").or(Some(NEGOTIATE));
-            negotiate(draft, balancer, own, &mut probe);
+            read_negotiate_check(draft, balancer, own, &mut probe);
             if kind != "negotiate" {
                 draft.note(place, &format!("checktype={kind}"), "every check sends the request");
             }
         }
         kind => {
-            draft.lost(place, &format!("checktype={}", shorten(kind)), NO_PROGRAM);
-            probe.stand_in(balancer.udp, "the old check was a program");
+            draft.note_lost(place, &format!("checktype={}", shorten(kind)), NO_PROGRAM);
+            probe.fall_back_to_port_check(balancer.udp, "the old check was a program");
         }
     }
     probe
 }
 
-/// A check that speaks the service's protocol.
-fn negotiate(draft: &mut Draft, balancer: &Balancer, own: &Block, probe: &mut Probe) {
+/// Sets `probe` for `checktype=negotiate`, which uses the service's own protocol.
+fn read_negotiate_check(
+    draft: &mut Draft,
+    balancer: &Balancer,
+    own: &Assignments,
+    probe: &mut Probe,
+) {
     let service = own.value("service").unwrap_or(usual_service(balancer.port));
     let place = own.get("service").map_or(&balancer.place, |line| &line.place);
     match service {
@@ -88,10 +99,10 @@ fn negotiate(draft: &mut Draft, balancer: &Balancer, own: &Block, probe: &mut Pr
             draft.note(place, &format!("the check by {service}"), "a redirect is not followed, and its status counts as healthy: check the final page, with `status = \"2xx\"`");
             probe.host = own.value("virtualhost").map(str::to_owned);
             if let Some(line) = own.get("request") {
-                probe.request(draft, &line.place, line.value());
+                probe.set_request_path(draft, &line.place, line.value());
             }
             if let Some(line) = own.get("receive") {
-                probe.expect(draft, &line.place, line.value());
+                probe.set_expected_body(draft, &line.place, line.value());
             }
         }
         "dns" => {
@@ -106,8 +117,11 @@ fn negotiate(draft: &mut Draft, balancer: &Balancer, own: &Block, probe: &mut Pr
         _ => {
             let why = "health checks do not speak this protocol: a check of the port stands in for \
                        it, marked REPLACE";
-            draft.lost(place, &format!("the check by {}", shorten(service)), why);
-            probe.stand_in(balancer.udp, "the old check spoke the service's protocol");
+            draft.note_lost(place, &format!("the check by {}", shorten(service)), why);
+            probe.fall_back_to_port_check(
+                balancer.udp,
+                "the old check spoke the service's protocol",
+            );
         }
     }
 }

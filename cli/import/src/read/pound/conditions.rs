@@ -1,11 +1,11 @@
 //! The conditions that select one of Pound's services.
 
-use super::headers::{is_confidential, is_name, table};
+use super::headers::{inline_table, is_confidential, is_header_name};
 use super::language::Directive;
 use super::{Refusal, refuse};
-use crate::model::names::{is_in, listed, quoted};
+use crate::model::names::{is_in, quoted, quoted_list};
 use crate::model::pattern::{escaped, plain_text};
-use crate::model::section::Words;
+use crate::model::section::TomlKeys;
 
 /// Options of a condition that need no more than a regular expression.
 const OPTIONS: &str = "-re -exact -beg -contain -case -icase -posix -pcre -perl";
@@ -16,11 +16,12 @@ pub(super) struct Conditions {
     pub(super) ignore_case: bool,
     hosts: Vec<String>,
     /// `path` and `path_regex`.
-    paths: Words,
+    paths: TomlKeys,
     headers: Vec<(String, String)>,
 }
 
 impl Conditions {
+    /// Adds one condition. Fails if a route cannot express it.
     pub(super) fn read(&mut self, line: &Directive) -> Result<(), Refusal> {
         if line.options.iter().any(|option| !is_in(OPTIONS, option)) {
             return refuse(line, "this option of a condition is not supported");
@@ -29,7 +30,7 @@ impl Conditions {
             "host" if is_whole_host(line) && self.hosts.is_empty() => {
                 self.hosts.push(line.value().to_owned());
             }
-            "host" => self.header(line, "Host", regex(line, "-exact"))?,
+            "host" => self.add_header(line, "Host", regex(line, "-exact"))?,
             "match" if line.value().eq_ignore_ascii_case("or") && line.inner.len() > 1 => {
                 if !self.hosts.is_empty() || !line.inner.iter().all(is_whole_host) {
                     return refuse(line, "only whole host names can be alternatives");
@@ -37,21 +38,22 @@ impl Conditions {
                 self.hosts.extend(line.inner.iter().map(|host| host.value().to_owned()));
             }
             "match" => line.inner.iter().try_for_each(|inner| self.read(inner))?,
-            "url" | "path" => self.path(line)?,
+            "url" | "path" => self.add_path(line)?,
             "headrequire" | "header" => {
                 let whole = regex(line, "-re");
                 let parts = whole.trim_start_matches(".*").trim_start_matches('^').split_once(':');
-                let Some((name, value)) = parts.filter(|(name, _)| is_name(name)) else {
+                let Some((name, value)) = parts.filter(|(name, _)| is_header_name(name)) else {
                     return refuse(line, "the expression must begin with a header's name and `:`");
                 };
-                self.header(line, name, value_regex(value))?;
+                self.add_header(line, name, value_regex(value))?;
             }
             _ => return refuse(line, "a route has no such condition or action"),
         }
         Ok(())
     }
 
-    fn path(&mut self, line: &Directive) -> Result<(), Refusal> {
+    /// Adds a `URL` or `Path` condition: as `path` if it is a plain prefix, else as `path_regex`.
+    fn add_path(&mut self, line: &Directive) -> Result<(), Refusal> {
         let regex = regex(line, "-re");
         if line.name == "url"
             && (regex.contains("\\?") || regex.contains("[?]") || has_query(&regex))
@@ -77,7 +79,8 @@ impl Conditions {
         Ok(())
     }
 
-    fn header(&mut self, line: &Directive, name: &str, regex: String) -> Result<(), Refusal> {
+    /// Adds the condition that a header matches `regex`.
+    fn add_header(&mut self, line: &Directive, name: &str, regex: String) -> Result<(), Refusal> {
         if is_confidential(name) {
             return refuse(line, "the expected value may be a secret: write this route by hand");
         } else if self.headers.iter().any(|(known, _)| known.eq_ignore_ascii_case(name)) {
@@ -87,17 +90,18 @@ impl Conditions {
         Ok(())
     }
 
-    pub(super) fn keys(self) -> Words {
+    pub(super) fn keys(self) -> TomlKeys {
         let host = match &self.hosts[..] {
             [] => None,
             [host] => Some(("host", quoted(host))),
-            hosts => Some(("host", format!("[{}]", listed(hosts)))),
+            hosts => Some(("host", format!("[{}]", quoted_list(hosts)))),
         };
-        let headers = table(&self.headers).map(|table| ("header_regex", table));
+        let headers = inline_table(&self.headers).map(|table| ("header_regex", table));
         host.into_iter().chain(self.paths).chain(headers).collect()
     }
 }
 
+/// Whether a directive is a `Host` that compares the whole name.
 fn is_whole_host(line: &Directive) -> bool {
     line.name == "host" && line.options.iter().all(|option| is_in("-exact -icase", option))
 }

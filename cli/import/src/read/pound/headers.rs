@@ -3,8 +3,8 @@
 use super::language::Directive;
 use crate::model::agents::is_secret;
 use crate::model::draft::Draft;
-use crate::model::names::{is_in, is_made_of, listed, quoted};
-use crate::model::section::Words;
+use crate::model::names::{is_in, is_made_of, quoted, quoted_list};
+use crate::model::section::TomlKeys;
 
 /// The headers that a proxy always sets.
 const FORWARDED: &str = "x-forwarded-for x-forwarded-proto x-forwarded-host x-forwarded-port";
@@ -24,47 +24,49 @@ impl Headers {
     pub(super) fn read(&mut self, draft: &mut Draft, line: &Directive) -> bool {
         let is_response = line.value().eq_ignore_ascii_case("response");
         match line.name.as_str() {
-            "addheader" | "headeradd" | "setheader" => add(draft, line, &mut self.request),
+            "addheader" | "headeradd" | "setheader" => add_header(draft, line, &mut self.request),
             "headremove" | "headerremove" | "deleteheader" => self.remove(draft, line),
             // With a condition, the rules do not apply to all requests.
             "rewrite" if line.inner.iter().all(|rule| rule.name == "setheader") => {
                 let headers = if is_response { &mut self.response } else { &mut self.request };
-                line.inner.iter().for_each(|rule| add(draft, rule, headers));
+                line.inner.iter().for_each(|rule| add_header(draft, rule, headers));
             }
             _ => return false,
         }
         true
     }
 
+    /// Adds a header to those that are removed, or reports why that is not possible.
     fn remove(&mut self, draft: &mut Draft, line: &Directive) {
         let name = line.value().trim_start_matches('^').trim_end_matches(".*").trim_end();
         let name = name.trim_end_matches(':');
-        if !is_name(name) || name.ends_with('-') {
+        if !is_header_name(name) || name.ends_with('-') {
             let why = "`remove_headers` takes whole names, not a regular expression: list them";
-            draft.lost(&line.place, &line.shown(), why);
-        } else if !is_built_in(draft, line, name) {
+            draft.note_lost(&line.place, &line.shown(), why);
+        } else if !note_if_built_in(draft, line, name) {
             self.removed.push(name.to_owned());
         }
     }
 
-    pub(super) fn keys(&self) -> Words {
-        let mut keys = Words::new();
+    pub(super) fn keys(&self) -> TomlKeys {
+        let mut keys = TomlKeys::new();
         if !self.removed.is_empty() {
-            keys.push(("remove_headers", format!("[{}]", listed(&self.removed))));
+            keys.push(("remove_headers", format!("[{}]", quoted_list(&self.removed))));
         }
         for (key, headers) in
             [("set_headers", &self.request), ("set_response_headers", &self.response)]
         {
-            keys.extend(table(headers).map(|table| (key, table)));
+            keys.extend(inline_table(headers).map(|table| (key, table)));
         }
         keys
     }
 }
 
-fn add(draft: &mut Draft, line: &Directive, headers: &mut Pairs) {
-    let why = match line.value().split_once(':').filter(|(name, _)| is_name(name)) {
+/// Adds the header of an `AddHeader` or `SetHeader` line, or reports why that is not possible.
+fn add_header(draft: &mut Draft, line: &Directive, headers: &mut Pairs) {
+    let why = match line.value().split_once(':').filter(|(name, _)| is_header_name(name)) {
         None => "it is not of the form `Name: value`",
-        Some((name, _)) if is_built_in(draft, line, name) => return,
+        Some((name, _)) if note_if_built_in(draft, line, name) => return,
         Some((name, _)) if is_confidential(name) => "its value may be a secret: set it by hand",
         Some((_, value))
             if line.name == "setheader" && (value.contains("%[") || value.contains('$')) =>
@@ -76,21 +78,21 @@ fn add(draft: &mut Draft, line: &Directive, headers: &mut Pairs) {
             return headers.push((name.to_owned(), value.trim().to_owned()));
         }
     };
-    draft.lost(&line.place, &line.shown(), why);
+    draft.note_lost(&line.place, &line.shown(), why);
 }
 
 /// Reports a rule about a header that a proxy always sets. Returns whether it is one.
-fn is_built_in(draft: &mut Draft, line: &Directive, name: &str) -> bool {
+fn note_if_built_in(draft: &mut Draft, line: &Directive, name: &str) -> bool {
     let is_set = is_in(FORWARDED, &name.to_ascii_lowercase());
     if is_set {
         let why =
             "built in: this header is always set from the connection, whatever the client sent";
-        draft.unneeded(&line.place, &format!("the rule for {name}"), why);
+        draft.note_unneeded(&line.place, &format!("the rule for {name}"), why);
     }
     is_set
 }
 
-pub(super) fn is_name(name: &str) -> bool {
+pub(super) fn is_header_name(name: &str) -> bool {
     !name.is_empty() && is_made_of(name, "-_")
 }
 
@@ -101,7 +103,7 @@ pub(super) fn is_confidential(name: &str) -> bool {
 }
 
 /// An inline table of headers, unless there are none.
-pub(super) fn table(headers: &[(String, String)]) -> Option<String> {
+pub(super) fn inline_table(headers: &[(String, String)]) -> Option<String> {
     let pairs = headers.iter().map(|(name, value)| format!("{name} = {}", quoted(value)));
     let pairs: Vec<String> = pairs.collect();
     (!pairs.is_empty()).then(|| format!("{{ {} }}", pairs.join(", ")))

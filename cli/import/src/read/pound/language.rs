@@ -18,6 +18,7 @@ const LINES_MAX: usize = 20_000;
 const BLOCKS: &str = "listenhttp listenhttps service backend emergency session match rewrite \
                       resolver combineheaders condition lua";
 
+/// A line of the file, with the directives of its block if it opens one.
 #[derive(Clone, Debug)]
 pub(super) struct Directive {
     pub(super) place: Place,
@@ -108,7 +109,7 @@ fn included<'a>(line: &Directive, files: &[File<'a>]) -> Option<File<'a>> {
 }
 
 /// The paths of all files that `roots` include, directly or not.
-pub(super) fn parts(roots: &[File<'_>], files: &[File<'_>]) -> BTreeSet<String> {
+pub(super) fn included_paths(roots: &[File<'_>], files: &[File<'_>]) -> BTreeSet<String> {
     let mut parts = BTreeSet::new();
     let mut open = roots.to_vec();
     while let Some(file) = open.pop() {
@@ -143,7 +144,11 @@ pub(super) fn parse(
             match included(&line, files) {
                 Some(part) => readers.push(lines(part)),
                 None => {
-                    draft.lost(&line.place, &line.shown(), "this file was not given: pass it too");
+                    draft.note_lost(
+                        &line.place,
+                        &line.shown(),
+                        "this file was not given: pass it too",
+                    );
                     // It may hold conditions, so its service must see it.
                     if let Some(service) = open.iter_mut().rfind(|block| block.name == "service") {
                         service.inner.push(line);

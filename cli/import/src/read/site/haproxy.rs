@@ -117,8 +117,10 @@ pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
         };
         out.push('\n');
         match words[..] {
-            ["log", ..] if matches!(change, Some((REQUEST_LOG, _))) => site.keep_log(&place),
-            ["stats", ..] if change.is_some() => site.draft.dropped(
+            ["log", ..] if matches!(change, Some((REQUEST_LOG, _))) => {
+                site.enable_request_log(&place);
+            }
+            ["stats", ..] if change.is_some() => site.draft.note_dropped(
                 &place,
                 "stats socket",
                 "no program on a node can use it: for statistics, use `stats enable` in a frontend",
@@ -134,14 +136,18 @@ pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
             ["http-check", "expect", ..] if has_default_check && !has_check() => {
                 site.is_incomplete = true;
                 let why = "since HAProxy 2.2 it hides the request of `defaults`, and all servers fail: repeat `option httpchk` and `http-check send` before it";
-                site.draft.lost(&place, "http-check expect", why);
+                site.draft.note_lost(&place, "http-check expect", why);
             }
             ["parse-resolv-conf"] => site.resolves = Some(place.clone()),
             ["peers", ..] => {
-                site.draft.guessed(&place, "peers", "each peer's name must be its node's `name`");
+                site.draft.note_guessed(
+                    &place,
+                    "peers",
+                    "each peer's name must be its node's `name`",
+                );
             }
             [word, ..] if is_in("external-check program", word) || words.contains(&"usesrc") => {
-                site.draft.lost(
+                site.draft.note_lost(
                     &place,
                     word,
                     "HAProxy runs without root and without other programs: remove this line",
@@ -186,7 +192,7 @@ fn modernize(
                     "HAProxy 2.6 or 3.0 does not start with this line: `haproxy -c` names its replacement"
                 }
             };
-            site.draft.lost(place, &directive, why);
+            site.draft.note_lost(place, &directive, why);
             format!("{line}   # kodo: REPLACE this obsolete line")
         }
         Some(Rewrite::To(new)) => {

@@ -104,7 +104,7 @@ fn has(text: &str, depth: usize, name: &str, end: char) -> bool {
 }
 
 /// Whether the text is a main `nginx.conf`, which has an `events` block, and not an included part.
-pub(super) fn is_whole(text: &str) -> bool {
+pub(super) fn is_main_file(text: &str) -> bool {
     has(text, 0, "events", '{')
 }
 
@@ -148,7 +148,7 @@ pub(super) fn default_main_file(files: &[File<'_>]) -> String {
 pub(super) fn add_sites(site: &mut Site<'_>, files: &[File<'_>]) {
     for (path, file) in site_paths(files) {
         let why = "nginx.conf was not given, so its settings are nginx's defaults: pass it too";
-        site.draft.guessed(&Place::new(file.0, 1), "the settings around this site", why);
+        site.draft.note_guessed(&Place::new(file.0, 1), "the settings around this site", why);
         site.tree.place(path, file);
     }
 }
@@ -159,7 +159,7 @@ const PREFIX: &str = "/usr/share/nginx/";
 /// What all files have together.
 #[derive(Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent findings")]
-struct Seen {
+struct Findings {
     /// The open blocks.
     blocks: Vec<String>,
     has_http: bool,
@@ -185,45 +185,47 @@ struct Seen {
 /// Rewrites the `nginx.conf` at this old path and its includes to work on a node. Records their
 /// listeners and servers, and reports the directives that Debian's nginx does not know.
 pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
-    let mut seen = Seen::default();
+    let mut findings = Findings::default();
     site.tree.set_prefix(PREFIX);
-    adapt_file(site, &mut seen, path, 0);
-    if !seen.has_root {
+    adapt_file(site, &mut findings, path, 0);
+    if !findings.has_root {
         // Copy the default document root if it exists. A pure proxy does not need it.
         _ = site.tree.add(&absolute(PREFIX, "html"));
     }
     // No listener is known, so the `server` blocks must be in missing files. Assume port 80.
-    if site.addresses.is_empty() && site.sockets.is_empty() && seen.has_http {
+    if site.addresses.is_empty() && site.sockets.is_empty() && findings.has_http {
         site.add_listener(&site.tree.read(path).0, "", (80, 80), Protocol::Tcp);
     }
     // The name of an `upstream` block is not a host.
-    for (place, server) in seen.servers.iter().filter(|(_, name)| !seen.upstreams.contains(name)) {
+    for (place, server) in
+        findings.servers.iter().filter(|(_, name)| !findings.upstreams.contains(name))
+    {
         site.add_server(place, server);
     }
-    for (place, name) in &seen.unknown {
-        site.is_incomplete |= !seen.has_other_module;
-        if seen.has_other_module {
-            site.draft.guessed(
+    for (place, name) in &findings.unknown {
+        site.is_incomplete |= !findings.has_other_module;
+        if findings.has_other_module {
+            site.draft.note_guessed(
                 place,
                 name,
                 "this directive is taken for one of a module that `load_module` names",
             );
         } else {
-            site.draft.lost(place, name, "Debian's nginx does not start with this directive: remove it, or write the `load_module` line of a module that Debian packages, and import again");
+            site.draft.note_lost(place, name, "Debian's nginx does not start with this directive: remove it, or write the `load_module` line of a module that Debian packages, and import again");
         }
     }
-    if let Some(place) = &seen.challenge {
-        site.lose_renewal(place, "/.well-known/acme-challenge");
+    if let Some(place) = &findings.challenge {
+        site.note_lost_renewal(place, "/.well-known/acme-challenge");
     }
-    report_buffers(site, &seen);
+    report_buffers(site, &findings);
     let mut text = format!("daemon off; pid /run/nginx/nginx.pid;   # kodo: {CONFINED}\n");
-    if seen.has_stream && !site.packages.contains("libnginx-mod-stream") {
+    if findings.has_stream && !site.packages.contains("libnginx-mod-stream") {
         text += &add_module(site, "ngx_stream_module.so");
         text += "   # kodo: Debian has it as a module\n";
     }
     text += &site.tree.read(path).1;
-    if !seen.has_http {
-        text += &format!("\nhttp {{\n{}}}\n", end_of_http(site, &seen));
+    if !findings.has_http {
+        text += &format!("\nhttp {{\n{}}}\n", end_of_http(site, &findings));
     }
     site.writable.insert("/var/lib/nginx".to_owned());
     site.tree.write(path, text);
@@ -231,36 +233,36 @@ pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
 
 /// Reports, for each module that passes requests on, the effects of having no disk to buffer
 /// bodies.
-fn report_buffers(site: &mut Site<'_>, seen: &Seen) {
-    for (module, place) in &seen.passes {
+fn report_buffers(site: &mut Site<'_>, findings: &Findings) {
+    for (module, place) in &findings.passes {
         let why = "bodies pass through instead of waiting in files, because a node has no disk for them: a slow client keeps its server busy";
         site.draft.note(place, &format!("{module}_pass"), why);
         // These protocols tell the server a body's length first, which nginx knows only after the
         // last chunk.
-        if *module != "proxy" && seen.takes_large_bodies {
+        if *module != "proxy" && findings.takes_large_bodies {
             let why = format!(
                 "uploads wait in files, and a node has 16 MB for those of all clients. If no client sends chunked bodies, write `{module}_request_buffering off`"
             );
-            site.draft.lost(place, "large uploads", &why);
+            site.draft.note_lost(place, "large uploads", &why);
         }
     }
 }
 
 /// The lines to add at the end of the `http` block: settings that avoid log and buffer files, and a
 /// server for the health check.
-fn end_of_http(site: &Site<'_>, seen: &Seen) -> String {
-    let log = if seen.has_access_log {
+fn end_of_http(site: &Site<'_>, findings: &Findings) -> String {
+    let log = if findings.has_access_log {
         ""
     } else {
         "    access_log off;   # kodo: a node has no log files\n"
     };
-    let answers = seen.passes.keys().map(|module| format!("{module}_max_temp_file_size 0"));
+    let answers = findings.passes.keys().map(|module| format!("{module}_max_temp_file_size 0"));
     // HTTP/1.0 has no chunks, so nginx would buffer a body of unknown length.
     let requests = ["proxy_request_buffering off", "proxy_http_version 1.1"].map(str::to_owned);
     let settings =
-        answers.chain(requests.into_iter().filter(|_| seen.passes.contains_key("proxy")));
+        answers.chain(requests.into_iter().filter(|_| findings.passes.contains_key("proxy")));
     let settings = settings.filter(|setting| {
-        setting.split(' ').next().is_some_and(|name| !seen.in_http.contains(name))
+        setting.split(' ').next().is_some_and(|name| !findings.in_http.contains(name))
     });
     let buffers: String = settings
         .map(|setting| ["    ", &setting, ";   # kodo: a node has no disk for bodies\n"].concat())
@@ -280,9 +282,9 @@ fn add_module(site: &mut Site<'_>, path: &str) -> String {
     format!("load_module /usr/lib/nginx/modules/{name};")
 }
 
-/// Rewrites one file and, recursively, the files that it includes. Collects findings in `seen`.
-/// `depth` counts the nested includes.
-fn adapt_file(site: &mut Site<'_>, seen: &mut Seen, path: &str, depth: usize) {
+/// Rewrites one file and, recursively, the files that it includes. Collects its results in
+/// `findings`. `depth` counts the nested includes.
+fn adapt_file(site: &mut Site<'_>, findings: &mut Findings, path: &str, depth: usize) {
     let (start, text) = site.tree.read(path);
     let mut out = String::new();
     let mut done = 0;
@@ -291,7 +293,7 @@ fn adapt_file(site: &mut Site<'_>, seen: &mut Seen, path: &str, depth: usize) {
     if count('{') != count('}') {
         site.is_incomplete = true;
         let end = Place { line: text.lines().count(), ..start.clone() };
-        site.draft.lost(
+        site.draft.note_lost(
             &end,
             "the end of this file",
             "its braces do not match, so nginx does not start: pass the whole file",
@@ -302,51 +304,51 @@ fn adapt_file(site: &mut Site<'_>, seen: &mut Seen, path: &str, depth: usize) {
         let place = Place { line, ..start.clone() };
         let words: Vec<_> = words.iter().map(String::as_str).collect();
         let mut new = text[span.clone()].to_owned();
-        let is_data = seen
+        let is_data = findings
             .blocks
             .last()
             .is_some_and(|block| is_in("map geo types split_clients charset_map", block));
         if let Some(name) = words.first().filter(|_| !is_data) {
             let is_known = |known: &str| known == *name;
-            let is_code = seen.blocks.iter().any(|block| block.ends_with("_block"));
+            let is_code = findings.blocks.iter().any(|block| block.ends_with("_block"));
             if !is_code
                 && *name != "ssl"
                 && !DIRECTIVES.lines().skip(1).flat_map(str::split_whitespace).any(is_known)
             {
-                seen.unknown.push((place.clone(), crate::model::names::shorten(name)));
+                findings.unknown.push((place.clone(), crate::model::names::shorten(name)));
             }
-            seen.in_http.extend((seen.blocks == ["http"]).then(|| (*name).to_owned()));
+            findings.in_http.extend((findings.blocks == ["http"]).then(|| (*name).to_owned()));
         }
         match (end, &words[..]) {
             ('{', [name, rest @ ..]) => {
-                seen.has_stream |= *name == "stream";
-                seen.has_listen &= *name != "server";
+                findings.has_stream |= *name == "stream";
+                findings.has_listen &= *name != "server";
                 if rest.iter().any(|word| word.contains("acme-challenge")) {
-                    seen.challenge.get_or_insert_with(|| place.clone());
+                    findings.challenge.get_or_insert_with(|| place.clone());
                 }
-                seen.upstreams.extend(
+                findings.upstreams.extend(
                     rest.first().filter(|_| *name == "upstream").map(|rest| (*rest).to_owned()),
                 );
-                seen.blocks.push((*name).to_owned());
+                findings.blocks.push((*name).to_owned());
             }
             ('}', _) => {
-                if seen.blocks == ["http", "server"] && !seen.has_listen {
+                if findings.blocks == ["http", "server"] && !findings.has_listen {
                     site.add_listener(&place, "", (80, 80), Protocol::Tcp);
                 }
-                if seen.blocks.pop().as_deref() == Some("http") {
-                    seen.has_http = true;
-                    new.insert_str(0, &end_of_http(site, seen));
+                if findings.blocks.pop().as_deref() == Some("http") {
+                    findings.has_http = true;
+                    new.insert_str(0, &end_of_http(site, findings));
                 }
             }
             (_, ["include", pattern]) if depth < DEPTH => {
                 for part in carry_includes(site, &place, pattern) {
-                    adapt_file(site, seen, &part, depth + 1);
+                    adapt_file(site, findings, &part, depth + 1);
                 }
             }
             // These blocks hold data, not directives.
             _ if is_data => {}
             _ => {
-                let change = adapt_directive(site, seen, &place, &words);
+                let change = adapt_directive(site, findings, &place, &words);
                 if let Some((instead, why)) =
                     change.or_else(|| modernize(site, &place, &words, secure.contains(&position)))
                 {
@@ -391,7 +393,7 @@ fn modernize(
     let new = match words {
         ["ssl", "on"] if !is_secure => {
             site.is_incomplete = true;
-            site.draft.lost(
+            site.draft.note_lost(
                 place,
                 "ssl on",
                 "nginx 1.25 removed it: write `ssl` in the `listen` lines instead",
@@ -419,7 +421,7 @@ fn modernize(
 fn carry_includes(site: &mut Site<'_>, place: &Place, pattern: &str) -> Vec<String> {
     let pattern = absolute("/etc/nginx", pattern);
     if pattern.contains("/modules") && pattern.contains('*') {
-        site.draft.guessed(place, &pattern, "only the module for `stream` is added: for another one, write its `load_module` line and import again");
+        site.draft.note_guessed(place, &pattern, "only the module for `stream` is added: for another one, write its `load_module` line and import again");
         return Vec::new();
     }
     if !is_in(PACKAGED, pattern.trim_start_matches("/etc/nginx/")) {
@@ -447,16 +449,17 @@ fn needs_disk(name: &str, value: &str) -> bool {
 /// node, returns its replacement and the reason. An empty replacement removes it.
 fn adapt_directive(
     site: &mut Site<'_>,
-    seen: &mut Seen,
+    findings: &mut Findings,
     place: &Place,
     words: &[&str],
 ) -> Option<(String, &'static str)> {
     let [name, value, rest @ ..] = words else { return None };
     let is_remote = value.starts_with("syslog:")
         && !["=unix:", "=127.", "=localhost"].iter().any(|local| value.contains(local));
-    seen.has_listen |= *name == "listen";
-    seen.has_root |= *name == "root";
-    seen.has_access_log |= *name == "access_log" && *value != "off" && seen.blocks == ["http"];
+    findings.has_listen |= *name == "listen";
+    findings.has_root |= *name == "root";
+    findings.has_access_log |=
+        *name == "access_log" && *value != "off" && findings.blocks == ["http"];
     match *name {
         "user" | "daemon" | "pid" | "working_directory" | "worker_priority" => {
             return Some((String::new(), CONFINED));
@@ -468,7 +471,7 @@ fn adapt_directive(
             ));
         }
         "access_log" if !is_remote && *value != "off" => {
-            site.keep_log(place);
+            site.enable_request_log(place);
             // Drop the buffering options: buffered output of several workers would interleave in
             // the pipe.
             let kept = rest.iter().filter(|word| {
@@ -481,7 +484,7 @@ fn adapt_directive(
             ));
         }
         "load_module" => {
-            seen.has_other_module |= !value.ends_with("ngx_stream_module.so");
+            findings.has_other_module |= !value.ends_with("ngx_stream_module.so");
             return Some((add_module(site, value), "Debian's path"));
         }
         "listen" if let Some(path) = value.strip_prefix("unix:") => site.add_socket(path),
@@ -498,10 +501,10 @@ fn adapt_directive(
                 },
             );
         }
-        "client_max_body_size" => seen.takes_large_bodies = true,
+        "client_max_body_size" => findings.takes_large_bodies = true,
         _ if name.ends_with("_bind") && rest.contains(&"transparent") => {
             site.is_incomplete = true;
-            site.draft.lost(
+            site.draft.note_lost(
                 place,
                 name,
                 "nginx runs without root, and cannot use its clients' addresses: remove this line",
@@ -509,24 +512,24 @@ fn adapt_directive(
         }
         "ssl_certificate" => site.carry_certificate(place, value),
         _ if needs_disk(name, value) => {
-            site.draft.lost(place, &format!("{name} {value}"), "it keeps bodies in files, and a node has 16 MB for those of all clients: larger ones fail. Remove this line");
+            site.draft.note_lost(place, &format!("{name} {value}"), "it keeps bodies in files, and a node has 16 MB for those of all clients: larger ones fail. Remove this line");
         }
         "server" | "proxy_pass" | "fastcgi_pass" | "uwsgi_pass" | "scgi_pass" | "grpc_pass" => {
             let module =
                 UPSTREAMS.into_iter().find(|module| name.strip_suffix("_pass") == Some(module));
             if let Some(module) =
-                module.filter(|_| seen.blocks.first().is_some_and(|block| block == "http"))
+                module.filter(|_| findings.blocks.first().is_some_and(|block| block == "http"))
             {
-                seen.passes.entry(module).or_insert_with(|| place.clone());
+                findings.passes.entry(module).or_insert_with(|| place.clone());
             }
             let address = value.rsplit("://").next().unwrap_or(value);
             let host = address.split(['/', '$']).next().filter(|host| *host != "unix:");
-            seen.servers.push((place.clone(), host.unwrap_or(address).to_owned()));
+            findings.servers.push((place.clone(), host.unwrap_or(address).to_owned()));
         }
         "root" | "alias" => _ = site.carry_over(place, &absolute(PREFIX, value)),
         _ if name.ends_with("_cache_path") || name.ends_with("_temp_path") => {
             if name.ends_with("_cache_path") {
-                site.draft.lost(place, name, &format!("{LITTLE_ROOM}: set `max_size=8m`, and do not cache larger answers, which would be cut off"));
+                site.draft.note_lost(place, name, &format!("{LITTLE_ROOM}: set `max_size=8m`, and do not cache larger answers, which would be cut off"));
             } else {
                 site.draft.note(place, name, LITTLE_ROOM);
             }

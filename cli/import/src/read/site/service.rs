@@ -3,20 +3,20 @@
 use std::collections::BTreeSet;
 
 use super::{Program, Site};
-use crate::model::behaviour::Watch;
+use crate::model::behaviour::LocalCheck;
 use crate::model::draft::{Draft, Table};
 use crate::model::group::{Group, Member, Service};
-use crate::model::names::{listed, quoted};
+use crate::model::names::{quoted, quoted_list};
 use crate::model::network::Vip;
 use crate::model::note::Place;
-use crate::model::section::Words;
+use crate::model::section::TomlKeys;
 
 /// Adds the service that runs the site's files to the draft, or completes the one that Heartbeat or
 /// Pacemaker named.
 pub(super) fn add(site: Site<'_>, program: Program, place: Place) {
     let Site { draft, tree, port, addresses, ports, .. } = site;
     let recipe = program.name();
-    let probe = take_watches(draft, recipe, &ports);
+    let probe = take_local_checks(draft, recipe, &ports);
     let directory = format!("{recipe}-files");
     draft.files.extend(tree.into_files_below(&directory));
     let remark = if site.is_incomplete {
@@ -24,24 +24,24 @@ pub(super) fn add(site: Site<'_>, program: Program, place: Place) {
     } else {
         "the old files at their old paths; changes are marked `kodo:`"
     };
-    let mut words =
+    let mut keys =
         vec![("files", format!("\"{directory}\"   # {remark}")), ("files_at", quoted("/"))];
     let others: BTreeSet<_> = ports.into_iter().filter(|other| *other != port).collect();
-    words.extend(
+    keys.extend(
         (!others.is_empty())
             .then(|| ("other_ports", format!("{:?}", others.into_iter().collect::<Vec<_>>()))),
     );
-    words.push((
+    keys.push((
         "open_files",
         format!("{}   # its own files set the limits", kodo_config::OPEN_FILES),
     ));
-    words.extend(site.logs_requests.then(|| ("request_log", "true".to_owned())));
+    keys.extend(site.logs_requests.then(|| ("request_log", "true".to_owned())));
     let lists = [("debian", site.packages), ("keep", site.keep), ("writable", site.writable)];
-    words.extend(
+    keys.extend(
         lists
             .iter()
             .filter(|(_, all)| !all.is_empty())
-            .map(|(key, all)| (*key, format!("[{}]", listed(all)))),
+            .map(|(key, all)| (*key, format!("[{}]", quoted_list(all)))),
     );
 
     // Heartbeat and Pacemaker name the service themselves.
@@ -51,7 +51,7 @@ pub(super) fn add(site: Site<'_>, program: Program, place: Place) {
         {
             known.port = Some(port);
             known.is_carried = true;
-            return known.words.extend(words);
+            return known.keys.extend(keys);
         }
     }
     let public: Vec<_> = addresses
@@ -67,8 +67,8 @@ pub(super) fn add(site: Site<'_>, program: Program, place: Place) {
             .map(|address| Vip::new((*address, None), None, &place))
             .collect();
         vips.extend(vips.is_empty().then(|| Vip::placeholder(&place)));
-        let name = draft.fresh("front");
-        draft.group(Group {
+        let name = draft.reserve_name("front");
+        draft.add_group(Group {
             name,
             place: place.clone(),
             members: vips.into_iter().map(Member::Vip).collect(),
@@ -89,12 +89,12 @@ pub(super) fn add(site: Site<'_>, program: Program, place: Place) {
     };
     let homes: Vec<_> = (0..draft.groups.len()).filter(serves).collect();
     let service = Service {
-        name: draft.fresh(recipe),
-        was: program.file().to_owned(),
+        name: draft.reserve_name(recipe),
+        label: program.file().to_owned(),
         recipe,
         port: Some(port),
         is_carried: true,
-        words,
+        keys,
         probe,
         place,
         ..Service::default()
@@ -110,24 +110,24 @@ fn add_on_all_nodes(draft: &mut Draft, mut service: Service, homes: &[usize]) {
         && let group @ Group { promotes: None, .. } = &mut draft.groups[home]
         && group.volume().is_none()
     {
-        service.words.push(("mode", quoted("everywhere")));
+        service.keys.push(("mode", quoted("everywhere")));
         return group.members.insert(0, Member::Service(service));
     }
-    let name = draft.fresh(&format!("all-{}", service.name));
+    let name = draft.reserve_name(&format!("all-{}", service.name));
     let place = service.place.clone();
     for home in homes {
         let group = draft.groups[*home].name.clone();
         let keys =
             vec![("group", quoted(&group)), ("with", quoted(&name)), ("score", quoted("must"))];
-        draft.table(Table {
+        draft.add_table(Table {
             place: place.clone(),
-            was: format!("{group} with {}", service.name),
+            label: format!("{group} with {}", service.name),
             header: "[[colocation]]",
             keys,
             groups: vec![group, name.clone()],
         });
     }
-    draft.group(Group {
+    draft.add_group(Group {
         name,
         place,
         members: vec![Member::Service(service)],
@@ -139,9 +139,9 @@ fn add_on_all_nodes(draft: &mut Draft, mut service: Service, homes: &[usize]) {
 /// Removes from the draft the keepalived checks that this service's health check replaces: the
 /// checks of its process or, if there are none, the checks that mention its name or one of its
 /// ports. Returns the `[service.probe]` keys of the first removed check.
-fn take_watches(draft: &mut Draft, recipe: &str, ports: &BTreeSet<u16>) -> Words {
-    let all = &mut draft.behaviour.watches;
-    let names_it = |watch: &Watch| {
+fn take_local_checks(draft: &mut Draft, recipe: &str, ports: &BTreeSet<u16>) -> TomlKeys {
+    let all = &mut draft.behaviour.local_checks;
+    let names_it = |watch: &LocalCheck| {
         let mut numbers =
             watch.text.split([' ', ':', '/', '"', '\'']).filter_map(|word| word.parse().ok());
         watch.text.contains(recipe)
@@ -153,7 +153,7 @@ fn take_watches(draft: &mut Draft, recipe: &str, ports: &BTreeSet<u16>) -> Words
     let own: Vec<_> = all
         .extract_if(.., |watch| names_it(watch) && watch.process.is_some() == has_process)
         .collect();
-    for Watch { place, was, process, probe, .. } in &own {
+    for LocalCheck { place, label, process, probe, .. } in &own {
         let times = if *probe == own[0].probe {
             "its times".to_owned()
         } else {
@@ -163,8 +163,8 @@ fn take_watches(draft: &mut Draft, recipe: &str, ports: &BTreeSet<u16>) -> Words
             "the health check of {recipe} has {times}, and tests whether {recipe} answers. A failure moves the VIP, whatever the `weight`, and restarts {recipe}"
         );
         match process {
-            Some(_) => draft.note(place, was, &why),
-            None => draft.dropped(place, was, &format!("the script does not run: {why}")),
+            Some(_) => draft.note(place, label, &why),
+            None => draft.note_dropped(place, label, &format!("the script does not run: {why}")),
         }
     }
     own.into_iter().next().map(|watch| watch.probe).unwrap_or_default()

@@ -38,7 +38,7 @@ pub(super) fn adapt(site: &mut Site<'_>, main: &str) {
                 "username" | "chroot" | "pidfile" => change = Some(("", CONFINED)),
                 "logfile" | "use-syslog" => change = Some(("", "the log goes to `kodo log`")),
                 "control-enable" if value == "yes" => {
-                    site.draft.dropped(
+                    site.draft.note_dropped(
                         &place,
                         "unbound-control",
                         "it does not run on a node: use `kodo apply` or `kodo reload`",

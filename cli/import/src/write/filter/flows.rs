@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv6Addr};
 
 use kodo_config::filter::packet::Packet;
 
-use super::Writer;
+use super::FilterWriter;
 use crate::model::behaviour::Flow;
 use crate::model::firewall::flatten::Decision;
 use crate::model::firewall::packets::{Field, Packets, TCP, TooComplex, UDP, overlap};
@@ -20,7 +20,7 @@ const FLOWS: usize = 256;
 /// How many addresses of a range are tried in search of an address that the cluster does not own.
 const CANDIDATES: usize = 64;
 
-impl Writer<'_> {
+impl FilterWriter<'_> {
     /// Records the connections that the `old` decisions accepted.
     pub(super) fn record_flows(&mut self, old: &[Decision]) -> Result<(), TooComplex> {
         let mut translations = Vec::new();
@@ -50,7 +50,7 @@ impl Writer<'_> {
                 let is_first = !old[..at].iter().any(|earlier| decides(&earlier));
                 is_first.then(|| Flow {
                     place: rule.place.clone(),
-                    was: rule.text.clone(),
+                    label: rule.text.clone(),
                     packet,
                     translation: translation.map(Rule::identity),
                 })

@@ -5,13 +5,13 @@ use std::net::IpAddr;
 
 use kodo_config::cluster::Endpoint;
 
-use super::Writer;
-use crate::model::firewall::flatten::{Decision, judge};
+use super::FilterWriter;
+use crate::model::firewall::flatten::{Decision, split_by_verdict};
 use crate::model::firewall::packets::{Field, Packets, TooComplex, overlap, without};
 use crate::model::firewall::ranges::{Ranges, network, number};
 use crate::model::firewall::{Hook, Rule, Verdict};
 use crate::model::network::Vip;
-use crate::model::note::Weight;
+use crate::model::note::Importance;
 
 /// The value of [`Field::Translated`] for a packet that still has its original destination.
 const UNTRANSLATED: u128 = 0;
@@ -58,7 +58,7 @@ pub(super) fn undecided(
     Ok(open)
 }
 
-impl Writer<'_> {
+impl FilterWriter<'_> {
     /// The networks on these LANs, and behind their routers.
     pub(super) fn networks_on(&self, lans: &Ranges) -> Ranges {
         let lans = (0..).zip(self.network.lans()).filter(|(lan, _)| lans.has(*lan));
@@ -113,7 +113,8 @@ impl Writer<'_> {
         // For each port, the packets that the old rules accepted.
         let mut admitted = Vec::new();
         for port in ports {
-            let [accepted, _] = judge(old, &[self.translated(port, &port.packets[Field::In])])?;
+            let [accepted, _] =
+                split_by_verdict(old, &[self.translated(port, &port.packets[Field::In])])?;
             admitted.push(as_untranslated(&accepted));
         }
         let decision = |port: &ForwardedPort, verdict, packets: Vec<Packets>| {
@@ -125,10 +126,10 @@ impl Writer<'_> {
         // Allow the admitted packets that the new rules would drop. A forwarded port is open unless
         // a rule denies it, but one-to-one NAT needs a rule that allows it.
         for (port, admitted) in ports.iter().zip(&admitted) {
-            let [allowed, denied] = judge(&new, admitted)?;
+            let [allowed, denied] = split_by_verdict(&new, admitted)?;
             let closed = if port.is_one_to_one { without(admitted, &allowed)? } else { denied };
             if !closed.is_empty() {
-                self.report(Weight::Opened, &port.rule, "its clients can also reach the host at its own address, if they have a route to it");
+                self.report(Importance::Opened, &port.rule, "its clients can also reach the host at its own address, if they have a route to it");
                 new.insert(0, decision(port, Verdict::Accept, closed));
             }
         }
@@ -136,20 +137,20 @@ impl Writer<'_> {
         let all_admitted = admitted.concat();
         for (port, admitted) in ports.iter().zip(&admitted) {
             let all = as_untranslated(&[self.translated(port, &self.lans())]);
-            let [allowed, denied] = judge(&new, &all)?;
+            let [allowed, denied] = split_by_verdict(&new, &all)?;
             let unwanted = undecided(without(&all, &all_admitted)?, &[allowed, denied].concat())?;
             if !unwanted.is_empty() && !port.is_one_to_one {
-                self.report(Weight::Different, &port.rule, "a forwarded port is open to all, so `[[filter.deny]]` tables keep out the clients that the old rules did not let through");
+                self.report(Importance::Different, &port.rule, "a forwarded port is open to all, so `[[filter.deny]]` tables keep out the clients that the old rules did not let through");
                 new.push(decision(port, Verdict::Drop, unwanted));
             }
-            let [allowed, denied] = judge(&new, &all)?;
+            let [allowed, denied] = split_by_verdict(&new, &all)?;
             let open = if port.is_one_to_one { allowed } else { without(&all, &denied)? };
             let neighbours = all[0]
                 .only(Field::In, &all[0][Field::Out])
                 .only(Field::From, &self.networks_around(port.to.address));
             if admitted.is_empty() {
                 self.report(
-                    Weight::Lost,
+                    Importance::Lost,
                     &port.rule,
                     "no imported rule lets its clients pass, so the port is closed",
                 );
@@ -157,11 +158,11 @@ impl Writer<'_> {
             if !port.packets[Field::In].covers(&self.lans())
                 || !without(&open, admitted)?.is_empty()
             {
-                self.report(Weight::Different, &port.rule, "the VIP's port is now forwarded on every LAN: the filter decides by the host's address, whichever address a client used");
+                self.report(Importance::Different, &port.rule, "the VIP's port is now forwarded on every LAN: the filter decides by the host's address, whichever address a client used");
             }
             if overlap(&open, &[neighbours]) {
                 self.report(
-                    Weight::Different,
+                    Importance::Different,
                     &port.rule,
                     "clients in the host's own network appear to it as the VIP",
                 );

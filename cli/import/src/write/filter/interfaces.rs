@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use crate::model::draft::Draft;
 use crate::model::firewall::packets::Field;
 use crate::model::firewall::ranges::Ranges;
-use crate::model::firewall::{Chain, Interfaces, Rule, Verdict};
-use crate::model::note::{Place, Weight};
+use crate::model::firewall::{Chain, InterfaceCondition, Rule, Verdict};
+use crate::model::note::{Importance, Place};
 use crate::write::network::Network;
 
 /// Restricts each rule's packets to the LANs of the interfaces that it names. Returns the
@@ -21,7 +21,7 @@ pub(super) fn resolve(
     let knows_all = network.lans().all(|lan| lan.interface.is_some());
     for rule in chains.iter_mut().flat_map(|chain| &mut chain.rules) {
         let mut has_unknown_interface = false;
-        for Interfaces { side, is_negated, names } in rule.interfaces.clone() {
+        for InterfaceCondition { side, is_negated, names } in rule.interfaces.clone() {
             let mut all = Vec::new();
             for name in &names {
                 let lans = lans_of(draft, network, name);
@@ -70,7 +70,7 @@ fn matches(pattern: &str, name: &str) -> bool {
 fn lans_of(draft: &Draft, network: &Network, pattern: &str) -> Ranges {
     let named = (0..).zip(network.lans()).filter(|(_, lan)| {
         lan.interface.is_some_and(|own| {
-            let mut above = draft.virtual_macs.iter().filter(|(_, lower)| lower.is(own));
+            let mut above = draft.virtual_macs.iter().filter(|(_, lower)| lower.is_same_port(own));
             matches(pattern, &own.name) || above.any(|(name, _)| matches(pattern, name))
         })
     });
@@ -84,17 +84,17 @@ fn report_non_lan_interface(draft: &mut Draft, network: &Network, rule: &Rule, n
         // The rule's other elements are imported.
         _ if name == "lo" && rule.text.contains('{') => return,
         _ if name == "lo" || (is_input && network.is_crossover(name)) => {
-            (Weight::Unneeded, "built in: rules for loopback and the crossover".to_owned())
+            (Importance::Unneeded, "built in: rules for loopback and the crossover".to_owned())
         }
         Verdict::Drop | Verdict::Continue | Verdict::Return => {
-            (Weight::Unneeded, format!("not needed: {name} is not one of the cluster's LANs"))
+            (Importance::Unneeded, format!("not needed: {name} is not one of the cluster's LANs"))
         }
         _ => (
-            Weight::Lost,
+            Importance::Lost,
             format!(
                 "{name} is not one of the cluster's LANs, which are the Ethernet interfaces with a VIP or routed traffic: if it is needed, add a `[[node.nic]]` and this rule"
             ),
         ),
     };
-    draft.say(weight, &rule.place, &rule.text, &why);
+    draft.add_note(weight, &rule.place, &rule.text, &why);
 }

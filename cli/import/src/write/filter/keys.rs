@@ -2,12 +2,12 @@
 
 use crate::model::firewall::packets::{Field, Packets, TCP, UDP};
 use crate::model::firewall::ranges::Ranges;
-use crate::model::names::{listed, quoted};
-use crate::model::section::Words;
+use crate::model::names::{quoted, quoted_list};
+use crate::model::section::TomlKeys;
 
 /// A key with a TOML array of strings as its value; `None` if there are no values.
 pub(super) fn list(key: &'static str, values: &[String]) -> Option<(&'static str, String)> {
-    (!values.is_empty()).then(|| (key, format!("[{}]", listed(values))))
+    (!values.is_empty()).then(|| (key, format!("[{}]", quoted_list(values))))
 }
 
 /// The networks of `side`, which is `From` or `To`, in the IP versions of the packets.
@@ -17,7 +17,7 @@ pub(super) fn networks(packets: &Packets, side: Field) -> Vec<String> {
 
 /// The keys `from` and `to`, each only if it restricts the packets. If only the IP version is
 /// restricted, `from` expresses that.
-pub(super) fn addresses(packets: &Packets) -> Words {
+pub(super) fn addresses(packets: &Packets) -> TomlKeys {
     let has_to = !packets.has_all_addresses(Field::To);
     let has_from =
         !packets.has_all_addresses(Field::From) || (!has_to && packets.versions().count() == 1);
@@ -27,7 +27,7 @@ pub(super) fn addresses(packets: &Packets) -> Words {
 }
 
 /// The keys `tcp` and `udp` if the packets are limited to some ports, or else the key `protocols`.
-pub(super) fn ports(packets: &Packets) -> Words {
+pub(super) fn ports(packets: &Packets) -> TomlKeys {
     let protocols = &packets[Field::Protocol];
     if packets.has_all(Field::Port) {
         let names =
@@ -41,7 +41,7 @@ pub(super) fn ports(packets: &Packets) -> Words {
 }
 
 /// The keys `tcp` and `udp` with the packets' ports, each only if the packets have that protocol.
-pub(super) fn tcp_and_udp(packets: &Packets) -> Words {
+pub(super) fn tcp_and_udp(packets: &Packets) -> TomlKeys {
     let keys = [("tcp", TCP), ("udp", UDP)]
         .into_iter()
         .filter(|(_, number)| packets[Field::Protocol].has(*number));

@@ -1,16 +1,16 @@
 //! A service's ports are open to all. This adds the rules that limit those of HAProxy and nginx as
 //! before.
 
-use super::Writer;
+use super::FilterWriter;
 use super::forwarded::undecided;
 use crate::model::behaviour::Listener;
-use crate::model::firewall::flatten::{Decision, judge};
+use crate::model::firewall::flatten::{Decision, split_by_verdict};
 use crate::model::firewall::packets::{Field, TCP, TooComplex, UDP, without};
 use crate::model::firewall::ranges::Ranges;
 use crate::model::firewall::{Hook, Rule, Verdict};
-use crate::model::note::Weight;
+use crate::model::note::Importance;
 
-impl Writer<'_> {
+impl FilterWriter<'_> {
     /// Returns the `new` decisions with rules added, so that each listener admits the same clients
     /// as the `old` decisions did.
     pub(super) fn limit_listeners(
@@ -36,8 +36,8 @@ impl Writer<'_> {
             let all = [all
                 .with(Field::Port, Ranges::span(first.into(), last.into()))
                 .with(Field::Translated, Ranges::of([0]))];
-            let [admitted, _] = judge(old, &all)?;
-            let [allowed, denied] = judge(&new, &all)?;
+            let [admitted, _] = split_by_verdict(old, &all)?;
+            let [allowed, denied] = split_by_verdict(&new, &all)?;
             let rule = |verdict| Rule {
                 place: place.clone(),
                 text: format!("{name} port {first}"),
@@ -45,7 +45,7 @@ impl Writer<'_> {
                 ..Rule::default()
             };
             if admitted.is_empty() {
-                self.report(Weight::Lost, &rule(Verdict::Drop), "no imported rule lets its clients in, so the port is closed: add a `[[filter.allow]]` if it is needed");
+                self.report(Importance::Lost, &rule(Verdict::Drop), "no imported rule lets its clients in, so the port is closed: add a `[[filter.allow]]` if it is needed");
             }
             // The old policy admitted these, and no table does yet.
             let by_policy = without(&admitted, &allowed)?;

@@ -5,15 +5,15 @@ use std::net::IpAddr;
 use kodo_config::cluster::Endpoint;
 
 use super::forwarded::ForwardedPort;
-use super::{Writer, keys};
+use super::{FilterWriter, keys};
 use crate::model::firewall::flatten::Decision;
 use crate::model::firewall::packets::{Field, Packets, TooComplex, common, overlap, without};
 use crate::model::firewall::ranges::{Ranges, number};
 use crate::model::firewall::{Hook, Rule, Verdict};
 use crate::model::names::quoted;
 use crate::model::network::Vip;
-use crate::model::note::Weight;
-use crate::model::section::Words;
+use crate::model::note::Importance;
+use crate::model::section::TomlKeys;
 
 /// The hosts that appear as a VIP on its LAN, towards some destinations.
 struct SourceNat {
@@ -23,9 +23,9 @@ struct SourceNat {
 }
 
 /// The keys that name the VIP in a `[[nat]]` table.
-fn vip_keys(vip: &Vip) -> Words {
+fn vip_keys(vip: &Vip) -> TomlKeys {
     // A placeholder address appears only in its `[[vip]]`, so the operator replaces it only once.
-    let address = vip.doubt.is_none().then(|| ("address", quoted(vip.address)));
+    let address = vip.review_hint.is_none().then(|| ("address", quoted(vip.address)));
     [("vip", quoted(&vip.name))].into_iter().chain(address).collect()
 }
 
@@ -39,7 +39,7 @@ fn is_by_address(packets: &Packets) -> bool {
     packets.has_all(Field::Protocol) && packets.has_all(Field::Translated)
 }
 
-impl Writer<'_> {
+impl FilterWriter<'_> {
     /// Adds all `[[nat]]` tables to the draft, and returns the forwarded ports.
     pub(super) fn write_nat(&mut self) -> Result<Vec<ForwardedPort>, TooComplex> {
         let mut ports = Vec::new();
@@ -100,7 +100,7 @@ impl Writer<'_> {
                         let packets = without(&packets, &exempt)?;
                         if packets.is_empty() {
                             self.report(
-                                Weight::Unneeded,
+                                Importance::Unneeded,
                                 &rule,
                                 "not needed: no packet gets this far",
                             );
@@ -110,7 +110,7 @@ impl Writer<'_> {
                     }
                     (Verdict::Accept | Verdict::Return | Verdict::Drop, _) => {
                         self.report(
-                            Weight::Opened,
+                            Importance::Opened,
                             &rule,
                             "it is not imported, so later rules may translate its packets",
                         );
@@ -118,7 +118,7 @@ impl Writer<'_> {
                     (_, unknown) => {
                         let unknown = unknown.as_deref().unwrap_or("its action");
                         self.report(
-                            Weight::Lost,
+                            Importance::Lost,
                             &rule,
                             &format!("`{unknown}` cannot be expressed"),
                         );
@@ -138,7 +138,7 @@ impl Writer<'_> {
     ) -> Result<(), TooComplex> {
         let Verdict::Destination(target) = &rule.verdict else { return Ok(()) };
         let Some(to) = Endpoint::read(target) else {
-            self.report(Weight::Lost, rule, "`to` takes one address with at most one port");
+            self.report(Importance::Lost, rule, "`to` takes one address with at most one port");
             return Ok(());
         };
         let vips: Vec<_> = self
@@ -168,7 +168,7 @@ impl Writer<'_> {
                         "a port is forwarded to the same host on every LAN, and {} comes first",
                         earlier.rule.place
                     );
-                    self.report(Weight::Lost, rule, &why);
+                    self.report(Importance::Lost, rule, &why);
                 }
                 // Clients that an earlier table selects need not be listed as exceptions.
                 if rest.is_empty() || earlier.packets.has_all_addresses(Field::From) {
@@ -186,15 +186,15 @@ impl Writer<'_> {
         }
         if found.is_empty() {
             self.report(
-                Weight::Lost,
+                Importance::Lost,
                 rule,
                 "it names no VIP, and no interface with one: only a VIP's ports can be forwarded",
             );
         } else if !names_vips {
             let weight = if rule.packets.has_all_addresses(Field::To) {
-                Weight::Different
+                Importance::Different
             } else {
-                Weight::Lost
+                Importance::Lost
             };
             self.report(
                 weight,
@@ -251,7 +251,7 @@ impl Writer<'_> {
                 "with `one_to_one`, all of the host's own connections on that LAN appear as {}",
                 vip.address
             );
-            self.report(Weight::Different, rule, &why);
+            self.report(Importance::Different, rule, &why);
         }
         sources.retain(|source| source.vip.address != vip.address);
         let keys = [("to", quoted(to)), ("one_to_one", "true".to_owned())];
@@ -278,11 +278,11 @@ impl Writer<'_> {
             })
         };
         if packets.iter().all(is_hairpin) {
-            return self.report(Weight::Different, rule, "a forwarded port works from its host's network too, whose hosts then appear as the forwarded VIP");
+            return self.report(Importance::Different, rule, "a forwarded port works from its host's network too, whose hosts then appear as the forwarded VIP");
         }
         if !packets.iter().all(is_by_address) {
             return self.report(
-                Weight::Lost,
+                Importance::Lost,
                 rule,
                 "source NAT depends only on addresses and LANs",
             );
@@ -304,11 +304,11 @@ impl Writer<'_> {
                 let mut from = packets[Field::From].and(&Ranges::version(vip.address.is_ipv4()));
                 if !packets[Field::In].covers(&self.lans().without(&Ranges::of([lan_of(&vip)]))) {
                     from = from.and(&self.networks_on(&packets[Field::In]));
-                    self.report(Weight::Different, rule, "the networks of the incoming interface stand for it: add those behind its routers to `from`");
+                    self.report(Importance::Different, rule, "the networks of the incoming interface stand for it: add those behind its routers to `from`");
                 }
                 if address.is_none() {
                     self.report(
-                        Weight::Different,
+                        Importance::Different,
                         rule,
                         &format!(
                             "the VIP {} takes the place of the interface's own address",
@@ -325,13 +325,13 @@ impl Writer<'_> {
         }
         if sources.len() == count {
             self.report(
-                Weight::Lost,
+                Importance::Lost,
                 rule,
                 "it names no VIP on the outgoing LAN: only a VIP can be the translated address",
             );
         } else if is_partial {
             self.report(
-                Weight::Different,
+                Importance::Different,
                 rule,
                 "only packets that leave on the VIP's own LAN are translated",
             );

@@ -1,12 +1,12 @@
 //! Writes `[[filter.allow]]` and `[[filter.deny]]`.
 
-use super::{Writer, keys};
+use super::{FilterWriter, keys};
 use crate::model::firewall::flatten::Decision;
 use crate::model::firewall::packets::{Field, Packets, TCP, TooComplex, common, overlap, without};
 use crate::model::firewall::ranges::Ranges;
 use crate::model::firewall::{Chain, Hook, Rule, Verdict};
-use crate::model::note::{Place, Weight};
-use crate::model::section::Words;
+use crate::model::note::{Importance, Place};
+use crate::model::section::TomlKeys;
 
 const VRRP: u128 = 112;
 const API_PORT: u128 = 5580;
@@ -34,7 +34,7 @@ fn is_specific(Rule { packets, .. }: &Rule) -> bool {
         && packets.has_all(Field::Port))
 }
 
-impl Writer<'_> {
+impl FilterWriter<'_> {
     /// Merges the decisions of all chains on a hook into one list. A packet is accepted only if it
     /// passes every chain. `first` is the place for notes that belong to no chain.
     pub(super) fn decisions(
@@ -79,7 +79,7 @@ impl Writer<'_> {
                 .any(|packets| packets.versions().any(|is_ipv4| is_ipv4 == vip.address.is_ipv4()))
         }) {
             let why = "no rules were given for it, so only what the cluster file implies passes: pass the output of both `iptables-save` and `ip6tables-save`";
-            self.draft.lost(first, "the other IP version", why);
+            self.draft.note_lost(first, "the other IP version", why);
         }
         decisions.push(Decision { rule: Rule::policy(first, false), packets: unfiltered });
         decisions.retain(|decision| !decision.packets.is_empty());
@@ -102,7 +102,7 @@ impl Writer<'_> {
             }
             _ => return,
         };
-        self.draft.say(Weight::Opened, &chain.place, "this chain", why);
+        self.draft.add_note(Importance::Opened, &chain.place, "this chain", why);
     }
 
     /// Whether a rule that drops these packets would keep operators from the API on every LAN.
@@ -131,25 +131,25 @@ impl Writer<'_> {
             match (&rule.verdict, &rule.unknown) {
                 (Verdict::Accept, None) if is_input && rule.is_policy => {
                     let why = "only what the cluster file implies or allows is accepted";
-                    self.draft.dropped(&rule.place, "accepting all input", why);
+                    self.draft.note_dropped(&rule.place, "accepting all input", why);
                 }
                 (Verdict::Accept, _)
                     if is_input && rule.packets[Field::Protocol] == Ranges::of([VRRP]) =>
                 {
                     self.report(
-                        Weight::Unneeded,
+                        Importance::Unneeded,
                         rule,
                         "built in: heartbeats do not pass the filter",
                     );
                 }
                 (Verdict::Accept, Some(unknown)) => self.report(
-                    Weight::Lost,
+                    Importance::Lost,
                     rule,
                     &format!("`{unknown}` cannot be expressed, so these packets are not allowed"),
                 ),
                 (Verdict::Accept | Verdict::Drop, None) if packets.is_empty() => {
                     self.report(
-                        Weight::Unneeded,
+                        Importance::Unneeded,
                         rule,
                         "built in: a forwarded port is open unless a rule denies it",
                     );
@@ -163,7 +163,7 @@ impl Writer<'_> {
                 }
                 (Verdict::Drop, None) if rule.is_policy => {}
                 (Verdict::Drop, None) => self.report(
-                    Weight::Unneeded,
+                    Importance::Unneeded,
                     rule,
                     "built in: all that is not allowed is dropped, without an answer",
                 ),
@@ -174,7 +174,7 @@ impl Writer<'_> {
                         _ => "a later rule may allow what it dropped",
                     };
                     self.report(
-                        Weight::Opened,
+                        Importance::Opened,
                         rule,
                         &format!(
                             "`{unknown}` cannot be expressed: it is not imported, and {effect}"
@@ -196,7 +196,7 @@ impl Writer<'_> {
                 && overlap(packets, &[api_packets()])
                 && !is_specific(rule)
             {
-                self.report(Weight::Different, rule, "it also keeps these hosts from the API: for operators, allow TCP port 5580 before it");
+                self.report(Importance::Different, rule, "it also keeps these hosts from the API: for operators, allow TCP port 5580 before it");
             }
             for keys in
                 packets.iter().flat_map(|packets| self.rule_keys(hook, packets)).collect::<Vec<_>>()
@@ -208,7 +208,7 @@ impl Writer<'_> {
     }
 
     /// The keys of the tables for these packets: one for each pair of LANs.
-    fn rule_keys(&self, hook: Hook, packets: &Packets) -> Vec<Words> {
+    fn rule_keys(&self, hook: Hook, packets: &Packets) -> Vec<TomlKeys> {
         let lans = |key, side| {
             if packets[side].covers(&self.lans()) {
                 vec![None]

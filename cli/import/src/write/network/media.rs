@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use super::subnet::is_unicast;
-use super::{Net, Network, Port, note_interface};
+use super::{Network, Port, Subnet, note_interface};
 use crate::model::draft::Draft;
 use crate::model::network::{Medium, NodeAddress, Traffic};
 use crate::model::note::Place;
@@ -21,20 +21,20 @@ pub(super) fn add(network: &mut Network, draft: &mut Draft) {
     let addresses = addresses.collect();
     let place = Place::new("--machine", 1);
     let given = Medium { traffic: Traffic::Other, interface: None, addresses, place };
-    network.described = find(network, &given).unwrap_or(0);
+    network.described = find_port(network, &given).unwrap_or(0);
     attach(network, draft, network.described, &given);
     // Certain matches first, so that a guess does not take their port.
     media.sort_by_cached_key(|medium| {
-        (medium.traffic == Traffic::Other, find(network, medium).is_none())
+        (medium.traffic == Traffic::Other, find_port(network, medium).is_none())
     });
     for medium in &media {
         if let Some(interface) = &medium.interface
-            && let Some(why) = interface.unsupported()
+            && let Some(why) = interface.why_unsupported()
         {
             draft.note(&medium.place, &format!("heartbeats on {}", interface.name), why);
             continue;
         }
-        let found = find(network, medium).or_else(|| guess(network, medium, has_vips));
+        let found = find_port(network, medium).or_else(|| guess_port(network, medium, has_vips));
         let further =
             Port { crossover: true, interface: medium.interface.clone(), ..Port::default() };
         let is_known = found.is_some_and(|at| network.ports[at].interface.is_some());
@@ -42,11 +42,11 @@ pub(super) fn add(network: &mut Network, draft: &mut Draft) {
             Ok(at) => {
                 if let Some(interface) = &medium.interface
                     && network.ports[at].interface.is_none()
-                    && !network.ports.iter().any(|port| port.is(interface))
+                    && !network.ports.iter().any(|port| port.is_on_interface(interface))
                 {
                     if has_vips && interface.vlan.is_some() {
                         let why = "the VIPs name no interface: they are put on this VLAN";
-                        draft.guessed(&medium.place, &interface.name, why);
+                        draft.note_guessed(&medium.place, &interface.name, why);
                     }
                     network.ports[at].interface = Some(interface.clone());
                 }
@@ -68,16 +68,17 @@ pub(super) fn add(network: &mut Network, draft: &mut Draft) {
 }
 
 /// The port that has a medium's addresses or its interface.
-fn find(network: &Network, medium: &Medium) -> Option<usize> {
-    let has_address = |port: &Port| medium.addresses.iter().any(|own| port.holds(own.address));
-    let has_name =
-        |port: &Port| medium.interface.as_ref().is_some_and(|interface| port.is(interface));
+fn find_port(network: &Network, medium: &Medium) -> Option<usize> {
+    let has_address = |port: &Port| medium.addresses.iter().any(|own| port.contains(own.address));
+    let has_name = |port: &Port| {
+        medium.interface.as_ref().is_some_and(|interface| port.is_on_interface(interface))
+    };
     let ports = || network.ports.iter();
     ports().position(has_address).or_else(|| ports().position(has_name))
 }
 
-/// A port that nothing distinguishes from a medium.
-fn guess(network: &Network, medium: &Medium, has_vips: bool) -> Option<usize> {
+/// Finds a port whose known properties do not contradict the medium.
+fn guess_port(network: &Network, medium: &Medium, has_vips: bool) -> Option<usize> {
     network.ports.iter().position(|port| {
         let fits = port.interface.is_none() || medium.interface.is_none();
         let is_free = medium.addresses.is_empty() || port.nets.is_empty() && !has_vips;
@@ -88,27 +89,28 @@ fn guess(network: &Network, medium: &Medium, has_vips: bool) -> Option<usize> {
     })
 }
 
+/// Adds a medium's networks, addresses and heartbeats to the port at `at`.
 fn attach(network: &mut Network, draft: &Draft, at: usize, medium: &Medium) {
     let mut used = network.nets();
     let known = used.len();
-    used.extend(draft.vips().filter(|vip| vip.lan != at).map(|vip| Net::host(vip.address)));
+    used.extend(draft.vips().filter(|vip| vip.lan != at).map(|vip| Subnet::host(vip.address)));
     let mut routed = false;
     for v4 in [true, false] {
         let addresses = medium.addresses.iter().map(|own| own.address);
         let addresses: Vec<IpAddr> = addresses.filter(|address| address.is_ipv4() == v4).collect();
-        let mut nets: Vec<Net> = Vec::new();
+        let mut nets: Vec<Subnet> = Vec::new();
         for address in &addresses {
-            if nets.iter().any(|net| net.holds(*address)) {
+            if nets.iter().any(|net| net.contains(*address)) {
                 continue;
             }
-            let net = used[..known].iter().find(|net| net.holds(*address)).copied();
-            let net = net.or_else(|| Net::around(&addresses, &used));
-            let net = net.or_else(|| Net::around(&[*address], &used));
+            let net = used[..known].iter().find(|net| net.contains(*address)).copied();
+            let net = net.or_else(|| Subnet::guess_around(&addresses, &used));
+            let net = net.or_else(|| Subnet::guess_around(&[*address], &used));
             nets.extend(net);
             used.extend(net);
         }
         routed |= nets.len() > 1;
-        nets.retain(|net| network.ports.iter().all(|port| net.avoids(&port.nets)));
+        nets.retain(|net| network.ports.iter().all(|port| net.overlaps_none_of(&port.nets)));
         network.ports[at].nets.append(&mut nets);
     }
     let port = &mut network.ports[at];

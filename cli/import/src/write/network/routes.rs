@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::{Net, Network, Port};
-use crate::model::balancer::Forward;
+use super::{Network, Port, Subnet};
+use crate::model::balancer::ForwardingMethod;
 use crate::model::draft::Draft;
 use crate::model::group::Member;
 use crate::model::network::Route;
@@ -15,7 +15,7 @@ use crate::write::refused::{refusal, validate_nodes};
 pub(super) fn add_gateways(network: &mut Network, draft: &mut Draft, given: Option<IpAddr>) {
     let place = Place::new("--gateway", 1);
     let given =
-        given.map(|via| Route { to: None, via, floating: false, was: via.to_string(), place });
+        given.map(|via| Route { to: None, via, floating: false, label: via.to_string(), place });
     let defaults = draft.routes.extract_if(.., |route| route.to.is_none());
     let defaults: Vec<Route> = given.into_iter().chain(defaults).collect();
     let mut chosen: Vec<(usize, IpAddr)> = Vec::new();
@@ -33,7 +33,7 @@ pub(super) fn add_gateways(network: &mut Network, draft: &mut Draft, given: Opti
                 continue;
             }
         };
-        draft.lost(&route.place, &route.was, &why);
+        draft.note_lost(&route.place, &route.label, &why);
     }
     let guessed = chosen.is_empty();
     if guessed {
@@ -54,10 +54,10 @@ pub(super) fn add_gateways(network: &mut Network, draft: &mut Draft, given: Opti
         add_placeholders(port, &mut network.taken, chosen.is_empty() && at == home);
     }
     let Some(end) = network.ports[home].ends.first() else { return };
-    network.home = end.addresses.first().map(|own| Net::of(own.address, own.prefix));
+    network.home = end.addresses.first().map(|own| Subnet::new(own.address, own.prefix));
     // A gateway in a VIP's network is reachable only from the active node.
     let is_near = |via: &IpAddr| end.addresses.iter().any(|own| own.contains(*via));
-    let free = network.home.and_then(|net| net.free(&network.taken).next());
+    let free = network.home.and_then(|net| net.free_addresses(&network.taken).next());
     network.ping =
         end.gateways.iter().copied().find(is_near).or(free).or(end.gateways.first().copied());
     network.taken.extend(network.ping);
@@ -65,10 +65,10 @@ pub(super) fn add_gateways(network: &mut Network, draft: &mut Draft, given: Opti
 
 /// The LAN on which this address can be the gateway.
 fn gateway_port(network: &Network, draft: &Draft, via: IpAddr) -> Option<usize> {
-    let at = network.ports.iter().position(|port| !port.crossover && port.holds(via))?;
+    let at = network.ports.iter().position(|port| !port.crossover && port.contains(via))?;
     let port = &network.ports[at];
-    let nets = draft.vips().filter_map(|vip| Some(Net::of(vip.address, vip.prefix?)));
-    let is_reached = nets.chain(port.own_network(via)).any(|net| net.takes(via));
+    let nets = draft.vips().filter_map(|vip| Some(Subnet::new(vip.address, vip.prefix?)));
+    let is_reached = nets.chain(port.own_network(via)).any(|net| net.is_host_address(via));
     (is_reached && draft.vips().all(|vip| vip.address != via)).then_some(at)
 }
 
@@ -76,10 +76,12 @@ fn gateway_port(network: &Network, draft: &Draft, via: IpAddr) -> Option<usize> 
 /// that are in other networks.
 fn add_placeholders(port: &mut Port, taken: &mut BTreeSet<IpAddr>, gateway: bool) {
     let own = port.ends.iter().filter_map(|end| end.addresses.first());
-    let nets: Vec<Net> = own.map(|own| Net::of(own.address, own.prefix)).collect();
+    let nets: Vec<Subnet> = own.map(|own| Subnet::new(own.address, own.prefix)).collect();
     // A router between the nodes must exist, even if its network seems full.
-    let any = |net: &Net| net.free(&[net.of.address].into()).next().filter(|_| port.routed);
-    let routers: Vec<_> = nets.iter().map(|net| net.free(taken).next().or(any(net))).collect();
+    let any =
+        |net: &Subnet| net.free_addresses(&[net.of.address].into()).next().filter(|_| port.routed);
+    let routers: Vec<_> =
+        nets.iter().map(|net| net.free_addresses(taken).next().or(any(net))).collect();
     for ((end, own), router) in port.ends.iter_mut().zip(&nets).zip(routers) {
         let Some(router) = router.filter(|_| gateway || port.routed) else { continue };
         taken.insert(router);
@@ -99,7 +101,7 @@ fn add_placeholders(port: &mut Port, taken: &mut BTreeSet<IpAddr>, gateway: bool
 /// Adds each route to the port that reaches its router, if the checker accepts it there.
 pub(crate) fn add_routes(network: &mut Network, draft: &mut Draft) {
     for mut route in std::mem::take(&mut draft.routes) {
-        route.to = route.to.map(|to| Net::of(to.address, to.prefix).base());
+        route.to = route.to.map(|to| Subnet::new(to.address, to.prefix).base());
         let mut known = network.ports.iter().flat_map(|port| &port.routes);
         let same = known.find(|known| known.to == route.to);
         let reaches = |port: &Port| port.own_network(route.via).is_some();
@@ -120,26 +122,27 @@ pub(crate) fn add_routes(network: &mut Network, draft: &mut Draft) {
                 refusal(&why)
             }
         };
-        draft.lost(&route.place, &route.was, &why);
+        draft.note_lost(&route.place, &route.label, &why);
     }
 }
 
+/// Reports that a route no longer moves with the VIPs, if it did.
 fn note_permanent(draft: &mut Draft, route: &Route) {
     if route.floating {
         let why = "this route no longer moves with its group: all nodes have it at all times";
-        draft.note(&route.place, &route.was, why);
+        draft.note(&route.place, &route.label, why);
     }
 }
 
 /// Turns forwarding on between the LANs of a group, if the files show that the old nodes forwarded.
 /// A guess could open an inside network. NAT needs it on the port to its servers.
-pub(crate) fn forward(network: &mut Network, draft: &mut Draft) {
-    let nat = draft.balancers.iter().filter(|balancer| balancer.forward() == Forward::Nat);
+pub(crate) fn enable_forwarding(network: &mut Network, draft: &mut Draft) {
+    let nat = draft.balancers.iter().filter(|balancer| balancer.forward() == ForwardingMethod::Nat);
     for balancer in nat {
         for server in balancer.addresses() {
             let reaches = |port: &Port| {
                 let mut routes = port.routes.iter().filter_map(|route| route.to);
-                port.holds(server) || routes.any(|to| to.contains(server))
+                port.contains(server) || routes.any(|to| to.contains(server))
             };
             if let Some(port) = network.ports.iter_mut().find(|port| reaches(port)) {
                 port.forward.get_or_insert_with(|| balancer.place.clone());
@@ -157,16 +160,16 @@ pub(crate) fn forward(network: &mut Network, draft: &mut Draft) {
             lans.iter().for_each(|lan| network.ports[*lan].forward = Some(place.clone()));
             let why = "it is turned on, without a packet filter or NAT: pass the output of `iptables-save` too";
             if draft.chains.is_empty() {
-                draft.guessed(&group.place, &what, why);
+                draft.note_guessed(&group.place, &what, why);
             }
         } else if lans.iter().any(|lan| network.ports[*lan].forward.is_some()) {
             let why = "it is on only for packets from the servers' LAN, as a balancer's NAT \
                        requires";
-            draft.guessed(&group.place, &what, why);
+            draft.note_guessed(&group.place, &what, why);
         } else {
             let why = "it is off, because the files do not show it: if the old nodes were \
                        routers, set `forward = true` on these ports";
-            draft.guessed(&group.place, &what, why);
+            draft.note_guessed(&group.place, &what, why);
         }
     }
 }

@@ -3,8 +3,8 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::claims::Hold;
-use crate::operator::{Key as Order, Stamp, tag};
+use crate::claims::TenureState;
+use crate::operator::{Key as SettingKey, Stamp, tag};
 use crate::testing;
 use crate::types::GroupId;
 
@@ -12,7 +12,7 @@ fn codec() -> Codec {
     Codec::new(&testing::config(0))
 }
 
-fn core() -> Core {
+fn core() -> HeartbeatCore {
     let view = View {
         epoch: 7,
         members: NodeSet(3),
@@ -20,9 +20,9 @@ fn core() -> Core {
         written_off: NodeSet::EMPTY,
         file: 0x0102,
     };
-    let claim = Claim { hold: Hold::Holding, tenure: 300, over: Some((5, NodeId(1))) };
-    let assigned = Some(Assigned { nodes: NodeSet::only(NodeId(0)), cause: Cause::Failover });
-    let group = GroupLine {
+    let claim = Claim { hold: TenureState::Holding, tenure: 300, over: Some((5, NodeId(1))) };
+    let assigned = Some(Assignment { nodes: NodeSet::only(NodeId(0)), cause: Cause::Failover });
+    let group = GroupEntry {
         tag: tag("www"),
         claim,
         banned: false,
@@ -30,7 +30,7 @@ fn core() -> Core {
         fit: Some(5),
         assigned,
     };
-    Core {
+    HeartbeatCore {
         sender: NodeId(0),
         path: tag("lan"),
         boot: 0x0123_4567_89ab_cdef,
@@ -39,7 +39,7 @@ fn core() -> Core {
         file_hash: 0x1122_3344_5566_7788,
         next: 3,
         ready: true,
-        standing: Standing::Member,
+        standing: SenderState::Member,
         reachable: true,
         health: Health::Yellow,
         mesh: NodeSet(0b10),
@@ -59,7 +59,7 @@ fn core() -> Core {
     }
 }
 
-fn hears() -> Echo {
+fn sample_echo() -> Echo {
     Echo {
         node: NodeId(1),
         boot: 0xfedc_ba98_7654_3210,
@@ -72,7 +72,7 @@ fn hears() -> Echo {
 
 fn register() -> Register {
     let stamp = Stamp { epoch: 299, counter: 4, node: NodeId(1) };
-    Register { key: Order::Standby(NodeId(1)), value: 1, stamp }
+    Register { key: SettingKey::Standby(NodeId(1)), value: 1, stamp }
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -82,7 +82,7 @@ fn hex(bytes: &[u8]) -> String {
 #[test]
 fn known_answer() {
     let frame =
-        codec().seal(&core(), [hears()].into_iter(), [register()].into_iter(), limits::FRAME);
+        codec().seal(&core(), [sample_echo()].into_iter(), [register()].into_iter(), limits::FRAME);
     // Layout version 4. The MAC was computed separately, with Python's hmac.
     let expect = concat!(
         "04",               // version
@@ -118,13 +118,13 @@ fn known_answer() {
 #[test]
 fn round_trip() {
     let frame =
-        codec().seal(&core(), [hears()].into_iter(), [register()].into_iter(), limits::FRAME);
-    let beat = codec().open(&frame).expect("our own");
-    assert_eq!(beat.core, core());
-    assert_eq!(beat.hears, [hears()]);
-    assert_eq!(beat.registers, [register()]);
-    assert_eq!(beat.echo(NodeId(1), BootId(hears().boot)), Some(&hears()));
-    assert_eq!(beat.echo(NodeId(1), BootId(1)), None);
+        codec().seal(&core(), [sample_echo()].into_iter(), [register()].into_iter(), limits::FRAME);
+    let heartbeat = codec().open(&frame).expect("our own");
+    assert_eq!(heartbeat.core, core());
+    assert_eq!(heartbeat.hears, [sample_echo()]);
+    assert_eq!(heartbeat.registers, [register()]);
+    assert_eq!(heartbeat.echo(NodeId(1), BootId(sample_echo().boot)), Some(&sample_echo()));
+    assert_eq!(heartbeat.echo(NodeId(1), BootId(1)), None);
 }
 
 #[test]
@@ -136,38 +136,39 @@ fn either_key_opens_and_the_first_signs() {
         config.keys = keys.iter().cloned().collect();
         Codec::new(&config)
     };
-    let [only_old, both, turned, only_new] =
+    let [only_old, both, swapped, only_new] =
         [&[old.clone()][..], &[old.clone(), new.clone()], &[new.clone(), old], &[new]].map(with);
     let seal = |codec: &Codec| codec.seal(&core(), [].into_iter(), [].into_iter(), limits::FRAME);
     assert!(both.open(&seal(&only_old)).is_ok() && only_old.open(&seal(&both)).is_ok());
-    assert!(both.open(&seal(&turned)).is_ok() && turned.open(&seal(&both)).is_ok());
-    assert!(turned.open(&seal(&only_new)).is_ok() && only_new.open(&seal(&turned)).is_ok());
+    assert!(both.open(&seal(&swapped)).is_ok() && swapped.open(&seal(&both)).is_ok());
+    assert!(swapped.open(&seal(&only_new)).is_ok() && only_new.open(&seal(&swapped)).is_ok());
     assert_eq!(only_new.open(&seal(&only_old)), Err(Reject::Forged));
 }
 
 #[test]
-fn a_narrow_budget_carries_the_first_echo_and_no_more() {
+fn narrow_budget_still_carries_an_echo() {
     let budget = floor(1, 1);
     let frame =
-        codec().seal(&core(), [hears(); 5].into_iter(), [register(); 5].into_iter(), budget);
+        codec().seal(&core(), [sample_echo(); 5].into_iter(), [register(); 5].into_iter(), budget);
     assert!(frame.len() <= budget);
-    let beat = codec().open(&frame).expect("our own");
-    assert!(!beat.hears.is_empty());
+    let heartbeat = codec().open(&frame).expect("our own");
+    assert!(!heartbeat.hears.is_empty());
 }
 
 #[test]
-fn the_floor_holds_for_the_largest_values() {
-    let most = COUNT_LIMIT - 1;
+fn worst_case_sizes_match_the_largest_values() {
+    let largest = COUNT_LIMIT - 1;
     let view = View {
-        epoch: most,
+        epoch: largest,
         members: NodeSet(u32::MAX),
         coordinator: NodeId(31),
         written_off: NodeSet(u32::MAX),
         file: u32::MAX,
     };
-    let claim = Claim { hold: Hold::Released, tenure: most, over: Some((most, NodeId(31))) };
-    let assigned = Some(Assigned { nodes: NodeSet(u32::MAX), cause: Cause::Health });
-    let group = GroupLine {
+    let claim =
+        Claim { hold: TenureState::Released, tenure: largest, over: Some((largest, NodeId(31))) };
+    let assigned = Some(Assignment { nodes: NodeSet(u32::MAX), cause: Cause::Health });
+    let group = GroupEntry {
         tag: u32::MAX,
         claim,
         banned: true,
@@ -175,12 +176,12 @@ fn the_floor_holds_for_the_largest_values() {
         fit: Some(i16::MAX),
         assigned,
     };
-    let core = Core {
+    let core = HeartbeatCore {
         sender: NodeId(31),
-        uptime: most,
-        seq: most,
+        uptime: largest,
+        seq: largest,
         next: u32::MAX,
-        standing: Standing::Refused,
+        standing: SenderState::Refused,
         mesh: NodeSet(u32::MAX),
         declared_dead: NodeSet(u32::MAX),
         outstanding: NodeSet(u32::MAX),
@@ -188,7 +189,7 @@ fn the_floor_holds_for_the_largest_values() {
         bound: u32::MAX,
         view: Some(view),
         ballot: Some(view),
-        epoch: most,
+        epoch: largest,
         plan: u32::MAX,
         disk: Disk::Holds(u32::MAX),
         groups: [group; limits::GROUPS].into_iter().collect(),
@@ -196,31 +197,34 @@ fn the_floor_holds_for_the_largest_values() {
     };
     let echo = Echo {
         node: NodeId(31),
-        heard: most,
-        granted: most,
+        heard: largest,
+        granted: largest,
         paths: u8::MAX,
         acceptance: Acceptance::Refused,
-        ..hears()
+        ..sample_echo()
     };
-    let wish = Register {
-        key: Order::Cleanup(u32::MAX),
+    let setting = Register {
+        key: SettingKey::Cleanup(u32::MAX),
         value: u32::MAX,
-        stamp: Stamp { epoch: most, counter: u32::MAX, node: NodeId(31) },
+        stamp: Stamp { epoch: largest, counter: u32::MAX, node: NodeId(31) },
     };
     let mut bytes = [0; limits::HEARTBEAT];
     let mut size = |value: &dyn Fn(&mut [u8]) -> usize| value(&mut bytes);
-    assert_eq!(size(&|b| postcard::to_slice(&echo, b).expect("fits").len()), HEARS);
-    assert_eq!(size(&|b| postcard::to_slice(&group, b).expect("fits").len()), GROUP);
-    assert_eq!(size(&|b| postcard::to_slice(&wish, b).expect("fits").len()), REGISTER);
+    assert_eq!(size(&|buffer| postcard::to_slice(&echo, buffer).expect("fits").len()), ECHO_BYTES);
     assert_eq!(
-        size(&|b| postcard::to_slice(&core, b).expect("fits").len()),
-        CORE + limits::GROUPS * GROUP
+        size(&|buffer| postcard::to_slice(&group, buffer).expect("fits").len()),
+        GROUP_BYTES
+    );
+    assert_eq!(size(&|buffer| postcard::to_slice(&setting, buffer).expect("fits").len()), REGISTER);
+    assert_eq!(
+        size(&|buffer| postcard::to_slice(&core, buffer).expect("fits").len()),
+        CORE_BYTES + limits::GROUPS * GROUP_BYTES
     );
     // This budget carries them all. With one byte less, the last one is missing.
     let all = floor(limits::GROUPS, 31);
     let seal = |budget| codec().seal(&core, [echo; 31].into_iter(), [].into_iter(), budget);
     assert_eq!(seal(all).len(), all);
-    assert_eq!(seal(all - 1).len(), all - HEARS);
+    assert_eq!(seal(all - 1).len(), all - ECHO_BYTES);
 }
 
 #[test]
@@ -234,28 +238,28 @@ fn authentic_bodies_out_of_range_are_malformed() {
             file: 1,
         })
     };
-    let line = |change: &dyn Fn(&mut GroupLine)| {
+    let line = |change: &dyn Fn(&mut GroupEntry)| {
         let mut core = core();
         change(&mut core.groups[0]);
         core
     };
     let wrong = [
-        Core { sender: NodeId(2), ..core() },
-        Core { seq: 0, ..core() },
-        Core { seq: COUNT_LIMIT, ..core() },
-        Core { uptime: COUNT_LIMIT, ..core() },
-        Core { epoch: u64::MAX, ..core() },
-        Core { view: view(0, 3, 0), ..core() },
-        Core { view: view(1, 4, 2), ..core() },
-        Core { view: view(1, 2, 1), ..core() },
-        Core { view: view(1, 1, 1), ..core() },
-        Core { view: None, ..core() },
-        Core { standing: Standing::Ready, ..core() },
-        Core { ballot: view(COUNT_LIMIT, 3, 0), ..core() },
-        Core { mesh: NodeSet(0b100), ..core() },
-        Core { declared_dead: NodeSet(0b001), ..core() },
-        Core { outstanding: NodeSet(0b100), ..core() },
-        Core {
+        HeartbeatCore { sender: NodeId(2), ..core() },
+        HeartbeatCore { seq: 0, ..core() },
+        HeartbeatCore { seq: COUNT_LIMIT, ..core() },
+        HeartbeatCore { uptime: COUNT_LIMIT, ..core() },
+        HeartbeatCore { epoch: u64::MAX, ..core() },
+        HeartbeatCore { view: view(0, 3, 0), ..core() },
+        HeartbeatCore { view: view(1, 4, 2), ..core() },
+        HeartbeatCore { view: view(1, 2, 1), ..core() },
+        HeartbeatCore { view: view(1, 1, 1), ..core() },
+        HeartbeatCore { view: None, ..core() },
+        HeartbeatCore { standing: SenderState::Ready, ..core() },
+        HeartbeatCore { ballot: view(COUNT_LIMIT, 3, 0), ..core() },
+        HeartbeatCore { mesh: NodeSet(0b100), ..core() },
+        HeartbeatCore { declared_dead: NodeSet(0b001), ..core() },
+        HeartbeatCore { outstanding: NodeSet(0b100), ..core() },
+        HeartbeatCore {
             view: view(1, 3, 0).map(|view| View { written_off: NodeSet(0b010), ..view }),
             ..core()
         },
@@ -264,7 +268,8 @@ fn authentic_bodies_out_of_range_are_malformed() {
         line(&|line| line.claim.over = Some((1, NodeId(32)))),
         line(&|line| line.claim.over = Some((300, NodeId(1)))),
         line(&|line| {
-            line.assigned = Some(Assigned { nodes: NodeSet::only(NodeId(9)), cause: Cause::Move });
+            line.assigned =
+                Some(Assignment { nodes: NodeSet::only(NodeId(9)), cause: Cause::Move });
         }),
     ];
     for core in wrong {
@@ -272,9 +277,9 @@ fn authentic_bodies_out_of_range_are_malformed() {
         assert_eq!(codec().open(&frame), Err(Reject::Malformed), "{core:?}");
     }
     let echoes = [
-        Echo { node: NodeId(2), ..hears() },
-        Echo { heard: COUNT_LIMIT, ..hears() },
-        Echo { granted: 999, ..hears() },
+        Echo { node: NodeId(2), ..sample_echo() },
+        Echo { heard: COUNT_LIMIT, ..sample_echo() },
+        Echo { granted: 999, ..sample_echo() },
     ];
     for echo in echoes {
         let frame = codec().seal(&core(), [echo].into_iter(), [].into_iter(), limits::FRAME);
@@ -306,45 +311,45 @@ fn sign(body: &[u8]) -> Frame {
     let mut bytes = vec![VERSION];
     bytes.extend(config.cluster_id.to_le_bytes());
     bytes.extend(body);
-    let mac = keyed(&config.keys[0]).chain_update(&bytes).finalize().into_bytes();
+    let mac = hmac_with_key(&config.keys[0]).chain_update(&bytes).finalize().into_bytes();
     bytes.extend(&mac[..MAC]);
     Frame::from_slice(&bytes).expect("short")
 }
 
 proptest! {
     #[test]
-    fn any_bytes_are_an_error_or_a_beat(bytes in prop::collection::vec(any::<u8>(), 0..1100)) {
+    fn random_bytes_are_rejected(bytes in prop::collection::vec(any::<u8>(), 0..1100)) {
         prop_assert!(codec().open(&bytes).is_err());
     }
 
     #[test]
-    fn authentic_nonsense_is_an_error_or_a_valid_beat(body in prop::collection::vec(any::<u8>(), 0..900)) {
-        if let Ok(beat) = codec().open(&sign(&body)) {
-            prop_assert!(codec().valid(&beat));
+    fn signed_random_body_is_rejected_or_valid(body in prop::collection::vec(any::<u8>(), 0..900)) {
+        if let Ok(heartbeat) = codec().open(&sign(&body)) {
+            prop_assert!(codec().is_valid(&heartbeat));
         }
     }
 
     #[test]
-    fn authentic_mutants_are_an_error_or_a_valid_beat(at in 0usize..100, byte in any::<u8>(), cut in 0usize..100) {
-        let frame = codec().seal(&core(), [hears()].into_iter(), [register()].into_iter(), limits::FRAME);
+    fn signed_mutated_body_is_rejected_or_valid(at in 0usize..100, byte in any::<u8>(), cut in 0usize..100) {
+        let frame = codec().seal(&core(), [sample_echo()].into_iter(), [register()].into_iter(), limits::FRAME);
         let mut body = frame[HEADER..frame.len() - MAC].to_vec();
         let at = at % body.len();
         body[at] = byte;
         body.truncate(cut.max(1));
-        if let Ok(beat) = codec().open(&sign(&body)) {
-            prop_assert!(codec().valid(&beat));
+        if let Ok(heartbeat) = codec().open(&sign(&body)) {
+            prop_assert!(codec().is_valid(&heartbeat));
         }
     }
 
     #[test]
-    fn what_is_sealed_is_opened(seq in 1..COUNT_LIMIT, boot in any::<u64>(), heard in 0..COUNT_LIMIT, echoes in 0usize..4, settings in 0usize..4, budget in floor(1, 1)..limits::FRAME) {
-        let core = Core { seq, boot, ..core() };
-        let echo = Echo { heard, granted: heard / 2, boot, ..hears() };
+    fn heartbeat_round_trip_within_any_budget(seq in 1..COUNT_LIMIT, boot in any::<u64>(), heard in 0..COUNT_LIMIT, echoes in 0usize..4, settings in 0usize..4, budget in floor(1, 1)..limits::FRAME) {
+        let core = HeartbeatCore { seq, boot, ..core() };
+        let echo = Echo { heard, granted: heard / 2, boot, ..sample_echo() };
         let frame = codec().seal(&core, core::iter::repeat_n(echo, echoes), core::iter::repeat_n(register(), settings), budget);
         prop_assert!(frame.len() <= budget);
-        let beat = codec().open(&frame).expect("our own");
-        prop_assert_eq!(beat.core, core);
-        prop_assert!(beat.hears.iter().all(|other| *other == echo) && beat.hears.len() <= echoes);
-        prop_assert!(echoes == 0 || !beat.hears.is_empty());
+        let heartbeat = codec().open(&frame).expect("our own");
+        prop_assert_eq!(heartbeat.core, core);
+        prop_assert!(heartbeat.hears.iter().all(|other| *other == echo) && heartbeat.hears.len() <= echoes);
+        prop_assert!(echoes == 0 || !heartbeat.hears.is_empty());
     }
 }

@@ -7,29 +7,29 @@
 use core::mem::discriminant;
 
 use super::Engine;
-use super::outbox::Queued;
+use super::outbox::QueuedEffect;
 use crate::config::Config;
 use crate::limits;
 use crate::membership::Authority;
 use crate::surface::{Event, MemberState, Reject};
 use crate::types::{BootId, GroupId, NodeId, NodeSet, Now};
 use crate::unhashed::Unhashed;
-use crate::witness::{Answer, Client, Holder, Reach, Word};
+use crate::witness::{Answer, Client, GrantHolder, WitnessReachability, WitnessVerdict};
 
 /// The witness of this cluster, and what was logged about it.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Witness {
     client: Client,
     asked_at: Now,
-    logged: Unhashed<Logged>,
+    logged: Unhashed<WitnessLogState>,
 }
 
 /// What was logged about the witness.
 #[derive(Clone, Debug, Default)]
-struct Logged {
+struct WitnessLogState {
     answers: Option<bool>,
     /// The newest logged answer.
-    reported: Option<(Word, Option<Holder>, Now)>,
+    reported: Option<(WitnessVerdict, Option<GrantHolder>, Now)>,
     rejected: Option<Now>,
     /// While round trips are too long: when that began, and the latest round-trip time.
     slow: Option<(Now, Now)>,
@@ -47,7 +47,7 @@ impl Witness {
     }
 
     /// Sets how long a grant lasts from now on.
-    pub(super) fn wait(&mut self, wait: Now) {
+    pub(super) fn set_wait(&mut self, wait: Now) {
         self.client.set_wait(wait);
     }
 }
@@ -58,17 +58,17 @@ impl Engine {
     /// # Errors
     /// The reason why they changed nothing. Counted in [`Engine::counters`].
     pub fn handle_witness(&mut self, now: Now, bytes: &[u8]) -> Result<(), Reject> {
-        self.enter(now);
-        let result = self.hear_witness(now, bytes);
+        self.begin_input(now);
+        let result = self.accept_witness_answer(now, bytes);
         if let Err(reject) = result {
             self.rejects.counters.count(reject);
-            self.report_witness(now, reject);
+            self.log_witness_reject(now, reject);
         } else if let Some(reading) = self.witness().and_then(Client::reading) {
             self.compare_clocks(None, reading);
-            self.hear_witness_records();
+            self.receive_witness_records();
             self.record_round_trip(now, now - reading.asked);
         }
-        self.decide(now);
+        self.finish_input(now);
         result
     }
 
@@ -99,14 +99,14 @@ impl Engine {
         let Some(witness) = &mut self.witness else {
             return;
         };
-        self.outbox.push(Queued::Ask);
+        self.outbox.push(QueuedEffect::Ask);
         witness.asked_at = now;
         let client = &witness.client;
         let (answers, silent) = match client.reach(now) {
-            Reach::Since(_) => (true, None),
-            Reach::LostSince(at) => (false, Some(now - at)),
-            Reach::Never if now - self.began <= client.timeout() => return,
-            Reach::Never => (false, None),
+            WitnessReachability::Since(_) => (true, None),
+            WitnessReachability::LostSince(at) => (false, Some(now - at)),
+            WitnessReachability::Never if now - self.began <= client.timeout() => return,
+            WitnessReachability::Never => (false, None),
         };
         if witness.logged.answers.replace(answers) != Some(answers) {
             self.outbox.log(Event::Witness { yes: answers, silent });
@@ -114,15 +114,15 @@ impl Engine {
     }
 
     /// When to ask again between two keepalives, because frozen writes wait for the answer.
-    pub(super) fn extra_question(&self) -> Option<Now> {
+    pub(super) fn extra_question_at(&self) -> Option<Now> {
         let witness = self.witness.as_ref().filter(|_| self.is_witness_awaited())?;
         Some(witness.asked_at + self.config.timing.keepalive / limits::EXTRA_HEARTBEATS)
     }
 
     /// Encodes the question that goes out now.
-    pub(super) fn question(&mut self) -> crate::witness::WitnessFrame {
+    pub(super) fn encode_question(&mut self) -> crate::witness::WitnessFrame {
         let now = self.schedule.now;
-        let side = self.side(self.schedule.now);
+        let side = self.side_for_witness(self.schedule.now);
         let requests = self.witness_requests();
         match &mut self.witness {
             Some(witness) => witness.client.ask_with(now, side, requests),
@@ -134,33 +134,39 @@ impl Engine {
     /// lease, if they have exactly half of the votes. A holder asks as soon as the others' grants
     /// stop, a taker when enough of the others are dead. A side that cannot serve
     /// leaves the witness to the others.
-    fn side(&self, now: Now) -> NodeSet {
-        let renews = |node: &NodeId| self.config.votes[node.index()] > 0 && self.renews(now, *node);
-        let renewing: NodeSet = self.fellows().iter().filter(renews).collect();
+    fn side_for_witness(&self, now: Now) -> NodeSet {
+        let is_renewing = |node: &NodeId| {
+            self.config.votes[node.index()] > 0 && self.is_renewing_lease(now, *node)
+        };
+        let renewing: NodeSet = self.other_members().iter().filter(is_renewing).collect();
         let side = renewing.with(self.config.me);
         // Nodes that were written off may boot elsewhere and ask as well.
         let cluster = self.electorate_without(NodeSet::EMPTY);
         let alive = self.mesh().with(self.config.me);
         // A half that has no common view yet needs the vote to form one.
-        let half: NodeSet =
-            self.views.half().iter().filter(|node| self.config.votes[node.index()] > 0).collect();
+        let half: NodeSet = self
+            .views
+            .arbiter_half()
+            .iter()
+            .filter(|node| self.config.votes[node.index()] > 0)
+            .collect();
         let half = half.with(self.config.me);
-        let is_forming =
-            half.len() > 1 && !(self.holds_any() && cluster.authority(side) == Authority::Asks);
+        let is_forming = half.len() > 1
+            && !(self.holds_any() && cluster.authority(side) == Authority::NeedsArbiter);
         let side = if is_forming { half } else { side };
-        let wants = self.hears_witness(now)
+        let wants_vote = self.witness_answered_recently(now)
             && match self.views.role() {
                 MemberState::Member | MemberState::Observer if is_forming => true,
                 MemberState::Member | MemberState::Leaving if self.holds_any() => true,
                 // The nodes that this one hears may not all hear each other.
                 MemberState::Member if side.len() > 1 && side == self.members() => true,
-                MemberState::Member => cluster.authority(alive) != Authority::Own,
+                MemberState::Member => cluster.authority(alive) != Authority::HasQuorum,
                 MemberState::Observer => {
-                    self.views.has_waited() && cluster.authority(alive) != Authority::Own
+                    self.views.has_waited() && cluster.authority(alive) != Authority::HasQuorum
                 }
                 MemberState::Leaving | MemberState::Left | MemberState::Refused => false,
             };
-        if wants && !self.abstains() && cluster.authority(side) == Authority::Asks {
+        if wants_vote && !self.abstains() && cluster.authority(side) == Authority::NeedsArbiter {
             side
         } else {
             NodeSet::EMPTY
@@ -171,25 +177,26 @@ impl Engine {
     /// group needs it.
     pub(super) fn misses_witness_vote(&self, id: GroupId) -> bool {
         let now = self.schedule.now;
-        let is_leased = |node: NodeId| self.reported(node).is_some_and(|report| report.leased);
+        let is_leased = |node: NodeId| self.peer_report(node).is_some_and(|report| report.leased);
         // If the witness is down, the others' leases have ended by then, and their reports say so.
         let timeout = self.config.timing.lease + self.config.timing.deadtime;
         let is_silent = |client: &Client| client.newest().is_none_or(|(_, at)| now > at + timeout);
         self.witness().is_some_and(is_silent)
             && !self.is_clone(id)
             && !self.holds_lease(now)
-            && self.electorate().authority(self.members()) == Authority::Asks
-            && self.fellows().iter().any(is_leased)
+            && self.electorate().authority(self.members()) == Authority::NeedsArbiter
+            && self.other_members().iter().any(is_leased)
     }
 
     /// Whether the witness answered within a lease. A node that cannot receive a vote must not take
     /// it away from the others.
-    fn hears_witness(&self, now: Now) -> bool {
+    fn witness_answered_recently(&self, now: Now) -> bool {
         let newest = self.witness().and_then(Client::newest);
         newest.is_some_and(|(_, at)| now <= at + self.config.timing.lease)
     }
 
-    fn hear_witness(&mut self, now: Now, bytes: &[u8]) -> Result<(), Reject> {
+    /// Checks and logs an answer of the witness, and records its grant for the lease stage.
+    fn accept_witness_answer(&mut self, now: Now, bytes: &[u8]) -> Result<(), Reject> {
         // Without a witness, nothing is accepted.
         let witness = self.witness.as_mut().ok_or(Reject::OtherCluster)?;
         let heard = witness.client.hear(now, bytes)?;
@@ -198,7 +205,7 @@ impl Engine {
         }
         self.log_witness_answer(now);
         if let Some(sent) = heard.granted {
-            self.lease.word = Some((sent, heard.side));
+            self.lease.witness_grant = Some((sent, heard.side));
         }
         Ok(())
     }
@@ -213,30 +220,30 @@ impl Engine {
             return;
         };
         let Answer { word, holder, .. } = answer;
-        let wanted = !answer.side.is_empty();
-        let worth_a_line = match word {
-            Word::Idle | Word::Unproven => false,
-            Word::HoldingOff(_) => wanted,
-            Word::Granted | Word::Taken | Word::WaitTooLong => true,
+        let was_requested = !answer.side.is_empty();
+        let is_worth_logging = match word {
+            WitnessVerdict::Idle | WitnessVerdict::Unproven => false,
+            WitnessVerdict::HoldingOff(_) => was_requested,
+            WitnessVerdict::Granted | WitnessVerdict::Taken | WitnessVerdict::WaitTooLong => true,
         };
-        if !worth_a_line {
+        if !is_worth_logging {
             return;
         }
-        let node = |holder: Option<Holder>| holder.map(|holder| holder.node);
+        let node = |holder: Option<GrantHolder>| holder.map(|holder| holder.node);
         let before = witness.logged.reported.replace((word, holder, now));
-        let news = before.is_none_or(|(old, by, at)| {
+        let is_new = before.is_none_or(|(old, by, at)| {
             discriminant(&old) != discriminant(&word)
                 || node(by) != node(holder)
                 || now - at > limits::REJECT_LOG
         });
-        if news {
+        if is_new {
             self.outbox.log(Event::WitnessAnswered { word, holder });
         }
     }
 
     /// Logs that answers are rejected, at most once per [`limits::REJECT_LOG`]. Duplicated and late
     /// answers are normal on networks and are not logged.
-    fn report_witness(&mut self, now: Now, reject: Reject) {
+    fn log_witness_reject(&mut self, now: Now, reject: Reject) {
         let harmless = matches!(reject, Reject::Replayed | Reject::Stale);
         let Some(witness) = self.witness.as_mut().filter(|_| !harmless) else {
             return;

@@ -6,7 +6,7 @@
 //! plan.
 
 use super::Engine;
-use crate::group::{BanCause, Member};
+use crate::group::{BanCause, ResourceState};
 use crate::limits;
 use crate::schedule::Timer;
 use crate::surface::{Event, MemberState, Phase};
@@ -16,17 +16,18 @@ impl Engine {
     /// Records that a cluster file or the files of a resource were replaced. Earlier
     /// failures say nothing about the new files, so their counts and bans end.
     pub fn handle_new_files(&mut self, now: Now) {
-        self.enter(now);
+        self.begin_input(now);
         self.forget_failures();
-        self.decide(now);
+        self.finish_input(now);
     }
 
+    /// Resets all fail counts, and lifts all bans except those for address conflicts.
     pub(super) fn forget_failures(&mut self) {
         for id in self.config.group_ids() {
             let group = &mut self.groups[id.index()];
             group.failures = 0;
             group.retries = 0;
-            if group.banned_for != BanCause::Taken {
+            if group.banned_for != BanCause::AddressConflict {
                 self.unban(id);
             }
         }
@@ -37,24 +38,24 @@ impl Engine {
         let timeout = self.config.groups[id.index()].failure_timeout;
         let until = now + timeout;
         let group = &mut self.groups[id.index()];
-        let news = group.banned_until.is_none();
+        let is_new = group.banned_until.is_none();
         if now >= group.banned_at + timeout {
             group.retries = 0;
         }
         group.banned_until = Some(until);
         group.banned_for = BanCause::Failure;
         group.banned_at = now;
-        if news {
+        if is_new {
             self.outbox.log(Event::Banned { group: id, until: Some(until) });
         }
         self.schedule.set(Timer::Run, until);
-        self.changed();
+        self.note_change();
     }
 
     pub(super) fn unban(&mut self, id: GroupId) {
         if self.groups[id.index()].banned_until.take().is_some() {
             self.outbox.log(Event::Banned { group: id, until: None });
-            self.changed();
+            self.note_change();
         }
     }
 
@@ -62,23 +63,26 @@ impl Engine {
     pub(super) fn expire_bans(&mut self, now: Now, id: GroupId) {
         let file = &self.config.groups[id.index()];
         let cleanup = self.registers.cleanup(id);
-        let is_down = file.members.iter().any(|it| self.resources[it.index()] == Member::Failed);
+        let is_down = file
+            .members
+            .iter()
+            .any(|member| self.resources[member.index()] == ResourceState::Failed);
         let group = &mut self.groups[id.index()];
-        // The back-off before a restart is no time without a failure.
+        // The back-off before a restart does not count as time without a failure.
         if is_down && group.failures > 0 {
             group.failed_at = now;
         }
-        let cleaned = cleanup > group.cleaned;
+        let is_cleaned_up = cleanup > group.cleaned;
         group.cleaned = cleanup.max(group.cleaned);
-        let forgotten = group.failures > 0 && now >= group.failed_at + file.failure_timeout;
-        if cleaned || forgotten {
+        let has_timed_out = group.failures > 0 && now >= group.failed_at + file.failure_timeout;
+        if is_cleaned_up || has_timed_out {
             group.failures = 0;
         } else if group.failures > 0 {
             self.schedule.set(Timer::Run, group.failed_at + file.failure_timeout);
         }
         let until = group.banned_until;
         let cause = group.banned_for;
-        if cleaned {
+        if is_cleaned_up {
             group.retries = 0;
             self.unblock(now, id);
         }
@@ -86,7 +90,10 @@ impl Engine {
             return;
         };
         // If no other node can run it, it starts here and waits for the address.
-        if cleaned || now >= until || (cause == BanCause::Taken && self.is_unplaced(id)) {
+        if is_cleaned_up
+            || now >= until
+            || (cause == BanCause::AddressConflict && self.is_unplaced(id))
+        {
             return self.unban(id);
         }
         match self.retry_at(id) {
@@ -95,17 +102,17 @@ impl Engine {
                 group.banned_until = None;
                 group.retries = group.retries.saturating_add(1);
                 self.outbox.log(Event::Retrying { group: id, attempt: group.retries });
-                self.changed();
+                self.note_change();
             }
             at => self.schedule.set(Timer::Run, at.map_or(until, |at| at.min(until))),
         }
     }
 
-    /// When a banned group is tried here again. `None` while the ban is of use.
+    /// When a banned group is tried here again. `None` if no retry is planned.
     pub(super) fn retry_at(&self, id: GroupId) -> Option<Now> {
         let group = &self.groups[id.index()];
         let is_down = |id: GroupId| self.is_unplaced(id) && !self.is_pinned(id);
-        let due = group.banned_for != BanCause::Taken
+        let may_retry = group.banned_for != BanCause::AddressConflict
             && group.phase == Phase::Idle
             && self.role() == MemberState::Member
             && !self.registers.standby(self.config.me)
@@ -113,7 +120,7 @@ impl Engine {
             && self.config.needs_retry(id, is_down);
         let back_off =
             limits::RETRY_FIRST.saturating_mul(2u32.saturating_pow(group.retries.into()));
-        due.then(|| group.banned_at + back_off.min(limits::RETRY_LONGEST))
+        may_retry.then(|| group.banned_at + back_off.min(limits::RETRY_LONGEST))
     }
 
     /// Whether the plan has no node for a group, or there is no new plan because this node

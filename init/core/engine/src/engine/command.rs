@@ -14,68 +14,69 @@ impl Engine {
     /// # Errors
     /// The reason for the refusal. Nothing has changed then.
     pub fn handle_command(&mut self, now: Now, command: Command) -> Result<Ack, Refusal> {
-        self.enter(now);
-        let taken = self.take(now, command);
-        if taken.is_ok() {
+        self.begin_input(now);
+        let result = self.apply_command(now, command);
+        if result.is_ok() {
             self.outbox.log(Event::Commanded { command });
-            self.changed();
+            self.note_change();
         }
-        self.decide(now);
-        let agreed = self.fellows().both(self.mesh()).with(self.config.me);
+        self.finish_input(now);
+        let receivers = self.other_members().both(self.mesh()).with(self.config.me);
         let ack = Ack {
-            nodes: u8::try_from(agreed.len()).unwrap_or(u8::MAX),
+            nodes: u8::try_from(receivers.len()).unwrap_or(u8::MAX),
             disks: match command {
                 // These end with this incarnation, so no disk keeps them.
                 Command::TakeoverAnyway | Command::Shrink | Command::Leave => NodeSet::EMPTY,
-                _ => agreed.iter().filter(|node| self.will_keep(*node)).collect(),
+                _ => receivers.iter().filter(|node| self.has_working_disk(*node)).collect(),
             },
         };
-        taken.map(|()| ack)
+        result.map(|()| ack)
     }
 
     /// Writes an operator's command into its register, newer than any known one.
-    pub(super) fn order(&mut self, key: Key, value: u32) {
+    pub(super) fn write_setting(&mut self, key: Key, value: u32) {
         self.registers.write(key, value, self.views.epoch(), self.config.me);
     }
 
-    fn take(&mut self, now: Now, command: Command) -> Result<(), Refusal> {
+    /// Checks a command, and carries it out or stores it as a setting.
+    fn apply_command(&mut self, now: Now, command: Command) -> Result<(), Refusal> {
         let me = self.config.me;
         match command {
             Command::Standby(node, on) => {
-                self.known_node(node)?;
-                if on && self.is_frozen() {
+                self.check_node_exists(node)?;
+                if on && self.has_mixed_files() {
                     return Err(Refusal::Frozen);
                 }
-                self.order(Key::Standby(node), u32::from(on));
+                self.write_setting(Key::Standby(node), u32::from(on));
                 if !on && self.registers.quarantined(node) {
-                    self.order(Key::Quarantine(node), 0);
+                    self.write_setting(Key::Quarantine(node), 0);
                 }
             }
             Command::Maintenance(on) => {
-                self.order(Key::Maintenance, u32::from(on));
+                self.write_setting(Key::Maintenance, u32::from(on));
             }
             Command::Manage(group, on) => {
-                self.known_group(group)?;
+                self.check_group_exists(group)?;
                 let key = Key::Unmanaged(self.registers.tag(group));
-                self.order(key, u32::from(!on));
+                self.write_setting(key, u32::from(!on));
             }
             Command::Move(group, node, once) => {
-                self.known_node(node)?;
-                self.known_group(group)?;
-                self.may_move(group, node)?;
+                self.check_node_exists(node)?;
+                self.check_group_exists(group)?;
+                self.check_move(group, node)?;
                 // Newer than every tenure, so that the command outdates the present one.
                 self.views.next_epoch();
                 let key = Key::Prefer(self.registers.tag(group));
-                self.order(key, u32::from(node.0) | if once { ONCE } else { 0 });
+                self.write_setting(key, u32::from(node.0) | if once { ONCE } else { 0 });
             }
             Command::Cleanup(group) => {
-                self.known_group(group)?;
-                self.order(Key::Cleanup(self.registers.tag(group)), 0);
+                self.check_group_exists(group)?;
+                self.write_setting(Key::Cleanup(self.registers.tag(group)), 0);
             }
             Command::TakeoverAnyway => {
-                let all = self.counted();
+                let all = self.counted_nodes();
                 let heard = self.mesh().iter().filter_map(|node| {
-                    let incarnation = self.alive(node)?;
+                    let incarnation = self.live_incarnation(node)?;
                     Some(incarnation.reported.mesh.with(node))
                 });
                 let heard = heard.fold(NodeSet::only(me), NodeSet::union);
@@ -89,15 +90,15 @@ impl Engine {
                 self.views.declare_dead(silent);
                 for node in silent.iter() {
                     self.grants.prove_gone(now, node, Gone::DeclaredDead);
-                    if self.fences() {
+                    if self.uses_fencing() {
                         // Otherwise the right ends by itself.
                         self.end_lending(node);
                     }
                 }
             }
-            Command::Mark(tag, on) => self.mark(tag, on)?,
+            Command::Mark(tag, on) => self.set_mark(tag, on)?,
             Command::Shrink => self.shrink(now)?,
-            Command::Adopt(hash) => self.want_file(hash)?,
+            Command::Adopt(hash) => self.request_file(hash)?,
             Command::Leave => self.views.begin_leaving(now),
         }
         Ok(())
@@ -108,33 +109,34 @@ impl Engine {
         self.registers.marks().map(|(_, tag)| tag)
     }
 
-    fn mark(&mut self, tag: u32, on: bool) -> Result<(), Refusal> {
-        let place = |engine: &Engine| engine.registers.marks().find(|(_, set)| *set == tag);
-        if on && place(self).is_none() {
-            self.order(self.registers.place_for(tag).ok_or(Refusal::Full)?, tag);
+    /// Sets or clears the mark with this tag.
+    fn set_mark(&mut self, tag: u32, on: bool) -> Result<(), Refusal> {
+        let find_mark = |engine: &Engine| engine.registers.marks().find(|(_, set)| *set == tag);
+        if on && find_mark(self).is_none() {
+            self.write_setting(self.registers.free_key_for_mark(tag).ok_or(Refusal::Full)?, tag);
         }
         // After a network partition, a mark can be in two places.
         for _ in 0..crate::limits::MARKS {
-            let Some((key, _)) = place(self).filter(|_| !on) else { break };
-            self.order(key, 0);
+            let Some((key, _)) = find_mark(self).filter(|_| !on) else { break };
+            self.write_setting(key, 0);
         }
         Ok(())
     }
 
-    fn known_node(&self, node: NodeId) -> Result<(), Refusal> {
+    fn check_node_exists(&self, node: NodeId) -> Result<(), Refusal> {
         if node.index() < self.config.nodes.len() { Ok(()) } else { Err(Refusal::Unknown) }
     }
 
-    fn known_group(&self, group: GroupId) -> Result<(), Refusal> {
+    fn check_group_exists(&self, group: GroupId) -> Result<(), Refusal> {
         if group.index() < self.config.groups.len() { Ok(()) } else { Err(Refusal::Unknown) }
     }
 
-    /// Whether a group could be moved to a node now.
-    fn may_move(&self, group: GroupId, node: NodeId) -> Result<(), Refusal> {
+    /// Checks that a group could be moved to a node now.
+    fn check_move(&self, group: GroupId, node: NodeId) -> Result<(), Refusal> {
         if !self.config.groups[group.index()].may_run(node) {
             return Err(Refusal::Unknown);
         }
-        if self.is_frozen() {
+        if self.has_mixed_files() {
             return Err(Refusal::Frozen);
         }
         if self.is_pinned(group) {
@@ -143,15 +145,16 @@ impl Engine {
         if self.stuck_on(group).is_some() {
             return Err(Refusal::Blocked);
         }
-        let here = node == self.config.me;
-        let word = self.reported(node).and_then(|reported| reported.groups[group.index()]);
-        if !self.is_member(node) || !(here || word.is_some()) {
+        let is_me = node == self.config.me;
+        let report = self.peer_report(node).and_then(|reported| reported.groups[group.index()]);
+        if !self.is_member(node) || !(is_me || report.is_some()) {
             return Err(Refusal::NotMember);
         }
         let banned = self.is_banned_on(node, group);
-        let unfit = self.config.promoted(group).is_some() && self.fitness(node, group).is_none();
-        let old = !self.old_replicas(group, NodeSet::only(node)).is_empty();
-        if banned || unfit || old || self.registers.standby(node) {
+        let unfit =
+            self.config.promoted(group).is_some() && self.promotion_score(node, group).is_none();
+        let is_outdated = !self.outdated_replicas(group, NodeSet::only(node)).is_empty();
+        if banned || unfit || is_outdated || self.registers.standby(node) {
             Err(Refusal::NotEligible)
         } else {
             Ok(())

@@ -5,15 +5,15 @@
 
 use super::Engine;
 use super::health::HealthMonitor;
-use super::outbox::Queued;
-use crate::codec::{Acceptance, Standing};
-use crate::flood::Flood;
+use super::outbox::QueuedEffect;
+use crate::codec::{Acceptance, SenderState};
+use crate::flood::FloodEvidence;
 use crate::limits;
-use crate::pauses::Pauses;
+use crate::pauses::PauseDetector;
 use crate::peer::Peer;
 use crate::schedule::Timer;
 use crate::surface::{Event, Evidence, Gone, MemberState, PathEvidence, PathState};
-use crate::twin::{Change, Twin};
+use crate::twin::{TwinDecision, TwinDetector};
 use crate::types::{BootId, NodeId, Now, PathId};
 use crate::unhashed::Unhashed;
 
@@ -22,16 +22,16 @@ use crate::unhashed::Unhashed;
 pub(super) struct Detection {
     pub(super) carriers: [Carrier; limits::PATHS],
     pub(super) peers: [Peer; limits::NODES],
-    pub(super) clients: [Clients; limits::NODES],
-    pub(super) exits: [Exits; limits::NODES],
-    pub(super) twin: Twin,
+    pub(super) clients: [ClientReachability; limits::NODES],
+    pub(super) exits: [CrashCount; limits::NODES],
+    pub(super) twin: TwinDetector,
     pub(super) health_monitor: HealthMonitor,
-    pub(super) flood: Flood,
-    pub(super) pauses: Unhashed<Pauses>,
+    pub(super) flood: FloodEvidence,
+    pub(super) pauses: Unhashed<PauseDetector>,
     /// State of each path towards each peer, as last logged.
     pub(super) shown: Unhashed<[[PathState; limits::PATHS]; limits::NODES]>,
     /// Since when a path has been one-way, until that is logged.
-    doubted: Unhashed<[[Option<Now>; limits::PATHS]; limits::NODES]>,
+    one_way_since: Unhashed<[[Option<Now>; limits::PATHS]; limits::NODES]>,
 }
 
 /// This node's end of a path.
@@ -43,7 +43,7 @@ pub(super) struct Carrier {
 
 /// Whether clients reach a node.
 #[derive(Clone, Copy, Debug, Default, Hash)]
-pub(super) struct Clients {
+pub(super) struct ClientReachability {
     pub(super) reachable: Option<bool>,
     pub(super) found_since: Option<Now>,
     pub(super) lost_since: Option<Now>,
@@ -51,26 +51,32 @@ pub(super) struct Clients {
     /// Its last two losses were close together.
     pub(super) flaps: bool,
     /// How often in a row it lost its clients or returned from outside the view, and when last.
-    dropouts: (u8, Now),
+    dropouts: Dropouts,
 }
 
-impl Clients {
+#[derive(Clone, Copy, Debug, Default, Hash)]
+struct Dropouts {
+    count: u8,
+    at: Now,
+}
+
+impl ClientReachability {
     /// Until when it counts as a node that keeps dropping out.
     pub(super) fn drops_out_until(&self) -> Option<Now> {
-        let (count, at) = self.dropouts;
+        let Dropouts { count, at } = self.dropouts;
         (count >= limits::DROPOUTS).then(|| at + limits::DAMPING_LONGEST)
     }
 
     fn count_dropout(&mut self, now: Now) {
-        let (count, at) = self.dropouts;
+        let Dropouts { count, at } = self.dropouts;
         let earlier = if now < at + limits::DAMPING_LONGEST { count } else { 0 };
-        self.dropouts = (limits::DROPOUTS.min(earlier + 1), now);
+        self.dropouts = Dropouts { count: limits::DROPOUTS.min(earlier + 1), at: now };
     }
 }
 
 /// How often a node restarted lately without leaving.
 #[derive(Clone, Copy, Debug, Default, Hash)]
-pub(super) struct Exits {
+pub(super) struct CrashCount {
     pub(super) count: u8,
     /// When the last restart was seen.
     pub(super) at: Now,
@@ -84,21 +90,22 @@ impl Detection {
             peers: core::array::from_fn(|_| Peer::default()),
             clients: Default::default(),
             exits: Default::default(),
-            twin: Twin::default(),
+            twin: TwinDetector::default(),
             pauses: Unhashed::default(),
             health_monitor: HealthMonitor::default(),
-            flood: Flood::default(),
+            flood: FloodEvidence::default(),
             shown: Unhashed([[PathState::Down; limits::PATHS]; limits::NODES]),
-            doubted: Unhashed([[None; limits::PATHS]; limits::NODES]),
+            one_way_since: Unhashed([[None; limits::PATHS]; limits::NODES]),
         }
     }
 }
 
 impl Engine {
+    /// Runs the stage: updates the state of peers, paths, client reachability and health.
     pub(super) fn detect(&mut self, now: Now) {
         self.schedule.clear(Timer::Detect);
-        for peer in self.others() {
-            self.watch(now, peer);
+        for peer in self.other_nodes() {
+            self.watch_peer_silence(now, peer);
             self.watch_paths(now, peer);
         }
         self.watch_clients(now);
@@ -107,7 +114,7 @@ impl Engine {
     }
 
     /// Marks a peer as late at warntime, and as dead at deadtime.
-    fn watch(&mut self, now: Now, peer: NodeId) {
+    fn watch_peer_silence(&mut self, now: Now, peer: NodeId) {
         let timing = self.config.timing;
         let Some(incarnation) = &mut self.detection.peers[peer.index()].incarnation else {
             return;
@@ -121,7 +128,7 @@ impl Engine {
             if !self.has_shut_down(peer) {
                 self.outbox.log(Event::Late { peer, silent });
             }
-            self.probe_for(peer);
+            self.prepare_takeover_from(peer);
         }
         let Some(incarnation) = self.detection.peers[peer.index()]
             .incarnation
@@ -135,19 +142,21 @@ impl Engine {
             let gone = if self.has_shut_down(peer) { Gone::Left } else { Gone::Silent };
             let evidence = self.evidence(now, peer, gone);
             self.outbox.log(Event::Dead { peer, evidence });
-            self.changed();
+            self.note_change();
         }
     }
 
-    /// Whether a peer's last heartbeat said that it leaves, and holds nothing. Its silence is no
-    /// failure.
+    /// Whether a peer's last heartbeat reported that it leaves, and holds nothing. Its silence is
+    /// not a failure.
     fn has_shut_down(&self, peer: NodeId) -> bool {
         let last = self.incarnation(peer).map(|incarnation| &incarnation.reported);
-        last.is_some_and(|reported| reported.standing == Standing::Leaving && !reported.holds_any())
+        last.is_some_and(|reported| {
+            reported.standing == SenderState::Leaving && !reported.holds_any()
+        })
     }
 
     /// Prepares the resources that would come here if the peer were dead.
-    fn probe_for(&mut self, peer: NodeId) {
+    fn prepare_takeover_from(&mut self, peer: NodeId) {
         if self.role() != MemberState::Member {
             return;
         }
@@ -162,7 +171,7 @@ impl Engine {
                 let gated = self.config.exclusivity(resource).is_gated();
                 // Preparation is optional, so it leaves the room to actions.
                 if gated && self.outbox.has_room() {
-                    self.outbox.push(Queued::Prepare(resource));
+                    self.outbox.push(QueuedEffect::Prepare(resource));
                 }
             }
         }
@@ -179,10 +188,10 @@ impl Engine {
             if let Some(incarnation) = &self.detection.peers[peer.index()].incarnation
                 && let Some(at) = incarnation.heard_at[n]
             {
-                self.schedule.set(Timer::Detect, at + self.window(path));
+                self.schedule.set(Timer::Detect, at + self.path_timeout(path));
             }
-            let state = self.sense(now, peer, path);
-            let settled = self.is_settled(now, peer, path, state);
+            let state = self.current_path_state(now, peer, path);
+            let settled = self.has_path_state_settled(now, peer, path, state);
             if !settled || self.detection.shown[peer.index()][n] == state {
                 continue;
             }
@@ -195,25 +204,32 @@ impl Engine {
 
     /// Whether a path's state may be logged. Every path is one-way for a moment when it comes or
     /// goes, so that state must last first.
-    fn is_settled(&mut self, now: Now, peer: NodeId, path: PathId, state: PathState) -> bool {
-        let window = self.window(path);
-        let doubted = &mut self.detection.doubted[peer.index()][path.index()];
+    fn has_path_state_settled(
+        &mut self,
+        now: Now,
+        peer: NodeId,
+        path: PathId,
+        state: PathState,
+    ) -> bool {
+        let window = self.path_timeout(path);
+        let one_way_since = &mut self.detection.one_way_since[peer.index()][path.index()];
         if state != PathState::OneWay {
-            *doubted = None;
+            *one_way_since = None;
             return true;
         }
-        let until = *doubted.get_or_insert(now) + window;
+        let until = *one_way_since.get_or_insert(now) + window;
         self.schedule.set(Timer::Detect, until);
         now >= until
     }
 
+    /// Whether a heartbeat of `node` has arrived on `path` within the path's timeout.
     pub(super) fn is_heard_on(&self, now: Now, node: NodeId, path: PathId) -> bool {
         let at = self.incarnation(node).and_then(|incarnation| incarnation.heard_at[path.index()]);
-        at.is_some_and(|at| now - at < self.window(path))
+        at.is_some_and(|at| now - at < self.path_timeout(path))
     }
 
     /// A path's state towards a peer, from the reports of both ends.
-    fn sense(&self, now: Now, peer: NodeId, path: PathId) -> PathState {
+    fn current_path_state(&self, now: Now, peer: NodeId, path: PathId) -> PathState {
         let Some(incarnation) = &self.detection.peers[peer.index()].incarnation else {
             return PathState::Down;
         };
@@ -222,12 +238,12 @@ impl Engine {
         }
         let heard_at = incarnation.heard_at[path.index()];
         // A slow path's last frame does not count if a faster path has fallen silent since.
-        let spoke = now - incarnation.fresh_at < self.window(incarnation.fresh_on);
-        let since =
+        let is_peer_fresh = now - incarnation.fresh_at < self.path_timeout(incarnation.fresh_on);
+        let is_newer_than_fresh =
             heard_at.is_some_and(|at| at >= incarnation.fresh_at + self.config.timing.keepalive);
-        let hears = self.is_heard_on(now, peer, path) && (spoke || since);
-        let heard = spoke && incarnation.reported.paths & (1 << path.0) != 0;
-        match (hears, heard) {
+        let receives = self.is_heard_on(now, peer, path) && (is_peer_fresh || is_newer_than_fresh);
+        let is_received = is_peer_fresh && incarnation.reported.paths & (1 << path.0) != 0;
+        match (receives, is_received) {
             (true, true) => PathState::Up,
             (false, false) => PathState::Down,
             _ => PathState::OneWay,
@@ -241,10 +257,10 @@ impl Engine {
             if !path.ends.contains(peer) || !path.ends.contains(self.config.me) {
                 continue;
             }
-            paths[n] = match self.sense(now, peer, PathId::from_index(n)) {
+            paths[n] = match self.current_path_state(now, peer, PathId::from_index(n)) {
                 _ if !self.detection.carriers[n].up => PathEvidence::NoCarrier,
                 // A short deadtime ends before a path counts as down.
-                PathState::Up if self.alive(peer).is_none() => PathEvidence::Silent,
+                PathState::Up if self.live_incarnation(peer).is_none() => PathEvidence::Silent,
                 PathState::Up => PathEvidence::Up,
                 PathState::OneWay => PathEvidence::OneWay,
                 PathState::Down => PathEvidence::Silent,
@@ -262,9 +278,9 @@ impl Engine {
     /// Whether clients reach this node: every public path has carrier, BGP is up, and the ping
     /// group answered not long ago.
     pub(super) fn reaches_clients(&self, now: Now) -> bool {
-        let carrier = self.public().all(|path| self.detection.carriers[path.index()].up);
+        let carrier = self.public_paths().all(|path| self.detection.carriers[path.index()].up);
         let silence = limits::PING_SILENCE * self.config.timing.deadtime;
-        let is_excused = self.detection.flood.excuses(now, silence);
+        let is_excused = self.detection.flood.explains_missing_pings(now, silence);
         let answered = self.ping_age(now).is_some_and(|age| age < silence || is_excused);
         carrier && self.peered && (answered || !self.config.pings)
     }
@@ -272,12 +288,12 @@ impl Engine {
     /// Whether answers to pings are overdue, and [`Engine::handle_flood`] could excuse that.
     pub fn misses_pings(&self, now: Now) -> bool {
         self.ping_age(now).is_some_and(|age| {
-            age >= self.config.timing.deadtime && self.detection.flood.trickles(now)
+            age >= self.config.timing.deadtime && self.detection.flood.passes_some_frames(now)
         })
     }
 
     /// False if the other nodes report that this node's frames do not arrive on a public path.
-    fn is_heard_in_public(&self) -> bool {
+    fn is_heard_on_public_paths(&self) -> bool {
         let mesh = self.mesh();
         mesh.is_empty() || mesh.iter().any(|node| !self.is_cut_off(node))
     }
@@ -285,12 +301,12 @@ impl Engine {
     /// Whether a public path of a node has failed. That is certain at once; lost pings need not be.
     pub(super) fn is_cut_off(&self, node: NodeId) -> bool {
         if node == self.config.me {
-            return !self.public().all(|path| self.detection.carriers[path.index()].up);
+            return !self.public_paths().all(|path| self.detection.carriers[path.index()].up);
         }
-        let hears = |path: PathId, paths: u8| paths & (1 << path.0) != 0;
-        let incarnation = self.alive(node);
+        let has_path = |path: PathId, paths: u8| paths & (1 << path.0) != 0;
+        let incarnation = self.live_incarnation(node);
         incarnation.is_some_and(|incarnation| {
-            !self.public().all(|path| hears(path, incarnation.reported.paths))
+            !self.public_paths().all(|path| has_path(path, incarnation.reported.paths))
         })
     }
 
@@ -303,7 +319,7 @@ impl Engine {
     }
 
     /// The public paths that end here: clients are on them.
-    pub(super) fn public(&self) -> impl Iterator<Item = PathId> + Clone + '_ {
+    pub(super) fn public_paths(&self) -> impl Iterator<Item = PathId> + Clone + '_ {
         self.own_paths().filter(|path| self.config.paths[path.index()].public)
     }
 
@@ -316,7 +332,7 @@ impl Engine {
             }
             // Earlier reports may date from before a failure of the port.
             if now >= sent + limits::MISSED * self.config.timing.deadtime
-                && self.is_heard_in_public()
+                && self.is_heard_on_public_paths()
             {
                 self.detection.flood.confirm_sending(now, sent);
             }
@@ -326,34 +342,34 @@ impl Engine {
             let reachable = if node == me {
                 Some(self.reaches_clients(now))
             } else {
-                self.reported(node).map(|reported| reported.reachable)
+                self.peer_report(node).map(|reported| reported.reachable)
             };
-            let before = self.detection.clients[node.index()];
-            if before.reachable == reachable {
+            let previous = self.detection.clients[node.index()];
+            if previous.reachable == reachable {
                 continue;
             }
             // Without a lease, it may have been this node that was cut off.
-            let returns =
-                before.reachable.is_none() && !self.is_member(node) && self.holds_lease(now);
+            let rejoins =
+                previous.reachable.is_none() && !self.is_member(node) && self.holds_lease(now);
             let clients = &mut self.detection.clients[node.index()];
             clients.reachable = reachable;
             clients.found_since = (reachable == Some(true)).then_some(now);
             clients.lost_since = (reachable == Some(false)).then_some(now);
-            if before.reachable == Some(true) && reachable == Some(false) {
+            if previous.reachable == Some(true) && reachable == Some(false) {
                 clients.flaps =
-                    before.flapped_at.is_some_and(|at| now < at + limits::DAMPING_LONGEST);
+                    previous.flapped_at.is_some_and(|at| now < at + limits::DAMPING_LONGEST);
                 clients.flapped_at = Some(now);
                 clients.count_dropout(now);
-            } else if returns {
+            } else if rejoins {
                 clients.count_dropout(now);
             }
-            self.schedule.look_again();
+            self.schedule.request_round();
             if node == me {
-                self.heartbeats.urge();
+                self.heartbeats.request_extra();
                 let ping = self.ping_age(now);
                 let yes = reachable == Some(true);
                 // A node that has just booted was never reachable, so that is not logged.
-                if yes || before.reachable.is_some() {
+                if yes || previous.reachable.is_some() {
                     self.outbox.log(Event::Reachable { yes, ping });
                 }
             }
@@ -363,28 +379,30 @@ impl Engine {
     /// Handles another machine with this node's identity, seen by this node or by a peer.
     fn watch_twin(&mut self, now: Now) {
         let deadtime = self.config.timing.deadtime;
-        let refused_by = self.others().find_map(|peer| {
-            let incarnation = self.alive(peer)?;
+        let refused_by = self.other_nodes().find_map(|peer| {
+            let incarnation = self.live_incarnation(peer)?;
             // A non-member that met the other machine first does not displace a member.
-            let heeded = self.view().is_none() || self.is_member(peer);
-            (incarnation.reported.acceptance == Acceptance::Refused && heeded)
+            let counts = self.view().is_none() || self.is_member(peer);
+            (incarnation.reported.acceptance == Acceptance::Refused && counts)
                 .then_some(incarnation.reported.kept?)
         });
         if let Some(at) = self.detection.twin.deadline(deadtime) {
             self.schedule.set(Timer::Detect, at);
         }
         let leaving = matches!(self.role(), MemberState::Leaving | MemberState::Left);
-        match self.detection.twin.judge(now, self.boot, deadtime, refused_by) {
-            Some(Change::Refuse(other)) if !leaving => self.refuse(other),
+        match self.detection.twin.decide(now, self.boot, deadtime, refused_by) {
+            Some(TwinDecision::Refuse(other)) if !leaving => self.give_way_to_twin(other),
             // Where votes make the owner unique, a refused machine must not vote in another part of
             // the cluster just because it no longer hears the accepted one.
-            Some(Change::Recover(_)) if self.is_exclusive() && !self.is_called_on() => {
+            Some(TwinDecision::Recover(_))
+                if self.policy_allows_one_side_only() && !self.is_accepted_again() =>
+            {
                 self.detection.twin.stay_refused();
             }
-            Some(Change::Recover(other)) if !leaving => {
-                self.views.observe_again();
+            Some(TwinDecision::Recover(other)) if !leaving => {
+                self.views.become_observer_again();
                 self.outbox.log(Event::Refused { yes: false, other });
-                self.changed();
+                self.note_change();
             }
             _ => {}
         }
@@ -392,18 +410,18 @@ impl Engine {
 
     /// Whether a node that this machine hears accepts it: the other machine gave way, or is dead
     /// and was replaced for the nodes that went on without it.
-    fn is_called_on(&self) -> bool {
+    fn is_accepted_again(&self) -> bool {
         let confirmed = |peer: NodeId| {
-            let reported = self.reported(peer);
+            let reported = self.peer_report(peer);
             reported.is_some_and(|reported| reported.acceptance == Acceptance::Confirmed)
         };
-        self.detection.twin.is_heard() || self.others().any(confirmed)
+        self.detection.twin.is_heard() || self.other_nodes().any(confirmed)
     }
 
     /// Gives everything up, because another machine with this identity was there first.
-    fn refuse(&mut self, other: BootId) {
-        self.views.give_up(MemberState::Refused);
+    fn give_way_to_twin(&mut self, other: BootId) {
+        self.views.leave_view(MemberState::Refused);
         self.outbox.log(Event::Refused { yes: true, other });
-        self.changed();
+        self.note_change();
     }
 }

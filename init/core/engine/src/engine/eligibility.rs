@@ -7,7 +7,7 @@
 use heapless::Vec;
 
 use super::Engine;
-use crate::codec::{Acceptance, Standing};
+use crate::codec::{Acceptance, SenderState};
 use crate::limits;
 use crate::membership::{self, Authority, Participant};
 use crate::peer::Incarnation;
@@ -23,11 +23,11 @@ impl Engine {
     /// ignores the commands from before a loss of power. While its resources' files are being
     /// loaded, it waits in any case.
     pub(super) fn is_ready(&self, now: Now) -> bool {
-        let hold_back = self.held_back();
+        let hold_back = self.hold_back_time();
         self.role() == MemberState::Observer
             && !self.loading
             && !self.is_kept_out(self.config.me)
-            && !self.detection.twin.unresolved()
+            && !self.detection.twin.is_unresolved()
             && (self.others_declared_dead()
                 || now >= self.linkwait_ends().max(hold_back)
                 || (now >= hold_back && self.reaches_clients(now) && !self.partition.is_unread()))
@@ -37,11 +37,11 @@ impl Engine {
     /// Meanwhile an observer does not become a member, so no group is placed on it. The caller
     /// limits the time.
     pub fn handle_loading(&mut self, now: Now, loading: bool) {
-        self.enter(now);
+        self.begin_input(now);
         if core::mem::replace(&mut self.loading, loading) != loading {
-            self.changed();
+            self.note_change();
         }
-        self.decide(now);
+        self.finish_input(now);
     }
 
     fn linkwait_ends(&self) -> Now {
@@ -49,9 +49,9 @@ impl Engine {
     }
 
     /// The largest W of all files heard of.
-    fn held_back(&self) -> Now {
+    fn hold_back_time(&self) -> Now {
         let bound = |node: NodeId| {
-            let incarnation = self.alive(node);
+            let incarnation = self.live_incarnation(node);
             incarnation.map_or(Now::ZERO, |incarnation| incarnation.reported.bound)
         };
         let foreign = self.file_change.other_file.iter().map(bound).max();
@@ -60,19 +60,19 @@ impl Engine {
 
     /// There are other nodes, and an operator declared them all dead.
     pub(super) fn others_declared_dead(&self) -> bool {
-        let all = self.counted();
+        let all = self.counted_nodes();
         all.len() > 1 && all.minus(self.views.declared_dead()) == NodeSet::only(self.config.me)
     }
 
-    /// Whether this node may coordinate.
-    pub(super) fn takes_part(&self, now: Now) -> bool {
+    /// Whether this node is a member, or is ready to become one.
+    pub(super) fn may_coordinate(&self, now: Now) -> bool {
         self.role() == MemberState::Member || self.is_ready(now)
     }
 
     /// Whether this node votes on views. A leaving node votes while it is a member, because its
     /// slow stop must not delay the others' failover.
-    pub(super) fn votes(&self, now: Now) -> bool {
-        self.takes_part(now) || (self.role() == MemberState::Leaving && self.view().is_some())
+    pub(super) fn may_vote(&self, now: Now) -> bool {
+        self.may_coordinate(now) || (self.role() == MemberState::Leaving && self.view().is_some())
     }
 
     /// Makes a fresh node wait `initdead` for the others. The wait begins when every path has had
@@ -82,14 +82,14 @@ impl Engine {
         if self.role() != MemberState::Observer {
             return;
         }
-        for at in [self.held_back(), self.linkwait_ends()] {
+        for at in [self.hold_back_time(), self.linkwait_ends()] {
             self.schedule.set(Timer::Agree, at);
         }
-        let Links { every, served, steady } = self.links();
+        let LinkReadyTimes { all_paths, public_paths, connected_paths } = self.link_ready_times();
         match self.views.waits_until() {
             None => {
-                let linkwait = served.map(|at| at.max(self.linkwait_ends()));
-                let begin = every.into_iter().chain(linkwait).min();
+                let linkwait = public_paths.map(|at| at.max(self.linkwait_ends()));
+                let begin = all_paths.into_iter().chain(linkwait).min();
                 if let Some(at) = begin {
                     self.schedule.set(Timer::Agree, at);
                 }
@@ -101,7 +101,7 @@ impl Engine {
                 }
             }
             Some(until) => {
-                let over = served.map(|served| until.max(served).max(steady));
+                let over = public_paths.map(|at| until.max(at).max(connected_paths));
                 self.views.note_wait(over.is_some_and(|at| now >= at));
                 if let Some(at) = over {
                     self.schedule.set(Timer::Agree, at);
@@ -111,37 +111,37 @@ impl Engine {
     }
 
     /// When the paths have had carrier for deadtime.
-    fn links(&self) -> Links {
+    fn link_ready_times(&self) -> LinkReadyTimes {
         let settled = |path: PathId| {
             let carrier = self.detection.carriers[path.index()];
             carrier.up.then_some(carrier.since + self.config.timing.deadtime)
         };
         let latest = |latest: Now, path| Some(latest.max(settled(path)?));
         let all = self.own_paths();
-        Links {
-            every: all.clone().try_fold(Now::ZERO, latest),
-            served: self.public().try_fold(Now::ZERO, latest),
+        LinkReadyTimes {
+            all_paths: all.clone().try_fold(Now::ZERO, latest),
+            public_paths: self.public_paths().try_fold(Now::ZERO, latest),
             // A carrier that has just come may bring the others at any moment.
-            steady: all.filter_map(settled).max().unwrap_or(Now::ZERO),
+            connected_paths: all.filter_map(settled).max().unwrap_or(Now::ZERO),
         }
     }
 
     /// The coordinator among the nodes that take part and could have enough votes. A node that
     /// hears too few others never coordinates.
     pub(super) fn coordinator(&self, now: Now) -> Option<NodeId> {
-        let me = self.takes_part(now).then_some(Participant {
+        let me = self.may_coordinate(now).then_some(Participant {
             node: self.config.me,
             view: self.view(),
             leased: self.holds_lease(now),
             alone: self.views.has_waited(),
         });
-        let others = self.others().filter_map(|node| {
-            let incarnation = self.alive(node)?;
+        let others = self.other_nodes().filter_map(|node| {
+            let incarnation = self.live_incarnation(node)?;
             let takes_part =
-                matches!(incarnation.reported.standing, Standing::Ready | Standing::Member);
+                matches!(incarnation.reported.standing, SenderState::Ready | SenderState::Member);
             (takes_part
-                && !self.passes_over(node)
-                && confirmed(incarnation)
+                && !self.prefers_rival_of(node)
+                && confirms_this_incarnation(incarnation)
                 && self.size.accepts(incarnation.reported.terms))
             .then_some(Participant {
                 node,
@@ -150,39 +150,39 @@ impl Engine {
                 alone: incarnation.reported.alone,
             })
         });
-        let mut voices: Vec<Participant, { limits::NODES }> =
+        let mut participants: Vec<Participant, { limits::NODES }> =
             me.into_iter().chain(others).collect();
         let mesh = self.neighbours();
-        while let Some(first) = membership::coordinator(voices.iter().copied()) {
-            if self.could_lead(first, &mesh) {
+        while let Some(first) = membership::coordinator(participants.iter().copied()) {
+            if self.could_coordinate(first, &mesh) {
                 return Some(first);
             }
-            voices.retain(|voice| voice.node != first);
+            participants.retain(|participant| participant.node != first);
         }
         None
     }
 
     /// Whether a node, with some of the nodes that it hears and that all hear each other, may
     /// decide.
-    fn could_lead(&self, node: NodeId, mesh: &Mesh) -> bool {
+    fn could_coordinate(&self, node: NodeId, mesh: &Mesh) -> bool {
         let members = self.members();
-        let cluster = self.electorate_without(self.to_write_off());
+        let cluster = self.electorate_without(self.nodes_to_write_off());
         [members, NodeSet::EMPTY].into_iter().any(|members| {
-            let near = |node: NodeId| mesh[node.index()];
-            let clique = membership::clique(node, near(node), members, near);
-            cluster.authority(clique) != Authority::None
+            let neighbours_of = |node: NodeId| mesh[node.index()];
+            let clique = membership::clique(node, neighbours_of(node), members, neighbours_of);
+            cluster.authority(clique) != Authority::NoQuorum
         })
     }
 
     /// By node: the nodes that hear it and that it hears, as far as reported.
     pub(super) fn neighbours(&self) -> Mesh {
-        let all = self.counted();
+        let all = self.counted_nodes();
         let mut mesh = [all; limits::NODES];
         for node in all.iter() {
             let hears = if node == self.config.me {
                 self.mesh()
             } else {
-                self.reported(node).map_or(NodeSet::EMPTY, |reported| reported.mesh)
+                self.peer_report(node).map_or(NodeSet::EMPTY, |reported| reported.mesh)
             };
             mesh[node.index()] = mesh[node.index()].both(hears);
             // Gaps are rare, so this is shorter than a walk over all pairs.
@@ -193,19 +193,20 @@ impl Engine {
         mesh
     }
 
-    /// The nodes that should be in the view: well, hearing each other, and answering.
+    /// The nodes that should be in the view: eligible, fully connected, and responsive.
     pub(super) fn desired_members(&mut self, now: Now) -> NodeSet {
-        let well: NodeSet = self.well(now).iter().filter(|node| !self.passes_over(*node)).collect();
-        let meshed = self.meshed(now, well);
-        let slow = |node: &NodeId| now < self.views.backoff_until(*node);
-        let prompt: NodeSet = meshed.iter().filter(|node| !slow(node)).collect();
+        let eligible: NodeSet =
+            self.eligible_nodes(now).iter().filter(|node| !self.prefers_rival_of(*node)).collect();
+        let meshed = self.fully_connected_subset(now, eligible);
+        let is_backing_off = |node: &NodeId| now < self.views.backoff_until(*node);
+        let responsive: NodeSet = meshed.iter().filter(|node| !is_backing_off(node)).collect();
         // A member that does not answer is left out if the others can decide without it.
-        if self.counts_votes() && self.electorate().authority(prompt) == Authority::Own {
-            for node in meshed.minus(prompt).iter() {
+        if self.counts_votes() && self.electorate().authority(responsive) == Authority::HasQuorum {
+            for node in meshed.minus(responsive).iter() {
                 let until = self.views.backoff_until(node);
                 self.schedule.set(Timer::Agree, until);
             }
-            prompt
+            responsive
         } else {
             meshed
         }
@@ -213,26 +214,26 @@ impl Engine {
 
     /// The nodes of `set` that hear each other, as far as reported. Members learn of a death within
     /// a few heartbeats of each other, so a gap between members counts only when it has lasted.
-    fn meshed(&mut self, now: Now, set: NodeSet) -> NodeSet {
+    fn fully_connected_subset(&mut self, now: Now, set: NodeSet) -> NodeSet {
         let me = self.config.me;
         let members = self.members();
         let mesh = self.neighbours();
-        let near = |node: NodeId| mesh[node.index()];
+        let neighbours_of = |node: NodeId| mesh[node.index()];
         let inside = set.both(members);
-        let kept = membership::clique(me, inside, members, near);
-        let whole = kept == inside.with(me);
+        let kept = membership::clique(me, inside, members, neighbours_of);
+        let is_whole = kept == inside.with(me);
         let settle = limits::MISSED * self.config.timing.keepalive;
-        let since = self.views.note_torn(now, !whole);
-        let torn = since.is_some_and(|since| now >= since + settle);
-        let stay = if torn { kept } else { inside.with(me) };
+        let since = self.views.note_mesh_gap(now, !is_whole);
+        let has_gap_lasted = since.is_some_and(|since| now >= since + settle);
+        let stay = if has_gap_lasted { kept } else { inside.with(me) };
         let with_newcomers = stay.union(set.minus(inside));
         let mut found = membership::clique(me, with_newcomers, stay, |node| {
-            if stay.contains(node) { near(node).union(stay) } else { near(node) }
+            if stay.contains(node) { neighbours_of(node).union(stay) } else { neighbours_of(node) }
         });
         let cluster = self.electorate();
-        if cluster.authority(found) == Authority::None {
+        if cluster.authority(found) == Authority::NoQuorum {
             // The members alone are not enough: take any nodes that hear each other.
-            found = membership::clique(me, set, NodeSet::EMPTY, near);
+            found = membership::clique(me, set, NodeSet::EMPTY, neighbours_of);
         }
         if let Some(since) = since {
             self.schedule.set(Timer::Agree, since + settle);
@@ -246,24 +247,27 @@ impl Engine {
     }
 
     /// The nodes that may be in the view, as seen from here.
-    fn well(&mut self, now: Now) -> NodeSet {
+    fn eligible_nodes(&mut self, now: Now) -> NodeSet {
         let mut desired = NodeSet::only(self.config.me);
-        for node in self.others() {
+        for node in self.other_nodes() {
             let member = self.is_member(node);
-            let Some(incarnation) = self.alive(node) else {
+            let Some(incarnation) = self.live_incarnation(node) else {
                 continue;
             };
-            let well = matches!(incarnation.reported.standing, Standing::Ready | Standing::Member)
-                && confirmed(incarnation)
-                && self.size.accepts(incarnation.reported.terms);
+            let eligible =
+                matches!(incarnation.reported.standing, SenderState::Ready | SenderState::Member)
+                    && confirms_this_incarnation(incarnation)
+                    && self.size.accepts(incarnation.reported.terms);
             let until = self.views.backoff_until(node);
-            if !member && well && now < until {
+            if !member && eligible && now < until {
                 self.schedule.set(Timer::Agree, until);
-            } else if well
-                || (member && incarnation.reported.holds_any() && self.gone(now, node).is_none())
+            } else if eligible
+                || (member
+                    && incarnation.reported.holds_any()
+                    && self.proof_gone(now, node).is_none())
             {
                 desired = desired.with(node);
-            } else if member && has_left(incarnation) && self.gone(now, node).is_none() {
+            } else if member && has_left(incarnation) && self.proof_gone(now, node).is_none() {
                 self.grants.absent[node.index()].gone = Some((Gone::Left, now));
             }
         }
@@ -272,39 +276,41 @@ impl Engine {
 
     /// Nodes that operators declared dead and that no node hears.
     pub(super) fn all_declared_dead(&self) -> NodeSet {
-        let told = self.mesh().iter().filter_map(|node| {
-            let incarnation = self.alive(node)?;
+        let reported = self.mesh().iter().filter_map(|node| {
+            let incarnation = self.live_incarnation(node)?;
             Some(incarnation.reported.declared_dead)
         });
-        let all = told.fold(self.views.declared_dead(), NodeSet::union);
+        let all = reported.fold(self.views.declared_dead(), NodeSet::union);
         all.minus(self.mesh()).without(self.config.me)
     }
 
     /// Nodes whose votes should not count in a view without them.
-    pub(super) fn to_write_off(&self) -> NodeSet {
-        self.views.not_counted().union(self.all_declared_dead()).both(self.counted())
+    pub(super) fn nodes_to_write_off(&self) -> NodeSet {
+        self.views.not_counted().union(self.all_declared_dead()).both(self.counted_nodes())
     }
 }
 
+/// For each node, the nodes with which it exchanges heartbeats in both directions.
 type Mesh = [NodeSet; limits::NODES];
 
 /// When the paths can be relied on.
-struct Links {
+struct LinkReadyTimes {
     /// All paths.
-    every: Option<Now>,
-    /// The first public path.
-    served: Option<Now>,
+    all_paths: Option<Now>,
+    /// All public paths.
+    public_paths: Option<Now>,
     /// The last path that has carrier.
-    steady: Now,
+    connected_paths: Now,
 }
 
-/// It leaves in order, and holds nothing any more.
+/// Whether a peer is leaving or refused, and holds nothing any more.
 pub(super) fn has_left(incarnation: &Incarnation) -> bool {
-    let down = matches!(incarnation.reported.standing, Standing::Leaving | Standing::Refused);
+    let down = matches!(incarnation.reported.standing, SenderState::Leaving | SenderState::Refused);
     down && !incarnation.dead && !incarnation.reported.holds_any()
 }
 
-/// It knows this incarnation of this node, so a view of its that names this node is valid here.
-pub(super) fn confirmed(incarnation: &Incarnation) -> bool {
+/// Whether a peer has confirmed this node's incarnation. Only then is a view of that peer which
+/// names this node valid here.
+pub(super) fn confirms_this_incarnation(incarnation: &Incarnation) -> bool {
     incarnation.reported.acceptance == Acceptance::Confirmed
 }

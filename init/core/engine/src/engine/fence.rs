@@ -9,7 +9,7 @@
 //! peer, it only queries the power state.
 
 use super::Engine;
-use super::outbox::Queued;
+use super::outbox::QueuedEffect;
 use crate::config::SplitBrain;
 use crate::limits;
 
@@ -19,13 +19,16 @@ use crate::types::{GroupId, NodeId, Now};
 
 impl Engine {
     /// Whether only a power-off proves that a silent node holds nothing.
-    pub(super) fn fences(&self) -> bool {
+    pub(super) fn uses_fencing(&self) -> bool {
         self.config.split_brain == SplitBrain::Fence
     }
 
     /// Requests the power-off of nodes that are silent and may still hold something.
-    pub(super) fn fence(&mut self, now: Now) {
-        if !self.fences() || self.view().is_none() || self.outsiders().is_empty() || self.abstains()
+    pub(super) fn fence_silent_nodes(&mut self, now: Now) {
+        if !self.uses_fencing()
+            || self.view().is_none()
+            || self.outsiders().is_empty()
+            || self.abstains()
         {
             return;
         }
@@ -33,7 +36,9 @@ impl Engine {
             // A new incarnation holds no group, but may have borrowed a right before it fell
             // silent.
             let is_harmless = |gone| gone != Gone::Restarted || !self.waits_for_right_of(node);
-            if self.alive(node).is_some() || self.gone(now, node).is_some_and(is_harmless) {
+            if self.live_incarnation(node).is_some()
+                || self.proof_gone(now, node).is_some_and(is_harmless)
+            {
                 continue;
             }
             let powers_off = self.may_power_off(node);
@@ -49,11 +54,11 @@ impl Engine {
                 self.schedule.set(Timer::Run, at);
             } else if powers_off {
                 absent.fence_at = Some(now + limits::FENCE_AGAIN);
-                self.outbox.push(Queued::Fence(node));
+                self.outbox.push(QueuedEffect::Fence(node));
                 self.outbox.log(Event::Fencing { peer: node });
             } else {
                 absent.query_at = now + limits::POWER_AGAIN;
-                self.outbox.push(Queued::QueryPower(node));
+                self.outbox.push(QueuedEffect::QueryPower(node));
             }
         }
     }
@@ -61,6 +66,7 @@ impl Engine {
     /// Whether this node may fence `peer`: the two have shared a view since this node booted, or
     /// `peer` cannot be serving because this node holds a group or has all current data.
     pub(super) fn may_power_off(&self, peer: NodeId) -> bool {
+        // False if there is no exclusive group.
         let has_all_data =
             self.exclusive_groups().map(|id| self.has_only_current_replica(id)).min() == Some(true);
         !self.views.joined_at(peer).is_zero() || self.holds_any() || has_all_data
@@ -86,7 +92,9 @@ impl Engine {
         if is_fit && (me < peer || groups().all(|id| ours(id) || is_down(id))) {
             return limits::FENCE_GRACE;
         }
-        let turn = if self.is_cut_off(me) && !self.holds_any() {
+        // The number of `FENCE_WAIT`s: the node that is less able to serve waits longer, and the
+        // node ids break a tie.
+        let waits = if self.is_cut_off(me) && !self.holds_any() {
             4 + u32::from(me < peer)
         } else if groups().any(theirs)
             && (me > peer || groups().all(|id| theirs(id) || is_down(id)))
@@ -95,30 +103,30 @@ impl Engine {
         } else {
             2 + u32::from(me < peer)
         };
-        limits::FENCE_WAIT * turn
+        limits::FENCE_WAIT * waits
     }
 
     /// Takes the answer to a query: whether a node is off for certain.
     pub fn handle_power(&mut self, now: Now, node: NodeId, off: bool) {
-        self.enter(now);
+        self.begin_input(now);
         // If the node has appeared since the query, it is powered on and the result is stale.
-        if self.views.joined_at(node).is_zero() && self.alive(node).is_none() {
+        if self.views.joined_at(node).is_zero() && self.live_incarnation(node).is_none() {
             let is_logged =
-                core::mem::replace(&mut *self.grants.absent[node.index()].doubted, true);
+                core::mem::replace(&mut *self.grants.absent[node.index()].is_logged, true);
             if off || !is_logged {
                 self.outbox.log(Event::Unmet { peer: node, off });
             }
             if off {
-                self.note_off(now, node);
+                self.note_powered_off(now, node);
             }
         }
-        self.decide(now);
+        self.finish_input(now);
     }
 
-    fn note_off(&mut self, now: Now, node: NodeId) {
+    fn note_powered_off(&mut self, now: Now, node: NodeId) {
         self.grants.prove_gone(now, node, Gone::Fenced);
         self.end_lending(node);
-        self.changed();
+        self.note_change();
     }
 
     /// Takes the result of a request to switch a node off: whether it is off for certain.
@@ -127,13 +135,13 @@ impl Engine {
     /// the same. A second request could hit its next boot, and so on for ever. Its next heartbeat
     /// ends the proof.
     pub fn handle_fenced(&mut self, now: Now, node: NodeId, off: bool) {
-        self.enter(now);
-        if off || self.alive(node).is_none() {
+        self.begin_input(now);
+        if off || self.live_incarnation(node).is_none() {
             self.outbox.log(Event::Fenced { peer: node, off });
         }
         if off {
-            self.note_off(now, node);
+            self.note_powered_off(now, node);
         }
-        self.decide(now);
+        self.finish_input(now);
     }
 }

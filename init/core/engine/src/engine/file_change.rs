@@ -15,13 +15,13 @@
 //! node joined. The run stage starts and stops groups.
 
 use super::Engine;
-use super::outbox::Queued;
+use super::outbox::QueuedEffect;
 use super::place::Plan;
-use crate::codec::Assigned;
+use crate::codec::Assignment;
 use crate::config::Config;
-use crate::group::{Group, Member};
+use crate::group::{GroupState, ResourceState};
 use crate::operator::{Key, Stamp, mark};
-use crate::peer::{Incarnation, Reported};
+use crate::peer::{Incarnation, PeerReport};
 use crate::schedule::Timer;
 use crate::staging::{GroupSet, Unfit};
 use crate::surface::{Event, MemberState, Phase, Reason, Refusal, View};
@@ -33,27 +33,27 @@ use crate::{limits, staging};
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct FileChange {
     /// The staged file, and the hash of the file that was active before the present one.
-    staged: Option<Staged>,
-    left_file: Unhashed<Option<u64>>,
-    wanted: Option<Wanted>,
-    /// Peers with a different cluster file, as far as heard. Since when the files differ. Peers
-    /// whose difference was logged.
+    staged: Option<StagedFile>,
+    previous_file: Unhashed<Option<u64>>,
+    wanted: Option<FileRequest>,
+    /// Peers with a different cluster file, as far as heard.
     pub(super) other_file: NodeSet,
     files_differ_since: [Option<Now>; limits::NODES],
+    /// Peers whose different file was logged.
     logged_files: Unhashed<NodeSet>,
 }
 
 /// A staged cluster file.
 #[derive(Clone, Debug, Hash)]
-struct Staged {
+struct StagedFile {
     config: Config,
     /// Groups of the active file that must be down when this one becomes active.
-    parts: GroupSet,
+    must_stop: GroupSet,
 }
 
 /// The newest command for a file, and since when it is known here.
 #[derive(Clone, Copy, Debug, Hash)]
-struct Wanted {
+struct FileRequest {
     stamp: Stamp,
     file: u32,
     since: Now,
@@ -61,7 +61,7 @@ struct Wanted {
     unready: NodeSet,
 }
 
-impl Staged {
+impl StagedFile {
     fn mark(&self) -> u32 {
         mark(self.config.file_hash)
     }
@@ -74,13 +74,13 @@ impl Engine {
     /// # Errors
     /// The reason why the running cluster cannot change to it. Nothing has changed then.
     pub fn stage(&mut self, now: Now, next: &Config) -> Result<(), Unfit> {
-        self.enter(now);
-        let fit = self.examine(next);
-        if fit.is_ok() {
-            self.changed();
+        self.begin_input(now);
+        let result = self.check_and_stage(next);
+        if result.is_ok() {
+            self.note_change();
         }
-        self.decide(now);
-        fit
+        self.finish_input(now);
+        result
     }
 
     /// Activates a cluster file at once. For a node that finds the file that was active before it
@@ -89,29 +89,31 @@ impl Engine {
     ///
     /// # Errors
     /// The reason for the refusal. Nothing has changed then.
-    pub fn begin_with(&mut self, now: Now, next: &Config) -> Result<(), Unfit> {
-        self.enter(now);
-        let begun = self.go_over(now, next);
-        self.decide(now);
-        begun
+    pub fn activate_at_boot(&mut self, now: Now, next: &Config) -> Result<(), Unfit> {
+        self.begin_input(now);
+        let result = self.activate_unless_in_view(now, next);
+        self.finish_input(now);
+        result
     }
 
-    fn go_over(&mut self, now: Now, next: &Config) -> Result<(), Unfit> {
-        if self.views.agreed() != 0 {
+    /// Activates a file at once, unless this node has agreed to a view.
+    fn activate_unless_in_view(&mut self, now: Now, next: &Config) -> Result<(), Unfit> {
+        if self.views.agreed_epoch() != 0 {
             return Err(Unfit::Busy);
         }
-        let parts = staging::compare_alone(&self.config, next)?;
+        let must_stop = staging::compare_without_keys(&self.config, next)?;
         if next.file_hash != self.config.file_hash {
-            self.file_change.staged = Some(Staged { config: next.clone(), parts });
-            self.adopt(now, &[]);
+            self.file_change.staged = Some(StagedFile { config: next.clone(), must_stop });
+            self.activate_staged_file(now, &[]);
         }
         Ok(())
     }
 
-    fn examine(&mut self, next: &Config) -> Result<(), Unfit> {
+    /// Checks that the running cluster can change to a file, and stages it.
+    fn check_and_stage(&mut self, next: &Config) -> Result<(), Unfit> {
         let voted = self.views.ballot().map(|ballot| ballot.file);
         if self.file_change.staged.as_ref().is_some_and(|staged| voted == Some(staged.mark()))
-            && !self.runs(voted)
+            && !self.is_active_file(voted)
         {
             return Err(Unfit::Busy);
         }
@@ -122,9 +124,9 @@ impl Engine {
             self.file_change.staged = None;
             return Ok(());
         }
-        let parts = staging::compare(&self.config, next)?;
+        let must_stop = staging::compare(&self.config, next)?;
         let hash = next.file_hash;
-        self.file_change.staged = Some(Staged { config: next.clone(), parts });
+        self.file_change.staged = Some(StagedFile { config: next.clone(), must_stop });
         self.outbox.log(Event::Staged { hash });
         Ok(())
     }
@@ -136,97 +138,97 @@ impl Engine {
 
     /// Members that the change of the file waits for, as far as heard. Empty if no change is under
     /// way.
-    pub fn switch_waits_for(&self) -> NodeSet {
-        match self.wanted_file() {
-            Some(file) if self.file() != file => self.unready(file),
+    pub fn members_delaying_file_change(&self) -> NodeSet {
+        match self.requested_file() {
+            Some(file) if self.active_file_mark() != file => self.unready_members(file),
             _ => NodeSet::EMPTY,
         }
     }
 
     /// The active file's mark in heartbeats.
-    pub(super) fn file(&self) -> u32 {
+    pub(super) fn active_file_mark(&self) -> u32 {
         mark(self.config.file_hash)
     }
 
-    fn runs(&self, file: Option<u32>) -> bool {
-        file == Some(self.file())
+    fn is_active_file(&self, file: Option<u32>) -> bool {
+        file == Some(self.active_file_mark())
     }
 
     /// The staged file's mark, for the heartbeats. 0 without one.
-    pub(super) fn next_file(&self) -> u32 {
-        self.file_change.staged.as_ref().map_or(0, Staged::mark)
+    pub(super) fn staged_file_mark(&self) -> u32 {
+        self.file_change.staged.as_ref().map_or(0, StagedFile::mark)
     }
 
-    /// The file that operators ordered, if any.
-    fn wanted_file(&self) -> Option<u32> {
+    /// The mark of the file that an operator has requested, if any.
+    fn requested_file(&self) -> Option<u32> {
         let (file, _) = self.registers.file()?;
         (file != 0).then_some(file)
     }
 
     /// Checks an operator's command to use a file, and spreads it.
-    pub(super) fn want_file(&mut self, hash: u64) -> Result<(), Refusal> {
+    pub(super) fn request_file(&mut self, hash: u64) -> Result<(), Refusal> {
         let me = self.config.me;
         let Some(view) = self.view().filter(|_| self.role() == MemberState::Member) else {
             return Err(Refusal::NotNow);
         };
         let file = mark(hash);
-        let here = hash == self.config.file_hash || self.staged() == Some(hash);
-        if !here {
+        let is_here = hash == self.config.file_hash || self.staged() == Some(hash);
+        if !is_here {
             return Err(Refusal::NotStaged(me));
         }
         let mut others = view.members.without(me).iter();
-        if let Some(node) = others.find(|node| !self.has(*node, file)) {
+        if let Some(node) = others.find(|node| !self.has_file(*node, file)) {
             return Err(Refusal::NotStaged(node));
         }
         let known = |incarnation: &Incarnation| {
             [hash, self.config.file_hash].contains(&incarnation.reported.file)
         };
-        let fellows = self.fellows();
-        let mut incarnations = fellows.iter().filter_map(|node| self.alive(node));
+        let others = self.other_members();
+        let mut incarnations = others.iter().filter_map(|node| self.live_incarnation(node));
         if !incarnations.all(known) {
             return Err(Refusal::Frozen);
         }
-        let parts = self.file_change.staged.as_ref().map(|staged| staged.parts);
-        let parts = |id: &GroupId| parts.is_some_and(|parts| parts.contains(*id));
+        let must_stop = self.file_change.staged.as_ref().map(|staged| staged.must_stop);
+        let must_stop = |id: &GroupId| must_stop.is_some_and(|must_stop| must_stop.contains(*id));
         let groups = self.config.group_ids();
-        for id in groups.filter(parts) {
-            let is = |what: fn(Phase) -> bool| {
+        for id in groups.filter(must_stop) {
+            let is_any_member = |has_phase: fn(Phase) -> bool| {
                 let mut members = view.members.iter();
-                members.any(|node| what(self.phase_on(node, id)))
+                members.any(|node| has_phase(self.phase_on(node, id)))
             };
-            if is(|phase| phase == Phase::Blocked) {
+            if is_any_member(|phase| phase == Phase::Blocked) {
                 return Err(Refusal::Blocked);
             }
-            if self.is_pinned(id) && is(|phase| phase != Phase::Idle) {
+            if self.is_pinned(id) && is_any_member(|phase| phase != Phase::Idle) {
                 return Err(Refusal::Untouched);
             }
         }
-        self.order(Key::File, file);
+        self.write_setting(Key::File, file);
         Ok(())
     }
 
     /// Whether a member has a file active or staged, as far as heard.
-    fn has(&self, node: NodeId, file: u32) -> bool {
-        let reported = self.reported(node);
+    fn has_file(&self, node: NodeId, file: u32) -> bool {
+        let reported = self.peer_report(node);
         reported.is_some_and(|reported| mark(reported.file) == file || reported.next == file)
     }
 
     /// Whether another member has a file active.
-    fn is_run_by_a_fellow(&self, file: u32) -> bool {
-        let fellows = self.fellows();
-        let mut incarnations = fellows.iter().filter_map(|node| self.alive(node));
+    fn is_active_on_other_member(&self, file: u32) -> bool {
+        let others = self.other_members();
+        let mut incarnations = others.iter().filter_map(|node| self.live_incarnation(node));
         incarnations.any(|incarnation| mark(incarnation.reported.file) == file)
     }
 
     /// Members for which a file is neither active nor ready.
-    fn unready(&self, file: u32) -> NodeSet {
+    fn unready_members(&self, file: u32) -> NodeSet {
         let me = self.config.me;
         let ready = |node: NodeId| {
             if node == me {
-                return self.file() == file
-                    || (self.next_file() == file && self.is_clear_of_file());
+                return self.active_file_mark() == file
+                    || (self.staged_file_mark() == file && self.is_ready_for_staged_file());
             }
-            self.reported(node).is_some_and(|reported| {
+            self.peer_report(node).is_some_and(|reported| {
                 mark(reported.file) == file || (reported.next == file && reported.ready)
             })
         };
@@ -237,106 +239,111 @@ impl Engine {
     /// Whether the switch to the staged file is due, so that the groups that it changes must stop
     /// now. Either the view already runs the file, or an operator has requested it and every member
     /// has it. If a member lacked the file, the stops would be in vain.
-    pub(super) fn is_called_for(&self) -> bool {
+    pub(super) fn is_file_switch_due(&self) -> bool {
         let (Some(staged), Some(view)) = (&self.file_change.staged, self.view()) else {
             return false;
         };
         let file = staged.mark();
-        let mut fellows = view.members.without(self.config.me).iter();
+        let mut others = view.members.without(self.config.me).iter();
         view.file == file
-            || (self.wanted_file() == Some(file)
-                && self.has_all_that_stay()
-                && fellows.all(|node| self.has(node, file)))
+            || (self.requested_file() == Some(file)
+                && self.has_all_remaining_nodes()
+                && others.all(|node| self.has_file(node, file)))
     }
 
     /// Whether a group must be down for the staged file now.
-    pub(super) fn is_parting(&self, id: GroupId) -> bool {
-        let parts =
-            self.file_change.staged.as_ref().is_some_and(|staged| staged.parts.contains(id));
-        parts && self.is_called_for()
+    pub(super) fn must_stop_for_new_file(&self, id: GroupId) -> bool {
+        let must_stop =
+            self.file_change.staged.as_ref().is_some_and(|staged| staged.must_stop.contains(id));
+        must_stop && self.is_file_switch_due()
     }
 
     /// Whether all groups that the staged file changes are down, and stay so.
-    pub(super) fn is_clear_of_file(&self) -> bool {
+    pub(super) fn is_ready_for_staged_file(&self) -> bool {
         let mut ids = self.groups.iter().zip((0..).map(GroupId));
-        let down = |staged: &Staged| {
+        let down = |staged: &StagedFile| {
             ids.all(|(group, id)| {
                 let idle = group.phase == Phase::Idle && !group.claim.may_act();
-                idle || !staged.parts.contains(id)
+                idle || !staged.must_stop.contains(id)
             })
         };
-        self.is_called_for() && self.file_change.staged.as_ref().is_some_and(down)
+        self.is_file_switch_due() && self.file_change.staged.as_ref().is_some_and(down)
     }
 
     /// The file that a view of these members would activate: it is ordered, and all of them run it
     /// or are ready.
-    pub(super) fn switches_to(&self, members: NodeSet) -> Option<u32> {
+    pub(super) fn file_to_switch_to(&self, members: NodeSet) -> Option<u32> {
         let view = self.view()?;
-        let file = self.wanted_file()?;
-        let all = members == view.members && self.unready(file).is_empty();
+        let file = self.requested_file()?;
+        let all = members == view.members && self.unready_members(file).is_empty();
         (all && view.file != file).then_some(file)
     }
 
     /// The file of the next view: the one to activate, else that of the present view while a member
     /// runs it.
-    pub(super) fn file_of(&self, members: NodeSet) -> u32 {
-        let runs = |file: &u32| *file == self.file() || self.is_run_by_a_fellow(*file);
+    pub(super) fn file_for_view(&self, members: NodeSet) -> u32 {
+        let runs =
+            |file: &u32| *file == self.active_file_mark() || self.is_active_on_other_member(*file);
         let present = self.view().map(|view| view.file).filter(runs);
-        let switch = self.switches_to(members);
-        switch.or(present).unwrap_or(self.file())
+        let switch = self.file_to_switch_to(members);
+        switch.or(present).unwrap_or(self.active_file_mark())
     }
 
     /// Whether a proposal would change this very view to a file for which this node is not ready.
-    pub(super) fn declines_file(&self, author: &Reported, ballot: &View) -> bool {
+    pub(super) fn declines_file(&self, author: &PeerReport, ballot: &View) -> bool {
         let Some(view) = self.view() else {
             return false;
         };
         let switch = author.view == self.view() && ballot.file != view.file;
-        let ready = self.next_file() == ballot.file && self.is_clear_of_file();
-        switch && !ready && self.file() != ballot.file
+        let ready = self.staged_file_mark() == ballot.file && self.is_ready_for_staged_file();
+        switch && !ready && self.active_file_mark() != ballot.file
     }
 
     /// Follows the command for a file: activates a file that the view already runs, and withdraws
     /// a command that takes too long.
-    pub(super) fn switch(&mut self, now: Now) {
-        self.watch_files(now);
-        if self.is_called_for() {
+    pub(super) fn advance_file_change(&mut self, now: Now) {
+        self.log_file_mismatches(now);
+        if self.is_file_switch_due() {
             self.pledge_full_count();
         }
-        if self.may_adopt() {
+        if self.may_activate_staged_file() {
             let lines = self.plan.lines.clone();
-            self.adopt(now, &lines);
+            self.activate_staged_file(now, &lines);
         }
         self.record_request(now);
-        let Some(Wanted { file, since, .. }) =
+        let Some(FileRequest { file, since, .. }) =
             self.file_change.wanted.filter(|wanted| wanted.file != 0)
         else {
             return;
         };
-        let unready = self.unready(file);
+        let unready = self.unready_members(file);
         if let Some(wanted) = &mut self.file_change.wanted {
             wanted.unready = unready;
         }
-        let leads = self.views.view().is_some_and(|view| view.coordinator == self.config.me);
-        if !leads || self.file() == file || self.is_run_by_a_fellow(file) {
+        let is_coordinator =
+            self.views.view().is_some_and(|view| view.coordinator == self.config.me);
+        if !is_coordinator
+            || self.active_file_mark() == file
+            || self.is_active_on_other_member(file)
+        {
             return;
         }
-        let until = since + self.switch_bound();
+        let until = since + self.file_change_timeout();
         self.schedule.set(Timer::Agree, until);
         let voting = self.views.ballot().is_some_and(|ballot| ballot.file == file);
         if now >= until && !voting {
-            self.order(Key::File, 0);
+            self.write_setting(Key::File, 0);
             self.record_request(now);
         }
     }
 
     /// How long a command may take: the stops that it needs, and the votes.
-    fn switch_bound(&self) -> Now {
-        let parts = |id: GroupId| {
-            self.file_change.staged.as_ref().is_none_or(|staged| staged.parts.contains(id))
+    fn file_change_timeout(&self) -> Now {
+        let must_stop = |id: GroupId| {
+            self.file_change.staged.as_ref().is_none_or(|staged| staged.must_stop.contains(id))
         };
         let groups = self.config.groups.iter().zip((0..).map(GroupId));
-        let members = groups.filter(|(_, id)| parts(*id)).flat_map(|(group, _)| &group.members);
+        let members = groups.filter(|(_, id)| must_stop(*id)).flat_map(|(group, _)| &group.members);
         let stops = members.map(|member| self.config.resources[member.index()].stop_timeout);
         limits::SWITCH * self.config.timing.deadtime + stops.sum::<Now>()
     }
@@ -350,81 +357,91 @@ impl Engine {
             return;
         }
         if let Some(before) = self.file_change.wanted.filter(|before| before.file != file)
-            && before.file == self.next_file()
+            && before.file == self.staged_file_mark()
         {
             let unready = before.unready;
             self.outbox.log(Event::Withdrawn { unready });
         }
-        self.file_change.wanted = Some(Wanted { stamp, file, since: now, unready: NodeSet::EMPTY });
-        self.changed();
+        self.file_change.wanted =
+            Some(FileRequest { stamp, file, since: now, unready: NodeSet::EMPTY });
+        self.note_change();
     }
 
     /// Whether this node is ready and its view runs the staged file.
-    pub(super) fn may_adopt(&self) -> bool {
+    pub(super) fn may_activate_staged_file(&self) -> bool {
         let file = self.view().map(|view| view.file);
-        file == Some(self.next_file()) && self.is_clear_of_file()
+        file == Some(self.staged_file_mark()) && self.is_ready_for_staged_file()
     }
 
     /// Activates the staged file. `lines` is the plan so far.
-    pub(super) fn adopt(&mut self, now: Now, lines: &[Option<Assigned>]) {
-        let Some(Staged { config, parts }) = self.file_change.staged.take() else {
+    pub(super) fn activate_staged_file(&mut self, now: Now, lines: &[Option<Assignment>]) {
+        let Some(StagedFile { config, must_stop }) = self.file_change.staged.take() else {
             return;
         };
-        let from = staging::matched(&self.config, &config);
+        let from = staging::match_groups(&self.config, &config);
         self.gates.adopt(&self.config, &config);
         let old = core::mem::replace(&mut self.config, config);
-        self.size = super::resize::Size::new(&self.config);
-        self.codec.adopt(&self.config);
+        self.size = super::resize::ClusterSize::new(&self.config);
+        self.codec.adopt_keys(&self.config);
         self.registers.adopt(&self.config);
-        self.resources.resize(self.config.resources.len(), Member::Idle).expect("same capacity");
-        self.carry_groups(&old, &from, parts);
-        self.place_replicas();
-        self.carry_plan(&from, lines);
+        self.resources
+            .resize(self.config.resources.len(), ResourceState::Idle)
+            .expect("same capacity");
+        self.carry_over_groups(&old, &from, must_stop);
+        self.locate_replicas();
+        self.carry_over_plan(&from, lines);
         self.grants.adopt(&self.config);
         if let Some(witness) = &mut self.witness {
-            witness.wait(self.grants.longest);
+            witness.set_wait(self.grants.longest);
         }
-        for node in self.others() {
+        for node in self.other_nodes() {
             if let Some(incarnation) = &mut self.detection.peers[node.index()].incarnation {
                 incarnation.reported.regroup(&from);
                 let hash = incarnation.reported.file;
-                self.note_file(now, node, hash);
+                self.note_peer_file(now, node, hash);
             }
         }
-        *self.file_change.left_file = Some(old.file_hash);
+        *self.file_change.previous_file = Some(old.file_hash);
         let hash = self.config.file_hash;
         let before = old.file_hash;
-        self.outbox.push(Queued::Adopted(hash));
+        self.outbox.push(QueuedEffect::Adopted(hash));
         self.outbox.log(Event::Adopted { hash, before });
-        self.stop_dropped(now);
+        self.stop_removed_resources(now);
         self.forget_failures();
-        self.changed();
+        self.note_change();
     }
 
     /// Stops the addresses that were removed from groups which go on running. No other group has
     /// them ([`crate::staging`]), so nothing waits for that.
-    fn stop_dropped(&mut self, now: Now) {
+    fn stop_removed_resources(&mut self, now: Now) {
         for resource in self.config.resource_ids() {
             if self.group_of(resource).is_none() {
-                self.stop(now, resource, Reason::Move);
+                self.stop_resource(now, resource, Reason::Move);
             }
         }
     }
 
     /// Carries the state of each group over to the group with the same tag. A group that was
     /// redefined has no failures yet, but its tenures still count.
-    fn carry_groups(&mut self, file: &Config, from: &staging::From, parts: GroupSet) {
-        let old = core::mem::replace(&mut self.groups, from.iter().map(|_| Group::new()).collect());
-        for ((group, from), is) in self.groups.iter_mut().zip(from).zip(&self.config.groups) {
+    fn carry_over_groups(
+        &mut self,
+        old_config: &Config,
+        from: &staging::OldGroupIds,
+        must_stop: GroupSet,
+    ) {
+        let old =
+            core::mem::replace(&mut self.groups, from.iter().map(|_| GroupState::new()).collect());
+        for ((group, from), new_group) in self.groups.iter_mut().zip(from).zip(&self.config.groups)
+        {
             let Some(from) = from else { continue };
             *group = old[from.index()].clone();
             group.awaits = None;
             // The members may have other positions now.
-            let later = |at: usize| file.groups[from.index()].members.iter().skip(at);
+            let later = |at: usize| old_config.groups[from.index()].members.iter().skip(at);
             let position =
-                |at| is.members.iter().position(|member| later(at).any(|old| old == member));
-            group.redo = group.redo.and_then(position);
-            if parts.contains(*from) {
+                |at| new_group.members.iter().position(|member| later(at).any(|old| old == member));
+            group.restart_at_member = group.restart_at_member.and_then(position);
+            if must_stop.contains(*from) {
                 group.failures = 0;
                 group.banned_until = None;
                 group.unguarded = false;
@@ -435,44 +452,45 @@ impl Engine {
 
     /// Starts the coordinator's new plan from where groups were, as far as they may still run
     /// there. It is newer than any plan of this view. The other members wait for it.
-    fn carry_plan(&mut self, from: &staging::From, lines: &[Option<Assigned>]) {
-        let leads = self.views.view().is_some_and(|view| view.coordinator == self.config.me);
+    fn carry_over_plan(&mut self, from: &staging::OldGroupIds, lines: &[Option<Assignment>]) {
+        let is_coordinator =
+            self.views.view().is_some_and(|view| view.coordinator == self.config.me);
         let before = core::mem::replace(&mut self.plan, Plan::empty(self.config.groups.len()));
-        if !leads {
+        if !is_coordinator {
             return;
         }
         self.plan.version = before.version + 1;
         for (n, group) in self.config.groups.iter().enumerate() {
             let line = from[n].and_then(|from| *lines.get(from.index())?);
-            let may = |line: &Assigned| line.nodes.iter().all(|node| group.may_run(node));
-            self.plan.lines[n] = line.filter(may);
+            let is_allowed = |line: &Assignment| line.nodes.iter().all(|node| group.may_run(node));
+            self.plan.lines[n] = line.filter(is_allowed);
         }
     }
 
     /// Records which file a peer runs.
-    pub(super) fn note_file(&mut self, now: Now, peer: NodeId, hash: u64) {
-        let yes = hash != self.config.file_hash;
-        if yes == self.file_change.other_file.contains(peer) {
+    pub(super) fn note_peer_file(&mut self, now: Now, peer: NodeId, hash: u64) {
+        let differs = hash != self.config.file_hash;
+        if differs == self.file_change.other_file.contains(peer) {
             return;
         }
-        self.file_change.files_differ_since[peer.index()] = yes.then_some(now);
-        self.file_change.other_file = if yes {
+        self.file_change.files_differ_since[peer.index()] = differs.then_some(now);
+        self.file_change.other_file = if differs {
             self.file_change.other_file.with(peer)
         } else {
             self.file_change.other_file.without(peer)
         };
-        self.changed();
+        self.note_change();
     }
 
     /// Logs that a peer runs another file. During a change of the file, one of the two nodes
     /// activates it a little earlier, and that is not logged. Nor is the file of a booting node's
     /// image, which it runs until it has loaded the applied one.
-    fn watch_files(&mut self, now: Now) {
+    fn log_file_mismatches(&mut self, now: Now) {
         let settle = limits::SWITCH * self.config.timing.deadtime;
-        for peer in self.others() {
-            let told = self.file_change.logged_files.contains(peer);
+        for peer in self.other_nodes() {
+            let is_logged = self.file_change.logged_files.contains(peer);
             let Some(since) = self.file_change.files_differ_since[peer.index()] else {
-                if told {
+                if is_logged {
                     *self.file_change.logged_files = self.file_change.logged_files.without(peer);
                     let hash = self.config.file_hash;
                     self.outbox.log(Event::OtherFile { peer, yes: false, hash });
@@ -483,14 +501,14 @@ impl Engine {
                 continue;
             };
             let hash = incarnation.reported.file;
-            let switching = [self.staged(), *self.file_change.left_file].contains(&Some(hash));
+            let switching = [self.staged(), *self.file_change.previous_file].contains(&Some(hash));
             let roles = [self.role(), incarnation.reported.standing.role()];
             let wait = match (roles.contains(&MemberState::Observer), switching) {
                 (true, _) => limits::LOAD_FILE.max(settle),
                 (false, true) => settle,
                 (false, false) => Now::ZERO,
             };
-            if told || now < since + wait {
+            if is_logged || now < since + wait {
                 self.schedule.set(Timer::Agree, since + wait);
                 continue;
             }

@@ -4,19 +4,19 @@
 //! then is the content accepted. Every reject is counted.
 
 use super::Engine;
-use super::outbox::Queued;
-use crate::claims::Hold;
-use crate::codec::{Heartbeat, Standing};
-use crate::group::Member;
+use super::outbox::QueuedEffect;
+use crate::claims::TenureState;
+use crate::codec::{Heartbeat, SenderState};
+use crate::group::ResourceState;
 use crate::membership::Authority;
-use crate::peer::{Arrival, CandidateFrame, FrameKind, Reported};
+use crate::peer::{Arrival, CandidateFrame, FrameKind, PeerReport};
 use crate::surface::{Event, Gone, Reject};
 use crate::types::{BootId, GroupId, NodeId, NodeSet, Now, PathId};
 use crate::{limits, operator, sends};
 
 /// A heartbeat that was accepted.
 #[derive(Clone, Copy)]
-struct Heard {
+struct AcceptedFrame {
     sender: NodeId,
     /// It came on another path before, and this path is as alive as it was. So no stage has news.
     is_repeat: bool,
@@ -29,9 +29,9 @@ impl Engine {
     /// # Errors
     /// The reason why the frame changed nothing. Counted in [`Engine::counters`].
     pub fn handle_frame(&mut self, now: Now, path: PathId, bytes: &[u8]) -> Result<NodeId, Reject> {
-        self.enter(now);
-        let heard = self.hear(now, path, bytes);
-        let result = heard.map(|heard| heard.sender);
+        self.begin_input(now);
+        let accepted = self.receive_frame(now, path, bytes);
+        let result = accepted.map(|accepted| accepted.sender);
         match result {
             Ok(_) => {
                 self.rejects.counters.accepted = self.rejects.counters.accepted.saturating_add(1);
@@ -40,61 +40,68 @@ impl Engine {
                 self.rejects.counters.count(reject);
             }
         }
-        if !heard.is_ok_and(|heard| heard.is_repeat) {
-            self.decide(now);
+        if !accepted.is_ok_and(|accepted| accepted.is_repeat) {
+            self.finish_input(now);
         }
         result
     }
 
     /// Decodes and authenticates a heartbeat, and checks its path and sender. A peer's heartbeat
-    /// then goes to `hear_peer`.
-    fn hear(&mut self, now: Now, path: PathId, bytes: &[u8]) -> Result<Heard, Reject> {
-        let mut place = None;
-        let opened = self.codec.open_in(bytes, &mut place);
-        let beat = opened.inspect_err(|reject| self.report_reject(now, *reject, path))?;
+    /// then goes to `receive_from_peer`.
+    fn receive_frame(
+        &mut self,
+        now: Now,
+        path: PathId,
+        bytes: &[u8],
+    ) -> Result<AcceptedFrame, Reject> {
+        let mut storage = None;
+        let opened = self.codec.open_in(bytes, &mut storage);
+        let heartbeat = opened.inspect_err(|reject| self.log_reject(now, *reject, path))?;
         let known = self.config.paths.get(path.index());
-        if known.is_none_or(|known| operator::tag(&known.name) != beat.core.path) {
-            self.report_reject(now, Reject::WrongPath, path);
+        if known.is_none_or(|known| operator::tag(&known.name) != heartbeat.core.path) {
+            self.log_reject(now, Reject::WrongPath, path);
             return Err(Reject::WrongPath);
         }
-        if beat.core.sender == self.config.me {
-            return Err(self.hear_own_name(now, path, beat));
+        if heartbeat.core.sender == self.config.me {
+            return Err(self.receive_own_identity(now, path, heartbeat));
         }
-        if self.is_kept_out(beat.core.sender) {
+        if self.is_kept_out(heartbeat.core.sender) {
             return Err(Reject::Stale);
         }
-        self.hear_peer(now, path, beat)
+        self.receive_from_peer(now, path, heartbeat)
     }
 
     /// When this node sent what a heartbeat echoes, if that was within deadtime. Then it is fresh.
-    fn fresh_echo(&self, now: Now, beat: &Heartbeat) -> Option<Now> {
-        let echo = beat.echo(self.config.me, self.boot);
+    fn fresh_echo(&self, now: Now, heartbeat: &Heartbeat) -> Option<Now> {
+        let echo = heartbeat.echo(self.config.me, self.boot);
         let sent = echo.and_then(|echo| self.heartbeats.sends.time_of(echo.heard));
         sent.filter(|sent| now - *sent <= self.config.timing.deadtime)
     }
 
-    fn hear_own_name(&mut self, now: Now, path: PathId, beat: &Heartbeat) -> Reject {
-        if beat.boot() == self.boot {
+    /// Handles a heartbeat with this node's id: its own frame, a replay, or a duplicate machine's.
+    fn receive_own_identity(&mut self, now: Now, path: PathId, heartbeat: &Heartbeat) -> Reject {
+        if heartbeat.boot() == self.boot {
             return Reject::Own;
         }
-        let judge_candidate = self.detection.twin.hear(now, path, beat.boot(), beat.core.seq);
-        let patience = 2 * self.config.timing.deadtime;
-        match judge_candidate {
+        let frame =
+            self.detection.twin.record_frame(now, path, heartbeat.boot(), heartbeat.core.seq);
+        let proof_timeout = 2 * self.config.timing.deadtime;
+        match frame {
             CandidateFrame::Late => Reject::Stale,
             CandidateFrame::Replayed => Reject::Replayed,
-            CandidateFrame::Heard { .. } if self.fresh_echo(now, beat).is_some() => {
+            CandidateFrame::Heard { .. } if self.fresh_echo(now, heartbeat).is_some() => {
                 self.detection.twin.confirm(
                     now,
-                    beat.boot(),
-                    beat.uptime(),
-                    beat.core.standing == Standing::Refused,
+                    heartbeat.boot(),
+                    heartbeat.uptime(),
+                    heartbeat.core.standing == SenderState::Refused,
                 );
-                self.report_twin(now, self.config.me, self.boot, beat);
+                self.log_twin(now, self.config.me, self.boot, heartbeat);
                 Reject::Twin
             }
             CandidateFrame::Heard { since } => {
-                if now - since > patience {
-                    self.report_reject(now, Reject::Stale, path);
+                if now - since > proof_timeout {
+                    self.log_reject(now, Reject::Stale, path);
                 }
                 Reject::Stale
             }
@@ -103,22 +110,27 @@ impl Engine {
 
     /// Checks that an authentic heartbeat of a peer is fresh, and neither replayed nor from a
     /// second machine with that name. Accepts its content if it is new.
-    fn hear_peer(&mut self, now: Now, path: PathId, beat: &Heartbeat) -> Result<Heard, Reject> {
-        let sender = beat.core.sender;
+    fn receive_from_peer(
+        &mut self,
+        now: Now,
+        path: PathId,
+        heartbeat: &Heartbeat,
+    ) -> Result<AcceptedFrame, Reject> {
+        let sender = heartbeat.core.sender;
         let arrival = Arrival {
             now,
             path,
-            boot: beat.boot(),
-            uptime: beat.uptime(),
-            seq: beat.core.seq,
-            echoes: self.fresh_echo(now, beat),
+            boot: heartbeat.boot(),
+            uptime: heartbeat.uptime(),
+            seq: heartbeat.core.seq,
+            echoes: self.fresh_echo(now, heartbeat),
             // The sender is outside this node's view, or has a lease in a view while this node has
             // none, or could have one.
             removed: !self.is_member(sender)
-                || (beat.core.leased && !self.holds_lease(now))
-                || (self.alive(sender).is_none() && self.newcomers_decide(now)),
-            patience: 2 * self.config.timing.deadtime,
-            settle: limits::MISSED * self.interval(sender),
+                || (heartbeat.core.leased && !self.holds_lease(now))
+                || (self.live_incarnation(sender).is_none() && self.newcomers_have_quorum(now)),
+            proof_timeout: 2 * self.config.timing.deadtime,
+            settle: limits::MISSED * self.heartbeat_interval(sender),
             // Where votes decide, the larger part removes the dead incarnation by itself.
             forget: if self.counts_votes() {
                 Now::MAX
@@ -130,40 +142,40 @@ impl Engine {
         let is_punctual =
             self.detection.peers[sender.index()].paths(now, punctual) & 1 << path.0 != 0;
         let was_silent = self.config.paths[path.index()].public
-            && !self.others().any(|peer| self.is_heard_on(now, peer, path));
-        let standpoint = self.detection.peers[sender.index()].hear(&arrival);
+            && !self.other_nodes().any(|peer| self.is_heard_on(now, peer, path));
+        let kind = self.detection.peers[sender.index()].classify_frame(&arrival);
         if was_silent && self.is_heard_on(now, sender, path) {
             self.detection.flood.handle_gap(now);
         }
-        match standpoint {
-            FrameKind::News
+        match kind {
+            FrameKind::Newest
             | FrameKind::First
             | FrameKind::Restarted { .. }
             | FrameKind::Replaced { .. } => {
-                self.believe(&arrival, beat, standpoint);
-                Ok(Heard { sender, is_repeat: false })
+                self.accept_heartbeat(&arrival, heartbeat, kind);
+                Ok(AcceptedFrame { sender, is_repeat: false })
             }
-            FrameKind::Echo => Ok(Heard { sender, is_repeat: is_punctual }),
-            FrameKind::Stale { doubtful } => {
+            FrameKind::Duplicate => Ok(AcceptedFrame { sender, is_repeat: is_punctual }),
+            FrameKind::Stale { is_suspicious } => {
                 // Answer soon: the echo makes the sender's next heartbeat fresh.
                 let settled = self.incarnation(sender).is_some_and(|incarnation| !incarnation.late);
                 if !settled {
-                    self.heartbeats.urge();
+                    self.heartbeats.request_extra();
                 }
-                if doubtful {
-                    self.report_reject(now, Reject::Stale, path);
+                if is_suspicious {
+                    self.log_reject(now, Reject::Stale, path);
                 }
                 Err(Reject::Stale)
             }
             FrameKind::Late => Err(Reject::Stale),
-            FrameKind::Replayed { deep } => {
-                if deep {
-                    self.report_reject(now, Reject::Replayed, path);
+            FrameKind::Replayed { is_far_behind } => {
+                if is_far_behind {
+                    self.log_reject(now, Reject::Replayed, path);
                 }
                 Err(Reject::Replayed)
             }
             FrameKind::Twin { kept } => {
-                self.report_twin(now, sender, kept, beat);
+                self.log_twin(now, sender, kept, heartbeat);
                 Err(Reject::Twin)
             }
         }
@@ -172,40 +184,41 @@ impl Engine {
     /// Whether the machines that wait to join, the successors of dead nodes included, could decide
     /// without this node. A machine that was paused while they restarted takes them for second
     /// machines. It cannot remove the dead ones without them, so it would refuse them for ever.
-    fn newcomers_decide(&self, now: Now) -> bool {
+    fn newcomers_have_quorum(&self, now: Now) -> bool {
         let waits = |node: &NodeId| {
             let peer = &self.detection.peers[node.index()];
-            match self.alive(*node) {
+            match self.live_incarnation(*node) {
                 Some(accepted) => !accepted.joined,
-                None => peer.knocks(now, self.config.timing.deadtime),
+                None => peer.has_proven_candidate(now, self.config.timing.deadtime),
             }
         };
-        let newcomers: NodeSet = self.others().filter(waits).collect();
-        newcomers.len() > 1 && self.electorate().authority(newcomers) == Authority::Own
+        let newcomers: NodeSet = self.other_nodes().filter(waits).collect();
+        newcomers.len() > 1 && self.electorate().authority(newcomers) == Authority::HasQuorum
     }
 
     /// Takes over the content of a fresh heartbeat, and handles its immediate consequences.
-    fn believe(&mut self, arrival: &Arrival, beat: &Heartbeat, standpoint: FrameKind) {
+    fn accept_heartbeat(&mut self, arrival: &Arrival, heartbeat: &Heartbeat, kind: FrameKind) {
         let now = arrival.now;
-        let sender = beat.core.sender;
+        let sender = heartbeat.core.sender;
         let registers = &self.registers;
         let me = self.config.me;
         let groups = self.config.groups.len();
-        let reported = Reported::new(beat, me, self.boot, groups, |tag| registers.group(tag));
+        let reported =
+            PeerReport::new(heartbeat, me, self.boot, groups, |tag| registers.group(tag));
         let old = self.incarnation(sender);
-        let left =
-            old.is_some_and(|incarnation| incarnation.reported.standing == Standing::Leaving);
+        let was_leaving =
+            old.is_some_and(|incarnation| incarnation.reported.standing == SenderState::Leaving);
         // The sender rebooted gracefully within the deadtime, so its departure is not logged yet.
-        if left && old.is_some_and(|old| !old.dead && old.boot != arrival.boot) {
+        if was_leaving && old.is_some_and(|old| !old.dead && old.boot != arrival.boot) {
             let evidence = self.evidence(now, sender, Gone::Left);
             self.outbox.log(Event::Dead { peer: sender, evidence });
         }
-        let before = self.detection.peers[sender.index()].believe(arrival, reported);
+        let before = self.detection.peers[sender.index()].accept_report(arrival, reported);
         // A node that any other node hears is not dead.
-        self.views.note_alive(beat.core.mesh.with(sender));
+        self.views.note_alive(heartbeat.core.mesh.with(sender));
         let gone = &mut self.grants.absent[sender.index()].gone;
         *gone = gone.filter(|(gone, _)| !matches!(gone, Gone::DeclaredDead | Gone::Fenced));
-        match (standpoint, before) {
+        match (kind, before) {
             (FrameKind::Restarted { old, silent }, _) => {
                 self.grants.prove_gone(now, sender, Gone::Restarted);
                 self.end_lending(sender);
@@ -216,17 +229,17 @@ impl Engine {
                     uptime: arrival.uptime,
                     silent,
                 });
-                if !left {
-                    self.count_exit(now, sender);
+                if !was_leaving {
+                    self.count_crash(now, sender);
                 }
-                self.changed();
+                self.note_change();
             }
-            (FrameKind::News, Some(before)) => {
+            (FrameKind::Newest, Some(before)) => {
                 if before.late {
                     self.outbox.log(Event::Back { peer: sender, silent: before.silent });
-                    self.changed();
+                    self.note_change();
                 }
-                self.relieve(sender, &before.reported);
+                self.announce_if_peer_released(sender, &before.reported);
             }
             _ => {
                 self.outbox.log(Event::Heard {
@@ -234,70 +247,70 @@ impl Engine {
                     boot: arrival.boot,
                     uptime: arrival.uptime,
                 });
-                self.changed();
+                self.note_change();
             }
         }
-        self.note_file(now, sender, beat.core.file_hash);
-        self.hear_terms(beat.core.terms);
-        self.learn(beat);
-        self.grant(now, sender, beat);
-        self.hear_of_replicas(sender, beat);
-        self.answer(beat);
+        self.note_peer_file(now, sender, heartbeat.core.file_hash);
+        self.follow_peer_counting(heartbeat.core.terms);
+        self.merge_epochs_and_settings(heartbeat);
+        self.exchange_grants(now, sender, heartbeat);
+        self.receive_replica_reports(sender, heartbeat);
+        self.confirm_holder_heartbeat(heartbeat);
     }
 
     /// Confirms a holder's heartbeat at once if the holder's lease is too short to wait for this
     /// node's next one. A serial line carries no answer while the holder hears this node on two
     /// other paths; two, because one of them may fail.
-    fn answer(&mut self, beat: &Heartbeat) {
-        let incarnation = self.incarnation(beat.core.sender);
+    fn confirm_holder_heartbeat(&mut self, heartbeat: &Heartbeat) {
+        let incarnation = self.incarnation(heartbeat.core.sender);
         let holds = incarnation.is_some_and(|incarnation| incarnation.reported.holds_any());
-        if !holds || !self.wants_answers() || sends::is_answer(beat.core.seq) {
+        if !holds || !self.wants_answers() || sends::is_answer(heartbeat.core.seq) {
             return;
         }
-        let echo = beat.echo(self.config.me, self.boot);
+        let echo = heartbeat.echo(self.config.me, self.boot);
         let heard = echo.map_or(0, |echo| echo.paths);
         let mask =
             |paths: &mut dyn Iterator<Item = PathId>| paths.fold(0, |all, path| all | 1 << path.0);
         let wide = mask(&mut self.own_paths().filter(|own| !self.is_narrow(*own)));
-        let spares = (wide & heard).count_ones() >= 2;
-        self.heartbeats.answer(if spares { wide } else { u8::MAX });
+        let skips_serial = (wide & heard).count_ones() >= 2;
+        self.heartbeats.request_answer(if skips_serial { wide } else { u8::MAX });
     }
 
     /// Takes over epochs, tenures and operators' commands, which spread with every fresh heartbeat.
-    fn learn(&mut self, beat: &Heartbeat) {
-        let sender = beat.core.sender;
-        let foreign = beat.core.view != self.view();
-        self.views.see(beat.core.epoch);
-        for line in &beat.core.groups {
-            self.views.see(line.claim.tenure);
+    fn merge_epochs_and_settings(&mut self, heartbeat: &Heartbeat) {
+        let sender = heartbeat.core.sender;
+        let foreign = heartbeat.core.view != self.view();
+        self.views.observe_epoch(heartbeat.core.epoch);
+        for line in &heartbeat.core.groups {
+            self.views.observe_epoch(line.claim.tenure);
             if let Some(group) = self.registers.group(line.tag) {
                 let known = &mut self.groups[group.index()].known[sender.index()];
                 *known = line.claim.tenure.max(*known);
             }
         }
-        for register in &beat.registers {
-            self.views.see(register.stamp.epoch);
+        for register in &heartbeat.registers {
+            self.views.observe_epoch(register.stamp.epoch);
             let contradicts = self.registers.contradicts_own(register);
             if self.registers.merge(*register, foreign) {
                 if contradicts && foreign && register.stamp.node.index() < self.node_count() {
                     self.outbox
                         .log(Event::Overridden { key: register.key, by: register.stamp.node });
                 }
-                self.changed();
+                self.note_change();
             }
         }
     }
 
-    /// A peer gave up a group that this node holds: announce the group's addresses to the LAN
-    /// again.
-    fn relieve(&mut self, peer: NodeId, before: &Reported) {
+    /// Announces the addresses of each group again that this node holds and that `peer` has just
+    /// given up.
+    fn announce_if_peer_released(&mut self, peer: NodeId, before: &PeerReport) {
         for n in 0..self.config.groups.len() {
             let group = GroupId::from_index(n);
             let gave_up = before.claim(group).may_act()
                 && self
                     .incarnation(peer)
                     .is_some_and(|incarnation| !incarnation.reported.claim(group).may_act());
-            if gave_up && self.groups[n].claim.hold == Hold::Holding {
+            if gave_up && self.groups[n].claim.hold == TenureState::Holding {
                 self.announce(group);
             }
         }
@@ -307,23 +320,23 @@ impl Engine {
     pub(super) fn announce(&mut self, group: GroupId) {
         for resource in self.config.groups[group.index()].members.clone() {
             let gated = self.config.exclusivity(resource).is_gated();
-            if gated && self.resources[resource.index()] == Member::Running {
-                self.outbox.push(Queued::Announce(resource));
+            if gated && self.resources[resource.index()] == ResourceState::Running {
+                self.outbox.push(QueuedEffect::Announce(resource));
             }
         }
     }
 
     /// Logs that frames are rejected, at most once per [`limits::REJECT_LOG`] and reason.
-    fn report_reject(&mut self, now: Now, reject: Reject, path: PathId) {
+    fn log_reject(&mut self, now: Now, reject: Reject, path: PathId) {
         if self.rejects.may_log(now, reject) {
             let total = self.rejects.counters.of(reject).saturating_add(1);
             self.outbox.log(Event::Rejected { reject, path, total });
         }
     }
 
-    fn report_twin(&mut self, now: Now, node: NodeId, kept: BootId, beat: &Heartbeat) {
+    fn log_twin(&mut self, now: Now, node: NodeId, kept: BootId, heartbeat: &Heartbeat) {
         if self.rejects.may_log(now, Reject::Twin) {
-            self.outbox.log(Event::Twin { node, kept, refused: beat.boot() });
+            self.outbox.log(Event::Twin { node, kept, refused: heartbeat.boot() });
         }
     }
 }

@@ -15,9 +15,9 @@
 use heapless::Vec;
 
 use super::Engine;
-use super::outbox::Queued;
+use super::outbox::QueuedEffect;
 use crate::config::Config;
-use crate::group::{self, BanCause, Member};
+use crate::group::{self, BanCause, ResourceState};
 use crate::limits;
 use crate::surface::Phase;
 use crate::types::{GroupId, Now, ResourceId};
@@ -28,11 +28,11 @@ pub(super) struct Gates {
     /// By resource. `None` before the first deadline.
     last_deadlines: Vec<Option<Now>, { limits::RESOURCES }>,
     /// Until when ticks have extended the gates of a lease that never ends.
-    pub(super) earned: Now,
+    pub(super) extended_until: Now,
     /// The last tick in which every stage ran.
     pub(super) ticked: Now,
     /// When the loop ran again after it had stalled for too long.
-    doubted: Option<Now>,
+    resumed_at: Option<Now>,
     /// The kernel has gates, so a resource behind a closed one is certainly silent.
     pub(super) works: bool,
 }
@@ -41,9 +41,9 @@ impl Gates {
     pub(super) fn new(config: &Config, now: Now) -> Gates {
         Gates {
             last_deadlines: config.resources.iter().map(|_| None).collect(),
-            earned: now,
+            extended_until: now,
             ticked: now,
-            doubted: None,
+            resumed_at: None,
             works: false,
         }
     }
@@ -52,9 +52,11 @@ impl Gates {
     pub(super) fn adopt(&mut self, old: &Config, new: &Config) {
         self.last_deadlines.resize(new.resources.len(), None).expect("both have the same capacity");
         let both = old.resources.iter().zip(&new.resources);
-        for (last_deadlines, (was, is)) in self.last_deadlines.iter_mut().zip(both) {
-            if (&was.name, was.spec_hash) != (&is.name, is.spec_hash) {
-                *last_deadlines = None;
+        for (deadline, (old_resource, new_resource)) in self.last_deadlines.iter_mut().zip(both) {
+            if (&old_resource.name, old_resource.spec_hash)
+                != (&new_resource.name, new_resource.spec_hash)
+            {
+                *deadline = None;
             }
         }
     }
@@ -63,9 +65,9 @@ impl Gates {
 impl Engine {
     /// Takes the report whether the kernel has gates.
     pub fn handle_gate(&mut self, now: Now, works: bool) {
-        self.enter(now);
+        self.begin_input(now);
         self.gates.works = works;
-        self.decide(now);
+        self.finish_input(now);
     }
 
     /// Whether every exclusive resource of a group is down, or can do no harm while it stops: it is
@@ -73,8 +75,8 @@ impl Engine {
     /// as any other.
     pub(super) fn is_silenced(&self, id: GroupId) -> bool {
         let file = &self.config.groups[id.index()];
-        group::exclusive(&self.config, file).all(|resource| {
-            self.resources[resource.index()] == Member::Idle
+        group::exclusive_resources(&self.config, file).all(|resource| {
+            self.resources[resource.index()] == ResourceState::Idle
                 || self.stops_behind_gate(resource)
                 || (!file.guarded && self.config.exclusivity(resource).is_data())
         })
@@ -82,43 +84,45 @@ impl Engine {
 
     /// Whether a resource is being stopped, and its closed gate has silenced it already.
     pub(super) fn stops_behind_gate(&self, resource: ResourceId) -> bool {
-        matches!(self.resources[resource.index()], Member::Stopping { .. })
+        matches!(self.resources[resource.index()], ResourceState::Stopping { .. })
             && self.gates.works
             && self.config.exclusivity(resource).is_gated()
     }
 
     /// Extends the gates of a lease that never ends, after a tick in which every stage ran.
-    pub(super) fn earn_gates(&mut self, now: Now) {
+    pub(super) fn extend_gates_after_tick(&mut self, now: Now) {
         let lease = self.config.timing.lease;
         // A peer that fences would have powered this node off before it took over.
-        if now >= self.gates.ticked + lease && !self.fences() {
-            self.gates.doubted = Some(now);
+        if now >= self.gates.ticked + lease && !self.uses_fencing() {
+            self.gates.resumed_at = Some(now);
         }
         self.gates.ticked = now;
-        if let Some(since) = self.gates.doubted {
+        if let Some(since) = self.gates.resumed_at {
             let deadtime = self.config.timing.deadtime;
             if now < since + deadtime && !self.all_heard_since(since) {
                 return;
             }
-            self.gates.doubted = None;
+            self.gates.resumed_at = None;
         }
-        self.gates.earned = now + lease;
-        self.move_gates(now);
+        self.gates.extended_until = now + lease;
+        self.update_gates(now);
     }
 
     fn all_heard_since(&self, since: Now) -> bool {
-        self.others().all(|node| {
+        self.other_nodes().all(|node| {
             let incarnation = self.incarnation(node);
             incarnation.is_some_and(|incarnation| incarnation.fresh_at > since)
         })
     }
 
     /// Sets the deadlines of the gates that should be open, and closes the others.
-    pub(super) fn move_gates(&mut self, now: Now) {
+    pub(super) fn update_gates(&mut self, now: Now) {
         let until = self.gates_end(now);
         for resource in self.config.resource_ids() {
             match (self.resources[resource.index()], until) {
-                (Member::Idle | Member::Stopping { .. }, _) => self.close_gate(now, resource),
+                (ResourceState::Idle | ResourceState::Stopping { .. }, _) => {
+                    self.close_gate(now, resource);
+                }
                 // The gate closes by itself when the lease ends, and the run stage stops the group.
                 (_, None) => {}
                 (_, Some(until)) => self.set_gate(resource, until),
@@ -129,7 +133,7 @@ impl Engine {
     /// Until when gates may be open. `None` without a lease.
     fn gates_end(&self, now: Now) -> Option<Now> {
         let leased = self.holds_lease(now) && !self.outbox.resetting;
-        leased.then(|| self.lease_end().unwrap_or(self.gates.earned))
+        leased.then(|| self.lease_end().unwrap_or(self.gates.extended_until))
     }
 
     pub(super) fn open_gate(&mut self, now: Now, resource: ResourceId) {
@@ -139,13 +143,14 @@ impl Engine {
     }
 
     /// The end of the lease, while a group that this node holds starts or stops for a planned move.
-    pub fn moving_until(&self, now: Now, id: GroupId) -> Option<Now> {
+    pub fn lease_end_while_moving(&self, now: Now, id: GroupId) -> Option<Now> {
         let own = self.groups.get(id.index())?;
         let is_moving = matches!(own.phase, Phase::Starting | Phase::Stopping)
             && own.reason.is_planned()
             && own.claim.may_act();
         // An address that another machine uses must not be announced.
-        let is_contested = own.banned_until.is_some() && own.banned_for == BanCause::Taken;
+        let is_contested =
+            own.banned_until.is_some() && own.banned_for == BanCause::AddressConflict;
         self.gates_end(now).filter(|_| is_moving && !is_contested)
     }
 
@@ -156,11 +161,11 @@ impl Engine {
     }
 
     fn set_gate(&mut self, resource: ResourceId, until: Now) {
-        let last_deadlines = &mut self.gates.last_deadlines[resource.index()];
+        let deadline = &mut self.gates.last_deadlines[resource.index()];
         let gated = self.config.exclusivity(resource).is_gated();
-        if gated && *last_deadlines != Some(until) {
-            *last_deadlines = Some(until);
-            self.outbox.push(Queued::Gate(resource, until));
+        if gated && *deadline != Some(until) {
+            *deadline = Some(until);
+            self.outbox.push(QueuedEffect::Gate(resource, until));
         }
     }
 }

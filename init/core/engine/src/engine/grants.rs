@@ -21,13 +21,13 @@ pub(super) struct Grants {
     pub(super) guarded: Now,
     /// The largest W that the file's groups need: what a fresh node waits for.
     pub(super) longest: Now,
-    given: [Granted; limits::NODES],
-    pub(super) absent: [Absent; limits::NODES],
+    given: [Grant; limits::NODES],
+    pub(super) absent: [AbsenceEvidence; limits::NODES],
 }
 
 /// The newest grant to another node, whichever of its incarnations.
 #[derive(Clone, Copy, Debug, Hash)]
-struct Granted {
+struct Grant {
     /// When that heartbeat was received. The holder counts its lease from the sending, which was
     /// earlier. `None` once the grant is known to be over: that incarnation restarted, or let go in
     /// order.
@@ -35,12 +35,12 @@ struct Granted {
     /// The largest W of the holder's file, if that differs from this node's file.
     bound: Now,
     /// The others were already told that a light group may be taken over.
-    eased: bool,
+    is_light_end_announced: bool,
 }
 
 /// The evidence about a node outside the view.
 #[derive(Clone, Copy, Debug, Default, Hash)]
-pub(super) struct Absent {
+pub(super) struct AbsenceEvidence {
     /// Proof beyond silence that it is gone, and the time of that proof.
     pub(super) gone: Option<(Gone, Now)>,
     /// The observations when it was removed.
@@ -49,7 +49,7 @@ pub(super) struct Absent {
     pub(super) fence_at: Option<Now>,
     pub(super) query_at: Now,
     /// Missing evidence was already logged.
-    pub(super) doubted: Unhashed<bool>,
+    pub(super) is_logged: Unhashed<bool>,
 }
 
 impl Grants {
@@ -59,25 +59,25 @@ impl Grants {
             light: timing::wait_bound(timing.lease, timing.release),
             guarded: timing::wait_bound(timing.lease, timing.guard),
             longest: Now::ZERO,
-            given: [Granted {
+            given: [Grant {
                 // An earlier incarnation of this node may have granted until this boot.
                 at: Some(Now::ZERO),
                 bound: Now::ZERO,
-                eased: false,
+                is_light_end_announced: false,
             }; limits::NODES],
-            absent: [Absent::default(); limits::NODES],
+            absent: [AbsenceEvidence::default(); limits::NODES],
         };
-        grants.lengthen(config);
+        grants.raise_longest_wait(config);
         grants
     }
 
     /// W of a group.
-    pub(super) fn wait(&self, guarded: bool) -> Now {
+    pub(super) fn wait_bound(&self, guarded: bool) -> Now {
         if guarded { self.guarded } else { self.light }
     }
 
     /// Raises the largest W to what this file's groups need. It never shrinks.
-    fn lengthen(&mut self, config: &Config) {
+    fn raise_longest_wait(&mut self, config: &Config) {
         let guarded = config.groups.iter().any(|group| group.guarded);
         self.longest = self.longest.max(self.light);
         if guarded {
@@ -85,30 +85,31 @@ impl Grants {
         }
     }
 
-    /// Goes on with another file. A node outside the view may still run the old one, so a grant to
+    /// Switches to another file. A node outside the view may still run the old one, so a grant to
     /// it stays outstanding for the old file's W.
     pub(super) fn adopt(&mut self, config: &Config) {
         for granted in &mut self.given {
             granted.bound = granted.bound.max(self.longest);
         }
-        self.lengthen(config);
+        self.raise_longest_wait(config);
     }
 
     /// Grants a node a lease from now on. `bound` is the W of its file, if that is another one.
     pub(super) fn give(&mut self, now: Now, node: NodeId, bound: Now) {
-        self.given[node.index()] = Granted { at: Some(now), bound, eased: false };
+        self.given[node.index()] = Grant { at: Some(now), bound, is_light_end_announced: false };
     }
 
     /// Until when a node may act by the newest grant, its release included.
-    pub(super) fn until(&self, node: NodeId, wait: Now) -> Option<Now> {
+    pub(super) fn outstanding_until(&self, node: NodeId, wait: Now) -> Option<Now> {
         let granted = &self.given[node.index()];
         Some(granted.at? + wait.max(granted.bound))
     }
 
     /// The nodes of `nodes` that may still act by a grant.
     pub(super) fn outstanding(&self, now: Now, nodes: NodeSet, wait: Now) -> NodeSet {
-        let may = |node: &NodeId| self.until(*node, wait).is_some_and(|at| now < at);
-        nodes.iter().filter(may).collect()
+        let may_act =
+            |node: &NodeId| self.outstanding_until(*node, wait).is_some_and(|at| now < at);
+        nodes.iter().filter(may_act).collect()
     }
 
     /// Ends the grant to a node that holds nothing by it any more.
@@ -124,24 +125,24 @@ impl Grants {
 
     /// Ends the grants to nodes outside the view whose W has passed. True if the others wait for
     /// that and should hear of it at once.
-    pub(super) fn run_out(&mut self, now: Now, outside: NodeSet, schedule: &mut Schedule) -> bool {
-        let mut news = false;
+    pub(super) fn expire(&mut self, now: Now, outside: NodeSet, schedule: &mut Schedule) -> bool {
+        let mut must_announce = false;
         for node in outside.iter() {
-            let light = self.until(node, self.light);
-            let last = self.until(node, self.longest);
+            let light = self.outstanding_until(node, self.light);
+            let last = self.outstanding_until(node, self.longest);
             for at in [light, last].into_iter().flatten() {
                 schedule.set(Timer::Lease, at);
             }
             let granted = &mut self.given[node.index()];
-            if !granted.eased && light.is_some_and(|at| now >= at) {
-                granted.eased = true;
-                news = true;
+            if !granted.is_light_end_announced && light.is_some_and(|at| now >= at) {
+                granted.is_light_end_announced = true;
+                must_announce = true;
             }
             if last.is_some_and(|at| now >= at) {
                 granted.at = None;
-                news = true;
+                must_announce = true;
             }
         }
-        news
+        must_announce
     }
 }

@@ -5,16 +5,17 @@
 //! the node stops only groups that have a successor, and its clones keep running.
 //!
 //! Heartbeats have no field for this state. The sender names itself in
-//! [`Core::outstanding`](crate::codec::Core::outstanding), where older releases ignore it. For
-//! them it also reports every group as banned, which has the same effect on their placement.
+//! [`HeartbeatCore::outstanding`](crate::codec::HeartbeatCore::outstanding), where older releases
+//! ignore it. For them it also reports every group as banned, which has the same effect on their
+//! placement.
 
 use super::Engine;
-use super::desired_state::Desired;
+use super::desired_state::DesiredState;
 use crate::membership::Authority;
 use crate::placement::{self, Step};
 use crate::surface::{MemberState, Phase, Reason};
 use crate::types::{GroupId, NodeId, NodeSet, Now};
-use crate::witness::Reach;
+use crate::witness::WitnessReachability;
 
 /// Why clients would notice if this node left now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,19 +35,19 @@ pub enum Obstacle {
 impl Engine {
     /// Begins or cancels the handover of this node's groups.
     pub fn handle_handover(&mut self, now: Now, on: bool) {
-        self.enter(now);
+        self.begin_input(now);
         if core::mem::replace(&mut self.handing_over, on) != on {
-            self.changed();
+            self.note_change();
         }
-        self.decide(now);
+        self.finish_input(now);
     }
 
     /// Whether a node hands its groups over, as far as heard.
-    pub(super) fn hands_over(&self, node: NodeId) -> bool {
+    pub(super) fn is_handing_over(&self, node: NodeId) -> bool {
         if node == self.config.me {
             self.handing_over
         } else {
-            self.alive(node).is_some_and(|peer| peer.reported.outstanding.contains(node))
+            self.live_incarnation(node).is_some_and(|peer| peer.reported.outstanding.contains(node))
         }
     }
 
@@ -57,15 +58,19 @@ impl Engine {
 
     /// The desired state of a group during the handover. It stops only when its successor follows
     /// the plan, which shows that the successor did not die just before.
-    pub(super) fn while_handing_over(&self, id: GroupId) -> Desired {
+    pub(super) fn desired_during_handover(&self, id: GroupId) -> DesiredState {
         let follows = |node: NodeId| {
-            let reported = self.reported(node).filter(|_| node != self.config.me);
+            let reported = self.peer_report(node).filter(|_| node != self.config.me);
             reported.is_some_and(|report| {
                 report.view == self.view() && report.plan == self.plan.version
             })
         };
         let moves = self.plan.nodes(id).lowest().is_some_and(follows);
-        if moves && !self.is_clone(id) { Desired::Rest(Reason::Shutdown) } else { Desired::AsIs }
+        if moves && !self.is_clone(id) {
+            DesiredState::Stop(Reason::Shutdown)
+        } else {
+            DesiredState::AsIs
+        }
     }
 
     /// Whether a group runs or starts on any node, as far as heard.
@@ -76,22 +81,22 @@ impl Engine {
 
     /// Whether a group runs on another member, and no longer needs this node.
     pub fn is_handed_over(&self, id: GroupId) -> bool {
-        let elsewhere = !self.runs_on(id).both(self.fellows()).is_empty();
+        let elsewhere = !self.runs_on(id).both(self.other_members()).is_empty();
         elsewhere && (self.is_clone(id) || self.groups[id.index()].phase == Phase::Idle)
     }
 
     /// Whether a heartbeat of every other member has arrived in time.
     pub fn hears_all_members(&self, now: Now) -> bool {
         let warntime = self.config.timing.warntime;
-        self.fellows()
+        self.other_members()
             .iter()
             .all(|node| self.silent(now, node).is_some_and(|silence| silence < warntime))
     }
 
     /// Whether a peer is heard whose file has other nodes, votes or another split-brain policy.
     /// This node cannot be in one view with it.
-    pub fn hears_other_terms(&self) -> bool {
-        let mut heard = self.others().filter_map(|node| self.alive(node));
+    pub fn has_incompatible_peer(&self) -> bool {
+        let mut heard = self.other_nodes().filter_map(|node| self.live_incarnation(node));
         heard.any(|peer| !self.size.accepts(peer.reported.terms))
     }
 
@@ -106,27 +111,30 @@ impl Engine {
             }
         }
         let leaves = |node: &NodeId| {
-            self.hands_over(*node) || self.role_of(*node) == Some(MemberState::Leaving)
+            self.is_handing_over(*node) || self.role_of(*node) == Some(MemberState::Leaving)
         };
         let stays = |node: &NodeId| self.role_of(*node) == Some(MemberState::Member);
-        let rest: NodeSet = self.fellows().iter().filter(stays).collect();
+        let remaining: NodeSet = self.other_members().iter().filter(stays).collect();
         let mut groups = self.config.group_ids().filter(|id| served(*id));
-        let leaving = self.others().find(leaves).map(Obstacle::Leaving);
+        let leaving = self.other_nodes().find(leaves).map(Obstacle::Leaving);
         leaving
-            .or_else(|| groups.find_map(|id| self.stranded(now, id, rest)))
-            .or_else(|| (!self.could_decide(now, rest)).then_some(Obstacle::NoQuorum))
-            .or_else(|| self.others().find(|node| !rest.contains(*node)).map(Obstacle::Missing))
+            .or_else(|| groups.find_map(|id| self.successor_obstacle(now, id, remaining)))
+            .or_else(|| (!self.could_decide(now, remaining)).then_some(Obstacle::NoQuorum))
+            .or_else(|| {
+                self.other_nodes().find(|node| !remaining.contains(*node)).map(Obstacle::Missing)
+            })
     }
 
     /// Why clients would lose a group if only the other members were left.
-    pub fn loses_group(&self, now: Now, id: GroupId) -> Option<Obstacle> {
-        self.stranded(now, id, self.fellows())
+    pub fn obstacle_for_group(&self, now: Now, id: GroupId) -> Option<Obstacle> {
+        self.successor_obstacle(now, id, self.other_members())
     }
 
-    fn stranded(&self, now: Now, id: GroupId, rest: NodeSet) -> Option<Obstacle> {
-        let nodes = self.survey(now, rest, &mut |_| {});
-        let states = self.states(now, rest, &mut |_| {});
-        let placed = placement::place(&self.scene(nodes, &states))[id.index()];
+    /// Why clients would lose a group if only the `remaining` members were left.
+    fn successor_obstacle(&self, now: Now, id: GroupId, remaining: NodeSet) -> Option<Obstacle> {
+        let nodes = self.survey_nodes(now, remaining, &mut |_| {});
+        let states = self.group_inputs(now, remaining, &mut |_| {});
+        let placed = placement::place(&self.placement_input(nodes, &states))[id.index()];
         // A holder keeps a group that fails on it if no other node may run it. This one may.
         let failing = placed.step == Step::Keep && !self.is_barred(id);
         let Some(first) = placed.nodes.lowest().filter(|_| !failing) else {
@@ -137,15 +145,16 @@ impl Engine {
     }
 
     /// Whether these members could decide without all other nodes.
-    fn could_decide(&self, now: Now, rest: NodeSet) -> bool {
-        let reachable = |node: NodeId| self.reported(node).is_some_and(|report| report.reachable);
-        match self.electorate().authority(rest) {
-            Authority::Own => true,
-            Authority::Asks => match self.witness() {
-                Some(witness) => matches!(witness.reach(now), Reach::Since(_)),
-                None => rest.iter().any(reachable),
+    fn could_decide(&self, now: Now, remaining: NodeSet) -> bool {
+        let reachable =
+            |node: NodeId| self.peer_report(node).is_some_and(|report| report.reachable);
+        match self.electorate().authority(remaining) {
+            Authority::HasQuorum => true,
+            Authority::NeedsArbiter => match self.witness() {
+                Some(witness) => matches!(witness.reach(now), WitnessReachability::Since(_)),
+                None => remaining.iter().any(reachable),
             },
-            Authority::None => false,
+            Authority::NoQuorum => false,
         }
     }
 }

@@ -20,18 +20,18 @@ pub(super) struct HealthMonitor {
     /// The value reported to the others.
     pub(super) reported: Health,
     /// The mildest reading since the readings began to differ from `reported`, and when that began.
-    doubt: Option<(Health, Now)>,
+    pending: Option<(Health, Now)>,
 }
 
 impl HealthMonitor {
     /// Takes a reading.
-    fn read(&mut self, now: Now, health: Health) {
+    fn record_reading(&mut self, now: Now, health: Health) {
         self.reading = health;
         self.read_at = Some(now);
     }
 
     /// Applies the damping. Returns when to call again.
-    fn settle(&mut self, now: Now) -> Option<Now> {
+    fn apply_damping(&mut self, now: Now) -> Option<Now> {
         let expires = self.read_at.map(|at| at + limits::READING);
         let fresh = expires.filter(|at| now < *at);
         let read = match fresh {
@@ -39,11 +39,11 @@ impl HealthMonitor {
             None => Health::Green,
         };
         if read == self.reported {
-            self.doubt = None;
+            self.pending = None;
             return fresh;
         }
         let worse = read > self.reported;
-        let (health, since) = match self.doubt {
+        let (health, since) = match self.pending {
             Some((health, since)) if worse && health > self.reported => (health.min(read), since),
             Some((health, since)) if !worse && health < self.reported => (health.max(read), since),
             _ => (read, now),
@@ -51,11 +51,11 @@ impl HealthMonitor {
         let wait = if worse { limits::UNHEALTHY_AFTER } else { limits::HEALTHY_AFTER };
         if now >= since + wait {
             self.reported = health;
-            self.doubt = None;
+            self.pending = None;
             // The latest reading may be even worse, or better.
             return Some(now);
         }
-        self.doubt = Some((health, since));
+        self.pending = Some((health, since));
         fresh.into_iter().chain([since + wait]).min()
     }
 }
@@ -64,21 +64,21 @@ impl Engine {
     /// Takes a reading of this node's health. The caller repeats it at least every third of
     /// [`limits::READING`], or it expires.
     pub fn handle_health(&mut self, now: Now, health: Health) {
-        self.enter(now);
-        self.detection.health_monitor.read(now, health);
-        self.decide(now);
+        self.begin_input(now);
+        self.detection.health_monitor.record_reading(now, health);
+        self.finish_input(now);
     }
 
     /// Updates this node's own health.
     pub(super) fn watch_health(&mut self, now: Now) {
         let before = self.detection.health_monitor.reported;
-        if let Some(at) = self.detection.health_monitor.settle(now) {
+        if let Some(at) = self.detection.health_monitor.apply_damping(now) {
             self.schedule.set(Timer::Detect, at);
         }
         let health = self.detection.health_monitor.reported;
         if health != before {
             self.outbox.log(Event::Health { health });
-            self.changed();
+            self.note_change();
         }
     }
 
@@ -87,7 +87,7 @@ impl Engine {
         if node == self.config.me {
             return self.detection.health_monitor.reported;
         }
-        let incarnation = self.alive(node);
+        let incarnation = self.live_incarnation(node);
         incarnation.map_or(Health::Green, |incarnation| incarnation.reported.health)
     }
 }
@@ -102,9 +102,9 @@ mod tests {
         let mut now = Now::ZERO;
         for (seconds, health) in readings {
             for _ in 0..*seconds {
-                health_monitor.read(now, *health);
-                health_monitor.settle(now);
-                health_monitor.settle(now);
+                health_monitor.record_reading(now, *health);
+                health_monitor.apply_damping(now);
+                health_monitor.apply_damping(now);
                 now += Now::from_secs(1);
             }
         }
@@ -112,14 +112,14 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_is_no_illness() {
+    fn short_burst_of_red_readings_is_ignored() {
         let ill = limits::UNHEALTHY_AFTER.as_secs();
         assert_eq!(reported(&[(ill, Health::Red)]), Health::Green);
         assert_eq!(reported(&[(ill + 1, Health::Red)]), Health::Red);
     }
 
     #[test]
-    fn whoever_was_ill_is_well_again_after_a_while() {
+    fn health_recovers_after_lasting_good_readings() {
         let well = limits::HEALTHY_AFTER.as_secs();
         let red = (30, Health::Red);
         assert_eq!(reported(&[red, (well, Health::Green)]), Health::Red);
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_flaps_is_ill() {
+    fn flapping_readings_stay_red() {
         let mut flaps = std::vec::Vec::new();
         for _ in 0..20 {
             flaps.extend([(15, Health::Red), (60, Health::Green)]);
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn between_bad_and_worse_the_milder_counts_first() {
+    fn mixed_red_and_yellow_readings_report_yellow_first() {
         let mix = [(6, Health::Red), (6, Health::Yellow)];
         assert_eq!(reported(&mix), Health::Yellow);
     }
@@ -146,12 +146,12 @@ mod tests {
     fn readings_that_stop_are_forgotten() {
         let mut health_monitor = HealthMonitor::default();
         for second in 0..20 {
-            health_monitor.read(Now::from_secs(second), Health::Red);
-            health_monitor.settle(Now::from_secs(second));
+            health_monitor.record_reading(Now::from_secs(second), Health::Red);
+            health_monitor.apply_damping(Now::from_secs(second));
         }
         assert_eq!(health_monitor.reported, Health::Red);
         let mut now = Now::from_secs(20);
-        while let Some(at) = health_monitor.settle(now) {
+        while let Some(at) = health_monitor.apply_damping(now) {
             now = at.max(now + Now::from_millis(1));
             assert!(now < Now::from_secs(300), "it ends");
         }

@@ -14,11 +14,11 @@
 use core::ops::Range;
 
 use super::Engine;
-use super::outbox::Queued;
-use crate::codec::{Acceptance, Core, Echo, GroupLine, Standing};
+use super::outbox::QueuedEffect;
+use crate::codec::{Acceptance, Echo, GroupEntry, HeartbeatCore, SenderState};
 use crate::config::{SplitBrain, Tie};
 use crate::schedule::Timer;
-use crate::sends::Sends;
+use crate::sends::SendTimes;
 use crate::surface::{Frame, MemberState};
 use crate::types::{GroupId, NodeId, Now, PathId};
 use crate::{limits, operator, timing};
@@ -26,17 +26,18 @@ use crate::{limits, operator, timing};
 /// When heartbeats were sent and are due.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Heartbeats {
-    pub(super) sends: Sends,
+    pub(super) sends: SendTimes,
     /// The next keepalive tick.
     tick: Now,
     /// By path: when the next ordinary heartbeat is due, and when the last one went out.
     due: [Now; limits::PATHS],
     last: [Option<Now>; limits::PATHS],
-    /// Paths on which an extra heartbeat is due, one bit each; and whether it is only an answer.
+    /// Paths on which an extra heartbeat is due, one bit each.
     urgent: u8,
+    /// That heartbeat is only an answer.
     answers: bool,
     /// The heartbeat between this tick and the next was requested.
-    nudged: bool,
+    is_halfway_requested: bool,
     /// The paths on which an answer stands for the next heartbeat, and until when.
     replaced: Option<(u8, Now)>,
     /// Those of them that the last tick has left out.
@@ -47,7 +48,7 @@ pub(super) struct Heartbeats {
     lossy: Option<Range<Now>>,
     /// The time at which the extra heartbeats sent so far conform to the long-term rate (the
     /// generic cell rate algorithm, ITU-T I.371 annex A).
-    paid: Now,
+    rate_limit_at: Now,
     /// The heartbeat that is going out.
     seq: u64,
     at: Now,
@@ -56,31 +57,31 @@ pub(super) struct Heartbeats {
 impl Heartbeats {
     pub(super) fn new(now: Now) -> Heartbeats {
         Heartbeats {
-            sends: Sends::new(),
+            sends: SendTimes::new(),
             tick: now,
             due: [now; limits::PATHS],
             last: [None; limits::PATHS],
             urgent: 0,
             answers: false,
-            nudged: false,
+            is_halfway_requested: false,
             replaced: None,
             postponed: 0,
             question: None,
             lossy: None,
-            paid: Now::ZERO,
+            rate_limit_at: Now::ZERO,
             seq: 0,
             at: now,
         }
     }
 
     /// Requests an extra heartbeat on all paths, because something changed.
-    pub(super) fn urge(&mut self) {
+    pub(super) fn request_extra(&mut self) {
         self.urgent = u8::MAX;
         self.answers = false;
     }
 
     /// Requests an extra heartbeat on these paths that confirms one just heard.
-    pub(super) fn answer(&mut self, paths: u8) {
+    pub(super) fn request_answer(&mut self, paths: u8) {
         self.answers |= self.urgent == 0;
         self.urgent |= paths;
     }
@@ -91,26 +92,26 @@ impl Heartbeats {
     }
 
     /// When the next keepalive tick is due.
-    pub(super) fn tick(&self) -> Now {
+    pub(super) fn next_tick(&self) -> Now {
         self.tick
     }
 }
 
 /// Why a heartbeat is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Occasion {
+enum HeartbeatKind {
     Answer,
     Regular,
 }
 
 impl Engine {
-    /// Runs the keepalive tick if it is due.
-    pub(super) fn tick(&mut self, now: Now) -> bool {
+    /// Runs the keepalive tick if it is due. Returns whether it was.
+    pub(super) fn run_tick(&mut self, now: Now) -> bool {
         let keepalive = self.config.timing.keepalive;
         if now < self.heartbeats.tick {
             return false;
         }
-        self.heartbeats.nudged = false;
+        self.heartbeats.is_halfway_requested = false;
         self.heartbeats.tick += keepalive;
         if self.heartbeats.tick <= now {
             self.heartbeats.tick = now + keepalive;
@@ -124,10 +125,12 @@ impl Engine {
                 self.heartbeats.due[n] = now + path.keepalive - keepalive / 2;
             }
         }
-        let replaced =
-            self.heartbeats.replaced.filter(|(_, until)| now < *until && self.may_replace(now));
+        let replaced = self
+            .heartbeats
+            .replaced
+            .filter(|(_, until)| now < *until && self.may_answer_replace_heartbeat(now));
         self.heartbeats.postponed = paths & replaced.map_or(0, |(paths, _)| paths);
-        self.send_on(now, paths & !self.heartbeats.postponed, Occasion::Regular);
+        self.send_on(now, paths & !self.heartbeats.postponed, HeartbeatKind::Regular);
         self.heartbeats.question = self.witness.is_some().then(|| self.question_due(now));
         true
     }
@@ -136,10 +139,10 @@ impl Engine {
     /// is allowed only for the standby of a pair. The regular heartbeat would make up for a lost
     /// answer, so it is still sent after recent losses, and where only members can renew the active
     /// node's lease.
-    fn may_replace(&self, now: Now) -> bool {
+    fn may_answer_replace_heartbeat(&self, now: Now) -> bool {
         let is_lossy = self.heartbeats.lossy.as_ref().is_some_and(|lossy| now < lossy.end);
         let by_members_alone = matches!(
-            self.rule(),
+            self.split_brain_policy(),
             SplitBrain::Votes(Tie::Nobody | Tie::First | Tie::Arbiter { exclusive: true })
         );
         !self.holds_any() && !is_lossy && !by_members_alone && self.node_count() == 2
@@ -148,16 +151,18 @@ impl Engine {
     /// When to ask the witness after the tick at `now`: at once, or once the members that answer
     /// heartbeats have had time to answer this one.
     fn question_due(&self, now: Now) -> Now {
-        let answers = |node: NodeId| self.renews_until(node).filter(|_| self.is_answered());
-        let answered = self.fellows().iter().filter_map(answers).max();
+        let answers =
+            |node: NodeId| self.renews_until(node).filter(|_| self.expects_prompt_answers());
+        let answered = self.other_members().iter().filter_map(answers).max();
         answered.map_or(now, |until| until.clamp(now, now + self.config.timing.keepalive / 2))
     }
 
     /// Sends extra heartbeats on the paths where they are due and allowed, and the question to the
     /// witness. Sets a timer for the rest.
-    pub(super) fn urgent(&mut self, now: Now) {
+    pub(super) fn send_extra_heartbeats(&mut self, now: Now) {
         self.schedule.clear(Timer::Extra);
-        match self.heartbeats.question.into_iter().chain(self.extra_question()).min() {
+        // Ask the witness, if that is due.
+        match self.heartbeats.question.into_iter().chain(self.extra_question_at()).min() {
             Some(at) if now < at => self.schedule.set(Timer::Extra, at),
             Some(_) => {
                 self.heartbeats.question = None;
@@ -165,25 +170,28 @@ impl Engine {
             }
             None => {}
         }
+        // Send a postponed heartbeat, if the answer that should replace it is late.
         match self.heartbeats.replaced {
             _ if self.heartbeats.postponed == 0 => {}
             Some((_, until)) if now < until => self.schedule.set(Timer::Extra, until),
-            _ => self.heartbeats.urge(),
+            _ => self.heartbeats.request_extra(),
         }
         let keepalive = self.config.timing.keepalive;
-        if !self.heartbeats.nudged && self.loses_heartbeats(now) {
+        // While heartbeats get lost, send one more halfway between two ticks.
+        if !self.heartbeats.is_halfway_requested && self.detect_heartbeat_loss(now) {
             let halfway = self.heartbeats.tick.saturating_sub(keepalive / 2);
-            self.heartbeats.nudged = now >= halfway;
-            if self.heartbeats.nudged {
-                self.heartbeats.urge();
+            self.heartbeats.is_halfway_requested = now >= halfway;
+            if self.heartbeats.is_halfway_requested {
+                self.heartbeats.request_extra();
             } else {
                 self.schedule.set(Timer::Extra, halfway);
             }
         }
+        // Send on each requested path whose rate limit allows it.
         let interval = keepalive / limits::EXTRA_HEARTBEATS;
         let burst = interval * (limits::EXTRA_HEARTBEATS - 1);
         let own = self.own_paths().fold(0, |all, path| all | 1 << path.0);
-        self.heartbeats.urgent &= own & !self.outbox.paths();
+        self.heartbeats.urgent &= own & !self.outbox.queued_paths();
         let mut paths = 0;
         let mut wide = false;
         for (n, path) in self.config.paths.iter().enumerate() {
@@ -193,7 +201,7 @@ impl Engine {
             let narrow = self.is_narrow(PathId::from_index(n));
             let at = match (narrow, self.heartbeats.last[n]) {
                 (true, last) => last.map_or(Now::ZERO, |last| last + path.keepalive / 2),
-                (false, _) => self.heartbeats.paid.saturating_sub(burst),
+                (false, _) => self.heartbeats.rate_limit_at.saturating_sub(burst),
             };
             if now >= at {
                 paths |= 1 << n;
@@ -203,12 +211,12 @@ impl Engine {
             }
         }
         if wide {
-            self.heartbeats.paid = self.heartbeats.paid.max(now) + interval;
+            self.heartbeats.rate_limit_at = self.heartbeats.rate_limit_at.max(now) + interval;
         }
         self.send_on(
             now,
             paths,
-            if self.heartbeats.answers { Occasion::Answer } else { Occasion::Regular },
+            if self.heartbeats.answers { HeartbeatKind::Answer } else { HeartbeatKind::Regular },
         );
     }
 
@@ -220,19 +228,19 @@ impl Engine {
 
     /// Whether heartbeats were lost lately: a member was silent for longer than a heartbeat takes,
     /// or did not answer at once as it should.
-    fn loses_heartbeats(&mut self, now: Now) -> bool {
-        let answered = self.is_answered();
+    fn detect_heartbeat_loss(&mut self, now: Now) -> bool {
+        let answered = self.expects_prompt_answers();
         let due = |node: NodeId| {
-            let incarnation = self.alive(node)?;
+            let incarnation = self.live_incarnation(node)?;
             if answered {
                 self.renews_until(node)
             } else {
-                Some(incarnation.fresh_at + self.interval(node) * 3 / 2)
+                Some(incarnation.fresh_at + self.heartbeat_interval(node) * 3 / 2)
             }
         };
-        if let Some(due) = self.fellows().iter().filter_map(due).min() {
+        if let Some(due) = self.other_members().iter().filter_map(due).min() {
             if now > due {
-                self.lost_heartbeats(now);
+                self.note_heartbeat_loss(now);
             } else if answered {
                 self.schedule.set(Timer::Extra, due);
             }
@@ -243,15 +251,15 @@ impl Engine {
     /// A heartbeat from or to this node did not arrive. That counts for the damping window, or
     /// for [`limits::LASTING_LOSS`] where it keeps happening. A lease that needs answers is chosen
     /// for quick takeovers, which extra heartbeats delay, so there it never counts longer.
-    pub(super) fn lost_heartbeats(&mut self, now: Now) {
+    pub(super) fn note_heartbeat_loss(&mut self, now: Now) {
         let earlier =
             self.heartbeats.lossy.take().filter(|period| now < period.end + limits::LASTING_LOSS);
         let since = earlier.map_or(now, |period| period.start);
-        let mut counts = limits::DAMPING * self.config.timing.deadtime;
+        let mut duration = limits::DAMPING * self.config.timing.deadtime;
         if now >= since + limits::LASTING_LOSS && !self.wants_answers() {
-            counts = counts.max(limits::LASTING_LOSS);
+            duration = duration.max(limits::LASTING_LOSS);
         }
-        self.heartbeats.lossy = Some(since..now + counts);
+        self.heartbeats.lossy = Some(since..now + duration);
     }
 
     /// Whether a lease is too short to wait for the members' own next heartbeats.
@@ -260,7 +268,7 @@ impl Engine {
     }
 
     /// Queues one heartbeat on some paths.
-    fn send_on(&mut self, now: Now, paths: u8, kind: Occasion) {
+    fn send_on(&mut self, now: Now, paths: u8, kind: HeartbeatKind) {
         self.heartbeats.urgent &= !paths;
         self.heartbeats.postponed &= !paths;
         if paths == 0 || (self.role() == MemberState::Observer && self.is_kept_out(self.config.me))
@@ -268,13 +276,14 @@ impl Engine {
             return;
         }
         if self.wants_answers() {
-            self.heartbeats.sends.skip_to_parity(kind == Occasion::Answer);
+            self.heartbeats.sends.skip_to_parity(kind == HeartbeatKind::Answer);
         }
-        if kind == Occasion::Answer {
+        if kind == HeartbeatKind::Answer {
             let wide = self
                 .own_paths()
                 .filter(|path| !self.is_narrow(*path))
                 .fold(0, |all, path| all | 1 << path.0);
+            // One keepalive, and a tenth for jitter.
             let until = now + self.config.timing.keepalive * 11 / 10;
             self.heartbeats.replaced = Some((paths & wide, until));
         }
@@ -282,36 +291,36 @@ impl Engine {
         self.heartbeats.at = now;
         for n in 0..self.config.paths.len() {
             // A heartbeat that is queued already leaves with this number.
-            if paths & !self.outbox.paths() & (1 << n) != 0 {
+            if paths & !self.outbox.queued_paths() & (1 << n) != 0 {
                 self.heartbeats.last[n] = Some(now);
-                self.send(PathId::from_index(n));
+                self.queue_heartbeat(PathId::from_index(n));
             }
         }
     }
 
-    fn send(&mut self, path: PathId) {
-        self.outbox.push(Queued::Send(path));
+    fn queue_heartbeat(&mut self, path: PathId) {
+        self.outbox.push(QueuedEffect::Send(path));
     }
 
     /// Encodes the heartbeat for one path.
-    pub(super) fn seal(&self, path: PathId) -> Frame {
+    pub(super) fn encode_heartbeat(&self, path: PathId) -> Frame {
         let at = self.heartbeats.at;
         let outside = self.outsiders();
         let file = &self.config.paths[path.index()];
-        let core = Core {
+        let core = HeartbeatCore {
             sender: self.config.me,
             path: operator::tag(&file.name),
             boot: self.boot.0,
             uptime: u64::try_from(at.as_millis()).unwrap_or(u64::MAX),
             seq: self.heartbeats.seq,
             file_hash: self.config.file_hash,
-            next: self.next_file(),
-            ready: self.is_clear_of_file(),
-            standing: self.standing(at),
+            next: self.staged_file_mark(),
+            ready: self.is_ready_for_staged_file(),
+            standing: self.sender_state(at),
             reachable: self.reaches_clients(at),
             health: self.detection.health_monitor.reported,
             mesh: self.mesh(),
-            declared_dead: self.views.declared_dead().both(self.counted()),
+            declared_dead: self.views.declared_dead().both(self.counted_nodes()),
             outstanding: self
                 .grants
                 .outstanding(at, outside, self.grants.light)
@@ -331,31 +340,31 @@ impl Engine {
             plan: self.plan.version,
             disk: self.partition.disk(),
             groups: (0..self.config.groups.len())
-                .map(|n| self.group_line(GroupId::from_index(n)))
+                .map(|n| self.group_entry(GroupId::from_index(n)))
                 .collect(),
         };
         let registers = self.statements().chain(self.registers.in_turn(self.heartbeats.seq));
         self.codec.seal(&core, self.echoes(path), registers, file.budget)
     }
 
-    fn standing(&self, now: Now) -> Standing {
+    fn sender_state(&self, now: Now) -> SenderState {
         match self.views.role() {
-            MemberState::Observer if self.is_ready(now) => Standing::Ready,
-            MemberState::Observer => Standing::Held,
-            MemberState::Member => Standing::Member,
-            MemberState::Leaving | MemberState::Left => Standing::Leaving,
-            MemberState::Refused => Standing::Refused,
+            MemberState::Observer if self.is_ready(now) => SenderState::Ready,
+            MemberState::Observer => SenderState::Held,
+            MemberState::Member => SenderState::Member,
+            MemberState::Leaving | MemberState::Left => SenderState::Leaving,
+            MemberState::Refused => SenderState::Refused,
         }
     }
 
-    fn group_line(&self, group: GroupId) -> GroupLine {
+    fn group_entry(&self, group: GroupId) -> GroupEntry {
         let own = &self.groups[group.index()];
-        GroupLine {
+        GroupEntry {
             tag: self.registers.tag(group),
             claim: own.claim,
             banned: self.is_barred(group) || self.handing_over,
             phase: own.phase,
-            fit: self.fit(group),
+            fit: self.fitness_report(group),
             assigned: self.plan.lines[group.index()],
         }
     }
@@ -366,15 +375,17 @@ impl Engine {
     fn echoes(&self, path: PathId) -> impl Iterator<Item = Echo> + '_ {
         let at = self.heartbeats.at;
         let near = move |node: &NodeId| self.config.paths[path.index()].ends.contains(*node);
-        let nearest = self.others().filter(near);
-        let farther = self.others().filter(move |node| !near(node));
+        let nearest = self.other_nodes().filter(near);
+        let farther = self.other_nodes().filter(move |node| !near(node));
         let incarnations = nearest.chain(farther).filter_map(move |node| self.echo_for(at, node));
-        let own = self.echo_candidate(at, self.config.me);
-        let candidates = self.others().filter_map(move |node| self.echo_candidate(at, node));
+        let own = self.echo_for_candidate(at, self.config.me);
+        let candidates =
+            self.other_nodes().filter_map(move |node| self.echo_for_candidate(at, node));
         let first = incarnations.clone().take(1);
         first.chain(candidates).chain(own).chain(incarnations.skip(1))
     }
 
+    /// The echo of a node's confirmed incarnation.
     fn echo_for(&self, at: Now, node: NodeId) -> Option<Echo> {
         let peer = &self.detection.peers[node.index()];
         let incarnation = peer.incarnation.as_ref()?;
@@ -383,31 +394,35 @@ impl Engine {
             boot: incarnation.boot.0,
             heard: incarnation.heard,
             granted: incarnation.granted,
-            paths: peer.paths(at, |path| self.window(path)) & self.usable(),
+            paths: peer.paths(at, |path| self.path_timeout(path)) & self.paths_with_carrier(),
             acceptance: Acceptance::Confirmed,
         })
     }
 
     /// Paths with carrier, one bit each. Nothing is heard any more on the others.
-    fn usable(&self) -> u8 {
+    fn paths_with_carrier(&self) -> u8 {
         let up = self.detection.carriers.iter().enumerate().filter(|(_, carrier)| carrier.up);
         up.fold(0, |all, (n, _)| all | 1 << n)
     }
 
-    fn echo_candidate(&self, at: Now, node: NodeId) -> Option<Echo> {
+    /// The echo of one unconfirmed incarnation of a node. The candidates take turns.
+    fn echo_for_candidate(&self, at: Now, node: NodeId) -> Option<Echo> {
         let candidates = if node == self.config.me {
             &self.detection.twin.candidates
         } else {
             &self.detection.peers[node.index()].candidates
         };
-        let candidate =
-            candidates.in_turn(self.heartbeats.seq, at, 2 * self.config.timing.deadtime)?;
+        let candidate = candidates.candidate_to_echo(
+            self.heartbeats.seq,
+            at,
+            2 * self.config.timing.deadtime,
+        )?;
         Some(Echo {
             node,
             boot: candidate.boot.0,
             heard: candidate.heard,
             granted: 0,
-            paths: candidate.paths(at, |path| self.window(path)),
+            paths: candidate.paths(at, |path| self.path_timeout(path)),
             acceptance: if candidate.refused { Acceptance::Refused } else { Acceptance::Candidate },
         })
     }

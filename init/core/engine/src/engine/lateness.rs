@@ -8,8 +8,9 @@ use crate::types::Now;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Lateness {
-    /// The end and the length of the longest recent delay.
-    delay: (Now, Now),
+    /// The longest recent delay, and when it ended.
+    delay: Now,
+    delay_ended_at: Now,
     /// Stalls shorter than warntime are not logged before this time.
     quiet_until: Now,
     /// The smallest lease margin (time left of the lease) in the current and in the previous
@@ -23,8 +24,9 @@ impl Engine {
     /// after its requested wake-up time the engine was called.
     pub(super) fn note_lateness(&mut self, now: Now, overdue: Now) {
         // Remember the longest recent delay, for the log line about an expired lease.
-        if overdue >= self.punctuality() && overdue > self.recent_delay(now) {
-            self.lateness.delay = (now, overdue);
+        if overdue >= self.wake_up_margin() && overdue > self.recent_delay(now) {
+            self.lateness.delay = overdue;
+            self.lateness.delay_ended_at = now;
         }
         let timing = &self.config.timing;
         let lateness = &mut *self.lateness;
@@ -51,8 +53,8 @@ impl Engine {
 
     /// The longest delay of the loop that ended at most one lease duration ago; zero if none did.
     pub(super) fn recent_delay(&self, now: Now) -> Now {
-        let (ended, length) = self.lateness.delay;
-        if now <= ended + self.config.timing.lease { length } else { Now::ZERO }
+        let is_recent = now <= self.lateness.delay_ended_at + self.config.timing.lease;
+        if is_recent { self.lateness.delay } else { Now::ZERO }
     }
 
     /// The least time that was left of the lease, in the last one or two

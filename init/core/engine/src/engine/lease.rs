@@ -36,7 +36,7 @@ use crate::types::{GroupId, NodeId, NodeSet, Now};
 use crate::{limits, timing};
 
 /// Where heartbeats are answered at once, one without an answer after this long counts as lost.
-const TIMEOUT: Now = timing::ANSWER.saturating_mul(2);
+const ANSWER_TIMEOUT: Now = timing::ANSWER.saturating_mul(2);
 
 /// The right to act as a holder.
 #[derive(Clone, Copy, Debug, Default, Hash)]
@@ -47,9 +47,9 @@ pub(super) struct Lease {
     /// The send time of the first ping in the unbroken run of answers up to the newest.
     ping_since: Now,
     /// Pings extend the lease now; grants no longer do.
-    carried: bool,
+    is_extended_by_pings: bool,
     /// The witness's newest grant: when its question was sent, and for which nodes it is.
-    pub(super) word: Option<(Now, NodeSet)>,
+    pub(super) witness_grant: Option<(Now, NodeSet)>,
     /// The end of the lease was already logged.
     lost: bool,
 }
@@ -73,9 +73,9 @@ impl Lease {
     }
 
     /// Records that a ping sent at `sent` was answered, the newest so far. A gap longer than
-    /// `patience` begins a new run.
-    pub(super) fn answered(&mut self, sent: Now, patience: Now) {
-        if self.ping.is_none_or(|before| sent - before > patience) {
+    /// `max_gap` begins a new run.
+    pub(super) fn note_ping_answer(&mut self, sent: Now, max_gap: Now) {
+        if self.ping.is_none_or(|before| sent - before > max_gap) {
             self.ping_since = sent;
         }
         self.ping = Some(sent);
@@ -84,16 +84,16 @@ impl Lease {
 
 impl Engine {
     /// Handles the grants of a fresh heartbeat of `peer`, in both directions.
-    pub(super) fn grant(&mut self, now: Now, peer: NodeId, beat: &Heartbeat) {
+    pub(super) fn exchange_grants(&mut self, now: Now, peer: NodeId, heartbeat: &Heartbeat) {
         let lease = self.config.timing.lease;
         let member = self.is_member(peer);
-        let cleared = self.is_cleared(now, peer);
+        let may_grant = self.may_grant_to_new_member(now, peer);
         let has_no_record = self.erase_records_for(peer);
         let Some(incarnation) = &mut self.detection.peers[peer.index()].incarnation else {
             return;
         };
         // The view may have been installed before this node noticed the peer's restart.
-        if member && !incarnation.joined && beat.core.view == self.views.view() {
+        if member && !incarnation.joined && heartbeat.core.view == self.views.view() {
             incarnation.joined = true;
             incarnation.suspect = true;
             self.grants.absent[peer.index()].gone = None;
@@ -101,30 +101,30 @@ impl Engine {
         if !member || !incarnation.joined {
             return;
         }
-        incarnation.suspect &= !cleared;
-        if !incarnation.suspect && has_no_record && incarnation.granted < beat.core.seq {
-            incarnation.granted = beat.core.seq;
+        incarnation.suspect &= !may_grant;
+        if !incarnation.suspect && has_no_record && incarnation.granted < heartbeat.core.seq {
+            incarnation.granted = heartbeat.core.seq;
             let foreign = self.file_change.other_file.contains(peer);
             let bound = if foreign { incarnation.reported.bound } else { Now::ZERO };
             self.grants.give(now, peer, bound);
         }
         // In whatever view the peer is, that view takes its grant to this node into account.
         let me = self.config.me;
-        let fellow = beat.core.view.is_some_and(|view| view.members.contains(me));
-        let Some(echo) = beat
+        let is_in_its_view = heartbeat.core.view.is_some_and(|view| view.members.contains(me));
+        let Some(echo) = heartbeat
             .echo(self.config.me, self.boot)
             .filter(|echo| echo.acceptance == Acceptance::Confirmed)
         else {
             return;
         };
-        if let Some(sent) = self.heartbeats.sends.time_of(echo.granted).filter(|_| fellow) {
-            self.lease.carried &= incarnation.renewed >= Some(sent);
+        if let Some(sent) = self.heartbeats.sends.time_of(echo.granted).filter(|_| is_in_its_view) {
+            self.lease.is_extended_by_pings &= incarnation.renewed >= Some(sent);
             incarnation.renewed = incarnation.renewed.max(Some(sent));
             // One tick until the peer confirms the heartbeat, and half of one for the way.
-            if now - sent > self.interval(peer) * 3 / 2 {
-                self.lost_heartbeats(now);
+            if now - sent > self.heartbeat_interval(peer) * 3 / 2 {
+                self.note_heartbeat_loss(now);
             }
-            if let Some(sent) = self.agreed_on() {
+            if let Some(sent) = self.newest_quorum_grant() {
                 self.lease.extend(sent + lease);
             }
         }
@@ -133,8 +133,8 @@ impl Engine {
     /// Whether a member that joined the view may be granted a lease now. Either it reports under
     /// this view that it holds nothing. Or no other node that could still have a lease by an
     /// earlier grant of this node may act for a group that the member holds.
-    fn is_cleared(&self, now: Now, peer: NodeId) -> bool {
-        let Some(theirs) = self.reported(peer) else {
+    fn may_grant_to_new_member(&self, now: Now, peer: NodeId) -> bool {
+        let Some(theirs) = self.peer_report(peer) else {
             return false;
         };
         if theirs.view == self.view() && !theirs.holds_any() {
@@ -142,7 +142,7 @@ impl Engine {
         }
         let settled = |node: NodeId| {
             let mut groups = self.config.group_ids();
-            self.alive(node).is_some_and(|incarnation| {
+            self.live_incarnation(node).is_some_and(|incarnation| {
                 let both = |group: GroupId| {
                     incarnation.reported.claim(group).may_act() && theirs.claim(group).may_act()
                 };
@@ -152,20 +152,20 @@ impl Engine {
             })
         };
         let counts = |node: NodeId| {
-            let until = self.grants.until(node, self.grants.longest);
+            let until = self.grants.outstanding_until(node, self.grants.longest);
             until.is_some_and(|at| now < at) && !settled(node)
         };
-        !self.others().any(|node| node != peer && counts(node))
+        !self.other_nodes().any(|node| node != peer && counts(node))
     }
 
     /// The newest send time for which a deciding set, this node included, granted that heartbeat or
     /// a newer one. `None` if it would not extend the lease.
-    fn agreed_on(&self) -> Option<Now> {
+    fn newest_quorum_grant(&self) -> Option<Now> {
         let cluster = self.electorate();
-        let mut with = NodeSet::only(self.config.me);
+        let mut granters = NodeSet::only(self.config.me);
         self.renewals().into_iter().find_map(|(sent, node)| {
-            with = with.with(node);
-            (cluster.authority(with) == Authority::Own).then_some(sent)
+            granters = granters.with(node);
+            (cluster.authority(granters) == Authority::HasQuorum).then_some(sent)
         })
     }
 
@@ -175,22 +175,23 @@ impl Engine {
         let renewed = |node: NodeId| Some((self.incarnation(node)?.renewed?, node));
         let extends = |(sent, _): &(Now, _)| *sent + self.config.timing.lease > self.lease.until;
         let mut all: Vec<_, { limits::NODES }> =
-            self.fellows().iter().filter_map(renewed).filter(extends).collect();
+            self.other_members().iter().filter_map(renewed).filter(extends).collect();
         all.sort_unstable_by(|a, b| b.cmp(a));
         all
     }
 
-    pub(super) fn renew(&mut self, now: Now) {
+    /// Runs the stage: expires grants to others, and extends this node's lease or logs its end.
+    pub(super) fn renew_lease(&mut self, now: Now) {
         self.schedule.clear(Timer::Lease);
         let outside = self.outsiders();
-        if self.grants.run_out(now, outside, &mut self.schedule) {
-            self.heartbeats.urge();
+        if self.grants.expire(now, outside, &mut self.schedule) {
+            self.heartbeats.request_extra();
         }
-        if self.suffices() && self.view().is_some() {
+        if self.has_quorum_alone() && self.view().is_some() {
             // Covers the time in which nodes whose votes count again join the view.
             self.lease.extend(now + self.config.timing.lease);
         }
-        match self.rule() {
+        match self.split_brain_policy() {
             SplitBrain::Accept | SplitBrain::Fence => return,
             SplitBrain::Votes(Tie::Arbiter { exclusive: false }) => self.renew_by_pings(now),
             SplitBrain::Votes(Tie::Arbiter { exclusive: true }) => self.renew_by_witness(),
@@ -201,24 +202,26 @@ impl Engine {
             self.schedule.set(Timer::Lease, self.lease.until);
         } else if !self.lease.lost && self.holds_any() {
             self.lease.lost = true;
-            let peer = self.others().filter_map(|peer| self.silent(now, peer)).min();
+            let peer = self.other_nodes().filter_map(|peer| self.silent(now, peer)).min();
             self.outbox.log(Event::LeaseEnded {
                 peer,
                 ping: self.ping_age(now),
                 late: self.recent_delay(now),
             });
-            self.changed();
+            self.note_change();
         }
     }
 
+    /// Extends the lease by answered pings, while members do not renew it.
     fn renew_by_pings(&mut self, now: Now) {
-        let lasts = now < self.lease.until;
-        self.lease.carried &= lasts;
-        let goes_on = lasts && (self.lease.carried || self.answered_all_along());
-        if (goes_on || self.is_steady(now))
-            && let Some(until) = self.ping_lease()
+        let is_valid = now < self.lease.until;
+        self.lease.is_extended_by_pings &= is_valid;
+        let is_continuous =
+            is_valid && (self.lease.is_extended_by_pings || self.pings_cover_member_silence());
+        if (is_continuous || self.are_pings_steady(now))
+            && let Some(until) = self.ping_lease_end()
         {
-            self.lease.carried = true;
+            self.lease.is_extended_by_pings = true;
             self.lease.extend(until);
         }
     }
@@ -226,23 +229,24 @@ impl Engine {
     /// Extends the lease while the witness votes for this node's half. The lease needs the
     /// witness's grant and the grants of all other nodes of that half.
     fn renew_by_witness(&mut self) {
-        let Some((word, side)) = self.lease.word else {
+        let Some((granted_at, side)) = self.lease.witness_grant else {
             return;
         };
         let me = self.config.me;
-        if !side.contains(me) || self.electorate().authority(side) != Authority::Asks {
+        if !side.contains(me) || self.electorate().authority(side) != Authority::NeedsArbiter {
             return;
         }
         let renewed = |node: NodeId| self.incarnation(node)?.renewed;
         let others = side.without(me);
-        let oldest = others.iter().try_fold(word, |oldest, node| Some(oldest.min(renewed(node)?)));
+        let oldest =
+            others.iter().try_fold(granted_at, |oldest, node| Some(oldest.min(renewed(node)?)));
         if let Some(sent) = oldest {
             self.lease.extend(sent + self.config.timing.lease);
         }
     }
 
     /// Whether a member still renewed the lease at `at`.
-    pub(super) fn renews(&self, at: Now, node: NodeId) -> bool {
+    pub(super) fn is_renewing_lease(&self, at: Now, node: NodeId) -> bool {
         self.renews_until(node).is_some_and(|until| at < until)
     }
 
@@ -250,9 +254,9 @@ impl Engine {
     pub(super) fn renews_until(&self, node: NodeId) -> Option<Now> {
         let incarnation = self.incarnation(node)?;
         let renewed = incarnation.renewed?;
-        let interval = self.interval(node);
-        Some(if self.is_answered() {
-            renewed + interval + TIMEOUT
+        let interval = self.heartbeat_interval(node);
+        Some(if self.expects_prompt_answers() {
+            renewed + interval + ANSWER_TIMEOUT
         } else {
             // The heartbeats of a member that receives nothing stay fresh for longer than a lease.
             (incarnation.fresh_at + (2 * interval).min(self.config.timing.warntime))
@@ -263,20 +267,24 @@ impl Engine {
     /// The time until which at least one other member counts as renewing the lease, if no further
     /// heartbeat arrives. Pings sent before that time do not extend the lease.
     pub fn renewed_until(&self) -> Now {
-        self.fellows().iter().filter_map(|node| self.renews_until(node)).max().unwrap_or_default()
+        self.other_members()
+            .iter()
+            .filter_map(|node| self.renews_until(node))
+            .max()
+            .unwrap_or_default()
     }
 
     /// Whether members answer this node's heartbeats at once. A lease that needs answers is too
     /// short to wait for two missing heartbeats before pings or the witness extend it.
-    pub(super) fn is_answered(&self) -> bool {
+    pub(super) fn expects_prompt_answers(&self) -> bool {
         self.wants_answers() && self.holds_any()
     }
 
     /// Until when the newest answered ping extends the lease, if pings count.
-    fn ping_lease(&self) -> Option<Now> {
+    fn ping_lease_end(&self) -> Option<Now> {
         let sent = self.lease.ping?;
-        let renews = |node: NodeId| self.renews(sent, node);
-        (!self.fellows().iter().any(renews)).then_some(sent + self.config.timing.lease)
+        let renews = |node: NodeId| self.is_renewing_lease(sent, node);
+        (!self.other_members().iter().any(renews)).then_some(sent + self.config.timing.lease)
     }
 
     /// Whether this node may act as a holder at `now`: start, keep and defend groups. Silence never
@@ -285,29 +293,30 @@ impl Engine {
     pub fn holds_lease(&self, now: Now) -> bool {
         let serves = matches!(self.role(), MemberState::Member | MemberState::Leaving)
             && self.view().is_some();
-        serves && (now < self.lease.until || self.suffices())
+        serves && (now < self.lease.until || self.has_quorum_alone())
     }
 
     /// This node may decide without asking anybody.
-    pub(super) fn suffices(&self) -> bool {
+    pub(super) fn has_quorum_alone(&self) -> bool {
         let me = NodeSet::only(self.config.me);
-        self.electorate().authority(me) == Authority::Own
+        self.electorate().authority(me) == Authority::HasQuorum
     }
 
     /// When the lease ends; `None` where silence never ends it.
     pub(super) fn lease_end(&self) -> Option<Now> {
-        (!self.suffices()).then_some(self.lease.until)
+        (!self.has_quorum_alone()).then_some(self.lease.until)
     }
 
     /// The arbiter has answered without a gap since before the members fell silent.
-    fn answered_all_along(&self) -> bool {
-        let members = self.fellows();
+    fn pings_cover_member_silence(&self) -> bool {
+        let members = self.other_members();
         let spans = |node: NodeId| {
             let incarnation = self.incarnation(node);
             incarnation.is_some_and(|incarnation| {
-                let deaf_at =
-                    incarnation.renewed.map_or(Now::MAX, |sent| sent + self.interval(node));
-                self.lease.ping_since <= incarnation.fresh_at.min(deaf_at)
+                let unreceived_from = incarnation
+                    .renewed
+                    .map_or(Now::MAX, |sent| sent + self.heartbeat_interval(node));
+                self.lease.ping_since <= incarnation.fresh_at.min(unreceived_from)
             })
         };
         !members.is_empty() && members.iter().all(spans)
@@ -315,7 +324,7 @@ impl Engine {
 
     /// The arbiter answers now, and has answered for W without a gap. So the lease of any node that
     /// held one by it before is over.
-    fn is_steady(&self, now: Now) -> bool {
+    fn are_pings_steady(&self, now: Now) -> bool {
         self.lease.ping.is_some_and(|newest| {
             newest >= self.lease.ping_since + self.grants.longest
                 && now - newest <= self.max_ping_gap()
@@ -333,21 +342,22 @@ impl Engine {
     /// votes for them now.
     pub(super) fn may_decide(&self, now: Now, set: NodeSet) -> bool {
         match self.electorate().authority(set) {
-            Authority::Own => true,
-            Authority::Asks => self.has_witness_grant(now),
-            Authority::None => false,
+            Authority::HasQuorum => true,
+            Authority::NeedsArbiter => self.has_arbiter_vote(now),
+            Authority::NoQuorum => false,
         }
     }
 
-    fn has_witness_grant(&self, now: Now) -> bool {
-        match self.rule() {
+    /// Whether the witness or the ping group votes for this node now.
+    fn has_arbiter_vote(&self, now: Now) -> bool {
+        match self.split_brain_policy() {
             SplitBrain::Votes(Tie::Arbiter { exclusive: true }) => {
-                let word = self.lease.word;
-                word.is_some_and(|(sent, _)| now < sent + self.config.timing.lease)
+                let grant = self.lease.witness_grant;
+                grant.is_some_and(|(sent, _)| now < sent + self.config.timing.lease)
             }
             _ => {
-                let answered = self.ping_lease().is_some_and(|until| now < until);
-                answered && self.is_steady(now)
+                let answered = self.ping_lease_end().is_some_and(|until| now < until);
+                answered && self.are_pings_steady(now)
             }
         }
     }

@@ -25,9 +25,9 @@ impl Engine {
     /// it goes there or is there.
     pub fn move_blocker(&mut self, group: GroupId, node: NodeId) -> Option<MoveBlocker> {
         let members = self.view()?.members;
-        let nodes = self.survey(self.schedule.now, members, &mut |_| {});
-        let states = self.states(self.schedule.now, members, &mut |_| {});
-        let scene = self.scene(nodes, &states);
+        let nodes = self.survey_nodes(self.schedule.now, members, &mut |_| {});
+        let states = self.group_inputs(self.schedule.now, members, &mut |_| {});
+        let scene = self.placement_input(nodes, &states);
         let placed = placement::place(&scene);
         let runs = placed.get(group.index())?.nodes;
         (!runs.contains(node)).then(|| MoveBlocker {

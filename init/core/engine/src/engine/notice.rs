@@ -15,19 +15,19 @@ use crate::codec::{MAC, append};
 use crate::types::{BootId, NodeId};
 
 /// The first byte of a notice. A heartbeat has its version number there.
-const MARK: u8 = 0x80;
+const NOTICE_TAG: u8 = 0x80;
 /// The number of bytes before the MAC. The content is padded with zeros.
-const SIGNED: usize = 32;
+const SIGNED_BYTES: usize = 32;
 
 impl Engine {
     /// Encodes the notice that this node resets.
-    pub fn seal_notice(&self, cause: &impl Serialize) -> [u8; SIGNED + MAC] {
-        let mut frame = [0; SIGNED + MAC];
-        let (signed, mac) = frame.split_at_mut(SIGNED);
+    pub fn seal_notice(&self, cause: &impl Serialize) -> [u8; SIGNED_BYTES + MAC] {
+        let mut frame = [0; SIGNED_BYTES + MAC];
+        let (signed, mac) = frame.split_at_mut(SIGNED_BYTES);
         let fits = append(
             signed,
             &mut 0,
-            &(MARK, self.codec.cluster_id(), self.config.me, self.boot.0, cause),
+            &(NOTICE_TAG, self.codec.cluster_id(), self.config.me, self.boot.0, cause),
         );
         debug_assert!(fits, "a cause takes a few bytes");
         mac.copy_from_slice(&self.codec.sign(signed));
@@ -38,10 +38,11 @@ impl Engine {
     /// is authentic and comes from the current boot of another node.
     pub fn open_notice<T: DeserializeOwned>(&self, frame: &[u8]) -> Option<(NodeId, BootId, T)> {
         let (signed, mac) = frame.split_last_chunk::<MAC>()?;
-        let body = signed.strip_prefix(&[MARK]).filter(|_| self.codec.is_authentic(signed, mac))?;
+        let body =
+            signed.strip_prefix(&[NOTICE_TAG]).filter(|_| self.codec.is_authentic(signed, mac))?;
         let (cluster, sender, boot, cause): (u32, NodeId, u64, T) =
             postcard::from_bytes(body).ok()?;
-        let known = self.incarnation(self.others().find(|node| *node == sender)?)?.boot;
+        let known = self.incarnation(self.other_nodes().find(|node| *node == sender)?)?.boot;
         (cluster == self.codec.cluster_id() && known == BootId(boot))
             .then_some((sender, known, cause))
     }

@@ -14,7 +14,7 @@ use crate::unhashed::Unhashed;
 /// A queued [`crate::surface::Effect`]. Heartbeats, questions and tables are encoded only when they
 /// are polled.
 #[derive(Clone, Debug)]
-pub(super) enum Queued {
+pub(super) enum QueuedEffect {
     Send(PathId),
     Ask,
     Persist,
@@ -35,7 +35,7 @@ pub(super) enum Queued {
 /// Effects in their order.
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Outbox {
-    queue: Unhashed<Deque<Queued, { limits::EFFECTS }>>,
+    queue: Unhashed<Deque<QueuedEffect, { limits::EFFECTS }>>,
     /// Log lines that found no room: since boot, and since the last log line about that.
     pub(super) dropped: Unhashed<u32>,
     unreported: Unhashed<u32>,
@@ -43,7 +43,7 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
-    pub(super) fn push(&mut self, action: Queued) {
+    pub(super) fn push(&mut self, action: QueuedEffect) {
         let queued = self.queue.push_back(action);
         assert!(queued.is_ok(), "effects are drained after every input");
     }
@@ -51,29 +51,29 @@ impl Outbox {
     /// Queues a log line, or counts it as dropped: actions go first.
     pub(super) fn log(&mut self, event: Event) {
         if self.has_room() {
-            self.push(Queued::Log(event));
+            self.push(QueuedEffect::Log(event));
         } else {
             *self.dropped = self.dropped.saturating_add(1);
             *self.unreported = self.unreported.saturating_add(1);
         }
     }
 
-    /// There is room for optional effects.
+    /// Whether there is room for optional effects.
     pub(super) fn has_room(&self) -> bool {
         self.queue.len() < limits::EFFECTS - limits::ACTIONS
     }
 
-    /// This node cannot keep its promises, so it resets itself.
-    pub(super) fn reset(&mut self, fatal: Fatal, resource: Option<ResourceId>) {
+    /// Queues a reset of this node, once, because it cannot keep its promises.
+    pub(super) fn request_reset(&mut self, fatal: Fatal, resource: Option<ResourceId>) {
         if !self.resetting {
             self.resetting = true;
             self.log(Event::Reset { fatal, resource });
-            self.push(Queued::ResetSelf(fatal));
+            self.push(QueuedEffect::ResetSelf(fatal));
         }
     }
 
     /// The next effect.
-    pub(super) fn pop(&mut self) -> Option<Queued> {
+    pub(super) fn pop(&mut self) -> Option<QueuedEffect> {
         if *self.unreported > 0 && self.has_room() {
             let lines = core::mem::take(&mut *self.unreported);
             self.log(Event::Dropped { lines });
@@ -83,9 +83,9 @@ impl Outbox {
 
     /// Paths on which a heartbeat waits to be polled, one bit each. It is encoded when it is
     /// polled, with the facts of that moment, so a second one would have the same content.
-    pub(super) fn paths(&self) -> u8 {
-        let path = |queued: &Queued| match queued {
-            Queued::Send(path) => 1 << path.0,
+    pub(super) fn queued_paths(&self) -> u8 {
+        let path = |queued: &QueuedEffect| match queued {
+            QueuedEffect::Send(path) => 1 << path.0,
             _ => 0,
         };
         self.queue.iter().map(path).fold(0, |all, one| all | one)

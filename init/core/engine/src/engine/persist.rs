@@ -6,8 +6,8 @@
 //! a disk.
 
 use super::Engine;
-use super::outbox::Queued;
-use super::replica::Stored;
+use super::outbox::QueuedEffect;
+use super::replica::StoredVolumes;
 use crate::limits;
 use crate::operator::{Key, ONCE, Register};
 use crate::record::statement::Statement;
@@ -18,47 +18,47 @@ use crate::types::{NodeId, Now};
 
 #[derive(Clone, Debug, Hash)]
 pub(super) struct StatePartition {
-    standing: Standing,
+    state: PartitionState,
     /// Digest of the table that is confirmed on disk.
     on_disk: u32,
     /// What that table holds about volumes.
-    volumes: Stored,
+    volumes: StoredVolumes,
     /// The file whose key signed the newest table, once a write was confirmed since the partition
     /// was read.
-    proven: Option<u64>,
+    signed_by_file: Option<u64>,
     /// When that write was confirmed.
-    proven_at: Now,
+    last_write_at: Now,
     /// Serial number of the newest table that is confirmed on disk. The next write has the next
     /// number, and so has every retry, so that no attempt touches the slot of this table.
     serial: u64,
-    writing: Option<Writing>,
+    writing: Option<PendingWrite>,
     /// When to try again after a refused write.
     retry: Now,
 }
 
 /// The write under way.
 #[derive(Clone, Copy, Debug, Hash)]
-struct Writing {
+struct PendingWrite {
     serial: u64,
     digest: u32,
-    volumes: Stored,
+    volumes: StoredVolumes,
     /// The file whose key signed it.
     file: u64,
     since: Now,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Standing {
+enum PartitionState {
     /// The file gives this node no partition.
-    Without,
+    NotConfigured,
     /// The node looked for an optional partition in vain. It may still appear.
     Absent,
     /// Not read yet.
     Unread,
-    Works,
+    Working,
     /// Failed and logged, and has not worked since. `read`: the partition was read, so it may be
     /// written.
-    Fails {
+    Failing {
         read: bool,
     },
 }
@@ -66,11 +66,11 @@ enum Standing {
 impl StatePartition {
     pub(super) fn new(wanted: bool) -> StatePartition {
         StatePartition {
-            standing: if wanted { Standing::Unread } else { Standing::Without },
+            state: if wanted { PartitionState::Unread } else { PartitionState::NotConfigured },
             on_disk: 0,
-            volumes: Stored::default(),
-            proven: None,
-            proven_at: Now::ZERO,
+            volumes: StoredVolumes::default(),
+            signed_by_file: None,
+            last_write_at: Now::ZERO,
             serial: 0,
             writing: None,
             retry: Now::ZERO,
@@ -79,20 +79,20 @@ impl StatePartition {
 
     /// Whether the partition may still bring commands back.
     pub(super) fn is_unread(&self) -> bool {
-        self.standing == Standing::Unread
+        self.state == PartitionState::Unread
     }
 
     /// Serial number of the next table to write.
-    pub(super) fn serial(&self) -> u64 {
+    pub(super) fn next_serial(&self) -> u64 {
         self.serial + 1
     }
 
     /// The state of the disk for this node's heartbeats.
     pub(super) fn disk(&self) -> Disk {
-        match self.standing {
-            Standing::Without | Standing::Absent => Disk::None,
-            Standing::Unread | Standing::Fails { .. } => Disk::Failing,
-            Standing::Works => Disk::Holds(self.on_disk),
+        match self.state {
+            PartitionState::NotConfigured | PartitionState::Absent => Disk::None,
+            PartitionState::Unread | PartitionState::Failing { .. } => Disk::Failing,
+            PartitionState::Working => Disk::Holds(self.on_disk),
         }
     }
 }
@@ -108,17 +108,17 @@ impl Engine {
     /// Takes the slots of the state partition, which was found. May come at any time, and again
     /// after the partition went away and came back.
     pub fn handle_state(&mut self, now: Now, slots: [&[u8]; 2]) {
-        self.enter(now);
-        if self.partition.standing != Standing::Without {
-            self.read(slots.map(|slot| self.codec.open_table(slot)));
+        self.begin_input(now);
+        if self.partition.state != PartitionState::NotConfigured {
+            self.restore_from_slots(slots.map(|slot| self.codec.open_table(slot)));
         }
-        self.decide(now);
+        self.finish_input(now);
     }
 
     /// Takes the result of the [`crate::surface::Effect::Persist`] with this serial number: it is
     /// on disk, or the kernel's errno.
     pub fn handle_written(&mut self, now: Now, serial: u64, result: Result<(), i32>) {
-        self.enter(now);
+        self.begin_input(now);
         let writing = &mut self.partition.writing;
         if let Some(written) = writing.take_if(|writing| writing.serial == serial) {
             match result {
@@ -127,36 +127,36 @@ impl Engine {
                     self.partition.on_disk = written.digest;
                     self.partition.volumes = written.volumes;
                     self.note_stored(written.volumes, true);
-                    self.partition.proven = Some(written.file);
-                    self.partition.proven_at = now;
-                    if self.partition.standing != Standing::Works {
-                        self.partition.standing = Standing::Works;
+                    self.partition.signed_by_file = Some(written.file);
+                    self.partition.last_write_at = now;
+                    if self.partition.state != PartitionState::Working {
+                        self.partition.state = PartitionState::Working;
                         self.outbox.log(Event::DiskWorks);
                     }
                 }
                 Err(errno) => {
                     self.partition.retry = now + limits::STATE_RETRY;
-                    self.disk_fails(DiskFailure::Refused(errno), OldTable::Read);
+                    self.note_disk_failure(DiskFailure::Refused(errno), OldTable::Read);
                 }
             }
         }
-        self.decide(now);
+        self.finish_input(now);
     }
 
     /// The state partition is gone, or no process can write to it any more. Before it was read,
     /// this means that the node has none, which is not a fault.
     pub fn handle_state_gone(&mut self, now: Now) {
-        self.enter(now);
-        match self.partition.standing {
-            Standing::Without | Standing::Absent => {}
-            Standing::Unread => self.partition.standing = Standing::Absent,
-            Standing::Works | Standing::Fails { .. } => {
+        self.begin_input(now);
+        match self.partition.state {
+            PartitionState::NotConfigured | PartitionState::Absent => {}
+            PartitionState::Unread => self.partition.state = PartitionState::Absent,
+            PartitionState::Working | PartitionState::Failing { .. } => {
                 self.partition.writing = None;
-                self.disk_fails(DiskFailure::Gone, OldTable::Unread);
+                self.note_disk_failure(DiskFailure::Gone, OldTable::Unread);
             }
         }
         self.restore_volumes(None);
-        self.decide(now);
+        self.finish_input(now);
     }
 
     /// The state of a node's disk, as far as heard.
@@ -164,12 +164,12 @@ impl Engine {
         if node == self.config.me {
             return self.partition.disk();
         }
-        let incarnation = self.alive(node);
+        let incarnation = self.live_incarnation(node);
         incarnation.map_or(Disk::None, |incarnation| incarnation.reported.disk)
     }
 
     /// Whether a node's disk works, so that it will store new commands.
-    pub fn will_keep(&self, node: NodeId) -> bool {
+    pub fn has_working_disk(&self, node: NodeId) -> bool {
         matches!(self.disk_of(node), Disk::Holds(_))
     }
 
@@ -183,134 +183,140 @@ impl Engine {
         }
     }
 
-    fn read(&mut self, slots: [Result<Table, Unreadable>; 2]) {
-        let is = |why| slots.iter().any(|slot| *slot == Err(why));
-        let damaged = is(Unreadable::Torn) || is(Unreadable::NotOurs);
+    /// Restores settings and volume state from the newer readable slot, and logs damage.
+    fn restore_from_slots(&mut self, slots: [Result<Table, Unreadable>; 2]) {
+        let any_slot_is = |why| slots.iter().any(|slot| *slot == Err(why));
+        let damaged = any_slot_is(Unreadable::Torn) || any_slot_is(Unreadable::NotOurs);
         let ours = damaged || slots.iter().any(Result::is_ok);
-        if is(Unreadable::Foreign) && !ours {
+        if any_slot_is(Unreadable::Foreign) && !ours {
             self.restore_volumes(None);
-            return self.disk_fails(DiskFailure::Foreign, OldTable::Unread);
+            return self.note_disk_failure(DiskFailure::Foreign, OldTable::Unread);
         }
         let table = slots.into_iter().flatten().max_by_key(|table| table.serial);
         self.restore_volumes(Some(table.as_ref().map_or(&[], |table| &table.registers)));
         match &table {
             Some(table) => {
-                let orders = table.registers.iter().filter(|it| Statement::decode(it).is_none());
+                let settings =
+                    table.registers.iter().filter(|register| Statement::decode(register).is_none());
                 self.partition.serial = self.partition.serial.max(table.serial);
-                self.restore(&table.registers);
+                self.restore_settings(&table.registers);
                 self.outbox.log(Event::Restored {
-                    settings: u8::try_from(orders.count()).unwrap_or(u8::MAX),
+                    settings: u8::try_from(settings.count()).unwrap_or(u8::MAX),
                     serial: table.serial,
                 });
             }
             None if damaged => self.outbox.log(Event::Disk { trouble: DiskFailure::Unreadable }),
             None => {}
         }
-        self.partition.proven = None;
+        self.partition.signed_by_file = None;
         self.partition.writing = None;
         self.partition.retry = Now::ZERO;
-        self.partition.standing = match self.partition.standing {
+        self.partition.state = match self.partition.state {
             // It counts as working again after the next successful write.
-            Standing::Fails { .. } => Standing::Fails { read: true },
-            _ => Standing::Works,
+            PartitionState::Failing { .. } => PartitionState::Failing { read: true },
+            _ => PartitionState::Working,
         };
     }
 
     /// Merges the commands from the disk, whenever they arrive. Commands made here since boot are
     /// newer, although their stamps have a small epoch.
-    fn restore(&mut self, registers: &[Register]) {
-        let since_boot = self.registers.made_here();
+    fn restore_settings(&mut self, registers: &[Register]) {
+        let since_boot = self.registers.written_here();
         let foreign = self.view().is_some();
-        let mut news = false;
+        let mut has_changed = false;
         for register in registers {
-            self.views.see(register.stamp.epoch);
+            self.views.observe_epoch(register.stamp.epoch);
             // A node boots with the file of its image, whatever ran before.
             if register.key == Key::File {
                 // A resize brings its files in images.
-                if ![0, self.file()].contains(&register.value) && self.config.smaller.is_none() {
+                if ![0, self.active_file_mark()].contains(&register.value)
+                    && self.config.smaller.is_none()
+                {
                     self.outbox.log(Event::ImageFile);
                 }
                 continue;
             }
             // A one-time move ends with the tenure that it asked for.
             let once = matches!(register.key, Key::Prefer(_)) && register.value & ONCE != 0;
-            news |= !once && self.registers.merge(*register, foreign);
+            has_changed |= !once && self.registers.merge(*register, foreign);
         }
-        for wish in since_boot {
-            let newest = self.registers.newest(wish.key);
-            if newest.is_some_and(|newest| newest.stamp != wish.stamp) {
-                self.order(wish.key, wish.value);
+        for setting in since_boot {
+            let newest = self.registers.newest(setting.key);
+            if newest.is_some_and(|newest| newest.stamp != setting.stamp) {
+                self.write_setting(setting.key, setting.value);
             }
         }
-        if news {
-            self.changed();
+        if has_changed {
+            self.note_change();
         }
     }
 
-    fn disk_fails(&mut self, trouble: DiskFailure, table: OldTable) {
-        if !matches!(self.partition.standing, Standing::Fails { .. }) {
+    /// Marks the state partition as failing, and logs that unless it was failing already.
+    fn note_disk_failure(&mut self, trouble: DiskFailure, table: OldTable) {
+        if !matches!(self.partition.state, PartitionState::Failing { .. }) {
             self.outbox.log(Event::Disk { trouble });
         }
-        self.partition.standing = Standing::Fails { read: table == OldTable::Read };
+        self.partition.state = PartitionState::Failing { read: table == OldTable::Read };
     }
 
     /// Writes the table if it changed, if another file's key signed it, or if the last write was
     /// long ago. Also handles overdue writes.
-    pub(super) fn keep(&mut self, now: Now) {
-        match (self.partition.standing, self.partition.writing) {
-            (Standing::Without | Standing::Absent, _)
-            | (Standing::Fails { .. }, Some(_))
-            | (Standing::Fails { read: false }, None) => {}
-            (Standing::Unread, _) => {
+    pub(super) fn persist_state(&mut self, now: Now) {
+        match (self.partition.state, self.partition.writing) {
+            (PartitionState::NotConfigured | PartitionState::Absent, _)
+            | (PartitionState::Failing { .. }, Some(_))
+            | (PartitionState::Failing { read: false }, None) => {}
+            (PartitionState::Unread, _) => {
                 if now >= self.began + limits::STATE_UNREAD {
-                    self.disk_fails(DiskFailure::Unread(now - self.began), OldTable::Unread);
+                    self.note_disk_failure(DiskFailure::Unread(now - self.began), OldTable::Unread);
                 }
-                self.schedule.set(Timer::Keep, self.began + limits::STATE_UNREAD);
+                self.schedule.set(Timer::Persist, self.began + limits::STATE_UNREAD);
             }
-            (_, Some(Writing { since, .. })) => {
+            (_, Some(PendingWrite { since, .. })) => {
                 if now >= since + limits::STATE_OVERDUE {
-                    self.disk_fails(DiskFailure::Overdue(now - since), OldTable::Read);
+                    self.note_disk_failure(DiskFailure::Overdue(now - since), OldTable::Read);
                 }
-                self.schedule.set(Timer::Keep, since + limits::STATE_OVERDUE);
+                self.schedule.set(Timer::Persist, since + limits::STATE_OVERDUE);
             }
-            (Standing::Works, None) => {
-                let signed = self.partition.proven == Some(self.config.file_hash);
-                let again = self.partition.proven_at + limits::STATE_PROOF;
+            (PartitionState::Working, None) => {
+                let signed = self.partition.signed_by_file == Some(self.config.file_hash);
+                let rewrite_at = self.partition.last_write_at + limits::STATE_PROOF;
                 let has_changed = self.partition.on_disk != self.registers.digest()
                     || self.partition.volumes != self.volumes_to_store();
-                if !signed || has_changed || now >= again {
+                if !signed || has_changed || now >= rewrite_at {
                     self.write_table(now);
                 } else {
-                    self.schedule.set(Timer::Keep, again);
+                    self.schedule.set(Timer::Persist, rewrite_at);
                 }
             }
-            (Standing::Fails { read: true }, None) => {
+            (PartitionState::Failing { read: true }, None) => {
                 if now >= self.partition.retry {
                     self.write_table(now);
                 }
-                self.schedule.set(Timer::Keep, self.partition.retry);
+                self.schedule.set(Timer::Persist, self.partition.retry);
             }
         }
     }
 
+    /// Begins a write of the present table.
     fn write_table(&mut self, now: Now) {
         let volumes = self.volumes_to_store();
         self.note_stored(volumes, false);
-        self.partition.writing = Some(Writing {
-            serial: self.partition.serial(),
+        self.partition.writing = Some(PendingWrite {
+            serial: self.partition.next_serial(),
             digest: self.registers.digest(),
             volumes,
             file: self.config.file_hash,
             since: now,
         });
-        self.schedule.set(Timer::Keep, now + limits::STATE_OVERDUE);
-        self.outbox.push(Queued::Persist);
+        self.schedule.set(Timer::Persist, now + limits::STATE_OVERDUE);
+        self.outbox.push(QueuedEffect::Persist);
     }
 
     /// Encodes the table for the disk.
-    pub(super) fn table(&self) -> Block {
-        let volumes = self.partition.writing.map_or(self.partition.volumes, |it| it.volumes);
+    pub(super) fn encode_table(&self) -> Block {
+        let volumes = self.partition.writing.map_or(self.partition.volumes, |write| write.volumes);
         let registers = self.registers.in_turn(0).chain(self.encode_stored(volumes));
-        self.codec.seal_table(self.partition.serial(), registers)
+        self.codec.seal_table(self.partition.next_serial(), registers)
     }
 }

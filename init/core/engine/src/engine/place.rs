@@ -5,11 +5,12 @@
 //! says so, so that no member still acts on an older one. The run stage starts and stops groups.
 
 use super::Engine;
-use crate::claims::Hold;
-use crate::codec::{Assigned, Standing};
+use crate::claims::TenureState;
+use crate::codec::{Assignment, SenderState};
 use crate::config::{Affinity, Failback};
+use crate::group::Damping;
 use crate::limits;
-use crate::placement::{self, Nodes, Placed, Reasons, Scene, State, Step};
+use crate::placement::{self, Nodes, Placed, PlacementInput, Reasons, State, Step};
 use crate::schedule::Timer;
 use crate::surface::{Cause, Event, MemberState, Phase};
 use crate::types::{GroupId, NodeId, NodeSet, Now};
@@ -20,19 +21,19 @@ use heapless::Vec;
 type States = Vec<State, { limits::GROUPS }>;
 
 /// The plan's line for each group of the file.
-pub(super) type Lines = Vec<Option<Assigned>, { limits::GROUPS }>;
+pub(super) type PlanLines = Vec<Option<Assignment>, { limits::GROUPS }>;
 
 /// Where the coordinator wants each group, under the present view.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Plan {
     pub(super) version: u32,
-    pub(super) lines: Lines,
+    pub(super) lines: PlanLines,
     /// The input for which placement last confirmed these lines. Most heartbeats do not change it.
     confirmed: Unhashed<Option<(Nodes, States)>>,
 }
 
 impl Plan {
-    pub(super) fn new(version: u32, lines: Lines) -> Plan {
+    pub(super) fn new(version: u32, lines: PlanLines) -> Plan {
         Plan { version, lines, confirmed: Unhashed(None) }
     }
 
@@ -48,13 +49,14 @@ impl Plan {
 }
 
 impl Engine {
+    /// Runs the stage: the coordinator makes the plan, and any other member adopts it.
     pub(super) fn place(&mut self, now: Now) {
         self.schedule.clear(Timer::Place);
         let Some(view) = self.view() else {
             return;
         };
         if view.coordinator == self.config.me {
-            if self.all_report() {
+            if self.all_members_report_view() {
                 self.make_plan(now, view.members);
             }
         } else {
@@ -63,40 +65,46 @@ impl Engine {
     }
 
     /// Every other member is heard under this very view.
-    fn all_report(&self) -> bool {
-        self.fellows()
+    fn all_members_report_view(&self) -> bool {
+        self.other_members()
             .iter()
-            .all(|node| self.reported(node).is_some_and(|reported| reported.view == self.view()))
+            .all(|node| self.peer_report(node).is_some_and(|reported| reported.view == self.view()))
     }
 
     /// The members run different cluster files.
-    pub(super) fn is_frozen(&self) -> bool {
+    pub(super) fn has_mixed_files(&self) -> bool {
         self.view().is_some_and(|view| {
             view.members.iter().any(|node| self.file_change.other_file.contains(node))
         })
     }
 
+    /// Runs placement, and publishes a new plan if the result differs from the present one.
     fn make_plan(&mut self, now: Now, members: NodeSet) {
         let mut timers = self.schedule.clone();
         let wake = &mut |at| timers.set(Timer::Place, at);
-        let nodes = self.survey(now, members, wake);
-        let states = self.states(now, members, wake);
+        let nodes = self.survey_nodes(now, members, wake);
+        let states = self.group_inputs(now, members, wake);
         self.schedule = timers;
-        if self.plan.confirmed.as_ref().is_some_and(|old| old.0 == nodes && old.1 == states) {
+        if self
+            .plan
+            .confirmed
+            .as_ref()
+            .is_some_and(|(old_nodes, old_states)| *old_nodes == nodes && *old_states == states)
+        {
             return;
         }
-        let scene = self.scene(nodes, &states);
+        let scene = self.placement_input(nodes, &states);
         let placed = placement::place(&scene);
         let mut lines = self.plan.lines.clone();
-        let mut news = [None; limits::GROUPS];
+        let mut changes = [None; limits::GROUPS];
         for (n, (slot, placed_now)) in lines.iter_mut().zip(&placed).enumerate() {
             let line = assigned(*placed_now, *slot);
             if slot.replace(line) != Some(line) {
-                news[n] = Some((*placed_now, line, placement::reasons(&scene, &placed, n)));
+                changes[n] = Some((*placed_now, line, placement::reasons(&scene, &placed, n)));
             }
         }
-        for (n, news) in news.iter().enumerate() {
-            if let Some((placed, line, reasons)) = news {
+        for (n, change) in changes.iter().enumerate() {
+            if let Some((placed, line, reasons)) = change {
                 self.log_placement(now, GroupId::from_index(n), *placed, *line, *reasons);
             }
         }
@@ -108,13 +116,22 @@ impl Engine {
     }
 
     /// The state of all groups, as input for placement.
-    pub(super) fn states(&self, now: Now, members: NodeSet, wake: &mut impl FnMut(Now)) -> States {
-        self.config.group_ids().map(|group| self.state(now, group, members, wake)).collect()
+    pub(super) fn group_inputs(
+        &self,
+        now: Now,
+        members: NodeSet,
+        wake: &mut impl FnMut(Now),
+    ) -> States {
+        self.config.group_ids().map(|group| self.group_input(now, group, members, wake)).collect()
     }
 
     /// The complete input for placement.
-    pub(super) fn scene<'a>(&'a self, nodes: Nodes, states: &'a [State]) -> Scene<'a> {
-        Scene {
+    pub(super) fn placement_input<'a>(
+        &'a self,
+        nodes: Nodes,
+        states: &'a [State],
+    ) -> PlacementInput<'a> {
+        PlacementInput {
             groups: &self.config.groups,
             colocations: &self.config.colocations,
             capacity: &self.config.capacity,
@@ -130,7 +147,7 @@ impl Engine {
         now: Now,
         group: GroupId,
         placed: Placed,
-        line: Assigned,
+        line: Assignment,
         reasons: Reasons,
     ) {
         let before = self.plan.lines[group.index()];
@@ -139,7 +156,7 @@ impl Engine {
             self.outbox.log(Event::Plan { group, to: line.nodes, cause: line.cause, reasons });
         }
         let unplaced = matches!(placed.step, Step::Keep | Step::Nowhere)
-            && !self.is_settling(group)
+            && !self.first_promotion_must_wait(group)
             && !self.is_connecting(now, group);
         let known = core::mem::replace(&mut self.groups[group.index()].unplaced, unplaced);
         if unplaced && !known && self.is_pinned(group) {
@@ -152,85 +169,96 @@ impl Engine {
 
     /// Takes over the coordinator's plan if it is of this view and newer than the present one.
     fn adopt_plan(&mut self, now: Now, coordinator: NodeId) {
-        let Some(reported) = self.reported(coordinator) else {
+        let Some(reported) = self.peer_report(coordinator) else {
             return;
         };
         if reported.view != self.view() || reported.plan <= self.plan.version {
             return;
         }
         let version = reported.plan;
-        let lines =
-            reported.groups.iter().map(|word| word.and_then(|word| word.assigned)).collect();
+        let lines = reported
+            .groups
+            .iter()
+            .map(|report| report.and_then(|report| report.assigned))
+            .collect();
         self.follow_plan(now, version, lines);
     }
 
-    fn follow_plan(&mut self, now: Now, version: u32, lines: Lines) {
+    /// Installs a plan, and updates each group's damping and the state of its requested move.
+    fn follow_plan(&mut self, now: Now, version: u32, lines: PlanLines) {
         for (n, line) in lines.iter().enumerate() {
-            let health = line.is_some_and(|line| line.cause == Cause::Health);
-            if health && self.plan.lines[n] != *line {
-                let recent = self.groups[n].damping.filter(|(at, lasts)| now < *at + *lasts * 2);
-                let doubled = recent.map(|(_, lasts)| limits::DAMPING_LONGEST.min(lasts * 2));
+            let is_for_reachability = line.is_some_and(|line| line.cause == Cause::Health);
+            if is_for_reachability && self.plan.lines[n] != *line {
+                let recent =
+                    self.groups[n].damping.filter(|last| now < last.since + last.lasts * 2);
+                let doubled = recent.map(|last| limits::DAMPING_LONGEST.min(last.lasts * 2));
                 let first = limits::DAMPING * self.config.timing.deadtime;
-                self.groups[n].damping = Some((now, first.max(doubled.unwrap_or_default())));
+                let lasts = first.max(doubled.unwrap_or_default());
+                self.groups[n].damping = Some(Damping { since: now, lasts });
             }
-            let wish = self.registers.prefer(GroupId::from_index(n));
-            let Some(wish) = wish else { continue };
+            let preference = self.registers.prefer(GroupId::from_index(n));
+            let Some(preference) = preference else { continue };
             let is_held_down = self.is_pinned(GroupId::from_index(n))
                 && line.is_some_and(|line| line.nodes.is_empty());
             if is_held_down || self.blocked_on(GroupId::from_index(n)).is_some() {
                 // The group has not arrived, so the command stays open until it has.
-                self.groups[n].obeyed = 0;
-            } else if line.is_some_and(|line| line.nodes.contains(wish.node)) {
-                self.groups[n].obeyed = wish.epoch;
-            } else if self.groups[n].obeyed == wish.epoch {
-                self.groups[n].left = wish.epoch;
+                self.groups[n].fulfilled_epoch = 0;
+            } else if line.is_some_and(|line| line.nodes.contains(preference.node)) {
+                self.groups[n].fulfilled_epoch = preference.epoch;
+            } else if self.groups[n].fulfilled_epoch == preference.epoch {
+                self.groups[n].abandoned_epoch = preference.epoch;
             }
         }
         self.plan = Plan::new(version, lines);
-        self.changed();
+        self.note_change();
     }
 
     /// The nodes as placement would see them from here. The coordinator places by this; any other
     /// member would do the same.
-    pub fn sees_nodes(&self, now: Now) -> Nodes {
+    pub fn placement_nodes(&self, now: Now) -> Nodes {
         let members = self.members();
-        self.survey(now, members, &mut |_| {})
+        self.survey_nodes(now, members, &mut |_| {})
     }
 
     /// A group as placement would see it from here.
-    pub fn sees_group(&self, now: Now, group: GroupId) -> State {
+    pub fn placement_state(&self, now: Now, group: GroupId) -> State {
         let members = self.members();
-        self.state(now, group, members, &mut |_| {})
+        self.group_input(now, group, members, &mut |_| {})
     }
 
     /// The state of the nodes, as input for placement; the same for all groups. Calls `wake` with
     /// each time at which it changes without any input.
-    pub(super) fn survey(&self, now: Now, members: NodeSet, wake: &mut impl FnMut(Now)) -> Nodes {
+    pub(super) fn survey_nodes(
+        &self,
+        now: Now,
+        members: NodeSet,
+        wake: &mut impl FnMut(Now),
+    ) -> Nodes {
         let timing = self.config.timing;
-        let mut survey = Nodes { members, frozen: self.is_frozen(), ..Nodes::default() };
-        let quarantined = self.quarantined(members);
+        let mut survey = Nodes { members, frozen: self.has_mixed_files(), ..Nodes::default() };
+        let quarantined = self.quarantined_members(members);
         let steady = limits::STEADY.max(limits::DAMPING * timing.deadtime);
         for node in members.iter() {
             let me = node == self.config.me;
             let leaves = if me {
                 self.role() != MemberState::Member
             } else {
-                let standing = self.reported(node).map(|reported| reported.standing);
-                standing != Some(Standing::Member)
+                let standing = self.peer_report(node).map(|reported| reported.standing);
+                standing != Some(SenderState::Member)
             };
             let clients = self.detection.clients[node.index()];
-            let patience = if self.is_cut_off(node) {
+            let grace = if self.is_cut_off(node) {
                 limits::CUT_OFF.min(timing.warntime)
             } else {
                 timing.warntime
             };
-            let lost_at = clients.lost_since.map(|since| since + patience);
+            let lost_at = clients.lost_since.map(|since| since + grace);
             let found_at = clients.found_since.map(|since| since + timing.warntime);
             let steady_at = clients.flapped_at.map(|at| at + steady);
             let trusted_at = clients.drops_out_until();
             [lost_at, found_at, steady_at, trusted_at].into_iter().flatten().for_each(&mut *wake);
-            let marks = [
-                (&mut survey.leaving, leaves || self.hands_over(node)),
+            let conditions = [
+                (&mut survey.leaving, leaves || self.is_handing_over(node)),
                 (&mut survey.standby, self.registers.standby(node) || quarantined.contains(node)),
                 (&mut survey.quarantined, quarantined.contains(node)),
                 (&mut survey.foreign, self.registers.standby_is_foreign(node)),
@@ -240,8 +268,8 @@ impl Engine {
                 (&mut survey.unsteady, steady_at.is_some_and(|at| now < at)),
                 (&mut survey.flapping, trusted_at.is_some_and(|at| now < at)),
             ];
-            for (set, yes) in marks {
-                if yes {
+            for (set, is_marked) in conditions {
+                if is_marked {
                     *set = set.with(node);
                 }
             }
@@ -250,25 +278,22 @@ impl Engine {
     }
 
     /// Members in quarantine. None if no other node is left to run groups.
-    fn quarantined(&self, members: NodeSet) -> NodeSet {
+    fn quarantined_members(&self, members: NodeSet) -> NodeSet {
         let quarantined = |node: &NodeId| self.registers.quarantined(*node);
         let standby = |node: &NodeId| self.registers.standby(*node);
         let out: NodeSet = members.iter().filter(quarantined).collect();
         let able = members.minus(out);
-        let able = able.iter().filter(|node| !standby(node) && self.runs_any(*node));
-        match able.count() {
-            0 => NodeSet::EMPTY,
-            _ => out,
-        }
+        let able = able.iter().filter(|node| !standby(node) && self.may_run_any_group(*node));
+        if able.count() == 0 { NodeSet::EMPTY } else { out }
     }
 
     /// Whether the file lets a node run any group. A voter runs none.
-    fn runs_any(&self, node: NodeId) -> bool {
+    fn may_run_any_group(&self, node: NodeId) -> bool {
         self.config.groups.iter().any(|group| group.may_run(node))
     }
 
     /// The state of one group, as input for placement.
-    fn state(
+    fn group_input(
         &self,
         now: Now,
         group: GroupId,
@@ -276,18 +301,18 @@ impl Engine {
         wake: &mut impl FnMut(Now),
     ) -> State {
         let n = group.index();
-        let damped_until = self.groups[n].damping.map(|(at, lasts)| at + lasts);
+        let damped_until = self.groups[n].damping.map(|damping| damping.since + damping.lasts);
         let damped_until = damped_until.max(self.switch_settles_at(group, members));
         damped_until.into_iter().for_each(&mut *wake);
 
-        let waiting = self.waiting(now, group, members, wake);
+        let waiting = self.nodes_in_failback_delay(now, group, members, wake);
         let clone = self.is_clone(group);
-        let (unfit, scores) = self.promotions(group, members);
-        let unfit = unfit.union(self.old_replicas(group, members));
+        let (unfit, scores) = self.promotion_scores(group, members);
+        let unfit = unfit.union(self.outdated_replicas(group, members));
         let me = self.config.me;
         let own = &self.groups[n];
-        let word = |node: NodeId| self.reported(node).and_then(|reported| reported.groups[n]);
-        let has = |node: &NodeId| *node == me || word(*node).is_some();
+        let report = |node: NodeId| self.peer_report(node).and_then(|reported| reported.groups[n]);
+        let has_group = |node: &NodeId| *node == me || report(*node).is_some();
         let banned = |node: &NodeId| self.is_banned_on(*node, group);
         let rule = self.config.groups[n].health;
         let unhealthy = |node: &NodeId| rule.bars(self.health(*node));
@@ -299,18 +324,19 @@ impl Engine {
             let hold = if *node == me {
                 own.claim.hold
             } else {
-                word(*node).map_or(Hold::Never, |word| word.claim.hold)
+                report(*node).map_or(TenureState::Never, |report| report.claim.hold)
             };
-            hold == Hold::Holding
+            hold == TenureState::Holding
         };
         let runs = |node: &NodeId| clone && self.phase_on(*node, group) == Phase::Running;
         let tenure = own.claim.tenure.max(own.known.iter().copied().max().unwrap_or(0));
         let planned = self.plan.lines[n].map_or(NodeSet::EMPTY, |line| line.nodes);
-        let prefer = self.registers.prefer(group).and_then(|wish| {
-            let pending = tenure < wish.epoch && own.obeyed != wish.epoch;
+        let prefer = self.registers.prefer(group).and_then(|preference| {
+            let pending = tenure < preference.epoch && own.fulfilled_epoch != preference.epoch;
             // A one-time move holds until something else moves the group on.
-            let holds = planned.contains(wish.node) && own.left != wish.epoch;
-            (pending || wish.lasting || holds).then_some((wish.node, pending))
+            let holds =
+                planned.contains(preference.node) && own.abandoned_epoch != preference.epoch;
+            (pending || preference.lasting || holds).then_some((preference.node, pending))
         });
         // While a group is unmanaged or in maintenance, a planned start does not begin.
         let has_begun = |node: &NodeId| {
@@ -319,7 +345,7 @@ impl Engine {
         // A group that cannot be stopped stays where it is, whatever the plan was.
         let stuck = if clone { None } else { self.blocked_on(group).map(NodeSet::only) };
         State {
-            known: members.iter().filter(has).collect(),
+            known: members.iter().filter(has_group).collect(),
             banned: members.iter().filter(banned).collect(),
             unhealthy: members.iter().filter(unhealthy).collect(),
             holders: stuck.unwrap_or_else(|| members.iter().filter(holds).collect()),
@@ -330,18 +356,18 @@ impl Engine {
             damped: damped_until.is_some_and(|until| now < until),
             first: clone || tenure == 0,
             pinned: self.is_pinned(group) || stuck.is_some(),
-            cut_off: self.cut_off(group, members),
+            cut_off: self.nodes_cut_off_from_servers(group, members),
             unfit,
             scores,
         }
     }
 
     /// Until when a group stays on a node that has lost its clients, because a move would take a
-    /// volume along and the other nodes' ports may follow. A port that flaps is no such event.
+    /// volume along and the other nodes' ports may follow. A flapping port does not count.
     fn switch_settles_at(&self, group: GroupId, members: NodeSet) -> Option<Now> {
         let bound = self.config.colocations.iter().filter(|pair| pair.affinity == Affinity::Must);
         let mut companions = bound.filter(|pair| [pair.group, pair.with].contains(&group));
-        let has_data = |id| self.data(id).is_some();
+        let has_data = |id| self.data_resource(id).is_some();
         if !has_data(group) && !companions.any(|pair| has_data(pair.group) || has_data(pair.with)) {
             return None;
         }
@@ -355,7 +381,7 @@ impl Engine {
     }
 
     /// Members that returned too recently for a delayed failback of a group.
-    fn waiting(
+    fn nodes_in_failback_delay(
         &self,
         now: Now,
         group: GroupId,
@@ -378,11 +404,11 @@ impl Engine {
 }
 
 /// A plan's line for the result of placement. A group that stays keeps its cause.
-fn assigned(placed: Placed, before: Option<Assigned>) -> Assigned {
+fn assigned(placed: Placed, before: Option<Assignment>) -> Assignment {
     let cause = match placed.step {
         Step::Go(cause) => cause,
         Step::Stay | Step::Keep => before.map_or(Cause::Failover, |line| line.cause),
         Step::Nowhere => Cause::Move,
     };
-    Assigned { nodes: placed.nodes, cause }
+    Assignment { nodes: placed.nodes, cause }
 }

@@ -6,25 +6,28 @@
 //! quarantine if no other node is left to run groups.
 
 use super::Engine;
-use super::detect::Exits;
+use super::detect::CrashCount;
 use crate::operator::Key;
 use crate::surface::Event;
 use crate::types::{NodeId, Now};
 
 impl Engine {
     /// Counts a restart of a node that had not left.
-    pub(super) fn count_exit(&mut self, now: Now, node: NodeId) {
+    pub(super) fn count_crash(&mut self, now: Now, node: NodeId) {
         let Some(rule) = self.config.quarantine else {
             return;
         };
         let released = self.registers.released(node);
         let exits = &mut self.detection.exits[node.index()];
-        let seen_to = released && exits.count >= rule.exits;
-        let again = now < exits.at + rule.window && !seen_to;
-        *exits = Exits { count: if again { exits.count.saturating_add(1) } else { 1 }, at: now };
+        let was_released = released && exits.count >= rule.exits;
+        let is_repeat = now < exits.at + rule.window && !was_released;
+        *exits = CrashCount {
+            count: if is_repeat { exits.count.saturating_add(1) } else { 1 },
+            at: now,
+        };
         let count = exits.count;
-        if self.leads() && count >= rule.exits && !self.registers.quarantined(node) {
-            self.order(Key::Quarantine(node), 1);
+        if self.is_coordinator() && count >= rule.exits && !self.registers.quarantined(node) {
+            self.write_setting(Key::Quarantine(node), 1);
             self.outbox.log(Event::Quarantined { node, exits: count });
         }
     }

@@ -8,7 +8,7 @@
 //! for an address conflict would only keep clients away longer.
 
 use super::Engine;
-use crate::group::{BanCause, Member};
+use crate::group::{BanCause, ResourceState};
 use crate::surface::{Event, Phase, Reason};
 use crate::types::{GroupId, Now, ResourceId};
 
@@ -21,20 +21,28 @@ pub(super) enum StartFailure {
 
 impl Engine {
     /// A running member failed: the members after it are stopped, and started again after it.
-    pub(super) fn member_failed(&mut self, now: Now, id: GroupId, resource: ResourceId) {
+    pub(super) fn restart_members_after(&mut self, now: Now, id: GroupId, resource: ResourceId) {
         if !self.is_pinned(id) {
-            self.redo_from(now, id, self.place_in(id, resource) + 1);
+            self.restart_from(now, id, self.position_in_group(id, resource) + 1);
         }
     }
 
     /// Handles a failed start. An overdue member may still come up, so it is stopped. Depending on
     /// the file, the group is banned from this node for a while, or the failure is counted and the
     /// start repeated.
-    pub(super) fn start_failed(&mut self, now: Now, resource: ResourceId, failure: StartFailure) {
+    pub(super) fn handle_start_failure(
+        &mut self,
+        now: Now,
+        resource: ResourceId,
+        failure: StartFailure,
+    ) {
         self.outbox.log(Event::StartFailed { resource, overdue: failure == StartFailure::Overdue });
         // Counts as up until its stop is confirmed.
-        self.resources[resource.index()] =
-            if failure == StartFailure::Overdue { Member::Failed } else { Member::Idle };
+        self.resources[resource.index()] = if failure == StartFailure::Overdue {
+            ResourceState::Failed
+        } else {
+            ResourceState::Idle
+        };
         let Some(id) = self.group_of(resource) else {
             return;
         };
@@ -42,55 +50,56 @@ impl Engine {
         if fatal {
             self.ban(now, id);
             if self.config.exclusivity(resource).is_gated() {
-                self.groups[id.index()].banned_for = BanCause::Unbound;
+                self.groups[id.index()].banned_for = BanCause::BindFailed;
             }
         } else {
             self.count_failure(now, id, resource);
         }
         let active = matches!(self.groups[id.index()].phase, Phase::Starting | Phase::Running);
         if active && self.groups[id.index()].banned_until.is_some() {
-            self.end(now, id, Reason::Failover);
-            self.advance(now, id);
+            self.stop_group(now, id, Reason::Failover);
+            self.advance_group(now, id);
         } else if active {
             let group = &mut self.groups[id.index()];
             group.phase = Phase::Starting;
             group.reason = Reason::Recover;
-            self.redo_from(now, id, self.place_in(id, resource));
-            self.advance(now, id);
+            self.restart_from(now, id, self.position_in_group(id, resource));
+            self.advance_group(now, id);
         }
     }
 
     /// A member's position in its group.
-    fn place_in(&self, id: GroupId, resource: ResourceId) -> usize {
+    fn position_in_group(&self, id: GroupId, resource: ResourceId) -> usize {
         let mut members = self.config.groups[id.index()].members.iter();
         members.position(|member| *member == resource).unwrap_or(0)
     }
 
     /// Stops this member and all after it, and then starts them again in order.
-    fn redo_from(&mut self, now: Now, id: GroupId, at: usize) {
+    fn restart_from(&mut self, now: Now, id: GroupId, at: usize) {
         let phase = self.groups[id.index()].phase;
-        let nothing = self.last_to_stop(id, at).is_none();
-        if nothing || !matches!(phase, Phase::Starting | Phase::Running) {
+        let has_nothing_to_stop = self.last_to_stop(id, at).is_none();
+        if has_nothing_to_stop || !matches!(phase, Phase::Starting | Phase::Running) {
             return;
         }
         let group = &mut self.groups[id.index()];
-        let earlier = group.redo.map_or(at, |redo| redo.min(at));
-        group.redo = Some(earlier);
+        let earlier =
+            group.restart_at_member.map_or(at, |restart_at_member| restart_at_member.min(at));
+        group.restart_at_member = Some(earlier);
         group.phase = Phase::Starting;
         group.since = now;
         group.reason = Reason::Recover;
-        self.changed();
+        self.note_change();
     }
 
     /// Continues the stops before a new start. False if nothing is left to stop.
-    pub(super) fn redo(&mut self, now: Now, id: GroupId) -> bool {
-        let Some(at) = self.groups[id.index()].redo else {
+    pub(super) fn advance_restart(&mut self, now: Now, id: GroupId) -> bool {
+        let Some(at) = self.groups[id.index()].restart_at_member else {
             return false;
         };
         let next = self.last_to_stop(id, at);
         match next {
-            Some(resource) => self.stop(now, resource, Reason::Recover),
-            None => self.groups[id.index()].redo = None,
+            Some(resource) => self.stop_resource(now, resource, Reason::Recover),
+            None => self.groups[id.index()].restart_at_member = None,
         }
         next.is_some()
     }
@@ -100,9 +109,13 @@ impl Engine {
         let up = |resource: &&ResourceId| {
             let gated = self.config.exclusivity(**resource).is_gated();
             match self.resources[resource.index()] {
-                Member::Idle => false,
-                Member::Starting { .. } | Member::Running | Member::Blocked => !gated,
-                Member::Failed | Member::Stopping { .. } | Member::Stuck => true,
+                ResourceState::Idle => false,
+                ResourceState::Starting { .. }
+                | ResourceState::Running
+                | ResourceState::Blocked => !gated,
+                ResourceState::Failed | ResourceState::Stopping { .. } | ResourceState::Stuck => {
+                    true
+                }
             }
         };
         let members = &self.config.groups[id.index()].members;

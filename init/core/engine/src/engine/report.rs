@@ -5,7 +5,7 @@
 
 use super::Engine;
 use crate::engine::recover::StartFailure;
-use crate::group::{BanCause, Member};
+use crate::group::{BanCause, ResourceState};
 use crate::limits;
 use crate::surface::{Event, Phase, Report};
 use crate::types::{GroupId, Now, ResourceId};
@@ -13,22 +13,27 @@ use crate::types::{GroupId, Now, ResourceId};
 impl Engine {
     /// Takes a report about a resource. Unknown ids are ignored.
     pub fn handle_report(&mut self, now: Now, resource: ResourceId, report: Report) {
-        self.enter(now);
+        self.begin_input(now);
         if resource.index() < self.config.resources.len() {
-            self.take_report(now, resource, report);
+            self.apply_report(now, resource, report);
         }
-        self.decide(now);
+        self.finish_input(now);
     }
 
-    fn take_report(&mut self, now: Now, resource: ResourceId, report: Report) {
+    /// Changes a resource's state by a report, and handles the consequences for its group.
+    fn apply_report(&mut self, now: Now, resource: ResourceId, report: Report) {
         let n = resource.index();
         match (self.resources[n], report) {
-            (_, Report::StopFailed) => self.stop_failed(now, resource),
-            (Member::Stuck, Report::Stopped) => self.stuck_no_more(now, resource),
-            (Member::Stopping { .. }, Report::Stopped) => self.resources[n] = Member::Idle,
-            (Member::Starting { .. } | Member::Running, Report::Obstructed) => {
-                let starting = self.resources[n] != Member::Running;
-                self.resources[n] = Member::Blocked;
+            (_, Report::StopFailed) => self.handle_stop_failure(now, resource),
+            (ResourceState::Stuck, Report::Stopped) => {
+                self.handle_stuck_resource_stopped(now, resource);
+            }
+            (ResourceState::Stopping { .. }, Report::Stopped) => {
+                self.resources[n] = ResourceState::Idle;
+            }
+            (ResourceState::Starting { .. } | ResourceState::Running, Report::Obstructed) => {
+                let starting = self.resources[n] != ResourceState::Running;
+                self.resources[n] = ResourceState::Blocked;
                 self.outbox.log(Event::Obstructed { resource });
                 if let Some(group) = self.group_of(resource) {
                     let own = &mut self.groups[group.index()];
@@ -40,90 +45,94 @@ impl Engine {
                         own.phase = Phase::Starting;
                         own.since = now;
                     }
-                    self.bar_for_foreign_host(group);
+                    self.ban_for_address_conflict(group);
                 }
             }
             (_, Report::Obstructed) => self.outbox.log(Event::Obstructed { resource }),
-            (_, Report::Cleared) => self.address_free(now, resource),
-            (Member::Starting { .. }, Report::Started) => self.resources[n] = Member::Running,
-            (Member::Blocked, Report::Started) => {
-                self.resources[n] = Member::Running;
+            (_, Report::Cleared) => self.shorten_address_ban(now, resource),
+            (ResourceState::Starting { .. }, Report::Started) => {
+                self.resources[n] = ResourceState::Running;
+            }
+            (ResourceState::Blocked, Report::Started) => {
+                self.resources[n] = ResourceState::Running;
                 if let Some(group) = self.group_of(resource) {
                     self.unban(group);
                 }
             }
-            (Member::Failed, Report::Started | Report::Recovered) => {
-                self.resources[n] = Member::Running;
+            (ResourceState::Failed, Report::Started | Report::Recovered) => {
+                self.resources[n] = ResourceState::Running;
                 self.outbox.log(Event::Recovered { resource });
             }
             // The answer to an older request, or a report without a change.
-            (Member::Idle | Member::Stopping { .. } | Member::Stuck, _)
+            (ResourceState::Idle | ResourceState::Stopping { .. } | ResourceState::Stuck, _)
             | (_, Report::Started | Report::Recovered) => {}
             (_, Report::StartFailed | Report::Stopped) if self.is_role(resource) => {
                 let pinned = self.group_of(resource).is_some_and(|id| self.is_pinned(id));
                 // An unmanaged group goes on without the role until it is managed again.
-                self.resources[n] = if pinned { Member::Failed } else { Member::Idle };
+                self.resources[n] =
+                    if pinned { ResourceState::Failed } else { ResourceState::Idle };
                 self.lose_role(now, resource);
             }
             // It may need the member before it, which must not be stopped for that.
-            (Member::Starting { .. }, Report::StartFailed)
+            (ResourceState::Starting { .. }, Report::StartFailed)
                 if let Some(id) = self.group_of(resource)
                     && self.may_start_early(id, resource)
                     && !self.is_pinned(id) =>
             {
                 self.outbox.log(Event::EarlyStartFailed { resource });
-                self.resources[n] = Member::Idle;
+                self.resources[n] = ResourceState::Idle;
                 self.groups[id.index()].starts_in_order = true;
             }
             // The resource is down without a request, and its supervisor does not restart it.
             (_, Report::StartFailed | Report::Stopped) => {
-                self.start_failed(now, resource, StartFailure::Reported);
+                self.handle_start_failure(now, resource, StartFailure::Reported);
             }
-            (_, Report::Restarting) => self.resources[n] = Member::Failed,
+            (_, Report::Restarting) => self.resources[n] = ResourceState::Failed,
             (_, Report::Deposed) => {
-                self.resources[n] = Member::Failed;
+                self.resources[n] = ResourceState::Failed;
                 if let Some(group) = self.group_of(resource) {
-                    self.member_failed(now, group, resource);
+                    self.restart_members_after(now, group, resource);
                 }
             }
             (_, Report::Failed) => {
-                self.resources[n] = Member::Failed;
+                self.resources[n] = ResourceState::Failed;
                 if let Some(group) = self.group_of(resource) {
                     self.count_failure(now, group, resource);
-                    self.member_failed(now, group, resource);
+                    self.restart_members_after(now, group, resource);
                 }
-                self.fail_role(now, resource);
+                self.fail_role_of_instance(now, resource);
             }
         }
     }
 
+    /// Counts and logs a failure, and bans the group when it reaches `migration_threshold`.
     pub(super) fn count_failure(&mut self, now: Now, id: GroupId, resource: ResourceId) {
         let threshold = self.config.groups[id.index()].migration_threshold;
-        let judged = !self.is_pinned(id);
+        let is_counted = !self.is_pinned(id);
         let group = &mut self.groups[id.index()];
-        if judged {
+        if is_counted {
             group.failures = group.failures.saturating_add(1);
             group.failed_at = now;
         }
         let failures = group.failures;
         let active = matches!(group.phase, Phase::Starting | Phase::Running);
         self.outbox.log(Event::Failed { resource, failures, threshold });
-        if judged && threshold > 0 && failures >= threshold && active {
+        if is_counted && threshold > 0 && failures >= threshold && active {
             self.ban(now, id);
         }
     }
 
     /// Bans a group from this node because of an address conflict. Another node may not see the
     /// other machine. The ban ends with the conflict.
-    fn bar_for_foreign_host(&mut self, id: GroupId) {
+    fn ban_for_address_conflict(&mut self, id: GroupId) {
         let group = &mut self.groups[id.index()];
         group.banned_until = Some(limits::LONGEST);
-        group.banned_for = BanCause::Taken;
-        self.changed();
+        group.banned_for = BanCause::AddressConflict;
+        self.note_change();
     }
 
     /// Ends a ban because of an address soon, now that the address is free.
-    fn address_free(&mut self, now: Now, resource: ResourceId) {
+    fn shorten_address_ban(&mut self, now: Now, resource: ResourceId) {
         let Some(id) = self.group_of(resource) else {
             return;
         };

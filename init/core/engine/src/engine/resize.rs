@@ -18,7 +18,7 @@ use crate::surface::Refusal;
 use crate::types::{NodeId, NodeSet, Now};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Count {
+enum VoteCounting {
     Full,
     Small,
     /// Full, and heartbeats do not change that: other nodes may run the larger file already.
@@ -26,18 +26,18 @@ enum Count {
 }
 
 #[derive(Clone, Copy, Debug, Hash)]
-pub(super) struct Size {
-    count: Count,
+pub(super) struct ClusterSize {
+    count: VoteCounting,
     /// [`Config::terms`] of the file, and of the smaller cluster.
     full: u32,
     small: Option<u32>,
 }
 
-impl Size {
-    pub(super) fn new(config: &Config) -> Size {
+impl ClusterSize {
+    pub(super) fn new(config: &Config) -> ClusterSize {
         let nodes = config.nodes.len();
-        Size {
-            count: Count::Full,
+        ClusterSize {
+            count: VoteCounting::Full,
             full: config.terms(nodes, config.split_brain),
             small: config.smaller.map(|rule| config.terms(nodes - 1, rule)),
         }
@@ -46,7 +46,7 @@ impl Size {
     /// The [`Config::terms`] hash that this node sends in its heartbeats: the smaller cluster's
     /// while it counts small.
     pub(super) fn terms(self) -> u32 {
-        self.small.filter(|_| self.count == Count::Small).unwrap_or(self.full)
+        self.small.filter(|_| self.count == VoteCounting::Small).unwrap_or(self.full)
     }
 
     /// Whether this node can share a view with a peer that sends this [`Config::terms`] hash.
@@ -58,24 +58,24 @@ impl Size {
 impl Engine {
     /// The number of nodes whose votes count.
     pub(super) fn node_count(&self) -> usize {
-        self.config.nodes.len() - usize::from(self.size.count == Count::Small)
+        self.config.nodes.len() - usize::from(self.size.count == VoteCounting::Small)
     }
 
     /// The nodes whose votes count.
-    pub(super) fn counted(&self) -> NodeSet {
+    pub(super) fn counted_nodes(&self) -> NodeSet {
         NodeSet::first(self.node_count())
     }
 
     /// The split-brain policy in force: the smaller cluster's while this node counts small.
-    pub(super) fn rule(&self) -> SplitBrain {
+    pub(super) fn split_brain_policy(&self) -> SplitBrain {
         self.config
             .smaller
-            .filter(|_| self.size.count == Count::Small)
+            .filter(|_| self.size.count == VoteCounting::Small)
             .unwrap_or(self.config.split_brain)
     }
 
     /// The node that is being added or removed.
-    fn in_transit(&self) -> Option<NodeId> {
+    fn node_in_transit(&self) -> Option<NodeId> {
         self.config.smaller.map(|_| NodeId::from_index(self.config.nodes.len() - 1))
     }
 
@@ -83,41 +83,45 @@ impl Engine {
     /// small, or no known view contains `node`. Such a node sends no heartbeats, and any from it
     /// are ignored.
     pub(super) fn is_kept_out(&self, node: NodeId) -> bool {
-        self.in_transit() == Some(node) && {
+        self.node_in_transit() == Some(node) && {
             let theirs = self
-                .others()
+                .other_nodes()
                 .filter(|other| *other != node)
-                .filter_map(|other| self.reported(other)?.view);
-            self.size.count == Count::Small
+                .filter_map(|other| self.peer_report(other)?.view);
+            self.size.count == VoteCounting::Small
                 || !theirs.chain(self.view()).any(|view| view.members.contains(node))
         }
     }
 
     /// Whether the view contains every node except the one that is being added or removed. Leaving
     /// a transitional file needs all of them. Always true with any other file.
-    pub(super) fn has_all_that_stay(&self) -> bool {
-        self.in_transit().is_none_or(|last| NodeSet::first(last.index()).is_subset(self.members()))
+    pub(super) fn has_all_remaining_nodes(&self) -> bool {
+        self.node_in_transit()
+            .is_none_or(|last| NodeSet::first(last.index()).is_subset(self.members()))
     }
 
     /// Switches to small counting if a peer's `terms` show that it counts small, unless the last
     /// node is this node or a member.
-    pub(super) fn hear_terms(&mut self, terms: u32) {
-        if self.size.count == Count::Full
+    pub(super) fn follow_peer_counting(&mut self, terms: u32) {
+        if self.size.count == VoteCounting::Full
             && self.size.small == Some(terms)
-            && self.in_transit().is_some_and(|last| last != self.config.me && !self.is_member(last))
+            && self
+                .node_in_transit()
+                .is_some_and(|last| last != self.config.me && !self.is_member(last))
         {
-            self.size.count = Count::Small;
-            self.changed();
+            self.size.count = VoteCounting::Small;
+            self.note_change();
         }
     }
 
     /// Switches to full counting, and keeps heartbeats from undoing that. Called when this node
     /// prepares for a file that admits the last node.
     pub(super) fn pledge_full_count(&mut self) {
-        if self.in_transit().is_some()
-            && core::mem::replace(&mut self.size.count, Count::Pledged) == Count::Small
+        if self.node_in_transit().is_some()
+            && core::mem::replace(&mut self.size.count, VoteCounting::Pledged)
+                == VoteCounting::Small
         {
-            self.changed();
+            self.note_change();
         }
     }
 
@@ -125,21 +129,21 @@ impl Engine {
     /// and its leases have expired, and while a change of file is under way. The operator must have
     /// checked that all other nodes have stored the transitional file.
     pub(super) fn shrink(&mut self, now: Now) -> Result<(), Refusal> {
-        let last = self.in_transit().ok_or(Refusal::NotNow)?;
+        let last = self.node_in_transit().ok_or(Refusal::NotNow)?;
         let is_clear = |node| {
             self.same_file(node)
-                && self.reported(node).is_some_and(|report| {
+                && self.peer_report(node).is_some_and(|report| {
                     report.view == self.view() && !report.outstanding_guarded.contains(last)
                 })
         };
         let is_gone = self.members() == NodeSet::first(last.index())
-            && self.alive(last).is_none()
+            && self.live_incarnation(last).is_none()
             && self.grants.outstanding(now, NodeSet::only(last), self.grants.longest).is_empty()
-            && self.fellows().iter().all(is_clear);
-        if self.size.count != Count::Small && (!is_gone || self.is_called_for()) {
+            && self.other_members().iter().all(is_clear);
+        if self.size.count != VoteCounting::Small && (!is_gone || self.is_file_switch_due()) {
             return Err(Refusal::NotNow);
         }
-        self.size.count = Count::Small;
+        self.size.count = VoteCounting::Small;
         Ok(())
     }
 }

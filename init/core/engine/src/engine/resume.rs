@@ -9,9 +9,9 @@
 //! So its group is not released.
 
 use super::Engine;
-use super::desired_state::Desired;
+use super::desired_state::DesiredState;
 use crate::claims::Claim;
-use crate::group::{self, Member};
+use crate::group::{self, ResourceState};
 use crate::limits;
 use crate::schedule::Timer;
 use crate::surface::{MemberState, Phase};
@@ -21,50 +21,56 @@ impl Engine {
     /// Marks a group that should run here as interrupted by the lease's expiry. A running group is
     /// also suspended, if the gates work and each of its exclusive resources stops at once or
     /// cannot write alone.
-    pub(super) fn interrupt(&mut self, now: Now, id: GroupId) {
+    pub(super) fn mark_interrupted(&mut self, now: Now, id: GroupId) {
         let config = &self.config;
         let file = &config.groups[id.index()];
-        let volume = self.data(id).filter(|_| self.may_freeze(id) && !file.guarded);
-        let is_light = group::exclusive(config, file)
-            .all(|it| config.exclusivity(it).stops_at_once() || Some(it) == volume);
-        let least = volume.map_or(Now::ZERO, |_| limits::FREEZE_NOTICED);
+        let volume = self.data_resource(id).filter(|_| self.may_freeze(id) && !file.guarded);
+        let is_light = group::exclusive_resources(config, file).all(|resource| {
+            config.exclusivity(resource).stops_at_once() || Some(resource) == volume
+        });
+        let minimum = volume.map_or(Now::ZERO, |_| limits::FREEZE_NOTICED);
         let group = &mut self.groups[id.index()];
         group.is_interrupted = true;
         group.suspended_until = (is_light && self.gates.works && group.phase == Phase::Running)
-            .then(|| now + least.max(limits::SUSPENSION * config.timing.deadtime));
+            .then(|| now + minimum.max(limits::SUSPENSION * config.timing.deadtime));
     }
 
     /// Ends a group's suspension if it has timed out, or the group can no longer resume here. The
     /// resources that kept running are then stopped.
-    pub(super) fn watch_suspension(&mut self, now: Now, id: GroupId, desired: Desired) {
+    pub(super) fn watch_suspension(&mut self, now: Now, id: GroupId, desired: DesiredState) {
         let Some(mut until) = self.groups[id.index()].suspended_until else { return };
         if self.is_blocked_by_volume(id) {
             until = until.max(now + limits::FREEZE_NOTICED);
         }
         let mut members = self.config.groups[id.index()].members.iter();
-        let goes_on = now < until
+        let continues = now < until
             && self.role() == MemberState::Member
             && self.is_last_holder(self.config.me, id)
-            && !matches!(desired, Desired::Rest(_))
+            && !matches!(desired, DesiredState::Stop(_))
             && !self.is_left_behind(id)
             && !members.any(|member| {
-                matches!(self.resources[member.index()], Member::Failed | Member::Stuck)
+                matches!(
+                    self.resources[member.index()],
+                    ResourceState::Failed | ResourceState::Stuck
+                )
             });
-        self.groups[id.index()].suspended_until = goes_on.then_some(until);
-        if goes_on {
+        self.groups[id.index()].suspended_until = continues.then_some(until);
+        if continues {
             self.schedule.set(Timer::Run, until);
         }
     }
 
-    /// Whether a group is stopped, or suspended with all down that stops at once.
+    /// Whether a group is stopped, or is suspended with its exclusive resources down.
     pub(super) fn is_at_rest(&self, id: GroupId) -> bool {
         let group = &self.groups[id.index()];
         let is_down = |resource: ResourceId| {
-            self.resources[resource.index()] == Member::Idle || Some(resource) == self.data(id)
+            self.resources[resource.index()] == ResourceState::Idle
+                || Some(resource) == self.data_resource(id)
         };
         group.phase == Phase::Idle
             || (group.suspended_until.is_some()
-                && group::exclusive(&self.config, &self.config.groups[id.index()]).all(is_down)
+                && group::exclusive_resources(&self.config, &self.config.groups[id.index()])
+                    .all(is_down)
                 && self.may_resume_mounted(id))
     }
 
@@ -79,7 +85,8 @@ impl Engine {
         let me = self.config.me;
         let tenure = self.claim_of(node, id).tenure;
         tenure > 0
-            && Some((tenure, node)) >= group.newest_other(me).max(Some((group.claim.tenure, me)))
+            && Some((tenure, node))
+                >= group.newest_tenure_of_others(me).max(Some((group.claim.tenure, me)))
     }
 
     /// The claim of `node` on a group. For another node this is the claim that it reports, or an
@@ -88,7 +95,7 @@ impl Engine {
         if node == self.config.me {
             self.groups[id.index()].claim
         } else {
-            self.reported(node).map(|reported| reported.claim(id)).unwrap_or_default()
+            self.peer_report(node).map(|reported| reported.claim(id)).unwrap_or_default()
         }
     }
 }

@@ -6,14 +6,14 @@
 //! that gives way; a clone stays, and its routes are withdrawn.
 //!
 //! Heartbeats carry the number and the decision in
-//! [`GroupLine::fit`](crate::codec::GroupLine::fit), where older releases ignore them. A group that
-//! promotes uses the line of its clone. One with mirrored data has no room there, and takes no
+//! [`GroupEntry::fit`](crate::codec::GroupEntry::fit), where older releases ignore them. A group
+//! that promotes uses the line of its clone. One with mirrored data has no room there, and takes no
 //! part.
 
 use core::cmp::Reverse;
 
 use super::Engine;
-use crate::codec::Standing;
+use crate::codec::SenderState;
 use crate::limits;
 use crate::schedule::Timer;
 use crate::surface::{Event, Phase, Unserved};
@@ -21,7 +21,7 @@ use crate::types::{GroupId, NodeId, NodeSet, Now};
 
 /// This node's state for one group.
 #[derive(Clone, Copy, Debug, Default, Hash)]
-pub(crate) struct Servers {
+pub(crate) struct ServerComparison {
     /// `None` if the group has no balancer and no route.
     own: Option<Unserved>,
     /// The lowest number of the other nodes, and how many have it.
@@ -39,7 +39,7 @@ pub(crate) struct Servers {
     repeats: u8,
 }
 
-impl Servers {
+impl ServerComparison {
     /// Encodes this node's report for heartbeats: bit 0 is `gives_way`, and the higher bits count
     /// the balancers and routes that it possibly cannot serve. `None` if the group has none.
     fn encode_report(&self) -> Option<i16> {
@@ -96,8 +96,8 @@ impl Engine {
     /// Takes the results of the health checks of a group's servers. `None` if it has none.
     pub fn handle_servers(&mut self, now: Now, id: GroupId, unserved: Option<Unserved>) {
         if core::mem::replace(&mut self.groups[id.index()].servers.own, unserved) != unserved {
-            self.enter(now);
-            self.decide(now);
+            self.begin_input(now);
+            self.finish_input(now);
         }
     }
 
@@ -106,7 +106,7 @@ impl Engine {
     fn group_carrying_server_report(&self, id: GroupId) -> Option<GroupId> {
         match self.config.promoted(id) {
             Some((clone, _)) => self.groups[clone.index()].servers.own.is_none().then_some(clone),
-            None => self.data(id).is_none().then_some(id),
+            None => self.data_resource(id).is_none().then_some(id),
         }
     }
 
@@ -127,16 +127,16 @@ impl Engine {
         let report = if node == self.config.me {
             self.groups[id.index()].servers.encode_report()
         } else {
-            self.reported(node)?.groups[carrier.index()]?.fit
+            self.peer_report(node)?.groups[carrier.index()]?.fit
         };
         report.map(|bits| ((bits >> 1).cast_unsigned(), bits & 1 != 0))
     }
 
     /// The other members that may run a group and do not give way, each with its count of unserved
     /// balancers and routes.
-    fn serving_fellows(&self, id: GroupId) -> impl Iterator<Item = (NodeId, u16)> {
+    fn serving_members(&self, id: GroupId) -> impl Iterator<Item = (NodeId, u16)> {
         let group = &self.config.groups[id.index()];
-        self.fellows().iter().filter(|node| group.may_run(*node)).filter_map(move |node| {
+        self.other_members().iter().filter(|node| group.may_run(*node)).filter_map(move |node| {
             let (count, gives_way) = self.unserved_on(node, id)?;
             (!gives_way).then_some((node, count))
         })
@@ -149,7 +149,7 @@ impl Engine {
             && self.config.groups[id.index()].may_run(self.config.me);
         let mut servers = self.groups[id.index()].servers;
         let before = servers.gives_way;
-        let others = compares.then(|| self.serving_fellows(id).map(|(_, count)| count));
+        let others = compares.then(|| self.serving_members(id).map(|(_, count)| count));
         servers.compare(now, others.into_iter().flatten());
         self.groups[id.index()].servers = servers;
         if let Some(at) = servers.due_at {
@@ -157,12 +157,12 @@ impl Engine {
         }
         if servers.gives_way != before {
             self.outbox.log(Event::CutOff { group: id, yes: !before });
-            self.changed();
+            self.note_change();
         }
     }
 
     /// Those of `members` that give way for a group, because they are cut off from its servers.
-    pub(super) fn cut_off(&self, id: GroupId, members: NodeSet) -> NodeSet {
+    pub(super) fn nodes_cut_off_from_servers(&self, id: GroupId, members: NodeSet) -> NodeSet {
         members
             .iter()
             .filter(|node| self.unserved_on(*node, id).is_some_and(|(_, gives_way)| gives_way))
@@ -174,13 +174,13 @@ impl Engine {
     pub fn leaves_clients_to_others(&self, id: GroupId) -> bool {
         let serves = |node: NodeId| {
             let is_reachable = self
-                .reported(node)
-                .is_some_and(|heard| heard.reachable && heard.standing == Standing::Member);
+                .peer_report(node)
+                .is_some_and(|report| report.reachable && report.standing == SenderState::Member);
             is_reachable && self.phase_on(node, id) == Phase::Running
         };
         self.groups[id.index()].servers.gives_way
             && !self.is_pinned(id)
-            && self.serving_fellows(id).any(|(node, _)| serves(node))
+            && self.serving_members(id).any(|(node, _)| serves(node))
     }
 }
 
@@ -191,11 +191,11 @@ mod tests {
     /// The second node sees the servers return before the first has reported their failure, so the
     /// lowest count never changes.
     #[test]
-    fn a_return_that_another_node_hides_earns_one_more_round() {
+    fn server_recovery_on_a_second_node_delays_giving_way() {
         let round = Now::from_secs(4);
         let since = Now::from_secs(100);
         let own = Unserved { certainly: 1, possibly: 1, round, is_hasty: false };
-        let mut servers = Servers::default();
+        let mut servers = ServerComparison::default();
         servers.compare(Now::ZERO, [0, 1].into_iter());
         servers.own = Some(own);
         servers.compare(since, [0, 1].into_iter());

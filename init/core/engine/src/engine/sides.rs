@@ -5,7 +5,7 @@
 //! more. Safety does not depend on this module: it only withholds requests and votes.
 
 use super::Engine;
-use crate::codec::Standing;
+use crate::codec::SenderState;
 use crate::config::Affinity;
 use crate::membership::{self, Authority};
 use crate::surface::Holdup;
@@ -39,14 +39,14 @@ impl Engine {
         if node == self.config.me {
             self.is_barred(id)
         } else {
-            self.reported(node)
+            self.peer_report(node)
                 .and_then(|reported| reported.groups[id.index()])
-                .is_some_and(|word| word.banned)
+                .is_some_and(|report| report.banned)
         }
     }
 
     /// The groups that any of these nodes could serve, one bit each.
-    fn servable(&self, side: NodeSet) -> u64 {
+    fn servable_groups(&self, side: NodeSet) -> u64 {
         let groups = self
             .exclusive_groups()
             .filter(|id| side.iter().any(|node| self.could_serve(node, *id)));
@@ -76,7 +76,7 @@ impl Engine {
     /// Whether this node leaves the right to serve to the nodes that it does not hear.
     pub(super) fn abstains(&self) -> bool {
         self.exclusive_groups().next().is_some()
-            && self.servable(self.mesh().with(self.config.me)) == 0
+            && self.servable_groups(self.mesh().with(self.config.me)) == 0
     }
 
     /// Whether this node backs another one against `node`: the two do not reach each other, and the
@@ -85,20 +85,20 @@ impl Engine {
     /// Three nodes are involved: this node receives heartbeats from both `node` and the rival, and
     /// must choose between them. If the result is true, this node does not vote for the views that
     /// `node` proposes, and leaves `node` out of its own proposals.
-    pub(super) fn passes_over(&self, node: NodeId) -> bool {
-        let Some(reported) = self.reported(node) else {
+    pub(super) fn prefers_rival_of(&self, node: NodeId) -> bool {
+        let Some(reported) = self.peer_report(node) else {
             return false;
         };
         let is_rival = |rival: &NodeId| {
-            self.reported(*rival).is_some_and(|rival_report| {
-                matches!(rival_report.standing, Standing::Ready | Standing::Member)
+            self.peer_report(*rival).is_some_and(|rival_report| {
+                matches!(rival_report.standing, SenderState::Ready | SenderState::Member)
                     && !(rival_report.mesh.contains(node) && reported.mesh.contains(*rival))
             })
         };
-        self.others().filter(|rival| *rival != node).filter(is_rival).any(|rival| {
+        self.other_nodes().filter(|rival| *rival != node).filter(is_rival).any(|rival| {
             // Bit sets of groups: `own` for the side of `node`, `theirs` for the rival's side.
-            let own = self.prospects(node);
-            let theirs = self.prospects(rival);
+            let own = self.groups_servable_by_side_of(node);
+            let theirs = self.groups_servable_by_side_of(rival);
             // Heartbeats do not show whether a stopped group that is unmanaged or in maintenance
             // would resume. So compare only the `sure` groups, unless those are equal.
             let sure = !self.stopped_pinned_groups();
@@ -123,26 +123,26 @@ impl Engine {
     /// The groups that the side of `node` could serve, one bit each. The side is `node` and those
     /// of its neighbours that all reach each other. Only nodes that reach the clients can serve,
     /// and only if the side has quorum without an arbiter.
-    fn prospects(&self, node: NodeId) -> u64 {
+    fn groups_servable_by_side_of(&self, node: NodeId) -> u64 {
         let mesh = self.neighbours();
         let near = |node: NodeId| mesh[node.index()];
         let side = membership::clique(node, near(node), NodeSet::EMPTY, near);
         let is_reached =
             |node: &NodeId| self.detection.clients[node.index()].reachable == Some(true);
         match self.electorate().authority(side) {
-            Authority::Own => self.servable(side.iter().filter(is_reached).collect()),
-            Authority::Asks | Authority::None => 0,
+            Authority::HasQuorum => self.servable_groups(side.iter().filter(is_reached).collect()),
+            Authority::NeedsArbiter | Authority::NoQuorum => 0,
         }
     }
 
     /// Why this node does not take over from missing nodes. `None` if nothing blocks it, if it
     /// could serve no group anyway, or if it is still waiting for its peers after its boot.
     pub fn holdup(&self, now: Now) -> Option<Holdup> {
-        let mut missing = self.others().filter(|node| self.alive(*node).is_none());
-        let peer = missing.find(|node| self.gone(now, *node).is_none())?;
+        let mut missing = self.other_nodes().filter(|node| self.live_incarnation(*node).is_none());
+        let peer = missing.find(|node| self.proof_gone(now, *node).is_none())?;
         if self.abstains() || (self.view().is_none() && !self.views.has_waited()) {
             None
-        } else if self.fences() {
+        } else if self.uses_fencing() {
             Some(if self.may_power_off(peer) { Holdup::Fencing } else { Holdup::UnmetPeer })
         } else {
             (!self.holds_lease(now)).then_some(Holdup::Quorum)

@@ -1,11 +1,11 @@
 //! The engine's status: plain getters, which change nothing.
 
 use super::Engine;
-use crate::claims::{Claim, Hold, Verdict, judge};
+use crate::claims::{Claim, ClaimVerdict, TenureState, judge};
 use crate::config::Config;
 use crate::counters::Counters;
 use crate::group::BanCause;
-use crate::peer::Reported;
+use crate::peer::PeerReport;
 use crate::surface::{Bar, GroupStatus, MemberState, PathState, Phase, RunState, View};
 use crate::types::{BootId, GroupId, NodeId, NodeSet, Now, PathId, ResourceId};
 
@@ -32,7 +32,7 @@ impl Engine {
 
     /// The other nodes of the file.
     pub fn peers(&self) -> impl Iterator<Item = NodeId> + use<> {
-        self.others()
+        self.other_nodes()
     }
 
     /// A node's role, as seen from here. `None` if it is dead or was never heard.
@@ -40,7 +40,7 @@ impl Engine {
         if node == self.config.me {
             return Some(self.role());
         }
-        Some(self.alive(node)?.reported.standing.role())
+        Some(self.live_incarnation(node)?.reported.standing.role())
     }
 
     /// A node's confirmed incarnation.
@@ -83,7 +83,7 @@ impl Engine {
         self.registers.quarantined(node)
     }
 
-    /// Whether operators ordered that nothing is touched at all.
+    /// Whether the cluster is in maintenance, so that no group is touched.
     pub fn maintenance(&self) -> bool {
         self.registers.maintenance()
     }
@@ -101,13 +101,16 @@ impl Engine {
 
     /// Whether an operator's command for a group ends when something moves the group on.
     pub fn is_preferred_once(&self, group: GroupId) -> bool {
-        let wish = self.registers.prefer(group);
-        wish.is_some_and(|wish| !wish.lasting)
+        let preference = self.registers.prefer(group);
+        preference.is_some_and(|preference| !preference.lasting)
     }
 
     /// The node that an operator has made the preferred one of a group.
     pub fn lasting_preference(&self, group: GroupId) -> Option<NodeId> {
-        self.registers.prefer(group).filter(|wish| wish.lasting).map(|wish| wish.node)
+        self.registers
+            .prefer(group)
+            .filter(|preference| preference.lasting)
+            .map(|preference| preference.node)
     }
 
     /// Nodes on which all of a group runs, as far as heard. A clone may have several.
@@ -139,7 +142,7 @@ impl Engine {
         if node == self.config.me {
             return self.holds_any();
         }
-        self.reported(node).is_some_and(Reported::holds_any)
+        self.peer_report(node).is_some_and(PeerReport::holds_any)
     }
 
     /// This node's claim on a group, as in its heartbeats.
@@ -169,16 +172,16 @@ impl Engine {
         let is_deposed = |node: NodeId| {
             let claim = self.claim_of(node, id);
             let supersedes =
-                |by| judge(&claim, node, &self.claim_of(by, id), by) == Verdict::Superseded;
-            (claim.hold == Hold::Releasing && !self.is_last_holder(node, id))
+                |by| judge(&claim, node, &self.claim_of(by, id), by) == ClaimVerdict::Superseded;
+            (claim.hold == TenureState::Releasing && !self.is_last_holder(node, id))
                 || self.config.node_ids().any(supersedes)
         };
-        let there = self.others().filter_map(|node| {
-            let claim = self.alive(node)?.reported.claim(id);
+        let there = self.other_nodes().filter_map(|node| {
+            let claim = self.live_incarnation(node)?.reported.claim(id);
             (claim.may_act() && !is_deposed(node)).then_some((claim.tenure, node))
         });
         let there = there.max().map(|(_, node)| node);
-        let banned = self.is_barred(id) || self.is_replica_old(id);
+        let banned = self.is_barred(id) || self.is_replica_outdated(id);
         let state = match group.phase {
             Phase::Blocked => RunState::Blocked,
             Phase::Starting | Phase::Idle if banned => RunState::Blocked,
@@ -193,16 +196,16 @@ impl Engine {
             state,
             failures: group.failures,
             banned,
-            bar: self.bar(id),
+            bar: self.ban_reason(id),
         }
     }
 
-    fn bar(&self, id: GroupId) -> Option<Bar> {
+    fn ban_reason(&self, id: GroupId) -> Option<Bar> {
         let group = &self.groups[id.index()];
         match group.banned_until {
             _ if self.is_unguarded(id) => Some(Bar::Watchdog),
-            _ if self.is_replica_old(id) => Some(Bar::Copy),
-            Some(_) if group.banned_for == BanCause::Taken => Some(Bar::Address),
+            _ if self.is_replica_outdated(id) => Some(Bar::Copy),
+            Some(_) if group.banned_for == BanCause::AddressConflict => Some(Bar::Address),
             Some(until) => {
                 let until = self.retry_at(id).map_or(until, |at| at.min(until));
                 Some(Bar::Failed(until.saturating_sub(self.schedule.now)))
@@ -213,7 +216,7 @@ impl Engine {
 
     /// A resource on this node.
     pub fn resource(&self, resource: ResourceId) -> RunState {
-        self.resources.get(resource.index()).map_or(RunState::Stopped, |member| member.shown())
+        self.resources.get(resource.index()).map_or(RunState::Stopped, |member| member.run_state())
     }
 
     /// Whether clients reach this node, as far as known.

@@ -4,9 +4,9 @@
 //! while its resources still run for their last clients keeps them.
 
 use super::Engine;
-use super::desired_state::Desired;
-use crate::claims::Hold;
-use crate::group::Member;
+use super::desired_state::DesiredState;
+use crate::claims::TenureState;
+use crate::group::ResourceState;
 use crate::surface::{MemberState, Phase};
 use crate::types::{GroupId, NodeId, Now, ResourceId};
 
@@ -20,7 +20,7 @@ impl Engine {
         let assigned = self.plan.lines[id.index()].map(|line| line.nodes);
         let next = assigned?.without(self.config.me).iter().next()?;
 
-        (orderly && self.is_heard(next) && !self.holds_up_other_group(id)).then_some(next)
+        (orderly && self.is_live_member(next) && !self.holds_up_other_group(id)).then_some(next)
     }
 
     /// Whether group `id` needs another group that must move too, and that waits for `id` to stop.
@@ -31,15 +31,15 @@ impl Engine {
             .orders
             .iter()
             .filter(|order| order.then == id && order.must && !self.is_clone(order.first));
-        needed.any(|order| !self.stays(order.first, &mut 0))
+        needed.any(|order| !self.keeps_running(order.first, &mut 0))
     }
 
     /// The member that released a group to this node, and may still answer for it.
     pub fn predecessor(&self, id: GroupId) -> Option<NodeId> {
         let (_, from) = self.groups[id.index()].claim.over?;
-        let incarnation = self.alive(from)?;
-        let released = incarnation.reported.claim(id).hold == Hold::Released;
-        (released && self.is_heard(from)).then_some(from)
+        let incarnation = self.live_incarnation(from)?;
+        let released = incarnation.reported.claim(id).hold == TenureState::Released;
+        (released && self.is_live_member(from)).then_some(from)
     }
 
     /// The node whose tenure this node's supersedes, alive or not.
@@ -50,10 +50,11 @@ impl Engine {
     /// The other node that holds a group, as far as heard, and whether all of the group is up
     /// there.
     pub fn holder(&self, id: GroupId) -> Option<(NodeId, bool)> {
-        self.others().find_map(|node| {
-            let reported = &self.alive(node)?.reported;
-            let word = reported.groups[id.index()].filter(|word| word.claim.hold == Hold::Holding);
-            word.map(|word| (node, word.phase == Phase::Running))
+        self.other_nodes().find_map(|node| {
+            let reported = &self.live_incarnation(node)?.reported;
+            let report = reported.groups[id.index()]
+                .filter(|report| report.claim.hold == TenureState::Holding);
+            report.map(|report| (node, report.phase == Phase::Running))
         })
     }
 
@@ -78,27 +79,28 @@ impl Engine {
     /// the resource still runs. True if its group starts here again, under the conditions of any
     /// start. Then the stop must be neither carried out nor answered.
     pub fn cancel_stop(&mut self, now: Now, resource: ResourceId) -> bool {
-        let is_stopping = matches!(self.resources[resource.index()], Member::Stopping { .. });
+        let is_stopping =
+            matches!(self.resources[resource.index()], ResourceState::Stopping { .. });
         let id = self.group_of(resource).filter(|_| is_stopping && self.is_returning(resource));
         let Some(id) = id else {
             return false;
         };
-        self.enter(now);
+        self.begin_input(now);
         let cause = match self.desired_state(now, id) {
-            Desired::Run(cause) if self.is_returning(resource) && self.may_take(now, id) => {
+            DesiredState::Run(cause) if self.is_returning(resource) && self.may_take(now, id) => {
                 Some(cause)
             }
             _ => None,
         };
         if let Some(cause) = cause {
-            self.resources[resource.index()] = Member::Running;
-            self.begin(now, id, cause);
+            self.resources[resource.index()] = ResourceState::Running;
+            self.start_group(now, id, cause);
         }
-        self.decide(now);
+        self.finish_input(now);
         cause.is_some()
     }
 
-    pub(super) fn is_heard(&self, node: NodeId) -> bool {
-        self.is_member(node) && self.alive(node).is_some()
+    pub(super) fn is_live_member(&self, node: NodeId) -> bool {
+        self.is_member(node) && self.live_incarnation(node).is_some()
     }
 }

@@ -28,7 +28,7 @@ pub(super) struct Views {
     /// Since when other nodes that are heard have a view without this one.
     left_out: Option<Now>,
     /// Since when members do not all hear each other.
-    torn_since: Option<Now>,
+    mesh_gap_since: Option<Now>,
     /// Since when this node leaves by an operator's command.
     leaving_since: Now,
     /// When each node last became a member of this node's view.
@@ -46,7 +46,7 @@ pub(super) struct Views {
     /// The members of a view that this node would propose, if the arbiter voted for them.
     half: NodeSet,
     /// Missing votes were already logged.
-    short: Unhashed<bool>,
+    lacks_quorum: Unhashed<bool>,
 }
 
 /// The wait for the other nodes after boot.
@@ -77,7 +77,7 @@ impl Views {
             epoch: 0,
             boot_wait: BootWait::default(),
             left_out: None,
-            torn_since: None,
+            mesh_gap_since: None,
             leaving_since: now,
             joined_at: [Now::ZERO; limits::NODES],
             backoff: [Backoff::default(); limits::NODES],
@@ -86,7 +86,7 @@ impl Views {
             written_off: NodeSet::EMPTY,
             pledged: None,
             half: NodeSet::EMPTY,
-            short: Unhashed::default(),
+            lacks_quorum: Unhashed::default(),
         }
     }
 
@@ -110,7 +110,7 @@ impl Views {
         self.ballot_since
     }
 
-    pub(super) fn agreed(&self) -> u64 {
+    pub(super) fn agreed_epoch(&self) -> u64 {
         self.agreed
     }
 
@@ -172,7 +172,7 @@ impl Views {
 
     /// Proposes a view, whose epoch is newer than all known ones.
     pub(super) fn propose(&mut self, now: Now, ballot: View) {
-        self.see(ballot.epoch);
+        self.observe_epoch(ballot.epoch);
         self.ballot = Some(ballot);
         self.ballot_since = now;
     }
@@ -196,29 +196,29 @@ impl Views {
     /// Gives up a view that the other nodes have replaced.
     pub(super) fn void_view(&mut self) {
         self.left_out = None;
-        self.give_up(MemberState::Observer);
+        self.leave_view(MemberState::Observer);
         // This node already waited for the others after its boot.
         self.boot_wait.over = true;
     }
 
     /// Records whether some members cannot reach each other, and returns since when.
-    pub(super) fn note_torn(&mut self, now: Now, torn: bool) -> Option<Now> {
-        self.torn_since = torn.then(|| self.torn_since.unwrap_or(now));
-        self.torn_since
+    pub(super) fn note_mesh_gap(&mut self, now: Now, has_gap: bool) -> Option<Now> {
+        self.mesh_gap_since = has_gap.then(|| self.mesh_gap_since.unwrap_or(now));
+        self.mesh_gap_since
     }
 
-    pub(super) fn half(&self) -> NodeSet {
+    pub(super) fn arbiter_half(&self) -> NodeSet {
         self.half
     }
 
     /// Records the members of a view that needs the arbiter, or that there is no such view.
-    pub(super) fn note_half(&mut self, members: NodeSet) {
+    pub(super) fn set_arbiter_half(&mut self, members: NodeSet) {
         self.half = members;
     }
 
     /// Records whether votes are missing. True if that has changed.
-    pub(super) fn note_short(&mut self, short: bool) -> bool {
-        core::mem::replace(&mut *self.short, short) != short
+    pub(super) fn note_missing_quorum(&mut self, lacks_quorum: bool) -> bool {
+        core::mem::replace(&mut *self.lacks_quorum, lacks_quorum) != lacks_quorum
     }
 
     /// Records that a node has become a member of this node's view.
@@ -246,13 +246,13 @@ impl Views {
     }
 
     /// Starts over as after a boot, because the duplicate of this node is gone.
-    pub(super) fn observe_again(&mut self) {
+    pub(super) fn become_observer_again(&mut self) {
         self.role = MemberState::Observer;
         self.boot_wait = BootWait::default();
     }
 
     /// Records an epoch that others know.
-    pub(super) fn see(&mut self, epoch: u64) {
+    pub(super) fn observe_epoch(&mut self, epoch: u64) {
         self.epoch = self.epoch.max(epoch);
     }
 
@@ -260,7 +260,7 @@ impl Views {
     pub(super) fn vote(&mut self, now: Now, ballot: View) {
         self.pledge(ballot);
         self.agreed = ballot.epoch;
-        self.see(ballot.epoch);
+        self.observe_epoch(ballot.epoch);
         self.ballot = Some(ballot);
         self.ballot_since = now;
     }
@@ -289,17 +289,17 @@ impl Views {
         self.written_off = view.written_off;
         self.pledged = None;
         self.ballot = None;
-        self.torn_since = None;
-        *self.short = false;
+        self.mesh_gap_since = None;
+        *self.lacks_quorum = false;
         self.agreed = self.agreed.max(view.epoch);
-        self.see(view.epoch);
+        self.observe_epoch(view.epoch);
         if self.role != MemberState::Leaving {
             self.role = MemberState::Member;
         }
     }
 
     /// Leaves the view.
-    pub(super) fn give_up(&mut self, role: MemberState) {
+    pub(super) fn leave_view(&mut self, role: MemberState) {
         self.role = role;
         self.view = None;
         self.ballot = None;
@@ -315,8 +315,8 @@ impl Views {
         };
     }
 
-    /// A node is in the view again. Its back-off is reset if its last fault was long ago.
-    pub(super) fn welcome(&mut self, now: Now, node: NodeId, deadtime: Now) {
+    /// Ends a new member's back-off, and resets its length if the last fault was long ago.
+    pub(super) fn end_backoff(&mut self, now: Now, node: NodeId, deadtime: Now) {
         let backoff = &mut self.backoff[node.index()];
         backoff.until = Now::ZERO;
         if now >= backoff.at + limits::BACKOFF * deadtime {

@@ -5,7 +5,7 @@
 //! any moment and other nodes take over after W.
 
 use super::Engine;
-use super::outbox::Queued;
+use super::outbox::QueuedEffect;
 use crate::surface::{Event, Fatal};
 use crate::types::{GroupId, Now};
 
@@ -26,34 +26,34 @@ impl Engine {
     /// Takes the report that the hardware watchdog is open. It resets this machine at most
     /// `granted` after the last feeding.
     pub fn handle_watchdog(&mut self, now: Now, granted: Now) {
-        self.enter(now);
-        // W has room for one more keepalive, which `last_feeding` leaves free.
+        self.begin_input(now);
+        // W has room for one more keepalive, which `last_feeding_at` leaves free.
         let timing = &self.config.timing;
-        let file = timing.guard.saturating_sub(timing.release + timing.keepalive);
-        let kept = granted <= file + timing.keepalive;
+        let configured = timing.guard.saturating_sub(timing.release + timing.keepalive);
+        let keeps_bound = granted <= configured + timing.keepalive;
         self.watchdog = Watchdog {
-            granted: Some(if kept { granted.min(file) } else { granted }),
+            granted: Some(if keeps_bound { granted.min(configured) } else { granted }),
             latest_reset: granted,
             is_starved: false,
             is_failing: false,
         };
         self.outbox.log(Event::Watchdog { granted });
-        self.decide(now);
+        self.finish_input(now);
     }
 
     /// Handles the report that the watchdog cannot be fed. This node counts as having no watchdog
     /// until the next [`Engine::handle_watchdog`].
     pub fn handle_watchdog_failure(&mut self, now: Now) {
-        self.enter(now);
+        self.begin_input(now);
         self.watchdog.is_failing = true;
-        self.decide(now);
+        self.finish_input(now);
     }
 
     /// Feeds the watchdog, if that is still allowed.
     pub(super) fn feed_watchdog(&mut self, now: Now, ticked: bool) {
-        let allowed = self.last_feeding().is_none_or(|last| now <= last);
+        let allowed = self.last_feeding_at().is_none_or(|last| now <= last);
         if (ticked && allowed) || self.is_extra_feeding_due(now) {
-            self.outbox.push(Queued::FeedWatchdog);
+            self.outbox.push(QueuedEffect::FeedWatchdog);
         }
         self.watchdog.is_starved = !allowed;
     }
@@ -61,13 +61,13 @@ impl Engine {
     /// Whether the watchdog must be fed now, because the next tick may be too late. This applies to
     /// the last feeding that a pending release allows, and to the first one after that release.
     pub(super) fn is_extra_feeding_due(&self, now: Now) -> bool {
-        self.last_feeding().map_or(self.watchdog.is_starved && !self.outbox.resetting, |last| {
-            now + self.punctuality() >= last && now <= last
+        self.last_feeding_at().map_or(self.watchdog.is_starved && !self.outbox.resetting, |last| {
+            now + self.wake_up_margin() >= last && now <= last
         })
     }
 
     /// When the watchdog may be fed for the last time while a guarded group is released.
-    pub(super) fn last_feeding(&self) -> Option<Now> {
+    pub(super) fn last_feeding_at(&self) -> Option<Now> {
         let guarded = self.config.group_ids().filter(|id| self.config.groups[id.index()].guarded);
         let due = guarded
             .filter_map(|id| self.groups[id.index()].release_by.filter(|_| !self.is_silenced(id)))
@@ -78,16 +78,16 @@ impl Engine {
     /// If a guarded group is not released in time, the node resets itself, this long before the
     /// watchdog's latest reset.
     pub(super) fn reset_margin(&self) -> Now {
-        self.config.timing.release.max(2 * self.punctuality())
+        self.config.timing.release.max(2 * self.wake_up_margin())
     }
 
     /// Resets the node if the loop stalled for so long that the watchdog should have fired, and
     /// a guarded group may still act here.
-    pub(super) fn resist_waking(&mut self, overdue: Now) {
+    pub(super) fn reset_if_watchdog_overdue(&mut self, overdue: Now) {
         let fired = self.watchdog.granted.is_some_and(|granted| overdue >= granted);
         let mut files = self.config.groups.iter().zip(&self.groups);
         if fired && files.any(|(file, group)| file.guarded && group.claim.may_act()) {
-            self.outbox.reset(Fatal::ReleaseOverdue, None);
+            self.outbox.request_reset(Fatal::ReleaseOverdue, None);
         }
     }
 
@@ -95,10 +95,10 @@ impl Engine {
     /// others count on.
     pub(super) fn is_unguarded(&self, id: GroupId) -> bool {
         let timing = &self.config.timing;
-        let kept = self
+        let keeps_bound = self
             .watchdog()
             .is_some_and(|granted| timing.release + granted + timing.keepalive <= timing.guard);
-        self.config.groups[id.index()].guarded && !kept
+        self.config.groups[id.index()].guarded && !keeps_bound
     }
 
     /// The timeout that the hardware watchdog's driver granted, while it is armed.

@@ -12,7 +12,7 @@ const ONLY_B: NodeSet = NodeSet(0b10);
 
 /// One group on two nodes.
 #[derive(Clone, Copy)]
-struct One {
+struct SingleGroup {
     failback: Failback,
     members: NodeSet,
     leaving: NodeSet,
@@ -33,8 +33,8 @@ struct One {
 }
 
 /// Both healthy members, A preferred, failback auto, A holds.
-fn scene() -> One {
-    One {
+fn scene() -> SingleGroup {
+    SingleGroup {
         failback: Failback::Auto,
         members: BOTH,
         leaving: NodeSet::EMPTY,
@@ -55,8 +55,8 @@ fn scene() -> One {
     }
 }
 
-fn on_b() -> One {
-    One { holder: Some(B), ..scene() }
+fn on_b() -> SingleGroup {
+    SingleGroup { holder: Some(B), ..scene() }
 }
 
 fn group(prefer: &[NodeId]) -> Group {
@@ -85,9 +85,9 @@ fn keep(node: NodeId) -> Placed {
 const NOWHERE: Placed = Placed { nodes: NodeSet::EMPTY, step: Step::Nowhere };
 
 #[track_caller]
-fn check(one: One, expect: Placed) {
+fn check(one: SingleGroup, expect: Placed) {
     let rule = Group { failback: one.failback, ..group(&[A, B]) };
-    let placed = place(&Scene {
+    let placed = place(&PlacementInput {
         groups: &[rule],
         colocations: &[],
         capacity: &[0; limits::NODES],
@@ -121,84 +121,87 @@ fn check(one: One, expect: Placed) {
 }
 
 #[test]
-fn nobody_holds_it() {
-    let idle = One { holder: None, ..scene() };
-    check(One { first: true, ..idle }, go(A, Cause::Start));
+fn group_without_a_holder_goes_to_the_best_eligible_node() {
+    let idle = SingleGroup { holder: None, ..scene() };
+    check(SingleGroup { first: true, ..idle }, go(A, Cause::Start));
     check(idle, go(A, Cause::Failover));
-    check(One { standby: ONLY_A, ..idle }, go(B, Cause::Failover));
-    check(One { reachable: ONLY_B, ..idle }, go(B, Cause::Failover));
-    check(One { reachable: NodeSet::EMPTY, ..idle }, go(A, Cause::Failover));
-    check(One { flapping: ONLY_A, ..idle }, go(B, Cause::Failover));
-    check(One { flapping: ONLY_B, reachable: ONLY_B, ..idle }, go(B, Cause::Failover));
-    check(One { banned: BOTH, ..idle }, NOWHERE);
-    check(One { prefer: Some((B, false)), ..idle }, go(B, Cause::Failover));
+    check(SingleGroup { standby: ONLY_A, ..idle }, go(B, Cause::Failover));
+    check(SingleGroup { reachable: ONLY_B, ..idle }, go(B, Cause::Failover));
+    check(SingleGroup { reachable: NodeSet::EMPTY, ..idle }, go(A, Cause::Failover));
+    check(SingleGroup { flapping: ONLY_A, ..idle }, go(B, Cause::Failover));
+    check(SingleGroup { flapping: ONLY_B, reachable: ONLY_B, ..idle }, go(B, Cause::Failover));
+    check(SingleGroup { banned: BOTH, ..idle }, NOWHERE);
+    check(SingleGroup { prefer: Some((B, false)), ..idle }, go(B, Cause::Failover));
 }
 
 #[test]
 fn a_running_group_stays() {
     check(scene(), stay(A));
-    check(One { failback: Failback::Manual, ..on_b() }, stay(B));
-    check(One { members: ONLY_B, ..on_b() }, stay(B));
+    check(SingleGroup { failback: Failback::Manual, ..on_b() }, stay(B));
+    check(SingleGroup { members: ONLY_B, ..on_b() }, stay(B));
 }
 
 #[test]
 fn failback_waits_for_a_healthy_steady_member_of_the_same_file() {
     check(on_b(), go(A, Cause::Failback));
-    check(One { frozen: true, ..on_b() }, stay(B));
-    check(One { banned: ONLY_A, ..on_b() }, stay(B));
-    check(One { standby: ONLY_A, ..on_b() }, stay(B));
-    check(One { reachable: ONLY_B, found: ONLY_B, ..on_b() }, stay(B));
-    check(One { unsteady: ONLY_A, ..on_b() }, stay(B));
-    check(One { prefer: Some((B, false)), ..on_b() }, stay(B));
+    check(SingleGroup { frozen: true, ..on_b() }, stay(B));
+    check(SingleGroup { banned: ONLY_A, ..on_b() }, stay(B));
+    check(SingleGroup { standby: ONLY_A, ..on_b() }, stay(B));
+    check(SingleGroup { reachable: ONLY_B, found: ONLY_B, ..on_b() }, stay(B));
+    check(SingleGroup { unsteady: ONLY_A, ..on_b() }, stay(B));
+    check(SingleGroup { prefer: Some((B, false)), ..on_b() }, stay(B));
 }
 
 #[test]
-fn an_operators_wish_moves_it_once() {
-    check(One { prefer: Some((B, true)), ..scene() }, go(B, Cause::Move));
-    check(One { prefer: Some((B, true)), frozen: true, ..scene() }, stay(A));
-    check(One { prefer: Some((B, true)), standby: ONLY_B, ..scene() }, stay(A));
-    check(One { prefer: Some((B, true)), planned: Some(B), ..scene() }, stay(B));
-    let manual = One { failback: Failback::Manual, prefer: Some((B, false)), ..scene() };
+fn move_command_moves_the_group_once() {
+    check(SingleGroup { prefer: Some((B, true)), ..scene() }, go(B, Cause::Move));
+    check(SingleGroup { prefer: Some((B, true)), frozen: true, ..scene() }, stay(A));
+    check(SingleGroup { prefer: Some((B, true)), standby: ONLY_B, ..scene() }, stay(A));
+    check(SingleGroup { prefer: Some((B, true)), planned: Some(B), ..scene() }, stay(B));
+    let manual = SingleGroup { failback: Failback::Manual, prefer: Some((B, false)), ..scene() };
     check(manual, stay(A));
 }
 
 #[test]
 fn lost_clients_move_it_unless_damped_or_lost_everywhere() {
-    let lost = One { reachable: ONLY_B, found: ONLY_B, lost: ONLY_A, ..scene() };
+    let lost = SingleGroup { reachable: ONLY_B, found: ONLY_B, lost: ONLY_A, ..scene() };
     check(lost, go(B, Cause::Health));
     // The ping group is back, and the other node only noticed it first.
-    check(One { found: NodeSet::EMPTY, ..lost }, stay(A));
-    check(One { frozen: true, ..lost }, go(B, Cause::Health));
-    check(One { damped: true, ..lost }, stay(A));
-    check(One { reachable: NodeSet::EMPTY, found: NodeSet::EMPTY, lost: BOTH, ..scene() }, stay(A));
-    check(One { reachable: ONLY_B, ..scene() }, stay(A));
+    check(SingleGroup { found: NodeSet::EMPTY, ..lost }, stay(A));
+    check(SingleGroup { frozen: true, ..lost }, go(B, Cause::Health));
+    check(SingleGroup { damped: true, ..lost }, stay(A));
+    check(
+        SingleGroup { reachable: NodeSet::EMPTY, found: NodeSet::EMPTY, lost: BOTH, ..scene() },
+        stay(A),
+    );
+    check(SingleGroup { reachable: ONLY_B, ..scene() }, stay(A));
 }
 
 #[test]
 fn a_node_that_may_not_run_it_hands_it_over() {
-    check(One { standby: ONLY_A, ..scene() }, go(B, Cause::Move));
-    check(One { leaving: ONLY_A, ..scene() }, go(B, Cause::Move));
-    check(One { banned: ONLY_A, ..scene() }, go(B, Cause::Failover));
-    check(One { banned: ONLY_A, planned: Some(B), ..scene() }, stay(B));
+    check(SingleGroup { standby: ONLY_A, ..scene() }, go(B, Cause::Move));
+    check(SingleGroup { leaving: ONLY_A, ..scene() }, go(B, Cause::Move));
+    check(SingleGroup { banned: ONLY_A, ..scene() }, go(B, Cause::Failover));
+    check(SingleGroup { banned: ONLY_A, planned: Some(B), ..scene() }, stay(B));
 }
 
 #[test]
 fn without_another_node_a_failing_group_stays_and_a_standby_one_stops() {
-    let alone = One { members: ONLY_A, ..scene() };
-    check(One { banned: ONLY_A, ..alone }, keep(A));
-    check(One { banned: ONLY_A, holder: None, planned: Some(A), ..alone }, NOWHERE);
-    check(One { standby: ONLY_A, ..alone }, NOWHERE);
-    check(One { leaving: ONLY_A, ..alone }, NOWHERE);
+    let alone = SingleGroup { members: ONLY_A, ..scene() };
+    check(SingleGroup { banned: ONLY_A, ..alone }, keep(A));
+    check(SingleGroup { banned: ONLY_A, holder: None, planned: Some(A), ..alone }, NOWHERE);
+    check(SingleGroup { standby: ONLY_A, ..alone }, NOWHERE);
+    check(SingleGroup { leaving: ONLY_A, ..alone }, NOWHERE);
 }
 
 #[test]
-fn a_merge_that_leaves_nobody_keeps_the_holder() {
-    check(One { standby: BOTH, foreign: ONLY_A, ..scene() }, keep(A));
-    check(One { standby: BOTH, ..scene() }, NOWHERE);
+fn holder_keeps_the_group_if_a_merge_puts_all_on_standby() {
+    check(SingleGroup { standby: BOTH, foreign: ONLY_A, ..scene() }, keep(A));
+    check(SingleGroup { standby: BOTH, ..scene() }, NOWHERE);
 }
 
 /// Groups that all three nodes may run, each with its holder.
-struct Many {
+struct ManyGroups {
     groups: std::vec::Vec<Group>,
     states: std::vec::Vec<State>,
     pairs: std::vec::Vec<Colocation>,
@@ -209,10 +212,10 @@ struct Many {
 const C: NodeId = NodeId(2);
 const ALL: NodeSet = NodeSet(0b111);
 
-fn many(holders: &[Option<NodeId>]) -> Many {
+fn many(holders: &[Option<NodeId>]) -> ManyGroups {
     let held =
         |holder: &Option<NodeId>| State { known: ALL, holders: set(*holder), ..State::default() };
-    Many {
+    ManyGroups {
         groups: holders
             .iter()
             .map(|_| Group { failback: Failback::Manual, ..group(&[A, B, C]) })
@@ -224,13 +227,13 @@ fn many(holders: &[Option<NodeId>]) -> Many {
     }
 }
 
-impl Many {
-    fn pair(mut self, group: u8, with: u8, affinity: Affinity) -> Many {
+impl ManyGroups {
+    fn pair(mut self, group: u8, with: u8, affinity: Affinity) -> ManyGroups {
         self.pairs.push(Colocation { group: GroupId(group), with: GroupId(with), affinity });
         self
     }
 
-    fn weights(mut self, weights: &[u16], capacity: [u16; 3]) -> Many {
+    fn weights(mut self, weights: &[u16], capacity: [u16; 3]) -> ManyGroups {
         for (group, weight) in self.groups.iter_mut().zip(weights) {
             group.weight = *weight;
         }
@@ -238,13 +241,13 @@ impl Many {
         self
     }
 
-    fn dead(mut self, node: NodeId) -> Many {
+    fn dead(mut self, node: NodeId) -> ManyGroups {
         self.members = self.members.without(node);
         self
     }
 
-    fn scene(&self) -> Scene<'_> {
-        Scene {
+    fn scene(&self) -> PlacementInput<'_> {
+        PlacementInput {
             groups: &self.groups,
             colocations: &self.pairs,
             capacity: &self.capacity,
@@ -265,7 +268,7 @@ impl Many {
 }
 
 #[test]
-fn what_must_be_together_goes_together() {
+fn colocated_groups_fail_over_together() {
     let both = many(&[Some(B), Some(B)]).pair(0, 1, Affinity::Must).dead(B);
     both.check(&[go(A, Cause::Failover), go(A, Cause::Failover)]);
     // The follower must not run where the other group would best run.
@@ -278,7 +281,7 @@ fn what_must_be_together_goes_together() {
 }
 
 #[test]
-fn what_must_be_apart_stays_apart() {
+fn anti_colocated_groups_never_share_a_node() {
     let apart = many(&[Some(A), Some(B)]).pair(0, 1, Affinity::Never);
     apart.check(&[stay(A), stay(B)]);
     many(&[Some(A), Some(B)])
@@ -293,17 +296,17 @@ fn what_must_be_apart_stays_apart() {
 }
 
 #[test]
-fn the_spare_takes_what_it_has_room_for() {
-    let spare = || many(&[Some(A), Some(B)]).weights(&[2, 2], [2, 2, 2]);
-    spare().dead(A).check(&[go(C, Cause::Failover), stay(B)]);
-    spare().dead(A).dead(C).check(&[go(B, Cause::Failover), NOWHERE]);
-    let mut ranked = spare().dead(A).dead(C);
+fn failover_respects_capacity_and_priority() {
+    let with_spare_node = || many(&[Some(A), Some(B)]).weights(&[2, 2], [2, 2, 2]);
+    with_spare_node().dead(A).check(&[go(C, Cause::Failover), stay(B)]);
+    with_spare_node().dead(A).dead(C).check(&[go(B, Cause::Failover), NOWHERE]);
+    let mut ranked = with_spare_node().dead(A).dead(C);
     ranked.groups[1].priority = 1;
     ranked.check(&[NOWHERE, stay(B)]);
 }
 
 #[test]
-fn room_is_made_by_moving_what_can_move() {
+fn smaller_group_is_displaced_to_make_room() {
     // The big group fits on C only. There is a small one, which also fits on B.
     let mut full = many(&[Some(A), Some(C)]).weights(&[3, 1], [3, 1, 3]).dead(A);
     full.groups[1].location = ranked(3, &[C, B]);
@@ -323,7 +326,7 @@ fn clones_run_on_as_many_nodes_as_they_want() {
 }
 
 #[test]
-fn what_is_pinned_is_not_touched() {
+fn pinned_group_is_not_moved_or_started() {
     let mut pinned = many(&[Some(A), None]).pair(1, 0, Affinity::Must);
     pinned.states[0].pinned = true;
     pinned.states[0].banned = ONLY_A;
@@ -349,7 +352,7 @@ fn stickiness_outweighs_a_small_advantage() {
 }
 
 #[test]
-fn a_failed_group_is_not_kept_where_a_clone_is_that_it_must_not_be_with() {
+fn failed_group_is_not_kept_beside_an_anti_colocated_clone() {
     let mut kept = many(&[Some(A), Some(A)]).dead(B).dead(C);
     kept.groups[0].clones = Some(1);
     kept.states[1].banned = ONLY_A;
@@ -358,7 +361,7 @@ fn a_failed_group_is_not_kept_where_a_clone_is_that_it_must_not_be_with() {
 }
 
 #[test]
-fn clones_leave_room_to_what_is_pinned() {
+fn clones_leave_room_for_pinned_groups() {
     let mut full = many(&[Some(A), None]).weights(&[1, 1], [1, 1, 0]);
     full.states[0].pinned = true;
     full.groups[1].clones = Some(2);
@@ -371,8 +374,8 @@ fn clones_leave_room_to_what_is_pinned() {
 }
 
 #[test]
-fn a_wish_that_is_frozen_is_no_cause() {
-    let wish = One {
+fn frozen_move_command_is_not_given_as_the_cause() {
+    let requested = SingleGroup {
         prefer: Some((B, true)),
         frozen: true,
         reachable: ONLY_B,
@@ -380,17 +383,17 @@ fn a_wish_that_is_frozen_is_no_cause() {
         lost: ONLY_A,
         ..scene()
     };
-    check(wish, go(B, Cause::Health));
+    check(requested, go(B, Cause::Health));
 }
 
 #[test]
-fn what_must_be_together_moves_together() {
+fn colocated_groups_move_and_fail_back_together() {
     let pair = || many(&[Some(A), Some(A)]).pair(1, 0, Affinity::Must);
-    for wished in [0, 1] {
-        let mut wish = pair();
-        wish.states[wished].prefer = Some((B, true));
-        let cause = |group| if group == wished { Cause::Move } else { Cause::Displaced };
-        wish.check(&[go(B, cause(0)), go(B, cause(1))]);
+    for requested_group in [0, 1] {
+        let mut requested = pair();
+        requested.states[requested_group].prefer = Some((B, true));
+        let cause = |group| if group == requested_group { Cause::Move } else { Cause::Displaced };
+        requested.check(&[go(B, cause(0)), go(B, cause(1))]);
     }
     let mut back = many(&[Some(B), Some(B)]).pair(1, 0, Affinity::Must);
     back.groups[0].failback = Failback::Auto;
@@ -411,7 +414,13 @@ fn group_follows_its_optional_clone_and_runs_without_it() {
         let states =
             [State { known: BOTH, holders, ..State::default() }, State { known: BOTH, ..clone }];
         let capacity = &[0; limits::NODES];
-        place(&Scene { groups: &groups, colocations: &[], capacity, nodes, states: &states })[0]
+        place(&PlacementInput {
+            groups: &groups,
+            colocations: &[],
+            capacity,
+            nodes,
+            states: &states,
+        })[0]
     };
     let none = NodeSet::EMPTY;
     let down = State { banned: BOTH, ..State::default() };

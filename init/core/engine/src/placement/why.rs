@@ -3,7 +3,7 @@
 //! Owns the order in which reasons are given. Each node is judged against the final arrangement of
 //! all groups.
 
-use super::{Placed, Scene};
+use super::{Placed, PlacementInput};
 use crate::config::Affinity;
 use crate::limits;
 use crate::types::{GroupId, NodeId, NodeSet};
@@ -50,7 +50,12 @@ pub enum Verdict {
 }
 
 /// The reason against `group` (an index) on `node`, given the places of all groups.
-pub fn verdict(scene: &Scene<'_>, placed: &[Placed], group: usize, node: NodeId) -> Verdict {
+pub fn verdict(
+    scene: &PlacementInput<'_>,
+    placed: &[Placed],
+    group: usize,
+    node: NodeId,
+) -> Verdict {
     let rule = &scene.groups[group];
     let state = &scene.states[group];
     let nodes = &scene.nodes;
@@ -74,18 +79,21 @@ pub fn verdict(scene: &Scene<'_>, placed: &[Placed], group: usize, node: NodeId)
     if let Some((_, verdict)) = sets.iter().find(|(set, _)| set.contains(node)) {
         return *verdict;
     }
-    let mut score = scene.worth(group, node);
-    if state.prefer.is_some_and(|(wish, _)| wish == node) {
+    let mut score = scene.node_score(group, node);
+    if state.prefer.is_some_and(|(preferred, _)| preferred == node) {
         score -= super::PREFERRED;
     }
     for pair in scene.colocations {
         let one = pair.group.index();
         let other = pair.with.index();
-        let Some(company) = (one == group).then_some(other).or((other == group).then_some(one))
-        else {
+        let partner = if one == group {
+            other
+        } else if other == group {
+            one
+        } else {
             continue;
         };
-        let there = placed[company].nodes.contains(node);
+        let there = placed[partner].nodes.contains(node);
         match pair.affinity {
             Affinity::Must if one == group && !there => return Verdict::Without(pair.with),
             Affinity::Never if there => {
@@ -96,11 +104,11 @@ pub fn verdict(scene: &Scene<'_>, placed: &[Placed], group: usize, node: NodeId)
             Affinity::Must | Affinity::Never | Affinity::Score(_) => {}
         }
     }
-    let free = free(scene, placed, group, node);
+    let free = free_capacity(scene, placed, group, node);
     if free < rule.weight {
         return Verdict::Full { weight: rule.weight, free };
     }
-    if scene.here(group).contains(node) {
+    if scene.current_nodes(group).contains(node) {
         score += i64::from(rule.stickiness);
     }
     Verdict::Open {
@@ -124,7 +132,7 @@ pub struct Reasons {
 
 impl Reasons {
     /// There was only one choice.
-    pub fn are_none(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.worth.is_none() && self.others[0].is_none()
     }
 
@@ -141,7 +149,7 @@ impl Reasons {
 }
 
 /// Why `group` (an index) is where it was `placed`, and on no other node.
-pub fn reasons(scene: &Scene<'_>, placed: &[Placed], group: usize) -> Reasons {
+pub fn reasons(scene: &PlacementInput<'_>, placed: &[Placed], group: usize) -> Reasons {
     let mut reasons = Reasons::default();
     let taken = placed[group].nodes;
     let all = NodeSet::first(scene.capacity.len());
@@ -162,7 +170,7 @@ pub fn reasons(scene: &Scene<'_>, placed: &[Placed], group: usize) -> Reasons {
 }
 
 /// The capacity of a node that the other groups leave.
-fn free(scene: &Scene<'_>, placed: &[Placed], group: usize, node: NodeId) -> u16 {
+fn free_capacity(scene: &PlacementInput<'_>, placed: &[Placed], group: usize, node: NodeId) -> u16 {
     let others = scene.groups.iter().zip(placed).enumerate();
     let used = others.filter(|(n, (_, placed))| *n != group && placed.nodes.contains(node));
     let used = used.map(|(_, (rule, _))| rule.weight);

@@ -14,6 +14,13 @@ use crate::types::NodeId;
 
 /// The value of a statement without a generation.
 const NO_ID: u32 = 2;
+/// The kinds of statement, as stored in the stamp's node.
+const HOLDS: u8 = 0;
+const DATA_ID: u8 = 1;
+const OFFERS: u8 = 2;
+const RECALLS: u8 = 3;
+const REQUESTS: u8 = 4;
+const HOLDS_AT_LEAST: u8 = 5;
 /// The kind of a record without a claimant. The next kinds are those of a claim by each node.
 const RECORD: u8 = 16;
 
@@ -52,12 +59,12 @@ impl Statement {
 
     pub(crate) fn encode(self, volume: u32) -> Register {
         let (kind, generation) = match self {
-            Statement::Holds(right) => (0, right),
-            Statement::DataId(number) => (1, Some(Generation { id: NO_ID, number })),
-            Statement::Offers(right) => (2, Some(right)),
-            Statement::Recalls => (3, None),
-            Statement::Requests(claim) => (4, claim),
-            Statement::HoldsAtLeast(right) => (5, right),
+            Statement::Holds(right) => (HOLDS, right),
+            Statement::DataId(number) => (DATA_ID, Some(Generation { id: NO_ID, number })),
+            Statement::Offers(right) => (OFFERS, Some(right)),
+            Statement::Recalls => (RECALLS, None),
+            Statement::Requests(claim) => (REQUESTS, claim),
+            Statement::HoldsAtLeast(right) => (HOLDS_AT_LEAST, right),
             Statement::Keeps(None) => (RECORD, None),
             Statement::Keeps(Some((generation, claimant))) => {
                 (claimant.map_or(RECORD, |node| RECORD + 1 + node.0), Some(generation))
@@ -75,12 +82,12 @@ impl Statement {
         };
         let generation = (id != NO_ID).then_some(Generation { id, number: stamp.counter });
         let statement = match stamp.node.0 {
-            0 => Statement::Holds(generation),
-            1 => Statement::DataId(stamp.counter),
-            2 => Statement::Offers(generation?),
-            3 => Statement::Recalls,
-            4 => Statement::Requests(generation),
-            5 => Statement::HoldsAtLeast(generation),
+            HOLDS => Statement::Holds(generation),
+            DATA_ID => Statement::DataId(stamp.counter),
+            OFFERS => Statement::Offers(generation?),
+            RECALLS => Statement::Recalls,
+            REQUESTS => Statement::Requests(generation),
+            HOLDS_AT_LEAST => Statement::HoldsAtLeast(generation),
             kind @ RECORD.. => {
                 let claimant = (kind - RECORD).checked_sub(1).map(NodeId);
                 Statement::Keeps(generation.map(|generation| (generation, claimant)))

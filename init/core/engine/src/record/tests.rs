@@ -13,14 +13,14 @@ const VOLUME: u32 = 7;
 fn opened() -> (Records, Generation) {
     let mut records = Records::new(1, Some(Table::default()));
     records.handle_request(A, Request { volume: VOLUME, claim: None });
-    assert_eq!(records.shown(), Table::default(), "it is not stored yet");
+    assert_eq!(records.published(), Table::default(), "it is not stored yet");
     let right = store(&mut records).generation;
     (records, right)
 }
 
 fn store(records: &mut Records) -> Record {
     records.handle_stored(records.unstored().expect("a change"));
-    records.shown()[0].expect("a record")
+    records.published()[0].expect("a record")
 }
 
 fn claim(records: &mut Records, node: NodeId, right: Generation) {
@@ -32,7 +32,7 @@ fn first_claim_wins_and_is_shown_once_it_is_stored() {
     let (mut records, right) = opened();
     claim(&mut records, A, right);
     claim(&mut records, B, right);
-    assert_eq!(records.shown()[0].map(|record| record.generation), Some(right));
+    assert_eq!(records.published()[0].map(|record| record.generation), Some(right));
     let record = store(&mut records);
     assert!(record.confirms(A, right) && !record.voids(A, right));
     assert!(record.voids(B, right) && !record.confirms(B, right));
@@ -69,7 +69,7 @@ fn claim_overtakes_every_right_after_a_snapshot_was_restored() {
 fn erased_record_is_hidden_at_once_and_gone_when_that_is_stored() {
     let (mut records, _) = opened();
     assert!(!records.erase(|_| true));
-    assert_eq!(records.shown(), Table::default());
+    assert_eq!(records.published(), Table::default());
     records.handle_stored(records.unstored().expect("a change"));
     assert!(records.erase(|_| true));
 }
@@ -80,13 +80,13 @@ fn full_table_loses_its_oldest_record() {
     for volume in 0..5 {
         records.handle_request(A, Request { volume, claim: None });
     }
-    let shown = records.shown().map(|record| record.expect("a record"));
+    let shown = records.published().map(|record| record.expect("a record"));
     assert_eq!(shown.map(|record| record.volume), [4, 3, 2, 1]);
     assert!(shown.iter().all(|record| !record.generation.is_durable()));
 }
 
 #[test]
-fn statements_are_decoded_again_and_are_no_operator_settings() {
+fn statements_round_trip_and_are_not_merged_as_settings() {
     let (_, right) = opened();
     let mut registers = Registers::new(&testing::config(0));
     let tag = registers.tag(crate::GroupId(0));
@@ -105,7 +105,7 @@ fn statements_are_decoded_again_and_are_no_operator_settings() {
     ] {
         let register = statement.encode(tag);
         assert_eq!(Statement::decode(&register), Some((tag, statement)));
-        assert!(crate::codec::Codec::plausible(&register));
+        assert!(crate::codec::Codec::is_stamp_in_range(&register));
         assert!(!registers.merge(register, false), "{statement:?}");
     }
 }

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::operator::{Key as Order, Stamp, tag};
+use crate::operator::{Key as SettingKey, Stamp, tag};
 use crate::testing;
 use crate::types::{Key, NodeId};
 
@@ -13,7 +13,7 @@ fn codec() -> Codec {
 
 fn register() -> Register {
     Register {
-        key: Order::Prefer(tag("www")),
+        key: SettingKey::Prefer(tag("www")),
         value: 1,
         stamp: Stamp { epoch: 299, counter: 4, node: NodeId(1) },
     }
@@ -41,7 +41,7 @@ fn known_answer() {
 }
 
 #[test]
-fn what_is_sealed_is_opened_with_padding_and_by_either_key() {
+fn table_round_trip_with_padding_and_either_key() {
     let table = Table { serial: 7, registers: [register(); 2].into_iter().collect() };
     let mut slot = sealed().to_vec();
     slot.resize(4096, 0);
@@ -58,12 +58,12 @@ fn what_is_sealed_is_opened_with_padding_and_by_either_key() {
 
 #[test]
 fn a_full_table_of_the_largest_values_fits() {
-    let wish = Register {
-        key: Order::Cleanup(u32::MAX),
+    let setting = Register {
+        key: SettingKey::Cleanup(u32::MAX),
         value: u32::MAX,
         stamp: Stamp { epoch: COUNT_LIMIT - 1, counter: u32::MAX, node: NodeId(1) },
     };
-    let all = core::iter::repeat_n(wish, limits::REGISTERS);
+    let all = core::iter::repeat_n(setting, limits::REGISTERS);
     let block = codec().seal_table(COUNT_LIMIT - 1, all);
     let worst = HEADER + SERIAL + limits::REGISTERS * REGISTER + MAC;
     assert_eq!(block.len(), worst);
@@ -72,24 +72,24 @@ fn a_full_table_of_the_largest_values_fits() {
 }
 
 #[test]
-fn an_empty_disk_is_told_from_another_program_s() {
+fn blank_disk_is_distinguished_from_foreign_data() {
     assert_eq!(codec().open_table(&[0; 4096]), Err(Unreadable::Blank));
     assert_eq!(codec().open_table(&[]), Err(Unreadable::Blank));
     assert_eq!(codec().open_table(b"XFSB"), Err(Unreadable::Foreign));
 }
 
 #[test]
-fn a_table_is_no_heartbeat_and_a_heartbeat_no_table() {
+fn heartbeat_decoder_rejects_a_table() {
     assert!(codec().open(&sealed()).is_err());
     assert_ne!(sealed()[0], crate::codec::VERSION);
 }
 
 #[test]
 fn authentic_values_out_of_range_are_refused() {
-    let holds_unknown_group =
-        Register { stamp: Stamp { node: NodeId(32), ..register().stamp }, ..register() };
-    let late = Register { stamp: Stamp { epoch: COUNT_LIMIT, ..register().stamp }, ..register() };
-    for wrong in [holds_unknown_group, late] {
+    let bad_node = Register { stamp: Stamp { node: NodeId(32), ..register().stamp }, ..register() };
+    let bad_epoch =
+        Register { stamp: Stamp { epoch: COUNT_LIMIT, ..register().stamp }, ..register() };
+    for wrong in [bad_node, bad_epoch] {
         let block = codec().seal_table(7, [wrong].into_iter());
         assert_eq!(codec().open_table(&block), Err(Unreadable::NotOurs));
     }

@@ -5,7 +5,7 @@
 
 use core::fmt::{Result, Write};
 
-use super::Text;
+use super::TextWriter;
 use crate::config::Config;
 use crate::engine::{Engine, MoveBlocker};
 use crate::placement::{Reasons, Verdict};
@@ -16,7 +16,7 @@ impl Verdict {
     /// # Errors
     /// Only errors of `out`.
     pub fn text(self, config: &Config, out: &mut impl Write) -> Result {
-        let mut text = Text { config, out };
+        let mut text = TextWriter { config, out };
         match self {
             Verdict::NotMember => text.put("not a member"),
             Verdict::OtherFile => text.put("its file does not have the group"),
@@ -53,15 +53,15 @@ impl Reasons {
     /// # Errors
     /// Only errors of `out`.
     pub fn text(&self, config: &Config, out: &mut impl Write) -> Result {
-        let mut text = Text { config, out };
-        let mut between = "";
+        let mut text = TextWriter { config, out };
+        let mut separator = "";
         if let Some(worth) = self.worth {
             write!(text.out, "worth {worth} there")?;
-            between = "; ";
+            separator = "; ";
         }
         for (verdict, nodes) in self.others.iter().flatten() {
-            text.put(between)?;
-            between = "; ";
+            text.put(separator)?;
+            separator = "; ";
             text.nodes(*nodes)?;
             text.put(": ")?;
             verdict.text(config, text.out)?;
@@ -79,13 +79,13 @@ impl Engine {
     ///
     /// # Errors
     /// Only errors of `out`.
-    pub fn move_blocker_text(&self, what: &MoveBlocker, out: &mut impl Write) -> Result {
+    pub fn move_blocker_text(&self, blocker: &MoveBlocker, out: &mut impl Write) -> Result {
         let config = self.config();
-        let mut text = Text { config, out };
-        text.move_blocker(what, self.in_quarantine(what.node))?;
+        let mut text = TextWriter { config, out };
+        text.move_blocker(blocker, self.in_quarantine(blocker.node))?;
         text.put("; until that ends ")?;
-        text.group(what.group)?;
-        match what.runs.lowest() {
+        text.group(blocker.group)?;
+        match blocker.runs.lowest() {
             Some(runs) => {
                 text.put(" stays on ")?;
                 text.node(runs)
@@ -95,14 +95,14 @@ impl Engine {
     }
 }
 
-impl<W: Write> Text<'_, W> {
-    fn move_blocker(&mut self, what: &MoveBlocker, quarantined: bool) -> Result {
-        let group = what.group;
-        let node = what.node;
-        match what.why {
-            Verdict::NotMember => self.of_node(what, " is not a member of the view"),
+impl<W: Write> TextWriter<'_, W> {
+    fn move_blocker(&mut self, blocker: &MoveBlocker, quarantined: bool) -> Result {
+        let group = blocker.group;
+        let node = blocker.node;
+        match blocker.why {
+            Verdict::NotMember => self.node_name_then(blocker, " is not a member of the view"),
             Verdict::OtherFile => {
-                self.of_node(what, " runs a cluster file without ")?;
+                self.node_name_then(blocker, " runs a cluster file without ")?;
                 self.group(group)
             }
             Verdict::Never => {
@@ -111,26 +111,26 @@ impl<W: Write> Text<'_, W> {
                 self.put(" run on ")?;
                 self.node(node)
             }
-            Verdict::Leaving => self.of_node(what, " is shutting down"),
+            Verdict::Leaving => self.node_name_then(blocker, " is shutting down"),
             Verdict::Standby if quarantined => {
-                self.of_node(what, " is in quarantine until `kodo online`")
+                self.node_name_then(blocker, " is in quarantine until `kodo online`")
             }
-            Verdict::Standby => self.of_node(what, " is on standby"),
+            Verdict::Standby => self.node_name_then(blocker, " is on standby"),
             Verdict::Banned => {
                 self.group(group)?;
                 self.put(" failed on ")?;
                 self.node(node)
             }
             Verdict::Unhealthy => {
-                self.of_node(what, " is too unhealthy for ")?;
+                self.node_name_then(blocker, " is too unhealthy for ")?;
                 self.group(group)
             }
             Verdict::CutOff => {
-                self.of_node(what, " does not reach the servers of ")?;
+                self.node_name_then(blocker, " does not reach the servers of ")?;
                 self.group(group)
             }
             Verdict::Unfit => {
-                self.of_node(what, " has no instance or data ready for ")?;
+                self.node_name_then(blocker, " has no instance or data ready for ")?;
                 self.group(group)
             }
             Verdict::Without(with) => {
@@ -147,21 +147,22 @@ impl<W: Write> Text<'_, W> {
                 self.node(node)
             }
             Verdict::Full { weight, free } => {
-                self.of_node(what, " has no room for ")?;
+                self.node_name_then(blocker, " has no room for ")?;
                 self.group(group)?;
                 write!(self.out, ": it takes {weight} of {free}")
             }
             Verdict::Open { serves: false, .. } => {
-                self.of_node(what, " is unreachable for clients")
+                self.node_name_then(blocker, " is unreachable for clients")
             }
-            Verdict::Open { .. } => {
-                self.of_node(what, " has just recovered, or other groups would have to leave it")
-            }
+            Verdict::Open { .. } => self.node_name_then(
+                blocker,
+                " has just recovered, or other groups would have to leave it",
+            ),
         }
     }
 
-    fn of_node(&mut self, what: &MoveBlocker, words: &str) -> Result {
-        self.node(what.node)?;
-        self.put(words)
+    fn node_name_then(&mut self, blocker: &MoveBlocker, text: &str) -> Result {
+        self.node(blocker.node)?;
+        self.put(text)
     }
 }

@@ -8,11 +8,11 @@
 use core::hash::{Hash, Hasher};
 
 use super::codec::millis;
-use super::{Answer, Challenge, Codec, Question, WitnessFrame, Word};
+use super::{Answer, Challenge, Codec, Question, WitnessFrame, WitnessVerdict};
 use crate::limits;
-use crate::pauses::Reading;
+use crate::pauses::ClockReading;
 use crate::record::Requests;
-use crate::sends::Sends;
+use crate::sends::SendTimes;
 use crate::surface::Reject;
 use crate::types::{BootId, Key, NodeId, NodeSet, Now};
 
@@ -23,7 +23,7 @@ pub struct Client {
     me: NodeId,
     boot: BootId,
     wait: Now,
-    sends: Sends,
+    sends: SendTimes,
     /// The newest answer, and when it arrived.
     newest: Option<(Answer, Now)>,
     /// When the unbroken run of answers up to the newest began.
@@ -48,7 +48,7 @@ impl Hash for Client {
 
 /// The meaning of an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Heard {
+pub struct AnswerOutcome {
     /// The witness granted `side` a lease. It runs from this time, when *this node sent* the
     /// question.
     pub granted: Option<Now>,
@@ -60,7 +60,7 @@ pub struct Heard {
 
 /// Whether the witness answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reach {
+pub enum WitnessReachability {
     /// It has never answered in this incarnation of the node.
     Never,
     /// It has answered since then without a long gap.
@@ -82,7 +82,7 @@ impl Client {
             me,
             boot,
             wait,
-            sends: Sends::new(),
+            sends: SendTimes::new(),
             newest: None,
             since: Now::ZERO,
         }
@@ -119,7 +119,7 @@ impl Client {
     /// [`Reject::Forged`]; [`Reject::WrongPath`] if it is for another node; [`Reject::Replayed`] if
     /// it is for another incarnation of this node, or not newer than the newest one;
     /// [`Reject::Stale`] if its question is older than W.
-    pub fn hear(&mut self, now: Now, bytes: &[u8]) -> Result<Heard, Reject> {
+    pub fn hear(&mut self, now: Now, bytes: &[u8]) -> Result<AnswerOutcome, Reject> {
         let answer = self.codec.heard(bytes)?;
         if answer.node != self.me {
             return Err(Reject::WrongPath);
@@ -135,8 +135,8 @@ impl Client {
         if before.is_none_or(|(_, at)| now.saturating_sub(at) > self.timeout()) {
             self.since = now;
         }
-        Ok(Heard {
-            granted: (answer.word == Word::Granted).then_some(sent),
+        Ok(AnswerOutcome {
+            granted: (answer.word == WitnessVerdict::Granted).then_some(sent),
             side: answer.side,
             restarted: before
                 .is_some_and(|(before, _)| before.challenge.life != answer.challenge.life),
@@ -144,10 +144,10 @@ impl Client {
     }
 
     /// The witness's clock in the newest answer.
-    pub(crate) fn reading(&self) -> Option<Reading> {
+    pub(crate) fn reading(&self) -> Option<ClockReading> {
         let (Answer { seq, challenge, .. }, _) = self.newest?;
         let asked = self.sends.time_of(seq)?;
-        Some(Reading { boot: challenge.life, clock: Now::from_micros(challenge.at), asked })
+        Some(ClockReading { boot: challenge.life, clock: Now::from_micros(challenge.at), asked })
     }
 
     /// The asking node.
@@ -156,11 +156,13 @@ impl Client {
     }
 
     /// Whether the witness answers.
-    pub fn reach(&self, now: Now) -> Reach {
+    pub fn reach(&self, now: Now) -> WitnessReachability {
         match self.newest {
-            None => Reach::Never,
-            Some((_, at)) if now.saturating_sub(at) > self.timeout() => Reach::LostSince(at),
-            Some(_) => Reach::Since(self.since),
+            None => WitnessReachability::Never,
+            Some((_, at)) if now.saturating_sub(at) > self.timeout() => {
+                WitnessReachability::LostSince(at)
+            }
+            Some(_) => WitnessReachability::Since(self.since),
         }
     }
 

@@ -28,7 +28,7 @@ use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 
 use super::WitnessFrame;
-use crate::codec::{COUNT_LIMIT, MAC, keyed};
+use crate::codec::{COUNT_LIMIT, MAC, hmac_with_key};
 use crate::limits;
 use crate::record::{Requests, Table};
 use crate::surface::Reject;
@@ -78,7 +78,7 @@ pub(super) enum AnswerFormat {
 
 /// The records that a witness keeps for a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Kept {
+pub struct KeptRecords {
     /// Those that nodes may rely on.
     pub records: Table,
     /// Its disk has not taken the last write, so no claim succeeds.
@@ -110,9 +110,9 @@ pub struct Answer {
     /// A new challenge for the next question.
     pub challenge: Challenge,
     /// The verdict.
-    pub word: Word,
+    pub word: WitnessVerdict,
     /// The node with a grant: the asker, or the one that blocks it; otherwise any.
-    pub holder: Option<Holder>,
+    pub holder: Option<GrantHolder>,
     /// A number that grows with each grant of this witness incarnation to another node than the
     /// asker. Only for nodes of older releases.
     #[serde(skip)]
@@ -120,12 +120,12 @@ pub struct Answer {
     /// `None` from a witness of an older release, and for a question that echoes none of its
     /// challenges.
     #[serde(skip)]
-    pub kept: Option<Kept>,
+    pub kept: Option<KeptRecords>,
 }
 
 /// The witness's verdict on one question.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Word {
+pub enum WitnessVerdict {
     /// The asker's side has the grant.
     Granted,
     /// The question asked for nothing.
@@ -143,7 +143,7 @@ pub enum Word {
 
 /// A node with the witness's grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Holder {
+pub struct GrantHolder {
     /// The node.
     pub node: NodeId,
     /// How long the grant lasts, in milliseconds, rounded up.
@@ -188,24 +188,24 @@ impl Question {
         Now::from_millis(self.wait.into())
     }
 
-    fn valid(&self) -> bool {
+    fn is_valid(&self) -> bool {
         self.node.index() < limits::NODES
-            && counts(self.seq)
+            && is_valid_seq(self.seq)
             && self.wait > 0
             && (self.side.is_empty() || self.side.contains(self.node))
     }
 }
 
 impl Answer {
-    fn valid(&self) -> bool {
+    fn is_valid(&self) -> bool {
         self.node.index() < limits::NODES
-            && counts(self.seq)
+            && is_valid_seq(self.seq)
             && self.holder.is_none_or(|holder| holder.node.index() < limits::NODES)
-            && (self.word != Word::Granted || !self.side.is_empty())
+            && (self.word != WitnessVerdict::Granted || !self.side.is_empty())
     }
 }
 
-fn counts(seq: u64) -> bool {
+fn is_valid_seq(seq: u64) -> bool {
     (1..COUNT_LIMIT).contains(&seq)
 }
 
@@ -230,7 +230,7 @@ impl core::fmt::Debug for Codec {
 impl Codec {
     /// Creates the codec for the cluster with this id (a hash of its name) and the witness's key.
     pub fn new(cluster_id: u32, key: &Key) -> Codec {
-        let mut mac = keyed(key);
+        let mut mac = hmac_with_key(key);
         mac.update(LABEL);
         Codec { cluster_id, mac }
     }
@@ -269,7 +269,7 @@ impl Codec {
         } else {
             self.open(QUESTION, bytes)?
         };
-        question.valid().then_some(question).ok_or(Reject::Malformed)
+        question.is_valid().then_some(question).ok_or(Reject::Malformed)
     }
 
     /// Checks and decodes an answer.
@@ -288,9 +288,10 @@ impl Codec {
             }
             _ => self.open(ANSWER, bytes)?,
         };
-        answer.valid().then_some(answer).ok_or(Reject::Malformed)
+        answer.is_valid().then_some(answer).ok_or(Reject::Malformed)
     }
 
+    /// Encodes a message of this kind, with its header and MAC.
     fn seal<T: Serialize>(&self, kind: u8, body: &T) -> WitnessFrame {
         let mut bytes = [0; limits::WITNESS];
         bytes[0] = VERSION;
@@ -304,6 +305,7 @@ impl Codec {
         WitnessFrame::from_slice(&bytes[..end + MAC]).unwrap_or_default()
     }
 
+    /// Checks the header and MAC of a message of this kind, and decodes its body.
     fn open<T: DeserializeOwned>(&self, kind: u8, bytes: &[u8]) -> Result<T, Reject> {
         let fits = (HEADER + MAC..=limits::WITNESS).contains(&bytes.len());
         if !fits || bytes[..2] != [VERSION, kind] {

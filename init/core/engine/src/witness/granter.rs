@@ -6,7 +6,7 @@
 use heapless::Vec;
 
 use super::codec::{AnswerFormat, millis};
-use super::{Answer, Challenge, Holder, Kept, Question, Word};
+use super::{Answer, Challenge, GrantHolder, KeptRecords, Question, WitnessVerdict};
 use crate::limits;
 use crate::record::{Records, Table};
 use crate::surface::Reject;
@@ -25,7 +25,7 @@ pub struct Granter {
     /// Until then, nothing is granted.
     free_at: Now,
     incarnations: Vec<KnownIncarnation, { limits::WITNESS_INCARNATIONS }>,
-    /// By node: the stamp of its newest grant, or 0. See [`Granter::stamp`].
+    /// By node: the stamp of its newest grant, or 0. See [`Granter::next_stamp`].
     stamps: [u64; limits::NODES],
     records: Records,
     is_disk_failing: bool,
@@ -65,7 +65,7 @@ impl Granter {
 
     /// The records that nodes may rely on.
     pub fn records(&self) -> Table {
-        self.records.shown()
+        self.records.published()
     }
 
     /// Takes the result of a write: the table that is on the disk, or `None` if the write has
@@ -82,14 +82,18 @@ impl Granter {
     /// # Errors
     /// [`Reject::Replayed`] if that incarnation already asked this question or a newer one.
     pub fn judge(&mut self, now: Now, question: &Question) -> Result<Answer, Reject> {
-        self.forget(now);
-        if self.known(question).is_some_and(|life| question.seq <= life.seq) {
+        self.forget_expired(now);
+        if self.known_incarnation(question).is_some_and(|known| question.seq <= known.seq) {
             return Err(Reject::Replayed);
         }
-        let word =
-            if self.remember(now, question) { self.decide(now, question) } else { Word::Unproven };
+        let word = if self.record_if_fresh(now, question) {
+            self.decide(now, question)
+        } else {
+            WitnessVerdict::Unproven
+        };
         let answer_format = self.answer_format(question);
-        let kept = Kept { records: self.records.shown(), is_failing: self.is_disk_failing };
+        let kept =
+            KeptRecords { records: self.records.published(), is_failing: self.is_disk_failing };
         let rivals = self.stamps.iter().enumerate().filter(|(n, _)| *n != question.node.index());
         Ok(Answer {
             node: question.node,
@@ -109,9 +113,9 @@ impl Granter {
 
     /// The valid grants: node, side, and end.
     pub fn words(&self, now: Now) -> impl Iterator<Item = (NodeId, NodeSet, Now)> + '_ {
-        self.incarnations
-            .iter()
-            .filter_map(move |life| life.word(now).map(|(side, until)| (life.node, side, until)))
+        self.incarnations.iter().filter_map(move |known| {
+            known.valid_grant(now).map(|(side, until)| (known.node, side, until))
+        })
     }
 
     /// How much longer it grants nothing.
@@ -126,17 +130,17 @@ impl Granter {
     }
 
     /// Drops incarnations that no longer matter.
-    fn forget(&mut self, now: Now) {
-        self.incarnations.retain(|life| now <= life.until || life.word(now).is_some());
+    fn forget_expired(&mut self, now: Now) {
+        self.incarnations.retain(|known| now <= known.until || known.valid_grant(now).is_some());
     }
 
-    fn known(&self, question: &Question) -> Option<&KnownIncarnation> {
-        self.incarnations.iter().find(|life| life.asked(question))
+    fn known_incarnation(&self, question: &Question) -> Option<&KnownIncarnation> {
+        self.incarnations.iter().find(|known| known.is_asker_of(question))
     }
 
     /// Records a fresh question. False if it is not fresh, or if there is no room to remember it.
     /// Then it must not change anything.
-    fn remember(&mut self, now: Now, question: &Question) -> bool {
+    fn record_if_fresh(&mut self, now: Now, question: &Question) -> bool {
         let heard = question.heard.filter(|heard| heard.life == self.life);
         let Some(age) = heard.map(|heard| now.checked_sub(heard.issued_at())) else {
             return false;
@@ -144,17 +148,17 @@ impl Granter {
         let Some(age) = age else {
             // The challenge is from the future of this clock, so this memory is an old copy.
             self.free_at = now + self.hold_off;
-            self.stamps = [self.stamp(now); limits::NODES];
+            self.stamps = [self.next_stamp(now); limits::NODES];
             return false;
         };
         if age > question.wait() {
             return false;
         }
         let until = now + question.wait();
-        match self.incarnations.iter_mut().find(|life| life.asked(question)) {
-            Some(life) => {
-                life.seq = question.seq;
-                life.until = life.until.max(until);
+        match self.incarnations.iter_mut().find(|known| known.is_asker_of(question)) {
+            Some(known) => {
+                known.seq = question.seq;
+                known.until = known.until.max(until);
                 true
             }
             None => self
@@ -171,76 +175,80 @@ impl Granter {
     }
 
     /// The verdict on a fresh question. Gives the grant if the rules allow it.
-    fn decide(&mut self, now: Now, question: &Question) -> Word {
+    fn decide(&mut self, now: Now, question: &Question) -> WitnessVerdict {
         for request in question.requests.into_iter().flatten() {
             self.records.handle_request(question.node, request);
         }
         // Reported even without need, because this fault would block every later grant.
         if question.wait() > self.hold_off {
-            return Word::WaitTooLong;
+            return WitnessVerdict::WaitTooLong;
         }
         if now < self.free_at {
-            return Word::HoldingOff(millis(self.free_at - now));
+            return WitnessVerdict::HoldingOff(millis(self.free_at - now));
         }
         if question.side.is_empty() {
-            return Word::Idle;
+            return WitnessVerdict::Idle;
         }
-        if self.in_the_way(now, question).is_some() {
-            return Word::Taken;
+        if self.blocking_grant(now, question).is_some() {
+            return WitnessVerdict::Taken;
         }
         // With this vote, a node of an older release may write alone without a claim.
         if self.answer_format(question) != AnswerFormat::Records && !self.records.erase(|_| true) {
-            return Word::HoldingOff(1);
+            return WitnessVerdict::HoldingOff(1);
         }
-        let asker = self.incarnations.iter_mut().find(|life| life.asked(question));
+        let asker = self.incarnations.iter_mut().find(|known| known.is_asker_of(question));
         let Some(asker) = asker else {
-            return Word::Unproven;
+            return WitnessVerdict::Unproven;
         };
         let until = now + question.wait();
-        let before = asker.word(now).map_or(until, |(_, before)| before);
+        let before = asker.valid_grant(now).map_or(until, |(_, before)| before);
         asker.granted = Some((question.side, until.max(before)));
-        self.stamps[question.node.index()] = self.stamp(now);
-        Word::Granted
+        self.stamps[question.node.index()] = self.next_stamp(now);
+        WitnessVerdict::Granted
     }
 
     /// A number greater than all stamps so far: the clock in microseconds, if that has advanced.
-    fn stamp(&self, now: Now) -> u64 {
+    fn next_stamp(&self, now: Now) -> u64 {
         self.stamps.iter().fold(micros(now), |stamp, old| stamp.max(old.saturating_add(1)))
     }
 
     /// A grant that excludes this question's side.
-    fn in_the_way(&self, now: Now, question: &Question) -> Option<&KnownIncarnation> {
-        self.incarnations.iter().find(|life| {
-            life.word(now).is_some_and(|(side, _)| {
-                if life.asked(question) {
+    fn blocking_grant(&self, now: Now, question: &Question) -> Option<&KnownIncarnation> {
+        self.incarnations.iter().find(|known| {
+            known.valid_grant(now).is_some_and(|(side, _)| {
+                if known.is_asker_of(question) {
                     // The node may still act by the grant for the other side.
                     side != question.side
                 } else {
-                    life.node == question.node || side.is_disjoint(question.side)
+                    known.node == question.node || side.is_disjoint(question.side)
                 }
             })
         })
     }
 
     /// The node with a grant that this asker should know of.
-    fn holder(&self, now: Now, question: &Question) -> Option<Holder> {
+    fn holder(&self, now: Now, question: &Question) -> Option<GrantHolder> {
         let wants = !question.side.is_empty();
-        let told = self
-            .in_the_way(now, question)
+        let holder = self
+            .blocking_grant(now, question)
             .filter(|_| wants)
-            .or_else(|| self.known(question).filter(|life| life.word(now).is_some()))
-            .or_else(|| self.incarnations.iter().find(|life| life.word(now).is_some()))?;
-        told.word(now).map(|(_, until)| Holder { node: told.node, left: millis(until - now) })
+            .or_else(|| {
+                self.known_incarnation(question).filter(|known| known.valid_grant(now).is_some())
+            })
+            .or_else(|| self.incarnations.iter().find(|known| known.valid_grant(now).is_some()))?;
+        holder
+            .valid_grant(now)
+            .map(|(_, until)| GrantHolder { node: holder.node, left: millis(until - now) })
     }
 }
 
 impl KnownIncarnation {
-    fn asked(&self, question: &Question) -> bool {
+    fn is_asker_of(&self, question: &Question) -> bool {
         self.node == question.node && self.boot == question.boot()
     }
 
     /// The grant, unless it has expired.
-    fn word(&self, now: Now) -> Option<(NodeSet, Now)> {
+    fn valid_grant(&self, now: Now) -> Option<(NodeSet, Now)> {
         self.granted.filter(|(_, until)| now < *until)
     }
 }

@@ -56,8 +56,8 @@ mod layout {
             seq: 1_000,
             side: NodeSet::only(B),
             challenge: challenge(),
-            word: Word::HoldingOff(300),
-            holder: Some(Holder { node: A, left: 999 }),
+            word: WitnessVerdict::HoldingOff(300),
+            holder: Some(GrantHolder { node: A, left: 999 }),
             last_rival: None,
             kept: None,
         }
@@ -109,7 +109,7 @@ mod layout {
     }
 
     #[test]
-    fn long_answer_is_the_short_one_and_the_stamp() {
+    fn long_answer_appends_the_last_rival_to_the_short_one() {
         let long = Answer { last_rival: Some(300), ..answer() };
         let short = hex(&codec().answer(&answer()));
         let bytes = codec().answer(&long);
@@ -128,7 +128,10 @@ mod layout {
         assert_eq!(first.last_rival, None, "the challenge of an older witness may be odd");
         assert_eq!(ask(2, Some(first.challenge)).last_rival, None, "older nodes echo it as it is");
         let long = ask(3, Some(Challenge { at: first.challenge.at - 1, ..first.challenge }));
-        assert_eq!((long.word, long.last_rival, long.kept), (Word::Granted, Some(0), None));
+        assert_eq!(
+            (long.word, long.last_rival, long.kept),
+            (WitnessVerdict::Granted, Some(0), None)
+        );
         let newest = ask(4, Some(first.challenge.echo()));
         assert!(newest.last_rival.is_none() && newest.kept.is_some());
     }
@@ -147,11 +150,17 @@ mod layout {
         assert!(granter.records()[0].is_some());
         let older = |seq| Question { seq, heard: Some(challenge), ..question() };
         for seq in 1..3 {
-            assert_eq!(granter.judge(now, &older(seq)).map(|it| it.word), Ok(Word::HoldingOff(1)));
+            assert_eq!(
+                granter.judge(now, &older(seq)).map(|answer| answer.word),
+                Ok(WitnessVerdict::HoldingOff(1))
+            );
         }
         assert_eq!(granter.unstored(), Some(Table::default()));
         granter.handle_stored(granter.unstored());
-        assert_eq!(granter.judge(now, &older(3)).map(|it| it.word), Ok(Word::Granted));
+        assert_eq!(
+            granter.judge(now, &older(3)).map(|answer| answer.word),
+            Ok(WitnessVerdict::Granted)
+        );
     }
 
     #[test]
@@ -175,10 +184,10 @@ mod layout {
             seq: u64::MAX,
             side: NodeSet(u32::MAX),
             challenge: most,
-            word: Word::HoldingOff(u32::MAX),
-            holder: Some(Holder { node: NodeId(31), left: u32::MAX }),
+            word: WitnessVerdict::HoldingOff(u32::MAX),
+            holder: Some(GrantHolder { node: NodeId(31), left: u32::MAX }),
             last_rival: None,
-            kept: Some(Kept { records, is_failing: true }),
+            kept: Some(KeptRecords { records, is_failing: true }),
         };
         assert!(codec().ask(&question).len() <= limits::WITNESS);
         assert!(codec().answer(&answer).len() <= limits::WITNESS);
@@ -197,12 +206,12 @@ mod layout {
             let bytes = codec().ask(&question);
             assert_eq!(codec().question(&bytes), Err(Reject::Malformed), "{question:?}");
         }
-        let stranger = Some(Holder { node: NodeId(32), left: 1 });
+        let bad_holder = Some(GrantHolder { node: NodeId(32), left: 1 });
         let answers = [
             Answer { node: NodeId(32), ..answer() },
             Answer { seq: 0, ..answer() },
-            Answer { holder: stranger, ..answer() },
-            Answer { word: Word::Granted, side: NOBODY, ..answer() },
+            Answer { holder: bad_holder, ..answer() },
+            Answer { word: WitnessVerdict::Granted, side: NOBODY, ..answer() },
         ];
         for answer in answers {
             let bytes = codec().answer(&answer);
@@ -213,45 +222,45 @@ mod layout {
     #[test]
     fn each_kind_each_cluster_and_each_key_is_told_apart() {
         let asked = codec().ask(&question());
-        let said = codec().answer(&answer());
+        let answered = codec().answer(&answer());
         assert_eq!(codec().heard(&asked), Err(Reject::Malformed));
-        assert_eq!(codec().question(&said), Err(Reject::Malformed));
+        assert_eq!(codec().question(&answered), Err(Reject::Malformed));
         let elsewhere = Codec::new(1, &key());
         assert_eq!(elsewhere.question(&asked), Err(Reject::OtherCluster));
         let forger = Codec::new(CLUSTER, &Key([8; 32]));
         assert_eq!(forger.question(&asked), Err(Reject::Forged));
-        assert_eq!(forger.heard(&said), Err(Reject::Forged));
+        assert_eq!(forger.heard(&answered), Err(Reject::Forged));
         assert_eq!(codec::cluster_of(&asked), Some(CLUSTER));
         assert_eq!(codec::cluster_of(&[1, 1, 2, 3, 4]), None);
         assert_eq!(codec::cluster_of(&[0; 40]), None);
     }
 
     #[test]
-    fn a_heartbeat_key_makes_no_witness_message() {
+    fn mac_without_the_witness_label_is_rejected() {
         // The same key and the same bytes, without the label.
         use hmac::Mac;
         let mut bytes = codec().ask(&question());
         let end = bytes.len() - crate::codec::MAC;
-        let mac = crate::codec::keyed(&key()).chain_update(&bytes[..end]);
+        let mac = crate::codec::hmac_with_key(&key()).chain_update(&bytes[..end]);
         bytes[end..].copy_from_slice(&mac.finalize().into_bytes()[..crate::codec::MAC]);
         assert_eq!(codec().question(&bytes), Err(Reject::Forged));
     }
 
     proptest! {
         #[test]
-        fn any_bytes_give_an_answer(bytes in proptest::collection::vec(any::<u8>(), 0..120)) {
+        fn random_bytes_cause_no_panic(bytes in proptest::collection::vec(any::<u8>(), 0..120)) {
             let _ = codec().question(&bytes);
             let _ = codec().heard(&bytes);
             let _ = codec::cluster_of(&bytes);
         }
 
         #[test]
-        fn any_authentic_body_gives_an_answer(kind in 1u8..3, body in proptest::collection::vec(any::<u8>(), 0..74)) {
+        fn signed_random_body_is_rejected_or_round_trips(kind in 1u8..3, body in proptest::collection::vec(any::<u8>(), 0..74)) {
             use hmac::Mac;
             let mut bytes = vec![codec::VERSION, kind];
             bytes.extend(CLUSTER.to_le_bytes());
             bytes.extend(body);
-            let mac = crate::codec::keyed(&key())
+            let mac = crate::codec::hmac_with_key(&key())
                 .chain_update(b"kodo witness 1\0\0")
                 .chain_update(&bytes);
             bytes.extend(&mac.finalize().into_bytes()[..crate::codec::MAC]);
@@ -264,7 +273,7 @@ mod layout {
         }
 
         #[test]
-        fn one_bit_is_enough_to_be_refused(at in 0usize..57, bit in 0u8..8) {
+        fn one_flipped_bit_is_rejected(at in 0usize..57, bit in 0u8..8) {
             let mut bytes = codec().ask(&question());
             let at = at % bytes.len();
             bytes[at] ^= 1 << bit;
@@ -274,7 +283,7 @@ mod layout {
 }
 
 /// A witness and the nodes that ask it, all on one clock, without losses.
-struct Room {
+struct Fixture {
     granter: Granter,
     now: Now,
 }
@@ -282,16 +291,16 @@ struct Room {
 const HOLD_OFF: Now = Now::from_secs(60);
 const WAIT: Now = Now::from_millis(1_000);
 
-impl Room {
+impl Fixture {
     /// The hold-off is over.
-    fn new() -> Room {
-        let mut room = Room::fresh();
-        room.now = HOLD_OFF;
-        room
+    fn new() -> Fixture {
+        let mut fixture = Fixture::fresh();
+        fixture.now = HOLD_OFF;
+        fixture
     }
 
-    fn fresh() -> Room {
-        Room { granter: Granter::new(LIFE, HOLD_OFF, Now::ZERO, None), now: Now::ZERO }
+    fn fresh() -> Fixture {
+        Fixture { granter: Granter::new(LIFE, HOLD_OFF, Now::ZERO, None), now: Now::ZERO }
     }
 
     fn node(&self, node: NodeId, boot: u64) -> Client {
@@ -299,9 +308,9 @@ impl Room {
     }
 
     /// A node that has already received an answer.
-    fn acquainted(&mut self, node: NodeId, boot: u64) -> Client {
+    fn client_with_challenge(&mut self, node: NodeId, boot: u64) -> Client {
         let mut client = self.node(node, boot);
-        assert_eq!(self.ask(&mut client, NOBODY), Word::Unproven);
+        assert_eq!(self.ask(&mut client, NOBODY), WitnessVerdict::Unproven);
         client
     }
 
@@ -314,16 +323,16 @@ impl Room {
         self.granter.judge(self.now, &question).map(|answer| codec().answer(&answer))
     }
 
-    fn ask(&mut self, client: &mut Client, side: NodeSet) -> Word {
+    fn ask(&mut self, client: &mut Client, side: NodeSet) -> WitnessVerdict {
         let bytes = client.ask(self.now, side);
         let answer = self.judge(&bytes).expect("a new question");
         let heard = client.hear(self.now, &answer).expect("its answer");
         let word = client.newest().expect("just heard").0.word;
-        assert_eq!(heard.granted.is_some(), word == Word::Granted);
+        assert_eq!(heard.granted.is_some(), word == WitnessVerdict::Granted);
         word
     }
 
-    fn ask_for_itself(&mut self, client: &mut Client) -> Word {
+    fn ask_for_itself(&mut self, client: &mut Client) -> WitnessVerdict {
         let side = NodeSet::only(client.me());
         self.ask(client, side)
     }
@@ -331,319 +340,322 @@ impl Room {
 
 #[test]
 fn the_first_question_proves_nothing_the_second_is_granted() {
-    let mut room = Room::new();
-    let mut a = room.node(A, 1);
-    assert_eq!(room.ask_for_itself(&mut a), Word::Unproven);
-    assert_eq!(room.ask_for_itself(&mut a), Word::Granted);
+    let mut fixture = Fixture::new();
+    let mut a = fixture.node(A, 1);
+    assert_eq!(fixture.ask_for_itself(&mut a), WitnessVerdict::Unproven);
+    assert_eq!(fixture.ask_for_itself(&mut a), WitnessVerdict::Granted);
 }
 
 #[test]
-fn one_of_two_gets_the_word_until_it_has_expired() {
-    let mut room = Room::new();
-    let mut a = room.acquainted(A, 1);
-    let mut b = room.acquainted(B, 2);
-    assert_eq!(room.ask_for_itself(&mut a), Word::Granted);
+fn grant_excludes_the_other_node_until_it_expires() {
+    let mut fixture = Fixture::new();
+    let mut a = fixture.client_with_challenge(A, 1);
+    let mut b = fixture.client_with_challenge(B, 2);
+    assert_eq!(fixture.ask_for_itself(&mut a), WitnessVerdict::Granted);
     for _ in 0..9 {
-        room.wait(100);
-        assert_eq!(room.ask_for_itself(&mut b), Word::Taken);
+        fixture.wait(100);
+        assert_eq!(fixture.ask_for_itself(&mut b), WitnessVerdict::Taken);
     }
     let holder = b.newest().expect("heard").0.holder;
-    assert_eq!(holder, Some(Holder { node: A, left: 100 }));
-    room.wait(100);
-    assert_eq!(room.ask_for_itself(&mut b), Word::Granted);
-    assert_eq!(room.ask_for_itself(&mut a), Word::Taken);
+    assert_eq!(holder, Some(GrantHolder { node: A, left: 100 }));
+    fixture.wait(100);
+    assert_eq!(fixture.ask_for_itself(&mut b), WitnessVerdict::Granted);
+    assert_eq!(fixture.ask_for_itself(&mut a), WitnessVerdict::Taken);
 }
 
 #[test]
-fn who_goes_on_wanting_keeps_it() {
-    let mut room = Room::new();
-    let mut a = room.acquainted(A, 1);
-    let mut b = room.acquainted(B, 2);
+fn node_that_keeps_asking_keeps_the_grant() {
+    let mut fixture = Fixture::new();
+    let mut a = fixture.client_with_challenge(A, 1);
+    let mut b = fixture.client_with_challenge(B, 2);
     for _ in 0..50 {
-        assert_eq!(room.ask_for_itself(&mut a), Word::Granted);
-        assert_eq!(room.ask_for_itself(&mut b), Word::Taken);
-        room.wait(200);
+        assert_eq!(fixture.ask_for_itself(&mut a), WitnessVerdict::Granted);
+        assert_eq!(fixture.ask_for_itself(&mut b), WitnessVerdict::Taken);
+        fixture.wait(200);
     }
 }
 
 #[test]
-fn a_word_no_longer_wanted_still_lasts() {
-    let mut room = Room::new();
-    let mut a = room.acquainted(A, 1);
-    let mut b = room.acquainted(B, 2);
-    assert_eq!(room.ask_for_itself(&mut a), Word::Granted);
-    assert_eq!(room.ask(&mut a, NOBODY), Word::Idle);
-    assert_eq!(room.ask_for_itself(&mut b), Word::Taken);
+fn grant_lasts_after_its_node_stops_asking() {
+    let mut fixture = Fixture::new();
+    let mut a = fixture.client_with_challenge(A, 1);
+    let mut b = fixture.client_with_challenge(B, 2);
+    assert_eq!(fixture.ask_for_itself(&mut a), WitnessVerdict::Granted);
+    assert_eq!(fixture.ask(&mut a, NOBODY), WitnessVerdict::Idle);
+    assert_eq!(fixture.ask_for_itself(&mut b), WitnessVerdict::Taken);
     assert_eq!(
-        room.granter.words(room.now).collect::<std::vec::Vec<_>>(),
-        [(A, NodeSet::only(A), room.now + WAIT)]
+        fixture.granter.words(fixture.now).collect::<std::vec::Vec<_>>(),
+        [(A, NodeSet::only(A), fixture.now + WAIT)]
     );
 }
 
 #[test]
-fn halves_with_a_member_in_common_may_both_have_it() {
-    let mut room = Room::new();
+fn overlapping_halves_may_both_have_a_grant() {
+    let mut fixture = Fixture::new();
     let c = NodeId(2);
     let d = NodeId(3);
     let side = |nodes: &[NodeId]| nodes.iter().copied().collect::<NodeSet>();
-    let [mut a, mut b, mut other] = [A, B, c].map(|node| room.acquainted(node, 1));
-    assert_eq!(room.ask(&mut a, side(&[A, B])), Word::Granted);
-    assert_eq!(room.ask(&mut b, side(&[A, B])), Word::Granted);
-    assert_eq!(room.ask(&mut other, side(&[c, d])), Word::Taken);
+    let [mut a, mut b, mut other] = [A, B, c].map(|node| fixture.client_with_challenge(node, 1));
+    assert_eq!(fixture.ask(&mut a, side(&[A, B])), WitnessVerdict::Granted);
+    assert_eq!(fixture.ask(&mut b, side(&[A, B])), WitnessVerdict::Granted);
+    assert_eq!(fixture.ask(&mut other, side(&[c, d])), WitnessVerdict::Taken);
     // It shares a member with both.
-    assert_eq!(room.ask(&mut other, side(&[B, c])), Word::Granted);
+    assert_eq!(fixture.ask(&mut other, side(&[B, c])), WitnessVerdict::Granted);
     // It now blocks a side that shares no member with it.
-    let mut late = room.acquainted(d, 1);
-    assert_eq!(room.ask(&mut late, side(&[A, d])), Word::Taken);
+    let mut late = fixture.client_with_challenge(d, 1);
+    assert_eq!(fixture.ask(&mut late, side(&[A, d])), WitnessVerdict::Taken);
 }
 
 #[test]
-fn a_node_has_the_word_for_one_side_at_a_time() {
-    let mut room = Room::new();
+fn node_has_a_grant_for_one_side_at_a_time() {
+    let mut fixture = Fixture::new();
     let c = NodeId(2);
     let d = NodeId(3);
     let side = |nodes: &[NodeId]| nodes.iter().copied().collect::<NodeSet>();
-    let [mut a, mut other] = [A, d].map(|node| room.acquainted(node, 1));
-    assert_eq!(room.ask(&mut a, side(&[A, B])), Word::Granted);
+    let [mut a, mut other] = [A, d].map(|node| fixture.client_with_challenge(node, 1));
+    assert_eq!(fixture.ask(&mut a, side(&[A, B])), WitnessVerdict::Granted);
     // Otherwise {C, D}, which shares C with this side, could act beside {A, B}.
-    assert_eq!(room.ask(&mut a, side(&[A, c])), Word::Taken);
-    assert_eq!(room.ask(&mut other, side(&[c, d])), Word::Taken);
-    room.wait(500);
-    assert_eq!(room.ask(&mut a, NOBODY), Word::Idle);
-    room.wait(500);
-    assert_eq!(room.ask(&mut a, side(&[A, c])), Word::Granted);
+    assert_eq!(fixture.ask(&mut a, side(&[A, c])), WitnessVerdict::Taken);
+    assert_eq!(fixture.ask(&mut other, side(&[c, d])), WitnessVerdict::Taken);
+    fixture.wait(500);
+    assert_eq!(fixture.ask(&mut a, NOBODY), WitnessVerdict::Idle);
+    fixture.wait(500);
+    assert_eq!(fixture.ask(&mut a, side(&[A, c])), WitnessVerdict::Granted);
 }
 
 #[test]
-fn an_earlier_life_blocks_everybody_its_own_node_too() {
-    let mut room = Room::new();
-    let mut a = room.acquainted(A, 1);
-    let mut b = room.acquainted(B, 2);
-    assert_eq!(room.ask_for_itself(&mut a), Word::Granted);
-    let mut again = room.acquainted(A, 3);
-    room.wait(900);
-    assert_eq!(room.ask_for_itself(&mut again), Word::Taken);
-    assert_eq!(room.ask_for_itself(&mut b), Word::Taken);
-    room.wait(100);
-    assert_eq!(room.ask_for_itself(&mut b), Word::Granted);
-    assert_eq!(room.ask_for_itself(&mut again), Word::Taken);
+fn grant_of_an_earlier_incarnation_blocks_its_own_node_too() {
+    let mut fixture = Fixture::new();
+    let mut a = fixture.client_with_challenge(A, 1);
+    let mut b = fixture.client_with_challenge(B, 2);
+    assert_eq!(fixture.ask_for_itself(&mut a), WitnessVerdict::Granted);
+    let mut again = fixture.client_with_challenge(A, 3);
+    fixture.wait(900);
+    assert_eq!(fixture.ask_for_itself(&mut again), WitnessVerdict::Taken);
+    assert_eq!(fixture.ask_for_itself(&mut b), WitnessVerdict::Taken);
+    fixture.wait(100);
+    assert_eq!(fixture.ask_for_itself(&mut b), WitnessVerdict::Granted);
+    assert_eq!(fixture.ask_for_itself(&mut again), WitnessVerdict::Taken);
 }
 
 #[test]
 fn a_restarted_witness_holds_off_and_does_not_know_the_old_challenge() {
-    let mut room = Room::new();
-    let mut a = room.acquainted(A, 1);
-    let mut b = room.acquainted(B, 2);
-    assert_eq!(room.ask_for_itself(&mut a), Word::Granted);
-    room.granter = Granter::new(LIFE + 1, HOLD_OFF, room.now, None);
-    assert_eq!(room.ask_for_itself(&mut b), Word::Unproven);
+    let mut fixture = Fixture::new();
+    let mut a = fixture.client_with_challenge(A, 1);
+    let mut b = fixture.client_with_challenge(B, 2);
+    assert_eq!(fixture.ask_for_itself(&mut a), WitnessVerdict::Granted);
+    fixture.granter = Granter::new(LIFE + 1, HOLD_OFF, fixture.now, None);
+    assert_eq!(fixture.ask_for_itself(&mut b), WitnessVerdict::Unproven);
     let left = u32::try_from(HOLD_OFF.as_millis()).expect("short");
-    assert_eq!(room.ask_for_itself(&mut b), Word::HoldingOff(left));
+    assert_eq!(fixture.ask_for_itself(&mut b), WitnessVerdict::HoldingOff(left));
     for _ in 0..600 {
-        room.wait(100);
-        let word = room.ask_for_itself(&mut b);
-        let over = room.granter.holds_off(room.now).is_zero();
-        assert_eq!(word == Word::Granted, over, "{word:?}");
+        fixture.wait(100);
+        let word = fixture.ask_for_itself(&mut b);
+        let over = fixture.granter.holds_off(fixture.now).is_zero();
+        assert_eq!(word == WitnessVerdict::Granted, over, "{word:?}");
     }
-    assert_eq!(room.ask_for_itself(&mut b), Word::Granted);
+    assert_eq!(fixture.ask_for_itself(&mut b), WitnessVerdict::Granted);
 }
 
 #[test]
 fn a_wait_longer_than_the_hold_off_is_never_granted() {
-    let mut room = Room::new();
+    let mut fixture = Fixture::new();
     let mut a = Client::new(CLUSTER, &key(), A, BootId(1), HOLD_OFF + ms(1));
-    room.ask(&mut a, NOBODY);
-    assert_eq!(room.ask_for_itself(&mut a), Word::WaitTooLong);
-    let idle = room.ask(&mut a, NOBODY);
-    assert_eq!(idle, Word::WaitTooLong, "told before it is needed");
+    fixture.ask(&mut a, NOBODY);
+    assert_eq!(fixture.ask_for_itself(&mut a), WitnessVerdict::WaitTooLong);
+    let idle = fixture.ask(&mut a, NOBODY);
+    assert_eq!(idle, WitnessVerdict::WaitTooLong, "reported before it is needed");
     let mut b = Client::new(CLUSTER, &key(), B, BootId(1), HOLD_OFF);
-    room.ask(&mut b, NOBODY);
-    assert_eq!(room.ask_for_itself(&mut b), Word::Granted);
+    fixture.ask(&mut b, NOBODY);
+    assert_eq!(fixture.ask_for_itself(&mut b), WitnessVerdict::Granted);
 }
 
 #[test]
-fn a_word_lasts_as_long_as_its_own_asker_needs() {
-    let mut room = Room::new();
+fn grant_lasts_for_the_wait_of_its_asker() {
+    let mut fixture = Fixture::new();
     let mut a = Client::new(CLUSTER, &key(), A, BootId(1), ms(3_000));
-    room.ask(&mut a, NOBODY);
-    let mut b = room.acquainted(B, 2);
-    assert_eq!(room.ask_for_itself(&mut a), Word::Granted);
+    fixture.ask(&mut a, NOBODY);
+    let mut b = fixture.client_with_challenge(B, 2);
+    assert_eq!(fixture.ask_for_itself(&mut a), WitnessVerdict::Granted);
     for _ in 0..29 {
-        room.wait(100);
-        assert_eq!(room.ask_for_itself(&mut b), Word::Taken);
+        fixture.wait(100);
+        assert_eq!(fixture.ask_for_itself(&mut b), WitnessVerdict::Taken);
     }
-    room.wait(100);
-    assert_eq!(room.ask_for_itself(&mut b), Word::Granted);
+    fixture.wait(100);
+    assert_eq!(fixture.ask_for_itself(&mut b), WitnessVerdict::Granted);
 }
 
 #[test]
 fn an_old_question_changes_nothing() {
-    let mut room = Room::new();
-    let mut a = room.acquainted(A, 1);
-    let mut b = room.acquainted(B, 2);
-    let recorded = a.ask(room.now, NodeSet::only(A));
-    assert!(room.judge(&recorded).is_ok());
-    room.wait(500);
-    assert_eq!(room.judge(&recorded), Err(Reject::Replayed));
-    assert_eq!(room.ask(&mut b, NOBODY), Word::Idle);
-    room.wait(500);
-    assert_eq!(room.ask_for_itself(&mut b), Word::Granted);
+    let mut fixture = Fixture::new();
+    let mut a = fixture.client_with_challenge(A, 1);
+    let mut b = fixture.client_with_challenge(B, 2);
+    let recorded = a.ask(fixture.now, NodeSet::only(A));
+    assert!(fixture.judge(&recorded).is_ok());
+    fixture.wait(500);
+    assert_eq!(fixture.judge(&recorded), Err(Reject::Replayed));
+    assert_eq!(fixture.ask(&mut b, NOBODY), WitnessVerdict::Idle);
+    fixture.wait(500);
+    assert_eq!(fixture.ask_for_itself(&mut b), WitnessVerdict::Granted);
     // The witness may have forgotten the incarnation by now, but the challenge is too old as well.
-    room.wait(5_000);
-    let answer = room.judge(&recorded).expect("not known as replayed");
-    assert_eq!(codec().heard(&answer).expect("ours").word, Word::Unproven);
-    assert_eq!(room.granter.words(room.now).count(), 0);
+    fixture.wait(5_000);
+    let answer = fixture.judge(&recorded).expect("not known as replayed");
+    assert_eq!(codec().heard(&answer).expect("ours").word, WitnessVerdict::Unproven);
+    assert_eq!(fixture.granter.words(fixture.now).count(), 0);
 }
 
 #[test]
-fn a_question_of_an_earlier_life_that_comes_late_changes_nothing_twice() {
-    let mut room = Room::new();
-    let mut a = room.acquainted(A, 1);
-    let late = a.ask(room.now, NOBODY);
-    let mut again = room.acquainted(A, 2);
-    assert_eq!(room.ask_for_itself(&mut again), Word::Granted);
-    room.wait(500);
-    assert!(room.judge(&late).is_ok());
-    assert_eq!(room.judge(&late), Err(Reject::Replayed));
-    assert_eq!(room.ask_for_itself(&mut again), Word::Granted);
+fn late_question_of_an_earlier_incarnation_does_not_end_a_grant() {
+    let mut fixture = Fixture::new();
+    let mut a = fixture.client_with_challenge(A, 1);
+    let late = a.ask(fixture.now, NOBODY);
+    let mut again = fixture.client_with_challenge(A, 2);
+    assert_eq!(fixture.ask_for_itself(&mut again), WitnessVerdict::Granted);
+    fixture.wait(500);
+    assert!(fixture.judge(&late).is_ok());
+    assert_eq!(fixture.judge(&late), Err(Reject::Replayed));
+    assert_eq!(fixture.ask_for_itself(&mut again), WitnessVerdict::Granted);
 }
 
 #[test]
 fn a_challenge_from_the_future_means_that_the_witness_was_set_back() {
-    let mut room = Room::new();
-    let snapshot = room.granter.clone();
-    let then = room.now;
-    room.wait(5_000);
-    let mut a = room.acquainted(A, 1);
-    assert_eq!(room.ask_for_itself(&mut a), Word::Granted);
-    let asked = a.ask(room.now, NodeSet::only(A));
-    room.granter = snapshot;
-    room.now = then + ms(100);
-    let answer = room.judge(&asked).expect("not known here");
-    assert_eq!(codec().heard(&answer).expect("ours").word, Word::Unproven);
-    let mut b = room.acquainted(B, 2);
-    assert!(matches!(room.ask_for_itself(&mut b), Word::HoldingOff(_)));
-    assert_eq!(room.granter.holds_off(room.now), HOLD_OFF);
+    let mut fixture = Fixture::new();
+    let snapshot = fixture.granter.clone();
+    let then = fixture.now;
+    fixture.wait(5_000);
+    let mut a = fixture.client_with_challenge(A, 1);
+    assert_eq!(fixture.ask_for_itself(&mut a), WitnessVerdict::Granted);
+    let asked = a.ask(fixture.now, NodeSet::only(A));
+    fixture.granter = snapshot;
+    fixture.now = then + ms(100);
+    let answer = fixture.judge(&asked).expect("not known here");
+    assert_eq!(codec().heard(&answer).expect("ours").word, WitnessVerdict::Unproven);
+    let mut b = fixture.client_with_challenge(B, 2);
+    assert!(matches!(fixture.ask_for_itself(&mut b), WitnessVerdict::HoldingOff(_)));
+    assert_eq!(fixture.granter.holds_off(fixture.now), HOLD_OFF);
 }
 
 #[test]
-fn more_lives_than_it_can_remember_are_not_believed() {
-    let mut room = Room::new();
+fn incarnation_beyond_the_limit_gets_no_grant() {
+    let mut fixture = Fixture::new();
     for boot in 0..limits::WITNESS_INCARNATIONS as u64 {
-        let mut client = room.acquainted(A, boot);
-        assert_eq!(room.ask(&mut client, NOBODY), Word::Idle);
+        let mut client = fixture.client_with_challenge(A, boot);
+        assert_eq!(fixture.ask(&mut client, NOBODY), WitnessVerdict::Idle);
     }
-    let mut b = room.acquainted(B, 1);
-    assert_eq!(room.ask_for_itself(&mut b), Word::Unproven);
-    room.wait(1_001);
-    assert_eq!(room.ask_for_itself(&mut b), Word::Unproven, "too old by now");
-    assert_eq!(room.ask_for_itself(&mut b), Word::Granted);
+    let mut b = fixture.client_with_challenge(B, 1);
+    assert_eq!(fixture.ask_for_itself(&mut b), WitnessVerdict::Unproven);
+    fixture.wait(1_001);
+    assert_eq!(fixture.ask_for_itself(&mut b), WitnessVerdict::Unproven, "too old by now");
+    assert_eq!(fixture.ask_for_itself(&mut b), WitnessVerdict::Granted);
 }
 
 mod client {
     use super::*;
 
     #[track_caller]
-    fn refuses(client: &mut Client, now: Now, bytes: &[u8], expect: Reject) {
+    fn assert_rejected(client: &mut Client, now: Now, bytes: &[u8], expect: Reject) {
         let before = client.newest();
         assert_eq!(client.hear(now, bytes), Err(expect));
         assert_eq!(client.newest(), before);
     }
 
     #[test]
-    fn a_grant_is_worth_the_send_time_of_its_question_whenever_it_comes() {
-        let mut room = Room::new();
-        let mut a = room.acquainted(A, 1);
-        let asked = a.ask(room.now, NodeSet::only(A));
-        let sent = room.now;
-        room.wait(300);
-        let answer = room.judge(&asked).expect("new");
-        room.wait(300);
-        let heard = a.hear(room.now, &answer).expect("its answer");
-        assert_eq!(heard, Heard { granted: Some(sent), side: NodeSet::only(A), restarted: false });
-        refuses(&mut a, room.now, &answer, Reject::Replayed);
+    fn grant_counts_from_the_send_time_of_its_question() {
+        let mut fixture = Fixture::new();
+        let mut a = fixture.client_with_challenge(A, 1);
+        let asked = a.ask(fixture.now, NodeSet::only(A));
+        let sent = fixture.now;
+        fixture.wait(300);
+        let answer = fixture.judge(&asked).expect("new");
+        fixture.wait(300);
+        let heard = a.hear(fixture.now, &answer).expect("its answer");
+        assert_eq!(
+            heard,
+            AnswerOutcome { granted: Some(sent), side: NodeSet::only(A), restarted: false }
+        );
+        assert_rejected(&mut a, fixture.now, &answer, Reject::Replayed);
     }
 
     #[test]
     fn answers_count_in_the_order_of_their_questions() {
-        let mut room = Room::new();
-        let mut a = room.acquainted(A, 1);
-        let asked = [1, 2].map(|_| a.ask(room.now, NodeSet::only(A)));
-        let [first, second] = asked.map(|asked| room.judge(&asked).expect("new"));
-        assert!(a.hear(room.now, &second).is_ok());
-        refuses(&mut a, room.now, &first, Reject::Replayed);
+        let mut fixture = Fixture::new();
+        let mut a = fixture.client_with_challenge(A, 1);
+        let asked = [1, 2].map(|_| a.ask(fixture.now, NodeSet::only(A)));
+        let [first, second] = asked.map(|asked| fixture.judge(&asked).expect("new"));
+        assert!(a.hear(fixture.now, &second).is_ok());
+        assert_rejected(&mut a, fixture.now, &first, Reject::Replayed);
     }
 
     #[test]
     fn an_answer_that_comes_after_w_is_stale() {
-        let mut room = Room::new();
-        let mut a = room.acquainted(A, 1);
-        let asked = a.ask(room.now, NodeSet::only(A));
-        let answer = room.judge(&asked).expect("new");
-        room.wait(1_001);
-        refuses(&mut a, room.now, &answer, Reject::Stale);
+        let mut fixture = Fixture::new();
+        let mut a = fixture.client_with_challenge(A, 1);
+        let asked = a.ask(fixture.now, NodeSet::only(A));
+        let answer = fixture.judge(&asked).expect("new");
+        fixture.wait(1_001);
+        assert_rejected(&mut a, fixture.now, &answer, Reject::Stale);
     }
 
     #[test]
-    fn an_answer_to_nothing_that_was_asked_is_stale() {
-        let mut room = Room::new();
-        let mut a = room.acquainted(A, 1);
-        let mut ahead = room.node(A, 1);
+    fn answer_to_an_unsent_question_is_stale() {
+        let mut fixture = Fixture::new();
+        let mut a = fixture.client_with_challenge(A, 1);
+        let mut ahead = fixture.node(A, 1);
         for _ in 0..5 {
-            ahead.ask(room.now, NOBODY);
+            ahead.ask(fixture.now, NOBODY);
         }
-        let asked = ahead.ask(room.now, NodeSet::only(A));
-        let answer = room.judge(&asked).expect("new");
-        refuses(&mut a, room.now, &answer, Reject::Stale);
+        let asked = ahead.ask(fixture.now, NodeSet::only(A));
+        let answer = fixture.judge(&asked).expect("new");
+        assert_rejected(&mut a, fixture.now, &answer, Reject::Stale);
     }
 
     #[test]
-    fn answers_for_others_and_for_other_lives_are_refused() {
-        let mut room = Room::new();
-        let mut a = room.acquainted(A, 1);
-        a.ask(room.now, NOBODY);
-        let mut b = room.node(B, 1);
-        let asked = b.ask(room.now, NOBODY);
-        let to_b = room.judge(&asked).expect("new");
-        refuses(&mut a, room.now, &to_b, Reject::WrongPath);
-        let mut earlier = room.node(A, 9);
-        let asked = [1, 2, 3].map(|_| earlier.ask(room.now, NOBODY));
-        let to_earlier = room.judge(&asked[2]).expect("new");
-        refuses(&mut a, room.now, &to_earlier, Reject::Replayed);
-        refuses(&mut a, room.now, &asked[0], Reject::Malformed);
-        let mut forged = room.judge(&asked[1]).expect("still unproven");
+    fn answers_for_other_nodes_and_incarnations_are_rejected() {
+        let mut fixture = Fixture::new();
+        let mut a = fixture.client_with_challenge(A, 1);
+        a.ask(fixture.now, NOBODY);
+        let mut b = fixture.node(B, 1);
+        let asked = b.ask(fixture.now, NOBODY);
+        let to_b = fixture.judge(&asked).expect("new");
+        assert_rejected(&mut a, fixture.now, &to_b, Reject::WrongPath);
+        let mut earlier = fixture.node(A, 9);
+        let asked = [1, 2, 3].map(|_| earlier.ask(fixture.now, NOBODY));
+        let to_earlier = fixture.judge(&asked[2]).expect("new");
+        assert_rejected(&mut a, fixture.now, &to_earlier, Reject::Replayed);
+        assert_rejected(&mut a, fixture.now, &asked[0], Reject::Malformed);
+        let mut forged = fixture.judge(&asked[1]).expect("still unproven");
         *forged.last_mut().expect("bytes") ^= 1;
-        refuses(&mut a, room.now, &forged, Reject::Forged);
+        assert_rejected(&mut a, fixture.now, &forged, Reject::Forged);
     }
 
     #[test]
-    fn a_new_life_of_the_witness_is_noticed() {
-        let mut room = Room::new();
-        let mut a = room.acquainted(A, 1);
+    fn witness_restart_is_noticed() {
+        let mut fixture = Fixture::new();
+        let mut a = fixture.client_with_challenge(A, 1);
         assert_eq!(a.life(), Some(LIFE));
-        room.granter = Granter::new(LIFE + 1, HOLD_OFF, room.now, None);
-        let asked = a.ask(room.now, NodeSet::only(A));
-        let answer = room.judge(&asked).expect("new");
-        let heard = a.hear(room.now, &answer).expect("its answer");
+        fixture.granter = Granter::new(LIFE + 1, HOLD_OFF, fixture.now, None);
+        let asked = a.ask(fixture.now, NodeSet::only(A));
+        let answer = fixture.judge(&asked).expect("new");
+        let heard = a.hear(fixture.now, &answer).expect("its answer");
         assert!(heard.restarted && heard.granted.is_none());
         assert_eq!(a.life(), Some(LIFE + 1));
     }
 
     #[test]
-    fn reach_follows_the_answers() {
-        let mut room = Room::new();
-        let mut a = room.node(A, 1);
-        assert_eq!(a.reach(room.now), Reach::Never);
-        let first = room.now;
-        room.ask(&mut a, NOBODY);
-        room.wait(900);
-        room.ask(&mut a, NOBODY);
-        let last = room.now;
-        assert_eq!(a.reach(room.now), Reach::Since(first));
-        room.wait(4_001);
-        assert_eq!(a.reach(room.now), Reach::LostSince(last));
-        room.ask(&mut a, NOBODY);
-        assert_eq!(a.reach(room.now), Reach::Since(room.now));
+    fn reachability_follows_the_answers() {
+        let mut fixture = Fixture::new();
+        let mut a = fixture.node(A, 1);
+        assert_eq!(a.reach(fixture.now), WitnessReachability::Never);
+        let first = fixture.now;
+        fixture.ask(&mut a, NOBODY);
+        fixture.wait(900);
+        fixture.ask(&mut a, NOBODY);
+        let last = fixture.now;
+        assert_eq!(a.reach(fixture.now), WitnessReachability::Since(first));
+        fixture.wait(4_001);
+        assert_eq!(a.reach(fixture.now), WitnessReachability::LostSince(last));
+        fixture.ask(&mut a, NOBODY);
+        assert_eq!(a.reach(fixture.now), WitnessReachability::Since(fixture.now));
     }
 }
 
@@ -656,22 +668,22 @@ mod schedules {
     use std::vec::Vec;
 
     /// Microseconds of true time.
-    type True = u64;
+    type TrueTime = u64;
 
     /// A clock that began at some true time and runs a little fast or slow.
     #[derive(Clone, Copy, Debug)]
     struct Clock {
-        began: True,
+        began: TrueTime,
         permille: u64,
     }
 
     impl Clock {
-        fn read(self, at: True) -> Now {
+        fn read(self, at: TrueTime) -> Now {
             Now::from_micros((at - self.began) * self.permille / 1000)
         }
 
         /// The first true time at which it shows `time` or more.
-        fn when(self, time: Now) -> True {
+        fn when(self, time: Now) -> TrueTime {
             let micros = u64::try_from(time.as_micros()).expect("short");
             self.began + (micros * 1000).div_ceil(self.permille)
         }
@@ -685,7 +697,7 @@ mod schedules {
         lease: Now,
         release: Now,
         /// Until when, in true time, it may act for a side by the witness's grant.
-        acts: Vec<(NodeSet, True)>,
+        grants_in_use: Vec<(NodeSet, TrueTime)>,
         gone: bool,
     }
 
@@ -694,7 +706,7 @@ mod schedules {
         /// Time passes, in milliseconds.
         Pass(u64),
         /// A node asks for a side, and both messages arrive at once.
-        Talk(usize, usize),
+        RoundTrip(usize, usize),
         /// A node asks, but the question is only recorded.
         Ask(usize, usize),
         /// A recorded question, counted from the newest, reaches the witness. The answer is
@@ -712,7 +724,7 @@ mod schedules {
     fn step() -> impl Strategy<Value = Step> {
         prop_oneof![
             16 => (0u64..400).prop_map(Step::Pass),
-            24 => (any::<usize>(), any::<usize>()).prop_map(|(a, b)| Step::Talk(a, b)),
+            24 => (any::<usize>(), any::<usize>()).prop_map(|(a, b)| Step::RoundTrip(a, b)),
             4 => (any::<usize>(), any::<usize>()).prop_map(|(a, b)| Step::Ask(a, b)),
             6 => (0usize..12).prop_map(Step::Question),
             6 => (0usize..12, any::<usize>()).prop_map(|(a, b)| Step::Answer(a, b)),
@@ -732,13 +744,13 @@ mod schedules {
     }
 
     struct World {
-        now: True,
+        now: TrueTime,
         nodes: usize,
         rates: Vec<u64>,
         sides: Vec<NodeSet>,
         granter: Granter,
         witness: Clock,
-        witness_lives: u64,
+        witness_boots: u64,
         hold_off: Now,
         incarnations: Vec<KnownIncarnation>,
         questions: Vec<WitnessFrame>,
@@ -760,7 +772,7 @@ mod schedules {
                 sides,
                 granter: Granter::new(0, hold_off, Now::ZERO, None),
                 witness,
-                witness_lives: 0,
+                witness_boots: 0,
                 hold_off,
                 incarnations: Vec::new(),
                 questions: Vec::new(),
@@ -788,7 +800,7 @@ mod schedules {
                 },
                 lease,
                 release,
-                acts: Vec::new(),
+                grants_in_use: Vec::new(),
                 gone: false,
             });
         }
@@ -796,27 +808,29 @@ mod schedules {
         fn apply(&mut self, step: &Step) {
             match *step {
                 Step::Pass(millis) => self.now += millis * 1000,
-                Step::Talk(life, side) => {
-                    self.ask(life, side);
+                Step::RoundTrip(incarnation, side) => {
+                    self.ask(incarnation, side);
                     if self.question(0) {
-                        self.answer(0, life);
+                        self.answer(0, incarnation);
                     }
                 }
-                Step::Ask(life, side) => self.ask(life, side),
+                Step::Ask(incarnation, side) => self.ask(incarnation, side),
                 Step::Question(back) => {
                     self.question(back);
                 }
-                Step::Answer(back, life) => self.answer(back, life),
+                Step::Answer(back, incarnation) => self.answer(back, incarnation),
                 Step::RestartWitness(permille) => {
-                    self.witness_lives += 1;
+                    self.witness_boots += 1;
                     self.witness = Clock { began: self.now, permille };
-                    self.granter = Granter::new(self.witness_lives, self.hold_off, Now::ZERO, None);
+                    self.granter = Granter::new(self.witness_boots, self.hold_off, Now::ZERO, None);
                 }
                 Step::Restart(node) => {
                     let node = NodeId::from_index(node % self.nodes);
                     let mut incarnations = self.incarnations.iter_mut().rev();
-                    if let Some(life) = incarnations.find(|life| life.node == node && !life.gone) {
-                        life.gone = true;
+                    if let Some(incarnation) = incarnations
+                        .find(|incarnation| incarnation.node == node && !incarnation.gone)
+                    {
+                        incarnation.gone = true;
                     }
                     self.boot(node);
                 }
@@ -824,19 +838,19 @@ mod schedules {
             }
         }
 
-        fn ask(&mut self, life: usize, side: usize) {
+        fn ask(&mut self, incarnation: usize, side: usize) {
             let n = self.incarnations.len();
-            let life = &mut self.incarnations[life % n];
+            let incarnation = &mut self.incarnations[incarnation % n];
             // In a pair each node asks for itself, otherwise for a half.
             let side = if self.sides.is_empty() {
-                [NodeSet::only(life.node), NOBODY][usize::from(side.is_multiple_of(8))]
+                [NodeSet::only(incarnation.node), NOBODY][usize::from(side.is_multiple_of(8))]
             } else {
-                let mine = |side: &NodeSet| side.is_empty() || side.contains(life.node);
+                let mine = |side: &NodeSet| side.is_empty() || side.contains(incarnation.node);
                 let mine: Vec<NodeSet> = self.sides.iter().copied().filter(mine).collect();
                 mine[side % mine.len()]
             };
-            if !life.gone {
-                let asked = life.client.ask(life.clock.read(self.now), side);
+            if !incarnation.gone {
+                let asked = incarnation.client.ask(incarnation.clock.read(self.now), side);
                 self.questions.push(asked);
             }
         }
@@ -854,23 +868,23 @@ mod schedules {
             true
         }
 
-        fn answer(&mut self, back: usize, life: usize) {
+        fn answer(&mut self, back: usize, incarnation: usize) {
             let n = self.incarnations.len();
-            let life = &mut self.incarnations[life % n];
+            let incarnation = &mut self.incarnations[incarnation % n];
             let Some(at) = self.answers.len().checked_sub(1 + back) else {
                 return;
             };
-            let now = life.clock.read(self.now);
-            let heard = life.client.hear(now, &self.answers[at]);
-            if let Ok(Heard { granted: Some(sent), side, .. }) = heard
-                && !life.gone
+            let now = incarnation.clock.read(self.now);
+            let heard = incarnation.client.hear(now, &self.answers[at]);
+            if let Ok(AnswerOutcome { granted: Some(sent), side, .. }) = heard
+                && !incarnation.gone
             {
-                let until = life.clock.when(sent + life.lease);
-                let release = u64::try_from(life.release.as_micros()).expect("short");
+                let until = incarnation.clock.when(sent + incarnation.lease);
+                let release = u64::try_from(incarnation.release.as_micros()).expect("short");
                 // It may act within the lease. Then it releases, in the worst case at the last
                 // moment.
                 if self.now < until {
-                    life.acts.push((side, until + release));
+                    incarnation.grants_in_use.push((side, until + release));
                     self.granted += 1;
                 }
             }
@@ -878,10 +892,12 @@ mod schedules {
 
         /// The grants that are in use now, as (incarnation, node, side).
         fn acting(&self) -> impl Iterator<Item = (usize, NodeId, NodeSet)> + '_ {
-            let living = self.incarnations.iter().enumerate().filter(|(_, life)| !life.gone);
-            living.flat_map(move |(n, life)| {
-                let acts = life.acts.iter().filter(|(_, until)| self.now < *until);
-                acts.map(move |(side, _)| (n, life.node, *side))
+            let living =
+                self.incarnations.iter().enumerate().filter(|(_, incarnation)| !incarnation.gone);
+            living.flat_map(move |(n, incarnation)| {
+                let grants_in_use =
+                    incarnation.grants_in_use.iter().filter(|(_, until)| self.now < *until);
+                grants_in_use.map(move |(side, _)| (n, incarnation.node, *side))
             })
         }
 
@@ -890,7 +906,7 @@ mod schedules {
                 for (two, other_node, other) in self.acting().filter(|(two, ..)| *two != one) {
                     prop_assert!(
                         node != other_node && !side.is_disjoint(other),
-                        "lives {} and {} both act, for {:?} and {:?}",
+                        "incarnations {} and {} both act, for {:?} and {:?}",
                         one,
                         two,
                         side,
@@ -917,7 +933,7 @@ mod schedules {
         #![proptest_config(ProptestConfig::with_cases(512))]
 
         #[test]
-        fn of_a_pair_one_acts(
+        fn at_most_one_node_of_a_pair_acts_on_a_grant(
             steps in proptest::collection::vec(step(), 1..400),
             rates in proptest::collection::vec(990u64..=1010, 4),
         ) {
@@ -925,7 +941,7 @@ mod schedules {
         }
 
         #[test]
-        fn of_four_one_half_acts(
+        fn disjoint_halves_of_four_nodes_never_both_act(
             steps in proptest::collection::vec(step(), 1..400),
             rates in proptest::collection::vec(990u64..=1010, 6),
         ) {
@@ -947,6 +963,6 @@ mod schedules {
                 run(World::new(2, Vec::new(), vec![1010, 990, 1000]), &steps).expect("safe")
             })
             .sum();
-        assert!(granted > 200, "only {granted} words in 8000 steps");
+        assert!(granted > 200, "only {granted} grants in 8000 steps");
     }
 }

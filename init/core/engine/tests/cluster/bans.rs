@@ -7,12 +7,12 @@ use kodo_engine::surface::{Bar, Command, Report};
 
 use crate::world::{A, B, WEB, WWW, World, ms};
 
-fn starts(world: &World, n: usize) -> usize {
+fn web_starts(world: &World, n: usize) -> usize {
     world.machines[n].starts[WEB.index()].len()
 }
 
-fn set_start(world: &mut World, n: usize, outcome: Report) {
-    world.machines[n].manners[WEB.index()].outcome = outcome;
+fn set_start_outcome(world: &mut World, n: usize, outcome: Report) {
+    world.machines[n].behaviour[WEB.index()].outcome = outcome;
 }
 
 /// A pair in which the first start failed on each of these nodes. Bans last for an hour.
@@ -22,32 +22,32 @@ fn failed_on(nodes: &[usize], edit: impl Fn(&mut Config)) -> World {
         edit(config);
     });
     for n in nodes {
-        set_start(&mut world, *n, Report::StartFailed);
+        set_start_outcome(&mut world, *n, Report::StartFailed);
     }
     world.power_on(A);
     world.power_on(B);
-    world.until("banned", ms(8000), |w| nodes.iter().all(|n| w.engine(*n).group(WWW).banned));
+    world.run_until("banned", ms(8000), |w| nodes.iter().all(|n| w.engine(*n).group(WWW).banned));
     world
 }
 
 #[test]
 fn ban_stays_while_another_node_serves_and_ends_when_that_node_dies() {
     let mut world = failed_on(&[A], |_| ());
-    set_start(&mut world, A, Report::Started);
+    set_start_outcome(&mut world, A, Report::Started);
     world.run(RETRY_FIRST * 4);
     assert!(world.serves(B) && world.engine(A).group(WWW).banned);
     world.power_off(B);
-    world.until("node1 serves", ms(2000), |w| w.serves(A));
-    assert_eq!(world.said(A, "www: ban lifted for retry 1").len(), 1);
+    world.run_until("node1 serves", ms(2000), |w| w.serves(A));
+    assert_eq!(world.log_lines(A, "www: ban lifted for retry 1").len(), 1);
 }
 
 #[test]
 fn retry_on_the_same_node_is_not_another_takeover() {
     let mut world = World::running(|_| ());
-    set_start(&mut world, B, Report::StartFailed);
+    set_start_outcome(&mut world, B, Report::StartFailed);
     world.power_off(A);
-    world.until("a retry", RETRY_FIRST * 4, |world| starts(world, B) > 1);
-    assert_eq!(world.said(B, "taking over").len(), 1);
+    world.run_until("a retry", RETRY_FIRST * 4, |world| web_starts(world, B) > 1);
+    assert_eq!(world.log_lines(B, "taking over").len(), 1);
 }
 
 #[test]
@@ -58,17 +58,17 @@ fn retries_back_off_and_reach_every_banned_node() {
     assert!(left <= RETRY_FIRST, "the status shows the time until the retry: {left:?}");
     // After 5, 15, 35, 75, 155 and 275 s.
     world.run(ms(290_000));
-    assert_eq!([starts(&world, A), starts(&world, B)], [7, 7]);
-    set_start(&mut world, B, Report::Started);
-    world.until("the less preferred node serves", RETRY_LONGEST, |w| w.serves(B));
-    world.one_owner();
+    assert_eq!([web_starts(&world, A), web_starts(&world, B)], [7, 7]);
+    set_start_outcome(&mut world, B, Report::Started);
+    world.run_until("the less preferred node serves", RETRY_LONGEST, |w| w.serves(B));
+    world.assert_one_owner();
 }
 
 #[test]
 fn no_retry_if_the_file_forbids_it() {
     let mut world = failed_on(&[A, B], |config| config.groups[0].retry_when_down = false);
     world.run(RETRY_FIRST * 4);
-    assert_eq!([starts(&world, A), starts(&world, B)], [1, 1]);
+    assert_eq!([web_starts(&world, A), web_starts(&world, B)], [1, 1]);
 }
 
 #[test]
@@ -84,9 +84,9 @@ fn no_retry_on_standby_or_during_maintenance() {
 #[test]
 fn new_service_files_lift_a_ban() {
     let mut world = failed_on(&[A, B], |config| config.groups[0].retry_when_down = false);
-    set_start(&mut world, B, Report::Started);
-    world.new_files(B);
-    world.until("node2 serves", ms(1000), |w| w.serves(B));
+    set_start_outcome(&mut world, B, Report::Started);
+    world.report_new_files(B);
+    world.run_until("node2 serves", ms(1000), |w| w.serves(B));
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn new_cluster_file_lifts_the_ban_of_an_unchanged_group() {
     }
     world.run(ms(500));
     world.command(A, Command::Adopt(77)).expect("accepted");
-    world.until("lifted", ms(2000), |w| !w.engine(A).group(WWW).banned);
+    world.run_until("lifted", ms(2000), |w| !w.engine(A).group(WWW).banned);
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn group_held_down_by_an_operator_is_logged_as_such() {
         world.command(A, command).expect("accepted");
         world.run(ms(500));
         world.power_off(A);
-        world.until(line, ms(3000), |w| !w.said(B, line).is_empty());
-        assert!(world.said(B, "no node may run it").is_empty());
+        world.run_until(line, ms(3000), |w| !w.log_lines(B, line).is_empty());
+        assert!(world.log_lines(B, "no node may run it").is_empty());
     }
 }

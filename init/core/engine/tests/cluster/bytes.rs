@@ -9,24 +9,32 @@ use kodo_engine::{Engine, NodeId, PathId};
 use proptest::prelude::*;
 
 /// node2 of a running pair, and the frames that node1 has sent to it.
-struct Running {
+struct RunningPair {
     engine: Engine,
     now: Duration,
     sent: Vec<(PathId, Vec<u8>)>,
 }
 
-fn running() -> &'static Running {
-    static RUNNING: OnceLock<Running> = OnceLock::new();
+fn running() -> &'static RunningPair {
+    static RUNNING: OnceLock<RunningPair> = OnceLock::new();
     RUNNING.get_or_init(|| {
         let world = World::running(|_| {});
-        let sent = world.tape.iter().filter(|r| r.from == A).map(|r| (r.path, r.bytes.clone()));
-        Running { engine: world.engine(B).clone(), now: world.local(B), sent: sent.collect() }
+        let sent = world
+            .recorded
+            .iter()
+            .filter(|frame| frame.from == A)
+            .map(|frame| (frame.path, frame.bytes.clone()));
+        RunningPair {
+            engine: world.engine(B).clone(),
+            now: world.local_time(B),
+            sent: sent.collect(),
+        }
     })
 }
 
 /// Gives bytes to node2 and checks that only a counter changes.
 #[track_caller]
-fn nothing_comes_of(path: PathId, bytes: &[u8]) -> Reject {
+fn assert_rejected(path: PathId, bytes: &[u8]) -> Reject {
     let running = running();
     let mut engine = Box::new(running.engine.clone());
     let facts = |engine: &Engine| {
@@ -52,43 +60,44 @@ fn nothing_comes_of(path: PathId, bytes: &[u8]) -> Reject {
 
 proptest! {
     #[test]
-    fn random_bytes(path in 0u8..9, bytes in prop::collection::vec(any::<u8>(), 0..1200)) {
-        nothing_comes_of(PathId(path), &bytes);
+    fn random_bytes_are_rejected(path in 0u8..9, bytes in prop::collection::vec(any::<u8>(), 0..1200)) {
+        assert_rejected(PathId(path), &bytes);
     }
 
     #[test]
-    fn random_bytes_that_begin_well(body in prop::collection::vec(any::<u8>(), 0..1200)) {
+    fn random_body_after_a_valid_header_is_rejected(body in prop::collection::vec(any::<u8>(), 0..1200)) {
         let (path, frame) = &running().sent[0];
+        // Keep the header: the version and the cluster id.
         let bytes: Vec<u8> = frame[..5].iter().copied().chain(body).collect();
-        nothing_comes_of(*path, &bytes);
+        assert_rejected(*path, &bytes);
     }
 
     #[test]
-    fn one_flipped_bit(which in any::<prop::sample::Index>(), at in any::<prop::sample::Index>(), bit in 0u8..8) {
+    fn frame_with_one_flipped_bit_is_rejected(which in any::<prop::sample::Index>(), at in any::<prop::sample::Index>(), bit in 0u8..8) {
         let (path, frame) = which.get(&running().sent);
         let mut bytes = frame.clone();
         *at.get_mut(&mut bytes) ^= 1 << bit;
-        let reject = nothing_comes_of(*path, &bytes);
+        let reject = assert_rejected(*path, &bytes);
         prop_assert!(matches!(reject, Reject::Malformed | Reject::OtherCluster | Reject::Forged));
     }
 
     #[test]
-    fn cut_short_or_drawn_out(which in any::<prop::sample::Index>(), keep in 0usize..400, tail in prop::collection::vec(any::<u8>(), 0..40)) {
+    fn truncated_or_extended_frame_is_rejected(which in any::<prop::sample::Index>(), keep in 0usize..400, tail in prop::collection::vec(any::<u8>(), 0..40)) {
         let (path, frame) = which.get(&running().sent);
         let mut bytes = frame.clone();
         bytes.truncate(keep);
         bytes.extend(tail);
         if bytes != *frame {
-            nothing_comes_of(*path, &bytes);
+            assert_rejected(*path, &bytes);
         }
     }
 }
 
 #[test]
-fn every_recording_is_old() {
+fn every_recorded_frame_is_rejected_as_a_replay() {
     for (path, frame) in &running().sent {
         assert!(
-            matches!(nothing_comes_of(*path, frame), Reject::Replayed),
+            matches!(assert_rejected(*path, frame), Reject::Replayed),
             "all of it was heard before"
         );
     }

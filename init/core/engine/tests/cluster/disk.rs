@@ -1,4 +1,4 @@
-//! Operators' orders through a loss of power of all nodes, and failing disks.
+//! Operators' commands through a loss of power of all nodes, and failing disks.
 
 use std::time::Duration;
 
@@ -6,10 +6,11 @@ use kodo_engine::config::Config;
 use kodo_engine::surface::{Command, DiskFailure, Event};
 use kodo_engine::{Key, NodeId, limits};
 
-use crate::world::{A, B, WWW, World, ms};
+use crate::world::{A, B, LASTING, ONCE, WWW, World, ms};
 
 const NODE1: NodeId = NodeId(0);
 const NODE2: NodeId = NodeId(1);
+const EIO: i32 = 5;
 
 fn with_disks(config: &mut Config) {
     config.keeps_state = true;
@@ -33,12 +34,12 @@ fn blackout_with_kernel(world: &mut World, kernel: Duration) {
     for n in [A, B] {
         world.power_on_up_since(n, kernel);
     }
-    world.until("both are members", ms(6000), |w| w.members() == [true; 2]);
+    world.run_until("both are members", ms(6000), |w| w.in_common_view() == [true; 2]);
     world.run(ms(2000));
 }
 
-/// Every node knows the order, and both disks hold it.
-fn kept(world: &World) -> bool {
+/// Every node knows the command, and both disks hold it.
+fn is_stored_on_both(world: &World) -> bool {
     let engine = |n: usize| world.machines[n].engine.as_deref();
     [A, B].iter().all(|n| {
         engine(*n)
@@ -46,7 +47,7 @@ fn kept(world: &World) -> bool {
     })
 }
 
-fn troubles(world: &World, n: usize) -> Vec<DiskFailure> {
+fn disk_failures(world: &World, n: usize) -> Vec<DiskFailure> {
     let of = world.log.iter().filter(|(_, who, ..)| *who == n);
     of.filter_map(|(_, _, event, _)| match event {
         Event::Disk { trouble } => Some(*trouble),
@@ -55,45 +56,45 @@ fn troubles(world: &World, n: usize) -> Vec<DiskFailure> {
     .collect()
 }
 
-fn works_again(world: &World, n: usize) -> usize {
+fn disk_recoveries(world: &World, n: usize) -> usize {
     let of = world.log.iter().filter(|(_, who, ..)| *who == n);
     of.filter(|(_, _, event, _)| *event == Event::DiskWorks).count()
 }
 
-fn commands(world: &mut World, n: usize, commands: &[Command]) {
+fn give_commands(world: &mut World, n: usize, commands: &[Command]) {
     for command in commands {
-        world.command(n, *command).expect("taken");
+        world.command(n, *command).expect("accepted");
     }
 }
 
 #[test]
-fn wishes_outlive_a_loss_of_all_power_and_new_ones_win_against_them() {
+fn settings_survive_a_blackout_and_newer_commands_override_them() {
     let mut world = running();
     world.run(ms(500));
-    commands(
+    give_commands(
         &mut world,
         A,
         &[
-            Command::Move(WWW, NODE2, false),
+            Command::Move(WWW, NODE2, LASTING),
             Command::Standby(NODE1, true),
             Command::Maintenance(true),
         ],
     );
-    assert!(!kept(&world), "not before a write was confirmed");
-    world.until("both disks hold it", ms(1000), kept);
+    assert!(!is_stored_on_both(&world), "not before a write was confirmed");
+    world.run_until("both disks hold it", ms(1000), is_stored_on_both);
     blackout(&mut world);
     for n in [A, B] {
         let engine = world.engine(n);
         assert!(engine.standby(NODE1) && engine.maintenance());
-        assert_eq!(world.said(n, "state partition: restored").len(), 1);
+        assert_eq!(world.log_lines(n, "state partition: restored").len(), 1);
     }
-    // An order of this incarnation, made under a small epoch.
-    commands(&mut world, B, &[Command::Standby(NODE1, false), Command::Maintenance(false)]);
-    world.until("the new wish is everywhere", ms(1000), |w| {
+    // A command of this incarnation, made under a small epoch.
+    give_commands(&mut world, B, &[Command::Standby(NODE1, false), Command::Maintenance(false)]);
+    world.run_until("the new setting is everywhere", ms(1000), |w| {
         [A, B].iter().all(|n| !w.engine(*n).standby(NODE1) && !w.engine(*n).maintenance())
     });
-    world.until("and on disk", ms(1000), kept);
-    world.until("node2 is preferred still", ms(3000), |w| w.serves(B));
+    world.run_until("and on disk", ms(1000), is_stored_on_both);
+    world.run_until("node2 is preferred still", ms(3000), |w| w.serves(B));
     blackout(&mut world);
     for n in [A, B] {
         assert!(!world.engine(n).standby(NODE1) && !world.engine(n).maintenance());
@@ -102,9 +103,9 @@ fn wishes_outlive_a_loss_of_all_power_and_new_ones_win_against_them() {
 }
 
 #[test]
-fn without_a_partition_a_loss_of_all_power_forgets() {
+fn blackout_loses_settings_without_a_state_partition() {
     let mut world = World::running(|_| {});
-    commands(&mut world, A, &[Command::Standby(NODE2, true)]);
+    give_commands(&mut world, A, &[Command::Standby(NODE2, true)]);
     world.run(ms(1000));
     assert_eq!(world.engine(A).keeps(NODE1), None);
     blackout(&mut world);
@@ -112,10 +113,14 @@ fn without_a_partition_a_loss_of_all_power_forgets() {
 }
 
 #[test]
-fn a_wish_made_before_the_disk_was_read_is_newer_than_what_it_brings() {
+fn command_given_before_the_disk_is_read_overrides_the_stored_one() {
     let mut world = running();
-    commands(&mut world, A, &[Command::Standby(NODE2, true), Command::Move(WWW, NODE1, false)]);
-    world.until("both disks hold it", ms(1000), kept);
+    give_commands(
+        &mut world,
+        A,
+        &[Command::Standby(NODE2, true), Command::Move(WWW, NODE1, LASTING)],
+    );
+    world.run_until("both disks hold it", ms(1000), is_stored_on_both);
     for n in [A, B] {
         world.power_off(n);
         world.machines[n].disk.late = ms(5000);
@@ -123,57 +128,61 @@ fn a_wish_made_before_the_disk_was_read_is_newer_than_what_it_brings() {
     for n in [A, B] {
         world.power_on(n);
     }
-    world.until("both are members", ms(4500), |w| w.members() == [true; 2]);
+    world.run_until("both are members", ms(4500), |w| w.in_common_view() == [true; 2]);
     assert!(!world.engine(A).standby(NODE2), "not read yet");
-    commands(&mut world, A, &[Command::Standby(NODE2, false)]);
+    give_commands(&mut world, A, &[Command::Standby(NODE2, false)]);
     world.run(ms(200));
-    world.until("both disks hold all", ms(8000), kept);
+    world.run_until("both disks hold all", ms(8000), is_stored_on_both);
     for n in [A, B] {
-        assert!(!world.engine(n).standby(NODE2), "the newer wish won");
+        assert!(!world.engine(n).standby(NODE2), "the newer setting won");
     }
 }
 
 #[test]
-fn a_lonely_node_s_new_wish_wins_against_what_its_own_disk_brings() {
+fn command_on_a_single_node_overrides_the_stored_one() {
     let mut world = running();
-    commands(&mut world, A, &[Command::Standby(NODE1, true)]);
-    world.until("both disks hold it", ms(1000), kept);
+    give_commands(&mut world, A, &[Command::Standby(NODE1, true)]);
+    world.run_until("both disks hold it", ms(1000), is_stored_on_both);
     for n in [A, B] {
         world.power_off(n);
     }
     world.power_on(A);
-    world.until("it decides alone", ms(6000), |w| w.engine(A).view().is_some());
+    world.run_until("it decides alone", ms(6000), |w| w.engine(A).view().is_some());
     assert!(world.engine(A).standby(NODE1));
-    commands(&mut world, A, &[Command::Standby(NODE1, false)]);
-    world.until("it serves alone", ms(2000), |w| w.serves(A));
+    give_commands(&mut world, A, &[Command::Standby(NODE1, false)]);
+    world.run_until("it serves alone", ms(2000), |w| w.serves(A));
     world.power_on(B);
-    world.until("both disks hold it", ms(6000), kept);
+    world.run_until("both disks hold it", ms(6000), is_stored_on_both);
     assert!(!world.engine(A).standby(NODE1) && !world.engine(B).standby(NODE1));
 }
 
 #[test]
 fn nothing_is_placed_before_the_disks_were_read() {
     let mut world = running();
-    commands(&mut world, A, &[Command::Standby(NODE1, true)]);
-    world.until("both disks hold it", ms(2000), kept);
+    give_commands(&mut world, A, &[Command::Standby(NODE1, true)]);
+    world.run_until("both disks hold it", ms(2000), is_stored_on_both);
     for n in [A, B] {
         world.power_off(n);
         world.machines[n].disk.late = ms(900);
     }
-    let starts = world.machines[A].starts[0].len();
+    let starts = world.machines[A].starts[crate::world::WEB.index()].len();
     for n in [A, B] {
         world.power_on(n);
     }
-    world.until("node2 serves", ms(6000), |w| w.serves(B));
-    assert_eq!(world.machines[A].starts[0].len(), starts, "node1 never began");
+    world.run_until("node2 serves", ms(6000), |w| w.serves(B));
+    assert_eq!(
+        world.machines[A].starts[crate::world::WEB.index()].len(),
+        starts,
+        "node1 never began"
+    );
 }
 
 #[test]
-fn a_move_for_once_is_not_made_again() {
+fn one_time_move_is_not_repeated_after_a_blackout() {
     let mut world = running();
-    commands(&mut world, A, &[Command::Move(WWW, NODE2, true)]);
-    world.until("it moved", ms(3000), |w| w.serves(B));
-    world.until("both disks hold it", ms(1000), kept);
+    give_commands(&mut world, A, &[Command::Move(WWW, NODE2, ONCE)]);
+    world.run_until("it moved", ms(3000), |w| w.serves(B));
+    world.run_until("both disks hold it", ms(1000), is_stored_on_both);
     blackout(&mut world);
     world.run(ms(3000));
     assert!(world.serves(A), "node1 is the file's choice");
@@ -184,23 +193,23 @@ fn a_move_for_once_is_not_made_again() {
 fn a_disk_that_hangs_is_an_alert_and_nothing_else() {
     let mut world = running();
     world.machines[A].disk.hangs = true;
-    let beats = world.tape.len();
+    let heartbeats = world.recorded.len();
     let begin = world.now;
-    commands(&mut world, A, &[Command::Maintenance(true)]);
+    give_commands(&mut world, A, &[Command::Maintenance(true)]);
     world.run(ms(9000));
     let rate = |count: usize, time: std::time::Duration| count as u128 * 1000 / time.as_millis();
-    let busy = rate(world.tape.len() - beats, world.now - begin);
-    assert!((50..=70).contains(&busy), "{busy} beats a second, on all paths of both");
-    assert!(world.serves(A) && world.changes_since(begin) == 0, "no failover");
-    let told = troubles(&world, A);
-    assert!(matches!(told[..], [DiskFailure::Overdue(_)]), "{told:?}");
+    let busy = rate(world.recorded.len() - heartbeats, world.now - begin);
+    assert!((50..=70).contains(&busy), "{busy} heartbeats a second, on all paths of both");
+    assert!(world.serves(A) && world.owner_changes_since(begin) == 0, "no failover");
+    let failures = disk_failures(&world, A);
+    assert!(matches!(failures[..], [DiskFailure::Overdue(_)]), "{failures:?}");
     let of = |w: &World, who| w.engine(B).keeps(who);
     assert_eq!((of(&world, NODE1), of(&world, NODE2)), (Some(false), Some(true)));
-    // A newer order follows meanwhile. The newest table is written when the disk recovers.
-    commands(&mut world, A, &[Command::Maintenance(false)]);
+    // A newer command follows meanwhile. The newest table is written when the disk recovers.
+    give_commands(&mut world, A, &[Command::Maintenance(false)]);
     world.disk_recovers(A);
-    world.until("it works again", ms(1000), kept);
-    assert_eq!((works_again(&world, A), troubles(&world, A).len()), (1, 1));
+    world.run_until("it works again", ms(1000), is_stored_on_both);
+    assert_eq!((disk_recoveries(&world, A), disk_failures(&world, A).len()), (1, 1));
     blackout(&mut world);
     assert!(!world.engine(A).maintenance());
 }
@@ -209,44 +218,44 @@ fn a_disk_that_hangs_is_an_alert_and_nothing_else() {
 fn only_the_answer_to_the_write_under_way_counts() {
     let mut world = running();
     world.machines[A].disk.hangs = true;
-    commands(&mut world, A, &[Command::Maintenance(true)]);
-    world.written(A, 99, Ok(()));
+    give_commands(&mut world, A, &[Command::Maintenance(true)]);
+    world.report_written(A, 99, Ok(()));
     assert_eq!(world.engine(A).keeps(NODE1), Some(false));
     world.disk_recovers(A);
-    world.until("it is kept once it is", ms(1000), kept);
+    world.run_until("it is kept once it is", ms(1000), is_stored_on_both);
 }
 
 #[test]
 fn every_boot_proves_that_the_disk_takes_writes() {
     let mut world = running();
-    world.until("both disks hold it", ms(1000), kept);
+    world.run_until("both disks hold it", ms(1000), is_stored_on_both);
     let writes = world.machines[A].disk.writes;
     blackout(&mut world);
     assert_eq!(world.machines[A].disk.writes, writes + 1);
 }
 
 #[test]
-fn a_disk_that_dies_while_nobody_wishes_anything_is_told_within_the_hour() {
+fn idle_disk_failure_is_reported_within_an_hour() {
     let mut world = running();
-    world.until("both disks hold it", ms(1000), kept);
+    world.run_until("both disks hold it", ms(1000), is_stored_on_both);
     world.power_off(B);
-    world.machines[A].disk.errno = Some(5);
+    world.machines[A].disk.errno = Some(EIO);
     world.run(limits::STATE_PROOF);
-    assert_eq!(troubles(&world, A), [DiskFailure::Refused(5)]);
+    assert_eq!(disk_failures(&world, A), [DiskFailure::Refused(EIO)]);
     assert_eq!(world.engine(A).keeps(NODE1), Some(false));
 }
 
 #[test]
-fn a_refused_write_is_told_and_tried_again_and_costs_no_older_table() {
+fn refused_write_is_reported_and_retried_and_keeps_the_older_table() {
     let mut world = running();
-    commands(&mut world, A, &[Command::Maintenance(true)]);
-    world.until("both disks hold it", ms(1000), kept);
+    give_commands(&mut world, A, &[Command::Maintenance(true)]);
+    world.run_until("both disks hold it", ms(1000), is_stored_on_both);
     for n in [A, B] {
-        world.machines[n].disk.errno = Some(5);
+        world.machines[n].disk.errno = Some(EIO);
     }
-    commands(&mut world, A, &[Command::Maintenance(false)]);
+    give_commands(&mut world, A, &[Command::Maintenance(false)]);
     world.run(limits::STATE_RETRY * 3);
-    assert_eq!(troubles(&world, B), [DiskFailure::Refused(5)]);
+    assert_eq!(disk_failures(&world, B), [DiskFailure::Refused(EIO)]);
     assert!(world.machines[B].disk.writes >= 4, "three attempts");
     for n in [A, B] {
         world.machines[n].disk.errno = None;
@@ -255,23 +264,23 @@ fn a_refused_write_is_told_and_tried_again_and_costs_no_older_table() {
     for n in [A, B] {
         world.power_on(n);
     }
-    world.until("both are members", ms(6000), |w| w.members() == [true; 2]);
+    world.run_until("both are members", ms(6000), |w| w.in_common_view() == [true; 2]);
     assert!(world.engine(A).maintenance(), "as it was before the disks failed");
-    world.until("both disks hold it", ms(1000), kept);
+    world.run_until("both disks hold it", ms(1000), is_stored_on_both);
 }
 
 #[test]
-fn a_partition_that_never_comes_is_told_once_and_the_node_serves() {
+fn missing_state_partition_is_reported_once_and_the_node_serves() {
     let mut world = World::new(with_disks);
     world.machines[A].disk.hangs = true;
     world.power_on(A);
     world.power_on(B);
-    world.until("node1 serves", ms(5000), |w| w.serves(A));
+    world.run_until("node1 serves", ms(5000), |w| w.serves(A));
     world.run(ms(40_000));
-    let told = troubles(&world, A);
-    assert!(matches!(told[..], [DiskFailure::Unread(_)]), "{told:?}");
+    let failures = disk_failures(&world, A);
+    assert!(matches!(failures[..], [DiskFailure::Unread(_)]), "{failures:?}");
     assert_eq!(world.machines[A].disk.writes, 0, "what was not read is not written over");
-    assert_eq!(world.changes_since(ms(1_006_000)), 0);
+    assert_eq!(world.owner_changes_since(ms(1_006_000)), 0);
 }
 
 #[test]
@@ -283,36 +292,36 @@ fn a_node_that_still_searches_its_partition_holds_up_nobody() {
     world.machines[A].disk.hangs = true;
     world.power_on(A);
     world.power_on(B);
-    world.until("node2 serves", ms(6000), |w| w.serves(B));
-    let told = world.said(B, "deciding alone: last heartbeat ");
-    assert!(told[0].contains(" ago, but not a member"), "{told:?}");
-    world.until("both are members", ms(20_000), |w| w.members() == [true; 2]);
-    world.one_owner();
+    world.run_until("node2 serves", ms(6000), |w| w.serves(B));
+    let lines = world.log_lines(B, "deciding alone: last heartbeat ");
+    assert!(lines[0].contains(" ago, but not a member"), "{lines:?}");
+    world.run_until("both are members", ms(20_000), |w| w.in_common_view() == [true; 2]);
+    world.assert_one_owner();
 }
 
 #[test]
-fn what_is_not_kodo_s_is_never_written_over_and_a_damaged_table_is() {
+fn foreign_data_is_kept_and_a_damaged_table_is_overwritten() {
     let mut world = World::new(with_disks);
     world.machines[A].disk.slots[0] = b"\xeb\x3c\x90mkfs.fat".to_vec();
     world.machines[B].disk.slots[1] = b"kodostat\x01and then noise".to_vec();
     world.power_on(A);
     world.power_on(B);
-    world.until("node1 serves", ms(5000), |w| w.serves(A));
-    commands(&mut world, A, &[Command::Maintenance(true)]);
+    world.run_until("node1 serves", ms(5000), |w| w.serves(A));
+    give_commands(&mut world, A, &[Command::Maintenance(true)]);
     world.run(ms(1000));
-    assert_eq!(troubles(&world, A), [DiskFailure::Foreign]);
+    assert_eq!(disk_failures(&world, A), [DiskFailure::Foreign]);
     assert_eq!(world.machines[A].disk.writes, 0);
-    assert_eq!(troubles(&world, B), [DiskFailure::Unreadable]);
+    assert_eq!(disk_failures(&world, B), [DiskFailure::Unreadable]);
     assert_eq!(world.engine(B).keeps(NODE2), Some(true));
 }
 
 #[test]
 fn the_newer_slot_wins_and_a_torn_one_loses_nothing() {
     let mut world = running();
-    commands(&mut world, A, &[Command::Standby(NODE2, true)]);
-    world.until("both disks hold it", ms(1000), kept);
-    commands(&mut world, A, &[Command::Standby(NODE2, false)]);
-    world.until("both disks hold it", ms(1000), kept);
+    give_commands(&mut world, A, &[Command::Standby(NODE2, true)]);
+    world.run_until("both disks hold it", ms(1000), is_stored_on_both);
+    give_commands(&mut world, A, &[Command::Standby(NODE2, false)]);
+    world.run_until("both disks hold it", ms(1000), is_stored_on_both);
     let newest = |w: &World, n: usize| usize::from(w.machines[n].disk.writes % 2 == 1);
     for n in [A, B] {
         let slot = newest(&world, n);
@@ -320,24 +329,24 @@ fn the_newer_slot_wins_and_a_torn_one_loses_nothing() {
     }
     blackout(&mut world);
     assert!(world.engine(A).standby(NODE2), "the last but one is there whole");
-    assert!(world.said(A, "cannot be read").is_empty(), "a torn write is nothing to alert");
+    assert!(world.log_lines(A, "cannot be read").is_empty(), "a torn write causes no alert");
 }
 
 #[test]
-fn an_answer_says_who_will_keep_it() {
+fn acknowledgement_names_the_nodes_with_a_working_disk() {
     let mut world = World::new(|config| config.keeps_state = config.me == NODE2);
     world.power_on(A);
     world.power_on(B);
-    world.until("both are members", ms(5000), |w| w.members() == [true; 2]);
+    world.run_until("both are members", ms(5000), |w| w.in_common_view() == [true; 2]);
     world.run(ms(500));
     let mut ack = None;
-    world.ask(A, Command::Maintenance(true), |said| ack = said.ok());
-    let ack = ack.expect("taken");
+    world.command_with_ack(A, Command::Maintenance(true), |answer| ack = answer.ok());
+    let ack = ack.expect("accepted");
     assert_eq!((ack.nodes, ack.disks), (2, kodo_engine::NodeSet::only(NODE2)));
 }
 
 /// Both machines stage and activate file `hash` with these keys.
-fn adopted(world: &mut World, hash: u64, keys: &[Key]) {
+fn activate_file(world: &mut World, hash: u64, keys: &[Key]) {
     for n in [A, B] {
         let staged = world.stage(n, |config| {
             config.file_hash = hash;
@@ -346,22 +355,22 @@ fn adopted(world: &mut World, hash: u64, keys: &[Key]) {
         assert_eq!(staged, Ok(()));
     }
     world.run(ms(200));
-    commands(world, A, &[Command::Adopt(hash)]);
-    world.until("adopted", ms(1000), |w| {
+    give_commands(world, A, &[Command::Adopt(hash)]);
+    world.run_until("adopted", ms(1000), |w| {
         [A, B].iter().all(|n| w.engine(*n).config().file_hash == hash)
     });
 }
 
 #[test]
-fn wishes_outlive_the_keys_that_signed_them() {
+fn stored_settings_survive_a_key_rotation() {
     let old = Key([7; 32]);
     let new = Key([9; 32]);
     let mut world = running();
-    commands(&mut world, A, &[Command::Standby(NODE1, true)]);
-    adopted(&mut world, 2, &[old.clone(), new.clone()]);
-    adopted(&mut world, 3, &[new.clone(), old]);
-    adopted(&mut world, 4, std::slice::from_ref(&new));
-    world.until("both disks hold it", ms(1000), kept);
+    give_commands(&mut world, A, &[Command::Standby(NODE1, true)]);
+    activate_file(&mut world, 2, &[old.clone(), new.clone()]);
+    activate_file(&mut world, 3, &[new.clone(), old]);
+    activate_file(&mut world, 4, std::slice::from_ref(&new));
+    world.run_until("both disks hold it", ms(1000), is_stored_on_both);
     // The images were flashed with the active file.
     for n in [A, B] {
         let image = world.engine(n).config().clone();
@@ -370,27 +379,27 @@ fn wishes_outlive_the_keys_that_signed_them() {
     blackout(&mut world);
     assert!(world.engine(B).standby(NODE1));
     for n in [A, B] {
-        assert_eq!(world.said(n, "image's file"), [""; 0]);
+        assert_eq!(world.log_lines(n, "image's file"), [""; 0]);
     }
 }
 
 /// The last file may come with new images instead of an order. Then only the change before it
 /// causes the table to be written with the new key.
 #[test]
-fn a_switch_has_the_table_signed_anew() {
+fn file_change_rewrites_the_table_with_the_new_key() {
     let old = Key([7; 32]);
     let new = Key([9; 32]);
     let mut world = running();
-    commands(&mut world, A, &[Command::Standby(NODE1, true)]);
-    adopted(&mut world, 2, &[old.clone(), new.clone()]);
+    give_commands(&mut world, A, &[Command::Standby(NODE1, true)]);
+    activate_file(&mut world, 2, &[old.clone(), new.clone()]);
     // The old key signs the write that is under way during the change.
     world.machines[A].disk.hangs = true;
-    adopted(&mut world, 3, &[new.clone(), old]);
+    activate_file(&mut world, 3, &[new.clone(), old]);
     world.disk_recovers(A);
     world.run(ms(1000));
-    world.until("both disks hold it", ms(1000), kept);
+    world.run_until("both disks hold it", ms(1000), is_stored_on_both);
     for n in [A, B] {
-        assert_eq!(troubles(&world, n), []);
+        assert_eq!(disk_failures(&world, n), []);
         let keys = std::slice::from_ref(&new).iter().cloned().collect();
         let config = &mut world.machines[n].config;
         config.file_hash = 4;
@@ -399,7 +408,7 @@ fn a_switch_has_the_table_signed_anew() {
     blackout(&mut world);
     assert!(world.engine(B).standby(NODE1));
     for n in [A, B] {
-        assert_eq!(troubles(&world, n), [], "every table is signed by the new key");
+        assert_eq!(disk_failures(&world, n), [], "every table is signed by the new key");
     }
 }
 
@@ -408,31 +417,31 @@ fn a_file_that_the_image_does_not_carry_is_an_alert_after_a_loss_of_power() {
     let mut world = running();
     let images = [A, B].map(|n| world.machines[n].config.clone());
     let keys = images[0].keys.clone();
-    adopted(&mut world, 2, &keys);
-    world.until("both disks hold it", ms(1000), kept);
+    activate_file(&mut world, 2, &keys);
+    world.run_until("both disks hold it", ms(1000), is_stored_on_both);
     for (n, image) in [A, B].into_iter().zip(images) {
         world.machines[n].config = image;
     }
     blackout(&mut world);
     for n in [A, B] {
-        assert_eq!(world.said(n, "apply that file again").len(), 1);
+        assert_eq!(world.log_lines(n, "apply that file again").len(), 1);
         assert_eq!(world.engine(n).config().file_hash, 1);
     }
     world.run(ms(60_000));
     for n in [A, B] {
-        assert_eq!(world.said(n, "is cancelled"), [""; 0], "nobody waits for it");
+        assert_eq!(world.log_lines(n, "is cancelled"), [""; 0], "nobody waits for it");
     }
 }
 
 #[test]
 fn a_slow_kernel_does_not_use_up_the_wait_for_the_partition() {
     let mut world = running();
-    commands(&mut world, A, &[Command::Maintenance(true)]);
-    world.until("both disks hold the order", ms(2000), kept);
+    give_commands(&mut world, A, &[Command::Maintenance(true)]);
+    world.run_until("both disks hold the command", ms(2000), is_stored_on_both);
     for n in [A, B] {
         world.machines[n].disk.late = ms(700);
     }
     blackout_with_kernel(&mut world, 2 * limits::STATE_UNREAD);
     assert!(world.owners().is_empty(), "in maintenance nothing starts");
-    assert_eq!([A, B].map(|n| troubles(&world, n)), [[], []]);
+    assert_eq!([A, B].map(|n| disk_failures(&world, n)), [[], []]);
 }

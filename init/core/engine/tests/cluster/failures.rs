@@ -4,10 +4,12 @@ use kodo_engine::config::{Affinity, Colocation, Config, Exclusivity, OnStopFailu
 use kodo_engine::surface::{Command, Fatal, Reason, Refusal, Report, RunState};
 use kodo_engine::{GroupId, NodeId, ResourceId};
 
-use crate::world::{A, B, BASE, C, DB, VIP, WEB, WWW, World, ms, settled, three};
+use crate::world::{
+    A, B, BASE, C, DB, LASTING, VIP, WEB, WWW, World, ms, share_one_view, three_nodes,
+};
 
 /// A pair whose group has a second service between web and VIP.
-fn chain(edit: impl Fn(&mut Config)) -> World {
+fn pair_with_two_services(edit: impl Fn(&mut Config)) -> World {
     World::running(|config| {
         let mut base = config.resources[WEB.index()].clone();
         base.name = crate::world::name("base");
@@ -18,8 +20,8 @@ fn chain(edit: impl Fn(&mut Config)) -> World {
     })
 }
 
-fn acts(world: &World, n: usize, resource: ResourceId) -> bool {
-    world.machines[n].acts[resource.index()]
+fn is_active(world: &World, n: usize, resource: ResourceId) -> bool {
+    world.machines[n].is_active[resource.index()]
 }
 
 fn starts(world: &World, n: usize, resource: ResourceId) -> usize {
@@ -27,35 +29,35 @@ fn starts(world: &World, n: usize, resource: ResourceId) -> usize {
 }
 
 #[test]
-fn what_comes_after_a_failed_member_is_stopped_and_started_after_it() {
-    let mut world = chain(|_| ());
-    world.machines[A].acts[WEB.index()] = false;
+fn later_members_restart_after_a_failed_member() {
+    let mut world = pair_with_two_services(|_| ());
+    world.machines[A].is_active[WEB.index()] = false;
     world.report(A, WEB, Report::Failed);
-    world.until("base is stopped", ms(200), |w| !acts(w, A, BASE));
+    world.run_until("base is stopped", ms(200), |w| !is_active(w, A, BASE));
     assert_eq!(world.machines[A].stops[BASE.index()], [Reason::Recover]);
     world.run(ms(2000));
     assert_eq!(starts(&world, A, BASE), 1, "not before web runs again");
-    world.machines[A].acts[WEB.index()] = true;
+    world.machines[A].is_active[WEB.index()] = true;
     world.report(A, WEB, Report::Recovered);
-    world.until("base runs", ms(200), |w| acts(w, A, BASE));
+    world.run_until("base runs", ms(200), |w| is_active(w, A, BASE));
     assert_eq!(world.machines[A].starts[BASE.index()].last(), Some(&Reason::Recover));
     assert_eq!(starts(&world, A, WEB), 1, "its supervisor restarts it");
     assert!(world.machines[A].stops[VIP.index()].is_empty() && world.serves(A));
     assert_eq!(starts(&world, B, WEB), 0, "nothing moved");
-    world.one_owner();
+    world.assert_one_owner();
 }
 
 /// Moves a chain to B, where its services take so long to start, and returns when the first one
 /// begins.
 fn starting_on_b(is_early: bool, [web, base]: [u64; 2]) -> World {
-    let mut world = chain(|config| {
+    let mut world = pair_with_two_services(|config| {
         config.resources[WEB.index()].start_timeout = ms(60_000);
         config.resources[BASE.index()].starts_early = is_early;
     });
-    world.machines[B].manners[WEB.index()].start = ms(web);
-    world.machines[B].manners[BASE.index()].start = ms(base);
+    world.machines[B].behaviour[WEB.index()].start = ms(web);
+    world.machines[B].behaviour[BASE.index()].start = ms(base);
     world.power_off(A);
-    world.until("web begins", ms(2000), |w| starts(w, B, WEB) == 1);
+    world.run_until("web begins", ms(2000), |w| starts(w, B, WEB) == 1);
     world
 }
 
@@ -66,7 +68,7 @@ fn only_an_early_member_starts_beside_the_one_before_it() {
         world.run(ms(2900));
         assert_eq!(starts(&world, B, BASE), usize::from(is_early));
         assert_eq!(starts(&world, B, VIP), 0, "the VIP waits for both");
-        world.until("B serves", ms(1000), |w| w.serves(B));
+        world.run_until("B serves", ms(1000), |w| w.serves(B));
     }
 }
 
@@ -76,7 +78,7 @@ fn an_early_start_that_fails_is_repeated_once_in_order() {
         let mut world = starting_on_b(true, [3000, 100]);
         world.report(B, BASE, Report::StartFailed);
         if !recovers {
-            world.machines[B].manners[BASE.index()].outcome = Report::StartFailed;
+            world.machines[B].behaviour[BASE.index()].outcome = Report::StartFailed;
         }
         world.run(ms(2800));
         assert_eq!(starts(&world, B, BASE), 1, "it waits for the member before it");
@@ -90,27 +92,27 @@ fn an_early_start_that_fails_is_repeated_once_in_order() {
 #[test]
 fn the_time_limit_of_an_early_member_begins_when_the_one_before_it_runs() {
     let mut world = starting_on_b(true, [30_000, 34_000]);
-    world.until("B serves", ms(35_000), |w| w.serves(B));
+    world.run_until("B serves", ms(35_000), |w| w.serves(B));
     assert!(world.machines[B].stops[BASE.index()].is_empty());
 
     let mut world = starting_on_b(true, [30_000, 40_000]);
-    world.until("base fails", ms(36_000), |w| !w.machines[B].stops[BASE.index()].is_empty());
+    world.run_until("base fails", ms(36_000), |w| !w.machines[B].stops[BASE.index()].is_empty());
 }
 
 #[test]
 fn an_early_member_starts_again_after_a_failure_of_the_one_before_it() {
     let mut world = starting_on_b(true, [3000, 100]);
-    world.until("B serves", ms(4000), |w| w.serves(B));
+    world.run_until("B serves", ms(4000), |w| w.serves(B));
     world.report(B, WEB, Report::Failed);
     world.run(ms(2000));
-    assert!(!acts(&world, B, BASE));
+    assert!(!is_active(&world, B, BASE));
     world.report(B, WEB, Report::Recovered);
-    world.until("base runs", ms(500), |w| acts(w, B, BASE));
+    world.run_until("base runs", ms(500), |w| is_active(w, B, BASE));
 }
 
 #[test]
-fn what_comes_before_a_failed_member_goes_on() {
-    let mut world = chain(|_| ());
+fn earlier_members_keep_running_when_a_member_fails() {
+    let mut world = pair_with_two_services(|_| ());
     world.report(A, BASE, Report::Failed);
     world.report(A, BASE, Report::Recovered);
     world.run(ms(500));
@@ -119,21 +121,21 @@ fn what_comes_before_a_failed_member_goes_on() {
 }
 
 #[test]
-fn two_failures_at_once_are_put_right_from_the_first_one_on() {
-    let mut world = chain(|_| ());
+fn two_failed_members_restart_in_group_order() {
+    let mut world = pair_with_two_services(|_| ());
     world.report(A, BASE, Report::Failed);
     world.report(A, WEB, Report::Failed);
     world.report(A, WEB, Report::Recovered);
-    world.until("base is stopped", ms(300), |w| w.machines[A].stops[BASE.index()].len() == 1);
-    world.until("and started again", ms(300), |w| starts(w, A, BASE) == 2);
+    world.run_until("base is stopped", ms(300), |w| w.machines[A].stops[BASE.index()].len() == 1);
+    world.run_until("and started again", ms(300), |w| starts(w, A, BASE) == 2);
     world.run(ms(200));
-    assert!(world.serves(A) && acts(&world, A, BASE));
+    assert!(world.serves(A) && is_active(&world, A, BASE));
 }
 
 #[test]
-fn an_unmanaged_group_is_not_put_in_order() {
-    let mut world = chain(|_| ());
-    world.command(A, Command::Manage(WWW, false)).expect("taken");
+fn failure_in_an_unmanaged_group_restarts_no_other_member() {
+    let mut world = pair_with_two_services(|_| ());
+    world.command(A, Command::Manage(WWW, false)).expect("accepted");
     world.report(A, WEB, Report::Failed);
     world.report(A, WEB, Report::Recovered);
     world.run(ms(500));
@@ -142,12 +144,12 @@ fn an_unmanaged_group_is_not_put_in_order() {
 
 #[test]
 fn a_failure_that_moves_the_group_restarts_nothing_here() {
-    let mut world = chain(|config| config.groups[0].migration_threshold = 1);
+    let mut world = pair_with_two_services(|config| config.groups[0].migration_threshold = 1);
     world.report(A, WEB, Report::Failed);
-    world.until("moved", ms(2000), |w| w.serves(B));
+    world.run_until("moved", ms(2000), |w| w.serves(B));
     world.run(ms(500));
     assert_eq!(starts(&world, A, BASE), 1);
-    world.one_owner();
+    world.assert_one_owner();
 }
 
 /// A cluster in which node1 cannot start web.
@@ -156,30 +158,30 @@ fn unstartable(fatal: bool) -> World {
         config.groups[0].start_failure_is_fatal = fatal;
         config.groups[0].migration_threshold = 3;
     });
-    world.machines[A].manners[WEB.index()].outcome = Report::StartFailed;
+    world.machines[A].behaviour[WEB.index()].outcome = Report::StartFailed;
     world.power_on(A);
     world.power_on(B);
     world
 }
 
 #[test]
-fn a_failed_start_is_fatal_or_one_failure_more() {
+fn failed_start_bans_at_once_or_counts_towards_the_threshold() {
     for (fatal, tries) in [(true, 1), (false, 3)] {
         let mut world = unstartable(fatal);
-        world.until("node2 serves", ms(8000), |w| w.serves(B));
+        world.run_until("node2 serves", ms(8000), |w| w.serves(B));
         world.run(ms(1000));
         assert_eq!(starts(&world, A, WEB), tries, "fatal: {fatal}");
         assert_eq!(starts(&world, A, VIP), 0);
-        world.one_owner();
+        world.assert_one_owner();
     }
 }
 
 #[test]
 fn a_start_that_succeeds_at_the_second_try_stays() {
     let mut world = unstartable(false);
-    world.until("it failed once", ms(8000), |w| starts(w, A, WEB) == 2);
-    world.machines[A].manners[WEB.index()].outcome = Report::Started;
-    world.until("node1 serves", ms(8000), |w| w.serves(A));
+    world.run_until("it failed once", ms(8000), |w| starts(w, A, WEB) == 2);
+    world.machines[A].behaviour[WEB.index()].outcome = Report::Started;
+    world.run_until("node1 serves", ms(8000), |w| w.serves(A));
     world.run(ms(3000));
     assert_eq!(starts(&world, B, WEB), 0);
 }
@@ -187,146 +189,142 @@ fn a_start_that_succeeds_at_the_second_try_stays() {
 #[test]
 fn an_overdue_start_is_stopped_before_it_is_tried_again() {
     let mut world = unstartable(false);
-    world.machines[A].manners[WEB.index()].start = ms(60_000);
-    world.until("tried again", ms(20_000), |w| starts(w, A, WEB) == 2);
+    world.machines[A].behaviour[WEB.index()].start = ms(60_000);
+    world.run_until("tried again", ms(20_000), |w| starts(w, A, WEB) == 2);
     assert_eq!(world.machines[A].stops[WEB.index()], [Reason::Recover]);
-    world.one_owner();
+    world.assert_one_owner();
 }
 
-fn blocking(config: &mut Config) {
+fn block_on_stop_failure(config: &mut Config) {
     for group in &mut config.groups {
         group.on_stop_failure = OnStopFailure::Block;
     }
 }
 
 /// A resource cannot be stopped when its group is ordered to another node.
-fn block(
+fn move_until_blocked(
     world: &mut World,
     at: usize,
     resource: ResourceId,
     (group, name): (GroupId, &str),
     to: u8,
 ) {
-    world.machines[at].manners[resource.index()].stuck = true;
-    let away = Command::Move(group, NodeId(to), false);
-    world.command(A, away).expect("taken");
-    let told = format!("{name} is blocked");
-    world.until("blocked", ms(8000), |w| !w.said(at, &told).is_empty());
+    world.machines[at].behaviour[resource.index()].stuck = true;
+    let away = Command::Move(group, NodeId(to), LASTING);
+    world.command(A, away).expect("accepted");
+    let line = format!("{name} is blocked");
+    world.run_until("blocked", ms(8000), |w| !w.log_lines(at, &line).is_empty());
 }
 
 #[test]
-fn what_may_still_act_is_taken_over_by_nobody() {
-    let mut world = three(blocking);
-    world.machines[B].manners[BASE.index()].stuck = true;
-    world.command(A, Command::Move(DB, NodeId(2), false)).expect("taken");
-    world.until("blocked", ms(8000), |w| {
-        !w.said(B, "db is blocked: base could not be stopped").is_empty()
+fn blocked_group_is_not_taken_over_until_cleanup() {
+    let mut world = three_nodes(block_on_stop_failure);
+    world.machines[B].behaviour[BASE.index()].stuck = true;
+    world.command(A, Command::Move(DB, NodeId(2), LASTING)).expect("accepted");
+    world.run_until("blocked", ms(8000), |w| {
+        !w.log_lines(B, "db is blocked: base could not be stopped").is_empty()
     });
     world.run(ms(5000));
     assert_eq!(world.machines[B].reset, None);
     assert_eq!(world.engine(B).resource(BASE), RunState::Blocked);
     assert_eq!(starts(&world, A, BASE) + starts(&world, C, BASE), 0);
     assert_eq!(world.engine(A).stuck_on(DB), Some(NodeId(1)));
-    let again = Command::Move(DB, NodeId(0), false);
+    let again = Command::Move(DB, NodeId(0), LASTING);
     assert_eq!(world.command(A, again), Err(Refusal::Blocked));
     // An operator's command repeats the stop, and then the group moves as ordered.
-    world.machines[B].manners[BASE.index()].stuck = false;
-    world.command(C, Command::Cleanup(DB)).expect("taken");
-    world.until("moved", ms(2000), |w| acts(w, C, BASE));
+    world.machines[B].behaviour[BASE.index()].stuck = false;
+    world.command(C, Command::Cleanup(DB)).expect("accepted");
+    world.run_until("moved", ms(2000), |w| is_active(w, C, BASE));
     assert_eq!(world.engine(A).stuck_on(DB), None);
-    assert!(!acts(&world, B, BASE));
+    assert!(!is_active(&world, B, BASE));
 }
 
 #[test]
 fn a_retry_that_fails_too_blocks_again() {
-    let mut world = three(blocking);
-    world.machines[B].manners[BASE.index()].stuck = true;
-    let away = Command::Move(DB, NodeId(2), false);
-    world.command(A, away).expect("taken");
+    let mut world = three_nodes(block_on_stop_failure);
+    world.machines[B].behaviour[BASE.index()].stuck = true;
+    let away = Command::Move(DB, NodeId(2), LASTING);
+    world.command(A, away).expect("accepted");
     for times in 1..=2 {
-        world.until("blocked", ms(8000), |w| w.said(B, "db is blocked").len() == times);
-        world.command(C, Command::Cleanup(DB)).expect("taken");
+        world.run_until("blocked", ms(8000), |w| w.log_lines(B, "db is blocked").len() == times);
+        world.command(C, Command::Cleanup(DB)).expect("accepted");
     }
     assert_eq!(world.machines[B].reset, None);
 }
 
 #[test]
-fn what_ends_by_itself_unblocks_the_group() {
-    let mut world = three(blocking);
-    block(&mut world, B, BASE, (DB, "db"), 2);
-    world.machines[B].acts[BASE.index()] = false;
+fn stuck_resource_that_stops_unblocks_the_group() {
+    let mut world = three_nodes(block_on_stop_failure);
+    move_until_blocked(&mut world, B, BASE, (DB, "db"), 2);
+    world.machines[B].is_active[BASE.index()] = false;
     world.report(B, BASE, Report::Stopped);
-    world.until("moved", ms(2000), |w| acts(w, C, BASE));
+    world.run_until("moved", ms(2000), |w| is_active(w, C, BASE));
 }
 
 #[test]
 fn a_blocked_holder_that_is_cut_off_resets_itself() {
-    let mut world = three(blocking);
-    block(&mut world, B, BASE, (DB, "db"), 2);
-    world.set_wire(
-        |passage| if passage.from == B || passage.to == B { vec![] } else { vec![ms(1)] },
-    );
-    world.until("reset", ms(1000), |w| w.machines[B].reset == Some(Fatal::ReleaseOverdue));
+    let mut world = three_nodes(block_on_stop_failure);
+    move_until_blocked(&mut world, B, BASE, (DB, "db"), 2);
+    world.set_wire(|frame| if frame.from == B || frame.to == B { vec![] } else { vec![ms(1)] });
+    world.run_until("reset", ms(1000), |w| w.machines[B].reset == Some(Fatal::ReleaseOverdue));
     assert_eq!(starts(&world, A, BASE) + starts(&world, C, BASE), 0);
-    world.until("taken over", ms(2000), |w| acts(w, A, BASE) || acts(w, C, BASE));
+    world.run_until("taken over", ms(2000), |w| is_active(w, A, BASE) || is_active(w, C, BASE));
 }
 
 #[test]
-fn an_address_that_is_gone_may_be_taken_although_its_service_is_stuck() {
-    let mut world = three(blocking);
-    world.machines[A].manners[WEB.index()].stuck = true;
-    world.command(A, Command::Move(WWW, NodeId(1), false)).expect("taken");
-    world.until("node2 serves", ms(2000), |w| w.serves(B));
-    world.until("blocked", ms(8000), |w| !w.said(A, "www is blocked").is_empty());
+fn released_vip_moves_although_its_service_is_stuck() {
+    let mut world = three_nodes(block_on_stop_failure);
+    world.machines[A].behaviour[WEB.index()].stuck = true;
+    world.command(A, Command::Move(WWW, NodeId(1), LASTING)).expect("accepted");
+    world.run_until("node2 serves", ms(2000), |w| w.serves(B));
+    world.run_until("blocked", ms(8000), |w| !w.log_lines(A, "www is blocked").is_empty());
     // node1 must not run it again, whichever node dies.
     world.power_off(B);
-    world.until("node3 serves", ms(4000), |w| w.serves(C));
+    world.run_until("node3 serves", ms(4000), |w| w.serves(C));
     assert_eq!(world.machines[A].reset, None);
-    world.one_owner();
+    world.assert_one_owner();
 }
 
 #[test]
-fn a_blocked_node_that_loses_its_lease_falls_silent_and_goes_on() {
-    let mut world = three(blocking);
-    block(&mut world, A, WEB, (WWW, "www"), 1);
+fn blocked_node_without_exclusive_resources_survives_a_lost_lease() {
+    let mut world = three_nodes(block_on_stop_failure);
+    move_until_blocked(&mut world, A, WEB, (WWW, "www"), 1);
     for path in crate::world::ALL {
         world.cut(path);
     }
     world.run(ms(3000));
     assert_eq!(world.machines[A].reset, None, "nothing exclusive is left");
-    world.one_owner();
+    world.assert_one_owner();
 }
 
 #[test]
 fn a_blocked_node_gives_its_address_up_when_it_is_cut_off() {
-    let mut world = three(|config| {
-        blocking(config);
+    let mut world = three_nodes(|config| {
+        block_on_stop_failure(config);
         // The service is stopped first, so the address is still up.
         config.groups[0].members = [VIP, WEB].into_iter().collect();
     });
-    block(&mut world, A, WEB, (WWW, "www"), 1);
+    move_until_blocked(&mut world, A, WEB, (WWW, "www"), 1);
     world.run(ms(2000));
     assert_eq!(world.owners(), [A], "the address stays with it");
-    world.set_wire(
-        |passage| if passage.from == A || passage.to == A { vec![] } else { vec![ms(1)] },
-    );
-    world.until("taken over", ms(2000), |w| w.serves(B) || w.serves(C));
+    world.set_wire(|frame| if frame.from == A || frame.to == A { vec![] } else { vec![ms(1)] });
+    world.run_until("taken over", ms(2000), |w| w.serves(B) || w.serves(C));
     assert_eq!(world.machines[A].reset, None, "nothing exclusive is left");
-    world.one_owner();
+    world.assert_one_owner();
 }
 
 #[test]
-fn what_must_be_with_a_blocked_group_stays_with_it() {
-    let mut world = three(|config| {
-        blocking(config);
+fn colocated_group_stays_with_a_blocked_group() {
+    let mut world = three_nodes(|config| {
+        block_on_stop_failure(config);
         let _ =
             config.colocations.push(Colocation { group: WWW, with: DB, affinity: Affinity::Must });
     });
-    let home = (A..=C).find(|n| acts(&world, *n, BASE)).expect("it runs");
+    let home = (A..=C).find(|n| is_active(&world, *n, BASE)).expect("it runs");
     assert!(world.serves(home));
-    block(&mut world, home, BASE, (DB, "db"), 2);
-    world.until("together", ms(3000), |w| w.serves(home));
-    world.one_owner();
+    move_until_blocked(&mut world, home, BASE, (DB, "db"), 2);
+    world.run_until("together", ms(3000), |w| w.serves(home));
+    world.assert_one_owner();
 }
 
 #[test]
@@ -342,12 +340,12 @@ fn failures_far_apart_do_not_add_up() {
 }
 
 #[test]
-fn a_node_that_leaves_does_not_wait_for_what_is_stuck() {
-    let mut world = three(blocking);
-    block(&mut world, B, BASE, (DB, "db"), 2);
-    world.command(B, Command::Leave).expect("taken");
+fn leaving_node_with_a_stuck_resource_resets_itself() {
+    let mut world = three_nodes(block_on_stop_failure);
+    move_until_blocked(&mut world, B, BASE, (DB, "db"), 2);
+    world.command(B, Command::Leave).expect("accepted");
     assert_eq!(world.machines[B].reset, Some(Fatal::StopFailed));
-    world.until("taken over", ms(3000), |w| {
-        settled(w, &[A, C]) && (acts(w, A, BASE) || acts(w, C, BASE))
+    world.run_until("taken over", ms(3000), |w| {
+        share_one_view(w, &[A, C]) && (is_active(w, A, BASE) || is_active(w, C, BASE))
     });
 }

@@ -7,11 +7,13 @@ use kodo_engine::codec::Codec;
 use kodo_engine::config::{
     Config, Exclusivity, Fault, Group, OnStopFailure, Order, Resource, SplitBrain, ranked,
 };
-use kodo_engine::staging::{Fixed, Unfit};
+use kodo_engine::staging::{FixedSetting, Unfit};
 use kodo_engine::surface::{Command, Refusal, Reject, RunState};
 use kodo_engine::{GroupId, Key, NodeId, ResourceId};
 
-use crate::world::{A, B, Passage, VIP, WEB, World, majority_of_three, ms, name};
+use crate::world::{
+    A, B, FrameInTransit, LASTING, ONCE, VIP, WEB, World, majority_of_three, ms, name,
+};
 
 const BASE: ResourceId = ResourceId(2);
 const EXTRA: ResourceId = ResourceId(3);
@@ -19,7 +21,7 @@ const C: usize = 2;
 const ALL: [usize; 3] = [A, B, C];
 
 /// Three machines that decide by majority. www (web, vip) prefers node1, db (base) prefers node2.
-fn three() -> World {
+fn three_nodes() -> World {
     let edit = |config: &mut Config| {
         majority_of_three(config);
         let _ = config.resources.push(service("base"));
@@ -33,7 +35,7 @@ fn three() -> World {
     for n in ALL {
         world.power_on(n);
     }
-    world.until("all at home", ms(6000), |w| w.serves(A) && runs(w, B, BASE));
+    world.run_until("all at home", ms(6000), |w| w.serves(A) && runs(w, B, BASE));
     world.run(ms(2000));
     world
 }
@@ -55,7 +57,7 @@ fn group(what: &str, member: ResourceId, prefer: [u8; 3]) -> Group {
 }
 
 fn runs(world: &World, n: usize, resource: ResourceId) -> bool {
-    world.machines[n].acts[resource.index()]
+    world.machines[n].is_active[resource.index()]
 }
 
 /// Stages file `hash` with a change on all machines that have power.
@@ -78,7 +80,7 @@ fn all_run(world: &World, machines: &[usize], hash: u64) -> bool {
 }
 
 /// Number of starts and stops of all resources on all machines so far.
-fn turns(world: &World) -> usize {
+fn starts_and_stops(world: &World) -> usize {
     let machines = world.machines.iter();
     let lists = machines.flat_map(|m| m.starts.iter().chain(&m.stops));
     lists.map(Vec::len).sum()
@@ -86,19 +88,19 @@ fn turns(world: &World) -> usize {
 
 /// Must hold after every change of the file: one owner, and no heartbeat was late.
 #[track_caller]
-fn unharmed(world: &World) {
-    world.one_owner();
+fn assert_undisturbed(world: &World) {
+    world.assert_one_owner();
     for n in 0..world.machines.len() {
         for text in ["is late", "is dead", "another cluster file", "lease expired"] {
-            assert_eq!(world.said(n, text), [""; 0], "machine {n}");
+            assert_eq!(world.log_lines(n, text), [""; 0], "machine {n}");
         }
     }
 }
 
 #[test]
-fn words_about_places_stop_nothing() {
-    let mut world = three();
-    let before = turns(&world);
+fn changed_placement_settings_stop_nothing() {
+    let mut world = three_nodes();
+    let before = starts_and_stops(&world);
     stage_all(&mut world, 2, |config| {
         config.groups[0].location = ranked(3, &[NodeId(0), NodeId(2)]);
         config.groups[1].priority = 7;
@@ -106,123 +108,123 @@ fn words_about_places_stop_nothing() {
     });
     assert!(all_run(&world, &ALL, 1), "staged only");
     assert_eq!(world.command(C, Command::Adopt(2)), Ok(3));
-    world.until("adopted", ms(1000), |w| all_run(w, &ALL, 2));
+    world.run_until("adopted", ms(1000), |w| all_run(w, &ALL, 2));
     world.run(ms(5000));
-    assert_eq!(turns(&world), before, "nothing was touched");
+    assert_eq!(starts_and_stops(&world), before, "nothing was touched");
     assert!(world.serves(A) && runs(&world, B, BASE));
-    unharmed(&world);
+    assert_undisturbed(&world);
     // The new rules are active: node1 dies, and node2 must not run www any more.
     world.power_off(A);
-    world.until("node3 takes over", ms(3000), |w| w.serves(C));
-    world.one_owner();
+    world.run_until("node3 takes over", ms(3000), |w| w.serves(C));
+    world.assert_one_owner();
 }
 
 #[test]
 fn a_changed_group_stops_and_the_others_run_on() {
-    let mut world = three();
+    let mut world = three_nodes();
     let web = world.machines[A].stops[WEB.index()].len();
     stage_all(&mut world, 2, |config| {
         config.resources[BASE.index()].spec_hash = 1;
     });
-    world.command(A, Command::Adopt(2)).expect("taken");
-    world.until("adopted", ms(2000), |w| all_run(w, &ALL, 2));
+    world.command(A, Command::Adopt(2)).expect("accepted");
+    world.run_until("adopted", ms(2000), |w| all_run(w, &ALL, 2));
     assert!(!runs(&world, B, BASE), "it was down at the switch");
-    world.until("it runs where it ran", ms(2000), |w| runs(w, B, BASE));
+    world.run_until("it runs where it ran", ms(2000), |w| runs(w, B, BASE));
     world.run(ms(2000));
     assert_eq!(world.machines[A].stops[WEB.index()].len(), web, "www ran on");
     assert_eq!(world.machines[B].stops[BASE.index()].len(), 1);
-    assert_eq!(world.said(B, "db: stops, the new cluster file changes it").len(), 1);
-    unharmed(&world);
+    assert_eq!(world.log_lines(B, "db: stops, the new cluster file changes it").len(), 1);
+    assert_undisturbed(&world);
 }
 
 #[test]
-fn a_changed_group_starts_again_where_it_was_not_at_home() {
-    let mut world = three();
+fn changed_group_restarts_on_its_current_node() {
+    let mut world = three_nodes();
     let db = kodo_engine::GroupId(1);
-    world.command(A, Command::Move(db, NodeId(2), true)).expect("taken");
-    world.until("db on node3", ms(2000), |w| runs(w, C, BASE));
+    world.command(A, Command::Move(db, NodeId(2), ONCE)).expect("accepted");
+    world.run_until("db on node3", ms(2000), |w| runs(w, C, BASE));
     world.run(ms(1000));
     stage_all(&mut world, 2, |config| {
         config.resources[BASE.index()].spec_hash = 1;
     });
-    world.command(A, Command::Adopt(2)).expect("taken");
-    world.until("adopted", ms(2000), |w| all_run(w, &ALL, 2));
-    world.until("it runs again", ms(2000), |w| ALL.iter().any(|n| runs(w, *n, BASE)));
+    world.command(A, Command::Adopt(2)).expect("accepted");
+    world.run_until("adopted", ms(2000), |w| all_run(w, &ALL, 2));
+    world.run_until("it runs again", ms(2000), |w| ALL.iter().any(|n| runs(w, *n, BASE)));
     assert!(runs(&world, C, BASE), "where it ran before");
-    unharmed(&world);
+    assert_undisturbed(&world);
 }
 
 #[test]
-fn a_group_goes_and_another_comes() {
-    let mut world = three();
+fn file_change_removes_one_group_and_adds_another() {
+    let mut world = three_nodes();
     stage_all(&mut world, 2, |config| {
         config.groups.pop();
         let _ = config.resources.push(service("extra"));
         let _ = config.groups.insert(0, group("new", EXTRA, [2, 1, 0]));
     });
-    world.command(B, Command::Adopt(2)).expect("taken");
-    world.until("the new one runs", ms(3000), |w| runs(w, C, EXTRA));
+    world.command(B, Command::Adopt(2)).expect("accepted");
+    world.run_until("the new one runs", ms(3000), |w| runs(w, C, EXTRA));
     world.run(ms(1000));
     assert!(ALL.iter().all(|n| !runs(&world, *n, BASE)), "db is gone");
     assert!(world.serves(A));
     assert_eq!(world.machines[A].stops[WEB.index()].len(), 0, "www ran on");
-    unharmed(&world);
+    assert_undisturbed(&world);
     // And back: db returns, and the slot of `extra` stays.
     stage_all(&mut world, 3, |config| {
         let _ = config.groups.remove(0);
         let _ = config.groups.push(group("db", BASE, [1, 0, 2]));
     });
-    world.command(B, Command::Adopt(3)).expect("taken");
-    world.until("db runs", ms(3000), |w| runs(w, B, BASE) && !runs(w, C, EXTRA));
-    unharmed(&world);
+    world.command(B, Command::Adopt(3)).expect("accepted");
+    world.run_until("db runs", ms(3000), |w| runs(w, B, BASE) && !runs(w, C, EXTRA));
+    assert_undisturbed(&world);
 }
 
 #[test]
-fn what_must_not_run_without_a_changed_group_stops_with_it() {
-    let mut world = three();
+fn dependent_group_stops_with_a_changed_group() {
+    let mut world = three_nodes();
     let after = |config: &mut Config| {
         let first = kodo_engine::GroupId(1);
         let then = kodo_engine::GroupId(0);
         let _ = config.orders.push(Order { first, then, must: true });
     };
     stage_all(&mut world, 2, after);
-    world.command(A, Command::Adopt(2)).expect("taken");
-    world.until("adopted", ms(1000), |w| all_run(w, &ALL, 2));
+    world.command(A, Command::Adopt(2)).expect("accepted");
+    world.run_until("adopted", ms(1000), |w| all_run(w, &ALL, 2));
     world.run(ms(1000));
     assert_eq!(world.machines[A].stops[WEB.index()].len(), 0, "both run: nothing waits");
     stage_all(&mut world, 3, |config| {
         config.resources[BASE.index()].spec_hash = 1;
     });
-    world.command(A, Command::Adopt(3)).expect("taken");
-    world.until("adopted", ms(3000), |w| all_run(w, &ALL, 3));
+    world.command(A, Command::Adopt(3)).expect("accepted");
+    world.run_until("adopted", ms(3000), |w| all_run(w, &ALL, 3));
     assert_eq!(world.machines[A].stops[WEB.index()].len(), 1);
-    world.until("both run again", ms(3000), |w| w.serves(A) && runs(w, B, BASE));
-    unharmed(&world);
+    world.run_until("both run again", ms(3000), |w| w.serves(A) && runs(w, B, BASE));
+    assert_undisturbed(&world);
 }
 
 #[test]
-fn a_file_that_cannot_be_taken_over_changes_nothing() {
+fn file_that_cannot_be_staged_changes_nothing() {
     type Edit = fn(&mut Config);
     let bad: [(Edit, Unfit); 16] = [
-        (|c| c.cluster_id += 1, Unfit::Fixed(Fixed::Cluster)),
-        (|c| c.me = NodeId(2), Unfit::Fixed(Fixed::Me)),
-        (|c| c.nodes[2] = name("other"), Unfit::Fixed(Fixed::Nodes)),
-        (|c| c.votes[2] = 2, Unfit::Fixed(Fixed::Votes)),
-        (|c| c.timing.deadtime += ms(1), Unfit::Fixed(Fixed::Timing)),
-        (|c| c.split_brain = SplitBrain::Accept, Unfit::Fixed(Fixed::SplitBrain)),
-        (|c| c.witness_key = Some(Key([1; 32])), Unfit::Fixed(Fixed::Witness)),
-        (|c| c.pings = true, Unfit::Fixed(Fixed::Ping)),
-        (|c| c.paths[1].name = name("other"), Unfit::Fixed(Fixed::Paths)),
-        (|c| c.groups[0].members[0] = ResourceId(9), Unfit::Fault(Fault::Members)),
-        (|c| c.groups[1].members[0] = WEB, Unfit::Fault(Fault::Shared)),
-        (|c| c.groups[1].name = name("www"), Unfit::Fault(Fault::Tags)),
-        (|c| c.resources.swap(0, 1), Unfit::Slot(WEB)),
-        (|c| c.resources[2].exclusivity = Exclusivity::Gated, Unfit::Slot(BASE)),
-        (|c| c.keys[0] = Key([8; 32]), Unfit::NewKey),
-        (|c| c.resources[0].stop_timeout = Duration::MAX, Unfit::Fault(Fault::Longest)),
+        (|config| config.cluster_id += 1, Unfit::Fixed(FixedSetting::Cluster)),
+        (|config| config.me = NodeId(2), Unfit::Fixed(FixedSetting::Me)),
+        (|config| config.nodes[2] = name("other"), Unfit::Fixed(FixedSetting::Nodes)),
+        (|config| config.votes[2] = 2, Unfit::Fixed(FixedSetting::Votes)),
+        (|config| config.timing.deadtime += ms(1), Unfit::Fixed(FixedSetting::Timing)),
+        (|config| config.split_brain = SplitBrain::Accept, Unfit::Fixed(FixedSetting::SplitBrain)),
+        (|config| config.witness_key = Some(Key([1; 32])), Unfit::Fixed(FixedSetting::Witness)),
+        (|config| config.pings = true, Unfit::Fixed(FixedSetting::Ping)),
+        (|config| config.paths[1].name = name("other"), Unfit::Fixed(FixedSetting::Paths)),
+        (|config| config.groups[0].members[0] = ResourceId(9), Unfit::Fault(Fault::Members)),
+        (|config| config.groups[1].members[0] = WEB, Unfit::Fault(Fault::Shared)),
+        (|config| config.groups[1].name = name("www"), Unfit::Fault(Fault::Tags)),
+        (|config| config.resources.swap(0, 1), Unfit::Slot(WEB)),
+        (|config| config.resources[2].exclusivity = Exclusivity::Gated, Unfit::Slot(BASE)),
+        (|config| config.keys[0] = Key([8; 32]), Unfit::NewKey),
+        (|config| config.resources[0].stop_timeout = Duration::MAX, Unfit::Fault(Fault::Longest)),
     ];
-    let mut world = three();
-    let before = turns(&world);
+    let mut world = three_nodes();
+    let before = starts_and_stops(&world);
     for (edit, why) in bad {
         let staged = world.stage(A, |config| {
             config.file_hash = 2;
@@ -235,65 +237,65 @@ fn a_file_that_cannot_be_taken_over_changes_nothing() {
     assert_eq!(world.engine(A).staged(), None);
     assert_eq!(world.command(A, Command::Adopt(2)), Err(Refusal::NotStaged(NodeId(0))));
     world.run(ms(2000));
-    assert_eq!(turns(&world), before);
+    assert_eq!(starts_and_stops(&world), before);
     assert!(all_run(&world, &ALL, 1));
 }
 
 #[test]
 fn a_member_without_the_file_stops_the_switch_before_it_begins() {
-    let mut world = three();
-    let before = turns(&world);
+    let mut world = three_nodes();
+    let before = starts_and_stops(&world);
     for n in [A, B] {
         let staged = world.stage(n, |config| {
             config.file_hash = 2;
             config.resources[BASE.index()].spec_hash = 1;
         });
-        staged.expect("fit");
+        staged.expect("staged");
     }
     world.run(ms(500));
     assert_eq!(world.command(A, Command::Adopt(2)), Err(Refusal::NotStaged(NodeId(2))));
     // Another file does not count as this one.
-    world.stage(C, |config| config.file_hash = 3).expect("fit");
+    world.stage(C, |config| config.file_hash = 3).expect("staged");
     world.run(ms(500));
     assert_eq!(world.command(A, Command::Adopt(2)), Err(Refusal::NotStaged(NodeId(2))));
     world.run(ms(2000));
-    assert_eq!(turns(&world), before);
+    assert_eq!(starts_and_stops(&world), before);
     assert!(all_run(&world, &ALL, 1));
 }
 
 #[test]
-fn maintenance_forbids_what_would_stop_something() {
-    let mut world = three();
+fn maintenance_refuses_a_change_that_stops_a_group() {
+    let mut world = three_nodes();
     stage_all(&mut world, 2, |config| {
         config.resources[BASE.index()].spec_hash = 1;
     });
-    world.command(A, Command::Maintenance(true)).expect("taken");
+    world.command(A, Command::Maintenance(true)).expect("accepted");
     world.run(ms(500));
     // Whichever node gets the order, it finds db on node2.
     for n in ALL {
         let asked = world.command(n, Command::Adopt(2));
         assert_eq!(asked, Err(Refusal::Untouched), "machine {n}");
     }
-    world.command(A, Command::Maintenance(false)).expect("taken");
+    world.command(A, Command::Maintenance(false)).expect("accepted");
     world.run(ms(500));
-    world.command(B, Command::Adopt(2)).expect("taken");
-    world.until("adopted", ms(2000), |w| all_run(w, &ALL, 2));
-    unharmed(&world);
+    world.command(B, Command::Adopt(2)).expect("accepted");
+    world.run_until("adopted", ms(2000), |w| all_run(w, &ALL, 2));
+    assert_undisturbed(&world);
 }
 
 #[test]
-fn what_cannot_be_stopped_forbids_what_would_stop_it() {
-    let mut world = three();
+fn blocked_group_refuses_a_change_that_stops_it() {
+    let mut world = three_nodes();
     stage_all(&mut world, 2, |config| {
         config.groups[1].on_stop_failure = OnStopFailure::Block;
     });
-    world.command(A, Command::Adopt(2)).expect("taken");
-    world.until("adopted", ms(2000), |w| all_run(w, &ALL, 2));
+    world.command(A, Command::Adopt(2)).expect("accepted");
+    world.run_until("adopted", ms(2000), |w| all_run(w, &ALL, 2));
     world.run(ms(500));
-    world.machines[B].manners[BASE.index()].stuck = true;
-    let away = Command::Move(GroupId(1), NodeId(0), false);
-    world.command(A, away).expect("taken");
-    world.until("it is blocked", ms(9000), |w| w.engine(B).resource(BASE) == RunState::Blocked);
+    world.machines[B].behaviour[BASE.index()].stuck = true;
+    let away = Command::Move(GroupId(1), NodeId(0), LASTING);
+    world.command(A, away).expect("accepted");
+    world.run_until("it is blocked", ms(9000), |w| w.engine(B).resource(BASE) == RunState::Blocked);
     world.run(ms(500));
     stage_all(&mut world, 3, |config| {
         config.resources[BASE.index()].spec_hash = 1;
@@ -309,69 +311,69 @@ fn what_cannot_be_stopped_forbids_what_would_stop_it() {
 #[test]
 fn the_coordinator_dies_at_every_moment_of_the_switch() {
     for delay in (0..260).step_by(4) {
-        let mut world = three();
+        let mut world = three_nodes();
         stage_all(&mut world, 2, |config| {
             config.resources[BASE.index()].spec_hash = 1;
         });
-        world.command(B, Command::Adopt(2)).expect("taken");
+        world.command(B, Command::Adopt(2)).expect("accepted");
         world.run(ms(delay));
         world.power_off(A);
-        world.until("the others switch, www moves", ms(8000), |w| {
+        world.run_until("the others switch, www moves", ms(8000), |w| {
             all_run(w, &[B, C], 2) && w.serves(B) && runs(w, B, BASE)
         });
         world.run(ms(1000));
-        world.one_owner();
+        world.assert_one_owner();
     }
 }
 
 #[test]
 fn a_member_dies_at_every_moment_of_the_switch() {
     for delay in (0..260).step_by(4) {
-        let mut world = three();
+        let mut world = three_nodes();
         stage_all(&mut world, 2, |config| {
             config.resources[BASE.index()].spec_hash = 1;
         });
-        world.command(A, Command::Adopt(2)).expect("taken");
+        world.command(A, Command::Adopt(2)).expect("accepted");
         world.run(ms(delay));
         world.power_off(B);
-        world.until("the others switch, db moves", ms(8000), |w| {
+        world.run_until("the others switch, db moves", ms(8000), |w| {
             all_run(w, &[A, C], 2) && w.serves(A) && runs(w, A, BASE)
         });
-        world.one_owner();
+        world.assert_one_owner();
     }
 }
 
 #[test]
 fn a_switch_that_a_member_missed_by_a_restart_is_withdrawn() {
-    let mut world = three();
+    let mut world = three_nodes();
     stage_all(&mut world, 2, |config| {
         config.resources[BASE.index()].spec_hash = 1;
         config.resources[WEB.index()].spec_hash = 1;
     });
     // node1 stops slowly, so node3 has time to restart, without the file.
-    world.machines[A].manners[WEB.index()].stop = ms(4000);
-    world.command(A, Command::Adopt(2)).expect("taken");
-    world.until("db stops", ms(1000), |w| !runs(w, B, BASE));
+    world.machines[A].behaviour[WEB.index()].stop = ms(4000);
+    world.command(A, Command::Adopt(2)).expect("accepted");
+    world.run_until("db stops", ms(1000), |w| !runs(w, B, BASE));
     world.power_off(C);
     world.power_on(C);
-    world.until("node3 is back", ms(3500), |w| {
+    world.run_until("node3 is back", ms(3500), |w| {
         w.engine(C).view().is_some_and(|view| view.members.len() == 3)
     });
-    world.until("what stopped starts again", ms(9000), |w| w.serves(A) && runs(w, B, BASE));
+    world.run_until("what stopped starts again", ms(9000), |w| w.serves(A) && runs(w, B, BASE));
     assert!(all_run(&world, &ALL, 1), "under the old file");
-    world.until("it is given up", ms(25_000), |w| !w.said(A, "is cancelled").is_empty());
-    assert!(world.said(A, "is cancelled")[0].contains("node3 did not get ready"));
-    world.stage(C, |config| config.file_hash = 2).expect("fit");
+    world.run_until("it is given up", ms(25_000), |w| !w.log_lines(A, "is cancelled").is_empty());
+    assert!(world.log_lines(A, "is cancelled")[0].contains("node3 did not get ready"));
+    world.stage(C, |config| config.file_hash = 2).expect("staged");
     world.run(ms(3000));
     assert!(all_run(&world, &ALL, 1), "nobody wants it any more");
-    world.one_owner();
+    world.assert_one_owner();
 }
 
 #[test]
-fn keys_rotate_in_three_steps_and_every_beat_is_heard() {
+fn key_rotation_in_three_steps_rejects_no_heartbeat() {
     let old = Key([7; 32]);
     let new = Key([9; 32]);
-    let mut world = three();
+    let mut world = three_nodes();
     let keys = |keys: &[Key]| -> Vec<Key> { keys.to_vec() };
     let steps = [
         keys(&[old.clone(), new.clone()]),
@@ -394,8 +396,8 @@ fn keys_rotate_in_three_steps_and_every_beat_is_heard() {
         stage_all(&mut world, hash, |config| {
             config.keys = keys.iter().cloned().collect();
         });
-        world.command(A, Command::Adopt(hash)).expect("taken");
-        world.until("adopted", ms(1000), |w| all_run(w, &ALL, hash));
+        world.command(A, Command::Adopt(hash)).expect("accepted");
+        world.run_until("adopted", ms(1000), |w| all_run(w, &ALL, hash));
         world.run(ms(1500));
     }
     let cut_off = world.stage(A, |config| {
@@ -409,25 +411,25 @@ fn keys_rotate_in_three_steps_and_every_beat_is_heard() {
     // The new key signs all frames now, and no other key does.
     let mut config = world.machines[A].config.clone();
     config.keys = [old].into_iter().collect();
-    let newest = world.tape.last().expect("beats").bytes.clone();
+    let newest = world.recorded.last().expect("a heartbeat").bytes.clone();
     assert_eq!(Codec::new(&config).open(&newest), Err(Reject::Forged));
-    assert_eq!(turns(&world), 3, "www and db started once");
-    unharmed(&world);
+    assert_eq!(starts_and_stops(&world), 3, "www and db started once");
+    assert_undisturbed(&world);
 }
 
 /// A cluster in which C is off, and the others go on.
 fn two_of_three() -> World {
-    let mut world = three();
+    let mut world = three_nodes();
     world.power_off(C);
-    world.until("two go on", ms(2000), |w| {
+    world.run_until("two go on", ms(2000), |w| {
         w.engine(A).view().is_some_and(|view| view.members.len() == 2)
     });
     world
 }
 
 /// Waits until C is a member again.
-fn joined(world: &mut World) {
-    world.until("three members", ms(4000), |w| {
+fn wait_until_rejoined(world: &mut World) {
+    world.run_until("three members", ms(4000), |w| {
         w.engine(C).view().is_some_and(|view| view.members.len() == 3)
     });
 }
@@ -440,18 +442,18 @@ fn a_late_joiner_with_the_old_file_adopts_when_it_gets_the_new_one() {
         config.resources[BASE.index()].spec_hash = 1;
     };
     stage_all(&mut world, 2, change);
-    world.command(A, Command::Adopt(2)).expect("taken");
-    world.until("adopted", ms(2000), |w| all_run(w, &[A, B], 2));
+    world.command(A, Command::Adopt(2)).expect("accepted");
+    world.run_until("adopted", ms(2000), |w| all_run(w, &[A, B], 2));
     world.run(ms(6000));
     world.power_on(C);
-    joined(&mut world);
+    wait_until_rejoined(&mut world);
     world.run(ms(500));
-    assert!(!world.said(A, "node3 runs another cluster file").is_empty());
-    world.stage(C, change).expect("fit");
-    world.until("it adopts at once", ms(500), |w| all_run(w, &ALL, 2));
+    assert!(!world.log_lines(A, "node3 runs another cluster file").is_empty());
+    world.stage(C, change).expect("staged");
+    world.run_until("it adopts at once", ms(500), |w| all_run(w, &ALL, 2));
     world.run(ms(500));
     assert!(world.engine(A).same_file(NodeId(2)) && world.engine(C).same_file(NodeId(0)));
-    world.one_owner();
+    world.assert_one_owner();
 }
 
 #[test]
@@ -464,8 +466,8 @@ fn a_node_that_boots_goes_on_with_the_file_and_the_keys_that_it_ran_before() {
         stage_all(&mut world, hash, |config| {
             config.keys = keys.iter().cloned().collect();
         });
-        world.command(A, Command::Adopt(hash)).expect("taken");
-        world.until("adopted", ms(1000), |w| all_run(w, &[A, B], hash));
+        world.command(A, Command::Adopt(hash)).expect("accepted");
+        world.run_until("adopted", ms(1000), |w| all_run(w, &[A, B], hash));
     }
     // Its image has the old key only.
     world.power_on(C);
@@ -473,40 +475,40 @@ fn a_node_that_boots_goes_on_with_the_file_and_the_keys_that_it_ran_before() {
     next.file_hash = 4;
     next.keys = keys[2].iter().cloned().collect();
     let engine = world.machines[C].engine.as_mut().expect("it has power");
-    assert_eq!(engine.begin_with(ms(0), &next), Ok(()));
-    joined(&mut world);
+    assert_eq!(engine.activate_at_boot(ms(0), &next), Ok(()));
+    wait_until_rejoined(&mut world);
     assert!(all_run(&world, &ALL, 4));
     // From now on other nodes count on it.
     next.file_hash = 5;
     let mut member = world.engine(C).clone();
-    assert_eq!(member.begin_with(world.now, &next), Err(Unfit::Busy));
-    world.one_owner();
+    assert_eq!(member.activate_at_boot(world.now, &next), Err(Unfit::Busy));
+    world.assert_one_owner();
 }
 
 #[test]
 fn a_member_that_is_slow_to_stop_is_waited_for() {
-    let mut world = three();
+    let mut world = three_nodes();
     stage_all(&mut world, 2, |config| {
         config.resources[BASE.index()].spec_hash = 1;
     });
-    world.machines[B].manners[BASE.index()].stop = ms(3000);
-    world.command(A, Command::Adopt(2)).expect("taken");
+    world.machines[B].behaviour[BASE.index()].stop = ms(3000);
+    world.command(A, Command::Adopt(2)).expect("accepted");
     world.run(ms(2900));
     assert!(all_run(&world, &ALL, 1), "db still runs on node2");
-    assert!(world.engine(A).switch_waits_for().contains(NodeId(1)));
-    world.until("adopted", ms(1000), |w| all_run(w, &ALL, 2));
-    unharmed(&world);
+    assert!(world.engine(A).members_delaying_file_change().contains(NodeId(1)));
+    world.run_until("adopted", ms(1000), |w| all_run(w, &ALL, 2));
+    assert_undisturbed(&world);
 }
 
 #[test]
 fn an_address_that_changes_its_group_is_never_on_two_nodes() {
     for loss in 0..40u64 {
-        let mut world = three();
+        let mut world = three_nodes();
         // node3 does not hear node1 for a while, so it learns of the change from the other node.
         let since = world.now + ms(loss * 10);
-        world.set_wire(move |pass: &Passage| {
-            let torn = (pass.from, pass.to) == (A, C) || (pass.from, pass.to) == (B, C);
-            if torn && pass.now > since && pass.now < since + ms(350) {
+        world.set_wire(move |frame: &FrameInTransit| {
+            let is_to_node3 = (frame.from, frame.to) == (A, C) || (frame.from, frame.to) == (B, C);
+            if is_to_node3 && frame.now > since && frame.now < since + ms(350) {
                 vec![]
             } else {
                 vec![ms(1)]
@@ -519,33 +521,34 @@ fn an_address_that_changes_its_group_is_never_on_two_nodes() {
         if world.command(B, Command::Adopt(2)).is_err() {
             continue;
         }
-        world.until("the address went with its group", ms(6000), |w| {
+        world.run_until("the address went with its group", ms(6000), |w| {
             w.owners() == [B] && runs(w, B, BASE) && all_run(w, &ALL, 2)
         });
-        world.one_owner();
+        world.assert_one_owner();
     }
 }
 
 #[test]
 fn random_files_one_after_the_other() {
     let mut random = 0x2545_f491_4f6c_dd1d_u64;
-    let mut dice = move |sides: u64| {
+    // xorshift64
+    let mut random_below = move |sides: u64| {
         random ^= random << 13;
         random ^= random >> 7;
         random ^= random << 17;
         random % sides
     };
-    let mut world = three();
+    let mut world = three_nodes();
     for hash in 2..60 {
-        let make = u32::try_from(dice(3)).expect("small");
-        let which = dice(5);
-        let priority = i16::try_from(dice(9)).expect("small");
-        let drop = dice(3);
+        let spec_hash = u32::try_from(random_below(3)).expect("small");
+        let which = random_below(5);
+        let priority = i16::try_from(random_below(9)).expect("small");
+        let drop = random_below(3);
         let edit = |config: &mut Config| {
             config.groups[0].priority = priority;
             match which {
-                0 => config.resources[BASE.index()].spec_hash = make,
-                1 => config.resources[WEB.index()].spec_hash = make,
+                0 => config.resources[BASE.index()].spec_hash = spec_hash,
+                1 => config.resources[WEB.index()].spec_hash = spec_hash,
                 2 => config.groups.reverse(),
                 3 if config.groups.len() > 1 && drop > 0 => {
                     config.groups.retain(|group| group.name.as_str() == "www");
@@ -559,13 +562,13 @@ fn random_files_one_after_the_other() {
         let before = world.machines[A].stops[WEB.index()].len();
         let was = world.machines[A].config.resources[WEB.index()].spec_hash;
         stage_all(&mut world, hash, edit);
-        world.command(A, Command::Adopt(hash)).expect("taken");
-        world.until("adopted", ms(5000), |w| all_run(w, &ALL, hash));
-        world.until("www serves", ms(5000), |w| w.serves(A));
+        world.command(A, Command::Adopt(hash)).expect("accepted");
+        world.run_until("adopted", ms(5000), |w| all_run(w, &ALL, hash));
+        world.run_until("www serves", ms(5000), |w| w.serves(A));
         let same = world.machines[A].config.resources[WEB.index()].spec_hash == was;
         let stopped = world.machines[A].stops[WEB.index()].len() - before;
         assert_eq!(stopped, usize::from(!same), "file {hash}");
         world.run(ms(300));
-        unharmed(&world);
+        assert_undisturbed(&world);
     }
 }

@@ -13,7 +13,7 @@ fn ping(config: &mut Config) {
 }
 
 #[test]
-fn a_stuck_holder_is_silent_before_the_other_one_speaks() {
+fn gate_of_a_stalled_holder_closes_before_the_takeover() {
     for policy in [accept, ping] {
         for phase in 0..30 {
             let mut world = World::running(policy);
@@ -21,17 +21,17 @@ fn a_stuck_holder_is_silent_before_the_other_one_speaks() {
             world.stall(A);
             let lease = world.machines[A].config.timing.lease;
             world.run(lease);
-            assert!(!world.open(A), "the lease is over");
-            world.until("node2 serves", ms(2000), |w| w.serves(B));
-            assert!(world.machines[A].acts[VIP.index()], "nobody removed it");
+            assert!(!world.is_gate_open(A), "the lease is over");
+            world.run_until("node2 serves", ms(2000), |w| w.serves(B));
+            assert!(world.machines[A].is_active[VIP.index()], "nobody removed it");
             world.run(ms(3000));
-            world.one_owner();
+            world.assert_one_owner();
         }
     }
 }
 
 #[test]
-fn a_stalled_holder_that_goes_on_never_speaks_again() {
+fn holder_that_resumes_after_a_stall_causes_no_second_owner() {
     for policy in [accept, ping] {
         for length in (100..2500).step_by(25) {
             let mut world = World::running(policy);
@@ -39,30 +39,30 @@ fn a_stalled_holder_that_goes_on_never_speaks_again() {
             world.run(ms(length));
             world.unstall(A);
             world.run(ms(400));
-            world.one_owner();
-            world.until("one serves", ms(8000), |w| w.serves(A) || w.serves(B));
+            world.assert_one_owner();
+            world.run_until("one serves", ms(8000), |w| w.serves(A) || w.serves(B));
             world.run(ms(6000));
-            world.one_owner();
+            world.assert_one_owner();
             assert!(world.serves(A), "failback");
         }
     }
 }
 
 #[test]
-fn alone_it_speaks_again_once_nobody_else_can_be_heard() {
+fn single_node_reopens_its_gate_a_deadtime_after_a_stall() {
     let mut world = World::running(accept);
     world.power_off(B);
     world.run(ms(3000));
     world.stall(A);
     world.run(ms(3000));
     world.unstall(A);
-    assert!(!world.open(A));
-    let shut = world.until("it serves again", ms(1000), |w| w.serves(A));
+    assert!(!world.is_gate_open(A));
+    let shut = world.run_until("it serves again", ms(1000), |w| w.serves(A));
     assert!(shut >= world.machines[A].config.timing.deadtime, "{shut:?}");
 }
 
 #[test]
-fn a_short_nap_shuts_nothing() {
+fn short_stall_does_not_close_the_gate() {
     let mut world = World::running(accept);
     for _ in 0..20 {
         world.stall(A);
@@ -81,57 +81,57 @@ fn the_gate_is_never_open_for_longer_than_a_lease() {
         let lease = world.machines[A].config.timing.lease;
         for _ in 0..500 {
             world.run(ms(3));
-            let left = world.machines[A].gate.unwrap() - world.local(A);
+            let left = world.machines[A].gate.unwrap() - world.local_time(A);
             assert!(left <= lease, "{left:?}");
         }
     }
 }
 
 #[test]
-fn who_never_held_is_closed_from_the_first_word_on() {
+fn gate_of_a_standby_is_closed_from_the_start() {
     let world = World::running(accept);
-    assert!(world.machines[B].gate.is_some() && !world.open(B));
+    assert!(world.machines[B].gate.is_some() && !world.is_gate_open(B));
 }
 
 #[test]
-fn it_closes_before_the_address_goes() {
+fn gate_closes_before_the_vip_is_stopped() {
     let mut world = World::running(accept);
     let mut engine = world.engine(A).clone();
-    let now = world.local(A);
+    let now = world.local_time(A);
     let standby = Command::Standby(NodeId(0), true);
-    engine.handle_command(now, standby).expect("taken");
+    engine.handle_command(now, standby).expect("accepted");
     let effects: Vec<Effect> = std::iter::from_fn(|| engine.poll_effect()).collect();
     let at = |wanted: &dyn Fn(&Effect) -> bool| effects.iter().position(wanted);
     let closed = at(&|effect| *effect == Effect::Gate(VIP, now));
     let stopped = at(&|effect| *effect == Effect::Stop(VIP, Reason::Move));
     assert!(closed.is_some() && closed < stopped, "{effects:?}");
-    world.quiet();
+    world.suppress_timeline();
 }
 
 #[test]
-fn a_release_that_takes_long_is_not_seen_outside() {
+fn gate_hides_a_slow_release() {
     let mut world = World::running(accept);
-    world.machines[A].manners[VIP.index()].stop = ms(900);
+    world.machines[A].behaviour[VIP.index()].stop = ms(900);
     let standby = Command::Standby(NodeId(0), true);
-    world.command(B, standby).expect("taken");
-    world.until("node1 is silent", ms(200), |w| w.owners().is_empty());
-    assert!(world.machines[A].acts[VIP.index()]);
-    world.until("node2 serves", ms(2000), |w| w.serves(B));
-    assert!(!world.machines[A].acts[VIP.index()], "and it waited");
-    world.one_owner();
+    world.command(B, standby).expect("accepted");
+    world.run_until("node1 is silent", ms(200), |w| w.owners().is_empty());
+    assert!(world.machines[A].is_active[VIP.index()]);
+    world.run_until("node2 serves", ms(2000), |w| w.serves(B));
+    assert!(!world.machines[A].is_active[VIP.index()], "and it waited");
+    world.assert_one_owner();
 }
 
 #[test]
 fn a_late_release_behind_a_closed_gate_costs_no_reset() {
     for works in [false, true] {
         let mut world = World::running(ping);
-        world.gate(A, works);
-        world.machines[A].manners[VIP.index()].stop = ms(400);
+        world.report_gates(A, works);
+        world.machines[A].behaviour[VIP.index()].stop = ms(400);
         world.machines[A].gateway = false;
         world.set_wire(|_| vec![]);
-        world.until("node2 serves", ms(2000), |w| w.serves(B));
+        world.run_until("node2 serves", ms(2000), |w| w.serves(B));
         world.run(ms(1000));
         assert_eq!(world.machines[A].reset.is_none(), works);
-        world.one_owner();
+        world.assert_one_owner();
     }
 }

@@ -7,7 +7,7 @@
 use std::fmt::Write as _;
 
 use kodo_engine::config::{Affinity, Colocation, Failback, Group, Score};
-use kodo_engine::placement::{Nodes, Placed, Scene, State, Step, Verdict, place, verdict};
+use kodo_engine::placement::{Nodes, Placed, PlacementInput, State, Step, Verdict, place, verdict};
 use kodo_engine::surface::Cause;
 use kodo_engine::types::{GroupId, NodeId, NodeSet};
 
@@ -15,10 +15,10 @@ use kodo_engine::types::{GroupId, NodeId, NodeSet};
 const CLUSTERS: u64 = 10_000;
 
 /// SplitMix64, so that every run has the same clusters.
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
-    fn word(&mut self) -> u64 {
+impl Rng {
+    fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -27,7 +27,7 @@ impl Dice {
     }
 
     fn below(&mut self, end: u64) -> u64 {
-        self.word() % end
+        self.next_u64() % end
     }
 
     fn small<T: TryFrom<u64>>(&mut self, end: u64) -> T {
@@ -40,11 +40,11 @@ impl Dice {
     }
 
     /// A random subset, with each node once in `n` times.
-    fn some(&mut self, of: NodeSet, n: u64) -> NodeSet {
+    fn subset(&mut self, of: NodeSet, n: u64) -> NodeSet {
         of.iter().filter(|_| self.once_in(n)).collect()
     }
 
-    fn one(&mut self, of: NodeSet) -> Option<NodeId> {
+    fn pick(&mut self, of: NodeSet) -> Option<NodeId> {
         let nodes: Vec<NodeId> = of.iter().collect();
         (!nodes.is_empty()).then(|| nodes[self.small::<usize>(nodes.len() as u64)])
     }
@@ -61,8 +61,8 @@ struct World {
 }
 
 impl World {
-    fn scene(&self) -> Scene<'_> {
-        Scene {
+    fn scene(&self) -> PlacementInput<'_> {
+        PlacementInput {
             groups: &self.groups,
             colocations: &self.pairs,
             capacity: &self.capacity,
@@ -75,114 +75,112 @@ impl World {
         place(&self.scene()).to_vec()
     }
 
-    fn draw(dice: &mut Dice) -> World {
-        let count = 1 + dice.small::<usize>(4);
+    fn random(rng: &mut Rng) -> World {
+        let count = 1 + rng.small::<usize>(4);
         let all = NodeSet::first(count);
-        let groups = 1 + dice.small::<usize>(5);
-        let crowded = dice.once_in(2);
-        let capacity = |dice: &mut Dice| if crowded { dice.small(6) } else { 0 };
-        let capacity = (0..count).map(|_| capacity(dice)).collect();
-        let members = all.minus(dice.some(all, 5));
+        let groups = 1 + rng.small::<usize>(5);
+        let crowded = rng.once_in(2);
+        let capacity = |rng: &mut Rng| if crowded { rng.small(6) } else { 0 };
+        let capacity = (0..count).map(|_| capacity(rng)).collect();
+        let members = all.minus(rng.subset(all, 5));
         // Nodes that clients have reached for long are reachable now; nodes that they lost are not.
-        let reachable = members.minus(dice.some(all, 4));
+        let reachable = members.minus(rng.subset(all, 4));
         let nodes = Nodes {
             members,
-            leaving: dice.some(members, 12),
-            standby: dice.some(members, 6),
+            leaving: rng.subset(members, 12),
+            standby: rng.subset(members, 6),
             quarantined: NodeSet::EMPTY,
             foreign: NodeSet::EMPTY,
             reachable,
-            lost: dice.some(members.minus(reachable), 2),
-            found: reachable.minus(dice.some(all, 4)),
-            unsteady: dice.some(all, 5),
+            lost: rng.subset(members.minus(reachable), 2),
+            found: reachable.minus(rng.subset(all, 4)),
+            unsteady: rng.subset(all, 5),
             flapping: NodeSet::EMPTY,
-            frozen: dice.once_in(6),
+            frozen: rng.once_in(6),
         };
-        let foreign = dice.some(nodes.standby, 3);
+        let foreign = rng.subset(nodes.standby, 3);
         let mut clones = 0;
-        let rule = |dice: &mut Dice| {
+        let rule = |rng: &mut Rng| {
             let mut rule = Group::new(
                 heapless::String::new(),
                 heapless::Vec::new(),
-                (0..count)
-                    .map(|_| (!dice.once_in(6)).then(|| dice.small::<Score>(5) - 1))
-                    .collect(),
+                (0..count).map(|_| (!rng.once_in(6)).then(|| rng.small::<Score>(5) - 1)).collect(),
             );
-            rule.priority = dice.small(3);
-            rule.weight = if crowded { dice.small(4) } else { 0 };
-            rule.stickiness = dice.small(4);
-            rule.failback = match dice.below(3) {
+            rule.priority = rng.small(3);
+            rule.weight = if crowded { rng.small(4) } else { 0 };
+            rule.stickiness = rng.small(4);
+            rule.failback = match rng.below(3) {
                 0 => Failback::Auto,
                 1 => Failback::Delayed(core::time::Duration::from_secs(60)),
                 _ => Failback::Manual,
             };
-            if clones < 2 && dice.once_in(5) {
+            if clones < 2 && rng.once_in(5) {
                 clones += 1;
-                rule.clones = Some(1 + dice.small::<u8>(3));
+                rule.clones = Some(1 + rng.small::<u8>(3));
             }
             rule
         };
         let mut rules = Vec::new();
         let mut draw_rule = rule;
         for _ in 0..groups {
-            rules.push(draw_rule(dice));
+            rules.push(draw_rule(rng));
         }
-        let state = |dice: &mut Dice, rule: &Group| {
-            let single = |dice: &mut Dice| match dice.one(all) {
-                Some(node) if !dice.once_in(4) => NodeSet::only(node),
+        let state = |rng: &mut Rng, rule: &Group| {
+            let single = |rng: &mut Rng| match rng.pick(all) {
+                Some(node) if !rng.once_in(4) => NodeSet::only(node),
                 _ => NodeSet::EMPTY,
             };
-            let mut holders = single(dice);
-            if rule.clones.is_some() || dice.once_in(20) {
-                holders = holders.union(single(dice));
+            let mut holders = single(rng);
+            if rule.clones.is_some() || rng.once_in(20) {
+                holders = holders.union(single(rng));
             }
-            let planned = if dice.once_in(2) { holders } else { single(dice) };
+            let planned = if rng.once_in(2) { holders } else { single(rng) };
             State {
-                known: members.minus(dice.some(all, 15)),
-                banned: dice.some(members, 6),
-                unhealthy: dice.some(members, 8),
+                known: members.minus(rng.subset(all, 15)),
+                banned: rng.subset(members, 6),
+                unhealthy: rng.subset(members, 8),
                 holders,
                 planned,
-                prefer: dice
-                    .one(all)
-                    .filter(|_| dice.once_in(3))
-                    .map(|node| (node, dice.once_in(2) && !planned.union(holders).contains(node))),
-                waiting: dice.some(all, 3),
-                damped: dice.once_in(4),
-                first: holders.is_empty() && dice.once_in(3),
-                pinned: dice.once_in(12),
+                prefer: rng
+                    .pick(all)
+                    .filter(|_| rng.once_in(3))
+                    .map(|node| (node, rng.once_in(2) && !planned.union(holders).contains(node))),
+                waiting: rng.subset(all, 3),
+                damped: rng.once_in(4),
+                first: holders.is_empty() && rng.once_in(3),
+                pinned: rng.once_in(12),
                 ..State::default()
             }
         };
-        let mut states: Vec<State> = rules.iter().map(|rule| state(dice, rule)).collect();
+        let mut states: Vec<State> = rules.iter().map(|rule| state(rng, rule)).collect();
         let mut pairs: Vec<Colocation> = Vec::new();
         let clone = |group: usize| rules[group].clones.is_some();
         // Each clone is promoted by at most one group.
         let mut promoted = Vec::new();
         for one in (0..groups).filter(|one| !clone(*one)) {
             let free = |of: &usize| clone(*of) && !promoted.contains(of);
-            let of = (0..groups).find(free).filter(|_| dice.once_in(3));
+            let of = (0..groups).find(free).filter(|_| rng.once_in(3));
             let Some(of) = of else { continue };
             promoted.push(of);
-            states[one].unfit = dice.some(all, 4);
+            states[one].unfit = rng.subset(all, 4);
             for score in &mut states[one].scores[..count] {
-                *score = dice.small::<i16>(7);
+                *score = rng.small::<i16>(7);
             }
             pairs.push(Colocation { group: id(one), with: id(of), affinity: Affinity::Must });
         }
         for one in 0..groups {
             for other in (0..groups).filter(|other| *other != one) {
-                let affinity = match dice.below(24) {
+                let affinity = match rng.below(24) {
                     0..=2 => Affinity::Must,
                     3 => Affinity::Never,
-                    4 | 5 => Affinity::Score(dice.small::<Score>(9) - 4),
+                    4 | 5 => Affinity::Score(rng.small::<Score>(9) - 4),
                     _ => continue,
                 };
                 // Excluded by `kodo-config`: a clone that must be with a group that is not a clone,
                 // and cycles.
                 let implied = |pair: &Colocation| (pair.group, pair.with) == (id(one), id(other));
-                let circle = (clone(one) && !clone(other)) || one < other;
-                if affinity == Affinity::Must && (circle || pairs.iter().any(implied)) {
+                let is_excluded = (clone(one) && !clone(other)) || one < other;
+                if affinity == Affinity::Must && (is_excluded || pairs.iter().any(implied)) {
                     continue;
                 }
                 pairs.push(Colocation { group: id(one), with: id(other), affinity });
@@ -225,7 +223,7 @@ struct Oracle<'a> {
 
 /// The value of an arrangement: criterion by criterion, and within one by importance.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Worth {
+struct ArrangementRank {
     runs: Vec<bool>,
     allowed: Vec<bool>,
     served: Vec<bool>,
@@ -234,7 +232,7 @@ struct Worth {
     score: i64,
 }
 
-const WISH: i64 = 1 << 40;
+const PREFERENCE_SCORE: i64 = 1 << 40;
 
 impl<'a> Oracle<'a> {
     fn new(world: &'a World) -> Oracle<'a> {
@@ -309,7 +307,7 @@ impl<'a> Oracle<'a> {
 
     /// Whether a group may run on a node: a member with the same file, no order against it, no
     /// failure there.
-    fn may(&self, group: usize, node: NodeId) -> bool {
+    fn may_run_on(&self, group: usize, node: NodeId) -> bool {
         let nodes = &self.world.nodes;
         let state = &self.world.states[group];
         nodes.members.contains(node)
@@ -337,14 +335,14 @@ impl<'a> Oracle<'a> {
         })
     }
 
-    fn file_and_wish(&self, group: usize, node: NodeId) -> i64 {
-        let wished = matches!(self.world.states[group].prefer, Some((to, _)) if to == node);
+    fn own_score(&self, group: usize, node: NodeId) -> i64 {
+        let is_preferred = matches!(self.world.states[group].prefer, Some((to, _)) if to == node);
         let score = self.world.groups[group].location[node.index()].unwrap_or(0);
         let fit = self.world.states[group].scores[node.index()];
-        i64::from(score) + i64::from(fit) + if wished { WISH } else { 0 }
+        i64::from(score) + i64::from(fit) + if is_preferred { PREFERENCE_SCORE } else { 0 }
     }
 
-    fn settled_company(&self, group: usize, node: NodeId) -> i64 {
+    fn settled_colocation_score(&self, group: usize, node: NodeId) -> i64 {
         let mut sum = 0;
         for pair in &self.world.pairs {
             let Affinity::Score(score) = pair.affinity else {
@@ -352,12 +350,12 @@ impl<'a> Oracle<'a> {
             };
             let one = pair.group.index();
             let other = pair.with.index();
-            let friend = match group {
+            let partner = match group {
                 _ if one == group => other,
                 _ if other == group => one,
                 _ => continue,
             };
-            if self.settled[friend].is_some_and(|nodes| nodes.contains(node)) {
+            if self.settled[partner].is_some_and(|nodes| nodes.contains(node)) {
                 sum += i64::from(score);
             }
         }
@@ -369,12 +367,12 @@ impl<'a> Oracle<'a> {
         let weight = self.world.groups[group].weight;
         let mut open: Vec<NodeId> = NodeSet::first(self.world.capacity.len())
             .iter()
-            .filter(|node| self.may(group, *node) && self.beside_settled(group, *node))
+            .filter(|node| self.may_run_on(group, *node) && self.beside_settled(group, *node))
             .filter(|node| self.room[node.index()] >= weight)
             .collect();
         open.sort_by_key(|node| {
             let reaches = self.world.nodes.reachable.contains(*node);
-            let score = self.file_and_wish(group, *node) + self.settled_company(group, *node);
+            let score = self.own_score(group, *node) + self.settled_colocation_score(group, *node);
             (!here.contains(*node), !reaches, -score)
         });
         open.into_iter().take(wanted).collect()
@@ -397,20 +395,21 @@ impl<'a> Oracle<'a> {
     /// The possible nodes of a single group by itself.
     fn places(&self, group: usize) -> Vec<NodeId> {
         let possible = |node: &NodeId| {
-            let open = self.may(group, *node) && self.beside_settled(group, *node);
+            let open = self.may_run_on(group, *node) && self.beside_settled(group, *node);
             open || self.may_keep(group, *node)
         };
         NodeSet::first(self.world.capacity.len()).iter().filter(possible).collect()
     }
 
     /// The present node of a group, if it may stay there.
-    fn well_at(&self, group: usize) -> Option<NodeId> {
-        self.home(group).filter(|home| self.may(group, *home) && self.beside_settled(group, *home))
+    fn valid_home(&self, group: usize) -> Option<NodeId> {
+        self.home(group)
+            .filter(|home| self.may_run_on(group, *home) && self.beside_settled(group, *home))
     }
 
     fn served(&self, group: usize, node: NodeId) -> bool {
         let nodes = &self.world.nodes;
-        match self.well_at(group) {
+        match self.valid_home(group) {
             Some(home) if home == node => {
                 !nodes.lost.contains(node) || self.world.states[group].damped
             }
@@ -420,18 +419,18 @@ impl<'a> Oracle<'a> {
     }
 
     /// The node of an operator's command that is open and possible.
-    fn open_order(&self, group: usize) -> Option<NodeId> {
+    fn requested_node(&self, group: usize) -> Option<NodeId> {
         let (to, pending) = self.world.states[group].prefer?;
-        let can = self.may(group, to) && self.beside_settled(group, to);
+        let can = self.may_run_on(group, to) && self.beside_settled(group, to);
         let open = pending && !self.world.nodes.frozen && can;
-        (open && self.well_at(group) != Some(to)).then_some(to)
+        (open && self.valid_home(group) != Some(to)).then_some(to)
     }
 
     /// Whether a group may fail back to a node from its present one.
-    fn goes_back(&self, group: usize, to: NodeId) -> bool {
+    fn may_fail_back(&self, group: usize, to: NodeId) -> bool {
         let nodes = &self.world.nodes;
         let state = &self.world.states[group];
-        let Some(home) = self.well_at(group) else {
+        let Some(home) = self.valid_home(group) else {
             return false;
         };
         let rule = &self.world.groups[group];
@@ -440,9 +439,9 @@ impl<'a> Oracle<'a> {
             Failback::Delayed(_) => !state.waiting.contains(to),
             Failback::Manual => false,
         };
-        let gain = self.file_and_wish(group, to) - self.file_and_wish(group, home);
+        let gain = self.own_score(group, to) - self.own_score(group, home);
         timely
-            && self.may(group, to)
+            && self.may_run_on(group, to)
             && self.beside_settled(group, to)
             && !nodes.frozen
             && nodes.found.contains(to)
@@ -461,7 +460,7 @@ impl<'a> Oracle<'a> {
     }
 
     /// The value of an arrangement. `None` if it is impossible.
-    fn worth(&self, at: &[Option<NodeId>]) -> Option<Worth> {
+    fn rank_of(&self, at: &[Option<NodeId>]) -> Option<ArrangementRank> {
         let mut room = self.room.clone();
         for (group, node) in at.iter().enumerate() {
             let Some(node) = node else { continue };
@@ -480,7 +479,7 @@ impl<'a> Oracle<'a> {
             match pair.affinity {
                 Affinity::Must if at[one].is_some() && !same => return None,
                 Affinity::Never if same => return None,
-                Affinity::Score(worth) if same => score += i64::from(worth),
+                Affinity::Score(bonus) if same => score += i64::from(bonus),
                 _ => {}
             }
         }
@@ -488,16 +487,16 @@ impl<'a> Oracle<'a> {
         let each = |f: &dyn Fn(usize, NodeId) -> bool| -> Vec<bool> {
             singles().map(|group| at[group].is_some_and(|node| f(group, node))).collect()
         };
-        let allowed = |group: usize, node: NodeId| self.may(group, node);
+        let allowed = |group: usize, node: NodeId| self.may_run_on(group, node);
         let stays = |group: usize, node: NodeId| {
             self.home(group) == Some(node) && (allowed(group, node) || self.may_keep(group, node))
         };
-        let asked = |group: usize, node: NodeId| self.open_order(group) == Some(node);
-        let content = |group: usize, node: NodeId| {
-            let own = asked(group, node) || self.goes_back(group, node);
+        let asked = |group: usize, node: NodeId| self.requested_node(group) == Some(node);
+        let counts_as_staying = |group: usize, node: NodeId| {
+            let own = asked(group, node) || self.may_fail_back(group, node);
             let others = || (0..at.len()).filter(|other| *other != group && free(*other));
             let leads = |other: &usize| self.must_be_with(group, *other);
-            let along = |lead: usize| asked(lead, node) || self.goes_back(lead, node);
+            let along = |lead: usize| asked(lead, node) || self.may_fail_back(lead, node);
             let follows = |other: &usize| self.must_be_with(*other, group);
             stays(group, node)
                 || own
@@ -509,20 +508,20 @@ impl<'a> Oracle<'a> {
             if !allowed(group, node) {
                 continue;
             }
-            score += self.file_and_wish(group, node) + self.settled_company(group, node);
-            if self.well_at(group) == Some(node) {
+            score += self.own_score(group, node) + self.settled_colocation_score(group, node);
+            if self.valid_home(group) == Some(node) {
                 score += i64::from(self.world.groups[group].stickiness);
             }
         }
-        Some(Worth {
+        Some(ArrangementRank {
             runs: each(&|_, _| true),
             allowed: each(&allowed),
             served: each(&|group, node| allowed(group, node) && self.served(group, node)),
-            stay: each(&content).into_iter().filter(|yes| *yes).count(),
+            stay: each(&counts_as_staying).into_iter().filter(|yes| *yes).count(),
             // With an open order, staying does not fulfil it.
-            stays: each(&|group, node| match self.open_order(group) {
+            stays: each(&|group, node| match self.requested_node(group) {
                 Some(_) if allowed(group, node) => asked(group, node),
-                _ => content(group, node),
+                _ => counts_as_staying(group, node),
             }),
             score,
         })
@@ -530,8 +529,8 @@ impl<'a> Oracle<'a> {
 
     /// Decides between equal arrangements: the most important group gets the best place for itself,
     /// then the next one. If that is equal too, the node that comes first in the file wins.
-    fn taste(&self, group: usize) -> Vec<Option<NodeId>> {
-        let plenty = Oracle {
+    fn places_by_preference(&self, group: usize) -> Vec<Option<NodeId>> {
+        let unconstrained = Oracle {
             world: self.world,
             order: self.order.clone(),
             settled: self.settled.clone(),
@@ -541,7 +540,7 @@ impl<'a> Oracle<'a> {
         let alone = |node: NodeId| {
             let mut at = vec![None; self.world.groups.len()];
             at[group] = Some(node);
-            plenty.worth(&at)
+            unconstrained.rank_of(&at)
         };
         let mut places = self.places(group);
         places.sort_by_key(|node| std::cmp::Reverse(alone(*node)));
@@ -549,22 +548,22 @@ impl<'a> Oracle<'a> {
     }
 
     /// The best arrangement, found by trying all.
-    fn best(&self) -> (Worth, Vec<Option<NodeId>>) {
+    fn best(&self) -> (ArrangementRank, Vec<Option<NodeId>>) {
         let free = |group: &usize| self.settled[*group].is_none();
         let singles: Vec<usize> = self.order.iter().copied().filter(free).collect();
         let places: Vec<Vec<Option<NodeId>>> =
-            singles.iter().map(|group| self.taste(*group)).collect();
-        let mut best: Option<(Worth, Vec<Option<NodeId>>)> = None;
+            singles.iter().map(|group| self.places_by_preference(*group)).collect();
+        let mut best: Option<(ArrangementRank, Vec<Option<NodeId>>)> = None;
         let mut odometer = vec![0; singles.len()];
         loop {
             let mut at = vec![None; self.world.groups.len()];
             for (row, group) in singles.iter().enumerate() {
                 at[*group] = places[row][odometer[row]];
             }
-            if let Some(worth) = self.worth(&at)
-                && best.as_ref().is_none_or(|(known, _)| worth > *known)
+            if let Some(rank) = self.rank_of(&at)
+                && best.as_ref().is_none_or(|(known, _)| rank > *known)
             {
-                best = Some((worth, at));
+                best = Some((rank, at));
             }
             let Some(row) =
                 (0..singles.len()).rev().find(|row| odometer[*row] + 1 < places[*row].len())
@@ -579,7 +578,7 @@ impl<'a> Oracle<'a> {
 }
 
 /// Formats a cluster for people.
-fn draw(world: &World) -> String {
+fn describe(world: &World) -> String {
     let set = |set: NodeSet| -> String {
         let names = set.iter().map(|node| char::from(b'a' + node.0));
         let names: String = names.collect();
@@ -634,7 +633,7 @@ fn draw(world: &World) -> String {
 }
 
 fn worlds() -> impl Iterator<Item = (u64, World)> {
-    (0..CLUSTERS).map(|seed| (seed, World::draw(&mut Dice(seed))))
+    (0..CLUSTERS).map(|seed| (seed, World::random(&mut Rng(seed))))
 }
 
 #[test]
@@ -646,7 +645,12 @@ fn the_best_of_all_arrangements_is_taken() {
         for (group, nodes) in oracle.settled.iter().enumerate() {
             if let Some(nodes) = nodes {
                 let what = "clones and pinned groups";
-                assert_eq!(placed[group].nodes, *nodes, "{what}, seed {seed}\n{}", draw(&world));
+                assert_eq!(
+                    placed[group].nodes,
+                    *nodes,
+                    "{what}, seed {seed}\n{}",
+                    describe(&world)
+                );
             }
         }
         let at: Vec<Option<NodeId>> = (0..placed.len())
@@ -655,31 +659,31 @@ fn the_best_of_all_arrangements_is_taken() {
                 None => placed[group].node(),
             })
             .collect();
-        let got = oracle.worth(&at);
+        let got = oracle.rank_of(&at);
         let (best, expect) = oracle.best();
         contended += u64::from(best.runs.contains(&false));
         assert!(
             got.as_ref() == Some(&best) && at == expect,
             "seed {seed}\n{}took {at:?}\n{got:#?}\nbest {expect:?}\n{best:#?}",
-            draw(&world)
+            describe(&world)
         );
     }
     assert!(contended > CLUSTERS / 20, "only {contended} with a group down");
 }
 
 #[test]
-fn the_same_scene_gives_the_same_places() {
+fn placement_is_deterministic() {
     for (seed, world) in worlds().take(1_000) {
         assert_eq!(world.place(), world.place(), "seed {seed}");
     }
 }
 
 #[test]
-fn what_the_file_forbids_never_happens() {
+fn placement_never_violates_a_constraint() {
     for (seed, world) in worlds() {
         let placed = world.place();
         let pinned = |group: usize| world.states[group].pinned;
-        let told = |group: usize, node: NodeId| {
+        let is_allowed = |group: usize, node: NodeId| {
             let nodes = &world.nodes;
             let state = &world.states[group];
             nodes.members.contains(node)
@@ -690,7 +694,7 @@ fn what_the_file_forbids_never_happens() {
                 && !state.unhealthy.contains(node)
                 && !state.unfit.contains(node)
         };
-        let context = || format!("seed {seed}\n{}{placed:?}", draw(&world));
+        let context = || format!("seed {seed}\n{}{placed:?}", describe(&world));
         for (group, place) in placed.iter().enumerate().filter(|(n, _)| !pinned(*n)) {
             let rule = &world.groups[group];
             let wanted = usize::from(rule.clones.unwrap_or(1));
@@ -700,7 +704,7 @@ fn what_the_file_forbids_never_happens() {
                 let kept = place.step == Step::Keep
                     && world.states[group].holders.contains(node)
                     && !world.nodes.leaving.contains(node);
-                assert!(told(group, node) != kept, "{}", context());
+                assert!(is_allowed(group, node) != kept, "{}", context());
             }
             assert_eq!(place.nodes.is_empty(), place.step == Step::Nowhere, "{}", context());
         }
@@ -735,12 +739,12 @@ fn what_the_file_forbids_never_happens() {
 
 /// Carries placement out until nothing changes. One round is enough, unless several orders are open
 /// that cannot all be fulfilled. Those follow one after the other, each once.
-fn settled(world: &World) -> (World, Vec<Placed>) {
+fn place_until_stable(world: &World) -> (World, Vec<Placed>) {
     let open = |state: &&State| state.prefer.is_some_and(|(_, pending)| pending);
-    let wishes = world.states.iter().filter(open).count();
+    let open_commands = world.states.iter().filter(open).count();
     let mut world = world.clone();
     let mut placed = world.place();
-    for _ in 0..wishes.max(1) {
+    for _ in 0..open_commands.max(1) {
         world = world.carried_out(&placed);
         placed = world.place();
         if placed.iter().all(|one| !matches!(one.step, Step::Go(_))) {
@@ -751,33 +755,33 @@ fn settled(world: &World) -> (World, Vec<Placed>) {
 }
 
 #[test]
-fn what_was_carried_out_stays() {
+fn placement_is_stable_once_carried_out() {
     for (seed, world) in worlds() {
-        let (after, again) = settled(&world);
+        let (after, again) = place_until_stable(&world);
         let runs = after.states.iter().map(|state| state.planned);
         let stays = again.iter().map(|placed| placed.nodes).eq(runs);
         let go = again.iter().any(|placed| matches!(placed.step, Step::Go(_)));
-        assert!(stays && !go, "seed {seed}\n{}{again:?}", draw(&after));
+        assert!(stays && !go, "seed {seed}\n{}{again:?}", describe(&after));
     }
 }
 
 #[test]
 fn the_loss_of_a_node_that_runs_nothing_moves_nothing() {
     for (seed, world) in worlds() {
-        let (world, placed) = settled(&world);
+        let (world, placed) = place_until_stable(&world);
         let used = placed.iter().fold(NodeSet::EMPTY, |used, placed| used.union(placed.nodes));
         for idle in world.nodes.members.minus(used).iter() {
             let mut less = world.clone();
             less.nodes.members = world.nodes.members.without(idle);
             let left: Vec<NodeSet> = less.place().iter().map(|placed| placed.nodes).collect();
             let before: Vec<NodeSet> = placed.iter().map(|placed| placed.nodes).collect();
-            assert_eq!(left, before, "seed {seed}, {idle:?}\n{}", draw(&world));
+            assert_eq!(left, before, "seed {seed}, {idle:?}\n{}", describe(&world));
         }
     }
 }
 
 #[test]
-fn a_cause_is_a_true_one() {
+fn reported_cause_of_each_move_is_correct() {
     for (seed, world) in worlds() {
         let placed = world.place();
         for (group, place) in placed.iter().enumerate() {
@@ -792,32 +796,32 @@ fn a_cause_is_a_true_one() {
             let left = |from: NodeId| nodes.standby.union(nodes.leaving).contains(from);
             let yes = match cause {
                 Cause::Start => from.is_none() && world.states[group].first,
-                Cause::Failover => from.is_none_or(|from| !oracle.may(group, from)),
-                Cause::Failback => oracle.goes_back(group, to),
-                Cause::Move => oracle.open_order(group) == Some(to) || from.is_some_and(left),
+                Cause::Failover => from.is_none_or(|from| !oracle.may_run_on(group, from)),
+                Cause::Failback => oracle.may_fail_back(group, to),
+                Cause::Move => oracle.requested_node(group) == Some(to) || from.is_some_and(left),
                 Cause::Health => {
                     from.is_some_and(|from| nodes.lost.contains(from) && nodes.found.contains(to))
                 }
-                Cause::Displaced => from.is_some_and(|from| oracle.may(group, from)),
+                Cause::Displaced => from.is_some_and(|from| oracle.may_run_on(group, from)),
             };
-            assert!(yes, "seed {seed}, group {group}: {cause:?}\n{}", draw(&world));
+            assert!(yes, "seed {seed}, group {group}: {cause:?}\n{}", describe(&world));
         }
     }
 }
 
 #[test]
-fn no_verdict_speaks_against_a_place_that_was_taken() {
+fn chosen_node_always_has_an_open_verdict() {
     for (seed, world) in worlds() {
         let placed = world.place();
         for (group, place) in placed.iter().enumerate() {
             let gone = matches!(place.step, Step::Keep) || world.states[group].pinned;
             for node in place.nodes.iter().filter(|_| !gone) {
-                let word = verdict(&world.scene(), &placed, group, node);
+                let found = verdict(&world.scene(), &placed, group, node);
                 let crowded = (0..placed.len())
                     .any(|n| world.states[n].pinned && placed[n].nodes.contains(node));
-                let fine = matches!(word, Verdict::Open { .. })
-                    || (crowded && matches!(word, Verdict::Full { .. }));
-                assert!(fine, "seed {seed}: {word:?}\n{}{placed:?}", draw(&world));
+                let fine = matches!(found, Verdict::Open { .. })
+                    || (crowded && matches!(found, Verdict::Full { .. }));
+                assert!(fine, "seed {seed}: {found:?}\n{}{placed:?}", describe(&world));
             }
         }
     }

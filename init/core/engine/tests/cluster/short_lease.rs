@@ -19,11 +19,11 @@ fn a_serial_line_carries_answers_only_beside_a_single_other_path() {
     let mut sent_in_a_second = |cut: &[PathId]| {
         cut.iter().for_each(|path| world.cut(*path));
         world.run(ms(1000));
-        let before = world.tape.len();
+        let before = world.recorded.len();
         world.run(ms(1000));
         assert!(world.serves(A));
         let by = |path: PathId| {
-            let sent = world.tape[before..].iter();
+            let sent = world.recorded[before..].iter();
             sent.filter(|frame| frame.from == B && frame.path == path).count()
         };
         ALL.map(by)
@@ -46,17 +46,17 @@ fn a_lan_that_fails_one_way_ends_no_short_lease() {
         world.power_on(A);
         world.run(ms(phase));
         world.power_on(B);
-        world.until("one serves", ms(5000), |w| w.serves(A) || w.serves(B));
+        world.run_until("one serves", ms(5000), |w| w.serves(A) || w.serves(B));
         world.cut(CROSSOVER);
         world.run(ms(1000));
         let holder = world.owners()[0];
-        world.set_wire(move |passage| match passage.path {
-            LAN if passage.from != holder => vec![],
+        world.set_wire(move |frame| match frame.path {
+            LAN if frame.from != holder => vec![],
             SERIAL => vec![ms(20)],
             _ => vec![ms(1)],
         });
         world.run(ms(2000));
-        let ended = world.said(holder, "the lease expired");
+        let ended = world.log_lines(holder, "the lease expired");
         assert!(ended.is_empty(), "{phase} ms apart");
     }
 }

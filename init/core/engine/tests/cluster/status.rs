@@ -38,7 +38,7 @@ fn world() -> World {
     let mut world = World::new(edit);
     world.power_on(A);
     world.power_on(B);
-    world.until("all is up", ms(6000), |w| {
+    world.run_until("all is up", ms(6000), |w| {
         w.serves(A) && engine(w, A).runs_on(DB) == NodeSet::only(NODE2)
     });
     world.run(ms(500));
@@ -63,30 +63,30 @@ fn every_node_knows_where_groups_run() {
 }
 
 #[test]
-fn a_node_on_standby_carries_until_its_last_stop_is_done() {
+fn standby_node_counts_as_busy_until_its_last_stop() {
     let mut world = world();
-    world.command(A, Command::Standby(NODE2, true)).expect("taken");
-    world.until("node2 carries nothing", ms(3000), |w| {
+    world.command(A, Command::Standby(NODE2, true)).expect("accepted");
+    world.run_until("node2 carries nothing", ms(3000), |w| {
         let quiet = !engine(w, A).carries(NODE2);
-        assert!(!quiet || !w.machines[B].acts[BASE.index()], "db is down");
+        assert!(!quiet || !w.machines[B].is_active[BASE.index()], "db is down");
         quiet
     });
     assert_eq!(engine(&world, A).runs_on(DNS), NodeSet::only(NODE1));
 }
 
 #[test]
-fn the_node_that_waits_says_for_what() {
+fn status_names_the_awaited_group() {
     let mut world = world();
     assert_eq!(engine(&world, A).waits_for(WWW), None);
     world.power_off(B);
-    world.until("www waits for db", ms(3000), |w| engine(w, A).waits_for(WWW) == Some(DB));
-    world.until("www is back", ms(3000), |w| w.serves(A));
+    world.run_until("www waits for db", ms(3000), |w| engine(w, A).waits_for(WWW) == Some(DB));
+    world.run_until("www is back", ms(3000), |w| w.serves(A));
     world.run(ms(500));
     assert_eq!(engine(&world, A).waits_for(WWW), None);
 }
 
 #[test]
-fn what_is_left_alone_is_known_everywhere() {
+fn every_node_reports_maintenance_and_unmanaged_groups() {
     let mut world = world();
     let known = |world: &World| {
         [A, B].map(|n| {
@@ -95,16 +95,16 @@ fn what_is_left_alone_is_known_everywhere() {
         })
     };
     assert_eq!(known(&world), [(false, true, true); 2]);
-    world.command(A, Command::Maintenance(true)).expect("taken");
-    world.command(B, Command::Manage(DB, false)).expect("taken");
+    world.command(A, Command::Maintenance(true)).expect("accepted");
+    world.command(B, Command::Manage(DB, false)).expect("accepted");
     world.run(ms(500));
     assert_eq!(known(&world), [(true, false, true); 2]);
     // A group that fails meanwhile waits for nothing, because it is not wanted.
     world.report(B, BASE, Report::Failed);
     world.run(ms(500));
     assert_eq!(engine(&world, A).waits_for(WWW), None);
-    world.command(B, Command::Maintenance(false)).expect("taken");
-    world.command(A, Command::Manage(DB, true)).expect("taken");
+    world.command(B, Command::Maintenance(false)).expect("accepted");
+    world.command(A, Command::Manage(DB, true)).expect("accepted");
     world.run(ms(500));
     assert_eq!(known(&world), [(false, true, true); 2]);
     assert!(!engine(&world, A).in_quarantine(NODE2));

@@ -3,7 +3,7 @@
 use crate::world::{A, ALL, B, World, ms};
 
 #[test]
-fn bursts_of_time_double_no_heartbeat() {
+fn short_stalls_cause_no_duplicate_heartbeat_or_failover() {
     for gap in [20, 60, 110, 160, 230, 310, 400] {
         let mut world = World::running(|_| {});
         let since = world.now;
@@ -15,13 +15,14 @@ fn bursts_of_time_double_no_heartbeat() {
             world.unstall(n);
             world.run(ms(70));
         }
-        let mut held_by = world.held_by.iter().filter(|(at, _)| *at >= since);
-        let moved = held_by.any(|(_, owner)| *owner == Some(B));
+        let mut owner_history = world.owner_history.iter().filter(|(at, _)| *at >= since);
+        let moved = owner_history.any(|(_, owner)| *owner == Some(B));
         assert!(!moved, "a failover below deadtime, bursts of {gap} ms");
         for n in [A, B] {
             for path in ALL {
-                let sent = world.tape.iter().filter(|r| r.from == n && r.path == path);
-                let sent: Vec<_> = sent.map(|r| &r.bytes).collect();
+                let sent =
+                    world.recorded.iter().filter(|frame| frame.from == n && frame.path == path);
+                let sent: Vec<_> = sent.map(|frame| &frame.bytes).collect();
                 let twice = sent.windows(2).filter(|pair| pair[0] == pair[1]).count();
                 assert_eq!(twice, 0, "sent twice by node {n}, bursts of {gap} ms");
             }
@@ -32,7 +33,7 @@ fn bursts_of_time_double_no_heartbeat() {
 }
 
 #[test]
-fn a_doubled_or_overtaken_heartbeat_is_no_replay() {
+fn duplicated_heartbeat_is_not_counted_as_a_replay() {
     let mut world = World::running(|_| {});
     let before = world.engine(A).counters();
     world.set_wire(|_| vec![ms(1), ms(4)]);

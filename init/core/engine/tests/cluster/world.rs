@@ -35,6 +35,9 @@ pub(crate) const RESOURCES: usize = 4;
 pub(crate) const A: usize = 0;
 pub(crate) const B: usize = 1;
 pub(crate) const C: usize = 2;
+/// The last field of `Command::Move`: whether the node stays preferred after the move.
+pub(crate) const LASTING: bool = false;
+pub(crate) const ONCE: bool = true;
 
 pub(crate) fn ms(n: u64) -> Duration {
     Duration::from_millis(n)
@@ -53,7 +56,7 @@ pub(crate) fn pair(me: u8) -> Config {
 
 /// How one resource behaves on one machine.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Manners {
+pub(crate) struct Behaviour {
     pub(crate) start: Duration,
     pub(crate) stop: Duration,
     /// The result of a start.
@@ -73,20 +76,20 @@ pub(crate) struct Machine {
     stopped: Duration,
     /// How fast its clock runs, in parts per thousand.
     pub(crate) drift: i64,
-    /// Since when its clock stalls (paused), or its loop does (stalled).
+    /// Since when its clock has stopped (paused), or only its loop (stalled).
     paused: Option<Duration>,
     stalled: bool,
     inbox: VecDeque<(PathId, Vec<u8>)>,
-    pub(crate) manners: [Manners; RESOURCES],
+    pub(crate) behaviour: [Behaviour; RESOURCES],
     /// It acts as the owner of this resource. A VIP is visible outside only while its gate is open.
-    pub(crate) acts: [bool; RESOURCES],
+    pub(crate) is_active: [bool; RESOURCES],
     /// Until when the VIP's gate is open, on its own clock. `None` before the first deadline.
     pub(crate) gate: Option<Duration>,
     pub(crate) starts: [Vec<Reason>; RESOURCES],
     pub(crate) stops: [Vec<Reason>; RESOURCES],
     pub(crate) announced: u32,
-    pub(crate) probed: u32,
-    pub(crate) fed: u32,
+    pub(crate) prepared: u32,
+    pub(crate) watchdog_feeds: u32,
     pub(crate) reset: Option<Fatal>,
     /// It reaches the gateway, which answers its pings.
     pub(crate) gateway: bool,
@@ -110,14 +113,14 @@ pub(crate) struct Disk {
 }
 
 /// A message on its way.
-struct Flight {
+struct PendingDelivery {
     at: Duration,
     seq: u64,
     to: usize,
-    what: Cargo,
+    what: Payload,
 }
 
-enum Cargo {
+enum Payload {
     Frame(PathId, Vec<u8>),
     Report(ResourceId, Report, BootId),
     Ping(Duration, BootId),
@@ -131,18 +134,18 @@ enum Cargo {
 
 /// A frame as recorded on a wire.
 #[derive(Clone)]
-pub(crate) struct Recording {
+pub(crate) struct RecordedFrame {
     pub(crate) at: Duration,
     pub(crate) from: usize,
     pub(crate) path: PathId,
     pub(crate) bytes: Vec<u8>,
 }
 
-/// The treatment of one frame by a wire: the delay of each replica that arrives.
-type Wire = Box<dyn FnMut(&Passage) -> Vec<Duration>>;
+/// The treatment of one frame by a wire: the delay of each copy that arrives.
+type Wire = Box<dyn FnMut(&FrameInTransit) -> Vec<Duration>>;
 
 /// A frame that a wire is about to carry.
-pub(crate) struct Passage {
+pub(crate) struct FrameInTransit {
     pub(crate) now: Duration,
     pub(crate) from: usize,
     pub(crate) to: usize,
@@ -152,22 +155,22 @@ pub(crate) struct Passage {
 pub(crate) struct World {
     pub(crate) now: Duration,
     pub(crate) machines: Vec<Machine>,
-    flights: Vec<Flight>,
+    pending: Vec<PendingDelivery>,
     counter: u64,
     wire: Wire,
     /// Cut paths, which carry nothing. Carrier is reported separately.
     cut: [bool; 3],
     /// Beyond the gateway, on world time.
     pub(crate) witness: Option<Granter>,
-    pub(crate) tape: Vec<Recording>,
+    pub(crate) recorded: Vec<RecordedFrame>,
     pub(crate) log: Vec<(Duration, usize, Event, String)>,
     /// Total time in which two machines acted as owner of the VIP.
-    pub(crate) doubled: Duration,
-    pub(crate) held_by: Vec<(Duration, Option<usize>)>,
+    pub(crate) two_owners_time: Duration,
+    pub(crate) owner_history: Vec<(Duration, Option<usize>)>,
     boots: u64,
     quiet: bool,
     /// Counts allocations of this thread. Engine calls must not change it.
-    pub(crate) gauge: fn() -> u64,
+    pub(crate) allocation_count: fn() -> u64,
 }
 
 impl World {
@@ -176,18 +179,18 @@ impl World {
         let mut world = World {
             now: ms(1_000_000),
             machines: Vec::new(),
-            flights: Vec::new(),
+            pending: Vec::new(),
             counter: 0,
             wire: Box::new(|_| vec![ms(1)]),
             cut: [false; 3],
             witness: None,
-            tape: Vec::new(),
+            recorded: Vec::new(),
             log: Vec::new(),
-            doubled: Duration::ZERO,
-            held_by: Vec::new(),
+            two_owners_time: Duration::ZERO,
+            owner_history: Vec::new(),
             boots: 0,
             quiet: false,
-            gauge: || 0,
+            allocation_count: || 0,
         };
         for me in 0..2 {
             let mut config = pair(me);
@@ -202,8 +205,8 @@ impl World {
         let mut world = World::new(edit);
         world.power_on(A);
         world.power_on(B);
-        world.until("node1 serves and both are members", ms(5000), |w| {
-            w.serves(A) && w.members() == [true, true]
+        world.run_until("node1 serves and both are members", ms(5000), |w| {
+            w.serves(A) && w.in_common_view() == [true, true]
         });
         world.run(ms(1000));
         world
@@ -211,7 +214,7 @@ impl World {
 
     /// Adds a machine, powered off.
     pub(crate) fn add(&mut self, config: Config) -> usize {
-        let manners = |start, stop| Manners {
+        let behaviour = |start, stop| Behaviour {
             start: ms(start),
             stop: ms(stop),
             outcome: Report::Started,
@@ -227,14 +230,14 @@ impl World {
             paused: None,
             stalled: false,
             inbox: VecDeque::new(),
-            manners: [manners(40, 60), manners(15, 3), manners(70, 50), manners(30, 20)],
-            acts: [false; RESOURCES],
+            behaviour: [behaviour(40, 60), behaviour(15, 3), behaviour(70, 50), behaviour(30, 20)],
+            is_active: [false; RESOURCES],
             gate: None,
             starts: Default::default(),
             stops: Default::default(),
             announced: 0,
-            probed: 0,
-            fed: 0,
+            prepared: 0,
+            watchdog_feeds: 0,
             reset: None,
             gateway: true,
             next_ping: Duration::ZERO,
@@ -244,7 +247,10 @@ impl World {
     }
 
     /// Replaces the treatment of frames on paths that are not cut.
-    pub(crate) fn set_wire(&mut self, wire: impl FnMut(&Passage) -> Vec<Duration> + 'static) {
+    pub(crate) fn set_wire(
+        &mut self,
+        wire: impl FnMut(&FrameInTransit) -> Vec<Duration> + 'static,
+    ) {
         self.wire = Box::new(wire);
     }
 
@@ -267,16 +273,16 @@ impl World {
         machine.stalled = false;
         machine.reset = None;
         machine.inbox.clear();
-        machine.acts = [false; RESOURCES];
+        machine.is_active = [false; RESOURCES];
         machine.gate = None;
         machine.next_ping = self.now;
-        let before = (self.gauge)();
+        let before = (self.allocation_count)();
         let engine = Engine::new(config, boot, self.boots, uptime);
-        assert_eq!((self.gauge)(), before, "a boot allocated");
+        assert_eq!((self.allocation_count)(), before, "a boot allocated");
         machine.engine = Some(Box::new(engine));
         if machine.config.keeps_state && !machine.disk.hangs {
             let late = machine.disk.late;
-            self.fly(n, ms(20) + late, Cargo::Found(boot));
+            self.deliver_later(n, ms(20) + late, Payload::Found(boot));
         }
         self.update_carriers();
     }
@@ -285,11 +291,11 @@ impl World {
     pub(crate) fn power_off(&mut self, n: usize) {
         let machine = &mut self.machines[n];
         machine.engine = None;
-        machine.acts = [false; RESOURCES];
+        machine.is_active = [false; RESOURCES];
         machine.inbox.clear();
         machine.disk.stuck.clear();
-        self.flights.retain(|flight| flight.to != n);
-        self.judge();
+        self.pending.retain(|delivery| delivery.to != n);
+        self.record_owner();
         self.update_carriers();
     }
 
@@ -304,13 +310,13 @@ impl World {
         self.cut[path.index()] = true;
     }
 
-    pub(crate) fn join(&mut self, path: PathId) {
+    pub(crate) fn reconnect(&mut self, path: PathId) {
         self.cut[path.index()] = false;
         self.update_carriers();
     }
 
     /// Reports a change of carrier to a machine, independent of cables.
-    pub(crate) fn carrier(&mut self, n: usize, path: PathId, up: bool) {
+    pub(crate) fn set_carrier(&mut self, n: usize, path: PathId, up: bool) {
         self.input(n, |engine, now| engine.handle_carrier(now, path, up));
     }
 
@@ -327,7 +333,7 @@ impl World {
                     SERIAL => true,
                     _ => !self.cut[path.index()],
                 };
-                self.carrier(n, path, up);
+                self.set_carrier(n, path, up);
             }
         }
     }
@@ -341,7 +347,7 @@ impl World {
         if let Some(since) = self.machines[n].paused.take() {
             self.machines[n].stopped += self.now - since;
         }
-        self.wake(n);
+        self.deliver_inbox(n);
     }
 
     /// Stops a machine's loop. Its clock runs on.
@@ -354,17 +360,17 @@ impl World {
     pub(crate) fn unstall(&mut self, n: usize) {
         self.machines[n].stalled = false;
         self.input(n, Engine::handle_timer);
-        self.wake(n);
+        self.deliver_inbox(n);
     }
 
-    fn wake(&mut self, n: usize) {
+    fn deliver_inbox(&mut self, n: usize) {
         while let Some((path, bytes)) = self.machines[n].inbox.pop_front() {
             let _ = self.deliver(n, path, &bytes);
         }
     }
 
     /// A machine's own time.
-    pub(crate) fn local(&self, n: usize) -> Duration {
+    pub(crate) fn local_time(&self, n: usize) -> Duration {
         let machine = &self.machines[n];
         let since = machine.paused.unwrap_or(self.now) - machine.booted - machine.stopped;
         let nanos = i128::try_from(since.as_nanos()).expect("short");
@@ -373,7 +379,7 @@ impl World {
     }
 
     /// World time at which a machine's clock shows `local`, rounded up.
-    fn world(&self, n: usize, local: Duration) -> Duration {
+    fn world_time(&self, n: usize, local: Duration) -> Duration {
         let machine = &self.machines[n];
         let nanos = i128::try_from(local.saturating_sub(machine.uptime).as_nanos()).expect("short");
         let real = nanos * 1000 / (1000 + i128::from(machine.drift));
@@ -386,14 +392,15 @@ impl World {
         self.machines[n].engine.as_deref().expect("powered")
     }
 
+    /// Gives a command to a machine. Returns the number of nodes that will receive it.
     pub(crate) fn command(&mut self, n: usize, command: Command) -> Result<u8, Refusal> {
         let mut result = Err(Refusal::NotNow);
-        self.ask(n, command, |said| result = said.map(|ack| ack.nodes));
+        self.command_with_ack(n, command, |said| result = said.map(|ack| ack.nodes));
         result
     }
 
-    /// Gives a command to a machine, and returns the complete answer.
-    pub(crate) fn ask(
+    /// Gives a command to a machine, and passes the complete answer to `take`.
+    pub(crate) fn command_with_ack(
         &mut self,
         n: usize,
         command: Command,
@@ -415,29 +422,29 @@ impl World {
         self.input(n, |engine, now| engine.handle_report(now, resource, report));
     }
 
-    /// Reports to a machine that its watchdog is open.
-    pub(crate) fn new_files(&mut self, n: usize) {
+    pub(crate) fn report_new_files(&mut self, n: usize) {
         self.input(n, Engine::handle_new_files);
     }
 
-    pub(crate) fn watchdog(&mut self, n: usize, granted: Duration) {
+    /// Reports to a machine that its watchdog is open.
+    pub(crate) fn open_watchdog(&mut self, n: usize, granted: Duration) {
         self.input(n, |engine, now| engine.handle_watchdog(now, granted));
     }
 
     /// Reports to a machine whether its kernel has gates.
-    pub(crate) fn gate(&mut self, n: usize, works: bool) {
+    pub(crate) fn report_gates(&mut self, n: usize, works: bool) {
         self.input(n, |engine, now| engine.handle_gate(now, works));
     }
 
-    pub(crate) fn flood(&mut self, n: usize) {
+    pub(crate) fn report_flood(&mut self, n: usize) {
         self.input(n, Engine::handle_flood);
     }
 
-    pub(crate) fn health(&mut self, n: usize, health: Health) {
+    pub(crate) fn report_health(&mut self, n: usize, health: Health) {
         self.input(n, |engine, now| engine.handle_health(now, health));
     }
 
-    pub(crate) fn promotion(&mut self, n: usize, service: ResourceId, score: i16) {
+    pub(crate) fn report_promotion_score(&mut self, n: usize, service: ResourceId, score: i16) {
         self.input(n, |engine, now| {
             engine.handle_promotion(now, service, score);
         });
@@ -461,28 +468,30 @@ impl World {
         result
     }
 
+    /// Gives one input to a machine's engine, performs its effects, and asserts that nothing
+    /// allocates.
     fn input(&mut self, n: usize, give: impl FnOnce(&mut Engine, Duration)) {
-        let local = self.local(n);
+        let local = self.local_time(n);
         let Some(mut engine) = self.machines[n].engine.take() else {
             return;
         };
-        let gauge = self.gauge;
-        let before = gauge();
+        let allocation_count = self.allocation_count;
+        let before = allocation_count();
         give(&mut engine, local);
-        assert_eq!(gauge(), before, "an input allocated");
+        assert_eq!(allocation_count(), before, "an input allocated");
         assert!(engine.poll_deadline() >= local, "a deadline lies ahead");
         let boot = engine.boot();
         loop {
-            let before = gauge();
+            let before = allocation_count();
             let effect = engine.poll_effect();
-            assert_eq!(gauge(), before, "an effect allocated");
+            assert_eq!(allocation_count(), before, "an effect allocated");
             let Some(effect) = effect else { break };
             self.perform(n, &engine, boot, effect);
         }
         if self.machines[n].reset.is_none() {
             self.machines[n].engine = Some(engine);
         }
-        self.judge();
+        self.record_owner();
     }
 
     fn perform(&mut self, n: usize, engine: &Engine, boot: BootId, effect: Effect) {
@@ -490,32 +499,43 @@ impl World {
             Effect::Send(path, frame) => self.send(n, path, &frame),
             Effect::Ask(frame) => {
                 if self.witness.is_some() && self.reaches_gateway(n) {
-                    self.fly(n, ms(1), Cargo::Question(frame.to_vec(), boot));
+                    self.deliver_later(n, ms(1), Payload::Question(frame.to_vec(), boot));
                 }
             }
             Effect::Start(resource, reason) => {
                 self.machines[n].starts[resource.index()].push(reason);
-                let manners = self.machines[n].manners[resource.index()];
-                self.fly(n, manners.start, Cargo::Report(resource, manners.outcome, boot));
+                let behaviour = self.machines[n].behaviour[resource.index()];
+                self.deliver_later(
+                    n,
+                    behaviour.start,
+                    Payload::Report(resource, behaviour.outcome, boot),
+                );
             }
             Effect::Stop(resource, reason) => {
                 self.machines[n].stops[resource.index()].push(reason);
                 // The stop cancels a start under way.
-                self.flights.retain(|flight| {
-                    !matches!(flight.what, Cargo::Report(other, ..) if flight.to == n && other == resource)
+                self.pending.retain(|delivery| {
+                    !matches!(delivery.what, Payload::Report(other, ..) if delivery.to == n && other == resource)
                 });
-                let manners = self.machines[n].manners[resource.index()];
-                if !manners.stuck {
-                    self.fly(n, manners.stop, Cargo::Report(resource, Report::Stopped, boot));
+                let behaviour = self.machines[n].behaviour[resource.index()];
+                if !behaviour.stuck {
+                    self.deliver_later(
+                        n,
+                        behaviour.stop,
+                        Payload::Report(resource, Report::Stopped, boot),
+                    );
                 }
             }
             Effect::Gate(resource, until) => {
                 assert_eq!(resource, VIP, "only VIPs have gates");
                 self.machines[n].gate = Some(until);
             }
-            Effect::Prepare(_) => self.machines[n].probed += 1,
+            Effect::Prepare(_) => self.machines[n].prepared += 1,
             Effect::Announce(resource) => {
-                assert!(self.machines[n].acts[resource.index()], "announces what it does not have");
+                assert!(
+                    self.machines[n].is_active[resource.index()],
+                    "announced a resource that is not active"
+                );
                 self.machines[n].announced += 1;
             }
             Effect::GoAlone(_) | Effect::Fence(_) | Effect::QueryPower(_) => {
@@ -527,13 +547,13 @@ impl World {
                 if disk.hangs {
                     disk.stuck.push((serial, block.to_vec()));
                 } else {
-                    self.fly(n, ms(15), Cargo::Write(serial, block.to_vec(), boot));
+                    self.deliver_later(n, ms(15), Payload::Write(serial, block.to_vec(), boot));
                 }
             }
-            Effect::FeedWatchdog => self.machines[n].fed += 1,
+            Effect::FeedWatchdog => self.machines[n].watchdog_feeds += 1,
             Effect::ResetSelf(fatal) => {
                 self.machines[n].reset = Some(fatal);
-                self.machines[n].acts = [false; RESOURCES];
+                self.machines[n].is_active = [false; RESOURCES];
             }
             Effect::Adopted(hash) => {
                 assert_eq!(engine.config().file_hash, hash, "in that instant");
@@ -542,7 +562,7 @@ impl World {
             Effect::Log(event) => {
                 let mut text = String::new();
                 let config = &self.machines[n].config;
-                event.text(config, &mut text).expect("a string takes all");
+                event.text(config, &mut text).expect("writing to a string");
                 assert!(!text.is_empty() && text.len() < 400, "{text}");
                 self.log.push((self.now, n, event, text));
             }
@@ -551,7 +571,7 @@ impl World {
 
     fn send(&mut self, from: usize, path: PathId, bytes: &[u8]) {
         assert!(bytes.len() <= self.machines[from].config.paths[path.index()].budget);
-        self.tape.push(Recording { at: self.now, from, path, bytes: bytes.to_vec() });
+        self.recorded.push(RecordedFrame { at: self.now, from, path, bytes: bytes.to_vec() });
         if self.cut[path.index()] {
             return;
         }
@@ -559,20 +579,20 @@ impl World {
             if to == from || self.machines[to].engine.is_none() {
                 continue;
             }
-            let passage = Passage { now: self.now, from, to, path };
-            for delay in (self.wire)(&passage) {
-                self.fly(to, delay, Cargo::Frame(path, bytes.to_vec()));
+            let frame = FrameInTransit { now: self.now, from, to, path };
+            for delay in (self.wire)(&frame) {
+                self.deliver_later(to, delay, Payload::Frame(path, bytes.to_vec()));
             }
         }
     }
 
-    fn fly(&mut self, to: usize, delay: Duration, what: Cargo) {
+    fn deliver_later(&mut self, to: usize, delay: Duration, what: Payload) {
         self.counter += 1;
-        self.flights.push(Flight { at: self.now + delay, seq: self.counter, to, what });
+        self.pending.push(PendingDelivery { at: self.now + delay, seq: self.counter, to, what });
     }
 
     /// Reports the result of a write to a machine.
-    pub(crate) fn written(&mut self, n: usize, serial: u64, result: Result<(), i32>) {
+    pub(crate) fn report_written(&mut self, n: usize, serial: u64, result: Result<(), i32>) {
         self.input(n, |engine, now| engine.handle_written(now, serial, result));
     }
 
@@ -583,35 +603,38 @@ impl World {
         let stuck = std::mem::take(&mut disk.stuck);
         let boot = self.engine(n).boot();
         for (serial, bytes) in stuck {
-            self.fly(n, ms(1), Cargo::Write(serial, bytes, boot));
+            self.deliver_later(n, ms(1), Payload::Write(serial, bytes, boot));
         }
     }
 
     /// The machines that act as owner of the VIP now, as seen from outside.
     pub(crate) fn owners(&self) -> Vec<usize> {
         (0..self.machines.len())
-            .filter(|n| self.machines[*n].acts[VIP.index()] && self.open(*n))
+            .filter(|n| self.machines[*n].is_active[VIP.index()] && self.is_gate_open(*n))
             .collect()
     }
 
     /// Whether the VIP's gate is open.
-    pub(crate) fn open(&self, n: usize) -> bool {
-        self.machines[n].gate.is_some_and(|until| self.local(n) < until)
+    pub(crate) fn is_gate_open(&self, n: usize) -> bool {
+        self.machines[n].gate.is_some_and(|until| self.local_time(n) < until)
     }
 
-    fn judge(&mut self) {
+    /// Appends the VIP's present owner to the history, if the owner has changed.
+    fn record_owner(&mut self) {
         let owners = self.owners();
         let owner = owners.first().copied();
-        if self.held_by.last().is_none_or(|(_, last)| *last != owner) {
-            self.held_by.push((self.now, owner));
+        if self.owner_history.last().is_none_or(|(_, last)| *last != owner) {
+            self.owner_history.push((self.now, owner));
         }
     }
 
+    /// Whether a machine runs web and the VIP, and the VIP's gate is open.
     pub(crate) fn serves(&self, n: usize) -> bool {
-        self.machines[n].acts[..2] == [true; 2] && self.open(n)
+        self.machines[n].is_active[..2] == [true; 2] && self.is_gate_open(n)
     }
 
-    pub(crate) fn members(&self) -> [bool; 2] {
+    /// For A and B: whether it is in a view of two members that the other one has too.
+    pub(crate) fn in_common_view(&self) -> [bool; 2] {
         let view = |n: usize| self.machines[n].engine.as_deref().and_then(Engine::view);
         let both = |n: usize| {
             view(n)
@@ -627,7 +650,7 @@ impl World {
 
     /// Runs until a condition holds, and fails the test after `limit`. Returns the time it took.
     #[track_caller]
-    pub(crate) fn until(
+    pub(crate) fn run_until(
         &mut self,
         what: &str,
         limit: Duration,
@@ -647,70 +670,76 @@ impl World {
             let machine = &self.machines[n];
             let running = machine.paused.is_none() && !machine.stalled;
             if let Some(engine) = machine.engine.as_deref().filter(|_| running) {
-                next = next.min(self.world(n, engine.poll_deadline()));
+                next = next.min(self.world_time(n, engine.poll_deadline()));
                 next = next.min(machine.next_ping.max(self.now));
             }
         }
-        if let Some(flight) = self.flights.iter().map(|flight| flight.at).min() {
-            next = next.min(flight);
+        if let Some(delivery) = self.pending.iter().map(|delivery| delivery.at).min() {
+            next = next.min(delivery);
         }
         // Gates close by themselves.
         for n in self.owners() {
             if let (Some(until), None) = (self.machines[n].gate, self.machines[n].paused) {
-                next = next.min(self.world(n, until));
+                next = next.min(self.world_time(n, until));
             }
         }
         let next = next.max(self.now);
         if self.owners().len() > 1 {
-            self.doubled += next - self.now;
+            self.two_owners_time += next - self.now;
         }
         self.now = next;
-        self.land();
+        self.deliver_due();
         for n in 0..self.machines.len() {
-            self.tick(n);
+            self.run_timers(n);
         }
         self.now < end
     }
 
-    fn land(&mut self) {
+    /// Delivers all pending messages that are due, in order.
+    fn deliver_due(&mut self) {
         loop {
-            let due = self.flights.iter().enumerate().filter(|(_, flight)| flight.at <= self.now);
+            let due =
+                self.pending.iter().enumerate().filter(|(_, delivery)| delivery.at <= self.now);
             let Some(index) =
-                due.min_by_key(|(_, flight)| (flight.at, flight.seq)).map(|(index, _)| index)
+                due.min_by_key(|(_, delivery)| (delivery.at, delivery.seq)).map(|(index, _)| index)
             else {
                 return;
             };
-            let flight = self.flights.swap_remove(index);
-            let n = flight.to;
+            let delivery = self.pending.swap_remove(index);
+            let n = delivery.to;
             let boot = self.machines[n].engine.as_deref().map(Engine::boot);
             let asleep = self.machines[n].paused.is_some() || self.machines[n].stalled;
-            match flight.what {
-                Cargo::Frame(path, bytes) if asleep => {
+            match delivery.what {
+                Payload::Frame(path, bytes) if asleep => {
                     if self.machines[n].inbox.len() < 100 {
                         self.machines[n].inbox.push_back((path, bytes));
                     }
                 }
-                Cargo::Frame(path, bytes) => {
+                Payload::Frame(path, bytes) => {
                     let _ = self.deliver(n, path, &bytes);
                 }
-                Cargo::Report(resource, report, incarnation) if boot == Some(incarnation) => {
+                Payload::Report(resource, report, incarnation) if boot == Some(incarnation) => {
                     if asleep {
-                        self.fly(n, ms(1), Cargo::Report(resource, report, incarnation));
+                        self.deliver_later(
+                            n,
+                            ms(1),
+                            Payload::Report(resource, report, incarnation),
+                        );
                         continue;
                     }
-                    self.machines[n].acts[resource.index()] = report == Report::Started;
+                    self.machines[n].is_active[resource.index()] = report == Report::Started;
                     self.report(n, resource, report);
                 }
-                Cargo::Ping(sent, incarnation) if boot == Some(incarnation) && !asleep => {
+                Payload::Ping(sent, incarnation) if boot == Some(incarnation) && !asleep => {
                     self.input(n, |engine, now| engine.handle_ping(now, sent));
                 }
-                Cargo::Found(incarnation) if boot == Some(incarnation) && !asleep => {
+                Payload::Found(incarnation) if boot == Some(incarnation) && !asleep => {
                     let slots = self.machines[n].disk.slots.clone();
                     self.input(n, |engine, now| {
                         engine.handle_state(now, [&slots[0], &slots[1]]);
                     });
                 }
-                Cargo::Write(serial, bytes, incarnation)
+                Payload::Write(serial, bytes, incarnation)
                     if boot == Some(incarnation) && !asleep =>
                 {
                     let disk = &mut self.machines[n].disk;
@@ -723,17 +752,19 @@ impl World {
                     }
                     self.input(n, |engine, now| engine.handle_written(now, serial, result));
                 }
-                Cargo::Question(bytes, incarnation) => self.question(n, &bytes, incarnation),
-                Cargo::Answer(bytes, incarnation) if boot == Some(incarnation) && !asleep => {
+                Payload::Question(bytes, incarnation) => {
+                    self.answer_question(n, &bytes, incarnation);
+                }
+                Payload::Answer(bytes, incarnation) if boot == Some(incarnation) && !asleep => {
                     self.input(n, |engine, now| {
                         let _ = engine.handle_witness(now, &bytes);
                     });
                 }
-                Cargo::Report(..)
-                | Cargo::Found(_)
-                | Cargo::Write(..)
-                | Cargo::Ping(..)
-                | Cargo::Answer(..) => {}
+                Payload::Report(..)
+                | Payload::Found(_)
+                | Payload::Write(..)
+                | Payload::Ping(..)
+                | Payload::Answer(..) => {}
             }
         }
     }
@@ -748,9 +779,9 @@ impl World {
         self.witness = Some(Granter::new(self.boots, hold_off, self.now, None));
     }
 
-    fn question(&mut self, n: usize, bytes: &[u8], incarnation: BootId) {
+    fn answer_question(&mut self, n: usize, bytes: &[u8], incarnation: BootId) {
         let config = &self.machines[n].config;
-        let key = config.witness_key.as_ref().expect("who asks has a key");
+        let key = config.witness_key.as_ref().expect("a node that asks has a witness key");
         let codec = Codec::new(config.cluster_id, key);
         let now = self.now;
         let answer = self.witness.as_mut().and_then(|witness| {
@@ -758,53 +789,58 @@ impl World {
             witness.judge(now, &question).ok()
         });
         if let Some(answer) = answer.filter(|_| self.reaches_gateway(n)) {
-            self.fly(n, ms(1), Cargo::Answer(codec.answer(&answer).to_vec(), incarnation));
+            self.deliver_later(
+                n,
+                ms(1),
+                Payload::Answer(codec.answer(&answer).to_vec(), incarnation),
+            );
         }
     }
 
-    fn tick(&mut self, n: usize) {
+    /// Sends a machine's ping and fires its timer, if they are due.
+    fn run_timers(&mut self, n: usize) {
         let machine = &self.machines[n];
         let asleep = machine.paused.is_some() || machine.stalled;
         let Some(engine) = machine.engine.as_deref().filter(|_| !asleep) else {
             return;
         };
         if machine.config.pings && self.now >= machine.next_ping {
-            let local = self.local(n);
+            let local = self.local_time(n);
             let incarnation = engine.boot();
             self.machines[n].next_ping = self.now + ms(50);
             if self.reaches_gateway(n) {
-                self.fly(n, ms(1), Cargo::Ping(local, incarnation));
+                self.deliver_later(n, ms(1), Payload::Ping(local, incarnation));
             }
         } else if self.now >= machine.next_ping {
             self.machines[n].next_ping = self.now + Duration::from_secs(3600);
         }
-        if self.engine(n).poll_deadline() <= self.local(n) {
+        if self.engine(n).poll_deadline() <= self.local_time(n) {
             self.input(n, Engine::handle_timer);
             let asleep = self.machines[n].engine.is_none();
             assert!(
-                asleep || self.engine(n).poll_deadline() > self.local(n),
+                asleep || self.engine(n).poll_deadline() > self.local_time(n),
                 "the timer is done with this instant"
             );
         }
     }
 
     /// Log lines of a machine that contain `text`.
-    pub(crate) fn said(&self, n: usize, text: &str) -> Vec<&str> {
+    pub(crate) fn log_lines(&self, n: usize, text: &str) -> Vec<&str> {
         let lines = self.log.iter().filter(|(_, from, _, line)| *from == n && line.contains(text));
         lines.map(|(_, _, _, line)| line.as_str()).collect()
     }
 
     /// Must hold at the end of every test that promises one owner.
     #[track_caller]
-    pub(crate) fn one_owner(&self) {
+    pub(crate) fn assert_one_owner(&self) {
         assert!(self.owners().len() <= 1, "two machines act as owner of the VIP");
-        assert_eq!(self.doubled, Duration::ZERO, "two machines acted as owner of the VIP");
+        assert_eq!(self.two_owners_time, Duration::ZERO, "two machines acted as owner of the VIP");
     }
 
     /// How often the VIP changed hands since `since`.
-    pub(crate) fn changes_since(&self, since: Duration) -> usize {
+    pub(crate) fn owner_changes_since(&self, since: Duration) -> usize {
         let owners: Vec<usize> = self
-            .held_by
+            .owner_history
             .iter()
             .filter(|(at, _)| *at >= since)
             .filter_map(|(_, owner)| *owner)
@@ -813,7 +849,7 @@ impl World {
     }
 
     /// Prints no timeline, for a test that fails on purpose.
-    pub(crate) fn quiet(&mut self) {
+    pub(crate) fn suppress_timeline(&mut self) {
         self.quiet = true;
     }
 }
@@ -847,7 +883,7 @@ pub(crate) fn with_db(config: &mut Config, prefer: &[NodeId]) {
 }
 
 /// Three machines that decide by majority, with www as usual, and `db` of one service.
-pub(crate) fn three(edit: impl Fn(&mut Config)) -> World {
+pub(crate) fn three_nodes(edit: impl Fn(&mut Config)) -> World {
     let edit = |config: &mut Config| {
         majority_of_three(config);
         let all = [NodeId(0), NodeId(1), NodeId(2)];
@@ -862,15 +898,15 @@ pub(crate) fn three(edit: impl Fn(&mut Config)) -> World {
     for n in [A, B, C] {
         world.power_on(n);
     }
-    world.until("three members, www is served", ms(6000), |w| {
-        settled(w, &[A, B, C]) && (A..=C).any(|n| w.serves(n))
+    world.run_until("three members, www is served", ms(6000), |w| {
+        share_one_view(w, &[A, B, C]) && (A..=C).any(|n| w.serves(n))
     });
     world.run(ms(2000));
     world
 }
 
 /// Whether these machines are the members of one view, without others.
-pub(crate) fn settled(world: &World, machines: &[usize]) -> bool {
+pub(crate) fn share_one_view(world: &World, machines: &[usize]) -> bool {
     machines.iter().all(|n| {
         let view = world.machines[*n].engine.as_deref().and_then(kodo_engine::Engine::view);
         view.is_some_and(|view| view.members.len() == machines.len())

@@ -31,14 +31,15 @@ impl Backoff {
     pub(crate) fn next(&mut self) -> Now {
         let full = self.min.saturating_mul(1 << self.attempt).min(self.max);
         self.attempt = (self.attempt + 1).min(limits::DOUBLINGS);
+        // The jitter takes up to a quarter off the wait.
         let share = (splitmix(&mut self.random) >> 56) as u32; // 0..=255
         let spread = (full / 4).saturating_mul(share) / 256;
         (full - spread).max(self.min)
     }
 
-    /// A run of the service has ended, after it was ready for this long.
-    pub(crate) fn lived(&mut self, ready: Now) {
-        if ready >= self.max {
+    /// Resets the backoff if the run that has ended was ready for at least the longest wait.
+    pub(crate) fn record_uptime(&mut self, uptime: Now) {
+        if uptime >= self.max {
             self.attempt = 0;
         }
     }
@@ -65,7 +66,7 @@ mod tests {
     const MAX: Now = Now::from_secs(10);
 
     #[test]
-    fn doubles_up_to_the_largest_and_stays_in_bounds() {
+    fn wait_doubles_up_to_the_maximum() {
         let mut backoff = Backoff::new(MIN, MAX, 7);
         assert_eq!(backoff.next(), MIN, "the first restart is never delayed further");
         let mut full = MIN;
@@ -77,19 +78,19 @@ mod tests {
     }
 
     #[test]
-    fn a_long_life_starts_anew() {
+    fn long_uptime_resets_the_backoff() {
         let mut backoff = Backoff::new(MIN, MAX, 7);
         for _ in 0..5 {
             backoff.next();
         }
-        backoff.lived(MAX - Now::from_nanos(1));
+        backoff.record_uptime(MAX - Now::from_nanos(1));
         assert!(backoff.next() > MIN);
-        backoff.lived(MAX);
+        backoff.record_uptime(MAX);
         assert_eq!(backoff.next(), MIN);
     }
 
     #[test]
-    fn spreads_by_seed() {
+    fn jitter_depends_on_the_seed() {
         let waits = |seed| {
             let mut backoff = Backoff::new(MIN, MAX, seed);
             core::array::from_fn::<_, 6, _>(|_| backoff.next())

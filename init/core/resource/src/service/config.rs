@@ -61,7 +61,7 @@ impl ServiceConfig {
         self.start_timeout.saturating_add(limits::KILL_TIMEOUT)
     }
 
-    pub(crate) fn assert_sane(&self) {
+    pub(crate) fn assert_valid(&self) {
         if let Some(fault) = self.fault() {
             panic!("{fault}");
         }

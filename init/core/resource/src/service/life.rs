@@ -8,11 +8,11 @@
 use super::backoff::Backoff;
 use super::probe::{Probed, Prober, Verdict};
 use super::{
-    Action, ActionKind, Cause, Event, FailedWhy, Finding, NoRestart, ServiceConfig, ServiceIndex,
-    limits,
+    Action, ActionKind, Cause, Event, FailureCause, Finding, RestartRefusal, ServiceConfig,
+    ServiceIndex, limits,
 };
 use crate::Now;
-use crate::role::{Follows, Promotion, Wanted};
+use crate::role::{Promotion, RoleEffect, WantedRole};
 use crate::service::probe::RunPhase;
 
 /// The state of a service, for the status.
@@ -43,38 +43,38 @@ enum Phase {
     Backoff { until: Now },
     /// There are none, until the service is released.
     Held,
-    /// A spawn is due, or in progress (`asked`).
-    Spawning { asked: bool, until: Now },
+    /// A spawn is due, or in progress (`requested`).
+    Spawning { requested: bool, until: Now },
     /// They run, but are not ready.
     Starting { until: Now, prober: Prober },
     /// They run and are ready.
     Ready { since: Now, prober: Option<Prober> },
     /// They get a TERM, and a KILL at `kill_at`.
-    Terminating { term: Term, kill_at: Now },
-    /// They get a KILL. At `give_up` the failure is reported, and then it is `None`.
-    Killing { ask: Ask, give_up: Option<Now> },
+    Terminating { term: TermProgress, kill_at: Now },
+    /// They get a KILL. At `give_up_at` the failure is reported, and then it is `None`.
+    Killing { progress: KillProgress, give_up_at: Option<Now> },
 }
 
 /// Progress of a TERM.
 #[derive(Clone, Copy, Debug)]
-enum Term {
+enum TermProgress {
     /// It is due.
-    Want,
+    Due,
     /// It was requested.
-    Asked,
+    Requested,
     /// It was delivered.
     Sent,
 }
 
 /// Progress of a KILL.
 #[derive(Clone, Copy, Debug)]
-enum Ask {
+enum KillProgress {
     /// It is due.
-    Want,
+    Due,
     /// It was requested.
-    Asked,
+    Requested,
     /// It failed, and is repeated at this time.
-    Again(Now),
+    RetryAt(Now),
 }
 
 /// The state that the service should reach, and the event to report then.
@@ -83,7 +83,7 @@ enum Goal {
     /// Down: `Stopped`.
     Stop,
     /// Down, because its start failed: `StartFailed`.
-    FailStart(FailedWhy),
+    FailStart(FailureCause),
     /// Ready: `Started`.
     Start(u8),
     /// Ready again, after a kill and a wait: `Recovered`.
@@ -103,6 +103,7 @@ enum Attendance {
     Parked,
 }
 
+/// One service: its configuration, phase, goal and role.
 #[derive(Clone, Debug)]
 pub(crate) struct Service {
     index: ServiceIndex,
@@ -163,7 +164,7 @@ impl Service {
                 *prober = probe.map(|probe| Prober::new(probe, now));
             }
             // Without a probe, a successful exec is all that it needs to be ready.
-            (Phase::Starting { .. }, None) => self.ready(now, None),
+            (Phase::Starting { .. }, None) => self.become_ready(now, None),
             _ => {}
         }
     }
@@ -179,10 +180,10 @@ impl Service {
                 self.spawn(now);
             }
             Phase::Ready { .. } => self.report(Event::Started(self.index)),
-            Phase::Killing { ask, give_up: None } => {
+            Phase::Killing { progress, give_up_at: None } => {
                 self.goal = Goal::Start(reason);
                 self.phase =
-                    Phase::Killing { ask, give_up: Some(after(now, limits::KILL_TIMEOUT)) };
+                    Phase::Killing { progress, give_up_at: Some(after(now, limits::KILL_TIMEOUT)) };
             }
             Phase::Spawning { .. }
             | Phase::Starting { .. }
@@ -197,16 +198,16 @@ impl Service {
             Phase::Down
             | Phase::Backoff { .. }
             | Phase::Held
-            | Phase::Spawning { asked: false, .. } => {
+            | Phase::Spawning { requested: false, .. } => {
                 self.phase = Phase::Down;
                 self.report(Event::Stopped(self.index));
             }
             // It is not known yet whether there is a process that could get a TERM.
-            Phase::Spawning { asked: true, .. } => self.kill(now),
+            Phase::Spawning { requested: true, .. } => self.kill(now),
             Phase::Starting { .. } | Phase::Ready { .. } => self.terminate(now),
-            Phase::Killing { ask, give_up: None } => {
+            Phase::Killing { progress, give_up_at: None } => {
                 self.phase =
-                    Phase::Killing { ask, give_up: Some(after(now, limits::KILL_TIMEOUT)) };
+                    Phase::Killing { progress, give_up_at: Some(after(now, limits::KILL_TIMEOUT)) };
             }
             Phase::Terminating { .. } | Phase::Killing { .. } => {}
         }
@@ -221,8 +222,8 @@ impl Service {
                 self.terminate(now);
             }
             Phase::Starting { .. } => self.terminate(now),
-            Phase::Spawning { asked: true, .. } => self.kill(now),
-            Phase::Spawning { asked: false, .. } | Phase::Backoff { .. } => {
+            Phase::Spawning { requested: true, .. } => self.kill(now),
+            Phase::Spawning { requested: false, .. } | Phase::Backoff { .. } => {
                 self.phase = Phase::Held;
             }
             Phase::Down | Phase::Held | Phase::Terminating { .. } | Phase::Killing { .. } => {}
@@ -236,7 +237,7 @@ impl Service {
         }
     }
 
-    pub(crate) fn attend(&mut self, now: Now, is_attended: bool) {
+    pub(crate) fn set_attended(&mut self, now: Now, is_attended: bool) {
         if !is_attended {
             self.attendance = Attendance::Nobody;
             if matches!(self.phase, Phase::Held) {
@@ -251,15 +252,17 @@ impl Service {
         self.held && matches!(self.phase, Phase::Down | Phase::Held)
     }
 
-    pub(crate) fn may_restart(&self) -> Result<(), NoRestart> {
+    pub(crate) fn may_restart(&self) -> Result<(), RestartRefusal> {
         match self.phase {
-            Phase::Ready { .. } if self.role != Promotion::Plain => Err(NoRestart::Promoted),
+            Phase::Ready { .. } if self.role != Promotion::Unpromoted => {
+                Err(RestartRefusal::Promoted)
+            }
             Phase::Ready { .. } => Ok(()),
-            _ => Err(NoRestart::NotRunning),
+            _ => Err(RestartRefusal::NotRunning),
         }
     }
 
-    pub(crate) fn restart(&mut self, now: Now) -> Result<(), NoRestart> {
+    pub(crate) fn restart(&mut self, now: Now) -> Result<(), RestartRefusal> {
         self.may_restart()?;
         self.goal = Goal::Restart;
         self.terminate(now);
@@ -269,31 +272,33 @@ impl Service {
     pub(crate) fn promote(&mut self, now: Now, reason: u8) {
         let until = after(now, self.config.start_timeout);
         let ready = matches!(self.phase, Phase::Ready { .. });
-        let follows = if self.config.told {
+        let effect = if self.config.told {
             self.role.promote(ready, until, reason)
         } else {
-            self.role.note(Wanted::Promoted, ready)
+            self.role.set_without_hooks(WantedRole::Promoted, ready)
         };
-        self.follow(now, follows);
+        self.apply_role_effect(now, effect);
     }
 
     pub(crate) fn demote(&mut self, now: Now, at_once: bool) {
         let until = after(now, self.config.stop_timeout);
-        let follows = if self.config.told {
+        let effect = if self.config.told {
             self.role.demote(until, at_once)
         } else {
-            self.role.note(Wanted::Demoted, true)
+            self.role.set_without_hooks(WantedRole::Demoted, true)
         };
-        match (follows, self.phase) {
-            (Follows::Kill, Phase::Ready { .. }) => self.fail(now, FailedWhy::Deposed),
-            _ => self.follow(now, follows),
+        match (effect, self.phase) {
+            (RoleEffect::Kill, Phase::Ready { .. }) => self.fail(now, FailureCause::Deposed),
+            _ => self.apply_role_effect(now, effect),
         }
-        if let Phase::Killing { give_up, .. } = &mut self.phase {
+        if let Phase::Killing { give_up_at, .. } = &mut self.phase {
             // a failed kill was already reported: this command gets its own answer
-            give_up.get_or_insert(after(now, limits::KILL_TIMEOUT));
+            give_up_at.get_or_insert(after(now, limits::KILL_TIMEOUT));
         }
     }
 
+    /// Makes the reload signal due. Returns false if the service is not ready or has no such
+    /// signal.
     pub(crate) fn reload(&mut self) -> bool {
         self.reload = self.config.reloads && matches!(self.phase, Phase::Ready { .. });
         self.reload
@@ -301,83 +306,106 @@ impl Service {
 
     /// Does what the role needs. An instance that is ending anyway is killed without more time for
     /// its TERM.
-    fn follow(&mut self, now: Now, follows: Follows) {
-        match (follows, self.phase) {
-            (Follows::Report(word), _) => self.role_event = Some(word.of(self.index)),
-            (Follows::Kill, Phase::Ready { .. }) => self.fail(now, FailedWhy::Role),
-            (Follows::Kill, Phase::Terminating { .. }) => self.kill(now),
-            (Follows::Kill | Follows::Nothing, _) => {}
+    fn apply_role_effect(&mut self, now: Now, effect: RoleEffect) {
+        match (effect, self.phase) {
+            (RoleEffect::Report(report), _) => self.role_event = Some(report.to_event(self.index)),
+            (RoleEffect::Kill, Phase::Ready { .. }) => self.fail(now, FailureCause::Role),
+            (RoleEffect::Kill, Phase::Terminating { .. }) => self.kill(now),
+            (RoleEffect::Kill | RoleEffect::Nothing, _) => {}
         }
     }
 
-    pub(crate) fn acted(&mut self, now: Now, action: ActionKind, result: Result<(), ()>) {
+    pub(crate) fn handle_action_result(
+        &mut self,
+        now: Now,
+        action: ActionKind,
+        result: Result<(), ()>,
+    ) {
         match (self.phase, action, result) {
-            (Phase::Spawning { asked: true, until }, ActionKind::Spawn, Ok(())) => {
+            (Phase::Spawning { requested: true, until }, ActionKind::Spawn, Ok(())) => {
                 match self.config.probe {
                     Some(probe) => {
                         self.phase = Phase::Starting { until, prober: Prober::new(probe, now) };
                     }
-                    None => self.ready(now, None),
+                    None => self.become_ready(now, None),
                 }
             }
-            (Phase::Spawning { asked: true, .. }, ActionKind::Spawn, Err(())) => {
-                self.fail(now, FailedWhy::Spawn);
+            (Phase::Spawning { requested: true, .. }, ActionKind::Spawn, Err(())) => {
+                self.fail(now, FailureCause::Spawn);
             }
-            (Phase::Terminating { term: Term::Asked, kill_at }, ActionKind::Terminate, Ok(())) => {
-                self.phase = Phase::Terminating { term: Term::Sent, kill_at };
+            (
+                Phase::Terminating { term: TermProgress::Requested, kill_at },
+                ActionKind::Terminate,
+                Ok(()),
+            ) => {
+                self.phase = Phase::Terminating { term: TermProgress::Sent, kill_at };
             }
-            (Phase::Terminating { term: Term::Asked, .. }, ActionKind::Terminate, Err(())) => {
+            (
+                Phase::Terminating { term: TermProgress::Requested, .. },
+                ActionKind::Terminate,
+                Err(()),
+            ) => {
                 self.kill(now);
             }
-            (Phase::Killing { ask: Ask::Asked, .. }, ActionKind::Kill, Ok(())) => self.dead(now),
-            (Phase::Killing { ask: Ask::Asked, give_up }, ActionKind::Kill, Err(())) => {
-                let ask = Ask::Again(after(now, limits::KILL_RETRY));
-                self.phase = Phase::Killing { ask, give_up };
+            (
+                Phase::Killing { progress: KillProgress::Requested, .. },
+                ActionKind::Kill,
+                Ok(()),
+            ) => self.handle_killed(now),
+            (
+                Phase::Killing { progress: KillProgress::Requested, give_up_at },
+                ActionKind::Kill,
+                Err(()),
+            ) => {
+                let progress = KillProgress::RetryAt(after(now, limits::KILL_RETRY));
+                self.phase = Phase::Killing { progress, give_up_at };
             }
             (Phase::Ready { .. }, ActionKind::Promote | ActionKind::Demote, result) => {
                 let promote_by = after(now, self.config.start_timeout);
-                let follows = self.role.acted(action, result.is_ok(), promote_by);
-                self.follow(now, follows);
+                let effect = self.role.handle_action_result(action, result.is_ok(), promote_by);
+                self.apply_role_effect(now, effect);
             }
             _ => {}
         }
     }
 
-    pub(crate) fn exited(&mut self, now: Now) {
+    pub(crate) fn handle_exited(&mut self, now: Now) {
         match self.phase {
             // The spawn was not confirmed yet, but a missed exit is worse than one restart too
             // many.
-            Phase::Spawning { asked: true, .. } | Phase::Starting { .. } | Phase::Ready { .. } => {
-                self.fail(now, FailedWhy::Exited);
+            Phase::Spawning { requested: true, .. }
+            | Phase::Starting { .. }
+            | Phase::Ready { .. } => {
+                self.fail(now, FailureCause::Exited);
             }
             Phase::Terminating { .. } => self.kill(now),
             Phase::Down
             | Phase::Backoff { .. }
             | Phase::Held
-            | Phase::Spawning { asked: false, .. }
+            | Phase::Spawning { requested: false, .. }
             | Phase::Killing { .. } => {}
         }
     }
 
     /// Handles the result of a probe. Ignored unless the service is starting or ready.
-    pub(crate) fn probed(&mut self, now: Now, result: Probed) {
+    pub(crate) fn handle_probed(&mut self, now: Now, result: Probed) {
         let verdict = match &mut self.phase {
-            Phase::Starting { prober, .. } => prober.answered(now, result, RunPhase::Starting),
+            Phase::Starting { prober, .. } => prober.handle_answer(now, result, RunPhase::Starting),
             Phase::Ready { prober: Some(prober), .. } => {
-                prober.answered(now, result, RunPhase::Ready)
+                prober.handle_answer(now, result, RunPhase::Ready)
             }
             _ => return,
         };
-        self.judge(now, verdict);
+        self.apply_verdict(now, verdict);
     }
 
     /// Handles the result of an examination. Ignored unless the service is starting or ready.
-    pub(crate) fn examined(&mut self, now: Now, finding: Finding) {
+    pub(crate) fn handle_examined(&mut self, now: Now, finding: Finding) {
         if let Phase::Starting { prober, .. } | Phase::Ready { prober: Some(prober), .. } =
             &mut self.phase
         {
-            let verdict = prober.examined(now, finding);
-            self.judge(now, verdict);
+            let verdict = prober.handle_examined(now, finding);
+            self.apply_verdict(now, verdict);
         }
     }
 
@@ -389,7 +417,8 @@ impl Service {
         }
     }
 
-    pub(crate) fn stalled(&mut self, gap: Now) {
+    /// Extends the deadlines of a start and of a promotion by `gap`.
+    pub(crate) fn handle_stall(&mut self, gap: Now) {
         if let Phase::Spawning { until, .. } | Phase::Starting { until, .. } = &mut self.phase {
             *until = after(*until, gap);
         }
@@ -398,53 +427,55 @@ impl Service {
         }
     }
 
-    /// Begins the running time limit again, because the service waits for its volume.
+    /// Restarts the running timeout, because the service waits for its volume.
     pub(crate) fn extend_timeouts(&mut self, now: Now) {
         match &mut self.phase {
             Phase::Spawning { until, .. } => *until = after(now, self.config.start_timeout),
             Phase::Starting { until, prober } => {
                 *until = after(now, self.config.start_timeout);
-                prober.begin_again(now);
+                prober.reset_start_time(now);
             }
             Phase::Ready { prober: Some(prober), .. } => prober.postpone(now),
-            Phase::Terminating { kill_at, .. } if self.role == Promotion::Plain => {
+            Phase::Terminating { kill_at, .. } if self.role == Promotion::Unpromoted => {
                 *kill_at = after(now, self.config.stop_timeout);
             }
-            Phase::Killing { give_up: Some(at), .. } => *at = after(now, limits::KILL_TIMEOUT),
+            Phase::Killing { give_up_at: Some(at), .. } => *at = after(now, limits::KILL_TIMEOUT),
             _ => {}
         }
     }
 
-    pub(crate) fn timer(&mut self, now: Now) {
+    pub(crate) fn handle_timer(&mut self, now: Now) {
         match &mut self.phase {
             Phase::Backoff { until } if *until <= now => self.spawn(now),
-            Phase::Spawning { until, asked } if *until <= now => {
-                if *asked {
-                    self.fail(now, FailedWhy::NotReady);
+            Phase::Spawning { until, requested } if *until <= now => {
+                if *requested {
+                    self.fail(now, FailureCause::NotReady);
                 } else {
                     // The caller never polled the spawn, so nothing has happened yet.
                     self.spawn(now);
                 }
             }
-            Phase::Starting { until, .. } if *until <= now => self.fail(now, FailedWhy::NotReady),
+            Phase::Starting { until, .. } if *until <= now => {
+                self.fail(now, FailureCause::NotReady);
+            }
             Phase::Ready { .. } if self.role.deadline().is_some_and(|until| until <= now) => {
-                self.fail(now, FailedWhy::Role);
+                self.fail(now, FailureCause::Role);
             }
             Phase::Starting { prober, .. } => {
-                let verdict = prober.timer(now, RunPhase::Starting);
-                self.judge(now, verdict);
+                let verdict = prober.handle_timer(now, RunPhase::Starting);
+                self.apply_verdict(now, verdict);
             }
             Phase::Ready { prober: Some(prober), .. } => {
-                let verdict = prober.timer(now, RunPhase::Ready);
-                self.judge(now, verdict);
+                let verdict = prober.handle_timer(now, RunPhase::Ready);
+                self.apply_verdict(now, verdict);
             }
             Phase::Terminating { kill_at, .. } if *kill_at <= now => self.kill(now),
-            Phase::Killing { ask, give_up } => {
-                if matches!(ask, Ask::Again(at) if *at <= now) {
-                    *ask = Ask::Want;
+            Phase::Killing { progress, give_up_at } => {
+                if matches!(progress, KillProgress::RetryAt(at) if *at <= now) {
+                    *progress = KillProgress::Due;
                 }
-                if give_up.is_some_and(|at| at <= now) {
-                    *give_up = None;
+                if give_up_at.is_some_and(|at| at <= now) {
+                    *give_up_at = None;
                     self.goal = Goal::Stop;
                     self.report(Event::StopFailed(self.index));
                 }
@@ -464,13 +495,14 @@ impl Service {
                 role.into_iter().chain([prober.deadline()]).min()
             }
             Phase::Terminating { kill_at, .. } => Some(*kill_at),
-            Phase::Killing { ask: Ask::Again(at), give_up } => {
-                Some(give_up.map_or(*at, |give_up| give_up.min(*at)))
+            Phase::Killing { progress: KillProgress::RetryAt(at), give_up_at } => {
+                Some(give_up_at.map_or(*at, |give_up_at| give_up_at.min(*at)))
             }
-            Phase::Killing { give_up, .. } => *give_up,
+            Phase::Killing { give_up_at, .. } => *give_up_at,
         }
     }
 
+    /// Returns the next action that is due, and marks it as requested.
     pub(crate) fn take_action(&mut self) -> Option<Action> {
         if matches!(self.phase, Phase::Ready { .. })
             && let Some(action) = self.role.take_action(self.index)
@@ -481,8 +513,8 @@ impl Service {
             return Some(Action::Reload(self.index));
         }
         match &mut self.phase {
-            Phase::Spawning { asked: asked @ false, .. } => {
-                *asked = true;
+            Phase::Spawning { requested: requested @ false, .. } => {
+                *requested = true;
                 let cause = match self.goal {
                     Goal::Start(reason) => Cause::Commanded(reason),
                     Goal::Recover | Goal::Restart | Goal::Stop | Goal::FailStart(_) => {
@@ -491,12 +523,12 @@ impl Service {
                 };
                 Some(Action::Spawn(self.index, cause))
             }
-            Phase::Terminating { term: term @ Term::Want, .. } => {
-                *term = Term::Asked;
+            Phase::Terminating { term: term @ TermProgress::Due, .. } => {
+                *term = TermProgress::Requested;
                 Some(Action::Terminate(self.index))
             }
-            Phase::Killing { ask: ask @ Ask::Want, .. } => {
-                *ask = Ask::Asked;
+            Phase::Killing { progress: progress @ KillProgress::Due, .. } => {
+                *progress = KillProgress::Requested;
                 Some(Action::Kill(self.index))
             }
             Phase::Starting { prober, .. } | Phase::Ready { prober: Some(prober), .. } => {
@@ -509,6 +541,7 @@ impl Service {
         }
     }
 
+    /// Returns the next event: of the role first, then of the service, then of its load.
     pub(crate) fn take_event(&mut self) -> Option<Event> {
         self.role_event.take().or_else(|| self.event.take()).or_else(|| {
             let busy = self.busy();
@@ -521,7 +554,7 @@ impl Service {
         match (&self.phase, self.goal) {
             (Phase::Down, _) => State::Stopped,
             (Phase::Ready { .. }, _) => State::Running,
-            (Phase::Killing { give_up: None, .. }, _) => State::StopFailed,
+            (Phase::Killing { give_up_at: None, .. }, _) => State::StopFailed,
             (_, Goal::Stop | Goal::FailStart(_)) => State::Stopping,
             (_, Goal::Start(_)) => State::Starting,
             (_, Goal::Recover) => State::Recovering,
@@ -529,25 +562,29 @@ impl Service {
         }
     }
 
-    fn judge(&mut self, now: Now, verdict: Verdict) {
+    /// Makes the service ready, or fails it, as the verdict of its probes requires.
+    fn apply_verdict(&mut self, now: Now, verdict: Verdict) {
         match (self.phase, verdict) {
-            (Phase::Starting { prober, .. }, Verdict::Healthy) => self.ready(now, Some(prober)),
+            (Phase::Starting { prober, .. }, Verdict::Healthy) => {
+                self.become_ready(now, Some(prober));
+            }
             // Failed probes do not count before the start timeout.
-            (Phase::Ready { .. }, Verdict::Unhealthy) => self.fail(now, FailedWhy::Probe),
+            (Phase::Ready { .. }, Verdict::Unhealthy) => self.fail(now, FailureCause::Probe),
             (Phase::Ready { .. }, Verdict::Overdue)
                 if now >= self.kill_paused_until || self.busy().is_none() =>
             {
                 self.kill_paused_until = after(now, limits::KILL_PAUSE);
-                self.fail(now, FailedWhy::Busy);
+                self.fail(now, FailureCause::Busy);
             }
             _ => {}
         }
     }
 
+    /// Makes a spawn due, unless the service is held or parked.
     fn spawn(&mut self, now: Now) {
         let until = after(now, self.config.start_timeout);
         let waits = self.held || self.attendance == Attendance::Parked;
-        self.phase = if waits { Phase::Held } else { Phase::Spawning { asked: false, until } };
+        self.phase = if waits { Phase::Held } else { Phase::Spawning { requested: false, until } };
     }
 
     fn terminate(&mut self, now: Now) {
@@ -557,10 +594,11 @@ impl Service {
             Promotion::Demoting { until, .. } => until.min(timeout),
             _ => timeout,
         };
-        self.phase = Phase::Terminating { term: Term::Want, kill_at };
+        self.phase = Phase::Terminating { term: TermProgress::Due, kill_at };
     }
 
-    fn ready(&mut self, now: Now, prober: Option<Prober>) {
+    /// Enters the ready phase, and reports the event of the goal.
+    fn become_ready(&mut self, now: Now, prober: Option<Prober>) {
         self.phase = Phase::Ready { since: now, prober };
         self.report(match self.goal {
             Goal::Restart => return,
@@ -569,24 +607,24 @@ impl Service {
         });
     }
 
-    /// The service failed: kill this run and restart it, or give up its start.
-    fn fail(&mut self, now: Now, why: FailedWhy) {
-        let ready = match self.phase {
+    /// Handles a failure: kills this run, and then restarts the service or gives up its start.
+    fn fail(&mut self, now: Now, why: FailureCause) {
+        let uptime = match self.phase {
             Phase::Ready { since, .. } => Some(now.saturating_sub(since)),
             _ => None,
         };
-        if let Some(ready) = ready {
-            self.backoff.lived(ready);
-            if ready >= limits::PROVEN {
+        if let Some(uptime) = uptime {
+            self.backoff.record_uptime(uptime);
+            if uptime >= limits::PROVEN {
                 self.attendance = Attendance::Nobody;
             }
         }
-        if self.attendance != Attendance::Nobody && self.role == Promotion::Plain {
-            let was_starting = ready.is_none() && matches!(self.goal, Goal::Start(_));
+        if self.attendance != Attendance::Nobody && self.role == Promotion::Unpromoted {
+            let was_starting = uptime.is_none() && matches!(self.goal, Goal::Start(_));
             self.report(Event::Parked { service: self.index, why, was_starting });
             self.attendance = Attendance::Parked;
             self.goal = Goal::Recover;
-        } else if ready.is_some() || matches!(self.goal, Goal::Recover | Goal::Restart) {
+        } else if uptime.is_some() || matches!(self.goal, Goal::Recover | Goal::Restart) {
             self.goal = Goal::Recover;
             self.report(Event::Failed(self.index, why));
         } else {
@@ -596,14 +634,14 @@ impl Service {
     }
 
     fn kill(&mut self, now: Now) {
-        let give_up = Some(after(now, limits::KILL_TIMEOUT));
-        self.phase = Phase::Killing { ask: Ask::Want, give_up };
+        let give_up_at = Some(after(now, limits::KILL_TIMEOUT));
+        self.phase = Phase::Killing { progress: KillProgress::Due, give_up_at };
     }
 
-    /// The kill was confirmed: no process is left.
-    fn dead(&mut self, now: Now) {
-        if let Some(word) = self.role.dead() {
-            self.role_event = Some(word.of(self.index));
+    /// Handles a confirmed kill: no process is left, so the service goes on towards its goal.
+    fn handle_killed(&mut self, now: Now) {
+        if let Some(report) = self.role.handle_killed() {
+            self.role_event = Some(report.to_event(self.index));
         }
         match self.goal {
             Goal::Stop => {

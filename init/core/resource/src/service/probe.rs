@@ -22,7 +22,7 @@ pub enum Probed {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// Undecided, or unchanged.
-    Open,
+    Undecided,
     /// `rise` successes in a row, or it already has more clients than it takes.
     Healthy,
     /// `fall` failures in a row.
@@ -32,7 +32,7 @@ pub(crate) enum Verdict {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Next {
+enum NextProbe {
     /// The next probe is due at this time.
     At(Now),
     /// The probe is due since then, but was not sent yet.
@@ -46,10 +46,10 @@ enum Next {
 pub(crate) struct Prober {
     config: ProbeConfig,
     began_at: Now,
-    next: Next,
-    good: u8,
+    next: NextProbe,
+    successes: u8,
     /// Failures in a row that load does not explain.
-    bad: u8,
+    failures: u8,
     /// The first unclear failure since the last sign of work.
     unclear_since: Option<Now>,
     /// An examination is due for this reason.
@@ -72,7 +72,7 @@ pub(crate) enum RunPhase {
 impl Prober {
     /// The service has been started: the first probe is due at once.
     pub(crate) fn new(config: ProbeConfig, now: Now) -> Prober {
-        let next = Next::Due { since: now };
+        let next = NextProbe::Due { since: now };
         let unclear_since = None;
         let examine = None;
         let busy = None;
@@ -80,8 +80,8 @@ impl Prober {
             config,
             began_at: now,
             next,
-            good: 0,
-            bad: 0,
+            successes: 0,
+            failures: 0,
             unclear_since,
             examine,
             busy,
@@ -98,25 +98,25 @@ impl Prober {
     /// Forgets the probe in flight and the failed ones, and sends the next one an interval from
     /// now.
     pub(crate) fn postpone(&mut self, now: Now) {
-        self.next = Next::At(now.saturating_add(self.config.interval));
-        self.bad = 0;
+        self.next = NextProbe::At(now.saturating_add(self.config.interval));
+        self.failures = 0;
         self.unclear_since = None;
         self.examine = None;
     }
 
     /// Keeps the probes of a start as frequent as at its beginning.
-    pub(crate) fn begin_again(&mut self, now: Now) {
+    pub(crate) fn reset_start_time(&mut self, now: Now) {
         self.began_at = now;
     }
 
     /// Whether to send a probe now. Returns true once for each probe.
     pub(crate) fn take_due(&mut self) -> bool {
         match self.next {
-            Next::Due { since } => {
-                self.next = Next::InFlight { since };
+            NextProbe::Due { since } => {
+                self.next = NextProbe::InFlight { since };
                 true
             }
-            Next::At(_) | Next::InFlight { .. } => false,
+            NextProbe::At(_) | NextProbe::InFlight { .. } => false,
         }
     }
 
@@ -131,55 +131,61 @@ impl Prober {
     }
 
     /// Handles the answer to the probe in flight.
-    pub(crate) fn answered(&mut self, now: Now, result: Probed, run: RunPhase) -> Verdict {
+    pub(crate) fn handle_answer(&mut self, now: Now, result: Probed, run: RunPhase) -> Verdict {
         match self.next {
-            Next::InFlight { since } => self.record_result(now, since, result, run),
-            Next::At(_) | Next::Due { .. } => Verdict::Open,
+            NextProbe::InFlight { since } => self.record_result(now, since, result, run),
+            NextProbe::At(_) | NextProbe::Due { .. } => Verdict::Undecided,
         }
     }
 
     /// Handles the result of an examination. A finding of failure lets the failed probes count; any
     /// other finding clears them, and marks the service as busy.
-    pub(crate) fn examined(&mut self, now: Now, finding: Finding) -> Verdict {
+    pub(crate) fn handle_examined(&mut self, now: Now, finding: Finding) -> Verdict {
         if finding.is_failure() {
-            return if self.bad >= self.config.fall { Verdict::Unhealthy } else { Verdict::Open };
+            return if self.failures >= self.config.fall {
+                Verdict::Unhealthy
+            } else {
+                Verdict::Undecided
+            };
         }
-        if self.slow_start && self.good > 0 {
-            return Verdict::Open;
+        if self.slow_start && self.successes > 0 {
+            return Verdict::Undecided;
         }
         let has_clients =
             |finding| matches!(finding, Finding::Serving { .. } | Finding::Full { .. });
         let had_clients = self.busy().is_some_and(has_clients);
-        self.bad = 0;
+        self.failures = 0;
         self.busy = Some((finding, now));
         if finding.is_certain() {
             self.unclear_since = None;
         }
         // Clients that return after a restart can fill it before its first probe. One finding does
         // not show that: its only client may be the probe, which got its answer late.
-        if had_clients && has_clients(finding) { Verdict::Healthy } else { Verdict::Open }
+        if had_clients && has_clients(finding) { Verdict::Healthy } else { Verdict::Undecided }
     }
 
     /// Handles timeouts and starts the next probe.
-    pub(crate) fn timer(&mut self, now: Now, run: RunPhase) -> Verdict {
+    pub(crate) fn handle_timer(&mut self, now: Now, run: RunPhase) -> Verdict {
         match self.next {
-            Next::At(at) if at <= now => {
-                self.next = Next::Due { since: now };
-                Verdict::Open
+            NextProbe::At(at) if at <= now => {
+                self.next = NextProbe::Due { since: now };
+                Verdict::Undecided
             }
-            Next::Due { since } | Next::InFlight { since }
+            NextProbe::Due { since } | NextProbe::InFlight { since }
                 if since.saturating_add(self.config.timeout) <= now =>
             {
                 self.record_result(now, since, Probed::Unclear(Symptom::Silent), run)
             }
-            Next::At(_) | Next::Due { .. } | Next::InFlight { .. } => Verdict::Open,
+            NextProbe::At(_) | NextProbe::Due { .. } | NextProbe::InFlight { .. } => {
+                Verdict::Undecided
+            }
         }
     }
 
     pub(crate) fn deadline(&self) -> Now {
         match self.next {
-            Next::At(at) => at,
-            Next::Due { since } | Next::InFlight { since } => {
+            NextProbe::At(at) => at,
+            NextProbe::Due { since } | NextProbe::InFlight { since } => {
                 since.saturating_add(self.config.timeout)
             }
         }
@@ -195,21 +201,27 @@ impl Prober {
             self.config.interval
         };
         let next = since.saturating_add(interval);
-        self.next = if next <= now { Next::Due { since: now } } else { Next::At(next) };
+        self.next = if next <= now { NextProbe::Due { since: now } } else { NextProbe::At(next) };
         if result == Probed::Good {
-            self.good = self.good.saturating_add(1);
-            self.bad = 0;
+            self.successes = self.successes.saturating_add(1);
+            self.failures = 0;
             self.unclear_since = None;
-            let is_calm =
+            let has_hold_passed =
                 |at: Now| now >= at.saturating_add(limits::BUSY_HOLD).max(self.refusing_until);
-            self.busy.take_if(|(_, at)| run == RunPhase::Starting || is_calm(*at));
-            return if self.good >= self.config.rise { Verdict::Healthy } else { Verdict::Open };
+            self.busy.take_if(|(_, at)| run == RunPhase::Starting || has_hold_passed(*at));
+            return if self.successes >= self.config.rise {
+                Verdict::Healthy
+            } else {
+                Verdict::Undecided
+            };
         }
-        self.good = 0;
-        self.bad = self.bad.saturating_add(1);
+        self.successes = 0;
+        self.failures = self.failures.saturating_add(1);
         match result {
             // Many servers answer so until they are ready.
-            Probed::Unclear(Symptom::Unavailable) if run == RunPhase::Starting => Verdict::Open,
+            Probed::Unclear(Symptom::Unavailable) if run == RunPhase::Starting => {
+                Verdict::Undecided
+            }
             Probed::Unclear(symptom) if !self.config.busy_timeout.is_zero() => {
                 self.examine = Some(symptom);
                 self.slow_start = run == RunPhase::Starting;
@@ -220,11 +232,11 @@ impl Prober {
                 if now >= since.saturating_add(self.config.busy_timeout) {
                     Verdict::Overdue
                 } else {
-                    Verdict::Open
+                    Verdict::Undecided
                 }
             }
-            _ if self.bad >= self.config.fall => Verdict::Unhealthy,
-            _ => Verdict::Open,
+            _ if self.failures >= self.config.fall => Verdict::Unhealthy,
+            _ => Verdict::Undecided,
         }
     }
 }
@@ -249,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_refuses_clients_stays_busy_through_lucky_probes() {
+    fn busy_state_lasts_longer_after_a_refusal_than_after_a_timeout() {
         let second = Now::from_secs(1);
         let config = ProbeConfig {
             interval: second,
@@ -263,12 +275,12 @@ mod tests {
         {
             let mut prober = Prober::new(config, Now::ZERO);
             prober.record_result(Now::ZERO, Now::ZERO, Probed::Unclear(symptom), RunPhase::Ready);
-            prober.examined(Now::ZERO, Finding::Full { connections: 1000 });
-            let calm = (1..100).find(|n| {
+            prober.handle_examined(Now::ZERO, Finding::Full { connections: 1000 });
+            let seconds_until_not_busy = (1..100).find(|n| {
                 prober.record_result(*n * second, *n * second, Probed::Good, RunPhase::Ready);
                 prober.busy().is_none()
             });
-            assert_eq!(calm, Some(seconds), "{symptom:?}");
+            assert_eq!(seconds_until_not_busy, Some(seconds), "{symptom:?}");
         }
     }
 }

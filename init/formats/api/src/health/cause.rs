@@ -4,7 +4,8 @@ use crate::{CopyState, Group, Problem, Reason, ReplicaRisk, Severity, Status};
 
 /// Moves the one problem that keeps a group down to the front, and makes it critical.
 pub(super) fn put_first(status: &Status, problems: &mut Vec<Problem>) {
-    let Some(at) = status.groups.iter().find_map(|group| cause(status, group, problems)) else {
+    let Some(at) = status.groups.iter().find_map(|group| cause_position(status, group, problems))
+    else {
         return;
     };
     let cause = Problem { severity: Some(Severity::Critical), ..problems.remove(at) };
@@ -20,13 +21,14 @@ pub(super) fn put_first(status: &Status, problems: &mut Vec<Problem>) {
 }
 
 /// The position of the problem that keeps this group from serving, if one does.
-fn cause(status: &Status, group: &Group, problems: &[Problem]) -> Option<usize> {
+fn cause_position(status: &Status, group: &Group, problems: &[Problem]) -> Option<usize> {
     let find = |reason: Reason, subject: &str| {
         problems.iter().position(|problem| problem.reason == reason && problem.subject == subject)
     };
     let is_member = |name: &String| group.members.iter().any(|member| member.name == *name);
     let volume = status.volumes.iter().find(|volume| is_member(&volume.name));
-    let is_paused = volume.is_some_and(|it| it.frozen || (it.mounted && it.stalled));
+    let is_paused =
+        volume.is_some_and(|volume| volume.frozen || (volume.mounted && volume.stalled));
     let is_down = find(Reason::GroupDown, &group.name).is_some()
         && group.holder.as_ref().is_none_or(|holder| status.is_dead(holder));
     if !is_down && !is_paused {
@@ -44,6 +46,7 @@ fn cause(status: &Status, group: &Group, problems: &[Problem]) -> Option<usize> 
         (Reason::Unmanaged, &group.name),
         (Reason::GroupBanned, &group.name),
     ];
+    // A group that is only paused can have just the first of these causes.
     let mut others = others.into_iter().take(if is_down { 4 } else { 1 });
     replica
         .filter(|_| is_replica_at_fault)

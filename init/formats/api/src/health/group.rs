@@ -18,18 +18,22 @@ pub(super) fn check_group(
     concerns.extend(placement_problem(status, group).map(|(reason, text)| reason.of(name, text)));
     if group.state == GroupState::Started {
         for member in group.members.iter().filter(|member| member.state == GroupState::Starting) {
-            let or =
+            let alternative =
                 if status.volumes.is_empty() { "" } else { ", or waits for an export or import" };
-            let text =
-                format!("{} is down on {}: it is being restarted{or}", member.name, status.node);
+            let text = format!(
+                "{} is down on {}: it is being restarted{alternative}",
+                member.name, status.node
+            );
             concerns.push(Reason::GroupUnsettled.of(name, text));
         }
     }
     if !group.managed {
-        let so = "it is only monitored, and does not fail over";
+        let consequence = "it is only monitored, and does not fail over";
         concerns.push(
-            Reason::Unmanaged
-                .of(name, format!("{name} is not managed: {so}, until `kodo manage {name}`")),
+            Reason::Unmanaged.of(
+                name,
+                format!("{name} is not managed: {consequence}, until `kodo manage {name}`"),
+            ),
         );
     }
     if let Some(node) = &group.stuck_on {
@@ -42,7 +46,7 @@ pub(super) fn check_group(
     let banned = facts.flat_map(|facts| &facts.banned);
     let banned = banned.filter(|node| group.stuck_on.as_ref() != Some(*node));
     concerns.extend(banned.filter_map(|node| {
-        Some(Reason::GroupBanned.of(name, barred(status, group, node)?).at(node))
+        Some(Reason::GroupBanned.of(name, describe_ban(status, group, node)?).at(node))
     }));
     for node in group.placement.iter().flat_map(|facts| &facts.cut_off) {
         let text = format!(
@@ -66,7 +70,7 @@ fn address_conflict(status: &Status, group: &Group, conflict: &AddressConflict) 
     let AddressConflict { address, mac, .. } = conflict;
     let name = &group.name;
     let node = &status.node;
-    let so = if group.holder.as_ref() != Some(node) {
+    let consequence = if group.holder.as_ref() != Some(node) {
         format!("{node} cannot serve {name}")
     } else if group.state == GroupState::Started {
         format!("clients may reach that host instead of {name}")
@@ -75,17 +79,17 @@ fn address_conflict(status: &Status, group: &Group, conflict: &AddressConflict) 
     };
     if let Some(server) = &conflict.server {
         return format!(
-            "the real server {server} ({mac}) answers ARP for {address}: {so}; set arp_ignore=1 \
+            "the real server {server} ({mac}) answers ARP for {address}: {consequence}; set arp_ignore=1 \
              and arp_announce=2 there, and keep the address on lo"
         );
     }
     format!(
-        "another host, {mac}, answers for {address}: {so}; power it off or give it another address"
+        "another host, {mac}, answers for {address}: {consequence}; power it off or give it another address"
     )
 }
 
 /// Why a group may not run on a node; `None` if another sentence says it already.
-fn barred(status: &Status, group: &Group, node: &str) -> Option<String> {
+fn describe_ban(status: &Status, group: &Group, node: &str) -> Option<String> {
     let name = &group.name;
     let bar = group.barred.filter(|_| node == status.node);
     let why = match bar.map(|bar| (bar.by, bar.left_ms)) {
@@ -117,9 +121,9 @@ fn barred(status: &Status, group: &Group, node: &str) -> Option<String> {
 /// The reason and the message for a group that is down, or has too few clone instances.
 fn placement_problem(status: &Status, group: &Group) -> Option<(Reason, String)> {
     let name = &group.name;
-    let own = &status.node;
+    let this_node = &status.node;
     let waits = group.waits_for.as_ref();
-    let waits = waits.map_or(String::new(), |first| format!(": {own} waits for {first}"));
+    let waits = waits.map_or(String::new(), |first| format!(": {this_node} waits for {first}"));
     let is_dead = |name: &String| status.is_dead(name);
     if !group.nodes.iter().all(is_dead) {
         let clones = group.clones.filter(|clones| group.nodes.len() < usize::from(*clones))?;
@@ -129,7 +133,9 @@ fn placement_problem(status: &Status, group: &Group) -> Option<(Reason, String)>
     }
     let text = match group.holder.as_ref().filter(|_| group.clones.is_none()) {
         None => format!("{name} runs nowhere{waits}"),
-        Some(holder) if holder == own => format!("{name} is {} on {own}", group.state.word()),
+        Some(holder) if holder == this_node => {
+            format!("{name} is {} on {this_node}", group.state.word())
+        }
         Some(holder) if is_dead(holder) => {
             format!("{name} was last seen on {holder}, which is silent")
         }

@@ -7,7 +7,7 @@ use crate::{
 use kodo_settings::time::span;
 
 /// Why the witness could not decide the next split, if so.
-pub(super) fn witness(witness: &Witness) -> Option<String> {
+pub(super) fn witness_concern(witness: &Witness) -> Option<String> {
     let address = &witness.address;
     if !witness.reachable {
         let since =
@@ -30,7 +30,7 @@ _ => witness.slow_round_trip_ms.map(|round_trip| format!("the witness {address} 
 /// Adds the problems of one node: its membership, health, files and heartbeat paths.
 pub(super) fn check_node(status: &Status, node: &Node, concerns: &mut Vec<Problem>) {
     let name = &node.name;
-    let own = &status.node;
+    let this_node = &status.node;
     let mut report = |reason: Reason, what: &str| {
         concerns.push(reason.of("", format!("{name} {what}")).at(name));
     };
@@ -51,18 +51,20 @@ pub(super) fn check_node(status: &Status, node: &Node, concerns: &mut Vec<Proble
         (ClusterRole::Active | ClusterRole::Standby | ClusterRole::Unknown, _) => {}
     }
     if node.quarantined {
-        let so = if node.quarantine_waived {
+        let consequence = if node.quarantine_waived {
             "runs groups only as long as no other node can,"
         } else {
             "takes nothing"
         };
         report(
             Reason::Quarantine,
-            &format!("is in quarantine: it failed too often, and {so} until `kodo online {name}`"),
+            &format!(
+                "is in quarantine: it failed too often, and {consequence} until `kodo online {name}`"
+            ),
         );
     }
     // Heartbeats carry only the colour, not the reason. The node's report adds that.
-    let why = if name == own && !status.illness.is_empty() {
+    let why = if name == this_node && !status.illness.is_empty() {
         format!(": {}", status.illness)
     } else {
         String::new()
@@ -94,7 +96,7 @@ pub(super) fn check_node(status: &Status, node: &Node, concerns: &mut Vec<Proble
             Reason::OtherFiles,
             "",
             format!(
-                "{name} has other `files` for {services} than {own}: finish `kodo update` if one has begun, or else run `kodo apply`"
+                "{name} has other `files` for {services} than {this_node}: finish `kodo update` if one has begun, or else run `kodo apply`"
             ),
         );
     }
@@ -111,10 +113,10 @@ pub(super) fn check_node(status: &Status, node: &Node, concerns: &mut Vec<Proble
     if node.role == ClusterRole::Dead {
         return;
     }
-    if let Some(text) = status.table_gap(node) {
+    if let Some(text) = status.connection_table_warning(node) {
         add(Reason::ConnectionTable, "", text);
     }
-    for path in node.paths.iter().filter(|_| name != own) {
+    for path in node.paths.iter().filter(|_| name != this_node) {
         let state = match path.state {
             PathState::Up | PathState::Unknown => continue,
             PathState::OneWay => "works one way only",
@@ -126,25 +128,26 @@ pub(super) fn check_node(status: &Status, node: &Node, concerns: &mut Vec<Proble
 
 /// Explains why the node does not take over from missing nodes, and what the operator can do.
 /// `None` if nothing blocks a takeover.
-pub(super) fn holdup(status: &Status) -> Option<String> {
+pub(super) fn takeover_obstacle(status: &Status) -> Option<String> {
     let dead = status.nodes.iter().filter(|node| node.role == ClusterRole::Dead);
-    let own = &status.node;
+    let this_node = &status.node;
     let dead = dead.map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ");
-    let by_hand = format!("power {dead} off by hand, then run `kodo takeover-anyway` on {own}");
+    let by_hand =
+        format!("power {dead} off by hand, then run `kodo takeover-anyway` on {this_node}");
     let holds_off =
         |witness: &Witness| witness.reachable && witness.word == WitnessWord::HoldingOff;
     match status.holdup? {
         Holdup::Quorum if status.witness.as_ref().is_some_and(holds_off) => Some(format!(
-            "{own} has no quorum until the witness votes again: wait for the end of its hold-off"
+            "{this_node} has no quorum until the witness votes again: wait for the end of its hold-off"
         )),
         Holdup::Quorum => Some(format!(
-            "{own} starts no group without quorum, because {dead} may be serving. If clients are not served, {by_hand}"
+            "{this_node} starts no group without quorum, because {dead} may be serving. If clients are not served, {by_hand}"
         )),
         Holdup::Fencing => Some(format!(
-            "{own} takes nothing over until {dead} is fenced. If the BMC does not answer, {by_hand}"
+            "{this_node} takes nothing over until {dead} is fenced. If the BMC does not answer, {by_hand}"
         )),
         Holdup::UnmetPeer => Some(format!(
-            "{own} does not fence {dead}, which has not joined since {own} booted and may be serving. \
+            "{this_node} does not fence {dead}, which has not joined since {this_node} booted and may be serving. \
              If clients are not served, run `kodo fence {dead} off --file FILE`; without a BMC, {by_hand}"
         )),
         Holdup::Unknown => None,

@@ -56,7 +56,7 @@ impl Balancer {
 impl Status {
     /// A warning if `node` has an incomplete copy of the balancers' connection table.
     #[must_use]
-    pub fn table_gap(&self, node: &Node) -> Option<String> {
+    pub fn connection_table_warning(&self, node: &Node) -> Option<String> {
         let name = &node.name;
         let has = node.table.filter(|table| !table.complete)?.connections;
         let most =
@@ -78,7 +78,7 @@ impl Status {
     /// A warning if `node` is a live standby of the gateway group, but lacks copies of the
     /// connections that the group forwards.
     #[must_use]
-    pub fn forwarded_gap(&self, node: &str) -> Option<String> {
+    pub fn forwarded_connections_warning(&self, node: &str) -> Option<String> {
         let group = &self
             .forwarded
             .as_ref()

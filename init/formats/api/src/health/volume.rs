@@ -17,7 +17,7 @@ pub(super) fn check_volume(
     let has_volume = |group: &&Group| group.members.iter().any(|member| member.name == volume.name);
     let group = status.groups.iter().find(has_volume);
     let arbiter = if status.witness.is_some() { "the witness" } else { "the third node" };
-    let replica = Replica { volume, status, group, arbiter };
+    let replica = LocalReplica { volume, status, group, arbiter };
     let subject = group.map_or("", |group| &group.name);
     concerns.extend(replica.concern().map(|text| Reason::Replica.of(subject, text)));
     concerns.extend(volume.usage_concern().map(|text| Reason::VolumeUsage.of(&volume.name, text)));
@@ -54,7 +54,7 @@ impl Volume {
 }
 
 /// A volume on the node that answers.
-struct Replica<'a> {
+struct LocalReplica<'a> {
     volume: &'a Volume,
     status: &'a Status,
     group: Option<&'a Group>,
@@ -62,10 +62,10 @@ struct Replica<'a> {
     arbiter: &'static str,
 }
 
-impl Replica<'_> {
+impl LocalReplica<'_> {
     /// Why it needs an operator, or would not survive the next fault.
     fn concern(&self) -> Option<String> {
-        let Replica { volume, arbiter, .. } = self;
+        let LocalReplica { volume, arbiter, .. } = self;
         let name = &volume.name;
         let node = &self.status.node;
         if let Some(text) = &volume.problem {
@@ -73,7 +73,7 @@ impl Replica<'_> {
         }
         let discard = format!("`kodo volume {name} discard NODE` names the replica to overwrite");
         Some(match (volume.copy, volume.resync) {
-            _ if volume.diverged => self.divergence(&discard),
+            _ if volume.diverged => self.describe_divergence(&discard),
             _ if volume.stalled && !volume.frozen => format!(
                 "{name} on {node} waits for a disk that does not answer: check the storage of both nodes"
             ),
@@ -107,7 +107,7 @@ impl Replica<'_> {
             (CopyState::Unsure, None) if volume.kind == VolumeKind::Synced => {
                 format!("{name} on {node} is not in sync with the other nodes: see its log")
             }
-            (CopyState::Unsure, None) => self.doubt(),
+            (CopyState::Unsure, None) => self.describe_disconnected(),
             (CopyState::Unusable, None) if volume.kind == VolumeKind::Shared => {
                 format!("{node} cannot use the shared disk of {name}: see its log")
             }
@@ -118,8 +118,8 @@ impl Replica<'_> {
     }
 
     /// The sentence for a complete replica that has lost the other one.
-    fn doubt(&self) -> String {
-        let Replica { volume, arbiter, .. } = self;
+    fn describe_disconnected(&self) -> String {
+        let LocalReplica { volume, arbiter, .. } = self;
         let name = &volume.name;
         let node = &self.status.node;
         let vouch = format!("`kodo volume {name} vouch {node}`");
@@ -157,8 +157,9 @@ impl Replica<'_> {
         }
     }
 
-    /// The replica that serves has the clients' newest writes, whatever the figures suggest.
-    fn divergence(&self, discard: &str) -> String {
+    /// The sentence for diverged replicas. It advises keeping the replica that serves, which has
+    /// the clients' newest writes, whatever the figures suggest.
+    fn describe_divergence(&self, discard: &str) -> String {
         let name = &self.volume.name;
         let node = &self.status.node;
         let advice = self.group.and_then(|group| {
@@ -175,13 +176,13 @@ impl Replica<'_> {
         )
     }
 
-    /// Which reboots the volume would not outlast without both nodes.
+    /// A note if the volume may have to wait for both nodes after a power loss.
     fn note(&self) -> Option<String> {
-        let Replica { volume, status, arbiter, .. } = self;
+        let LocalReplica { volume, status, arbiter, .. } = self;
         let name = &volume.name;
-        let own = &status.node;
+        let this_node = &status.node;
         let has_no_partition =
-            status.nodes.iter().any(|it| it.name == *own && it.disk == Disk::None);
+            status.nodes.iter().any(|node| node.name == *this_node && node.disk == Disk::None);
         let why = match volume.record? {
             RecordState::OlderRelease => {
                 format!("{arbiter} or the other node runs an older release")
@@ -190,7 +191,9 @@ impl Replica<'_> {
                 "the witness has no usable state directory (see its log)".to_owned()
             }
             RecordState::InMemory => format!("{arbiter} has no state partition"),
-            RecordState::OnDisk if has_no_partition => format!("{own} has no state partition"),
+            RecordState::OnDisk if has_no_partition => {
+                format!("{this_node} has no state partition")
+            }
             _ => return None,
         };
         Some(format!("{why}, so after a power loss {name} may wait for both nodes"))

@@ -75,7 +75,7 @@ impl ActiveConfiguration {
     /// Whether a node with this configuration missed a change that the node with `other` has,
     /// or a deploy.
     #[must_use]
-    pub fn misses(&self, other: &ActiveConfiguration) -> bool {
+    pub fn is_behind_peer(&self, other: &ActiveConfiguration) -> bool {
         let is_behind = self.image == other.image && self.number < other.number;
         self.has_older_version(other) || (is_behind && !other.has_older_version(self))
     }

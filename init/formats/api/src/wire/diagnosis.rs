@@ -79,7 +79,7 @@ impl Capture {
 
     /// A sentence that states the first limit that this request violates; `None` if it is valid.
     #[must_use]
-    pub fn excess(&self) -> Option<&'static str> {
+    pub fn violated_limit(&self) -> Option<&'static str> {
         if !(1..=3_600_000).contains(&self.duration_ms) {
             Some("a capture lasts from 1 ms to 1 h")
         } else if !(1..=4 << 30).contains(&self.bytes) {

@@ -116,7 +116,7 @@ pub struct Failover {
 /// The longest time from a cause to the failover that it explains. Fencing can take a minute.
 const CAUSE_MS: u64 = 120_000;
 /// Events of one failover.
-const EVIDENCE: usize = 80;
+const MAX_EVENTS: usize = 80;
 
 impl Failover {
     /// The failovers among events that are in the order of their times, newest first.
@@ -126,34 +126,40 @@ impl Failover {
         starts.map(|(at, start)| Failover::of(&events[..at], start, &events[at + 1..]))
     }
 
+    /// Builds the failover that the event `start` announces, from the events around it.
     fn of(before: &[Event], start: &Event, after: &[Event]) -> Failover {
         let group = &start.subject;
         let from = &start.peer;
         let to = &start.node;
-        let ran = |event: &Event| event.kind == EventKind::GroupStarted && event.subject == *group;
-        let recent = before
-            .iter()
-            .rev()
-            .take_while(|event| event.time_ms + CAUSE_MS >= start.time_ms && !ran(event));
-        let mut seen = recent.clone().filter(|event| event.node == *to && event.peer == *from);
-        let fate = seen.find(|event| matches!(event.kind, EventKind::NodeDead | EventKind::NodeUp));
-        let death = fate.filter(|event| event.kind == EventKind::NodeDead);
+        let is_group_start =
+            |event: &Event| event.kind == EventKind::GroupStarted && event.subject == *group;
+        // The cause is among the events since the group last started.
+        let recent = before.iter().rev().take_while(|event| {
+            event.time_ms + CAUSE_MS >= start.time_ms && !is_group_start(event)
+        });
+        let mut about_old_node =
+            recent.clone().filter(|event| event.node == *to && event.peer == *from);
+        let liveness_change = about_old_node
+            .find(|event| matches!(event.kind, EventKind::NodeDead | EventKind::NodeUp));
+        let death = liveness_change.filter(|event| event.kind == EventKind::NodeDead);
         let last_heartbeat =
             death.map(|event| event.time_ms.saturating_sub(event.duration_ms.unwrap_or(0)));
-        let mut own = recent.filter(|event| event.node == *from);
-        let failure = own
+        let mut of_old_node = recent.filter(|event| event.node == *from);
+        let failure = of_old_node
             .clone()
             .find(|event| matches!(event.kind, EventKind::ServiceFailed | EventKind::CarrierLost));
         let failure = failure.or_else(|| {
-            own.find(|event| event.kind == EventKind::GroupStopped && event.subject == *group)
+            of_old_node
+                .find(|event| event.kind == EventKind::GroupStopped && event.subject == *group)
         });
         let time_ms =
             last_heartbeat.or(failure.map(|event| event.time_ms)).unwrap_or(start.time_ms);
-        let ends = |event: &Event| {
+        // The failover ends when the group starts or stops on the new node.
+        let is_end = |event: &Event| {
             (&event.node, &event.boot, &event.subject) == (to, &start.boot, group)
                 && matches!(event.kind, EventKind::GroupStarted | EventKind::GroupStopped)
         };
-        let end = after.iter().position(ends);
+        let end = after.iter().position(is_end);
         let until = end.map_or(after, |end| &after[..=end]);
         let all =
             before.iter().filter(|event| event.time_ms >= time_ms).chain([start]).chain(until);
@@ -164,11 +170,11 @@ impl Failover {
             time_ms,
             duration_ms: end
                 .map(|end| &after[end])
-                .filter(|event| ran(event))
+                .filter(|event| is_group_start(event))
                 .map(|event| event.time_ms.saturating_sub(time_ms)),
             events: all
                 .filter(|event| [from, to].contains(&&event.node))
-                .take(EVIDENCE)
+                .take(MAX_EVENTS)
                 .cloned()
                 .collect(),
         }
@@ -200,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failover_counts_from_its_own_cause() {
+    fn failover_duration_is_measured_from_its_own_cause() {
         let events = [
             event(1_000, "a", EventKind::GroupStarted, ""),
             event(5_200, "b", EventKind::NodeDead, "a"),

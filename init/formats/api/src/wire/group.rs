@@ -31,7 +31,7 @@ pub struct Group {
     /// False while the cluster only watches it, and does not start, stop or move it.
     #[serde(default = "yes")]
     pub managed: bool,
-    /// Number of nodes that run it at once when all is healthy; `null` if a single node holds it.
+    /// Number of nodes that run it at once when all is well; `null` if a single node holds it.
     #[serde(default)]
     pub clones: Option<u8>,
     /// The node that holds it; `null` for a clone.

@@ -12,8 +12,8 @@ impl OperatorCommand {
     #[must_use]
     pub fn request(&self) -> (String, String) {
         match serde_json::to_value(self) {
-            Ok(Value::Object(order)) => {
-                let mut named = order.into_iter();
+            Ok(Value::Object(command)) => {
+                let mut named = command.into_iter();
                 named.next().map(|(name, body)| (name, body.to_string()))
             }
             Ok(Value::String(name)) => Some((name, Value::Null.to_string())),
@@ -28,17 +28,17 @@ impl OperatorCommand {
     /// The mistake in the body, and its position.
     pub fn read(name: &str, body: &[u8]) -> serde_json::Result<OperatorCommand> {
         let mut body = serde_json::Deserializer::from_slice(body);
-        let order = Named(name, Some(&mut body));
-        let order = OperatorCommand::deserialize(MapAccessDeserializer::new(order))?;
+        let command = SingleEntryMap(name, Some(&mut body));
+        let command = OperatorCommand::deserialize(MapAccessDeserializer::new(command))?;
         body.end()?;
-        Ok(order)
+        Ok(command)
     }
 }
 
 /// A name with a separate body, in the form in which serde reads an enum: a map with one entry.
-struct Named<'n, D>(&'n str, Option<D>);
+struct SingleEntryMap<'n, D>(&'n str, Option<D>);
 
-impl<'de, D: Deserializer<'de>> MapAccess<'de> for Named<'_, D> {
+impl<'de, D: Deserializer<'de>> MapAccess<'de> for SingleEntryMap<'_, D> {
     type Error = D::Error;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(

@@ -117,16 +117,16 @@ impl Limit {
     /// A warning if the limit is nearly reached. `node` is the node's name for the message.
     #[must_use]
     pub fn concern(&self, node: &str) -> Option<String> {
-        let (_, what, then) = self.kind.texts();
+        let (_, what, consequence) = self.kind.texts();
         let [used, limit] = [self.used, self.limit].map(|amount| match self.kind {
             LimitKind::Memory => Bytes(amount).to_string(),
             _ => amount.to_string(),
         });
-        let who = match self.service.as_str() {
+        let subject = match self.service.as_str() {
             "" => node.to_owned(),
             service => format!("{service} on {node}"),
         };
         self.reaches(Self::NEAR)
-            .then(|| format!("{who} uses {used} of {limit} {what}: at the limit {then}"))
+            .then(|| format!("{subject} uses {used} of {limit} {what}: at the limit {consequence}"))
     }
 }

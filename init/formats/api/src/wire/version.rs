@@ -48,6 +48,7 @@ impl ServiceVersion {
         self.has_older_root(other) || self.has_older_files(other)
     }
 
+    /// Whether both versions exist, and `other` was deployed later.
     fn precedes(&self, other: &ServiceVersion) -> bool {
         self.deployed_at < other.deployed_at && !self.id.is_empty() && !other.id.is_empty()
     }

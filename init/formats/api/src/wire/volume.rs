@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use kodo_engine::surface::{self, Keeping};
+use kodo_engine::surface::{self, RecordStorage};
 use kodo_node::io;
 use kodo_node::status::VolumeStatus;
 use serde::{Deserialize, Serialize};
@@ -263,11 +263,11 @@ impl Volume {
                 surface::ReplicaRisk::Unrecorded => ReplicaRisk::Unrecorded,
             }),
             record: volume.keeping.map(|keeping| match keeping {
-                Keeping::OnDisk => RecordState::OnDisk,
-                Keeping::InMemory => RecordState::InMemory,
-                Keeping::NotYet => RecordState::NotYet,
-                Keeping::Failing => RecordState::Failing,
-                Keeping::OlderRelease => RecordState::OlderRelease,
+                RecordStorage::OnDisk => RecordState::OnDisk,
+                RecordStorage::InMemory => RecordState::InMemory,
+                RecordStorage::NotYet => RecordState::NotYet,
+                RecordStorage::Failing => RecordState::Failing,
+                RecordStorage::OlderRelease => RecordState::OlderRelease,
             }),
             mounted: volume.mounted,
             resync: facts.resync.map(Resync::from),

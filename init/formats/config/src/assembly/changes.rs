@@ -9,14 +9,14 @@ use crate::features::{
     admin, balancer, bgp, filter, general, group, monitoring, node, proxy, quorum, sysctl, timing,
     vip, volume,
 };
-use crate::shared::changes::{Change, ChangeCost, List, MODULES, PROGRAM};
+use crate::shared::changes::{Change, ChangeCost, ChangeList, MODULES, PROGRAM};
 
 impl Cluster {
     /// The differences from an older file of this cluster, in the order of the file, for nodes
     /// whose image was built from that file.
     #[must_use]
     pub fn changes(&self, old: &Cluster) -> Vec<Change> {
-        let mut list = List::default();
+        let mut list = ChangeList::default();
         compare(&mut list, old, self);
         list.0
     }
@@ -49,21 +49,21 @@ impl Cluster {
     ///
     /// # Errors
     /// Why they cannot, and what to do instead.
-    pub fn unfit(&self, old: &Cluster, changes: &[Change]) -> Result<(), String> {
-        let fixed: String = fixed(changes).map(|change| format!("\n  {change}")).collect();
+    pub fn check_live_change(&self, old: &Cluster, changes: &[Change]) -> Result<(), String> {
+        let fixed: String = needing_images(changes).map(|change| format!("\n  {change}")).collect();
         if !fixed.is_empty() {
             return Err(format!(
                 "running nodes cannot apply these changes:{fixed}\nbuild an image of the new \
                  file, and install it with `kodo update`: see docs/operate/upgrading.md"
             ));
         }
-        self.hears(old)
+        self.check_keys_compatible(old)
     }
 
-    /// Whether nodes with this file and nodes with an older one accept each other's heartbeats.
-    fn hears(&self, old: &Cluster) -> Result<(), String> {
-        let accepts = |by: &Cluster, from: &Cluster| {
-            from.keys.first().is_some_and(|signs| by.keys.contains(signs))
+    /// Checks that nodes with this file and nodes with an older one accept each other's heartbeats.
+    fn check_keys_compatible(&self, old: &Cluster) -> Result<(), String> {
+        let accepts = |receiver: &Cluster, sender: &Cluster| {
+            sender.keys.first().is_some_and(|signing_key| receiver.keys.contains(signing_key))
         };
         if !accepts(old, self) {
             return Err(NEW_KEY.to_owned());
@@ -84,22 +84,22 @@ impl Cluster {
     /// # Errors
     /// Why the nodes would refuse this file.
     pub fn parting(&self, old: &Cluster) -> Result<Vec<GroupId>, String> {
-        if let Some(change) = fixed(&self.changes(old)).next() {
+        if let Some(change) = needing_images(&self.changes(old)).next() {
             return Err(change.to_string());
         }
-        self.hears(old)?;
-        let first =
+        self.check_keys_compatible(old)?;
+        let first_node_name =
             |file: &Cluster| file.nodes.first().map_or(String::new(), |node| node.name.clone());
-        let running = old.node(&first(old)).map_err(|error| error.to_string())?;
-        let (next, _) = self.node_after(&first(self), &running)?;
+        let running = old.node(&first_node_name(old)).map_err(|error| error.to_string())?;
+        let (next, _) = self.node_after(&first_node_name(self), &running)?;
         // The engine's own checks are the last guard: the reason was already given above.
-        let parts = staging::parting(&running.engine, &next.engine);
-        Ok(parts.map_err(|why| why.to_string())?.collect())
+        let stopping = staging::parting(&running.engine, &next.engine);
+        Ok(stopping.map_err(|why| why.to_string())?.collect())
     }
 }
 
 /// The changes that need new images.
-fn fixed(changes: &[Change]) -> impl Iterator<Item = &Change> {
+fn needing_images(changes: &[Change]) -> impl Iterator<Item = &Change> {
     changes.iter().filter(|change| change.takes == ChangeCost::Images)
 }
 
@@ -109,7 +109,7 @@ fn is_part_of_an_image(change: &Change) -> bool {
 }
 
 /// Lists all differences, in the order of the file.
-fn compare(list: &mut List, old: &Cluster, new: &Cluster) {
+fn compare(list: &mut ChangeList, old: &Cluster, new: &Cluster) {
     // Every field is compared below.
     let Cluster {
         name: _,
@@ -162,8 +162,8 @@ fn compare(list: &mut List, old: &Cluster, new: &Cluster) {
     timing::watchdog::compare(list, both);
     node::changes::compare(list, &old.nodes, &new.nodes);
     list.named("service", &old.services, &new.services);
-    list.named("vip", &vip::InFile::all(old), &vip::InFile::all(new));
-    list.named("volume", &volume::InFile::all(old), &volume::InFile::all(new));
+    list.named("vip", &vip::VipInFile::all(old), &vip::VipInFile::all(new));
+    list.named("volume", &volume::VolumeInFile::all(old), &volume::VolumeInFile::all(new));
     balancer::changes::compare(list, both);
     sysctl::compare(list, both);
     proxy::changes::compare(list, both);
@@ -172,5 +172,5 @@ fn compare(list: &mut List, old: &Cluster, new: &Cluster) {
     bgp::changes::compare(list, both);
     monitoring::changes::compare(list, both);
     group::changes::compare(list, both);
-    node::changes::paths(list, &old.paths, &new.paths);
+    node::changes::compare_paths(list, &old.paths, &new.paths);
 }

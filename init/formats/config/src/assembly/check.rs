@@ -9,10 +9,10 @@ use toml::Spanned;
 
 use super::read::File;
 use super::{clash, resize};
-use crate::cluster::filter::{Clients, Lines};
+use crate::cluster::filter::{ClientNetworks, TableLines};
 use crate::cluster::{Cluster, EvenSplit, Firmware, Image, Member};
 use crate::diagnostic::Sink;
-use crate::features::admin::{self, AdminChecked};
+use crate::features::admin::{self, CheckedAdmin};
 use crate::features::balancer::{self, timeouts};
 use crate::features::boot::{image, network};
 use crate::features::filter::{self, warnings};
@@ -26,18 +26,23 @@ use crate::features::service::{ServiceEntry, job};
 use crate::features::timing::{self, watchdog};
 use crate::features::volume::{self, sync};
 use crate::features::{backup, bgp, general, monitoring, vip};
-use crate::shared::check::plain;
+use crate::shared::check::without_spans;
 use crate::shared::entry::Entry;
 use crate::shared::resources::Resources;
 use crate::shared::secrets::Loader;
 
 /// Checks every table; `None` if the file is refused.
-pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> Option<Cluster> {
-    let readable = !sink.failed();
-    let implied = (Lines::of(sink, &file), Clients::take(sink, &mut file));
+pub(crate) fn check_cluster(
+    sink: &mut Sink<'_>,
+    mut file: File,
+    load: Loader<'_>,
+) -> Option<Cluster> {
+    let all_tables_read = !sink.has_errors();
+    // The cluster-wide settings.
+    let implied = (TableLines::of(sink, &file), ClientNetworks::take(sink, &mut file));
     let head = file.general.as_ref().map_or(0..0, |table| table.span.clone());
     let resizing = file.general.as_ref().and_then(|general| general.value.resizing.clone());
-    let general = file.general.map(|table| general::general(sink, table, load));
+    let general = file.general.map(|table| general::read_cluster_table(sink, table, load));
     let keys = general.as_ref().map_or(&[][..], |general| &general.keys);
     let witness = file.witness.map(|table| witness::read(sink, table, keys, load));
     let profile = general.as_ref().and_then(|general| general.profile.clone());
@@ -45,59 +50,70 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> 
     let watchdog = watchdog::read(sink, file.watchdog, timing.as_ref());
     let admin = file.admin.map(|(table, tokens)| admin::read(sink, table, tokens, load));
 
+    // The nodes, and the resources that they run.
     let (nodes, peers) = file.nodes.into_iter().unzip();
     let request_log = file
         .services
         .iter()
         .find_map(|(table, ..)| table.place("request_log"))
         .or(file.proxies.iter().find_map(|(table, _)| table.place("request_log")));
-    let nodes = node::read(sink, nodes, load, readable);
+    let nodes = node::read(sink, nodes, load, all_tables_read);
     let written = (file.services, file.vips, file.volumes, file.synced);
     let mut groups = file.groups;
-    let mut resources = resources(sink, written, &groups, &nodes, admin.as_ref(), load, readable);
+    let mut resources =
+        read_resources(sink, written, &groups, &nodes, admin.as_ref(), load, all_tables_read);
     service::add(sink, &file.proxies, &mut groups, &mut resources);
     let backups = backup::service::add(sink, file.backups, &mut groups, &mut resources);
     routes::validate(sink, &nodes, &resources.vips);
+    // The groups, and the rules for their placement.
     let (mut groups, promotes) = group::read(
         sink,
         groups,
         &nodes,
         &resources,
-        readable,
-        crate::features::volume::group::in_group,
+        all_tables_read,
+        crate::features::volume::group::check_group_members,
     );
     let mut promotes = role::read(sink, promotes, &nodes, &resources, &mut groups);
     // Evaluated before hot standbys get their roles, because losing such a role costs nothing.
     let has_roles = !promotes.is_empty();
     locations::read(sink, file.locations, &nodes, &mut groups);
-    everywhere::split(sink, &resources, &mut groups, &mut promotes);
-    let paths = paths::derive(sink, &nodes, timing.as_ref(), groups.list.len());
+    everywhere::split_into_clones(sink, &resources, &mut groups, &mut promotes);
+    let paths = paths::derive_paths(sink, &nodes, timing.as_ref(), groups.list.len());
     job::refuse_in_clones(sink, &groups.list, &resources);
-    clones::count(sink, &nodes, &mut groups);
+    clones::resolve_instance_counts(sink, &nodes, &mut groups);
     let written = (file.colocations, file.orders);
     let constraints = constraints::read(sink, written, &nodes, &groups, &promotes);
     room::validate(sink, &nodes, &groups);
+    // The relations between tables.
     let general = general?;
-    arbiter::validate(sink, &general, witness.as_ref(), &nodes, &resources, readable);
+    arbiter::validate(sink, &general, witness.as_ref(), &nodes, &resources, all_tables_read);
     split::validate(sink, &general, &nodes);
     let clocks = timing.as_ref().zip(watchdog.as_ref());
     crate::features::volume::group::validate(sink, &general, &nodes, &groups, &resources, clocks);
-    split::clocks(sink, &general, witness.as_ref(), &groups, clocks);
+    split::check_timings(sink, &general, witness.as_ref(), &groups, clocks);
     disks::validate(sink, &nodes);
     image::validate(sink, &general.image, &nodes);
     fencing::validate(sink, &general, &nodes);
-    remarks::add(sink, &general, &nodes, &groups, clocks);
+    remarks::add_remarks(sink, &general, &nodes, &groups, clocks);
     if let Some(timing) = &timing {
-        remarks::hiccups(sink, &general, &timing.value, !resources.volumes.is_empty(), has_roles);
+        remarks::warn_of_short_stall_tolerance(
+            sink,
+            &general,
+            &timing.value,
+            !resources.volumes.is_empty(),
+            has_roles,
+        );
     }
-    if sink.failed() {
+    if sink.has_errors() {
         return None;
     }
-    let rules = rules::all(&nodes, &groups, &constraints);
+    // Keep the places for later messages, and assemble the cluster.
+    let rules = rules::placement_rules(&nodes, &groups, &constraints);
     let names: Vec<_> = groups.places.into_iter().map(|of| of.name).collect();
     let vips = (0..resources.vips.len()).map(|at| resources.name(Member::Vip(at)).span());
     let vips: Vec<_> = vips.collect();
-    let places = super::exposure::Places::of(&resources);
+    let places = super::exposure::NameSpans::of(&resources);
     let (witness, witness_key) =
         witness.map_or((None, None), |witness| (witness.value, witness.key));
     let mut cluster = Cluster {
@@ -108,7 +124,7 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> 
         even_split: general.even_split.map_or(EvenSplit::None, Spanned::into_inner),
         witness,
         quarantine: general.quarantine,
-        ping: plain(general.ping),
+        ping: without_spans(general.ping),
         udp_port: general.udp_port,
         announce_rate: general.announce_rate,
         drills: general.drills.is_some_and(Spanned::into_inner),
@@ -136,41 +152,42 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> 
         dns: general.dns,
         monitoring: Monitoring::default(),
         groups: groups.list,
-        colocations: plain(constraints.colocations),
-        orders: plain(constraints.orders),
+        colocations: without_spans(constraints.colocations),
+        orders: without_spans(constraints.orders),
         paths: paths?,
         notes: Vec::new(),
         secret_files: Vec::new(),
     };
+    // The features that are checked against the assembled cluster.
     cluster.resizing = resizing.and_then(|word| resize::read(sink, &word, &cluster));
     cluster.balancers = balancer::read(sink, file.balancers, &cluster);
-    let ordering: Vec<_> =
+    let acme_spans: Vec<_> =
         file.proxies.iter().filter_map(|(table, _)| table.place("acme")).collect();
     cluster.proxies = proxy::read(sink, file.proxies, &cluster);
-    proxy::trust::expand(&mut cluster);
-    if let Some((authority, account)) = acme::read(sink, file.acme, &ordering, &cluster, load) {
+    proxy::trust::expand_placeholders(&mut cluster);
+    if let Some((authority, account)) = acme::read(sink, file.acme, &acme_spans, &cluster, load) {
         cluster.acme = Some(authority);
         cluster.acme_account = account;
     }
     (cluster.monitoring, cluster.all_well) =
         monitoring::read(sink, &file.monitoring, &cluster, load);
     backup::read(sink, &backups, &places.volumes, &mut cluster, load);
-    monitoring::require_syslog(sink, request_log, &cluster);
+    monitoring::warn_if_request_log_lacks_syslog(sink, request_log, &cluster);
     if let Some(admin) = &mut cluster.admin {
         admin.tls.load(sink, &cluster.nodes, load);
     }
     bgp::read(sink, file.bgp, peers, &vips, &mut cluster, load);
-    paths::publish(sink, &mut cluster, &vips);
+    paths::mark_public_paths(sink, &mut cluster, &vips);
     clash::validate(sink, &cluster, rules, &names);
     if let Some(word) = general.enrolled.filter(|word| *word.get_ref()) {
         let written = general.key.into_iter().chain(witness_key);
-        network::no_key_in_text(sink, &word, written);
-        network::no_password_in_image(sink, &word, &cluster);
+        network::refuse_inline_keys(sink, &word, written);
+        network::refuse_bmc_passwords(sink, &word, &cluster);
     }
     if let Some(range) = &general.boot_range {
         network::validate(sink, range, &cluster);
     }
-    if !sink.failed() {
+    if !sink.has_errors() {
         vip::warn_of_unserved_vips(sink, &cluster, &vips);
         super::exposure::validate(sink, &cluster, &places);
         filter::read(sink, file.filter, file.nat, implied, &mut cluster);
@@ -179,7 +196,7 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> 
                 .help("remove `clones`");
         }
         warnings::warn_of_fragile_gateways(sink, &cluster, &names);
-        warnings::warn_of_parting_routers(sink, &cluster, &names);
+        warnings::warn_of_separable_routers(sink, &cluster, &names);
     }
     Some(cluster)
 }
@@ -190,12 +207,12 @@ pub(crate) type ResourceTables =
 
 /// Checks the tables of all volumes, services and VIPs. `readable` is false if a table of the file
 /// could not be parsed.
-pub(crate) fn resources(
+pub(crate) fn read_resources(
     sink: &mut Sink<'_>,
     (services, vips, volumes, synced): ResourceTables,
     groups: &[Entry<group::Table>],
     nodes: &Nodes,
-    admin: Option<&AdminChecked>,
+    admin: Option<&CheckedAdmin>,
     load: Loader<'_>,
     readable: bool,
 ) -> Resources {

@@ -8,79 +8,88 @@
 use core::ops::Range;
 
 use kodo_engine::config::Config;
-use kodo_engine::placement::{Nodes, Scene, State, place};
+use kodo_engine::placement::{Nodes, PlacementInput, State, place};
 use kodo_engine::{NodeId, NodeSet};
 
 use crate::cluster::Cluster;
 use crate::diagnostic::Sink;
-use crate::features::group::rules::{Rule, What, runners, without};
+use crate::features::group::rules::{PlacementRule, RuleSubject, config_with_rules, non_voters};
 use crate::shared::words;
 
-/// Reports each set of conflicting rules, or else the first node that cannot be spared. `names` are
-/// the places of the groups' names.
+/// Reports each set of conflicting rules. If there is none, warns of the first node whose loss
+/// leaves a group without a place. `names` are the places of the groups' names.
 pub(crate) fn validate(
     sink: &mut Sink<'_>,
     cluster: &Cluster,
-    rules: Vec<Rule>,
+    rules: Vec<PlacementRule>,
     names: &[Range<usize>],
 ) {
-    let whole = cluster.engine(0);
+    let full_config = cluster.engine(0);
     let all = NodeSet::first(cluster.nodes.len());
-    let mut left = rules;
-    let mut clean = true;
-    while let Some((clash, homeless)) = clash(cluster, &whole, &left) {
-        clean = false;
-        report(sink, cluster, &clash, &homeless);
+    let mut remaining = rules;
+    let mut is_conflict_free = true;
+    while let Some((clash, unplaced)) = smallest_conflict(cluster, &full_config, &remaining) {
+        is_conflict_free = false;
+        report_conflict(sink, cluster, &clash, &unplaced);
         // Another conflict may have nothing to do with this one.
-        left.retain(|rule| clash.iter().all(|told| told.what != rule.what));
+        remaining.retain(|rule| clash.iter().all(|reported| reported.subject != rule.subject));
     }
-    if clean {
-        spare(sink, cluster, &whole, all, names);
+    if is_conflict_free {
+        warn_if_not_redundant(sink, cluster, &full_config, all, names);
     }
 }
 
 /// The smallest set of rules that leaves groups without a place, and these groups.
-fn clash(cluster: &Cluster, whole: &Config, rules: &[Rule]) -> Option<(Vec<Rule>, Vec<usize>)> {
+fn smallest_conflict(
+    cluster: &Cluster,
+    full_config: &Config,
+    rules: &[PlacementRule],
+) -> Option<(Vec<PlacementRule>, Vec<usize>)> {
     let all = NodeSet::first(cluster.nodes.len());
-    let homeless = |kept: &[Rule]| {
-        let counts = |what| kept.iter().any(|rule| rule.what == what);
-        homeless(&without(cluster, whole, counts), all, CloneNeeds::AllPlaces)
+    let unplaced_with = |kept: &[PlacementRule]| {
+        let counts = |subject| kept.iter().any(|rule| rule.subject == subject);
+        unplaced_groups(
+            &config_with_rules(cluster, full_config, counts),
+            all,
+            CloneRequirement::AllPlaces,
+        )
     };
     let mut kept = rules.to_vec();
-    if homeless(&kept).is_empty() {
+    if unplaced_with(&kept).is_empty() {
         return None;
     }
-    let mut drop = |spared: &dyn Fn(&Rule) -> bool| {
-        let fewer: Vec<_> = kept.iter().filter(|rule| !spared(rule)).cloned().collect();
-        if !homeless(&fewer).is_empty() {
+    let mut try_without = |is_left_out: &dyn Fn(&PlacementRule) -> bool| {
+        let fewer: Vec<_> = kept.iter().filter(|rule| !is_left_out(rule)).cloned().collect();
+        if !unplaced_with(&fewer).is_empty() {
             kept = fewer;
         }
     };
-    for kind in 0..What::KINDS {
-        drop(&|rule| rule.what.kind() == kind);
+    // Leave out whole kinds of rules first, and then single rules.
+    for kind in 0..RuleSubject::KINDS {
+        try_without(&|rule| rule.subject.kind() == kind);
     }
     for rule in rules {
-        drop(&|other| other.what == rule.what);
+        try_without(&|other| other.subject == rule.subject);
     }
-    let groups = homeless(&kept);
+    let groups = unplaced_with(&kept);
     (!kept.is_empty()).then_some((kept, groups))
 }
 
 /// When a clone counts as placed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum CloneNeeds {
+enum CloneRequirement {
     AllPlaces,
     OnePlace,
 }
 
 /// The groups without a place, if these members are healthy and nothing runs yet.
-fn homeless(config: &Config, members: NodeSet, clones: CloneNeeds) -> Vec<usize> {
+fn unplaced_groups(config: &Config, members: NodeSet, clones: CloneRequirement) -> Vec<usize> {
     let states: Vec<_> = config
         .groups
         .iter()
         .map(|_| State { known: members, first: true, ..State::default() })
         .collect();
-    let placed = place(&Scene {
+    let placed = place(&PlacementInput {
         groups: &config.groups,
         colocations: &config.colocations,
         capacity: &config.capacity,
@@ -90,20 +99,26 @@ fn homeless(config: &Config, members: NodeSet, clones: CloneNeeds) -> Vec<usize>
     let groups = config.groups.iter().zip(&placed).enumerate();
     groups
         .filter(|(_, (group, placed))| {
-            let wanted = group.clones.filter(|_| clones == CloneNeeds::AllPlaces).unwrap_or(1);
+            let wanted =
+                group.clones.filter(|_| clones == CloneRequirement::AllPlaces).unwrap_or(1);
             placed.nodes.len() < usize::from(wanted.max(1))
         })
         .map(|(at, _)| at)
         .collect()
 }
 
-/// Reports that the rules in `clash` leave the groups in `homeless` without a placement.
-fn report(sink: &mut Sink<'_>, cluster: &Cluster, clash: &[Rule], homeless: &[usize]) {
+/// Reports that the rules in `clash` leave the groups in `unplaced` without a placement.
+fn report_conflict(
+    sink: &mut Sink<'_>,
+    cluster: &Cluster,
+    clash: &[PlacementRule],
+    unplaced: &[usize],
+) {
     let name = |group: &usize| format!("`{}`", cluster.groups[*group].name);
-    let groups = words::and(&homeless.iter().map(name).collect::<Vec<_>>());
-    let has = if homeless.len() == 1 { "has" } else { "have" };
+    let groups = words::and(&unplaced.iter().map(name).collect::<Vec<_>>());
+    let has = if unplaced.len() == 1 { "has" } else { "have" };
     let (first, rest) = clash.split_first().unwrap_or_else(|| unreachable!("a clash has rules"));
-    let nodes = match runners(cluster).count() {
+    let nodes = match non_voters(cluster).count() {
         1 => "the only node".to_owned(),
         2 => "both nodes".to_owned(),
         more => format!("all {more} nodes"),
@@ -122,8 +137,10 @@ fn report(sink: &mut Sink<'_>, cluster: &Cluster, clash: &[Rule], homeless: &[us
     };
     let why =
         format!("with {nodes} healthy, no placement of the groups satisfies {rules}; {other}");
-    let heavy = |rule: &Rule| matches!(rule.what, What::Capacity(_) | What::Weight(_));
-    let help = if clash.iter().any(heavy) {
+    let is_about_capacity = |rule: &PlacementRule| {
+        matches!(rule.subject, RuleSubject::Capacity(_) | RuleSubject::Weight(_))
+    };
+    let help = if clash.iter().any(is_about_capacity) {
         "add a node, raise a `capacity` or lower a `weight`, or let a group run elsewhere"
     } else if rest.is_empty() {
         "remove the rule, or write a numeric score if it is only a preference"
@@ -139,31 +156,36 @@ fn report(sink: &mut Sink<'_>, cluster: &Cluster, clash: &[Rule], homeless: &[us
 }
 
 /// Warns of the first node without which a group has no place.
-fn spare(
+fn warn_if_not_redundant(
     sink: &mut Sink<'_>,
     cluster: &Cluster,
-    whole: &Config,
+    full_config: &Config,
     all: NodeSet,
     names: &[Range<usize>],
 ) {
-    if runners(cluster).count() < 2 {
+    if non_voters(cluster).count() < 2 {
         return;
     }
-    let fails = |node: NodeId| {
+    let group_lost_without = |node: NodeId| {
         let others = all.without(node);
         // A group that prefers a single node was already reported for that.
-        let several = |group: &usize| cluster.groups[*group].prefer.len() > 1;
-        let lost = homeless(whole, others, CloneNeeds::OnePlace);
-        let lost = lost.into_iter().find(several)?;
-        let roomy = without(cluster, whole, |what| !matches!(what, What::Capacity(_)));
-        let room = !homeless(&roomy, others, CloneNeeds::OnePlace).contains(&lost);
-        Some((node, lost, room))
+        let prefers_several_nodes = |group: &usize| cluster.groups[*group].prefer.len() > 1;
+        let lost = unplaced_groups(full_config, others, CloneRequirement::OnePlace);
+        let lost = lost.into_iter().find(prefers_several_nodes)?;
+        let without_capacities = config_with_rules(cluster, full_config, |what| {
+            !matches!(what, RuleSubject::Capacity(_))
+        });
+        let lacks_capacity =
+            !unplaced_groups(&without_capacities, others, CloneRequirement::OnePlace)
+                .contains(&lost);
+        Some((node, lost, lacks_capacity))
     };
-    let Some((node, group, room)) = runners(cluster).find_map(fails) else {
+    let Some((node, group, lacks_capacity)) = non_voters(cluster).find_map(group_lost_without)
+    else {
         return;
     };
     let node = &cluster.nodes[node.index()].name;
-    let (what, help) = if room {
+    let (what, help) = if lacks_capacity {
         (
             "node with enough capacity",
             "give the other nodes more `capacity`, or add a node; `priority` decides which \

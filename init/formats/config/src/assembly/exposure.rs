@@ -9,45 +9,51 @@ use crate::shared::resources::Resources;
 use crate::shared::words::and;
 
 /// The span of each service's and each volume's name in the cluster file.
-pub(super) struct Places {
+pub(super) struct NameSpans {
     services: Vec<Range<usize>>,
     pub(super) volumes: Vec<Range<usize>>,
 }
 
-impl Places {
-    pub(super) fn of(all: &Resources) -> Places {
+impl NameSpans {
+    /// Collects the spans from the file's resources.
+    pub(super) fn of(all: &Resources) -> NameSpans {
         let names = |count, member: fn(usize) -> Member| {
             (0..count).map(|at| all.name(member(at)).span()).collect()
         };
-        Places {
+        NameSpans {
             services: names(all.services.len(), Member::Service),
             volumes: names(all.volumes.len(), Member::Volume),
         }
     }
 }
 
-pub(super) fn validate(sink: &mut Sink<'_>, cluster: &Cluster, places: &Places) {
+/// Checks each volume and service for what it exposes to other hosts and services.
+pub(super) fn validate(sink: &mut Sink<'_>, cluster: &Cluster, places: &NameSpans) {
     for (at, place) in places.volumes.iter().enumerate() {
-        mirror(sink, cluster, at, place);
+        check_lan_replication(sink, cluster, at, place);
     }
     for (service, place) in cluster.services.iter().zip(&places.services) {
         if service.private {
-            private(sink, cluster, service, place);
+            check_private_service(sink, cluster, service, place);
         }
-        replicated_database(sink, cluster, service, place);
-        shared_user(sink, cluster, service, place);
-        published_passwords(sink, service, place);
+        note_database_replication_on_lan(sink, cluster, service, place);
+        note_shared_user(sink, cluster, service, place);
+        warn_of_example_passwords(sink, service, place);
     }
 }
 
 /// Adds a note if the volume with index `at` may replicate over the LAN. Refuses
 /// `lan_fallback = false` if the LAN is the volume's only path.
-fn mirror(sink: &mut Sink<'_>, cluster: &Cluster, at: usize, place: &Range<usize>) {
+fn check_lan_replication(sink: &mut Sink<'_>, cluster: &Cluster, at: usize, place: &Range<usize>) {
     let volume = &cluster.volumes[at];
     let name = &cluster.volumes[at].name;
-    let way = cluster.copies(at).flat_map(|node| cluster.replications(at, node)).next();
-    let Some(way) = way.filter(|way| volume.is_mirrored() && way.lan.is_some()) else { return };
-    let (when, help) = match (way.crossover, volume.lan_fallback) {
+    let replication = cluster.copies(at).flat_map(|node| cluster.replications(at, node)).next();
+    let Some(replication) =
+        replication.filter(|replication| volume.is_mirrored() && replication.lan.is_some())
+    else {
+        return;
+    };
+    let (when, help) = match (replication.crossover, volume.lan_fallback) {
         (Some(_), false) => return,
         (Some(_), true) => (
             " while the crossover is down",
@@ -75,7 +81,12 @@ fn mirror(sink: &mut Sink<'_>, cluster: &Cluster, at: usize, place: &Range<usize
 }
 
 /// Refuses `private` for a service that must be reachable at an address other than loopback.
-fn private(sink: &mut Sink<'_>, cluster: &Cluster, service: &Service, place: &Range<usize>) {
+fn check_private_service(
+    sink: &mut Sink<'_>,
+    cluster: &Cluster,
+    service: &Service,
+    place: &Range<usize>,
+) {
     let nodes = cluster.nodes.iter().flat_map(|node| &node.nics).flat_map(|nic| &nic.addresses);
     let own: Vec<_> = nodes.chain(cluster.vip_addresses()).map(|cidr| cidr.address).collect();
     let mut servers =
@@ -96,7 +107,7 @@ fn private(sink: &mut Sink<'_>, cluster: &Cluster, service: &Service, place: &Ra
 }
 
 /// Adds a note if a service with the recipe `postgresql` replicates over a LAN address.
-fn replicated_database(
+fn note_database_replication_on_lan(
     sink: &mut Sink<'_>,
     cluster: &Cluster,
     service: &Service,
@@ -121,7 +132,12 @@ fn replicated_database(
 }
 
 /// Adds a note if `service` has the same `user` as an earlier service.
-fn shared_user(sink: &mut Sink<'_>, cluster: &Cluster, service: &Service, place: &Range<usize>) {
+fn note_shared_user(
+    sink: &mut Sink<'_>,
+    cluster: &Cluster,
+    service: &Service,
+    place: &Range<usize>,
+) {
     fn user(service: &Service) -> Option<&User> {
         service.kind.root().filter(|_| service.proxies_of.is_none())?.user.as_ref()
     }
@@ -135,7 +151,7 @@ fn shared_user(sink: &mut Sink<'_>, cluster: &Cluster, service: &Service, place:
 }
 
 /// Warns of variables and parameters that still have the value of an example.
-fn published_passwords(sink: &mut Sink<'_>, service: &Service, place: &Range<usize>) {
+fn warn_of_example_passwords(sink: &mut Sink<'_>, service: &Service, place: &Range<usize>) {
     let Some(root) = service.kind.root() else { return };
     let values =
         root.environment.iter().chain(root.agent.iter().flat_map(|agent| &agent.parameters));

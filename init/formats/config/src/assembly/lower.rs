@@ -19,18 +19,18 @@ use kodo_node::ServiceSlots;
 use kodo_node::config::{Target, Wire};
 use kodo_node::io::{Line, Port, ServiceId};
 
-use crate::cluster::timing::guard;
+use crate::cluster::timing::guarded_release_time;
 use crate::cluster::{
     Cluster, EvenSplit, Group, LocationScore, Member, Path, PathKind, Service, SplitBrain,
 };
 use crate::features::group::role;
 use crate::features::volume;
-use crate::shared::fixed::{id, word};
+use crate::shared::fixed::{fixed_string, id};
 use crate::shared::words;
 
 /// How long a switch port under classic spanning tree (802.1D) passes nothing after its carrier
 /// came: it listens for 15 s and learns for 15 s. Switches count whole seconds.
-const BLOCKED_PORT: Duration = Duration::from_secs(32);
+const SPANNING_TREE_DELAY: Duration = Duration::from_secs(32);
 
 /// A name that is not a node of the cluster file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,21 +70,22 @@ impl Cluster {
         let volumes = (0..self.volumes.len()).map(volume::target);
         let roles = self.roles().map(|(_, of)| Target::Role(service(of)));
         Ok(kodo_node::Config {
-            cluster: word(&self.name),
+            cluster: fixed_string(&self.name),
             engine: self.engine(position),
-            supervisor: self.supervisor(),
-            netstack: self.netstack(position),
-            paths: all(self.paths.iter().map(|path| wire(position, path))),
-            resources: all(services.chain(vips).chain(volumes).chain(roles)),
-            heard_on: all(self.heard_on(position)),
+            supervisor: self.supervisor_config(),
+            netstack: self.netstack_config(position),
+            paths: collect_fixed(self.paths.iter().map(|path| wire_of_node(position, path))),
+            resources: collect_fixed(services.chain(vips).chain(volumes).chain(roles)),
+            heard_on: collect_fixed(self.heartbeat_ports(position)),
             bind_timeout: self.bind_timeout(),
             act_timeout: self.act_timeout(),
             has_peers: self.speaker(&self.nodes[position]).is_some(),
             uplink: self.uplink(position),
             drills: self.drills,
-            balanced: self.groups_with(|_| true) | self.gateway().map_or(0, |at| 1 << at),
-            port_shared: self.groups_with(|balancer| self.listener_on_port_of(balancer).is_some())
-                | self.translator().map_or(0, |at| 1 << at),
+            balanced: self.groups_with_balancer(|_| true) | self.gateway().map_or(0, |at| 1 << at),
+            port_shared: self
+                .groups_with_balancer(|balancer| self.listener_on_port_of(balancer).is_some())
+                | self.nat_group().map_or(0, |at| 1 << at),
             backups: self.services_with(|service| service.backup.is_some()),
             proxies: self.services_with(|service| service.proxies_of.is_some()),
             proxy_notice: self.proxy_notice(position),
@@ -106,7 +107,10 @@ impl Cluster {
     }
 
     /// A mask with one bit for each group that has a balancer for which `selected` is true.
-    fn groups_with(&self, selected: impl Fn(&kodo_settings::balancer::Balancer) -> bool) -> u64 {
+    fn groups_with_balancer(
+        &self,
+        selected: impl Fn(&kodo_settings::balancer::Balancer) -> bool,
+    ) -> u64 {
         let has = |name: &str| {
             self.balancers.iter().any(|balancer| balancer.group == name && selected(balancer))
         };
@@ -134,7 +138,7 @@ impl Cluster {
     /// The longest release of a guarded group.
     #[must_use]
     pub fn guard(&self) -> Duration {
-        guard(&self.timing, &self.watchdog)
+        guarded_release_time(&self.timing, &self.watchdog)
     }
 
     /// How long a node that has booted waits for the others. If silence alone lets it decide
@@ -146,7 +150,7 @@ impl Cluster {
             SplitBrain::Accept | SplitBrain::Fence
                 if self.nodes.len() > 1 && !timing.written.initdead =>
             {
-                timing.initdead.max(BLOCKED_PORT)
+                timing.initdead.max(SPANNING_TREE_DELAY)
             }
             _ => timing.initdead,
         }
@@ -189,10 +193,10 @@ impl Cluster {
         kodo_engine::Config {
             cluster_id: self.cluster_id(),
             file_hash: self.file_hash(),
-            keys: all(self.keys.iter().cloned()),
+            keys: collect_fixed(self.keys.iter().cloned()),
             me: NodeId(id(me)),
-            nodes: all(self.nodes.iter().map(|node| word(&node.name))),
-            votes: all(self.nodes.iter().map(|node| node.votes)),
+            nodes: collect_fixed(self.nodes.iter().map(|node| fixed_string(&node.name))),
+            votes: collect_fixed(self.nodes.iter().map(|node| node.votes)),
             timing: engine::Timing {
                 keepalive: timing.keepalive,
                 warntime: timing.warntime,
@@ -217,37 +221,43 @@ impl Cluster {
             witness_key: self.witness.as_ref().map(|witness| witness.key.clone()),
             witness_id: self.witness.as_ref().and_then(|witness| witness.id.clone()),
             pings: !self.ping.is_empty(),
-            paths: all(self.paths.iter().map(|path| engine::Path {
-                name: word(&path.name),
+            paths: collect_fixed(self.paths.iter().map(|path| engine::Path {
+                name: fixed_string(&path.name),
                 keepalive: path.keepalive,
                 budget: path.budget,
                 public: path.public,
-                ends: ends(path),
+                ends: nodes_on_path(path),
             })),
-            resources: all(services.chain(vips).chain(volumes).chain(roles)),
-            groups: all(self.groups.iter().enumerate().map(|(at, group)| engine::Group {
-                guarded: group.guarded,
-                priority: group.priority,
-                weight: group.weight,
-                clones: group.clones,
-                stickiness: group.stickiness,
-                failback: group.failback,
-                migration_threshold: group.migration_threshold,
-                failure_timeout: group.failure_timeout,
-                health: group.health,
-                start_failure_is_fatal: group.start_failure_is_fatal,
-                retry_when_down: group.retry_when_down,
-                optional_clone: group.optional_clone.map(|clone| GroupId(id(clone))),
-                on_stop_failure: group.on_stop_failure,
-                ..engine::Group::new(word(&group.name), all(self.members(at)), self.location(group))
+            resources: collect_fixed(services.chain(vips).chain(volumes).chain(roles)),
+            groups: collect_fixed(self.groups.iter().enumerate().map(|(at, group)| {
+                engine::Group {
+                    guarded: group.guarded,
+                    priority: group.priority,
+                    weight: group.weight,
+                    clones: group.clones,
+                    stickiness: group.stickiness,
+                    failback: group.failback,
+                    migration_threshold: group.migration_threshold,
+                    failure_timeout: group.failure_timeout,
+                    health: group.health,
+                    start_failure_is_fatal: group.start_failure_is_fatal,
+                    retry_when_down: group.retry_when_down,
+                    optional_clone: group.optional_clone.map(|clone| GroupId(id(clone))),
+                    on_stop_failure: group.on_stop_failure,
+                    ..engine::Group::new(
+                        fixed_string(&group.name),
+                        collect_fixed(self.members(at)),
+                        self.location_scores(group),
+                    )
+                }
             })),
-            capacity: all(self.nodes.iter().map(|node| node.capacity)),
-            colocations: all(self.colocations.iter().map(|pair| engine::Colocation {
+            capacity: collect_fixed(self.nodes.iter().map(|node| node.capacity)),
+            colocations: collect_fixed(self.colocations.iter().map(|pair| engine::Colocation {
                 group: GroupId(id(pair.group)),
                 with: GroupId(id(pair.with)),
                 affinity: pair.affinity,
             })),
-            orders: all(self.orders.iter().map(|order| engine::Order {
+            orders: collect_fixed(self.orders.iter().map(|order| engine::Order {
                 first: GroupId(id(order.first)),
                 then: GroupId(id(order.then)),
                 must: order.must,
@@ -257,13 +267,13 @@ impl Cluster {
         }
     }
 
-    /// One bit for each service that has a property.
+    /// A mask with one bit for each service for which `has` is true.
     fn services_with(&self, has: impl Fn(&crate::cluster::Service) -> bool) -> u128 {
         (0..).zip(&self.services).map(|(at, service)| u128::from(has(service)) << at).sum()
     }
 
     /// The score of each node for a group.
-    fn location(&self, group: &Group) -> Vec<Option<engine::Score>, { limits::NODES }> {
+    fn location_scores(&self, group: &Group) -> Vec<Option<engine::Score>, { limits::NODES }> {
         let prefer: std::vec::Vec<_> = group.prefer.iter().map(|node| NodeId(id(*node))).collect();
         let mut scores = engine::ranked(self.nodes.len(), &prefer);
         for location in &group.locations {
@@ -276,13 +286,16 @@ impl Cluster {
         scores
     }
 
-    fn supervisor(&self) -> kodo_resource::service::Config {
-        kodo_resource::service::Config { services: all(self.services.iter().map(Service::config)) }
+    /// The supervisor's configuration, which is the same on all nodes.
+    fn supervisor_config(&self) -> kodo_resource::service::Config {
+        kodo_resource::service::Config {
+            services: collect_fixed(self.services.iter().map(Service::config)),
+        }
     }
 }
 
 /// A node's end of a path, if it has one.
-fn wire(node: usize, path: &Path) -> Option<Wire> {
+fn wire_of_node(node: usize, path: &Path) -> Option<Wire> {
     let end = path.ends.iter().find(|end| end.node == node)?;
     Some(match path.kind {
         PathKind::Crossover | PathKind::Lan => Wire::Port(Port(id(end.port))),
@@ -290,12 +303,13 @@ fn wire(node: usize, path: &Path) -> Option<Wire> {
     })
 }
 
-fn ends(path: &Path) -> NodeSet {
+/// The nodes that have an end of this path.
+fn nodes_on_path(path: &Path) -> NodeSet {
     path.ends.iter().map(|end| NodeId(id(end.node))).collect()
 }
 
 /// Collects items into a list of fixed capacity.
-fn all<T, const N: usize>(items: impl Iterator<Item = T>) -> Vec<T, N> {
+fn collect_fixed<T, const N: usize>(items: impl Iterator<Item = T>) -> Vec<T, N> {
     let mut list = Vec::new();
     for item in items {
         assert!(list.push(item).is_ok(), "checked: the list has room");

@@ -62,7 +62,7 @@ pub(crate) struct File {
 const SCHEMA: i64 = 1;
 
 /// Adds the header and the keys of every table of a cluster file to `tables`.
-pub(crate) fn visit(tables: &mut impl Catalogue) {
+pub(crate) fn visit_tables(tables: &mut impl Catalogue) {
     tables.add::<general::Table>("[cluster]");
     tables.add::<witness::Table>("[witness]");
     tables.add::<timing::Table>("[timing]");
@@ -100,33 +100,34 @@ pub(crate) fn visit(tables: &mut impl Catalogue) {
     tables.add::<proxy::Table>("[[proxy]]");
     tables.add::<route::Table>("[[proxy.route]]");
     tables.add::<route::ServerTable>("[[proxy.route.server]]");
-    monitoring::visit(tables);
+    monitoring::visit_tables(tables);
 }
 
 /// The header of every table, with the keys that the table allows.
 fn vocabulary() -> diagnostic::Vocabulary {
     let mut vocabulary = Vec::new();
-    visit(&mut vocabulary);
+    visit_tables(&mut vocabulary);
     vocabulary
 }
 
-pub(crate) fn file(sink: &mut Sink<'_>) -> Option<File> {
+/// Parses the sink's text into its tables. `None` after a syntax error, or too many other errors.
+pub(crate) fn read_file(sink: &mut Sink<'_>) -> Option<File> {
     sink.vocabulary = vocabulary;
     let mut root = Table::root(sink, "the file")?;
-    schema(sink, &mut root);
+    check_schema_version(sink, &mut root);
     if !root.keys.contains_key("cluster") {
         sink.error(0..0, "the file has no `[cluster]` table")
             .help("begin with `[cluster]`: the cluster's `name`, its `key` or `key_file`, and `split_brain`");
     }
     let mut file = File {
-        general: root.one(sink, "cluster", "[cluster]"),
-        witness: root.one(sink, "witness", "[witness]"),
-        timing: root.one(sink, "timing", "[timing]"),
+        general: root.read_one(sink, "cluster", "[cluster]"),
+        witness: root.read_one(sink, "witness", "[witness]"),
+        timing: root.read_one(sink, "timing", "[timing]"),
         admin: root.table(sink, "admin", "[admin]").and_then(|mut table| {
             let tokens = table.all(sink, "token", "[[admin.token]]");
             Some((table.read(sink, &["token"])?, tokens))
         }),
-        watchdog: root.one(sink, "watchdog", "[watchdog]"),
+        watchdog: root.read_one(sink, "watchdog", "[watchdog]"),
         nodes: root.each(sink, "node", "[[node]]", |sink, mut table| {
             let nics = table.all(sink, "nic", "[[node.nic]]");
             let serial = table.all(sink, "serial", "[[node.serial]]");
@@ -138,7 +139,7 @@ pub(crate) fn file(sink: &mut Sink<'_>) -> Option<File> {
             Some((NodeEntry { span, table, nics, serial, fences }, peers))
         }),
         services: root.each(sink, "service", "[[service]]", |sink, mut table| {
-            let probe = table.one(sink, "probe", "[service.probe]");
+            let probe = table.read_one(sink, "probe", "[service.probe]");
             let jobs = table.all(sink, "job", "[[service.job]]");
             Some((table.read_both(sink, &["probe", "job"])?, probe, jobs))
         }),
@@ -147,51 +148,51 @@ pub(crate) fn file(sink: &mut Sink<'_>) -> Option<File> {
         synced: root.all(sink, "sync", "[[sync]]"),
         backups: root.all(sink, "backup", "[[backup]]"),
         balancers: root.each(sink, "balancer", "[[balancer]]", |sink, mut table| {
-            let probe = table.one(sink, "probe", "[balancer.probe]");
+            let probe = table.read_one(sink, "probe", "[balancer.probe]");
             let servers = table.each(sink, "server", "[[balancer.server]]", |sink, mut table| {
-                let probe = table.one(sink, "probe", "[balancer.server.probe]");
+                let probe = table.read_one(sink, "probe", "[balancer.server.probe]");
                 Some((table.read(sink, &["probe"])?, probe))
             });
             Some(balancer::Tables { own: table.read(sink, &["probe", "server"])?, probe, servers })
         }),
-        balancing: root.one(sink, "balancing", "[balancing]"),
+        balancing: root.read_one(sink, "balancing", "[balancing]"),
         sysctl: root.keys.remove("sysctl").map_or_else(Default::default, |table| {
             let mut all = Sysctls::new();
             sysctl::read(sink, "", &table, &mut all);
             all
         }),
-        acme: root.one(sink, "acme", "[acme]"),
+        acme: root.read_one(sink, "acme", "[acme]"),
         proxies: Vec::new(),
         filter: root.table(sink, "filter", "[filter]").and_then(|mut table| {
             let allow = table.all(sink, "allow", "[[filter.allow]]");
             let deny = table.all(sink, "deny", "[[filter.deny]]");
             Some(filter::Tables { own: table.read(sink, &["allow", "deny"])?, allow, deny })
         }),
-        bgp: root.one(sink, "bgp", "[bgp]"),
+        bgp: root.read_one(sink, "bgp", "[bgp]"),
         nat: root.all(sink, "nat", "[[nat]]"),
-        monitoring: monitoring::tables(sink, &mut root),
+        monitoring: monitoring::take_tables(sink, &mut root),
         groups: root.all(sink, "group", "[[group]]"),
         locations: root.all(sink, "location", "[[location]]"),
         colocations: root.all(sink, "colocation", "[[colocation]]"),
         orders: root.all(sink, "order", "[[order]]"),
     };
-    proxies(sink, &mut root, &mut file);
+    read_proxies(sink, &mut root, &mut file);
     let tables = vocabulary().into_iter().map(|(header, _)| header.trim_matches(['[', ']']));
     let tables = tables.filter(|name| !name.contains('.'));
     let known: Vec<&str> = core::iter::once("schema").chain(tables).collect();
     for (key, value) in &root.keys {
-        hints::unknown_key(sink, key, is_table(value), "the file", &known);
+        hints::report_unknown_key(sink, key, is_table(value), "the file", &known);
     }
     // After too many errors already, the relations between tables are not checked.
-    (!sink.full(Severity::Error)).then_some(file)
+    (!sink.is_full(Severity::Error)).then_some(file)
 }
 
 /// Reads the proxies, whose short form refers to the rest of `file`.
-fn proxies(sink: &mut Sink<'_>, root: &mut Table<'_>, file: &mut File) {
-    let mut expansion = short::Expansion::new(&file.groups, &file.vips);
+fn read_proxies(sink: &mut Sink<'_>, root: &mut Table<'_>, file: &mut File) {
+    let mut expansion = short::ShortFormExpander::new(&file.groups, &file.vips);
     file.proxies = root.each(sink, "proxy", "[[proxy]]", |sink, mut table| {
         let mut routes = table.each(sink, "route", "[[proxy.route]]", |sink, mut table| {
-            let probe = table.one(sink, "probe", "[proxy.route.probe]");
+            let probe = table.read_one(sink, "probe", "[proxy.route.probe]");
             let servers = table.all(sink, "server", "[[proxy.route.server]]");
             let own = table.read(sink, &["probe", "server"])?;
             Some(route::Tables { own, probe, servers })
@@ -202,7 +203,8 @@ fn proxies(sink: &mut Sink<'_>, root: &mut Table<'_>, file: &mut File) {
     expansion.finish(&mut file.proxies, &mut file.services);
 }
 
-fn schema(sink: &mut Sink<'_>, root: &mut Table<'_>) {
+/// Removes `schema` from the file, and reports an error unless it is the supported version.
+fn check_schema_version(sink: &mut Sink<'_>, root: &mut Table<'_>) {
     let help = format!("write `schema = {SCHEMA}` as the first line");
     match root.keys.remove("schema") {
         None => {

@@ -18,7 +18,8 @@ const RULES: [(&str, Rule); 4] = [
 /// reports an error if the cluster cannot be resized.
 pub(crate) fn read(sink: &mut Sink<'_>, word: &Spanned<String>, cluster: &Cluster) -> Option<Rule> {
     let rule = RULES.iter().find(|(name, _)| *name == word.get_ref()).map(|(_, rule)| *rule);
-    if let Some(why) = obstacle(cluster).or(rule.is_none().then_some("this is not a policy")) {
+    if let Some(why) = resize_obstacle(cluster).or(rule.is_none().then_some("this is not a policy"))
+    {
         sink.error(word, why)
             .help("remove the line: `kodo resize` writes it into a file of its own");
     }
@@ -26,7 +27,7 @@ pub(crate) fn read(sink: &mut Sink<'_>, word: &Spanned<String>, cluster: &Cluste
 }
 
 /// Why `large` cannot be the larger of the two clusters in a resize; `None` if it can.
-fn obstacle(large: &Cluster) -> Option<&'static str> {
+fn resize_obstacle(large: &Cluster) -> Option<&'static str> {
     if !large.volumes.is_empty() {
         Some("a cluster with volumes or synced directories cannot be resized while it runs")
     } else if large.split_brain != SplitBrain::Quorum || large.nodes.len() < 3 {
@@ -45,8 +46,8 @@ impl Cluster {
     /// # Errors
     /// The reason why running nodes cannot make that change.
     pub fn resizing_with(&self, small: &Cluster) -> Result<&'static str, &'static str> {
-        let [large, less] = [self, small].map(|cluster| cluster.engine(0));
-        let stay = large.nodes.len() - 1;
+        let [large, smaller] = [self, small].map(|cluster| cluster.engine(0));
+        let common_nodes = large.nodes.len() - 1;
         // Not by name: that of a serial link depends on the number of nodes.
         let path = |path: &Path| {
             (
@@ -55,17 +56,17 @@ impl Cluster {
                 path.ends
                     .iter()
                     .map(|end| end.node)
-                    .filter(|node| *node < stay)
+                    .filter(|node| *node < common_nodes)
                     .collect::<Vec<_>>(),
             )
         };
         let requirements = [
             (
-                large.nodes[..stay] == less.nodes[..],
+                large.nodes[..common_nodes] == smaller.nodes[..],
                 "the files must have the same nodes in the same order, and one of them one more at the end",
             ),
             (self.resizing.or(small.resizing).is_none(), "neither file may have `resizing`"),
-            (less.votes.iter().all(|votes| *votes == 1), "every node must have one vote"),
+            (smaller.votes.iter().all(|votes| *votes == 1), "every node must have one vote"),
             (
                 (&self.name, &self.keys, &self.ping, self.udp_port)
                     == (&small.name, &small.keys, &small.ping, small.udp_port),
@@ -80,7 +81,7 @@ impl Cluster {
                     .resources
                     .iter()
                     .map(|resource| &resource.name)
-                    .eq(less.resources.iter().map(|resource| &resource.name))
+                    .eq(smaller.resources.iter().map(|resource| &resource.name))
                     && self
                         .groups
                         .iter()
@@ -90,10 +91,10 @@ impl Cluster {
             ),
         ];
         let unmet = requirements.iter().find(|(is_met, _)| !*is_met).map(|(_, why)| *why);
-        if let Some(why) = unmet.or(obstacle(self)) {
+        if let Some(why) = unmet.or(resize_obstacle(self)) {
             return Err(why);
         }
-        RULES.iter().find(|(_, rule)| *rule == less.split_brain).map(|(name, _)| *name).ok_or(
+        RULES.iter().find(|(_, rule)| *rule == smaller.split_brain).map(|(name, _)| *name).ok_or(
             "a cluster that decides by a witness or by fencing cannot be resized while it runs",
         )
     }

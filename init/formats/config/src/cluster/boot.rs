@@ -60,7 +60,7 @@ pub struct Image {
     pub console: Console,
     /// Additional kernel modules, with `_` in place of `-`.
     pub modules: Vec<String>,
-    /// Further words of the kernel's command line.
+    /// Further parameters on the kernel's command line.
     pub kernel_parameters: Vec<String>,
     /// The module of the watchdog to use, if the file names one.
     pub watchdog_driver: Option<String>,

@@ -9,9 +9,9 @@ use kodo_settings::balancer::Endpoint;
 use kodo_settings::network::Cidr;
 use serde::Serialize;
 
-/// The lines of the tables that cause rules.
+/// The line numbers of the tables that cause filter rules.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Lines {
+pub(crate) struct TableLines {
     pub(crate) own: u32,
     pub(crate) nodes: u32,
     pub(crate) admin: u32,
@@ -25,13 +25,13 @@ pub(crate) struct Lines {
 
 /// The `from` of services, proxies and balancers.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Clients {
+pub(crate) struct ClientNetworks {
     /// By the name of the listener.
     pub(crate) networks: BTreeMap<String, Vec<Network>>,
     pub(crate) first_place: Option<Range<usize>>,
 }
 
-impl Clients {
+impl ClientNetworks {
     /// The name of each listener that has a `from` key, with the networks in that key.
     pub(crate) fn named(&self) -> impl Iterator<Item = (&String, &Vec<Network>)> {
         self.networks.iter()
@@ -46,7 +46,7 @@ impl Clients {
 /// The packet filter and the address translation.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Filter {
-    /// Without `[filter]`, there is only NAT.
+    /// Whether unmatched packets are dropped. Without `[filter]`, there is only NAT.
     pub(crate) drops: bool,
     pub(crate) admin_from: Vec<Network>,
     pub(crate) snmp_from: Vec<Network>,
@@ -58,9 +58,9 @@ pub struct Filter {
     #[serde(skip)]
     pub(crate) clamp_mss: Option<Mss>,
     #[serde(skip)]
-    pub(crate) clients: Clients,
+    pub(crate) clients: ClientNetworks,
     #[serde(skip)]
-    pub(crate) lines: Lines,
+    pub(crate) lines: TableLines,
 }
 
 /// A rule of the file.
@@ -74,6 +74,7 @@ pub(crate) struct WrittenRule {
     pub(crate) traffic: Traffic,
 }
 
+/// A checked `[[nat]]` table.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Nat {
     #[serde(skip)]
@@ -84,7 +85,7 @@ pub(crate) struct Nat {
     pub(crate) except: Vec<Network>,
     /// The host that gets the forwarded ports. Without one, this is source NAT.
     pub(crate) to: Option<Endpoint>,
-    /// That host gets the whole address, and appears as it.
+    /// Whether that host gets all packets for `address`, and sends from that address.
     #[serde(skip)]
     pub(crate) is_one_to_one: bool,
     /// The LAN of the VIP.
@@ -92,15 +93,16 @@ pub(crate) struct Nat {
     pub(crate) lan: usize,
 }
 
-/// An empty list of networks means all, and so do three empty lists of ports and protocols.
+/// The packets that a rule selects. An empty list of networks means all networks. If `tcp`, `udp`
+/// and `protocols` are all empty, every port and protocol is selected.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Traffic {
     pub(crate) from: Vec<Network>,
     pub(crate) to: Vec<Network>,
-    /// On which it arrives and leaves, from 0.
+    /// The LANs on which a packet arrives and leaves, counted from 0. `None` means any.
     pub(crate) lans: [Option<usize>; 2],
-    pub(crate) tcp: Vec<Ports>,
-    pub(crate) udp: Vec<Ports>,
+    pub(crate) tcp: Vec<PortRange>,
+    pub(crate) udp: Vec<PortRange>,
     pub(crate) protocols: Vec<IpProtocol>,
 }
 
@@ -142,24 +144,24 @@ impl fmt::Display for Network {
 
 /// The first and the last of consecutive ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub(crate) struct Ports(pub(crate) u16, pub(crate) u16);
+pub(crate) struct PortRange(pub(crate) u16, pub(crate) u16);
 
-impl Ports {
-    pub(crate) const ALL: Ports = Ports(1, u16::MAX);
+impl PortRange {
+    pub(crate) const ALL: PortRange = PortRange(1, u16::MAX);
 
     /// Makes a range of one port from each port.
-    pub(crate) fn each(all: impl IntoIterator<Item = u16>) -> Vec<Ports> {
-        all.into_iter().map(|port| Ports(port, port)).collect()
+    pub(crate) fn each(all: impl IntoIterator<Item = u16>) -> Vec<PortRange> {
+        all.into_iter().map(|port| PortRange(port, port)).collect()
     }
 
     /// Whether this range has a port in common with one of `others`.
-    pub(crate) fn overlaps_any(self, others: &[Ports]) -> bool {
-        let Ports(first, last) = self;
-        others.iter().any(|&Ports(start, end)| start <= last && first <= end)
+    pub(crate) fn overlaps_any(self, others: &[PortRange]) -> bool {
+        let PortRange(first, last) = self;
+        others.iter().any(|&PortRange(start, end)| start <= last && first <= end)
     }
 }
 
-impl fmt::Display for Ports {
+impl fmt::Display for PortRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.0 == self.1 { self.0.fmt(f) } else { write!(f, "{}-{}", self.0, self.1) }
     }

@@ -5,7 +5,7 @@ use core::time::Duration;
 use kodo_engine::config::{Affinity, Failback, HealthRule, OnStopFailure};
 use serde::Serialize;
 
-use super::identity::Hash;
+use super::identity::FileHasher;
 
 /// An ordered set of resources that runs on one node, or as a clone on several.
 #[derive(Clone, Debug, Serialize)]
@@ -76,7 +76,7 @@ impl Member {
         }
     }
 
-    /// The position among the volumes, if the member is one.
+    /// The position among the volumes, if the member is a volume.
     pub(crate) fn volume(self) -> Option<usize> {
         match self {
             Self::Volume(at) => Some(at),
@@ -136,7 +136,7 @@ impl Group {
 }
 
 /// Adds the settings that are left out of the serialized Group, if the file sets them.
-pub(super) fn hash_newer_settings(groups: &[Group], hash: &mut Hash) {
+pub(super) fn hash_newer_settings(groups: &[Group], hash: &mut FileHasher) {
     for group in groups.iter().filter(|group| !group.retry_when_down) {
         hash.add("no retry", &group.name);
     }

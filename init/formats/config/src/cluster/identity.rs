@@ -15,9 +15,9 @@ use super::port::Nic;
 use super::{Cluster, Volume, group, node, proxy, service, vip};
 
 /// A file's hash, while it is computed.
-pub(super) struct Hash(Sha256);
+pub(super) struct FileHasher(Sha256);
 
-impl Hash {
+impl FileHasher {
     /// Adds a value under a label that no other setting has.
     pub(super) fn add(&mut self, label: &str, value: &impl Serialize) {
         self.0.update(label);
@@ -108,7 +108,7 @@ impl Cluster {
                 digest.update(b"viewer");
             }
         }
-        let mut hash = Hash(digest);
+        let mut hash = FileHasher(digest);
         // Newer settings enter the hash only if the file has them, so that an unchanged file keeps
         // its hash.
         if let Some(range) = &self.boot_range {
@@ -129,7 +129,9 @@ impl Cluster {
         for volume in self.volumes.iter().filter(|volume| !volume.lan_fallback) {
             hash.add("no LAN fallback", &volume.name);
         }
-        for volume in self.volumes.iter().filter(|it| it.disk_timeout != Volume::DISK_TIMEOUT) {
+        for volume in
+            self.volumes.iter().filter(|volume| volume.disk_timeout != Volume::DISK_TIMEOUT)
+        {
             hash.add("disk timeout", &(&volume.name, volume.disk_timeout));
         }
         for volume in self.volumes.iter().filter(|volume| volume.boot_disk.is_some()) {
@@ -175,7 +177,7 @@ impl Cluster {
             }
         }
         let digest = hash.0.finalize();
-        u64::from_be_bytes(first(&digest))
+        u64::from_be_bytes(first_bytes(&digest))
     }
 
     /// The hash of the cluster's name. Nodes ignore heartbeats with another one.
@@ -188,16 +190,16 @@ impl Cluster {
     #[must_use]
     pub fn id_of(name: &str) -> u32 {
         let digest = Sha256::new().chain_update(b"kodo cluster\0").chain_update(name).finalize();
-        u32::from_be_bytes(first(&digest))
+        u32::from_be_bytes(first_bytes(&digest))
     }
 }
 
 /// The hash of a resource's definition, without its name.
 pub(crate) fn spec_hash(of: &impl Serialize) -> u32 {
-    u32::from_be_bytes(first(&Sha256::digest(encoded(of))))
+    u32::from_be_bytes(first_bytes(&Sha256::digest(encoded(of))))
 }
 
 /// The first bytes of a digest.
-fn first<const N: usize>(digest: &[u8]) -> [u8; N] {
+fn first_bytes<const N: usize>(digest: &[u8]) -> [u8; N] {
     core::array::from_fn(|i| digest[i])
 }

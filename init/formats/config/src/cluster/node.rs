@@ -7,7 +7,7 @@ use kodo_settings::Secret;
 use kodo_settings::fence::{self, Device};
 use serde::Serialize;
 
-use super::identity::Hash;
+use super::identity::FileHasher;
 use super::port::Nic;
 
 /// One machine.
@@ -144,7 +144,7 @@ pub enum PathKind {
 }
 
 /// Adds the settings that are left out of the serialized Node, if the file sets them.
-pub(super) fn hash_newer_settings(nodes: &[Node], hash: &mut Hash) {
+pub(super) fn hash_newer_settings(nodes: &[Node], hash: &mut FileHasher) {
     for node in nodes {
         if let Some(number) = &node.serial_number {
             hash.add("serial number", &(&node.name, number));

@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use kodo_settings::proxy::Proxy;
 use toml::Spanned;
 
-use super::identity::Hash;
+use super::identity::FileHasher;
 use super::{Cluster, NicRole, Node, Service};
 
 pub(crate) type Headers = BTreeMap<Spanned<String>, Spanned<String>>;
 
 /// Adds the settings that are left out of the serialized Proxy, if the file sets them.
-pub(super) fn hash_newer_settings(proxies: &[Proxy], hash: &mut Hash) {
+pub(super) fn hash_newer_settings(proxies: &[Proxy], hash: &mut FileHasher) {
     for proxy in proxies.iter().filter(|proxy| proxy.max_connections.is_some()) {
         hash.add("max connections", &(&proxy.name, proxy.max_connections));
     }

@@ -5,7 +5,7 @@ use core::net::IpAddr;
 use kodo_engine::Key;
 use serde::Serialize;
 
-/// Which nodes decide when the nodes do not hear each other.
+/// Which nodes decide in a network partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum SplitBrain {
     /// Every part. Two owners are possible, and accepted.
@@ -36,7 +36,7 @@ pub struct Witness {
     pub address: IpAddr,
     /// Its UDP port.
     pub port: u16,
-    /// The key that signs questions and answers. Never shown.
+    /// The key that signs requests and votes. Never shown.
     #[serde(skip)]
     pub key: Key,
     /// Its first key, once that was replaced. Nodes agree by it that they have the same witness.

@@ -106,8 +106,6 @@ impl Layout {
     }
 }
 
-impl Root {}
-
 /// Which system calls a service may use, within the rights of its user.
 #[derive(Clone, Debug, Default, Serialize)]
 pub enum Seccomp {
@@ -169,7 +167,7 @@ impl Provider {
     }
 
     /// What an agent of this kind is called in messages.
-    pub(crate) fn what(&self) -> &'static str {
+    pub(crate) fn description(&self) -> &'static str {
         match self {
             Self::Ocf(_) => "an OCF agent",
             Self::Lsb => "an init script",

@@ -3,12 +3,11 @@
 use core::time::Duration;
 
 use kodo_sealed::files::digest;
-use kodo_settings::service::{Bounds, Job, ProbeKind, Signal};
+use kodo_settings::service::{Job, ProbeKind, ResourceLimits, Signal};
 use serde::{Serialize, Serializer};
 use toml::Spanned;
 
-use super::identity::Hash;
-use super::identity::spec_hash;
+use super::identity::{FileHasher, spec_hash};
 use super::root::{Layout, Root};
 
 /// A service process.
@@ -36,7 +35,7 @@ pub struct Service {
     /// Whether it runs on every node that may have its group. Its clients reach it on one of them.
     pub everywhere: bool,
     /// The limits for all its processes together.
-    pub bounds: Bounds,
+    pub bounds: ResourceLimits,
     /// The signal that asks it to end.
     pub stop_signal: Signal,
     /// The signal that asks it to read its files again, if there is one.
@@ -127,7 +126,7 @@ impl Service {
 
     /// [`Service::start_timeout`] before its recipe was improved. A file that was accepted with
     /// that time is not refused because of a longer default.
-    pub(crate) fn released_start_timeout(&self) -> Duration {
+    pub(crate) fn original_start_timeout(&self) -> Duration {
         self.hashed.as_deref().unwrap_or(self).start_timeout
     }
 
@@ -214,7 +213,7 @@ impl Service {
 #[derive(Clone, Debug, Serialize)]
 pub struct Probe {
     /// The kind of check.
-    #[serde(serialize_with = "as_hashed")]
+    #[serde(serialize_with = "serialize_probe_kind")]
     pub kind: ProbeKind,
     /// The `Host` header of an HTTP check, unless it is `localhost`.
     #[serde(skip)]
@@ -237,7 +236,7 @@ pub(crate) const BUSY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// [`crate::Cluster::file_hash`] is older than [`ProbeKind::Agent`], so an agent is hashed here as
 /// [`ProbeKind::Tcp`]. The agent itself is hashed with the service's root.
-fn as_hashed<S: Serializer>(kind: &ProbeKind, serializer: S) -> Result<S::Ok, S::Error> {
+fn serialize_probe_kind<S: Serializer>(kind: &ProbeKind, serializer: S) -> Result<S::Ok, S::Error> {
     match kind {
         ProbeKind::Agent => ProbeKind::Tcp.serialize(serializer),
         other => other.serialize(serializer),
@@ -254,7 +253,7 @@ pub enum Recipe {
 }
 
 /// Adds the settings that are left out of the serialized Service, if the file sets them.
-pub(super) fn hash_newer_settings(services: &[Service], hash: &mut Hash) {
+pub(super) fn hash_newer_settings(services: &[Service], hash: &mut FileHasher) {
     for service in services.iter().filter(|service| service.start_early) {
         hash.add("early start", &service.name);
     }

@@ -80,6 +80,6 @@ pub struct Watchdog {
 
 /// The longest release of a guarded group. A node that missed its deadline feeds its watchdog at
 /// most once more, and is then reset.
-pub(crate) fn guard(timing: &Timing, watchdog: &Watchdog) -> Duration {
+pub(crate) fn guarded_release_time(timing: &Timing, watchdog: &Watchdog) -> Duration {
     timing.release + timing.keepalive + watchdog.timeout
 }

@@ -3,7 +3,7 @@
 use kodo_settings::network::Cidr;
 use serde::{Serialize, Serializer};
 
-use super::identity::Hash;
+use super::identity::FileHasher;
 use kodo_settings::bgp::Announcement;
 
 /// A virtual IP: one address, or several that move together.
@@ -12,20 +12,20 @@ pub struct Vip {
     /// Its name.
     pub name: String,
     /// Its addresses, each with the prefix length of its network. At least one.
-    #[serde(serialize_with = "first")]
+    #[serde(serialize_with = "serialize_first")]
     pub addresses: Vec<Cidr>,
     /// The LAN of the addresses: the n-th `lan` port of every node, from 0.
     pub lan: usize,
     /// It is announced by BGP, not by ARP.
     #[serde(skip)]
     pub routed: bool,
-    /// How, if so.
+    /// The BGP settings of a routed VIP.
     #[serde(skip)]
     pub announcement: Announcement,
 }
 
-/// The other addresses enter the file's hash only where there are any.
-fn first<S: Serializer>(addresses: &[Cidr], serializer: S) -> Result<S::Ok, S::Error> {
+/// Serializes only the first address. `hash_newer_settings` adds any others to the file's hash.
+fn serialize_first<S: Serializer>(addresses: &[Cidr], serializer: S) -> Result<S::Ok, S::Error> {
     addresses[0].serialize(serializer)
 }
 
@@ -39,7 +39,7 @@ impl Vip {
 }
 
 /// Adds the settings that are left out of the serialized Vip, if the file sets them.
-pub(super) fn hash_newer_settings(vips: &[Vip], hash: &mut Hash) {
+pub(super) fn hash_newer_settings(vips: &[Vip], hash: &mut FileHasher) {
     for vip in vips.iter().filter(|vip| vip.addresses.len() > 1) {
         hash.add("addresses", &(&vip.name, &vip.addresses));
     }

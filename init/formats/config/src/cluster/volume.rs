@@ -31,7 +31,7 @@ pub struct Volume {
 /// Where the data of a volume is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub enum Store {
-    /// On each of two nodes. The copies are compared every so many days, if ever.
+    /// On each of two nodes. The replicas are compared every so many days, if ever.
     Mirrored(Partition, Option<u32>),
     /// On a disk that all nodes of its group reach.
     Shared(Partition),
@@ -58,7 +58,7 @@ impl Volume {
         }
     }
 
-    /// Whether each of two nodes has a copy on disk.
+    /// Whether each of two nodes has a replica on disk.
     #[must_use]
     pub fn is_mirrored(&self) -> bool {
         matches!(self.store, Store::Mirrored(..))
@@ -71,7 +71,7 @@ impl Volume {
     }
 }
 
-/// The way from a node to the other copy of a volume.
+/// How a node reaches the other replica of a volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replication {
     /// The position of the other node.

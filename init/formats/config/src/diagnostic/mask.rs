@@ -8,7 +8,7 @@ const HEX_SHOWN: usize = 31;
 /// The longest name of a key or variable that stays readable among masked values.
 const NAME_SHOWN: usize = 256;
 /// The shortest part of a secret that is removed from a message.
-const SHORTEST: usize = 4;
+const MIN_SECRET_LENGTH: usize = 4;
 
 /// Whether a key or variable with this name holds a secret.
 pub(crate) fn is_secret_name(name: &str) -> bool {
@@ -23,28 +23,28 @@ fn has_variables(name: &str) -> bool {
     (name.starts_with("env") || name.starts_with("param")) && !name.ends_with("file")
 }
 
-fn is_name(c: char) -> bool {
+fn is_name_char(c: char) -> bool {
     c.is_ascii_alphanumeric() || c == '_' || c == '-'
 }
 
 /// If `text` begins with `NAME =`, returns the length of that prefix, including the `=`.
-fn assignment(text: &str) -> Option<usize> {
+fn assignment_length(text: &str) -> Option<usize> {
     let text = &text[..text.floor_char_boundary(NAME_SHOWN)];
     let quoted = text.trim_start().strip_prefix('"').and_then(|rest| rest.split_once('"'));
     let rest = quoted
         .map_or(text, |(_, rest)| rest)
-        .trim_start_matches(|c: char| is_name(c) || c.is_whitespace() || c == '.');
+        .trim_start_matches(|c: char| is_name_char(c) || c.is_whitespace() || c == '.');
     Some(text.len() - rest.strip_prefix('=')?.len())
 }
 
 /// Where the first secret value of a line begins.
-fn value_start(line: &str) -> Option<usize> {
+fn secret_value_start(line: &str) -> Option<usize> {
     let is_filler = |c| [' ', '\t', '-', '"', '\''].contains(&c);
     let first_word = line.len() - line.trim_start_matches(is_filler).len();
     let first_brace = line.find('{').unwrap_or(line.len());
     let mut at = 0;
-    line.split_inclusive(|c| !is_name(c)).find_map(|part| {
-        let name = part.trim_end_matches(|c| !is_name(c));
+    line.split_inclusive(|c| !is_name_char(c)).find_map(|part| {
+        let name = part.trim_end_matches(|c| !is_name_char(c));
         let start = at;
         let end = at + name.len();
         at += part.len();
@@ -65,21 +65,21 @@ fn value_start(line: &str) -> Option<usize> {
         let rest = line[end..].trim_start_matches(['"', '\'']);
         let is_key = start <= first_word
             || (first_brace < start && line[..start].trim_end().ends_with(['{', ',']));
-        let after_sign = || Some(line.len() - rest.len() + assignment(rest)?);
+        let after_sign = || Some(line.len() - rest.len() + assignment_length(rest)?);
         after_sign().or(is_key.then_some(end))
     })
 }
 
 /// The scanner's state inside a secret value, which may span lines.
 #[derive(Default)]
-struct Value {
+struct SecretScanner {
     quote: Option<&'static str>,
     depth: usize,
     /// The last line lacked its closing quote.
     is_broken: bool,
 }
 
-impl Value {
+impl SecretScanner {
     /// Appends the `rest` of a line to `out`, masked with `x`. Punctuation, a comment and the names
     /// of variables stay readable.
     fn hide(&mut self, mut rest: &str, out: &mut String) {
@@ -99,7 +99,7 @@ impl Value {
                 (None, ' ') if rest.starts_with(" # ") => (rest.len(), true),
                 (None, '{' | '[' | ',') => {
                     self.depth += usize::from(next != ',');
-                    (1 + assignment(&rest[1..]).unwrap_or(0), true)
+                    (1 + assignment_length(&rest[1..]).unwrap_or(0), true)
                 }
                 (None, '}' | ']') => {
                     self.depth = self.depth.saturating_sub(1);
@@ -123,20 +123,21 @@ impl Value {
 #[must_use]
 pub fn without_secrets(text: &str) -> String {
     let mut out = String::new();
-    let mut value = Value::default();
+    let mut value = SecretScanner::default();
     let mut is_in_variables = false;
     for line in text.split_inclusive('\n') {
         let start = if value.quote.is_some() {
             0
         } else if let Some(header) = line.trim_start().strip_prefix('[') {
-            let mut names = header.split(']').take(1).flat_map(|path| path.split(|c| !is_name(c)));
+            let mut names =
+                header.split(']').take(1).flat_map(|path| path.split(|c| !is_name_char(c)));
             is_in_variables = names.any(has_variables);
             value.depth = 0;
             line.find(']').filter(|_| line.contains('=')).unwrap_or(line.len())
         } else if is_in_variables || value.depth > 0 || value.is_broken {
-            assignment(line).unwrap_or(0)
+            assignment_length(line).unwrap_or(0)
         } else {
-            value_start(line).unwrap_or(line.len())
+            secret_value_start(line).unwrap_or(line.len())
         };
         out.push_str(&line[..start]);
         value.hide(&line[start..], &mut out);
@@ -147,7 +148,7 @@ pub fn without_secrets(text: &str) -> String {
 /// The words that occur in the `original` text, but not in its masked form `shown`.
 pub(super) fn hidden_words<'a>(original: &'a str, shown: &'a str) -> HashSet<&'a str> {
     let words = |text: &'a str| {
-        text.split(|c: char| !c.is_alphanumeric()).filter(|word| word.len() >= SHORTEST)
+        text.split(|c: char| !c.is_alphanumeric()).filter(|word| word.len() >= MIN_SECRET_LENGTH)
     };
     &words(original).collect::<HashSet<_>>() - &words(shown).collect()
 }

@@ -11,9 +11,9 @@ use toml::Spanned;
 
 use crate::cluster::{Admin, Tls, Token};
 use crate::diagnostic::Sink;
-use crate::shared::check::{self, port, take};
+use crate::shared::check::{self, read_port_number, take_parsed};
 use crate::shared::entry::Entry;
-use crate::shared::lists::Unique;
+use crate::shared::lists::UniqueValues;
 use crate::shared::secrets::{self, FileKind, Loader};
 use crate::shared::value::{Hex256, Name, Text};
 
@@ -63,27 +63,28 @@ pub(crate) struct TokenTable {
 }
 
 /// `[admin]`, with the place of its port.
-pub(crate) struct AdminChecked {
+pub(crate) struct CheckedAdmin {
     pub(crate) value: Admin,
     pub(crate) port: Range<usize>,
 }
 
+/// Checks `[admin]`, and reads the tokens from `[[admin.token]]` or from `tokens_file`.
 pub(crate) fn read(
     sink: &mut Sink<'_>,
     table: Entry<Table>,
     tokens: Vec<Entry<TokenTable>>,
     load: Loader<'_>,
-) -> AdminChecked {
+) -> CheckedAdmin {
     let span = table.span;
     let raw = table.value;
     let place = raw.port.as_ref().map_or(span.clone(), Spanned::span);
-    let port = port(sink, raw.port, ADMIN_PORT, "write 5580, or omit `port`");
+    let port = read_port_number(sink, raw.port, ADMIN_PORT, "write 5580, or omit `port`");
     let mut all: Vec<Token> = Vec::new();
-    let mut names = Unique::new();
-    let inline = !tokens.is_empty();
+    let mut names = UniqueValues::new();
+    let has_inline_tokens = !tokens.is_empty();
     for token in tokens {
-        let name = take(sink, token.value.name);
-        let hash = take(sink, token.value.sha256);
+        let name = take_parsed(sink, token.value.name);
+        let hash = take_parsed(sink, token.value.sha256);
         let (Some(name), Some(hash)) = (name, hash) else {
             continue;
         };
@@ -97,11 +98,11 @@ pub(crate) fn read(
                 .because("the token is public: anyone on the LAN can operate the cluster")
                 .help("outside a lab, run `kodo keygen --token NAME`");
         }
-        let role = check::value(sink, token.value.role).unwrap_or_default();
+        let role = check::optional_value(sink, token.value.role).unwrap_or_default();
         all.push(Token { name: name.into_inner().0, sha256: hash.into_inner().0, role });
     }
     if let Some(file) = raw.tokens_file {
-        if inline {
+        if has_inline_tokens {
             sink.error(&file, "tokens are given both inline and in `tokens_file`")
                 .help("keep `tokens_file`, so that the cluster file contains no secret");
         }
@@ -123,11 +124,11 @@ pub(crate) fn read(
                 );
             }
         }
-    } else if !inline {
+    } else if !has_inline_tokens {
         sink.error(&span, "the admin API has no tokens")
             .because("every request must be authenticated, so the API would be unusable")
             .help("run `kodo keygen --token NAME`, or remove `[admin]`");
     }
     let tls = Tls::read(sink, &span, raw.tls, raw.certificates);
-    AdminChecked { value: Admin { port, tokens: all, tls }, port: place }
+    CheckedAdmin { value: Admin { port, tokens: all, tls }, port: place }
 }

@@ -15,7 +15,7 @@ use toml::Spanned;
 
 use crate::cluster::{Cluster, ServiceKind};
 use crate::diagnostic::Sink;
-use crate::features::monitoring::reader::Reader;
+use crate::features::monitoring::reader::ChannelReader;
 use crate::features::monitoring::webhook;
 use crate::features::service::environment_file;
 use crate::shared::entry::Entry;
@@ -24,9 +24,9 @@ use crate::shared::size::Size;
 use crate::shared::value::{Name, Parse, ParseError, Text};
 
 /// The bytes of a host name in the kernel.
-const HOST_NAME: usize = 64;
+const MAX_HOST_NAME: usize = 64;
 /// Variables that would contradict the table's keys.
-const OWN: [&str; 5] = [
+const RESERVED_VARIABLES: [&str; 5] = [
     "RESTIC_REPOSITORY",
     "RESTIC_REPOSITORY_FILE",
     "RESTIC_PASSWORD",
@@ -75,7 +75,7 @@ pub(crate) struct Table {
     /// it for an append-only repository.
     ///
     /// Default: all stay
-    keep: Option<Vec<Text<Keep>>>,
+    keep: Option<Vec<Text<Retention>>>,
     /// Without a complete backup for this long, the backup is overdue.
     ///
     /// Default: the schedule's longest interval, and as much again, up to 6 hours
@@ -90,20 +90,20 @@ pub(crate) struct Table {
     memory: Option<Text<Size>>,
 }
 
-/// The last backup of each of so many periods stays.
+/// How many backups to keep: the last one of each of `count` periods.
 #[derive(Clone, Debug)]
-struct Keep {
+struct Retention {
     count: u16,
     period: &'static str,
 }
 
-impl Parse for Keep {
+impl Parse for Retention {
     const WHAT: &'static str = "a number and a period in quotes, such as \"7 daily\"";
 
     fn parse(text: &str) -> Result<Self, ParseError> {
         let periods = ["hourly", "daily", "weekly", "monthly", "yearly"];
         let keep = text.trim().split_once(' ').and_then(|(count, period)| {
-            Some(Keep {
+            Some(Retention {
                 count: count.parse().ok().filter(|count| *count > 0)?,
                 period: periods.into_iter().find(|known| *known == period.trim())?,
             })
@@ -126,11 +126,11 @@ pub(crate) fn read(
     load: Loader<'_>,
 ) {
     for (table, at) in added {
-        let variables = variables(sink, &table.value, cluster, load);
+        let variables = restic_variables(sink, &table.value, cluster, load);
         let service = &mut cluster.services[*at];
         if let (ServiceKind::Root(root), Some(source)) = (&mut service.kind, &mut service.backup) {
             source.host = format!("{}-{}", cluster.name, source.volume);
-            source.host.truncate(HOST_NAME);
+            source.host.truncate(MAX_HOST_NAME);
             root.environment.extend(variables);
             root.environment.insert(HOST.to_owned(), source.host.as_str().into());
         }
@@ -144,7 +144,8 @@ pub(crate) fn read(
     }
 }
 
-fn variables(
+/// Checks the repository and the login, and returns restic's environment variables.
+fn restic_variables(
     sink: &mut Sink<'_>,
     table: &Table,
     cluster: &Cluster,
@@ -152,10 +153,13 @@ fn variables(
 ) -> BTreeMap<String, Secret> {
     let file = table.environment_file.as_ref();
     let own = file.and_then(|path| environment_file::read(sink, path, load)).unwrap_or_default();
-    if let Some((file, name)) = file.zip(OWN.iter().find(|name| own.contains_key(**name))) {
+    if let Some((file, name)) =
+        file.zip(RESERVED_VARIABLES.iter().find(|name| own.contains_key(**name)))
+    {
         sink.error(file, format!("this file sets {name}"))
             .help("remove that line, and use `repository` and `password_file`");
     }
+    // A login needs both of its variables.
     let mut halves = LOGINS.iter().flat_map(|[one, other]| [(one, other), (other, one)]);
     let half = halves.find(|(set, unset)| own.contains_key(**set) && !own.contains_key(**unset));
     if let Some((file, (set, unset))) = file.zip(half) {
@@ -163,7 +167,8 @@ fn variables(
             .help("add that variable, or correct its name");
     }
     let repository = &table.repository;
-    let url = Spanned::new(repository.span(), url(repository.get_ref()).unwrap_or_default());
+    let url =
+        Spanned::new(repository.span(), repository_url(repository.get_ref()).unwrap_or_default());
     let mut all: BTreeMap<String, Secret> =
         own.into_iter().map(|(name, value)| (name, value.into())).collect();
     if url.get_ref().is_empty() {
@@ -176,19 +181,22 @@ fn variables(
         sink.error(repository, "the login would cross the network in clear text")
             .help("use `https://`, with `ca_file` for a certificate of your own");
     } else if let Some(Trust::Only(pem)) =
-        webhook::web_server(sink, cluster, load, &url, &table.ca_file)
+        webhook::check_web_url(sink, cluster, load, &url, &table.ca_file)
     {
         all.insert(AUTHORITY.to_owned(), pem.into());
     }
-    let password =
-        Reader::new(sink, cluster, load).secret(&table.password_file, "a password", 1..=1024);
+    let password = ChannelReader::new(sink, cluster, load).read_secret(
+        &table.password_file,
+        "a password",
+        1..=1024,
+    );
     all.extend(password.map(|password| ("RESTIC_PASSWORD".to_owned(), password)));
     all.insert("RESTIC_REPOSITORY".to_owned(), repository.get_ref().as_str().into());
     all
 }
 
 /// The URL in one of restic's forms of a repository. One on S3 must name a bucket.
-fn url(repository: &str) -> Option<String> {
+fn repository_url(repository: &str) -> Option<String> {
     let (kind, rest) = repository.split_once(':')?;
     let url = match kind {
         "rest" | "s3" if rest.starts_with("http://") || rest.starts_with("https://") => {
@@ -197,6 +205,7 @@ fn url(repository: &str) -> Option<String> {
         "s3" if !rest.contains(":/") => format!("https://{}", rest.trim_start_matches("//")),
         _ => return None,
     };
+    // The parts are "https:", "", the host and the bucket.
     let has_bucket = url.split('/').nth(3).is_some_and(|bucket| !bucket.is_empty());
     (kind == "rest" || has_bucket).then_some(url)
 }
@@ -205,6 +214,9 @@ impl Cluster {
     /// Whether the volume with this name has a `[[backup]]`.
     #[must_use]
     pub fn has_backup(&self, volume: &str) -> bool {
-        self.services.iter().flat_map(|service| &service.backup).any(|it| it.volume == volume)
+        self.services
+            .iter()
+            .flat_map(|service| &service.backup)
+            .any(|source| source.volume == volume)
     }
 }

@@ -1,7 +1,7 @@
 //! `[[balancer]]`: a virtual service of the kernel's IPVS.
 //!
 //! A balancer is not a member of a group. Every node has its rules at all times, and only the
-//! holder of its VIP receives its traffic.
+//! node with its VIP receives its traffic.
 
 pub(crate) mod changes;
 pub(crate) mod check;
@@ -21,12 +21,12 @@ use serde::Deserialize;
 use serde::de::{Deserializer, SeqAccess, Visitor};
 use toml::Spanned;
 
-use self::endpoint::listener;
+use self::endpoint::resolve_vip;
 use crate::cluster::{Cluster, Member};
 use crate::diagnostic::Sink;
-use crate::shared::check::{at_least, take, value};
+use crate::shared::check::{duration_at_least, optional_value, take_parsed};
 use crate::shared::entry::Entry;
-use crate::shared::lists::{Unique, too_many};
+use crate::shared::lists::{UniqueValues, refuse_too_many};
 use crate::shared::schema::{Form, key_types};
 use crate::shared::spelling;
 use crate::shared::value::{Choice, Name, Parse, Text};
@@ -34,15 +34,15 @@ use crate::shared::value::{Choice, Name, Parse, Text};
 pub(crate) use kodo_settings::balancer::{Balancer, Forward, Protocol, RealServer};
 
 /// Balancers of a cluster. The largest known site has 70.
-pub(crate) const BALANCERS: usize = 256;
+pub(crate) const MAX_BALANCERS: usize = 256;
 /// Server entries of all balancers.
-pub(crate) const SERVERS: usize = 2048;
+pub(crate) const MAX_SERVERS: usize = 2048;
 /// Ports of one balancer.
-const PORTS: usize = 16;
+const MAX_PORTS: usize = 16;
 /// Slots that the scheduler `sh` fills, one for each unit of weight.
 const SH_SLOTS: u32 = 256;
 /// Control ports that the kernel's FTP helper takes.
-const FTP_PORTS: usize = 8;
+const MAX_FTP_PORTS: usize = 8;
 
 /// A [load balancer](../configure/balancer.md). The first balancer, the first list of ports, and a
 /// new FTP port need a new image.
@@ -64,7 +64,7 @@ pub(crate) struct Table {
     address: Option<Text<IpAddr>>,
     /// A port, or a list of up to 16. A list becomes one IPVS service (by a firewall mark): a
     /// sticky client gets the same server on all ports.
-    port: Spanned<Ports>,
+    port: Spanned<PortList>,
     /// `"tcp"`, `"udp"`, or `"ftp"` for TCP with FTP's data connections, active and passive.
     ///
     /// Default: `"tcp"`
@@ -113,27 +113,27 @@ pub(crate) struct Tables {
 
 /// One port, or a list.
 #[derive(Debug)]
-struct Ports(Vec<i64>);
+struct PortList(Vec<i64>);
 
-key_types!(Ports => [Form::Integer, Form::Integers]);
+key_types!(PortList => [Form::Integer, Form::Integers]);
 
-impl<'de> Deserialize<'de> for Ports {
+impl<'de> Deserialize<'de> for PortList {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Reader;
         impl<'de> Visitor<'de> for Reader {
-            type Value = Ports;
+            type Value = PortList;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("a port without quotes, or a list of ports")
             }
 
-            fn visit_i64<E>(self, port: i64) -> Result<Ports, E> {
-                Ok(Ports(vec![port]))
+            fn visit_i64<E>(self, port: i64) -> Result<PortList, E> {
+                Ok(PortList(vec![port]))
             }
 
-            fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Ports, A::Error> {
+            fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<PortList, A::Error> {
                 let ports = core::iter::from_fn(|| list.next_element().transpose());
-                ports.collect::<Result<_, _>>().map(Ports)
+                ports.collect::<Result<_, _>>().map(PortList)
             }
         }
         deserializer.deserialize_any(Reader)
@@ -189,17 +189,17 @@ impl Cluster {
 /// Checks all balancers against the rest of the file.
 pub(crate) fn read(sink: &mut Sink<'_>, tables: Vec<Tables>, cluster: &Cluster) -> Vec<Balancer> {
     let heads: Vec<Range<usize>> = tables.iter().map(|table| table.own.span.clone()).collect();
-    too_many(sink, "balancers", &heads, BALANCERS);
+    refuse_too_many(sink, "balancers", &heads, MAX_BALANCERS);
     let servers =
         tables.iter().flat_map(|table| &table.servers).map(|(server, _)| server.span.clone());
-    too_many(sink, "servers in all balancers", &servers.collect::<Vec<_>>(), SERVERS);
-    let mut names = Unique::new();
-    let mut sockets = Unique::new();
+    refuse_too_many(sink, "servers in all balancers", &servers.collect::<Vec<_>>(), MAX_SERVERS);
+    let mut names = UniqueValues::new();
+    let mut sockets = UniqueValues::new();
     let mut all = Vec::new();
     for (tables, head) in tables.into_iter().zip(&heads) {
         let name = tables.own.value.name.span();
         let port = tables.own.value.port.span();
-        let Some(balancer) = balancer(sink, tables, cluster) else { continue };
+        let Some(balancer) = read_balancer(sink, tables, cluster) else { continue };
         let tag = kodo_engine::operator::tag(&balancer.name.to_lowercase());
         if let Some(first) = names.insert(tag, name.clone()) {
             sink.error(name, "another balancer has this name")
@@ -220,27 +220,31 @@ pub(crate) fn read(sink: &mut Sink<'_>, tables: Vec<Tables>, cluster: &Cluster) 
                 .help("give the service another `port`");
         }
         all.push(balancer);
-        if ftp_ports(&all).len() > FTP_PORTS {
-            sink.error(head, format!("the kernel supports FTP on at most {FTP_PORTS} ports"))
+        if ftp_ports(&all).len() > MAX_FTP_PORTS {
+            sink.error(head, format!("the kernel supports FTP on at most {MAX_FTP_PORTS} ports"))
                 .help("use the same port on several addresses");
         }
     }
     if let Some(first) = heads.first() {
-        topology::table_sync(sink, first, cluster);
+        topology::warn_if_table_is_not_synced(sink, first, cluster);
     }
     all
 }
 
-fn balancer(sink: &mut Sink<'_>, tables: Tables, cluster: &Cluster) -> Option<Balancer> {
+/// Checks one `[[balancer]]` with its servers and health checks. `None` if a required value is
+/// invalid.
+fn read_balancer(sink: &mut Sink<'_>, tables: Tables, cluster: &Cluster) -> Option<Balancer> {
     let Entry { span, value: raw, .. } = tables.own;
-    let name = take(sink, raw.name);
+    let name = take_parsed(sink, raw.name);
     let vip = raw.vip.span();
-    let listener = listener(sink, cluster, raw.vip, raw.address);
-    let ports = ports(sink, &raw.port);
-    let protocol = value(sink, raw.protocol).unwrap_or(Protocol::Tcp);
-    let forward = value(sink, raw.forward).unwrap_or(Forward::Nat);
-    let schedule = value(sink, raw.schedule).map_or("wlc", |scheduler| scheduler.0).to_owned();
-    let sticky = raw.sticky.and_then(|text| at_least(sink, Some(text), "sticky", 0, 1_000));
+    let listener = resolve_vip(sink, cluster, raw.vip, raw.address);
+    let ports = read_ports(sink, &raw.port);
+    let protocol = optional_value(sink, raw.protocol).unwrap_or(Protocol::Tcp);
+    let forward = optional_value(sink, raw.forward).unwrap_or(Forward::Nat);
+    let schedule =
+        optional_value(sink, raw.schedule).map_or("wlc", |scheduler| scheduler.0).to_owned();
+    let sticky =
+        raw.sticky.and_then(|text| duration_at_least(sink, Some(text), "sticky", 0, 1_000));
     let name = name?.into_inner().0;
     let (group, addresses) = listener?;
     let ports = ports?;
@@ -271,17 +275,22 @@ fn balancer(sink: &mut Sink<'_>, tables: Tables, cluster: &Cluster) -> Option<Ba
         sink.error(&span, "this balancer has no server")
             .help("add `[[balancer.server]]` with an `address`");
     }
-    let udp = protocol == Protocol::Udp;
-    let common = check::Table::over(None, tables.probe.as_ref()).read(sink, udp)?;
-    let mut seen = Unique::new();
-    let mut placed = Vec::new();
+    // The real servers. Equal health checks are stored once.
+    let is_udp = protocol == Protocol::Udp;
+    let common = check::Table::merge(None, tables.probe.as_ref()).read(sink, is_udp)?;
+    let mut seen = UniqueValues::new();
+    let mut remote_servers = Vec::new();
     for (Entry { value: server, .. }, probe) in tables.servers {
         let check = match &probe {
-            Some(own) => check::Table::over(Some(own), tables.probe.as_ref()).read(sink, udp),
+            Some(own) => check::Table::merge(Some(own), tables.probe.as_ref()).read(sink, is_udp),
             None => Some(common.clone()),
         };
-        let (Some(written), Some(check)) = (take(sink, server.address), check) else { continue };
-        let Some(endpoint) = topology::server(sink, cluster, &balancer, &written) else { continue };
+        let (Some(written), Some(check)) = (take_parsed(sink, server.address), check) else {
+            continue;
+        };
+        let Some(endpoint) = topology::check_server(sink, cluster, &balancer, &written) else {
+            continue;
+        };
         if let Some(first) = seen.insert(endpoint, written.span()) {
             sink.error(&written, "this server is listed twice")
                 .see(first, "the first time")
@@ -289,13 +298,15 @@ fn balancer(sink: &mut Sink<'_>, tables: Tables, cluster: &Cluster) -> Option<Ba
         }
         let known = balancer.checks.iter().position(|known| *known == check);
         let at = known.unwrap_or(balancer.checks.len());
-        balancer.checks.extend(known.is_none().then_some(check));
+        if known.is_none() {
+            balancer.checks.push(check);
+        }
         balancer.servers.push(RealServer {
             endpoint,
             weight: server.weight.unwrap_or(1),
             check: at,
         });
-        placed.push(written);
+        remote_servers.push(written);
     }
     let weights: u32 = balancer.servers.iter().map(|server| u32::from(server.weight)).sum();
     if balancer.schedule == "sh" && weights > SH_SLOTS {
@@ -304,7 +315,7 @@ fn balancer(sink: &mut Sink<'_>, tables: Tables, cluster: &Cluster) -> Option<Ba
             .help("write `schedule = \"mh\"`, which also keeps its clients' servers after a failover");
     }
     if let Some(text) = raw.emergency {
-        balancer.emergency = emergency(sink, cluster, (&balancer, group), &text);
+        balancer.emergency = read_emergency_server(sink, cluster, (&balancer, group), &text);
         if let Some(first) = balancer.emergency.and_then(|server| seen.insert(server, text.span()))
         {
             sink.error(&text, "the emergency server is a regular server too")
@@ -312,25 +323,27 @@ fn balancer(sink: &mut Sink<'_>, tables: Tables, cluster: &Cluster) -> Option<Ba
                 .help("remove one of the two");
         }
         let remote = balancer.emergency.filter(|server| server.address != address);
-        placed.extend(remote.map(|server| Spanned::new(text.span(), server)));
+        remote_servers.extend(remote.map(|server| Spanned::new(text.span(), server)));
     }
-    topology::routes(sink, cluster, (&balancer, group), &placed);
+    topology::check_routes(sink, cluster, (&balancer, group), &remote_servers);
     Some(balancer)
 }
 
-fn ports(sink: &mut Sink<'_>, written: &Spanned<Ports>) -> Option<Vec<u16>> {
+/// Checks `port`, and returns the ports sorted and without duplicates.
+fn read_ports(sink: &mut Sink<'_>, written: &Spanned<PortList>) -> Option<Vec<u16>> {
     let valid = |port: &i64| u16::try_from(*port).ok().filter(|port| *port != 0);
     let ports: Option<BTreeSet<u16>> = written.get_ref().0.iter().map(valid).collect();
-    let ports = ports.filter(|ports| (1..=PORTS).contains(&ports.len()));
+    let ports = ports.filter(|ports| (1..=MAX_PORTS).contains(&ports.len()));
     if ports.is_none() {
         sink.error(written, "this is not a port or a list of ports")
-            .help(format!("write 1 to 65535, or up to {PORTS} of them: [80, 443]"));
+            .help(format!("write 1 to 65535, or up to {MAX_PORTS} of them: [80, 443]"));
     }
     ports.map(Vec::from_iter)
 }
 
-/// A real server, or a service that runs wherever the group at this position does.
-fn emergency(
+/// Resolves `emergency`: the address of a real server, or the name of a service that runs wherever
+/// the group at position `group` does.
+fn read_emergency_server(
     sink: &mut Sink<'_>,
     cluster: &Cluster,
     (balancer, group): (&Balancer, usize),
@@ -339,9 +352,12 @@ fn emergency(
     let Some(at) = cluster.services.iter().position(|service| service.name == *text.get_ref())
     else {
         return match Endpoint::parse(text.get_ref()) {
-            Ok(endpoint) => {
-                topology::server(sink, cluster, balancer, &Spanned::new(text.span(), endpoint))
-            }
+            Ok(endpoint) => topology::check_server(
+                sink,
+                cluster,
+                balancer,
+                &Spanned::new(text.span(), endpoint),
+            ),
             Err(error) => {
                 sink.error(text, error.message)
                     .help("write a server's numeric address, or the name of a `[[service]]`");

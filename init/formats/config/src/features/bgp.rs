@@ -9,26 +9,26 @@ use core::ops::Range;
 use core::time::Duration;
 
 use kodo_config_derive::Documented;
-use kodo_settings::time::Show;
+use kodo_settings::time::ExactDuration;
 use serde::Deserialize;
 use toml::Spanned;
 
 use crate::cluster::{Cluster, Member, NicRole, Node, Peer, Session, Speaker};
 use crate::diagnostic::Sink;
 use crate::features::monitoring::reader;
-use crate::shared::check::{at_least, take, value};
+use crate::shared::check::{duration_at_least, optional_value, take_parsed};
 use crate::shared::entry::Entry;
-use crate::shared::lists::too_many;
+use crate::shared::lists::refuse_too_many;
 use crate::shared::secrets::Loader;
 use crate::shared::value::Text;
 use kodo_settings::bgp::HOLD_TIME;
 
 /// The most peers of a node.
-const PEERS: usize = 8;
+const MAX_PEERS: usize = 8;
 /// Bytes of a key for TCP MD5.
-const PASSWORD: usize = 80;
+const MAX_PASSWORD: usize = 80;
 /// With a longer interval, BFD would be slower than BGP's own hold time.
-const SLOWEST: Duration = Duration::from_secs(3);
+const MAX_BFD_INTERVAL: Duration = Duration::from_secs(3);
 const HOLD_TIMES: core::ops::RangeInclusive<Duration> =
     Duration::from_secs(3)..=Duration::from_secs(240);
 
@@ -82,7 +82,8 @@ pub(crate) struct PeerTable {
 }
 
 /// Returns an AS number, and reports an error if it is reserved.
-fn asn(sink: &mut Sink<'_>, number: &Spanned<u32>) -> u32 {
+fn checked_asn(sink: &mut Sink<'_>, number: &Spanned<u32>) -> u32 {
+    // 23456 is AS_TRANS (RFC 6793); RFC 7607 and RFC 7300 reserve the others.
     if [0, 23_456, 65_535, u32::MAX].contains(number.get_ref()) {
         sink.error(number, "this AS number is reserved").help("private ones are 64512 to 65534");
     }
@@ -110,14 +111,14 @@ fn local_address(node: &Node, peer: IpAddr, is_multihop: bool) -> Option<IpAddr>
 }
 
 /// Checks one `[[node.bgp]]` table. `None` if the peer's address is invalid or unreachable.
-fn peer(
+fn read_peer(
     sink: &mut Sink<'_>,
     table: PeerTable,
     cluster: &Cluster,
     node: &Node,
     load: Loader<'_>,
 ) -> Option<Peer> {
-    let written = take(sink, table.peer)?;
+    let written = take_parsed(sink, table.peer)?;
     let address = *written.get_ref();
     let Some(local) = local_address(node, address, table.multihop.is_some()) else {
         let (what, help) = match address {
@@ -142,7 +143,7 @@ fn peer(
             .help("write 1 to 255, or remove it");
     }
     let place = table.hold_time.as_ref().map(Text::span);
-    let hold_time = value(sink, table.hold_time).unwrap_or(HOLD_TIME);
+    let hold_time = optional_value(sink, table.hold_time).unwrap_or(HOLD_TIME);
     if let Some(place) =
         place.filter(|_| !HOLD_TIMES.contains(&hold_time) || hold_time.subsec_nanos() != 0)
     {
@@ -157,10 +158,10 @@ fn peer(
         multihop,
     };
     let password = table.password_file.and_then(|file| {
-        let password = reader::Reader::new(sink, cluster, load).secret(
+        let password = reader::ChannelReader::new(sink, cluster, load).read_secret(
             &file,
             "a BGP password",
-            1..=PASSWORD,
+            1..=MAX_PASSWORD,
         )?;
         if password.expose().contains(['"', '\\']) {
             sink.error(&file, "BIRD cannot use a password with a double quote or a backslash")
@@ -168,10 +169,11 @@ fn peer(
         }
         Some(password)
     });
-    Some(Peer { address, local, asn: asn(sink, &table.asn), password, session })
+    Some(Peer { address, local, asn: checked_asn(sink, &table.asn), password, session })
 }
 
-/// Reads the tables, of which `peers` has those of each node. `vips` are the places of the VIPs.
+/// Reads `[bgp]` and the peers into `cluster.bgp`. `peers` has the `[[node.bgp]]` tables of each
+/// node, and `vips` the place of each VIP.
 pub(crate) fn read(
     sink: &mut Sink<'_>,
     table: Option<Entry<Table>>,
@@ -181,28 +183,31 @@ pub(crate) fn read(
     load: Loader<'_>,
 ) {
     let Some(Entry { span, value: table, .. }) = table else {
-        let routed = cluster.vips.iter().zip(vips).find(|vip| vip.0.routed).map(|vip| vip.1);
+        let routed =
+            cluster.vips.iter().zip(vips).find(|(vip, _)| vip.routed).map(|(_, place)| place);
         if let Some(place) = routed.or(peers.iter().flatten().next().map(|peer| &peer.span)) {
             sink.error(place, "this needs BGP, and the file has no `[bgp]` table")
                 .help("add one, with the cluster's `asn`");
         }
         return;
     };
-    let asn = asn(sink, &table.asn);
-    let bfd = at_least(sink, table.bfd, "bfd", 300, 10).unwrap_or(SLOWEST);
-    if bfd > SLOWEST {
-        sink.error(&span, "`bfd` is too long").help(format!("write {} or less", Show(SLOWEST)));
+    let asn = checked_asn(sink, &table.asn);
+    let bfd = duration_at_least(sink, table.bfd, "bfd", 300, 10).unwrap_or(MAX_BFD_INTERVAL);
+    if bfd > MAX_BFD_INTERVAL {
+        sink.error(&span, "`bfd` is too long")
+            .help(format!("write {} or less", ExactDuration(MAX_BFD_INTERVAL)));
     }
     for ((node, tables), number) in cluster.nodes.iter().zip(peers).zip(1u32..) {
-        too_many(sink, "BGP peers of one node", &tables, PEERS);
+        refuse_too_many(sink, "BGP peers of one node", &tables, MAX_PEERS);
         let mut peers: Vec<Peer> = Vec::new();
         for table in tables {
-            let Some(new) = peer(sink, table.value, cluster, node, load) else { continue };
+            let Some(new) = read_peer(sink, table.value, cluster, node, load) else { continue };
             if peers.iter().any(|peer| peer.address == new.address) {
                 sink.error(&table.span, "this peer is given twice").help("remove one");
             }
             peers.push(new);
         }
+        // The router id is a local IPv4 address, or else the node's number.
         let id = peers.iter().find_map(|peer| match peer.local {
             IpAddr::V4(ipv4) => Some(ipv4),
             IpAddr::V6(_) => None,
@@ -223,7 +228,7 @@ pub(crate) fn read(
             vips: vips.collect(),
         });
     }
-    if !sink.failed() {
+    if !sink.has_errors() {
         vips::validate(sink, cluster, vips);
     }
 }
@@ -299,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_work_is_refused() {
+    fn invalid_peers_and_routed_vips_are_refused() {
         for (is_shared, old, new, why) in [
             (false, "peer = \"10.0.2.1\"", "peer = \"10.0.1.1\"", "not a neighbour of node2"),
             (false, "203.0.113.80/32", "2001:db8::80/128", "has no IPv6 peer"),

@@ -5,14 +5,14 @@ use core::time::Duration;
 
 use kodo_config_derive::Documented;
 use kodo_settings::Secret;
-use kodo_settings::time::Show;
+use kodo_settings::time::ExactDuration;
 use serde::Deserialize;
 use toml::Spanned;
 
 use crate::cluster::{Fence, FenceKind};
 use crate::diagnostic::Sink;
-use crate::shared::changes::time;
-use crate::shared::check::{at_least, port, take};
+use crate::shared::changes::duration_text;
+use crate::shared::check::{duration_at_least, read_port_number, take_parsed};
 use crate::shared::entry::Entry;
 use crate::shared::password;
 use crate::shared::secrets::{FileKind, Loader};
@@ -59,26 +59,26 @@ pub(super) fn summary(fence: &Fence) -> String {
     let Fence { kind, address, port, user, password: _, system, level, timeout } = fence;
     let system = system.as_ref().map_or(String::new(), |system| format!(", system {system}"));
     let kind = kind.word();
-    let timeout = time(*timeout);
+    let timeout = duration_text(*timeout);
     format!("{kind} {address} port {port}, user {user}{system}, level {level}, timeout {timeout}")
 }
 
 /// The most controllers of one node: two levels of two power supplies.
-const DEVICES: usize = 4;
+const MAX_BMCS: usize = 4;
 /// The longest name of a user and the longest password that IPMI 2.0 has room for, in bytes.
 const IPMI_USER: usize = 16;
 const IPMI_PASSWORD: usize = 20;
 /// The longest password, name of a user, or id of a system, in bytes. A node sends the controllers
 /// of a whole cluster from one process to another in one message.
-const TEXT: usize = 64;
-/// The default, the shortest and the longest time for an order, in milliseconds. A controller takes
-/// some seconds. While it does, nobody serves.
-const TIMEOUT: u64 = 20_000;
-const SHORTEST: u64 = 1_000;
-const LONGEST: Duration = Duration::from_secs(300);
+const MAX_TEXT: usize = 64;
+/// The default, the shortest and the longest time for a power command. A BMC takes some seconds, in
+/// which no node serves.
+const DEFAULT_TIMEOUT_MS: u64 = 20_000;
+const MIN_TIMEOUT_MS: u64 = 1_000;
+const MAX_TIMEOUT: Duration = Duration::from_secs(300);
 
 impl FenceKind {
-    fn port(self) -> u16 {
+    fn default_port(self) -> u16 {
         match self {
             Self::Ipmi => 623,
             Self::Redfish => 443,
@@ -92,30 +92,36 @@ pub(super) fn read(
     tables: Vec<Entry<Table>>,
     load: Loader<'_>,
 ) -> Vec<Spanned<Fence>> {
-    if let Some(first) = tables.get(DEVICES) {
+    if let Some(first) = tables.get(MAX_BMCS) {
         sink.error(&first.span, format!("there are {} BMCs for one node", tables.len()))
-            .help(format!("keep {DEVICES} of them"));
+            .help(format!("keep {MAX_BMCS} of them"));
     }
-    tables.into_iter().take(DEVICES).filter_map(|table| read_one(sink, table, load)).collect()
+    tables.into_iter().take(MAX_BMCS).filter_map(|table| read_one(sink, table, load)).collect()
 }
 
 /// Checks one `[[node.fence]]` table. `None` if a required value is missing or invalid.
 fn read_one(sink: &mut Sink<'_>, table: Entry<Table>, load: Loader<'_>) -> Option<Spanned<Fence>> {
     let span = table.span.clone();
     let raw = table.value;
-    let kind = take(sink, raw.kind);
-    let address = take(sink, raw.address).filter(|address| is_host(sink, address));
-    let standard = kind.as_ref().map_or(FenceKind::Ipmi, |kind| *kind.get_ref()).port();
-    let port =
-        port(sink, raw.port, standard, "omit `port`, unless the BMC uses a non-standard one");
-    let password = secret(sink, &table.span, (raw.password, raw.password_file), load);
-    let timeout = at_least(sink, raw.timeout, "timeout", TIMEOUT, SHORTEST);
-    if let Some(long) = timeout.filter(|timeout| *timeout > LONGEST) {
+    let kind = take_parsed(sink, raw.kind);
+    let address = take_parsed(sink, raw.address).filter(|address| check_bmc_address(sink, address));
+    let standard_port =
+        kind.as_ref().map_or(FenceKind::Ipmi, |kind| *kind.get_ref()).default_port();
+    let port = read_port_number(
+        sink,
+        raw.port,
+        standard_port,
+        "omit `port`, unless the BMC uses a non-standard one",
+    );
+    let password = read_password(sink, &table.span, (raw.password, raw.password_file), load);
+    let timeout =
+        duration_at_least(sink, raw.timeout, "timeout", DEFAULT_TIMEOUT_MS, MIN_TIMEOUT_MS);
+    if let Some(long) = timeout.filter(|timeout| *timeout > MAX_TIMEOUT) {
         let place = table.keys.iter().find(|(key, _)| key == "timeout");
         let place = place.map_or(span.clone(), |(_, place)| place.clone());
-        sink.error(place, format!("a `timeout` of {} is too long", Show(long)))
+        sink.error(place, format!("a `timeout` of {} is too long", ExactDuration(long)))
             .because("no node serves until the BMC has confirmed the power-off")
-            .help(format!("write {} or less", Show(LONGEST)));
+            .help(format!("write {} or less", ExactDuration(MAX_TIMEOUT)));
     }
     let level = raw.level.unwrap_or_else(|| Spanned::new(span.clone(), 1));
     if *level.get_ref() == 0 {
@@ -124,12 +130,12 @@ fn read_one(sink: &mut Sink<'_>, table: Entry<Table>, load: Loader<'_>) -> Optio
     let user = raw.user;
     let kind = kind?.into_inner();
     let is_text = |text: &str| {
-        (1..=TEXT).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic())
+        (1..=MAX_TEXT).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic())
     };
     let (longest, forbidden) = match kind {
         FenceKind::Ipmi => (IPMI_USER, None),
         // A colon separates the name from the password.
-        FenceKind::Redfish => (TEXT, Some(':')),
+        FenceKind::Redfish => (MAX_TEXT, Some(':')),
     };
     let name = user.get_ref();
     if !is_text(name) || name.len() > longest || forbidden.is_some_and(|c| name.contains(c)) {
@@ -147,7 +153,7 @@ fn read_one(sink: &mut Sink<'_>, table: Entry<Table>, load: Loader<'_>) -> Optio
         }
     }
     let password = password?;
-    let longest = if kind == FenceKind::Ipmi { IPMI_PASSWORD } else { TEXT };
+    let longest = if kind == FenceKind::Ipmi { IPMI_PASSWORD } else { MAX_TEXT };
     if password.get_ref().expose().len() > longest {
         sink.error(&password, format!("this password has more than {longest} bytes"))
             .help("set a shorter password for the BMC's user");
@@ -165,19 +171,21 @@ fn read_one(sink: &mut Sink<'_>, table: Entry<Table>, load: Loader<'_>) -> Optio
     Some(Spanned::new(span, fence))
 }
 
-/// Refuses an address that no controller can have.
-fn is_host(sink: &mut Sink<'_>, address: &Spanned<IpAddr>) -> bool {
+/// Refuses an address that no BMC can have. Returns whether the address is valid.
+fn check_bmc_address(sink: &mut Sink<'_>, address: &Spanned<IpAddr>) -> bool {
     let ip = *address.get_ref();
-    let odd = ip.is_unspecified() || ip.is_multicast() || ip == IpAddr::from([255; 4]);
-    if odd {
+    let is_invalid = ip.is_unspecified()
+        || ip.is_multicast()
+        || ip == IpAddr::V4(core::net::Ipv4Addr::BROADCAST);
+    if is_invalid {
         sink.error(address, format!("{ip} is not a valid BMC address"))
             .help("write the BMC's own IP address");
     }
-    !odd
+    !is_invalid
 }
 
 /// The password from the cluster file, or from a file of its own.
-fn secret(
+fn read_password(
     sink: &mut Sink<'_>,
     table: &core::ops::Range<usize>,
     given: (Option<value::Text<Secret>>, Option<Spanned<String>>),

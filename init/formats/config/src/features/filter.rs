@@ -19,23 +19,25 @@ use kodo_config_derive::Documented;
 use serde::{Deserialize, Serialize};
 use toml::Spanned;
 
-use crate::cluster::filter::{Clients, IpProtocol, Lines, Mss, Ports, Traffic, WrittenRule};
+use crate::cluster::filter::{
+    ClientNetworks, IpProtocol, Mss, PortRange, TableLines, Traffic, WrittenRule,
+};
 use crate::cluster::{Cluster, Filter, Group, Member, NicRole};
 use crate::diagnostic::Sink;
 use crate::features::proxy;
-use crate::shared::changes::each;
-use crate::shared::check::{plain, take_all, value};
+use crate::shared::changes::comma_list;
+use crate::shared::check::{optional_value, take_all, without_spans};
 use crate::shared::entry::Entry;
-use crate::shared::spelling::{Networks, items};
+use crate::shared::spelling::{Networks, list_items};
 use crate::shared::value::Text;
 
 pub use self::values::{PROTOCOLS, protocol_name, protocol_number};
 use crate::cluster::Network;
 
 /// Bytes of one node's rules, which share a message with its other settings.
-const RULES: usize = 68 << 10;
+const MAX_RULE_BYTES: usize = 68 << 10;
 
-type List<T> = Option<Spanned<Vec<Text<T>>>>;
+type OptionalList<T> = Option<Spanned<Vec<Text<T>>>>;
 
 /// Turns the [packet filter](../configure/filter.md) on. A cluster needs a new image when it first
 /// uses the filter or NAT, and when it stops using both.
@@ -87,11 +89,11 @@ pub(crate) struct RuleTable {
     to_lan: Option<Spanned<usize>>,
     /// TCP destination ports: `[22, "8000-8010"]`. A rule without `tcp`, `udp` and `protocols`
     /// matches all.
-    tcp: List<Ports>,
+    tcp: OptionalList<PortRange>,
     /// UDP destination ports.
-    udp: List<Ports>,
+    udp: OptionalList<PortRange>,
     /// Whole IP protocols: `["esp", 47]`.
-    protocols: List<IpProtocol>,
+    protocols: OptionalList<IpProtocol>,
 }
 
 #[derive(Debug)]
@@ -102,33 +104,33 @@ pub(crate) struct Tables {
 }
 
 /// The number of the line on which `span` begins, counted from 1.
-pub(crate) fn line(sink: &Sink<'_>, span: &Range<usize>) -> u32 {
+pub(crate) fn line_number(sink: &Sink<'_>, span: &Range<usize>) -> u32 {
     u32::try_from(sink.text(0..span.start).matches('\n').count() + 1).unwrap_or(0)
 }
 
 /// Returns the valid values of an optional list, and reports an error if the list is empty.
-fn list<T>(sink: &mut Sink<'_>, written: List<T>) -> Vec<T> {
+fn read_list<T>(sink: &mut Sink<'_>, written: OptionalList<T>) -> Vec<T> {
     if let Some(empty) = written.as_ref().filter(|list| list.get_ref().is_empty()) {
         sink.error(empty, "this list is empty")
             .help("add a value; without the key, the rule applies to all");
     }
-    plain(take_all(sink, written.map(Spanned::into_inner)))
+    without_spans(take_all(sink, written.map(Spanned::into_inner)))
 }
 
 /// Parses a key that has one network or a list of them. Empty if the key is missing.
-pub(crate) fn networks(sink: &mut Sink<'_>, written: Networks) -> Vec<Network> {
-    list(sink, written.map(|list| Spanned::new(list.span(), items(list))))
+pub(crate) fn read_networks(sink: &mut Sink<'_>, written: Networks) -> Vec<Network> {
+    read_list(sink, written.map(|list| Spanned::new(list.span(), list_items(list))))
 }
 
 /// Whether all nodes route what arrives on this LAN.
-fn forwards(cluster: &Cluster, lan: usize) -> bool {
+fn lan_forwards(cluster: &Cluster, lan: usize) -> bool {
     cluster
         .runners()
         .all(|node| Cluster::ports(node, NicRole::Lan).nth(lan).is_some_and(|(_, nic)| nic.forward))
 }
 
 /// Checks one `[[filter.allow]]` table, or one `[[filter.deny]]` table if `denies` is set.
-fn rule(
+fn read_rule(
     sink: &mut Sink<'_>,
     (denies, Entry { span, keys, value: raw }): (bool, Entry<RuleTable>),
     cluster: &Cluster,
@@ -145,12 +147,12 @@ fn rule(
         lan?.into_inner().checked_sub(1)
     });
     let traffic = Traffic {
-        from: networks(sink, raw.from),
-        to: networks(sink, raw.to),
+        from: read_networks(sink, raw.from),
+        to: read_networks(sink, raw.to),
         lans,
-        tcp: list(sink, raw.tcp),
-        udp: list(sink, raw.udp),
-        protocols: list(sink, raw.protocols),
+        tcp: read_list(sink, raw.tcp),
+        udp: read_list(sink, raw.udp),
+        protocols: read_list(sink, raw.protocols),
     };
     if keys.is_empty() {
         let verb = if denies { "deny" } else { "allow" };
@@ -158,14 +160,16 @@ fn rule(
             .help("write `from`, `tcp` or `udp`");
     } else if !forward && lans[1].is_some() {
         sink.error(&span, "`to_lan` is only for forwarded packets").help("add `forward = true`");
-    } else if forward && !(0..count).any(|lan| forwards(cluster, lan)) {
+    } else if forward && !(0..count).any(|lan| lan_forwards(cluster, lan)) {
         sink.error(&span, "the nodes forward nothing")
             .help("write `forward = true` in each node's ports on both sides");
-    } else if !sink.failed() && cluster.nodes.iter().all(|node| traffic.matches(node).is_empty()) {
+    } else if !sink.has_errors()
+        && cluster.nodes.iter().all(|node| traffic.matches(node).is_empty())
+    {
         sink.error(&span, "`from` and `to` have no IP version in common")
             .help("write IPv4 or IPv6 networks in both");
     }
-    WrittenRule { line: line(sink, &span), denies, forward, traffic }
+    WrittenRule { line: line_number(sink, &span), denies, forward, traffic }
 }
 
 /// Reads the tables, once the rest of the file is known.
@@ -173,7 +177,7 @@ pub(crate) fn read(
     sink: &mut Sink<'_>,
     tables: Option<Tables>,
     nat: Vec<Entry<nat::Table>>,
-    (lines, clients): (Lines, Clients),
+    (lines, clients): (TableLines, ClientNetworks),
     cluster: &mut Cluster,
 ) {
     if let Some(place) = clients.first_place.as_ref().filter(|_| tables.is_none()) {
@@ -187,19 +191,19 @@ pub(crate) fn read(
     let mut filter = Filter { lines, clients, ..Filter::default() };
     match tables {
         Some(Tables { own, allow, deny }) => {
-            filter.admin_from = networks(sink, own.value.admin_from);
-            filter.snmp_from = networks(sink, own.value.snmp_from);
+            filter.admin_from = read_networks(sink, own.value.admin_from);
+            filter.snmp_from = read_networks(sink, own.value.snmp_from);
             filter.drops = true;
-            filter.clamp_mss = value(sink, own.value.clamp_mss);
+            filter.clamp_mss = optional_value(sink, own.value.clamp_mss);
             let allow = allow.into_iter().map(|table| (false, table));
             let mut tables: Vec<_> =
                 allow.chain(deny.into_iter().map(|table| (true, table))).collect();
             tables.sort_by_key(|(_, table)| table.span.start);
             for table in tables {
                 let span = table.1.span.clone();
-                let new = rule(sink, table, cluster);
+                let new = read_rule(sink, table, cluster);
                 if let Some((what, help)) =
-                    warnings::of_rule(&new, cluster, &filter).filter(|_| !sink.failed())
+                    warnings::rule_warning(&new, cluster, &filter).filter(|_| !sink.has_errors())
                 {
                     sink.warning(&span, what).help(help);
                 }
@@ -215,9 +219,11 @@ pub(crate) fn read(
     for table in nat {
         nat::add(sink, table, cluster, &mut filter);
     }
-    let routers: Vec<_> =
-        (0..cluster.groups.len()).filter(|at| cluster.routes(&cluster.groups[*at])).collect();
-    if filter.allowed().any(|rule| rule.forward) {
+    // Find the gateway: the group whose forwarded connections are replicated.
+    let routers: Vec<_> = (0..cluster.groups.len())
+        .filter(|at| cluster.has_router_vip(&cluster.groups[*at]))
+        .collect();
+    if filter.allow_rules().any(|rule| rule.forward) {
         filter.gateway = filter.gateway.or(routers.first().copied());
     }
     match filter.gateway {
@@ -250,15 +256,20 @@ pub(crate) fn read(
         .help("give it another port");
     }
     cluster.filter = Some(filter);
+    // The rules must fit into a node's settings.
     let bytes = cluster
         .runners()
         .next()
         .and_then(|node| cluster.ruleset(node))
         .map_or(0, |ruleset| kodo_sealed::bundle::encoded(&ruleset.rules).len());
-    if bytes > RULES {
+    if bytes > MAX_RULE_BYTES {
         sink.error(
             &head,
-            format!("the rules take {} kB, and a node has room for {}", bytes >> 10, RULES >> 10),
+            format!(
+                "the rules take {} kB, and a node has room for {}",
+                bytes >> 10,
+                MAX_RULE_BYTES >> 10
+            ),
         )
         .help("combine rules: each takes lists of networks and ranges of ports")
         .is_filter_full = true;
@@ -267,7 +278,7 @@ pub(crate) fn read(
 
 impl Filter {
     /// The rules from `[[filter.allow]]`.
-    fn allowed(&self) -> impl Iterator<Item = &WrittenRule> {
+    fn allow_rules(&self) -> impl Iterator<Item = &WrittenRule> {
         self.rules.iter().filter(|rule| !rule.denies)
     }
 
@@ -288,7 +299,7 @@ impl Filter {
         let from = |what, all: &[Network]| {
             format!(
                 "{what} from {}",
-                if all.is_empty() { "anywhere".to_owned() } else { each(all) }
+                if all.is_empty() { "anywhere".to_owned() } else { comma_list(all) }
             )
         };
         let own = [
@@ -306,7 +317,7 @@ impl Filter {
             .chain(
                 self.clients
                     .named()
-                    .map(|(name, networks)| format!("{name} from {}", each(networks))),
+                    .map(|(name, networks)| format!("{name} from {}", comma_list(networks))),
             )
             .chain(rules)
             .chain(self.nat.iter().map(ToString::to_string))
@@ -322,13 +333,13 @@ impl Cluster {
     }
 
     /// Whether a group has a VIP on a LAN whose ports forward.
-    pub(crate) fn routes(&self, group: &Group) -> bool {
-        let is_router = |member: &Member| matches!(member, Member::Vip(at) if forwards(self, self.vips[*at].lan));
+    pub(crate) fn has_router_vip(&self, group: &Group) -> bool {
+        let is_router = |member: &Member| matches!(member, Member::Vip(at) if lan_forwards(self, self.vips[*at].lan));
         group.members.iter().any(is_router)
     }
 
     /// The position of the group whose VIPs are used for NAT; `None` if the file has no `[[nat]]`.
-    pub(crate) fn translator(&self) -> Option<usize> {
+    pub(crate) fn nat_group(&self) -> Option<usize> {
         self.filter.as_ref().filter(|filter| !filter.nat.is_empty())?.gateway
     }
 }

@@ -15,14 +15,14 @@ use kodo_engine::config::Quarantine;
 use serde::Deserialize;
 use toml::Spanned;
 
-use self::keys::Wanted;
+use self::keys::KeyPurpose;
 use crate::cluster::{
     BootRange, Console, EvenSplit, Firmware, Image, Microcode, Profile, SplitBrain, Suite,
 };
 use crate::diagnostic::Sink;
 use crate::features::boot::image;
-use crate::features::boot::parameters::Parameter;
-use crate::shared::check::{take, take_all};
+use crate::features::boot::parameters::KernelParameter;
+use crate::shared::check::{take_all, take_parsed};
 use crate::shared::entry::Entry;
 use crate::shared::secrets::Loader;
 use crate::shared::value::{Choice, Hex256, Module, Name, Text};
@@ -138,7 +138,7 @@ pub(crate) struct Table {
     pub(crate) modules: Option<Vec<Text<Module>>>,
     /// [Parameters of the kernel and its modules](../deploy/hardware.md#quirks), up to 1,024 bytes:
     /// `["ixgbe.allow_unsupported_sfp=1"]`.
-    pub(crate) kernel_parameters: Option<Vec<Text<Parameter>>>,
+    pub(crate) kernel_parameters: Option<Vec<Text<KernelParameter>>>,
     /// [CPU microcode](../deploy/hardware.md#cpu-microcode) in the image: `"intel"`, `"amd"` or
     /// `"all"`.
     ///
@@ -163,7 +163,7 @@ impl Choice for EvenSplit {
 }
 
 /// `[cluster]`, with the places of its values.
-pub(crate) struct General {
+pub(crate) struct ClusterSettings {
     pub(crate) name: Option<Spanned<String>>,
     pub(crate) keys: Vec<Key>,
     pub(crate) profile: Option<Spanned<Profile>>,
@@ -187,12 +187,17 @@ pub(crate) struct General {
 }
 
 /// Checks the `[cluster]` table, and loads the cluster's keys.
-pub(crate) fn general(sink: &mut Sink<'_>, table: Entry<Table>, load: Loader<'_>) -> General {
+pub(crate) fn read_cluster_table(
+    sink: &mut Sink<'_>,
+    table: Entry<Table>,
+    load: Loader<'_>,
+) -> ClusterSettings {
     let span = table.span;
     let raw = table.value;
-    let name = take(sink, raw.name).map(|name| Spanned::new(name.span(), name.into_inner().0));
+    let name =
+        take_parsed(sink, raw.name).map(|name| Spanned::new(name.span(), name.into_inner().0));
     let key = raw.key.as_ref().map(Text::span);
-    let keys = keys::read(sink, &Wanted::CLUSTER, &span, (raw.key, raw.key_file), load);
+    let keys = keys::read(sink, &KeyPurpose::CLUSTER, &span, (raw.key, raw.key_file), load);
     if let Some(last) = raw.last_man_standing
         && *last.get_ref()
     {
@@ -208,7 +213,7 @@ pub(crate) fn general(sink: &mut Sink<'_>, table: Entry<Table>, load: Loader<'_>
             );
     }
     let policy_written = raw.split_brain.is_some();
-    let split_brain = raw.split_brain.and_then(|text| take(sink, text));
+    let split_brain = raw.split_brain.and_then(|text| take_parsed(sink, text));
     if !policy_written {
         sink.error(&span, "`split_brain` is missing")
             .because(
@@ -224,24 +229,24 @@ pub(crate) fn general(sink: &mut Sink<'_>, table: Entry<Table>, load: Loader<'_>
     }
     let ping_span = raw.ping.as_ref().filter(|list| !list.get_ref().is_empty()).map(Spanned::span);
     let ping = take_all(sink, raw.ping.map(Spanned::into_inner));
-    let dns = network::dns(sink, raw.dns);
-    General {
-        ntp: network::ntp(sink, raw.ntp, !dns.is_empty()),
+    let dns = network::read_name_servers(sink, raw.dns);
+    ClusterSettings {
+        ntp: network::read_ntp_servers(sink, raw.ntp, !dns.is_empty()),
         dns,
         name,
         keys,
-        profile: raw.profile.and_then(|text| take(sink, text)),
+        profile: raw.profile.and_then(|text| take_parsed(sink, text)),
         drills: raw.drills,
         split_brain,
         ping,
         ping_span,
-        udp_port: network::udp_port(sink, raw.udp_port),
-        announce_rate: network::announce_rate(sink, raw.announce_rate),
-        even_split: raw.even_split.and_then(|text| take(sink, text)),
+        udp_port: network::read_udp_port(sink, raw.udp_port),
+        announce_rate: network::read_announce_rate(sink, raw.announce_rate),
+        even_split: raw.even_split.and_then(|text| take_parsed(sink, text)),
         quarantine: quarantine::read(sink, raw.quarantine_exits, raw.quarantine_window),
-        boot_range: raw.boot_range.and_then(|text| take(sink, text)),
+        boot_range: raw.boot_range.and_then(|text| take_parsed(sink, text)),
         enrolled: raw.enrolled,
-        firmware: raw.firmware.and_then(|text| take(sink, text)),
+        firmware: raw.firmware.and_then(|text| take_parsed(sink, text)),
         image: image::read(
             sink,
             raw.suite,

@@ -25,9 +25,9 @@ use toml::Spanned;
 use crate::cluster::{Group, Member};
 use crate::diagnostic::Sink;
 use crate::features::node::Nodes;
-use crate::shared::check::{suggest, take};
+use crate::shared::check::{suggest, take_parsed};
 use crate::shared::entry::Entry;
-use crate::shared::lists::{Unique, too_many};
+use crate::shared::lists::{UniqueValues, refuse_too_many};
 use crate::shared::resources::Resources;
 use crate::shared::value::{Clones, Name, Text};
 
@@ -125,7 +125,7 @@ pub(crate) struct Table {
 pub(crate) struct Groups {
     pub(crate) list: Vec<Group>,
     /// One for each group in `list`.
-    pub(crate) places: Vec<Places>,
+    pub(crate) places: Vec<GroupSpans>,
     /// Whether all groups could be read.
     pub(crate) complete: bool,
     /// No group lacks a member because of an error that was reported.
@@ -134,14 +134,14 @@ pub(crate) struct Groups {
     pub(crate) guarded: Option<Range<usize>>,
     /// The members of the first group that has no VIP, is not guarded, is not a clone and promotes
     /// nothing.
-    pub(crate) bare: Option<Range<usize>>,
+    pub(crate) without_vip: Option<Range<usize>>,
     /// The place of `promotes` in the first group that has it and is not guarded.
-    pub(crate) light_role: Option<Range<usize>>,
+    pub(crate) unguarded_promotion: Option<Range<usize>>,
 }
 
 /// The places of a group's settings, if they are written.
 #[derive(Debug)]
-pub(crate) struct Places {
+pub(crate) struct GroupSpans {
     pub(crate) name: Range<usize>,
     pub(crate) prefer: Option<Range<usize>>,
     pub(crate) weight: Option<Range<usize>>,
@@ -157,8 +157,8 @@ pub(crate) struct Places {
 pub(crate) type CheckMembers =
     fn(&mut Sink<'_>, &Entry<Table>, &[Spanned<Member>], OnStopFailure, &Resources);
 
-/// Reads all groups, and by position the clones that they promote. Checks references only if all
-/// tables that they may refer to could be read.
+/// Reads all groups. Also returns the position of each group that has `promotes`, with that key's
+/// value. Checks references only if all tables that they may refer to could be read.
 pub(crate) fn read(
     sink: &mut Sink<'_>,
     tables: Vec<Entry<Table>>,
@@ -168,37 +168,37 @@ pub(crate) fn read(
     check_members: CheckMembers,
 ) -> (Groups, Vec<(usize, Text<Name>)>) {
     let mut promotes = Vec::new();
-    too_many(sink, "groups", &tables, limits::GROUPS);
-    let empty = tables.is_empty();
-    let mut names = Unique::new();
-    let mut tags = Unique::new();
-    let mut used: Unique<Member> = Unique::new();
+    refuse_too_many(sink, "groups", &tables, limits::GROUPS);
+    let has_no_groups = tables.is_empty();
+    let mut names = UniqueValues::new();
+    let mut tags = UniqueValues::new();
+    let mut used: UniqueValues<Member> = UniqueValues::new();
     let mut complete = readable && resources.complete;
     let mut groups = Groups { complete: readable, ..Groups::default() };
     for table in tables {
         let raw = &table.value;
-        let name = take(sink, raw.name.clone());
+        let name = take_parsed(sink, raw.name.clone());
         if let Some(name) = &name {
-            called(sink, name, &mut names, &mut tags);
+            check_name_is_unique(sink, name, &mut names, &mut tags);
         }
-        let members = members(sink, raw, resources, &mut used, &mut complete);
+        let members = read_members(sink, raw, resources, &mut used, &mut complete);
         let guarded = raw.guarded.as_ref().filter(|guarded| *guarded.get_ref());
         if let Some(guarded) = guarded {
             groups.guarded.get_or_insert(guarded.span());
         }
-        let clones = raw.clones.clone().and_then(|text| take(sink, text));
+        let clones = raw.clones.clone().and_then(|text| take_parsed(sink, text));
         if let Some(clones) = &clones {
-            clones::members(sink, clones, &members, guarded, &resources.vips);
+            clones::refuse_exclusive_members(sink, clones, &members, guarded, &resources.vips);
         }
         let mut group = Group {
             name: name.as_ref().map_or(String::new(), |name| name.get_ref().0.clone()),
             guarded: guarded.is_some(),
             members: members.iter().map(|member| *member.get_ref()).collect(),
-            prefer: prefer(sink, raw.prefer.clone(), nodes),
+            prefer: read_prefer(sink, raw.prefer.clone(), nodes),
             locations: Vec::new(),
             priority: raw.priority.clone().map_or(0, Spanned::into_inner),
             weight: raw.weight.clone().map_or(0, Spanned::into_inner),
-            clones: clones.as_ref().map(|clones| clones::wanted(*clones.get_ref())),
+            clones: clones.as_ref().map(|clones| clones::requested_instances(*clones.get_ref())),
             promotes: None,
             stickiness: 0,
             failback: Failback::Manual,
@@ -212,27 +212,27 @@ pub(crate) fn read(
             on_stop_failure: OnStopFailure::Fence,
         };
         let place = raw.members.span();
-        let called = name.as_ref().map_or(place.clone(), Spanned::span);
-        let moves = moves::read(sink, &table, &called, &members, resources, &mut group);
+        let name_span = name.as_ref().map_or(place.clone(), Spanned::span);
+        let moves = moves::read(sink, &table, &name_span, &members, resources, &mut group);
         let failures = failures::read(sink, raw, &mut group);
         check_members(sink, &table, &members, group.on_stop_failure, resources);
-        let vip = members.iter().any(|member| matches!(member.get_ref(), Member::Vip(_)));
+        let has_vip = members.iter().any(|member| matches!(member.get_ref(), Member::Vip(_)));
         match table.place("promotes") {
             Some(role) if guarded.is_none() => {
-                groups.light_role.get_or_insert(role);
+                groups.unguarded_promotion.get_or_insert(role);
             }
-            None if guarded.is_none() && !vip && raw.clones.is_none() => {
-                groups.bare.get_or_insert(place);
+            None if guarded.is_none() && !has_vip && raw.clones.is_none() => {
+                groups.without_vip.get_or_insert(place);
             }
             _ => {}
         }
-        let known = raw.clones.is_some() == clones.is_some();
-        if name.is_none() || moves.is_none() || failures.is_none() || !known {
+        let are_clones_valid = raw.clones.is_some() == clones.is_some();
+        if name.is_none() || moves.is_none() || failures.is_none() || !are_clones_valid {
             groups.complete = false;
             continue;
         }
-        groups.places.push(Places {
-            name: called,
+        groups.places.push(GroupSpans {
+            name: name_span,
             prefer: table.place("prefer"),
             weight: table.place("weight"),
             clones: table.place("clones"),
@@ -245,9 +245,9 @@ pub(crate) fn read(
     }
     groups.has_all_members = complete;
     if complete {
-        unused(sink, resources, &used);
+        report_ungrouped_resources(sink, resources, &used);
     }
-    if empty && readable {
+    if has_no_groups && readable {
         sink.warning(0..0, "the file has no `[[group]]`")
             .because("the cluster runs only groups; without one it only monitors the nodes")
             .help("write a `[[group]]` with the services and VIPs that belong together as its `members`");
@@ -256,11 +256,11 @@ pub(crate) fn read(
 }
 
 /// Refuses a name that can be confused with another group's.
-fn called(
+fn check_name_is_unique(
     sink: &mut Sink<'_>,
     name: &Spanned<Name>,
-    names: &mut Unique<String>,
-    tags: &mut Unique<u32>,
+    names: &mut UniqueValues<String>,
+    tags: &mut UniqueValues<u32>,
 ) {
     let place = name.span();
     let word = name.get_ref().0.as_str();
@@ -282,11 +282,13 @@ fn called(
     }
 }
 
-fn members(
+/// Resolves a group's `members`, and checks their order. `used` has the members of all groups so
+/// far. Clears `complete` if a member cannot be resolved.
+fn read_members(
     sink: &mut Sink<'_>,
     table: &Table,
     resources: &Resources,
-    used: &mut Unique<Member>,
+    used: &mut UniqueValues<Member>,
     complete: &mut bool,
 ) -> Vec<Spanned<Member>> {
     let list = &table.members;
@@ -299,10 +301,10 @@ fn members(
         }
         return Vec::new();
     }
-    too_many(sink, "members in this group", list.get_ref(), limits::MEMBERS);
+    refuse_too_many(sink, "members in this group", list.get_ref(), limits::MEMBERS);
     let mut members: Vec<Spanned<Member>> = Vec::new();
     for text in list.get_ref().clone() {
-        let Some(name) = take(sink, text) else {
+        let Some(name) = take_parsed(sink, text) else {
             *complete = false;
             continue;
         };
@@ -310,7 +312,7 @@ fn members(
         let name = name.into_inner().0;
         let Some(member) = resources.named(&name) else {
             if resources.complete {
-                unknown(sink, place, &name, resources);
+                report_unknown_member(sink, place, &name, resources);
             }
             *complete = false;
             continue;
@@ -336,8 +338,9 @@ fn members(
     }
     // Clients would reach an address before the service behind it is up.
     let service = |member: &Spanned<Member>| member.get_ref().service();
-    let begins = |member| service(member).is_some_and(|at| !resources.services[at].everywhere);
-    let last = members.iter().rposition(begins).unwrap_or(0);
+    let starts_with_group =
+        |member| service(member).is_some_and(|at| !resources.services[at].everywhere);
+    let last = members.iter().rposition(starts_with_group).unwrap_or(0);
     let mut early = members[..last].iter();
     if let Some(member) = early.find(|member| matches!(member.get_ref(), Member::Vip(_))) {
         sink.note(member, "this VIP starts before its service")
@@ -350,7 +353,12 @@ fn members(
     members
 }
 
-fn unknown(sink: &mut Sink<'_>, place: Range<usize>, name: &str, resources: &Resources) {
+fn report_unknown_member(
+    sink: &mut Sink<'_>,
+    place: Range<usize>,
+    name: &str,
+    resources: &Resources,
+) {
     let known = resources.names.iter();
     let known: Vec<&str> = known.map(|(name, _)| name.get_ref().as_str()).collect();
     let item = sink.error(place, format!("there is no service, VIP or volume `{name}`"));
@@ -360,54 +368,59 @@ fn unknown(sink: &mut Sink<'_>, place: Range<usize>, name: &str, resources: &Res
     };
 }
 
-fn prefer(
+/// Resolves `prefer` to positions of nodes. The default is all nodes that run groups.
+fn read_prefer(
     sink: &mut Sink<'_>,
     list: Option<Spanned<Vec<Text<Name>>>>,
     nodes: &Nodes,
 ) -> Vec<usize> {
     let Some(list) = list else {
-        return (0..nodes.list.len()).filter(|node| nodes.list[*node].runs()).collect();
+        return (0..nodes.list.len()).filter(|node| nodes.list[*node].runs_groups()).collect();
     };
     let span = list.span();
-    let mut seen = Unique::new();
+    let mut seen = UniqueValues::new();
     let mut order = Vec::new();
-    let mut sound = true;
+    let mut is_valid = true;
     for text in list.into_inner() {
-        let wanted = "`prefer` lists the nodes that may run the group";
-        let Some(node) = nodes.named(sink, text, wanted) else {
-            sound = false;
+        let reason = "`prefer` lists the nodes that may run the group";
+        let Some(node) = nodes.find_by_name(sink, text, reason) else {
+            is_valid = false;
             continue;
         };
         let place = node.span();
         let position = node.into_inner();
         if let Some(first) = seen.insert(position, place.clone()) {
-            sink.error(place, format!("`{}` is listed twice", nodes.list[position].title()))
+            sink.error(place, format!("`{}` is listed twice", nodes.list[position].display_name()))
                 .see(first, "here")
                 .help("remove one of the two");
-            sound = false;
+            is_valid = false;
             continue;
         }
         order.push(position);
     }
-    let runners = nodes.list.iter().filter(|node| node.runs()).count();
-    let all = match runners {
+    let runners = nodes.list.iter().filter(|node| node.runs_groups()).count();
+    let advice = match runners {
         2 => "list both nodes, the preferred one first",
         _ => "list several nodes, the preferred one first",
     };
-    if sound && order.is_empty() {
+    if is_valid && order.is_empty() {
         sink.error(span, "`prefer` is empty")
             .because("only the listed nodes may run the group")
-            .help(format!("{all}, or omit `prefer` to use the order of the file"));
-    } else if sound && order.len() == 1 && runners > 1 {
+            .help(format!("{advice}, or omit `prefer` to use the order of the file"));
+    } else if is_valid && order.len() == 1 && runners > 1 {
         sink.warning(span, "the group can run on one node only")
             .because("only the nodes in `prefer` may run it, so it cannot fail over")
-            .help(all);
+            .help(advice);
     }
     order
 }
 
 /// Warns of resources that no group starts.
-fn unused(sink: &mut Sink<'_>, resources: &Resources, used: &Unique<Member>) {
+fn report_ungrouped_resources(
+    sink: &mut Sink<'_>,
+    resources: &Resources,
+    used: &UniqueValues<Member>,
+) {
     for (name, member) in &resources.names {
         if used.seen.iter().any(|(known, _)| known == member) {
             continue;

@@ -10,7 +10,7 @@ mod syslog;
 
 /// Warns if a request log is enabled without a syslog server. `place` is the span of the first
 /// `request_log` key.
-pub(crate) fn require_syslog(
+pub(crate) fn warn_if_request_log_lacks_syslog(
     sink: &mut Sink<'_>,
     place: Option<core::ops::Range<usize>>,
     cluster: &Cluster,
@@ -27,7 +27,7 @@ pub(crate) fn require_syslog(
 mod tests;
 pub(crate) mod webhook;
 
-use self::reader::Reader;
+use self::reader::ChannelReader;
 use self::snmp::{TrapTable, UserTable};
 use crate::cluster::Cluster;
 use crate::diagnostic::Sink;
@@ -46,8 +46,8 @@ pub(crate) struct Tables {
     mail: Vec<Entry<mail::Table>>,
 }
 
-/// Passes the struct of each table to `tables`.
-pub(crate) fn visit(tables: &mut impl Catalogue) {
+/// Passes the struct of each table to the catalogue.
+pub(crate) fn visit_tables(tables: &mut impl Catalogue) {
     tables.add::<snmp::Table>("[snmp]");
     tables.add::<UserTable>("[[snmp.user]]");
     tables.add::<TrapTable>("[[snmp.trap]]");
@@ -57,7 +57,7 @@ pub(crate) fn visit(tables: &mut impl Catalogue) {
 }
 
 /// Takes the tables out of the file.
-pub(crate) fn tables(sink: &mut Sink<'_>, root: &mut Table<'_>) -> Tables {
+pub(crate) fn take_tables(sink: &mut Sink<'_>, root: &mut Table<'_>) -> Tables {
     Tables {
         snmp: root.table(sink, "snmp", "[snmp]").and_then(|mut table| {
             let users = table.all(sink, "user", "[[snmp.user]]");
@@ -77,7 +77,7 @@ pub(crate) fn read(
     cluster: &Cluster,
     load: Loader<'_>,
 ) -> (Monitoring, Vec<(String, core::time::Duration)>) {
-    let mut reader = Reader::new(sink, cluster, load);
+    let mut reader = ChannelReader::new(sink, cluster, load);
     let monitoring = Monitoring {
         snmp: tables.snmp.as_ref().map(|tables| snmp::read(&mut reader, tables)),
         syslog: reader.each("syslog", &tables.syslog, syslog::read),

@@ -16,22 +16,24 @@ use kodo_settings::network::Cidr;
 use serde::Deserialize;
 use toml::Spanned;
 
-use self::network::consistency::{distinct, own_networks, same_networks};
-use self::network::nic::{Nic, port};
-use self::network::serial::{Serial, line};
+use self::network::consistency::{
+    check_prefix_lengths, refuse_duplicates, refuse_overlapping_networks,
+};
+use self::network::nic::{Nic, read_port};
+use self::network::serial::{Serial, read_serial_link};
 use self::partition::PartitionName;
 use self::serial_number::SerialNumber;
 use crate::cluster::{self, Fence, NicRole};
 use crate::diagnostic::{Located, Sink};
 use crate::features::fence;
-use crate::shared::check::{suggest, take};
+use crate::shared::check::{suggest, take_parsed};
 use crate::shared::entry::Entry;
-use crate::shared::lists::too_many;
+use crate::shared::lists::refuse_too_many;
 use crate::shared::secrets::Loader;
 use crate::shared::value::{Name, Text};
 
 /// The most votes of one node. More would make no finer difference.
-const VOTES: u8 = 100;
+const MAX_VOTES: u8 = 100;
 
 /// Write one `[[node]]` table for each machine.
 ///
@@ -94,11 +96,12 @@ pub(crate) struct Node {
 
 impl Node {
     /// The name of the node for messages.
-    pub(crate) fn title(&self) -> &str {
+    pub(crate) fn display_name(&self) -> &str {
         self.name.as_ref().map_or("this node", |name| name.get_ref().as_str())
     }
 
-    pub(crate) fn runs(&self) -> bool {
+    /// Whether the node may run groups, which a voter does not.
+    pub(crate) fn runs_groups(&self) -> bool {
         self.voter.is_none()
     }
 
@@ -117,7 +120,7 @@ impl Node {
             state_partition: self.state_partition.map(|name| name.into_inner().0),
             heartbeat_partition: self.heartbeat_partition.map(|name| name.into_inner().0),
             serial_number: self.serial_number.map(|number| number.into_inner().0),
-            nics: self.nics.iter().map(Nic::plain).collect::<Option<_>>()?,
+            nics: self.nics.iter().map(Nic::without_spans).collect::<Option<_>>()?,
             serial: self
                 .serial
                 .into_iter()
@@ -133,26 +136,26 @@ impl Node {
 
 impl Nodes {
     /// The node that has this address as its own, and the place of that address.
-    pub(crate) fn owner(&self, address: IpAddr) -> Option<(&Node, &Spanned<Cidr>)> {
+    pub(crate) fn address_owner(&self, address: IpAddr) -> Option<(&Node, &Spanned<Cidr>)> {
         self.list.iter().find_map(|node| {
             let mut own = node.nics.iter().flat_map(|nic| &nic.addresses);
             Some((node, own.find(|own| own.get_ref().address == address)?))
         })
     }
 
-    /// The position of the node with this name, and the place of the name. Refuses a name that is
-    /// no node's, and a voter's where `wanted` is a node that runs groups.
-    pub(crate) fn named(
+    /// The position of the node with this name, and the place of the name. Refuses an unknown name
+    /// and a voter; `reason` explains why a voter does not fit.
+    pub(crate) fn find_by_name(
         &self,
         sink: &mut Sink<'_>,
         text: Text<Name>,
-        wanted: &str,
+        reason: &str,
     ) -> Option<Spanned<usize>> {
-        let name = take(sink, text)?;
+        let name = take_parsed(sink, text)?;
         let place = name.span();
         let name = name.into_inner().0;
         let known = || self.list.iter().filter_map(|node| node.name.as_ref());
-        let same = |node: &Node| node.name.is_some() && node.title() == name;
+        let same = |node: &Node| node.name.is_some() && node.display_name() == name;
         let Some(position) = self.list.iter().position(same) else {
             if self.complete {
                 let known: Vec<&str> = known().map(|name| name.get_ref().as_str()).collect();
@@ -164,7 +167,7 @@ impl Nodes {
         if let Some(voter) = &self.list[position].voter {
             sink.error(place, format!("`{name}` is a voter"))
                 .see(voter, "a voter runs no groups")
-                .because(wanted)
+                .because(reason)
                 .help("remove it here, or remove its `voter`");
             return None;
         }
@@ -172,6 +175,8 @@ impl Nodes {
     }
 }
 
+/// Checks all `[[node]]` tables, alone and against each other. `readable` is false if a table of
+/// the file could not be parsed.
 pub(crate) fn read(
     sink: &mut Sink<'_>,
     tables: Vec<NodeEntry>,
@@ -180,33 +185,34 @@ pub(crate) fn read(
 ) -> Nodes {
     let mut complete = readable;
     let count = tables.len();
-    too_many(sink, "nodes", &tables, limits::NODES);
+    refuse_too_many(sink, "nodes", &tables, limits::NODES);
     let list: Vec<_> =
-        tables.into_iter().map(|table| one(sink, table, load, &mut complete)).collect();
+        tables.into_iter().map(|table| read_node(sink, table, load, &mut complete)).collect();
     if count == 0 && readable {
         sink.error(0..0, "the file has no `[[node]]`")
             .help("write one `[[node]]` table for each machine");
     }
     complete &= (1..=limits::NODES).contains(&count);
     if complete {
-        complete &= somebody_runs(sink, &list);
+        complete &= check_non_voters(sink, &list);
     }
     if complete {
         for node in list.iter().filter(|node| node.ports(NicRole::Lan).next().is_none()) {
-            sink.error(&node.span, format!("{} has no LAN NIC", node.title()))
+            sink.error(&node.span, format!("{} has no LAN NIC", node.display_name()))
                 .because("clients, VIPs, pings and operators use a node's LAN NIC")
                 .help("add a `[[node.nic]]` with `role = \"lan\"`, `mac` and `address`");
             complete = false;
         }
     }
-    distinct(sink, &list);
-    same_networks(sink, &list);
+    refuse_duplicates(sink, &list);
+    check_prefix_lengths(sink, &list);
     Nodes { list, complete }
 }
 
-/// Reports whether there are nodes to run groups. Returns whether there is any.
-fn somebody_runs(sink: &mut Sink<'_>, list: &[Node]) -> bool {
-    let runners: Vec<_> = list.iter().filter(|node| node.runs()).collect();
+/// Refuses a file with only voters, and warns if only one node runs groups. Returns whether any
+/// does.
+fn check_non_voters(sink: &mut Sink<'_>, list: &[Node]) -> bool {
+    let runners: Vec<_> = list.iter().filter(|node| node.runs_groups()).collect();
     match runners[..] {
         [] => {
             let place = list.first().and_then(|node| node.voter.clone());
@@ -215,25 +221,29 @@ fn somebody_runs(sink: &mut Sink<'_>, list: &[Node]) -> bool {
                 .help("remove `voter` from the nodes that run groups");
         }
         [only] => {
-            sink.warning(&only.span, format!("{} is the only node that runs groups", only.title()))
-                .because("there is no failover when it fails")
-                .help("write a `[[node]]` table for a second machine");
+            sink.warning(
+                &only.span,
+                format!("{} is the only node that runs groups", only.display_name()),
+            )
+            .because("there is no failover when it fails")
+            .help("write a `[[node]]` table for a second machine");
         }
         _ => {}
     }
     !runners.is_empty()
 }
 
-fn one(sink: &mut Sink<'_>, table: NodeEntry, load: Loader<'_>, complete: &mut bool) -> Node {
+/// Checks one `[[node]]` with its sub-tables. Clears `complete` if later checks cannot rely on it.
+fn read_node(sink: &mut Sink<'_>, table: NodeEntry, load: Loader<'_>, complete: &mut bool) -> Node {
     *complete &= table.table.is_some();
     let (name, votes, voter, capacity, partitions, serial_number) = match table.table {
         Some(raw) => (
-            take(sink, raw.name),
+            take_parsed(sink, raw.name),
             raw.votes,
             raw.voter,
             raw.capacity,
-            [raw.state_partition, raw.heartbeat_partition].map(|name| take(sink, name?)),
-            raw.serial_number.and_then(|number| take(sink, number)),
+            [raw.state_partition, raw.heartbeat_partition].map(|name| take_parsed(sink, name?)),
+            raw.serial_number.and_then(|number| take_parsed(sink, number)),
         ),
         None => Default::default(),
     };
@@ -241,10 +251,10 @@ fn one(sink: &mut Sink<'_>, table: NodeEntry, load: Loader<'_>, complete: &mut b
     *complete &= name.is_some();
     let voter = voter.filter(|voter| *voter.get_ref()).map(|voter| voter.span());
     let votes = votes.unwrap_or_else(|| Spanned::new(table.span.clone(), 1));
-    if *votes.get_ref() > VOTES {
+    if *votes.get_ref() > MAX_VOTES {
         *complete = false;
         sink.error(&votes, format!("{} votes are too many for one node", votes.get_ref()))
-            .help(format!("write 0 to {VOTES}; only the ratio between the nodes matters"));
+            .help(format!("write 0 to {MAX_VOTES}; only the ratio between the nodes matters"));
     }
     if let Some(voter) = &voter
         && *votes.get_ref() == 0
@@ -258,16 +268,16 @@ fn one(sink: &mut Sink<'_>, table: NodeEntry, load: Loader<'_>, complete: &mut b
             .see(voter, "a voter runs no groups")
             .help("remove `capacity` here, or `voter` if the node runs groups");
     }
-    too_many(sink, "network ports on one node", &table.nics, node::PORTS);
+    refuse_too_many(sink, "network ports on one node", &table.nics, node::PORTS);
     let lines = node::LINES - usize::from(heartbeat_partition.is_some());
-    too_many(sink, "serial links on one node", &table.serial, lines);
+    refuse_too_many(sink, "serial links on one node", &table.serial, lines);
     *complete &= table.nics.len() <= node::PORTS;
     let nics = table.nics.into_iter().take(node::PORTS);
-    let mut nics: Vec<Nic> = nics.filter_map(|nic| port(sink, nic, complete)).collect();
-    network::wires::settle(sink, &mut nics);
+    let mut nics: Vec<Nic> = nics.filter_map(|nic| read_port(sink, nic, complete)).collect();
+    network::wires::check_shared_nics(sink, &mut nics);
     let read = Node {
         span: table.span,
-        name: name.map(string),
+        name: name.map(spanned_string),
         votes,
         voter,
         capacity,
@@ -275,14 +285,18 @@ fn one(sink: &mut Sink<'_>, table: NodeEntry, load: Loader<'_>, complete: &mut b
         heartbeat_partition,
         serial_number,
         nics,
-        serial: table.serial.into_iter().filter_map(|entry| line(sink, entry, complete)).collect(),
+        serial: table
+            .serial
+            .into_iter()
+            .filter_map(|entry| read_serial_link(sink, entry, complete))
+            .collect(),
         fences: fence::read(sink, table.fences, load),
     };
-    own_networks(sink, &read);
+    refuse_overlapping_networks(sink, &read);
     read
 }
 
-pub(crate) fn string(name: Spanned<Name>) -> Spanned<String> {
+pub(crate) fn spanned_string(name: Spanned<Name>) -> Spanned<String> {
     Spanned::new(name.span(), name.into_inner().0)
 }
 

@@ -23,25 +23,27 @@ use toml::Spanned;
 use crate::cluster::proxy::Headers;
 use crate::cluster::{Cluster, Proxy, ProxyRoute};
 use crate::diagnostic::Sink;
-use crate::features::balancer::endpoint::listener;
-use crate::shared::check::{at_least, plain, port, take, take_all, value};
+use crate::features::balancer::endpoint::resolve_vip;
+use crate::shared::check::{
+    duration_at_least, optional_value, read_port_number, take_all, take_parsed, without_spans,
+};
 use crate::shared::entry::Entry;
-use crate::shared::lists::{Unique, too_many};
+use crate::shared::lists::{UniqueValues, refuse_too_many};
 use crate::shared::size::Size;
 use crate::shared::spelling;
 use crate::shared::value::{Choice, Name, Text};
 
 /// Proxies of a cluster.
-pub(crate) const PROXIES: usize = 64;
+pub(crate) const MAX_PROXIES: usize = 64;
 /// Routes of one proxy. The largest known file has 21.
-const ROUTES: usize = 256;
+const MAX_ROUTES: usize = 256;
 /// Bytes of a header's value, a URL or a regular expression.
-const TEXT: usize = 1024;
+const MAX_TEXT: usize = 1024;
 /// Words in a list: HAProxy takes 64 in a line.
-const LIST: usize = 48;
+const MAX_LIST: usize = 48;
 
 /// The other headers that applications believe from a proxy. The short form removes them.
-const FORGEABLE: [&str; 8] = [
+const FORGEABLE_HEADERS: [&str; 8] = [
     "Forwarded",
     "X-Real-IP",
     "X-Forwarded-Prefix",
@@ -53,7 +55,7 @@ const FORGEABLE: [&str; 8] = [
 ];
 
 /// The most threads of HAProxy without thread groups.
-const THREADS: u32 = 64;
+const MAX_THREADS: u32 = 64;
 
 /// A listener of the [reverse proxy](../configure/proxy.md). A group's first proxy needs a new
 /// image.
@@ -141,7 +143,7 @@ pub(crate) struct Table {
     /// `"http"` or `"tcp"`, which needs a `port`.
     ///
     /// Default: `"http"`
-    protocol: Option<Text<Mode>>,
+    protocol: Option<Text<ProxyMode>>,
     /// Networks whose connections must begin with a PROXY protocol header, such as
     /// `["10.1.0.0/24"]`. Other clients may not send this header.
     ///
@@ -157,12 +159,12 @@ pub(crate) struct Table {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mode {
+enum ProxyMode {
     Http,
     Tcp,
 }
 
-impl Choice for Mode {
+impl Choice for ProxyMode {
     const WHAT: &'static str = "a protocol of the proxy";
     const WORDS: &'static [(&'static str, Self)] = &[("http", Self::Http), ("tcp", Self::Tcp)];
 }
@@ -171,7 +173,7 @@ impl Choice for Mode {
 const TCP_TIMEOUT: u64 = 3_600_000;
 
 /// Reports an error for each of the HTTP-only `keys` that a TCP proxy's table has.
-fn refuse_http<T>(sink: &mut Sink<'_>, table: &Entry<T>, keys: &[&str]) {
+fn refuse_http_keys<T>(sink: &mut Sink<'_>, table: &Entry<T>, keys: &[&str]) {
     for (key, place) in keys.iter().filter_map(|key| Some((key, table.place(key)?))) {
         sink.error(place, format!("`{key}` does not apply to a TCP proxy"))
             .because("it passes bytes on, and reads no HTTP")
@@ -185,15 +187,15 @@ pub(crate) type Tables = (Entry<Table>, Vec<route::Tables>);
 /// Checks all proxies against the rest of the file.
 pub(crate) fn read(sink: &mut Sink<'_>, tables: Vec<Tables>, cluster: &Cluster) -> Vec<Proxy> {
     let heads: Vec<_> = tables.iter().map(|(own, _)| own.span.clone()).collect();
-    too_many(sink, "proxies", &heads, PROXIES);
-    let mut names = Unique::new();
-    let mut sockets = Unique::new();
+    refuse_too_many(sink, "proxies", &heads, MAX_PROXIES);
+    let mut names = UniqueValues::new();
+    let mut sockets = UniqueValues::new();
     let mut all = Vec::new();
     for (tables, head) in tables.into_iter().zip(heads) {
         let name = tables.0.value.name.span();
         let port = tables.0.place("port").unwrap_or(head);
         let has_port = tables.0.value.port.is_some();
-        let Some(proxy) = proxy(sink, tables, cluster) else { continue };
+        let Some(proxy) = read_proxy(sink, tables, cluster) else { continue };
         if let Some(first) = names.insert(proxy.name.to_lowercase(), name.clone()) {
             sink.error(name, "another proxy has this name")
                 .see(first, "this one")
@@ -240,10 +242,11 @@ pub(crate) fn user_of_port(cluster: &Cluster, addresses: &[IpAddr], port: u16) -
         .or(admin.map(|_| "the admin API".to_owned()))
 }
 
-fn proxy(sink: &mut Sink<'_>, (own, routes): Tables, cluster: &Cluster) -> Option<Proxy> {
-    let tcp = value(sink, own.value.protocol.clone()) == Some(Mode::Tcp);
+/// Checks one `[[proxy]]` with its routes. `None` if a required value is invalid.
+fn read_proxy(sink: &mut Sink<'_>, (own, routes): Tables, cluster: &Cluster) -> Option<Proxy> {
+    let tcp = optional_value(sink, own.value.protocol.clone()) == Some(ProxyMode::Tcp);
     if tcp {
-        refuse_http(
+        refuse_http_keys(
             sink,
             &own,
             &[
@@ -261,11 +264,11 @@ fn proxy(sink: &mut Sink<'_>, (own, routes): Tables, cluster: &Cluster) -> Optio
         }
     }
     let Entry { span, value: raw, .. } = own;
-    let acme = acme::names(sink, raw.acme.unwrap_or_default());
-    let senders = take_all(sink, raw.accept_proxy);
-    too_many(sink, "networks in this list", &senders, LIST);
-    let name = take(sink, raw.name);
-    let listener = listener(sink, cluster, raw.vip, raw.address);
+    let acme = acme::read_host_names(sink, raw.acme.unwrap_or_default());
+    let proxy_senders = take_all(sink, raw.accept_proxy);
+    refuse_too_many(sink, "networks in this list", &proxy_senders, MAX_LIST);
+    let name = take_parsed(sink, raw.name);
+    let listener = resolve_vip(sink, cluster, raw.vip, raw.address);
     let certificates = raw.certificates.unwrap_or_default();
     if let Some(first) = certificates.first().filter(|_| cluster.enrolled) {
         sink.error(first, "anyone on the LAN could read this certificate's private key")
@@ -277,7 +280,7 @@ fn proxy(sink: &mut Sink<'_>, (own, routes): Tables, cluster: &Cluster) -> Optio
             .help("write `service`, or add `[[proxy.route]]`, and below it `[[proxy.route.server]]` with an `address`");
     }
     let heads: Vec<_> = routes.iter().map(|route| route.own.span.clone()).collect();
-    too_many(sink, "routes in this proxy", &heads, ROUTES);
+    refuse_too_many(sink, "routes in this proxy", &heads, MAX_ROUTES);
     let routes: Vec<_> =
         routes.into_iter().map(|route| route::read(sink, route, cluster, tcp)).collect();
     let catches_all =
@@ -287,19 +290,19 @@ fn proxy(sink: &mut Sink<'_>, (own, routes): Tables, cluster: &Cluster) -> Optio
             .see(&heads[at], "this one has no condition")
             .help("put the route without a condition last");
     }
-    let default = if certificates.is_empty() && acme.is_empty() { 80 } else { 443 };
+    let default_port = if certificates.is_empty() && acme.is_empty() { 80 } else { 443 };
     let mut tokens = |list: Option<Vec<Spanned<String>>>| -> Vec<String> {
         let list = list.unwrap_or_default();
-        too_many(sink, "names in this list", &list, LIST);
-        list.iter().map(|word| token(sink, word.get_ref(), word)).collect()
+        refuse_too_many(sink, "names in this list", &list, MAX_LIST);
+        list.iter().map(|word| checked_token(sink, word.get_ref(), word)).collect()
     };
     let methods = tokens(raw.methods);
     let mut remove_headers = tokens(raw.remove_headers);
     remove_headers.extend(
-        FORGEABLE.iter().filter(|_| raw.service.is_some() && !tcp).map(ToString::to_string),
+        FORGEABLE_HEADERS.iter().filter(|_| raw.service.is_some() && !tcp).map(ToString::to_string),
     );
-    let set_headers = headers(sink, raw.set_headers, Syntax::Literal);
-    let set_response_headers = headers(sink, raw.set_response_headers, Syntax::Literal);
+    let set_headers = read_headers(sink, raw.set_headers, Syntax::Literal);
+    let set_response_headers = read_headers(sink, raw.set_response_headers, Syntax::Literal);
     let allowed = 1..=kodo_settings::haproxy::MAX_CONNECTIONS;
     if let Some(most) =
         raw.max_connections.as_ref().filter(|connection| !allowed.contains(connection.get_ref()))
@@ -308,31 +311,31 @@ fn proxy(sink: &mut Sink<'_>, (own, routes): Tables, cluster: &Cluster) -> Optio
             .help(format!("write 1 to {}, or omit it to follow the node's memory", allowed.end()));
     }
     if let Some(threads) =
-        raw.threads.as_ref().filter(|threads| !(1..=THREADS).contains(threads.get_ref()))
+        raw.threads.as_ref().filter(|threads| !(1..=MAX_THREADS).contains(threads.get_ref()))
     {
         sink.error(threads, format!("`threads` cannot be {}", threads.get_ref()))
-            .help(format!("write 1 to {THREADS}, or omit it to follow the node's processors"));
+            .help(format!("write 1 to {MAX_THREADS}, or omit it to follow the node's processors"));
     }
     let (group, addresses) = listener?;
     Some(Proxy {
         group: cluster.groups[group].name.clone(),
         addresses,
-        port: port(sink, raw.port, default, "write the port that clients use"),
+        port: read_port_number(sink, raw.port, default_port, "write the port that clients use"),
         certificates: certificates.into_iter().map(Spanned::into_inner).collect(),
         methods: methods.iter().map(|method| method.to_uppercase()).collect(),
-        max_body: value(sink, raw.max_body).map(|size| size.0),
+        max_body: optional_value(sink, raw.max_body).map(|size| size.0),
         max_url: raw.max_url,
         max_connections: raw.max_connections.map(Spanned::into_inner),
         threads: raw.threads.map(Spanned::into_inner),
         request_log: raw.request_log.unwrap_or_default(),
-        client_timeout: duration(
+        client_timeout: read_timeout(
             sink,
             raw.client_timeout,
             "client_timeout",
             if tcp { TCP_TIMEOUT } else { 30_000 },
         )?,
         tcp,
-        accept_proxy: plain(senders),
+        accept_proxy: without_spans(proxy_senders),
         acme,
         is_short: raw.service.is_some(),
         remove_headers,
@@ -344,8 +347,9 @@ fn proxy(sink: &mut Sink<'_>, (own, routes): Tables, cluster: &Cluster) -> Optio
     })
 }
 
-/// A timeout that HAProxy can count: its timers have 31 bits of milliseconds.
-fn duration(
+/// Reads a timeout whose `default` is in milliseconds. HAProxy's timers have 31 bits of
+/// milliseconds, so a longer time is refused.
+fn read_timeout(
     sink: &mut Sink<'_>,
     text: Option<Text<Duration>>,
     key: &str,
@@ -353,15 +357,16 @@ fn duration(
 ) -> Option<Duration> {
     const LONGEST: Duration = Duration::from_secs(576 * 3600);
     let place = text.as_ref().map(Text::span);
-    let time = at_least(sink, text, key, default, 100)?;
+    let time = duration_at_least(sink, text, key, default, 100)?;
     if let Some(place) = place.filter(|_| time > LONGEST) {
         sink.error(place, format!("`{key}` is too long")).help("write 576h or less");
     }
     Some(time)
 }
 
-/// The name of a header, method, cookie or parameter.
-fn token(sink: &mut Sink<'_>, name: &str, place: &Spanned<String>) -> String {
+/// Returns the name of a header, method, cookie or parameter, and reports an error if it is
+/// invalid.
+fn checked_token(sink: &mut Sink<'_>, name: &str, place: &Spanned<String>) -> String {
     let plain = name.bytes().all(|c| c.is_ascii_alphanumeric() || b"-_.".contains(&c));
     if !plain || !(1..=64).contains(&name.len()) || name.starts_with('-') {
         sink.error(place, format!("{name:?} is not a valid name"))
@@ -377,28 +382,34 @@ enum Syntax {
     Literal,
 }
 
-/// A text for HTTP. Only a regular expression may contain control characters.
-fn text(sink: &mut Sink<'_>, text: &Spanned<String>, syntax: Syntax) -> String {
+/// Returns a text for HTTP, and reports an error if it is invalid. Only a regular expression may
+/// contain control characters.
+fn checked_text(sink: &mut Sink<'_>, text: &Spanned<String>, syntax: Syntax) -> String {
     let value = text.get_ref();
     let is_odd = |c: char| c == '\0' || (c.is_control() && syntax == Syntax::Literal);
-    if !(1..=TEXT).contains(&value.len()) || value.contains(is_odd) {
+    if !(1..=MAX_TEXT).contains(&value.len()) || value.contains(is_odd) {
         sink.error(text, "this text cannot be used in HTTP")
             .because("a line break or another control character would end the header")
-            .help(format!("write 1 to {TEXT} bytes on one line"));
+            .help(format!("write 1 to {MAX_TEXT} bytes on one line"));
     }
     value.clone()
 }
 
-fn headers(sink: &mut Sink<'_>, table: Option<Headers>, syntax: Syntax) -> Vec<(String, String)> {
+/// Checks a table of headers, and returns their names and values.
+fn read_headers(
+    sink: &mut Sink<'_>,
+    table: Option<Headers>,
+    syntax: Syntax,
+) -> Vec<(String, String)> {
     let table = table.unwrap_or_default();
-    too_many(
+    refuse_too_many(
         sink,
         "headers in this table",
         &table.keys().map(Spanned::span).collect::<Vec<_>>(),
-        LIST,
+        MAX_LIST,
     );
     let pair = |(name, value): (&Spanned<String>, _)| {
-        (token(sink, name.get_ref(), name), text(sink, value, syntax))
+        (checked_token(sink, name.get_ref(), name), checked_text(sink, value, syntax))
     };
     table.iter().map(pair).collect()
 }

@@ -1,7 +1,7 @@
 //! `[[service]]`: programs that the cluster keeps running.
 //!
 //! A new setting that recipes can have as well goes into [`words`]: its field in `Table` and in
-//! `Words`, its check, and the line that joins both. A setting of services alone goes into
+//! `RootSettings`, its check, and the line that joins both. A setting of services alone goes into
 //! [`Table`] here. Its checked value is a field of [`Service`] or [`root::Root`]. The cost of a
 //! change is a row in [`changes`], which does not compile without it.
 
@@ -25,22 +25,22 @@ use kodo_config_derive::Documented;
 use kodo_engine::config as engine;
 use kodo_node::limits;
 use kodo_resource::service::{ProbeConfig, ServiceConfig};
-use kodo_settings::service::{Bounds, ProbeKind};
-use kodo_settings::time::Show;
+use kodo_settings::service::{ProbeKind, ResourceLimits};
+use kodo_settings::time::ExactDuration;
 use serde::Deserialize;
 use toml::Spanned;
 
 use self::recipe::Edition;
-use self::words::Words;
+use self::words::RootSettings;
 use crate::cluster::{Member, Provider, Recipe, Root, Service, ServiceKind};
 use crate::diagnostic::Sink;
-use crate::features::admin::AdminChecked;
+use crate::features::admin::CheckedAdmin;
 use crate::features::group;
 use crate::features::volume::{self, database};
-use crate::shared::check::{at_least, port, take};
+use crate::shared::check::{duration_at_least, read_port_number, take_parsed};
 use crate::shared::entry::Entry;
-use crate::shared::fixed::word;
-use crate::shared::lists::{Unique, too_many};
+use crate::shared::fixed::fixed_string;
+use crate::shared::lists::{UniqueValues, refuse_too_many};
 use crate::shared::resources::Resources;
 use crate::shared::secrets::Loader;
 use crate::shared::spelling;
@@ -68,7 +68,7 @@ pub(crate) struct Table {
     /// built-in web server.
     ///
     /// Change: image
-    kind: Option<Text<Kind>>,
+    kind: Option<Text<SpecialKind>>,
     /// Its TCP port, for clients and for its health check. Each service needs a different port.
     ///
     /// Default: `80`; for the recipes `php` and `python` as a proxy's `service`, the first free
@@ -123,7 +123,7 @@ pub(crate) struct Table {
     /// Default: `"with-group"`
     ///
     /// Change: restart
-    mode: Option<Text<Mode>>,
+    mode: Option<Text<ServiceMode>>,
     /// The start fails if the service is not ready by then. Time in which the node itself stalls
     /// does not count.
     ///
@@ -163,14 +163,14 @@ pub(crate) struct Table {
 
 /// A service that is not an ordinary server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum SpecialKind {
     /// The web server of the image.
     Builtin,
     /// A program that listens on no port.
     Worker,
 }
 
-impl Choice for Kind {
+impl Choice for SpecialKind {
     const WHAT: &'static str = "a kind of service";
     const WORDS: &'static [(&'static str, Self)] =
         &[("builtin", Self::Builtin), ("worker", Self::Worker)];
@@ -178,34 +178,35 @@ impl Choice for Kind {
 
 /// On which nodes a service runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mode {
+pub(crate) enum ServiceMode {
     /// On the node that has its group.
     WithGroup,
     /// On every node that may have its group.
     Everywhere,
 }
 
-impl Choice for Mode {
+impl Choice for ServiceMode {
     const WHAT: &'static str = "a service mode";
     const WORDS: &'static [(&'static str, Self)] =
         &[("with-group", Self::WithGroup), ("everywhere", Self::Everywhere)];
 }
 
+/// Checks all `[[service]]` tables, adds them to `all`, and refuses ports that are used twice.
 pub(crate) fn read(
     sink: &mut Sink<'_>,
     services: Vec<ServiceEntry>,
     groups: &[Entry<group::Table>],
-    admin: Option<&AdminChecked>,
+    admin: Option<&CheckedAdmin>,
     load: Loader<'_>,
     all: &mut Resources,
 ) {
-    let mut ports = Unique::new();
+    let mut ports = UniqueValues::new();
     if let Some(admin) = admin {
         ports.insert(admin.value.port, admin.port.clone());
-        volume::port_free(sink, all, admin.value.port, &admin.port);
+        volume::refuse_replication_port(sink, all, admin.value.port, &admin.port);
     }
     let spans: Vec<_> = services.iter().map(|(entry, ..)| entry.span.clone()).collect();
-    too_many(sink, "services", &spans, limits::SERVICES);
+    refuse_too_many(sink, "services", &spans, limits::SERVICES);
     for (entry, probe, jobs) in services {
         let span = entry.span.clone();
         let written = entry.place("port");
@@ -216,7 +217,7 @@ pub(crate) fn read(
         let port = written.unwrap_or(span);
         let has_volume = has_volume(&entry.value.0.name, groups, all);
         let entry = (entry, probe, jobs);
-        let read = service(sink, entry.clone(), Edition::Current, has_volume, load);
+        let read = read_service(sink, entry.clone(), Edition::Current, has_volume, load);
         let Some((mut service, name)) = read else {
             all.complete = false;
             continue;
@@ -224,10 +225,10 @@ pub(crate) fn read(
         if has_volume
             || matches!(service.kind.root(), Some(Root { recipe: Some(Recipe::Ready(_)), .. }))
         {
-            service.hashed = hashed(sink, entry, load);
+            service.hashed = read_hashed_edition(sink, entry, load);
         }
-        all.enter(sink, &name, Member::Service(all.services.len()));
-        volume::port_free(sink, all, service.port, &port);
+        all.register(sink, &name, Member::Service(all.services.len()));
+        volume::refuse_replication_port(sink, all, service.port, &port);
         if service.port != 0
             && let Some(first) = ports.insert(service.port, port.clone())
         {
@@ -255,13 +256,19 @@ fn has_volume(name: &Text<Name>, groups: &[Entry<group::Table>], all: &Resources
 
 /// The service by the [`Edition::Hashed`] of its recipe and its default timeouts. `None` if its
 /// settings do not fit that edition: no release with that edition accepted the file then.
-fn hashed(sink: &Sink<'_>, entry: ServiceEntry, load: Loader<'_>) -> Option<Box<Service>> {
-    let mut unreported = Sink::new("", sink.whole());
-    let (service, _) = service(&mut unreported, entry, Edition::Hashed, false, load)?;
-    (!unreported.failed()).then(|| Box::new(service))
+fn read_hashed_edition(
+    sink: &Sink<'_>,
+    entry: ServiceEntry,
+    load: Loader<'_>,
+) -> Option<Box<Service>> {
+    let mut unreported = Sink::new("", sink.whole_text());
+    let (service, _) = read_service(&mut unreported, entry, Edition::Hashed, false, load)?;
+    (!unreported.has_errors()).then(|| Box::new(service))
 }
 
-fn service(
+/// Checks one `[[service]]`, and merges it with its recipe in the given `edition`. `None` if a
+/// required value is invalid.
+fn read_service(
     sink: &mut Sink<'_>,
     (entry, probe, jobs): ServiceEntry,
     edition: Edition,
@@ -270,16 +277,17 @@ fn service(
 ) -> Option<(Service, Spanned<Name>)> {
     let backoff = entry.place("backoff_min").or(entry.place("backoff_max"));
     let Entry { span, keys, value } = entry;
-    let (raw, words) = value;
-    let mut own = words::check(sink, &keys, words);
-    let name = take(sink, raw.name);
-    let mut builtin = raw.kind.and_then(|kind| take(sink, kind));
-    let worker = builtin.take_if(|kind| *kind.get_ref() == Kind::Worker);
+    let (raw, settings) = value;
+    let mut own = words::check(sink, &keys, settings);
+    let name = take_parsed(sink, raw.name);
+    let mut builtin = raw.kind.and_then(|kind| take_parsed(sink, kind));
+    let worker = builtin.take_if(|kind| *kind.get_ref() == SpecialKind::Worker);
+    // The service's own settings.
     let (files, places) = raw.files.map(|files| files::read(sink, files)).unzip();
     own.layout.places = places.unwrap_or_default();
     let [restart_for_files, request_log] = [raw.restart_for_files, raw.request_log]
         .map(|key| key.filter(|key| *key.get_ref()).map(|key| key.span()));
-    let of_roots = [
+    let keys_needing_origin = [
         ("restart_for_files", restart_for_files.clone()),
         ("request_log", request_log.clone()),
         ("kind = \"worker\"", worker.as_ref().map(Spanned::span)),
@@ -290,15 +298,17 @@ fn service(
             files.as_ref().filter(|_| !own.layout.places.is_empty()).map(Spanned::span),
         ),
     ];
-    own.need_origin
-        .extend(of_roots.into_iter().filter_map(|(key, place)| Some((key.to_owned(), place?))));
-    let named = raw.recipe.is_some();
-    let followed = raw.recipe.and_then(|named| recipe::follow(sink, &named, edition, load));
+    own.need_origin.extend(
+        keys_needing_origin.into_iter().filter_map(|(key, place)| Some((key.to_owned(), place?))),
+    );
+    // The recipe, whose settings are the defaults.
+    let has_recipe = raw.recipe.is_some();
+    let loaded = raw.recipe.and_then(|name| recipe::load_recipe(sink, &name, edition, load));
     // The recipe could not be read, so it is not known what the service runs.
-    let unread = named && followed.is_none();
-    let (recipe, mut base, advised) = match followed {
-        Some(followed) => (Some(followed.recipe), followed.words, followed.probe),
-        None => (None, Words::default(), None),
+    let is_recipe_unreadable = has_recipe && loaded.is_none();
+    let (recipe, mut base, recipe_probe) = match loaded {
+        Some(loaded) => (Some(loaded.recipe), loaded.words, loaded.probe),
+        None => (None, RootSettings::default(), None),
     };
     let own_files_at = own.files_at.is_some();
     // Without its master process, HAProxy cannot reload.
@@ -323,17 +333,19 @@ fn service(
         base.stop_signal = None;
         base.reload_signal = None;
     }
+    // Merge both, and check the result.
     let is_built_in = matches!(recipe.as_ref().map(Spanned::get_ref), Some(Recipe::Ready(_)));
-    let mut words = own.over(sink, base, is_built_in && edition == Edition::Current);
-    let jobs = job::read(sink, jobs, words.environment.contains_key("CRON_TZ"), load);
+    let mut settings =
+        own.merge_with_recipe(sink, base, is_built_in && edition == Edition::Current);
+    let jobs = job::read(sink, jobs, settings.environment.contains_key("CRON_TZ"), load);
     let other_ports = raw
         .other_ports
         .into_iter()
         .flatten()
-        .map(|number| port(sink, Some(number), 443, "remove it"))
+        .map(|number| read_port_number(sink, Some(number), 443, "remove it"))
         .collect();
-    let open_files = raw.open_files.map(|count| open_files(sink, &count));
-    let agent = words.agent().cloned();
+    let open_files = raw.open_files.map(|count| checked_open_files(sink, &count));
+    let agent = settings.agent().cloned();
     if let Some((worker, port)) = worker.as_ref().zip(raw.port.as_ref()) {
         sink.error(port, "a worker has no port")
             .see(worker, "this service is a worker")
@@ -341,46 +353,51 @@ fn service(
     }
     let port = match worker {
         Some(_) => 0,
-        None => port(sink, raw.port, 80, "write the port that clients use: 80"),
+        None => read_port_number(sink, raw.port, 80, "write the port that clients use: 80"),
     };
     // Expand the placeholders through which a recipe passes service settings to its program.
-    for value in words.environment.values_mut() {
-        match (value.as_str(), &words.document_root) {
+    for value in settings.environment.values_mut() {
+        match (value.as_str(), &settings.document_root) {
             ("@SERVICE_PORT@", _) => *value = port.to_string(),
             ("@DOCUMENT_ROOT@", Some(directory)) => value.clone_from(directory),
             _ => {}
         }
     }
+    // Timeouts, the health check and limits.
     let (start, stop) =
-        default_timeouts(&words, recipe.as_ref().map(Spanned::get_ref), edition, has_volume);
-    let start_timeout = at_least(sink, raw.start_timeout, "start_timeout", start, 100);
-    let stop_timeout = at_least(sink, raw.stop_timeout, "stop_timeout", stop, 10);
+        default_timeouts(&settings, recipe.as_ref().map(Spanned::get_ref), edition, has_volume);
+    let start_timeout = duration_at_least(sink, raw.start_timeout, "start_timeout", start, 100);
+    let stop_timeout = duration_at_least(sink, raw.stop_timeout, "stop_timeout", stop, 10);
     let delays =
         restart_delays(sink, backoff.unwrap_or(span.clone()), raw.backoff_min, raw.backoff_max);
-    let asks = probe.as_ref().and_then(|probe| probe.place("kind"));
+    let probe_kind_span = probe.as_ref().and_then(|probe| probe.place("kind"));
     let probe = match worker {
-        Some(_) if agent.is_none() => probe::of_worker(sink, probe),
-        _ => probe::read(sink, probe, advised, agent.as_ref()),
+        Some(_) if agent.is_none() => probe::read_for_worker(sink, probe),
+        _ => probe::read(sink, probe, recipe_probe, agent.as_ref()),
     };
-    let bounds =
-        Bounds { memory: words.memory, pids: words.pids.unwrap_or(bounds::PIDS), cpu: words.cpu };
-    let stop_signal = words.stop_signal.unwrap_or_default();
-    let reload_signal = words.reload_signal;
+    let bounds = ResourceLimits {
+        memory: settings.memory,
+        pids: settings.pids.unwrap_or(bounds::DEFAULT_PIDS),
+        cpu: settings.cpu,
+    };
+    let stop_signal = settings.stop_signal.unwrap_or_default();
+    let reload_signal = settings.reload_signal;
+    // What the service runs, and its role.
     let builtin = builtin.as_ref().map(Spanned::span);
 
-    let kind = if unread {
+    let kind = if is_recipe_unreadable {
         None
     } else {
-        compose::kind(sink, &span, builtin, files.as_ref(), own_files_at, words, recipe)
+        compose::service_kind(sink, &span, builtin, files.as_ref(), own_files_at, settings, recipe)
     };
-    let mode = raw.mode.and_then(|text| take(sink, text));
-    let everywhere = mode.filter(|mode| *mode.get_ref() == Mode::Everywhere);
+    let mode = raw.mode.and_then(|text| take_parsed(sink, text));
+    let everywhere = mode.filter(|mode| *mode.get_ref() == ServiceMode::Everywhere);
     let promotable = raw.promotable.filter(|promotable| *promotable.get_ref());
     if let Some(promotable) = &promotable {
-        promoted(sink, promotable, kind.as_ref(), agent.as_ref(), everywhere.as_ref());
+        check_promotable(sink, promotable, kind.as_ref(), agent.as_ref(), everywhere.as_ref());
     }
     if let (Some(ServiceKind::Builtin), Some(probe)) = (&kind, &probe) {
-        builtin_probe(sink, &span, &probe.kind, asks);
+        check_builtin_probe(sink, &span, &probe.kind, probe_kind_span);
     }
     let name = name?;
     let service = Service {
@@ -413,7 +430,7 @@ fn service(
     Some((service, name))
 }
 
-fn open_files(sink: &mut Sink<'_>, count: &Spanned<u64>) -> u64 {
+fn checked_open_files(sink: &mut Sink<'_>, count: &Spanned<u64>) -> u64 {
     let allowed = 64..=bounds::OPEN_FILES;
     if !allowed.contains(count.get_ref()) {
         let help = format!("write {} to {}", allowed.start(), allowed.end());
@@ -424,7 +441,7 @@ fn open_files(sink: &mut Sink<'_>, count: &Spanned<u64>) -> u64 {
 
 /// The defaults of `start_timeout` and `stop_timeout`, in milliseconds.
 fn default_timeouts(
-    words: &Words,
+    words: &RootSettings,
     recipe: Option<&Recipe>,
     edition: Edition,
     has_volume: bool,
@@ -432,11 +449,13 @@ fn default_timeouts(
     let may_be_database =
         has_volume && words.origin.is_some() && !matches!(recipe, Some(Recipe::Ready(_)));
     if words.agent().is_some() {
-        AGENT_ACTIONS
-    } else if edition == Edition::Current && (may_be_database || database::is(recipe)) {
-        database::ACTIONS
+        AGENT_TIMEOUTS_MS
+    } else if edition == Edition::Current
+        && (may_be_database || database::is_database_recipe(recipe))
+    {
+        database::TIMEOUTS_MS
     } else if !words.layout.whole_packages.is_empty() || !words.layout.persistent.is_empty() {
-        APPLICATION_ACTIONS
+        APPLICATION_TIMEOUTS_MS
     } else {
         (10_000, 2_000)
     }
@@ -449,11 +468,11 @@ fn restart_delays(
     min: Option<Text<Duration>>,
     max: Option<Text<Duration>>,
 ) -> Option<(Duration, Duration)> {
-    let min = at_least(sink, min, "backoff_min", 200, 10);
-    let max = at_least(sink, max, "backoff_max", 30_000.max(min.map_or(0, millis)), 10);
+    let min = duration_at_least(sink, min, "backoff_min", 200, 10);
+    let max = duration_at_least(sink, max, "backoff_max", 30_000.max(min.map_or(0, millis)), 10);
     let (min, max) = min.zip(max)?;
     if min > max {
-        let [min, max] = [min, max].map(Show);
+        let [min, max] = [min, max].map(ExactDuration);
         sink.error(place, format!("`backoff_min` {min} is longer than `backoff_max` {max}"))
             .because("the restart delay starts at `backoff_min` and grows to `backoff_max`")
             .help("swap the two values, or omit one");
@@ -462,12 +481,12 @@ fn restart_delays(
 }
 
 /// Refuses `promotable` for a service that cannot have a role.
-fn promoted(
+fn check_promotable(
     sink: &mut Sink<'_>,
     promotable: &Spanned<bool>,
     kind: Option<&ServiceKind>,
     agent: Option<&Provider>,
-    everywhere: Option<&Spanned<Mode>>,
+    everywhere: Option<&Spanned<ServiceMode>>,
 ) {
     if let Some(root) = kind.and_then(ServiceKind::root)
         && !matches!(agent, Some(Provider::Ocf(_)))
@@ -484,9 +503,9 @@ fn promoted(
     }
 }
 
-/// The probe of the built-in web server. Refuses kinds that it cannot answer. `kind` is the place
-/// of the probe's kind.
-fn builtin_probe(
+/// Refuses a health check that the built-in web server cannot answer. `kind` is the place of the
+/// probe's `kind` key.
+fn check_builtin_probe(
     sink: &mut Sink<'_>,
     span: &Range<usize>,
     probe: &ProbeKind,
@@ -517,10 +536,10 @@ fn builtin_probe(
 
 /// The default timeouts for an agent's start and stop in milliseconds. Pacemaker has the same
 /// default for both.
-const AGENT_ACTIONS: (u64, u64) = (20_000, 20_000);
+const AGENT_TIMEOUTS_MS: (u64, u64) = (20_000, 20_000);
 /// The default start and stop timeouts of an application, in milliseconds. An application may load
 /// much code, or copy files at its first start.
-const APPLICATION_ACTIONS: (u64, u64) = (120_000, 10_000);
+const APPLICATION_TIMEOUTS_MS: (u64, u64) = (120_000, 10_000);
 
 fn millis(value: Duration) -> u64 {
     u64::try_from(value.as_millis()).unwrap_or(u64::MAX)
@@ -530,7 +549,7 @@ impl Service {
     /// The configuration for the supervisor, which starts, probes and stops the service.
     pub(crate) fn config(&self) -> ServiceConfig {
         ServiceConfig {
-            name: word(&self.name),
+            name: fixed_string(&self.name),
             start_timeout: self.start_timeout,
             stop_timeout: self.stop_timeout,
             probe: (self.probe.kind != ProbeKind::Process).then_some(ProbeConfig {
@@ -548,7 +567,7 @@ impl Service {
     }
 
     /// The resource for the engine.
-    pub(crate) fn resource(&self, act: Duration) -> engine::Resource {
+    pub(crate) fn resource(&self, act_timeout: Duration) -> engine::Resource {
         let config = self.config();
         engine::Resource {
             exclusivity: engine::Exclusivity::Shared,
@@ -556,8 +575,8 @@ impl Service {
             starts_early: self.start_early,
             // The supervisor answers within its own limit. The helper's last answer comes on top.
             // Before a stop, clients may still need the service for a while.
-            start_timeout: config.start_bound() + act,
-            stop_timeout: kodo_node::limits::LINGER + config.stop_bound() + act,
+            start_timeout: config.start_bound() + act_timeout,
+            stop_timeout: kodo_node::limits::LINGER + config.stop_bound() + act_timeout,
             name: config.name,
         }
     }

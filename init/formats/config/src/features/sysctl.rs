@@ -10,7 +10,7 @@ use toml::de::DeValue;
 
 use crate::cluster::{Cluster, Service, Sysctls};
 use crate::diagnostic::Sink;
-use crate::shared::changes::{ChangeCost, List, or_none};
+use crate::shared::changes::{ChangeCost, ChangeList, or_none};
 
 const BYTES: RangeInclusive<u64> = 4096..=1 << 30;
 const SECONDS: RangeInclusive<u64> = 1..=32_767;
@@ -122,7 +122,7 @@ impl Cluster {
 }
 
 /// Adds the differences in `[sysctl]` to `list`.
-pub(crate) fn compare(list: &mut List, both: [&Cluster; 2]) {
+pub(crate) fn compare(list: &mut ChangeList, both: [&Cluster; 2]) {
     let rows = |file: &Cluster| {
         KNOWN.map(|(name, ..)| (name, ChangeCost::Nothing, or_none(&file.sysctl.get(name)))).into()
     };

@@ -11,13 +11,13 @@ use kodo_engine::limits::HEARTBEATS_PER_DEADTIME;
 use kodo_engine::timing::{
     ANSWER, RHO_PERCENT, largest_lease, survived_stall, tolerated_heartbeat_losses, wait_bound,
 };
-use kodo_settings::time::Show;
+use kodo_settings::time::ExactDuration;
 use serde::Deserialize;
 use toml::Spanned;
 
 use crate::cluster::{Profile, Timing, Written};
 use crate::diagnostic::Sink;
-use crate::shared::check::value;
+use crate::shared::check::optional_value;
 use crate::shared::entry::{self, Entry};
 use crate::shared::value::{Choice, Text};
 
@@ -147,14 +147,14 @@ impl Timing {
 
 /// The timings with their places. A timing that is not written has the place of its table.
 #[derive(Debug)]
-pub(crate) struct Checked {
+pub(crate) struct CheckedTiming {
     pub(crate) value: Timing,
     pub(crate) keepalive: Range<usize>,
     pub(crate) deadtime: Range<usize>,
 }
 
 /// Finds the place of a timing, or else of the table from which it follows.
-type At<'a> = &'a dyn Fn(&str) -> Range<usize>;
+type SpanOfKey<'a> = &'a dyn Fn(&str) -> Range<usize>;
 
 /// Reads the table; `None` if a value in it is invalid.
 pub(crate) fn read(
@@ -162,8 +162,8 @@ pub(crate) fn read(
     table: Option<Entry<Table>>,
     profile: Option<&Spanned<Profile>>,
     head: &Range<usize>,
-) -> Option<Checked> {
-    let home = match (&table, profile) {
+) -> Option<CheckedTiming> {
+    let fallback_span = match (&table, profile) {
         (Some(table), _) => table.span.clone(),
         (None, Some(profile)) => profile.span(),
         (None, None) => head.clone(),
@@ -173,17 +173,17 @@ pub(crate) fn read(
     let (keys, raw) = table.map(|table| (table.keys, table.value)).unwrap_or_default();
     let place = |key: &str| entry::place(&keys, key);
     let written = |key: &str| place(key).is_some();
-    let mut whole = true;
+    let mut are_all_valid = true;
     let mut get = |text: Option<Text<Duration>>, default| {
         let Some(text) = text else { return default };
-        let value = value(sink, Some(text));
-        whole &= value.is_some();
+        let value = optional_value(sink, Some(text));
+        are_all_valid &= value.is_some();
         value.unwrap_or(default)
     };
     let keepalive = get(raw.keepalive, preset.keepalive);
     let deadtime = get(raw.deadtime, preset.deadtime);
     let release = get(raw.release, preset.release);
-    let late = match profile {
+    let default_warntime = match profile {
         // A heartbeat that is only a little late is not worth a warning.
         Profile::Prompt => (deadtime / 2).max(keepalive * 3 / 2),
         _ => deadtime / 2,
@@ -192,7 +192,7 @@ pub(crate) fn read(
     let value = Timing {
         profile,
         keepalive,
-        warntime: get(raw.warntime, late),
+        warntime: get(raw.warntime, default_warntime),
         deadtime,
         initdead: get(raw.initdead, INITDEAD_MIN.max(deadtime * 2)),
         linkwait: get(raw.linkwait, LINKWAIT),
@@ -208,56 +208,59 @@ pub(crate) fn read(
             release: written("release"),
         },
     };
-    if !whole {
+    if !are_all_valid {
         return None;
     }
-    let at = |key: &str| place(key).unwrap_or(home.clone());
-    relations(sink, &value, &at);
-    Some(Checked { value, keepalive: at("keepalive"), deadtime: at("deadtime") })
+    let span_of = |key: &str| place(key).unwrap_or(fallback_span.clone());
+    check_relations(sink, &value, &span_of);
+    Some(CheckedTiming { value, keepalive: span_of("keepalive"), deadtime: span_of("deadtime") })
 }
 
 /// Reports every relation that does not hold.
-fn relations(sink: &mut Sink<'_>, timing: &Timing, at: At<'_>) {
+fn check_relations(sink: &mut Sink<'_>, timing: &Timing, span_of: SpanOfKey<'_>) {
     let Timing { keepalive, warntime, deadtime, initdead, written, .. } = *timing;
     let profile = timing.profile.word();
     // Names a timing with its value, and with its profile if the value is not in the file.
     let named = |name: &str, value: Duration, written: bool| {
         if written {
-            format!("`{name}` {}", Show(value))
+            format!("`{name}` {}", ExactDuration(value))
         } else {
-            format!("`{name}` {} (from profile \"{profile}\")", Show(value))
+            format!("`{name}` {} (from profile \"{profile}\")", ExactDuration(value))
         }
     };
     let keepalive_text = named("keepalive", keepalive, written.keepalive);
     let deadtime_text = named("deadtime", deadtime, written.deadtime);
 
     if keepalive < KEEPALIVE_MIN {
-        sink.error(at("keepalive"), format!("{keepalive_text} is too short"))
+        sink.error(span_of("keepalive"), format!("{keepalive_text} is too short"))
             .because("below 10ms, scheduling delays on a busy machine look like a failed peer")
             .help("write 10ms or more");
         return;
     }
     if deadtime > DEADTIME_MAX {
-        sink.error(at("deadtime"), format!("{deadtime_text} is too long"))
-            .help(format!("write {} or less", Show(DEADTIME_MAX)));
+        sink.error(span_of("deadtime"), format!("{deadtime_text} is too long"))
+            .help(format!("write {} or less", ExactDuration(DEADTIME_MAX)));
         return;
     }
     if deadtime <= keepalive * 2 {
-        let place =
-            if written.deadtime || !written.keepalive { at("deadtime") } else { at("keepalive") };
+        let place = if written.deadtime || !written.keepalive {
+            span_of("deadtime")
+        } else {
+            span_of("keepalive")
+        };
         sink.error(place, format!("{deadtime_text} is not more than twice {keepalive_text}"))
             .because("a single lost heartbeat would be taken for a node failure")
             .help(format!(
                 "write a deadtime of four keepalives or more ({}), or a shorter keepalive",
-                Show(keepalive * 4)
+                ExactDuration(keepalive * 4)
             ));
         return;
     }
-    let beats = deadtime.as_nanos() / keepalive.as_nanos();
-    if beats > HEARTBEATS_PER_DEADTIME as u128 {
+    let heartbeats = deadtime.as_nanos() / keepalive.as_nanos();
+    if heartbeats > HEARTBEATS_PER_DEADTIME as u128 {
         sink.error(
-            at("keepalive"),
-            format!("{deadtime_text} spans {beats} heartbeats at {keepalive_text}"),
+            span_of("keepalive"),
+            format!("{deadtime_text} spans {heartbeats} heartbeats at {keepalive_text}"),
         )
         .because(format!(
             "a node remembers the send times of only its last {HEARTBEATS_PER_DEADTIME} heartbeats, \
@@ -265,15 +268,15 @@ fn relations(sink: &mut Sink<'_>, timing: &Timing, at: At<'_>) {
         ))
         .help(format!(
             "write a keepalive of {} or more",
-            Show(ceil_ms(deadtime / u32::try_from(HEARTBEATS_PER_DEADTIME).unwrap_or(u32::MAX)))
+            ExactDuration(ceil_ms(deadtime / u32::try_from(HEARTBEATS_PER_DEADTIME).unwrap_or(u32::MAX)))
         ));
     }
     if warntime <= keepalive || warntime >= deadtime {
         sink.error(
-            at("warntime"),
+            span_of("warntime"),
             format!(
                 "`warntime` {} is not between {keepalive_text} and {deadtime_text}",
-                Show(warntime)
+                ExactDuration(warntime)
             ),
         )
         .because(
@@ -282,26 +285,26 @@ fn relations(sink: &mut Sink<'_>, timing: &Timing, at: At<'_>) {
         )
         .help(format!(
             "omit it to get half of deadtime ({}), or write a value between the two",
-            Show(deadtime / 2)
+            ExactDuration(deadtime / 2)
         ));
     }
     if initdead < deadtime {
         sink.error(
-            at("initdead"),
-            format!("`initdead` {} is shorter than {deadtime_text}", Show(initdead)),
+            span_of("initdead"),
+            format!("`initdead` {} is shorter than {deadtime_text}", ExactDuration(initdead)),
         )
         .because("a booting node would take over before it could receive a heartbeat from its peer")
         .help(format!(
             "write {} or more; {} suits most machines",
-            Show(deadtime),
-            Show(INITDEAD_MIN.max(deadtime * 2))
+            ExactDuration(deadtime),
+            ExactDuration(INITDEAD_MIN.max(deadtime * 2))
         ));
     }
-    lease(sink, timing, at, &deadtime_text);
+    check_lease(sink, timing, span_of, &deadtime_text);
 }
 
 /// Checks that the lease ends, and the groups are released, before the peer may take over.
-fn lease(sink: &mut Sink<'_>, timing: &Timing, at: At<'_>, deadtime_text: &str) {
+fn check_lease(sink: &mut Sink<'_>, timing: &Timing, span_of: SpanOfKey<'_>, deadtime_text: &str) {
     let Timing { keepalive, deadtime, lease, release, written, .. } = *timing;
     let largest = largest_lease(deadtime, release).unwrap_or_default();
     let minimum = keepalive * 3 / 2;
@@ -310,72 +313,77 @@ fn lease(sink: &mut Sink<'_>, timing: &Timing, at: At<'_>, deadtime_text: &str) 
         if wait > deadtime {
             let item = sink
                 .error(
-                    at("lease"),
+                    span_of("lease"),
                     format!(
                         "`lease` {} needs a wait of {}, longer than {deadtime_text}",
-                        Show(lease),
-                        Show(ceil_ms(wait))
+                        ExactDuration(lease),
+                        ExactDuration(ceil_ms(wait))
                     ),
                 )
                 .because(format!(
                     "the peer may take over only after the lease has expired on the slowest clock \
                  ({RHO_PERCENT}% drift), plus {} to release the resources",
-                    Show(release)
+                    ExactDuration(release)
                 ));
             let largest = floor_ms(largest);
             item.help(if largest > minimum {
                 format!(
                     "write {} or less, or omit it to get the longest lease that fits",
-                    Show(largest)
+                    ExactDuration(largest)
                 )
             } else {
                 "write a longer deadtime, or a shorter release".to_owned()
             });
         } else if lease <= minimum {
             sink.error(
-                at("lease"),
+                span_of("lease"),
                 format!(
                     "`lease` {} is not more than one and a half keepalives ({})",
-                    Show(lease),
-                    Show(minimum)
+                    ExactDuration(lease),
+                    ExactDuration(minimum)
                 ),
             )
-            .because(ECHO)
+            .because(SHORT_LEASE_REASON)
             .help("omit it to get the longest lease that fits into deadtime");
         } else if tolerated_heartbeat_losses(lease, keepalive) == 0 {
-            short_lease(sink, at("lease"), lease, keepalive);
+            warn_of_short_lease(sink, span_of("lease"), lease, keepalive);
         }
     } else if largest <= minimum {
-        let place = if written.release { at("release") } else { at("deadtime") };
+        let place = if written.release { span_of("release") } else { span_of("deadtime") };
         sink.error(
             place,
             format!(
                 "{deadtime_text} leaves a lease of {} after a release of {}: not more than one and a half keepalives",
-                Show(floor_ms(largest)),
-                Show(release)
+                ExactDuration(floor_ms(largest)),
+                ExactDuration(release)
             ),
         )
-        .because(ECHO)
+        .because(SHORT_LEASE_REASON)
         .help(format!(
             "write a deadtime of {} or more, or a shorter keepalive",
-            Show(ceil_ms(wait_bound(keepalive * 2 + ANSWER, release)))
+            ExactDuration(ceil_ms(wait_bound(keepalive * 2 + ANSWER, release)))
         ));
     } else if tolerated_heartbeat_losses(largest, keepalive) == 0 {
-        short_lease(sink, at("deadtime"), floor_ms(largest), keepalive);
+        warn_of_short_lease(sink, span_of("deadtime"), floor_ms(largest), keepalive);
     }
 }
 
-const ECHO: &str = "a heartbeat is sent once per keepalive, and on a slow link its acknowledgement takes \
+const SHORT_LEASE_REASON: &str = "a heartbeat is sent once per keepalive, and on a slow link its acknowledgement takes \
      another half: a healthy active node would release its groups";
 
-fn short_lease(sink: &mut Sink<'_>, at: Range<usize>, lease: Duration, keepalive: Duration) {
+fn warn_of_short_lease(
+    sink: &mut Sink<'_>,
+    at: Range<usize>,
+    lease: Duration,
+    keepalive: Duration,
+) {
     sink.warning(
         at,
         format!(
             "the lease of {} is shorter than two keepalives of {} plus {} for an acknowledgement",
-            Show(lease),
-            Show(keepalive),
-            Show(ANSWER)
+            ExactDuration(lease),
+            ExactDuration(keepalive),
+            ExactDuration(ANSWER)
         ),
     )
     .because("a single heartbeat lost on every path makes a healthy active node release its groups")

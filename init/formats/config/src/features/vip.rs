@@ -19,14 +19,14 @@ use crate::cluster::identity::spec_hash;
 use crate::cluster::{Announcement, Cluster, Community, Group, Member, Vip};
 use crate::diagnostic::Sink;
 use crate::features::node::Nodes;
-use crate::features::node::network::nic::usable;
-use crate::shared::changes::{ChangeCost, Named, Row, each};
-use crate::shared::check::{plain, take, take_all};
+use crate::features::node::network::nic::check_host_address;
+use crate::shared::changes::{ChangeCost, NamedTable, Row, comma_list};
+use crate::shared::check::{take_all, take_parsed, without_spans};
 use crate::shared::entry::Entry;
-use crate::shared::fixed::word;
-use crate::shared::lists::too_many;
+use crate::shared::fixed::fixed_string;
+use crate::shared::lists::refuse_too_many;
 use crate::shared::resources::Resources;
-use crate::shared::spelling::{AddressRange, OneOrList, items, ranges};
+use crate::shared::spelling::{AddressRange, OneOrList, list_items, ranges};
 use crate::shared::value::{Name, Parsed, Text};
 
 /// Warns of each group whose VIPs have no service, proxy, balancer or forwarding behind them.
@@ -45,17 +45,17 @@ pub(crate) fn warn_of_unserved_vips(
     for (at, group) in
         cluster.groups.iter().enumerate().filter(|(_, group)| !forwards && !serves(group))
     {
-        let tied = cluster
+        let colocated_pairs = cluster
             .colocations
             .iter()
             .map(|rule| [rule.group, rule.with])
             .filter(|pair| pair.contains(&at));
         // A clone's instances listen on all addresses of their nodes.
-        let mut near = tied
+        let mut neighbours = colocated_pairs
             .flatten()
             .map(|position| &cluster.groups[position])
             .chain(cluster.groups.iter().filter(|group| group.clones.is_some()));
-        if !near.any(serves)
+        if !neighbours.any(serves)
             && let Some(Member::Vip(vip)) =
                 group.members.iter().find(|member| matches!(member, Member::Vip(_)))
         {
@@ -70,9 +70,9 @@ pub(crate) fn warn_of_unserved_vips(
 const BIND_IPV4: Duration = Duration::from_millis(4);
 const BIND_IPV6: Duration = Duration::from_millis(20);
 /// The most communities of a VIP.
-const COMMUNITIES: usize = 16;
+const MAX_COMMUNITIES: usize = 16;
 /// So many addresses need no more time than one.
-const FEW: usize = 8;
+const ADDRESSES_WITHOUT_EXTRA_TIME: usize = 8;
 
 /// A virtual IP (VIP, floating address). The node that runs its group answers for it. Each VIP is
 /// on one LAN.
@@ -116,44 +116,47 @@ pub(crate) struct Table {
     peers: Option<Spanned<Vec<Text<core::net::IpAddr>>>>,
 }
 
+/// Checks all `[[vip]]` tables, and adds them to `all`.
 pub(crate) fn read(
     sink: &mut Sink<'_>,
     tables: Vec<Entry<Table>>,
     nodes: &Nodes,
     all: &mut Resources,
 ) {
-    too_many(sink, "VIPs", &tables, limits::VIPS);
+    refuse_too_many(sink, "VIPs", &tables, limits::VIPS);
     for Entry { value: table, .. } in tables {
-        let name = take(sink, table.name);
+        let name = take_parsed(sink, table.name);
         let place = table.address.span();
-        let (Some(name), Some(list)) = (name, list(sink, &place, items(table.address))) else {
+        let (Some(name), Some(list)) =
+            (name, read_address_ranges(sink, &place, list_items(table.address)))
+        else {
             all.complete = false;
             continue;
         };
-        all.enter(sink, &name, Member::Vip(all.vips.len()));
+        all.register(sink, &name, Member::Vip(all.vips.len()));
         let name = name.into_inner().0;
         let each = |range: &Spanned<AddressRange>| {
             let place = range.span();
             range.get_ref().iter().map(move |address| Spanned::new(place.clone(), address))
         };
         let addresses: Vec<_> = list.iter().flat_map(each).collect();
-        let usable = addresses.iter().all(|address| usable(sink, address));
+        let usable = addresses.iter().all(|address| check_host_address(sink, address));
         let lan = usable.then(|| {
             if table.routed {
-                lan::numbered(sink, table.lan.as_ref()?, nodes)
+                lan::lan_index(sink, table.lan.as_ref()?, nodes)
             } else {
                 lan::find(sink, &name, &list, table.lan.as_ref(), nodes)
             }
         });
         let communities = take_all(sink, table.communities);
-        too_many(sink, "communities of one VIP", &communities, COMMUNITIES);
+        refuse_too_many(sink, "communities of one VIP", &communities, MAX_COMMUNITIES);
         if let Some(empty) = table.peers.as_ref().filter(|peers| peers.get_ref().is_empty()) {
             sink.error(empty, "this list is empty")
                 .help("add a router's address; without `peers`, all routers get the VIP");
         }
         let announcement = Announcement {
-            communities: plain(communities),
-            peers: plain(take_all(sink, table.peers.map(Spanned::into_inner))),
+            communities: without_spans(communities),
+            peers: without_spans(take_all(sink, table.peers.map(Spanned::into_inner))),
         };
         if !table.routed && announcement != Announcement::default() {
             sink.error(&place, "only a routed VIP has `communities` and `peers`")
@@ -168,35 +171,35 @@ pub(crate) fn read(
         });
         all.vip_addresses.extend(addresses);
     }
-    too_many(sink, "addresses in all VIPs", &all.vip_addresses, limits::VIP_ADDRESSES);
+    refuse_too_many(sink, "addresses in all VIPs", &all.vip_addresses, limits::VIP_ADDRESSES);
     let ipv6 = all.vip_addresses.iter().filter(|vip| vip.get_ref().address.is_ipv6());
     let ipv6: Vec<_> = ipv6.map(Spanned::span).collect();
-    too_many(sink, "IPv6 addresses in all VIPs", &ipv6, limits::VIP_ADDRESSES_IPV6);
-    collisions(sink, &all.vip_addresses, nodes);
+    refuse_too_many(sink, "IPv6 addresses in all VIPs", &ipv6, limits::VIP_ADDRESSES_IPV6);
+    refuse_address_collisions(sink, &all.vip_addresses, nodes);
 }
 
 /// The addresses and ranges of one VIP; `None` if they are refused.
-fn list(
+fn read_address_ranges(
     sink: &mut Sink<'_>,
     place: &Range<usize>,
     written: Vec<Text<AddressRange>>,
 ) -> Option<Vec<Spanned<AddressRange>>> {
-    let wanted = written.len();
+    let written_count = written.len();
     let list = take_all(sink, Some(written));
     let count: usize = list.iter().map(|range| range.get_ref().count).sum();
-    if wanted == 0 {
+    if written_count == 0 {
         sink.error(place, "this VIP has no address").help("write one, or remove the VIP");
     } else if count > limits::LIST {
         sink.error(place, format!("this VIP has {count} addresses"))
             .because(format!("one VIP has at most {}", limits::LIST))
             .help("divide them among several VIPs in the same group");
     }
-    (list.len() == wanted && (1..=limits::LIST).contains(&count)).then_some(list)
+    (list.len() == written_count && (1..=limits::LIST).contains(&count)).then_some(list)
 }
 
 /// Refuses an address that is given twice, or is that of a node or a gateway. A range gets one
 /// message.
-fn collisions(sink: &mut Sink<'_>, vips: &[Spanned<Cidr>], nodes: &Nodes) {
+fn refuse_address_collisions(sink: &mut Sink<'_>, vips: &[Spanned<Cidr>], nodes: &Nodes) {
     let mut seen: BTreeMap<IpAddr, Range<usize>> = BTreeMap::new();
     let nics = || nodes.list.iter().flat_map(|node| &node.nics);
     let gateways =
@@ -216,8 +219,8 @@ fn collisions(sink: &mut Sink<'_>, vips: &[Spanned<Cidr>], nodes: &Nodes) {
             sink.error(vip, format!("the VIP {address} is given twice"))
                 .see(first, "the first time")
                 .help("give every VIP its own address");
-        } else if let Some((node, place)) = nodes.owner(address) {
-            sink.error(vip, format!("the VIP {address} is {}'s own address", node.title()))
+        } else if let Some((node, place)) = nodes.address_owner(address) {
+            sink.error(vip, format!("the VIP {address} is {}'s own address", node.display_name()))
                 .see(place, "given here")
                 .because("a VIP moves between the nodes; a node's own address stays")
                 .help("choose an unused address");
@@ -233,24 +236,24 @@ fn collisions(sink: &mut Sink<'_>, vips: &[Spanned<Cidr>], nodes: &Nodes) {
 }
 
 /// A VIP with its file: the cost of a change depends on the other VIPs.
-pub(crate) struct InFile<'c> {
+pub(crate) struct VipInFile<'c> {
     file: &'c Cluster,
     vip: &'c Vip,
 }
 
-impl<'c> InFile<'c> {
+impl<'c> VipInFile<'c> {
     pub(crate) fn all(file: &'c Cluster) -> Vec<Self> {
         file.vips.iter().map(|vip| Self { file, vip }).collect()
     }
 }
 
-impl Named for InFile<'_> {
+impl NamedTable for VipInFile<'_> {
     fn name(&self) -> &str {
         &self.vip.name
     }
 
     fn summary(&self) -> String {
-        each(self.vip.ranges())
+        comma_list(self.vip.ranges())
     }
 
     fn rows(&self, old: Option<&Self>) -> Vec<Row> {
@@ -262,8 +265,8 @@ impl Named for InFile<'_> {
             ("address", takes, self.summary()),
             ("lan", ChangeCost::Restart, (lan + 1).to_string()),
             ("routed", ChangeCost::Restart, routed.to_string()),
-            ("communities", ChangeCost::Nothing, each(&announcement.communities)),
-            ("peers", ChangeCost::Nothing, each(&announcement.peers)),
+            ("communities", ChangeCost::Nothing, comma_list(&announcement.communities)),
+            ("peers", ChangeCost::Nothing, comma_list(&announcement.peers)),
         ]
     }
 }
@@ -287,7 +290,7 @@ impl Vip {
         let conflict = if self.addresses.len() > 1 { GONE_TIME } else { Duration::ZERO };
         let search = cluster.sending_time(2 * usize::from(PROBES)) + conflict;
         engine::Resource {
-            name: word(&self.name),
+            name: fixed_string(&self.name),
             exclusivity: if is_shared {
                 engine::Exclusivity::Shared
             } else {
@@ -315,8 +318,10 @@ impl Cluster {
     }
 
     /// The time in which a node sends this many frames for each address, in whole batches.
-    pub(crate) fn sending_time(&self, each: usize) -> Duration {
-        let frames = u64::try_from(each * self.announced_addresses()).unwrap_or(u64::MAX);
+    pub(crate) fn sending_time(&self, frames_per_address: usize) -> Duration {
+        let frames =
+            u64::try_from(frames_per_address * self.announced_addresses()).unwrap_or(u64::MAX);
+        // One batch is sent every 10 ms, so 100 in a second.
         Duration::from_millis(frames * 100 / u64::from(self.announce_rate) * 10)
     }
 
@@ -327,6 +332,6 @@ impl Cluster {
         const NETWORK_LOCK: Duration = Duration::from_secs(15);
         let time = |cidr: &Cidr| if cidr.address.is_ipv4() { BIND_IPV4 } else { BIND_IPV6 };
         self.act_timeout().max(NETWORK_LOCK)
-            + self.vip_addresses().skip(FEW).map(time).sum::<Duration>()
+            + self.vip_addresses().skip(ADDRESSES_WITHOUT_EXTRA_TIME).map(time).sum::<Duration>()
     }
 }

@@ -18,7 +18,7 @@ use kodo_engine::config as engine;
 use kodo_node::config::Target;
 use kodo_node::io::VolumeId;
 use kodo_node::limits::VOLUMES;
-use kodo_settings::time::Show;
+use kodo_settings::time::ExactDuration;
 use serde::{Deserialize, Serialize};
 use toml::Spanned;
 
@@ -27,12 +27,12 @@ use crate::cluster::{Cluster, Member, Store, Volume};
 use crate::diagnostic::Sink;
 use crate::features::node::Nodes;
 use crate::features::node::partition::PartitionName;
-use crate::shared::changes::{ChangeCost, Named, Row, each, or_none};
-use crate::shared::check::{take, take_all};
+use crate::shared::changes::{ChangeCost, NamedTable, Row, comma_list, or_none};
+use crate::shared::check::{take_all, take_parsed};
 use crate::shared::entry::Entry;
-use crate::shared::fixed::{id, word};
-use crate::shared::lists::{Unique, too_many};
-use crate::shared::place::{Place, below};
+use crate::shared::fixed::{fixed_string, id};
+use crate::shared::lists::{UniqueValues, refuse_too_many};
+use crate::shared::place::{RootPath, is_within};
 use crate::shared::resources::Resources;
 use crate::shared::size;
 use crate::shared::value::{Choice, Name, Parse, ParseError, Text};
@@ -40,30 +40,32 @@ use crate::shared::value::{Choice, Name, Parse, ParseError, Text};
 pub(crate) use kodo_settings::volume::{BootDisk, FileSystem, Partition};
 
 /// The default number of days between two comparisons of the replicas.
-const COMPARE: u32 = 30;
+const DEFAULT_COMPARE_DAYS: u32 = 30;
 /// The most days between two comparisons. Nothing else finds bad sectors that nobody
 /// reads.
 const COMPARE_MAX: u32 = 365;
 /// The smallest size for `boot_disk`. ext4 needs room for its journal.
-const SMALLEST: u64 = 16 << 20;
+const MIN_BOOT_DISK_SIZE: u64 = 16 << 20;
 /// The most durable directories of a volume. Each is a mount.
 const DURABLE_MAX: usize = 16;
 /// The partitions of `kodo.img`, from which a node may have started.
-const IMAGE: [&str; 6] = ["kodo-bios", "kodo-esp", "kodo-boot", "kodo-a", "kodo-b", "kodo-state"];
+const IMAGE_PARTITIONS: [&str; 6] =
+    ["kodo-bios", "kodo-esp", "kodo-boot", "kodo-a", "kodo-b", "kodo-state"];
 /// Directories that every service gets from the node.
-const PROVIDED: [&str; 4] = ["/dev", "/proc", "/sys", "/usr/lib/kodo"];
+const NODE_DIRECTORIES: [&str; 4] = ["/dev", "/proc", "/sys", "/usr/lib/kodo"];
 /// Directories with the programs of a service's root, their libraries and their configuration.
-const PROGRAMS: [&str; 9] =
+const PROGRAM_DIRECTORIES: [&str; 9] =
     ["/bin", "/etc", "/lib", "/lib64", "/sbin", "/usr", "/usr/bin", "/usr/lib", "/usr/sbin"];
 /// The default `start_timeout`, which includes a check of the file system, and its bounds.
-const START: Duration = Duration::from_secs(60);
-const STARTS: RangeInclusive<Duration> = Duration::from_secs(20)..=Duration::from_secs(3600);
+const DEFAULT_START_TIMEOUT: Duration = Duration::from_secs(60);
+const START_TIMEOUTS: RangeInclusive<Duration> =
+    Duration::from_secs(20)..=Duration::from_secs(3600);
 /// The default `stop_timeout`: everything that was written must reach both disks. After a minute
 /// the kernel takes the unmount for a hung task.
-const STOP: Duration = Duration::from_secs(20);
-const STOPS: RangeInclusive<Duration> = Duration::from_secs(15)..=Duration::from_secs(60);
+const DEFAULT_STOP_TIMEOUT: Duration = Duration::from_secs(20);
+const STOP_TIMEOUTS: RangeInclusive<Duration> = Duration::from_secs(15)..=Duration::from_secs(60);
 /// DRBD allows a `disk_timeout` of up to ten minutes.
-const DISKS: RangeInclusive<Duration> = Duration::from_secs(10)..=Duration::from_secs(600);
+const DISK_TIMEOUTS: RangeInclusive<Duration> = Duration::from_secs(10)..=Duration::from_secs(600);
 
 /// A partition that is [mirrored between two nodes](../configure/volumes.md). A group may have one
 /// volume, which must come before the services in `members`. Unless the volume is `shared`, exactly
@@ -87,14 +89,14 @@ pub(crate) struct Table {
     /// Default: `"ext4"`
     file_system: Option<Text<FileSystem>>,
     /// The directory where the services of its group see it: `"/data"`.
-    mount: Text<Place>,
+    mount: Text<RootPath>,
     /// Up to 16 directories in which [every write survives a power
     /// loss](../configure/volumes.md#what-survives-a-power-loss): `["/data/uploads"]`.
-    durable: Option<Vec<Text<Place>>>,
+    durable: Option<Vec<Text<RootPath>>>,
     /// The days between comparisons of the two replicas, up to 365, or `"never"`.
     ///
     /// Default: `30`
-    compare: Option<Text<Compare>>,
+    compare: Option<Text<CompareInterval>>,
     /// `false`: it is never [mirrored over the LAN](security-model.md#unprotected-traffic), not
     /// even while the crossover is down.
     ///
@@ -122,12 +124,15 @@ pub(crate) struct Table {
     disk_timeout: Option<Text<Duration>>,
 }
 
-/// For hashes. That of a mirrored volume is released; no partition has an empty name.
+/// The form that enters hashes. That of a mirrored volume is fixed by earlier releases. The others
+/// have an empty string in place of the partition, whose name is never empty, so forms differ.
 impl Serialize for Volume {
     fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         let Self { name, mount, store, timeouts, .. } = self;
         match store {
-            _ if *timeouts != [START, STOP] => (name, "", "", store, mount, timeouts).serialize(to),
+            _ if *timeouts != [DEFAULT_START_TIMEOUT, DEFAULT_STOP_TIMEOUT] => {
+                (name, "", "", store, mount, timeouts).serialize(to)
+            }
             Store::Mirrored(partition, compare) => (name, partition, mount, compare).serialize(to),
             _ => (name, "", store, mount).serialize(to),
         }
@@ -147,7 +152,7 @@ impl Parse for BootDisk {
         }
         let help = "write a whole number and M or G, from \"16M\" on, or \"all\"";
         match size::Size::parse(text) {
-            Ok(size::Size(bytes)) if bytes >= SMALLEST => Ok(Self::Bytes(bytes)),
+            Ok(size::Size(bytes)) if bytes >= MIN_BOOT_DISK_SIZE => Ok(Self::Bytes(bytes)),
             Ok(_) => Err(ParseError::new(format!("{text} is too small for a volume"), help)),
             Err(error) => Err(ParseError { help: Some(help.into()), ..error }),
         }
@@ -156,12 +161,12 @@ impl Parse for BootDisk {
 
 /// The values of `compare`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Compare {
+enum CompareInterval {
     Never,
     Days(u32),
 }
 
-impl Parse for Compare {
+impl Parse for CompareInterval {
     const WHAT: &'static str = "a number of days, or \"never\" in quotes";
     fn parse(text: &str) -> Result<Self, ParseError> {
         match text {
@@ -183,6 +188,7 @@ impl Parse for Compare {
     }
 }
 
+/// Checks all `[[volume]]` and `[[sync]]` tables, and adds them to `all`.
 pub(crate) fn read(
     sink: &mut Sink<'_>,
     (tables, synced): (Vec<Entry<Table>>, Vec<Entry<sync::Table>>),
@@ -192,20 +198,20 @@ pub(crate) fn read(
     let places =
         tables.iter().map(|table| &table.span).chain(synced.iter().map(|table| &table.span));
     let what = if synced.is_empty() { "volumes" } else { "volumes and synced directories" };
-    too_many(sink, what, &places.cloned().collect::<Vec<_>>(), VOLUMES);
-    let mut partitions = Unique::new();
+    refuse_too_many(sink, what, &places.cloned().collect::<Vec<_>>(), VOLUMES);
+    let mut partitions = UniqueValues::new();
     let own = nodes.list.iter().flat_map(|node| [&node.state_partition, &node.heartbeat_partition]);
     for name in own.flatten() {
         partitions.insert(name.get_ref().0.clone(), name.span());
     }
     for Entry { value: table, .. } in tables {
-        let name = take(sink, table.name);
-        let partition = take(sink, table.partition);
+        let name = take_parsed(sink, table.name);
+        let partition = take_parsed(sink, table.partition);
         let file_system = match table.file_system {
-            Some(text) => take(sink, text).map(Spanned::into_inner),
+            Some(text) => take_parsed(sink, text).map(Spanned::into_inner),
             None => Some(FileSystem::default()),
         };
-        let mount = take(sink, table.mount);
+        let mount = take_parsed(sink, table.mount);
         let shared = table.shared.filter(|shared| *shared.get_ref());
         if let Some((shared, compare)) = shared.as_ref().zip(table.compare.as_ref()) {
             sink.error(compare, "a shared volume has no replicas to compare")
@@ -222,22 +228,24 @@ pub(crate) fn read(
                 .see(shared, "the volume is on a disk that all nodes reach")
                 .help("remove `boot_disk`; `kodo disk use` makes the partition");
         }
-        let boot_disk = table.boot_disk.and_then(|size| take(sink, size));
-        let disk_timeout = timeout(sink, table.disk_timeout, "disk_timeout", &DISKS);
+        let boot_disk = table.boot_disk.and_then(|size| take_parsed(sink, size));
+        let disk_timeout = read_timeout(sink, table.disk_timeout, "disk_timeout", &DISK_TIMEOUTS);
         let compare = match table.compare {
-            Some(text) => take(sink, text).map(Spanned::into_inner),
-            None => Some(Compare::Days(COMPARE)),
+            Some(text) => take_parsed(sink, text).map(Spanned::into_inner),
+            None => Some(CompareInterval::Days(DEFAULT_COMPARE_DAYS)),
         };
         let timeouts = [
-            timeout(sink, table.start_timeout, "start_timeout", &STARTS).unwrap_or(START),
-            timeout(sink, table.stop_timeout, "stop_timeout", &STOPS).unwrap_or(STOP),
+            read_timeout(sink, table.start_timeout, "start_timeout", &START_TIMEOUTS)
+                .unwrap_or(DEFAULT_START_TIMEOUT),
+            read_timeout(sink, table.stop_timeout, "stop_timeout", &STOP_TIMEOUTS)
+                .unwrap_or(DEFAULT_STOP_TIMEOUT),
         ];
         if let Some(partition) = &partition {
             let first = partitions.insert(partition.get_ref().0.clone(), partition.span());
-            free(sink, partition, first);
+            check_partition_is_free(sink, partition, first);
         }
         if let Some(mount) = &mount {
-            directory(sink, mount);
+            check_mount_point(sink, mount);
         }
         let (Some(name), Some(partition), Some(file_system), Some(mount), Some(compare)) =
             (name, partition, file_system, mount, compare)
@@ -248,11 +256,11 @@ pub(crate) fn read(
         let partition = Partition { name: partition.into_inner().0, file_system };
         let store = match compare {
             _ if shared.is_some() => Store::Shared(partition),
-            Compare::Never => Store::Mirrored(partition, None),
-            Compare::Days(days) => Store::Mirrored(partition, Some(days)),
+            CompareInterval::Never => Store::Mirrored(partition, None),
+            CompareInterval::Days(days) => Store::Mirrored(partition, Some(days)),
         };
-        let durable = durable(sink, table.durable, &mount);
-        let volume = enter(sink, all, name, mount, store, timeouts);
+        let durable = read_durable(sink, table.durable, &mount);
+        let volume = add_volume(sink, all, name, mount, store, timeouts);
         volume.durable = durable;
         volume.lan_fallback = table.lan_fallback.unwrap_or(true);
         volume.disk_timeout = disk_timeout.unwrap_or(Volume::DISK_TIMEOUT);
@@ -262,20 +270,20 @@ pub(crate) fn read(
 }
 
 /// Reads `durable`, without the directories that are inside others.
-fn durable(
+fn read_durable(
     sink: &mut Sink<'_>,
-    list: Option<Vec<Text<Place>>>,
-    mount: &Spanned<Place>,
+    list: Option<Vec<Text<RootPath>>>,
+    mount: &Spanned<RootPath>,
 ) -> Vec<String> {
     let places = take_all(sink, list);
     let top = &mount.get_ref().0;
-    too_many(
+    refuse_too_many(
         sink,
         "durable directories",
         &places.iter().map(Spanned::span).collect::<Vec<_>>(),
         DURABLE_MAX,
     );
-    for place in places.iter().filter(|place| !below(&place.get_ref().0, top)) {
+    for place in places.iter().filter(|place| !is_within(&place.get_ref().0, top)) {
         let help = format!(
             "write a directory such as \"{top}/uploads\"; a service's `persistent` links other paths to it"
         );
@@ -285,37 +293,44 @@ fn durable(
     }
     let paths: BTreeSet<_> = places.into_iter().map(|place| place.into_inner().0).collect();
     let is_outermost =
-        |path: &&String| paths.iter().all(|other| other == *path || !below(path, other));
+        |path: &&String| paths.iter().all(|other| other == *path || !is_within(path, other));
     paths.iter().filter(is_outermost).cloned().collect()
 }
 
-fn timeout(
+/// Reads the timeout `key`, and reports an error if it is outside `bounds`.
+fn read_timeout(
     sink: &mut Sink<'_>,
     text: Option<Text<Duration>>,
     key: &str,
     bounds: &RangeInclusive<Duration>,
 ) -> Option<Duration> {
-    let value = take(sink, text?)?;
+    let value = take_parsed(sink, text?)?;
     if !bounds.contains(value.get_ref()) {
         sink.error(
             &value,
-            format!("`{key}` {} is out of range for a volume", Show(*value.get_ref())),
+            format!("`{key}` {} is out of range for a volume", ExactDuration(*value.get_ref())),
         )
-        .help(format!("write {} to {}", Show(*bounds.start()), Show(*bounds.end())));
+        .help(format!(
+            "write {} to {}",
+            ExactDuration(*bounds.start()),
+            ExactDuration(*bounds.end())
+        ));
     }
     Some(value.into_inner())
 }
 
-fn enter<'a>(
+/// Adds a volume with default settings to `all`, and returns it. `timeouts` are those of start and
+/// stop.
+fn add_volume<'a>(
     sink: &mut Sink<'_>,
     all: &'a mut Resources,
     name: Spanned<Name>,
-    mount: Spanned<Place>,
+    mount: Spanned<RootPath>,
     store: Store,
     timeouts: [Duration; 2],
 ) -> &'a mut Volume {
     let position = all.volumes.len();
-    all.enter(sink, &name, Member::Volume(position));
+    all.register(sink, &name, Member::Volume(position));
     all.volume_mounts.push(mount.span());
     all.volumes.push(Volume {
         name: name.into_inner().0,
@@ -331,7 +346,12 @@ fn enter<'a>(
 }
 
 /// Refuses a port of a service or the API that a volume needs.
-pub(crate) fn port_free(sink: &mut Sink<'_>, all: &Resources, port: u16, place: &Range<usize>) {
+pub(crate) fn refuse_replication_port(
+    sink: &mut Sink<'_>,
+    all: &Resources,
+    port: u16,
+    place: &Range<usize>,
+) {
     let mut copied = (0..all.volumes.len()).filter(|at| !all.volumes[*at].is_shared());
     if let Some(at) = copied.find(|at| replication::port(*at) == port) {
         sink.error(place, format!("port {port} is already in use"))
@@ -342,9 +362,13 @@ pub(crate) fn port_free(sink: &mut Sink<'_>, all: &Resources, port: u16, place: 
 }
 
 /// Refuses a partition that something else needs. `first` is the place where it was named before.
-fn free(sink: &mut Sink<'_>, partition: &Spanned<PartitionName>, first: Option<Range<usize>>) {
+fn check_partition_is_free(
+    sink: &mut Sink<'_>,
+    partition: &Spanned<PartitionName>,
+    first: Option<Range<usize>>,
+) {
     let name = &partition.get_ref().0;
-    if IMAGE.contains(&name.as_str()) {
+    if IMAGE_PARTITIONS.contains(&name.as_str()) {
         sink.error(partition, format!("the partition {name} is reserved"))
             .because("it is a partition of `kodo.img`, from which nodes boot")
             .help(
@@ -359,13 +383,13 @@ fn free(sink: &mut Sink<'_>, partition: &Spanned<PartitionName>, first: Option<R
 }
 
 /// Refuses a directory that a service needs for something else.
-fn directory(sink: &mut Sink<'_>, mount: &Spanned<Place>) {
+fn check_mount_point(sink: &mut Sink<'_>, mount: &Spanned<RootPath>) {
     let path = mount.get_ref().0.as_str();
-    let provided = PROVIDED.into_iter().find(|own| below(path, own));
+    let provided = NODE_DIRECTORIES.into_iter().find(|own| is_within(path, own));
     let why = match provided {
         _ if path == "/" => "the service's own program is there".to_owned(),
         Some(own) => format!("the node provides {own} to every service"),
-        None if PROGRAMS.contains(&path) => {
+        None if PROGRAM_DIRECTORIES.contains(&path) => {
             "the volume would hide the programs, libraries or settings that are there".to_owned()
         }
         None => return,
@@ -376,20 +400,20 @@ fn directory(sink: &mut Sink<'_>, mount: &Spanned<Place>) {
 }
 
 /// A volume with its file, which says on which nodes it is and what their images contain.
-pub(crate) struct InFile<'c> {
+pub(crate) struct VolumeInFile<'c> {
     file: &'c Cluster,
     volume: &'c Volume,
     position: usize,
 }
 
-impl<'c> InFile<'c> {
+impl<'c> VolumeInFile<'c> {
     pub(crate) fn all(file: &'c Cluster) -> Vec<Self> {
         let volumes = file.volumes.iter().enumerate();
         volumes.map(|(position, volume)| Self { file, volume, position }).collect()
     }
 }
 
-impl Named for InFile<'_> {
+impl NamedTable for VolumeInFile<'_> {
     fn name(&self) -> &str {
         &self.volume.name
     }
@@ -429,11 +453,11 @@ impl Named for InFile<'_> {
         let (compare, size) = match store {
             Store::Mirrored(_, compare) => (*compare, None),
             Store::Shared(_) => (None, None),
-            Store::Synced(bytes) => (None, Some(size::show(*bytes))),
+            Store::Synced(bytes) => (None, Some(size::format_size(*bytes))),
         };
         let boot_disk = boot_disk.map(|size| match size {
             BootDisk::All => "all".to_owned(),
-            BootDisk::Bytes(bytes) => size::show(bytes),
+            BootDisk::Bytes(bytes) => size::format_size(bytes),
         });
         // A node sets its replicas up when it starts, and images have the directories for them.
         let images = ChangeCost::Images;
@@ -450,19 +474,19 @@ impl Named for InFile<'_> {
             ("shared", images, self.volume.is_shared().to_string()),
             ("size", images, or_none(&size)),
             ("mount", images, mount.clone()),
-            ("durable", images, each(durable)),
+            ("durable", images, comma_list(durable)),
             ("lan_fallback", images, lan_fallback.to_string()),
             ("compare", images, compare.map_or("never".to_owned(), |days| days.to_string())),
-            ("start_timeout", images, Show(*start).to_string()),
-            ("stop_timeout", images, Show(*stop).to_string()),
-            ("disk_timeout", images, Show(*disk_timeout).to_string()),
-            ("nodes", images, each(nodes)),
+            ("start_timeout", images, ExactDuration(*start).to_string()),
+            ("stop_timeout", images, ExactDuration(*stop).to_string()),
+            ("disk_timeout", images, ExactDuration(*disk_timeout).to_string()),
+            ("nodes", images, comma_list(nodes)),
             ("port", images, port.to_string()),
         ]
     }
 }
 
-/// The target for a node, in which the volume has this position.
+/// The node's target for the volume at this position.
 pub(crate) fn target(position: usize) -> Target {
     Target::Volume(VolumeId(id(position)))
 }
@@ -481,7 +505,7 @@ impl Volume {
         };
         engine::Resource {
             starts_early: false,
-            name: word(&self.name),
+            name: fixed_string(&self.name),
             exclusivity,
             spec_hash,
             start_timeout: self.timeouts[0],

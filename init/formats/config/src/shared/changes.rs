@@ -7,7 +7,7 @@
 use core::fmt;
 use core::time::Duration;
 
-use kodo_settings::time::Show;
+use kodo_settings::time::ExactDuration;
 
 use super::value::Choice;
 
@@ -87,6 +87,7 @@ impl fmt::Display for Change {
                     [was, becomes].map(|list| list.split(", ").collect::<Vec<_>>());
                 let same = was.iter().zip(&becomes).take_while(|(old, new)| old == new).count();
                 let shown = |list: &[&str]| match same {
+                    // A short common beginning is shown, and a long one is only counted.
                     0..=5 => list.join(", "),
                     _ => [&[&*format!("{same} unchanged")], &list[same..]].concat().join(", "),
                 };
@@ -109,7 +110,7 @@ impl fmt::Display for Change {
 pub(crate) type Row = (&'static str, ChangeCost, String);
 
 /// A table that a file can have several times, each with a name.
-pub(crate) trait Named {
+pub(crate) trait NamedTable {
     fn name(&self) -> &str;
     /// The text for a table that was added or removed.
     fn summary(&self) -> String;
@@ -122,10 +123,11 @@ pub(crate) trait Named {
     fn rows(&self, old: Option<&Self>) -> Vec<Row>;
 }
 
+/// Collects the differences between two files.
 #[derive(Default)]
-pub(crate) struct List(pub(crate) Vec<Change>);
+pub(crate) struct ChangeList(pub(crate) Vec<Change>);
 
-impl List {
+impl ChangeList {
     /// Records a change at `place`, unless `was` and `becomes` are equal. `None` means that the
     /// setting is absent from that file.
     pub(crate) fn push(
@@ -151,7 +153,7 @@ impl List {
     }
 
     /// Compares two lists of named tables, in the order of the file: removed, kept and new ones.
-    pub(crate) fn named<T: Named>(&mut self, table: &'static str, old: &[T], new: &[T]) {
+    pub(crate) fn named<T: NamedTable>(&mut self, table: &'static str, old: &[T], new: &[T]) {
         let find = |list: &[T], wanted: &T| list.iter().position(|one| one.name() == wanted.name());
         let place = |one: &T| Place::named(table, one.name());
         for one in old {
@@ -166,25 +168,28 @@ impl List {
     }
 }
 
-/// Text for a value that is never shown, such as a key.
-pub(crate) fn secret(what: &str, other: bool) -> String {
-    if other { "another one".to_owned() } else { format!("one {what}") }
+/// Describes a value that is never shown, such as a key. `is_changed` selects the text for a new
+/// one.
+pub(crate) fn describe_secret(what: &str, is_changed: bool) -> String {
+    if is_changed { "another one".to_owned() } else { format!("one {what}") }
 }
 
-pub(crate) fn time(value: Duration) -> String {
-    Show(value).to_string()
+pub(crate) fn duration_text(value: Duration) -> String {
+    ExactDuration(value).to_string()
 }
 
 /// The value as it is written in the file.
-pub(crate) fn word<T: Choice + PartialEq>(value: T) -> String {
+pub(crate) fn keyword<T: Choice + PartialEq>(value: T) -> String {
     value.word().to_owned()
 }
 
+/// The value as text, or "none".
 pub(crate) fn or_none<T: ToString>(value: &Option<T>) -> String {
     value.as_ref().map_or_else(|| "none".to_owned(), ToString::to_string)
 }
 
-pub(crate) fn each(list: impl IntoIterator<Item = impl ToString>) -> String {
+/// Joins the items with commas; "none" for an empty list.
+pub(crate) fn comma_list(list: impl IntoIterator<Item = impl ToString>) -> String {
     let list: Vec<String> = list.into_iter().map(|one| one.to_string()).collect();
     if list.is_empty() { "none".to_owned() } else { list.join(", ") }
 }

@@ -2,14 +2,14 @@
 
 use core::time::Duration;
 
-use kodo_settings::time::Show;
+use kodo_settings::time::ExactDuration;
 use toml::Spanned;
 
-use super::value::{Parsed, Text, nearest};
+use super::value::{Parsed, Text, closest_match};
 use crate::diagnostic::{Diagnostic, Sink};
 
 /// Returns the parsed value, or reports why it could not be parsed.
-pub(crate) fn take<T>(sink: &mut Sink<'_>, text: Text<T>) -> Option<Spanned<T>> {
+pub(crate) fn take_parsed<T>(sink: &mut Sink<'_>, text: Text<T>) -> Option<Spanned<T>> {
     let span = text.span();
     let Parsed(read) = text.into_inner();
     match read {
@@ -27,38 +27,39 @@ pub(crate) fn take<T>(sink: &mut Sink<'_>, text: Text<T>) -> Option<Spanned<T>> 
     }
 }
 
-/// Like [`take`], for an optional setting, and without its place.
-pub(crate) fn value<T>(sink: &mut Sink<'_>, text: Option<Text<T>>) -> Option<T> {
-    take(sink, text?).map(Spanned::into_inner)
+/// Like [`take_parsed`], for an optional setting, and without its place.
+pub(crate) fn optional_value<T>(sink: &mut Sink<'_>, text: Option<Text<T>>) -> Option<T> {
+    take_parsed(sink, text?).map(Spanned::into_inner)
 }
 
 /// Returns all values of a list that could be parsed, and reports the others.
 pub(crate) fn take_all<T>(sink: &mut Sink<'_>, texts: Option<Vec<Text<T>>>) -> Vec<Spanned<T>> {
-    texts.into_iter().flatten().filter_map(|text| take(sink, text)).collect()
+    texts.into_iter().flatten().filter_map(|text| take_parsed(sink, text)).collect()
 }
 
-/// A duration with a default and a minimum, both in milliseconds.
-pub(crate) fn at_least(
+/// Reads the duration of the key `what`, and reports an error if it is below `smallest`, in
+/// milliseconds. `default_ms` applies if the key is missing. `None` if it cannot be parsed.
+pub(crate) fn duration_at_least(
     sink: &mut Sink<'_>,
     text: Option<Text<Duration>>,
     what: &str,
-    default: u64,
+    default_ms: u64,
     smallest: u64,
 ) -> Option<Duration> {
     let Some(text) = text else {
-        return Some(Duration::from_millis(default));
+        return Some(Duration::from_millis(default_ms));
     };
-    let value = take(sink, text)?;
+    let value = take_parsed(sink, text)?;
     let smallest = Duration::from_millis(smallest);
     if *value.get_ref() < smallest {
-        sink.error(&value, format!("`{what}` {} is too short", Show(*value.get_ref())))
-            .help(format!("write {} or more", Show(smallest)));
+        sink.error(&value, format!("`{what}` {} is too short", ExactDuration(*value.get_ref())))
+            .help(format!("write {} or more", ExactDuration(smallest)));
     }
     Some(value.into_inner())
 }
 
-/// Reads a TCP or UDP port, and says what to write instead of 0.
-pub(crate) fn port(
+/// Reads a TCP or UDP port. Port 0 is refused with the text `help`.
+pub(crate) fn read_port_number(
     sink: &mut Sink<'_>,
     value: Option<Spanned<u16>>,
     default: u16,
@@ -76,13 +77,13 @@ pub(crate) fn suggest<'s>(
     name: &str,
     known: &[&str],
 ) -> &'s mut Diagnostic {
-    match nearest(name, known.iter().copied()) {
+    match closest_match(name, known.iter().copied()) {
         Some(near) => item.help(format!("did you mean `{near}`?")).fix(format!("\"{near}\"")),
         None => item.help(format!("the file defines: {}", known.join(", "))),
     }
 }
 
 /// The values without their places.
-pub(crate) fn plain<T>(list: Vec<Spanned<T>>) -> Vec<T> {
+pub(crate) fn without_spans<T>(list: Vec<Spanned<T>>) -> Vec<T> {
     list.into_iter().map(Spanned::into_inner).collect()
 }

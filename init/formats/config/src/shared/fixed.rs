@@ -8,6 +8,6 @@ pub(crate) fn id(position: usize) -> u8 {
 }
 
 /// Copies a name into a string of fixed capacity.
-pub(crate) fn word<const N: usize>(text: &str) -> String<N> {
+pub(crate) fn fixed_string<const N: usize>(text: &str) -> String<N> {
     String::try_from(text).unwrap_or_else(|_| unreachable!("checked: names are short"))
 }

@@ -7,11 +7,11 @@ use core::ops::Range;
 use toml::Spanned;
 use toml::de::DeString;
 
-use super::value::{DHCP, nearest};
+use super::value::{DHCP, closest_match};
 use crate::diagnostic::Sink;
 
 /// Settings of a port that kodo lacks or spells differently, and what to do instead.
-const OF_PORTS: [(&[&str], &str); 8] = [
+const PORT_HINTS: [(&[&str], &str); 8] = [
     (
         &["vlans", "vlan_id", "vid"],
         "write `vlan = 53`; each further VLAN is a `[[node.nic]]` with the same `mac` or `bond`",
@@ -41,7 +41,7 @@ const OF_PORTS: [(&[&str], &str); 8] = [
 ];
 
 /// Settings of other programs' disks and mounts, and what to do instead.
-const OF_MOUNTS: [(&[&str], &str); 6] = [
+const VOLUME_HINTS: [(&[&str], &str); 6] = [
     (
         &["device", "disk", "dev", "uuid", "label"],
         "write `partition`, its name in the GPT of both nodes: device names \
@@ -64,7 +64,7 @@ const OF_MOUNTS: [(&[&str], &str); 6] = [
 ];
 
 /// Settings of container tools and web servers, and what to do instead.
-const OF_SERVICES: [(&[&str], &str); 4] = [
+const SERVICE_HINTS: [(&[&str], &str); 4] = [
     (&["env_file"], "write `environment_file`"),
     (&["packages"], "write `whole_packages`, a list of Debian packages"),
     (&["docroot"], "write `document_root`"),
@@ -72,7 +72,7 @@ const OF_SERVICES: [(&[&str], &str); 4] = [
 ];
 
 /// Settings of other programs' fencing devices, and what to do instead.
-const OF_CONTROLLERS: [(&[&str], &str); 5] = [
+const BMC_HINTS: [(&[&str], &str); 5] = [
     (&["ip", "ipaddr", "host", "hostname"], "write `address`, the BMC's IP address"),
     (&["username", "login"], "write `user`, a BMC user who may control power"),
     (
@@ -87,7 +87,7 @@ const OF_CONTROLLERS: [(&[&str], &str); 5] = [
 ];
 
 /// Reports a key that its table does not have.
-pub(crate) fn unknown_key(
+pub(crate) fn report_unknown_key(
     sink: &mut Sink<'_>,
     key: &Spanned<DeString<'_>>,
     is_table: bool,
@@ -100,10 +100,10 @@ pub(crate) fn unknown_key(
     let item = sink
         .error(key, format!("{place} has no {} `{word}`", if is_table { "table" } else { "key" }));
     let others: &[(&[&str], &str)] = match header {
-        "[[node.nic]]" => &OF_PORTS,
-        "[[volume]]" => &OF_MOUNTS,
-        "[[service]]" => &OF_SERVICES,
-        "[[node.fence]]" => &OF_CONTROLLERS,
+        "[[node.nic]]" => &PORT_HINTS,
+        "[[volume]]" => &VOLUME_HINTS,
+        "[[service]]" => &SERVICE_HINTS,
+        "[[node.fence]]" => &BMC_HINTS,
         _ => &[],
     };
     if let Some((_, instead)) = others.iter().find(|(words, _)| words.contains(&word)) {
@@ -117,20 +117,20 @@ pub(crate) fn unknown_key(
         .iter()
         .map(|(header, _)| *header)
         .find(|header| header.trim_matches(['[', ']']).rsplit('.').next() == Some(word));
-    match (nearest(word, known.iter().copied()), header_of, elsewhere) {
+    match (closest_match(word, known.iter().copied()), header_of, elsewhere) {
         (_, Some(header), _) => item.help(format!("did you mean the table `{header}`?")),
         (Some(near), _, _) => item.help(format!("did you mean `{near}`?")).fix(near),
         (_, _, Some(header)) => item.help(format!("`{word}` belongs to `{header}`")),
-        _ => item.help(format!("valid are: {}", list(known))),
+        _ => item.help(format!("valid are: {}", quoted_list(known))),
     };
 }
 
-fn list(words: &[&str]) -> String {
+fn quoted_list(words: &[&str]) -> String {
     words.iter().map(|word| format!("`{word}`")).collect::<Vec<_>>().join(", ")
 }
 
 /// Reports the first type error of a table. `places` are its keys and the places of their values.
-pub(crate) fn wrong_type(
+pub(crate) fn report_wrong_type(
     sink: &mut Sink<'_>,
     error: &toml::de::Error,
     header: &str,
@@ -150,6 +150,7 @@ pub(crate) fn wrong_type(
         sink.error(span, format!("{what}: {message}"));
         return;
     };
+    // Translate serde's "invalid type: FOUND, expected WANTED" into plain words.
     let found = found.split_once(": ").map_or(found, |(_, found)| found);
     let found = found.split_once(' ').map_or(found, |(kind, _)| kind);
     let found = match found {

@@ -8,7 +8,7 @@ use crate::diagnostic::Sink;
 const HOST_NAME_MAX: usize = 253;
 
 /// Refuses a text that is not a host name.
-pub(crate) fn host_name(sink: &mut Sink<'_>, host: Spanned<String>) -> String {
+pub(crate) fn checked_host_name(sink: &mut Sink<'_>, host: Spanned<String>) -> String {
     let is_label = |label: &str| {
         let plain = label.bytes().all(|c| c.is_ascii_alphanumeric() || b"-_".contains(&c));
         plain && (1..=63).contains(&label.len())
@@ -24,7 +24,8 @@ pub(crate) fn host_name(sink: &mut Sink<'_>, host: Spanned<String>) -> String {
 /// The longest path of a request, and the longest text that a page must contain.
 const PROBE_PATH_MAX: usize = 128;
 
-pub(crate) fn sound_status(sink: &mut Sink<'_>, status: &Spanned<u16>) -> u16 {
+/// Returns the expected HTTP status, and reports an error unless it is a final one.
+pub(crate) fn checked_status(sink: &mut Sink<'_>, status: &Spanned<u16>) -> u16 {
     if !(200..=599).contains(status.get_ref()) {
         let wrong = format!("{} is not a final HTTP status", status.get_ref());
         sink.error(status, wrong).help(
@@ -35,7 +36,8 @@ pub(crate) fn sound_status(sink: &mut Sink<'_>, status: &Spanned<u16>) -> u16 {
     *status.get_ref()
 }
 
-pub(crate) fn sound_body(sink: &mut Sink<'_>, body: Spanned<String>) -> String {
+/// Returns the text that a page must contain, and reports an error if it is empty or too long.
+pub(crate) fn checked_body(sink: &mut Sink<'_>, body: Spanned<String>) -> String {
     if !(1..=PROBE_PATH_MAX).contains(&body.get_ref().len()) {
         sink.error(&body, "this is not a valid search text")
             .because("the health check searches the first 256K of the page")
@@ -44,7 +46,8 @@ pub(crate) fn sound_body(sink: &mut Sink<'_>, body: Spanned<String>) -> String {
     body.into_inner()
 }
 
-pub(crate) fn sound_path(sink: &mut Sink<'_>, path: Spanned<String>) -> String {
+/// Returns the path to request, and reports an error if it is invalid.
+pub(crate) fn checked_path(sink: &mut Sink<'_>, path: Spanned<String>) -> String {
     let plain = path.get_ref().bytes().all(|c| c.is_ascii_graphic());
     if !path.get_ref().starts_with('/') || !plain || path.get_ref().len() > PROBE_PATH_MAX {
         let item = sink.error(&path, "this is not the path of an HTTP request").help(format!(

@@ -5,11 +5,11 @@ use core::ops::Range;
 use crate::diagnostic::{Located, Sink};
 
 /// Values that must be unique, and the place where each was seen first.
-pub(crate) struct Unique<K> {
+pub(crate) struct UniqueValues<K> {
     pub(crate) seen: Vec<(K, Range<usize>)>,
 }
 
-impl<K: PartialEq> Unique<K> {
+impl<K: PartialEq> UniqueValues<K> {
     pub(crate) fn new() -> Self {
         Self { seen: Vec::new() }
     }
@@ -26,7 +26,12 @@ impl<K: PartialEq> Unique<K> {
 }
 
 /// Reports more items of a kind than the product supports.
-pub(crate) fn too_many(sink: &mut Sink<'_>, what: &str, items: &[impl Located], limit: usize) {
+pub(crate) fn refuse_too_many(
+    sink: &mut Sink<'_>,
+    what: &str,
+    items: &[impl Located],
+    limit: usize,
+) {
     if let Some(first) = items.get(limit) {
         sink.error(first, format!("there are {} {what}", items.len()))
             .because(format!("a node has room for {limit}; every table in it has a fixed size"))

@@ -15,12 +15,12 @@ const USER_MAX: usize = 32;
 
 /// An absolute path in a service's root, in its shortest form.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Place(pub(crate) String);
+pub(crate) struct RootPath(pub(crate) String);
 
-impl Parse for Place {
+impl Parse for RootPath {
     const WHAT: &'static str = "an absolute path in quotes, such as \"/usr/sbin/nginx\"";
     fn parse(text: &str) -> Result<Self, ParseError> {
-        sound(text, "a path").map(Self)
+        normalize_path(text, "a path").map(Self)
     }
 }
 
@@ -31,11 +31,13 @@ pub(crate) struct Pattern(pub(crate) String);
 impl Parse for Pattern {
     const WHAT: &'static str = "an absolute pattern in quotes, such as \"/usr/share/perl5/**\"";
     fn parse(text: &str) -> Result<Self, ParseError> {
-        sound(text, "a pattern").map(Self)
+        normalize_path(text, "a pattern").map(Self)
     }
 }
 
-fn sound(text: &str, what: &str) -> Result<String, ParseError> {
+/// Checks an absolute path or pattern, and removes its empty and `.` parts. `what` names it in
+/// errors.
+fn normalize_path(text: &str, what: &str) -> Result<String, ParseError> {
     if !text.starts_with('/') {
         return Err(ParseError {
             message: format!("\"{text}\" is not an absolute path"),
@@ -93,7 +95,7 @@ pub(crate) struct AgentName {
 }
 
 /// Whether this is a valid name for an agent or a provider.
-fn names_agent(part: &str) -> bool {
+fn is_agent_name(part: &str) -> bool {
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     part.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '_')
         && part.len() <= AGENT_MAX
@@ -107,7 +109,7 @@ pub(crate) struct InitScript(pub(crate) AgentName);
 impl Parse for InitScript {
     const WHAT: &'static str = "the name of an init script in quotes, such as \"apache2\"";
     fn parse(text: &str) -> Result<Self, ParseError> {
-        script(text, Provider::Lsb).map(Self)
+        parse_script_name(text, Provider::Lsb).map(Self)
     }
 }
 
@@ -118,12 +120,13 @@ pub(crate) struct ResourceScript(pub(crate) AgentName);
 impl Parse for ResourceScript {
     const WHAT: &'static str = "the name of a resource script in quotes, such as \"shop\"";
     fn parse(text: &str) -> Result<Self, ParseError> {
-        script(text, Provider::ResourceD).map(Self)
+        parse_script_name(text, Provider::ResourceD).map(Self)
     }
 }
 
-fn script(text: &str, provider: Provider) -> Result<AgentName, ParseError> {
-    if names_agent(text) {
+/// Parses the name of a script. An error suggests the name that was probably meant.
+fn parse_script_name(text: &str, provider: Provider) -> Result<AgentName, ParseError> {
+    if is_agent_name(text) {
         let kind = text.into();
         return Ok(AgentName { provider, kind });
     }
@@ -142,16 +145,20 @@ fn script(text: &str, provider: Provider) -> Result<AgentName, ParseError> {
         Some((name, _)) => name,
         None => text.rsplit(['/', ':']).next().unwrap_or(text),
     };
-    Err(ParseError { message, help: Some(help), fix: names_agent(likely).then(|| likely.into()) })
+    Err(ParseError { message, help: Some(help), fix: is_agent_name(likely).then(|| likely.into()) })
 }
 
 impl Parse for AgentName {
     const WHAT: &'static str = "an agent in quotes, such as \"heartbeat:apache\"";
     fn parse(text: &str) -> Result<Self, ParseError> {
-        let sound = names_agent;
+        let is_valid = is_agent_name;
         let parts: Vec<&str> = text.split(':').filter(|part| !part.is_empty()).collect();
         let likely = match parts[..] {
-            [provider, kind] if !OTHERS.contains(&provider) && sound(provider) && sound(kind) => {
+            [provider, kind]
+                if !OTHER_AGENT_CLASSES.contains(&provider)
+                    && is_valid(provider)
+                    && is_valid(kind) =>
+            {
                 if text == format!("{provider}:{kind}") && provider != "ocf" {
                     return Ok(Self {
                         provider: Provider::Ocf(provider.into()),
@@ -163,20 +170,20 @@ impl Parse for AgentName {
                     _ => Some(format!("{provider}:{kind}")),
                 }
             }
-            [kind] if sound(kind) => Some(format!("heartbeat:{kind}")),
-            ["ocf", provider, kind] if sound(provider) && sound(kind) => {
+            [kind] if is_valid(kind) => Some(format!("heartbeat:{kind}")),
+            ["ocf", provider, kind] if is_valid(provider) && is_valid(kind) => {
                 Some(format!("{provider}:{kind}"))
             }
             _ => None,
         };
         let help = match parts[..] {
-            ["lsb" | "service", kind] if sound(kind) => {
+            ["lsb" | "service", kind] if is_valid(kind) => {
                 format!("write lsb = \"{kind}\" for the init script of that name")
             }
-            ["resource_d", kind] if sound(kind) => {
+            ["resource_d", kind] if is_valid(kind) => {
                 format!("write resource_d = \"{kind}\" for the resource script of that name")
             }
-            [other, ..] if OTHERS.contains(&other) => format!(
+            [other, ..] if OTHER_AGENT_CLASSES.contains(&other) => format!(
                 "`ocf` supports only OCF agents, not the class \"{other}\"; for your own \
                  program omit `ocf` and write `command`"
             ),
@@ -193,7 +200,7 @@ impl Parse for AgentName {
 }
 
 /// Pacemaker's other classes of agents, and Heartbeat's own.
-const OTHERS: [&str; 7] =
+const OTHER_AGENT_CLASSES: [&str; 7] =
     ["lsb", "systemd", "service", "upstart", "stonith", "nagios", "resource_d"];
 /// The longest name of an agent or a provider.
 const AGENT_MAX: usize = 64;
@@ -202,7 +209,7 @@ impl Parse for User {
     const WHAT: &'static str = "a user name in quotes, or a UID";
     fn parse(text: &str) -> Result<Self, ParseError> {
         if let Ok(number) = text.parse::<u32>() {
-            return id(i64::from(number));
+            return user_from_uid(i64::from(number));
         }
         let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
         let begins = text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_');
@@ -213,25 +220,25 @@ impl Parse for User {
             ));
         }
         if text == "root" {
-            return Err(root());
+            return Err(root_user_error());
         }
         Ok(Self::Name(text.into()))
     }
     fn number(number: i64) -> Option<Result<Self, ParseError>> {
-        Some(id(number))
+        Some(user_from_uid(number))
     }
 }
 
-fn root() -> ParseError {
+fn root_user_error() -> ParseError {
     ParseError::new(
         "a service cannot run as root",
         "omit `user`: the service then gets its own UID, and may still bind ports below 1024",
     )
 }
 
-fn id(number: i64) -> Result<User, ParseError> {
+fn user_from_uid(number: i64) -> Result<User, ParseError> {
     match u32::try_from(number) {
-        Ok(0) => Err(root()),
+        Ok(0) => Err(root_user_error()),
         Ok(id) if id <= ID_MAX => Ok(User::Id(id)),
         _ => Err(ParseError::new(
             format!("{number} is not a valid UID"),
@@ -242,12 +249,12 @@ fn id(number: i64) -> Result<User, ParseError> {
 
 /// Checks that a service may run with this UID, which can come from `/etc/passwd` of its root. The
 /// error says why it may not.
-pub fn may_be(number: u32) -> Result<(), String> {
-    id(i64::from(number)).map(drop).map_err(|error| error.message)
+pub fn check_uid(number: u32) -> Result<(), String> {
+    user_from_uid(i64::from(number)).map(drop).map_err(|error| error.message)
 }
 
 /// Whether `path` is `outer` or below it.
-pub(crate) fn below(path: &str, outer: &str) -> bool {
+pub(crate) fn is_within(path: &str, outer: &str) -> bool {
     path.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
@@ -256,8 +263,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_stay_in_the_root() {
-        let place = |text: &str| Place::parse(text).map(|place| place.0);
+    fn paths_are_normalized_and_cannot_leave_the_root() {
+        let place = |text: &str| RootPath::parse(text).map(|place| place.0);
         assert_eq!(place("/run//nginx/./").unwrap(), "/run/nginx");
         assert_eq!(place("/").unwrap(), "/");
         for bad in ["", "run", "/a/../b", "/..", "/a\0b", &format!("/{}", "x".repeat(2000))] {
@@ -267,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn packages_are_no_options() {
+    fn options_and_invalid_package_names_are_refused() {
         assert!(Package::parse("libstdc++6").is_ok());
         for bad in ["", "x", "-o", "--purge", "a b", "Apache2", "x=1", "../x"] {
             assert!(Package::parse(bad).is_err(), "{bad}");
@@ -317,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_root() {
+    fn root_and_invalid_users_are_refused() {
         assert_eq!(User::parse("www-data").unwrap(), User::Name("www-data".into()));
         assert_eq!(User::parse("33").unwrap(), User::Id(33));
         for bad in ["root", "0", "60000001", "", "a:b", "-x", "ü"] {

@@ -4,14 +4,14 @@
 //! translation for the engine and the node. The rest of the crate finds resources by their names in
 //! [`Resources`]. A new kind is registered
 //!
-//! - here, in [`Resources`] and [`read`]
+//! - here, in [`Resources`] and `assembly::check::read_resources`
 //! - in `read.rs`, with the header of its table
 //! - in `cluster.rs`: its list in `Cluster`, with `#[serde(skip)]`, and its case of `Member`
 //! - in `identity.rs`, which hashes the list only if a file has it: other files keep their hash
-//! - in `changes/whole.rs`, with its list
+//! - in `assembly/changes.rs`, with its list
 //! - in `lower.rs`, which numbers all resources
 //! - where only some kinds are allowed, or their order matters, which the compiler does not notice:
-//!   `check/groups.rs`, `check/clones.rs`, `check/moves.rs` and `role/everywhere.rs`
+//!   `group.rs`, `group/clones.rs`, `group/moves.rs` and `group/role/everywhere.rs`
 
 use core::ops::Range;
 
@@ -40,7 +40,7 @@ pub(crate) struct Resources {
 
 impl Resources {
     /// Registers a resource's name, and reports an error if the name is already in use.
-    pub(crate) fn enter(&mut self, sink: &mut Sink<'_>, name: &Spanned<Name>, member: Member) {
+    pub(crate) fn register(&mut self, sink: &mut Sink<'_>, name: &Spanned<Name>, member: Member) {
         let place = name.span();
         let name = &name.get_ref().0;
         let mut names = self.names.iter();

@@ -1,5 +1,8 @@
 //! The types and descriptions of keys, for `kodo schema` and the manual.
-#![cfg_attr(not(feature = "report"), allow(dead_code, reason = "a node prints no reference"))]
+#![cfg_attr(
+    not(feature = "report"),
+    allow(dead_code, unreachable_pub, reason = "a node prints no reference")
+)]
 
 use std::collections::BTreeMap;
 

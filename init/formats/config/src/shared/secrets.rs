@@ -11,7 +11,6 @@
 use std::path::Path;
 
 use kodo_engine::Key;
-use sha2::Digest;
 
 use super::text;
 use super::value::{Hex256, Name, Parse};
@@ -90,7 +89,7 @@ fn zone_rule(name: &str) -> Result<String, String> {
 ///
 /// # Errors
 /// For the kinds of files that have no placeholder. The parser then skips their checks.
-pub fn stand_in(secret: FileKind, path: &str) -> Result<String, LoadError> {
+pub fn placeholder(secret: FileKind, path: &str) -> Result<String, LoadError> {
     let digits = hex(&sha256(path));
     match secret {
         FileKind::Key | FileKind::Witness => Ok(digits),
@@ -103,7 +102,7 @@ pub fn stand_in(secret: FileKind, path: &str) -> Result<String, LoadError> {
 /// The file name under which an image stores, in `/etc/kodo`, the secret that the cluster file
 /// refers to as `path`.
 #[must_use]
-pub fn carried(secret: FileKind, path: &str) -> String {
+pub fn name_in_image(secret: FileKind, path: &str) -> String {
     let digest = &hex(&sha256(path))[..16];
     match secret {
         FileKind::Key => "key".to_owned(),
@@ -124,7 +123,7 @@ pub fn is_guessable(path: &str) -> bool {
 }
 
 /// The lines that have content, without comments, with their numbers from 1.
-fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+fn content_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
     // Files that were joined with `cat` have a byte-order mark at the start of each part.
     text.lines()
         .flat_map(|line| line.trim_start_matches('\u{feff}').split('\r'))
@@ -139,10 +138,12 @@ fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
 /// Which line is wrong, and why.
 pub fn parse_keys(text: &str) -> Result<Vec<Key>, String> {
     let mut keys = Vec::new();
-    for (number, line) in lines(text) {
+    for (number, line) in content_lines(text) {
         let id = line.strip_prefix(ID).map(str::trim);
         let key = parse_key(id.unwrap_or(line)).map_err(|why| format!("line {number}: {why}"))?;
-        keys.extend(id.is_none().then_some(key));
+        if id.is_none() {
+            keys.push(key);
+        }
     }
     match keys.len() {
         0 => Err("it contains no key".into()),
@@ -156,7 +157,7 @@ pub fn parse_keys(text: &str) -> Result<Vec<Key>, String> {
 /// The witness's id in its key file. [`parse_keys`] reports a malformed one.
 #[must_use]
 pub fn witness_id(text: &str) -> Option<Key> {
-    lines(text).find_map(|(_, line)| parse_key(line.strip_prefix(ID)?.trim()).ok())
+    content_lines(text).find_map(|(_, line)| parse_key(line.strip_prefix(ID)?.trim()).ok())
 }
 
 /// The text of a key file.
@@ -178,11 +179,11 @@ pub fn inline_key(cluster_file: &str) -> Option<String> {
 /// # Errors
 /// Why it is not a key.
 fn parse_key(text: &str) -> Result<Key, String> {
-    Hex256::parse(text).map_err(|error| error.message).and_then(|hex| sound(hex.0))
+    Hex256::parse(text).map_err(|error| error.message).and_then(|hex| require_random_key(hex.0))
 }
 
 /// Refuses a key that was typed and not generated: repeated bytes, all zeros.
-pub(crate) fn sound(bytes: [u8; 32]) -> Result<Key, String> {
+pub(crate) fn require_random_key(bytes: [u8; 32]) -> Result<Key, String> {
     let mut distinct = bytes.to_vec();
     distinct.sort_unstable();
     distinct.dedup();
@@ -199,7 +200,7 @@ pub(crate) fn sound(bytes: [u8; 32]) -> Result<Key, String> {
 /// Which line is wrong, and why.
 pub fn parse_tokens(text: &str) -> Result<Vec<Token>, String> {
     let mut tokens: Vec<Token> = Vec::new();
-    for (number, line) in lines(text) {
+    for (number, line) in content_lines(text) {
         let (name, hash) = line
             .split_once(char::is_whitespace)
             .ok_or_else(|| format!("line {number}: expected a name and a SHA-256 hash in hex"))?;

@@ -47,7 +47,7 @@ pub fn parse_size(text: &str) -> Result<u64, String> {
 }
 
 /// Writes a size in the largest unit that needs no fraction.
-pub(crate) fn show(bytes: u64) -> String {
+pub(crate) fn format_size(bytes: u64) -> String {
     let whole = |shift: &u32| bytes.trailing_zeros() >= *shift && bytes > 0;
     let unit = UNITS.iter().rev().find(|(_, shift)| whole(shift));
     match unit {
@@ -64,7 +64,7 @@ mod tests {
     fn a_size_is_a_number_and_a_unit() {
         for (text, bytes) in [("4K", 4096), ("64M", 64 << 20), ("2G", 2 << 30)] {
             assert_eq!(Size::parse(text), Ok(Size(bytes)));
-            assert_eq!(show(bytes), text);
+            assert_eq!(format_size(bytes), text);
         }
         for text in ["", "M", "64", "-1M", "+1M", "1.5G", "99999999999999G", "64T"] {
             assert!(Size::parse(text).is_err(), "{text}");

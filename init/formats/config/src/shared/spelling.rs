@@ -24,13 +24,13 @@ pub(crate) enum OneOrList<One, Item> {
 }
 
 /// The form of a key that takes a list, when it is a single string.
-pub(crate) trait Single: Sized {
+pub(crate) trait FromSingleString: Sized {
     /// The key's type in words, as in "expected ...".
     const WHAT: &'static str;
     fn read(text: &str) -> Option<Self>;
 }
 
-impl<T: Parse> Single for Parsed<T> {
+impl<T: Parse> FromSingleString for Parsed<T> {
     const WHAT: &'static str = T::WHAT;
     fn read(text: &str) -> Option<Self> {
         Some(Parsed(T::parse(text)))
@@ -41,17 +41,17 @@ impl<T: Parse> Single for Parsed<T> {
 #[derive(Debug)]
 pub(crate) struct Dhcp;
 
-impl Single for Dhcp {
+impl FromSingleString for Dhcp {
     const WHAT: &'static str = "a sequence";
     fn read(text: &str) -> Option<Self> {
         text.eq_ignore_ascii_case("dhcp").then_some(Dhcp)
     }
 }
 
-impl<'de, One: Single, Item: Parse> Deserialize<'de> for OneOrList<One, Item> {
+impl<'de, One: FromSingleString, Item: Parse> Deserialize<'de> for OneOrList<One, Item> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Reader<One, Item>(PhantomData<(One, Item)>);
-        impl<'de, One: Single, Item: Parse> Visitor<'de> for Reader<One, Item> {
+        impl<'de, One: FromSingleString, Item: Parse> Visitor<'de> for Reader<One, Item> {
             type Value = OneOrList<One, Item>;
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str(One::WHAT)
@@ -69,7 +69,7 @@ impl<'de, One: Single, Item: Parse> Deserialize<'de> for OneOrList<One, Item> {
 }
 
 /// The items of a key that takes one or several.
-pub(crate) fn items<T>(value: Spanned<OneOrList<Parsed<T>, T>>) -> Vec<Text<T>> {
+pub(crate) fn list_items<T>(value: Spanned<OneOrList<Parsed<T>, T>>) -> Vec<Text<T>> {
     let span = value.span();
     match value.into_inner() {
         OneOrList::One(one) => vec![Text::new(span, one)],
@@ -86,12 +86,12 @@ pub(crate) struct AddressRange {
 
 impl AddressRange {
     pub(crate) fn iter(self) -> impl Iterator<Item = Cidr> {
-        let all = core::iter::successors(Some(self.first), |cidr| Some(next(*cidr)));
+        let all = core::iter::successors(Some(self.first), |cidr| Some(next_address(*cidr)));
         all.take(self.count)
     }
 }
 
-fn next(cidr: Cidr) -> Cidr {
+fn next_address(cidr: Cidr) -> Cidr {
     let address = match cidr.address {
         IpAddr::V4(ipv4) => Ipv4Addr::from_bits(ipv4.to_bits().wrapping_add(1)).into(),
         IpAddr::V6(ipv6) => Ipv6Addr::from_bits(ipv6.to_bits().wrapping_add(1)).into(),
@@ -143,7 +143,7 @@ impl Parse for AddressRange {
 
 /// Addresses as a file would list them, with ranges for three or more.
 pub(crate) fn ranges(addresses: &[Cidr]) -> Vec<String> {
-    let runs = addresses.chunk_by(|a, b| next(*a) == *b);
+    let runs = addresses.chunk_by(|a, b| next_address(*a) == *b);
     runs.flat_map(|run| match run {
         [first, _, .., last] => vec![format!("{}-{last}", first.address)],
         _ => run.iter().map(Cidr::to_string).collect(),

@@ -24,43 +24,44 @@ const LOOKALIKES: [(&[char], &str, &str); 4] = [
     (&['＝'], "not an ordinary equals sign", "="),
 ];
 /// The crate refuses a dotted key with this many parts.
-const PARTS: usize = 80;
+const MAX_KEY_PARTS: usize = 80;
 
 /// Reports all syntax errors. `document` is the part of the text that the parser could read.
 pub(crate) fn report(sink: &mut Sink<'_>, document: &Spanned<DeTable<'_>>, errors: &[Error]) {
     let mut keys = Vec::new();
-    collect(document.get_ref(), &mut keys);
+    collect_keys(document.get_ref(), &mut keys);
     let mut errors: Vec<_> = errors.iter().collect();
     errors.sort_by_key(|error| error.span().map_or(0, |span| span.start));
     errors.dedup_by(|a, b| a.span() == b.span() && a.message() == b.message());
     // The start of the newest table that is written for the second time.
-    let mut again = None;
+    let mut repeated_table = None;
     // The end of the line whose errors are explained by one message already.
-    let mut explained = None;
+    let mut explained_until = None;
     for error in errors {
         let span = error.span().unwrap_or(0..0);
-        if sink.full(Severity::Error) {
+        if sink.is_full(Severity::Error) {
             break;
         }
-        if explained.is_some_and(|end| span.start <= end) {
+        if explained_until.is_some_and(|end| span.start <= end) {
             continue;
         }
-        explained = foreign(sink, &span);
-        if explained.is_some() {
+        explained_until = report_paste_artifacts(sink, &span);
+        if explained_until.is_some() {
             continue;
         }
         if error.message() != "duplicate key" {
-            reworded(sink, error.message(), span);
+            report_reworded(sink, error.message(), span);
             continue;
         }
-        let header = header(sink, &span);
+        let header = header_at(sink, &span);
         let key = sink.text(span.clone());
-        let follows = again.is_some_and(|start| !sink.text(start..span.start).contains("\n["));
-        if header.is_none() && follows {
+        let is_in_repeated_table =
+            repeated_table.is_some_and(|start| !sink.text(start..span.start).contains("\n["));
+        if header.is_none() && is_in_repeated_table {
             continue;
         }
         let title = header.map_or_else(|| format!("`{key}`"), |header| format!("`{header}`"));
-        again = header.map(|_| span.start);
+        repeated_table = header.map(|_| span.start);
         let first = keys.iter().filter(|(known, place)| known == key && place.start < span.start);
         let first = first.map(|(_, place)| place).max_by_key(|place| place.start);
         let item = sink
@@ -83,24 +84,26 @@ pub(crate) fn report(sink: &mut Sink<'_>, document: &Spanned<DeTable<'_>>, error
 }
 
 /// Collects all keys of the document with their places.
-fn collect(table: &DeTable<'_>, keys: &mut Vec<(String, Range<usize>)>) {
+fn collect_keys(table: &DeTable<'_>, keys: &mut Vec<(String, Range<usize>)>) {
     for (key, value) in table {
         keys.push((key.get_ref().to_string(), key.span()));
-        inside(value.get_ref(), keys);
+        collect_nested_keys(value.get_ref(), keys);
     }
 }
 
-fn inside(value: &DeValue<'_>, keys: &mut Vec<(String, Range<usize>)>) {
+fn collect_nested_keys(value: &DeValue<'_>, keys: &mut Vec<(String, Range<usize>)>) {
     match value {
-        DeValue::Table(table) => collect(table, keys),
-        DeValue::Array(values) => values.iter().for_each(|value| inside(value.get_ref(), keys)),
+        DeValue::Table(table) => collect_keys(table, keys),
+        DeValue::Array(values) => {
+            values.iter().for_each(|value| collect_nested_keys(value.get_ref(), keys));
+        }
         _ => {}
     }
 }
 
 /// The line around a place, if it is the header of a table.
-fn header<'a>(sink: &Sink<'a>, span: &Range<usize>) -> Option<&'a str> {
-    let whole = sink.whole();
+fn header_at<'a>(sink: &Sink<'a>, span: &Range<usize>) -> Option<&'a str> {
+    let whole = sink.whole_text();
     let start = whole.get(..span.start)?.rfind('\n').map_or(0, |at| at + 1);
     let line = whole[start..].lines().next()?;
     let line = line.split('#').next().unwrap_or_default().trim();
@@ -109,8 +112,8 @@ fn header<'a>(sink: &Sink<'a>, span: &Range<usize>) -> Option<&'a str> {
 
 /// Reports traces of an editor, a word processor or a web page in the line of an error. They
 /// explain all errors of the crate in that line. Returns the end of the line.
-fn foreign(sink: &mut Sink<'_>, span: &Range<usize>) -> Option<usize> {
-    let whole = sink.whole();
+fn report_paste_artifacts(sink: &mut Sink<'_>, span: &Range<usize>) -> Option<usize> {
+    let whole = sink.whole_text();
     let start = whole.get(..span.start)?.rfind('\n').map_or(0, |at| at + 1);
     let line = whole[start..].split('\n').next()?;
     if line.starts_with("```") {
@@ -120,25 +123,25 @@ fn foreign(sink: &mut Sink<'_>, span: &Range<usize>) -> Option<usize> {
         sink.error(start + at..start + at + 1, "a carriage return alone is not a valid line end")
             .help("save the file with Linux or Windows line ends");
     } else {
-        lookalikes(sink, line, start)?;
+        report_lookalikes(sink, line, start)?;
     }
     Some(start + line.len())
 }
 
 /// Reports characters that only look like the right ones, in a line that begins at `start`. `None`
 /// if it has none.
-fn lookalikes(sink: &mut Sink<'_>, line: &str, start: usize) -> Option<()> {
+fn report_lookalikes(sink: &mut Sink<'_>, line: &str, start: usize) -> Option<()> {
     let known = |c: char| LOOKALIKES.iter().find(|(all, ..)| all.contains(&c));
-    let bare = bare(line);
-    let mut odd = bare.iter().filter(|(_, c)| known(*c).is_some());
-    let (first, character) = *odd.next()?;
-    let (last, end) = odd.next_back().copied().unwrap_or((first, character));
+    let bare = unquoted_chars(line);
+    let mut suspects = bare.iter().filter(|(_, c)| known(*c).is_some());
+    let (first, character) = *suspects.next()?;
+    let (last, end) = suspects.next_back().copied().unwrap_or((first, character));
     let place = first..last + end.len_utf8();
-    let mut right = String::new();
+    let mut corrected = String::new();
     for c in line[place.clone()].chars() {
         match known(c) {
-            Some((_, _, instead)) => right.push_str(instead),
-            None => right.push(c),
+            Some((_, _, instead)) => corrected.push_str(instead),
+            None => corrected.push(c),
         }
     }
     let (_, what, instead) = known(character)?;
@@ -153,13 +156,13 @@ fn lookalikes(sink: &mut Sink<'_>, line: &str, start: usize) -> Option<()> {
              in TOML",
         )
         .help("retype it")
-        .fix(right);
+        .fix(corrected);
     Some(())
 }
 
 /// The characters of a line outside of strings and comments, with their places. A quote that is not
 /// closed begins no string.
-fn bare(line: &str) -> Vec<(usize, char)> {
+fn unquoted_chars(line: &str) -> Vec<(usize, char)> {
     let mut bare = Vec::new();
     let mut at = 0;
     while let Some(c) = line[at..].chars().next() {
@@ -178,11 +181,11 @@ fn bare(line: &str) -> Vec<(usize, char)> {
 }
 
 /// Finds a key with too many parts, because the crate does not give its place.
-fn long_key(whole: &str) -> Option<Range<usize>> {
+fn find_long_key(whole: &str) -> Option<Range<usize>> {
     let mut start = 0;
     for line in whole.split_inclusive('\n') {
         let key = line.split('=').next().unwrap_or(line);
-        if key.matches('.').count() + 1 >= PARTS {
+        if key.matches('.').count() + 1 >= MAX_KEY_PARTS {
             return Some(start..start + key.trim_end().len());
         }
         start += line.len();
@@ -191,7 +194,11 @@ fn long_key(whole: &str) -> Option<Range<usize>> {
 }
 
 /// Reports one error in terms that the author of the file knows.
-fn reworded<'s>(sink: &'s mut Sink<'_>, message: &str, span: Range<usize>) -> &'s mut Diagnostic {
+fn report_reworded<'s>(
+    sink: &'s mut Sink<'_>,
+    message: &str,
+    span: Range<usize>,
+) -> &'s mut Diagnostic {
     let starts = |words: &[&str]| words.iter().any(|word| message.starts_with(word));
     let (what, expected) = message.split_once(", expected ").unwrap_or((message, ""));
     if starts(&[
@@ -200,7 +207,7 @@ fn reworded<'s>(sink: &'s mut Sink<'_>, message: &str, span: Range<usize>) -> &'
         "invalid integer",
         "invalid date",
         "invalid time",
-    ]) && let Some(place) = bare_value(sink, &span)
+    ]) && let Some(place) = unquoted_value_span(sink, &span)
     {
         let text = sink.text(place.clone());
         let item = sink.error(place, format!("`{text}` is not a TOML value"));
@@ -226,9 +233,9 @@ fn reworded<'s>(sink: &'s mut Sink<'_>, message: &str, span: Range<usize>) -> &'
             .help("write `key = value`, or `[name]` for a table");
     }
     if starts(&["recursion limit"]) {
-        let place = long_key(sink.whole()).unwrap_or(span);
+        let place = find_long_key(sink.whole_text()).unwrap_or(span);
         return sink
-            .error(place, format!("a name of {PARTS} parts or more"))
+            .error(place, format!("a name of {MAX_KEY_PARTS} parts or more"))
             .help("no name in the file has more than two parts, such as `[service.probe]`");
     }
     if starts(&["cannot recurse further"]) {
@@ -247,8 +254,8 @@ fn reworded<'s>(sink: &'s mut Sink<'_>, message: &str, span: Range<usize>) -> &'
 }
 
 /// The place of an unquoted value around an error, if the line has one.
-fn bare_value(sink: &Sink<'_>, span: &Range<usize>) -> Option<Range<usize>> {
-    let whole = sink.whole();
+fn unquoted_value_span(sink: &Sink<'_>, span: &Range<usize>) -> Option<Range<usize>> {
+    let whole = sink.whole_text();
     let before = whole.get(..span.start)?;
     let line = before.rfind('\n').map_or(0, |at| at + 1);
     let from = before[line..].rfind(['=', '[', ',']).map(|at| line + at + 1)?;

@@ -18,22 +18,22 @@ use super::{hints, syntax};
 use crate::diagnostic::{Severity, Sink, Vocabulary};
 
 /// The most values in a file, tables and lists included. 32 nodes with eight ports each have 3,000.
-const VALUES: usize = 20_000;
+const MAX_VALUES: usize = 20_000;
 /// Tokens of TOML's grammar. No value needs twenty, even with a dotted key.
-const TOKENS: usize = 20 * VALUES;
+const MAX_TOKENS: usize = 20 * MAX_VALUES;
 
 /// Parses the text. `None` after a syntax error: the rest would be guesswork.
 fn parse<'a>(sink: &mut Sink<'a>) -> Option<DeTable<'a>> {
-    let text = sink.whole();
+    let text = sink.whole_text();
     let too_many = |sink: &mut Sink<'_>| {
-        sink.error(0..0, format!("there are more than {VALUES} values"))
+        sink.error(0..0, format!("there are more than {MAX_VALUES} values"))
             .help("the largest cluster needs fewer: look for repeated lines");
         None
     };
     // The parser needs some hundred bytes of memory for each token.
     let is_blank =
         |kind| matches!(kind, TokenKind::Whitespace | TokenKind::Newline | TokenKind::Comment);
-    if Source::new(text).lex().filter(|token| !is_blank(token.kind())).nth(TOKENS).is_some() {
+    if Source::new(text).lex().filter(|token| !is_blank(token.kind())).nth(MAX_TOKENS).is_some() {
         return too_many(sink);
     }
     let (document, errors) = DeTable::parse_recoverable(text);
@@ -42,17 +42,17 @@ fn parse<'a>(sink: &mut Sink<'a>) -> Option<DeTable<'a>> {
         return None;
     }
     let document = document.into_inner();
-    if document.values().map(count).sum::<usize>() > VALUES {
+    if document.values().map(count_values).sum::<usize>() > MAX_VALUES {
         return too_many(sink);
     }
     Some(document)
 }
 
 /// Counts a value and all values inside it.
-fn count(value: &Spanned<DeValue<'_>>) -> usize {
+fn count_values(value: &Spanned<DeValue<'_>>) -> usize {
     1 + match value.get_ref() {
-        DeValue::Table(table) => table.values().map(count).sum(),
-        DeValue::Array(values) => values.iter().map(count).sum(),
+        DeValue::Table(table) => table.values().map(count_values).sum(),
+        DeValue::Array(values) => values.iter().map(count_values).sum(),
         _ => 0,
     }
 }
@@ -103,7 +103,7 @@ impl<'a> Table<'a> {
     }
 
     /// Reads a sub-table that may exist once.
-    pub(crate) fn one<T: Deserialize<'a>>(
+    pub(crate) fn read_one<T: Deserialize<'a>>(
         &mut self,
         sink: &mut Sink<'_>,
         key: &str,
@@ -166,13 +166,13 @@ impl<'a> Table<'a> {
         sink: &mut Sink<'_>,
         inner: &[&str],
     ) -> Option<Entry<T>> {
-        let Entry { span, keys, value } = self.read_both::<T, Nothing>(sink, inner)?;
-        let (value, Nothing {}) = value;
+        let Entry { span, keys, value } = self.read_both::<T, NoKeys>(sink, inner)?;
+        let (value, NoKeys {}) = value;
         Some(Entry { span, keys, value })
     }
 
-    /// Reads the remaining keys into two structs that share them. Reports every unknown key, then
-    /// the first type error.
+    /// Reads the remaining keys into two structs, each of which has some of them. Reports every
+    /// unknown key, then the first type error.
     pub(crate) fn read_both<T: Deserialize<'a>, U: Deserialize<'a>>(
         self,
         sink: &mut Sink<'_>,
@@ -187,11 +187,12 @@ impl<'a> Table<'a> {
             (own, shared) => [own.err(), shared.err()],
         };
         let Entry { span, keys, value: () } =
-            self.split(sink, [&fields::<T>(), &fields::<U>(), inner], &mut read);
+            self.split(sink, [&field_names::<T>(), &field_names::<U>(), inner], &mut read);
         Some(Entry { span, keys, value: values? })
     }
 
-    /// The part of that which is the same for all types. `read` gets the keys of each.
+    /// The part of `read_both` that is not generic. Divides the keys between both structs, passes
+    /// them to `read`, and reports the errors.
     fn split(
         self,
         sink: &mut Sink<'_>,
@@ -200,14 +201,14 @@ impl<'a> Table<'a> {
     ) -> Entry<()> {
         let Self { header, span, keys } = self;
         let known = [own, shared].concat();
-        let (keys, strange): (Vec<_>, Vec<_>) =
+        let (keys, unknown): (Vec<_>, Vec<_>) =
             keys.into_iter().partition(|(key, _)| known.contains(&key.get_ref().as_ref()));
         let all = [&known, inner].concat();
-        for (key, value) in &strange {
-            if sink.full(Severity::Error) {
+        for (key, value) in &unknown {
+            if sink.is_full(Severity::Error) {
                 break;
             }
-            hints::unknown_key(sink, key, is_table(value), header, &all);
+            hints::report_unknown_key(sink, key, is_table(value), header, &all);
         }
         let places: Vec<_> =
             keys.iter().map(|(key, value)| (key.get_ref().to_string(), value.span())).collect();
@@ -225,10 +226,10 @@ impl<'a> Table<'a> {
         };
         let first = read(table(own), table(shared)).into_iter().flatten().min_by_key(position);
         // A misspelt key explains a missing one, and was just reported with a suggestion.
-        let is_news =
-            |error: &Error| strange.is_empty() || !error.message().starts_with("missing field");
-        if let Some(error) = first.filter(is_news) {
-            hints::wrong_type(sink, &error, header, &span, &places);
+        let is_unreported =
+            |error: &Error| unknown.is_empty() || !error.message().starts_with("missing field");
+        if let Some(error) = first.filter(is_unreported) {
+            hints::report_wrong_type(sink, &error, header, &span, &places);
         }
         Entry { span, keys: places, value: () }
     }
@@ -236,13 +237,13 @@ impl<'a> Table<'a> {
 
 /// The second struct of a table whose keys are all in one struct.
 #[derive(Debug, Deserialize)]
-struct Nothing {}
+struct NoKeys {}
 
 /// Collects the tables of the cluster file. Two structs may share a header.
 pub(crate) trait Catalogue {
     /// Adds the fields of a struct as keys.
     fn add<T: DeserializeOwned + Documented>(&mut self, header: &'static str) {
-        self.add_names(header, &fields::<T>());
+        self.add_names(header, &field_names::<T>());
     }
 
     /// Adds the keys of `[sysctl]`, which have no struct.
@@ -259,16 +260,17 @@ impl Catalogue for Vocabulary {
 }
 
 /// The keys of a struct, as its own `Deserialize` lists them.
-pub(crate) fn fields<'de, T: Deserialize<'de>>() -> Vec<&'static str> {
+pub(crate) fn field_names<'de, T: Deserialize<'de>>() -> Vec<&'static str> {
     let mut found: &'static [&'static str] = &[];
     // This always fails: the keys are known before any value is needed.
-    let _ = T::deserialize(Ask(&mut found));
+    let _ = T::deserialize(FieldNameProbe(&mut found));
     found.to_vec()
 }
 
-struct Ask<'a>(&'a mut &'static [&'static str]);
+/// A deserializer that only records the field names of a struct.
+struct FieldNameProbe<'a>(&'a mut &'static [&'static str]);
 
-impl<'de> Deserializer<'de> for Ask<'_> {
+impl<'de> Deserializer<'de> for FieldNameProbe<'_> {
     type Error = serde::de::value::Error;
 
     fn deserialize_struct<V: Visitor<'de>>(

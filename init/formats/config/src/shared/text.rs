@@ -33,11 +33,12 @@ pub fn read(path: &Path) -> Result<String, String> {
 /// Which line is not text, and what to do.
 pub fn decode(bytes: Vec<u8>) -> Result<String, String> {
     match bytes[..] {
+        // The byte-order marks of UTF-32LE, UTF-16LE, UTF-16BE and UTF-8.
         [0xff, 0xfe, 0, 0, ..] => Err("it is UTF-32; save it as UTF-8".into()),
-        [0xff, 0xfe, ref rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, ref rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, ref rest @ ..] => utf8(rest.to_vec()),
-        _ => utf8(bytes),
+        [0xff, 0xfe, ref rest @ ..] => decode_utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, ref rest @ ..] => decode_utf16(rest, u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, ref rest @ ..] => decode_utf8(rest.to_vec()),
+        _ => decode_utf8(bytes),
     }
 }
 
@@ -51,20 +52,20 @@ pub fn encode_like(file: &[u8], text: &str) -> Vec<u8> {
     }
 }
 
-fn utf8(bytes: Vec<u8>) -> Result<String, String> {
+fn decode_utf8(bytes: Vec<u8>) -> Result<String, String> {
     if let Some(at) = bytes.iter().position(|byte| *byte == 0) {
         return Err(format!(
             "line {} has a null byte, as in UTF-16 without a byte-order mark; save the file as UTF-8",
-            line(&bytes[..at])
+            line_after(&bytes[..at])
         ));
     }
     String::from_utf8(bytes).map_err(|error| {
         let good = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-        format!("line {} is not UTF-8; save the file as UTF-8", line(good))
+        format!("line {} is not UTF-8; save the file as UTF-8", line_after(good))
     })
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
+fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
     let (units, rest) = bytes.as_chunks::<2>();
     let text: Result<String, _> = char::decode_utf16(units.iter().copied().map(unit)).collect();
     match (text, rest) {
@@ -74,7 +75,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
 }
 
 /// The number of the line that follows these bytes.
-fn line(before: &[u8]) -> usize {
+fn line_after(before: &[u8]) -> usize {
     before.iter().filter(|byte| **byte == b'\n').count() + 1
 }
 
@@ -93,7 +94,7 @@ mod tests {
     const TEXT: &str = "name = \"é\"\r\n# 𝄞\n";
 
     #[test]
-    fn marked_text_is_read_as_it_is_marked() {
+    fn byte_order_mark_selects_the_encoding() {
         let utf16 = |bytes: fn(u16) -> [u8; 2]| {
             let marked = ["\u{feff}", TEXT].concat();
             marked.encode_utf16().flat_map(bytes).collect::<Vec<u8>>()
@@ -110,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_is_refused_with_its_line() {
+    fn invalid_encodings_are_refused_with_their_line() {
         let unmarked = TEXT.encode_utf16().flat_map(u16::to_le_bytes).collect();
         for (bytes, says) in [
             (b"a\nb\xe9\n".to_vec(), "line 2 is not UTF-8"),
@@ -125,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_without_an_end_is_refused() {
+    fn endless_file_is_refused() {
         let why = read(Path::new("/dev/zero")).unwrap_err();
         assert!(why.contains("more than 4 MB"), "{why}");
     }

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-pub use kodo_settings::time::Show;
+pub use kodo_settings::time::ExactDuration;
 
 /// The longest duration in the file. It is far above any useful timing, and far below an overflow.
 const MAX: Duration = Duration::from_secs(30 * 24 * 3600);
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_what_it_shows() {
+    fn durations_survive_parsing_and_printing() {
         for (text, millis, shown) in [
             ("250ms", 250, "250ms"),
             ("2s", 2_000, "2s"),
@@ -105,13 +105,13 @@ mod tests {
         ] {
             let read = parse(text).unwrap();
             assert_eq!(read, Duration::from_millis(millis), "{text}");
-            assert_eq!(Show(read).to_string(), shown);
+            assert_eq!(ExactDuration(read).to_string(), shown);
             assert_eq!(parse(shown), Ok(read));
         }
     }
 
     #[test]
-    fn refuses_with_a_reason() {
+    fn invalid_durations_are_refused_with_a_reason() {
         for (text, why) in [
             ("", "empty"),
             ("250", "no unit"),

@@ -138,14 +138,14 @@ impl<'de, T: Parse> Deserialize<'de> for Text<T> {
 }
 
 /// The longest word that is compared with others, in bytes: twice the longest name.
-const WORD: usize = 2 * NAME_MAX;
+const MAX_COMPARED_LENGTH: usize = 2 * NAME_MAX;
 
 /// The candidate that `word` was probably meant to be. Up to a third of its letters may be wrong.
-pub(crate) fn nearest<'a>(
+pub(crate) fn closest_match<'a>(
     word: &str,
     candidates: impl IntoIterator<Item = &'a str>,
 ) -> Option<&'a str> {
-    if word.len() > WORD {
+    if word.len() > MAX_COMPARED_LENGTH {
         return None;
     }
     let word = word.to_lowercase();
@@ -198,7 +198,7 @@ impl<T: Choice> Parse for T {
         if let Some((_, value)) = T::WORDS.iter().find(|(word, _)| *word == text) {
             return Ok(*value);
         }
-        let near = nearest(text, words());
+        let near = closest_match(text, words());
         Err(ParseError {
             message: format!("\"{text}\" is not {}", <T as Choice>::WHAT),
             help: Some(match near {
@@ -310,11 +310,11 @@ impl Parse for LocationScore {
                 "to run a group only on this node, list only this node in its `prefer`; here \
                  write a number, or \"never\"",
             )),
-            _ => Err(no_score(text, &["never"])),
+            _ => Err(invalid_score_error(text, &["never"])),
         }
     }
     fn number(number: i64) -> Option<Result<Self, ParseError>> {
-        Some(score(number).map(Self::Score))
+        Some(checked_score(number).map(Self::Score))
     }
 }
 
@@ -324,22 +324,22 @@ impl Parse for Affinity {
         match text {
             "must" => Ok(Self::Must),
             "never" => Ok(Self::Never),
-            _ => Err(no_score(text, &["must", "never"])),
+            _ => Err(invalid_score_error(text, &["must", "never"])),
         }
     }
     fn number(number: i64) -> Option<Result<Self, ParseError>> {
-        Some(score(number).map(Self::Score))
+        Some(checked_score(number).map(Self::Score))
     }
 }
 
 /// The error for a text that is not a score. It suggests the right word for Pacemaker's words.
-fn no_score(text: &str, words: &[&str]) -> ParseError {
+fn invalid_score_error(text: &str, words: &[&str]) -> ParseError {
     let meant = match text {
         "INFINITY" | "+INFINITY" => "must",
         "-INFINITY" => "never",
         other => other,
     };
-    let near = nearest(meant, words.iter().copied());
+    let near = closest_match(meant, words.iter().copied());
     let all = one_of(words.iter().copied());
     ParseError {
         message: format!("\"{text}\" is not a score"),
@@ -354,7 +354,7 @@ fn no_score(text: &str, words: &[&str]) -> ParseError {
 }
 
 /// Checks that a score is within the range that the engine can add up.
-fn score(number: i64) -> Result<Score, ParseError> {
+fn checked_score(number: i64) -> Result<Score, ParseError> {
     let score = Score::try_from(number).ok().filter(|score| SCORES.contains(score));
     score.ok_or_else(|| {
         ParseError::new(
@@ -405,14 +405,14 @@ impl Parse for Cidr {
             _ => Err(ParseError {
                 message: format!("\"/{prefix}\" is not a prefix length"),
                 help: Some(format!("write /1 to /{widest}; the netmask 255.255.255.0 is /24")),
-                fix: netmask(prefix).map(|prefix| format!("{address}/{prefix}")),
+                fix: prefix_of_netmask(prefix).map(|prefix| format!("{address}/{prefix}")),
             }),
         }
     }
 }
 
 /// Converts a dotted netmask to a prefix length.
-fn netmask(text: &str) -> Option<u32> {
+fn prefix_of_netmask(text: &str) -> Option<u32> {
     let bits = u32::from(core::net::Ipv4Addr::from_str(text).ok()?);
     (bits.count_ones() == bits.leading_ones() && bits != 0).then(|| bits.leading_ones())
 }
@@ -447,6 +447,7 @@ impl Parse for Mac {
         if octets == [0; 6] {
             return Err(ParseError::new("the MAC address is all zeros", help));
         }
+        // The lowest bit of the first octet marks a multicast address.
         if octets[0] & 1 == 1 {
             return Err(ParseError::new(
                 format!("\"{text}\" is a multicast address, which no NIC has as its own"),
@@ -549,7 +550,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses() {
+    fn ip_addresses_are_parsed_and_corrected() {
         let cidr = Cidr::parse("192.168.0.18/24").unwrap();
         assert_eq!((cidr.address.to_string(), cidr.prefix), ("192.168.0.18".into(), 24));
         assert_eq!(fix::<Cidr>("192.168.0.18").unwrap(), "192.168.0.18/24");
@@ -562,7 +563,7 @@ mod tests {
     }
 
     #[test]
-    fn hardware_addresses() {
+    fn mac_and_pci_addresses_are_parsed() {
         assert_eq!(Mac::parse("52-54-00-00-01-0A").unwrap().to_string(), "52:54:00:00:01:0a");
         for bad in [
             "",
@@ -582,7 +583,7 @@ mod tests {
     }
 
     #[test]
-    fn names_and_hex() {
+    fn names_and_hex_keys_are_validated() {
         assert!(Name::parse("node-1_b").is_ok());
         for bad in ["", "-x", "a b", "ü", "0123456789012345678901234567890123"] {
             assert!(Name::parse(bad).is_err(), "{bad}");
@@ -593,11 +594,11 @@ mod tests {
     }
 
     #[test]
-    fn nearest_is_not_far() {
-        assert_eq!(nearest("keepaliv", ["deadtime", "keepalive"]), Some("keepalive"));
-        assert_eq!(nearest("dead_time", ["deadtime", "keepalive"]), Some("deadtime"));
-        assert_eq!(nearest("Ping", ["ping", "accept"]), Some("ping"));
-        assert_eq!(nearest("colour", ["deadtime", "keepalive"]), None);
-        assert_eq!(nearest("x", ["y"]), None);
+    fn only_similar_words_are_suggested() {
+        assert_eq!(closest_match("keepaliv", ["deadtime", "keepalive"]), Some("keepalive"));
+        assert_eq!(closest_match("dead_time", ["deadtime", "keepalive"]), Some("deadtime"));
+        assert_eq!(closest_match("Ping", ["ping", "accept"]), Some("ping"));
+        assert_eq!(closest_match("colour", ["deadtime", "keepalive"]), None);
+        assert_eq!(closest_match("x", ["y"]), None);
     }
 }

@@ -1,7 +1,7 @@
 //! `kodo explain timing`: every time limit of a cluster file, its origin, and how long clients wait
 //! after each kind of failure.
 //!
-//! Owns the text, for a tired administrator; `kodo_engine::timing` does the arithmetic. The times
+//! This module has the text; `kodo_engine::timing` does the arithmetic. The times
 //! are limits of the protocol. The bench measures the delays that a machine adds, such as emulation
 //! or a slow disk behind a service.
 
@@ -12,9 +12,9 @@ mod routed;
 mod waits;
 
 use kodo_engine::limits::MISSED;
-use kodo_settings::time::Show;
+use kodo_settings::time::ExactDuration;
 
-use self::bounds::Bounds;
+use self::bounds::TimeLimits;
 use self::page::Page;
 use crate::cluster::node::serial_bits;
 use crate::cluster::{Cluster, Path, PathKind, Profile, SplitBrain, Transport};
@@ -30,26 +30,26 @@ pub fn timing(cluster: &Cluster) -> String {
         cluster.name,
         cluster.timing.profile.word()
     ));
-    let bounds = Bounds::new(cluster);
-    settings(&mut page, cluster);
+    let bounds = TimeLimits::new(cluster);
+    explain_settings(&mut page, cluster);
     bounds.write(&mut page, cluster);
-    paths(&mut page, cluster);
-    waits::failures(&mut page, cluster, &bounds);
-    waits::split(&mut page, cluster, &bounds);
+    explain_paths(&mut page, cluster);
+    waits::explain_failures(&mut page, cluster, &bounds);
+    waits::explain_partition(&mut page, cluster, &bounds);
     if cluster.timing.profile == Profile::Fast {
-        waits::fast(&mut page);
+        waits::explain_fast_profile(&mut page);
     }
     page.text
 }
 
-fn settings(page: &mut Page, cluster: &Cluster) {
+fn explain_settings(page: &mut Page, cluster: &Cluster) {
     let timing = &cluster.timing;
     let written = timing.written;
     let profile = format!("From profile \"{}\".", timing.profile.word());
     page.heading("Settings");
     let mut row = |name, value, what: &str, written, otherwise: &str| {
         let origin = if written { "Set in the file." } else { otherwise };
-        page.row(name, &Show(value).to_string(), &format!("{what} {origin}"));
+        page.row(name, &ExactDuration(value).to_string(), &format!("{what} {origin}"));
     };
     row(
         "keepalive",
@@ -112,7 +112,7 @@ fn settings(page: &mut Page, cluster: &Cluster) {
     );
     page.row(
         "watchdog",
-        &Show(cluster.watchdog.timeout).to_string(),
+        &ExactDuration(cluster.watchdog.timeout).to_string(),
         "The watchdog resets a node whose decision loop has not fed it for this long. Some \
          hardware takes longer, Intel's TCO at least 6s: the node's status shows the real \
          timeout, and a node that would be reset too late runs no guarded group.",
@@ -123,10 +123,10 @@ fn is_udp(cluster: &Cluster, path: &Path) -> bool {
     path.ends.iter().any(|end| cluster.nodes[end.node].nics[end.port].heartbeat == Transport::Udp)
 }
 
-fn paths(page: &mut Page, cluster: &Cluster) {
+fn explain_paths(page: &mut Page, cluster: &Cluster) {
     page.heading("Heartbeat paths");
     for path in &cluster.paths {
-        let interval = Show(path.keepalive).to_string();
+        let interval = ExactDuration(path.keepalive).to_string();
         let baud = match path.kind {
             PathKind::Serial => path
                 .ends

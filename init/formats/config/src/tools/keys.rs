@@ -63,7 +63,7 @@ impl Description {
 #[must_use]
 pub fn all() -> Vec<Key> {
     let mut keys = Vec::new();
-    read::visit(&mut keys);
+    read::visit_tables(&mut keys);
     keys
 }
 

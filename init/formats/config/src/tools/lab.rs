@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_values_change_however_they_are_written() {
+    fn lab_profile_replaces_only_values_in_any_toml_syntax() {
         for (text, expected) in [
             (
                 "\u{feff}# é \"prompt\"\r\n[cluster]\r\nprofile='prompt'",

@@ -27,7 +27,7 @@ pub enum Style {
 }
 
 /// The longest line that is drawn, in bytes. For a longer one only the position is given.
-const DRAWN: usize = 4 * 1024;
+const MAX_DRAWN_LINE: usize = 4 * 1024;
 
 /// Draws messages about `text`, one below the other, with an empty line after each.
 #[must_use]
@@ -38,7 +38,7 @@ pub fn render(items: &[Diagnostic], text: &str, style: Style) -> String {
     }
     .term_width(100);
     let text = without_secrets(text);
-    items.iter().map(|item| one(item, &text, &renderer) + "\n\n").collect()
+    items.iter().map(|item| render_one(item, &text, &renderer) + "\n\n").collect()
 }
 
 /// Counts errors and warnings: "2 errors and 1 warning". Empty if there are none.
@@ -162,7 +162,8 @@ fn missing_files(cluster: &Cluster, path: &Path, text: &str, needed: Needed) -> 
     sink.finish()
 }
 
-fn one(item: &Item, text: &str, renderer: &Renderer) -> String {
+/// Draws one message with its lines of the file, its reason, and its help or correction.
+fn render_one(item: &Item, text: &str, renderer: &Renderer) -> String {
     let level = match item.severity {
         Severity::Error => Level::ERROR,
         Severity::Warning => Level::WARNING,
@@ -170,7 +171,7 @@ fn one(item: &Item, text: &str, renderer: &Renderer) -> String {
     };
     let mut main = Group::with_title(level.primary_title(&item.message));
     let places = core::iter::once(&item.span).chain(item.related.iter().map(|other| &other.span));
-    let long = places.clone().any(|place| whole_lines(text, place).len() > DRAWN);
+    let long = places.clone().any(|place| whole_lines(text, place).len() > MAX_DRAWN_LINE);
     if item.span.is_empty() && item.at.line == 1 && item.at.column == 1 {
         main = main.element(From::path(&item.file));
     } else if long {
@@ -232,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn seccomp_profiles_must_be_understood() {
+    fn unreadable_and_invalid_seccomp_profiles_are_reported() {
         let example =
             Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../image/examples/services.toml");
         let text = std::fs::read_to_string(example).unwrap();
@@ -260,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn sums_up() {
+    fn summary_counts_each_severity() {
         assert_eq!(summary(&[]), "");
         let of = |severities: &[Severity]| {
             let mut sink = Sink::new("x", "");

@@ -6,7 +6,7 @@ use kodo_settings::volume::RESERVED;
 use serde::{Deserialize, Serialize};
 
 /// The most bytes of all paths together.
-const BYTES: usize = 16 << 10;
+const MAX_BYTES: usize = 16 << 10;
 
 /// Files or directories, relative to the top of a volume. There is at least one, none is below
 /// another, and none leads out of the volume. The empty path stands for all files.
@@ -19,8 +19,8 @@ impl TryFrom<Vec<PathBuf>> for Paths {
 
     /// An empty list means all files.
     fn try_from(given: Vec<PathBuf>) -> Result<Paths, String> {
-        if given.iter().map(|path| path.as_os_str().len() + 1).sum::<usize>() > BYTES {
-            return Err(format!("the paths have more than {BYTES} bytes together"));
+        if given.iter().map(|path| path.as_os_str().len() + 1).sum::<usize>() > MAX_BYTES {
+            return Err(format!("the paths have more than {MAX_BYTES} bytes together"));
         }
         let mut paths = Vec::new();
         for path in given {
@@ -45,6 +45,7 @@ impl Paths {
         Paths(vec![PathBuf::new()])
     }
 
+    /// Sorts the paths, and drops each that is below another. `None` if there are none.
     fn outermost(mut paths: Vec<PathBuf>) -> Option<Paths> {
         paths.sort();
         paths.dedup_by(|later, earlier| later.starts_with(earlier));
@@ -120,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_does_not_replace_the_whole() {
+    fn without_and_union_respect_nested_paths() {
         let [whole, part] = [&["a"], &["a/b"]].map(|names| paths(names).unwrap());
         assert_eq!(whole.clone().without(&part), Some(whole.clone()));
         assert_eq!(part.clone().without(&whole), None);

@@ -29,11 +29,11 @@ fn event(class: Class) -> Event {
     serde_json::from_value(event).unwrap()
 }
 
-/// The alerts of so many minutes with this status.
-fn alerts(open: &mut Open, now: &mut Instant, minutes: u32, status: &Status) -> Vec<Alert> {
+/// Simulates `minutes` minutes with this status, and returns the alerts.
+fn alerts(open: &mut OpenProblems, now: &mut Instant, minutes: u32, status: &Status) -> Vec<Alert> {
     let minute = |_| {
         let mut collector = Collector::default();
-        for (class, _) in open.compare(status, *now) {
+        for (class, _) in open.update_from_status(status, *now) {
             open.mark_logged(&event(class.clone()), *now);
             collector.add(event(class), *now);
         }
@@ -43,6 +43,7 @@ fn alerts(open: &mut Open, now: &mut Instant, minutes: u32, status: &Status) -> 
     (0..minutes).filter_map(minute).collect()
 }
 
+/// Asserts that the status, Nagios and the metrics all show the problem with this severity.
 fn assert_shown(status: &Status, reason: Reason, severity: &str) {
     assert_eq!(status.health, Health::Degraded);
     assert_eq!(json!(status)["problems"][0]["severity"], severity, "{reason:?}");
@@ -72,14 +73,17 @@ fn every_kind_of_problem_has_one_verdict_in_status_nagios_metrics_and_alerts() {
         let severity = if is_outage { "critical" } else { "warning" };
         let own = status("a", &[reason.of("a-name-that-nearly-fills-an-event", String::new())]);
         assert_shown(&own, reason, severity);
-        let open = &mut Open::default();
+        let open = &mut OpenProblems::default();
         let now = &mut Instant::now();
         if reason.scope() != Scope::EachNode {
             let mut other =
                 status("b", if reason.scope() == Scope::OneNode { &[] } else { &own.problems });
             other.add_report("a", &own.problems);
             assert_shown(&other, reason, severity);
-            assert!(alerts(&mut Open::default(), now, 60, &other).is_empty(), "{reason:?} twice");
+            assert!(
+                alerts(&mut OpenProblems::default(), now, 60, &other).is_empty(),
+                "{reason:?} twice"
+            );
         }
 
         assert!(alerts(open, now, 1, &own).is_empty(), "{reason:?} at once");
@@ -95,7 +99,7 @@ fn every_kind_of_problem_has_one_verdict_in_status_nagios_metrics_and_alerts() {
         let ends = alerts(open, now, 2, &healthy);
         assert_eq!(
             ends.len(),
-            usize::from(Key::of(&alert.event).ends_as_recovered()),
+            usize::from(ProblemKey::of(&alert.event).ends_as_recovered()),
             "{reason:?}"
         );
     }
@@ -103,7 +107,7 @@ fn every_kind_of_problem_has_one_verdict_in_status_nagios_metrics_and_alerts() {
 
 #[test]
 fn dead_node_and_its_consequences_are_not_reported_again() {
-    let open = &mut Open::default();
+    let open = &mut OpenProblems::default();
     let now = &mut Instant::now();
     open.mark_logged(&event(Class::alert(EventKind::NodeDead, "").at("b")), *now);
     let problems = [

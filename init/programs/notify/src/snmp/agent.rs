@@ -8,11 +8,12 @@ use async_snmp::{Agent, AuthoritativeEngine, SecurityLevel, SecurityModel, VacmB
 use kodo_settings::monitoring::{Setup, Snmp};
 
 use super::engine::Engine;
-use super::objects::Cache;
+use super::objects::ObjectCache;
 use super::users::Users;
 use crate::limits;
 use crate::parent::Reporter;
 
+/// The addresses to listen on: the node's own, or all IPv4 addresses if it has none.
 pub(super) fn addresses(setup: &Setup, port: u16) -> Vec<SocketAddr> {
     match &setup.addresses[..] {
         [] => vec![(Ipv4Addr::UNSPECIFIED, port).into()],
@@ -20,12 +21,13 @@ pub(super) fn addresses(setup: &Setup, port: u16) -> Vec<SocketAddr> {
     }
 }
 
+/// Runs the agent on `address` forever. Binds again after an error or a change of the engine.
 pub(super) async fn serve(
     address: SocketAddr,
     config: Snmp,
     users: Users,
     mut engine: Engine,
-    objects: Arc<Cache>,
+    objects: Arc<ObjectCache>,
     reporter: Reporter,
 ) {
     let mut failures = 0u32;
@@ -56,7 +58,7 @@ async fn build(
     config: &Snmp,
     users: &Users,
     engine: AuthoritativeEngine,
-    objects: Arc<Cache>,
+    objects: Arc<ObjectCache>,
 ) -> Result<Agent, Box<dyn Error + Send + Sync>> {
     let mut builder = Agent::builder()
         .bind(address.to_string())
@@ -64,7 +66,7 @@ async fn build(
         .max_concurrent_requests(Some(limits::SNMP_REQUESTS))
         .recv_buffer_size(None)
         .handler(oid!(1, 3, 6, 1), objects)
-        .vacm(|rules| access(rules, config));
+        .vacm(|rules| add_access_rules(rules, config));
     if let Some(community) = &config.community {
         builder = builder.community(community.expose());
     }
@@ -74,8 +76,9 @@ async fn build(
     Ok(builder.build().await?)
 }
 
-/// Nobody may write. A user must use all the protection that the cluster file gives it.
-fn access(mut rules: VacmBuilder, config: &Snmp) -> VacmBuilder {
+/// Adds the access rules. Nobody may write. A user must use all the protection that the cluster
+/// file gives it.
+fn add_access_rules(mut rules: VacmBuilder, config: &Snmp) -> VacmBuilder {
     let groups = [
         ("v1", SecurityModel::V1, SecurityLevel::NoAuthNoPriv),
         ("v2c", SecurityModel::V2c, SecurityLevel::NoAuthNoPriv),

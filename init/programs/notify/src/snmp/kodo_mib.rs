@@ -10,7 +10,8 @@ use crate::alert::Alert;
 /// Provisional: a place in Net-SNMP's tree for trials, until kodo has an enterprise number.
 pub(super) const ROOT: &[u32] = &[1, 3, 6, 1, 4, 1, 8072, 9999, 9999, 5580];
 
-fn below(arcs: &[u32]) -> Vec<u32> {
+/// The OID with these arcs below [`ROOT`].
+fn kodo_oid(arcs: &[u32]) -> Vec<u32> {
     [ROOT, arcs].concat()
 }
 
@@ -25,16 +26,17 @@ pub(super) fn notification(alert: &Alert) -> Notification {
         string(&event.peer),
         string(&event.text),
     ];
-    let bind = |(number, value)| VarBind::new(below(&[2, number, 0]).into(), value);
+    let bind = |(number, value)| VarBind::new(kodo_oid(&[2, number, 0]).into(), value);
     let variables = (1..).zip(values).map(bind).collect();
-    Notification { oid: below(&[0, alert.notification]).into(), variables }
+    Notification { oid: kodo_oid(&[0, alert.notification]).into(), variables }
 }
 
-pub(super) fn tables(objects: &mut Objects, overview: &Overview) {
+/// Adds the objects of KODO-MIB. The MIB defines the numbers of the columns and values.
+pub(super) fn add_tables(objects: &mut Objects, overview: &Overview) {
     let status = &overview.status;
 
-    objects.scalars(
-        &below(&[1, 1]),
+    objects.add_scalars(
+        &kodo_oid(&[1, 1]),
         [
             (1, string(&status.cluster)),
             (2, truth(status.health == Health::Healthy)),
@@ -55,10 +57,10 @@ pub(super) fn tables(objects: &mut Objects, overview: &Overview) {
             ),
         ],
     );
-    nodes(objects, status);
+    add_node_table(objects, status);
     for (index, group) in (1..).zip(&status.groups) {
-        objects.row(
-            &below(&[1, 3, 1]),
+        objects.add_row(
+            &kodo_oid(&[1, 3, 1]),
             &[index],
             [
                 (2, string(&group.name)),
@@ -75,8 +77,8 @@ pub(super) fn tables(objects: &mut Objects, overview: &Overview) {
             CopyState::Unsure => 3,
             CopyState::Unusable | CopyState::Unknown => 4,
         };
-        objects.row(
-            &below(&[1, 4, 1]),
+        objects.add_row(
+            &kodo_oid(&[1, 4, 1]),
             &[index],
             [
                 (2, string(&volume.name)),
@@ -86,10 +88,10 @@ pub(super) fn tables(objects: &mut Objects, overview: &Overview) {
             ],
         );
     }
-    servers(objects, status);
+    add_server_table(objects, status);
 }
 
-fn nodes(objects: &mut Objects, status: &Status) {
+fn add_node_table(objects: &mut Objects, status: &Status) {
     for (index, node) in (1..).zip(&status.nodes) {
         let role = match node.role {
             ClusterRole::Active => 1,
@@ -99,8 +101,8 @@ fn nodes(objects: &mut Objects, status: &Status) {
             ClusterRole::Dead => 5,
         };
         let up = node.paths.iter().filter(|path| path.state == PathState::Up).count();
-        objects.row(
-            &below(&[1, 2, 1]),
+        objects.add_row(
+            &kodo_oid(&[1, 2, 1]),
             &[index],
             [
                 (2, string(&node.name)),
@@ -113,7 +115,7 @@ fn nodes(objects: &mut Objects, status: &Status) {
     }
 }
 
-fn servers(objects: &mut Objects, status: &Status) {
+fn add_server_table(objects: &mut Objects, status: &Status) {
     for (index, balancer) in (1..).zip(&status.balancers) {
         for (number, server) in (1..).zip(&balancer.servers) {
             let state = match server.state {
@@ -123,8 +125,8 @@ fn servers(objects: &mut Objects, status: &Status) {
                 ServerState::Spare => 4,
                 ServerState::Unknown => 5,
             };
-            objects.row(
-                &below(&[1, 5, 1]),
+            objects.add_row(
+                &kodo_oid(&[1, 5, 1]),
                 &[index, number],
                 [
                     (3, string(&balancer.name)),

@@ -10,11 +10,13 @@ use super::Notification;
 use super::objects::{Objects, counter, integer, string};
 
 const ROOT: &[u32] = &[1, 3, 6, 1, 4, 1, 4682];
+/// The numbers of the tables.
 const NODES: u32 = 2;
 const PATHS: u32 = 3;
 const MEMBERS: u32 = 6;
 const RESOURCES: u32 = 8;
 
+/// Values of the status columns.
 const NODE_UP: i32 = 2;
 const NODE_ACTIVE: i32 = 3;
 const NODE_DEAD: i32 = 4;
@@ -27,16 +29,18 @@ const STARTED: i32 = 2;
 const SLAVE: i32 = 3;
 const MASTER: i32 = 4;
 
-fn entry(table: u32) -> Vec<u32> {
+/// The OID of a table's entry.
+fn entry_oid(table: u32) -> Vec<u32> {
     [ROOT, &[table, 1]].concat()
 }
 
-pub(super) fn tables(objects: &mut Objects, overview: &Overview) {
+/// Adds the objects of LINUX-HA-MIB. The MIB defines the numbers of the columns.
+pub(super) fn add_tables(objects: &mut Objects, overview: &Overview) {
     const NORMAL: i32 = 1;
     let status = &overview.status;
     let live = status.nodes.iter().filter(|node| node.role != ClusterRole::Dead).count();
     let counts = [(1, counter(status.nodes.len() as u64)), (2, counter(live as u64))];
-    objects.scalars(&[ROOT, &[1]].concat(), counts);
+    objects.add_scalars(&[ROOT, &[1]].concat(), counts);
     for (index, node) in (1..).zip(&status.nodes) {
         let state = match node.role {
             ClusterRole::Active | ClusterRole::Standby => NODE_ACTIVE,
@@ -44,16 +48,20 @@ pub(super) fn tables(objects: &mut Objects, overview: &Overview) {
             _ => NODE_UP,
         };
         let name = || (2, string(&node.name));
-        objects.row(&entry(NODES), &[index], [name(), (3, integer(NORMAL)), (4, integer(state))]);
+        objects.add_row(
+            &entry_oid(NODES),
+            &[index],
+            [name(), (3, integer(NORMAL)), (4, integer(state))],
+        );
         for (number, path) in (1..).zip(&node.paths) {
             let state = if path.state == PathState::Up { PATH_UP } else { PATH_DOWN };
             let cells = [(2, string(&path.name)), (3, integer(state))];
-            objects.row(&entry(PATHS), &[index, number], cells);
+            objects.add_row(&entry_oid(PATHS), &[index, number], cells);
         }
         let is_member = status.view.as_ref().is_some_and(|view| view.members.contains(&node.name));
         let (member, change) = if is_member { (2, JOINED) } else { (1, LEFT) };
-        objects.row(
-            &entry(MEMBERS),
+        objects.add_row(
+            &entry_oid(MEMBERS),
             &[index],
             [name(), (5, integer(member)), (6, integer(change))],
         );
@@ -65,13 +73,13 @@ pub(super) fn tables(objects: &mut Objects, overview: &Overview) {
             nodes => nodes.to_vec(),
         };
         for node in &places {
-            resources(objects, &mut index, overview, group, node);
+            add_resource_rows(objects, &mut index, overview, group, node);
         }
     }
 }
 
 /// Adds the rows of a group on one node, and of its members.
-fn resources(
+fn add_resource_rows(
     objects: &mut Objects,
     index: &mut u32,
     overview: &Overview,
@@ -93,8 +101,8 @@ fn resources(
     let failures = report.and_then(|report| report.failures.get(&group.name)).copied().unwrap_or(0);
     let mut row = |name: &str, kind: i32, runs: bool, parent: &str| {
         *index += 1;
-        objects.row(
-            &entry(RESOURCES),
+        objects.add_row(
+            &entry_oid(RESOURCES),
             &[*index],
             [
                 (2, string(name)),
@@ -115,7 +123,7 @@ fn resources(
     }
 }
 
-/// `variables` are tables, columns and values.
+/// Builds a trap. Each of the `variables` is a table, a column and a value.
 fn trap<const N: usize>(number: u32, variables: [(u32, u32, Value); N]) -> Notification {
     let bind =
         |(table, column, value)| VarBind::new([ROOT, &[table, 1, column]].concat().into(), value);

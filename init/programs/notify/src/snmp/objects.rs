@@ -17,12 +17,13 @@ use super::{kodo_mib, linux_ha, standard};
 use crate::api::Api;
 use crate::{limits, text};
 
+/// The values of all objects, sorted by OID.
 #[derive(Default)]
 pub(super) struct Objects(BTreeMap<Oid, Value>);
 
 impl Objects {
     /// Adds a row of the table whose entry is `entry`, from columns' numbers and values.
-    pub(super) fn row<const N: usize>(
+    pub(super) fn add_row<const N: usize>(
         &mut self,
         entry: &[u32],
         index: &[u32],
@@ -33,26 +34,28 @@ impl Objects {
         }
     }
 
-    pub(super) fn scalars<const N: usize>(&mut self, group: &[u32], cells: [(u32, Value); N]) {
-        self.row(group, &[0], cells);
+    /// Adds the scalar objects of a group, from their numbers and values.
+    pub(super) fn add_scalars<const N: usize>(&mut self, group: &[u32], cells: [(u32, Value); N]) {
+        self.add_row(group, &[0], cells);
     }
 }
 
+/// A DisplayString: one line, cut to the maximum length.
 pub(super) fn string(text: &str) -> Value {
     Value::OctetString(text::cut(&text::line(text), limits::SNMP_STRING).to_owned().into())
 }
 
-/// Stays at its maximum.
+/// An INTEGER, which saturates at its maximum.
 pub(super) fn integer(number: impl TryInto<i32>) -> Value {
     Value::Integer(number.try_into().unwrap_or(i32::MAX))
 }
 
-/// Stays at its maximum.
+/// A Gauge32, which saturates at its maximum.
 pub(super) fn gauge(number: impl TryInto<u32>) -> Value {
     Value::Gauge32(number.try_into().unwrap_or(u32::MAX))
 }
 
-/// Wraps around.
+/// A Counter32, which wraps around.
 pub(super) fn counter(number: u64) -> Value {
     Value::Counter32(low_bits(number))
 }
@@ -71,14 +74,15 @@ fn low_bits(number: u64) -> u32 {
     (number & 0xffff_ffff) as u32
 }
 
-pub(super) struct Cache {
+/// Answers SNMP requests from objects that are refreshed from the API when they are too old.
+pub(super) struct ObjectCache {
     config: Snmp,
     api: Api,
-    state: Mutex<State>,
+    state: Mutex<CacheState>,
 }
 
 #[derive(Default)]
-struct State {
+struct CacheState {
     /// `None` inside: the API did not answer then.
     fetched: Option<(Instant, Option<Arc<Objects>>)>,
     /// The two newest samples of the processors, a load period apart. The older one is first.
@@ -86,43 +90,50 @@ struct State {
     sampled_at: Option<Instant>,
 }
 
-impl Cache {
-    pub(super) fn new(config: &Snmp, api: &Api) -> Cache {
-        Cache { config: config.clone(), api: api.clone(), state: Mutex::default() }
+impl ObjectCache {
+    pub(super) fn new(config: &Snmp, api: &Api) -> ObjectCache {
+        ObjectCache { config: config.clone(), api: api.clone(), state: Mutex::default() }
     }
 
-    /// An error, and not old values, if the API does not answer.
+    /// Returns the current objects. Fails, and returns no old values, if the API does not answer.
     async fn objects(&self) -> HandlerResult<Arc<Objects>> {
         let mut state = self.state.lock().await;
         if state.fetched.as_ref().is_none_or(|(at, _)| at.elapsed() > limits::SNMP_CACHE) {
             let api = self.api.clone();
             let fetch = move || Some((api.get(kodo_api::OVERVIEW)?, api.get(kodo_api::MACHINE)?));
             let answers = tokio::task::spawn_blocking(fetch).await.ok().flatten();
-            let objects =
-                answers.map(|(answer, machine)| Arc::new(self.make(&mut state, &answer, &machine)));
+            let objects = answers.map(|(answer, machine)| {
+                Arc::new(self.build_objects(&mut state, &answer, &machine))
+            });
             state.fetched = Some((Instant::now(), objects));
         }
         let objects = state.fetched.as_ref().and_then(|(_, objects)| objects.clone());
         objects.ok_or_else(|| HandlerError::new("the node's API does not answer"))
     }
 
-    fn make(&self, state: &mut State, overview: &Overview, machine: &Machine) -> Objects {
+    /// Builds the objects of all MIBs, and samples the processors if that is due.
+    fn build_objects(
+        &self,
+        state: &mut CacheState,
+        overview: &Overview,
+        machine: &Machine,
+    ) -> Objects {
         if state.sampled_at.is_none_or(|at| at.elapsed() >= limits::LOAD_PERIOD) {
             state.samples = [std::mem::take(&mut state.samples[1]), machine.cpus.clone()];
             state.sampled_at = Some(Instant::now());
         }
         let mut objects = Objects::default();
-        standard::system(&mut objects, &self.config, &overview.status);
-        standard::interfaces(&mut objects, machine);
-        standard::storage(&mut objects, machine, &overview.status);
-        standard::load(&mut objects, machine, &state.samples[0]);
-        linux_ha::tables(&mut objects, overview);
-        kodo_mib::tables(&mut objects, overview);
+        standard::add_system(&mut objects, &self.config, &overview.status);
+        standard::add_interfaces(&mut objects, machine);
+        standard::add_storage(&mut objects, machine, &overview.status);
+        standard::add_load(&mut objects, machine, &state.samples[0]);
+        linux_ha::add_tables(&mut objects, overview);
+        kodo_mib::add_tables(&mut objects, overview);
         objects
     }
 }
 
-impl MibHandler for Cache {
+impl MibHandler for ObjectCache {
     fn get<'a>(
         &'a self,
         _: &'a RequestContext,

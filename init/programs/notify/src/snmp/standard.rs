@@ -24,11 +24,12 @@ const UCD_SYSTEM_STATS: &[u32] = &[1, 3, 6, 1, 4, 1, 2021, 11];
 const FIRST_VOLUME: u32 = 31;
 const FIRST_PROCESSOR: u32 = 196_608;
 
-pub(super) fn system(objects: &mut Objects, config: &Snmp, status: &Status) {
+/// Adds the `system` group and `hrSystemUptime`. The MIBs define the numbers of the columns.
+pub(super) fn add_system(objects: &mut Objects, config: &Snmp, status: &Status) {
     const HOST_WITH_APPLICATIONS: i32 = 72;
     let Status { release, node, cluster, .. } = status;
     let uptime = Value::TimeTicks(ticks(status.uptime_ms));
-    objects.scalars(
+    objects.add_scalars(
         SYSTEM,
         [
             (1, string(&format!("kodo {release} on Linux, node {node} of cluster {cluster}"))),
@@ -40,17 +41,18 @@ pub(super) fn system(objects: &mut Objects, config: &Snmp, status: &Status) {
             (7, integer(HOST_WITH_APPLICATIONS)),
         ],
     );
-    objects.scalars(HR_SYSTEM, [(1, uptime)]);
+    objects.add_scalars(HR_SYSTEM, [(1, uptime)]);
 }
 
-pub(super) fn interfaces(objects: &mut Objects, machine: &Machine) {
+/// Adds a row of `ifTable` and `ifXTable` for each interface.
+pub(super) fn add_interfaces(objects: &mut Objects, machine: &Machine) {
     const ETHERNET: i32 = 6;
     const LOOPBACK: i32 = 24;
-    objects.scalars(INTERFACES, [(1, integer(machine.interfaces.len()))]);
+    objects.add_scalars(INTERFACES, [(1, integer(machine.interfaces.len()))]);
     for interface in &machine.interfaces {
         let is_loopback = interface.name == "lo";
         let mac = if is_loopback { Vec::new() } else { interface.mac.to_vec() };
-        objects.row(
+        objects.add_row(
             IF_ENTRY,
             &[interface.index],
             [
@@ -72,7 +74,7 @@ pub(super) fn interfaces(objects: &mut Objects, machine: &Machine) {
                 (20, counter(interface.sent.errors)),
             ],
         );
-        objects.row(
+        objects.add_row(
             IF_X_ENTRY,
             &[interface.index],
             [
@@ -89,15 +91,16 @@ pub(super) fn interfaces(objects: &mut Objects, machine: &Machine) {
     }
 }
 
-pub(super) fn storage(objects: &mut Objects, machine: &Machine, status: &Status) {
+/// Adds the use of memory and volumes: `hrStorage`, and UCD's `memory` group.
+pub(super) fn add_storage(objects: &mut Objects, machine: &Machine, status: &Status) {
     const OTHER: u32 = 1;
     const RAM: u32 = 2;
     const FIXED_DISK: u32 = 4;
     // Managers count the cache as free, and files in memory never are.
     let cached = machine.memory_cached.saturating_sub(machine.memory_shared);
     let kilobytes = |bytes: u64| integer(bytes / 1024);
-    objects.scalars(HR_STORAGE, [(2, kilobytes(machine.memory_total))]);
-    objects.scalars(
+    objects.add_scalars(HR_STORAGE, [(2, kilobytes(machine.memory_total))]);
+    objects.add_scalars(
         UCD_MEMORY,
         [
             (3, integer(0)),
@@ -114,7 +117,7 @@ pub(super) fn storage(objects: &mut Objects, machine: &Machine, status: &Status)
     let mut row = |index: u32, kind, name: &str, size: u64, free: u64| {
         // The size must fit 31 bits.
         let unit = ((size >> 31) + 1).next_power_of_two().max(1024);
-        objects.row(
+        objects.add_row(
             HR_STORAGE_ENTRY,
             &[index],
             [
@@ -137,10 +140,11 @@ pub(super) fn storage(objects: &mut Objects, machine: &Machine, status: &Status)
     }
 }
 
-/// `earlier` is a sample of the processors; without one, their load is the average since the boot.
-pub(super) fn load(objects: &mut Objects, machine: &Machine, earlier: &[Cpu]) {
+/// Adds the load averages and the processors' load since the sample `earlier`, or since the boot if
+/// that is empty.
+pub(super) fn add_load(objects: &mut Objects, machine: &Machine, earlier: &[Cpu]) {
     for ((index, minutes), load) in (1..).zip([1, 5, 15]).zip(machine.load) {
-        objects.row(
+        objects.add_row(
             UCD_LOAD_ENTRY,
             &[index],
             [
@@ -155,14 +159,14 @@ pub(super) fn load(objects: &mut Objects, machine: &Machine, earlier: &[Cpu]) {
     for ((index, now), then) in (FIRST_PROCESSOR..).zip(&machine.cpus).zip(earlier) {
         let busy = (now.user + now.system).saturating_sub(then.user + then.system);
         let all = busy + now.idle.saturating_sub(then.idle);
-        objects.row(
+        objects.add_row(
             HR_PROCESSOR_ENTRY,
             &[index],
             [(1, Value::ObjectIdentifier(oid!(0, 0))), (2, integer(busy * 100 / all.max(1)))],
         );
     }
     let sum = |part: fn(&Cpu) -> u64| counter(machine.cpus.iter().map(part).sum());
-    objects.scalars(
+    objects.add_scalars(
         UCD_SYSTEM_STATS,
         [
             (50, sum(|cpu| cpu.user)),

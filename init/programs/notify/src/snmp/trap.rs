@@ -37,6 +37,7 @@ impl Sender {
         sent.map_err(|error| Failure::temporary(format!("{server}: {error}")))
     }
 
+    /// Sends one trap, or sends one inform and waits for its acknowledgement.
     async fn exchange(
         &self,
         address: SocketAddr,

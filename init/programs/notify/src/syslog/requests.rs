@@ -17,6 +17,7 @@ use crate::{limits, text};
 /// Requests, with the time at which they have arrived here.
 pub(crate) type Batch = Arc<(Requests, u64)>;
 
+/// The batches that wait for one syslog server.
 pub(crate) struct Queue {
     batches: mpsc::Sender<Batch>,
     counts: Arc<Counts>,
@@ -50,6 +51,7 @@ impl Queue {
         Queue { batches, counts }
     }
 
+    /// Queues a batch, or counts its lines as lost if the backlog is full.
     pub(crate) fn push(&self, batch: &Batch) {
         let mut lost = batch.0.lost;
         if self.counts.waiting.load(Relaxed) < limits::REQUEST_BACKLOG {

@@ -15,6 +15,7 @@ use self::files::Files;
 use self::trial::Trial;
 use self::versions::Versions;
 
+/// The state of changes that are being read, tried or installed.
 pub(super) struct Changes {
     pub(super) files: Files,
     pub(super) cluster_file: ClusterFile,

@@ -13,13 +13,13 @@ use kodo_processes::filter::ToFilter;
 use kodo_processes::probe::{FromProbe, ToProbe};
 use kodo_processes::proxy::ToProxy;
 use kodo_processes::spawn::BOOTED;
-use kodo_processes::spec::{Privileges, Reads};
+use kodo_processes::spec::{FileAccess, Privileges};
 use kodo_processes::svc::ToSvc;
 use kodo_sys::seqpacket::{self, Channel};
 use kodo_sys::{AsFd, Result};
 
 use super::Pid1;
-use super::processes::{Heard, receive, send};
+use super::processes::{Received, receive, send};
 use super::supervise::BACKOFF_MIN;
 
 impl Pid1 {
@@ -28,7 +28,7 @@ impl Pid1 {
     pub(super) fn send_settings(&self, process: Process, to: &Channel) -> Option<Result<()>> {
         let duties = &self.plan.duties;
         let boots_others =
-            matches!(process.spec().privileges, Privileges::User(_, Reads::BootFiles));
+            matches!(process.spec().privileges, Privileges::User(_, FileAccess::BootFiles));
         Some(match process {
             _ if boots_others && !Path::new(BOOTED).exists() => return None,
             Process::Console => Ok(()),
@@ -82,13 +82,13 @@ impl Pid1 {
                 self.set_fault(Reason::Setup, "the balancers", None);
                 self.resume_balancer();
             }
-            Process::Disk if self.machine.has_drivers() => self.find_state(),
+            Process::Disk if self.machine.has_drivers() => self.find_state_partition(),
             Process::Slots if self.machine.has_drivers() => self.find_slots(),
             Process::Storage => self.set_up_storage(),
             Process::Files => self.resume_files(),
             Process::Proxy => self.resume_proxies(),
             Process::Filter => self.resume_filter(),
-            Process::Bgp => self.give(Input::Speaker(Speaker::Started)),
+            Process::Bgp => self.handle_input(Input::Speaker(Speaker::Started)),
             Process::Console | Process::Notify => self.connect_observer(process, Process::Svc),
             Process::Admin => {
                 for helper in [Process::Svc, Process::Balancer, Process::Proxy, Process::Filter] {
@@ -102,7 +102,7 @@ impl Pid1 {
                 self.publish_devices();
                 self.publish_disks();
                 self.publish_bonds();
-                self.steer_all();
+                self.request_steering_for_all_nics();
                 self.publish_peerings();
                 self.faults.is_unpublished = !self.faults.all().is_empty();
                 self.send_admin_settings();
@@ -128,49 +128,53 @@ impl Pid1 {
     }
 
     /// Handles a message of a process.
-    pub(super) fn process_event(&mut self, process: Process) {
+    pub(super) fn handle_process_message(&mut self, process: Process) {
         match process {
-            Process::Net => self.net_event(),
-            Process::Svc => self.svc_event(),
-            Process::Feeder => self.feeder_event(),
-            Process::Dev => self.dev_event(),
-            Process::Disk => self.disk_event(),
-            Process::Slots => self.slots_event(),
-            Process::Storage => self.storage_event(),
-            Process::Volume => self.volume_event(),
-            Process::Balancer => self.balancer_event(),
-            Process::Files => self.files_event(),
-            Process::Proxy => self.proxy_event(),
-            Process::Filter => self.filter_event(),
-            Process::Bgp => self.bgp_event(),
-            Process::Conntrack => self.conntrack_event(),
-            Process::Admin => self.admin_event(),
-            Process::Probe => self.probe_event(),
-            Process::Fence => self.fence_event(),
-            Process::Time => self.time_event(),
-            Process::Notify => self.notify_event(),
-            Process::Dhcp => self.lease_event(),
-            Process::Run => self.run_event(),
+            Process::Net => self.handle_net_message(),
+            Process::Svc => self.handle_svc_message(),
+            Process::Feeder => self.handle_feeder_message(),
+            Process::Dev => self.handle_dev_message(),
+            Process::Disk => self.handle_disk_message(),
+            Process::Slots => self.handle_slots_message(),
+            Process::Storage => self.handle_storage_message(),
+            Process::Volume => self.handle_volume_message(),
+            Process::Balancer => self.handle_balancer_message(),
+            Process::Files => self.handle_files_message(),
+            Process::Proxy => self.handle_proxy_message(),
+            Process::Filter => self.handle_filter_message(),
+            Process::Bgp => self.handle_bgp_message(),
+            Process::Conntrack => self.handle_conntrack_message(),
+            Process::Admin => self.handle_admin_message(),
+            Process::Probe => self.handle_probe_message(),
+            Process::Fence => self.handle_fence_message(),
+            Process::Time => self.handle_time_message(),
+            Process::Notify => self.handle_notify_message(),
+            Process::Dhcp => self.handle_dhcp_message(),
+            Process::Run => self.handle_run_message(),
             Process::Reader => {
-                if let Some((answer, memory)) = self.hear(process) {
-                    self.file_read(answer, memory);
+                if let Some((answer, memory)) = self.receive_from(process) {
+                    self.handle_reader_message(answer, memory);
                 }
             }
             _ => {
-                if let Some((line, _)) = self.hear::<String>(process) {
-                    self.note(&Class::INFO, &line);
+                if let Some((line, _)) = self.receive_from::<String>(process) {
+                    self.log_event(&Class::INFO, &line);
                 }
             }
         }
     }
 
     /// Receives and handles one message from the probe process.
-    fn probe_event(&mut self) {
-        let Some((message, _)) = self.hear(Process::Probe) else { return };
+    fn handle_probe_message(&mut self) {
+        let Some((message, _)) = self.receive_from(Process::Probe) else { return };
         let files = &mut self.changes.files;
         match message {
-            FromProbe::Result(probed) => self.give(Input::Probed(probed.token, probed.result)),
-            FromProbe::Certificate { service, days } => files.certificate_expires(service, days),
+            FromProbe::Result(probed) => {
+                self.handle_input(Input::Probed(probed.token, probed.result));
+            }
+            FromProbe::Certificate { service, days } => {
+                files.record_certificate_expiry(service, days);
+            }
             FromProbe::Routes { service, routes } => files.record_routes(service, routes),
         }
     }
@@ -182,14 +186,14 @@ impl Pid1 {
             Process::Files => self.notify_trial(kodo_node::trial::TrialInput::Cancel),
             // The next proxy helper raises the fault again if it persists.
             Process::Proxy => _ = self.faults.remove(|fault| fault.reason == Reason::Proxy),
-            Process::Bgp => self.give(Input::Speaker(Speaker::Ended)),
+            Process::Bgp => self.handle_input(Input::Speaker(Speaker::Ended)),
             Process::Reader => {
                 if let Some(channel) = channel {
-                    while let Heard::Message(answer, memory) = receive(&channel) {
-                        self.file_read(answer, memory);
+                    while let Received::Message(answer, memory) = receive(&channel) {
+                        self.handle_reader_message(answer, memory);
                     }
                 }
-                self.reader_ended(why);
+                self.handle_reader_exit(why);
             }
             // It cannot show this itself.
             Process::Console if self.processes.state(process).backoff == BACKOFF_MIN => {

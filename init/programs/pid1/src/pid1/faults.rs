@@ -6,7 +6,7 @@
 use kodo_api::{Fault, Reason};
 use kodo_processes::Process;
 use kodo_processes::admin::FromNode;
-use kodo_processes::plan::Duties;
+use kodo_processes::plan::RuntimeSettings;
 
 use super::Pid1;
 
@@ -34,7 +34,9 @@ impl Faults {
         let is_new = !self.remove(|known| known.is(fault.reason, &fault.subject));
         let fits =
             self.all.iter().filter(|known| known.reason == fault.reason).count() < PER_REASON;
-        self.all.extend(fits.then_some(fault));
+        if fits {
+            self.all.push(fault);
+        }
         self.is_unpublished = true;
         is_new && fits
     }
@@ -48,13 +50,13 @@ impl Faults {
 }
 
 /// The titles of all jobs: `SERVICE/JOB`.
-fn jobs(duties: &Duties) -> impl Iterator<Item = String> {
+fn jobs(duties: &RuntimeSettings) -> impl Iterator<Item = String> {
     let services = duties.services.iter().flatten();
     services.flat_map(|setup| setup.jobs.iter().map(|job| format!("{}/{}", setup.name, job.name)))
 }
 
 /// Whether the cluster file has the subject of a fault. A check may end after that was removed.
-fn has_subject(duties: &Duties, reason: Reason, subject: &str) -> bool {
+fn has_subject(duties: &RuntimeSettings, reason: Reason, subject: &str) -> bool {
     match reason {
         Reason::Bmc => {
             duties.fences.iter().any(|node| node.name == subject && !node.devices.is_empty())
@@ -70,7 +72,7 @@ fn has_subject(duties: &Duties, reason: Reason, subject: &str) -> bool {
 impl Pid1 {
     /// Ends the faults whose subjects were in the `old` cluster file, and are not in the active
     /// one.
-    pub(super) fn forget_removed(&mut self, old: &Duties) {
+    pub(super) fn forget_removed(&mut self, old: &RuntimeSettings) {
         for Fault { reason, subject, .. } in self.faults.all.clone() {
             if !has_subject(&self.plan.duties, reason, &subject) {
                 self.set_fault(reason, &subject, None);
@@ -89,10 +91,10 @@ impl Pid1 {
         let fault = Fault::new(reason, subject, cause.unwrap_or_default());
         if cause.is_some() && has_subject(&self.plan.duties, reason, subject) {
             if self.faults.insert(fault.clone()) {
-                self.note(&reason.raised(), &fault.to_string());
+                self.log_event(&reason.raised(), &fault.to_string());
             }
         } else if self.faults.remove(|known| known.is(reason, &fault.subject)) {
-            self.note(&reason.cleared(), &fault.end());
+            self.log_event(&reason.cleared(), &fault.end());
         }
     }
 

@@ -19,29 +19,31 @@ impl Pid1 {
         }
     }
 
-    pub(super) fn fence_event(&mut self) {
-        match self.hear(Process::Fence) {
+    pub(super) fn handle_fence_message(&mut self) {
+        match self.receive_from(Process::Fence) {
             Some((FromFence::Checked(node, result), _)) => {
-                if let Some(name) = self.fenced_name(node) {
+                if let Some(name) = self.fenceable_node_name(node) {
                     self.set_fault(Reason::Bmc, &name, result.err().as_deref());
                 }
             }
             Some((FromFence::Off(node, result), _)) => {
-                let Some(name) = self.fenced_name(node) else {
+                let Some(name) = self.fenceable_node_name(node) else {
                     return;
                 };
                 if let Err(why) = &result {
-                    self.note(&Class::WARN, &format!("{name} is not known to be off: {why}"));
+                    self.log_event(&Class::WARN, &format!("{name} is not known to be off: {why}"));
                 }
-                self.give(Input::Fenced(node, result.is_ok()));
+                self.handle_input(Input::Fenced(node, result.is_ok()));
             }
-            Some((FromFence::Power(node, is_off), _)) if self.fenced_name(node).is_some() => {
-                self.give(Input::Power(node, is_off));
+            Some((FromFence::Power(node, is_off), _))
+                if self.fenceable_node_name(node).is_some() =>
+            {
+                self.handle_input(Input::Power(node, is_off));
             }
             Some((FromFence::StaysOff(node, why), _)) => {
-                if let Some(name) = self.fenced_name(node) {
+                if let Some(name) = self.fenceable_node_name(node) {
                     let text = format!("{name} was fenced and did not power on again: {why}");
-                    self.note(&Class::alert(EventKind::Fencing, "").at(&name), &text);
+                    self.log_event(&Class::alert(EventKind::Fencing, "").at(&name), &text);
                 }
             }
             Some((FromFence::Power(..), _)) | None => {}
@@ -49,7 +51,7 @@ impl Pid1 {
     }
 
     /// The name of a node that has controllers.
-    fn fenced_name(&self, node: NodeId) -> Option<String> {
+    fn fenceable_node_name(&self, node: NodeId) -> Option<String> {
         self.plan.duties.fences.get(node.index()).map(|node| node.name.clone())
     }
 

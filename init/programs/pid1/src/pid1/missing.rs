@@ -14,7 +14,7 @@ use super::processes::Phase;
 use kodo_engine::surface::Level;
 
 /// How long a restarted process must run, besides twice the wait before that restart.
-const PROOF: Duration = Duration::from_secs(2);
+const STABLE_AFTER: Duration = Duration::from_secs(2);
 
 impl Pid1 {
     /// Logs that a process has died or hangs, and marks it as missing. Raises an event only if it
@@ -23,7 +23,7 @@ impl Pid1 {
         let is_new =
             self.faults.insert(Fault::new(Reason::Process, process.name(), process.spec().job));
         let event = Class::new(level, EventKind::ProcessDown, process.name());
-        self.note(&if is_new { event } else { Class::WARN }, text);
+        self.log_event(&if is_new { event } else { Class::WARN }, text);
     }
 
     /// Clears and logs the missing processes that work again or are no longer needed. Called
@@ -31,15 +31,17 @@ impl Pid1 {
     pub(super) fn watch_missing(&mut self, now: Duration) {
         for process in Process::ALL {
             let state = self.processes.state(process);
-            let news = match state.phase {
+            let change = match state.phase {
                 _ if !self.faults.has(Reason::Process, process.name()) => continue,
                 Phase::Down => "is no longer needed",
-                Phase::Runs if now >= state.started_at + PROOF + state.backoff * 2 => "works again",
+                Phase::Runs if now >= state.started_at + STABLE_AFTER + state.backoff * 2 => {
+                    "works again"
+                }
                 _ => continue,
             };
             self.faults.remove(|fault| fault.is(Reason::Process, process.name()));
-            let text = format!("the {} process {news}", process.name());
-            self.note(&Class::new(Level::Info, EventKind::ProcessUp, process.name()), &text);
+            let text = format!("the {} process {change}", process.name());
+            self.log_event(&Class::new(Level::Info, EventKind::ProcessUp, process.name()), &text);
         }
     }
 }

@@ -25,7 +25,7 @@ use kodo_sys::netlink::Events;
 use self::balancer::Balancers;
 use self::filter::Filter;
 use self::gate::Gate;
-use self::lines::Lines;
+use self::lines::HeartbeatLines;
 use self::ports::Ports;
 use crate::pid1::{Pid1, Processes};
 
@@ -33,7 +33,7 @@ pub(super) struct Network {
     pub(super) ports: Ports,
     pub(super) gate: Gate,
     link_events: Events,
-    lines: Lines,
+    lines: HeartbeatLines,
     filter: Filter,
     bgp: Sessions,
     balancers: Option<Balancers>,
@@ -51,7 +51,7 @@ impl Network {
             ports: Ports::new(plan),
             gate: Gate::new(),
             link_events,
-            lines: Lines::new(plan),
+            lines: HeartbeatLines::new(plan),
             filter: Filter::new(plan),
             bgp: Sessions::default(),
             balancers: processes.runs(Process::Balancer).then(Balancers::new),
@@ -80,16 +80,16 @@ impl Network {
 impl Pid1 {
     /// Stores the balancer or proxy helper's report on its real servers, and passes the reports of
     /// both helpers to the node.
-    fn take_servers(&mut self, helper: Process, report: Vec<(Name, Unserved)>) {
+    fn handle_server_report(&mut self, helper: Process, report: Vec<(Name, Unserved)>) {
         self.network.servers[usize::from(helper == Process::Proxy)] = report;
-        self.give(Input::Servers(&self.network.servers.concat()));
+        self.handle_input(Input::Servers(&self.network.servers.concat()));
     }
 
     /// Tells the node whether it must wait for files or for the connection table before it joins.
     pub(crate) fn update_loading(&mut self) {
         let table = self.network.balancers.as_ref().is_some_and(Balancers::delays_join)
             || self.network.filter.joins_at.is_some();
-        self.node.files_loading(clock::boottime(), table || self.loads_files());
-        self.drain();
+        self.node.set_files_loading(clock::boottime(), table || self.is_loading_files());
+        self.perform_outputs();
     }
 }

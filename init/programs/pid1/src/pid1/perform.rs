@@ -23,7 +23,7 @@ const CONSOLE_FLUSH: Duration = Duration::from_millis(300);
 
 impl Pid1 {
     /// Carries out all outputs of the node.
-    pub(super) fn drain(&mut self) {
+    pub(super) fn perform_outputs(&mut self) {
         while let Some(output) = self.node.poll() {
             self.perform(output);
         }
@@ -31,7 +31,7 @@ impl Pid1 {
 
     fn perform(&mut self, output: Output) {
         if let Output::Probe(token, service) = output {
-            self.changes.files.probing(token, service);
+            self.changes.files.record_check_start(token, service);
         }
         match output {
             Output::Packet(port, frame) => self.network.ports.send(port, &frame),
@@ -43,7 +43,7 @@ impl Pid1 {
             }
             // If the probe process does not accept a request, there is no answer, which counts as a
             // failed probe.
-            Output::Probe(token, service) if self.svc_asks(service) => {
+            Output::Probe(token, service) if self.is_checked_by_svc(service) => {
                 // The same is true of the svc helper.
                 let _ = self.processes.send(Process::Svc, &ToSvc::Probe(token, service));
             }
@@ -62,14 +62,15 @@ impl Pid1 {
                 let _ = self.processes.send(Process::Svc, &ToSvc::Examine(service, symptom));
             }
             Output::Reply(token, answer) => self.reply(token, self.node.reply(answer)),
-            Output::Staged(token, verdict) => self.file_staged(token, verdict),
-            Output::Adopted(hash) => self.adopted(hash),
+            Output::Staged(token, verdict) => self.handle_stage_verdict(token, verdict),
+            Output::Adopted(hash) => self.handle_adopted(hash),
             Output::Trial(task) => self.perform_trial(task),
-            Output::Defer => self.defer(),
+            Output::Defer => self.defer_new_clients(),
             Output::Gate(vip, passage) => self.network.gate.set(vip, passage),
             Output::Routes => self.announce_routes(),
             Output::PassPeerings(until) => self.network.gate.pass_peerings(until),
             Output::Disconnect(vips) => {
+                // `vips` has one bit for each VIP.
                 let vips = (0..128).filter(|vip| vips & 1 << vip != 0).map(VipIndex);
                 let addresses = vips.flat_map(|vip| self.addresses(vip)).collect();
                 // If the helper takes no requests it is stuck, and its overdue answers show that.
@@ -97,7 +98,7 @@ impl Pid1 {
             Output::Halt(halt) => self.halt(halt),
             Output::Log(line) => {
                 self.monitoring.panel.event_at = line.at;
-                self.machine.stalls.notice(&line.fact);
+                self.machine.stalls.record_stall(&line.fact);
                 self.processes.log(line);
             }
             Output::Reload(service) => self.changes.files.request_reload(service),
@@ -106,7 +107,7 @@ impl Pid1 {
     }
 
     /// Whether the svc helper checks this service, by its agent or a program beside it.
-    fn svc_asks(&self, service: ServiceId) -> bool {
+    fn is_checked_by_svc(&self, service: ServiceId) -> bool {
         let target = self.plan.duties.probe.services.get(usize::from(service.0));
         matches!(target, Some(Some(Target { kind: ProbeKind::Exec(_) | ProbeKind::Agent, .. })))
     }
@@ -116,7 +117,7 @@ impl Pid1 {
     fn may_have_lost_check(&self, service: ServiceId) -> bool {
         let target = self.plan.duties.probe.services.get(usize::from(service.0));
         let timeout = target.and_then(Option::as_ref).map_or(Duration::ZERO, |probe| probe.timeout);
-        !self.svc_asks(service) && !self.processes.has_run_for(Process::Probe, 2 * timeout)
+        !self.is_checked_by_svc(service) && !self.processes.has_run_for(Process::Probe, 2 * timeout)
     }
 
     /// Sends an action to its helper.
@@ -154,11 +155,13 @@ impl Pid1 {
         sent.map_err(|_| ActError::Overdue)
     }
 
+    /// Forwards a reply to the admin process. The status that PID 1 has requested itself drives the
+    /// regular checks instead.
     fn reply(&mut self, token: Token, reply: Reply) {
         match reply {
             Reply::Status(status) if Pid1::is_own(token) => {
                 self.judge_image(&status);
-                self.watch_partners(&status);
+                self.update_replication_routes(&status);
                 self.send_situations(&status);
                 self.suspend_hung_task_panic(&status);
                 self.watch_balancers(&status);
@@ -172,7 +175,7 @@ impl Pid1 {
                 {
                     self.processes.try_send(
                         Process::Console,
-                        &ToConsole::Status(status.into(), self.machine().into()),
+                        &ToConsole::Status(status.into(), self.console_machine_status().into()),
                     );
                 }
             }
@@ -210,6 +213,7 @@ impl Pid1 {
         }
     }
 
+    /// Causes the failure that a drill asks for.
     fn drill(&mut self, drill: Drill) {
         if drill != Drill::ServiceKill {
             self.announce_reset(ResetCause::Drill(drill));

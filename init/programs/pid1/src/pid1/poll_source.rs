@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_key_survives_the_poller() {
+    fn every_source_round_trips_through_its_number() {
         let singles = [PollSource::Timer, PollSource::Signals, PollSource::Links];
         let processes = Process::ALL.map(PollSource::Process);
         let ports = (0..=255).flat_map(|n| Socket::ALL.map(|kind| PollSource::Port(Port(n), kind)));

@@ -26,14 +26,14 @@ thread_local! {
 
 #[derive(Debug, Default)]
 pub(crate) struct Processes {
-    all: [State; Process::ALL.len()],
+    all: [ProcessState; Process::ALL.len()],
     /// Number of log lines that the console process did not accept.
     lost_lines: u32,
 }
 
 /// What PID 1 knows of one process.
 #[derive(Debug, Default)]
-pub(super) struct State {
+pub(super) struct ProcessState {
     pub(super) channel: Option<Channel>,
     pub(super) phase: Phase,
     pub(super) started_at: Duration,
@@ -70,7 +70,7 @@ pub(super) enum Phase {
     Dead,
 }
 
-impl State {
+impl ProcessState {
     /// When the present phase ends by itself.
     pub(super) fn due(&self) -> Option<Duration> {
         match self.phase {
@@ -82,7 +82,7 @@ impl State {
 }
 
 impl Processes {
-    pub(super) fn state(&mut self, process: Process) -> &mut State {
+    pub(super) fn state(&mut self, process: Process) -> &mut ProcessState {
         &mut self.all[process as usize]
     }
 
@@ -174,7 +174,7 @@ impl Processes {
 }
 
 /// The result of looking for a message.
-pub(super) enum Heard<T> {
+pub(super) enum Received<T> {
     Message(T, Option<OwnedFd>),
     /// The answer to a ping.
     Ping,
@@ -182,7 +182,7 @@ pub(super) enum Heard<T> {
     /// The other end is closed.
     Gone,
     /// Bytes that do not decode.
-    Nonsense,
+    Invalid,
 }
 
 pub(super) fn send(
@@ -196,17 +196,17 @@ pub(super) fn send(
 }
 
 /// Receives and decodes one datagram, without blocking.
-pub(super) fn receive<T: DeserializeOwned>(channel: &Channel) -> Heard<T> {
+pub(super) fn receive<T: DeserializeOwned>(channel: &Channel) -> Received<T> {
     BUFFER.with_borrow_mut(|buffer| match channel.receive(buffer) {
         Ok(received) => match &buffer[..received.len] {
-            [] => Heard::Gone,
-            PING => Heard::Ping,
+            [] => Received::Gone,
+            PING => Received::Ping,
             bytes => match kodo_processes::channel::decode(bytes) {
-                Ok(message) => Heard::Message(message, received.descriptor),
-                Err(_) => Heard::Nonsense,
+                Ok(message) => Received::Message(message, received.descriptor),
+                Err(_) => Received::Invalid,
             },
         },
-        Err(error) if kodo_sys::would_block(&error) => Heard::Nothing,
-        Err(_) => Heard::Nonsense,
+        Err(error) if kodo_sys::would_block(&error) => Received::Nothing,
+        Err(_) => Received::Invalid,
     })
 }

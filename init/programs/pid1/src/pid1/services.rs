@@ -7,7 +7,7 @@ use kodo_node::fact::Class;
 use kodo_node::io::{Input, ServiceId};
 use kodo_node::{Failure, Presence};
 use kodo_processes::Process;
-use kodo_processes::plan::Duties;
+use kodo_processes::plan::RuntimeSettings;
 use kodo_processes::svc::{FromSvc, ToSvc, failure_mark};
 use kodo_sys::{AsFd as _, Result, clock};
 
@@ -23,7 +23,7 @@ pub(super) struct Services {
 }
 
 impl Processes {
-    pub(crate) fn send_services(&self, duties: &Duties) -> Result<()> {
+    pub(crate) fn send_services(&self, duties: &RuntimeSettings) -> Result<()> {
         let memory =
             kodo_processes::channel::memory::encode(&(&duties.services, &duties.restrictions))?;
         self.send_with(Process::Svc, &ToSvc::Setup, Some(memory.as_fd()))
@@ -32,8 +32,8 @@ impl Processes {
 
 impl Pid1 {
     /// Passes the channel of an operator's command from the run process to the svc helper.
-    pub(super) fn run_event(&mut self) {
-        let Some((name, Some(channel))) = self.hear::<String>(Process::Run) else { return };
+    pub(super) fn handle_run_message(&mut self) {
+        let Some((name, Some(channel))) = self.receive_from::<String>(Process::Run) else { return };
         let mut services = (0..).zip(&self.plan.duties.services);
         let Some((id, _)) =
             services.find(|(_, setup)| setup.as_ref().is_some_and(|setup| setup.name == name))
@@ -46,7 +46,7 @@ impl Pid1 {
             &ToSvc::Run(ServiceId(id)),
             Some(channel.as_fd()),
         ) {
-            self.give(Input::Run(ServiceId(id), true));
+            self.handle_input(Input::Run(ServiceId(id), true));
         }
     }
 
@@ -61,7 +61,7 @@ impl Pid1 {
         let mark = failure_mark(title);
         if self.node.set_mark(clock::boottime(), mark, has_failed).is_err() {
             let text = format!("job {title}: the other nodes do not learn its result");
-            self.note(&Class::WARN, &text);
+            self.log_event(&Class::WARN, &text);
         }
     }
 
@@ -105,28 +105,30 @@ impl Pid1 {
 }
 
 impl Pid1 {
-    pub(super) fn svc_event(&mut self) {
-        let Some((message, _)) = self.hear(Process::Svc) else {
+    pub(super) fn handle_svc_message(&mut self) {
+        let Some((message, _)) = self.receive_from(Process::Svc) else {
             return;
         };
         match message {
-            FromSvc::Done(token, result) => self.give(Input::Done(token, result)),
-            FromSvc::Probed(token, result) => self.give(Input::Probed(token, result)),
-            FromSvc::Examined(service, finding) => self.give(Input::Examined(service, finding)),
+            FromSvc::Done(token, result) => self.handle_input(Input::Done(token, result)),
+            FromSvc::Probed(token, result) => self.handle_input(Input::Probed(token, result)),
+            FromSvc::Examined(service, finding) => {
+                self.handle_input(Input::Examined(service, finding));
+            }
             FromSvc::Late { child, starved } => self.handle_overdue(child, starved),
-            FromSvc::Exited(service, exit) => self.give(Input::Exited(service, exit)),
+            FromSvc::Exited(service, exit) => self.handle_input(Input::Exited(service, exit)),
             // Its channel shows the end of a helper, whoever has started it.
             FromSvc::ChildEnded(child, why) if child.spec().is_helper() => {
-                self.note(&Class::INFO, &format!("{} process: {why}", child.name()));
+                self.log_event(&Class::INFO, &format!("{} process: {why}", child.name()));
             }
             FromSvc::ChildEnded(child, why) => self.handle_exit(child, &why),
-            FromSvc::RunEnded(service) => self.give(Input::Run(service, false)),
+            FromSvc::RunEnded(service) => self.handle_input(Input::Run(service, false)),
             FromSvc::Job { volume: Some(volume), title, record } => {
                 self.store_job(&volume, title, record);
             }
             FromSvc::Job { volume: None, title, record } => {
                 self.mark_job(&title, record.failure.is_some());
-                self.drain();
+                self.perform_outputs();
             }
             FromSvc::LastOutput(lines) => self.storage.record_output(lines),
             FromSvc::Certificate(service, days) => {
@@ -134,11 +136,11 @@ impl Pid1 {
             }
             FromSvc::Quoted(token, why) => {
                 self.undo_files(token, Some(why));
-                self.drain();
+                self.perform_outputs();
             }
             FromSvc::Checked(token, check, lines) => self.handle_checked(token, check, lines),
             FromSvc::Reloaded(service, found) => self.handle_reloaded(service, found),
-            FromSvc::Log(class, text) => self.note(&class, &text),
+            FromSvc::Log(class, text) => self.log_event(&class, &text),
             FromSvc::Fault(reason, subject, cause) => {
                 self.set_fault(reason, &subject, cause.as_deref());
             }

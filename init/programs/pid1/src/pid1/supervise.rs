@@ -10,7 +10,7 @@ use kodo_node::fact::{Class, EventKind};
 use kodo_node::io::Input;
 use kodo_processes::Process;
 use kodo_processes::channel::PING;
-use kodo_processes::spec::{Death, Hang, Spec, Start};
+use kodo_processes::spec::{HangDetection, OnDeath, Spec, Start};
 use kodo_processes::svc::ToSvc;
 use kodo_sys::poll::Interest;
 use kodo_sys::seqpacket::{self, Channel};
@@ -19,7 +19,7 @@ use serde::de::DeserializeOwned;
 
 use super::Pid1;
 use super::poll_source::PollSource;
-use super::processes::{self, Heard, Phase};
+use super::processes::{self, Phase, Received};
 use kodo_engine::surface::Level;
 
 /// The wait before the first restart, and the longest one.
@@ -102,7 +102,7 @@ impl Pid1 {
     pub(super) fn ping(&mut self, now: Duration) {
         for process in Process::ALL {
             let state = self.processes.state(process);
-            let (Hang::Ping { silence, patience }, Some(channel)) =
+            let (HangDetection::Ping { silence, answer_timeout }, Some(channel)) =
                 (process.spec().hang, &state.channel)
             else {
                 continue;
@@ -111,7 +111,7 @@ impl Pid1 {
                 Phase::Runs
                     if now >= (state.heard_at + silence).max(state.started_at + STARTING) =>
                 {
-                    now + patience
+                    now + answer_timeout
                 }
                 Phase::Pinged { until, is_sent: false } => until,
                 // Its ping may never have fitted into the channel.
@@ -168,14 +168,16 @@ impl Pid1 {
     /// processor time, it gets more time instead.
     pub(super) fn handle_overdue(&mut self, process: Process, starved: bool) {
         let phase = &mut self.processes.state(process).phase;
-        let (Phase::Late(_), Hang::Ping { patience, .. }) = (&phase, process.spec().hang) else {
+        let (Phase::Late(_), HangDetection::Ping { answer_timeout, .. }) =
+            (&phase, process.spec().hang)
+        else {
             return;
         };
         if starved {
-            *phase = Phase::Late(Some(clock::boottime() + patience));
+            *phase = Phase::Late(Some(clock::boottime() + answer_timeout));
         } else {
             self.processes.try_send(Process::Svc, &ToSvc::Kill(process));
-            self.note(
+            self.log_event(
                 &Class::WARN,
                 &format!("{} process: it hangs, and is killed", process.name()),
             );
@@ -191,14 +193,14 @@ impl Pid1 {
         let state = self.processes.state(process);
         match (spec.death, core::mem::replace(&mut state.phase, Phase::Dead)) {
             (_, Phase::Dead) => return,
-            (Death::Reset, _) => self.give(Input::HelperLost(spec.name)),
-            (Death::TaskFails, _) => state.phase = Phase::Down,
-            (Death::Restart, Phase::Renewed { .. }) => {
+            (OnDeath::Reset, _) => self.handle_input(Input::HelperLost(spec.name)),
+            (OnDeath::TaskFails, _) => state.phase = Phase::Down,
+            (OnDeath::Restart, Phase::Renewed { .. }) => {
                 state.phase = Phase::Backoff(now);
                 state.backoff = Duration::ZERO;
                 return;
             }
-            (Death::Restart, _) => {
+            (OnDeath::Restart, _) => {
                 let was_healthy = now >= state.started_at + HEALTHY;
                 let pause = if was_healthy {
                     BACKOFF_MIN
@@ -218,23 +220,23 @@ impl Pid1 {
         self.after_end(process, channel, why);
     }
 
-    /// The next message of a process.
-    pub(super) fn hear<T: DeserializeOwned>(
+    /// Receives the next message of a process, if any. Also handles pings and a closed channel.
+    pub(super) fn receive_from<T: DeserializeOwned>(
         &mut self,
         process: Process,
     ) -> Option<(T, Option<OwnedFd>)> {
         let is_helper = process.spec().is_helper();
         match processes::receive(self.processes.channel(process)?) {
-            Heard::Message(message, attached) => {
+            Received::Message(message, attached) => {
                 self.record_sign_of_life(process, is_helper);
                 return Some((message, attached));
             }
-            Heard::Nonsense if is_helper => self.log_invalid_message(process),
-            Heard::Ping | Heard::Nonsense => self.record_sign_of_life(process, is_helper),
-            Heard::Nothing => {}
-            Heard::Gone if is_helper => self.handle_exit(process, "it has died"),
+            Received::Invalid if is_helper => self.log_invalid_message(process),
+            Received::Ping | Received::Invalid => self.record_sign_of_life(process, is_helper),
+            Received::Nothing => {}
+            Received::Gone if is_helper => self.handle_exit(process, "it has died"),
             // It is probably exiting, and the svc helper reports why.
-            Heard::Gone => {
+            Received::Gone => {
                 self.disconnect(process);
                 self.processes.state(process).phase = Phase::Ending(Some(clock::boottime() + EXIT));
             }
@@ -244,7 +246,7 @@ impl Pid1 {
 
     pub(super) fn log_invalid_message(&mut self, helper: Process) {
         let text = format!("the {} helper sent an invalid message", helper.name());
-        self.note(&Class::alert(EventKind::InternalError, helper.name()), &text);
+        self.log_event(&Class::alert(EventKind::InternalError, helper.name()), &text);
     }
 
     /// Notes that a process has sent something, which settles any pending ping. Unless it is a

@@ -33,8 +33,8 @@ pub(crate) enum Action {
 }
 
 impl Action {
-    /// The name of the action, which is the last argument of an agent of this kind.
-    pub(crate) fn word(self, provider: &Provider) -> &'static str {
+    /// Returns the name of the action, which is the last argument of an agent of this kind.
+    pub(crate) fn name(self, provider: &Provider) -> &'static str {
         match self {
             Action::Start => "start",
             Action::Monitor if !matches!(provider, Provider::Ocf(_)) => "status",
@@ -48,7 +48,7 @@ impl Action {
 
 /// Time limits of actions, for the agent's environment. The supervisor uses the same ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Times {
+pub(crate) struct ActionTimes {
     pub(crate) start: Duration,
     pub(crate) stop: Duration,
     pub(crate) monitor: Duration,
@@ -66,7 +66,7 @@ pub(crate) struct Agent {
     /// Its positional parameters.
     arguments: Vec<String>,
     environment: Vec<String>,
-    pub(crate) times: Times,
+    pub(crate) times: ActionTimes,
     node: String,
     /// Number of instances in the cluster, if they can be promoted.
     pub(crate) clones: Option<u16>,
@@ -80,25 +80,25 @@ impl Agent {
     pub(crate) fn new(
         name: &str,
         own: impl IntoIterator<Item = (String, String)>,
-        times: Times,
+        times: ActionTimes,
         clones: Option<u16>,
         state: &Path,
     ) -> std::result::Result<Agent, String> {
         let (provider, kind) =
             name.split_once(':').ok_or_else(|| format!("{name} is not an agent"))?;
-        let known = Provider::named(provider);
+        let provider_kind = Provider::named(provider);
         let own: BTreeMap<String, String> = own.into_iter().collect();
-        let of = |name: &str| own.get(name).map_or("", String::as_str);
-        let root = match of("OCF_ROOT") {
+        let variable = |name: &str| own.get(name).map_or("", String::as_str);
+        let root = match variable("OCF_ROOT") {
             "" => Path::new(cluster::Agent::ROOT).parent(),
             root => Some(Path::new(root)),
         };
         let root = root.unwrap_or(Path::new("/"));
-        let program = match known {
+        let program = match provider_kind {
             Provider::Ocf(_) => root.join("resource.d").join(provider).join(kind),
-            Provider::Lsb | Provider::ResourceD => Path::new(&known.directory()).join(kind),
+            Provider::Lsb | Provider::ResourceD => Path::new(&provider_kind.directory()).join(kind),
         };
-        let arguments = match known {
+        let arguments = match provider_kind {
             Provider::Ocf(_) | Provider::Lsb => Vec::new(),
             Provider::ResourceD => {
                 (1..).map_while(|n| own.get(&format!("{PARAMETER}{n}")).cloned()).collect()
@@ -106,13 +106,13 @@ impl Agent {
         };
         let score = state.join(score::FILE);
         let state = state.display().to_string();
-        let place = root.display().to_string();
-        let always = [
-            ("OCF_ROOT", place.as_str()),
+        let root_text = root.display().to_string();
+        let defaults = [
+            ("OCF_ROOT", root_text.as_str()),
             ("OCF_RA_VERSION_MAJOR", "1"),
             ("OCF_RA_VERSION_MINOR", "1"),
             ("OCF_EXIT_REASON_PREFIX", "ocf-exit-reason:"),
-            ("OCF_RESOURCE_INSTANCE", of("KODO_SERVICE")),
+            ("OCF_RESOURCE_INSTANCE", variable("KODO_SERVICE")),
             ("OCF_RESOURCE_PROVIDER", provider),
             ("OCF_RESOURCE_TYPE", kind),
             ("OCF_RESKEY_crm_feature_set", FEATURES),
@@ -122,17 +122,17 @@ impl Agent {
             ("HA_LOGFACILITY", "none"),
             ("HA_debug", "0"),
         ];
-        let unsaid = always.into_iter().filter(|(name, _)| of(name).is_empty());
+        let unset = defaults.into_iter().filter(|(name, _)| variable(name).is_empty());
         let mut environment: Vec<String> =
             own.iter().map(|(name, value)| format!("{name}={value}")).collect();
-        environment.extend(unsaid.map(|(name, value)| format!("{name}={value}")));
+        environment.extend(unset.map(|(name, value)| format!("{name}={value}")));
         environment.push(format!("{}={}", score::VARIABLE, score.display()));
         Ok(Agent {
             name: name.to_owned(),
-            provider: known,
+            provider: provider_kind,
             program,
             arguments,
-            node: of("KODO_NODE").to_owned(),
+            node: variable("KODO_NODE").to_owned(),
             environment,
             times,
             clones,
@@ -140,20 +140,20 @@ impl Agent {
         })
     }
 
-    /// Starts one action. `promoted` is the instance's present role. `words` are the standard
+    /// Starts one action. `promoted` is the instance's present role. `outputs` are the standard
     /// output and the standard error of the action.
     pub(crate) fn run(
         &self,
         action: Action,
         promoted: bool,
-        words: [BorrowedFd<'_>; 2],
+        outputs: [BorrowedFd<'_>; 2],
     ) -> Result<process::Child> {
         let mut arguments = vec![self.program.display().to_string()];
         arguments.extend_from_slice(&self.arguments);
-        arguments.push(action.word(&self.provider).to_owned());
+        arguments.push(action.name(&self.provider).to_owned());
         let mut environment = self.environment.clone();
-        environment.extend(self.meta(action, promoted));
-        let [output, error] = words;
+        environment.extend(self.meta_attributes(action, promoted));
+        let [output, error] = outputs;
         Spawn {
             program: &self.program,
             environment: &environment,
@@ -166,7 +166,8 @@ impl Agent {
     /// Runs the action `validate-all` to its end. An agent need not have it.
     pub(crate) fn validate(&self) -> Result<ExitCode> {
         const UNIMPLEMENTED: i32 = 3;
-        let variables = self.environment.iter().cloned().chain(self.meta(Action::Start, false));
+        let variables =
+            self.environment.iter().cloned().chain(self.meta_attributes(Action::Start, false));
         let variables: Vec<String> = variables.collect();
         let status = Command::new(&self.program)
             .arg("validate-all")
@@ -176,15 +177,15 @@ impl Agent {
     }
 
     /// The meta attributes that Pacemaker passes to an action.
-    fn meta(&self, action: Action, promoted: bool) -> Vec<String> {
-        let Times { start, stop, monitor, interval } = self.times;
+    fn meta_attributes(&self, action: Action, promoted: bool) -> Vec<String> {
+        let ActionTimes { start, stop, monitor, interval } = self.times;
         let (timeout, interval) = match action {
             Action::Start | Action::Promote => (start, Duration::ZERO),
             Action::Stop | Action::Demote => (stop, Duration::ZERO),
             Action::Monitor => (monitor, interval),
         };
         let mut meta = vec![
-            ("name", action.word(&self.provider).to_owned()),
+            ("name", action.name(&self.provider).to_owned()),
             ("timeout", timeout.as_millis().to_string()),
             ("interval", interval.as_millis().to_string()),
             ("on_node", self.node.clone()),

@@ -25,9 +25,9 @@ use kodo_sys::seqpacket::Channel;
 use kodo_sys::signal::{Signal, SignalFd};
 use kodo_sys::{Result, clock, memory};
 
-use super::program::{Action, Agent, Times};
+use super::program::{Action, ActionTimes, Agent};
 use super::score;
-use super::status::{self, Verdict};
+use super::status::{self, StatusResult};
 use crate::Outcome;
 use crate::agent::messages::{FromAgent, ToAgent};
 use crate::helpers::exit;
@@ -46,7 +46,7 @@ pub(crate) fn run(arguments: &[String]) -> Outcome<ExitCode> {
         let millis = value(name).and_then(|text| text.parse().ok());
         millis.map(Duration::from_millis).ok_or_else(|| format!("{name}= is missing"))
     };
-    let times = Times {
+    let times = ActionTimes {
         start: time("start")?,
         stop: time("stop")?,
         monitor: time("monitor")?,
@@ -65,14 +65,14 @@ pub(crate) fn run(arguments: &[String]) -> Outcome<ExitCode> {
     }
     let channel = process::inherited(CHANNEL).map_err(|error| format!("no channel: {error}"))?;
     let link = Link::new(Channel::from_fd(channel));
-    let words = std::io::stdout().as_fd().try_clone_to_owned()?;
+    let log = std::io::stdout().as_fd().try_clone_to_owned()?;
     process::adopt_orphans()?;
-    Ok(Runner::new(agent, link, words)?.live()?)
+    Ok(Runner::new(agent, link, log)?.run_until_stopped()?)
 }
 
 /// The instance's role, as far as known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
+enum Role {
     Unpromoted,
     Promoted,
     /// A change of the role failed or was interrupted.
@@ -80,25 +80,25 @@ enum Standing {
 }
 
 #[derive(Debug)]
-struct Running {
+struct RunningAction {
     action: Action,
     child: Child,
     /// The request to answer when it ends.
     token: Option<Token>,
-    until: Option<Duration>,
-    cut: Cut,
+    deadline: Option<Duration>,
+    kill_reason: KillReason,
     /// The output of a script's `status`.
-    said: Option<File>,
+    status_output: Option<File>,
 }
 
 /// Whether an action was killed, and why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Cut {
-    Not,
+enum KillReason {
+    NotKilled,
     /// It was overdue.
-    Late,
+    TimedOut,
     /// A more urgent action interrupted it.
-    GaveWay,
+    Interrupted,
 }
 
 /// The state of one run of the service.
@@ -106,22 +106,22 @@ pub(super) struct Runner {
     agent: Agent,
     link: Link,
     /// Output of the agent's programs.
-    words: OwnedFd,
+    log: OwnedFd,
     poller: Poller,
     signals: SignalFd,
-    running: Option<Running>,
+    running: Option<RunningAction>,
     started: bool,
-    standing: Standing,
+    role: Role,
     stopping: bool,
     /// A script's `stop` has succeeded, but its daemon may still be ending.
     stopped: bool,
     /// Requests that have not begun.
     probe: Option<Token>,
-    turn: Option<(Token, Action)>,
+    role_change: Option<(Token, Action)>,
 }
 
 impl Runner {
-    pub(super) fn new(agent: Agent, link: Link, words: OwnedFd) -> Result<Runner> {
+    pub(super) fn new(agent: Agent, link: Link, log: OwnedFd) -> Result<Runner> {
         let poller = Poller::new()?;
         let signals = SignalFd::new(&[Signal::Child])?;
         poller.add(&link, KEY_HELPER, Interest::Read)?;
@@ -129,31 +129,31 @@ impl Runner {
         Ok(Runner {
             agent,
             link,
-            words,
+            log,
             poller,
             signals,
             running: None,
             started: false,
-            standing: Standing::Unpromoted,
+            role: Role::Unpromoted,
             stopping: false,
             stopped: false,
             probe: None,
-            turn: None,
+            role_change: None,
         })
     }
 
     /// Runs from the agent's start to its stop, or to a failure.
-    pub(super) fn live(&mut self) -> Result<ExitCode> {
+    pub(super) fn run_until_stopped(&mut self) -> Result<ExitCode> {
         if !self.begin(Action::Start, None)? {
             return Ok(ExitCode::FAILURE);
         }
         let mut ready = Ready::new();
         loop {
-            self.poller.wait(&mut ready, self.patience())?;
+            self.poller.wait(&mut ready, self.time_to_deadline())?;
             for wake in ready.iter() {
                 if wake.key == KEY_HELPER {
                     match self.link.receive::<ToAgent>()? {
-                        Some((request, _)) => self.request(request)?,
+                        Some((request, _)) => self.handle_request(request)?,
                         // The node is gone, so the service ends too.
                         None => return Ok(ExitCode::FAILURE),
                     }
@@ -161,85 +161,96 @@ impl Runner {
                 }
                 self.signals.take();
                 while let Some((pid, ended)) = process::reap_any() {
-                    let own = |running: &mut Running| running.child.pid == pid;
+                    let own = |running: &mut RunningAction| running.child.pid == pid;
                     let Some(running) = self.running.take_if(own) else {
                         continue;
                     };
-                    if let Some(end) = self.ended(&running, ended)? {
+                    if let Some(end) = self.handle_action_exit(&running, ended)? {
                         return Ok(end);
                     }
                 }
             }
-            self.overdue()?;
-            if let Some(end) = self.next()? {
+            self.kill_if_overdue()?;
+            if let Some(end) = self.begin_next_action()? {
                 return Ok(end);
             }
         }
     }
 
-    fn patience(&self) -> Option<Duration> {
-        let until = self.running.as_ref()?.until?;
-        Some(until.saturating_sub(clock::boottime()))
+    /// Returns the time that the running action has left, if it has a time limit.
+    fn time_to_deadline(&self) -> Option<Duration> {
+        let deadline = self.running.as_ref()?.deadline?;
+        Some(deadline.saturating_sub(clock::boottime()))
     }
 
-    fn overdue(&mut self) -> Result<()> {
+    fn kill_if_overdue(&mut self) -> Result<()> {
         let now = clock::boottime();
-        let late = |running: &Running| {
-            running.cut == Cut::Not && running.until.is_some_and(|until| until <= now)
+        let late = |running: &RunningAction| {
+            running.kill_reason == KillReason::NotKilled
+                && running.deadline.is_some_and(|deadline| deadline <= now)
         };
-        if self.running.as_ref().is_some_and(late) { self.cut(Cut::Late) } else { Ok(()) }
+        if self.running.as_ref().is_some_and(late) {
+            self.kill_action(KillReason::TimedOut)
+        } else {
+            Ok(())
+        }
     }
 
     /// Kills the running action. Its end is handled as usual.
-    fn cut(&mut self, why: Cut) -> Result<()> {
+    fn kill_action(&mut self, why: KillReason) -> Result<()> {
         let Some(running) = &mut self.running else {
             return Ok(());
         };
-        running.cut = why;
-        running.until = None;
+        running.kill_reason = why;
+        running.deadline = None;
         process::kill_session(&running.child)
     }
 
-    fn request(&mut self, request: ToAgent) -> Result<()> {
+    /// Queues a request of the svc helper, and interrupts the running action if the request is more
+    /// urgent.
+    fn handle_request(&mut self, request: ToAgent) -> Result<()> {
         match request {
             // The newest request counts. If a monitor runs already, its result is the answer.
             ToAgent::Probe(token) => match &mut self.running {
-                Some(running) if running.action == Action::Monitor && running.cut == Cut::Not => {
+                Some(running)
+                    if running.action == Action::Monitor
+                        && running.kill_reason == KillReason::NotKilled =>
+                {
                     running.token = Some(token);
                 }
                 _ => self.probe = Some(token),
             },
-            ToAgent::Promote(token) => self.turn = Some((token, Action::Promote)),
-            ToAgent::Demote(token) => self.turn = Some((token, Action::Demote)),
+            ToAgent::Promote(token) => self.role_change = Some((token, Action::Promote)),
+            ToAgent::Demote(token) => self.role_change = Some((token, Action::Demote)),
             ToAgent::Stop if self.stopping => return Ok(()),
             ToAgent::Stop => {
                 self.stopping = true;
-                return self.cut(Cut::GaveWay);
+                return self.kill_action(KillReason::Interrupted);
             }
         }
-        let monitor = |running: &Running| running.action == Action::Monitor;
-        if self.turn.is_some() && self.running.as_ref().is_some_and(monitor) {
-            self.cut(Cut::GaveWay)
+        let monitor = |running: &RunningAction| running.action == Action::Monitor;
+        if self.role_change.is_some() && self.running.as_ref().is_some_and(monitor) {
+            self.kill_action(KillReason::Interrupted)
         } else {
             Ok(())
         }
     }
 
     /// Begins the next action if none is running. Returns the exit code if this process should end.
-    fn next(&mut self) -> Result<Option<ExitCode>> {
+    fn begin_next_action(&mut self) -> Result<Option<ExitCode>> {
         if self.running.is_some() {
             return Ok(None);
         }
         if self.stopped {
-            return Ok(left().is_empty().then_some(ExitCode::SUCCESS));
+            return Ok(remaining_processes().is_empty().then_some(ExitCode::SUCCESS));
         }
         let (action, token) = if self.stopping {
             // As in Pacemaker, a promoted instance is demoted before it is stopped.
-            match self.standing {
-                Standing::Unpromoted => (Action::Stop, None),
-                Standing::Promoted | Standing::Unknown => (Action::Demote, None),
+            match self.role {
+                Role::Unpromoted => (Action::Stop, None),
+                Role::Promoted | Role::Unknown => (Action::Demote, None),
             }
-        } else if let Some((token, action)) = self.turn.take_if(|_| self.started) {
+        } else if let Some((token, action)) = self.role_change.take_if(|_| self.started) {
             (action, Some(token))
         } else if let Some(token) = self.probe.take_if(|_| self.started) {
             (Action::Monitor, Some(token))
@@ -256,52 +267,59 @@ impl Runner {
 
     /// Starts an action. False if it cannot be run, which is reported.
     fn begin(&mut self, action: Action, token: Option<Token>) -> Result<bool> {
-        let promoted = self.standing == Standing::Promoted;
-        let said = match (action, &self.agent.provider) {
+        let promoted = self.role == Role::Promoted;
+        let status_output = match (action, &self.agent.provider) {
             (Action::Monitor, Provider::Lsb | Provider::ResourceD) => {
                 Some(File::from(memory::anonymous(c"status")?))
             }
             _ => None,
         };
-        let words = self.words.as_fd();
-        let output = said.as_ref().map_or(words, AsFd::as_fd);
-        let child = match self.agent.run(action, promoted, [output, words]) {
+        let log = self.log.as_fd();
+        let output = status_output.as_ref().map_or(log, AsFd::as_fd);
+        let child = match self.agent.run(action, promoted, [output, log]) {
             Ok(child) => child,
             Err(error) => {
                 println!("{} cannot be run: {error}", self.agent.name);
-                self.answer(action, token, AgentCode::GENERIC, Exit::Code(1))?;
+                self.answer_request(action, token, AgentCode::GENERIC, Exit::Code(1))?;
                 return Ok(false);
             }
         };
         if matches!(action, Action::Promote | Action::Demote) {
-            self.standing = Standing::Unknown;
+            self.role = Role::Unknown;
         }
         self.poller.add(&child.pidfd, KEY_ENDED, Interest::Read)?;
         let limit = (action == Action::Monitor).then_some(self.agent.times.monitor);
-        self.running = Some(Running {
+        self.running = Some(RunningAction {
             action,
             child,
             token,
-            until: limit.map(|limit| clock::boottime() + limit),
-            cut: Cut::Not,
-            said,
+            deadline: limit.map(|limit| clock::boottime() + limit),
+            kill_reason: KillReason::NotKilled,
+            status_output,
         });
         Ok(true)
     }
 
-    /// An action has ended. Returns the exit code if this process should end.
-    fn ended(&mut self, running: &Running, ended: Ended) -> Result<Option<ExitCode>> {
-        let Running { action, token, cut, .. } = *running;
-        if cut == Cut::GaveWay {
+    /// Logs the result of an action, updates the role, and answers the request. Returns the exit
+    /// code if this process should end.
+    fn handle_action_exit(
+        &mut self,
+        running: &RunningAction,
+        ended: Ended,
+    ) -> Result<Option<ExitCode>> {
+        let RunningAction { action, token, kill_reason, .. } = *running;
+        if kill_reason == KillReason::Interrupted {
             if action == Action::Monitor {
                 self.probe = self.probe.or(token);
             } else if let (Action::Promote | Action::Demote, Some(token)) = (action, token) {
-                self.told(token, Err(exit(ended)))?;
+                self.send_role_result(token, Err(exit(ended)))?;
             }
             return Ok(None);
         }
-        let judge = |said| status::judge(&self.agent.provider, ended, &status::heard(said));
-        let verdict = running.said.as_ref().map(judge);
+        let judge = |status_output| {
+            status::interpret(&self.agent.provider, ended, &status::read_output(status_output))
+        };
+        let verdict = running.status_output.as_ref().map(judge);
         let code = match (&verdict, ended) {
             (Some(verdict), _) => verdict.code,
             (None, Ended::Code(code)) => {
@@ -309,35 +327,35 @@ impl Runner {
             }
             (None, Ended::Signal(_)) => AgentCode::GENERIC,
         };
-        let well = match action {
+        let succeeded = match action {
             Action::Monitor => self.is_healthy(code),
             _ => code == AgentCode::SUCCESS,
         };
-        if !well {
-            self.complain(action, cut, ended, code, verdict);
+        if !succeeded {
+            self.log_failure(action, kill_reason, ended, code, verdict);
         }
         match action {
-            Action::Start if !well => return Ok(Some(ExitCode::FAILURE)),
+            Action::Start if !succeeded => return Ok(Some(ExitCode::FAILURE)),
             Action::Start => self.started = true,
-            Action::Promote if well => self.standing = Standing::Promoted,
-            Action::Demote if well => self.standing = Standing::Unpromoted,
+            Action::Promote if succeeded => self.role = Role::Promoted,
+            Action::Demote if succeeded => self.role = Role::Unpromoted,
             // The demotion failed. The stop follows all the same.
-            Action::Demote if self.stopping => self.standing = Standing::Unpromoted,
-            Action::Stop if well && !matches!(self.agent.provider, Provider::Ocf(_)) => {
+            Action::Demote if self.stopping => self.role = Role::Unpromoted,
+            Action::Stop if succeeded && !matches!(self.agent.provider, Provider::Ocf(_)) => {
                 self.stopped = true;
-                let left = left();
+                let left = remaining_processes();
                 if !left.is_empty() {
                     println!("{} stop: waits for the end of {}", self.agent.name, left.join(", "));
                 }
             }
-            Action::Stop if well => return Ok(Some(ExitCode::SUCCESS)),
+            Action::Stop if succeeded => return Ok(Some(ExitCode::SUCCESS)),
             Action::Stop => return Ok(Some(ExitCode::FAILURE)),
             Action::Promote | Action::Demote | Action::Monitor => {}
         }
-        if action == Action::Monitor && cut == Cut::Late {
-            self.probed(token, Err(ProbeError::Timeout))?;
+        if action == Action::Monitor && kill_reason == KillReason::TimedOut {
+            self.send_probe_result(token, Err(ProbeError::Timeout))?;
         } else {
-            self.answer(action, token, code, exit(ended))?;
+            self.answer_request(action, token, code, exit(ended))?;
         }
         Ok(None)
     }
@@ -346,14 +364,15 @@ impl Runner {
     fn is_healthy(&self, code: AgentCode) -> bool {
         let plain = [AgentCode::SUCCESS, AgentCode::DEGRADED].contains(&code);
         let promoted = [AgentCode::PROMOTED, AgentCode::DEGRADED_PROMOTED].contains(&code);
-        match self.standing {
-            Standing::Unpromoted => plain,
-            Standing::Promoted => promoted,
-            Standing::Unknown => plain || promoted,
+        match self.role {
+            Role::Unpromoted => plain,
+            Role::Promoted => promoted,
+            Role::Unknown => plain || promoted,
         }
     }
 
-    fn answer(
+    /// Sends the result of an action to the svc helper, if it has requested the action.
+    fn answer_request(
         &mut self,
         action: Action,
         token: Option<Token>,
@@ -363,16 +382,16 @@ impl Runner {
         match (action, token) {
             (Action::Monitor, _) if self.is_healthy(code) => {
                 let score = self.agent.clones.map_or(0, |_| score::read(&self.agent.score));
-                self.probed(token, Ok(score))
+                self.send_probe_result(token, Ok(score))
             }
-            (Action::Monitor, _) => self.probed(token, Err(ProbeError::Agent(code))),
-            (_, Some(token)) if exit == Exit::Code(0) => self.told(token, Ok(())),
-            (_, Some(token)) => self.told(token, Err(exit)),
+            (Action::Monitor, _) => self.send_probe_result(token, Err(ProbeError::Agent(code))),
+            (_, Some(token)) if exit == Exit::Code(0) => self.send_role_result(token, Ok(())),
+            (_, Some(token)) => self.send_role_result(token, Err(exit)),
             (_, None) => Ok(()),
         }
     }
 
-    fn probed(
+    fn send_probe_result(
         &mut self,
         token: Option<Token>,
         result: std::result::Result<i16, ProbeError>,
@@ -383,23 +402,27 @@ impl Runner {
         }
     }
 
-    fn told(&mut self, token: Token, result: std::result::Result<(), Exit>) -> Result<()> {
+    fn send_role_result(
+        &mut self,
+        token: Token,
+        result: std::result::Result<(), Exit>,
+    ) -> Result<()> {
         self.link.send(&FromAgent::Told(token, result))
     }
 
     /// Logs a failed action.
-    fn complain(
+    fn log_failure(
         &self,
         action: Action,
-        cut: Cut,
+        kill_reason: KillReason,
         ended: Ended,
         code: AgentCode,
-        verdict: Option<Verdict>,
+        verdict: Option<StatusResult>,
     ) {
         let agent = &self.agent.name;
-        let action = action.word(&self.agent.provider);
-        match (cut, verdict, ended) {
-            (Cut::Late, ..) => println!(
+        let action = action.name(&self.agent.provider);
+        match (kill_reason, verdict, ended) {
+            (KillReason::TimedOut, ..) => println!(
                 "{agent} {action}: no end after {} ms; killed",
                 self.agent.times.monitor.as_millis()
             ),
@@ -412,7 +435,7 @@ impl Runner {
 
 /// Names of the processes that are left after a script's `stop`. Orphans are children of this
 /// process.
-fn left() -> Vec<String> {
+fn remaining_processes() -> Vec<String> {
     let children = std::fs::read_to_string("/proc/thread-self/children").unwrap_or_default();
     let name = |pid: &str| std::fs::read_to_string(format!("/proc/{pid}/comm")).ok();
     let names = children.split_ascii_whitespace().filter_map(name);

@@ -29,7 +29,7 @@ enum ScoreRequest {
 
 /// Runs as `crm_attribute` or `crm_master` with these arguments.
 pub(crate) fn run(program: &str, arguments: &[String]) -> Outcome {
-    let score_request = score_request(program.ends_with("crm_master"), arguments)?;
+    let score_request = parse_request(program.ends_with("crm_master"), arguments)?;
     let file = std::env::var_os(VARIABLE).map(PathBuf::from);
     let file = file.ok_or("only an OCF agent that this node runs can call this")?;
     let refuse = |error: std::io::Error| format!("{}: {error}", file.display());
@@ -42,7 +42,7 @@ pub(crate) fn run(program: &str, arguments: &[String]) -> Outcome {
             _ => {}
         },
         ScoreRequest::Query { quiet } => {
-            let score = kept(&file).ok_or("no promotion score is set")?;
+            let score = stored_score(&file).ok_or("no promotion score is set")?;
             if quiet {
                 println!("{score}");
             } else {
@@ -53,16 +53,17 @@ pub(crate) fn run(program: &str, arguments: &[String]) -> Outcome {
     Ok(())
 }
 
+/// Reads the score from its file. Returns [`NEVER`] if none is set.
 pub(crate) fn read(file: &Path) -> i16 {
-    kept(file).unwrap_or(NEVER)
+    stored_score(file).unwrap_or(NEVER)
 }
 
-fn kept(file: &Path) -> Option<i16> {
+fn stored_score(file: &Path) -> Option<i16> {
     std::fs::read_to_string(file).ok()?.trim().parse().ok()
 }
 
 /// Parses a command line of Pacemaker's tools (`crm_attribute(8)`).
-fn score_request(promotion: bool, arguments: &[String]) -> Result<ScoreRequest, String> {
+fn parse_request(promotion: bool, arguments: &[String]) -> Result<ScoreRequest, String> {
     let mut promotion = promotion;
     let mut quiet = false;
     let mut score_request = None;
@@ -81,7 +82,7 @@ fn score_request(promotion: bool, arguments: &[String]) -> Result<ScoreRequest, 
                 // The name of the resource may follow. There is only one here.
                 let _ = arguments.next_if(|next| !next.starts_with('-'));
             }
-            "-v" | "--update" => score_request = Some(ScoreRequest::Set(number(value()?)?)),
+            "-v" | "--update" => score_request = Some(ScoreRequest::Set(parse_score(value()?)?)),
             "-D" | "--delete" => score_request = Some(ScoreRequest::Delete),
             "-G" | "--query" => score_request = Some(ScoreRequest::Query { quiet: false }),
             "-Q" | "-q" | "--quiet" => quiet = true,
@@ -112,7 +113,7 @@ fn score_request(promotion: bool, arguments: &[String]) -> Result<ScoreRequest, 
 }
 
 /// Parses a score and limits it to the range that a heartbeat can carry.
-fn number(text: &str) -> Result<i16, String> {
+fn parse_score(text: &str) -> Result<i16, String> {
     match text {
         "INFINITY" | "+INFINITY" => Ok(i16::MAX),
         "-INFINITY" => Ok(i16::MIN),
@@ -128,14 +129,14 @@ fn number(text: &str) -> Result<i16, String> {
 mod tests {
     use super::*;
 
-    fn of(line: &str) -> Result<ScoreRequest, String> {
+    fn parse_line(line: &str) -> Result<ScoreRequest, String> {
         let mut words = line.split(' ').map(str::to_owned);
         let program = words.next().unwrap();
-        score_request(program.ends_with("crm_master"), &words.collect::<Vec<_>>())
+        parse_request(program.ends_with("crm_master"), &words.collect::<Vec<_>>())
     }
 
     #[test]
-    fn both_tools_are_understood() {
+    fn crm_attribute_and_crm_master_arguments_are_parsed() {
         for (line, score_request) in [
             ("crm_attribute --promotion -v 5", ScoreRequest::Set(5)),
             ("/usr/sbin/crm_master -l reboot -v 10", ScoreRequest::Set(10)),
@@ -145,7 +146,7 @@ mod tests {
             ("crm_master -l reboot -D", ScoreRequest::Delete),
             ("crm_master -G -q", ScoreRequest::Query { quiet: true }),
         ] {
-            assert_eq!(of(line), Ok(score_request), "{line}");
+            assert_eq!(parse_line(line), Ok(score_request), "{line}");
         }
         for line in [
             "crm_attribute -n foo -v 5",
@@ -154,7 +155,7 @@ mod tests {
             "crm_master -v much",
             "crm_master",
         ] {
-            assert!(of(line).is_err(), "{line}");
+            assert!(parse_line(line).is_err(), "{line}");
         }
     }
 }

@@ -11,21 +11,23 @@ use kodo_sys::process::Ended;
 /// Exit code of a monitor: it does not run.
 const NOT_RUNNING: AgentCode = AgentCode(7);
 /// Bytes that are read of a script's output.
-const HEARD: usize = 1024;
+const MAX_OUTPUT: usize = 1024;
 
 /// The result of a `status` action.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Verdict {
+pub(super) struct StatusResult {
     /// The exit code that an OCF agent's monitor would have.
     pub(super) code: AgentCode,
     /// The explanation, for the log.
     pub(super) why: String,
 }
 
-/// Interprets a `status` action by its end and its standard output.
-pub(super) fn judge(provider: &Provider, ended: Ended, said: &str) -> Verdict {
+/// Interprets a `status` action by its exit status and its standard output.
+pub(super) fn interpret(provider: &Provider, ended: Ended, output: &str) -> StatusResult {
     let (code, why) = match (provider, ended) {
-        (Provider::ResourceD, _) if runs(said) => (AgentCode::SUCCESS, "running".to_owned()),
+        (Provider::ResourceD, _) if reports_running(output) => {
+            (AgentCode::SUCCESS, "running".to_owned())
+        }
         (Provider::ResourceD, _) => {
             (NOT_RUNNING, "it does not say \"running\" or \"OK\"".to_owned())
         }
@@ -42,24 +44,25 @@ pub(super) fn judge(provider: &Provider, ended: Ended, said: &str) -> Verdict {
             (judged, format!("{words} (code {code})"))
         }
     };
-    let said = said.trim();
-    let why = if said.is_empty() { why } else { format!("{why}: {}", said.replace('\n', " / ")) };
-    Verdict { code, why }
+    let output = output.trim();
+    let why =
+        if output.is_empty() { why } else { format!("{why}: {}", output.replace('\n', " / ")) };
+    StatusResult { code, why }
 }
 
 /// Heartbeat's rule: the output contains "running" or "OK", but no "not " before a "running".
 /// "Running" counts as well, and "not " in any case.
-fn runs(said: &str) -> bool {
+fn reports_running(output: &str) -> bool {
     let running = |text: &str| text.contains("running") || text.contains("Running");
-    let lower = said.to_ascii_lowercase();
+    let lower = output.to_ascii_lowercase();
     let mut denials = lower.match_indices("not ");
-    let denied = denials.any(|(at, not)| running(&said[at + not.len()..]));
-    !denied && (running(said) || said.contains("OK"))
+    let denied = denials.any(|(at, not)| running(&output[at + not.len()..]));
+    !denied && (running(output) || output.contains("OK"))
 }
 
-/// The beginning of the output in this file.
-pub(super) fn heard(file: &File) -> String {
-    let mut bytes = [0; HEARD];
+/// Reads the beginning of a script's output from this file.
+pub(super) fn read_output(file: &File) -> String {
+    let mut bytes = [0; MAX_OUTPUT];
     let read = file.read_at(&mut bytes, 0).unwrap_or(0);
     String::from_utf8_lossy(&bytes[..read]).into_owned()
 }
@@ -69,19 +72,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_exit_code_of_an_init_script_counts() {
-        let judged = |code| judge(&Provider::Lsb, Ended::Code(code), "x is running").code;
+    fn lsb_status_is_decided_by_exit_code() {
+        let judged = |code| interpret(&Provider::Lsb, Ended::Code(code), "x is running").code;
         let codes = [0, 1, 2, 3, 4, 5, 150].map(judged);
         assert_eq!(codes.map(|code| code.0), [0, 7, 7, 7, 1, 1, 1]);
-        let killed = judge(&Provider::Lsb, Ended::Signal(9), "");
+        let killed = interpret(&Provider::Lsb, Ended::Signal(9), "");
         assert_eq!(killed.code, AgentCode::GENERIC);
-        let stopped = judge(&Provider::Lsb, Ended::Code(3), "x is not running\n");
+        let stopped = interpret(&Provider::Lsb, Ended::Code(3), "x is not running\n");
         assert_eq!(stopped.why, "not running (code 3): x is not running");
     }
 
     #[test]
-    fn the_words_of_a_resource_script_count() {
-        for (said, runs) in [
+    fn heartbeat_script_status_is_decided_by_output() {
+        for (output, runs) in [
             ("running", true),
             ("httpd (pid 12) is running...", true),
             ("Running", true),
@@ -98,8 +101,8 @@ mod tests {
             ("", false),
         ] {
             for end in [Ended::Code(0), Ended::Code(3)] {
-                let code = judge(&Provider::ResourceD, end, said).code;
-                assert_eq!(code == AgentCode::SUCCESS, runs, "{said}");
+                let code = interpret(&Provider::ResourceD, end, output).code;
+                assert_eq!(code == AgentCode::SUCCESS, runs, "{output}");
             }
         }
     }

@@ -9,7 +9,7 @@ use kodo_node::io::{AgentCode, Exit, ProbeError, Token};
 use kodo_processes::channel::Link;
 use kodo_sys::seqpacket;
 
-use super::program::{Agent, Times};
+use super::program::{ActionTimes, Agent};
 use super::runner::Runner;
 use crate::agent::messages::{FromAgent, ToAgent};
 use crate::helpers::has_run_in_own_process;
@@ -21,18 +21,23 @@ const SCRIPT: &str =
     "#!/bin/sh\nPATH=/usr/bin:/bin\nfor action; do :; done\necho $action >> $STATE/actions\n";
 
 /// The svc helper's side of a runner.
-struct Bench {
+struct Fixture {
     link: Link,
     state: PathBuf,
 }
 
 /// Runs an OCF agent with the given shell cases. Returns whether the runner succeeded.
-fn bench(actions: &str, times: Times, test: impl FnOnce(&mut Bench)) -> bool {
-    bench_of("test:agent", actions, times, test)
+fn with_ocf_agent(actions: &str, times: ActionTimes, test: impl FnOnce(&mut Fixture)) -> bool {
+    with_agent("test:agent", actions, times, test)
 }
 
 /// Runs an agent of any kind.
-fn bench_of(name: &str, actions: &str, times: Times, test: impl FnOnce(&mut Bench)) -> bool {
+fn with_agent(
+    name: &str,
+    actions: &str,
+    times: ActionTimes,
+    test: impl FnOnce(&mut Fixture),
+) -> bool {
     let directory = tempfile::tempdir().unwrap();
     let at = directory.path().join("resource.d/test");
     std::fs::create_dir_all(&at).unwrap();
@@ -57,41 +62,43 @@ fn bench_of(name: &str, actions: &str, times: Times, test: impl FnOnce(&mut Benc
     agent.program = at.join("agent");
     let (ours, theirs) = seqpacket::pair().unwrap();
     let words = std::fs::File::create(state.join("words")).unwrap();
-    let life = std::thread::spawn(move || {
+    let runner_thread = std::thread::spawn(move || {
         let runner = Runner::new(agent, Link::new(theirs), words.into());
-        runner.unwrap().live().unwrap()
+        runner.unwrap().run_until_stopped().unwrap()
     });
-    let mut bench = Bench { link: Link::new(ours), state };
-    test(&mut bench);
-    drop(bench.link);
-    let ended = life.join().unwrap();
+    let mut fixture = Fixture { link: Link::new(ours), state };
+    test(&mut fixture);
+    drop(fixture.link);
+    let ended = runner_thread.join().unwrap();
     format!("{ended:?}") == format!("{:?}", ExitCode::SUCCESS)
 }
 
-fn times() -> Times {
-    Times { start: LONG, stop: LONG, monitor: LONG, interval: LONG }
+fn times() -> ActionTimes {
+    ActionTimes { start: LONG, stop: LONG, monitor: LONG, interval: LONG }
 }
 
-impl Bench {
-    fn ask(&mut self, request: ToAgent) {
+impl Fixture {
+    fn send(&mut self, request: ToAgent) {
         self.link.send(&request).unwrap();
     }
 
-    fn hear(&mut self) -> Option<FromAgent> {
+    /// Returns the runner's next message, or `None` when the runner has ended.
+    fn receive(&mut self) -> Option<FromAgent> {
         Some(self.link.receive().unwrap()?.0)
     }
 
     fn probe(&mut self, token: u32) -> Result<i16, ProbeError> {
-        self.ask(ToAgent::Probe(Token(token)));
-        match self.hear() {
+        self.send(ToAgent::Probe(Token(token)));
+        match self.receive() {
             Some(FromAgent::Probed(Token(answered), result)) if answered == token => result,
             other => panic!("{other:?}"),
         }
     }
 
-    fn send_request(&mut self, request: fn(Token) -> ToAgent, token: u32) -> Result<(), Exit> {
-        self.ask(request(Token(token)));
-        match self.hear() {
+    /// Sends a `Promote` or `Demote`, and waits for its result.
+    fn change_role(&mut self, request: fn(Token) -> ToAgent, token: u32) -> Result<(), Exit> {
+        self.send(request(Token(token)));
+        match self.receive() {
             Some(FromAgent::Told(Token(answered), result)) if answered == token => result,
             other => panic!("{other:?}"),
         }
@@ -99,8 +106,8 @@ impl Bench {
 
     /// Asks the runner to stop, and waits for its end.
     fn stop(&mut self) {
-        self.ask(ToAgent::Stop);
-        assert_eq!(self.hear(), None);
+        self.send(ToAgent::Stop);
+        assert_eq!(self.receive(), None);
     }
 
     fn read(&self, file: &str) -> String {
@@ -112,7 +119,7 @@ impl Bench {
     }
 
     /// Waits until an action has begun.
-    fn until_begun(&self, action: &str) {
+    fn wait_for_action(&self, action: &str) {
         let deadline = std::time::Instant::now() + LONG;
         while !self.actions().iter().any(|begun| begun == action) {
             assert!(std::time::Instant::now() < deadline, "no {action}");
@@ -122,28 +129,28 @@ impl Bench {
 }
 
 #[test]
-fn an_agent_starts_is_asked_and_stops() {
+fn agent_is_started_monitored_and_stopped() {
     if has_run_in_own_process() {
         return;
     }
-    let well = bench("*) exit 0;;", times(), |bench| {
-        assert_eq!(bench.probe(1), Ok(-1), "no score is set");
-        bench.stop();
-        assert_eq!(bench.actions(), ["start", "monitor", "stop"]);
+    let succeeded = with_ocf_agent("*) exit 0;;", times(), |fixture| {
+        assert_eq!(fixture.probe(1), Ok(-1), "no score is set");
+        fixture.stop();
+        assert_eq!(fixture.actions(), ["start", "monitor", "stop"]);
     });
-    assert!(well);
+    assert!(succeeded);
 }
 
 #[test]
-fn an_agent_is_told_what_pacemaker_tells() {
+fn agent_gets_pacemakers_environment() {
     if has_run_in_own_process() {
         return;
     }
     let tells = "monitor) env > $STATE/told;;";
-    let times = Times { monitor: Duration::from_secs(7), ..times() };
-    bench(tells, times, |bench| {
-        assert_eq!(bench.probe(1), Ok(-1));
-        let told = bench.read("told");
+    let times = ActionTimes { monitor: Duration::from_secs(7), ..times() };
+    with_ocf_agent(tells, times, |fixture| {
+        assert_eq!(fixture.probe(1), Ok(-1));
+        let told = fixture.read("told");
         for line in [
             "OCF_RA_VERSION_MAJOR=1",
             "OCF_RESOURCE_INSTANCE=db",
@@ -158,42 +165,42 @@ fn an_agent_is_told_what_pacemaker_tells() {
         ] {
             assert!(told.lines().any(|said| said == line), "{line}: {told}");
         }
-        bench.stop();
+        fixture.stop();
     });
 }
 
 #[test]
-fn an_init_script_is_asked_by_its_status() {
+fn init_script_is_monitored_with_status() {
     if has_run_in_own_process() {
         return;
     }
     let script = "status) [ -e $STATE/dead ] && exit 3; echo $# > $STATE/told;;";
-    let well = bench_of("lsb:agent", script, times(), |bench| {
-        assert_eq!(bench.probe(1), Ok(-1));
-        assert_eq!(bench.read("told"), "1\n", "it has no parameters");
-        std::fs::write(bench.state.join("dead"), "").unwrap();
-        assert_eq!(bench.probe(2), Err(ProbeError::Agent(AgentCode(7))));
-        bench.stop();
-        assert_eq!(bench.actions(), ["start", "status", "status", "stop"]);
+    let succeeded = with_agent("lsb:agent", script, times(), |fixture| {
+        assert_eq!(fixture.probe(1), Ok(-1));
+        assert_eq!(fixture.read("told"), "1\n", "it has no parameters");
+        std::fs::write(fixture.state.join("dead"), "").unwrap();
+        assert_eq!(fixture.probe(2), Err(ProbeError::Agent(AgentCode(7))));
+        fixture.stop();
+        assert_eq!(fixture.actions(), ["start", "status", "status", "stop"]);
     });
-    assert!(well);
+    assert!(succeeded);
 }
 
 #[test]
-fn a_resource_script_has_parameters_and_is_judged_by_its_words() {
+fn resource_script_gets_parameters_and_its_output_decides_health() {
     if has_run_in_own_process() {
         return;
     }
     let script = "status) echo \"$#,$1,$2\" > $STATE/told; cat $STATE/answer; exit 1;;";
-    let well = bench_of("resource_d:agent", script, times(), |bench| {
-        std::fs::write(bench.state.join("answer"), "it is running\n").unwrap();
-        assert_eq!(bench.probe(1), Ok(-1));
-        assert_eq!(bench.read("told"), "3,a b,\n");
-        std::fs::write(bench.state.join("answer"), "it is not running\n").unwrap();
-        assert_eq!(bench.probe(2), Err(ProbeError::Agent(AgentCode(7))));
-        bench.stop();
+    let succeeded = with_agent("resource_d:agent", script, times(), |fixture| {
+        std::fs::write(fixture.state.join("answer"), "it is running\n").unwrap();
+        assert_eq!(fixture.probe(1), Ok(-1));
+        assert_eq!(fixture.read("told"), "3,a b,\n");
+        std::fs::write(fixture.state.join("answer"), "it is not running\n").unwrap();
+        assert_eq!(fixture.probe(2), Err(ProbeError::Agent(AgentCode(7))));
+        fixture.stop();
     });
-    assert!(well);
+    assert!(succeeded);
 }
 
 #[test]
@@ -201,54 +208,54 @@ fn a_start_that_fails_ends_the_runner() {
     if has_run_in_own_process() {
         return;
     }
-    let well = bench("start) exit 5;;", times(), |bench| {
-        bench.ask(ToAgent::Probe(Token(1)));
-        assert_eq!(bench.hear(), None);
-        assert_eq!(bench.actions(), ["start"]);
+    let succeeded = with_ocf_agent("start) exit 5;;", times(), |fixture| {
+        fixture.send(ToAgent::Probe(Token(1)));
+        assert_eq!(fixture.receive(), None);
+        assert_eq!(fixture.actions(), ["start"]);
     });
-    assert!(!well);
+    assert!(!succeeded);
 }
 
 #[test]
-fn nobody_is_asked_before_the_start_is_over() {
+fn monitor_waits_for_the_start_and_answers_the_newest_probe() {
     if has_run_in_own_process() {
         return;
     }
     let waits = "start) while ! [ -e $STATE/go ]; do sleep 0.01; done;;\nmonitor) exit 0;;";
-    bench(waits, times(), |bench| {
-        bench.ask(ToAgent::Probe(Token(1)));
-        bench.ask(ToAgent::Probe(Token(2)));
-        bench.until_begun("start");
-        std::fs::write(bench.state.join("go"), "").unwrap();
-        let answered = bench.hear();
+    with_ocf_agent(waits, times(), |fixture| {
+        fixture.send(ToAgent::Probe(Token(1)));
+        fixture.send(ToAgent::Probe(Token(2)));
+        fixture.wait_for_action("start");
+        std::fs::write(fixture.state.join("go"), "").unwrap();
+        let answered = fixture.receive();
         assert_eq!(answered, Some(FromAgent::Probed(Token(2), Ok(-1))), "the newest");
-        bench.stop();
+        fixture.stop();
     });
 }
 
 #[test]
-fn a_monitor_that_fails_is_told_with_its_code() {
+fn failed_monitor_is_reported_with_its_exit_code() {
     if has_run_in_own_process() {
         return;
     }
-    bench("monitor) exit 7;;", times(), |bench| {
-        let said = bench.probe(1).unwrap_err();
+    with_ocf_agent("monitor) exit 7;;", times(), |fixture| {
+        let said = fixture.probe(1).unwrap_err();
         assert_eq!(said, ProbeError::Agent(AgentCode(7)));
         assert_eq!(said.to_string(), "its agent reports: not running (code 7)");
-        bench.stop();
+        fixture.stop();
     });
 }
 
 #[test]
-fn a_monitor_that_hangs_is_killed_with_what_it_started() {
+fn hanging_monitor_is_killed_with_its_children() {
     if has_run_in_own_process() {
         return;
     }
     let hangs = "monitor) sleep 1000 & echo $! > $STATE/sleeper; wait;;";
-    let times = Times { monitor: Duration::from_millis(300), ..times() };
-    bench(hangs, times, |bench| {
-        assert_eq!(bench.probe(1), Err(ProbeError::Timeout));
-        let sleeper = PathBuf::from("/proc").join(bench.read("sleeper").trim());
+    let times = ActionTimes { monitor: Duration::from_millis(300), ..times() };
+    with_ocf_agent(hangs, times, |fixture| {
+        assert_eq!(fixture.probe(1), Err(ProbeError::Timeout));
+        let sleeper = PathBuf::from("/proc").join(fixture.read("sleeper").trim());
         let deadline = std::time::Instant::now() + LONG;
         // Orphans of this process may still wait to be reaped.
         let lives = |process: &Path| {
@@ -259,57 +266,57 @@ fn a_monitor_that_hangs_is_killed_with_what_it_started() {
             assert!(std::time::Instant::now() < deadline, "it lives on");
             std::thread::yield_now();
         }
-        bench.stop();
-        assert_eq!(bench.actions(), ["start", "monitor", "stop"]);
+        fixture.stop();
+        assert_eq!(fixture.actions(), ["start", "monitor", "stop"]);
     });
 }
 
 #[test]
-fn a_stop_waits_for_nothing() {
+fn stop_interrupts_any_hanging_action() {
     if has_run_in_own_process() {
         return;
     }
     for hangs in ["start", "monitor", "promote"] {
         let actions = format!("{hangs}) sleep 1000;;");
-        let well = bench(&actions, times(), |bench| {
+        let succeeded = with_ocf_agent(&actions, times(), |fixture| {
             match hangs {
-                "monitor" => bench.ask(ToAgent::Probe(Token(1))),
-                _ => bench.ask(ToAgent::Promote(Token(1))),
+                "monitor" => fixture.send(ToAgent::Probe(Token(1))),
+                _ => fixture.send(ToAgent::Promote(Token(1))),
             }
-            bench.until_begun(hangs);
-            bench.ask(ToAgent::Stop);
-            while bench.hear().is_some() {}
-            assert_eq!(bench.actions().last().map(String::as_str), Some("stop"));
+            fixture.wait_for_action(hangs);
+            fixture.send(ToAgent::Stop);
+            while fixture.receive().is_some() {}
+            assert_eq!(fixture.actions().last().map(String::as_str), Some("stop"));
         });
-        assert!(well, "{hangs}");
+        assert!(succeeded, "{hangs}");
     }
 }
 
 #[test]
-fn a_stop_that_fails_is_told_by_the_end() {
+fn failed_stop_makes_the_runner_exit_with_failure() {
     if has_run_in_own_process() {
         return;
     }
-    assert!(!bench("stop) exit 1;;", times(), Bench::stop));
+    assert!(!with_ocf_agent("stop) exit 1;;", times(), Fixture::stop));
 }
 
 #[test]
-fn a_stop_that_hangs_goes_on_until_all_is_killed() {
+fn hanging_stop_is_not_interrupted_by_later_requests() {
     if has_run_in_own_process() {
         return;
     }
-    let well = bench("stop) exec sleep 1000;;", times(), |bench| {
-        bench.ask(ToAgent::Stop);
-        bench.until_begun("stop");
+    let succeeded = with_ocf_agent("stop) exec sleep 1000;;", times(), |fixture| {
+        fixture.send(ToAgent::Stop);
+        fixture.wait_for_action("stop");
         // A second stop has no effect. The end of the helper stands for the kill.
-        bench.ask(ToAgent::Stop);
-        bench.ask(ToAgent::Probe(Token(1)));
+        fixture.send(ToAgent::Stop);
+        fixture.send(ToAgent::Probe(Token(1)));
     });
-    assert!(!well);
+    assert!(!succeeded);
 }
 
 #[test]
-fn a_role_is_taken_and_monitors_must_agree_with_it() {
+fn monitor_fails_if_it_contradicts_the_promoted_role() {
     if has_run_in_own_process() {
         return;
     }
@@ -317,45 +324,45 @@ fn a_role_is_taken_and_monitors_must_agree_with_it() {
     let agent = "promote) touch $STATE/promoted; echo 7 > $KODO_PROMOTION_SCORE;;\n\
         demote) rm $STATE/promoted;;\n\
         monitor) [ -e $STATE/promoted ] && exit 8; exit 0;;";
-    let well = bench(agent, times(), |bench| {
-        assert_eq!(bench.probe(1), Ok(-1));
-        assert_eq!(bench.send_request(ToAgent::Promote, 2), Ok(()));
-        assert_eq!(bench.probe(3), Ok(7), "promoted, and says how fit it is");
-        std::fs::remove_file(bench.state.join("promoted")).unwrap();
+    let succeeded = with_ocf_agent(agent, times(), |fixture| {
+        assert_eq!(fixture.probe(1), Ok(-1));
+        assert_eq!(fixture.change_role(ToAgent::Promote, 2), Ok(()));
+        assert_eq!(fixture.probe(3), Ok(7), "promoted, and says how fit it is");
+        std::fs::remove_file(fixture.state.join("promoted")).unwrap();
         let lost = Err(ProbeError::Agent(AgentCode::SUCCESS));
-        assert_eq!(bench.probe(4), lost, "it runs, but is not promoted");
-        std::fs::write(bench.state.join("promoted"), "").unwrap();
-        assert_eq!(bench.send_request(ToAgent::Demote, 5), Ok(()));
-        assert_eq!(bench.probe(6), Ok(7));
-        std::fs::write(bench.state.join("promoted"), "").unwrap();
+        assert_eq!(fixture.probe(4), lost, "it runs, but is not promoted");
+        std::fs::write(fixture.state.join("promoted"), "").unwrap();
+        assert_eq!(fixture.change_role(ToAgent::Demote, 5), Ok(()));
+        assert_eq!(fixture.probe(6), Ok(7));
+        std::fs::write(fixture.state.join("promoted"), "").unwrap();
         let alone = Err(ProbeError::Agent(AgentCode::PROMOTED));
-        assert_eq!(bench.probe(7), alone, "it promoted itself");
-        bench.stop();
+        assert_eq!(fixture.probe(7), alone, "it promoted itself");
+        fixture.stop();
     });
-    assert!(well);
+    assert!(succeeded);
 }
 
 #[test]
-fn nothing_promoted_is_stopped() {
+fn promoted_instance_is_demoted_before_its_stop() {
     if has_run_in_own_process() {
         return;
     }
-    bench("*) exit 0;;", times(), |bench| {
-        assert_eq!(bench.send_request(ToAgent::Promote, 1), Ok(()));
-        bench.stop();
-        assert_eq!(bench.actions(), ["start", "promote", "demote", "stop"]);
+    with_ocf_agent("*) exit 0;;", times(), |fixture| {
+        assert_eq!(fixture.change_role(ToAgent::Promote, 1), Ok(()));
+        fixture.stop();
+        assert_eq!(fixture.actions(), ["start", "promote", "demote", "stop"]);
     });
 }
 
 #[test]
-fn a_role_that_is_not_taken_is_told() {
+fn failed_promote_and_demote_are_reported() {
     if has_run_in_own_process() {
         return;
     }
-    bench("promote) exit 1;;\ndemote) kill -9 $$;;", times(), |bench| {
-        assert_eq!(bench.send_request(ToAgent::Promote, 1), Err(Exit::Code(1)));
-        assert_eq!(bench.send_request(ToAgent::Demote, 2), Err(Exit::Signal(9)));
-        bench.stop();
+    with_ocf_agent("promote) exit 1;;\ndemote) kill -9 $$;;", times(), |fixture| {
+        assert_eq!(fixture.change_role(ToAgent::Promote, 1), Err(Exit::Code(1)));
+        assert_eq!(fixture.change_role(ToAgent::Demote, 2), Err(Exit::Signal(9)));
+        fixture.stop();
     });
 }
 
@@ -365,31 +372,31 @@ fn a_change_of_role_does_not_wait_for_a_monitor() {
         return;
     }
     let slow = "monitor) [ -e $STATE/fast ] || sleep 1000; exit 8;;\npromote) touch $STATE/fast;;";
-    bench(slow, times(), |bench| {
-        bench.ask(ToAgent::Probe(Token(1)));
-        bench.until_begun("monitor");
-        bench.ask(ToAgent::Promote(Token(2)));
-        assert_eq!(bench.hear(), Some(FromAgent::Told(Token(2), Ok(()))));
+    with_ocf_agent(slow, times(), |fixture| {
+        fixture.send(ToAgent::Probe(Token(1)));
+        fixture.wait_for_action("monitor");
+        fixture.send(ToAgent::Promote(Token(2)));
+        assert_eq!(fixture.receive(), Some(FromAgent::Told(Token(2), Ok(()))));
         let again = Some(FromAgent::Probed(Token(1), Ok(-1)));
-        assert_eq!(bench.hear(), again, "the monitor ran again");
-        bench.stop();
+        assert_eq!(fixture.receive(), again, "the monitor ran again");
+        fixture.stop();
     });
 }
 
 #[test]
-fn an_agent_that_is_not_there_cannot_start() {
+fn missing_agent_fails_the_start() {
     if has_run_in_own_process() {
         return;
     }
     let agent = Agent::new("test:none", [], times(), None, Path::new("/nowhere")).unwrap();
     let (_ours, theirs) = seqpacket::pair().unwrap();
     let words = std::fs::File::open("/dev/null").unwrap();
-    let ended = Runner::new(agent, Link::new(theirs), words.into()).unwrap().live();
+    let ended = Runner::new(agent, Link::new(theirs), words.into()).unwrap().run_until_stopped();
     assert_eq!(format!("{:?}", ended.unwrap()), format!("{:?}", ExitCode::FAILURE));
 }
 
 #[test]
-fn this_program_knows_its_names_in_a_root() {
+fn program_name_selects_runner_or_score_tool() {
     if has_run_in_own_process() {
         return;
     }

@@ -27,7 +27,7 @@ pub(crate) fn directory(volume: &str) -> String {
 }
 
 /// Where the files of a snapshot or a restore appear, or with [`LIVE`] those of the volume.
-pub(super) fn place(name: &str) -> PathBuf {
+pub(super) fn mount_point(name: &str) -> PathBuf {
     Path::new(MOUNT).join(name)
 }
 
@@ -80,7 +80,7 @@ pub(super) struct Lease(Link);
 
 impl Lease {
     /// Waits for the lease. Also returns the ids of the volume's series.
-    pub(super) fn take(first: &Request) -> Outcome<(Lease, Vec<String>)> {
+    pub(super) fn acquire(first: &Request) -> Outcome<(Lease, Vec<String>)> {
         let mut printed = None;
         loop {
             let (ours, theirs) = seqpacket::pair()?;
@@ -106,8 +106,8 @@ impl Lease {
         }
     }
 
-    /// Returns the ids of the volume's series.
-    pub(super) fn ask(&mut self, request: &Request) -> Outcome<Vec<String>> {
+    /// Sends a request to the volume helper. Returns the ids of the volume's series.
+    pub(super) fn request(&mut self, request: &Request) -> Outcome<Vec<String>> {
         self.0.send(request)?;
         Ok(self.0.expect::<Reply>()?.0?)
     }

@@ -27,7 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 const LOCK_TIMEOUT: Duration = Duration::from_secs(35 * 60);
 const LOCK_PAUSE: Duration = Duration::from_secs(15);
 /// The interval at which the lease is checked.
-const CHECK: Duration = Duration::from_secs(1);
+const LEASE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const AUTHORITY_FILE: &str = "/tmp/authority.pem";
 
 /// The repository has not been created.
@@ -44,7 +44,7 @@ impl std::error::Error for NoRepository {}
 
 /// One command of restic.
 #[derive(Default)]
-pub(super) struct Call {
+pub(super) struct ResticCommand {
     pub(super) arguments: Vec<String>,
     pub(super) directory: Option<PathBuf>,
     /// `GOMEMLIMIT`, in place of that of the service.
@@ -55,9 +55,12 @@ pub(super) struct Call {
     pub(super) may_skip_files: bool,
 }
 
-impl Call {
-    pub(super) fn of(arguments: &[&str]) -> Call {
-        Call { arguments: arguments.iter().map(ToString::to_string).collect(), ..Call::default() }
+impl ResticCommand {
+    pub(super) fn of(arguments: &[&str]) -> ResticCommand {
+        ResticCommand {
+            arguments: arguments.iter().map(ToString::to_string).collect(),
+            ..ResticCommand::default()
+        }
     }
 
     /// Runs it to its end, unless the lease is lost. `read` gets each line of its output, and
@@ -69,9 +72,9 @@ impl Call {
     ) -> Outcome {
         let began = clock::boottime();
         for attempt in 0.. {
-            let (status, error) = self.attempt(lease.as_deref_mut(), &mut read)?;
+            let (status, error) = self.run_once(lease.as_deref_mut(), &mut read)?;
             // restic can have failed for that reason.
-            check(lease.as_deref_mut())?;
+            check_lease(lease.as_deref_mut())?;
             match status {
                 Some(0) => break,
                 Some(FILES_SKIPPED) if self.may_skip_files => break,
@@ -91,19 +94,20 @@ impl Call {
                 eprintln!("waiting: another host has locked the repository");
                 clock::sleep(LOCK_PAUSE);
             }
-            Call::of(&["unlock", "--quiet"]).attempt(lease.as_deref_mut(), &mut |_| Ok(true))?;
+            ResticCommand::of(&["unlock", "--quiet"])
+                .run_once(lease.as_deref_mut(), &mut |_| Ok(true))?;
         }
         Ok(())
     }
 
-    /// Returns the exit status and the last error.
-    fn attempt(
+    /// Runs the command once. Returns the exit status and the last error.
+    fn run_once(
         &self,
         lease: Option<&mut Lease>,
         read: &mut impl FnMut(&str) -> Outcome<bool>,
     ) -> Outcome<(Option<i32>, String)> {
         let mut child = self.command()?.spawn()?;
-        let error = self.follow(&mut child, lease, read).inspect_err(|_| drop(child.kill()));
+        let error = self.read_output(&mut child, lease, read).inspect_err(|_| drop(child.kill()));
         Ok((child.wait()?.code(), error?))
     }
 
@@ -124,7 +128,7 @@ impl Call {
     }
 
     /// Reads both pipes to their ends. Returns the last error.
-    fn follow(
+    fn read_output(
         &self,
         child: &mut Child,
         mut lease: Option<&mut Lease>,
@@ -132,20 +136,21 @@ impl Call {
     ) -> Outcome<String> {
         const OUTPUT: u64 = 0;
         let ends = [child.stdout.take().map(OwnedFd::from), child.stderr.take().map(OwnedFd::from)];
-        let mut pipes = ends.map(|end| end.map(|end| Lines { pipe: end.into(), rest: Vec::new() }));
+        let mut pipes =
+            ends.map(|end| end.map(|end| LineReader { pipe: end.into(), rest: Vec::new() }));
         let poller = Poller::new()?;
         for (key, lines) in (OUTPUT..).zip(pipes.iter().flatten()) {
             poller.add(&lines.pipe, key, Interest::Read)?;
         }
         let mut ready = Ready::new();
-        let mut errors = Errors::default();
+        let mut errors = ErrorTracker::default();
         let mut checked_at = clock::boottime();
         while pipes.iter().any(Option::is_some) {
-            poller.wait(&mut ready, Some(CHECK))?;
+            poller.wait(&mut ready, Some(LEASE_CHECK_INTERVAL))?;
             let now = clock::boottime();
             for wake in ready.iter() {
                 let pipe = &mut pipes[usize::from(wake.key != OUTPUT)];
-                let Some(lines) = pipe.as_mut().map(Lines::read).transpose()?.flatten() else {
+                let Some(lines) = pipe.as_mut().map(LineReader::read).transpose()?.flatten() else {
                     pipe.take().map_or(Ok(()), |closed| poller.remove(&closed.pipe))?;
                     continue;
                 };
@@ -153,29 +158,30 @@ impl Call {
                     if wake.key != OUTPUT {
                         errors.add(now, line, self.is_quiet || self.may_skip_files)?;
                     } else if read(line)? {
-                        errors.series = None;
+                        errors.streak = None;
                     }
                 }
             }
-            if now >= checked_at + CHECK {
+            if now >= checked_at + LEASE_CHECK_INTERVAL {
                 checked_at = now;
-                check(lease.as_deref_mut())?;
+                check_lease(lease.as_deref_mut())?;
             }
         }
         Ok(errors.last)
     }
 }
 
-fn check(lease: Option<&mut Lease>) -> Outcome {
-    lease.map_or(Ok(()), |lease| lease.ask(&Request::Check).map(drop))
+/// Fails if there is a lease and the volume helper has revoked it.
+fn check_lease(lease: Option<&mut Lease>) -> Outcome {
+    lease.map_or(Ok(()), |lease| lease.request(&Request::Check).map(drop))
 }
 
-struct Lines {
+struct LineReader {
     pipe: File,
     rest: Vec<u8>,
 }
 
-impl Lines {
+impl LineReader {
     /// Reads once, and returns the lines that are complete. `None` at the end.
     fn read(&mut self) -> std::io::Result<Option<String>> {
         let mut buffer = [0; 16 << 10];
@@ -189,14 +195,15 @@ impl Lines {
 }
 
 #[derive(Default)]
-struct Errors {
+struct ErrorTracker {
     /// The times of the first and the last error since any progress.
-    series: Option<(Duration, Duration)>,
+    streak: Option<(Duration, Duration)>,
     last: String,
 }
 
-impl Errors {
-    /// Fails when errors have kept coming for too long.
+impl ErrorTracker {
+    /// Records and prints a line of restic's standard error. Fails when errors have kept coming for
+    /// too long.
     fn add(&mut self, now: Duration, line: &str, is_quiet: bool) -> Outcome {
         let json: Value = serde_json::from_str(line).unwrap_or_default();
         let message = json["message"].as_str().or(json["error"]["message"].as_str());
@@ -217,12 +224,12 @@ impl Errors {
             return Err(format!("restic has failed: {}", self.last).into());
         }
         if self.last.contains("operation successful after") {
-            self.series = None;
+            self.streak = None;
             return Ok(());
         }
-        let earlier = self.series.filter(|(_, last)| now < *last + TIMEOUT);
+        let earlier = self.streak.filter(|(_, last)| now < *last + TIMEOUT);
         let first = earlier.map_or(now, |(first, _)| first);
-        self.series = Some((first, now));
+        self.streak = Some((first, now));
         if now >= first + TIMEOUT {
             return Err(format!("the repository keeps failing: {}", cause(&self.last)).into());
         }
@@ -232,7 +239,8 @@ impl Errors {
 
 /// An error without the attempt and the URL that precede it, for which an alert has no room.
 fn cause(error: &str) -> &str {
-    let after_attempt = error.split_once("retrying after ").and_then(|(_, it)| it.split_once(": "));
+    let after_attempt =
+        error.split_once("retrying after ").and_then(|(_, rest)| rest.split_once(": "));
     let error = after_attempt.map_or(error, |(_, rest)| rest);
     error.split_once("\": ").map_or(error, |(_, rest)| rest)
 }
@@ -255,14 +263,14 @@ mod tests {
     #[test]
     fn missing_bucket_is_a_missing_repository() {
         let line = "Stat(<config/>) returned error, retrying after 1s: Stat: The specified bucket does not exist";
-        let added = Errors::default().add(Duration::ZERO, line, true);
+        let added = ErrorTracker::default().add(Duration::ZERO, line, true);
         assert!(added.is_err_and(|error| error.is::<NoRepository>()));
     }
 
     #[test]
     fn only_errors_that_keep_coming_end_a_run() {
         let fails = |seconds: &[u64]| {
-            let mut errors = Errors::default();
+            let mut errors = ErrorTracker::default();
             seconds.iter().any(|at| errors.add(Duration::from_secs(*at), "refused", true).is_err())
         };
         assert!(fails(&[0, 1, 30, 89, 150]));

@@ -11,18 +11,18 @@ use kodo_sys::Result;
 use kodo_sys::conntrack::{Change, Entry, Table};
 
 use super::message::{Appended, Batch, Hello, Message};
-use super::{QUIET, Shared, TIMEOUT, Timers};
+use super::{KEEPALIVE, Shared, TIMEOUT, Timers};
 
-const CONNECT: Duration = Duration::from_secs(1);
-const RETRY: Duration = Duration::from_millis(300);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: Duration = Duration::from_millis(300);
 /// Two bits of a mark tell one copy of the table from the one before it, and from the entries that
 /// this node made itself. What lacks the bit of a complete copy has ended unnoticed.
-const COPIES: u32 = 0b1100;
+const COPY_MARKS: u32 = 0b1100;
 pub(super) const FIRST_COPY: u32 = 0b0100;
 /// The kernel's timeouts in seconds for established TCP: while data is unacknowledged, and
 /// otherwise.
-const BUSY: u32 = 300;
-const IDLE: u32 = 5 * 86_400;
+const UNACKNOWLEDGED_TIMEOUT: u32 = 300;
+const ESTABLISHED_TIMEOUT: u32 = 5 * 86_400;
 /// Longer than the pause between two checks of the largest table.
 const TCP_MARGIN: Duration = Duration::from_secs(3 * 3600);
 
@@ -31,9 +31,9 @@ const TCP_MARGIN: Duration = Duration::from_secs(3 * 3600);
 fn lifetime(entry: &Entry, timers: Timers) -> u32 {
     let (own, margin) = if !entry.is_open_tcp() {
         (entry.timeout, 2 * timers.refresh)
-    } else if entry.is_established() && entry.timeout <= BUSY {
+    } else if entry.is_established() && entry.timeout <= UNACKNOWLEDGED_TIMEOUT {
         // Once its data is acknowledged, the original gets the long timeout without any event.
-        (IDLE, TCP_MARGIN)
+        (ESTABLISHED_TIMEOUT, TCP_MARGIN)
     } else {
         (entry.timeout, TCP_MARGIN)
     };
@@ -42,7 +42,7 @@ fn lifetime(entry: &Entry, timers: Timers) -> u32 {
 
 /// Unpacks a batch for this node's kernel: extends each timeout, and marks each entry with `copy`,
 /// the bit of the current copy of the table.
-fn adapted(batch: Batch, copy: u32, timers: Timers) -> Vec<Change> {
+fn to_local_changes(batch: Batch, copy: u32, timers: Timers) -> Vec<Change> {
     let mut changes = batch.into_changes();
     for entry in changes.iter_mut().filter_map(|(_, entry)| entry.as_mut()) {
         entry.mark = entry.mark & (FORWARDED | DATAGRAMS) | copy;
@@ -51,15 +51,16 @@ fn adapted(batch: Batch, copy: u32, timers: Timers) -> Vec<Change> {
     changes
 }
 
+/// Follows `peer` for ever, and tries its next address after each error.
 pub(super) fn run(shared: &Shared, peer: &String, addresses: &[IpAddr]) {
     for address in addresses.iter().cycle() {
         // The status shows the lack of the table.
         let _ = follow(shared, peer, *address);
-        shared.change(|state| {
+        shared.update_state(|state| {
             state.copied.remove(peer);
             state.idle.remove(peer);
         });
-        std::thread::sleep(RETRY);
+        std::thread::sleep(RETRY_PAUSE);
     }
 }
 
@@ -67,8 +68,10 @@ pub(super) fn run(shared: &Shared, peer: &String, addresses: &[IpAddr]) {
 /// while this node is not active. Answers each message with whether the copy is complete. Returns
 /// only on an error.
 fn follow(shared: &Shared, peer: &String, address: IpAddr) -> Result<()> {
-    let mut channel = shared
-        .secure(&TcpStream::connect_timeout(&(address, PORT).into(), CONNECT)?, Side::Caller)?;
+    let mut channel = shared.open_channel(
+        &TcpStream::connect_timeout(&(address, PORT).into(), CONNECT_TIMEOUT)?,
+        Side::Caller,
+    )?;
     channel.send(&Hello { node: shared.setup.node.clone(), is_current: Appended(true) })?;
     let mut table = Table::open(TIMEOUT)?;
     let mut reported_at = Instant::now();
@@ -83,12 +86,12 @@ fn follow(shared: &Shared, peer: &String, address: IpAddr) -> Result<()> {
         match if is_active { Message::Idle } else { message } {
             Message::Idle => is_sound = false,
             Message::Begin { lost } => {
-                shared.copy.store(copy ^ COPIES, Ordering::Relaxed);
+                shared.copy.store(copy ^ COPY_MARKS, Ordering::Relaxed);
                 is_sound = true;
                 is_complete = is_complete && !lost;
             }
             Message::Check(batch) => {
-                let entries = adapted(batch, copy, shared.timers).into_iter();
+                let entries = to_local_changes(batch, copy, shared.timers).into_iter();
                 let entries: Vec<_> =
                     entries.filter_map(|(tuple, entry)| Some((tuple, entry?))).collect();
                 // A few missing entries are normal: a connection may end while it is listed.
@@ -96,8 +99,8 @@ fn follow(shared: &Shared, peer: &String, address: IpAddr) -> Result<()> {
                     table.renew(&entries).is_ok_and(|missing| missing <= 1 + entries.len() / 50);
             }
             Message::Changes(batch) => {
-                is_sound &= table.apply(&adapted(batch, copy, shared.timers)).is_ok();
-                if is_sound && !is_complete && reported_at.elapsed() > QUIET {
+                is_sound &= table.apply(&to_local_changes(batch, copy, shared.timers)).is_ok();
+                if is_sound && !is_complete && reported_at.elapsed() > KEEPALIVE {
                     reported_at = Instant::now();
                     shared.send(&FromConntrack::Loading);
                 }
@@ -106,7 +109,7 @@ fn follow(shared: &Shared, peer: &String, address: IpAddr) -> Result<()> {
             Message::End => is_complete = table.flush(FORWARDED, FORWARDED | copy).is_ok(),
         }
         is_complete &= is_sound;
-        shared.change(|state| {
+        shared.update_state(|state| {
             for (all, holds) in [(&mut state.copied, is_complete), (&mut state.idle, is_idle)] {
                 if holds {
                     all.insert(peer.clone());

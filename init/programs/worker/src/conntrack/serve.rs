@@ -11,16 +11,16 @@ use kodo_sys::Result;
 use kodo_sys::conntrack::{Change, Changes, Entry, TCP, Table, Tuple, UDP};
 
 use super::message::{Appended, Hello, Message};
-use super::{Follower, QUIET, Shared, TIMEOUT};
+use super::{Follower, KEEPALIVE, Shared, TIMEOUT};
 
 /// How long changes are collected. A power loss breaks the connections of that time.
-const GATHER: Duration = Duration::from_millis(50);
+const GATHER_TIME: Duration = Duration::from_millis(50);
 /// Connections in one message.
 const BATCH: usize = 512;
 /// The pause after a check or a copy of all entries, as a multiple of the time that it took.
-pub(super) const REST: u32 = 20;
+pub(super) const PAUSE_FACTOR: u32 = 20;
 /// The wait after a copy that was incomplete.
-const REPAIR: Duration = Duration::from_secs(5);
+const RECOPY_PAUSE: Duration = Duration::from_secs(5);
 
 /// Listens for followers in the background, and serves each in a thread of its own. Connections
 /// from other addresses than those of the peers are closed.
@@ -39,14 +39,15 @@ pub(super) fn start(shared: &'static Shared) -> Result<()> {
             // After any failure, the other node connects again.
             let _ = std::thread::Builder::new().spawn(move || {
                 let _ = serve(shared, number, &stream);
-                shared.change(|state| _ = state.followers.remove(&number));
+                shared.update_state(|state| _ = state.followers.remove(&number));
             });
         }
     });
     Ok(())
 }
 
-struct Sender {
+/// The connection to one follower, and what has been sent on it.
+struct TableSender {
     shared: &'static Shared,
     number: u64,
     channel: Channel,
@@ -65,13 +66,13 @@ struct Sender {
 /// `Idle` otherwise. `number` identifies the connection, which replaces any earlier one of the same
 /// node.
 fn serve(shared: &'static Shared, number: u64, stream: &TcpStream) -> Result<()> {
-    let mut channel = shared.secure(stream, Side::Server)?;
+    let mut channel = shared.open_channel(stream, Side::Server)?;
     let Hello { node: name, is_current: Appended(is_current) } = channel.receive()?;
-    shared.change(|state| {
+    shared.update_state(|state| {
         state.followers.retain(|_, follower| follower.name != name);
         state.followers.insert(number, Follower { name, ..Follower::default() });
     });
-    let mut sender = Sender {
+    let mut sender = TableSender {
         shared,
         number,
         channel,
@@ -89,11 +90,11 @@ fn serve(shared: &'static Shared, number: u64, stream: &TcpStream) -> Result<()>
         }
         sender.flushed = shared.state().flushes;
         sender.send(&Message::Idle)?;
-        drop(shared.woken.wait_timeout_while(shared.state(), QUIET, |state| !state.is_active));
+        drop(shared.woken.wait_timeout_while(shared.state(), KEEPALIVE, |state| !state.is_active));
     }
 }
 
-impl Sender {
+impl TableSender {
     /// Sends a message, and records the follower's answer: whether its copy is complete. Fails with
     /// `Interrupted` for any message but `Idle` once this node is no longer active.
     fn send(&mut self, message: &Message) -> Result<()> {
@@ -103,7 +104,7 @@ impl Sender {
         self.channel.send(message)?;
         self.is_complete = self.channel.receive::<bool>()? && !self.has_lost;
         self.sent_at = Instant::now();
-        self.shared.change(|state| {
+        self.shared.update_state(|state| {
             if let Some(follower) = state.followers.get_mut(&self.number) {
                 follower.is_complete = self.is_complete;
                 follower.flushed = self.flushed;
@@ -126,7 +127,8 @@ impl Sender {
             left -= 1;
         }
         let is_all = left > 0 && self.batch.len() < BATCH;
-        if !self.batch.is_empty() || flushes != self.flushed || self.sent_at.elapsed() >= QUIET {
+        if !self.batch.is_empty() || flushes != self.flushed || self.sent_at.elapsed() >= KEEPALIVE
+        {
             self.flushed = if is_all { flushes } else { self.flushed };
             let mut batch = std::mem::take(&mut self.batch);
             batch.retain(|tuple, _| self.is_current || [TCP, UDP].contains(&tuple.protocol));
@@ -212,26 +214,29 @@ impl Sender {
             [timers.refresh, timers.check].map(|wait| Instant::now() + wait);
         while self.shared.state().is_active {
             let now = Instant::now();
-            if copied_at.is_none_or(|at| now >= at + if self.is_complete { recopy } else { REPAIR })
+            if copied_at
+                .is_none_or(|at| now >= at + if self.is_complete { recopy } else { RECOPY_PAUSE })
             {
                 self.has_lost = false;
                 self.send(&Message::Begin { lost: !self.is_complete })?;
                 self.send_table(FORWARDED, &changes)?;
                 self.send(&Message::End)?;
                 copied_at = Some(Instant::now());
-                recopy = timers.recopy.max(REST * now.elapsed());
+                recopy = timers.recopy.max(PAUSE_FACTOR * now.elapsed());
             } else if now >= check_at {
                 self.check(FORWARDED, &changes)?;
                 let took = now.elapsed();
                 refresh_at = now + took + timers.refresh;
-                check_at = now + took + timers.check.max(REST * took);
+                check_at = now + took + timers.check.max(PAUSE_FACTOR * took);
             } else if now >= refresh_at {
                 self.check(FORWARDED | DATAGRAMS, &changes)?;
                 refresh_at = Instant::now() + timers.refresh;
             } else if self.send_changes(&changes)? {
-                drop(self.shared.woken.wait_timeout_while(self.shared.state(), GATHER, |state| {
-                    state.flushes == self.flushed
-                }));
+                drop(self.shared.woken.wait_timeout_while(
+                    self.shared.state(),
+                    GATHER_TIME,
+                    |state| state.flushes == self.flushed,
+                ));
             }
         }
         Ok(())

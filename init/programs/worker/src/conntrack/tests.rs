@@ -15,14 +15,14 @@ use kodo_sys::conntrack::Change;
 use super::*;
 use crate::namespaces::{self, Namespace};
 
-const SOON: Duration = Duration::from_secs(20);
+const WAIT_LIMIT: Duration = Duration::from_secs(20);
 const SECOND: Duration = Duration::from_secs(1);
 /// Seconds that an entry lasts while data is unacknowledged, and one of another protocol than TCP.
-const SHORT: u32 = 2;
+const SHORT_TIMEOUT: u32 = 2;
 /// Longer than a copy of such an entry would last by itself.
 const SILENCE: Duration = Duration::from_secs(6);
 /// As with a large table, TCP is not checked for a long time.
-const LARGE: Timers = Timers { refresh: SECOND, check: TIMERS.recopy, ..TIMERS };
+const LARGE_TABLE_TIMERS: Timers = Timers { refresh: SECOND, check: TIMERS.recopy, ..TIMERS };
 const SERVER: [u8; 4] = [198, 51, 100, 9];
 const VIP: &str = "192.168.0.33";
 const TABLES: &str = r#"
@@ -34,14 +34,14 @@ vip = "outside"
 from = "10.1.0.0/24"
 "#;
 
-struct Site {
+struct Topology {
     client: Namespace,
     server: Namespace,
     gateways: [Namespace; 2],
 }
 
-impl Site {
-    fn new() -> Option<Site> {
+impl Topology {
+    fn new() -> Option<Topology> {
         let [client, server, one, other] = namespaces::several()?;
         let cluster = namespaces::gateway(TABLES);
         client.ip("address add 10.1.0.21/32 dev lo");
@@ -76,14 +76,15 @@ impl Site {
                 "icmp_timeout",
                 "generic_timeout",
             ] {
-                gateway.sysctl(&format!("netfilter/nf_conntrack_{kind}"), SHORT);
+                gateway.sysctl(&format!("netfilter/nf_conntrack_{kind}"), SHORT_TIMEOUT);
             }
         }
-        let site = Site { client, server, gateways: [one, other] };
+        let site = Topology { client, server, gateways: [one, other] };
         site.route_through(1);
         Some(site)
     }
 
+    /// Routes the traffic between client and server through gateway 1 or 2, as a failover would.
     fn route_through(&self, number: usize) {
         self.server.ip(&format!("route replace {VIP} via 172.21.{number}.1 src 198.51.100.9"));
         self.client.ip(&format!("route replace default via 172.22.{number}.1 src 10.1.0.21"));
@@ -116,7 +117,7 @@ impl Site {
         let near = self.client.enter(|| TcpStream::connect(listener.local_addr()?)).unwrap();
         let (far, from) = listener.accept().unwrap();
         assert_eq!(from.ip().to_string(), VIP);
-        [near, far].map(|end| end.set_read_timeout(Some(SOON)).map(|()| end).unwrap())
+        [near, far].map(|end| end.set_read_timeout(Some(WAIT_LIMIT)).map(|()| end).unwrap())
     }
 
     fn entries(&self, gateway: usize) -> Vec<Change> {
@@ -130,7 +131,7 @@ impl Site {
 /// Waits until a process reports that the standby has the table, or lacks it.
 fn await_table(link: &mut Link, is_complete: bool) {
     // The pause between two checks grows with the time that the first took.
-    let longest_pause = serve::REST * TIMEOUT;
+    let longest_pause = serve::PAUSE_FACTOR * TIMEOUT;
     loop {
         let has_report = link.is_readable_within(Some(longest_pause)).unwrap();
         assert!(has_report, "no report with is_complete = {is_complete}");
@@ -142,7 +143,7 @@ fn await_table(link: &mut Link, is_complete: bool) {
 }
 
 /// Only the server sends, so the client's packets cannot bring a lost entry back.
-fn server_reaches_client([near, far]: &[TcpStream; 2]) {
+fn assert_server_reaches_client([near, far]: &[TcpStream; 2]) {
     (&*far).write_all(b"?").unwrap();
     (&*near).read_exact(&mut [0]).expect("the connection is lost");
 }
@@ -150,26 +151,26 @@ fn server_reaches_client([near, far]: &[TcpStream; 2]) {
 #[test]
 #[ignore = "needs root and nftables"]
 fn connection_that_was_busy_during_the_copy_survives_a_late_failover() {
-    let Some(site) = Site::new() else { return };
+    let Some(site) = Topology::new() else { return };
     let ends = site.connect();
     // The acknowledgement is lost, so the data is in flight during the copy.
     site.client.ip("route replace blackhole default");
-    server_reaches_client(&ends);
-    let _links = site.replicate(LARGE);
-    assert!(site.entries(0)[0].1.unwrap().timeout <= SHORT);
+    assert_server_reaches_client(&ends);
+    let _links = site.replicate(LARGE_TABLE_TIMERS);
+    assert!(site.entries(0)[0].1.unwrap().timeout <= SHORT_TIMEOUT);
     site.route_through(1);
-    server_reaches_client(&ends);
+    assert_server_reaches_client(&ends);
     std::thread::sleep(SILENCE);
     site.route_through(2);
-    server_reaches_client(&ends);
+    assert_server_reaches_client(&ends);
 }
 
 #[test]
 #[ignore = "needs root and nftables"]
 fn connection_survives_silence_after_a_burst_through_the_new_gateway() {
-    let Some(site) = Site::new() else { return };
+    let Some(site) = Topology::new() else { return };
     let ends = site.connect();
-    let _links = site.replicate(LARGE);
+    let _links = site.replicate(LARGE_TABLE_TIMERS);
     site.route_through(2);
     // The standby must no longer be renewed.
     site.gateways[1].ip("link set peer down");
@@ -180,9 +181,9 @@ fn connection_survives_silence_after_a_burst_through_the_new_gateway() {
     (0..8).for_each(|_| (&ends[1]).write_all(&[0; 1400]).unwrap());
     site.route_through(2);
     (&ends[0]).read_exact(&mut [0; 8 * 1400]).unwrap();
-    server_reaches_client(&ends);
+    assert_server_reaches_client(&ends);
     std::thread::sleep(SILENCE);
-    server_reaches_client(&ends);
+    assert_server_reaches_client(&ends);
 }
 
 #[test]
@@ -191,12 +192,12 @@ fn flows_of_udp_ping_esp_and_gre_outlast_their_timeouts_and_a_failover() {
     use rustix::net::{AddressFamily, SocketType, ipproto};
     const ECHO: [u8; 8] = [8, 0, 0xf7, 0xf8, 0, 7, 0, 0];
     const ECHO_REPLY: [u8; 8] = [0, 0, 0xff, 0xf8, 0, 7, 0, 0];
-    let Some(site) = Site::new() else { return };
-    let _links = site.replicate(LARGE);
+    let Some(site) = Topology::new() else { return };
+    let _links = site.replicate(LARGE_TABLE_TIMERS);
     site.server.sysctl("ipv4/icmp_echo_ignore_all", 1);
-    site.gateways
-        .iter()
-        .for_each(|gateway| gateway.try_sysctl("netfilter/nf_conntrack_gre_timeout", SHORT));
+    site.gateways.iter().for_each(|gateway| {
+        gateway.try_sysctl("netfilter/nf_conntrack_gre_timeout", SHORT_TIMEOUT);
+    });
     let [near, far] = [&site.client, &site.server].map(|host| {
         let raw =
             |protocol| rustix::net::socket(AddressFamily::INET, SocketType::RAW, Some(protocol));
@@ -210,7 +211,7 @@ fn flows_of_udp_ping_esp_and_gre_outlast_their_timeouts_and_a_failover() {
     let answer_all = || {
         for (protocol, (near, far)) in near.iter().zip(&far).enumerate() {
             far.send_to(&ECHO_REPLY, (VIP, 500)).unwrap();
-            near.set_read_timeout(Some(SOON)).unwrap();
+            near.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
             near.recv(&mut [0; 64]).unwrap_or_else(|error| panic!("protocol {protocol}: {error}"));
         }
     };
@@ -221,7 +222,7 @@ fn flows_of_udp_ping_esp_and_gre_outlast_their_timeouts_and_a_failover() {
             SocketAddr::from((SERVER, 500)),
         )
         .unwrap();
-        far.set_read_timeout(Some(SOON)).and_then(|()| far.recv(&mut [0; 64])).unwrap();
+        far.set_read_timeout(Some(WAIT_LIMIT)).and_then(|()| far.recv(&mut [0; 64])).unwrap();
     }
     let began = Instant::now();
     while began.elapsed() < SILENCE {
@@ -235,10 +236,11 @@ fn flows_of_udp_ping_esp_and_gre_outlast_their_timeouts_and_a_failover() {
 #[test]
 #[ignore = "needs root and nftables"]
 fn check_reports_and_repairs_lost_entries_but_not_those_that_come_and_go() {
-    let Some(site) = Site::new() else { return };
+    let Some(site) = Topology::new() else { return };
     site.gateways[1].enter(|| Table::open(TIMEOUT)?.add_spacers(100, DAY)).unwrap();
     let open: Vec<_> = (0..300).map(|_| site.connect()).collect();
-    let [_active, mut standby] = site.replicate(Timers { check: SECOND / 10, ..LARGE });
+    let [_active, mut standby] =
+        site.replicate(Timers { check: SECOND / 10, ..LARGE_TABLE_TIMERS });
     let is_over = Arc::new(AtomicBool::new(false));
     std::thread::scope(|scope| {
         scope.spawn(|| {
@@ -257,7 +259,7 @@ fn check_reports_and_repairs_lost_entries_but_not_those_that_come_and_go() {
     await_table(&mut standby, false);
     await_table(&mut standby, true);
     site.route_through(2);
-    open.iter().for_each(server_reaches_client);
+    open.iter().for_each(assert_server_reaches_client);
     let spacers = site.gateways[1].run("cat /proc/thread-self/net/nf_conntrack", "");
     assert_eq!(spacers.lines().filter(|line| line.contains("127.255.255.254")).count(), 100);
 }

@@ -19,11 +19,11 @@ const RED: &str = "\x1b[31m";
 /// Hides the cursor and moves it to the upper left corner.
 const HOME: &str = "\x1b[?25l\x1b[H";
 /// Clears the rest of a line, and the rest of the screen.
-const REST_OF_LINE: &str = "\x1b[K\r\n";
-const REST_OF_SCREEN: &str = "\x1b[J";
+const CLEAR_REST_OF_LINE: &str = "\x1b[K\r\n";
+const CLEAR_REST_OF_SCREEN: &str = "\x1b[J";
 
 /// Reasons for a degraded cluster that are shown.
-const CONCERNS: usize = 3;
+const MAX_CONCERNS: usize = 3;
 
 /// The text of the screen, drawn from its upper left corner.
 pub(super) fn render(
@@ -38,7 +38,7 @@ pub(super) fn render(
     // Writing to the last row or column would scroll.
     let rows = rows.saturating_sub(1);
     let columns = columns.saturating_sub(1);
-    let mut text = summary(status, machine, problems);
+    let mut text = summary_lines(status, machine, problems);
     text.push(format!("last event: {}", printable(&status.last_event)));
     text.push(String::new());
     let mut lines: Vec<String> = text.iter().flat_map(|line| wrap(line, columns)).collect();
@@ -46,13 +46,13 @@ pub(super) fn render(
     // The newest log lines get the rows that are left.
     let log: Vec<String> = recent.iter().flat_map(|line| wrap(line, columns)).collect();
     lines.extend_from_slice(&log[log.len().saturating_sub(rows - lines.len())..]);
-    format!("{HOME}{}{REST_OF_LINE}{REST_OF_SCREEN}", lines.join(REST_OF_LINE))
+    format!("{HOME}{}{CLEAR_REST_OF_LINE}{CLEAR_REST_OF_SCREEN}", lines.join(CLEAR_REST_OF_LINE))
 }
 
 /// The cluster's health by the rules of `kodo status`, and the first reasons if it is degraded.
 /// `problems` come from the admin process, which knows more than PID 1, but lags behind and may not
 /// be running.
-fn health(status: &Status, machine: &Machine, problems: &[Problem]) -> Vec<String> {
+fn health_lines(status: &Status, machine: &Machine, problems: &[Problem]) -> Vec<String> {
     let mut judged = kodo_api::Status::from(status);
     judged.image.clone_from(&machine.image);
     kodo_api::judge(&mut judged, &machine.faults);
@@ -60,15 +60,15 @@ fn health(status: &Status, machine: &Machine, problems: &[Problem]) -> Vec<Strin
     let concerns = judged.concerns;
     let mut lines = vec![match concerns.len() {
         0 => format!("cluster {GREEN}healthy{RESET}"),
-        1..=CONCERNS => format!("cluster {RED}DEGRADED{RESET}"),
+        1..=MAX_CONCERNS => format!("cluster {RED}DEGRADED{RESET}"),
         all => format!("cluster {RED}DEGRADED{RESET}: `kodo status` lists all {all} reasons"),
     }];
-    lines.extend(concerns.iter().take(CONCERNS).map(|why| format!("- {}", printable(why))));
+    lines.extend(concerns.iter().take(MAX_CONCERNS).map(|why| format!("- {}", printable(why))));
     lines
 }
 
 /// The machine's NICs and addresses.
-fn network(machine: &Machine) -> Vec<String> {
+fn network_lines(machine: &Machine) -> Vec<String> {
     let port = |port: &PortState| {
         let link = match &port.link {
             Link::Present { mac, carrier: true } => format!("{mac}  {GREEN}up{RESET}"),
@@ -91,19 +91,20 @@ fn network(machine: &Machine) -> Vec<String> {
     lines
 }
 
-fn summary(status: &Status, machine: &Machine, problems: &[Problem]) -> Vec<String> {
+/// The panel's lines above the log: this node, its network, its peers and the groups.
+fn summary_lines(status: &Status, machine: &Machine, problems: &[Problem]) -> Vec<String> {
     let mut lines = Vec::new();
     lines.push(format!(
         "{BOLD}kodo{RESET}  cluster {BOLD}{}{RESET}  node {BOLD}{}{RESET}  {}  up {}",
         status.cluster,
         status.node,
-        role(status.role),
-        uptime(status.uptime)
+        coloured_role(status.role),
+        format_uptime(status.uptime)
     ));
     let image =
         machine.image.as_ref().map(|image| format!("  image {}  slot {}", image.image, image.slot));
     lines.push(format!("release {}{}", crate::RELEASE, image.unwrap_or_default()));
-    lines.extend(network(machine));
+    lines.extend(network_lines(machine));
     let watchdog = match &status.watchdog {
         Some((name, granted)) => format!("{name}, {} s", granted.as_secs()),
         None => format!("{RED}none{RESET}"),
@@ -123,27 +124,27 @@ fn summary(status: &Status, machine: &Machine, problems: &[Problem]) -> Vec<Stri
     if status.maintenance {
         lines.push(format!("{YELLOW}maintenance: nothing is started, stopped or moved{RESET}"));
     }
-    lines.extend(health(status, machine, problems));
+    lines.extend(health_lines(status, machine, problems));
     lines.push(String::new());
     for node in status.nodes.iter().filter(|node| node.name != status.node) {
-        lines.push(peer(node));
+        lines.push(peer_line(node));
     }
     let itself = |node: &&NodeStatus| node.name == status.node;
     for node in status.nodes.iter().filter(itself) {
-        let mut held = held_back(node);
+        let mut reasons = standby_reasons(node);
         if !status.health_cause.is_empty() {
-            let _ = write!(held, "  {}", status.health_cause);
+            let _ = write!(reasons, "  {}", status.health_cause);
         }
-        if !held.is_empty() {
-            lines.push(format!("this node{held}"));
+        if !reasons.is_empty() {
+            lines.push(format!("this node{reasons}"));
         }
     }
     for (at, group) in status.groups.iter().enumerate() {
-        let (colour, state) = state(group.state);
+        let (colour, state) = state_colour_and_label(group.state);
         let mut line = format!(
             "group {BOLD}{}{RESET}  on {BOLD}{}{RESET}  here {colour}{state}{RESET}",
             group.name,
-            place(status, group)
+            active_nodes(status, group)
         );
         let strangers = status.strangers.iter();
         for stranger in strangers.filter(|stranger| stranger.group == group.name) {
@@ -161,8 +162,8 @@ fn summary(status: &Status, machine: &Machine, problems: &[Problem]) -> Vec<Stri
             let _ = write!(line, "  {YELLOW}not managed{RESET}");
         }
         for member in status.members_of(at) {
-            let (colour, word) = self::state(member.state);
-            let _ = write!(line, "  {} {colour}{word}{RESET}", member.name);
+            let (colour, label) = state_colour_and_label(member.state);
+            let _ = write!(line, "  {} {colour}{label}{RESET}", member.name);
         }
         if group.failures > 0 {
             let _ = write!(line, "  {YELLOW}{} failure(s){RESET}", group.failures);
@@ -174,7 +175,7 @@ fn summary(status: &Status, machine: &Machine, problems: &[Problem]) -> Vec<Stri
 }
 
 /// The node that holds a group, or the nodes that run its clones.
-fn place(status: &Status, group: &GroupStatus) -> String {
+fn active_nodes(status: &Status, group: &GroupStatus) -> String {
     let Some(clones) = group.clones else {
         let holder = group.holder.as_ref();
         return holder.map_or("nobody", |name| name.as_str()).to_owned();
@@ -190,7 +191,7 @@ fn place(status: &Status, group: &GroupStatus) -> String {
 }
 
 /// Why a node takes no groups.
-fn held_back(node: &NodeStatus) -> String {
+fn standby_reasons(node: &NodeStatus) -> String {
     let mut text = String::new();
     if node.standby {
         let _ = write!(text, "  {YELLOW}standby by operator{RESET}");
@@ -207,11 +208,11 @@ fn held_back(node: &NodeStatus) -> String {
     text
 }
 
-fn peer(node: &NodeStatus) -> String {
+fn peer_line(node: &NodeStatus) -> String {
     let name = &node.name;
-    let role = role(node.role);
-    let held = held_back(node);
-    let mut line = format!("peer {BOLD}{name}{RESET}  {role}{held}");
+    let role = coloured_role(node.role);
+    let reasons = standby_reasons(node);
+    let mut line = format!("peer {BOLD}{name}{RESET}  {role}{reasons}");
     if let Some(silent) = node.silent {
         let _ = write!(line, "  heartbeat {} ms ago", silent.as_millis());
     }
@@ -219,28 +220,28 @@ fn peer(node: &NodeStatus) -> String {
         let _ = write!(line, "  {YELLOW}other cluster file{RESET}");
     }
     for path in &node.paths {
-        let (colour, word) = match path.state {
+        let (colour, label) = match path.state {
             PathState::Up => (GREEN, "up"),
             PathState::OneWay => (YELLOW, "one-way"),
             PathState::Down => (RED, "down"),
         };
-        let _ = write!(line, "  {} {colour}{word}{RESET}", path.name);
+        let _ = write!(line, "  {} {colour}{label}{RESET}", path.name);
     }
     line
 }
 
-fn role(role: NodeRole) -> String {
-    let (colour, word) = match role {
+fn coloured_role(role: NodeRole) -> String {
+    let (colour, label) = match role {
         NodeRole::Observer => (YELLOW, "observer"),
         NodeRole::Standby => (GREEN, "standby"),
         NodeRole::Active => (GREEN, "active"),
         NodeRole::Refused => (RED, "refused"),
         NodeRole::Dead => (RED, "dead"),
     };
-    format!("{colour}{word}{RESET}")
+    format!("{colour}{label}{RESET}")
 }
 
-fn state(state: GroupState) -> (&'static str, &'static str) {
+fn state_colour_and_label(state: GroupState) -> (&'static str, &'static str) {
     match state {
         GroupState::Stopped => ("", "stopped"),
         GroupState::Starting => (YELLOW, "starting"),
@@ -250,8 +251,8 @@ fn state(state: GroupState) -> (&'static str, &'static str) {
     }
 }
 
-/// Two units, so that the screen visibly changes while the node runs.
-fn uptime(time: Duration) -> String {
+/// Formats an uptime. Two units, so that the screen visibly changes while the node runs.
+fn format_uptime(time: Duration) -> String {
     let seconds = time.as_secs();
     let hours = seconds / 3600 % 24;
     let minutes = seconds / 60 % 60;

@@ -12,10 +12,10 @@ use kodo_processes::streams::CaptureTask;
 use kodo_sys::Result;
 use kodo_sys::capture::{Packet, Ring, Wanted};
 
-use super::{LOOK, PROGRESS, Stream};
+use super::{POLL_INTERVAL, PROGRESS, PendingStream};
 
 /// The most bytes in a second. Further packets fill the ring, and are then counted as lost.
-const RATE: u64 = 10 << 20;
+const MAX_RATE: u64 = 10 << 20;
 // Types of blocks.
 const SECTION: u32 = 0x0a0d_0d0a;
 const INTERFACE: u32 = 1;
@@ -57,7 +57,7 @@ fn option(code: u16, value: &[u8]) -> Vec<u8> {
 }
 
 /// Encodes 32-bit numbers in little-endian byte order.
-fn words<const N: usize>(all: [u32; N]) -> Vec<u8> {
+fn encode_u32s<const N: usize>(all: [u32; N]) -> Vec<u8> {
     all.map(u32::to_le_bytes).concat()
 }
 
@@ -66,7 +66,7 @@ fn timestamp(time: Duration) -> [u8; 8] {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX).rotate_left(32).to_le_bytes()
 }
 
-struct File<'t, W> {
+struct PcapngWriter<'t, W> {
     out: W,
     task: &'t CaptureTask,
     bytes: u64,
@@ -74,27 +74,27 @@ struct File<'t, W> {
     lost: u64,
 }
 
-impl<W: Write> File<'_, W> {
+impl<W: Write> PcapngWriter<'_, W> {
     /// Writes a block whose body is `parts`, and adds the end-of-options marker. So any options
     /// must be the last parts.
     fn write_block(&mut self, kind: u32, parts: &[&[u8]]) -> Result<()> {
         let length = u32::try_from(16 + parts.iter().map(|part| part.len()).sum::<usize>())
             .map_err(std::io::Error::other)?;
         self.bytes += u64::from(length);
-        self.out.write_all(&words([kind, length]))?;
+        self.out.write_all(&encode_u32s([kind, length]))?;
         parts.iter().try_for_each(|part| self.out.write_all(part))?;
-        self.out.write_all(&words([0, length]))
+        self.out.write_all(&encode_u32s([0, length]))
     }
 
     /// Writes the section header, and an interface description for each link.
     fn write_header(&mut self) -> Result<()> {
         // Version 1.0, and an unknown length.
-        self.write_block(SECTION, &[&words([BYTE_ORDER, 1, u32::MAX, u32::MAX])])?;
+        self.write_block(SECTION, &[&encode_u32s([BYTE_ORDER, 1, u32::MAX, u32::MAX])])?;
         for (name, _) in &self.task.links {
             self.write_block(
                 INTERFACE,
                 &[
-                    &words([ETHERNET, self.task.request.snap_length]),
+                    &encode_u32s([ETHERNET, self.task.request.snap_length]),
                     &option(INTERFACE_NAME, name.as_bytes()),
                 ],
             )?;
@@ -117,14 +117,16 @@ impl<W: Write> File<'_, W> {
         let kept = addresses.len() + tag.len() + rest.len();
         let lengths = [kept, packet.length as usize + tag.len()]
             .map(|length| u32::try_from(length).unwrap_or(u32::MAX));
-        let direction = option(PACKET_FLAGS, &words([if packet.is_outgoing { 2 } else { 1 }]));
+        // pcapng's direction: 1 is inbound, 2 is outbound.
+        let direction =
+            option(PACKET_FLAGS, &encode_u32s([if packet.is_outgoing { 2 } else { 1 }]));
         self.packets += 1;
         self.write_block(
             PACKET,
             &[
-                &words([interface]),
+                &encode_u32s([interface]),
                 &timestamp(packet.time),
-                &words(lengths),
+                &encode_u32s(lengths),
                 addresses,
                 tag,
                 rest,
@@ -142,7 +144,7 @@ impl<W: Write> File<'_, W> {
         let comment = end.map(|why| option(COMMENT, why.as_bytes())).unwrap_or_default();
         self.write_block(
             STATISTICS,
-            &[&words([0]), &now, &option(DROPPED, &self.lost.to_le_bytes()), &comment],
+            &[&encode_u32s([0]), &now, &option(DROPPED, &self.lost.to_le_bytes()), &comment],
         )?;
         self.out.flush()
     }
@@ -155,17 +157,17 @@ impl<W: Write> File<'_, W> {
             .or((self.bytes >= self.task.request.bytes).then_some("its size limit"))
     }
 
-    /// Writes the packets of the ring's next block, and then sleeps to stay below [`RATE`]. Returns
-    /// false if no block has arrived within `patience`.
-    fn copy_block(&mut self, ring: &mut Ring, patience: Duration) -> Result<bool> {
+    /// Writes the packets of the ring's next block, and then sleeps to stay below [`MAX_RATE`].
+    /// Returns false if no block has arrived within `timeout`.
+    fn copy_block(&mut self, ring: &mut Ring, timeout: Duration) -> Result<bool> {
         let before = self.bytes;
         let began = Instant::now();
-        let has_read = ring.read(patience, |packet| {
+        let has_read = ring.read(timeout, |packet| {
             if self.reached_limit().is_none() { self.write_packet(&packet) } else { Ok(()) }
         })?;
         self.out.flush()?;
         std::thread::sleep(
-            Duration::from_micros((self.bytes - before) * 1_000_000 / RATE)
+            Duration::from_micros((self.bytes - before) * 1_000_000 / MAX_RATE)
                 .saturating_sub(began.elapsed()),
         );
         Ok(has_read)
@@ -174,7 +176,7 @@ impl<W: Write> File<'_, W> {
 
 /// Captures packets and writes them to `stream`, until the task's limit on time, packets or bytes
 /// is reached.
-fn capture(socket: OwnedFd, task: &CaptureTask, stream: Stream) -> Result<()> {
+fn capture(socket: OwnedFd, task: &CaptureTask, stream: PendingStream) -> Result<()> {
     let CaptureTask { request, links, api_port, boot_range } = task;
     let links: Vec<_> = links.iter().map(|(_, index)| *index).collect();
     let wanted = Wanted {
@@ -191,13 +193,13 @@ fn capture(socket: OwnedFd, task: &CaptureTask, stream: Stream) -> Result<()> {
                 .refuse(format!("the kernel refuses the filter, or lacks memory: {error}"));
         }
     };
-    let mut file = File { out: stream.accept()?, task, bytes: 0, packets: 0, lost: 0 };
+    let mut file = PcapngWriter { out: stream.accept()?, task, bytes: 0, packets: 0, lost: 0 };
     file.write_header()?;
     let began = Instant::now();
     let mut report_at = PROGRESS;
     let duration = Duration::from_millis(request.duration_ms);
     while file.reached_limit().is_none() && began.elapsed() < duration {
-        file.copy_block(&mut ring, LOOK)?;
+        file.copy_block(&mut ring, POLL_INTERVAL)?;
         if began.elapsed() >= report_at {
             report_at = began.elapsed() + PROGRESS;
             file.lost += u64::from(ring.lost()?);

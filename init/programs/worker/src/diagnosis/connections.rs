@@ -15,42 +15,44 @@ use kodo_settings::filter::FORWARDED;
 use kodo_sys::Result;
 use kodo_sys::conntrack::{Entry, TCP, Table, Tuple};
 
-use super::{Lines, sockets};
-use crate::helpers::balancer::listing::Listed;
+use super::{JsonLines, sockets};
+use crate::helpers::balancer::listing::ListedConnection;
 use crate::helpers::balancer::table::{Key, Page};
 
 /// Lists at once.
-const TASKS: usize = 2;
+const MAX_TASKS: usize = 2;
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Ends a list that has reached its limit.
-const ENOUGH: io::ErrorKind = io::ErrorKind::QuotaExceeded;
+const LIMIT_REACHED: io::ErrorKind = io::ErrorKind::QuotaExceeded;
 
 pub(crate) fn run(pid1: Link) -> Result<()> {
-    super::serve(pid1, TASKS, |task: &ConnectionsTask, mut stream| {
+    super::serve(pid1, MAX_TASKS, |task: &ConnectionsTask, mut stream| {
         let mut helper = stream.attached.take().map(Link::from);
-        stream.lines(|lines| {
+        stream.write_lines(|lines| {
             task.kinds.iter().try_for_each(|kind| {
-                let mut list = List { task, lines, left: task.limit.unwrap_or(u64::MAX) };
+                let mut list = ListWriter { task, lines, left: task.limit.unwrap_or(u64::MAX) };
                 let listed = match kind {
                     ConnectionKind::Socket => list.write_sockets(),
                     ConnectionKind::Balanced => list.write_balanced(helper.take()),
                     ConnectionKind::Flow => list.write_flows(),
                 };
-                listed.or_else(|error| if error.kind() == ENOUGH { Ok(()) } else { Err(error) })
+                listed.or_else(
+                    |error| if error.kind() == LIMIT_REACHED { Ok(()) } else { Err(error) },
+                )
             })
         })
     })
 }
 
-struct List<'a> {
+struct ListWriter<'a> {
     task: &'a ConnectionsTask,
-    lines: &'a mut Lines,
+    lines: &'a mut JsonLines,
     /// The items that it may still have.
     left: u64,
 }
 
 /// Converts an entry of the kernel's connection tracking for the API.
-fn flow(tuple: Tuple, entry: &Entry) -> Connection {
+fn flow_connection(tuple: Tuple, entry: &Entry) -> Connection {
     Connection {
         kind: ConnectionKind::Flow,
         protocol: protocol_name(tuple.protocol),
@@ -67,8 +69,8 @@ fn flow(tuple: Tuple, entry: &Entry) -> Connection {
 
 /// Converts an IPVS connection for the API. Returns `None` if it has ended, or is one of the
 /// balancer helper's own on loopback.
-fn balanced(
-    Listed { protocol, client, vip, server, state, expires }: Listed,
+fn balanced_connection(
+    ListedConnection { protocol, client, vip, server, state, expires }: ListedConnection,
 ) -> Option<Connection> {
     let state = match &*state {
         _ if client.port() == 0 => "sticky",
@@ -93,11 +95,12 @@ fn balanced(
     })
 }
 
-impl List<'_> {
+impl ListWriter<'_> {
     /// Writes a connection if it matches the task's network, port and protocol, and returns whether
-    /// it does. `None` only counts as examined. Fails with [`ENOUGH`] if the list is at its limit.
+    /// it does. `None` only counts as examined. Fails with [`LIMIT_REACHED`] if the list is at its
+    /// limit.
     fn write_if_selected(&mut self, connection: Option<Connection>) -> Result<bool> {
-        self.lines.examine()?;
+        self.lines.count_examined()?;
         let Some(connection) = connection else { return Ok(false) };
         let ends = [
             Some(connection.source),
@@ -111,8 +114,8 @@ impl List<'_> {
             && port.is_none_or(|port| ends.iter().flatten().any(|end| end.port() == port))
             && protocol.is_none_or(|protocol| connection.protocol == protocol_name(protocol));
         if is_selected {
-            self.left = self.left.checked_sub(1).ok_or(ENOUGH)?;
-            self.lines.item(&connection)?;
+            self.left = self.left.checked_sub(1).ok_or(LIMIT_REACHED)?;
+            self.lines.write_item(&connection)?;
         }
         Ok(is_selected)
     }
@@ -151,13 +154,15 @@ impl List<'_> {
         if let Ok(mut current) = page(Key::default()) {
             while let (listed, Some(cursor)) = current {
                 for connection in listed {
-                    self.write_if_selected(balanced(connection))?;
+                    self.write_if_selected(balanced_connection(connection))?;
                 }
                 current = page(cursor)?;
             }
             return Ok(());
         }
-        self.write_from_proc("ip_vs_conn", |line| balanced(Listed::parse(line)?))
+        self.write_from_proc("ip_vs_conn", |line| {
+            balanced_connection(ListedConnection::parse(line)?)
+        })
     }
 
     /// Lists the kernel's tracked connections. If the task asks for it, also deletes those that it
@@ -169,8 +174,9 @@ impl List<'_> {
         // the table is full.
         let _ = crate::conntrack::add_spacers();
         Table::open(TIMEOUT)?.list(|found| {
-            let is_selected =
-                self.write_if_selected(found.as_ref().map(|(tuple, entry)| flow(*tuple, entry)))?;
+            let is_selected = self.write_if_selected(
+                found.as_ref().map(|(tuple, entry)| flow_connection(*tuple, entry)),
+            )?;
             match found.filter(|_| is_selected && self.task.deletes) {
                 Some((tuple, _)) => deletions.apply(&[(tuple, None)]),
                 None => Ok(()),

@@ -9,19 +9,20 @@ use kodo_processes::channel::Link;
 use kodo_sys::icmp::Echo;
 use kodo_sys::{Result, tcp};
 
-use super::Lines;
+use super::JsonLines;
 
 /// Tests at once.
-const TASKS: usize = 4;
+const MAX_TASKS: usize = 4;
 /// Longer than the kernel's search for a neighbour, whose failure is the better message.
 const TIMEOUT: Duration = Duration::from_secs(4);
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) fn run(pid1: Link) -> Result<()> {
-    super::serve(pid1, TASKS, |test, stream| stream.lines(|lines| carry_out(test, lines)))
+    super::serve(pid1, MAX_TASKS, |test, stream| stream.write_lines(|lines| run_test(test, lines)))
 }
 
-fn explained(error: &io::Error) -> String {
+/// Describes a network error in terms of its likely cause.
+fn explain_error(error: &io::Error) -> String {
     const EMSGSIZE: i32 = 90;
     match error.kind() {
         ErrorKind::TimedOut => format!("no answer within {} s", TIMEOUT.as_secs()),
@@ -49,21 +50,22 @@ fn look_up(host: &str) -> Result<Vec<IpAddr>> {
     Ok((host, 0).to_socket_addrs()?.map(|socket| socket.ip()).collect())
 }
 
-/// Writes the result of one attempt, which began at this time. Its value is the node's own address.
-fn report(
-    lines: &mut Lines,
+/// Writes the result of one attempt that started at `began`. A successful `result` has the source
+/// address that the node has used.
+fn write_attempt(
+    lines: &mut JsonLines,
     addresses: Vec<IpAddr>,
     began: Instant,
     result: &Result<Option<IpAddr>>,
 ) -> Result<()> {
     let duration_us = began.elapsed().as_micros().try_into().unwrap_or(u64::MAX);
     let source = result.as_ref().ok().copied().flatten();
-    let error = result.as_ref().err().map(explained);
-    lines.item(&Attempt { addresses, source, duration_us, error })?;
+    let error = result.as_ref().err().map(explain_error);
+    lines.write_item(&Attempt { addresses, source, duration_us, error })?;
     lines.out.flush()
 }
 
-fn carry_out(test: &NetTest, lines: &mut Lines) -> Result<()> {
+fn run_test(test: &NetTest, lines: &mut JsonLines) -> Result<()> {
     let (host, source) = match test {
         NetTest::Ping { host, source, .. } | NetTest::Connect { host, source, .. } => {
             (host, *source)
@@ -73,7 +75,7 @@ fn carry_out(test: &NetTest, lines: &mut Lines) -> Result<()> {
     let began = Instant::now();
     let addresses = match look_up(host) {
         Ok(addresses) => addresses,
-        Err(error) => return report(lines, Vec::new(), began, &Err(error)),
+        Err(error) => return write_attempt(lines, Vec::new(), began, &Err(error)),
     };
     let usable = addresses
         .iter()
@@ -81,11 +83,11 @@ fn carry_out(test: &NetTest, lines: &mut Lines) -> Result<()> {
     let address = *usable
         .ok_or_else(|| io::Error::other("the host has no address of the source's IP version"))?;
     match *test {
-        NetTest::Lookup { .. } => report(lines, addresses, began, &Ok(None)),
+        NetTest::Lookup { .. } => write_attempt(lines, addresses, began, &Ok(None)),
         NetTest::Connect { port, .. } => {
             let began = Instant::now();
             let stream = tcp::connect((address, port).into(), source, TIMEOUT);
-            report(
+            write_attempt(
                 lines,
                 vec![address],
                 began,
@@ -98,7 +100,7 @@ fn carry_out(test: &NetTest, lines: &mut Lines) -> Result<()> {
             let result = echo.and_then(|echo| {
                 echo.ping(sequence, size.into(), TIMEOUT).and_then(|()| echo.source().map(Some))
             });
-            report(lines, vec![address], began, &result)?;
+            write_attempt(lines, vec![address], began, &result)?;
             if sequence < count {
                 std::thread::sleep(PING_INTERVAL.saturating_sub(began.elapsed()));
             }

@@ -14,19 +14,19 @@ use kodo_config::cluster::{Cluster, Node};
 use kodo_engine::Key;
 use kodo_node::io::Exit;
 use kodo_processes::channel::{Link, memory};
-use kodo_processes::streams::{Begin, RunTask};
+use kodo_processes::streams::{RunTask, StreamReply};
 use kodo_processes::svc::{RunEvent, RunOrder};
 use kodo_sealed::run::{self, Event, LARGEST, Request};
 use kodo_sys::poll::{Interest, Poller, Ready};
 use kodo_sys::{Result, machine, seqpacket};
 
-use super::{PROGRESS, Parts, Stream};
+use super::{PROGRESS, PendingStream, StreamWriter};
 
 /// The maximum number of concurrent commands. Each can occupy three tasks: its event stream, a
 /// blocked write to its input, and one more request.
 const SESSIONS: usize = 8;
 /// Time in which a session must prove by a second request that it is not a replay.
-const PROOF: Duration = Duration::from_secs(60);
+const PROOF_TIMEOUT: Duration = Duration::from_secs(60);
 /// The poller's key for the channel to the svc helper. The keys of the output pipes are 1 (stdout)
 /// and 2 (stderr).
 const SVC: u64 = 0;
@@ -53,11 +53,17 @@ struct Server {
 struct Session {
     key: Key,
     /// The serial number of the next event, and the stream.
-    events: Mutex<(u64, BufWriter<Parts>)>,
-    /// Both ends of the channel to the svc helper: ours, and the helper's until it is sent to PID
-    /// 1.
-    svc: Mutex<(Option<Link>, Option<OwnedFd>)>,
+    events: Mutex<(u64, BufWriter<StreamWriter>)>,
+    svc: Mutex<SvcChannel>,
     input: Mutex<Option<File>>,
+}
+
+/// Both ends of the channel to the svc helper.
+struct SvcChannel {
+    /// `None` once the session has ended.
+    ours: Option<Link>,
+    /// The helper's end, until it is sent to PID 1.
+    theirs: Option<OwnedFd>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -66,7 +72,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Server {
     /// Unseals one request, and either opens a session or applies the request to its session.
-    fn serve(&self, RunTask { operator }: &RunTask, mut stream: Stream) -> Result<()> {
+    fn serve(&self, RunTask { operator }: &RunTask, mut stream: PendingStream) -> Result<()> {
         let sealed = memory::content(
             stream.attached.take().ok_or(std::io::ErrorKind::InvalidInput)?,
             LARGEST + 8,
@@ -74,7 +80,7 @@ impl Server {
         let Some((key, (serial, request))) =
             self.keys.iter().find_map(|key| Some((key, Request::open(&sealed, key)?)))
         else {
-            return stream.link.send(&Begin::WrongKey);
+            return stream.link.send(&StreamReply::WrongKey);
         };
         drop(sealed);
         if let Request::Open(first_event) = request {
@@ -91,16 +97,16 @@ impl Server {
         match request {
             Request::Open(_) => Ok(()),
             Request::Reserve(service) => {
-                let channel = lock(&session.svc).1.take();
+                let channel = lock(&session.svc).theirs.take();
                 lock(&self.pid1).send_with(&service, channel.as_ref().map(OwnedFd::as_fd))
             }
             Request::Start(words) => {
-                session.order(&RunOrder::Start { operator: operator.clone(), words })
+                session.send_to_svc(&RunOrder::Start { operator: operator.clone(), words })
             }
             Request::Input(bytes) => {
                 let Some(mut pipe) = lock(&session.input).take() else { return Ok(()) };
                 if bytes.is_empty() {
-                    return session.order(&RunOrder::EndInput);
+                    return session.send_to_svc(&RunOrder::EndInput);
                 }
                 pipe.write_all(&bytes)?;
                 session.await_input(pipe)
@@ -110,9 +116,9 @@ impl Server {
 
     /// Opens a session, and relays its events to `stream` until it ends. `first_event` is the
     /// serial number of the first event.
-    fn open(&self, key: &Key, first_event: u64, mut stream: Stream) -> Result<()> {
+    fn open(&self, key: &Key, first_event: u64, mut stream: PendingStream) -> Result<()> {
         if lock(&self.sessions).len() >= SESSIONS {
-            return stream.link.send(&Begin::Busy);
+            return stream.link.send(&StreamReply::Busy);
         }
         let (ours, theirs) = seqpacket::pair()?;
         let svc = Link::new(ours);
@@ -120,14 +126,17 @@ impl Server {
         let session = Arc::new(Session {
             key: key.clone(),
             events: Mutex::new((first_event, stream.accept()?)),
-            svc: Mutex::new((Some(svc.try_clone()?), Some(theirs.into()))),
+            svc: Mutex::new(SvcChannel {
+                ours: Some(svc.try_clone()?),
+                theirs: Some(theirs.into()),
+            }),
             input: Mutex::default(),
         });
         lock(&self.sessions).insert(first_request, Arc::clone(&session));
         let relayed = session.send(&Event::Opened(first_request)).and_then(|()| session.relay(svc));
         lock(&self.sessions).retain(|_, other| !Arc::ptr_eq(other, &session));
         // Closing the channel stops the command, even while a task is blocked writing its input.
-        *lock(&session.svc) = (None, None);
+        *lock(&session.svc) = SvcChannel { ours: None, theirs: None };
         relayed
     }
 }
@@ -142,8 +151,8 @@ impl Session {
         stream.flush()
     }
 
-    fn order(&self, order: &RunOrder) -> Result<()> {
-        lock(&self.svc).0.as_mut().map_or(Ok(()), |svc| svc.send(order))
+    fn send_to_svc(&self, order: &RunOrder) -> Result<()> {
+        lock(&self.svc).ours.as_mut().map_or(Ok(()), |svc| svc.send(order))
     }
 
     /// Stores the command's input pipe, and asks the client for more input.
@@ -161,7 +170,7 @@ impl Session {
         let mut pipes = BTreeMap::<u64, File>::new();
         let mut ended = None;
         let mut buffer = vec![0; 64 << 10];
-        while began.elapsed() < PROOF || lock(&self.svc).1.is_none() {
+        while began.elapsed() < PROOF_TIMEOUT || lock(&self.svc).theirs.is_none() {
             if let Some(result) = ended.take_if(|_| pipes.is_empty()) {
                 return self.send(&Event::Ended(result));
             }

@@ -32,6 +32,7 @@ pub(super) fn parse(line: &str, protocol: u8, listening: &mut BTreeSet<u16>) -> 
     let [_, local, peer, state, _, _, _, user, _, inode, ..] = words[..] else { return None };
     let local = parse_address(local)?;
     let peer = parse_address(peer)?;
+    // The numbers are the kernel's TCP states: ESTABLISHED, SYN_SENT, SYN_RECV and TIME_WAIT.
     let state = match state {
         _ if peer.port() == 0 => "listening",
         "01" => "established",

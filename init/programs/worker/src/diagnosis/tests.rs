@@ -21,24 +21,25 @@ fn start(
 ) -> (Link, Link) {
     let (own, theirs) = pair().unwrap();
     let mut pid1 = Link::new(own);
-    let stream = give(&mut pid1, task);
+    let stream = submit_task(&mut pid1, task);
     node.enter(|| std::thread::spawn(|| run(Link::new(theirs))));
     (pid1, stream)
 }
 
-fn give(pid1: &mut Link, task: &impl Serialize) -> Link {
+/// Passes a task to the process as PID 1 does, and returns the task's stream.
+fn submit_task(pid1: &mut Link, task: &impl Serialize) -> Link {
     let (near, far) = pair().unwrap();
     let mut stream = Link::new(near);
     stream.send(task).and_then(|()| pid1.send_with(&true, Some(far.as_fd()))).unwrap();
     stream
 }
 
-fn accepted(mut stream: Link) -> Channel {
-    assert_eq!(stream.expect::<Begin>().unwrap().0, Begin::Accepted);
+fn expect_accepted(mut stream: Link) -> Channel {
+    assert_eq!(stream.expect::<StreamReply>().unwrap().0, StreamReply::Accepted);
     Channel::from_fd(stream.into_fd())
 }
 
-fn content(stream: &Channel) -> Vec<u8> {
+fn read_to_end(stream: &Channel) -> Vec<u8> {
     let mut all = Vec::new();
     let mut part = vec![0; PART];
     while let length @ 1.. = stream.receive_waiting(&mut part).unwrap().len {
@@ -49,7 +50,7 @@ fn content(stream: &Channel) -> Vec<u8> {
 
 /// The items of a stream, which must be complete.
 fn items<T: DeserializeOwned>((_pid1, stream): (Link, Link)) -> Vec<T> {
-    let text = String::from_utf8(content(&accepted(stream))).unwrap();
+    let text = String::from_utf8(read_to_end(&expect_accepted(stream))).unwrap();
     let mut all = Vec::new();
     for line in text.lines() {
         match serde_json::from_str(line).unwrap() {
@@ -62,7 +63,7 @@ fn items<T: DeserializeOwned>((_pid1, stream): (Link, Link)) -> Vec<T> {
     panic!("the stream was cut")
 }
 
-fn capture(node: &Namespace, links: &[&str], request: Capture) -> (Link, Link) {
+fn start_capture(node: &Namespace, links: &[&str], request: Capture) -> (Link, Link) {
     let index = |name: &str| {
         node.run(&format!("ip -o link show {name}"), "").split(':').next().unwrap().parse().unwrap()
     };
@@ -78,7 +79,7 @@ fn capture(node: &Namespace, links: &[&str], request: Capture) -> (Link, Link) {
 
 fn tshark(node: &Namespace, stream: &Channel, options: &str) -> String {
     let mut file = tempfile::NamedTempFile::new().unwrap();
-    file.write_all(&content(stream)).unwrap();
+    file.write_all(&read_to_end(stream)).unwrap();
     node.run(&format!("tshark -n -r {} {options}", file.path().display()), "")
 }
 
@@ -93,19 +94,22 @@ fn capture_has_the_chosen_ports_in_both_directions_and_never_the_api() {
     node.ip("neighbour add 10.0.1.211 lladdr 02:00:00:00:00:01 dev lan");
     node.ip("address add fd00::1/64 dev lan nodad");
     host.ip("address add fd00::2/64 dev lan nodad");
-    let (mut pid1, stream) = capture(
+    let (mut pid1, stream) = start_capture(
         &node,
         &["lan", "lan2"],
         Capture { duration_ms: 3000, snap_length: 80, ..Capture::default() },
     );
-    let stream = accepted(stream);
+    let stream = expect_accepted(stream);
     let second = CaptureTask {
         request: Capture::default(),
         links: Vec::new(),
         api_port: 0,
         boot_range: None,
     };
-    assert_eq!(give(&mut pid1, &second).expect::<Begin>().unwrap().0, Begin::Busy);
+    assert_eq!(
+        submit_task(&mut pid1, &second).expect::<StreamReply>().unwrap().0,
+        StreamReply::Busy
+    );
     node.enter(|| std::net::UdpSocket::bind("10.0.1.1:69")?.send_to(b"key", "10.0.1.211:2000"))
         .unwrap();
     for address in [
@@ -118,6 +122,7 @@ fn capture_has_the_chosen_ports_in_both_directions_and_never_the_api() {
     ] {
         host.enter(|| TcpStream::connect(address)).unwrap_err();
     }
+    // A broadcast frame with VLAN tag 7.
     let tagged = [&[0xff; 12][..], &[0x81, 0, 0, 7, 0x88, 0xb5], &[0; 100]].concat();
     let index = host.run("ip -o link show lan", "").split(':').next().unwrap().parse().unwrap();
     host.enter(|| {
@@ -151,11 +156,11 @@ fn capture_counts_what_a_slow_reader_loses() {
     // Until ARP has answered, the host itself would drop datagrams.
     host.enter(|| TcpStream::connect("10.0.1.1:9")).unwrap_err();
     let (_pid1, stream) =
-        capture(&node, &["lan"], Capture { duration_ms: 1000, filter, ..Capture::default() });
-    let stream = accepted(stream);
+        start_capture(&node, &["lan"], Capture { duration_ms: 1000, filter, ..Capture::default() });
+    let stream = expect_accepted(stream);
     (0..SENT).for_each(|_| _ = sender.send_to(&[0; 1400], "10.0.1.1:9").unwrap());
     let mut file = tempfile::NamedTempFile::new().unwrap();
-    let bytes = content(&stream);
+    let bytes = read_to_end(&stream);
     file.write_all(&bytes).unwrap();
     let kept =
         node.run(&format!("tshark -n -r {} -T fields -e udp.dstport", file.path().display()), "");
@@ -170,9 +175,14 @@ fn capture_counts_what_a_slow_reader_loses() {
 #[ignore = "needs root and nftables"]
 fn capture_refuses_a_faulty_filter() {
     let Some([node]) = namespaces::several() else { return };
-    let (_pid1, mut stream) =
-        capture(&node, &["lo"], Capture { filter: vec![(21, 9, 9, 0)], ..Capture::default() });
-    assert!(matches!(stream.expect().unwrap().0, Begin::Refused(why) if why.contains("filter")));
+    let (_pid1, mut stream) = start_capture(
+        &node,
+        &["lo"],
+        Capture { filter: vec![(21, 9, 9, 0)], ..Capture::default() },
+    );
+    assert!(
+        matches!(stream.expect().unwrap().0, StreamReply::Refused(why) if why.contains("filter"))
+    );
 }
 
 #[test]

@@ -16,7 +16,7 @@ mod endpoint;
 use endpoint::Endpoint;
 
 /// A controller at an address where nobody listens.
-fn dead() -> Device {
+fn unreachable_bmc() -> Device {
     let nobody = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
     Device {
         protocol: Protocol::Redfish { system: None },
@@ -28,7 +28,7 @@ fn dead() -> Device {
     }
 }
 
-fn next(pid1: &mut Link) -> FromFence {
+fn next_message(pid1: &mut Link) -> FromFence {
     pid1.receive().unwrap().unwrap().0
 }
 
@@ -43,10 +43,11 @@ fn it_checks_regularly_and_switches_off_what_it_is_told() {
     let mut pid1 = Link::new(ours);
     let node = |name: &str, devices| FencedNode { name: name.to_owned(), devices };
     let alive = vec![simulator.device()];
-    let setup = vec![node("node1", vec![]), node("node2", alive), node("node3", vec![dead()])];
+    let setup =
+        vec![node("node1", vec![]), node("node2", alive), node("node3", vec![unreachable_bmc()])];
     pid1.send(&ToFence::Setup(setup)).unwrap();
 
-    let mut checks = [next(&mut pid1), next(&mut pid1)];
+    let mut checks = [next_message(&mut pid1), next_message(&mut pid1)];
     checks.sort_by_key(|check| matches!(check, FromFence::Checked(NodeId(2), _)));
     assert_eq!(checks[0], FromFence::Checked(NodeId(1), Ok(())));
     let FromFence::Checked(NodeId(2), Err(why)) = &checks[1] else { panic!("{checks:?}") };
@@ -58,7 +59,7 @@ fn it_checks_regularly_and_switches_off_what_it_is_told() {
         pid1.send(&ToFence::Off(node)).unwrap();
         pid1.send(&ToFence::Off(node)).unwrap();
         loop {
-            if let FromFence::Off(which, result) = next(&mut pid1) {
+            if let FromFence::Off(which, result) = next_message(&mut pid1) {
                 assert_eq!(which, node);
                 return result;
             }
@@ -93,7 +94,7 @@ fn a_read_only_user_fails_every_check() {
     endpoint.state.lock().unwrap().privileges = Some("Login");
     let mut pid1 = child_with(endpoint.device(), Duration::from_millis(100));
     for _ in 0..2 {
-        let FromFence::Checked(_, Err(why)) = next(&mut pid1) else { panic!("it passed") };
+        let FromFence::Checked(_, Err(why)) = next_message(&mut pid1) else { panic!("it passed") };
         assert!(why.contains("may not control the power"), "{why}");
     }
 }
@@ -106,16 +107,16 @@ fn a_fenced_node_that_stays_off_is_reported() {
     state.ignores = usize::MAX;
     drop(state);
     let device = Device { timeout: Duration::from_secs(5), ..endpoint.device() };
-    let mut pid1 = child_with(device, CHECK);
+    let mut pid1 = child_with(device, CHECK_INTERVAL);
     pid1.send(&ToFence::Off(NodeId(0))).unwrap();
-    assert_eq!(next(&mut pid1), FromFence::Off(NodeId(0), Ok(())));
-    let FromFence::StaysOff(NodeId(0), why) = next(&mut pid1) else { panic!("no report") };
+    assert_eq!(next_message(&mut pid1), FromFence::Off(NodeId(0), Ok(())));
+    let FromFence::StaysOff(NodeId(0), why) = next_message(&mut pid1) else { panic!("no report") };
     assert!(why.contains("the power is still off"), "{why}");
 }
 
 /// The controllers of the largest cluster come in one message, and what fails goes back in one.
 #[test]
-fn everything_fits_into_a_message() {
+fn largest_setup_and_longest_failure_fit_into_a_message() {
     let long = || "x".repeat(64);
     let device = Device {
         protocol: Protocol::Redfish { system: Some(long()) },
@@ -133,7 +134,7 @@ fn everything_fits_into_a_message() {
     );
 
     let (ours, theirs) = kodo_sys::seqpacket::pair().unwrap();
-    let why = joined(&vec!["é".repeat(200); 4]);
+    let why = join_failures(&vec!["é".repeat(200); 4]);
     send_answer(&theirs, &FromFence::Off(NodeId(1), Err(why)));
-    assert!(matches!(next(&mut Link::new(ours)), FromFence::Off(NodeId(1), Err(_))));
+    assert!(matches!(next_message(&mut Link::new(ours)), FromFence::Off(NodeId(1), Err(_))));
 }

@@ -45,7 +45,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const TICK: Duration = Duration::from_secs(1);
 /// How long after a takeover unknown connections are adopted: if all nodes are there, and if the
 /// newest connections may have been lost with one.
-const ADOPT: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(60)];
+const ADOPTION_TIMES: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(60)];
 const KEY_PID1: u64 = 0;
 const KEY_PEERS: u64 = 1;
 const KEY_CHECKER: u64 = 2;
@@ -91,7 +91,7 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
         setup,
         situation,
         health,
-        in_doubt: BTreeSet::new(),
+        contradicted: BTreeSet::new(),
         reported: None,
         rules,
         failure: None,
@@ -104,7 +104,7 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
         is_full: false,
         connections: 0,
         unserved: BTreeSet::new(),
-        named: BTreeSet::new(),
+        logged_macs: BTreeSet::new(),
         is_ready: false,
     };
     helper.serve()
@@ -124,7 +124,7 @@ struct Helper {
     targets: BTreeSet<Target>,
     health: Health,
     /// The servers whose newest check contradicts their health.
-    in_doubt: BTreeSet<Target>,
+    contradicted: BTreeSet<Target>,
     /// What PID 1 knows of each group's servers.
     reported: Option<Vec<(Name, Unserved)>>,
     rules: Rules,
@@ -145,7 +145,7 @@ struct Helper {
     /// The balancers that were logged for having no server.
     unserved: BTreeSet<String>,
     /// The hardware addresses of the servers that were logged for answering ARP.
-    named: BTreeSet<String>,
+    logged_macs: BTreeSet<String>,
     is_ready: bool,
 }
 
@@ -156,7 +156,7 @@ impl Helper {
         let mut ready = Ready::new();
         let mut due = Duration::ZERO;
         let mut logged = String::new();
-        self.update()?;
+        self.update_rules()?;
         loop {
             let now = clock::boottime();
             let relay = self.relay.as_ref().and_then(|relay| relay.deadline(now));
@@ -192,7 +192,9 @@ impl Helper {
     /// drops its channel; the servers keep their states until a new checker reports.
     fn receive_verdicts(&mut self) -> Result<()> {
         match self.checker.as_mut().map(Link::take) {
-            Some(Ok(Some(verdicts))) => self.handle_verdicts(verdicts).and_then(|()| self.update()),
+            Some(Ok(Some(verdicts))) => {
+                self.handle_verdicts(verdicts).and_then(|()| self.update_rules())
+            }
             _ => self.set_checker(None),
         }
     }
@@ -220,7 +222,7 @@ impl Helper {
 
     /// Does the work of one wake-up: PID 1's request if there is one, replication, and with
     /// `is_tick` the work that is due every second. Reports `Ready` to PID 1 once, when
-    /// [`Self::has_everything`] first holds.
+    /// [`Self::is_synchronized`] first holds.
     fn run_turn(
         &mut self,
         now: Duration,
@@ -230,17 +232,17 @@ impl Helper {
         request
             .map_or(Ok(()), |(request, attached)| self.handle_request(now, request, attached))?;
         self.replicate(now)?;
-        let becomes_ready = !self.is_ready && self.has_everything(now);
+        let becomes_ready = !self.is_ready && self.is_synchronized(now);
         if is_tick {
             if self.failure.is_some() {
-                self.update()?;
+                self.update_rules()?;
             }
             self.relay.iter_mut().for_each(|relay| relay.table().sweep(seconds(now)));
             self.limit_adoption(now)?;
         }
         if is_tick || becomes_ready {
             self.report(now)?;
-            self.announce(now);
+            self.announce_to_peers(now);
         }
         if becomes_ready {
             self.is_ready = true;
@@ -250,10 +252,10 @@ impl Helper {
     }
 
     /// Whether all servers were checked, and all nodes that run have sent their connections.
-    fn has_everything(&self, now: Duration) -> bool {
+    fn is_synchronized(&self, now: Duration) -> bool {
         let waited = self.connected_at.is_some_and(|since| now >= since + SILENCE);
         self.health.len() == self.targets.len()
-            && (waited || self.peers.hears_all(now, &self.setup))
+            && (waited || self.peers.are_all_live(now, &self.setup))
             && self.peers.is_complete(now)
     }
 
@@ -262,47 +264,52 @@ impl Helper {
     /// of planned moves.
     fn replicate(&mut self, now: Duration) -> Result<()> {
         let Some(relay) = &mut self.relay else { return Ok(()) };
-        let news = relay.exchange(now, self.peers.request);
-        news.reports.into_iter().for_each(|report| self.peers.receive(now, &self.setup, report));
+        let events = relay.exchange(now, self.peers.request);
+        events.reports.into_iter().for_each(|report| self.peers.receive(now, &self.setup, report));
         // Drop a transfer that no node waits for any more.
-        relay
-            .transfer
-            .take_if(|transfer| self.peers.waiting(now).all(|wanted| wanted != transfer.request));
+        relay.transfer.take_if(|transfer| {
+            self.peers.pending_requests(now).all(|wanted| wanted != transfer.request)
+        });
         if let Some(mut listing) = relay.listing.take() {
             let is_done = listing.advance(seconds(now), &self.setup.balancers, relay.table());
             relay.listing = (!is_done).then_some(listing);
         }
         // A transfer starts only when the table has all connections of the kernel.
         if relay.transfer.is_none() && relay.listing.is_none() {
-            relay.transfer = self.peers.waiting(now).next().map(Transfer::new);
+            relay.transfer = self.peers.pending_requests(now).next().map(Transfer::new);
         }
-        let held = |balancer: &&Balancer| self.situation.groups.contains(&balancer.group);
+        let is_active_here = |balancer: &&Balancer| self.situation.groups.contains(&balancer.group);
         let selected = |service| {
-            self.setup.balancers.iter().filter(held).any(|balancer| owns(balancer, service))
+            self.setup
+                .balancers
+                .iter()
+                .filter(is_active_here)
+                .any(|balancer| owns(balancer, service))
         };
         let answered =
-            relay.send_part(now, selected).inspect(|request| self.peers.answered(*request));
+            relay.send_part(now, selected).inspect(|request| self.peers.mark_answered(*request));
         // Request the table only once the kernel has the servers, or it would not count their
         // connections.
         let is_checked = self.is_ready || self.health.len() == self.targets.len();
         if (is_checked && self.peers.renew_request(now)) || answered.is_some() {
-            self.announce(now);
+            self.announce_to_peers(now);
         }
-        if news.loading && !self.is_ready {
+        if events.loading && !self.is_ready {
             self.pid1.send(&FromBalancer::Loading)?;
         }
-        self.advance_flush(now, news.flushed, news.confirmations)
+        self.advance_flush(now, events.flushed, events.confirmations)
     }
 
-    /// Takes the next steps of planned moves. `is_sent` and `confirmations` are the relay's news.
+    /// Takes the next steps of planned moves. `is_sent` and `confirmations` come from the relay's
+    /// events.
     fn advance_flush(&mut self, now: Duration, is_sent: bool, confirmations: usize) -> Result<()> {
         for token in self.flush.finish(now, confirmations) {
             self.pid1.send(&FromBalancer::Flushed(token))?;
         }
-        if is_sent && self.flush.sent(now, self.peers.count_heard(now)) {
+        if is_sent && self.flush.handle_sent(now, self.peers.count_live(now)) {
             self.relay.iter_mut().for_each(Relay::ask_for_confirmation);
         }
-        if self.flush.push(now) { Relay::flush() } else { Ok(()) }
+        if self.flush.begin_sending(now) { Relay::flush() } else { Ok(()) }
     }
 
     /// Lets the kernel adopt unknown connections only for a while after a takeover. A standby has
@@ -310,7 +317,7 @@ impl Helper {
     fn limit_adoption(&mut self, now: Duration) -> Result<()> {
         let time = match self.relay {
             None => self.setup.timeouts.tcp_timeout,
-            Some(_) => ADOPT[usize::from(!self.peers.hears_all(now, &self.setup))],
+            Some(_) => ADOPTION_TIMES[usize::from(!self.peers.are_all_live(now, &self.setup))],
         };
         let is_active = self.situation.active.contains(&self.setup.node);
         let adopts = !is_active || (self.adopts && now < self.taken_over_at + time);
@@ -345,14 +352,14 @@ impl Helper {
                 // A server whose check has changed keeps its state until the new check has a
                 // result.
                 let old: Vec<_> = self
-                    .entries()
+                    .server_checks()
                     .filter_map(|(key, entry)| Some((key, *self.health.get(&entry)?)))
                     .collect();
                 self.targets = targets(&setup.balancers);
                 self.setup = setup;
                 let kept =
                     |(key, entry)| Some((entry, old.iter().find(|(known, _)| *known == key)?.1));
-                self.health = self.entries().filter_map(kept).collect();
+                self.health = self.server_checks().filter_map(kept).collect();
             }
             ToBalancer::Checker => return self.set_checker(attached),
             ToBalancer::List => {
@@ -383,7 +390,7 @@ impl Helper {
                 self.taken_over_at = now;
                 return self.set_adoption(true);
             }
-            ToBalancer::Flush(token) if self.peers.count_heard(now) == 0 => {
+            ToBalancer::Flush(token) if self.peers.count_live(now) == 0 => {
                 return self.pid1.send(&FromBalancer::Flushed(token));
             }
             ToBalancer::Flush(token) => {
@@ -391,13 +398,13 @@ impl Helper {
                 return Ok(());
             }
         }
-        self.update()
+        self.update_rules()
     }
 
     /// Each server of each balancer, with its check.
-    fn entries(
+    fn server_checks(
         &self,
-    ) -> impl Iterator<Item = ((kodo_sys::ipvs::Match, kodo_settings::balancer::Endpoint), Target)>
+    ) -> impl Iterator<Item = ((kodo_sys::ipvs::ServiceMatch, kodo_settings::balancer::Endpoint), Target)>
     {
         let all = self
             .setup
@@ -413,9 +420,9 @@ impl Helper {
     /// server that has gone down or come back.
     fn handle_verdicts(&mut self, verdicts: Vec<Checked>) -> Result<()> {
         let mut lines = Vec::new();
-        self.in_doubt.clear();
+        self.contradicted.clear();
         for (checked, (verdict, is_in_doubt)) in self.targets.iter().zip(verdicts) {
-            self.in_doubt.extend(is_in_doubt.then(|| checked.clone()));
+            self.contradicted.extend(is_in_doubt.then(|| checked.clone()));
             let Some(verdict) = verdict else { continue };
             let old = self.health.insert(checked.clone(), verdict);
             // Only changes are logged. A server without an earlier result counts as up.
@@ -442,7 +449,7 @@ impl Helper {
     }
 
     /// Brings the kernel's rules up to date.
-    fn update(&mut self) -> Result<()> {
+    fn update_rules(&mut self) -> Result<()> {
         self.report_servers()?;
         let setup = &self.setup;
         let marks = &self.situation.marks;
@@ -463,20 +470,20 @@ impl Helper {
         self.failure = None;
         if changes.added {
             // The kernel has dropped that server's connections, or did not count them.
-            self.peers.ask();
+            self.peers.mark_stale();
         }
         for (position, server) in changes.removed {
             let selected = |service| owns(&setup.balancers[position], service);
-            self.relay
-                .iter_mut()
-                .for_each(|relay| relay.table().forget(selected, server.ip(), server.port()));
+            self.relay.iter_mut().for_each(|relay| {
+                relay.table().remove_server(selected, server.ip(), server.port());
+            });
         }
         Ok(())
     }
 
     /// Sends this node's report to the other nodes. It is sent every second, so a lost report does
     /// no harm.
-    fn announce(&self, now: Duration) {
+    fn announce_to_peers(&self, now: Duration) {
         if let Some(relay) = &self.relay {
             relay.announce(&self.peers.report(now, &self.setup, self.connections));
         }

@@ -22,7 +22,7 @@ use self::trial::Trial;
 /// Interval at which the sessions are read, and the pause before BIRD is started again.
 const TICK: Duration = Duration::from_millis(500);
 
-fn established(peerings: &[Peering]) -> Vec<IpAddr> {
+fn established_peers(peerings: &[Peering]) -> Vec<IpAddr> {
     peerings.iter().filter(|peering| peering.established).map(|peering| peering.peer).collect()
 }
 
@@ -42,15 +42,15 @@ struct Helper {
 pub(crate) fn run(mut pid1: Link) -> Result<()> {
     let mut helper = Helper::default();
     loop {
-        let mut is_asked = false;
+        let mut must_confirm = false;
         if pid1.is_readable_within(Some(TICK))? {
             match pid1.receive_one()? {
                 Incoming::Message(ToBgp::Announce { speaker, routes }, _) => {
-                    helper.announce(kodo_processes::channel::decode(&speaker)?, routes);
-                    is_asked = true;
+                    helper.set_routes(kodo_processes::channel::decode(&speaker)?, routes);
+                    must_confirm = true;
                 }
                 Incoming::Message(ToBgp::Try(staged), _) => {
-                    helper.try_out(
+                    helper.set_trial(
                         staged.as_deref().map(kodo_processes::channel::decode).transpose()?,
                     );
                 }
@@ -58,8 +58,8 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
                 Incoming::Closed => return Ok(()),
             }
         }
-        let Some(sessions) = helper.turn() else { continue };
-        if is_asked {
+        let Some(sessions) = helper.poll_sessions() else { continue };
+        if must_confirm {
             pid1.send(&FromBgp::Done)?;
         }
         if sessions != helper.reported {
@@ -70,14 +70,16 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
 }
 
 impl Helper {
-    fn announce(&mut self, speaker: Speaker, routes: Vec<(IpAddr, Preference)>) {
+    /// Sets the settings and routes for BIRD. New settings end a trial.
+    fn set_routes(&mut self, speaker: Speaker, routes: Vec<(IpAddr, Preference)>) {
         self.trial.take_if(|_| self.speaker.as_ref() != Some(&speaker));
         self.speaker = Some(speaker);
         self.routes = routes;
     }
 
-    fn try_out(&mut self, staged: Option<Speaker>) {
-        let mut had_session = established(&self.reported.peerings);
+    /// Begins the trial of `staged` settings, or with `None` ends the trial.
+    fn set_trial(&mut self, staged: Option<Speaker>) {
+        let mut had_session = established_peers(&self.reported.peerings);
         had_session.append(&mut self.returning);
         if let Some(earlier) = self.trial.take() {
             had_session = earlier.had_session;
@@ -91,10 +93,10 @@ impl Helper {
     }
 
     /// Brings BIRD up to date, and reads its sessions. `None` before the first settings.
-    fn turn(&mut self) -> Option<Sessions> {
+    fn poll_sessions(&mut self) -> Option<Sessions> {
         let active = self.speaker.clone()?;
         let speaker = self.trial.as_ref().map_or(active.clone(), |trial| trial.speaker(&active));
-        let peerings = self.serve(&speaker).unwrap_or_else(|why| {
+        let peerings = self.update_bird(&speaker).unwrap_or_else(|why| {
             // The routers withdraw the routes of a BIRD that is killed.
             self.bird = None;
             let peerings = text::peerings(&speaker, "", "").into_iter();
@@ -102,13 +104,14 @@ impl Helper {
                 .map(|peering| Peering { state: format!("BIRD is restarted: {why}"), ..peering })
                 .collect()
         });
-        let trial = self.trial.as_ref().map(|trial| trial.judge(&active, &peerings));
-        let up = established(&peerings);
+        let trial = self.trial.as_ref().map(|trial| trial.evaluate(&active, &peerings));
+        let up = established_peers(&peerings);
         self.returning.retain(|router| !up.contains(router));
-        Some(Sessions { is_heard: speaker.is_heard_by(&up), peerings, trial })
+        Some(Sessions { is_heard: speaker.is_fully_announced_to(&up), peerings, trial })
     }
 
-    fn serve(&mut self, speaker: &Speaker) -> Result<Vec<Peering>> {
+    /// Starts or reconfigures BIRD if necessary, and returns its sessions.
+    fn update_bird(&mut self, speaker: &Speaker) -> Result<Vec<Peering>> {
         let wanted = kodo_generators::bird::configuration(speaker, &self.routes);
         let (bird, present) = match &mut self.bird {
             Some(running) => running,
@@ -118,6 +121,10 @@ impl Helper {
             bird.configure(&wanted)?;
             *present = wanted;
         }
-        Ok(text::peerings(speaker, &bird.ask("show protocols")?, &bird.ask("show bfd sessions")?))
+        Ok(text::peerings(
+            speaker,
+            &bird.command("show protocols")?,
+            &bird.command("show bfd sessions")?,
+        ))
     }
 }

@@ -13,7 +13,7 @@ use kodo_sys::netlink::Events;
 use kodo_sys::poll::{Interest, Poller, Ready};
 use serde::de::DeserializeOwned;
 
-use super::module_index::{Index, Kind};
+use super::module_index::{Kind, ModuleIndex};
 use super::uevent::Uevent;
 use super::{children, replace};
 
@@ -27,57 +27,61 @@ const NAMES: &str = "/run/partition-names";
 const KEY_PID1: u64 = 0;
 const KEY_DISKS: u64 = 1;
 
-/// What a helper for disks waits for.
-pub(super) enum Next<T> {
+/// The next event for a helper that works with disks.
+pub(super) enum DiskEvent<T> {
     /// A request of PID 1, with the descriptor that is attached.
-    Asked(T, Option<OwnedFd>),
+    Request(T, Option<OwnedFd>),
     Changed(Change),
 }
 
-pub(super) struct Storage {
+/// Watches the kernel's events about disks, loads their drivers, and receives PID 1's requests.
+pub(super) struct DiskWatcher {
     poller: Poller,
     uevents: Events,
-    index: Index,
+    index: ModuleIndex,
     /// Errors for the log.
-    pub(super) troubles: Vec<String>,
+    pub(super) errors: Vec<String>,
 }
 
 /// A change of the disks.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Change {
     /// There may be a new disk or partition.
-    Came,
+    Added,
     Gone(String),
 }
 
-impl Storage {
+impl DiskWatcher {
     /// Watches the disks and PID 1, and loads the drivers for all devices that exist now.
-    pub(super) fn new(pid1: &Link) -> Result<Storage> {
-        let mut storage = Storage {
+    pub(super) fn new(pid1: &Link) -> Result<DiskWatcher> {
+        let mut storage = DiskWatcher {
             poller: Poller::new()?,
             // Opened before the first scan of sysfs, so that no event is missed.
             uevents: Events::devices(UEVENT_BUFFER)?,
-            index: Index::of_this_kernel(),
-            troubles: Vec::new(),
+            index: ModuleIndex::of_this_kernel(),
+            errors: Vec::new(),
         };
         storage.poller.add(pid1, KEY_PID1, Interest::Read)?;
         storage.poller.add(&storage.uevents, KEY_DISKS, Interest::Read)?;
-        storage.look_at_everything();
+        storage.load_all_drivers();
         Ok(storage)
     }
 
     /// Waits for a change or a request. `None` when PID 1's end is closed.
-    pub(super) fn next<T: DeserializeOwned>(&mut self, pid1: &mut Link) -> Result<Option<Next<T>>> {
+    pub(super) fn next<T: DeserializeOwned>(
+        &mut self,
+        pid1: &mut Link,
+    ) -> Result<Option<DiskEvent<T>>> {
         let mut ready = Ready::new();
         loop {
-            if let Some(change) = self.change() {
-                return Ok(Some(Next::Changed(change)));
+            if let Some(change) = self.poll_change() {
+                return Ok(Some(DiskEvent::Changed(change)));
             }
             self.poller.wait(&mut ready, None)?;
             if ready.iter().any(|wake| wake.key == KEY_PID1) {
                 match pid1.receive_one()? {
                     Incoming::Message(request, attached) => {
-                        return Ok(Some(Next::Asked(request, attached)));
+                        return Ok(Some(DiskEvent::Request(request, attached)));
                     }
                     Incoming::Ping => {}
                     Incoming::Closed => return Ok(None),
@@ -90,18 +94,18 @@ impl Storage {
     pub(super) fn require(&mut self, modules: &[&str]) {
         for module in modules {
             if let Err(error) = self.index.load_with_dependencies(module) {
-                self.troubles.push(format!("cannot load kernel module {module}: {error}"));
+                self.errors.push(format!("cannot load kernel module {module}: {error}"));
             }
         }
     }
 
-    fn look_at_everything(&mut self) {
+    fn load_all_drivers(&mut self) {
         let modules = self.index.modules_for_all();
         self.load(&modules);
     }
 
     /// The next change, if there is any.
-    fn change(&mut self) -> Option<Change> {
+    fn poll_change(&mut self) -> Option<Change> {
         let mut buffer = [0; 8192];
         loop {
             let len = match self.uevents.receive(&mut buffer) {
@@ -109,8 +113,8 @@ impl Storage {
                 Err(error) if kodo_sys::would_block(&error) => return None,
                 // Some events were lost: scan the present state instead.
                 Err(_) => {
-                    self.look_at_everything();
-                    return Some(Change::Came);
+                    self.load_all_drivers();
+                    return Some(Change::Added);
                 }
             };
             let Some(event) = Uevent::parse(&buffer[..len]) else {
@@ -121,7 +125,7 @@ impl Storage {
                 self.load(&modules);
             }
             match (event.subsystem, event.added, event.name) {
-                ("block", true, _) => return Some(Change::Came),
+                ("block", true, _) => return Some(Change::Added),
                 ("block", false, Some(name)) => return Some(Change::Gone(name.to_owned())),
                 _ => {}
             }
@@ -135,7 +139,7 @@ impl Storage {
                 && let Err(error) = self.index.load_with_dependencies(module)
             {
                 let text = format!("cannot load disk driver {module}: {error}");
-                self.troubles.push(text);
+                self.errors.push(text);
             }
         }
     }
@@ -212,14 +216,19 @@ fn name_file(disk: &Path, start: u64) -> Option<PathBuf> {
 /// The partitions with this name; those of internal disks come first. If the node booted from a
 /// `kodo.img`, USB drives with another image are ignored: they have partitions of the same names.
 pub(super) fn find(name: &str) -> Vec<Partition> {
-    usable(Path::new(CLASS), name, kodo_sys::cmdline::parameter(PARAMETER).as_deref(), |slot| {
-        let page = Disk::open(&Path::new("/dev").join(&slot.device)).ok()?.read(0).ok()?;
-        Some(Label::read(&page.0)?.image)
-    })
+    find_usable(
+        Path::new(CLASS),
+        name,
+        kodo_sys::cmdline::parameter(PARAMETER).as_deref(),
+        |slot| {
+            let page = Disk::open(&Path::new("/dev").join(&slot.device)).ok()?.read(0).ok()?;
+            Some(Label::read(&page.0)?.image)
+        },
+    )
 }
 
 /// See [`find`]. `image_in` reads the name of the image in a slot.
-fn usable(
+fn find_usable(
     class: &Path,
     name: &str,
     running: Option<&str>,
@@ -274,7 +283,7 @@ mod tests {
         }
         let found = |running| {
             let image_in = |slot: &Partition| Some(format!("image of {}", slot.device));
-            let found = usable(&class, "kodo-state", running, image_in).into_iter();
+            let found = find_usable(&class, "kodo-state", running, image_in).into_iter();
             found.map(|one| one.device).collect::<Vec<_>>()
         };
         assert_eq!(found(Some("image of sdb5")), ["vda1", "sdb6"]);

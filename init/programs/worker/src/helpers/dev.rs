@@ -30,11 +30,11 @@ use kodo_sys::poll::{Interest, Poller, Ready};
 use kodo_sys::{AsFd, Result, clock, time_of_day};
 
 use self::button::Buttons;
-use self::checkup::Checkup;
+use self::checkup::HealthMonitor;
 use self::devices::Device;
-use self::watchdog::Search;
+use self::watchdog::WatchdogSearch;
 use super::children;
-use super::module_index::{Index, Kind};
+use super::module_index::{Kind, ModuleIndex};
 use super::uevent::Uevent;
 use crate::enrolled;
 
@@ -46,27 +46,27 @@ const KEY_BUTTON: u64 = 0x100;
 /// Bytes of uevents that are buffered while a driver loads.
 const UEVENT_BUFFER: usize = 4 << 20;
 /// Time after coldplug in which a watchdog may still appear. Some are on a slow bus.
-const GRACE: Duration = Duration::from_secs(3);
+const WATCHDOG_GRACE: Duration = Duration::from_secs(3);
 const ENOENT: i32 = 2;
 const ENODEV: i32 = 19;
 const ENXIO: i32 = 6;
 
 /// Modules that no device alias selects. Each is loaded if the path before it exists.
-const UNASKED: [(&str, &str); 3] = [
+const WITHOUT_ALIAS: [(&str, &str); 3] = [
     ("/proc", "af_packet"),
     ("/sys/class/input", "evdev"),
     ("/sys/firmware/efi/efivars", "efi_pstore"),
 ];
 
 pub(crate) fn run(pid1: Link) -> Result<()> {
-    Helper::new(pid1, Index::of_this_kernel())?.serve()
+    Helper::new(pid1, ModuleIndex::of_this_kernel())?.serve()
 }
 
 struct Helper {
     pid1: Link,
     poller: Poller,
     uevents: Events,
-    index: Index,
+    index: ModuleIndex,
     /// Modules to load.
     work: VecDeque<String>,
     wanted: HashSet<String>,
@@ -77,18 +77,18 @@ struct Helper {
     /// The list that PID 1 has.
     devices: Vec<Device>,
     lines: Vec<(LineSetup, bool)>,
-    search: Option<Search>,
+    search: Option<WatchdogSearch>,
     /// Whether a watchdog was found.
-    guarded: bool,
+    has_watchdog: bool,
     /// Watchdog drivers other than the configured one. They are loaded only after the search for a
     /// watchdog has ended, because they could take the configured watchdog's device name.
     postponed: Option<Vec<String>>,
     buttons: Buttons,
-    checkup: Checkup,
+    checkup: HealthMonitor,
 }
 
 impl Helper {
-    fn new(pid1: Link, index: Index) -> Result<Helper> {
+    fn new(pid1: Link, index: ModuleIndex) -> Result<Helper> {
         let poller = Poller::new()?;
         // Opened before the first scan of sysfs, so that no event is missed.
         let uevents = Events::devices(UEVENT_BUFFER)?;
@@ -109,17 +109,17 @@ impl Helper {
             devices: Vec::new(),
             lines: Vec::new(),
             search: None,
-            guarded: false,
+            has_watchdog: false,
             buttons: Buttons::default(),
-            checkup: Checkup::new(clock::boottime()),
+            checkup: HealthMonitor::new(clock::boottime()),
         })
     }
 
     fn serve(&mut self) -> Result<()> {
         if let Some(why) = self.index.trouble.take() {
-            self.trouble(&why)?;
+            self.report_error(&why)?;
         }
-        self.look_at_everything()?;
+        self.scan_all_devices()?;
         let mut ready = Ready::new();
         loop {
             let timeout = match (self.work.is_empty(), self.search.as_ref()) {
@@ -127,19 +127,19 @@ impl Helper {
                 (true, Some(search)) => search.wake_in(clock::boottime()),
                 (true, None) => None,
             };
-            let look = self.checkup.wake_in(clock::boottime());
-            let timeout = Some(timeout.map_or(look, |timeout| timeout.min(look)));
+            let next_check = self.checkup.wake_in(clock::boottime());
+            let timeout = Some(timeout.map_or(next_check, |timeout| timeout.min(next_check)));
             self.poller.wait(&mut ready, timeout)?;
             for wake in ready.iter() {
                 match wake.key {
                     KEY_PID1 => match self.pid1.receive_one()? {
                         Incoming::Message(ToDev::Setup { lines, watchdog, softdog }, _) => {
                             self.lines = lines.into_iter().map(|line| (line, false)).collect();
-                            self.search = Some(Search::new(watchdog, softdog));
+                            self.search = Some(WatchdogSearch::new(watchdog, softdog));
                             self.open_lines()?;
                         }
                         Incoming::Message(ToDev::Enrol(token), running) => {
-                            let done = enrolled::keep(running).map_err(|why| why.to_string());
+                            let done = enrolled::store_keys(running).map_err(|why| why.to_string());
                             self.pid1.send(&FromDev::Enrolled(token, done))?;
                         }
                         Incoming::Message(ToDev::Clock { micros, step }, _) => {
@@ -155,91 +155,93 @@ impl Helper {
                         Incoming::Ping => {}
                         Incoming::Closed => return Ok(()),
                     },
-                    KEY_UEVENTS => self.uevents()?,
+                    KEY_UEVENTS => self.handle_uevents()?,
                     key if wake.gone => {
-                        if let Some(button) = self.buttons.take(key - KEY_BUTTON) {
+                        if let Some(button) = self.buttons.remove(key - KEY_BUTTON) {
                             self.poller.remove(&button)?;
                         }
                     }
                     key => {
-                        if self.buttons.pressed(key - KEY_BUTTON) {
+                        if self.buttons.was_pressed(key - KEY_BUTTON) {
                             self.pid1.send(&FromDev::PowerButton)?;
                         }
                     }
                 }
             }
-            self.load_one()?;
-            self.look_for_watchdog()?;
-            if let Some((health, why)) = self.checkup.look(clock::boottime()) {
+            self.load_next_module()?;
+            self.search_watchdog()?;
+            if let Some((health, why)) = self.checkup.check_if_due(clock::boottime()) {
                 self.pid1.send(&FromDev::Health(health, why))?;
             }
         }
     }
 
     /// Scans all devices that exist now: at the start, and after lost uevents.
-    fn look_at_everything(&mut self) -> Result<()> {
+    fn scan_all_devices(&mut self) -> Result<()> {
         for module in self.index.modules_for_all() {
-            self.want(&module);
+            self.queue_module(&module);
         }
         // Processors contain their sensors, and share one alias.
         if let Ok(alias) = fs::read_to_string("/sys/devices/system/cpu/modalias") {
-            self.want_for(alias.trim());
+            self.queue_modules_for(alias.trim());
         }
-        for (condition, module) in UNASKED {
+        for (condition, module) in WITHOUT_ALIAS {
             if Path::new(condition).exists() {
-                self.want(module);
+                self.queue_module(module);
             }
         }
         for nic in children(Path::new("/sys/class/net")) {
-            self.nic(&nic)?;
+            self.report_nic(&nic)?;
         }
         for input in children(Path::new("/sys/class/input")) {
-            self.input(&input)?;
+            self.watch_if_power_button(&input)?;
         }
         self.open_lines()
     }
 
-    fn uevents(&mut self) -> Result<()> {
+    fn handle_uevents(&mut self) -> Result<()> {
         let mut buffer = [0; 8192];
         loop {
             let len = match self.uevents.receive(&mut buffer) {
                 Ok(len) => len,
                 Err(error) if kodo_sys::would_block(&error) => return Ok(()),
                 // Some events were lost: scan the present state instead.
-                Err(_) => return self.look_at_everything(),
+                Err(_) => return self.scan_all_devices(),
             };
             let Some(event) = Uevent::parse(&buffer[..len]) else {
                 continue;
             };
             if let (true, Some(alias)) = (event.added, event.modalias) {
-                self.want_for(alias);
+                self.queue_modules_for(alias);
             }
             let device = Path::new("/sys").join(event.path.trim_start_matches('/'));
             match (event.subsystem, event.added) {
-                ("net", true) => self.nic(&device)?,
+                ("net", true) => self.report_nic(&device)?,
                 ("net", false) => {
                     if let Some(index) = event.index {
                         self.nics.remove(&index);
                     }
                 }
-                ("input", true) => self.input(&device)?,
+                ("input", true) => self.watch_if_power_button(&device)?,
                 ("tty", true) => self.open_lines()?,
                 // The disk's controller has a driver now.
                 ("block", true) => self.publish_devices()?,
-                ("tty", false) => self.lost_line(event.name)?,
+                ("tty", false) => self.handle_line_removal(event.name)?,
                 _ => {}
             }
         }
     }
 
     /// Queues the modules for a device.
-    fn want_for(&mut self, alias: &str) {
+    fn queue_modules_for(&mut self, alias: &str) {
         for module in self.index.modules_for_new(alias) {
-            self.want(&module);
+            self.queue_module(&module);
         }
     }
 
-    fn want(&mut self, module: &str) {
+    /// Queues a module for loading, in the order of its kind. Skips disk drivers and modules that
+    /// were queued before.
+    fn queue_module(&mut self, module: &str) {
         // The disk helper loads these, because finding a disk may hang.
         let disk = self.index.kind(module) == Kind::Disk;
         if disk || !self.index.has(module) || !self.wanted.insert(module.to_owned()) {
@@ -258,12 +260,14 @@ impl Helper {
         self.work.insert(place, module.to_owned());
     }
 
-    fn load_one(&mut self) -> Result<()> {
+    /// Loads the next queued module with its dependencies. If the queue is empty, reports that to
+    /// PID 1.
+    fn load_next_module(&mut self) -> Result<()> {
         let Some(module) = self.work.pop_front() else {
-            return self.settle();
+            return self.report_settled();
         };
         let is_watchdog = |module: &String| self.index.kind(module) == Kind::Watchdog;
-        if self.guarded && is_watchdog(&module) && !self.work.iter().all(is_watchdog) {
+        if self.has_watchdog && is_watchdog(&module) && !self.work.iter().all(is_watchdog) {
             // One watchdog is enough at first. The firmware may have started the others; their
             // drivers stop or feed them.
             self.work.push_back(module);
@@ -281,7 +285,7 @@ impl Helper {
                 // It needs the symbols of such a driver, as amd64_edac does in a virtual machine.
                 Err(error) if lacks_device && kodo_sys::errno(&error) == ENOENT => break,
                 Err(error) => {
-                    self.trouble(&format!("cannot load kernel module {name}: {error}"))?;
+                    self.report_error(&format!("cannot load kernel module {name}: {error}"))?;
                     break;
                 }
             }
@@ -290,18 +294,18 @@ impl Helper {
     }
 
     /// Reports once that all modules are loaded.
-    fn settle(&mut self) -> Result<()> {
+    fn report_settled(&mut self) -> Result<()> {
         // Events caused by the last module may still arrive.
         if self.settled.is_some() {
             return Ok(());
         }
-        self.uevents()?;
+        self.handle_uevents()?;
         if let Some(chosen) = self.index.watchdog.clone() {
-            self.want(&chosen);
+            self.queue_module(&chosen);
         } else if self.wanted.contains("ipmi_si") && watchdog::devices().is_empty() {
             // No alias selects the watchdog of the management controller, and it would take the
             // place of the first one.
-            self.want("ipmi_watchdog");
+            self.queue_module("ipmi_watchdog");
         }
         if !self.work.is_empty() {
             return Ok(());
@@ -312,7 +316,7 @@ impl Helper {
             modules: self.loaded,
             took: now.saturating_sub(self.started),
         })?;
-        for text in crash::last_words(Path::new("/sys/fs/pstore")) {
+        for text in crash::take_crash_lines(Path::new("/sys/fs/pstore")) {
             self.pid1.send(&FromDev::LastWords { is_panic: text.contains(crash::PANIC), text })?;
         }
         self.publish_devices()
@@ -321,7 +325,7 @@ impl Helper {
     /// Sends PID 1 the list of PCI devices if it has changed. Sends nothing until the drivers of
     /// the boot are loaded.
     fn publish_devices(&mut self) -> Result<()> {
-        let devices = devices::of(Path::new("/sys/bus/pci/devices"));
+        let devices = devices::list(Path::new("/sys/bus/pci/devices"));
         if self.settled.is_none() || devices == self.devices {
             return Ok(());
         }
@@ -329,8 +333,9 @@ impl Helper {
         self.pid1.send(&FromDev::Devices(devices))
     }
 
-    fn nic(&mut self, device: &Path) -> Result<()> {
-        if let Some(nic) = describe(device)
+    /// Reports a NIC to PID 1, unless PID 1 knows it already.
+    fn report_nic(&mut self, device: &Path) -> Result<()> {
+        if let Some(nic) = read_nic(device)
             && self.nics.insert(nic.index)
         {
             self.pid1.send(&FromDev::Nic(nic))?;
@@ -338,7 +343,7 @@ impl Helper {
         Ok(())
     }
 
-    fn input(&mut self, device: &Path) -> Result<()> {
+    fn watch_if_power_button(&mut self, device: &Path) -> Result<()> {
         if let Some((number, button)) = self.buttons.open(device) {
             self.poller.add(button, KEY_BUTTON + number, Interest::Read)?;
         }
@@ -359,13 +364,13 @@ impl Helper {
                     self.lines[position].1 = true;
                     self.pid1.send_with(&FromDev::Line(line), Some(tty.as_fd()))?;
                 }
-                Err(error) => self.trouble(&format!("{}: {error}", path.display()))?,
+                Err(error) => self.report_error(&format!("{}: {error}", path.display()))?,
             }
         }
         Ok(())
     }
 
-    fn lost_line(&mut self, name: Option<&str>) -> Result<()> {
+    fn handle_line_removal(&mut self, name: Option<&str>) -> Result<()> {
         for (setup, open) in &mut self.lines {
             if *open && name == Some(setup.device.as_str()) {
                 *open = false;
@@ -376,29 +381,30 @@ impl Helper {
         Ok(())
     }
 
-    fn look_for_watchdog(&mut self) -> Result<()> {
+    /// Continues the search for a watchdog, and sends PID 1 the result once there is one.
+    fn search_watchdog(&mut self) -> Result<()> {
         let Some(search) = &mut self.search else {
             return Ok(());
         };
         let now = clock::boottime();
-        let late = self.settled.is_some_and(|at| now >= at + GRACE);
-        let Some((found, device)) = search.look(now, late, &mut self.index) else {
+        let late = self.settled.is_some_and(|at| now >= at + WATCHDOG_GRACE);
+        let Some((found, device)) = search.search_once(now, late, &mut self.index) else {
             return Ok(());
         };
         self.search = None;
-        self.guarded = device.is_some();
+        self.has_watchdog = device.is_some();
         self.work.extend(self.postponed.take().into_iter().flatten());
         let device = device.as_ref().map(AsFd::as_fd);
         self.pid1.send_with(&found, device)
     }
 
-    fn trouble(&mut self, text: &str) -> Result<()> {
+    fn report_error(&mut self, text: &str) -> Result<()> {
         self.pid1.send(&FromDev::Trouble(text.into()))
     }
 }
 
 /// An Ethernet NIC of real or emulated hardware. `None` for loopback, bridges and the like.
-fn describe(device: &Path) -> Option<Nic> {
+fn read_nic(device: &Path) -> Option<Nic> {
     const ETHERNET: &str = "1";
     let read = |file: &str| {
         let text = fs::read_to_string(device.join(file)).ok()?;
@@ -427,10 +433,13 @@ fn parse_mac(text: &str) -> Option<[u8; 6]> {
 /// The last PCI address (`0000:00:03.0`) on the path to a device.
 fn pci_address(path: &Path) -> Option<String> {
     let is_address = |name: &str| {
-        let b = name.as_bytes();
-        b.len() == 12
-            && (b[4], b[7], b[10]) == (b':', b':', b'.')
-            && b.iter().enumerate().all(|(i, c)| matches!(i, 4 | 7 | 10) || c.is_ascii_hexdigit())
+        let bytes = name.as_bytes();
+        bytes.len() == 12
+            && (bytes[4], bytes[7], bytes[10]) == (b':', b':', b'.')
+            && bytes
+                .iter()
+                .enumerate()
+                .all(|(at, byte)| matches!(at, 4 | 7 | 10) || byte.is_ascii_hexdigit())
     };
     let mut names = path.iter().rev().filter_map(|name| name.to_str());
     names.find(|name| is_address(name)).map(str::to_owned)
@@ -441,14 +450,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_innermost_pci_function_is_the_nic_s() {
+    fn nic_has_the_innermost_pci_address_of_its_path() {
         let path = Path::new("/sys/devices/pci0000:00/0000:00:1c.0/0000:02:00.1/virtio3/net/eth0");
         assert_eq!(pci_address(path).as_deref(), Some("0000:02:00.1"));
         assert_eq!(pci_address(Path::new("/sys/devices/virtual/net/lo")), None);
     }
 
     #[test]
-    fn hardware_addresses() {
+    fn mac_needs_six_hexadecimal_bytes() {
         assert_eq!(parse_mac("52:54:00:00:01:02"), Some([0x52, 0x54, 0, 0, 1, 2]));
         for wrong in ["", "52:54:00:00:01", "52:54:00:00:01:02:03", "52:54:00:00:01:zz"] {
             assert_eq!(parse_mac(wrong), None, "{wrong}");

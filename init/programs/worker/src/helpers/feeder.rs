@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use kodo_processes::channel::Link;
-use kodo_processes::feeder::{Fed, ToFeeder};
+use kodo_processes::feeder::{FeedResult, ToFeeder};
 use kodo_processes::spawn::DEVICE;
 use kodo_sys::watchdog::Watchdog;
 use kodo_sys::{Result, clock};
@@ -14,7 +14,7 @@ use kodo_sys::{Result, clock};
 /// The interval at which the watchdog's timeout is set again; it is also set after each error. A
 /// restarted BMC may have reverted to its own settings, and the driver does not report when the BMC
 /// refuses new ones.
-const SETTINGS_LAST: Duration = Duration::from_secs(10);
+const SET_TIMEOUT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs until PID 1 is gone. The watchdog keeps running after that.
 pub(crate) fn run(mut pid1: Link) -> Result<()> {
@@ -33,14 +33,14 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
         }
         let mut result = watchdog.feed();
         if result.is_ok() && clock::boottime() >= set_again_at {
-            set_again_at = clock::boottime() + SETTINGS_LAST;
+            set_again_at = clock::boottime() + SET_TIMEOUT_INTERVAL;
 
             result = watchdog.set_timeout(seconds).and_then(|_| watchdog.feed());
         }
         if result.is_err() {
             set_again_at = Duration::ZERO;
         }
-        pid1.send::<Fed>(&result.map_err(|error| kodo_sys::errno(&error)))?;
+        pid1.send::<FeedResult>(&result.map_err(|error| kodo_sys::errno(&error)))?;
     }
     Ok(())
 }

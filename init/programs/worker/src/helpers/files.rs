@@ -45,7 +45,7 @@ use crate::helpers::files::change_set::ChangeSet;
 use crate::helpers::files::plan::Plan;
 
 /// Size limit of a [`Plan`]: a change, sealed and in clear, with room to spare.
-const PLAN: usize = 4 * kodo_sealed::LARGEST;
+const MAX_PLAN: usize = 4 * kodo_sealed::LARGEST;
 /// Interval at which deadlines are checked, and progress is reported.
 const TICK: Duration = Duration::from_millis(500);
 
@@ -161,7 +161,7 @@ fn serve(pid1: Link, host: Host) -> Result<()> {
             Err(RecvTimeoutError::Timeout) => {}
         }
         helper.expire_offer();
-        helper.watch_disk();
+        helper.check_disk_timeout();
         helper.advance()?;
     }
 }
@@ -170,9 +170,9 @@ impl Helper {
     fn handle(&mut self, event: Event) -> Result<()> {
         match event {
             Event::Pid1(None) => {}
-            Event::Pid1(Some((request, memory))) => return self.request(request, memory),
+            Event::Pid1(Some((request, memory))) => return self.handle_request(request, memory),
             Event::Content(extents) => {
-                self.disk_answered(size(&extents));
+                self.note_disk_progress(total_size(&extents));
                 if let Some(Err(error)) = self
                     .active
                     .as_mut()
@@ -193,33 +193,33 @@ impl Helper {
             Event::Writing(number, _) | Event::Kept(number, _)
                 if !self.persistence.is_latest(number) =>
             {
-                self.disk_answered(0);
+                self.note_disk_progress(0);
             }
             Event::Writing(_, bytes) => {
-                self.disk_answered(bytes);
+                self.note_disk_progress(bytes);
                 self.set_storage(Storage::Writing);
             }
-            Event::Kept(_, Ok(())) => self.stored(),
+            Event::Kept(_, Ok(())) => self.handle_stored(),
             Event::Kept(_, Err(error)) => self.storage_failed(error.to_string()),
         }
         Ok(())
     }
 
-    fn request(&mut self, request: ToFiles, memory: Option<OwnedFd>) -> Result<()> {
+    fn handle_request(&mut self, request: ToFiles, memory: Option<OwnedFd>) -> Result<()> {
         match request {
             ToFiles::Offer => {
                 // The content of an interrupted transfer is kept for this one.
-                let (update, opened) = self.open(memory)?;
+                let (update, opened) = self.decode_plan(memory)?;
                 // Of two commands that overlap, the older one fails at its next request.
-                if self.offer.as_ref().is_some_and(|offer| offer.outranks(&update.plan)) {
+                if self.offer.as_ref().is_some_and(|offer| offer.is_newer_than(&update.plan)) {
                     return Ok(());
                 }
-                self.withdraw();
+                self.withdraw_offer();
                 self.offers += 1;
                 self.offer = Some(Offer::new(update, opened.err().map(|error| error.to_string())));
             }
             ToFiles::Activate { serial, stored_on } => {
-                let (update, opened) = self.open(memory)?;
+                let (update, opened) = self.decode_plan(memory)?;
                 if self.offer.take().is_some_and(|offer| offer.update.plan.key != update.plan.key) {
                     self.restore_all();
                 }
@@ -229,7 +229,7 @@ impl Helper {
                 self.applied = Applied { install: Install::Working, ..Applied::default() };
                 self.written = stored_on.is_some();
                 if let Some(device) = stored_on {
-                    self.load(device, &update.plan);
+                    self.start_loading(device, &update.plan);
                 }
                 self.active = Some(update);
                 if let Err(error) = opened {
@@ -244,7 +244,7 @@ impl Helper {
                 self.set_storage(Storage::None);
             }
             ToFiles::Transfer(token) => {
-                let result = self.transfer(memory).map_err(|error| error.to_string());
+                let result = self.answer_transfer(memory).map_err(|error| error.to_string());
                 // The admin process must see that nothing is missing before it asks for more.
                 self.advance()?;
                 self.pid1.send(&FromFiles::Done(token, result))?;
@@ -269,10 +269,10 @@ impl Helper {
     }
 
     /// Decodes a plan. The inner result is that of taking over the content that is here already.
-    fn open(&mut self, memory: Option<OwnedFd>) -> Result<(ChangeSet, Result<()>)> {
+    fn decode_plan(&mut self, memory: Option<OwnedFd>) -> Result<(ChangeSet, Result<()>)> {
         let mut plan: Plan = kodo_processes::channel::decode(&content(
             memory.ok_or(ErrorKind::InvalidInput)?,
-            PLAN,
+            MAX_PLAN,
         )?)?;
         let opened = plan.services.iter().try_for_each(|delivery| {
             if !self.sites.contains_key(&delivery.service) {
@@ -293,7 +293,7 @@ impl Helper {
     }
 
     /// Answers a sealed message in the same memory.
-    fn transfer(&mut self, memory: Option<OwnedFd>) -> Result<()> {
+    fn answer_transfer(&mut self, memory: Option<OwnedFd>) -> Result<()> {
         let memory = memory.ok_or(ErrorKind::InvalidInput)?;
         let sealed = content(memory.try_clone()?, transfer::LARGEST)?;
         let unknown = || {
@@ -320,7 +320,7 @@ impl Helper {
         let key = update.plan.key.clone();
         let answer = match (message, refusal) {
             (Message::Cancel, _) if is_offer => {
-                self.withdraw();
+                self.withdraw_offer();
                 self.collect_garbage();
                 Message::Cancel
             }
@@ -328,7 +328,7 @@ impl Helper {
             (Message::Ask, _) => update.next_wanted(&self.store),
             (Message::Content(extents), _) => {
                 update.receive(&self.host, &mut self.store, &extents)?;
-                self.progress += if is_offer { 0 } else { size(&extents) };
+                self.progress += if is_offer { 0 } else { total_size(&extents) };
                 update.next_wanted(&self.store)
             }
             (Message::Want(ranges), _) => {
@@ -369,13 +369,13 @@ impl Helper {
             if matches!(self.applied.install, Install::Working | Install::Missing) {
                 let is_complete = self.store.missing(&active.wanted).next().is_none();
                 if is_complete {
-                    self.commit(&plan);
+                    self.install_active(&plan);
                 } else {
                     self.applied.install = Install::Missing;
                     self.written = false;
                 }
             }
-            self.keep(&plan);
+            self.store_if_due(&plan);
         }
         let now = clock::boottime();
         if self.progress != self.applied.progress && now >= self.progress_reported_at + TICK {
@@ -399,7 +399,7 @@ impl Helper {
     }
 
     /// Installs the files of the active change, which are complete.
-    fn commit(&mut self, plan: &Plan) {
+    fn install_active(&mut self, plan: &Plan) {
         if let Err(error) = self.create_versions(plan) {
             return self.install_failed(error.to_string());
         }
@@ -423,7 +423,7 @@ impl Helper {
         }
         self.collect_garbage();
         if self.written {
-            self.stored();
+            self.handle_stored();
         }
     }
 
@@ -442,13 +442,13 @@ impl Helper {
     fn collect_garbage(&mut self) {
         let updates = self.active.iter().chain(self.offer.iter().map(|offer| &offer.update));
         // Remove nothing while an index is missing, because that index may list any stored file.
-        if !updates.clone().all(ChangeSet::is_known) {
+        if !updates.clone().all(ChangeSet::has_all_indexes) {
             return;
         }
         let installed =
             self.sites.values().flat_map(|site| &site.active.entries).map(|entry| &entry.id);
         let used = updates
-            .flat_map(|update| update.wanted.keys().chain(update.spare.keys()))
+            .flat_map(|update| update.wanted.keys().chain(update.previous_content.keys()))
             .chain(installed)
             .copied()
             .collect();
@@ -469,7 +469,7 @@ impl Helper {
     }
 }
 
-fn size(extents: &[Extent]) -> u64 {
+fn total_size(extents: &[Extent]) -> u64 {
     extents.iter().map(|extent| extent.bytes.len() as u64).sum()
 }
 

@@ -17,7 +17,7 @@ use kodo_processes::sizes::Sizes;
 use kodo_settings::filter::{MODULES, Rule, Ruleset, Translations};
 use kodo_sys::{Result, nflog};
 
-use super::{Index, tools};
+use super::{ModuleIndex, tools};
 
 /// Interval at which the counters are read.
 const TICK: Duration = Duration::from_secs(2);
@@ -31,9 +31,9 @@ const IN_FORCE: &str = "/run/filter.in-force.nft";
 /// error includes the start of the output.
 fn nft(options: &str, script: &str) -> std::result::Result<(), String> {
     let written = std::fs::write(SCRIPT, script).map_err(|error| error.to_string());
-    match written
-        .and_then(|()| tools::end("usr/sbin/nft", &[options, SCRIPT], Duration::from_secs(30)))
-    {
+    match written.and_then(|()| {
+        tools::run_with_timeout("usr/sbin/nft", &[options, SCRIPT], Duration::from_secs(30))
+    }) {
         Ok(ended) if ended.status == Some(0) => Ok(()),
         Ok(ended) => Err(format!("nft fails: {:.300}", ended.lines.join(" "))),
         Err(why) => Err(why),
@@ -42,7 +42,7 @@ fn nft(options: &str, script: &str) -> std::result::Result<(), String> {
 
 /// Loads the filter's kernel modules, and sets the size and sysctls of connection tracking.
 fn prepare_kernel() -> Result<()> {
-    let mut index = Index::of_this_kernel();
+    let mut index = ModuleIndex::of_this_kernel();
     let entries = Sizes::of_this_machine().conntrack_entries();
     index.set_parameters("nf_conntrack", format!("hashsize={}", entries / 4));
     for module in MODULES {
@@ -98,7 +98,7 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
                     pid1.send(&FromFilter::Loaded(helper.summary.problem.clone()))?;
                 }
                 Incoming::Message(ToFilter::Try(token, rules), _) => {
-                    helper.try_out(&kodo_processes::channel::decode(&rules)?);
+                    helper.begin_trial(&kodo_processes::channel::decode(&rules)?);
                     pid1.send(&FromFilter::Tried(token, helper.summary.refusal.is_none()))?;
                 }
                 Incoming::Message(ToFilter::EndTrial, _) => {
@@ -160,7 +160,7 @@ impl Helper {
 
     /// Checks a staged ruleset with `nft`, and applies it to the API's port for [`FILTER_TRIAL`]. A
     /// failure is recorded in `self.summary.refusal`.
-    fn try_out(&mut self, Ruleset { file, admin_port, rules, .. }: &Ruleset) {
+    fn begin_trial(&mut self, Ruleset { file, admin_port, rules, .. }: &Ruleset) {
         self.summary.refusal = nft("-cf", &script(rules))
             .and_then(|()| {
                 admin_port.map_or(Ok(()), |port| nft("-f", &trial(rules, port, FILTER_TRIAL)))
@@ -174,7 +174,7 @@ impl Helper {
     fn report_drops(&mut self) {
         let logged = self.drops.iter().flat_map(|group| group.take(DROPS));
         let dropped: Vec<_> = logged
-            .filter_map(|nflog::Logged { prefix, link, head }| {
+            .filter_map(|nflog::LoggedPacket { prefix, link, head }| {
                 let rule = &self.rules[self.counters.iter().position(|name| *name == prefix)?];
                 Some(DroppedPacket {
                     chain: rule.chain.clone(),
@@ -195,12 +195,12 @@ impl Helper {
     fn report(&mut self) -> Result<()> {
         self.report_drops();
         let counts = read_counters()?;
-        let of = |name: &str| counts.get(name).copied().unwrap_or_default();
+        let counts_of = |name: &str| counts.get(name).copied().unwrap_or_default();
         for (rule, name) in self.rules.iter_mut().zip(&self.counters) {
-            [rule.packets, rule.bytes] = of(name);
+            [rule.packets, rule.bytes] = counts_of(name);
         }
         [self.summary.dropped_input, self.summary.dropped_forward] =
-            nftables::DROPPED.map(|name| of(name)[0]);
+            nftables::DROPPED.map(|name| counts_of(name)[0]);
         let report = Filter {
             summary: Some(self.summary.clone()),
             rules: self.rules.clone(),

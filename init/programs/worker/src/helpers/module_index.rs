@@ -28,7 +28,7 @@ const DISKS: [&str; 7] =
     ["/block/", "/scsi/", "/ata/", "/nvme/", "/fusion/", "/usb/storage/", "/mmc/"];
 
 #[derive(Debug, Default)]
-pub(crate) struct Index {
+pub(crate) struct ModuleIndex {
     directory: PathBuf,
     files: HashMap<String, String>,
     dependencies: HashMap<String, Vec<String>>,
@@ -48,28 +48,28 @@ pub(crate) struct Index {
     pub(crate) trouble: Option<String>,
 }
 
-impl Index {
+impl ModuleIndex {
     /// The index of the image's modules for the running kernel.
-    pub(crate) fn of_this_kernel() -> Index {
+    pub(crate) fn of_this_kernel() -> ModuleIndex {
         let release = kodo_sys::machine::kernel_release();
-        Index::open(&Path::new("/lib/modules").join(release))
+        ModuleIndex::open(&Path::new("/lib/modules").join(release))
     }
 
     /// Reads `DIRECTORY/modules.index`. Without it no module can be loaded, but a kernel with all
     /// drivers built in still works.
-    pub(crate) fn open(directory: &Path) -> Index {
+    pub(crate) fn open(directory: &Path) -> ModuleIndex {
         let path = directory.join("modules.index");
         match fs::read_to_string(&path) {
-            Ok(text) => Index::parse(directory, &text),
-            Err(error) => Index {
+            Ok(text) => ModuleIndex::parse(directory, &text),
+            Err(error) => ModuleIndex {
                 trouble: Some(format!("{}: {error}; no driver is loaded", path.display())),
-                ..Index::default()
+                ..ModuleIndex::default()
             },
         }
     }
 
-    fn parse(directory: &Path, text: &str) -> Index {
-        let mut index = Index { directory: directory.into(), ..Index::default() };
+    fn parse(directory: &Path, text: &str) -> ModuleIndex {
+        let mut index = ModuleIndex { directory: directory.into(), ..ModuleIndex::default() };
         for line in text.lines() {
             let mut words = line.split_ascii_whitespace();
             match (words.next(), words.next(), words.next()) {
@@ -198,37 +198,37 @@ fn bus(alias: &str) -> &str {
 
 /// Shell patterns as modules use them: `*`, `?` and `[a-z]`.
 fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    let mut p = 0;
-    let mut t = 0;
+    let mut pattern_at = 0;
+    let mut text_at = 0;
     // Where to continue when the last `*` has to match one more byte.
     let mut retry: Option<(usize, usize)> = None;
-    while t < text.len() {
-        if pattern.get(p) == Some(&b'*') {
-            retry = Some((p + 1, t));
-            p += 1;
+    while text_at < text.len() {
+        if pattern.get(pattern_at) == Some(&b'*') {
+            retry = Some((pattern_at + 1, text_at));
+            pattern_at += 1;
             continue;
         }
-        if let Some(next) = step(pattern, p, text[t]) {
-            p = next;
-            t += 1;
-        } else if let Some((after_star, eaten)) = retry {
-            retry = Some((after_star, eaten + 1));
-            p = after_star;
-            t = eaten + 1;
+        if let Some(next) = match_byte(pattern, pattern_at, text[text_at]) {
+            pattern_at = next;
+            text_at += 1;
+        } else if let Some((after_star, star_end)) = retry {
+            retry = Some((after_star, star_end + 1));
+            pattern_at = after_star;
+            text_at = star_end + 1;
         } else {
             return false;
         }
     }
-    pattern[p..].iter().all(|byte| *byte == b'*')
+    pattern[pattern_at..].iter().all(|byte| *byte == b'*')
 }
 
 /// The position in the pattern after one matching byte. `None` if the byte does not match.
-fn step(pattern: &[u8], p: usize, byte: u8) -> Option<usize> {
-    match *pattern.get(p)? {
-        b'?' => Some(p + 1),
+fn match_byte(pattern: &[u8], at: usize, byte: u8) -> Option<usize> {
+    match *pattern.get(at)? {
+        b'?' => Some(at + 1),
         b'[' => {
-            let end = p + pattern[p..].iter().position(|b| *b == b']')?;
-            let set = &pattern[p + 1..end];
+            let end = at + pattern[at..].iter().position(|b| *b == b']')?;
+            let set = &pattern[at + 1..end];
             let mut i = 0;
             while i < set.len() {
                 let (low, high) = if set.get(i + 1) == Some(&b'-') && i + 2 < set.len() {
@@ -244,7 +244,7 @@ fn step(pattern: &[u8], p: usize, byte: u8) -> Option<usize> {
             }
             None
         }
-        literal => (literal == byte).then_some(p + 1),
+        literal => (literal == byte).then_some(at + 1),
     }
 }
 
@@ -253,7 +253,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patterns_match_as_the_kernel_s_tools_do() {
+    fn alias_patterns_match_as_in_modprobe() {
         let cases = [
             ("virtio:d00000001v*", "virtio:d00000001v00001AF4", true),
             ("virtio:d00000001v*", "virtio:d00000002v00001AF4", false),
@@ -282,7 +282,7 @@ mod tests {
 
     #[test]
     fn an_index_knows_files_dependencies_and_aliases() {
-        let index = Index::parse(
+        let index = ModuleIndex::parse(
             Path::new("/lib/modules/x"),
             "file virtio_net kernel/drivers/net/virtio_net.ko\ndep virtio_net failover net_failover\n\
              alias virtio:d00000001v* virtio_net\nfile i6300esb kernel/drivers/watchdog/i6300esb.ko\n\
@@ -306,8 +306,8 @@ mod tests {
     }
 
     #[test]
-    fn without_an_index_there_is_a_reason() {
-        let index = Index::open(Path::new("/nowhere"));
+    fn missing_index_is_reported_with_its_path() {
+        let index = ModuleIndex::open(Path::new("/nowhere"));
         assert!(index.trouble.unwrap().contains("/nowhere/modules.index"));
     }
 }

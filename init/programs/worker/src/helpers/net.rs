@@ -25,7 +25,7 @@ use kodo_sys::{AsFd, Result, ethtool, link};
 use self::gate::Gates;
 
 pub(crate) use self::ip::host_prefix;
-use self::vips::Bound;
+use self::vips::BoundVips;
 use kodo_processes::channel::{Incoming, Link};
 use kodo_processes::net::{FromNet, Lease, Part, PortSetup, ToNet, WireSetup};
 
@@ -35,7 +35,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Interval at which the NICs are steered again. A driver's reset need not show as a change of
 /// carrier.
-const STEER: Duration = Duration::from_secs(10);
+const STEERING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The index of the loopback in every network namespace.
 const LOOPBACK: u32 = 1;
@@ -48,17 +48,17 @@ pub(crate) fn run(pid1: Link) -> Result<()> {
     loop {
         let now = kodo_sys::clock::boottime();
         if due.is_some_and(|due| now >= due) {
-            due = Some(now + STEER);
+            due = Some(now + STEERING_INTERVAL);
             helper
                 .nics
                 .keys()
                 .copied()
                 .collect::<Vec<_>>()
                 .into_iter()
-                .try_for_each(|nic| helper.steer(nic))?;
+                .try_for_each(|nic| helper.apply_packet_steering(nic))?;
         } else if helper.pid1.is_readable_within(due.map(|due| due.saturating_sub(now)))? {
             match helper.pid1.receive_one()? {
-                Incoming::Message(request, _) => helper.serve(request)?,
+                Incoming::Message(request, _) => helper.handle_request(request)?,
                 Incoming::Ping => {}
                 Incoming::Closed => return Ok(()),
             }
@@ -70,7 +70,7 @@ struct Helper {
     pid1: Link,
     route: Route,
     gates: Gates,
-    bound: Bound,
+    bound: BoundVips,
     /// The ports that were set up: the index of each, and its lease.
     ports: BTreeMap<Port, (u32, PortSetup, Option<Lease>)>,
     /// The NICs in use, by interface index: the setup, and the number of attempts to restore the
@@ -85,12 +85,12 @@ impl Helper {
         Ok(Helper { pid1, route: Route::open(TIMEOUT)?, gates, bound, ports, nics, sysctls })
     }
 
-    fn serve(&mut self, request: ToNet) -> Result<()> {
+    fn handle_request(&mut self, request: ToNet) -> Result<()> {
         let Helper { pid1, route, gates, bound, ports, sysctls, .. } = self;
         match request {
             ToNet::Gate(vips) => {
-                bound.list(&vips);
-                gates.load(bound.gated(), pid1)?;
+                bound.set_configured(&vips);
+                gates.load(bound.gate_addresses(), pid1)?;
             }
             ToNet::GatePeerings => gates.guard_peerings(pid1)?,
             ToNet::Disconnect(addresses) => connections::reset(addresses),
@@ -106,9 +106,9 @@ impl Helper {
             ToNet::Drain(token, addresses, ports) => {
                 connections::drain(pid1.try_clone()?, token, addresses, ports);
             }
-            ToNet::Ungate => gates.take_off(),
+            ToNet::Ungate => gates.detach_all(),
             ToNet::Nic(index, wire) => self.add_nic(index, wire)?,
-            ToNet::Steer(index) => self.steer(index)?,
+            ToNet::Steer(index) => self.apply_packet_steering(index)?,
             ToNet::Sysctls(wanted) => {
                 let refused = sysctls.apply(&wanted);
                 if !refused.is_empty() {
@@ -116,14 +116,14 @@ impl Helper {
                 }
             }
             ToNet::Bind(token, vip, index, addresses) => {
-                let mut renew = |gated| gates.renew(gated, pid1);
+                let mut renew = |gated| gates.set_addresses(gated, pid1);
                 let result = bound.bind(route, (vip, index), &addresses, &mut renew);
                 pid1.send(&FromNet::Done(token, result.map_err(|error| act_error(&error))))?;
             }
             ToNet::Lease(port, lease) => {
                 if let Some((index, setup, known)) = ports.get_mut(&port) {
                     let old = std::mem::replace(known, lease);
-                    if let Err(error) = port::lease(route, *index, setup, old, lease) {
+                    if let Err(error) = port::replace_lease(route, *index, setup, old, lease) {
                         pid1.send(&FromNet::Unusable(Part::Lease, error.to_string()))?;
                     }
                 }
@@ -131,7 +131,7 @@ impl Helper {
             ToNet::Detour(address, through) => {
                 // Without the route the replicas of a volume stay apart, which is an alert of its
                 // own.
-                let _ = ip::detour(route, address, through);
+                let _ = ip::set_host_route(route, address, through);
             }
             ToNet::Carrier(index) => {
                 let state = wire::link(route, &link::of(index)).ok().map(|link| link.state);
@@ -156,11 +156,11 @@ impl Helper {
                 return self.pid1.send(&FromNet::Unusable(Part::Nic(index), error.to_string()));
             }
         };
-        if let Err(error) = queues::size(&name, wire.rings) {
+        if let Err(error) = queues::set_sizes(&name, wire.rings) {
             self.pid1.send(&FromNet::Warning(format!("{name} keeps its ring sizes: {error}")))?;
         }
         let mut refused = link_settings::apply(&name, &wire.link);
-        self.nic(index, &wire)?;
+        self.set_up_ports(index, &wire)?;
         // Some drivers take these settings only while the NIC is up.
         if !refused.is_empty() || ethtool::pause(&name) == Some(wire.link.pause != Some(true)) {
             refused = link_settings::apply(&name, &wire.link);
@@ -169,12 +169,12 @@ impl Helper {
             self.pid1.send(&FromNet::Unusable(Part::Link(name), refused.join("; ")))?;
         }
         self.nics.insert(index, (wire, 0));
-        self.steer(index)
+        self.apply_packet_steering(index)
     }
 
     /// Assigns the packets of the NIC with this index to processors, checks its speed, and reports
     /// the result to PID 1. Does nothing if the NIC is not in use or is gone.
-    fn steer(&mut self, index: u32) -> Result<()> {
+    fn apply_packet_steering(&mut self, index: u32) -> Result<()> {
         let (Some((wire, tries)), Ok(nic)) =
             (self.nics.get_mut(&index), wire::link(&mut self.route, &link::of(index)))
         else {
@@ -184,10 +184,13 @@ impl Helper {
             self.pid1.send(&FromNet::Unusable(Part::Link(nic.name.clone()), why))?;
         }
         let turn = wire.ports.first().map_or(0, |port| port.port.0.into());
-        self.pid1.send(&FromNet::Queues(index, queues::steer(&nic.name, wire, turn)))
+        self.pid1
+            .send(&FromNet::Queues(index, queues::apply_packet_steering(&nic.name, wire, turn)))
     }
 
-    fn nic(&mut self, nic: u32, wire: &WireSetup) -> Result<()> {
+    /// Attaches a NIC to its bond if it has one, and sets up the ports on it. Reports failures to
+    /// PID 1.
+    fn set_up_ports(&mut self, nic: u32, wire: &WireSetup) -> Result<()> {
         let lower = match wire::attach(&mut self.route, nic, wire) {
             Ok(Some(lower)) => lower,
             // It has joined a bond whose ports exist.
@@ -200,7 +203,7 @@ impl Helper {
         let (untagged, tagged): (Vec<_>, _) =
             wire.ports.iter().partition(|port| port.vlan.is_none());
         for setup in untagged.into_iter().chain(tagged) {
-            if let Err(error) = self.port(lower, setup) {
+            if let Err(error) = self.set_up_port(lower, setup) {
                 self.pid1
                     .send(&FromNet::Unusable(Part::Port(setup.name.clone()), error.to_string()))?;
             }
@@ -208,10 +211,11 @@ impl Helper {
         Ok(())
     }
 
-    fn port(&mut self, lower: u32, setup: &PortSetup) -> Result<()> {
-        let index = wire::top(&mut self.route, lower, setup)?;
+    /// Sets up one port on the link `lower`, and sends PID 1 its sockets and its state.
+    fn set_up_port(&mut self, lower: u32, setup: &PortSetup) -> Result<()> {
+        let index = wire::ensure_top_link(&mut self.route, lower, setup)?;
         // The gate comes before the first address.
-        self.gates.guard(setup, index, &mut self.pid1)?;
+        self.gates.attach_to_port(setup, index, &mut self.pid1)?;
         let (sockets, detail) = port::set_up(&mut self.route, index, setup)?;
         let link = wire::link(&mut self.route, &link::of(index))?;
         self.ports.insert(setup.port, (index, setup.clone(), None));

@@ -21,61 +21,62 @@ use kodo_node::status::name;
 use kodo_processes::admin::FromNode;
 use kodo_processes::channel::{Incoming, Link, memory};
 use kodo_processes::proxy::{
-    Desired, Facts, FromProxy, Instance, STATE, Situation, ToAcme, ToProxy,
+    DesiredState, Facts, FromProxy, Instance, STATE, Situation, ToAcme, ToProxy,
 };
 use kodo_settings::haproxy::LOCAL;
 use kodo_sys::poll::{Interest, Poller, Ready};
 use kodo_sys::seqpacket::Channel;
 use kodo_sys::{Result, clock};
 
-use self::local::{Local, Progress};
+use self::local::{LocalFiles, ReloadProgress};
 use self::servers::Master;
 use self::store::Store;
 
-/// Interval of looks at a reload or a disk that is awaited.
-const LOOK: Duration = Duration::from_millis(500);
-/// The newest wish. With it, a restarted helper leaves the certificates in place.
+/// The interval at which a pending reload or disk operation is checked.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The file with the newest [`DesiredState`]. With it, a restarted helper leaves the certificates
+/// in place.
 const DESIRED: &str = "/run/proxy.wish";
 const KEY_PID1: u64 = 0;
 const KEY_ACME: u64 = 1;
 
 /// One acme process.
-struct Acme {
+struct AcmeProcess {
     channel: Channel,
     revision: u64,
-    told: Facts,
+    last_sent: Facts,
 }
 
-impl Acme {
+impl AcmeProcess {
     /// Sends a message to the acme process. Returns false if that fails.
     fn send(&self, message: &ToAcme) -> bool {
         postcard::to_allocvec(message).is_ok_and(|bytes| self.channel.send(&bytes, None).is_ok())
     }
 
-    /// Receives the next [`Desired`], which is in the memory attached to a datagram. Returns `None`
-    /// if the channel is closed or the wish is invalid.
-    fn receive_desired(&mut self) -> Option<Desired> {
+    /// Receives the next [`DesiredState`], which is in the memory attached to a datagram. Returns
+    /// `None` if the channel is closed or the message is invalid.
+    fn receive_desired(&mut self) -> Option<DesiredState> {
         let attached = self.channel.receive(&mut [0; 8]).ok()?.descriptor?;
         self.revision += 1;
         kodo_processes::channel::decode(&memory::content(attached, 3 * STATE).ok()?)
             .ok()
-            .filter(|desired: &Desired| desired.state.len() <= STATE)
+            .filter(|desired: &DesiredState| desired.state.len() <= STATE)
     }
 }
 
 #[derive(Default)]
 struct Helper {
     instances: Vec<Instance>,
-    locals: BTreeMap<String, Local>,
+    locals: BTreeMap<String, LocalFiles>,
     /// Nothing is written before this is known: it has the drains.
     situation: Option<Situation>,
-    desired: Desired,
+    desired: DesiredState,
     store: Store,
     /// The state of each group's servers, and what PID 1 knows of it.
     unserved: BTreeMap<String, Unserved>,
     reported: Option<BTreeMap<String, Unserved>>,
     trouble: Option<String>,
-    acme: Option<Acme>,
+    acme: Option<AcmeProcess>,
     /// The admin process, and the report that it has.
     admin: Option<(Link, Vec<AcmeCertificate>)>,
 }
@@ -90,12 +91,13 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
         .and_then(|bytes| kodo_processes::channel::decode(&bytes).ok())
         .unwrap_or_default();
     loop {
-        let pause = helper.follow_servers();
+        let pause = helper.poll_servers();
         helper.report_servers(&mut pid1)?;
         let is_done = helper.advance(&mut pid1)? & helper.report();
-        poller.wait(&mut ready, pause.into_iter().chain((!is_done).then_some(LOOK)).min())?;
+        poller
+            .wait(&mut ready, pause.into_iter().chain((!is_done).then_some(POLL_INTERVAL)).min())?;
         if ready.iter().any(|event| event.key == KEY_ACME) {
-            match helper.acme.as_mut().and_then(Acme::receive_desired) {
+            match helper.acme.as_mut().and_then(AcmeProcess::receive_desired) {
                 Some(desired) => helper.handle_desired(desired, &mut pid1)?,
                 None => helper.acme = None,
             }
@@ -120,7 +122,7 @@ impl Helper {
     /// Polls the servers of each HAProxy: records the chosen servers and the unserved routes, and
     /// applies the drains. Returns the time until the next poll, or `None` if there is nothing to
     /// poll yet.
-    fn follow_servers(&mut self) -> Option<Duration> {
+    fn poll_servers(&mut self) -> Option<Duration> {
         let situation = self.situation.as_ref()?;
         let follow = |instance: &Instance| {
             let master = Master::of(&instance.service);
@@ -136,7 +138,7 @@ impl Helper {
                     previous.into_iter().for_each(|previous| previous.certainly = 0);
                 }
             }
-            servers::follow(master.as_ref(), &directory(instance), instance, situation)
+            servers::poll(master.as_ref(), &directory(instance), instance, situation)
         };
         self.instances.iter().filter(|instance| !instance.servers.is_empty()).map(follow).min()
     }
@@ -176,10 +178,10 @@ impl Helper {
                 self.admin = attached.map(|descriptor| (descriptor.into(), Vec::new()));
             }
             ToProxy::Acme => {
-                self.acme = attached.map(|descriptor| Acme {
+                self.acme = attached.map(|descriptor| AcmeProcess {
                     channel: Channel::from_fd(descriptor),
                     revision: 0,
-                    told: Facts::default(),
+                    last_sent: Facts::default(),
                 });
                 if let Some(acme) = &self.acme {
                     poller.add(&acme.channel, KEY_ACME, Interest::Read)?;
@@ -192,9 +194,9 @@ impl Helper {
         Ok(())
     }
 
-    /// Adopts and saves a new [`Desired`] of the acme process. Logs each new certificate and each
-    /// new problem in its report.
-    fn handle_desired(&mut self, desired: Desired, pid1: &mut Link) -> Result<()> {
+    /// Adopts and saves a new [`DesiredState`] of the acme process. Logs each new certificate and
+    /// each new problem in its report.
+    fn handle_desired(&mut self, desired: DesiredState, pid1: &mut Link) -> Result<()> {
         for new in desired.report.iter().take(kodo_settings::acme::CERTIFICATES) {
             let old = self.desired.report.iter().find(|report| report.proxy == new.proxy);
             let now = kodo_sys::time_of_day::now().as_secs().cast_signed();
@@ -209,9 +211,9 @@ impl Helper {
                 );
                 pid1.send(&FromProxy::Log(Class::INFO, text))?;
             }
-            let is_news = new.problem.is_some()
+            let is_new_problem = new.problem.is_some()
                 && new.problem.as_ref() != old.and_then(|old| old.problem.as_ref());
-            if let Some(text) = new.concern().filter(|_| is_news) {
+            if let Some(text) = new.concern().filter(|_| is_new_problem) {
                 let level = if new.is_critical(now) { Level::Alert } else { Level::Warn };
                 let class = Class::new(level, EventKind::CertificateExpiry, &new.proxy);
                 pid1.send(&FromProxy::Log(class, format!("{text:.200}")))?;
@@ -255,11 +257,14 @@ impl Helper {
             let progress = local
                 .write(&directory(instance), instance, &situation.marks, &self.desired)
                 .map(|()| local.progress(now, *port));
-            is_loaded &= matches!(progress, Ok(Progress::Loaded));
-            waits |= matches!(progress, Ok(Progress::NeedsReload | Progress::Reloading));
+            is_loaded &= matches!(progress, Ok(ReloadProgress::Loaded));
+            waits |=
+                matches!(progress, Ok(ReloadProgress::NeedsReload | ReloadProgress::Reloading));
             match progress {
-                Ok(Progress::NeedsReload) => pid1.send(&FromProxy::Reload(service.clone()))?,
-                Ok(Progress::Refused) => {
+                Ok(ReloadProgress::NeedsReload) => {
+                    pid1.send(&FromProxy::Reload(service.clone()))?;
+                }
+                Ok(ReloadProgress::Refused) => {
                     trouble =
                         Some(format!("{service} does not load its certificates: see its output"));
                 }
@@ -279,13 +284,13 @@ impl Helper {
         let facts = Facts {
             groups: if is_read { situation.groups.clone() } else { Vec::new() },
             peers: situation.peers.clone(),
-            fulfilled: if waits { acme.told.fulfilled } else { acme.revision },
+            fulfilled: if waits { acme.last_sent.fulfilled } else { acme.revision },
             trouble,
         };
-        if facts != acme.told && acme.send(&ToAcme::Facts(facts.clone())) {
-            acme.told = facts.clone();
+        if facts != acme.last_sent && acme.send(&ToAcme::Facts(facts.clone())) {
+            acme.last_sent = facts.clone();
         }
-        Ok(is_loaded && is_read && is_stored && facts == acme.told)
+        Ok(is_loaded && is_read && is_stored && facts == acme.last_sent)
     }
 
     /// Sends the state of each certificate to the admin process, if it has changed. Returns false
@@ -294,7 +299,7 @@ impl Helper {
         let Some((admin, known)) = &mut self.admin else { return true };
         let pending = match &self.acme {
             Some(acme) if acme.revision > 0 => {
-                (acme.told.fulfilled < acme.revision).then_some("it is being installed")
+                (acme.last_sent.fulfilled < acme.revision).then_some("it is being installed")
             }
             _ => Some("the acme process does not run"),
         };

@@ -19,7 +19,7 @@ use kodo_sealed::slot::{SEALED_PART, Uploads};
 use kodo_sys::{Result, clock};
 
 use self::disk::{BootDisk, NAMES};
-use super::block_devices::{Change, Next, Storage, find};
+use super::block_devices::{Change, DiskEvent, DiskWatcher, find};
 use crate::Outcome;
 
 const SETTINGS: &str = "kodo-boot";
@@ -29,14 +29,14 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
     let Some((ToSlots::Find(image), _)) = pid1.receive()? else {
         return Ok(());
     };
-    let mut storage = Storage::new(&pid1)?;
+    let mut storage = DiskWatcher::new(&pid1)?;
     let mut helper = Helper { pid1, image, disk: None, devices: Vec::new() };
-    helper.look()?;
+    helper.find_disk()?;
     while let Some(next) = storage.next(&mut helper.pid1)? {
         match next {
-            Next::Asked(asked, memory) => helper.answer(asked, memory)?,
-            Next::Changed(Change::Came) => helper.look()?,
-            Next::Changed(Change::Gone(device)) => helper.forget(&device)?,
+            DiskEvent::Request(asked, memory) => helper.handle_request(asked, memory)?,
+            DiskEvent::Changed(Change::Added) => helper.find_disk()?,
+            DiskEvent::Changed(Change::Gone(device)) => helper.handle_removal(&device)?,
         }
     }
     Ok(())
@@ -53,7 +53,7 @@ struct Helper {
 
 impl Helper {
     /// Looks for the disk, unless it was found already.
-    fn look(&mut self) -> Result<()> {
+    fn find_disk(&mut self) -> Result<()> {
         if self.disk.is_some() {
             return Ok(());
         }
@@ -67,12 +67,12 @@ impl Helper {
             match BootDisk::open(devices, &self.image) {
                 Ok(Some(disk)) => found.push((devices.map(str::to_owned), disk)),
                 Ok(None) => {}
-                Err(error) => self.trouble(format!("{}: {error}", first.device))?,
+                Err(error) => self.report_error(format!("{}: {error}", first.device))?,
             }
         }
         if found.len() > 1 {
             let devices: Vec<&str> = found.iter().map(|(devices, _)| &*devices[0]).collect();
-            return self.trouble(format!(
+            return self.report_error(format!(
                 "{} disks contain the running image ({}): remove all but one and reboot to enable \
                  updates",
                 found.len(),
@@ -83,16 +83,16 @@ impl Helper {
             self.devices = devices.into();
             self.disk = Some(disk);
         }
-        self.change(BootDisk::note_rollback)?;
+        self.change_settings(BootDisk::note_rollback)?;
         self.send_state()
     }
 
     /// Closes the disk if this partition of it is gone: it was removed, or is being reinstalled.
-    fn forget(&mut self, device: &str) -> Result<()> {
+    fn handle_removal(&mut self, device: &str) -> Result<()> {
         if self.disk.take_if(|_| self.devices.iter().any(|own| own == device)).is_some() {
             self.pid1.send(&FromSlots::State(State::default()))?;
         }
-        self.look()
+        self.find_disk()
     }
 
     fn send_state(&mut self) -> Result<()> {
@@ -102,18 +102,20 @@ impl Helper {
         }
     }
 
-    fn trouble(&mut self, text: String) -> Result<()> {
+    fn report_error(&mut self, text: String) -> Result<()> {
         self.pid1.send(&FromSlots::Trouble(text))
     }
 
-    fn answer(&mut self, asked: ToSlots, memory: Option<OwnedFd>) -> Result<()> {
-        let (token, done) = match asked {
+    fn handle_request(&mut self, request: ToSlots, memory: Option<OwnedFd>) -> Result<()> {
+        let (token, done) = match request {
             ToSlots::Find(_) => return Ok(()),
             ToSlots::Write { token, at, accepted } => (token, self.write(at, &accepted, memory)),
-            ToSlots::Try(token) => (token, self.found().and_then(BootDisk::try_next)),
-            ToSlots::Clear(token) => (token, self.found().and_then(|disk| Ok(disk.clear()?))),
+            ToSlots::Try(token) => (token, self.require_disk().and_then(BootDisk::try_next)),
+            ToSlots::Clear(token) => {
+                (token, self.require_disk().and_then(|disk| Ok(disk.clear()?)))
+            }
             ToSlots::Confirm => {
-                self.change(BootDisk::confirm)?;
+                self.change_settings(BootDisk::confirm)?;
                 return self.send_state();
             }
             ToSlots::RollBack { reason, output } => return self.roll_back(reason, output),
@@ -123,22 +125,27 @@ impl Helper {
         self.pid1.send(&FromSlots::Done(token, done.map_err(|error| error.to_string())))
     }
 
-    fn found(&mut self) -> Outcome<&mut BootDisk> {
+    fn require_disk(&mut self) -> Outcome<&mut BootDisk> {
         Ok(self.disk.as_mut().ok_or(NO_DISK)?)
     }
 
     /// Changes GRUB's settings. If that fails, returns `None` and raises a fault, which the next
     /// successful change clears.
-    fn change<T>(&mut self, change: impl FnOnce(&mut BootDisk) -> Result<T>) -> Result<Option<T>> {
+    fn change_settings<T>(
+        &mut self,
+        change: impl FnOnce(&mut BootDisk) -> Result<T>,
+    ) -> Result<Option<T>> {
         let result = self.disk.as_mut().map(change).transpose();
         self.pid1.send(&FromSlots::Fault(result.as_ref().err().map(ToString::to_string)))?;
         Ok(result.ok().flatten())
     }
 
     fn roll_back(&mut self, reason: String, output: String) -> Result<()> {
-        match self.change(|disk| disk.roll_back(reason, output))? {
+        match self.change_settings(|disk| disk.roll_back(reason, output))? {
             Some(true) => self.send_state().and_then(|()| self.pid1.send(&FromSlots::RolledBack)),
-            Some(false) => self.trouble("cannot roll back: the other slot is empty".to_owned()),
+            Some(false) => {
+                self.report_error("cannot roll back: the other slot is empty".to_owned())
+            }
             None => Ok(()),
         }
     }
@@ -147,6 +154,6 @@ impl Helper {
         let mut part = content(memory.ok_or("the request has no data")?, SEALED_PART)?;
         // Decrypting and hashing an image must not slow the services down.
         let _ = kodo_sys::schedule::yield_to_others();
-        self.found()?.write(clock::boottime(), at, &mut part, accepted)
+        self.require_disk()?.write(clock::boottime(), at, &mut part, accepted)
     }
 }

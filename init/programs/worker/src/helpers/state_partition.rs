@@ -29,7 +29,7 @@ use kodo_sys::Result;
 use kodo_sys::disk::{Disk, PAGE, Page};
 
 use self::record::Record;
-use super::block_devices::{Change, Next, Partition, Storage, find};
+use super::block_devices::{Change, DiskEvent, DiskWatcher, Partition, find};
 
 const _: () = assert!(SLOT == 2 * PAGE, "a slot has two pages");
 
@@ -41,30 +41,32 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
     let Some((ToDisk::Find(name), _)) = pid1.receive()? else {
         return Ok(());
     };
-    let mut helper = Helper { storage: Storage::new(&pid1)?, pid1, name, open: None };
-    helper.look()?;
+    let mut helper = Helper { storage: DiskWatcher::new(&pid1)?, pid1, name, open: None };
+    helper.open_partition()?;
     while let Some(next) = helper.storage.next(&mut helper.pid1)? {
         match next {
-            Next::Asked(ToDisk::Write { serial, table }, _) => helper.write(serial, &table)?,
-            Next::Asked(ToDisk::Journal, events) => {
+            DiskEvent::Request(ToDisk::Write { serial, table }, _) => {
+                helper.write(serial, &table)?;
+            }
+            DiskEvent::Request(ToDisk::Journal, events) => {
                 if let (Some((_, disk)), Some(events)) = (&helper.open, events) {
                     // The next write of a table reports a disk that fails.
                     let _ = content(events, JOURNAL)
                         .and_then(|events| area::EVENTS.write(disk, &events));
                 }
             }
-            Next::Asked(ToDisk::Shutdown, _) => {
+            DiskEvent::Request(ToDisk::Shutdown, _) => {
                 if let Some((_, disk)) = &helper.open {
                     // If this fails, the next boot reports an unexplained reboot.
                     let _ = disk.write(SHUTDOWN_PAGE, &Page::of(SHUTDOWN_MARK));
                 }
             }
-            Next::Asked(ToDisk::Find(_), _) => {}
-            Next::Changed(Change::Came) => helper.look()?,
-            Next::Changed(Change::Gone(name)) => {
+            DiskEvent::Request(ToDisk::Find(_), _) => {}
+            DiskEvent::Changed(Change::Added) => helper.open_partition()?,
+            DiskEvent::Changed(Change::Gone(name)) => {
                 if helper.open.take_if(|(device, _)| *device == name).is_some() {
                     helper.pid1.send(&FromDisk::Gone)?;
-                    helper.look()?;
+                    helper.open_partition()?;
                 }
             }
         }
@@ -74,16 +76,16 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
 
 struct Helper {
     pid1: Link,
-    storage: Storage,
+    storage: DiskWatcher,
     name: String,
     open: Option<(String, Disk)>,
 }
 
 impl Helper {
     /// Opens and reads the partition, if it exists and is not open yet.
-    fn look(&mut self) -> Result<()> {
-        for trouble in core::mem::take(&mut self.storage.troubles) {
-            self.trouble(&trouble)?;
+    fn open_partition(&mut self) -> Result<()> {
+        for trouble in core::mem::take(&mut self.storage.errors) {
+            self.report_error(&trouble)?;
         }
         if self.open.is_some() {
             return Ok(());
@@ -95,7 +97,7 @@ impl Helper {
         if found.len() > 1 {
             let text =
                 format!("{} partitions are named {}: {device} is used", found.len(), self.name);
-            self.trouble(&text)?;
+            self.report_error(&text)?;
         }
         match read(&Path::new("/dev").join(device)) {
             Ok((disk, slots)) => {
@@ -107,7 +109,7 @@ impl Helper {
                             "state partition {}: cannot read the applied change: {error}",
                             self.name
                         );
-                        self.trouble(&text)?;
+                        self.report_error(&text)?;
                         None
                     }
                 };
@@ -125,7 +127,7 @@ impl Helper {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             Err(error) => {
                 let text = format!("state partition {} ({device}): {error}", self.name);
-                self.trouble(&text)
+                self.report_error(&text)
             }
         }
     }
@@ -138,7 +140,7 @@ impl Helper {
         self.pid1.send(&FromDisk::Written { serial, result })
     }
 
-    fn trouble(&mut self, text: &str) -> Result<()> {
+    fn report_error(&mut self, text: &str) -> Result<()> {
         self.pid1.send(&FromDisk::Trouble(text.into()))
     }
 }
@@ -201,8 +203,9 @@ mod tests {
                 found.push(format!("events of {}", release.commit));
             }
         }
-        let updates = ["96f91c0", "6b95e5ba", "779dd19d"].map(|it| format!("change of {it}"));
-        let events = ["6b95e5ba", "779dd19d"].map(|it| format!("events of {it}"));
+        let updates =
+            ["96f91c0", "6b95e5ba", "779dd19d"].map(|commit| format!("change of {commit}"));
+        let events = ["6b95e5ba", "779dd19d"].map(|commit| format!("events of {commit}"));
         for stored in updates.iter().chain(&events) {
             assert!(found.contains(stored), "{stored}");
         }

@@ -29,7 +29,7 @@ use kodo_processes::volume::VolumeSetup;
 use kodo_settings::disks::Refusal;
 use kodo_sys::{Result, seqpacket};
 
-use super::block_devices::{self, Next, Storage};
+use super::block_devices::{self, DiskEvent, DiskWatcher};
 
 /// The most requests at a time. Each may wait for a disk for ever.
 const REQUESTS: usize = 16;
@@ -40,7 +40,7 @@ const RETIRED: &str = ".old";
 
 type Outcome<T = ()> = std::result::Result<T, Refusal>;
 
-/// What all threads share.
+/// The state that all threads share.
 struct Helper {
     setup: StorageSetup,
     pid1: Mutex<Link>,
@@ -58,7 +58,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 pub(crate) fn run(mut pid1: Link) -> Result<()> {
     let Some((ToStorage::Setup(setup), _)) = pid1.receive()? else { return Ok(()) };
     block_devices::show_hidden();
-    let mut storage = Storage::new(&pid1)?;
+    let mut storage = DiskWatcher::new(&pid1)?;
     let helper = Arc::new(Helper {
         setup,
         pid1: Mutex::new(pid1.try_clone()?),
@@ -71,15 +71,19 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
     thread::spawn(move || own.watch());
     while let Some(next) = storage.next(&mut pid1)? {
         match next {
-            Next::Changed(_) => helper.survey_soon(),
-            Next::Asked(ToStorage::Scan(token), _) => helper.answer(token, |helper| {
-                helper.scan(survey::SMART_ON_REQUEST);
-                Ok(())
-            }),
-            Next::Asked(ToStorage::Command { token, operator, keys }, Some(memory)) => {
-                helper.answer(token, move |helper| helper.exchange(memory, &keys, &operator));
+            DiskEvent::Changed(_) => helper.survey_soon(),
+            DiskEvent::Request(ToStorage::Scan(token), _) => {
+                helper.answer_in_thread(token, |helper| {
+                    helper.scan(survey::SMART_ON_REQUEST);
+                    Ok(())
+                });
             }
-            Next::Asked(..) => {}
+            DiskEvent::Request(ToStorage::Command { token, operator, keys }, Some(memory)) => {
+                helper.answer_in_thread(token, move |helper| {
+                    helper.exchange(memory, &keys, &operator)
+                });
+            }
+            DiskEvent::Request(..) => {}
         }
     }
     Ok(())
@@ -87,7 +91,7 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
 
 impl Helper {
     /// Answers a request with the result of `work`, which runs in a new thread.
-    fn answer(
+    fn answer_in_thread(
         self: &Arc<Helper>,
         token: Token,
         work: impl FnOnce(&Arc<Helper>) -> std::result::Result<(), String> + Send + 'static,
@@ -113,8 +117,8 @@ impl Helper {
         self.send(&FromStorage::Log(class, text), None);
     }
 
-    /// Asks the volume helper.
-    fn ask(&self, volume: VolumeId, question: Question) -> Reply {
+    /// Sends the volume helper a question about a volume, and waits for the reply.
+    fn ask_volume(&self, volume: VolumeId, question: Question) -> Reply {
         let (ours, theirs) = seqpacket::pair()?;
         self.send(&FromStorage::Ask(volume, question), Some(theirs.as_fd()));
         drop(theirs);
@@ -140,6 +144,6 @@ fn volumes(setup: &StorageSetup) -> impl Iterator<Item = (VolumeId, &VolumeSetup
 }
 
 /// The name of a retired partition. A GPT has room for 36 characters.
-fn retired(name: &str) -> String {
+fn retired_name(name: &str) -> String {
     name.chars().take(36 - RETIRED.len()).chain(RETIRED.chars()).collect()
 }

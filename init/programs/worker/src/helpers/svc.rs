@@ -33,8 +33,7 @@ use kodo_node::fact::{Class, EventKind};
 use kodo_node::io::{ActError, Action, Exit, ProbeError, ServiceId, Token};
 use kodo_processes::Process;
 use kodo_processes::channel::{Incoming, Link};
-use kodo_processes::svc::APPLICATION_WEIGHT;
-use kodo_processes::svc::{FromSvc, ServiceSetup, ToSvc};
+use kodo_processes::svc::{APPLICATION_WEIGHT, FromSvc, ServiceSetup, ToSvc};
 use kodo_sys::poll::{Interest, Poller, Ready};
 use kodo_sys::process::{self, Ended};
 use kodo_sys::ready::Listener;
@@ -42,13 +41,13 @@ use kodo_sys::signal::{Signal, SignalFd};
 use kodo_sys::{AsFd, Result};
 
 use self::agent_channel::Closed;
-use self::cgroup::Tree;
+use self::cgroup::CgroupTree;
 use self::child::OwnChild;
-use self::examiner::{Subject, Task};
+use self::examiner::{ExaminedService, Task};
 use self::observers::Observers;
 use self::ports::Ports;
-use self::room::Rooms;
-use self::service::{EXIT, Purpose, Service};
+use self::room::FullDirectories;
+use self::service::{CompanionKind, KILL_TIME, Service};
 use super::exit;
 
 const SIGKILL: i32 = 9;
@@ -60,11 +59,11 @@ const KEY_PID1: u64 = 0;
 /// A process below this one ended.
 const KEY_ENDED: u64 = 1;
 /// Plus the service's position: its cgroup changed.
-const KEY_GROUP: u64 = 0x100;
+const KEY_CGROUP: u64 = 0x100;
 /// Plus the service's position: it wrote output.
 const KEY_OUTPUT: u64 = 0x200;
 /// Plus the service's position: the process that runs its agent sent a message.
-const KEY_TALK: u64 = 0x300;
+const KEY_AGENT: u64 = 0x300;
 /// Plus the service's position: it sent a readiness notification.
 const KEY_READY: u64 = 0x400;
 /// Plus the service's position: it logged a request.
@@ -73,7 +72,7 @@ const KEY_REQUESTS: u64 = 0x500;
 const KEY_RUN: u64 = 0x600;
 
 pub(crate) fn run(pid1: Link) -> Result<()> {
-    let mut helper = Helper::new(pid1, Tree::standard())?;
+    let mut helper = Helper::new(pid1, CgroupTree::standard())?;
     helper.examiner = Some(examiner::start(helper.pid1.try_clone()?, helper.tree.clone())?);
     process::adopt_orphans()?;
     helper.serve()
@@ -83,13 +82,13 @@ struct Helper {
     pid1: Link,
     poller: Poller,
     signals: SignalFd,
-    tree: Tree,
+    tree: CgroupTree,
     /// Enforces the services' port restrictions. `None` before the first service, and after an
     /// error.
     ports: Ports,
     services: Vec<Service>,
     children: [OwnChild; Process::ALL.len()],
-    rooms: Rooms,
+    full_directories: FullDirectories,
     runs: runs::Runs,
     jobs: jobs::Jobs,
     observers: Observers,
@@ -99,7 +98,7 @@ struct Helper {
 }
 
 impl Helper {
-    fn new(pid1: Link, tree: Tree) -> Result<Helper> {
+    fn new(pid1: Link, tree: CgroupTree) -> Result<Helper> {
         let poller = Poller::new()?;
         let signals = SignalFd::new(&[Signal::Child])?;
         poller.add(&pid1, KEY_PID1, Interest::Read)?;
@@ -112,7 +111,7 @@ impl Helper {
             ports: Ports::default(),
             services: Vec::new(),
             children: Process::ALL.map(OwnChild::new),
-            rooms: Rooms::default(),
+            full_directories: FullDirectories::default(),
             runs: runs::Runs::default(),
             jobs: jobs::Jobs::default(),
             observers: Observers::default(),
@@ -127,17 +126,19 @@ impl Helper {
             let now = kodo_sys::clock::boottime();
             let kills = self.services.iter().filter_map(|service| service.killed);
             let batches = self.services.iter().filter_map(|service| service.requests.due_at);
-            let look = kills
+            let timeout = kills
                 .map(|(_, due)| due)
                 .chain(batches)
                 .map(|due| due.saturating_sub(now))
                 .chain((!self.runs.is_empty() || !self.jobs.is_empty()).then_some(TICK))
-                .fold(self.rooms.wake_in(now), Duration::min);
-            self.poller.wait(&mut ready, Some(look))?;
+                .fold(self.full_directories.wake_in(now), Duration::min);
+            self.poller.wait(&mut ready, Some(timeout))?;
             for wake in ready.iter() {
                 match wake.key {
                     KEY_PID1 => match self.pid1.receive_one()? {
-                        Incoming::Message(request, attached) => self.request(request, attached)?,
+                        Incoming::Message(request, attached) => {
+                            self.handle_request(request, attached)?;
+                        }
                         Incoming::Ping => {}
                         Incoming::Closed => return Ok(()),
                     },
@@ -145,14 +146,14 @@ impl Helper {
                         self.signals.take();
                         self.reap()?;
                     }
-                    key if key >= KEY_RUN => self.run_event(key - KEY_RUN)?,
+                    key if key >= KEY_RUN => self.handle_run_event(key - KEY_RUN)?,
                     key if key >= KEY_REQUESTS => {
                         self.read_request_log(index(key - KEY_REQUESTS))?;
                     }
-                    key if key >= KEY_READY => self.ready(index(key - KEY_READY))?,
-                    key if key >= KEY_TALK => self.handle_agent_message(index(key - KEY_TALK))?,
-                    key if key >= KEY_OUTPUT => self.output(index(key - KEY_OUTPUT))?,
-                    key => self.emptied(index(key - KEY_GROUP))?,
+                    key if key >= KEY_READY => self.handle_notification(index(key - KEY_READY))?,
+                    key if key >= KEY_AGENT => self.handle_agent_message(index(key - KEY_AGENT))?,
+                    key if key >= KEY_OUTPUT => self.relay_output(index(key - KEY_OUTPUT))?,
+                    key => self.handle_cgroup_event(index(key - KEY_CGROUP))?,
                 }
             }
             let now = kodo_sys::clock::boottime();
@@ -166,15 +167,15 @@ impl Helper {
             self.stop_overdue_runs(now);
             self.start_due_jobs(now)?;
             self.report_jobs()?;
-            for (service, cause) in self.rooms.look(now, &self.services) {
+            for (service, cause) in self.full_directories.check_if_due(now, &self.services) {
                 self.pid1.send(&FromSvc::Fault(Reason::DirectoryFull, service, cause))?;
             }
         }
     }
 
-    fn request(&mut self, request: ToSvc, descriptor: Option<OwnedFd>) -> Result<()> {
+    fn handle_request(&mut self, request: ToSvc, descriptor: Option<OwnedFd>) -> Result<()> {
         match request {
-            ToSvc::Run(id) => self.reserve(id, descriptor),
+            ToSvc::Run(id) => self.reserve_run(id, descriptor),
             ToSvc::Presence(id, presence) => {
                 self.set_presence(id, presence);
                 Ok(())
@@ -192,7 +193,7 @@ impl Helper {
                 let memory = descriptor.ok_or(std::io::ErrorKind::InvalidInput)?;
                 self.start_check(token, id, kodo_processes::channel::memory::decode(memory)?)
             }
-            ToSvc::Explain(id, why) => self.explain(usize::from(id.0), why),
+            ToSvc::Explain(id, why) => self.set_failure(usize::from(id.0), why),
             ToSvc::Quote(token, id, why) => {
                 let service = self.services.get(usize::from(id.0));
                 self.pid1.send(&FromSvc::Quoted(
@@ -210,11 +211,11 @@ impl Helper {
                 for (number, setup) in services.into_iter().enumerate() {
                     match (self.services.get_mut(number), setup) {
                         (Some(service), Some(setup)) => {
-                            failure = failure.or(service.renew(setup).err());
+                            failure = failure.or(service.update_setup(setup).err());
                         }
                         // The node no longer uses this service.
                         (Some(_), None) => {}
-                        (None, Some(setup)) => self.add(setup)?,
+                        (None, Some(setup)) => self.add_service(setup)?,
                         (None, None) => {
                             failure = Some(std::io::Error::other(
                                 "the new setup removes an unknown service",
@@ -223,11 +224,11 @@ impl Helper {
                         }
                     }
                 }
-                let supply = self.tree.supply();
+                let supply = self.tree.available_resources();
                 for service in &mut self.services {
                     service.share = supply.share(service::demand(&service.setup), &demands);
                 }
-                self.ports.want(restrictions);
+                self.ports.set_wanted(restrictions);
                 self.restrict_ports()?;
                 let cause = failure.map(|error| error.to_string());
                 self.pid1.send(&FromSvc::Fault(
@@ -235,7 +236,7 @@ impl Helper {
                     "the limits of services".into(),
                     cause,
                 ))?;
-                let subject = |service: &Service| Subject {
+                let subject = |service: &Service| ExaminedService {
                     name: service.setup.name.clone(),
                     cgroup: service.cgroup.path.clone(),
                     user: service.setup.identity.user,
@@ -250,12 +251,12 @@ impl Helper {
                 self.pid1.send(&FromSvc::Late { child, starved })
             }
             ToSvc::Act(token, action) => {
-                self.act(token, &action)?;
+                self.begin_action(token, &action)?;
                 if let Action::Spawn(id, _) = action { self.read_certificates(id) } else { Ok(()) }
             }
             ToSvc::Probe(token, id) => {
                 let asked = match self.services.get_mut(usize::from(id.0)) {
-                    Some(service) => service.ask(token),
+                    Some(service) => service.probe(token),
                     None => Err(ProbeError::Refused),
                 };
                 match asked {
@@ -342,20 +343,20 @@ impl Helper {
     }
 
     /// Begins an action on a service. Answers at once, unless the action has an end of its own.
-    fn act(&mut self, token: Token, action: &Action) -> Result<()> {
+    fn begin_action(&mut self, token: Token, action: &Action) -> Result<()> {
         let (Action::Spawn(id, _)
         | Action::Terminate(id)
         | Action::Kill(id)
         | Action::Promote(id, _)
         | Action::Demote(id)) = action
         else {
-            return self.done(token, Err(ActError::Absent));
+            return self.report_done(token, Err(ActError::Absent));
         };
         if matches!(action, Action::Spawn(..)) && !self.are_ports_restricted()? {
-            return self.done(token, Err(ActError::Errno(EPERM)));
+            return self.report_done(token, Err(ActError::Errno(EPERM)));
         }
         let Some(service) = self.services.get_mut(usize::from(id.0)) else {
-            return self.done(token, Err(ActError::Absent));
+            return self.report_done(token, Err(ActError::Absent));
         };
         // A start that still waits is no longer wanted.
         if let Some((start, _)) = service.next.take() {
@@ -379,19 +380,20 @@ impl Helper {
                     let requests = service.setup.request_log.and(service.requests.pipe.as_ref());
                     let main = service.main.as_ref().map(|main| main.pidfd.as_fd());
                     let agent_channel = service.agent_channel.as_ref().map(AsFd::as_fd);
-                    let awaited = service.awaited.as_ref().map(|(_, says)| says.as_fd());
+                    let awaiting_ready =
+                        service.awaiting_ready.as_ref().map(|(_, listener)| listener.as_fd());
                     for (descriptor, key) in [
                         (output, KEY_OUTPUT + id),
                         (requests.map(AsFd::as_fd), KEY_REQUESTS + id),
                         (main, KEY_ENDED),
-                        (agent_channel, KEY_TALK + id),
-                        (awaited, KEY_READY + id),
+                        (agent_channel, KEY_AGENT + id),
+                        (awaiting_ready, KEY_READY + id),
                     ] {
                         if let Some(descriptor) = descriptor {
                             self.poller.add(descriptor, key, Interest::Read)?;
                         }
                     }
-                    if awaited.is_some() {
+                    if awaiting_ready.is_some() {
                         return Ok(());
                     }
                     Ok(())
@@ -407,7 +409,7 @@ impl Helper {
                 watched.map_err(errno)
             }
             Action::Kill(_) => match service.kill(token) {
-                Ok(()) => return self.emptied(usize::from(id.0)),
+                Ok(()) => return self.handle_cgroup_event(usize::from(id.0)),
                 Err(error) => Err(errno(error)),
             },
             // A service that runs on every node need not know that clients use this instance.
@@ -424,13 +426,13 @@ impl Helper {
                 }
             }
         };
-        self.done(token, result)
+        self.report_done(token, result)
     }
 
-    fn add(&mut self, setup: ServiceSetup) -> Result<()> {
+    fn add_service(&mut self, setup: ServiceSetup) -> Result<()> {
         let number = self.services.len() as u64;
         let service = Service::new(setup, &self.tree)?;
-        self.poller.add(&service.cgroup.events, KEY_GROUP + number, Interest::Priority)?;
+        self.poller.add(&service.cgroup.events, KEY_CGROUP + number, Interest::Priority)?;
         self.services.push(service);
         Ok(())
     }
@@ -453,12 +455,16 @@ impl Helper {
         }
     }
 
-    fn done(&mut self, token: Token, result: std::result::Result<(), ActError>) -> Result<()> {
+    fn report_done(
+        &mut self,
+        token: Token,
+        result: std::result::Result<(), ActError>,
+    ) -> Result<()> {
         self.pid1.send(&FromSvc::Done(token, result))
     }
 
-    /// The cgroup of a service may be empty now, which completes a pending kill.
-    fn emptied(&mut self, position: usize) -> Result<()> {
+    /// Completes a pending kill, or begins a waiting start, if the service's cgroup is empty now.
+    fn handle_cgroup_event(&mut self, position: usize) -> Result<()> {
         // The end of the main process must be reported before the completed kill.
         self.reap()?;
         let Some(service) = self.services.get_mut(position) else {
@@ -469,8 +475,8 @@ impl Helper {
         }
         service.is_exiting = false;
         match (service.killed.take(), service.next.take()) {
-            (Some((token, _)), _) => self.done(token, Ok(())),
-            (None, Some((token, start))) => self.act(token, &start),
+            (Some((token, _)), _) => self.report_done(token, Ok(())),
+            (None, Some((token, start))) => self.begin_action(token, &start),
             (None, None) => Ok(()),
         }
     }
@@ -483,38 +489,39 @@ impl Helper {
         let Some((token, _)) = service.killed.take_if(|(_, due)| now >= *due) else {
             return Ok(());
         };
-        if service.resists_kill() {
-            service.killed = Some((token, now + EXIT / 4));
+        if service.is_uninterruptible() {
+            service.killed = Some((token, now + KILL_TIME / 4));
             return Ok(());
         }
         service.is_exiting = !service.cgroup.is_empty();
         if service.main.is_some() {
             self.main_ended(position, Exit::Signal(SIGKILL))?;
         }
-        self.done(token, Ok(()))
+        self.report_done(token, Ok(()))
     }
 
     /// Handles the exit of a service's main process: reports its last output and its exit to PID 1,
     /// and fails a start that still waits for its readiness.
     fn main_ended(&mut self, position: usize, exit: Exit) -> Result<()> {
-        self.hang_up_talk(position)?;
+        self.close_agent_channel(position)?;
         self.services[position].main_ended();
         let id = ServiceId(u8::try_from(position).unwrap_or(u8::MAX));
         // Its last output is reported before its end.
-        (0..output::DRAIN).try_for_each(|_| self.output(position))?;
+        (0..output::DRAIN).try_for_each(|_| self.relay_output(position))?;
         if let Some(text) = self.services[position].take_oom_message() {
             let class = Class::alert(EventKind::OutOfMemory, &self.services[position].setup.name);
             self.pid1.send(&FromSvc::Log(class, text))?;
         }
         self.pid1.send(&FromSvc::LastOutput(self.observers.last.clone()))?;
         self.pid1.send(&FromSvc::Exited(id, exit))?;
-        if let Some((token, says)) = self.services[position].awaited.take() {
-            self.poller.remove(&says)?;
-            self.done(token, Err(ActError::Ended(exit)))?;
+        if let Some((token, listener)) = self.services[position].awaiting_ready.take() {
+            self.poller.remove(&listener)?;
+            self.report_done(token, Err(ActError::Ended(exit)))?;
         }
         Ok(())
     }
 
+    /// Reaps all processes that have ended, and reports each according to what it was.
     fn reap(&mut self) -> Result<()> {
         while let Some((pid, ended)) = process::reap_any() {
             let exit = exit(ended);
@@ -526,16 +533,20 @@ impl Helper {
                 .find_map(|service| service.companion_ended(pid).map(|purpose| (service, purpose)))
             {
                 match (purpose, exit) {
-                    (Purpose::Role(token, _), Exit::Code(0)) => self.done(token, Ok(()))?,
-                    (Purpose::Role(token, _), _) => self.done(token, Err(ActError::Ended(exit)))?,
-                    (Purpose::Probe(token), _) => {
+                    (CompanionKind::Role(token, _), Exit::Code(0)) => {
+                        self.report_done(token, Ok(()))?;
+                    }
+                    (CompanionKind::Role(token, _), _) => {
+                        self.report_done(token, Err(ActError::Ended(exit)))?;
+                    }
+                    (CompanionKind::Probe(token), _) => {
                         let healthy = exit == Exit::Code(0);
                         let answer = healthy.then_some(0).ok_or(ProbeError::Program(exit));
                         self.pid1.send(&FromSvc::Probed(token, answer))?;
                     }
-                    (Purpose::BeforeStop, _) => {
+                    (CompanionKind::BeforeStop, _) => {
                         // This fails only if the process is gone.
-                        let _ = service.signal();
+                        let _ = service.send_stop_signal();
                     }
                 }
             } else if let Some(child) = self.children.iter_mut().find(|child| child.is_main(pid)) {
@@ -559,42 +570,42 @@ impl Helper {
             return Ok(());
         };
         match agent_channel.receive() {
-            Ok(Some(heard)) => self.pid1.send(&heard),
+            Ok(Some(message)) => self.pid1.send(&message),
             Ok(None) => Ok(()),
-            Err(Closed) => self.hang_up_talk(position),
+            Err(Closed) => self.close_agent_channel(position),
         }
     }
 
     /// Closes the channel to the process that runs a service's agent.
-    fn hang_up_talk(&mut self, position: usize) -> Result<()> {
+    fn close_agent_channel(&mut self, position: usize) -> Result<()> {
         let Some(mut agent_channel) = self.services[position].agent_channel.take() else {
             return Ok(());
         };
         self.poller.remove(&agent_channel)?;
-        match agent_channel.waiting() {
-            Some(token) => self.done(token, Err(ActError::Absent)),
+        match agent_channel.take_pending_role_change() {
+            Some(token) => self.report_done(token, Err(ActError::Absent)),
             None => Ok(()),
         }
     }
 
-    /// Handles a notification of a service, which may say that it is ready.
-    fn ready(&mut self, position: usize) -> Result<()> {
+    /// Handles a notification of a service, and completes its start if it is ready.
+    fn handle_notification(&mut self, position: usize) -> Result<()> {
         let Some(service) = self.services.get_mut(position) else {
             return Ok(());
         };
-        let says = |(_, says): &mut (Token, Listener)| {
+        let is_ready = |(_, listener): &mut (Token, Listener)| {
             let main = service.main.as_ref();
-            main.is_some_and(|main| says.hears(main.pid).unwrap_or(false))
+            main.is_some_and(|main| listener.receive_ready(main.pid).unwrap_or(false))
         };
-        let Some((token, says)) = service.awaited.take_if(says) else {
+        let Some((token, listener)) = service.awaiting_ready.take_if(is_ready) else {
             return Ok(());
         };
         // Later notifications are not received, which does no harm to the service.
-        self.poller.remove(&says)?;
-        self.done(token, Ok(()))
+        self.poller.remove(&listener)?;
+        self.report_done(token, Ok(()))
     }
 
-    fn output(&mut self, position: usize) -> Result<()> {
+    fn relay_output(&mut self, position: usize) -> Result<()> {
         let Some(service) = self.services.get_mut(position) else {
             return Ok(());
         };
@@ -613,7 +624,7 @@ impl Helper {
 
     /// Raises the fault of a failing service with the reason `why`, and logs the service's last
     /// output. Clears the fault if `why` is `None`.
-    fn explain(&mut self, position: usize, why: Option<String>) -> Result<()> {
+    fn set_failure(&mut self, position: usize, why: Option<String>) -> Result<()> {
         let Some(Service { setup, output, .. }) = self.services.get(position) else {
             return Ok(());
         };

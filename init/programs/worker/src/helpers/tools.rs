@@ -30,7 +30,7 @@ fn command(program: &str, arguments: &[&str]) -> Command {
 
 /// The end of a program: its exit status, `None` if a signal ended it, and the lines that it wrote.
 #[derive(Debug)]
-pub(super) struct Ended {
+pub(super) struct ToolOutput {
     pub(super) status: Option<i32>,
     pub(super) lines: Vec<String>,
 }
@@ -43,7 +43,11 @@ pub(super) fn start(program: &str, arguments: &[&str]) -> std::io::Result<(Child
 }
 
 /// Runs a program to its end, or kills it after this time. Either takes as long as the disk hangs.
-pub(super) fn end(program: &str, arguments: &[&str], patience: Duration) -> Result<Ended, String> {
+pub(super) fn run_with_timeout(
+    program: &str,
+    arguments: &[&str],
+    timeout: Duration,
+) -> Result<ToolOutput, String> {
     let name = program.rsplit('/').next().unwrap_or(program);
     let run = || {
         let (mut child, mut reader) = start(program, arguments)?;
@@ -54,10 +58,10 @@ pub(super) fn end(program: &str, arguments: &[&str], patience: Duration) -> Resu
             ended.send(read.and(std::io::copy(&mut reader, &mut std::io::sink())).map(|_| text))
         });
         let text =
-            output.recv_timeout(patience).unwrap_or_else(|_| child.kill().map(|()| Vec::new()))?;
+            output.recv_timeout(timeout).unwrap_or_else(|_| child.kill().map(|()| Vec::new()))?;
         let text = String::from_utf8_lossy(&text);
         let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
-        Ok(Ended { status: child.wait()?.code(), lines: lines.map(str::to_owned).collect() })
+        Ok(ToolOutput { status: child.wait()?.code(), lines: lines.map(str::to_owned).collect() })
     };
     run().map_err(|error: std::io::Error| format!("{name} cannot be run: {error}"))
 }
@@ -65,7 +69,7 @@ pub(super) fn end(program: &str, arguments: &[&str], patience: Duration) -> Resu
 /// Runs a program that must succeed. The error is what it wrote.
 pub(super) fn run(program: &str, arguments: &[&str]) -> Result<(), String> {
     let name = program.rsplit('/').next().unwrap_or(program);
-    let Ended { status, lines } = end(program, arguments, Duration::MAX)?;
+    let ToolOutput { status, lines } = run_with_timeout(program, arguments, Duration::MAX)?;
     // The reason may be followed by a line of advice.
     let last = lines[lines.len().saturating_sub(2)..].join(" ");
     match status {
@@ -76,7 +80,10 @@ pub(super) fn run(program: &str, arguments: &[&str]) -> Result<(), String> {
 }
 
 /// Starts a program whose output is read while it runs.
-pub(super) fn follow(program: &str, arguments: &[&str]) -> std::io::Result<(Child, ChildStdout)> {
+pub(super) fn spawn_piped(
+    program: &str,
+    arguments: &[&str],
+) -> std::io::Result<(Child, ChildStdout)> {
     let mut child = command(program, arguments).spawn()?;
     match child.stdout.take() {
         Some(output) => Ok((child, output)),

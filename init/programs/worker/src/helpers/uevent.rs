@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_event_is_its_keys() {
+    fn add_and_remove_events_are_parsed() {
         let message =
             b"add@/devices/x/net/eth0\0ACTION=add\0DEVPATH=/devices/x/net/eth0\0SUBSYSTEM=net\0\
             INTERFACE=eth0\0IFINDEX=2\0SEQNUM=7\0";
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_event_is_nothing() {
+    fn other_messages_are_ignored() {
         for message in
             [&b""[..], b"libudev\0\xfe\xed\xca\xfe", b"ACTION=bind\0", b"DEVPATH=/x\0", &[0xff; 40]]
         {

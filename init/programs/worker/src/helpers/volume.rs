@@ -51,7 +51,7 @@ use self::mirror::Mirror;
 pub(crate) use self::mirror::question::{KERNEL, ask};
 use self::repair::Repair;
 pub(crate) use self::synced::child as sync_child;
-use super::block_devices::{Next, Storage};
+use super::block_devices::{DiskEvent, DiskWatcher};
 use super::tools;
 use kodo_processes::channel::{DATAGRAM, Link};
 use kodo_processes::storage::{Question, Reply};
@@ -60,24 +60,24 @@ use kodo_processes::volume::{FromVolume, Secrets, Situation, StoreSetup, ToVolum
 /// Volumes are mounted below this directory. It is a mount point, which services leave behind with
 /// everything below it.
 pub(crate) const MOUNTED: &str = "/run/volume";
-/// The error for PID 1. The log has the reason.
+/// The error for PID 1: `EIO`. The log has the reason.
 const FAILED: ActError = ActError::Errno(5);
 
 /// A command for the thread of a volume.
 enum Task {
     /// Partitions came or went.
-    Look,
+    DisksChanged,
     Mount(Token, Reason),
     Unmount(Token),
     Operator(Token, VolumeAction),
     /// A question of the storage helper.
-    Ask(Question, Asker),
+    Ask(Question, ReplyChannel),
 }
 
 /// The channel on which the storage helper waits for a reply.
-struct Asker(Link);
+struct ReplyChannel(Link);
 
-impl Asker {
+impl ReplyChannel {
     /// Does nothing if the helper has stopped waiting: the operator has been told of a refusal.
     fn reply(mut self, reply: impl FnOnce() -> Reply) {
         if matches!(self.0.is_readable_within(Some(Duration::ZERO)), Ok(false)) {
@@ -87,8 +87,8 @@ impl Asker {
 }
 
 /// The thread of a volume.
-struct Worker {
-    orders: Sender<Task>,
+struct VolumeThread {
+    tasks: Sender<Task>,
     mirror: Option<Arc<Mirror>>,
     volume: Volume,
 }
@@ -97,7 +97,7 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
     let Some((ToVolume::Setup(setups, secrets, heartbeat), _)) = pid1.receive()? else {
         return Ok(());
     };
-    let mut storage = Storage::new(&pid1)?;
+    let mut storage = DiskWatcher::new(&pid1)?;
     let channel = Channel::from_fd(pid1.as_fd().try_clone_to_owned()?);
     let node = Arc::new(Node { channel, secrets: Mutex::new(secrets) });
     std::fs::create_dir_all(tools::LOCKS)?;
@@ -110,34 +110,36 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
         thread::spawn(move || heartbeat::run(&setup, &node));
     }
     let numbered = setups.into_iter().zip((0..).map(VolumeId));
-    let workers: Vec<Option<Worker>> =
-        numbered.map(|(setup, id)| Some(Worker::start(id, setup?, &node, &mut storage))).collect();
-    for trouble in storage.troubles.drain(..) {
+    let workers: Vec<Option<VolumeThread>> = numbered
+        .map(|(setup, id)| Some(VolumeThread::start(id, setup?, &node, &mut storage)))
+        .collect();
+    for trouble in storage.errors.drain(..) {
         node.report(&FromVolume::Log(Class::alert(EventKind::DiskError, ""), trouble));
     }
     mirror::question::listen(
         workers.iter().flatten().filter_map(|worker| worker.mirror.clone()).collect(),
     )?;
     let worker = |id: VolumeId| workers.get(usize::from(id.0))?.as_ref();
-    let order = |id, order| worker(id).is_some_and(|worker| worker.order(order));
+    let submit_to = |id, task| worker(id).is_some_and(|worker| worker.submit(task));
     while let Some(next) = storage.next(&mut pid1)? {
-        let Next::Asked(request, attached) = next else {
+        let DiskEvent::Request(request, attached) = next else {
             for worker in workers.iter().flatten() {
-                worker.order(Task::Look);
+                worker.submit(Task::DisksChanged);
             }
             continue;
         };
         match request {
-            ToVolume::Act(token, Action::Mount(id, why)) if order(id, Task::Mount(token, why)) => {}
+            ToVolume::Act(token, Action::Mount(id, why))
+                if submit_to(id, Task::Mount(token, why)) => {}
             ToVolume::Act(token, Action::Unmount(id)) => {
                 // A volume that is never used here is not mounted.
-                if !order(id, Task::Unmount(token)) {
+                if !submit_to(id, Task::Unmount(token)) {
                     node.report(&FromVolume::Done(token, Ok(())));
                 }
             }
             ToVolume::Act(token, _) => node.report(&FromVolume::Done(token, Err(ActError::Absent))),
             ToVolume::OperatorCommand(token, id, action) => {
-                order(id, Task::Operator(token, action));
+                submit_to(id, Task::Operator(token, action));
             }
             ToVolume::GoAlone(id, question) => {
                 if let Some(mirror) = worker(id).and_then(|worker| worker.mirror.as_ref()) {
@@ -156,7 +158,7 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
             }
             ToVolume::Ask(id, question) => {
                 if let Some(channel) = attached {
-                    order(id, Task::Ask(question, Asker(channel.into())));
+                    submit_to(id, Task::Ask(question, ReplyChannel(channel.into())));
                 }
             }
             ToVolume::Situation(id, situation) => {
@@ -172,13 +174,21 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
     Ok(())
 }
 
-impl Worker {
-    fn start(id: VolumeId, setup: VolumeSetup, node: &Arc<Node>, storage: &mut Storage) -> Worker {
-        let (orders, received) = channel();
+impl VolumeThread {
+    fn start(
+        id: VolumeId,
+        setup: VolumeSetup,
+        node: &Arc<Node>,
+        storage: &mut DiskWatcher,
+    ) -> VolumeThread {
+        let (tasks, received) = channel();
         let (archives, events) = Archives::new();
         let volume = Volume {
             id,
-            file_system: setup.partition().map(|it| it.file_system).unwrap_or_default(),
+            file_system: setup
+                .partition()
+                .map(|partition| partition.file_system)
+                .unwrap_or_default(),
             name: setup.name,
             start_timeout: setup.start_timeout,
             durable: setup.durable,
@@ -217,20 +227,20 @@ impl Worker {
                 thread::spawn(move || synced::serve(&volume, &setup, &received))
             }
         };
-        Worker { orders, mirror, volume: shared }
+        VolumeThread { tasks, mirror, volume: shared }
     }
 
-    /// Passes a command on. It is carried out after those before it.
-    fn order(&self, order: Task) -> bool {
-        if let Task::Mount(..) | Task::Unmount(_) = order {
-            self.volume.wanted.store(matches!(order, Task::Mount(..)), Ordering::Relaxed);
+    /// Queues a task for the volume's thread. Returns false if that thread has ended.
+    fn submit(&self, task: Task) -> bool {
+        if let Task::Mount(..) | Task::Unmount(_) = task {
+            self.volume.wanted.store(matches!(task, Task::Mount(..)), Ordering::Relaxed);
         }
         // The volume's thread is busy with that repair.
-        if let Task::Ask(Question::RepairProgress(line), asker) = order {
+        if let Task::Ask(Question::RepairProgress(line), asker) = task {
             asker.reply(|| Ok(self.volume.repair.progress(line)));
             return true;
         }
-        match (&order, &self.mirror) {
+        match (&task, &self.mirror) {
             (Task::Unmount(_), Some(mirror)) => mirror.interrupt(),
             // The volume's thread may wait for the answer that this order gives.
             (Task::Operator(token, VolumeAction::Vouch), Some(mirror))
@@ -240,11 +250,11 @@ impl Worker {
             }
             _ => {}
         }
-        self.orders.send(order).is_ok()
+        self.tasks.send(task).is_ok()
     }
 }
 
-/// What all threads share.
+/// The connection to PID 1 and the secrets, which all threads share.
 struct Node {
     /// The way to PID 1.
     channel: Channel,
@@ -297,12 +307,12 @@ impl Volume {
     }
 
     /// Raises a lasting problem of the volume, or with `None` ends it.
-    fn fault(&self, reason: kodo_api::Reason, cause: Option<String>) {
+    fn set_fault(&self, reason: kodo_api::Reason, cause: Option<String>) {
         self.node.report(&FromVolume::Fault(reason, self.name.clone(), cause));
     }
 
     /// The refusal to destroy a partition that is mounted.
-    fn in_use(&self, place: &str) -> Refusal {
+    fn in_use_refusal(&self, place: &str) -> Refusal {
         Refusal::new(
             format!("volume {} is in use on {place}", self.name),
             "`kodo standby` that node first; with a shared disk, all of its nodes",
@@ -310,7 +320,7 @@ impl Volume {
     }
 
     /// The refusal to destroy data that may exist nowhere else.
-    fn may_be_last(&self) -> Refusal {
+    fn last_replica_refusal(&self) -> Refusal {
         Refusal::new(
             format!(
                 "the partition that it has for volume {} may hold the only current data",
@@ -338,18 +348,18 @@ impl Volume {
     }
 
     /// Answers an operator. Returns whether the command has begun.
-    fn obeyed(&self, token: Token, result: Outcome) -> bool {
+    fn answer_operator(&self, token: Token, result: Outcome) -> bool {
         let begun = result.is_ok();
         self.node.report(&FromVolume::CommandDone(token, result));
         begun
     }
 
-    fn facts(&self, facts: VolumeFacts) {
+    fn report_facts(&self, facts: VolumeFacts) {
         self.node.report(&FromVolume::Facts(self.id, facts));
     }
 
     /// Reports whether a volume without a partner can be used here.
-    fn usable(&self, yes: bool) {
+    fn report_usable(&self, yes: bool) {
         let state = if yes { ReplicaState::Alone } else { ReplicaState::Unusable };
         self.node.report(&FromVolume::Copy(
             self.id,

@@ -31,7 +31,7 @@ pub(super) struct WholeDisk {
 
 /// A partition as the kernel has it. Its number may differ from that in the table.
 #[derive(Clone, Debug)]
-pub(super) struct Known {
+pub(super) struct KernelPartition {
     pub(super) device: String,
     pub(super) name: String,
     pub(super) range: Range<u64>,
@@ -40,7 +40,7 @@ pub(super) struct Known {
     disk: PathBuf,
 }
 
-impl Known {
+impl KernelPartition {
     /// Whether another block device, such as DRBD's, is built on it.
     pub(super) fn is_held(&self) -> bool {
         !children(&self.disk.join(&self.device).join("holders")).is_empty()
@@ -63,10 +63,10 @@ impl Known {
 }
 
 /// The kernel's partitions of the disk with this directory in sysfs. The disk is not asked.
-pub(super) fn known_partitions(directory: &Path) -> Vec<Known> {
+pub(super) fn known_partitions(directory: &Path) -> Vec<KernelPartition> {
     let known = |child: PathBuf| {
         let start = number(&child.join("start"))? * UNIT;
-        Some(Known {
+        Some(KernelPartition {
             device: child.file_name()?.to_str()?.to_owned(),
             name: block_devices::name_of(&child).unwrap_or_default(),
             range: start..start + number(&child.join("size"))? * UNIT,
@@ -97,7 +97,7 @@ impl WholeDisk {
         Ok(WholeDisk { directory: directory.to_owned(), disk, geometry })
     }
 
-    pub(super) fn known(&self) -> Vec<Known> {
+    pub(super) fn kernel_partitions(&self) -> Vec<KernelPartition> {
         known_partitions(&self.directory)
     }
 
@@ -129,14 +129,14 @@ impl WholeDisk {
     /// Gives the kernel's partition at `start` the size that it has in the table.
     pub(super) fn resize(&self, table: &Table, start: u64) -> Result<()> {
         let wanted = table.partitions().find(|partition| partition.range.start == start);
-        let known = self.known().into_iter().find(|known| known.range.start == start);
+        let known = self.kernel_partitions().into_iter().find(|known| known.range.start == start);
         let (wanted, known) =
             wanted.zip(known).ok_or_else(|| Error::other("the partition is gone"))?;
         self.disk.change(PartitionChange::Resize, known.number, &wanted.range)
     }
 
     /// Deletes a hidden partition from the kernel. That proves that nothing on this node uses it.
-    pub(super) fn delete(&self, partition: &Known) -> Result<()> {
+    pub(super) fn delete(&self, partition: &KernelPartition) -> Result<()> {
         let deadline = clock::boottime() + CLOSING;
         loop {
             match self.disk.change(PartitionChange::Delete, partition.number, &partition.range) {
@@ -151,7 +151,7 @@ impl WholeDisk {
     /// Adds the partitions of the disk's table that the kernel lacks.
     pub(super) fn add_missing(&self) -> Result<()> {
         for partition in self.table()?.iter().flat_map(Table::partitions) {
-            let known = self.known();
+            let known = self.kernel_partitions();
             if known.iter().any(|known| known.range.start == partition.range.start) {
                 continue;
             }

@@ -4,33 +4,33 @@ use kodo_config::cluster::{Member, ProbeKind, Provider, Service};
 use kodo_config::{Change, ChangeCost, Cluster, Place};
 use kodo_node::config::Target;
 use kodo_node::io::ServiceId;
-use kodo_processes::plan::Duties;
+use kodo_processes::plan::RuntimeSettings;
 use kodo_processes::svc::{CheckSetup, ServiceSetup};
 use kodo_sealed::files::{Digests, Listing};
 use kodo_sealed::manifest::AnyChangeSet;
 
-use super::Known;
+use super::NodeState;
 use super::history::Deploys;
 use super::versions::Versions;
 use crate::helpers::files::plan::Delivery;
 use crate::setup::Starts;
 
 /// A change, and the configuration that the reader has derived from it.
-pub(super) struct Next<'a> {
-    pub(super) known: &'a Known,
+pub(super) struct NextConfiguration<'a> {
+    pub(super) known: &'a NodeState,
     /// The cluster file of the image.
     pub(super) booted: &'a Cluster,
     pub(super) cluster: &'a Cluster,
     pub(super) update: &'a AnyChangeSet,
     pub(super) changes: &'a [Change],
     pub(super) config: &'a kodo_node::Config,
-    pub(super) duties: &'a Duties,
+    pub(super) duties: &'a RuntimeSettings,
     pub(super) starts: &'a Starts,
     pub(super) versions: &'a Versions,
     pub(super) deploys: &'a Deploys,
 }
 
-impl Next<'_> {
+impl NextConfiguration<'_> {
     /// One delivery for each service that has something to install or to try.
     pub(super) fn deliveries(&self) -> Result<Vec<Delivery>, String> {
         let mut all = Vec::new();
@@ -93,7 +93,7 @@ impl Next<'_> {
                     .map_or(Some(Listing::default()).filter(|_| service.is_deployable()), |_| {
                         self.update.listing(name)
                     }),
-                check: check(service, &version.setup, self.starts)?,
+                check: check_setup(service, &version.setup, self.starts)?,
                 can_reload: !is_redefined && service.probe.kind != ProbeKind::Process,
                 version: (is_new_version
                     && !self.stops_with_group(id)
@@ -156,7 +156,7 @@ fn files_at(cluster: &Cluster, name: &str) -> String {
 }
 
 /// The check command of a service, or the `validate-all` of its OCF agent.
-fn check(
+fn check_setup(
     service: &Service,
     setup: &ServiceSetup,
     starts: &Starts,

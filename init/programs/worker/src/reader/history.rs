@@ -15,11 +15,11 @@ use kodo_sealed::manifest::{AnyChangeSet, Manifest};
 use kodo_sealed::root::Root;
 use serde::{Deserialize, Serialize};
 
-use super::Known;
+use super::NodeState;
 use super::versions::Versions;
 
 /// The digests that are kept of older images. Each image has up to three.
-const OLDER: usize = 12;
+const MAX_OLDER_DIGESTS: usize = 12;
 
 /// What the next change needs to know of the active one.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -55,7 +55,7 @@ impl Deploys {
     }
 
     /// The state with this `update`, which has its final history.
-    fn after(known: &Known, update: &AnyChangeSet) -> Deploys {
+    fn after(known: &NodeState, update: &AnyChangeSet) -> Deploys {
         let AnyChangeSet::Listed(manifest) = update else {
             let mut listings = known.running.deploys.listings.clone();
             for (service, listing) in &mut listings {
@@ -76,14 +76,14 @@ impl Deploys {
 
     /// Adds an operator's deploys to the history, and that to the `update`.
     pub(super) fn applied(
-        known: &Known,
+        known: &NodeState,
         update: &mut AnyChangeSet,
         versions: &Versions,
         changes: &[Change],
         began_at: u64,
     ) -> Deploys {
         let AnyChangeSet::Listed(manifest) = update else { return Deploys::after(known, update) };
-        let Known { image, running, by, .. } = known;
+        let NodeState { image, running, by, .. } = known;
         let mut history = running.deploys.history();
         if !changes.is_empty() {
             let all = history.services.values_mut().flat_map(|record| &mut record.previous);
@@ -116,7 +116,9 @@ impl Deploys {
                 roots.flat_map(|root| [root.digest(), root.origin()]).chain(files).collect();
             record.older_images.retain(|digest| !parts.contains(digest));
             record.older_images.extend(parts);
-            record.older_images.drain(..record.older_images.len().saturating_sub(OLDER));
+            record
+                .older_images
+                .drain(..record.older_images.len().saturating_sub(MAX_OLDER_DIGESTS));
         }
         history.services.retain(|service, _| image.versions.root(service).is_some());
         let listed = manifest.listings.values().map(|listing| listing.to_bytes().len());
@@ -130,7 +132,7 @@ impl Deploys {
     /// Corrects the history of a kept change for the services whose deployed root the image
     /// replaces.
     pub(super) fn adopted(
-        known: &Known,
+        known: &NodeState,
         update: &mut AnyChangeSet,
         versions: &Versions,
     ) -> Deploys {
@@ -166,8 +168,8 @@ impl Deploys {
 
 /// Makes a change of this node's present configuration, with the versions of a `foreign` one that
 /// are newer. Also returns whether there are any. `None` if it has no history.
-pub(super) fn merge(known: &Known, mut foreign: Manifest) -> Option<(Manifest, bool)> {
-    let Known { running, active, .. } = known;
+pub(super) fn merge(known: &NodeState, mut foreign: Manifest) -> Option<(Manifest, bool)> {
+    let NodeState { running, active, .. } = known;
     let deployed = running.versions.roots().filter(|(_, root)| root.replaces.is_some());
     let mut own = Manifest {
         number: active.number,
@@ -192,7 +194,8 @@ pub(super) fn merge(known: &Known, mut foreign: Manifest) -> Option<(Manifest, b
             let replaces = known.image.versions.root(&service).map(|original| original.index.id);
             own.roots.extend(their_root.map(|root| (service.clone(), Root { replaces, ..root })));
         }
-        own.listings.extend(their_files.filter(|_| takes_files).map(|it| (service.clone(), it)));
+        own.listings
+            .extend(their_files.filter(|_| takes_files).map(|listing| (service.clone(), listing)));
         if takes_root || takes_files {
             has_newer = true;
             record.previous.iter_mut().for_each(|previous| previous.bundle = None);

@@ -6,7 +6,7 @@ use kodo_config::{ChangeCost, Cluster};
 use kodo_sealed::files::{Id, is_certificate};
 use kodo_sealed::manifest::AnyChangeSet;
 
-use super::{Known, NAME, error_text, lines};
+use super::{NAME, NodeState, error_text, fit_lines};
 use crate::Outcome;
 
 /// The certificates among each service's applied files, by their paths.
@@ -25,7 +25,7 @@ pub(super) fn certificates(cluster: &Cluster, update: &AnyChangeSet) -> Certific
 /// Lists what booting an image would replace of the running configuration. `sealed` is the image's
 /// configuration as a change. Returns the hash of its cluster file, and one line for each
 /// difference, with certificates and admin settings first.
-pub(super) fn by_image(known: &Known, sealed: Vec<u8>) -> Outcome<(u64, Vec<String>)> {
+pub(super) fn by_image(known: &NodeState, sealed: Vec<u8>) -> Outcome<(u64, Vec<String>)> {
     let parse = |bundle| Cluster::of_bundle(bundle, NAME).map_err(|items| error_text(&items));
     let running = parse(&known.running.bundle)?;
     let update = AnyChangeSet::open(sealed, &running.keys, running.file_hash())?;
@@ -59,5 +59,5 @@ pub(super) fn by_image(known: &Known, sealed: Vec<u8>) -> Outcome<(u64, Vec<Stri
             replaced.push(format!("service {}: files differ", service.name));
         }
     }
-    Ok((image.file_hash(), lines(&replaced)))
+    Ok((image.file_hash(), fit_lines(&replaced)))
 }

@@ -25,7 +25,7 @@ const OLD: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccdde
 const NEW: &str = "ffeeddccbbaa99887766554433221100fedcba9876543210fedcba9876543210";
 
 /// A file with the given keys, for example "old" or "new+old".
-fn gathered(text: &str, keys: &str) -> (Bundle, Cluster) {
+fn parse_with_keys(text: &str, keys: &str) -> (Bundle, Cluster) {
     let load = |secret, _: &str| match secret {
         kodo_config::FileKind::Key => {
             Ok(keys.replace("old", OLD).replace("new", NEW).replace('+', "\n"))
@@ -36,9 +36,9 @@ fn gathered(text: &str, keys: &str) -> (Bundle, Cluster) {
 }
 
 /// The data that node1 keeps of a file.
-fn running(text: &str, keys: &str) -> Running {
-    let (bundle, cluster) = gathered(text, keys);
-    Running {
+fn running(text: &str, keys: &str) -> RunningConfiguration {
+    let (bundle, cluster) = parse_with_keys(text, keys);
+    RunningConfiguration {
         bundle,
         config: cluster.node("node1").unwrap(),
         starts: crate::setup::Starts::new(),
@@ -49,10 +49,10 @@ fn running(text: &str, keys: &str) -> Running {
 }
 
 /// The state of node1 with the image of one file, which has files for "docs", and running another.
-fn node1(image: Running, running: Running) -> Known {
+fn node1(image: RunningConfiguration, running: RunningConfiguration) -> NodeState {
     let file = running.config.engine.file_hash;
     let files = Digests::from([("docs".to_owned(), 1)]);
-    Known {
+    NodeState {
         node: "node1".to_owned(),
         by: "pipeline".to_owned(),
         active: ActiveConfiguration {
@@ -67,19 +67,20 @@ fn node1(image: Running, running: Running) -> Known {
 }
 
 /// The result on node1 of a changed file, with other keys if `new` differs from `old`.
-fn made(change: (&str, &str), old: &str, new: &str) -> Outcome<Made> {
+fn read_changed(change: (&str, &str), old: &str, new: &str) -> Outcome<ParsedChange> {
     let known = node1(running(&FILE, old), running(&FILE, old));
     assert!(FILE.contains(change.0));
-    let (bundle, next) = gathered(&FILE.replace(change.0, change.1), new);
+    let (bundle, next) = parse_with_keys(&FILE.replace(change.0, change.1), new);
     let sealed = bundle.seal(&next.keys[0], &[known.active.file], [1; 12]);
     read(&known, sealed.unwrap(), Source::Operator)
 }
 
 #[test]
-fn a_file_that_the_node_can_run() {
+fn added_service_gets_a_setup_and_keeps_its_slot_when_removed() {
     let more = "[[service]]\nname = \"docs\"\nkind = \"builtin\"\nport = 8080\nfiles = \"site\"\n\
                 [[group]]\nname = \"docs\"\nmembers = [\"docs\"]\n[[vip]]";
-    let Made { read: made, keeps, .. } = made(("[[vip]]", more), "old", "old").unwrap();
+    let ParsedChange { read: made, next_running, .. } =
+        read_changed(("[[vip]]", more), "old", "old").unwrap();
     assert_eq!(made.changes, ["service docs: new, builtin on port 8080", "group docs: new, docs"]);
     let places = made.settings.iter().map(|change| [&*change.table, &change.name, &change.key]);
     assert!(places.eq([["service", "docs", ""], ["group", "docs", ""]]));
@@ -92,16 +93,16 @@ fn a_file_that_the_node_can_run() {
     let vips = &made.config.netstack.vips;
     let bound = vips.iter().map(|(vip, _)| vec![(vips.addresses(vip)[0], 32)]);
     assert_eq!(made.duties.vips, bound.collect::<Vec<_>>());
-    assert_eq!(keeps.config, made.config);
+    assert_eq!(next_running.config, made.config);
     assert_eq!(
-        Cluster::of_bundle(&keeps.bundle, "again").unwrap().file_hash(),
+        Cluster::of_bundle(&next_running.bundle, "again").unwrap().file_hash(),
         made.config.engine.file_hash
     );
 
     // Change it back: the removed service keeps its entry, which is empty now.
-    let (bundle, old) = gathered(&FILE, "old");
+    let (bundle, old) = parse_with_keys(&FILE, "old");
     let sealed = bundle.seal(&old.keys[0], &[made.config.engine.file_hash], [2; 12]).unwrap();
-    let known = node1(running(&FILE, "old"), keeps);
+    let known = node1(running(&FILE, "old"), next_running);
     let made = read(&known, sealed, Source::Operator).unwrap().read;
     assert_eq!(made.duties.services.len(), 2);
     assert_eq!(made.duties.services[1], None);
@@ -109,7 +110,7 @@ fn a_file_that_the_node_can_run() {
 }
 
 #[test]
-fn files_that_it_cannot_run() {
+fn changes_that_need_an_image_update_are_refused() {
     let group = "[[service]]\nname = \"api\"\nkind = \"builtin\"\nport = 81\nfiles = \"api\"\n\
                  [[group]]\nname = \"api\"\nmembers = [\"api\"]\n[[vip]]";
     for (change, says) in [
@@ -123,7 +124,7 @@ fn files_that_it_cannot_run() {
             "node node2: nic 1: lan 52:54:00:00:02:01, addresses 192.168.0.19/24",
         ),
     ] {
-        let why = made(change, "old", "old").unwrap_err().to_string();
+        let why = read_changed(change, "old", "old").unwrap_err().to_string();
         assert!(why.contains(says), "{why}");
         assert!(why.contains("install it with `kodo update`"), "{why}");
     }
@@ -133,24 +134,24 @@ fn files_that_it_cannot_run() {
 fn keys_change_in_three_steps_and_in_no_other_way() {
     let nothing = ("schema", "schema");
     for (old, new) in [("old", "old+new"), ("old+new", "new+old"), ("new+old", "new")] {
-        assert!(made(nothing, old, new).is_ok(), "{old} to {new}");
+        assert!(read_changed(nothing, old, new).is_ok(), "{old} to {new}");
     }
     for (old, new, says) in [
         ("old", "new", "signs with a key that the running one does not accept"),
         ("old", "new+old", "signs with a key that the running one does not accept"),
         ("old+new", "new", "does not accept the key with which the running one signs"),
     ] {
-        let why = made(nothing, old, new).unwrap_err().to_string();
+        let why = read_changed(nothing, old, new).unwrap_err().to_string();
         assert!(why.contains(says), "{old} to {new}: {why}");
     }
 }
 
 #[test]
-fn a_file_that_is_none_is_told_with_its_lines() {
+fn invalid_cluster_file_is_refused_with_its_errors() {
     let known = node1(running(&FILE, "old"), running(&FILE, "old"));
     let key = &known.image.config.engine.keys[0];
     // This `kodo` cannot make such a bundle from a file, but a newer one may.
-    let (bundle, _) = gathered(&FILE, "old");
+    let (bundle, _) = parse_with_keys(&FILE, "old");
     let mut bytes = bundle.to_bytes();
     let name = b"name = \"node2\"";
     let at = bytes.windows(name.len()).position(|bytes| bytes == name);
@@ -163,7 +164,7 @@ fn a_file_that_is_none_is_told_with_its_lines() {
 }
 
 #[test]
-fn long_words_are_cut_where_letters_end() {
+fn long_texts_are_cut_at_character_boundaries() {
     let long = shortened("é".repeat(FILE_TEXT));
     assert!(long.len() <= FILE_TEXT && long.ends_with("é ..."));
     let change = |n: usize| Change {
@@ -173,28 +174,28 @@ fn long_words_are_cut_where_letters_end() {
         takes: kodo_config::ChangeCost::Nothing,
     };
     let many: Vec<String> = (0..1000).map(|n| change(n).to_string()).collect();
-    let lines = lines(&many);
+    let lines = fit_lines(&many);
     assert_eq!(*lines.last().unwrap(), format!("and {} more", 1000 - (lines.len() - 1)));
     assert!(lines.iter().map(String::len).sum::<usize>() <= FILE_TEXT);
 }
 
 /// The parts that are sent besides the answer.
-fn parts_of(known: &Known, made: &Made) -> Vec<(Part, Vec<u8>)> {
+fn parts_of(known: &NodeState, made: &ParsedChange) -> Vec<(Part, Vec<u8>)> {
     let mut all = Vec::new();
     let mut send = |part, bytes| {
         all.push((part, bytes));
         Ok(())
     };
-    parts(known, made, &mut send).unwrap();
+    send_parts(known, made, &mut send).unwrap();
     all
 }
 
 #[test]
-fn an_update_is_kept_for_nodes_of_one_image() {
+fn stored_change_opens_only_on_nodes_of_the_same_image() {
     let image = || running(&FILE, "old+new");
     let port = |number: &str| FILE.replace("port = 80", &format!("port = {number}"));
     let before = node1(image(), running(&FILE, "new+old"));
-    let (bundle, next) = gathered(&port("81"), "new+old");
+    let (bundle, next) = parse_with_keys(&port("81"), "new+old");
     let sealed = bundle.clone().seal(&next.keys[0], &[before.active.file], [1; 12]);
     let made = read(&before, sealed.unwrap(), Source::Operator).unwrap();
     let parts = parts_of(&before, &made);
@@ -206,7 +207,7 @@ fn an_update_is_kept_for_nodes_of_one_image() {
     let again = read(&known, kept.clone(), Source::Peer).unwrap();
     assert_eq!(again.read.config, made.read.config);
     assert_eq!(again.read.active, made.read.active);
-    assert_eq!(again.keeps.bundle, bundle);
+    assert_eq!(again.next_running.bundle, bundle);
     let as_an_operators = read(&known, kept.clone(), Source::Operator).unwrap_err().to_string();
     assert!(as_an_operators.contains("is not a cluster file"), "{as_an_operators}");
     // An image of another file is newer than a change for the old image.
@@ -233,7 +234,7 @@ fn old_key_opens_no_update_of_a_rotation() {
     for (from, to) in [("old", "old+new"), ("old+new", "new+old"), ("new+old", "new")] {
         let for_peers = |image| {
             let before = node1(running(&FILE, image), running(&FILE, from));
-            let (bundle, next) = gathered(&FILE, to);
+            let (bundle, next) = parse_with_keys(&FILE, to);
             let sealed = bundle.seal(&next.keys[0], &[before.active.file], [1; 12]);
             let made = read(&before, sealed.unwrap(), Source::Operator).unwrap();
             parts_of(&before, &made).remove(0).1
@@ -252,7 +253,7 @@ fn old_key_opens_no_update_of_a_rotation() {
 fn old_key_of_the_image_opens_only_the_own_disk() {
     for keys in ["old+new", "new+old", "new"] {
         let known = node1(running(&FILE, "old"), running(&FILE, keys));
-        let (bundle, old) = gathered(&FILE, "old");
+        let (bundle, old) = parse_with_keys(&FILE, "old");
         let update = ChangeSet::without_files(9, &bundle);
         let sealed = update.keep(&old.keys[0], known.active.image, [1; 12]).unwrap();
         assert!(read(&known, sealed.clone(), Source::Peer).is_err(), "{keys}");
@@ -261,12 +262,12 @@ fn old_key_of_the_image_opens_only_the_own_disk() {
 }
 
 #[test]
-fn new_files_of_a_service_come_along() {
+fn inline_files_reach_the_files_helper_and_other_nodes() {
     let more = "[[service]]\nname = \"docs\"\nkind = \"builtin\"\nport = 8080\nfiles = \"site\"\n\
                 [[group]]\nname = \"docs\"\nmembers = [\"docs\"]\n[[vip]]";
     let text = FILE.replace("[[vip]]", more);
     let known = node1(running(&text, "old"), running(&text, "old"));
-    let (bundle, cluster) = gathered(&text, "old");
+    let (bundle, cluster) = parse_with_keys(&text, "old");
     let page = File { path: "index.html".to_owned(), mode: 0o644, content: vec![b'x'; 300 << 10] };
     let update = ChangeSet {
         number: Some(7),
@@ -296,7 +297,7 @@ fn new_files_of_a_service_come_along() {
 }
 
 /// Reads a manifest on a node with nginx and an unnamed state partition, and returns the plan.
-fn planned(before: &str, after: &str) -> Plan {
+fn files_plan(before: &str, after: &str) -> Plan {
     let text = |settings| {
         FILE.replace(
             "kind = \"builtin\"",
@@ -310,7 +311,7 @@ fn planned(before: &str, after: &str) -> Plan {
         running
     };
     let known = node1(node(), node());
-    let (bundle, cluster) = gathered(&text(after), "old");
+    let (bundle, cluster) = parse_with_keys(&text(after), "old");
     let listings = [("web".to_owned(), Listing::of(&[]))].into();
     let manifest = AnyChangeSet::Listed(Manifest {
         roots: Default::default(),
@@ -331,18 +332,18 @@ fn planned(before: &str, after: &str) -> Plan {
 fn check_uses_the_new_arguments_and_only_an_unchanged_service_tries_files() {
     let own = "arguments = [\"-c\", \"/var/www/html/own.conf\"]";
     for (before, is_tried) in [(own, true), ("", false)] {
-        let web = planned(before, own).services.remove(0);
+        let web = files_plan(before, own).services.remove(0);
         let command = web.check.unwrap().setup.arguments.join(" ");
         assert_eq!(command, "/usr/sbin/nginx -c /var/www/html/own.conf -t -q");
         assert_eq!(web.can_reload, is_tried);
     }
-    assert_eq!(planned("", "check_arguments = []").services[0].check, None);
+    assert_eq!(files_plan("", "check_arguments = []").services[0].check, None);
 }
 
 #[test]
 fn check_has_the_new_start_timeout_but_at_least_a_minute() {
     for (setting, seconds) in [("start_timeout = \"2s\"", 60), ("start_timeout = \"5min\"", 300)] {
-        let check = planned("", setting).services.remove(0).check.unwrap();
+        let check = files_plan("", setting).services.remove(0).check.unwrap();
         assert_eq!(check.timeout.as_secs(), seconds);
     }
 }
@@ -354,7 +355,7 @@ fn image_comparison_names_applied_certificates_and_tokens() {
         [("web".to_owned(), Listing::of(&[file]))].into()
     };
     let sealed = |text: &str, certificate: &str, running: u64| {
-        let (bundle, cluster) = gathered(text, "old");
+        let (bundle, cluster) = parse_with_keys(text, "old");
         let manifest = Manifest {
             roots: Default::default(),
             history: Default::default(),
@@ -368,9 +369,9 @@ fn image_comparison_names_applied_certificates_and_tokens() {
     let file = FILE.replace("port = 80", "port = 80\nfiles = \"site\"");
     let booted = node1(running(&file, "old"), running(&file, "old"));
     let renewal = sealed(&file, "renewed", booted.active.file);
-    let Made { keeps, read: Read { active, .. }, .. } =
+    let ParsedChange { next_running, read: Read { active, .. }, .. } =
         read(&booted, renewal, Source::Operator).unwrap();
-    let known = Known { running: keeps, active, ..booted };
+    let known = NodeState { running: next_running, active, ..booted };
 
     let token = format!("token = [{{ name = \"bob\", sha256 = \"{NEW}\" }}]");
     let older = file.replace("tokens_file = \"tokens\"", &token).replace("\"lab\"", "\"default\"");
@@ -395,7 +396,7 @@ fn root(text: &str, content: &str) -> kodo_sealed::root::Roots {
     let start =
         kodo_config::start::Start { entrypoint: vec![format!("/{content}")], ..Default::default() };
     let root = kodo_sealed::root::Root {
-        settings: gathered(text, "old").1.services[0].root_hash(),
+        settings: parse_with_keys(text, "old").1.services[0].root_hash(),
         source: kodo_sealed::files::digest(&content),
         index: kodo_sealed::root::content("index", content.as_bytes()),
         start: start.to_bytes(),
@@ -407,16 +408,20 @@ fn root(text: &str, content: &str) -> kodo_sealed::root::Roots {
 #[test]
 fn deployed_root_stays_until_an_image_brings_another() {
     let text = &FILE.replace("kind = \"builtin\"", "oci = \"web.tar\"");
-    let image = |content| Running {
-        versions: Versions::new(&gathered(text, "old").1, root(text, content), &Digests::new()),
+    let image = |content| RunningConfiguration {
+        versions: Versions::new(
+            &parse_with_keys(text, "old").1,
+            root(text, content),
+            &Digests::new(),
+        ),
         ..running(text, "old")
     };
-    let key = &gathered(text, "old").1.keys[0];
-    let apply = |running: Running, text: &str, roots| {
+    let key = &parse_with_keys(text, "old").1.keys[0];
+    let apply = |running: RunningConfiguration, text: &str, roots| {
         let known = node1(image("first"), running);
         let manifest = Manifest {
             number: 1,
-            bundle: gathered(text, "old").0,
+            bundle: parse_with_keys(text, "old").0,
             key: Key([1; 32]),
             listings: Default::default(),
             roots,
@@ -428,7 +433,8 @@ fn deployed_root_stays_until_an_image_brings_another() {
             Source::Operator,
         )
     };
-    let program = |made: &Made| made.read.duties.services[0].as_ref().unwrap().program.clone();
+    let program =
+        |made: &ParsedChange| made.read.duties.services[0].as_ref().unwrap().program.clone();
     let refusal = apply(image("first"), &text.replace("web.tar", "other.tar"), Default::default())
         .unwrap_err();
     assert!(refusal.to_string().contains("needs another root"));
@@ -439,7 +445,8 @@ fn deployed_root_stays_until_an_image_brings_another() {
     );
     // A change without roots, as an older command sends it too.
     let later =
-        apply(deployed.keeps, &text.replace("port = 80", "pids = 99"), Default::default()).unwrap();
+        apply(deployed.next_running, &text.replace("port = 80", "pids = 99"), Default::default())
+            .unwrap();
     assert!(
         later.services[0].directory == deployed.services[0].directory
             && later.services[0].version.is_none()
@@ -453,9 +460,9 @@ fn deployed_root_stays_until_an_image_brings_another() {
 
 /// A node whose service has a container image and files. Names such as "v1" stand for their
 /// content.
-struct Deployed(Known);
+struct DeployedNode(NodeState);
 
-impl Deployed {
+impl DeployedNode {
     fn text(settings: &str) -> String {
         FILE.replace(
             "kind = \"builtin\"",
@@ -469,56 +476,60 @@ impl Deployed {
     }
 
     /// Boots an image, and reads the change that the node has stored.
-    fn boot((container, files): (&str, &str), stored: Option<&[u8]>) -> Deployed {
-        let text = &Deployed::text("");
-        let listings = Deployed::listings(files);
+    fn boot((container, files): (&str, &str), stored: Option<&[u8]>) -> DeployedNode {
+        let text = &DeployedNode::text("");
+        let listings = DeployedNode::listings(files);
         let digests = Digests::from([("web".to_owned(), listings["web"].digest)]);
-        let image = || Running {
-            versions: Versions::new(&gathered(text, "old").1, root(text, container), &digests),
+        let image = || RunningConfiguration {
+            versions: Versions::new(
+                &parse_with_keys(text, "old").1,
+                root(text, container),
+                &digests,
+            ),
             deploys: Deploys::of_image(listings.clone()),
             ..running(text, "old")
         };
         let mut known = node1(image(), image());
         known.active.image = kodo_sealed::files::image(known.active.file, &digests);
         known.active.files = digests.clone();
-        let mut node = Deployed(known);
-        stored.into_iter().for_each(|sealed| _ = node.take(sealed.to_vec(), Source::Disk));
+        let mut node = DeployedNode(known);
+        stored.into_iter().for_each(|sealed| _ = node.activate(sealed.to_vec(), Source::Disk));
         node
     }
 
     /// Activates a change, and returns it as the node stores it and sends it to others.
-    fn take(&mut self, sealed: Vec<u8>, source: Source) -> Result<[Vec<u8>; 2], String> {
+    fn activate(&mut self, sealed: Vec<u8>, source: Source) -> Result<[Vec<u8>; 2], String> {
         let made = read(&self.0, sealed, source).map_err(|why| why.to_string())?;
         let keys = &self.0.image.config.engine.keys;
         let keep = |key| made.update.keep(&key, self.0.active.image, [2; 12]).unwrap();
         let kept = [keys[0].clone(), kodo_sealed::peer_key(keys)].map(keep);
-        self.0.running = made.keeps;
+        self.0.running = made.next_running;
         self.0.active = made.read.active;
         Ok(kept)
     }
 
-    fn update(&self, (container, files): (&str, &str), settings: &str) -> Vec<u8> {
-        let text = &Deployed::text(settings);
+    fn sealed_change(&self, (container, files): (&str, &str), settings: &str) -> Vec<u8> {
+        let text = &DeployedNode::text(settings);
         let manifest = Manifest {
             number: self.0.active.number + 1,
-            bundle: gathered(text, "old").0,
+            bundle: parse_with_keys(text, "old").0,
             key: Key(random().unwrap()),
-            listings: Deployed::listings(files),
+            listings: DeployedNode::listings(files),
             roots: root(text, container),
             history: Default::default(),
         };
-        let key = &gathered(text, "old").1.keys[0];
+        let key = &parse_with_keys(text, "old").1.keys[0];
         AnyChangeSet::Listed(manifest).seal(key, &[self.0.active.file], [1; 12]).unwrap()
     }
 
     fn deploy(&mut self, version: (&str, &str)) -> [Vec<u8>; 2] {
-        self.take(self.update(version, ""), Source::Operator).unwrap()
+        self.activate(self.sealed_change(version, ""), Source::Operator).unwrap()
     }
 
     fn has(&self, (container, files): (&str, &str)) -> bool {
-        let index = &root(&Deployed::text(""), container)["web"].index;
+        let index = &root(&DeployedNode::text(""), container)["web"].index;
         self.0.running.versions.root("web").unwrap().index == *index
-            && self.0.active.files["web"] == Deployed::listings(files)["web"].digest
+            && self.0.active.files["web"] == DeployedNode::listings(files)["web"].digest
     }
 }
 
@@ -530,16 +541,16 @@ fn older_image_keeps_a_deploy_and_a_newer_one_replaces_it() {
         [("", "1"), ("", "2"), ("", "3"), ("", "4")],
         [("1", "1"), ("2", "2"), ("3", "3"), ("4", "4")],
     ] {
-        let [stored, _] = Deployed::boot(v1, None).deploy(v2);
-        let mut updated = Deployed::boot(v2, Some(&stored));
+        let [stored, _] = DeployedNode::boot(v1, None).deploy(v2);
+        let mut updated = DeployedNode::boot(v2, Some(&stored));
         assert_eq!(updated.0.active.versions["web"].deployed_by.as_deref(), Some("pipeline"));
         let [stored, for_nodes] = updated.deploy(v3);
-        assert!(Deployed::boot(v1, Some(&stored)).has(v3), "a rollback, {v1:?}");
-        let newer = Deployed::boot(v4, Some(&stored));
+        assert!(DeployedNode::boot(v1, Some(&stored)).has(v3), "a rollback, {v1:?}");
+        let newer = DeployedNode::boot(v4, Some(&stored));
         assert!(newer.has(v4) && newer.0.active.versions["web"].deployed_at.is_none(), "{v4:?}");
         for image in [v1, v2] {
-            let mut replaced = Deployed::boot(image, None);
-            replaced.take(for_nodes.clone(), Source::Peer).unwrap();
+            let mut replaced = DeployedNode::boot(image, None);
+            replaced.activate(for_nodes.clone(), Source::Peer).unwrap();
             assert!(replaced.has(v3), "a new disk, {image:?}");
         }
     }
@@ -547,41 +558,42 @@ fn older_image_keeps_a_deploy_and_a_newer_one_replaces_it() {
 
 #[test]
 fn node_with_a_higher_number_takes_a_newer_version() {
-    let mut absent = Deployed::boot(("1", "1"), None);
+    let mut absent = DeployedNode::boot(("1", "1"), None);
     let [stored, _] = absent.deploy(("2", "2"));
-    let mut updated = Deployed::boot(("2", "2"), Some(&stored));
+    let mut updated = DeployedNode::boot(("2", "2"), Some(&stored));
     let [stored, _] = updated.deploy(("3", "3"));
-    let mut back = Deployed::boot(("1", "1"), None);
-    let [_, for_nodes] = back.take(stored, Source::Disk).unwrap();
+    let mut back = DeployedNode::boot(("1", "1"), None);
+    let [_, for_nodes] = back.activate(stored, Source::Disk).unwrap();
     assert!(back.0.active.number < absent.0.active.number);
-    absent.take(for_nodes, Source::Peer).unwrap();
+    absent.activate(for_nodes, Source::Peer).unwrap();
     assert!(absent.has(("3", "3")));
 }
 
 #[test]
 fn previous_version_has_its_settings_until_another_change() {
     let previous = |[_, for_nodes]: [Vec<u8>; 2]| {
-        let key = kodo_sealed::peer_key(&gathered(&FILE, "old").1.keys);
-        let mut history = Manifest::kept_for_any_image(for_nodes, &[key]).unwrap().history;
+        let key = kodo_sealed::peer_key(&parse_with_keys(&FILE, "old").1.keys);
+        let mut history = Manifest::open_stored_for_any_image(for_nodes, &[key]).unwrap().history;
         history.services.remove("web").unwrap().previous.unwrap()
     };
-    let mut node = Deployed::boot(("1", "1"), None);
+    let mut node = DeployedNode::boot(("1", "1"), None);
     let first = previous(
-        node.take(node.update(("2", "2"), "arguments = ['a']"), Source::Operator).unwrap(),
+        node.activate(node.sealed_change(("2", "2"), "arguments = ['a']"), Source::Operator)
+            .unwrap(),
     );
-    assert_eq!(first.listing.as_ref(), Deployed::listings("1").get("web"));
-    assert_eq!(first.bundle.unwrap().text, Deployed::text(""));
-    let update = node.update(("2", "2"), "arguments = ['a']\npids = 99");
-    let later = previous(node.take(update, Source::Operator).unwrap());
+    assert_eq!(first.listing.as_ref(), DeployedNode::listings("1").get("web"));
+    assert_eq!(first.bundle.unwrap().text, DeployedNode::text(""));
+    let update = node.sealed_change(("2", "2"), "arguments = ['a']\npids = 99");
+    let later = previous(node.activate(update, Source::Operator).unwrap());
     assert_eq!((later.root, later.bundle), (first.root, None));
 }
 
 #[test]
 fn update_that_began_before_another_one_finished_is_refused() {
-    let mut node = Deployed::boot(("1", "1"), None);
-    let [older, newer] = [("2", "2"), ("3", "3")].map(|version| node.update(version, ""));
+    let mut node = DeployedNode::boot(("1", "1"), None);
+    let [older, newer] = [("2", "2"), ("3", "3")].map(|version| node.sealed_change(version, ""));
     for _ in 0..2 {
-        node.take(newer.clone(), Source::Operator).unwrap();
+        node.activate(newer.clone(), Source::Operator).unwrap();
     }
-    assert!(node.take(older, Source::Operator).unwrap_err().contains("another `kodo apply`"));
+    assert!(node.activate(older, Source::Operator).unwrap_err().contains("another `kodo apply`"));
 }

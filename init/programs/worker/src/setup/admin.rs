@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
-use kodo_admin::{AdminConfig, Name, Others, Proxies, Token};
+use kodo_admin::{AdminConfig, Name, OtherNodes, ProxyInstance, Token};
 use kodo_api::{Balancer, MemberInfo, Server, ServerState};
 use kodo_config::cluster::{Cluster, NicRole, Node, Proxy, Service, TokenRole};
 use kodo_config::{monitoring, secrets};
@@ -57,7 +57,7 @@ pub(super) fn admin(cluster: &Cluster, position: usize) -> Option<AdminConfig> {
             .filter(|service| service.proxies_of.is_some())
             .map(|service| proxies(cluster, service))
             .collect(),
-        others: Others {
+        others: OtherNodes {
             nodes: others
                 .map(|other| (name(&other.name), addresses(other, &[NicRole::Lan])))
                 .collect(),
@@ -84,6 +84,7 @@ pub(crate) fn notify(cluster: &Cluster, node: &Node) -> Option<monitoring::Setup
     })
 }
 
+/// Describes each service, VIP and volume for the status, by its name.
 fn members(cluster: &Cluster) -> BTreeMap<String, MemberInfo> {
     /// Ranges that are shown of a VIP.
     const RANGES: usize = 2;
@@ -112,7 +113,8 @@ fn members(cluster: &Cluster) -> BTreeMap<String, MemberInfo> {
     services.chain(vips).chain(volumes).collect()
 }
 
-fn proxies(cluster: &Cluster, service: &Service) -> Proxies {
+/// Describes the routes of the HAProxy that runs as this service, for the admin process.
+fn proxies(cluster: &Cluster, service: &Service) -> ProxyInstance {
     let routes = |proxy: &Proxy| {
         let routes = (1..).zip(&proxy.routes).filter(|(_, route)| !route.servers.is_empty());
         let route = |(n, route): (u32, &kodo_config::cluster::ProxyRoute)| Balancer {
@@ -134,7 +136,7 @@ fn proxies(cluster: &Cluster, service: &Service) -> Proxies {
         };
         routes.map(route).collect::<Vec<_>>()
     };
-    Proxies {
+    ProxyInstance {
         service: service.name.clone(),
         port: service.port,
         routes: cluster.proxies_of(service).flat_map(routes).collect(),

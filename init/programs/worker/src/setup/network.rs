@@ -2,13 +2,14 @@
 
 use kodo_config::cluster::{BondMode, Cidr, Cluster, NicId, NicRole, Node, Transport};
 use kodo_node::io::Port;
-use kodo_processes::net::{BondSetup, PortSetup, Prefixed, Socket, WireSetup};
+use kodo_processes::net::{BondSetup, PortSetup, PrefixedAddress, Socket, WireSetup};
 use kodo_processes::plan::WirePlan;
 use kodo_settings::network::DEFAULT_MTU;
 
 use super::id;
 use crate::helpers::net::host_prefix;
 
+/// Groups the node's ports by the NIC or bond that carries them.
 pub(super) fn wires(cluster: &Cluster, node: &Node) -> Vec<WirePlan> {
     let mut wires: Vec<WirePlan> = Vec::new();
     for (at, nic) in node.nics.iter().enumerate() {
@@ -40,18 +41,19 @@ pub(super) fn wires(cluster: &Cluster, node: &Node) -> Vec<WirePlan> {
     wires
 }
 
+/// Builds the setup of the node's port at this position.
 fn port(cluster: &Cluster, node: &Node, at: usize) -> PortSetup {
     let nic = &node.nics[at];
     let prefixed = |cidr: &Cidr| (cidr.address, cidr.prefix);
     let public = nic.role == NicRole::Lan;
     let udp = nic.heartbeat == Transport::Udp;
-    let mut asked =
+    let mut arbiters =
         cluster.ping.iter().chain(cluster.witness.as_ref().map(|witness| &witness.address));
     let routed = !nic.gateways.is_empty() || !nic.routes.is_empty();
-    let asks = asked.any(|address| routed || nic.is_on_link(*address));
+    let reaches_arbiter = arbiters.any(|address| routed || nic.is_on_link(*address));
     let needs = |socket: &Socket| match socket {
         Socket::Heartbeats => nic.heartbeat != Transport::None,
-        Socket::Replies => public && asks,
+        Socket::Replies => public && reaches_arbiter,
         Socket::Arp | Socket::Ndp => public || udp,
         Socket::Dhcp => nic.dhcp,
     };
@@ -89,7 +91,7 @@ pub(super) fn vips(
     cluster: &Cluster,
     node: &Node,
     config: &kodo_node::Config,
-) -> Vec<Vec<Prefixed>> {
+) -> Vec<Vec<PrefixedAddress>> {
     let vips = &config.netstack.vips;
     let each = vips.iter().map(|(index, vip)| {
         let nic = &node.nics[usize::from(vip.port.0)];

@@ -26,8 +26,9 @@ const BGP_AND_BFD: [Port; 3] = [Tcp(179), Udp(3784), Udp(4784)];
 
 /// Lists the binds and connections that are refused to every service without a [`grant`].
 pub(super) fn restrictions(cluster: &Cluster) -> Restrictions {
-    let internal =
-        internal(cluster).into_iter().flat_map(|port| [Use::Reach(port), Use::Bind(port, None)]);
+    let internal = internal_ports(cluster)
+        .into_iter()
+        .flat_map(|port| [Use::Reach(port), Use::Bind(port, None)]);
     // The API and the SNMP agent authenticate every client. So services may connect to these ports,
     // for monitoring, but may not bind them.
     let agent = cluster
@@ -37,7 +38,7 @@ pub(super) fn restrictions(cluster: &Cluster) -> Restrictions {
         .filter(|snmp| snmp.community.is_some() || !snmp.users.is_empty());
     let public =
         cluster.admin.iter().map(|admin| Tcp(admin.port)).chain(agent.map(|snmp| Udp(snmp.port)));
-    let of_services = cluster.services.iter().flat_map(|service| own(cluster, service));
+    let of_services = cluster.services.iter().flat_map(|service| reserved_uses(cluster, service));
     let uses =
         internal.chain(public.map(|port| Use::Bind(port, None))).chain(of_services).collect();
 
@@ -66,7 +67,7 @@ fn broadcast(cidr: &Cidr) -> Option<IpAddr> {
 }
 
 /// The ports by which the nodes talk to each other, for the features that this cluster uses.
-fn internal(cluster: &Cluster) -> Vec<Port> {
+fn internal_ports(cluster: &Cluster) -> Vec<Port> {
     let has_udp_heartbeats =
         cluster.nodes.iter().flat_map(|node| &node.nics).any(|nic| nic.heartbeat == Transport::Udp);
     let features: [(bool, &[Port]); 6] = [
@@ -94,7 +95,7 @@ fn internal(cluster: &Cluster) -> Vec<Port> {
 }
 
 /// The binds and connections that are reserved for this service.
-fn own(cluster: &Cluster, service: &Service) -> Vec<Use> {
+fn reserved_uses(cluster: &Cluster, service: &Service) -> Vec<Use> {
     let mut uses: Vec<_> = ports(service).map(|port| Use::Bind(port, None)).collect();
     if service.proxies_of.is_some() {
         // HAProxy's command sockets, and its exchange of sessions.
@@ -129,18 +130,18 @@ pub(super) fn grant(cluster: &Cluster, service: &Service) -> Grant {
     let has = |group: &Group, service: &Service| {
         group.members.iter().any(|member| matches!(member, Member::Service(at) if cluster.services[*at].name == service.name))
     };
-    let mut uses = own(cluster, service);
+    let mut uses = reserved_uses(cluster, service);
     // Services in two groups may each listen on a port such as 443 at their own VIP, even if only
     // one of them declares that port.
     for group in cluster.groups.iter().filter(|group| has(group, service)) {
-        let (siblings, strangers): (Vec<_>, Vec<_>) =
+        let (siblings, others): (Vec<_>, Vec<_>) =
             cluster.services.iter().partition(|other| has(group, other));
         let taken: Vec<_> =
-            siblings.into_iter().flat_map(|sibling| own(cluster, sibling)).collect();
+            siblings.into_iter().flat_map(|sibling| reserved_uses(cluster, sibling)).collect();
         let is_free = |port: &&u16| {
             !taken.iter().any(|used| matches!(used, Use::Bind(Tcp(own), _) if own == *port))
         };
-        for port in strangers.into_iter().flat_map(shareable).filter(is_free) {
+        for port in others.into_iter().flat_map(shareable).filter(is_free) {
             let vips =
                 (0..cluster.vips.len()).filter(|at| group.members.contains(&Member::Vip(*at)));
             uses.extend(

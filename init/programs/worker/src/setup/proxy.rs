@@ -8,7 +8,7 @@ use kodo_processes::proxy::Instance;
 use kodo_processes::sizes::Sizes;
 use kodo_processes::svc::ServiceSetup;
 use kodo_sealed::cipher::derive;
-use kodo_settings::acme::{Setup, Wanted};
+use kodo_settings::acme::{Setup, WantedCertificate};
 use kodo_settings::proxy::Failover;
 
 /// Adds HAProxy's limits on open files, threads and connections to the setup of a service that runs
@@ -82,7 +82,7 @@ pub(crate) fn acme(cluster: &Cluster, node: &Node) -> Option<Setup> {
         authority: cluster.acme.clone().filter(|_| !node.voter)?,
         account: cluster.acme_account.clone(),
         wanted: proxies
-            .map(|proxy| Wanted {
+            .map(|proxy| WantedCertificate {
                 proxy: proxy.name.clone(),
                 group: proxy.group.clone(),
                 names: proxy.acme.clone(),

@@ -13,29 +13,29 @@ use kodo_processes::volume::{
 };
 use kodo_sealed::{archive, disks};
 
-use super::{Duties, FIRST_USER, id};
+use super::{FIRST_USER, RuntimeSettings, id};
 
 /// The setup of a volume at its position in the file. `None` if this node never uses it.
 pub(super) fn volume(
     cluster: &Cluster,
     at: usize,
     node: usize,
-    duties: &Duties,
+    duties: &RuntimeSettings,
 ) -> Option<VolumeSetup> {
     cluster.copies(at).find(|copy| *copy == node)?;
     let volume @ Volume { name, store, .. } = &cluster.volumes[at];
-    let mut ways = cluster.replications(at, node);
+    let mut replications = cluster.replications(at, node);
     let store = match store.clone() {
         Store::Mirrored(partition, compare) => {
-            let way = ways.next()?;
-            let link = way.crossover.or(way.lan)?;
+            let replication = replications.next()?;
+            let link = replication.crossover.or(replication.lan)?;
             StoreSetup::Mirrored(MirrorSetup {
                 partition,
-                own: SocketAddr::new(link.own, way.port),
-                peer: SocketAddr::new(link.peer, way.port),
-                node: NodeId(id(way.node)),
-                fallback: crossover(cluster, node, &way)
-                    .zip(way.lan.map(|lan| lan.peer))
+                own: SocketAddr::new(link.own, replication.port),
+                peer: SocketAddr::new(link.peer, replication.port),
+                node: NodeId(id(replication.node)),
+                fallback: crossover(cluster, node, &replication)
+                    .zip(replication.lan.map(|lan| lan.peer))
                     .filter(|_| volume.lan_fallback),
                 first: link.own < link.peer,
                 compare,
@@ -47,12 +47,12 @@ pub(super) fn volume(
             partition,
             cluster: cluster.cluster_id(),
             own: NodeId(id(node)),
-            others: ways.map(|way| NodeId(id(way.node))).collect(),
+            others: replications.map(|replication| NodeId(id(replication.node))).collect(),
         }),
         Store::Synced(size) => {
-            let ends = |way: Replication| {
-                let links = way.lan.into_iter().chain(way.crossover);
-                links.map(move |link| SocketAddr::new(link.peer, way.port))
+            let ends = |replication: Replication| {
+                let links = replication.lan.into_iter().chain(replication.crossover);
+                links.map(move |link| SocketAddr::new(link.peer, replication.port))
             };
             let user = |service: &ServiceSetup| {
                 let (seen, _) = service.root.as_ref()?.volume.as_ref()?;
@@ -60,7 +60,11 @@ pub(super) fn volume(
             };
             let owner = duties.services.iter().flatten().find_map(user);
             let owner = owner.unwrap_or((FIRST_USER - 1, FIRST_USER - 1));
-            StoreSetup::Synced(SyncSetup { size, owner, peers: ways.flat_map(ends).collect() })
+            StoreSetup::Synced(SyncSetup {
+                size,
+                owner,
+                peers: replications.flat_map(ends).collect(),
+            })
         }
     };
     let relative = |path: &String| path[volume.mount.len()..].trim_start_matches('/').to_owned();
@@ -87,9 +91,9 @@ pub(super) fn volume(
 }
 
 /// The name of the crossover that a replication uses, if the LAN can carry its addresses.
-fn crossover(cluster: &Cluster, node: usize, way: &Replication) -> Option<String> {
-    let own = way.crossover?.own;
-    let lan = way.lan?.own;
+fn crossover(cluster: &Cluster, node: usize, replication: &Replication) -> Option<String> {
+    let own = replication.crossover?.own;
+    let lan = replication.lan?.own;
     let mut nics = cluster.nodes[node].nics.iter();
     let port = nics.position(|nic| nic.addresses.iter().any(|cidr| cidr.address == own))?;
     let is =

@@ -57,7 +57,7 @@ impl Selector {
     /// Evaluates one round, which has the name and answer of each server in the cluster file.
     /// Returns the correction of the clock and any problems, and sets the pause until the next
     /// round.
-    pub(super) fn judge(&mut self, uptime: Duration, round: &[(&str, Answer)]) -> Report {
+    pub(super) fn evaluate_round(&mut self, uptime: Duration, round: &[(&str, Answer)]) -> Report {
         let mut offsets = Vec::new();
         let mut problems = Vec::new();
         // A rate limit fades, because a pool's name resolves to other servers after a while.
@@ -197,7 +197,7 @@ mod tests {
     const AHEAD: Answer = Answer::Offset(HOUR);
 
     fn round(selector: &mut Selector, uptime: Duration, answers: &[Answer]) -> Report {
-        selector.judge(
+        selector.evaluate_round(
             uptime,
             &["a", "b", "c"].into_iter().zip(answers.iter().copied()).collect::<Vec<_>>(),
         )

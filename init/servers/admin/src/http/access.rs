@@ -98,7 +98,7 @@ async fn admit_member(app: &App, parts: &Parts, tokens: &[Token]) -> Result<(), 
 /// The token of a request, if it is one of these and its role allows the method.
 async fn identify(app: &App, parts: &Parts, tokens: &[Token]) -> Result<Token, Failure> {
     // The code that accepts connections puts it there.
-    let peer = parts.extensions.get::<Peer>().ok_or_else(Failure::mismatched)?;
+    let peer = parts.extensions.get::<Peer>().ok_or_else(Failure::unexpected_reply)?;
     let presented = parts.headers.get(header::AUTHORIZATION);
     let Some(presented) = presented.and_then(|header| auth::bearer(header.to_str().ok()?)) else {
         return Err(Failure::new(
@@ -108,7 +108,7 @@ async fn identify(app: &App, parts: &Parts, tokens: &[Token]) -> Result<Token, F
         ));
     };
     let Some(token) = auth::identify(tokens, presented) else {
-        app.events.happened(ClientFault::WrongToken, peer.address);
+        app.events.record(ClientFault::WrongToken, peer.address);
         sleep(limits::WRONG_TOKEN).await;
         return Err(Failure::new(
             ErrorCode::Unauthorized,

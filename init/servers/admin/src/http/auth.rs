@@ -41,7 +41,7 @@ mod tests {
     }
 
     #[test]
-    fn knows_each_by_its_own() {
+    fn each_token_is_identified_by_its_secret() {
         let tokens = [token("anna", "one"), token("ben", "two")];
         assert_eq!(identify(&tokens, "one"), Some(&tokens[0]));
         assert_eq!(identify(&tokens, "two"), Some(&tokens[1]));
@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_the_header() {
+    fn bearer_header_is_parsed() {
         assert_eq!(bearer("Bearer abc"), Some("abc"));
         assert_eq!(bearer("bearer  abc "), Some("abc"));
         for bad in ["", "abc", "Bearer", "Bearer ", "Basic abc"] {

@@ -34,9 +34,11 @@ pub(crate) fn bad_request(why: String) -> Failure {
     Failure::new(ErrorCode::BadRequest, why, "docs/openapi.json lists the parameters")
 }
 
+/// The extractor for the shared state.
 pub(crate) type Shared = State<Arc<App>>;
 
-pub(crate) fn misshapen(error: &serde_json::Error) -> Failure {
+/// A 400 response for a body that is not the expected JSON.
+pub(crate) fn invalid_json(error: &serde_json::Error) -> Failure {
     Failure::new(
         ErrorCode::BadRequest,
         format!("the body is not the JSON that this endpoint expects: {error}"),
@@ -45,27 +47,27 @@ pub(crate) fn misshapen(error: &serde_json::Error) -> Failure {
 }
 
 /// A body of JSON, with at most so many bytes.
-pub(crate) struct Posted<T, const LIMIT: usize = { limits::BODY }>(pub(crate) T);
+pub(crate) struct JsonBody<T, const LIMIT: usize = { limits::BODY }>(pub(crate) T);
 
-impl<T: DeserializeOwned, const LIMIT: usize> FromRequest<Arc<App>> for Posted<T, LIMIT> {
+impl<T: DeserializeOwned, const LIMIT: usize> FromRequest<Arc<App>> for JsonBody<T, LIMIT> {
     type Rejection = Failure;
 
     async fn from_request(mut request: Request, app: &Arc<App>) -> Result<Self, Failure> {
         DefaultBodyLimit::max(LIMIT).apply(&mut request);
         let body = Bytes::from_request(request, app)
             .await
-            .map_err(|rejection| unread(&rejection, LIMIT))?;
-        serde_json::from_slice(&body).map(Posted).map_err(|error| misshapen(&error))
+            .map_err(|rejection| unreadable_body(&rejection, LIMIT))?;
+        serde_json::from_slice(&body).map(JsonBody).map_err(|error| invalid_json(&error))
     }
 }
 
 /// A body of any bytes.
-pub(crate) struct Sealed(pub(crate) Bytes);
+pub(crate) struct RawBody(pub(crate) Bytes);
 
-impl FromRequest<Arc<App>> for Sealed {
+impl FromRequest<Arc<App>> for RawBody {
     type Rejection = Failure;
 
-    async fn from_request(request: Request, app: &Arc<App>) -> Result<Sealed, Failure> {
+    async fn from_request(request: Request, app: &Arc<App>) -> Result<RawBody, Failure> {
         let length = content_length(request.headers()).unwrap_or(limits::FILE).min(limits::FILE);
         let room = Arc::clone(&app.body_room)
             .acquire_many_owned(u32::try_from(length).unwrap_or(u32::MAX))
@@ -73,24 +75,25 @@ impl FromRequest<Arc<App>> for Sealed {
             .map_err(|_| NoAnswer::Busy)?;
         let bytes = Bytes::from_request(request, app)
             .await
-            .map_err(|rejection| unread(&rejection, limits::FILE))?;
-        Ok(Sealed(Bytes::from_owner(Counted { bytes, _room: room })))
+            .map_err(|rejection| unreadable_body(&rejection, limits::FILE))?;
+        Ok(RawBody(Bytes::from_owner(CountedBytes { bytes, _room: room })))
     }
 }
 
 /// Bytes that count against [`limits::BODIES`] until they are dropped.
-struct Counted {
+struct CountedBytes {
     bytes: Bytes,
     _room: tokio::sync::OwnedSemaphorePermit,
 }
 
-impl AsRef<[u8]> for Counted {
+impl AsRef<[u8]> for CountedBytes {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
 }
 
-pub(crate) fn unread(rejection: &BytesRejection, limit: usize) -> Failure {
+/// The response for a body that is too long, or could not be read.
+pub(crate) fn unreadable_body(rejection: &BytesRejection, limit: usize) -> Failure {
     match rejection.status() {
         StatusCode::PAYLOAD_TOO_LARGE => Failure::new(
             ErrorCode::TooLarge,

@@ -15,10 +15,11 @@ use crate::limits;
 
 /// All open connections, the oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct Connections(Vec<Open>);
+pub(crate) struct Connections(Vec<OpenConnection>);
 
+/// One open connection.
 #[derive(Debug)]
-struct Open {
+struct OpenConnection {
     address: IpAddr,
     operator: Arc<AtomicBool>,
     /// Either end can close it. Dropping it ends the connection.
@@ -30,7 +31,7 @@ struct Open {
 pub(crate) struct Peer {
     pub(crate) address: IpAddr,
     operator: Arc<AtomicBool>,
-    /// Whether a part of a stream was sent since the last look.
+    /// Whether a part of a stream was sent since the last check.
     pub(crate) is_streaming: Arc<AtomicBool>,
 }
 
@@ -44,32 +45,32 @@ impl Peer {
 impl Connections {
     /// Registers a new connection. Returns the receiver that ends the connection when its sender is
     /// dropped, and the address of the client whose connection was closed to make room.
-    pub(crate) fn enter(
+    pub(crate) fn register(
         &mut self,
         address: IpAddr,
     ) -> (Peer, oneshot::Receiver<()>, Option<IpAddr>) {
         self.0.retain(|open| !open.place.is_closed());
-        let of = |address| {
+        let count_from = |address| {
             let all = self.0.iter().map(|open| source(open.address));
             all.filter(|other| *other == source(address)).count()
         };
-        let crowd = of(address) >= limits::CONNECTIONS_PER_SOURCE;
-        let full = crowd || self.0.len() >= limits::CONNECTIONS;
-        let candidates = self
-            .0
-            .iter()
-            .enumerate()
-            .filter(|(_, open)| full && (!crowd || source(open.address) == source(address)));
-        let gone = candidates.min_by_key(|(_, open)| {
-            let operator = open.operator.load(Ordering::Relaxed);
-            (operator, Reverse(of(open.address)))
+        let source_is_full = count_from(address) >= limits::CONNECTIONS_PER_SOURCE;
+        let full = source_is_full || self.0.len() >= limits::CONNECTIONS;
+        // At a limit, close the oldest connection without a token of the busiest source. A source
+        // at its own limit loses one of its own connections.
+        let candidates = self.0.iter().enumerate().filter(|(_, open)| {
+            full && (!source_is_full || source(open.address) == source(address))
         });
-        let gone = gone.map(|(at, _)| at).map(|at| self.0.remove(at).address);
+        let closed = candidates.min_by_key(|(_, open)| {
+            let operator = open.operator.load(Ordering::Relaxed);
+            (operator, Reverse(count_from(open.address)))
+        });
+        let closed = closed.map(|(at, _)| at).map(|at| self.0.remove(at).address);
         let (place, held) = oneshot::channel();
         let operator = Arc::default();
         let peer = Peer { address, operator: Arc::clone(&operator), is_streaming: Arc::default() };
-        self.0.push(Open { address, operator, place });
-        (peer, held, gone)
+        self.0.push(OpenConnection { address, operator, place });
+        (peer, held, closed)
     }
 }
 
@@ -107,17 +108,17 @@ mod tests {
     }
 
     #[test]
-    fn a_crowd_gives_way_and_operators_stay() {
+    fn connections_without_a_token_are_closed_first() {
         let mut connections = Connections::default();
-        let (anna, mut annas, _) = connections.enter(address(1));
+        let (anna, mut annas, _) = connections.register(address(1));
         anna.mark_as_operator();
-        let (_, mut quiet, _) = connections.enter(address(2));
+        let (_, mut quiet, _) = connections.register(address(2));
         let mut held = Vec::new();
         for n in 0..10 * limits::CONNECTIONS {
-            let crowd = address(u8::try_from(3 + n % 6).unwrap());
-            let (_, place, gone) = connections.enter(crowd);
+            let client = address(u8::try_from(3 + n % 6).unwrap());
+            let (_, place, closed) = connections.register(client);
             held.push(place);
-            assert!(gone.is_none_or(|gone| gone != address(1) && gone != address(2)));
+            assert!(closed.is_none_or(|closed| closed != address(1) && closed != address(2)));
         }
         assert_eq!(connections.0.len(), limits::CONNECTIONS);
         let ends = |place: &mut oneshot::Receiver<()>| {
@@ -126,26 +127,27 @@ mod tests {
         assert!(!ends(&mut annas) && !ends(&mut quiet));
         assert!(ends(&mut held[0]), "the oldest of the crowd went first");
         drop(held);
-        connections.enter(address(9));
+        connections.register(address(9));
         assert_eq!(connections.0.len(), 3, "places come back");
     }
 
     #[test]
-    fn one_source_makes_room_for_itself() {
+    fn source_at_its_limit_loses_its_own_connection() {
         let mut connections = Connections::default();
-        let held: Vec<_> =
-            (0..=limits::CONNECTIONS_PER_SOURCE).map(|_| connections.enter(address(1))).collect();
+        let held: Vec<_> = (0..=limits::CONNECTIONS_PER_SOURCE)
+            .map(|_| connections.register(address(1)))
+            .collect();
         assert_eq!(connections.0.len(), limits::CONNECTIONS_PER_SOURCE);
         assert_eq!(held.last().unwrap().2, Some(address(1)));
     }
 
     #[test]
-    fn an_operator_gets_in_among_operators() {
+    fn oldest_connection_is_closed_when_all_have_tokens() {
         let mut connections = Connections::default();
         let enter = |n| {
-            let (peer, place, gone) = connections.enter(address(u8::try_from(n).unwrap()));
+            let (peer, place, closed) = connections.register(address(u8::try_from(n).unwrap()));
             peer.mark_as_operator();
-            (place, gone)
+            (place, closed)
         };
         let held: Vec<_> = (0..=limits::CONNECTIONS).map(enter).collect();
         assert_eq!(held.last().unwrap().1, Some(address(0)), "the oldest goes");

@@ -38,8 +38,8 @@ impl Failure {
         Failure(Error::new(code, error, hint))
     }
 
-    /// PID 1 answered another request. This cannot happen.
-    pub(crate) fn mismatched() -> Failure {
+    /// The error for a reply that does not fit its request, which would be a bug.
+    pub(crate) fn unexpected_reply() -> Failure {
         Failure::new(
             ErrorCode::Internal,
             "the node sent an unexpected response",
@@ -83,7 +83,7 @@ impl From<Reply> for Failure {
     fn from(reply: Reply) -> Failure {
         match reply {
             Reply::Refused(refused) => refused.into(),
-            _ => Failure::mismatched(),
+            _ => Failure::unexpected_reply(),
         }
     }
 }
@@ -103,6 +103,7 @@ impl IntoResponse for Failure {
 
 pub(crate) type Answer<T> = Result<Json<T>, Failure>;
 
+/// Turns the result of a command into an answer. A refusal gets `hint` as its remedy.
 pub(crate) fn done(result: Result<(), String>, hint: &str) -> Answer<()> {
     let refused = |why| Failure::new(ErrorCode::Invalid, why, hint);
     result.map(Json).map_err(refused)

@@ -20,7 +20,7 @@ pub(crate) const OUTPUT_ROOM: usize = 16 << 10;
 
 impl App {
     /// Fetches this node's new events from PID 1.
-    pub(crate) async fn catch_up(&self) {
+    pub(crate) async fn fetch_own_events(&self) {
         loop {
             let from = {
                 let mut journal = lock(&self.journal);
@@ -46,7 +46,7 @@ pub(crate) async fn collect(app: Arc<App>) {
     let mut stored = None;
     while app.config().boot != 0 {
         sleep(limits::REPORT).await;
-        app.catch_up().await;
+        app.fetch_own_events().await;
         let AdminConfig { cluster, node, .. } = &*app.config();
         if let Some(bytes) = lock(&app.node.stored).take() {
             let rest = lock(&app.journal).restore(cluster, &bytes);

@@ -23,7 +23,7 @@ const UNKNOWN: &str =
     "the cause is unknown: a power loss, the reset button, the watchdog or a kernel panic";
 
 #[derive(Debug, PartialEq, Eq)]
-enum Finding {
+enum PreviousBoot {
     /// No previous boot is known.
     Nothing,
     /// The previous boot ended with a shutdown, or the cause of its end is logged already.
@@ -42,11 +42,11 @@ pub(crate) async fn explain(app: Arc<App>) {
             let mut events = journal.newest(usize::MAX);
             // Stored events are in the future if the clock has gone back.
             events.truncate(events.partition_point(|event| event.time_ms <= now_ms()));
-            find(&events, &journal.own().node, &journal.own().boot)
+            classify_previous_boot(&events, &journal.own().node, &journal.own().boot)
         };
         match finding {
-            Finding::Settled if began.elapsed() >= TIMEOUT => return,
-            Finding::Unplanned(cause) if cause.is_some() || began.elapsed() >= TIMEOUT => {
+            PreviousBoot::Settled if began.elapsed() >= TIMEOUT => return,
+            PreviousBoot::Unplanned(cause) if cause.is_some() || began.elapsed() >= TIMEOUT => {
                 let mut text = format!("unplanned reboot: {}", cause.as_deref().unwrap_or(UNKNOWN));
                 text.truncate(text.floor_char_boundary(kodo_node::limits::LOG_TEXT));
                 return app
@@ -60,16 +60,17 @@ pub(crate) async fn explain(app: Arc<App>) {
 }
 
 /// Determines how the boot of `node` before `boot` ended. `events` must be sorted by time.
-fn find(events: &[Event], node: &str, boot: &str) -> Finding {
+fn classify_previous_boot(events: &[Event], node: &str, boot: &str) -> PreviousBoot {
     // If the boot's first event is gone, this process has restarted long after the boot.
     let Some(start) = events.iter().position(|event| event.boot == boot && event.seq == 0) else {
-        return Finding::Nothing;
+        return PreviousBoot::Nothing;
     };
     let concerns_node =
         |event: &&Event| event.peer == node || (event.node == node && event.peer.is_empty());
     let begins_boot = |event: &Event| {
         if event.node == node { event.seq == 0 } else { event.kind == EventKind::NodeUp }
     };
+    // Evidence comes from the end of the previous boot, and from the present boot.
     let before = events[..start].iter().rev().filter(concerns_node);
     let has_run = before.clone().any(|event| {
         event.node == node || matches!(event.kind, EventKind::NodeUp | EventKind::NodeDead)
@@ -98,23 +99,25 @@ fn find(events: &[Event], node: &str, boot: &str) -> Finding {
     for event in evidence {
         let cause = match event.kind {
             EventKind::NodeLeft | EventKind::CleanShutdown if !has_crashed => {
-                return Finding::Settled;
+                return PreviousBoot::Settled;
             }
-            EventKind::UnplannedReboot => return Finding::Settled,
+            EventKind::UnplannedReboot => return PreviousBoot::Settled,
             EventKind::NodeFenced if has_run => format!("{} fenced it", event.node),
             EventKind::ResetAnnounced | EventKind::WatchdogReset | EventKind::KernelPanic => {
                 event.text.clone()
             }
             _ => continue,
         };
-        causes.extend((!causes.contains(&cause)).then_some(cause));
+        if !causes.contains(&cause) {
+            causes.push(cause);
+        }
     }
     if !causes.is_empty() {
-        Finding::Unplanned(Some(causes.join("; ")))
+        PreviousBoot::Unplanned(Some(causes.join("; ")))
     } else if has_run {
-        Finding::Unplanned(None)
+        PreviousBoot::Unplanned(None)
     } else {
-        Finding::Nothing
+        PreviousBoot::Nothing
     }
 }
 
@@ -146,19 +149,22 @@ mod tests {
     #[test]
     fn only_the_end_of_the_previous_boot_counts() {
         let boots = ("a2", Other);
-        let known = |cause: &str| Finding::Unplanned(Some(cause.into()));
+        let known = |cause: &str| PreviousBoot::Unplanned(Some(cause.into()));
         for (events, expected) in [
-            (&[boots, ("b", NodeUp)][..], Finding::Nothing),
-            (&[("b", NodeFenced), boots], Finding::Nothing),
-            (&[("b", NodeUp), ("b", NodeLeft), boots], Finding::Settled),
-            (&[("b", NodeUp), boots, ("b", NodeLeft)], Finding::Settled),
-            (&[("a1", Other), boots, ("a2", CleanShutdown)], Finding::Settled),
+            (&[boots, ("b", NodeUp)][..], PreviousBoot::Nothing),
+            (&[("b", NodeFenced), boots], PreviousBoot::Nothing),
+            (&[("b", NodeUp), ("b", NodeLeft), boots], PreviousBoot::Settled),
+            (&[("b", NodeUp), boots, ("b", NodeLeft)], PreviousBoot::Settled),
+            (&[("a1", Other), boots, ("a2", CleanShutdown)], PreviousBoot::Settled),
             (
                 &[("a1", Other), ("a1", CleanShutdown), ("a1", KernelPanic), boots],
-                Finding::Unplanned(None),
+                PreviousBoot::Unplanned(None),
             ),
-            (&[("b", NodeLeft), ("b", NodeUp), ("b", NodeDead), boots], Finding::Unplanned(None)),
-            (&[("b", ResetAnnounced), ("a1", Other), boots], Finding::Unplanned(None)),
+            (
+                &[("b", NodeLeft), ("b", NodeUp), ("b", NodeDead), boots],
+                PreviousBoot::Unplanned(None),
+            ),
+            (&[("b", ResetAnnounced), ("a1", Other), boots], PreviousBoot::Unplanned(None)),
             (&[("b", NodeLeft), boots, ("a2", KernelPanic)], known("KernelPanic")),
             (
                 &[("b", NodeUp), ("b", ResetAnnounced), ("b", NodeFenced), boots],
@@ -166,7 +172,7 @@ mod tests {
             ),
         ] {
             assert_eq!(
-                find(&events.iter().map(event).collect::<Vec<_>>(), "a", "a2"),
+                classify_previous_boot(&events.iter().map(event).collect::<Vec<_>>(), "a", "a2"),
                 expected,
                 "{events:?}"
             );

@@ -20,6 +20,7 @@ fn numbers(line: &str) -> Vec<u64> {
     line.split_ascii_whitespace().filter_map(|word| word.parse().ok()).collect()
 }
 
+/// Reads the machine's counters of processors, memory, disks and interfaces.
 pub(crate) fn machine() -> io::Result<Machine> {
     let read = |name: &str| std::fs::read_to_string(format!("/proc/{name}"));
     let stat = read("stat")?;
@@ -75,6 +76,7 @@ pub(crate) fn machine() -> io::Result<Machine> {
     })
 }
 
+/// The load between two readings of the counters.
 pub(crate) fn sample(old: &Machine, new: &Machine) -> Sample {
     let grown = |count: fn(&Machine) -> u64| count(new).saturating_sub(count(old));
     let percent = |part: u64, whole: u64| u8::try_from(part * 100 / whole.max(1)).unwrap_or(100);

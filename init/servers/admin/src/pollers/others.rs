@@ -18,11 +18,11 @@ pub(crate) async fn listen(app: Arc<App>) {
     let config = app.config();
     let AdminConfig { others, port, .. } = &*config;
     let node = &app.node;
-    let heard = &app.heard;
+    let peer_states = &app.peer_states;
 
     let mut refused = None;
     loop {
-        let fresh = heard.all().is_empty();
+        let fresh = peer_states.all().is_empty();
         for (name, addresses) in &others.nodes {
             let ask = async |path, limit, bytes| {
                 for address in addresses {
@@ -41,9 +41,10 @@ pub(crate) async fn listen(app: Arc<App>) {
                     .ok()
                     .filter(|report| is_release(&report.release))
             };
+            // Whether the other node has a change that this node lacks, and has not refused.
             let missed = |PeerReport { active: theirs, .. }: &PeerReport| {
                 let ours = &node.facts().active;
-                ours.as_ref().is_some_and(|ours| ours.misses(theirs))
+                ours.as_ref().is_some_and(|ours| ours.is_behind_peer(theirs))
                     && refused.as_ref() != Some(theirs)
             };
             let mut theirs = active().await;
@@ -62,12 +63,13 @@ pub(crate) async fn listen(app: Arc<App>) {
             match theirs {
                 Some(theirs) => {
                     let ours = node.facts().active.clone();
-                    heard.all().insert(name.clone(), (ours, theirs))
+                    peer_states.all().insert(name.clone(), (ours, theirs))
                 }
-                None => heard.all().remove(name),
+                None => peer_states.all().remove(name),
             };
         }
-        let pause = if heard.all().is_empty() { limits::FIRST_LOOK } else { limits::LOOK };
+        let pause =
+            if peer_states.all().is_empty() { limits::FIRST_PEER_POLL } else { limits::PEER_POLL };
         sleep(pause).await;
     }
 }
@@ -77,7 +79,7 @@ pub(crate) async fn listen(app: Arc<App>) {
 async fn hand_over(app: &App, from: &Name, update: &[u8]) -> Option<FileRefused> {
     loop {
         let handed = |token| ToNode::Handed { token, node: from.clone() };
-        match app.node.file(handed, update).await.ok()?.err()? {
+        match app.node.submit_change(handed, update).await.ok()?.err()? {
             FileRefused::Busy => sleep(limits::HAND_OVER).await,
             refused => return Some(refused),
         }

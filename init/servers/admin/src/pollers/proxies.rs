@@ -11,13 +11,13 @@ use tokio::time::sleep;
 use crate::app::App;
 use crate::haproxy::{info, routes};
 use crate::lock::lock;
-use crate::{Proxies, limits};
+use crate::{ProxyInstance, limits};
 
 /// Logs each server of one HAProxy that goes down or comes back, for ever.
-pub(crate) async fn watch(app: Arc<App>, proxy: Proxies) {
+pub(crate) async fn watch(app: Arc<App>, proxy: ProxyInstance) {
     tokio::spawn(watch_log(app.clone(), proxy.clone()));
     loop {
-        sleep(limits::PROXY_LOOK).await;
+        sleep(limits::PROXY_POLL).await;
         for route in routes(&proxy).await {
             let outage = route.outage();
             let Balancer { name, servers, .. } = route;
@@ -63,10 +63,10 @@ pub(crate) async fn watch(app: Arc<App>, proxy: Proxies) {
 }
 
 /// Logs how many log lines HAProxy has dropped, which happens when its threads write at once.
-async fn watch_log(app: Arc<App>, proxy: Proxies) {
+async fn watch_log(app: Arc<App>, proxy: ProxyInstance) {
     let mut known = 0;
     loop {
-        sleep(limits::PROXY_LOG_LOOK).await;
+        sleep(limits::PROXY_LOG_POLL).await;
         let Some(Info { dropped_lines, .. }) = info(&proxy).await else { continue };
         // A reload resets the count.
         if let lost @ 1.. = dropped_lines.checked_sub(known).unwrap_or(dropped_lines) {

@@ -12,7 +12,7 @@ use crate::lock::lock;
 use crate::{haproxy, limits};
 
 /// Below this percentage a limit is no longer near. Use often hovers at the threshold.
-const EASED: u64 = 75;
+const NORMAL_PERCENT: u64 = 75;
 
 /// The use and the size of the kernel's neighbour table and connection tracking table.
 fn kernel_table_limits() -> impl Iterator<Item = Limit> {
@@ -61,7 +61,7 @@ pub(crate) async fn watch(app: Arc<App>) {
                 .collect()
         };
         for proxy in &config.proxies {
-            let is_its = |limit: &&Limit| {
+            let is_connection_limit = |limit: &&Limit| {
                 limit.kind == LimitKind::Connections && limit.service == proxy.service
             };
             match haproxy::info(proxy).await {
@@ -75,7 +75,7 @@ pub(crate) async fn watch(app: Arc<App>) {
                 }
                 // A busy proxy may be late. Only one that runs has other limits.
                 None if all.iter().any(|limit| limit.service == proxy.service) => {
-                    all.extend(lock(&app.limits).iter().find(is_its).cloned());
+                    all.extend(lock(&app.limits).iter().find(is_connection_limit).cloned());
                 }
                 None => {}
             }
@@ -94,8 +94,9 @@ pub(crate) async fn watch(app: Arc<App>) {
             }
         }
         let is_high = |name: &String| {
-            all.iter()
-                .any(|limit| limit.reaches(EASED) && subject(limit.kind, &limit.service) == *name)
+            all.iter().any(|limit| {
+                limit.reaches(NORMAL_PERCENT) && subject(limit.kind, &limit.service) == *name
+            })
         };
         for name in near.extract_if(.., |name| !is_high(name)).collect::<Vec<_>>() {
             let text = format!("the limit {name} is no longer near");

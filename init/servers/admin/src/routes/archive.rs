@@ -13,7 +13,7 @@ use kodo_sealed::archive::LARGEST;
 
 use crate::app::App;
 use crate::http::access::Operator;
-use crate::http::extract::Sealed;
+use crate::http::extract::RawBody;
 use crate::http::reply::Failure;
 
 pub(crate) fn routes() -> Router<Arc<App>> {
@@ -24,7 +24,7 @@ async fn exchange(
     State(app): State<Arc<App>>,
     Operator(operator): Operator,
     step: Result<Query<ArchiveStep>, QueryRejection>,
-    Sealed(request): Sealed,
+    RawBody(request): RawBody,
 ) -> Result<Bytes, Failure> {
     let Ok(Query(step)) = step else {
         let hint = "use `kodo volume NAME export` or `import`";

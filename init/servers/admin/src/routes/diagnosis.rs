@@ -15,12 +15,12 @@ use kodo_processes::admin::ToNode;
 use kodo_processes::streams::{CaptureTask, ConnectionsTask, RunTask};
 
 use crate::app::App;
-use crate::http::extract::{Parameters, Posted, Sealed, bad_request};
+use crate::http::extract::{JsonBody, Parameters, RawBody, bad_request};
 use crate::http::gate::Transport;
 use crate::http::reply::Failure;
 use crate::kernel::blocking;
 use crate::limits;
-use crate::routes::stream::Reader;
+use crate::routes::stream::StreamClient;
 use crate::routes::{net, processes};
 
 const JSON_LINES: &str = "application/jsonl";
@@ -36,19 +36,19 @@ pub(crate) fn routes() -> Router<Arc<App>> {
 }
 
 /// Writes an operator's command to the node's log, with the name of the operator's token.
-async fn log_command(Reader { app, token, .. }: &Reader, command: String) {
+async fn log_command(StreamClient { app, token, .. }: &StreamClient, command: String) {
     app.log_command(&token.name, &command).await;
 }
 
 /// Handles a request for a packet capture, and streams it as pcapng. Requires TLS. Without named
 /// ports, all LAN ports are captured.
 async fn capture(
-    reader: Reader,
+    client: StreamClient,
     Extension(transport): Extension<Transport>,
-    Posted(request): Posted<Capture, { limits::CAPTURE }>,
+    JsonBody(request): JsonBody<Capture, { limits::CAPTURE }>,
 ) -> Result<Response, Failure> {
     if transport != Transport::Tls {
-        let hint = match reader.app.tls() {
+        let hint = match client.app.tls() {
             Some(_) => "give `kodo` --ca tls/authority.crt or KODO_CA; other clients use https://",
             None => {
                 "run `kodo keygen --tls FILE`, set tls = \"both\" in [admin], `kodo apply FILE`, and pass --ca tls/authority.crt"
@@ -60,7 +60,7 @@ async fn capture(
             hint,
         ));
     }
-    if let Some(why) = request.excess() {
+    if let Some(why) = request.violated_limit() {
         return Err(bad_request(why.to_owned()));
     }
     let mut links = blocking(net::ports).await?;
@@ -83,27 +83,27 @@ async fn capture(
             request.ports.contains(name)
         }
     });
-    log_command(&reader, format!("capture on {} {}", names(&links), request.expression)).await;
-    let config = reader.app.config();
+    log_command(&client, format!("capture on {} {}", names(&links), request.expression)).await;
+    let config = client.app.config();
     let task = CaptureTask {
         request,
         links,
         api_port: config.port,
         boot_range: config.boot_range.clone(),
     };
-    reader.answer(Process::Capture, &task, "application/x-pcapng").await
+    client.stream_from(Process::Capture, &task, "application/x-pcapng").await
 }
 
 /// Forwards a sealed request of `kodo run` to the run process. This process can decrypt neither the
 /// request nor the answer.
-async fn run(mut reader: Reader, Sealed(request): Sealed) -> Result<Response, Failure> {
+async fn run(mut client: StreamClient, RawBody(request): RawBody) -> Result<Response, Failure> {
     let memory = kodo_processes::channel::memory::share(&request);
-    reader.attached =
+    client.attached =
         Some(memory.map_err(|error| {
             Failure::new(ErrorCode::Unavailable, error.to_string(), "try again")
         })?);
-    let task = RunTask { operator: reader.token.name.to_string() };
-    reader.answer(Process::Run, &task, "application/octet-stream").await
+    let task = RunTask { operator: client.token.name.to_string() };
+    client.stream_from(Process::Run, &task, "application/octet-stream").await
 }
 
 /// Checks a client's selection, and turns it into a task that lists those connections.
@@ -120,7 +120,9 @@ fn connections_task(
     let protocol = protocol.as_deref().map(protocol_number).transpose().map_err(bad_request)?;
     let has_filter = app.node.facts().filter.summary.is_some();
     let mut kinds = vec![ConnectionKind::Socket, ConnectionKind::Balanced];
-    kinds.extend(has_filter.then_some(ConnectionKind::Flow));
+    if has_filter {
+        kinds.push(ConnectionKind::Flow);
+    }
     kinds.retain(|other| kind.is_none_or(|kind| kind == *other));
     Ok(ConnectionsTask {
         kinds,
@@ -134,25 +136,28 @@ fn connections_task(
 
 /// Handles a request to list connections, and streams them as JSON lines.
 async fn connections(
-    mut reader: Reader,
+    mut client: StreamClient,
     Parameters(selection): Parameters<Selection>,
 ) -> Result<Response, Failure> {
-    let task = connections_task(&reader.app, &selection)?;
+    let task = connections_task(&client.app, &selection)?;
     let entries =
-        reader.app.node.facts().balancing.entries.as_ref().map_or(0, |entries| entries.used);
+        client.app.node.facts().balancing.entries.as_ref().map_or(0, |entries| entries.used);
     // The kernel lists a large table too slowly, so the balancer helper lists its copy instead.
     if entries > limits::KERNEL_LIST
         && task.kinds.contains(&ConnectionKind::Balanced)
         && let Ok((near, far)) = kodo_sys::seqpacket::pair()
-        && reader.app.node.pass(&ToNode::BalancerList, far.into()).await.is_ok()
+        && client.app.node.send_with_descriptor(&ToNode::BalancerList, far.into()).await.is_ok()
     {
-        reader.attached = Some(near.into());
+        client.attached = Some(near.into());
     }
-    reader.answer(Process::Connections, &task, JSON_LINES).await
+    client.stream_from(Process::Connections, &task, JSON_LINES).await
 }
 
 /// Handles a request to delete tracked flows, which must be selected by address or port.
-async fn delete(reader: Reader, Posted(selection): Posted<Selection>) -> Result<Response, Failure> {
+async fn delete(
+    client: StreamClient,
+    JsonBody(selection): JsonBody<Selection>,
+) -> Result<Response, Failure> {
     let refused = |why, hint| Err(Failure::new(ErrorCode::BadRequest, why, hint));
     if selection.kind.is_some_and(|kind| kind != ConnectionKind::Flow) {
         return refused(
@@ -164,26 +169,29 @@ async fn delete(reader: Reader, Posted(selection): Posted<Selection>) -> Result<
         return refused("this would delete all flows", "select them by address or port");
     }
     let task = connections_task(
-        &reader.app,
+        &client.app,
         &Selection { kind: Some(ConnectionKind::Flow), ..selection.clone() },
     )?;
     let words =
         [selection.protocol, selection.address, selection.port.map(|port| format!("port {port}"))];
     log_command(
-        &reader,
+        &client,
         format!(
             "delete the flows of {}",
             words.into_iter().flatten().collect::<Vec<_>>().join(" ")
         ),
     )
     .await;
-    reader
-        .answer(Process::Connections, &ConnectionsTask { deletes: true, ..task }, JSON_LINES)
+    client
+        .stream_from(Process::Connections, &ConnectionsTask { deletes: true, ..task }, JSON_LINES)
         .await
 }
 
 /// Handles a request for a ping, a test connection or a DNS lookup, and streams the results.
-async fn net_test(reader: Reader, Posted(test): Posted<NetTest>) -> Result<Response, Failure> {
+async fn net_test(
+    client: StreamClient,
+    JsonBody(test): JsonBody<NetTest>,
+) -> Result<Response, Failure> {
     let command = match &test {
         NetTest::Ping { host, count: 1..=100, size: ..=9000, .. } => format!("ping {host}"),
         NetTest::Ping { .. } => {
@@ -194,6 +202,6 @@ async fn net_test(reader: Reader, Posted(test): Posted<NetTest>) -> Result<Respo
         NetTest::Connect { host, port, .. } => format!("connect to port {port} of {host}"),
         NetTest::Lookup { host } => format!("look up {host}"),
     };
-    log_command(&reader, command).await;
-    reader.answer(Process::NetTest, &test, JSON_LINES).await
+    log_command(&client, command).await;
+    client.stream_from(Process::NetTest, &test, JSON_LINES).await
 }

@@ -12,7 +12,7 @@ use kodo_sealed::disks::LARGEST;
 
 use crate::app::App;
 use crate::http::access::Operator;
-use crate::http::extract::{Sealed, Shared};
+use crate::http::extract::{RawBody, Shared};
 use crate::http::reply::{Answer, Failure, Json};
 use crate::limits;
 use crate::lock::lock;
@@ -31,7 +31,7 @@ async fn list(State(app): Shared, _: Operator) -> Answer<Vec<NodeDisk>> {
 async fn command(
     State(app): Shared,
     Operator(operator): Operator,
-    Sealed(request): Sealed,
+    RawBody(request): RawBody,
 ) -> Result<Bytes, Failure> {
     let message = |token| ToNode::DiskCommand { token, operator };
     app.node.transfer_within(message, &request, limits::DISK_TIMEOUT).await?.map_err(refused)

@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::app::App;
 use crate::http::access::{Operator, OperatorOrMember};
-use crate::http::extract::Sealed;
+use crate::http::extract::RawBody;
 use crate::http::members;
 use crate::http::reply::{Failure, Json};
 use crate::limits;
@@ -29,16 +29,16 @@ pub(crate) fn routes() -> Router<Arc<App>> {
 async fn offer(
     State(app): State<Arc<App>>,
     Operator(operator): Operator,
-    Sealed(update): Sealed,
+    RawBody(update): RawBody,
 ) -> Result<Json<()>, Failure> {
-    app.node.file(|token| ToNode::Offer { token, operator }, &update).await??;
+    app.node.submit_change(|token| ToNode::Offer { token, operator }, &update).await??;
     Ok(Json(()))
 }
 
 async fn exchange(
     State(app): State<Arc<App>>,
     _: OperatorOrMember,
-    Sealed(message): Sealed,
+    RawBody(message): RawBody,
 ) -> Result<Bytes, Failure> {
     app.node.transfer(ToNode::Transfer, &message).await?.map_err(|why| {
         Failure::new(ErrorCode::Invalid, why, "correct that, and run `kodo apply` again")
@@ -54,7 +54,7 @@ pub(crate) async fn fetch_missing(app: Arc<App>) {
         for address in others.nodes.iter().flat_map(|(_, addresses)| addresses) {
             fetch_from(&app, SocketAddr::new(*address, config.port)).await;
         }
-        sleep(limits::FIRST_LOOK).await;
+        sleep(limits::FIRST_PEER_POLL).await;
     }
 }
 

@@ -13,7 +13,7 @@ use serde::Deserialize;
 
 use crate::app::App;
 use crate::http::access::{Member, Operator};
-use crate::http::extract::Sealed;
+use crate::http::extract::RawBody;
 use crate::http::reply::{Answer, Failure, Json};
 use crate::reports::rollback;
 
@@ -30,17 +30,18 @@ pub(crate) fn routes() -> Router<Arc<App>> {
 }
 
 #[derive(Deserialize)]
-struct Place {
+struct PartQuery {
     at: u64,
 }
 
+/// Writes one part of an uploaded image.
 async fn part(
     State(app): State<Arc<App>>,
     Operator(operator): Operator,
-    place: Result<Query<Place>, QueryRejection>,
-    Sealed(part): Sealed,
+    place: Result<Query<PartQuery>, QueryRejection>,
+    RawBody(part): RawBody,
 ) -> Answer<()> {
-    let Ok(Query(Place { at })) = place else {
+    let Ok(Query(PartQuery { at })) = place else {
         return Err(Failure::new(
             ErrorCode::BadRequest,
             "at is missing or not a number",
@@ -65,7 +66,7 @@ async fn clear(State(app): State<Arc<App>>, Operator(operator): Operator) -> Ans
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Mode {
+struct RebootQuery {
     #[serde(default)]
     check: bool,
 }
@@ -73,21 +74,22 @@ struct Mode {
 async fn reboot(
     State(app): State<Arc<App>>,
     Operator(operator): Operator,
-    mode: Result<Query<Mode>, QueryRejection>,
+    mode: Result<Query<RebootQuery>, QueryRejection>,
 ) -> Answer<()> {
-    let Ok(Query(Mode { check })) = mode else {
+    let Ok(Query(RebootQuery { check })) = mode else {
         let hint = "POST /v1/image/reboot, or /v1/image/reboot?check=true";
         return Err(Failure::new(ErrorCode::BadRequest, "the query is not understood", hint));
     };
     ask(&app, ImageStep::Reboot { operator, check }, None).await
 }
 
+/// Asks PID 1 to carry out one step of an image update.
 async fn ask(app: &App, step: ImageStep, bytes: Option<&[u8]>) -> Answer<()> {
     let (code, hint) = match step {
         ImageStep::Reboot { .. } => (ErrorCode::Conflict, NODE_STAYS),
         _ => (ErrorCode::Invalid, IMAGE_STAYS),
     };
-    let done = app.node.have_done(|token| ToNode::Image { token, step }, bytes).await?;
+    let done = app.node.execute(|token| ToNode::Image { token, step }, bytes).await?;
     done.map(Json).map_err(|why| Failure::new(code, why, hint))
 }
 

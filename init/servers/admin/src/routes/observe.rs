@@ -42,7 +42,7 @@ pub(crate) fn routes() -> Router<Arc<App>> {
 }
 
 #[derive(Deserialize)]
-struct Selection {
+struct ListQuery {
     after: Option<u64>,
     limit: Option<usize>,
     service: Option<String>,
@@ -53,13 +53,15 @@ struct Selection {
 async fn events(
     State(app): Shared,
     _: Operator,
-    Parameters(selection): Parameters<Selection>,
+    Parameters(selection): Parameters<ListQuery>,
 ) -> Json<api::Events> {
-    app.catch_up().await;
+    app.fetch_own_events().await;
     let journal = lock(&app.journal);
     let limit = selection.limit.unwrap_or(usize::MAX);
     let events = match selection.after {
-        Some(after) => journal.own().part(|event| event.seq >= after).dated().take(limit).collect(),
+        Some(after) => {
+            journal.own().filtered(|event| event.seq >= after).dated_events().take(limit).collect()
+        }
         None => journal.newest(limit),
     };
     Json(api::Events { events })
@@ -68,7 +70,7 @@ async fn events(
 async fn output(
     State(app): Shared,
     _: Operator,
-    Parameters(selection): Parameters<Selection>,
+    Parameters(selection): Parameters<ListQuery>,
 ) -> Answer<api::Output> {
     let config = app.config();
     let services = config.members.iter().filter(|(_, member)| member.kind == "service");
@@ -90,7 +92,7 @@ async fn output(
 async fn kernel(
     State(app): Shared,
     _: Operator,
-    Parameters(selection): Parameters<Selection>,
+    Parameters(selection): Parameters<ListQuery>,
 ) -> Answer<api::Output> {
     let output = lock(&app.node.output).kernel(selection.after.unwrap_or(0));
     let unread = || {
@@ -103,11 +105,13 @@ async fn kernel(
     output.map(Json).ok_or_else(unread)
 }
 
+/// The newest failovers in the events of all nodes.
 fn failovers(app: &App) -> Vec<Failover> {
     let journal = lock(&app.journal);
-    let typed = journal.runs().iter().map(|run| run.part(|event| event.kind != EventKind::Other));
+    let typed =
+        journal.runs().iter().map(|run| run.filtered(|event| event.kind != EventKind::Other));
     let mut events: Vec<api::Event> =
-        typed.flat_map(|run| run.dated().collect::<Vec<_>>()).collect();
+        typed.flat_map(|run| run.dated_events().collect::<Vec<_>>()).collect();
     events.sort_by_key(|event| event.time_ms);
     Failover::all(&events).take(limits::FAILOVERS).collect()
 }
@@ -115,7 +119,7 @@ fn failovers(app: &App) -> Vec<Failover> {
 async fn overview(State(app): Shared, User(token): User) -> Answer<api::Overview> {
     let status = app.status().await?;
     let config = app.config();
-    app.catch_up().await;
+    app.fetch_own_events().await;
     let own = (config.node.clone(), reports::own(&app, &status));
     let others = config.others.nodes.iter().map(|(name, addresses)| (name.as_str(), addresses));
     let addresses = others.chain([(config.node.as_str(), &config.addresses)]);
@@ -144,15 +148,16 @@ async fn overview(State(app): Shared, User(token): User) -> Answer<api::Overview
 }
 
 #[derive(Deserialize)]
-struct Command {
+struct SimulateQuery {
     event: String,
     value: String,
 }
 
+/// Predicts the stops and starts that a command would cause.
 async fn simulate(
     State(app): Shared,
     _: Operator,
-    Parameters(command): Parameters<Command>,
+    Parameters(command): Parameters<SimulateQuery>,
 ) -> Answer<api::Prediction> {
     let event = match command.event.as_str() {
         "move" => Event::Move,
@@ -165,7 +170,7 @@ async fn simulate(
             )));
         }
     };
-    let status = app.bare_status().await?;
+    let status = app.node_status().await?;
     let engine =
         lock(&app.node.engine).clone().ok_or_else(|| "this node has just started".to_owned());
     let future = engine.and_then(|engine| Future::running(*engine, &status));
@@ -194,7 +199,7 @@ async fn simulate(
 }
 
 async fn metrics(State(app): Shared, _: Operator) -> Result<impl IntoResponse, Failure> {
-    app.catch_up().await;
+    app.fetch_own_events().await;
     let status = app.status().await?;
     let machine = blocking(load::machine).await.ok();
     let failovers = failovers(&app);
@@ -204,7 +209,7 @@ async fn metrics(State(app): Shared, _: Operator) -> Result<impl IntoResponse, F
     Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text))
 }
 
-/// Answers with the channels that will get the alert.
+/// Logs a test alert, and answers with the channels that will get it.
 async fn test_alert(State(app): Shared, Operator(operator): Operator) -> Json<Vec<String>> {
     app.node
         .note(

@@ -17,7 +17,7 @@ use kodo_api::ErrorCode;
 use kodo_processes::Process;
 use kodo_processes::admin::ToNode;
 use kodo_processes::channel::{Channel, DATAGRAM};
-use kodo_processes::streams::{Begin, PART};
+use kodo_processes::streams::{PART, StreamReply};
 use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -29,7 +29,7 @@ use crate::http::reply::Failure;
 use crate::{Token, limits};
 
 /// The client of a stream, with a valid token.
-pub(crate) struct Reader {
+pub(crate) struct StreamClient {
     pub(crate) app: Arc<App>,
     pub(crate) token: Token,
     /// It goes to the process with the task.
@@ -37,19 +37,23 @@ pub(crate) struct Reader {
     peer: Peer,
 }
 
-impl FromRequestParts<Arc<App>> for Reader {
+impl FromRequestParts<Arc<App>> for StreamClient {
     type Rejection = Failure;
 
-    async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Reader, Failure> {
+    async fn from_request_parts(
+        parts: &mut Parts,
+        app: &Arc<App>,
+    ) -> Result<StreamClient, Failure> {
         let User(token) = User::from_request_parts(parts, app).await?;
-        let peer = parts.extensions.get::<Peer>().cloned().ok_or_else(Failure::mismatched)?;
-        Ok(Reader { app: Arc::clone(app), token, attached: None, peer })
+        let peer = parts.extensions.get::<Peer>().cloned().ok_or_else(Failure::unexpected_reply)?;
+        Ok(StreamClient { app: Arc::clone(app), token, attached: None, peer })
     }
 }
 
-struct Relayed(mpsc::Receiver<Bytes>);
+/// A response body that yields the parts of a stream as they arrive.
+struct RelayedBody(mpsc::Receiver<Bytes>);
 
-impl hyper::body::Body for Relayed {
+impl hyper::body::Body for RelayedBody {
     type Data = Bytes;
     type Error = io::Error;
 
@@ -61,9 +65,9 @@ impl hyper::body::Body for Relayed {
     }
 }
 
-impl Reader {
+impl StreamClient {
     /// Has a process carry out a task, and answers with its stream.
-    pub(crate) async fn answer(
+    pub(crate) async fn stream_from(
         self,
         process: Process,
         task: &impl Serialize,
@@ -75,7 +79,7 @@ impl Reader {
             timeout_at(began + limits::STREAM_START, self.offer(process, task)).await
         {
             match offered {
-                Ok((Begin::Accepted, channel)) => {
+                Ok((StreamReply::Accepted, channel)) => {
                     let (parts, body) = mpsc::channel(1);
                     let limit = if process == Process::Run {
                         kodo_api::LONGEST_RUN
@@ -83,13 +87,16 @@ impl Reader {
                         kodo_api::LONGEST_STREAM
                     };
                     tokio::spawn(timeout(limit, self.relay(channel, parts)));
-                    return Ok(([(header::CONTENT_TYPE, content_type)], Body::new(Relayed(body)))
+                    return Ok((
+                        [(header::CONTENT_TYPE, content_type)],
+                        Body::new(RelayedBody(body)),
+                    )
                         .into_response());
                 }
-                Ok((Begin::Refused(why), _)) => {
+                Ok((StreamReply::Refused(why), _)) => {
                     return Err(Failure::new(ErrorCode::Invalid, why, "see `kodo log --kernel`"));
                 }
-                Ok((Begin::WrongKey, _)) => {
+                Ok((StreamReply::WrongKey, _)) => {
                     let why = "the request is not sealed with this cluster's key";
                     return Err(Failure::new(
                         ErrorCode::Forbidden,
@@ -97,7 +104,7 @@ impl Reader {
                         "pass --cluster FILE with the same cluster key that the nodes use",
                     ));
                 }
-                Ok((Begin::Busy, _)) => is_busy = true,
+                Ok((StreamReply::Busy, _)) => is_busy = true,
                 Err(_) => {}
             }
             if began.elapsed() >= limits::STREAM_OFFERS {
@@ -124,7 +131,11 @@ impl Reader {
 
     /// Sends `task` to `process` over a new channel. Returns the process's first reply, which says
     /// whether it accepts, and the channel. Fails if the process is just exiting.
-    async fn offer(&self, process: Process, task: &impl Serialize) -> io::Result<(Begin, Channel)> {
+    async fn offer(
+        &self,
+        process: Process,
+        task: &impl Serialize,
+    ) -> io::Result<(StreamReply, Channel)> {
         let (near, far) = kodo_sys::seqpacket::pair()?;
         let mut buffer = vec![0; DATAGRAM];
         let channel = Channel::new(near.into())?;
@@ -133,7 +144,7 @@ impl Reader {
             Some(attached) => channel.send_with(task, attached).await?,
             None => channel.send(task).await?,
         }
-        self.app.node.pass(&ToNode::Stream(process), far.into()).await?;
+        self.app.node.send_with_descriptor(&ToNode::Stream(process), far.into()).await?;
         let (begin, _) = channel.recv(&mut buffer).await?.ok_or(io::ErrorKind::BrokenPipe)?;
         Ok((kodo_processes::channel::decode(begin)?, channel))
     }

@@ -20,11 +20,12 @@ const ATA_LIFE: [&str; 4] =
 pub(crate) struct Disks {
     pub(crate) all: Vec<NodeDisk>,
     /// By serial number.
-    histories: BTreeMap<String, History>,
+    histories: BTreeMap<String, HealthHistory>,
 }
 
+/// The last known health of one disk.
 #[derive(Clone, Copy, Debug)]
-struct History {
+struct HealthHistory {
     health: DiskHealth,
     /// The uptime at which the media errors last grew.
     grew_at_ms: u64,
@@ -37,7 +38,7 @@ impl Disks {
         self.all.clear();
         for (disk, smart) in examined {
             let known = before.remove(&disk.serial);
-            let history = parse(&smart).map(|health| History::next(known, health, uptime_ms));
+            let history = parse(&smart).map(|health| HealthHistory::next(known, health, uptime_ms));
             let history = history.or(known);
             self.histories.extend(history.map(|history| (disk.serial.clone(), history)));
             self.all.push(NodeDisk { health: history.map(|history| history.health), ..disk });
@@ -51,7 +52,8 @@ impl Disks {
         failing.chain(self.all.iter().filter_map(|disk| self.duplicate(disk)))
     }
 
-    /// A partition with other data is not a fault, because a volume passes it over.
+    /// The fault of a disk with a partition whose name is not unique. A partition with other data
+    /// is not a fault, because a volume skips it.
     fn duplicate(&self, disk: &NodeDisk) -> Option<Fault> {
         let found = disk.partitions.iter().find(|partition| {
             matches!(partition.content, DiskContent::Replica | DiskContent::Blank)
@@ -61,10 +63,11 @@ impl Disks {
     }
 }
 
-impl History {
-    fn next(known: Option<History>, mut health: DiskHealth, uptime_ms: u64) -> History {
-        let Some(History { health: old, mut grew_at_ms }) = known else {
-            return History { health, grew_at_ms: 0 };
+impl HealthHistory {
+    /// Adds a new reading to the `known` history, and counts the recently added media errors.
+    fn next(known: Option<HealthHistory>, mut health: DiskHealth, uptime_ms: u64) -> HealthHistory {
+        let Some(HealthHistory { health: old, mut grew_at_ms }) = known else {
+            return HealthHistory { health, grew_at_ms: 0 };
         };
         let counts = health.media_errors.zip(old.media_errors);
         let added = counts.map_or(0, |(now, before)| now.saturating_sub(before));
@@ -74,10 +77,11 @@ impl History {
         if uptime_ms < grew_at_ms + QUIET_MS {
             health.new_media_errors = old.new_media_errors.saturating_add(added);
         }
-        History { health, grew_at_ms }
+        HealthHistory { health, grew_at_ms }
     }
 }
 
+/// Reads the health from the output of `smartctl --json` for an NVMe, SCSI or ATA disk.
 fn parse(json: &[u8]) -> Option<DiskHealth> {
     let report: Value = serde_json::from_slice(json).ok()?;
     let nvme = &report["nvme_smart_health_information_log"];

@@ -29,6 +29,7 @@ fn parse(packet: &[u8]) -> Option<(u8, SocketAddr, SocketAddr)> {
     let (protocol, source, destination, payload) = match packet.first()? >> 4 {
         4 => {
             let address = |at: usize| Some(IpAddr::from(*packet.get(at..)?.first_chunk::<4>()?));
+            // The offset is the low 13 bits, and only the first fragment has the ports.
             let fragment_offset =
                 u16::from_be_bytes(*packet.get(IPV4_FRAGMENT..)?.first_chunk()?) & 0x1fff;
             let payload =
@@ -106,6 +107,7 @@ mod tests {
     use super::*;
 
     fn datagram(host: u8, source_port: u16, port: u16) -> DroppedPacket {
+        // An IPv4 header, from 192.0.2.`host` to 10.0.0.1.
         let header = [0x45, 0, 0, 28, 0, 0, 0, 0, 64, UDP, 0, 0, 192, 0, 2, host, 10, 0, 0, 1];
         let head = [&header[..], &source_port.to_be_bytes(), &port.to_be_bytes()].concat();
         DroppedPacket { chain: "input".into(), line: 7, reason: "all else".into(), link: 2, head }
@@ -129,6 +131,7 @@ mod tests {
         let mut packet = datagram(5, 9, 53).head;
         (0..20).for_each(|length| assert_eq!(parse(&packet[..length]), None));
         assert_eq!(parse(&packet[..21]).unwrap().2.port(), 0);
+        // Sets the fragment offset.
         packet[7] = 1;
         assert_eq!(parse(&packet).unwrap().2.port(), 0);
     }

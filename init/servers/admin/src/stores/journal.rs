@@ -22,7 +22,7 @@ const FORMAT: &str = "kodo events 1";
 
 /// The events of one boot of one node. Their `time_ms` is the uptime.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Run {
+pub(crate) struct BootEvents {
     pub(crate) node: String,
     pub(crate) boot: String,
     /// The time of day of the boot.
@@ -33,9 +33,9 @@ pub(crate) struct Run {
     follows_clock: bool,
 }
 
-impl Run {
-    pub(crate) fn new(node: &str, boot: &str, booted_ms: u64) -> Run {
-        Run {
+impl BootEvents {
+    pub(crate) fn new(node: &str, boot: &str, booted_ms: u64) -> BootEvents {
+        BootEvents {
             node: node.into(),
             boot: boot.into(),
             booted_ms,
@@ -50,12 +50,13 @@ impl Run {
     }
 
     /// The same run with only some of its events.
-    pub(crate) fn part(&self, keep: impl Fn(&Event) -> bool) -> Run {
+    pub(crate) fn filtered(&self, keep: impl Fn(&Event) -> bool) -> BootEvents {
         let events = self.events.iter().filter(|event| keep(event)).cloned().collect();
-        Run { events, ..Run::new(&self.node, &self.boot, self.booted_ms) }
+        BootEvents { events, ..BootEvents::new(&self.node, &self.boot, self.booted_ms) }
     }
 
-    pub(crate) fn dated(&self) -> impl Iterator<Item = Event> {
+    /// The events, with their uptimes converted to times of day.
+    pub(crate) fn dated_events(&self) -> impl Iterator<Item = Event> {
         self.events.iter().map(|event| Event {
             time_ms: self.booted_ms.saturating_add(event.time_ms),
             ..event.clone()
@@ -66,7 +67,7 @@ impl Run {
 #[derive(Debug)]
 pub(crate) struct Journal {
     /// This node's present run is the first.
-    runs: Vec<Run>,
+    runs: Vec<BootEvents>,
     /// Events that are kept of each node.
     room: usize,
     /// Counts the changes.
@@ -86,17 +87,20 @@ pub(crate) enum Clock {
 
 impl Journal {
     pub(crate) fn new(config: &AdminConfig) -> Journal {
-        let own =
-            Run::new(&config.node, &api::hash(config.boot), now_ms().saturating_sub(uptime_ms()));
+        let own = BootEvents::new(
+            &config.node,
+            &api::hash(config.boot),
+            now_ms().saturating_sub(uptime_ms()),
+        );
         let room = limits::EVENTS[usize::from(config.nodes.len() > 4)];
         Journal { runs: vec![own], room, version: 0, failovers: BTreeMap::new() }
     }
 
-    pub(crate) fn own(&self) -> &Run {
+    pub(crate) fn own(&self) -> &BootEvents {
         &self.runs[0]
     }
 
-    pub(crate) fn runs(&self) -> &[Run] {
+    pub(crate) fn runs(&self) -> &[BootEvents] {
         &self.runs
     }
 
@@ -111,8 +115,9 @@ impl Journal {
         }
     }
 
+    /// Adds the new lines of this node's log as events, and counts its failovers.
     pub(crate) fn add_own(&mut self, lines: &[LogLine]) {
-        let mut run = self.own().part(|_| false);
+        let mut run = self.own().filtered(|_| false);
         for line in lines.iter().filter(|line| line.seq >= self.runs[0].next()) {
             let plain = api::LogLine::from(line);
             let fact = &line.fact;
@@ -138,12 +143,15 @@ impl Journal {
     }
 
     /// Adds the events of a run that are new.
-    pub(crate) fn merge(&mut self, new: Run, clock: Clock) {
+    pub(crate) fn merge(&mut self, new: BootEvents, clock: Clock) {
         let known =
             self.runs.iter().position(|run| (&run.node, &run.boot) == (&new.node, &new.boot));
         let at = known.unwrap_or(self.runs.len());
         if known.is_none() {
-            self.runs.push(Run { follows_clock: clock == Clock::Present, ..new.part(|_| false) });
+            self.runs.push(BootEvents {
+                follows_clock: clock == Clock::Present,
+                ..new.filtered(|_| false)
+            });
         }
         let run = &mut self.runs[at];
         for event in new.events {
@@ -156,7 +164,7 @@ impl Journal {
     }
 
     /// Replaces the time of another node's boot by a better measurement.
-    pub(crate) fn measured(&mut self, node: &str, boot: &str, booted_ms: u64) {
+    pub(crate) fn set_boot_time(&mut self, node: &str, boot: &str, booted_ms: u64) {
         for run in self.runs[1..].iter_mut().filter(|run| run.node == node && run.boot == boot) {
             run.booted_ms = booted_ms;
             run.follows_clock = true;
@@ -165,7 +173,8 @@ impl Journal {
 
     /// Drops the oldest events of a node that has too many.
     fn trim(&mut self, node: &str) {
-        let mut runs: Vec<&mut Run> = self.runs.iter_mut().filter(|run| run.node == node).collect();
+        let mut runs: Vec<&mut BootEvents> =
+            self.runs.iter_mut().filter(|run| run.node == node).collect();
         runs.sort_by_key(|run| std::cmp::Reverse(run.booted_ms));
         let mut room = self.room;
         for run in runs {
@@ -180,7 +189,7 @@ impl Journal {
 
     /// The newest events of all nodes, oldest first.
     pub(crate) fn newest(&self, limit: usize) -> Vec<Event> {
-        let mut all: Vec<(u64, &Run, &Event)> = Vec::new();
+        let mut all: Vec<(u64, &BootEvents, &Event)> = Vec::new();
         for run in &self.runs {
             all.extend(
                 run.events
@@ -200,11 +209,10 @@ impl Journal {
         });
         let encoded = |count| {
             let from = self.newest(count).first().map_or(0, |event| event.time_ms);
-            let runs = self
-                .runs
-                .iter()
-                .map(|run| run.part(|entry| run.booted_ms.saturating_add(entry.time_ms) >= from));
-            let runs: Vec<Run> = runs.filter(|run| !run.events.is_empty()).collect();
+            let runs = self.runs.iter().map(|run| {
+                run.filtered(|entry| run.booted_ms.saturating_add(entry.time_ms) >= from)
+            });
+            let runs: Vec<BootEvents> = runs.filter(|run| !run.events.is_empty()).collect();
             postcard::to_allocvec(&(FORMAT, cluster, runs)).ok()
         };
         sizes
@@ -215,7 +223,7 @@ impl Journal {
 
     /// Adds stored events. Returns the bytes that follow them, unless they are of another cluster.
     pub(crate) fn restore<'b>(&mut self, cluster: &str, bytes: &'b [u8]) -> Option<&'b [u8]> {
-        let stored = postcard::take_from_bytes::<(&str, &str, Vec<Run>)>(bytes).ok();
+        let stored = postcard::take_from_bytes::<(&str, &str, Vec<BootEvents>)>(bytes).ok();
         let ((.., mut runs), rest) =
             stored.filter(|((format, of, _), _)| (*format, *of) == (FORMAT, cluster))?;
         // Releases 0.2.0 and 0.3.0 stored `Other` under the numbers that these two kinds have

@@ -8,17 +8,18 @@ use crate::limits;
 
 /// The samples of all nodes, and the time of each node's newest one on its own clock.
 #[derive(Debug, Default)]
-pub(crate) struct Histories {
+pub(crate) struct LoadHistories {
     pub(crate) all: History,
     newest: BTreeMap<String, u64>,
 }
 
+/// Appends a sample, and drops the oldest if there are too many.
 fn push<T>(samples: &mut Vec<T>, sample: T) {
     samples.drain(..(samples.len() + 1).saturating_sub(limits::SAMPLES));
     samples.push(sample);
 }
 
-impl Histories {
+impl LoadHistories {
     /// Adds a sample, unless it is known. The node's clock is `ahead` of this one's.
     pub(crate) fn add(&mut self, node: &str, sample: Sample, ahead: i64) {
         if self.newest.insert(node.into(), sample.time_ms) != Some(sample.time_ms) {

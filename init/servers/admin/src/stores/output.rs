@@ -62,6 +62,7 @@ impl Outputs {
         Outputs { services: BTreeMap::new(), next: 0, run, kept: Vec::new(), version: 0, kernel }
     }
 
+    /// Appends a line to a service's buffer, and drops the oldest lines that no longer fit.
     pub(crate) fn add(&mut self, service: &str, line: &str) {
         let lines = self.services.entry(service.to_owned()).or_default();
         let mut bytes = lines.iter().map(|(.., text)| text.len()).sum::<usize>() + line.len();

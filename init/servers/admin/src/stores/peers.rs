@@ -22,10 +22,10 @@ impl PeerStates {
 
     /// Adds to a status this node's release, and those of the nodes that answer.
     pub(crate) fn add_releases(&self, status: &mut api::Status, own: &str) {
-        let heard = self.all();
+        let peer_states = self.all();
         own.clone_into(&mut status.release);
         for node in &mut status.nodes {
-            let theirs = heard.iter().find(|(name, _)| **name == *node.name);
+            let theirs = peer_states.iter().find(|(name, _)| **name == *node.name);
             let theirs = theirs.map(|(_, (_, report))| report.release.clone());
             node.release = if node.name == status.node { Some(own.to_owned()) } else { theirs };
         }
@@ -33,9 +33,9 @@ impl PeerStates {
 
     /// Adds to a status this node's active configuration, and the nodes that have other files.
     pub(crate) fn complete(&self, status: &mut api::Status, active: ActiveConfiguration) {
-        let heard = self.all();
+        let peer_states = self.all();
         for node in &mut status.nodes {
-            let theirs = heard.iter().find(|(name, _)| **name == *node.name);
+            let theirs = peer_states.iter().find(|(name, _)| **name == *node.name);
             node.versions = match theirs {
                 _ if node.name == status.node => active.versions.clone(),
                 Some((_, (_, report))) => report.active.versions.clone(),

@@ -6,23 +6,23 @@ use kodo_api as api;
 use kodo_api::NodeReport;
 
 use crate::clock::uptime_ms;
-use crate::haproxy::Used;
+use crate::haproxy::ServerUse;
 use crate::{haproxy, limits};
 
 /// What is kept of a node's newest report.
 #[derive(Debug)]
-pub(crate) struct Newest {
+pub(crate) struct PeerSnapshot {
     pub(crate) state: NodeReport,
     /// This node's uptime when it arrived.
     pub(crate) arrived: u64,
     /// How far that node's clock is ahead.
     pub(crate) ahead: i64,
-    pub(crate) used: Used,
+    pub(crate) used: ServerUse,
     pub(crate) problems: Vec<api::Problem>,
     pub(crate) signs_requests: bool,
 }
 
-impl Newest {
+impl PeerSnapshot {
     fn is_fresh(&self) -> bool {
         uptime_ms() < self.arrived + limits::FRESH_MS
     }
@@ -30,7 +30,7 @@ impl Newest {
 
 /// The newest report of each other node, by the node's name.
 #[derive(Debug, Default)]
-pub(crate) struct Reports(pub(crate) BTreeMap<String, Newest>);
+pub(crate) struct Reports(pub(crate) BTreeMap<String, PeerSnapshot>);
 
 impl Reports {
     /// Whether a node is known to run 0.5.0 or later.
@@ -39,7 +39,7 @@ impl Reports {
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = (String, NodeReport)> {
-        self.0.iter().map(|(name, Newest { state, arrived, .. })| {
+        self.0.iter().map(|(name, PeerSnapshot { state, arrived, .. })| {
             (
                 name.clone(),
                 NodeReport { age_ms: uptime_ms().saturating_sub(*arrived), ..state.clone() },
@@ -69,7 +69,8 @@ impl Reports {
     /// Adds the other nodes' clocks, degraded bonds, rollbacks and proxied connections to a status.
     pub(crate) fn complete(&self, status: &mut api::Status) {
         for node in status.nodes.iter_mut().filter(|node| node.role != api::ClusterRole::Dead) {
-            let Some(newest @ Newest { state: report, ahead, .. }) = self.0.get(&node.name) else {
+            let Some(newest @ PeerSnapshot { state: report, ahead, .. }) = self.0.get(&node.name)
+            else {
                 continue;
             };
             node.clock_ahead_ms = Some(*ahead);

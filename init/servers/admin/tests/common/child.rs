@@ -24,38 +24,40 @@ pub(crate) const VIEWER: &str = "a viewer's token";
 pub(crate) const SECRET: &str = "a token of the tests";
 
 /// An admin process on a loopback address of its own.
-pub(crate) struct Child {
+pub(crate) struct AdminProcess {
     pub(crate) address: SocketAddr,
     /// Requests that PID 1 received.
     pub(crate) asked: mpsc::Receiver<Request>,
 }
 
-impl Child {
+impl AdminProcess {
     /// PID 1 answers with this function; `None` is silence.
-    pub(crate) fn new(answer: impl FnMut(&Request) -> Option<Reply> + Send + 'static) -> Child {
-        Child::with(move |pid1, asks| serve(&pid1, &asks, answer))
+    pub(crate) fn new(
+        answer: impl FnMut(&Request) -> Option<Reply> + Send + 'static,
+    ) -> AdminProcess {
+        AdminProcess::with(move |pid1, asks| serve(&pid1, &asks, answer))
     }
 
     /// PID 1 runs this function.
     pub(crate) fn with(
         pid1_does: impl FnOnce(UnixDatagram, mpsc::Sender<Request>) + Send + 'static,
-    ) -> Child {
-        Child::among(admin::Others::default(), pid1_does)
+    ) -> AdminProcess {
+        AdminProcess::with_peers(admin::OtherNodes::default(), pid1_does)
     }
 
     /// The same, with other nodes.
-    pub(crate) fn among(
-        others: admin::Others,
+    pub(crate) fn with_peers(
+        others: admin::OtherNodes,
         pid1_does: impl FnOnce(UnixDatagram, mpsc::Sender<Request>) + Send + 'static,
-    ) -> Child {
-        Child::configured(|config| config.others = others, pid1_does)
+    ) -> AdminProcess {
+        AdminProcess::configured(|config| config.others = others, pid1_does)
     }
 
     /// The same, with any settings.
     pub(crate) fn configured(
         change: impl FnOnce(&mut AdminConfig),
         pid1_does: impl FnOnce(UnixDatagram, mpsc::Sender<Request>) + Send + 'static,
-    ) -> Child {
+    ) -> AdminProcess {
         static NEXT: AtomicU8 = AtomicU8::new(1);
         let [_, _, high, low] = std::process::id().to_be_bytes();
         let next = NEXT.fetch_add(1, Ordering::Relaxed);
@@ -86,11 +88,12 @@ impl Child {
         thread::spawn(move || pid1_does(pid1, asks));
         let address = SocketAddr::from((ip, PORT));
         eventually("the child listens", || TcpStream::connect(address).ok());
-        Child { address, asked }
+        AdminProcess { address, asked }
     }
 
-    pub(crate) fn ok() -> Child {
-        Child::new(|_| Some(Reply::Ok { nodes: 2, disks: NodeSet::EMPTY }))
+    /// An admin process whose PID 1 answers every request with success.
+    pub(crate) fn ok() -> AdminProcess {
+        AdminProcess::new(|_| Some(Reply::Ok { nodes: 2, disks: NodeSet::EMPTY }))
     }
 
     pub(crate) fn call(
@@ -112,7 +115,7 @@ impl Child {
     }
 
     /// The whole answer to raw bytes; empty when the child closed the connection without one.
-    pub(crate) fn raw(&self, bytes: &[u8]) -> String {
+    pub(crate) fn send_raw(&self, bytes: &[u8]) -> String {
         let mut stream = TcpStream::connect(self.address).unwrap();
         stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
         // The child may close the connection before it has read everything.
@@ -122,11 +125,11 @@ impl Child {
         String::from_utf8_lossy(&answer).into_owned()
     }
 
-    pub(crate) fn was_asked(&self, request: &Request) {
+    pub(crate) fn assert_request(&self, request: &Request) {
         assert_eq!(&self.asked.recv_timeout(Duration::from_secs(20)).unwrap(), request);
     }
 
-    pub(crate) fn was_asked_nothing(&self) {
+    pub(crate) fn assert_no_request(&self) {
         assert_eq!(self.asked.try_recv(), Err(mpsc::TryRecvError::Empty));
     }
 }

@@ -127,6 +127,7 @@ impl<'a> Request<'a> {
         Some(self.field(GIADDR)).filter(|bits| *bits != 0).map(Ipv4Addr::from)
     }
 
+    /// The 32-bit field of the header at this offset.
     fn field(&self, at: usize) -> u32 {
         u32::from_be_bytes(std::array::from_fn(|n| self.header[at + n]))
     }

@@ -14,14 +14,14 @@ const NOWHERE: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 68);
 /// The last byte of node1's MAC address.
 const NODE1: u8 = 7;
 
-struct Bench {
+struct Fixture {
     dhcp: Dhcp,
     now: Instant,
     directory: TempDir,
 }
 
-impl Bench {
-    fn new(change: impl FnOnce(&mut BootServer)) -> Bench {
+impl Fixture {
+    fn new(change: impl FnOnce(&mut BootServer)) -> Fixture {
         let directory = tempfile::tempdir().unwrap();
         let mac = "02:00:00:00:00:07".to_owned();
         let mut config = BootServer {
@@ -39,11 +39,11 @@ impl Bench {
             enrolled: false,
         };
         change(&mut config);
-        Bench { dhcp: Dhcp::new(config), now: Instant::now(), directory }
+        Fixture { dhcp: Dhcp::new(config), now: Instant::now(), directory }
     }
 
-    fn proxy() -> Bench {
-        Bench::new(|config| config.range = None)
+    fn proxy() -> Fixture {
+        Fixture::new(|config| config.range = None)
     }
 
     fn send(
@@ -77,17 +77,18 @@ fn file(reply: &Message) -> String {
     reply.fname_str().unwrap().unwrap().trim_end_matches('\0').to_owned()
 }
 
-fn with(mut message: Message, option: DhcpOption) -> Message {
+fn with_option(mut message: Message, option: DhcpOption) -> Message {
     message.opts_mut().insert(option);
     message
 }
 
+/// The DHCPDISCOVER of boot firmware whose MAC address ends in `machine`.
 fn firmware(machine: u8, class: &str, architecture: Architecture) -> Message {
     let mut message = Message::default();
     message.set_chaddr(&[2, 0, 0, 0, 0, machine]);
-    let message = with(message, DhcpOption::MessageType(MessageType::Discover));
-    let message = with(message, DhcpOption::ClassIdentifier(class.into()));
-    with(message, DhcpOption::ClientSystemArchitecture(architecture))
+    let message = with_option(message, DhcpOption::MessageType(MessageType::Discover));
+    let message = with_option(message, DhcpOption::ClassIdentifier(class.into()));
+    with_option(message, DhcpOption::ClientSystemArchitecture(architecture))
 }
 
 fn discover(machine: u8) -> Message {
@@ -95,7 +96,7 @@ fn discover(machine: u8) -> Message {
 }
 
 fn request(machine: u8) -> Message {
-    with(discover(machine), DhcpOption::MessageType(MessageType::Request))
+    with_option(discover(machine), DhcpOption::MessageType(MessageType::Request))
 }
 
 #[test]
@@ -105,28 +106,28 @@ fn each_firmware_gets_its_file() {
         ("PXEClient:Arch:00009", Architecture::BC, "kodo.efi"),
         ("HTTPClient:Arch:00016", Architecture::X64_Http, "http://192.168.0.5:80/kodo.efi"),
     ] {
-        for (mut bench, assigns) in [(Bench::new(|_| {}), true), (Bench::proxy(), false)] {
-            let offer = bench.broadcast(&firmware(NODE1, class, architecture)).unwrap();
+        for (mut fixture, assigns) in [(Fixture::new(|_| {}), true), (Fixture::proxy(), false)] {
+            let offer = fixture.broadcast(&firmware(NODE1, class, architecture)).unwrap();
             assert_eq!(offer.opts().msg_type(), Some(MessageType::Offer));
             assert_eq!((file(&offer).as_str(), offer.siaddr()), (expected, SERVER));
             assert_eq!(offer.yiaddr().is_unspecified(), !assigns);
         }
     }
     let bios = firmware(NODE1, "PXEClient", Architecture::X86_Bios);
-    assert_eq!(file(&Bench::new(|_| {}).broadcast(&bios).unwrap()), "kodo.pxe");
-    assert!(Bench::proxy().broadcast(&bios).is_none(), "GRUB would ask the other server");
+    assert_eq!(file(&Fixture::new(|_| {}).broadcast(&bios).unwrap()), "kodo.pxe");
+    assert!(Fixture::proxy().broadcast(&bios).is_none(), "GRUB would ask the other server");
     let other = firmware(NODE1, "udhcp 1.36", Architecture::X86_Bios);
-    assert!(Bench::new(|_| {}).broadcast(&other).is_none(), "not boot firmware");
+    assert!(Fixture::new(|_| {}).broadcast(&other).is_none(), "not boot firmware");
 }
 
 #[test]
 fn foreign_machines_are_ignored_and_logged() {
-    for mut bench in [Bench::new(|_| {}), Bench::proxy()] {
-        assert!(bench.broadcast(&discover(9)).is_none());
+    for mut fixture in [Fixture::new(|_| {}), Fixture::proxy()] {
+        assert!(fixture.broadcast(&discover(9)).is_none());
         let why = "ignored 02:00:00:00:00:09: no node of this cluster has this MAC address";
-        assert_eq!(bench.dhcp.take_events(), [Event::Warning(why.to_owned())]);
+        assert_eq!(fixture.dhcp.take_events(), [Event::Warning(why.to_owned())]);
     }
-    let mut open = Bench::new(|config| config.any_machine = true);
+    let mut open = Fixture::new(|config| config.any_machine = true);
     assert!(open.broadcast(&discover(9)).is_some());
     for (class, architecture) in [
         ("PXEClient", Architecture::Arm64),
@@ -139,28 +140,28 @@ fn foreign_machines_are_ignored_and_logged() {
 
 #[test]
 fn nodes_without_a_mac_address_boot_and_are_updated() {
-    let mut bench = Bench::new(|config| {
+    let mut fixture = Fixture::new(|config| {
         config.range = None;
         config.anonymous = vec!["node2".to_owned(), "node3".to_owned()];
     });
-    assert_eq!(bench.offered(2, 1), "kodo.efi");
-    bench.slots(|slots| slots.offer("node1"));
-    assert_eq!(bench.offered(2, 2), "kodo.efi", "node1 is known by its MAC address");
-    bench.slots(|slots| slots.offer("node2"));
-    assert_eq!(bench.offered(2, 3), "/b/kodo.efi");
-    bench.slots(|slots| slots.offer("node3"));
-    assert_eq!(bench.offered(3, 4), "/b/kodo.efi");
-    bench.slots(|slots| slots.withdraw("node3"));
-    assert_eq!(bench.offered(3, 5), "kodo.efi", "it rolls back although node2 has tries left");
+    assert_eq!(fixture.offered(2, 1), "kodo.efi");
+    fixture.slots(|slots| slots.offer("node1"));
+    assert_eq!(fixture.offered(2, 2), "kodo.efi", "node1 is known by its MAC address");
+    fixture.slots(|slots| slots.offer("node2"));
+    assert_eq!(fixture.offered(2, 3), "/b/kodo.efi");
+    fixture.slots(|slots| slots.offer("node3"));
+    assert_eq!(fixture.offered(3, 4), "/b/kodo.efi");
+    fixture.slots(|slots| slots.withdraw("node3"));
+    assert_eq!(fixture.offered(3, 5), "kodo.efi", "it rolls back although node2 has tries left");
 }
 
 #[test]
 fn replies_have_the_form_that_firmware_needs() {
     let id = DhcpOption::ClientMachineIdentifier((0..17).collect());
-    for mut bench in [Bench::new(|_| {}), Bench::proxy()] {
-        let (short, _) = bench.send(&discover(NODE1), NOWHERE, SERVER_PORT).unwrap();
+    for mut fixture in [Fixture::new(|_| {}), Fixture::proxy()] {
+        let (short, _) = fixture.send(&discover(NODE1), NOWHERE, SERVER_PORT).unwrap();
         assert!(short.len() >= 300, "{}", short.len());
-        let offer = bench.broadcast(&with(discover(NODE1), id.clone())).unwrap();
+        let offer = fixture.broadcast(&with_option(discover(NODE1), id.clone())).unwrap();
         let name = DhcpOption::BootfileName(b"kodo.efi\0".into());
         assert_eq!(offer.opts().get(OptionCode::BootfileName), Some(&name));
         assert_eq!(offer.opts().get(OptionCode::ClientMachineIdentifier), Some(&id));
@@ -170,27 +171,28 @@ fn replies_have_the_form_that_firmware_needs() {
 
 #[test]
 fn a_boot_is_counted_once_and_keeps_its_slot() {
-    let mut bench = Bench::proxy();
-    bench.slots(|slots| slots.offer("node1"));
+    let mut fixture = Fixture::proxy();
+    fixture.slots(|slots| slots.offer("node1"));
     let client = SocketAddrV4::new([192, 168, 0, 77].into(), PROXY_PORT);
     for xid in 1..=3 {
         for _ in 0..4 {
-            assert_eq!(bench.offered(NODE1, xid), "/b/kodo.efi", "boot {xid}");
+            assert_eq!(fixture.offered(NODE1, xid), "/b/kodo.efi", "boot {xid}");
         }
-        let (ack, to) = bench.send(request(NODE1).set_xid(xid + 100), client, PROXY_PORT).unwrap();
+        let (ack, to) =
+            fixture.send(request(NODE1).set_xid(xid + 100), client, PROXY_PORT).unwrap();
         assert_eq!((file(&decode(&ack)).as_str(), to), ("/b/kodo.efi", client));
     }
-    assert_eq!(bench.offered(NODE1, 4), "kodo.efi", "it has had its three tries");
+    assert_eq!(fixture.offered(NODE1, 4), "kodo.efi", "it has had its three tries");
 }
 
 #[test]
 fn update_and_rollback_reach_a_machine_that_repeats_its_transaction_id() {
-    for mut bench in [Bench::new(|_| {}), Bench::proxy()] {
-        assert_eq!(bench.offered(NODE1, 1), "kodo.efi");
-        bench.slots(|slots| slots.offer("node1"));
-        assert_eq!(bench.offered(NODE1, 1), "/b/kodo.efi");
-        bench.slots(|slots| slots.withdraw("node1"));
-        assert_eq!(bench.offered(NODE1, 1), "kodo.efi");
+    for mut fixture in [Fixture::new(|_| {}), Fixture::proxy()] {
+        assert_eq!(fixture.offered(NODE1, 1), "kodo.efi");
+        fixture.slots(|slots| slots.offer("node1"));
+        assert_eq!(fixture.offered(NODE1, 1), "/b/kodo.efi");
+        fixture.slots(|slots| slots.withdraw("node1"));
+        assert_eq!(fixture.offered(NODE1, 1), "kodo.efi");
     }
 }
 
@@ -202,15 +204,16 @@ fn a_relayed_request_is_answered_through_the_relay() {
     let mut relayed = discover(NODE1).set_giaddr(*relay.ip()).to_vec().unwrap();
     relayed.pop();
     relayed.extend(echo);
-    let send = |bench: &mut Bench| bench.dhcp.handle(&relayed, relay, SERVER_PORT, bench.now);
+    let send =
+        |fixture: &mut Fixture| fixture.dhcp.handle(&relayed, relay, SERVER_PORT, fixture.now);
 
-    let mut bench = Bench::new(|_| {});
-    assert_eq!(send(&mut bench), None);
-    assert!(format!("{:?}", bench.dhcp.take_events()).contains("came through 10.1.0.1"));
+    let mut fixture = Fixture::new(|_| {});
+    assert_eq!(send(&mut fixture), None);
+    assert!(format!("{:?}", fixture.dhcp.take_events()).contains("came through 10.1.0.1"));
 
     let network = Network { address: [10, 1, 0, 0].into(), length: 24 };
-    let mut bench = Bench::new(|config| config.networks = vec![network]);
-    let (bytes, to) = send(&mut bench).unwrap();
+    let mut fixture = Fixture::new(|config| config.networks = vec![network]);
+    let (bytes, to) = send(&mut fixture).unwrap();
     let offer = decode(&bytes);
     assert_eq!((to, offer.giaddr()), (relay, *relay.ip()));
     assert!(offer.yiaddr().is_unspecified(), "the range is of another network");
@@ -219,15 +222,15 @@ fn a_relayed_request_is_answered_through_the_relay() {
 
 #[test]
 fn a_request_for_another_address_is_refused() {
-    let mut bench = Bench::new(|_| {});
+    let mut fixture = Fixture::new(|_| {});
     let mut answer = |last: u8| {
         let wanted = DhcpOption::RequestedIpAddress([192, 168, 0, last].into());
-        let reply = bench.broadcast(&with(request(NODE1), wanted)).unwrap();
+        let reply = fixture.broadcast(&with_option(request(NODE1), wanted)).unwrap();
         (reply.opts().msg_type().unwrap(), reply.yiaddr().octets()[3])
     };
     assert_eq!([answer(200), answer(77)], [(MessageType::Ack, 200), (MessageType::Nak, 0)]);
     let elsewhere = DhcpOption::ServerIdentifier([192, 168, 0, 1].into());
-    assert!(bench.broadcast(&with(request(NODE1), elsewhere)).is_none());
+    assert!(fixture.broadcast(&with_option(request(NODE1), elsewhere)).is_none());
 }
 
 #[test]
@@ -235,27 +238,28 @@ fn a_hardware_address_that_is_too_long_gets_no_answer() {
     let mut bytes = discover(1).to_vec().unwrap();
     for (length, answered) in [(6, true), (16, true), (17, false), (255, false)] {
         bytes[2] = length;
-        let mut bench = Bench::new(|config| config.any_machine = true);
-        let reply = bench.dhcp.handle(&bytes, NOWHERE, SERVER_PORT, bench.now);
+        let mut fixture = Fixture::new(|config| config.any_machine = true);
+        let reply = fixture.dhcp.handle(&bytes, NOWHERE, SERVER_PORT, fixture.now);
         assert_eq!(reply.is_some(), answered, "{length}");
     }
 }
 
 #[test]
 fn nodes_keep_their_addresses_and_other_leases_expire() {
-    let mut bench = Bench::new(|config| config.any_machine = true);
-    let leased = |bench: &mut Bench, machine| {
-        bench.broadcast(&discover(machine)).map(|offer| offer.yiaddr().octets()[3])
+    let mut fixture = Fixture::new(|config| config.any_machine = true);
+    let leased = |fixture: &mut Fixture, machine| {
+        fixture.broadcast(&discover(machine)).map(|offer| offer.yiaddr().octets()[3])
     };
-    let first = [1, NODE1, 1, 2].map(|machine| leased(&mut bench, machine));
+    let first = [1, NODE1, 1, 2].map(|machine| leased(&mut fixture, machine));
     assert_eq!(first, [Some(201), Some(200), Some(201), None]);
-    bench.now += Duration::from_secs(limits::LEASE.into());
-    let later = [2, 1, NODE1].map(|machine| leased(&mut bench, machine));
+    fixture.now += Duration::from_secs(limits::LEASE.into());
+    let later = [2, 1, NODE1].map(|machine| leased(&mut fixture, machine));
     assert_eq!(later, [Some(201), None, Some(200)]);
 }
 
 #[test]
 fn ipxe_gets_a_url_only_if_it_can_use_it() {
+    // Sub-options of iPXE as code, length and value. 0x13 is HTTP, and 0x18 is bzImage.
     let full: &[u8] = &[0x13, 1, 1, 0x18, 1, 1];
     let without_http: &[u8] = &[0xb1, 2, 0x13, 1, 0x18, 9];
     for (files, architecture, features, expected) in [
@@ -265,23 +269,23 @@ fn ipxe_gets_a_url_only_if_it_can_use_it() {
         ("kodo.ipxe", 7, full, "http://192.168.0.5:80/kodo.efi"),
         ("kodo.ipxe grub", 7, full, "http://192.168.0.5:80/kodo.ipxe"),
     ] {
-        let mut bench = Bench::new(|_| {});
+        let mut fixture = Fixture::new(|_| {});
         files
             .split(' ')
-            .for_each(|name| std::fs::write(bench.directory.path().join(name), "").unwrap());
+            .for_each(|name| std::fs::write(fixture.directory.path().join(name), "").unwrap());
         let features = dhcproto::v4::UnknownOption::new(option::IPXE.into(), features.to_vec());
-        let request = with(
+        let request = with_option(
             firmware(NODE1, "PXEClient", Architecture::from(architecture)),
             DhcpOption::Unknown(features),
         );
-        assert_eq!(file(&bench.broadcast(&request).unwrap()), expected);
+        assert_eq!(file(&fixture.broadcast(&request).unwrap()), expected);
     }
 }
 
 #[test]
 fn node_sends_files_only_to_its_range() {
-    let bench = Bench::new(|config| config.only_range = true);
+    let fixture = Fixture::new(|config| config.only_range = true);
     let served = [199, 200, 201, 202]
-        .map(|host| bench.dhcp.config.refusal([192, 168, 0, host].into()).is_none());
+        .map(|host| fixture.dhcp.config.refusal([192, 168, 0, host].into()).is_none());
     assert_eq!(served, [false, true, true, false]);
 }

@@ -1,6 +1,6 @@
 //! Feeds arbitrary bytes to the IPMI decoders.
 
-use super::login::{OPEN, RAKP_1, RAKP_3, challenge, opened, reply};
+use super::login::{OPEN, RAKP_1, RAKP_3, decode_reply, parse_open_response, parse_rakp2};
 use super::packet::{self, Message};
 use super::suite::{Keys, Suite};
 
@@ -14,8 +14,8 @@ const MESSAGE: Message = Message { function: 0, command: 1, request: 5 };
 /// If a decoder accepts what it must not.
 pub fn decode(bytes: &[u8]) {
     for kind in [OPEN, RAKP_1, RAKP_3] {
-        if let Some(Ok(answer)) = reply(kind, CONSOLE, &[TAG], bytes) {
-            let _ = (opened(&answer), challenge(&answer));
+        if let Some(Ok(answer)) = decode_reply(kind, CONSOLE, &[TAG], bytes) {
+            let _ = (parse_open_response(&answer), parse_rakp2(&answer));
         }
     }
     MESSAGE.answer(bytes);
@@ -23,7 +23,7 @@ pub fn decode(bytes: &[u8]) {
         let keys = Keys::new(suite, b"secret");
         assert_eq!(packet::open_sealed(&keys, CONSOLE, bytes), None, "it is not signed");
         // A BMC that knows the password can sign anything.
-        let signed = [bytes, &keys.code(bytes.get(4..).unwrap_or_default())].concat();
+        let signed = [bytes, &keys.mac(bytes.get(4..).unwrap_or_default())].concat();
         if let Some((_, message)) = packet::open_sealed(&keys, CONSOLE, &signed) {
             MESSAGE.answer(&message);
         }
@@ -46,7 +46,7 @@ pub fn examples() -> Vec<Vec<u8>> {
     ];
     for suite in Suite::ALL {
         let sealed = packet::sealed(&Keys::new(suite, b"secret"), CONSOLE, 1, &message);
-        examples.extend(sealed.map(|sealed| sealed[..sealed.len() - suite.code()].to_vec()));
+        examples.extend(sealed.map(|sealed| sealed[..sealed.len() - suite.mac_length()].to_vec()));
     }
     examples
 }

@@ -7,7 +7,7 @@ use std::cell::Cell;
 
 use super::link::{Link, WAITS};
 use super::packet;
-use super::suite::{Keys, Suite, random, same};
+use super::suite::{Keys, Suite, constant_time_eq, random};
 use super::{OPERATOR, Session};
 use crate::Error;
 
@@ -31,37 +31,44 @@ mod status {
     pub(super) const NAME: [u8; 2] = [0x0c, 0x0d];
 }
 
+/// Agrees on a cipher suite, runs the RAKP handshake, and returns the open session.
 pub(super) fn login(link: Link, user: &str, password: &str) -> Result<Session, Error> {
     let console = u32::from_le_bytes(random()?).max(1);
     let login = Login { link: &link, console, tag: Cell::new(random::<1>()?[0]) };
     let (suite, managed) = login.open()?;
     let numbers = [console, managed].map(u32::to_le_bytes);
-    let [own, theirs] = numbers.each_ref().map(|number| &number[..]);
+    let [console_id, bmc_id] = numbers.each_ref().map(|number| &number[..]);
 
     let password = &password.as_bytes()[..password.len().min(PASSWORD)];
     let length = u8::try_from(user.len()).map_err(|_| Error::Login)?;
     let role = BY_NAME | OPERATOR;
-    let who = [&[role, length], user.as_bytes()].concat();
+    let role_and_name = [&[role, length], user.as_bytes()].concat();
 
+    // In RAKP 1 and 2, the BMC proves that it knows the password.
     let nonce = random::<16>()?;
-    let request = [theirs, &nonce, &[role, 0, 0, length], user.as_bytes()].concat();
+    let request = [bmc_id, &nonce, &[role, 0, 0, length], user.as_bytes()].concat();
     let answer = login.ask(RAKP_1, &request)?;
-    let (their_nonce, identity, code) = challenge(&answer)?;
-    let proof = suite.hmac(password, &[own, theirs, &nonce, their_nonce, identity, &who]);
-    if !same(proof.as_ref(), code) {
+    let (their_nonce, identity, code) = parse_rakp2(&answer)?;
+    let proof =
+        suite.hmac(password, &[console_id, bmc_id, &nonce, their_nonce, identity, &role_and_name]);
+    if !constant_time_eq(proof.as_ref(), code) {
         return Err(Error::Login);
     }
 
-    let secret = suite.hmac(password, &[&nonce, their_nonce, &who]);
-    let proof = suite.hmac(password, &[their_nonce, own, &who]);
-    let answer = login.ask(RAKP_3, &[theirs, proof.as_ref()].concat())?;
-    let proof = suite.hmac(secret.as_ref(), &[&nonce, theirs, identity]);
-    if !same(&proof.as_ref()[..suite.code()], answer.get(..suite.code()).unwrap_or_default()) {
+    // In RAKP 3 and 4, this end proves the same, and the BMC confirms the session key.
+    let secret = suite.hmac(password, &[&nonce, their_nonce, &role_and_name]);
+    let proof = suite.hmac(password, &[their_nonce, console_id, &role_and_name]);
+    let answer = login.ask(RAKP_3, &[bmc_id, proof.as_ref()].concat())?;
+    let proof = suite.hmac(secret.as_ref(), &[&nonce, bmc_id, identity]);
+    if !constant_time_eq(
+        &proof.as_ref()[..suite.mac_length()],
+        answer.get(..suite.mac_length()).unwrap_or_default(),
+    ) {
         // The password was right above, so the BMC derives its keys from another secret.
         return Err(Error::BmcKey);
     }
     let keys = Keys::new(suite, secret.as_ref());
-    Ok(Session { link, keys, console, managed, sent: 0, heard: 0, request: 0 })
+    Ok(Session { link, keys, console, managed, sent: 0, received: 0, request: 0 })
 }
 
 /// The unsigned exchanges before a session exists.
@@ -90,13 +97,14 @@ impl Login<'_> {
             }
             // Some BMCs mishandle privilege 0, "the highest one possible".
             let request = self.packet(OPEN, OPERATOR, &request);
-            let accept = |datagram: &[u8]| reply(OPEN, self.console, &[self.tag.get()], datagram);
+            let accept =
+                |datagram: &[u8]| decode_reply(OPEN, self.console, &[self.tag.get()], datagram);
             let Some(answer) = self.link.try_once(&request, wait, accept)? else {
                 suites.rotate_left(1);
                 waits = &waits[1..];
                 continue;
             };
-            match answer.and_then(|answer| opened(&answer)) {
+            match answer.and_then(|answer| parse_open_response(&answer)) {
                 Ok(session) => return Ok(session),
                 Err(Error::Unprotected) => {}
                 Err(error) => refusal = error,
@@ -116,7 +124,7 @@ impl Login<'_> {
                 tags.clear();
             }
             tags.push(self.tag.get());
-            let accept = |datagram: &[u8]| reply(kind, self.console, &tags, datagram);
+            let accept = |datagram: &[u8]| decode_reply(kind, self.console, &tags, datagram);
             if let Some(answer) = self.link.try_once(&request, wait, accept)? {
                 return answer;
             }
@@ -132,7 +140,7 @@ impl Login<'_> {
 }
 
 /// Decodes the answer to a request with one of these tags. Returns `None` for other datagrams.
-pub(super) fn reply(
+pub(super) fn decode_reply(
     kind: u8,
     console: u32,
     tags: &[u8],
@@ -153,10 +161,11 @@ pub(super) fn reply(
 }
 
 /// The suite that the BMC has chosen, and its number of the session (IPMI 2.0, 13.18).
-pub(super) fn opened(answer: &[u8]) -> Result<(Suite, u32), Error> {
+pub(super) fn parse_open_response(answer: &[u8]) -> Result<(Suite, u32), Error> {
     let short = || Error::Foreign("a truncated Open Session response");
     let (number, payloads) = answer.split_first_chunk().ok_or_else(short)?;
     let payloads: &[u8; 24] = payloads.first_chunk().ok_or_else(short)?;
+    // Three payloads of 8 bytes, each with its algorithm in the low 6 bits of byte 4.
     let algorithms = [4, 12, 20].map(|at| payloads[at] & 0x3f);
     let suite = Suite::ALL.into_iter().find(|suite| suite.algorithms() == algorithms);
     Ok((suite.ok_or(Error::Unprotected)?, u32::from_le_bytes(*number)))
@@ -166,7 +175,7 @@ pub(super) fn opened(answer: &[u8]) -> Result<(Suite, u32), Error> {
 type Challenge<'a> = (&'a [u8; 16], &'a [u8; 16], &'a [u8]);
 
 /// Splits RAKP 2 (IPMI 2.0, 13.21).
-pub(super) fn challenge(answer: &[u8]) -> Result<Challenge<'_>, Error> {
+pub(super) fn parse_rakp2(answer: &[u8]) -> Result<Challenge<'_>, Error> {
     let short = || Error::Foreign("a truncated RAKP 2 message");
     let (nonce, rest) = answer.split_first_chunk().ok_or_else(short)?;
     let (identity, proof) = rest.split_first_chunk().ok_or_else(short)?;

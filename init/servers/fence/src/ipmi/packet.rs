@@ -2,7 +2,7 @@
 //!
 //! Every decoder accepts any bytes, and returns `None` for those that are not for this session.
 
-use super::suite::{BLOCK, Keys, random, same};
+use super::suite::{BLOCK, Keys, constant_time_eq, random};
 use crate::Error;
 
 /// Version, reserved byte, "no acknowledgement", and the class of IPMI messages.
@@ -20,6 +20,7 @@ const CONSOLE: u8 = 0x81;
 /// Numbers of requests begin anew after so many.
 pub(super) const REQUESTS: u8 = 64;
 
+/// Encodes the RMCP and session headers for a payload of `length` bytes.
 fn header(kind: u8, session: u32, sequence: u32, length: usize) -> Vec<u8> {
     let length = u16::try_from(length).unwrap_or_else(|_| unreachable!("requests are short"));
     let mut packet = RMCP.to_vec();
@@ -47,6 +48,7 @@ struct Packet<'p> {
     trailer: &'p [u8],
 }
 
+/// Splits an RMCP+ packet into its header fields, payload and trailer.
 fn split(packet: &[u8]) -> Option<Packet<'_>> {
     let [6, _, _, 7, RMCP_PLUS, kind, rest @ ..] = packet else {
         return None;
@@ -71,38 +73,39 @@ pub(super) fn sealed(
     sequence: u32,
     message: &[u8],
 ) -> Result<Vec<u8>, Error> {
-    let vector = random::<BLOCK>()?;
+    let iv = random::<BLOCK>()?;
     // The padding is 1, 2, 3 and so on, and then its length.
     let mut plain = message.to_vec();
     let missing = (BLOCK - (plain.len() + 1) % BLOCK) % BLOCK;
     plain.extend((1..=u8::MAX).take(missing));
     plain.extend(u8::try_from(missing));
-    let encrypted = keys.encrypt(&vector, &plain);
+    let encrypted = keys.encrypt(&iv, &plain);
     let mut packet = header(SEALED, session, sequence, BLOCK + encrypted.len());
-    packet.extend(vector);
+    packet.extend(iv);
     packet.extend(encrypted);
     // The signed part has a multiple of four bytes, which the two last ones complete.
     let missing = (4 - (packet.len() - RMCP.len() + 2) % 4) % 4;
     packet.extend([0xff; 4].iter().take(missing));
     packet.extend(u8::try_from(missing));
     packet.push(NEXT_HEADER);
-    packet.extend(keys.code(&packet[RMCP.len()..]));
+    packet.extend(keys.mac(&packet[RMCP.len()..]));
     Ok(packet)
 }
 
 /// The number and the message of a packet that belongs to this session and is signed.
 pub(super) fn open_sealed(keys: &Keys, session: u32, bytes: &[u8]) -> Option<(u32, Vec<u8>)> {
     let packet = split(bytes)?;
-    let (signed, code) = bytes.split_at_checked(bytes.len().checked_sub(keys.suite.code())?)?;
+    let (signed, code) =
+        bytes.split_at_checked(bytes.len().checked_sub(keys.suite.mac_length())?)?;
     let is_ours = packet.kind == SEALED
         && packet.session == session
         && packet.trailer.len() >= code.len()
-        && same(&keys.code(signed.get(RMCP.len()..)?), code);
+        && constant_time_eq(&keys.mac(signed.get(RMCP.len()..)?), code);
     if !is_ours {
         return None;
     }
-    let (vector, encrypted) = packet.payload.split_first_chunk()?;
-    let mut plain = keys.decrypt(vector, encrypted)?;
+    let (iv, encrypted) = packet.payload.split_first_chunk()?;
+    let mut plain = keys.decrypt(iv, encrypted)?;
     let padding = plain.pop()?;
     plain.truncate(plain.len().checked_sub(padding.into())?);
     Some((packet.sequence, plain))
@@ -119,6 +122,7 @@ pub(super) struct Message {
 }
 
 impl Message {
+    /// Encodes this command with its `data` and both checksums.
     pub(super) fn request(self, data: &[u8]) -> Vec<u8> {
         let Message { function, command, request } = self;
         let mut message = vec![CONTROLLER, function << 2];

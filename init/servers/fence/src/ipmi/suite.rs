@@ -34,7 +34,7 @@ impl Suite {
     }
 
     /// Bytes of the code that signs a packet: the first ones of the HMAC.
-    pub(super) fn code(self) -> usize {
+    pub(super) fn mac_length(self) -> usize {
         match self {
             Suite::Sha256 => 16,
             Suite::Sha1 => 12,
@@ -58,7 +58,7 @@ impl Suite {
 }
 
 /// Whether two codes are the same, in a time that does not depend on where they differ.
-pub(super) fn same(one: &[u8], other: &[u8]) -> bool {
+pub(super) fn constant_time_eq(one: &[u8], other: &[u8]) -> bool {
     one.ct_eq(other).into()
 }
 
@@ -73,8 +73,8 @@ pub(super) fn random<const N: usize>() -> Result<[u8; N], Error> {
 /// The keys of a session.
 pub(super) struct Keys {
     pub(super) suite: Suite,
-    signs: hmac::Key,
-    encrypts: [u8; BLOCK],
+    signing_key: hmac::Key,
+    encryption_key: [u8; BLOCK],
 }
 
 impl Keys {
@@ -83,25 +83,25 @@ impl Keys {
         const CONSTANT: usize = 20;
         let derived = |constant: u8| suite.hmac(secret, &[&[constant; CONSTANT]]);
         let second = derived(2);
-        let mut encrypts = [0; BLOCK];
-        encrypts.copy_from_slice(&second.as_ref()[..BLOCK]);
-        Keys { suite, signs: suite.key(derived(1).as_ref()), encrypts }
+        let mut encryption_key = [0; BLOCK];
+        encryption_key.copy_from_slice(&second.as_ref()[..BLOCK]);
+        Keys { suite, signing_key: suite.key(derived(1).as_ref()), encryption_key }
     }
 
     /// The code that signs these bytes.
-    pub(super) fn code(&self, bytes: &[u8]) -> Vec<u8> {
-        hmac::sign(&self.signs, bytes).as_ref()[..self.suite.code()].to_vec()
+    pub(super) fn mac(&self, bytes: &[u8]) -> Vec<u8> {
+        hmac::sign(&self.signing_key, bytes).as_ref()[..self.suite.mac_length()].to_vec()
     }
 
     /// Encrypts whole blocks.
-    pub(super) fn encrypt(&self, vector: &[u8; BLOCK], plain: &[u8]) -> Vec<u8> {
-        let cipher = cbc::Encryptor::<Aes128>::new(&self.encrypts.into(), &(*vector).into());
+    pub(super) fn encrypt(&self, iv: &[u8; BLOCK], plain: &[u8]) -> Vec<u8> {
+        let cipher = cbc::Encryptor::<Aes128>::new(&self.encryption_key.into(), &(*iv).into());
         cipher.encrypt_padded_vec::<NoPadding>(plain)
     }
 
     /// Decrypts whole blocks; `None` for anything else.
-    pub(super) fn decrypt(&self, vector: &[u8; BLOCK], encrypted: &[u8]) -> Option<Vec<u8>> {
-        let cipher = cbc::Decryptor::<Aes128>::new(&self.encrypts.into(), &(*vector).into());
+    pub(super) fn decrypt(&self, iv: &[u8; BLOCK], encrypted: &[u8]) -> Option<Vec<u8>> {
+        let cipher = cbc::Decryptor::<Aes128>::new(&self.encryption_key.into(), &(*iv).into());
         cipher.decrypt_padded_vec::<NoPadding>(encrypted).ok()
     }
 }

@@ -23,12 +23,13 @@ const IDENTITY: [u8; 16] = [9; 16];
 
 /// What the controller does with its answer to the packet of this number, counted from 0: the
 /// packets to send instead.
-type Mischief = fn(usize, Vec<u8>) -> Vec<Vec<u8>>;
+type Tamper = fn(usize, Vec<u8>) -> Vec<Vec<u8>>;
 
-fn honest(_: usize, answer: Vec<u8>) -> Vec<Vec<u8>> {
+fn untampered(_: usize, answer: Vec<u8>) -> Vec<Vec<u8>> {
     vec![answer]
 }
 
+/// A minimal BMC.
 struct Controller {
     suite: Suite,
     /// Whether the machine has power.
@@ -36,7 +37,7 @@ struct Controller {
     console: u32,
     /// The console's random bytes, and its role and name.
     nonce: Vec<u8>,
-    who: Vec<u8>,
+    role_and_name: Vec<u8>,
     keys: Option<Keys>,
     sent: u32,
     /// The completion code when a user wants the privilege to switch the machine.
@@ -44,12 +45,12 @@ struct Controller {
 }
 
 impl Controller {
-    fn start(suite: Suite, mischief: Mischief) -> (Device, JoinHandle<bool>) {
-        Controller::start_with(suite, mischief, 0)
+    fn start(suite: Suite, tamper: Tamper) -> (Device, JoinHandle<bool>) {
+        Controller::start_with(suite, tamper, 0)
     }
 
     /// Serves until it gets an empty datagram. Then returns whether the machine has power.
-    fn start_with(suite: Suite, mischief: Mischief, privilege: u8) -> (Device, JoinHandle<bool>) {
+    fn start_with(suite: Suite, tamper: Tamper, privilege: u8) -> (Device, JoinHandle<bool>) {
         let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let device = Device {
             protocol: Protocol::Ipmi,
@@ -60,9 +61,17 @@ impl Controller {
             timeout: Duration::from_secs(10),
         };
         let nonce = Vec::new();
-        let who = Vec::new();
-        let mut controller =
-            Controller { suite, on: true, console: 0, nonce, who, keys: None, sent: 0, privilege };
+        let role_and_name = Vec::new();
+        let mut controller = Controller {
+            suite,
+            on: true,
+            console: 0,
+            nonce,
+            role_and_name,
+            keys: None,
+            sent: 0,
+            privilege,
+        };
         let thread = thread::spawn(move || {
             let mut buffer = [0; 1024];
             for number in 0.. {
@@ -71,7 +80,7 @@ impl Controller {
                     break;
                 }
                 let answer = controller.answer(&buffer[..length]);
-                for packet in answer.into_iter().flat_map(|answer| mischief(number, answer)) {
+                for packet in answer.into_iter().flat_map(|answer| tamper(number, answer)) {
                     socket.send_to(&packet, peer).unwrap();
                 }
             }
@@ -80,6 +89,7 @@ impl Controller {
         (device, thread)
     }
 
+    /// The BMC's answer to a packet: a step of the login, or the result of a command.
     fn answer(&mut self, bytes: &[u8]) -> Option<Vec<u8>> {
         let suite = self.suite;
         let password = PASSWORD.as_bytes();
@@ -88,7 +98,7 @@ impl Controller {
         let to = |tag: u8, status: u8, parts: &[&[u8]]| {
             [&[tag, status, 0, 0], &parts.concat()[..]].concat()
         };
-        if let Some(request) = packet::open_plain(0x10, bytes) {
+        if let Some(request) = packet::open_plain(super::login::OPEN, bytes) {
             assert_eq!(request[1], super::OPERATOR, "some BMCs mishandle privilege 0");
             let console = &request[4..8];
             self.console = u32::from_le_bytes(console.try_into().unwrap());
@@ -102,24 +112,26 @@ impl Controller {
                 },
             ));
         }
-        if let Some(request) = packet::open_plain(0x12, bytes) {
+        if let Some(request) = packet::open_plain(super::login::RAKP_1, bytes) {
             self.nonce = request[8..24].to_vec();
-            self.who = [&request[24..25], &request[27..]].concat();
-            let parts = [&console[..], &managed, &self.nonce, &NONCE, &IDENTITY, &self.who];
+            self.role_and_name = [&request[24..25], &request[27..]].concat();
+            let parts =
+                [&console[..], &managed, &self.nonce, &NONCE, &IDENTITY, &self.role_and_name];
             let proof = suite.hmac(password, &parts);
             let answer = to(request[0], 0, &[&console, &NONCE, &IDENTITY, proof.as_ref()]);
             return Some(packet::plain(0x13, &answer));
         }
-        if let Some(request) = packet::open_plain(0x14, bytes) {
-            let expected = suite.hmac(password, &[&NONCE, &console, &self.who]);
+        if let Some(request) = packet::open_plain(super::login::RAKP_3, bytes) {
+            let expected = suite.hmac(password, &[&NONCE, &console, &self.role_and_name]);
             assert_eq!(&request[8..], expected.as_ref());
-            let secret = suite.hmac(password, &[&self.nonce, &NONCE, &self.who]);
+            let secret = suite.hmac(password, &[&self.nonce, &NONCE, &self.role_and_name]);
             let proof = suite.hmac(secret.as_ref(), &[&self.nonce, &managed, &IDENTITY]);
             self.keys = Some(Keys::new(suite, secret.as_ref()));
-            let answer = to(request[0], 0, &[&console, &proof.as_ref()[..suite.code()]]);
+            let answer = to(request[0], 0, &[&console, &proof.as_ref()[..suite.mac_length()]]);
             return Some(packet::plain(0x15, &answer));
         }
         let (_, request) = packet::open_sealed(self.keys.as_ref()?, MANAGED, bytes)?;
+        // By network function and command: chassis status, chassis control, session privilege.
         let data: &[u8] = match (request[1] >> 2, request[5]) {
             (0, 1) => &[0, u8::from(self.on), 0, 0],
             (0, 2) => {
@@ -130,13 +142,13 @@ impl Controller {
             _ => &[0],
         };
         self.sent += 1;
-        let message = answered(request[1] >> 2, request[4], request[5], data);
+        let message = encode_answer(request[1] >> 2, request[4], request[5], data);
         packet::sealed(self.keys.as_ref()?, self.console, self.sent, &message).ok()
     }
 }
 
 /// The answer to a command: its completion code and data, with the two checksums.
-fn answered(function: u8, request: u8, command: u8, data: &[u8]) -> Vec<u8> {
+fn encode_answer(function: u8, request: u8, command: u8, data: &[u8]) -> Vec<u8> {
     let sum = |bytes: &[u8]| bytes.iter().fold(0_u8, |sum, byte| sum.wrapping_sub(*byte));
     let head = [0x81, (function + 1) << 2];
     let body = [&[0x20, request, command], data].concat();
@@ -144,7 +156,7 @@ fn answered(function: u8, request: u8, command: u8, data: &[u8]) -> Vec<u8> {
 }
 
 /// Ends the controller, and returns whether the machine has power.
-fn end(device: &Device, thread: JoinHandle<bool>) -> bool {
+fn stop_controller(device: &Device, thread: JoinHandle<bool>) -> bool {
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     socket.send_to(&[], device.address).unwrap();
     thread.join().unwrap()
@@ -153,36 +165,38 @@ fn end(device: &Device, thread: JoinHandle<bool>) -> bool {
 #[test]
 fn both_suites_switch_a_machine() {
     for suite in Suite::ALL {
-        let (device, thread) = Controller::start(suite, honest);
+        let (device, thread) = Controller::start(suite, untampered);
         assert_eq!(device.status(), Ok(Power::On));
         assert_eq!(device.off(), Ok(()));
         assert_eq!(device.status(), Ok(Power::Off));
         assert_eq!(device.off(), Ok(()), "it is off already");
-        assert!(!end(&device, thread), "{suite:?}");
+        assert!(!stop_controller(&device, thread), "{suite:?}");
     }
 }
 
 #[test]
 fn suite_3_is_tried_after_silence_or_an_unusual_refusal_of_suite_17() {
-    let silent: Mischief = |number, answer| if number == 0 { vec![] } else { vec![answer] };
-    let unusual: Mischief = |number, mut answer| {
+    let silent: Tamper = |number, answer| if number == 0 { vec![] } else { vec![answer] };
+    let unusual: Tamper = |number, mut answer| {
         if number == 0 {
+            // The status code: "insufficient resources".
             answer[17] = 0x01;
         }
         vec![answer]
     };
-    for mischief in [silent, unusual] {
-        let (device, thread) = Controller::start(Suite::Sha1, mischief);
+    for tamper in [silent, unusual] {
+        let (device, thread) = Controller::start(Suite::Sha1, tamper);
         // One login, without the repetitions of a command.
         let session = super::Session::open(&device, Deadline::after(device.timeout));
         assert_eq!(session.and_then(|mut session| session.power()), Ok(Power::On));
-        end(&device, thread);
+        stop_controller(&device, thread);
     }
 }
 
 #[test]
 fn a_session_without_signatures_is_refused() {
     let unsigned = |_, mut answer: Vec<u8>| {
+        // Byte 40 of the Open Session response is the integrity algorithm, and 0 is none.
         if let Some(integrity) = answer.get_mut(40) {
             *integrity = 0;
         }
@@ -190,12 +204,12 @@ fn a_session_without_signatures_is_refused() {
     };
     let (device, thread) = Controller::start(Suite::Sha256, unsigned);
     assert_eq!(device.status(), Err(Error::Unprotected));
-    end(&device, thread);
+    stop_controller(&device, thread);
 }
 
 #[test]
 fn wrong_checksums_under_a_signature_are_accepted() {
-    let mut answer = answered(0, 5 << 2, 1, &[0, 0x21]);
+    let mut answer = encode_answer(0, 5 << 2, 1, &[0, 0x21]);
     answer[2] ^= 1;
     *answer.last_mut().unwrap() ^= 1;
     let message = Message { function: 0, command: 1, request: 5 };
@@ -203,11 +217,12 @@ fn wrong_checksums_under_a_signature_are_accepted() {
 }
 
 #[test]
-fn a_user_who_may_only_look_switches_nothing() {
+fn read_only_user_cannot_power_off() {
+    // "Exceeds the user's limit" and "insufficient privilege".
     for code in [0x81, 0xd4] {
-        let (device, thread) = Controller::start_with(Suite::Sha256, honest, code);
+        let (device, thread) = Controller::start_with(Suite::Sha256, untampered, code);
         assert_eq!(device.off(), Err(Error::Forbidden));
-        assert!(end(&device, thread));
+        assert!(stop_controller(&device, thread));
     }
 }
 
@@ -216,7 +231,7 @@ fn lost_packets_are_sent_again() {
     let every_third = |number, answer| if number % 3 == 1 { vec![] } else { vec![answer] };
     let (device, thread) = Controller::start(Suite::Sha256, every_third);
     assert_eq!(device.off(), Ok(()));
-    assert!(!end(&device, thread));
+    assert!(!stop_controller(&device, thread));
 }
 
 /// A forged answer says that the machine is off. It comes before the true one, which is signed.
@@ -225,7 +240,7 @@ fn unsigned_answers_are_ignored() {
     let forged = |number: usize, answer: Vec<u8>| {
         // The answers before are about the session and its privilege.
         let says_off = (1..packet::REQUESTS).map(|request| {
-            let message = answered(0, request << 2, 1, &[0, 0, 0, 0]);
+            let message = encode_answer(0, request << 2, 1, &[0, 0, 0, 0]);
             let mut packet = answer[..16].to_vec();
             packet[5] = 0;
             packet[14..16].copy_from_slice(&u16::try_from(message.len()).unwrap().to_le_bytes());
@@ -236,7 +251,7 @@ fn unsigned_answers_are_ignored() {
     };
     let (device, thread) = Controller::start(Suite::Sha1, forged);
     assert_eq!(device.status(), Ok(Power::On));
-    assert!(end(&device, thread));
+    assert!(stop_controller(&device, thread));
 }
 
 /// It switches the machine off and dies before it says so.
@@ -246,16 +261,16 @@ fn without_an_answer_the_machine_does_not_count_as_off() {
     let (mut device, thread) = Controller::start(Suite::Sha256, dies);
     device.timeout = Duration::from_secs(2);
     assert_eq!(device.off(), Err(Error::Silent));
-    assert!(!end(&device, thread));
+    assert!(!stop_controller(&device, thread));
 }
 
 /// A packet opens only as a whole, unchanged, once, and in its own session.
 #[test]
-fn only_packets_of_the_session_open() {
+fn only_unmodified_packets_of_the_session_are_accepted() {
     for suite in Suite::ALL {
         let keys = Keys::new(suite, b"secret");
         let message = Message { function: 0, command: 1, request: 5 };
-        let answer = answered(0, 5 << 2, 1, &[0, 0x21]);
+        let answer = encode_answer(0, 5 << 2, 1, &[0, 0x21]);
         let packet = packet::sealed(&keys, 4, 9, &answer).unwrap();
         let (number, opened) = packet::open_sealed(&keys, 4, &packet).unwrap();
         assert_eq!((number, message.answer(&opened)), (9, Some(vec![0, 0x21])));
@@ -275,7 +290,7 @@ fn only_packets_of_the_session_open() {
 proptest! {
     /// Whatever a controller sends is a packet of the session or none, and never a panic.
     #[test]
-    fn any_packet_is_survived(
+    fn decoders_do_not_panic_on_any_packet(
         kind in select(vec![0x11_u8, 0x13, 0x15, 0xc0]),
         length: u16,
         rest: Vec<u8>,

@@ -15,6 +15,7 @@ const SEARCHED: usize = 32;
 /// The standard privileges that allow a reset.
 const RESETS: [&str; 2] = ["ConfigureComponents", "OperateSystems"];
 
+/// Finds the account of `user`, and returns its permission.
 pub(super) fn permission(client: &Client<'_>, user: &str) -> Result<Permission, Error> {
     for mut path in members(&fetch(client, &mut ACCOUNTS.to_owned())?)?.into_iter().take(SEARCHED) {
         let account = match fetch(client, &mut path) {
@@ -61,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_clear_statements_decide() {
+    fn permission_is_unknown_unless_the_bmc_states_it() {
         let ilo = json!({ "Hpe": { "Privileges": { "VirtualPowerAndResetPriv": true } } });
         let vendor = json!({ "AssignedPrivileges": ["Login"], "OemPrivileges": ["Power"] });
         for (account, role, expected) in [

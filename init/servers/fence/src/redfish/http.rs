@@ -42,21 +42,28 @@ pub(super) struct Client<'d> {
 
 impl<'d> Client<'d> {
     pub(super) fn new(device: &'d Device, deadline: Deadline) -> Result<Client<'d>, Error> {
-        let tls = kodo_transport::tls::any_certificate().map_err(|error| unreachable_by(&error))?;
+        let tls = kodo_transport::tls::accept_any_certificate()
+            .map_err(|error| unreachable_error(&error))?;
         Ok(Client { device, tls: Arc::new(tls).into(), deadline })
     }
 
     /// Fetches a resource. After a redirect, `path` is where it was found.
     pub(super) fn get(&self, path: &mut String) -> Result<Vec<u8>, Error> {
-        self.follow(&Method::GET, path, "")
+        self.request_with_redirects(&Method::GET, path, "")
     }
 
     pub(super) fn post(&self, path: &mut String, json: &str) -> Result<(), Error> {
-        self.follow(&Method::POST, path, json).map(drop)
+        self.request_with_redirects(&Method::POST, path, json).map(drop)
     }
 
-    fn follow(&self, method: &Method, path: &mut String, json: &str) -> Result<Vec<u8>, Error> {
-        let runtime = RUNTIME.as_ref().map_err(|error| unreachable_by(error))?;
+    /// Sends a request, follows redirects, and returns the body of a successful response.
+    fn request_with_redirects(
+        &self,
+        method: &Method,
+        path: &mut String,
+        json: &str,
+    ) -> Result<Vec<u8>, Error> {
+        let runtime = RUNTIME.as_ref().map_err(|error| unreachable_error(error))?;
         for _ in 0..=REDIRECTS {
             let time = self.deadline.within(REQUEST.max(self.device.timeout / 2));
             let time = time.left().ok_or(Error::Silent)?;
@@ -103,11 +110,12 @@ impl<'d> Client<'d> {
             // Many BMCs end a body by a broken connection. A truncated one is not valid JSON.
             Ok(response) => Ok(response),
             Err(error) if error.is_parse() => Err(Error::Foreign("not HTTP")),
-            Err(error) => Err(unreachable_by(&error)),
+            Err(error) => Err(unreachable_error(&error)),
         }
     }
 }
 
+/// Translates a failed TLS handshake, and recognises a BMC whose TLS is too old.
 fn handshake_error(error: io::Error) -> Error {
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(
@@ -118,6 +126,6 @@ fn handshake_error(error: io::Error) -> Error {
     }
 }
 
-fn unreachable_by(error: &dyn std::error::Error) -> Error {
+fn unreachable_error(error: &dyn std::error::Error) -> Error {
     Error::Unreachable(error.to_string())
 }

@@ -10,16 +10,16 @@ use super::{Service, Site, fs};
 
 const CLIENTS: usize = 300;
 /// Less than the 10 s after which the server closes an idle connection in any case.
-const PATIENCE: Duration = Duration::from_secs(7);
+const TIMEOUT: Duration = Duration::from_secs(7);
 
 /// Sends a request from another address than that of the health check.
-fn remote(service: &Service, request: &str) -> TcpStream {
+fn send_remote_request(service: &Service, request: &str) -> TcpStream {
     let socket = socket(AddressFamily::INET, SocketType::STREAM, None).unwrap();
     sockopt::set_socket_recv_buffer_size(&socket, 4096).unwrap();
     bind(&socket, &SocketAddr::from(([127, 0, 0, 2], 0))).unwrap();
     connect(&socket, &SocketAddr::from(([127, 0, 0, 1], service.port))).unwrap();
     let mut stream = TcpStream::from(socket);
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream.write_all(format!("{request} HTTP/1.1\r\nHost: x\r\n\r\n").as_bytes()).unwrap();
     stream
 }
@@ -34,7 +34,7 @@ fn expect_ok(mut stream: &TcpStream) {
 fn idle_connections_make_room_for_new_clients() {
     let service = Service::new(None);
     let served = |_| {
-        let stream = remote(&service, "HEAD /kodo");
+        let stream = send_remote_request(&service, "HEAD /kodo");
         expect_ok(&stream);
         stream
     };
@@ -45,7 +45,8 @@ fn idle_connections_make_room_for_new_clients() {
 #[test]
 fn a_burst_of_clients_is_served_completely() {
     let service = Service::new(None);
-    let clients: Vec<TcpStream> = (0..CLIENTS).map(|_| remote(&service, "HEAD /kodo")).collect();
+    let clients: Vec<TcpStream> =
+        (0..CLIENTS).map(|_| send_remote_request(&service, "HEAD /kodo")).collect();
     clients.iter().for_each(expect_ok);
 }
 
@@ -54,7 +55,8 @@ fn slow_downloads_do_not_block_the_health_check() {
     let site = Site::new("slow");
     fs::File::create(site.path().join("large")).unwrap().set_len(16 << 20).unwrap();
     let service = Service::new(Some(&site.path()));
-    let clients: Vec<TcpStream> = (0..CLIENTS).map(|_| remote(&service, "GET /large")).collect();
+    let clients: Vec<TcpStream> =
+        (0..CLIENTS).map(|_| send_remote_request(&service, "GET /large")).collect();
     expect_ok(&clients[0]);
     assert_eq!(service.get("/kodo").status, 200);
 }

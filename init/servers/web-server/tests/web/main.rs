@@ -50,7 +50,7 @@ fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
         if let Some(done) = attempt() {
             return done;
         }
-        assert!(Instant::now() < deadline, "in vain: {what}");
+        assert!(Instant::now() < deadline, "timed out: {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }
@@ -330,7 +330,7 @@ fn term_finishes_what_is_in_flight() {
 }
 
 #[test]
-fn term_does_not_wait_for_the_stalled() {
+fn sigterm_does_not_wait_for_stalled_clients() {
     let site = Site::new("stall");
     fs::write(site.path().join("large.bin"), vec![7_u8; 30_000_000]).unwrap();
     let mut service = Service::new(Some(&site.path()));
@@ -344,7 +344,7 @@ fn term_does_not_wait_for_the_stalled() {
 }
 
 #[test]
-fn what_cannot_be_served_is_said() {
+fn start_errors_name_the_port_or_directory() {
     let config = |port, directory: Option<&str>| WebConfig {
         port,
         directory: directory.map(PathBuf::from),
@@ -361,7 +361,7 @@ fn what_cannot_be_served_is_said() {
 }
 
 #[test]
-fn a_promotable_one_shows_its_role_and_takes_another() {
+fn promotable_service_shows_and_changes_its_role() {
     let family = AddressFamily::UNIX;
     let flags = SocketFlags::CLOEXEC;
     let (own, hooks) = socketpair(family, SocketType::SEQPACKET, flags, None).unwrap();
@@ -384,7 +384,7 @@ fn a_promotable_one_shows_its_role_and_takes_another() {
 }
 
 #[test]
-fn another_one_has_no_role() {
+fn ordinary_service_has_no_role_headers() {
     let answer = Service::new(None).get("/kodo");
     assert_eq!(answer.header("x-kodo-role"), None);
     assert_eq!(answer.header("kodo-promotion"), None);

@@ -31,8 +31,8 @@ pub enum Incoming<T> {
 }
 
 impl From<OwnedFd> for Link {
-    fn from(end: OwnedFd) -> Link {
-        Link::new(Channel::from_fd(end))
+    fn from(descriptor: OwnedFd) -> Link {
+        Link::new(Channel::from_fd(descriptor))
     }
 }
 

@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// Bytes of an encoded value: several times the settings of the largest cluster.
-const VALUE: usize = 4 << 20;
+const MAX_ENCODED: usize = 4 << 20;
 
 /// Copies bytes into anonymous memory, and returns its descriptor for another process.
 pub fn share(bytes: &[u8]) -> kodo_sys::Result<OwnedFd> {
@@ -17,12 +17,12 @@ pub fn share(bytes: &[u8]) -> kodo_sys::Result<OwnedFd> {
     Ok(file.into())
 }
 
-/// Reads at most `most` bytes of memory from another process. The content is untrusted.
-pub fn content(memory: OwnedFd, most: usize) -> kodo_sys::Result<Vec<u8>> {
+/// Reads at most `limit` bytes of memory from another process. The content is untrusted.
+pub fn content(memory: OwnedFd, limit: usize) -> kodo_sys::Result<Vec<u8>> {
     let mut file = std::fs::File::from(memory);
     let mut bytes = Vec::new();
     file.rewind()?;
-    file.take(most as u64).read_to_end(&mut bytes)?;
+    file.take(limit as u64).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
@@ -33,5 +33,5 @@ pub fn encode(value: &impl Serialize) -> kodo_sys::Result<OwnedFd> {
 
 /// Decodes the result of [`encode`].
 pub fn decode<T: DeserializeOwned>(memory: OwnedFd) -> kodo_sys::Result<T> {
-    Ok(crate::channel::decode(&content(memory, VALUE)?)?)
+    Ok(crate::channel::decode(&content(memory, MAX_ENCODED)?)?)
 }

@@ -45,14 +45,14 @@ pub struct AdminConfig {
     /// The addresses of machines that boot from the nodes.
     pub boot_range: Option<std::ops::RangeInclusive<std::net::Ipv4Addr>>,
     /// The proxies of each group.
-    pub proxies: Vec<Proxies>,
+    pub proxies: Vec<ProxyInstance>,
     /// The other nodes.
-    pub others: Others,
+    pub others: OtherNodes,
 }
 
 /// Addresses of the other nodes, and the secrets that nodes use among themselves.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Others {
+pub struct OtherNodes {
     /// Names and LAN addresses.
     pub nodes: Vec<(Name, Vec<IpAddr>)>,
     /// One token for each accepted cluster key. The first is sent, but only to nodes before 0.5.0.
@@ -63,7 +63,7 @@ pub struct Others {
 
 /// One HAProxy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Proxies {
+pub struct ProxyInstance {
     /// The name of its service.
     pub service: String,
     /// The port of its command socket.

@@ -23,6 +23,7 @@ pub enum FromBgp {
     Sessions(Sessions),
 }
 
+/// The state of this node's BGP sessions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sessions {
     pub peerings: Vec<Peering>,

@@ -9,4 +9,4 @@ use crate::net::Lease;
 pub type Setup = (String, [u8; 6], Duration);
 
 /// A lease with its end on the boot clock, or that there is none.
-pub type News = Option<(Lease, Duration)>;
+pub type LeaseUpdate = Option<(Lease, Duration)>;

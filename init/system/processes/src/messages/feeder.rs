@@ -4,11 +4,11 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ToFeeder {
-    /// Answered by [`Fed`].
+    /// Answered by [`FeedResult`].
     Feed,
     /// Stop the watchdog, because the machine is being switched off.
     Disarm,
 }
 
 /// Whether the driver has accepted a feeding, or its errno.
-pub type Fed = Result<(), i32>;
+pub type FeedResult = Result<(), i32>;

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 pub enum ToFilter {
     /// Put an encoded ruleset in force, with its public rules if `is_open`. Answered by `Loaded`.
     Load { rules: Vec<u8>, is_open: bool },
-    /// Check one, and apply it to the API's port for a few seconds. Answered by `Tried`.
+    /// Check a ruleset, and apply it to the API's port for a few seconds. Answered by `Tried`.
     Try(Token, Vec<u8>),
     /// No longer report that trial. The kernel ends it by itself.
     EndTrial,
@@ -18,7 +18,7 @@ pub enum ToFilter {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum FromFilter {
-    /// Why that has failed, if it has.
+    /// Why `Load` has failed, if it has.
     Loaded(Option<String>),
     /// Whether the rules are being tried.
     Tried(Token, bool),
@@ -36,7 +36,7 @@ pub enum ToConntrack {
 pub enum FromConntrack {
     /// A part of the table has arrived.
     Loading,
-    /// All of it has, or no other node is active.
+    /// The whole table has arrived, or no other node is active.
     Ready,
     Flushed(Token, VipIndex),
     Table(ForwardedTable),

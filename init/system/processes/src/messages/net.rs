@@ -6,21 +6,21 @@ use kodo_node::io::{ActError, Port, Token, VipIndex};
 use serde::{Deserialize, Serialize};
 
 /// An address with the length of its prefix.
-pub type Prefixed = (IpAddr, u8);
+pub type PrefixedAddress = (IpAddr, u8);
 
-/// To the net helper, which answers only where that is said.
+/// To the net helper, which answers only where a variant names the answer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum ToNet {
     /// Put a gate for these VIPs, by their ids, on every public port from now on. The first
     /// message, answered by `Gate` or `NoGate`. A later one changes the VIPs, and is answered only
     /// if that fails.
-    Gate(Vec<Vec<Prefixed>>),
+    Gate(Vec<Vec<PrefixedAddress>>),
     /// Gate BGP and BFD too. Sent before the first `Nic`.
     GatePeerings,
     /// Reset the TCP connections at these addresses, which are no longer bound.
     Disconnect(Vec<std::net::IpAddr>),
     /// Let new clients of these ports wait, and no others.
-    Defer(Vec<kodo_sys::gate::Deferred>),
+    Defer(Vec<kodo_sys::gate::DeferredPort>),
     /// Wait until no request is under way at these addresses or ports, and then reset the
     /// connections at the addresses. Answered by `Done`, unless that takes too long.
     Drain(Token, Vec<IpAddr>, Vec<u16>),
@@ -31,7 +31,7 @@ pub enum ToNet {
     Nic(u32, WireSetup),
     /// Bind exactly these addresses of a VIP to the link with this index, and remove its others.
     /// Answered by `Done`.
-    Bind(Token, VipIndex, u32, Vec<Prefixed>),
+    Bind(Token, VipIndex, u32, Vec<PrefixedAddress>),
     /// Replace the address and the default gateway that a port has by DHCP.
     Lease(Port, Option<Lease>),
     /// Reach this address through that host. Without a host, reach it directly again.
@@ -82,10 +82,10 @@ pub struct PortSetup {
     pub forward: bool,
     /// Whether a balancer's packets pass it.
     pub balanced: bool,
-    pub addresses: Vec<Prefixed>,
+    pub addresses: Vec<PrefixedAddress>,
     pub gateways: Vec<IpAddr>,
     /// Networks and their routers.
-    pub routes: Vec<(Prefixed, IpAddr)>,
+    pub routes: Vec<(PrefixedAddress, IpAddr)>,
     pub sockets: Vec<Socket>,
     /// The UDP port of its heartbeats, if they use UDP.
     pub udp: Option<u16>,
@@ -111,7 +111,7 @@ impl Socket {
 /// What a DHCP server has granted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lease {
-    pub address: Prefixed,
+    pub address: PrefixedAddress,
     pub router: Option<IpAddr>,
 }
 
@@ -131,12 +131,13 @@ pub enum FromNet {
     Warning(String),
     /// The result of `Bind`.
     Done(Token, Result<(), ActError>),
-    /// A link's index, and `None` when it is gone; whether its bond leaves it unused.
+    /// A link's index; its carrier, or `None` if it is gone; and whether its bond leaves it unused.
     Carrier(u32, Option<bool>, bool),
     /// Where the packets of the NIC with this index are handled.
     Queues(u32, kodo_api::NetQueues),
 }
 
+/// The part of the network setup that has failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Part {
     /// The NIC with this interface index.

@@ -14,7 +14,7 @@ use crate::balancer::BalancerSetup;
 use crate::dev::{self, LineSetup};
 use crate::fence::FencedNode;
 use crate::files::Version;
-use crate::net::{PortSetup, Prefixed, WireSetup};
+use crate::net::{PortSetup, PrefixedAddress, WireSetup};
 use crate::probe::ProbeConfig;
 use crate::svc::ServiceSetup;
 use crate::volume::{HeartbeatSetup, Secrets, VolumeSetup};
@@ -38,7 +38,7 @@ pub struct Plan {
     /// Time after boot at which this node takes part, if it can.
     pub settled: Duration,
     /// The part that depends on the active cluster file.
-    pub duties: Duties,
+    pub duties: RuntimeSettings,
 }
 
 impl Plan {
@@ -50,9 +50,9 @@ impl Plan {
 
 /// The part of the setup that changes with the cluster file while the machine runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Duties {
+pub struct RuntimeSettings {
     /// The addresses of each VIP, by `VipIndex`.
-    pub vips: Vec<Vec<Prefixed>>,
+    pub vips: Vec<Vec<PrefixedAddress>>,
     /// One bit for each VIP of the group whose forwarded connections are replicated.
     pub gateway: u128,
     /// Services by `ServiceId`. `None` for one that the file no longer has.
@@ -74,7 +74,7 @@ pub struct Duties {
     pub secrets: Secrets,
 }
 
-impl Duties {
+impl RuntimeSettings {
     /// Whether this node has a BMC configured through which it can fence another node.
     pub fn can_fence(&self) -> bool {
         self.fences.iter().any(|node| !node.devices.is_empty())

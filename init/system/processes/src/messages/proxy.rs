@@ -51,7 +51,7 @@ pub enum ToProxy {
     Cluster(Situation),
     /// A channel to a new acme process is attached.
     Acme,
-    /// One to a new admin process is attached.
+    /// A channel to a new admin process is attached.
     Observer,
     /// An operator wants the certificate of this proxy replaced.
     Renew(String),
@@ -70,7 +70,7 @@ pub enum FromProxy {
 
 /// All that the acme process wants of the helper. It sends this whenever it changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Desired {
+pub struct DesiredState {
     /// Its sealed state, to be stored. Empty if it has none.
     pub state: Vec<u8>,
     pub thumbprint: String,
@@ -94,8 +94,8 @@ pub struct Facts {
     /// The groups that run here, once the partition was read.
     pub groups: Vec<String>,
     pub peers: Vec<String>,
-    /// The number of this process's wishes that are stored and in force, as far as that is
-    /// possible.
+    /// The number of this process's [`DesiredState`] messages that are stored and in force, as far
+    /// as that is possible.
     pub fulfilled: u64,
     /// Why that was not possible.
     pub trouble: Option<String>,

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::admin::ActiveConfiguration;
-use crate::plan::Duties;
+use crate::plan::RuntimeSettings;
 
 /// To the reader, one after the other, each with its data attached as memory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,13 +59,13 @@ pub enum FromReader {
 /// The result for a file that this node can run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Read {
-    /// The differences from the running file, one in each line.
+    /// The differences from the running file, one per line.
     pub changes: Vec<String>,
     pub settings: Vec<kodo_api::Change>,
     pub key_step: Option<kodo_api::KeyStep>,
     pub config: kodo_node::Config,
     /// Settings for helpers and children.
-    pub duties: Duties,
+    pub duties: RuntimeSettings,
     /// Hashes of the cluster file and service files, once they are active.
     pub active: ActiveConfiguration,
 }

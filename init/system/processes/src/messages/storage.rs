@@ -46,12 +46,13 @@ pub enum FromStorage {
 /// All disks, each with the output of smartctl. Only the admin process parses that.
 pub type Examined = Vec<(NodeDisk, Vec<u8>)>;
 
+/// A request of the storage helper to the volume helper.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Question {
     /// May this partition be destroyed?
-    CheckLoss(Loss),
+    CheckLoss(PartitionToErase),
     /// The same; and if so, stop using it.
-    GiveUp(Loss),
+    GiveUp(PartitionToErase),
     /// Could a repair begin?
     CheckRepair,
     /// The same; and if so, begin it.
@@ -60,9 +61,10 @@ pub enum Question {
     RepairProgress(u64),
 }
 
-/// A partition with the name of a volume's partition, or of its retired one.
+/// A partition that an operator wants to destroy. It has the name of a volume's partition, or of
+/// its retired one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Loss {
+pub struct PartitionToErase {
     /// The kernel's name for it, if the kernel knows it.
     pub device: Option<String>,
     /// Whether it has a replica, or for a shared volume, any data.

@@ -1,8 +1,8 @@
 //! Messages of the processes that answer with a stream.
 //!
 //! The admin process makes a channel for each stream, and PID 1 passes its far end on. The first
-//! message in it is the task, and the first one back is a [`Begin`]. Each later datagram is a part
-//! of the stream.
+//! message in it is the task, and the first one back is a [`StreamReply`]. Each later datagram is a
+//! part of the stream.
 
 use kodo_api::{Capture, ConnectionKind};
 use kodo_settings::network::Cidr;
@@ -11,8 +11,9 @@ use serde::{Deserialize, Serialize};
 /// Bytes of a part.
 pub const PART: usize = 32 << 10;
 
+/// The first reply on a stream: whether the task is accepted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Begin {
+pub enum StreamReply {
     Accepted,
     /// The process has as many tasks as it can have.
     Busy,

@@ -7,7 +7,7 @@ use kodo_node::Presence;
 use kodo_node::fact::Class;
 use kodo_node::io::{ActError, Action, Exit, Finding, ProbeError, ServiceId, Symptom, Token};
 use kodo_node::trial::Check;
-use kodo_settings::service::{Bounds, Identity, Job, Signal};
+use kodo_settings::service::{Identity, Job, ResourceLimits, Signal};
 use serde::{Deserialize, Serialize};
 
 use crate::Process;
@@ -92,12 +92,14 @@ pub struct JobRecord {
     pub failure: Option<String>,
 }
 
+/// A message to the svc helper about a `kodo run` command.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum RunOrder {
     Start { operator: String, words: Vec<String> },
     EndInput,
 }
 
+/// A message from the svc helper about a `kodo run` command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RunEvent {
     /// The command can be sent.
@@ -154,7 +156,7 @@ pub struct ServiceSetup {
     /// This node's name, for the service's environment variables.
     pub node: String,
     /// Limits for all its processes together.
-    pub bounds: Bounds,
+    pub bounds: ResourceLimits,
     /// Its weight when services without a `memory` divide the node's; zero if it never runs here.
     pub weight: u8,
     /// The signal that asks it to end, unless an agent stops it.

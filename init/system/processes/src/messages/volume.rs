@@ -26,7 +26,7 @@ pub enum ToVolume {
     GoAlone(VolumeId, u32),
     /// A request of an export or import, sealed in the attached memory. Answered by `CommandDone`,
     /// and in that memory.
-    Archive(VolumeId, Relayed),
+    Archive(VolumeId, RelayedArchiveStep),
     /// Store the record of the job with this title on the volume.
     Job(VolumeId, String, crate::svc::JobRecord),
     /// A question of the storage helper. The channel for the reply is attached.
@@ -49,7 +49,7 @@ pub struct Situation {
 /// Each list has one secret for each key of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secrets {
-    /// By these, replicas know each other.
+    /// The shared secrets by which replicas authenticate each other.
     pub replication: Vec<kodo_settings::Secret>,
     /// These seal exports and imports.
     pub archive: Vec<Key>,
@@ -57,8 +57,9 @@ pub struct Secrets {
     pub disks: Vec<Key>,
 }
 
+/// A step of an export or import that PID 1 relays to the volume helper.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Relayed {
+pub struct RelayedArchiveStep {
     pub token: Token,
     pub operator: Name,
     pub step: ArchiveStep,

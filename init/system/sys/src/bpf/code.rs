@@ -44,7 +44,7 @@ pub(crate) enum Size {
 
 #[derive(Clone, Copy, Debug)]
 #[repr(u8)]
-pub(crate) enum When {
+pub(crate) enum Condition {
     Equal = 0x10,
     NotEqual = 0x50,
     /// Unsigned comparison.
@@ -107,7 +107,7 @@ pub(crate) struct Label(usize);
 
 /// A program under construction.
 #[derive(Debug, Default)]
-pub(crate) struct Code {
+pub(crate) struct Assembler {
     instructions: Vec<Instruction>,
     /// The position of each label, once placed.
     labels: Vec<Option<usize>>,
@@ -115,7 +115,7 @@ pub(crate) struct Code {
     jumps: Vec<(usize, Label)>,
 }
 
-impl Code {
+impl Assembler {
     fn push(&mut self, code: u8, to: Register, from: u8, offset: i16, immediate: i32) {
         self.instructions.push(Instruction {
             code,
@@ -183,22 +183,22 @@ impl Code {
     }
 
     /// `goto label`
-    pub(crate) fn go(&mut self, label: Label) {
+    pub(crate) fn jump(&mut self, label: Label) {
         self.jumps.push((self.instructions.len(), label));
         self.push(JMP | ALWAYS, Register::R0, 0, 0, 0);
     }
 
     /// `if left … value goto label`
-    pub(crate) fn go_if(&mut self, left: Register, when: When, value: i32, label: Label) {
+    pub(crate) fn jump_if(&mut self, left: Register, when: Condition, value: i32, label: Label) {
         self.jumps.push((self.instructions.len(), label));
         self.push(JMP | when as u8, left, 0, 0, value);
     }
 
     /// `if left … right goto label`
-    pub(crate) fn go_if_register(
+    pub(crate) fn jump_if_register(
         &mut self,
         left: Register,
-        when: When,
+        when: Condition,
         right: Register,
         label: Label,
     ) {
@@ -207,13 +207,13 @@ impl Code {
     }
 
     /// `return value`
-    pub(crate) fn answer(&mut self, value: i32) {
+    pub(crate) fn exit_with(&mut self, value: i32) {
         self.set(Register::R0, value);
-        self.leave();
+        self.exit();
     }
 
     /// `return R0`
-    pub(crate) fn leave(&mut self) {
+    pub(crate) fn exit(&mut self) {
         self.push(JMP | EXIT, Register::R0, 0, 0, 0);
     }
 
@@ -238,14 +238,14 @@ mod tests {
 
     #[test]
     fn instructions_are_laid_out_as_the_kernel_reads_them() {
-        let mut code = Code::default();
+        let mut code = Assembler::default();
         let end = code.label();
         code.copy(Register::R6, Register::R1);
-        code.go_if(Register::R8, When::NotEqual, 0x0608, end);
+        code.jump_if(Register::R8, Condition::NotEqual, 0x0608, end);
         code.map(Register::R1, 7);
         code.store_value(Size::Word, Register::R10, -8, -1);
         code.place(end);
-        code.answer(2);
+        code.exit_with(2);
         let bytes: Vec<[u8; 8]> = code
             .finish()
             .into_iter()
@@ -272,10 +272,10 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "every label is placed")]
-    fn a_jump_to_nowhere_is_a_bug() {
-        let mut code = Code::default();
+    fn jump_to_an_unplaced_label_panics() {
+        let mut code = Assembler::default();
         let nowhere = code.label();
-        code.go(nowhere);
+        code.jump(nowhere);
         code.finish();
     }
 }

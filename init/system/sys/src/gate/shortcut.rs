@@ -20,7 +20,7 @@ pub(super) type Change = (u8, [Entry; 2]);
 
 /// Creates the BPF array, with one entry for each value of the last byte.
 pub(super) fn create_table() -> Result<OwnedFd> {
-    bpf::map(bpf::Map { kind: bpf::ARRAY, key: 4, value: 8, entries: 256, flags: 0 })
+    bpf::create_map(bpf::Map { kind: bpf::ARRAY, key: 4, value: 8, entries: 256, flags: 0 })
 }
 
 /// Computes the table's content for these VIPs. IPv6 addresses are left out.

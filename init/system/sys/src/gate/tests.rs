@@ -10,24 +10,29 @@ mod frames;
 
 use frames::*;
 
+/// The EtherType of heartbeats.
+const HEARTBEAT_TYPE: u16 = 0x88b5;
+/// The IP protocol number.
+const TCP: u8 = 6;
+
 /// A gate, or `None` with a message if this kernel supports none.
-fn gate(vips: &[IpAddr]) -> Option<(Gate, Slots)> {
+fn load_gate(vips: &[IpAddr]) -> Option<(Gate, Slots)> {
     if !kodo_tests_support::skip::require_root() {
         return None;
     }
-    if let Err(error) = kernel_support() {
+    if let Err(error) = check_kernel_support() {
         kodo_tests_support::skip::skip(&format!(
             "this kernel has no BPF hooks on NICs (tcx): {error}"
         ));
         return None;
     }
-    let gate = Gate::load(slotted(vips)).unwrap();
+    let gate = Gate::load(with_slots(vips)).unwrap();
     let deadlines = Slots::map(gate.slots()).unwrap();
     Some((gate, deadlines))
 }
 
 /// Each address in a slot of its own.
-fn slotted(vips: &[IpAddr]) -> Addresses {
+fn with_slots(vips: &[IpAddr]) -> Addresses {
     vips.iter().copied().zip(0..).collect()
 }
 
@@ -35,59 +40,60 @@ fn vips() -> [IpAddr; 2] {
     [VIP4.into(), VIP6.into()]
 }
 
+/// `Gate::renew` adds and removes VIPs, and an unchanged VIP keeps its deadline.
 #[test]
 #[ignore = "needs root"]
 fn other_vips_where_it_stands() {
-    let Some((mut gate, deadlines)) = gate(&[VIP4.into()]) else {
+    let Some((mut gate, deadlines)) = load_gate(&[VIP4.into()]) else {
         return;
     };
     let other = std::net::Ipv4Addr::new(192, 168, 0, 99);
     let passes = |gate: &Gate, vip| gate.try_frame(false, &arp(false, vip, CLIENT4), 1).unwrap().0;
     let until = clock::boottime() + Duration::from_secs(60);
     deadlines.set(0, until);
-    assert!(passes(&gate, VIP4) && passes(&gate, other), "not its business yet");
-    gate.renew(slotted(&[VIP4.into(), other.into()])).unwrap();
+    assert!(passes(&gate, VIP4) && passes(&gate, other), "the other address is not a VIP yet");
+    gate.renew(with_slots(&[VIP4.into(), other.into()])).unwrap();
     assert!(passes(&gate, VIP4), "it keeps its place and its deadline");
     assert!(!passes(&gate, other), "closed until its deadline is set");
     deadlines.set(1, until);
     assert!(passes(&gate, other));
     deadlines.set(0, Duration::ZERO);
     assert!(!passes(&gate, VIP4));
-    gate.renew(slotted(&[other.into()])).unwrap();
-    assert!(passes(&gate, VIP4), "nobody's VIP any more");
+    gate.renew(with_slots(&[other.into()])).unwrap();
+    assert!(passes(&gate, VIP4), "no longer a VIP");
 }
 
 /// Frames that belong to a VIP: whether incoming, the frame, and its name.
-fn speaks() -> Vec<(bool, Vec<u8>, &'static str)> {
+fn vip_frames() -> Vec<(bool, Vec<u8>, &'static str)> {
     let inward = true;
     let outward = false;
     vec![
-        (inward, ipv4(CLIENT4, VIP4, 6, &[0; 20]), "TCP to the VIP"),
+        (inward, ipv4(CLIENT4, VIP4, TCP, &[0; 20]), "TCP to the VIP"),
         (inward, ipv4(CLIENT4, VIP4, 1, &[8; 8]), "ping of the VIP"),
-        (inward, ipv6(CLIENT6, VIP6, 6, &[0; 20]), "TCP to the VIP"),
+        (inward, ipv6(CLIENT6, VIP6, TCP, &[0; 20]), "TCP to the VIP"),
         (outward, arp(false, VIP4, CLIENT4), "I have the VIP"),
         (outward, arp(true, VIP4, VIP4), "an announcement"),
         (outward, arp(true, VIP4, CLIENT4), "the VIP asks"),
-        (outward, ipv4(VIP4, CLIENT4, 6, &[0; 20]), "TCP of the VIP"),
-        (outward, ipv6(VIP6, CLIENT6, 6, &[0; 20]), "TCP of the VIP"),
+        (outward, ipv4(VIP4, CLIENT4, TCP, &[0; 20]), "TCP of the VIP"),
+        (outward, ipv6(VIP6, CLIENT6, TCP, &[0; 20]), "TCP of the VIP"),
         (outward, advertisement(STATIC6, VIP6), "the VIP lives here"),
         (outward, advertisement(VIP6, VIP6), "the VIP lives here"),
     ]
 }
 
 /// Frames that do not belong to a VIP, in either direction.
-fn speaks_not() -> Vec<(Vec<u8>, &'static str)> {
-    let nobody = "0.0.0.0".parse().unwrap();
+fn other_frames() -> Vec<(Vec<u8>, &'static str)> {
+    let unspecified = "0.0.0.0".parse().unwrap();
     vec![
-        (ethernet(0x88b5, b"heartbeat"), "a heartbeat"),
+        (ethernet(HEARTBEAT_TYPE, b"heartbeat"), "a heartbeat"),
         (ethernet(0x0806, b"short"), "a short ARP packet"),
         (ethernet(0x8100, &[0, 5]), "a tag and nothing else"),
         (arp(true, CLIENT4, STATIC4), "who has the static address?"),
         (arp(false, STATIC4, CLIENT4), "I have the static address"),
-        (arp(true, nobody, STATIC4), "a probe"),
-        (ipv4(CLIENT4, STATIC4, 6, &[0; 20]), "TCP"),
-        (ipv4(STATIC4, CLIENT4, 6, &[0; 20]), "TCP"),
-        (ipv6(CLIENT6, STATIC6, 6, &[0; 20]), "TCP"),
+        (arp(true, unspecified, STATIC4), "a probe"),
+        (ipv4(CLIENT4, STATIC4, TCP, &[0; 20]), "TCP"),
+        (ipv4(STATIC4, CLIENT4, TCP, &[0; 20]), "TCP"),
+        (ipv6(CLIENT6, STATIC6, TCP, &[0; 20]), "TCP"),
         (ipv6(STATIC6, CLIENT6, 58, &[128; 32]), "a ping"),
         (solicitation(CLIENT6, STATIC6), "who has the static address?"),
         (advertisement(STATIC6, STATIC6), "it lives here"),
@@ -97,51 +103,51 @@ fn speaks_not() -> Vec<(Vec<u8>, &'static str)> {
 #[test]
 #[ignore = "needs root"]
 fn an_open_gate_passes_everything_and_a_closed_one_all_but_the_vip() {
-    let Some((gate, deadlines)) = gate(&vips()) else {
+    let Some((gate, deadlines)) = load_gate(&vips()) else {
         return;
     };
     let passes = |inward, frame: &[u8]| gate.try_frame(inward, frame, 1).unwrap().0;
-    for (inward, frame, what) in speaks() {
+    for (inward, frame, what) in vip_frames() {
         assert!(!passes(inward, &frame), "closed at first: {what}");
         for tags in [&[0x8100][..], &[0x88a8], &[0x8100, 0x8100]] {
             assert!(!passes(inward, &tagged(&frame, tags)), "{tags:x?}: {what}");
         }
     }
     // A node may always probe whether another machine has its VIP.
-    let nobody = "0.0.0.0".parse().unwrap();
-    assert!(passes(false, &arp(true, nobody, VIP4)));
+    let unspecified = "0.0.0.0".parse().unwrap();
+    assert!(passes(false, &arp(true, unspecified, VIP4)));
     assert!(passes(false, &solicitation("::".parse().unwrap(), VIP6)));
     // PID 1 must see the claims and probes of other machines.
     assert!(passes(true, &arp(true, VIP4, VIP4)));
     assert!(passes(true, &solicitation("::".parse().unwrap(), VIP6)));
     assert!(passes(true, &advertisement(VIP6, VIP6)));
-    for (frame, what) in speaks_not() {
+    for (frame, what) in other_frames() {
         assert!(passes(true, &frame) && passes(false, &frame), "{what}");
     }
 
     for slot in [0, 1] {
         deadlines.set(slot, clock::boottime() + Duration::from_secs(60));
     }
-    for (inward, frame, what) in speaks() {
+    for (inward, frame, what) in vip_frames() {
         assert!(passes(inward, &frame), "open: {what}");
         assert!(passes(inward, &tagged(&frame, &[0x8100])), "open: {what}");
     }
     // Each VIP has its own deadline.
     deadlines.set(1, clock::boottime());
-    assert!(passes(true, &ipv4(CLIENT4, VIP4, 6, &[0; 20])));
-    assert!(!passes(true, &ipv6(CLIENT6, VIP6, 6, &[0; 20])));
+    assert!(passes(true, &ipv4(CLIENT4, VIP4, TCP, &[0; 20])));
+    assert!(!passes(true, &ipv6(CLIENT6, VIP6, TCP, &[0; 20])));
 }
 
 #[test]
 #[ignore = "needs root"]
 fn a_vip_that_is_only_announced_resolves_and_passes_nothing_else() {
-    let Some((gate, deadlines)) = gate(&vips()) else {
+    let Some((gate, deadlines)) = load_gate(&vips()) else {
         return;
     };
     let passing = |until| {
         deadlines.set_announced(0, until);
         deadlines.set_announced(1, until);
-        let frames = speaks().into_iter();
+        let frames = vip_frames().into_iter();
         let passed =
             frames.filter(|(inward, frame, _)| gate.try_frame(*inward, frame, 1).unwrap().0);
         passed.map(|(_, _, what)| what).collect::<Vec<_>>()
@@ -152,13 +158,14 @@ fn a_vip_that_is_only_announced_resolves_and_passes_nothing_else() {
     assert_eq!(passing(clock::boottime()), [""; 0]);
 }
 
+/// A gate closes exactly at its deadline.
 #[test]
 #[ignore = "needs root"]
 fn a_gate_closes_by_itself_and_not_before() {
-    let Some((gate, deadlines)) = gate(&vips()) else {
+    let Some((gate, deadlines)) = load_gate(&vips()) else {
         return;
     };
-    let frame = ipv4(CLIENT4, VIP4, 6, &[0; 20]);
+    let frame = ipv4(CLIENT4, VIP4, TCP, &[0; 20]);
     for _ in 0..20 {
         let until = clock::boottime() + Duration::from_millis(3);
         deadlines.set(0, until);
@@ -175,13 +182,14 @@ fn a_gate_closes_by_itself_and_not_before() {
     }
 }
 
+/// The programs return a verdict for a frame that is truncated at any length.
 #[test]
 #[ignore = "needs root"]
 fn frames_of_every_length_are_judged() {
-    let Some((gate, _deadlines)) = gate(&vips()) else {
+    let Some((gate, _deadlines)) = load_gate(&vips()) else {
         return;
     };
-    for (inward, frame, what) in speaks() {
+    for (inward, frame, what) in vip_frames() {
         for frame in [frame.clone(), tagged(&frame, &[0x8100, 0x88a8])] {
             let passes = |len: usize| match gate.try_frame(inward, &frame[..len], 1) {
                 Ok((passes, _)) => passes,
@@ -198,12 +206,13 @@ fn frames_of_every_length_are_judged() {
     }
 }
 
+/// Truncated frames neither open a gate nor disturb the static addresses.
 #[test]
 #[ignore = "needs root"]
 fn on_a_wire_short_frames_hurt_nobody() {
-    on_a_wire(|gate, _deadlines, cable| {
+    with_cable(|gate, _deadlines, cable| {
         let _attached = gate.attach(cable.nic()).unwrap();
-        for (_, frame, _) in speaks() {
+        for (_, frame, _) in vip_frames() {
             for frame in [frame.clone(), tagged(&frame, &[0x8100, 0x88a8])] {
                 for len in 14..frame.len() {
                     cable.send(&frame[..len]);
@@ -211,7 +220,7 @@ fn on_a_wire_short_frames_hurt_nobody() {
             }
         }
         assert!(answers(cable, VIP4, VIP6).is_empty());
-        assert_eq!(answers(cable, STATIC4, STATIC6), ALL);
+        assert_eq!(answers(cable, STATIC4, STATIC6), ALL_ANSWERS);
     });
 }
 
@@ -228,13 +237,13 @@ fn more_vips_than_slots_are_refused() {
 
 /// Runs a test with a node's port, which has static addresses and the VIPs, and a client at the
 /// other end of the cable.
-fn on_a_wire(test: impl FnOnce(&Gate, &Slots, &Cable) + Send + 'static) {
+fn with_cable(test: impl FnOnce(&Gate, &Slots, &Cable) + Send + 'static) {
     // In a thread, because the other tests need their network.
     kodo_tests_support::skip::in_thread(|| {
-        let Some((gate, deadlines)) = gate(&vips()) else {
+        let Some((gate, deadlines)) = load_gate(&vips()) else {
             return;
         };
-        crate::process::new_network().unwrap();
+        crate::process::unshare_network().unwrap();
         let Some(cable) = Cable::new() else {
             return;
         };
@@ -254,15 +263,15 @@ fn answers(cable: &Cable, v4: std::net::Ipv4Addr, v6: Ipv6Addr) -> Vec<&'static 
     answered
 }
 
-const ALL: [&str; 6] = ["ARP", "ping", "TCP", "ND", "ping6", "TCP6"];
+const ALL_ANSWERS: [&str; 6] = ["ARP", "ping", "TCP", "ND", "ping6", "TCP6"];
 
 #[test]
 #[ignore = "needs root"]
 fn on_a_wire_a_vip_is_silent_from_its_deadline_on() {
-    on_a_wire(|gate, deadlines, cable| {
+    with_cable(|gate, deadlines, cable| {
         // Fills the client's neighbour entry, and checks that the machine answers at all.
-        assert_eq!(answers(cable, STATIC4, STATIC6), ALL, "no gate");
-        assert_eq!(answers(cable, VIP4, VIP6), ALL, "no gate");
+        assert_eq!(answers(cable, STATIC4, STATIC6), ALL_ANSWERS, "no gate");
+        assert_eq!(answers(cable, VIP4, VIP6), ALL_ANSWERS, "no gate");
         let attached = gate.attach(cable.nic()).unwrap();
         assert!(answers(cable, VIP4, VIP6).is_empty(), "closed at first");
         let open = |time| {
@@ -271,78 +280,84 @@ fn on_a_wire_a_vip_is_silent_from_its_deadline_on() {
             }
         };
         open(60_000);
-        assert_eq!(answers(cable, VIP4, VIP6), ALL, "open");
+        assert_eq!(answers(cable, VIP4, VIP6), ALL_ANSWERS, "open");
         open(0);
         assert!(answers(cable, VIP4, VIP6).is_empty(), "closed at once");
         open(30);
         cable.send(&arp(true, CLIENT4, VIP4));
-        assert!(cable.sees(|frame| speaks_for(frame, VIP4.into())));
+        assert!(cable.sees(|frame| claims_address(frame, VIP4.into())));
         std::thread::sleep(Duration::from_millis(31));
         assert!(answers(cable, VIP4, VIP6).is_empty(), "closed by itself");
-        assert_eq!(answers(cable, STATIC4, STATIC6), ALL, "untouched");
+        assert_eq!(answers(cable, STATIC4, STATIC6), ALL_ANSWERS, "untouched");
         drop(attached);
-        assert_eq!(answers(cable, VIP4, VIP6), ALL, "taken off");
+        assert_eq!(answers(cable, VIP4, VIP6), ALL_ANSWERS, "taken off");
     });
 }
 
 #[test]
 #[ignore = "needs root"]
 fn on_a_wire_a_deferred_port_of_a_vip_answers_no_new_client() {
-    on_a_wire(|gate, _, cable| {
-        let defer = |port| gate.defer(&[Deferred { port, users: [0; 2] }], &[cable.nic()]).unwrap();
-        assert_eq!(answers(cable, STATIC4, STATIC6), ALL, "no deferral");
+    with_cable(|gate, _, cable| {
+        let defer =
+            |port| gate.defer(&[DeferredPort { port, users: [0; 2] }], &[cable.nic()]).unwrap();
+        assert_eq!(answers(cable, STATIC4, STATIC6), ALL_ANSWERS, "no deferral");
         let _other = defer(81);
-        assert_eq!(answers(cable, VIP4, VIP6), ALL, "another port");
+        assert_eq!(answers(cable, VIP4, VIP6), ALL_ANSWERS, "another port");
         let deferral = defer(80);
         assert_eq!(answers(cable, VIP4, VIP6), ["ARP", "ping", "ND", "ping6"]);
-        assert_eq!(answers(cable, STATIC4, STATIC6), ALL, "no VIP");
+        assert_eq!(answers(cable, STATIC4, STATIC6), ALL_ANSWERS, "no VIP");
         drop(deferral);
-        assert_eq!(answers(cable, VIP4, VIP6), ALL, "over");
+        assert_eq!(answers(cable, VIP4, VIP6), ALL_ANSWERS, "over");
     });
 }
 
 #[test]
 #[ignore = "needs root"]
 fn on_a_wire_nothing_leaves_from_a_closed_vip() {
-    on_a_wire(|gate, deadlines, cable| {
+    with_cable(|gate, deadlines, cable| {
         let _attached = gate.attach(cable.nic()).unwrap();
         // Frames that the machine sends unasked: from a service's socket and from PID 1's.
         let service = std::net::UdpSocket::bind((VIP4, 0)).unwrap();
-        let pid1 = cable.pid1();
-        let all = || {
+        let pid1_socket = cable.pid1_socket();
+        let send_all = || {
             cable.send(&arp(true, CLIENT4, STATIC4));
             service.send_to(b"news", (CLIENT4, 9)).unwrap();
             // While the gate is closed, sending fails as with a full queue.
-            let announced = pid1.send(&arp(true, VIP4, VIP4)).is_ok();
-            pid1.send(&arp(true, "0.0.0.0".parse().unwrap(), VIP4)).unwrap();
-            pid1.send(&ethernet(0x88b5, b"heartbeat")).unwrap();
-            (announced, cable.all())
+            let announced = pid1_socket.send(&arp(true, VIP4, VIP4)).is_ok();
+            pid1_socket.send(&arp(true, "0.0.0.0".parse().unwrap(), VIP4)).unwrap();
+            pid1_socket.send(&ethernet(HEARTBEAT_TYPE, b"heartbeat")).unwrap();
+            (announced, cable.take_frames())
         };
-        let is = |frames: &[Vec<u8>], kind: u16| {
+        let count_of_type = |frames: &[Vec<u8>], kind: u16| {
             let kind = kind.to_be_bytes();
             frames.iter().filter(|frame| frame[12..14] == kind).count()
         };
-        let (announced, silent) = all();
+        let (announced, silent) = send_all();
         assert!(!announced);
-        let claims = silent.iter().filter(|frame| speaks_for(frame, VIP4.into()));
+        let claims = silent.iter().filter(|frame| claims_address(frame, VIP4.into()));
         assert_eq!(claims.count(), 0);
-        assert_eq!((is(&silent, 0x88b5), is(&silent, 0x0806)), (1, 3), "{silent:x?}");
+        assert_eq!(
+            (count_of_type(&silent, HEARTBEAT_TYPE), count_of_type(&silent, 0x0806)),
+            (1, 3),
+            "{silent:x?}"
+        );
         deadlines.set(0, clock::boottime() + Duration::from_secs(60));
-        let (announced, open) = all();
+        let (announced, open) = send_all();
         assert!(announced);
-        let claims = open.iter().filter(|frame| speaks_for(frame, VIP4.into()));
+        let claims = open.iter().filter(|frame| claims_address(frame, VIP4.into()));
         assert!(claims.count() >= 2, "{open:x?}");
-        assert_eq!(is(&open, 0x88b5), 1);
+        assert_eq!(count_of_type(&open, HEARTBEAT_TYPE), 1);
     });
 }
 
 /// Another node.
-const OTHER: [u8; 6] = [2, 0, 0, 0, 0, 2];
+const OTHER_NODE: [u8; 6] = [2, 0, 0, 0, 0, 2];
 
+/// In a planned move, each TCP segment is answered here, forwarded to the other node, or dropped.
 #[test]
 #[ignore = "needs root"]
 fn on_a_wire_a_vip_changes_hands() {
-    on_a_wire(|gate, slots, cable| {
+    with_cable(|gate, slots, cable| {
         let _attached = gate.attach(cable.nic()).unwrap();
         let later = clock::boottime() + Duration::from_secs(60);
         let set = |open: bool, neighbour, shared: bool| {
@@ -354,18 +369,18 @@ fn on_a_wire_a_vip_changes_hands() {
         };
         // Fills the client's neighbour entries, and starts two services.
         set(true, None, false);
-        assert_eq!(answers(cable, VIP4, VIP6), ALL);
+        assert_eq!(answers(cable, VIP4, VIP6), ALL_ANSWERS);
         let _services = [IpAddr::from(VIP4), VIP6.into()]
             .map(|vip| std::net::TcpListener::bind((vip, 80)).unwrap());
         let mac = cable.mac();
         // The result for a segment: answered here, forwarded to the other node, or dropped.
-        let fate = |from, port, flags| {
+        let handled_at = |from, port, flags| {
             let both = tcp(from, mac, port, flags).map(|segment| {
                 cable.send(&segment);
                 let vips = vips();
-                let onward = [&OTHER[..], &mac, &segment[12..]].concat();
-                let answered = |frame: &[u8]| vips.iter().any(|vip| speaks_for(frame, *vip));
-                let seen = cable.all();
+                let onward = [&OTHER_NODE[..], &mac, &segment[12..]].concat();
+                let answered = |frame: &[u8]| vips.iter().any(|vip| claims_address(frame, *vip));
+                let seen = cable.take_frames();
                 let answer =
                     seen.iter().find(|frame| answered(frame) && !for_another_port(frame, port));
                 match answer {
@@ -377,45 +392,46 @@ fn on_a_wire_a_vip_changes_hands() {
             assert_eq!(both[0], both[1], "IPv4 and IPv6");
             both[0]
         };
-        assert_eq!(fate(MAC, 1, SYN), "here");
+        assert_eq!(handled_at(MAC, 1, SYN), "here");
 
         // The VIP moves to the other node. The existing connection stays here.
-        set(false, Some(OTHER), true);
-        assert_eq!(fate(MAC, 1, SYN), "here", "the client repeats itself");
-        assert_eq!(fate(MAC, 2, SYN), "there");
-        assert_eq!(fate(MAC, 3, ACK), "there");
-        assert_eq!(fate(OTHER, 2, SYN), "here", "the other one is not ready");
-        assert!(answers(cable, VIP4, VIP6).is_empty(), "nothing else speaks");
+        set(false, Some(OTHER_NODE), true);
+        assert_eq!(handled_at(MAC, 1, SYN), "here", "the client repeats itself");
+        assert_eq!(handled_at(MAC, 2, SYN), "there");
+        assert_eq!(handled_at(MAC, 3, ACK), "there");
+        assert_eq!(handled_at(OTHER_NODE, 2, SYN), "here", "the other one is not ready");
+        assert!(answers(cable, VIP4, VIP6).is_empty(), "nothing else is answered");
 
         // The VIP comes from the other node. It is not open here yet; later it takes all new
         // connections.
-        set(false, Some(OTHER), false);
-        assert_eq!(fate(OTHER, 4, SYN), "there");
-        assert_eq!(fate(MAC, 4, SYN), "nowhere");
-        set(true, Some(OTHER), true);
-        assert_eq!(fate(MAC, 4, SYN), "here");
-        assert_eq!(fate(OTHER, 5, SYN), "here");
-        assert_eq!(fate(MAC, 6, ACK), "there", "a connection of the other node");
-        assert_eq!(fate(OTHER, 6, ACK), "here", "and not of that either");
-        assert_eq!(answers(cable, VIP4, VIP6), ALL);
+        set(false, Some(OTHER_NODE), false);
+        assert_eq!(handled_at(OTHER_NODE, 4, SYN), "there");
+        assert_eq!(handled_at(MAC, 4, SYN), "nowhere");
+        set(true, Some(OTHER_NODE), true);
+        assert_eq!(handled_at(MAC, 4, SYN), "here");
+        assert_eq!(handled_at(OTHER_NODE, 5, SYN), "here");
+        assert_eq!(handled_at(MAC, 6, ACK), "there", "a connection of the other node");
+        assert_eq!(handled_at(OTHER_NODE, 6, ACK), "here", "and not of that either");
+        assert_eq!(answers(cable, VIP4, VIP6), ALL_ANSWERS);
         set(false, None, false);
         assert!(answers(cable, VIP4, VIP6).is_empty());
     });
 }
 
+/// ARP about a VIP reaches PID 1's socket while the gate is closed.
 #[test]
 #[ignore = "needs root"]
 fn pid_1_hears_questions_about_a_closed_vip() {
-    on_a_wire(|gate, _deadlines, cable| {
+    with_cable(|gate, _deadlines, cable| {
         let _attached = gate.attach(cable.nic()).unwrap();
-        let pid1 = cable.pid1();
+        let pid1_socket = cable.pid1_socket();
         cable.send(&arp(true, CLIENT4, VIP4));
         cable.send(&arp(true, VIP4, VIP4));
         let mut buffer = [0; 2048];
         for _ in 0..2 {
             let end = clock::boottime() + Duration::from_secs(5);
             let len = loop {
-                match pid1.receive(&mut buffer) {
+                match pid1_socket.receive(&mut buffer) {
                     Ok(len) => break len,
                     Err(error) => assert!(clock::boottime() < end, "{error}"),
                 }
@@ -426,10 +442,11 @@ fn pid_1_hears_questions_about_a_closed_vip() {
     });
 }
 
+/// A gate can be attached to a NIC only once, and again to the NIC that replaces it.
 #[test]
 #[ignore = "needs root"]
 fn a_port_that_goes_away_takes_its_gate_along() {
-    on_a_wire(|gate, _deadlines, cable| {
+    with_cable(|gate, _deadlines, cable| {
         let Ok(first) = gate.attach(cable.nic()) else {
             return;
         };
@@ -444,7 +461,7 @@ fn a_port_that_goes_away_takes_its_gate_along() {
         let again = Cable::new().unwrap();
         let _attached = gate.attach(again.nic()).unwrap();
         assert!(answers(&again, VIP4, VIP6).is_empty());
-        assert_eq!(answers(&again, STATIC4, STATIC6), ALL);
+        assert_eq!(answers(&again, STATIC4, STATIC6), ALL_ANSWERS);
     });
 }
 
@@ -452,8 +469,8 @@ fn a_port_that_goes_away_takes_its_gate_along() {
 #[ignore = "needs root"]
 fn own_bfd_leaves_from_a_high_port_until_the_deadline() {
     use std::net::UdpSocket;
-    let Some((mut gate, deadlines)) = gate(&[]) else { return };
-    crate::process::new_network().unwrap();
+    let Some((mut gate, deadlines)) = load_gate(&[]) else { return };
+    crate::process::unshare_network().unwrap();
     let mut route = crate::netlink::Route::open(Duration::from_secs(5)).unwrap();
     route.request(crate::link::SET, 0, &crate::link::up(1)).unwrap();
     gate.guard_peerings().unwrap();
@@ -461,6 +478,7 @@ fn own_bfd_leaves_from_a_high_port_until_the_deadline() {
     deadlines.set(PEERINGS.into(), Duration::MAX);
     for address in ["127.0.0.1", "::1"] {
         let sender = UdpSocket::bind((address, 33_000)).unwrap();
+        // BFD over one hop and over several gets a source port above 49151. BFD echo does not.
         for (port, source) in [(3784, 49_384), (4784, 49_384), (3785, 33_000)] {
             let router = UdpSocket::bind((address, port)).unwrap();
             router.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
@@ -470,6 +488,7 @@ fn own_bfd_leaves_from_a_high_port_until_the_deadline() {
     }
     deadlines.set(PEERINGS.into(), Duration::ZERO);
     for port in [3784_u16, 4784] {
+        // A UDP header with the length of BFD, 32 bytes, and its data.
         let datagram = [&[0xc0, 0][..], &port.to_be_bytes(), &[0, 32], &[0; 26]].concat();
         assert!(!gate.try_frame(false, &ipv4(STATIC4, CLIENT4, 17, &datagram), 1).unwrap().0);
     }

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use super::Port;
 use crate::bpf::code::Register::{R0, R1, R2, R3, R4, R5, R6, R7, R10};
-use crate::bpf::code::{Code, Function, Instruction, Label, Size, When};
+use crate::bpf::code::{Assembler, Condition, Function, Instruction, Label, Size};
 
 /// The lists that share the table.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -88,38 +88,40 @@ pub(super) fn all(map: i32) -> impl Iterator<Item = (u32, Vec<Instruction>)> {
 /// Builds the program for one hook. It refuses a call that `list` restricts for everyone, unless
 /// the caller's cgroup has a grant for it.
 fn program(map: i32, list: List, is_ipv6: bool) -> Vec<Instruction> {
-    let mut code = Code::default();
+    let mut code = Assembler::default();
     let [granted, allow, refuse] = [(); 3].map(|()| code.label());
-    let unless_listed = |code: &mut Code, list: List, label: Label| {
+    let jump_unless_listed = |code: &mut Assembler, list: List, label: Label| {
         code.store_value(Size::Byte, R10, LIST, list as i32);
         code.map(R1, map);
         code.copy(R2, R10);
         code.add(R2, KEY.into());
         code.call(Function::MapLookup);
-        code.go_if(R0, When::Equal, 0, label);
+        code.jump_if(R0, Condition::Equal, 0, label);
     };
     code.copy(R6, R1);
     code.call(Function::Cgroup);
     code.copy(R7, R0);
     begin_key(&mut code, is_ipv6);
     if list == List::Reach {
-        unless_listed(&mut code, List::Networks, allow);
+        jump_unless_listed(&mut code, List::Networks, allow);
     }
+    // Is this use restricted for everyone? If so, does the cgroup (R7) have a grant?
     copy_field(&mut code, TYPE, Size::Byte, KIND);
     copy_field(&mut code, USER_PORT, Size::Half, PORT);
-    unless_listed(&mut code, list, granted);
+    jump_unless_listed(&mut code, list, granted);
     code.store(Size::Double, R10, CGROUP, R7);
-    unless_listed(&mut code, list, refuse);
+    jump_unless_listed(&mut code, list, refuse);
 
     code.place(granted);
     if list == List::Bind {
         code.store(Size::Double, R10, CGROUP, R7);
-        unless_listed(&mut code, List::Private, allow);
+        jump_unless_listed(&mut code, List::Private, allow);
         bind_to_loopback(&mut code);
-        code.go_if(R0, When::NotEqual, 0, refuse);
+        code.jump_if(R0, Condition::NotEqual, 0, refuse);
     }
     code.place(allow);
-    code.answer(1);
+    // 1 allows the system call, and 0 refuses it.
+    code.exit_with(1);
 
     code.place(refuse);
     if list == List::Bind {
@@ -128,13 +130,13 @@ fn program(map: i32, list: List, is_ipv6: bool) -> Vec<Instruction> {
         code.set(R1, -libc::EADDRINUSE);
         code.call(Function::SetError);
     }
-    code.answer(0);
+    code.exit_with(0);
     code.finish()
 }
 
 /// Emits code that builds a key on the stack, with the address that the system call was given. The
 /// cgroup, list, socket type and port are zero.
-fn begin_key(code: &mut Code, is_ipv6: bool) {
+fn begin_key(code: &mut Assembler, is_ipv6: bool) {
     code.store_value(Size::Word, R10, KEY, HEAD + 128);
     for at in [CGROUP, CGROUP + 8, CGROUP + 16] {
         code.store_value(Size::Double, R10, at, 0);
@@ -149,14 +151,15 @@ fn begin_key(code: &mut Code, is_ipv6: bool) {
     }
 }
 
-fn copy_field(code: &mut Code, field: i16, size: Size, place: i16) {
+/// Emits code that copies a field of `struct bpf_sock_addr` to `place` on the stack.
+fn copy_field(code: &mut Assembler, field: i16, size: Size, place: i16) {
     code.load(R1, Size::Word, R6, field);
     code.store(size, R10, place, R1);
 }
 
 /// Emits code that binds the socket to the loopback interface. That fails if the socket is bound to
 /// an interface already.
-fn bind_to_loopback(code: &mut Code) {
+fn bind_to_loopback(code: &mut Assembler) {
     code.store_value(Size::Word, R10, OPTION, LOOPBACK);
     code.copy(R1, R6);
     code.set(R2, libc::SOL_SOCKET);

@@ -6,13 +6,13 @@ use super::*;
 use crate::confine::{Files, Identity};
 use crate::seccomp::Filter;
 
-fn shell<'a>(arguments: &'a [String], give: &'a [Give<'a>]) -> Spawn<'a> {
+fn shell<'a>(arguments: &'a [String], give: &'a [InheritedFd<'a>]) -> Spawn<'a> {
     Spawn {
         program: Path::new("/bin/sh"),
         arguments,
         environment: &[],
         directory: Path::new("/"),
-        home: Home::Ours,
+        home: ChildRoot::Ours,
         give,
         cgroup: None,
         confinement: None,
@@ -21,12 +21,13 @@ fn shell<'a>(arguments: &'a [String], give: &'a [Give<'a>]) -> Spawn<'a> {
     }
 }
 
+/// Runs a shell script that must succeed, and returns its output.
 fn output(script: &str, confinement: Option<Confinement>) -> String {
     let (reader, writer) = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC).unwrap();
     let arguments = ["sh".into(), "-c".into(), script.into()];
     let give = [
-        Give { number: 1, descriptor: writer.as_fd() },
-        Give { number: 2, descriptor: writer.as_fd() },
+        InheritedFd { number: 1, descriptor: writer.as_fd() },
+        InheritedFd { number: 2, descriptor: writer.as_fd() },
     ];
     let child = Spawn { confinement, ..shell(&arguments, &give) }.start().unwrap();
     drop(writer);
@@ -37,7 +38,7 @@ fn output(script: &str, confinement: Option<Confinement>) -> String {
 }
 
 #[test]
-fn a_child_starts_with_a_clean_slate() {
+fn child_inherits_no_signal_settings_or_descriptors() {
     let text = output(
         "grep -E 'Sig(Blk|Ign)' /proc/self/status; echo $(ls /proc/self/fd); cat /proc/self/oom_score_adj",
         None,
@@ -111,6 +112,7 @@ fn a_child_has_all_groups_of_its_user() {
     assert_eq!(child.start().unwrap_err().raw_os_error(), Some(libc::EINVAL));
 }
 
+/// A seccomp filter applies to the child and to the programs that it runs.
 #[test]
 #[ignore = "needs root"]
 fn a_child_and_what_it_runs_make_the_calls_that_it_may() {
@@ -205,7 +207,7 @@ fn a_sandboxed_child_sees_one_directory_at_most() {
 }
 
 #[test]
-fn a_program_that_is_not_there_is_an_error_here() {
+fn missing_program_is_an_error_in_the_parent() {
     let arguments = ["nothing".into()];
     let spawn = Spawn { program: Path::new("/nowhere/nothing"), ..shell(&arguments, &[]) };
     assert_eq!(spawn.start().unwrap_err().raw_os_error(), Some(libc::ENOENT));

@@ -6,10 +6,10 @@ use std::io::{BufRead, BufReader, Read};
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
-use super::{Home, Root};
+use super::{ChildRoot, Root};
 use crate::confine::{Confinement, Files, Identity};
 use crate::poll::{Interest, Poller, Ready};
-use crate::process::{self, Child, Give, Spawn};
+use crate::process::{self, Child, InheritedFd, Spawn};
 
 /// An unused user id.
 const USER: u32 = 4711;
@@ -19,7 +19,7 @@ const SHELL: [&str; 3] =
     ["/bin/sh", "/lib64/ld-linux-x86-64.so.2", "/lib/x86_64-linux-gnu/libc.so.6"];
 
 /// A root directory with a shell.
-fn shell() -> tempfile::TempDir {
+fn root_with_shell() -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
     let inside = |path: &str| directory.path().join(path.trim_start_matches('/'));
     for file in SHELL {
@@ -53,26 +53,30 @@ fn root_of(directory: &Path, writable: &[&str]) -> Root {
 }
 
 /// Starts a shell with a script. Returns it with its output.
-fn start(script: &str, home: Home<'_>, input: Option<&OwnedFd>) -> crate::Result<(Child, File)> {
+fn start(
+    script: &str,
+    home: ChildRoot<'_>,
+    input: Option<&OwnedFd>,
+) -> crate::Result<(Child, File)> {
     let (reader, writer) = process::pipe(USER)?;
     rustix::io::ioctl_fionbio(&reader, false)?;
     let arguments = ["sh".into(), "-c".into(), script.to_owned()];
     let mut give = vec![];
     for number in [1, 2] {
         let descriptor = writer.as_fd();
-        give.push(Give { number, descriptor });
+        give.push(InheritedFd { number, descriptor });
     }
     if let Some(input) = input {
         let descriptor = input.as_fd();
-        give.push(Give { number: 0, descriptor });
+        give.push(InheritedFd { number: 0, descriptor });
     }
     let child = Spawn {
         program: Path::new("/bin/sh"),
         arguments: &arguments,
         environment: &[],
         directory: match home {
-            Home::Ours => Path::new("/"),
-            Home::Own(_) | Home::With(_) => Path::new("/data"),
+            ChildRoot::Ours => Path::new("/"),
+            ChildRoot::Own(_) | ChildRoot::With(_) => Path::new("/data"),
         },
         home,
         give: &give,
@@ -96,10 +100,10 @@ fn start(script: &str, home: Home<'_>, input: Option<&OwnedFd>) -> crate::Result
 }
 
 /// The output of a script in a root of its own, if the shell could be started.
-fn ask(script: &str, writable: &[&str]) -> crate::Result<String> {
-    let directory = shell();
+fn run_script(script: &str, writable: &[&str]) -> crate::Result<String> {
+    let directory = root_with_shell();
     let root = root_of(directory.path(), writable);
-    let (_child, mut reader) = start(script, Home::Own(&root), None)?;
+    let (_child, mut reader) = start(script, ChildRoot::Own(&root), None)?;
     let mut text = String::new();
     reader.read_to_string(&mut text)?;
     Ok(text)
@@ -111,7 +115,7 @@ fn a_child_sees_its_root_and_nothing_else() {
     if !kodo_tests_support::skip::require_root() {
         return;
     }
-    let text = ask("pwd; echo /*; echo /data/* /../*; echo /dev/*", &[]).unwrap();
+    let text = run_script("pwd; echo /*; echo /data/* /../*; echo /dev/*", &[]).unwrap();
     assert_eq!(
         text,
         "/data\n/bin /data /dev /lib /lib64 /proc /run\n\
@@ -121,6 +125,7 @@ fn a_child_sees_its_root_and_nothing_else() {
     );
 }
 
+/// A child can open `/dev/stdout` and the other links to its descriptors.
 #[test]
 #[ignore = "needs root"]
 fn its_output_has_names_that_it_can_open() {
@@ -129,9 +134,10 @@ fn its_output_has_names_that_it_can_open() {
     }
     let script = "echo one > /dev/stdout; echo two >> /dev/stderr; echo three > /dev/fd/1
         read line < /dev/stdin || echo end";
-    assert_eq!(ask(script, &[]).unwrap(), "one\ntwo\nthree\nend\n");
+    assert_eq!(run_script(script, &[]).unwrap(), "one\ntwo\nthree\nend\n");
 }
 
+/// `/dev/shm` is writable up to its size limit.
 #[test]
 #[ignore = "needs root"]
 fn its_processes_share_memory_within_bounds() {
@@ -142,9 +148,10 @@ fn its_processes_share_memory_within_bounds() {
         line=0123456789012345678901234567890123456789012345678901234567890123
         n=0; while [ $n -lt 2000 ] && echo $line >> /dev/shm/a; do n=$((n + 1)); done 2>/dev/null
         [ $n -gt 900 ] && [ $n -lt 1100 ] && echo full";
-    assert_eq!(ask(script, &[]).unwrap(), "shared\nfull\n");
+    assert_eq!(run_script(script, &[]).unwrap(), "shared\nfull\n");
 }
 
+/// Only the writable directories accept writes, and only up to their size limit.
 #[test]
 #[ignore = "needs root"]
 fn it_writes_where_it_may_and_no_more_than_it_may() {
@@ -159,20 +166,21 @@ fn it_writes_where_it_may_and_no_more_than_it_may() {
             >> /run/own/file; do n=$((n + 1)); done 2>/dev/null
         while echo $n$n$n$n$n$n$n$n$n$n$n$n$n$n$n$n$n$n$n$n$n$n$n$n$n$n$n$n$n$n >> /run/own/file; do :; done 2>/dev/null
         echo full > /dev/null; echo done";
-    assert_eq!(ask(script, &["/run/own"]).unwrap(), "kept\ndone\n");
+    assert_eq!(run_script(script, &["/run/own"]).unwrap(), "kept\ndone\n");
 }
 
+/// `Root::own_program` mounts this program read-only, without a copy.
 #[test]
 #[ignore = "needs root"]
 fn this_program_is_put_where_it_is_wanted() {
     if !kodo_tests_support::skip::require_root() {
         return;
     }
-    let directory = shell();
+    let directory = root_with_shell();
     std::fs::write(directory.path().join("data/own"), "").unwrap();
     let root = Root { own_program: Some("/data/own".into()), ..root_of(directory.path(), &[]) };
     let script = "[ -s /data/own ] && echo there; echo x 2>/dev/null >> /data/own || echo kept";
-    let (_child, mut reader) = start(script, Home::Own(&root), None).unwrap();
+    let (_child, mut reader) = start(script, ChildRoot::Own(&root), None).unwrap();
     let mut text = String::new();
     reader.read_to_string(&mut text).unwrap();
     assert!(text.starts_with("there\n") && text.ends_with("kept\n"), "{text}");
@@ -180,6 +188,7 @@ fn this_program_is_put_where_it_is_wanted() {
     assert_eq!(outside.len(), 0, "not copied");
 }
 
+/// `/proc` lists only the child's own processes.
 #[test]
 #[ignore = "needs root"]
 fn it_sees_its_own_processes_only() {
@@ -188,7 +197,7 @@ fn it_sees_its_own_processes_only() {
     }
     // The first process there belongs to another user, so it is hidden.
     let script = "echo $$; for n in /proc/[0-9]*; do echo $n; done; echo x > /proc/2/oom_score_adj";
-    let text = ask(script, &[]).unwrap();
+    let text = run_script(script, &[]).unwrap();
     assert!(text.starts_with("2\n/proc/2\n"), "{text}");
     assert_eq!(text.matches("/proc/").count(), 1, "{text}");
 }
@@ -200,7 +209,7 @@ fn a_writable_place_outside_is_refused_before_anything_is_started() {
         return;
     }
     for path in ["run/own", "/run/../../etc", "/"] {
-        let refused = ask("echo started", &[path]).unwrap_err();
+        let refused = run_script("echo started", &[path]).unwrap_err();
         assert_eq!(refused.kind(), std::io::ErrorKind::InvalidInput, "{path}");
     }
 }
@@ -211,11 +220,11 @@ fn a_second_process_joins_the_first_one() {
     if !kodo_tests_support::skip::require_root() {
         return;
     }
-    let directory = shell();
+    let directory = root_with_shell();
     let root = root_of(directory.path(), &["/run/own"]);
     let (input, release) = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC).unwrap();
     let script = "echo secret > /run/own/file; echo ready; read line";
-    let (first, reader) = start(script, Home::Own(&root), Some(&input)).unwrap();
+    let (first, reader) = start(script, ChildRoot::Own(&root), Some(&input)).unwrap();
     let mut reader = BufReader::new(reader);
     let mut line = String::new();
     reader.read_line(&mut line).unwrap();
@@ -223,7 +232,7 @@ fn a_second_process_joins_the_first_one() {
 
     let script =
         "read line < /run/own/file; echo $line; [ $$ -gt 2 ] && kill -0 2 && echo beside it; pwd";
-    let (_, mut second) = start(script, Home::With(first.pidfd.as_fd()), None).unwrap();
+    let (_, mut second) = start(script, ChildRoot::With(first.pidfd.as_fd()), None).unwrap();
     let mut text = String::new();
     second.read_to_string(&mut text).unwrap();
     assert_eq!(text, "secret\nbeside it\n/data\n");
@@ -239,7 +248,7 @@ fn a_second_process_joins_the_first_one() {
     assert_eq!(ready.iter().count(), 1);
 
     // New children of this process are in its own PID namespace again.
-    let (third, mut reader) = start("echo $$", Home::Ours, None).unwrap();
+    let (third, mut reader) = start("echo $$", ChildRoot::Ours, None).unwrap();
     text.clear();
     reader.read_to_string(&mut text).unwrap();
     assert_eq!(text.trim(), third.pid.to_string());
@@ -252,14 +261,14 @@ fn a_directory_from_outside_is_shown_and_can_be_written_to() {
     if !kodo_tests_support::skip::require_root() {
         return;
     }
-    let directory = shell();
+    let directory = root_with_shell();
     let volume = tempfile::tempdir().unwrap();
     let everybody = std::os::unix::fs::PermissionsExt::from_mode(0o1777);
     std::fs::set_permissions(volume.path(), everybody).unwrap();
     let shown = Some((volume.path().to_owned(), PathBuf::from("/data")));
     let root = Root { shown, ..root_of(directory.path(), &[]) };
     let script = "echo kept > /data/record && echo /data/*";
-    let (_child, mut reader) = start(script, Home::Own(&root), None).unwrap();
+    let (_child, mut reader) = start(script, ChildRoot::Own(&root), None).unwrap();
     let mut text = String::new();
     reader.read_to_string(&mut text).unwrap();
     assert_eq!(text, "/data/record\n");

@@ -20,7 +20,7 @@ use crate::tls::der::{certificates, element};
 
 /// What an authority may issue certificates for (RFC 5280, 4.2.1.10).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Permitted {
+pub enum PermittedName {
     /// A host name.
     Name(String),
     /// The bytes of a network's address, followed by those of its mask.
@@ -56,7 +56,7 @@ impl Authority {
 
     /// The names and networks that the name constraints of the authority's certificates permit.
     #[must_use]
-    pub fn permitted(&self) -> Vec<Permitted> {
+    pub fn permitted(&self) -> Vec<PermittedName> {
         const PERMITTED: u8 = 0xa0;
         const NAME: u8 = 0x82;
         const NETWORK: u8 = 0x87;
@@ -67,9 +67,9 @@ impl Authority {
             while let Some((_, subtree, rest)) = element(list) {
                 all.extend(match element(subtree) {
                     Some((NAME, name, _)) => {
-                        String::from_utf8(name.into()).ok().map(Permitted::Name)
+                        String::from_utf8(name.into()).ok().map(PermittedName::Name)
                     }
-                    Some((NETWORK, bytes, _)) => Some(Permitted::Network(bytes.into())),
+                    Some((NETWORK, bytes, _)) => Some(PermittedName::Network(bytes.into())),
                     _ => None,
                 });
                 list = rest;
@@ -91,19 +91,20 @@ impl Authority {
         name: &ServerName<'_>,
     ) -> Result<(), Error> {
         let issued = Validity::of(leaf).ok_or(CertificateError::BadEncoding)?.from;
-        let newest = rest
+        let latest_start = rest
             .iter()
             .filter_map(|rest| Validity::of(rest))
             .fold(issued, |at, validity| at.max(validity.from));
         let is_listed = self.listed.contains(leaf);
-        let then = UnixTime::since_unix_epoch(Duration::from_secs(newest.unsigned_abs()));
+        let verify_at =
+            UnixTime::since_unix_epoch(Duration::from_secs(latest_start.unsigned_abs()));
         let leaf = ParsedCertificate::try_from(leaf)?;
         if !is_listed {
             verify_server_cert_signed_by_trust_anchor(
                 &leaf,
                 &self.roots,
                 rest,
-                then,
+                verify_at,
                 self.algorithms.all,
             )?;
         }
@@ -129,7 +130,7 @@ impl Authority {
     /// The settings of a client that trusts only this authority.
     ///
     /// # Errors
-    /// If the cryptography lacks a version of TLS, which it does not.
+    /// If the crypto provider supports no default TLS version. That does not happen with `ring`.
     pub fn client(self) -> Result<ClientConfig, Error> {
         Ok(ClientConfig::builder_with_provider(Arc::new(crate::tls::provider()))
             .with_safe_default_protocol_versions()?

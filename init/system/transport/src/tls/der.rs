@@ -6,6 +6,7 @@ use rustls::pki_types::pem::PemObject as _;
 /// Splits DER into the tag and content of its first element, and the rest.
 pub(crate) fn element(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     let (&[tag, first], rest) = der.split_first_chunk()?;
+    // The short form of the length, or the long form with one to three bytes.
     let (length, rest) = match first {
         0..=0x7f => (usize::from(first), rest),
         0x81..=0x83 => {

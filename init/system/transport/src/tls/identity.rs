@@ -51,8 +51,8 @@ impl Identity {
         let signer = rustls::crypto::ring::sign::any_supported_type(&key)
             .map_err(|_| "its key is not RSA of 2048 to 4096 bits, P-256, P-384 or Ed25519")?;
         let public = signer.public_key();
-        let has = |public: &[u8]| leaf.windows(public.len()).any(|part| part == public);
-        if !public.is_some_and(|public| has(&public)) {
+        let leaf_contains = |public: &[u8]| leaf.windows(public.len()).any(|part| part == public);
+        if !public.is_some_and(|public| leaf_contains(&public)) {
             return Err("its private key does not belong to its first certificate".into());
         }
         Ok(Identity { certified: Arc::new(CertifiedKey::new(chain, signer)), key, validity })
@@ -85,7 +85,7 @@ impl Identity {
     /// The settings of a server that presents it.
     ///
     /// # Errors
-    /// If the cryptography lacks a version of TLS, which it does not.
+    /// If the crypto provider supports no default TLS version. That does not happen with `ring`.
     pub fn server(&self) -> Result<ServerConfig, rustls::Error> {
         let mut config = ServerConfig::builder_with_provider(Arc::new(crate::tls::provider()))
             .with_safe_default_protocol_versions()?

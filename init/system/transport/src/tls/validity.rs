@@ -33,7 +33,7 @@ impl Validity {
         let (_, dates, _) = element(fields)?;
         let (tag, from, rest) = element(dates)?;
         let (second_tag, until, _) = element(rest)?;
-        Some(Validity { from: seconds(tag, from)?, until: seconds(second_tag, until)? })
+        Some(Validity { from: parse_time(tag, from)?, until: parse_time(second_tag, until)? })
     }
 
     /// Reads the validity period of the first certificate in PEM.
@@ -61,7 +61,8 @@ impl Validity {
     }
 }
 
-fn seconds(tag: u8, time: &[u8]) -> Option<i64> {
+/// Parses a DER `UTCTime` or `GeneralizedTime` into seconds since 1970.
+fn parse_time(tag: u8, time: &[u8]) -> Option<i64> {
     let pair =
         |pair: &[u8]| i64::try_from(std::str::from_utf8(pair).ok()?.parse::<u64>().ok()?).ok();
     let pairs: Vec<i64> = time.strip_suffix(b"Z")?.chunks(2).map(pair).collect::<Option<_>>()?;
@@ -73,6 +74,7 @@ fn seconds(tag: u8, time: &[u8]) -> Option<i64> {
     let &[month, day, hour, minute, second] = rest else { return None };
     // Years begin in March here, so that a leap day is the last day of its year.
     let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
+    // 719,469 is this count of days for 1 January 1970.
     let days =
         year * 365 + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 + day - 719_469;
     Some(((days * 24 + hour) * 60 + minute) * 60 + second)

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use kodo_qemu::Boot;
-use kodo_tests_lab::{Cluster, DIRECTORS, PAIR, Variant};
+use kodo_tests_lab::{Cluster, DIRECTORS, FileEdits, PAIR};
 
-use super::super::wrk::Manner::{self, Close, KeepAlive};
+use super::super::wrk::ConnectionMode::{self, Close, KeepAlive};
 use super::super::{Result, balancer, image, rows};
 
 /// The names of the pairs.
@@ -32,7 +32,7 @@ const NGINX_PAGE: (&str, &str) = (
     ),
 );
 
-const NAT: Variant = &[
+const NAT: FileEdits = &[
     ("profile = \"lab\"", "profile = \"prompt\""),
     ("gateway =", "forward = true\ngateway ="),
     ("port = 21\nprotocol = \"ftp\"", "port = 7000"),
@@ -46,12 +46,13 @@ const NAT: Variant = &[
 pub(super) enum Load {
     Idle,
     /// To a port of the VIP.
-    Requests((u16, Manner)),
+    Requests((u16, ConnectionMode)),
     /// The same after IPVS's table was filled.
-    FullTable((u16, Manner)),
+    FullTable((u16, ConnectionMode)),
 }
 
-pub(super) struct Pair {
+/// A pair of kodo, its counterpart with keepalived, and the loads for both.
+pub(super) struct PairSpec {
     pub(super) name: String,
     pub(super) cluster: Cluster,
     pub(super) peer: fn(Cluster, Duration) -> Result<Boot>,
@@ -66,12 +67,13 @@ pub(super) struct Pair {
     pub(super) rows: &'static [(&'static str, Load, Option<f64>)],
 }
 
-impl Pair {
-    pub(super) fn named(name: &str) -> Pair {
-        let web = Pair {
+impl PairSpec {
+    /// The pair with a name from [`PAIRS`].
+    pub(super) fn named(name: &str) -> PairSpec {
+        let web = PairSpec {
             name: name.to_owned(),
-            cluster: PAIR.with([rows::KODO, &[("[[group]]", BALANCER)]].concat().leak()),
-            peer: image::like,
+            cluster: PAIR.with([rows::SAME_WORK, &[("[[group]]", BALANCER)]].concat().leak()),
+            peer: image::web_and_balancer,
             beat: Duration::from_millis(100),
             has_two_lans: false,
             processors: 1,
@@ -85,17 +87,19 @@ impl Pair {
             ],
         };
         match name {
-            "hardened" => Pair {
-                cluster: web.cluster.changed().with(&[(
+            "hardened" => PairSpec {
+                cluster: web.cluster.with_edits_applied().with(&[(
                     "[cluster]\n",
                     "[cluster]\nkernel_parameters = [\"pti=on\", \"init_on_free=1\"]\n",
                 )]),
                 ..web
             },
-            "builtin" => Pair {
-                cluster: PAIR
-                    .with([&rows::KODO[..3], &rows::KODO[4..], &[NGINX_PAGE]].concat().leak()),
-                peer: |_, beat| image::like(Pair::named("web").cluster, beat),
+            // `rows::KODO[3]` selects nginx, so it is left out.
+            "builtin" => PairSpec {
+                cluster: PAIR.with(
+                    [&rows::SAME_WORK[..3], &rows::SAME_WORK[4..], &[NGINX_PAGE]].concat().leak(),
+                ),
+                peer: |_, beat| image::web_and_balancer(PairSpec::named("web").cluster, beat),
                 rows: &[(
                     "a connection to the built-in web server, or to nginx",
                     Load::Requests((80, Close)),
@@ -103,7 +107,7 @@ impl Pair {
                 )],
                 ..web
             },
-            "table" => Pair {
+            "table" => PairSpec {
                 memory_mb: 1024,
                 can_be_tuned: true,
                 rows: &[(
@@ -114,9 +118,10 @@ impl Pair {
                 ..web
             },
             // Eight emulated processors stall too often for short heartbeats.
-            "cores" => Pair {
-                cluster: PAIR.with([&rows::KODO[..4], &[("[[group]]", BALANCER)]].concat().leak()),
-                peer: image::like,
+            "cores" => PairSpec {
+                cluster: PAIR
+                    .with([&rows::SAME_WORK[..4], &[("[[group]]", BALANCER)]].concat().leak()),
+                peer: image::web_and_balancer,
                 beat: Duration::from_millis(500),
                 processors: 4,
                 can_be_tuned: true,
@@ -127,7 +132,7 @@ impl Pair {
                 )],
                 ..web
             },
-            "cores-two-lans" => Pair {
+            "cores-two-lans" => PairSpec {
                 cluster: DIRECTORS.with(&balancer::CLUSTER[1..]),
                 peer: image::directors,
                 beat: Duration::from_millis(500),
@@ -140,14 +145,14 @@ impl Pair {
                 ],
                 ..web
             },
-            "proxy" => Pair {
+            "proxy" => PairSpec {
                 cluster: DIRECTORS.with(balancer::CLUSTER),
                 peer: image::directors,
                 has_two_lans: true,
                 rows: &[("a connection through the proxy", Load::Requests((8080, Close)), None)],
                 ..web
             },
-            "nat" => Pair {
+            "nat" => PairSpec {
                 cluster: DIRECTORS.with(NAT),
                 peer: image::gateway,
                 has_two_lans: true,

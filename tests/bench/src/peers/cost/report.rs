@@ -8,20 +8,20 @@ use serde::Serialize;
 use super::OTHER;
 
 /// Processes and functions that are printed for each row. The JSON has all.
-const SHOWN: usize = 12;
+const PRINTED_LINES: usize = 12;
 
 /// Instructions by process and function.
 pub(super) type Profile = BTreeMap<String, BTreeMap<String, f64>>;
 
 #[derive(Debug, Serialize)]
-pub(super) struct Measured {
+pub(super) struct Measurement {
     /// The instructions of each processor.
     pub(super) processors: Vec<f64>,
     /// Of the busiest one.
     pub(super) profile: Profile,
 }
 
-impl Measured {
+impl Measurement {
     /// The instructions of the busiest processor.
     fn total(&self) -> f64 {
         self.processors.iter().copied().fold(0.0, f64::max)
@@ -29,35 +29,35 @@ impl Measured {
 }
 
 #[derive(Debug, Serialize)]
-pub(super) struct Row {
+pub(super) struct CostRow {
     what: &'static str,
     /// The highest ratio to keepalived's that is aimed at.
     aim: Option<f64>,
     /// The rounds of each side, sorted by their totals.
-    sides: BTreeMap<&'static str, Vec<Measured>>,
+    sides: BTreeMap<&'static str, Vec<Measurement>>,
 }
 
 #[derive(Debug, Serialize)]
-pub(super) struct CostReport(pub(super) Vec<Row>);
+pub(super) struct CostReport(pub(super) Vec<CostRow>);
 
-impl Row {
-    pub(super) fn new(what: &'static str, aim: Option<f64>) -> Row {
-        Row { what, aim, sides: BTreeMap::new() }
+impl CostRow {
+    pub(super) fn new(what: &'static str, aim: Option<f64>) -> CostRow {
+        CostRow { what, aim, sides: BTreeMap::new() }
     }
 
-    pub(super) fn add(&mut self, side: &'static str, measured: Measured) {
+    pub(super) fn add(&mut self, side: &'static str, measured: Measurement) {
         let rounds = self.sides.entry(side).or_default();
         rounds.push(measured);
         rounds.sort_by(|one, other| one.total().total_cmp(&other.total()));
     }
 
-    fn median(&self, side: &str) -> Option<&Measured> {
+    fn median(&self, side: &str) -> Option<&Measurement> {
         let rounds = self.sides.get(side)?;
         rounds.get(rounds.len() / 2)
     }
 
     fn total(&self, side: &str) -> Option<f64> {
-        self.median(side).map(Measured::total)
+        self.median(side).map(Measurement::total)
     }
 
     /// Prints the processes and the functions in which kodo exceeds keepalived most.
@@ -82,7 +82,7 @@ impl Row {
             lines.sort_by(|(_, one), (_, other)| {
                 (other[1] - other[0]).total_cmp(&(one[1] - one[0]))
             });
-            for (name, [theirs, ours]) in lines.iter().take(SHOWN) {
+            for (name, [theirs, ours]) in lines.iter().take(PRINTED_LINES) {
                 writeln!(f, "{theirs:10.0} {ours:10.0}    {name:.90}")?;
             }
         }

@@ -8,9 +8,9 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use fastrand::Rng;
 use kodo_config::Cluster;
 use kodo_import::{Known, Source};
-use kodo_tests_lab::firewall::{Arrival, Bench, ICMP, Probe, TCP, UDP};
+use kodo_tests_lab::firewall::{Arrival, ICMP, Probe, RouterFixture, TCP, UDP};
 use kodo_tests_lab::hosts;
-use rules::{Field, Generator, PORTS, Rule};
+use rules::{Field, PORTS, Rule, RuleGenerator};
 
 const KEEPALIVED: &str = "vrrp_instance gate {\n interface eth0\n virtual_ipaddress {\n 192.168.0.33/24\n 192.168.0.34/24\n\
                           10.1.0.1/24 dev eth1\n 10.2.0.1/24 dev eth2\n }\n}\n";
@@ -24,7 +24,7 @@ const LANS: [(&[&str], &[&str]); 3] = [
 const REMOTE: &str = "198.51.100.7";
 const PROBES: usize = 400;
 
-fn probe(random: &mut Rng) -> Probe {
+fn random_probe(random: &mut Rng) -> Probe {
     let hosts = |lan: usize| LANS[lan].1.iter().copied().chain((lan == 0).then_some(REMOTE));
     let lan = random.usize(..LANS.len());
     let others = (0..LANS.len())
@@ -50,18 +50,18 @@ fn is_vip(address: Ipv4Addr) -> bool {
 }
 
 /// A note of the report on one rule.
-struct Named<'a> {
+struct RuleNote<'a> {
     rule: &'a Rule,
     is_filter: bool,
     /// It is in one of the report's first sections.
-    is_grave: bool,
+    is_serious: bool,
     text: String,
 }
 
-impl Named<'_> {
+impl RuleNote<'_> {
     /// Whether the note describes this difference.
     fn explains(&self, probe: &Probe, old: Option<&Arrival>, new: Option<&Arrival>) -> bool {
-        let meets = |except: &[Field]| {
+        let matches_except = |except: &[Field]| {
             self.rule
                 .conditions
                 .iter()
@@ -69,31 +69,34 @@ impl Named<'_> {
         };
         let is_translated = is_vip(*probe.to.ip());
         let forwards = self.rule.action.starts_with("dnat");
-        let meets_later =
-            !forwards && meets(if is_translated { &[Field::To, Field::Port] } else { &[] });
+        let meets_later = !forwards
+            && matches_except(if is_translated { &[Field::To, Field::Port] } else { &[] });
         let is_host = |address: &Ipv4Addr| {
             self.rule.action.split([' ', ':']).any(|word| word == address.to_string())
         };
         let only_source_differs =
             old.zip(new).is_some_and(|(old, new)| (old.host, old.to) == (new.host, new.to));
-        let says = |words| self.text.contains(words);
+        let mentions = |words| self.text.contains(words);
         match () {
-            () if says("reach the host at its own address") => {
+            () if mentions("reach the host at its own address") => {
                 is_host(probe.to.ip()) || new.is_some_and(|new| is_host(new.to.ip()))
             }
-            () if says("now forwarded on every LAN") => {
-                meets(&[Field::In]) && new.map_or(!meets(&[]), |new| is_host(new.to.ip()))
+            () if mentions("now forwarded on every LAN") => {
+                matches_except(&[Field::In])
+                    && new.map_or(!matches_except(&[]), |new| is_host(new.to.ip()))
             }
-            () if says("appear to it as the VIP") || says("works from its host's network") => {
+            () if mentions("appear to it as the VIP")
+                || mentions("works from its host's network") =>
+            {
                 only_source_differs && new.is_some_and(|new| new.host == probe.lan)
             }
-            () if says("with `one_to_one`") => only_source_differs && is_host(&probe.from),
-            () if says("on the VIP's own LAN") => {
+            () if mentions("with `one_to_one`") => only_source_differs && is_host(&probe.from),
+            () if mentions("on the VIP's own LAN") => {
                 only_source_differs && meets_later && new.is_some_and(|new| new.host != 0)
             }
-            () if forwards => self.is_grave && meets(&[Field::In]),
+            () if forwards => self.is_serious && matches_except(&[Field::In]),
             () => {
-                self.is_grave
+                self.is_serious
                     && meets_later
                     && (self.is_filter || only_source_differs || is_translated)
             }
@@ -108,16 +111,16 @@ fn every_difference_in_the_kernel_is_in_the_report() {
         .iter()
         .all(|tool| std::path::Path::new("/usr/sbin").join(tool).exists());
     if let Some(reason) =
-        hosts::obstacle().or((!has_tools).then_some("needs nftables and iptables"))
+        hosts::skip_reason().or((!has_tools).then_some("needs nftables and iptables"))
     {
         return kodo_tests_support::skip::skip(reason);
     }
     let seeds = std::env::var("KODO_SEEDS").unwrap_or_else(|_| "0..100".to_owned());
     let (first, end) = seeds.split_once("..").expect("FIRST..END");
-    let bench = Bench::new(&LANS);
+    let fixture = RouterFixture::new(&LANS);
     let mut tally = Tally::default();
     (first.parse().expect("a known value")..end.parse().unwrap())
-        .for_each(|seed| compare(&bench, seed, &mut tally));
+        .for_each(|seed| compare(&fixture, seed, &mut tally));
     println!("{tally:?}");
     let Tally { dropped, delivered, forwarded, source_nat, forwarded_ports, explained } = tally;
     assert!(
@@ -138,8 +141,10 @@ struct Tally {
     explained: usize,
 }
 
-fn compare(bench: &Bench, seed: u64, tally: &mut Tally) {
-    let mut generator = Generator {
+/// Generates the rule set of a seed and imports it. Sends the same packets through both, and counts
+/// the results.
+fn compare(fixture: &RouterFixture, seed: u64, tally: &mut Tally) {
+    let mut generator = RuleGenerator {
         random: Rng::with_seed(seed),
         is_nft: seed.is_multiple_of(2),
         has_unknown: seed.is_multiple_of(3),
@@ -158,7 +163,7 @@ fn compare(bench: &Bench, seed: u64, tally: &mut Tally) {
         "seed {seed}\n{text}\n{}",
         &imported.text[imported.text.find("\n[filter]").unwrap_or(0)..]
     );
-    let mut named = Vec::new();
+    let mut notes = Vec::new();
     for (chain, rule) in
         chains.iter().flat_map(|chain| chain.rules.iter().map(move |rule| (chain, rule)))
     {
@@ -168,16 +173,16 @@ fn compare(bench: &Bench, seed: u64, tally: &mut Tally) {
             .filter(|note| note.to_string().starts_with(&format!("rules:{}: ", rule.line)))
         {
             let is_filter = !chain.name.ends_with("ROUTING");
-            let is_grave = note.heading().starts_with("What");
+            let is_serious = note.heading().starts_with("What");
             let is_about_answers = note.to_string().contains("answers of allowed");
             assert!(
-                generator.has_unknown || !is_filter || !is_grave || is_about_answers,
+                generator.has_unknown || !is_filter || !is_serious || is_about_answers,
                 "a rule that can be written is left out: {note}\n{context}"
             );
-            named.push(Named {
+            notes.push(RuleNote {
                 rule,
                 is_filter,
-                is_grave: is_grave && !is_about_answers,
+                is_serious: is_serious && !is_about_answers,
                 text: note.to_string(),
             });
         }
@@ -194,16 +199,16 @@ fn compare(bench: &Bench, seed: u64, tally: &mut Tally) {
     let converted = kodo_generators::nftables::script(
         &cluster.ruleset(&cluster.nodes[0]).expect("a filter").rules,
     );
-    let probes: Vec<_> = (0..PROBES).map(|_| probe(&mut generator.random)).collect();
-    let old = bench.try_rules(command, &text, &probes);
-    let new = bench.try_rules("nft -f -", &converted, &probes);
+    let probes: Vec<_> = (0..PROBES).map(|_| random_probe(&mut generator.random)).collect();
+    let old = fixture.try_rules(command, &text, &probes);
+    let new = fixture.try_rules("nft -f -", &converted, &probes);
     for (number, probe) in probes.iter().enumerate() {
         let old = old.get(&number);
         let new = new.get(&number);
         match old {
             _ if old != new => {
                 assert!(
-                    named.iter().any(|named| named.explains(probe, old, new)),
+                    notes.iter().any(|note| note.explains(probe, old, new)),
                     "{probe:?} was {old:?}, and is {new:?}\n{context}"
                 );
                 tally.explained += 1;

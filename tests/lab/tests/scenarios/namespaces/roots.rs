@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 use kodo_image::{report, root};
 use kodo_sys::confine::{Confinement, Files, Identity};
-use kodo_sys::process::{self, Child, Give, Send, Spawn};
-use kodo_sys::root::{Home, Root};
+use kodo_sys::process::{self, Child, InheritedFd, Send, Spawn};
+use kodo_sys::root::{ChildRoot, Root};
 use kodo_tests_lab::{brought, get};
 use rustix::process::{WaitId, WaitIdOptions};
 
@@ -22,18 +22,18 @@ const USER: u32 = 4242;
 const PORT: u16 = 80;
 /// Size of each writable directory in bytes.
 const ROOM: u64 = 16 << 20;
-const WITHIN: Duration = Duration::from_secs(30);
-const ANSWER: Duration = Duration::from_secs(2);
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const TIMEOUT: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A running service. It is the first process of its PID namespace, so it and all its children end
 /// with the test in any case.
-pub(super) struct Running {
+pub(super) struct RunningService {
     pub(super) main: Child,
-    words: File,
+    output: File,
 }
 
-impl Running {
+impl RunningService {
     fn has_ended(&self) -> bool {
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
         let state = rustix::process::waitid(WaitId::PidFd(self.main.pidfd.as_fd()), options);
@@ -41,9 +41,9 @@ impl Running {
     }
 
     /// Its whole output until it ends.
-    fn said(&mut self) -> String {
+    fn read_output(&mut self) -> String {
         let mut text = String::new();
-        self.words.read_to_string(&mut text).expect("text");
+        self.output.read_to_string(&mut text).expect("text");
         text
     }
 
@@ -52,7 +52,7 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningService {
     fn drop(&mut self) {
         self.kill();
     }
@@ -60,19 +60,19 @@ impl Drop for Running {
 
 /// Writes a root to a directory and starts its command as a node does, in a separate network
 /// namespace.
-fn start(dir: &Path, wanted: &root::Wanted, built: &root::Built) -> Running {
-    process::new_network().expect("a network of its own");
+fn start(dir: &Path, wanted: &root::Wanted, built: &root::Built) -> RunningService {
+    process::unshare_network().expect("a network of its own");
     let up = Command::new("ip").args(["link", "set", "lo", "up"]).status();
     assert!(up.expect("ip, of iproute2").success());
     start_here(dir, wanted, built)
 }
 
-/// The same in the network namespace of this thread.
-pub(super) fn start_here(dir: &Path, wanted: &root::Wanted, built: &root::Built) -> Running {
+/// Like [`start`], in the network namespace of this thread.
+pub(super) fn start_here(dir: &Path, wanted: &root::Wanted, built: &root::Built) -> RunningService {
     let at = dir.join("root");
     std::fs::create_dir(&at).expect("a directory");
     std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o755)).expect("its mode");
-    brought::lay_out(&built.tree, &at);
+    brought::write_root(&built.tree, &at);
     let launch = &built.launch;
     let identity = launch.identity.as_ref();
     let identity = identity.map_or(Identity::alone(USER), |who| Identity {
@@ -82,7 +82,7 @@ pub(super) fn start_here(dir: &Path, wanted: &root::Wanted, built: &root::Built)
     });
     let (reader, writer) = process::pipe(identity.user).expect("a pipe");
     rustix::io::ioctl_fionbio(&reader, false).expect("a pipe");
-    let words = |number| Give { number, descriptor: writer.as_fd() };
+    let output = |number| InheritedFd { number, descriptor: writer.as_fd() };
     let root = Root {
         directory: at,
         writable: wanted.root.writable.iter().map(PathBuf::from).collect(),
@@ -100,8 +100,8 @@ pub(super) fn start_here(dir: &Path, wanted: &root::Wanted, built: &root::Built)
         arguments: &launch.arguments,
         environment: &[&["KODO_NODE=node1".to_owned()], &launch.environment[..]].concat(),
         directory: Path::new(&launch.directory),
-        home: Home::Own(&root),
-        give: &[words(1), words(2)],
+        home: ChildRoot::Own(&root),
+        give: &[output(1), output(2)],
         cgroup: None,
         confinement: Some(Confinement {
             identity,
@@ -117,7 +117,7 @@ pub(super) fn start_here(dir: &Path, wanted: &root::Wanted, built: &root::Built)
         oom_score: 0,
         die_with_parent: true,
     };
-    Running { main: main.start().expect("it starts"), words: reader.into() }
+    RunningService { main: main.start().expect("it starts"), output: reader.into() }
 }
 
 /// Runs a service until it answers. Returns the answer.
@@ -127,12 +127,12 @@ fn serve(service: &str, prepare: impl FnOnce(&Path)) -> Option<String> {
     }
     let dir = tempfile::tempdir().expect("a directory");
     prepare(dir.path());
-    let file = brought::pair_with(dir.path(), service);
+    let file = brought::write_pair_file(dir.path(), service);
     // This program contains the example's key, and is a service too.
     let key: String = (1..=32).map(|n| format!("{:02x}", 7 * n)).collect();
     let text = std::fs::read_to_string(&file).expect("the cluster file");
     std::fs::write(&file, text.replace(crate::reload::OLD_KEY, &key)).expect("written");
-    let (wanted, built) = brought::build(&file);
+    let (wanted, built) = brought::build_root(&file);
     println!(
         "{service:?}: {} in {} files",
         report::size(built.tree.size()),
@@ -143,24 +143,24 @@ fn serve(service: &str, prepare: impl FnOnce(&Path)) -> Option<String> {
         println!("  {} {}", source.name, source.version.as_deref().unwrap_or(""));
     }
     let mut running = start(dir.path(), &wanted, &built);
-    let deadline = Instant::now() + WITHIN;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
-        let answer = get(PORT, "/", ANSWER);
+        let answer = get(PORT, "/", REQUEST_TIMEOUT);
         if !answer.is_empty() {
             return Some(answer);
         }
         let ended = running.has_ended();
         if ended || Instant::now() > deadline {
             running.kill();
-            let said = running.said();
-            panic!("{service} does not serve (ended: {ended}):\n{said}");
+            let printed = running.read_output();
+            panic!("{service} does not serve (ended: {ended}):\n{printed}");
         }
-        std::thread::park_timeout(LOOK_AGAIN);
+        std::thread::park_timeout(POLL_INTERVAL);
     }
 }
 
 /// Checks the page that a recipe serves without content, and the maximum size of its root.
-fn recipe(name: &str) {
+fn assert_recipe_serves(name: &str) {
     let Some(answer) = serve(&format!("recipe = \"{name}\"\n"), |_| {}) else {
         return;
     };
@@ -172,33 +172,33 @@ fn recipe(name: &str) {
 #[test]
 #[ignore = "needs root and apt"]
 fn apache_serves() {
-    recipe("apache");
+    assert_recipe_serves("apache");
 }
 
 #[test]
 #[ignore = "needs root and apt"]
 fn nginx_serves() {
-    recipe("nginx");
+    assert_recipe_serves("nginx");
 }
 
 #[test]
 #[ignore = "needs root and apt"]
 fn haproxy_serves() {
-    recipe("haproxy");
+    assert_recipe_serves("haproxy");
 }
 
 /// Runs actions of an OCF agent one after the other, as the node does. Returns their output and
 /// exit codes.
-fn agent(service: &str, actions: &str) -> Option<String> {
+fn run_agent(service: &str, actions: &str) -> Option<String> {
     if !kodo_tests_support::skip::require_root() {
         return None;
     }
     let dir = tempfile::tempdir().expect("a directory");
-    let (wanted, mut built) = brought::build(&brought::pair_with(dir.path(), service));
+    let (wanted, mut built) = brought::build_root(&brought::write_pair_file(dir.path(), service));
     println!("{service:?}: {}", report::size(built.tree.size()));
     let agent = wanted.root.agent.as_ref().expect("an agent");
     // The part of the environment that the node provides. It also provides `crm_attribute`.
-    let told = [
+    let node_environment = [
         "OCF_ROOT=/usr/lib/ocf",
         "OCF_RA_VERSION_MAJOR=1",
         "OCF_RESOURCE_INSTANCE=web",
@@ -207,29 +207,31 @@ fn agent(service: &str, actions: &str) -> Option<String> {
         "HA_VARRUN=/run/resource-agents",
         "HA_LOGFACILITY=none",
     ];
-    built.launch.environment.extend(told.map(str::to_owned));
+    built.launch.environment.extend(node_environment.map(str::to_owned));
     built.launch.environment.push(format!("OCF_RESOURCE_TYPE={}", agent.kind));
     let script = format!(
         "for action in {actions}; do {} $action; echo $action: $?; done",
         built.launch.command
     );
     built.launch.arguments = vec!["/bin/sh".into(), "-c".into(), script];
-    let said = start(dir.path(), &wanted, &built).said();
-    assert!(!said.contains("not found"), "{said}");
-    Some(said)
+    let printed = start(dir.path(), &wanted, &built).read_output();
+    assert!(!printed.contains("not found"), "{printed}");
+    Some(printed)
 }
 
 #[test]
 #[ignore = "needs root and apt"]
 fn the_dummy_agent_runs() {
     let actions = "monitor start monitor stop monitor validate-all";
-    if let Some(said) = agent("recipe = \"ocf-dummy\"\n", actions) {
-        let codes: Vec<&str> =
-            said.lines().filter(|line| line.contains(": ") && !line.contains("reason")).collect();
+    if let Some(printed) = run_agent("recipe = \"ocf-dummy\"\n", actions) {
+        let codes: Vec<&str> = printed
+            .lines()
+            .filter(|line| line.contains(": ") && !line.contains("reason"))
+            .collect();
         assert_eq!(
             codes,
             ["monitor: 7", "start: 0", "monitor: 0", "stop: 0", "monitor: 7", "validate-all: 0"],
-            "{said}"
+            "{printed}"
         );
     }
 }
@@ -238,9 +240,9 @@ fn the_dummy_agent_runs() {
 #[ignore = "needs root and apt"]
 fn the_apache_agent_runs() {
     let actions = "start monitor stop";
-    if let Some(said) = agent("recipe = \"ocf-apache\"\n", actions) {
+    if let Some(printed) = run_agent("recipe = \"ocf-apache\"\n", actions) {
         for code in ["start: 0", "monitor: 0", "stop: 0"] {
-            assert!(said.lines().any(|line| line == code), "{said}");
+            assert!(printed.lines().any(|line| line == code), "{printed}");
         }
     }
 }
@@ -288,7 +290,7 @@ fn a_container_image_serves() {
         return;
     }
     let service = "oci = \"image.tar\"\nwritable = [\"/run/nginx\"]\n";
-    let Some(answer) = serve(service, brought::container) else {
+    let Some(answer) = serve(service, brought::build_container) else {
         return;
     };
     assert!(answer.ends_with("from the second layer"), "{answer}");

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use kodo_sys::process::{self, Send};
 use kodo_tests_lab::hosts::{self, Host};
 use kodo_tests_lab::site::curl;
-use kodo_tests_lab::traffic::{Echo, echo_server, web_server};
+use kodo_tests_lab::traffic::{EchoConnection, echo_server, web_server};
 use kodo_tests_lab::{brought, sites};
 use kodo_tests_receivers::until;
 
@@ -19,7 +19,7 @@ const VIP: [u8; 4] = [192, 168, 0, 33];
 #[ignore = "needs root and apt"]
 fn haproxy_for_tcp_and_http() {
     let page = |client: &Host| client.run(&mut curl("-im5 http://192.168.0.33/")).stdout;
-    does_its_old_job("haproxy", "haproxy.cfg", Send::User2, 10, page);
+    assert_serves_and_reloads("haproxy", "haproxy.cfg", Send::User2, 10, page);
 }
 
 #[test]
@@ -29,23 +29,25 @@ fn unbound() {
         let socket = UdpSocket::bind("0.0.0.0:0")?;
         socket.set_read_timeout(Some(Duration::from_secs(2)))?;
         socket.connect(SocketAddr::from((VIP, 53)))?;
+        // A DNS query for the TXT record of store.office.test.
         socket.send(b"id\x01\0\0\x01\0\0\0\0\0\0\x05store\x06office\x04test\0\0\x10\0\x01")?;
         let mut answer = vec![0; 512];
         socket.recv(&mut answer).map(|_| answer)
     };
     let record = |client: &Host| client.enter(lookup).unwrap_or_default();
-    does_its_old_job("unbound", "unbound.conf", Send::HangUp, 0, record);
+    assert_serves_and_reloads("unbound", "unbound.conf", Send::HangUp, 0, record);
 }
 
-/// So many `connections` to the mail server must outlast the reload.
-fn does_its_old_job(
+/// Imports a site and runs its service, which must give `answer` before and after a reload. So many
+/// `connections` to the mail server must outlast the reload.
+fn assert_serves_and_reloads(
     program: &str,
     configuration: &str,
     reload: Send,
     connections: usize,
     answer: impl Fn(&Host) -> Vec<u8> + Sync,
 ) {
-    if let Some(reason) = hosts::obstacle() {
+    if let Some(reason) = hosts::skip_reason() {
         return kodo_tests_support::skip::skip(reason);
     }
     let (cluster, imported) = sites::import(program, configuration);
@@ -53,7 +55,7 @@ fn does_its_old_job(
     let text = std::fs::read_to_string(&imported).expect("the configuration");
     std::fs::write(imported, text.replace("maxconn 40000", "maxconn 1500")).expect("written");
     let home = tempfile::tempdir().expect("a directory");
-    let (wanted, built) = brought::build(&brought::file_of(home.path(), cluster));
+    let (wanted, built) = brought::build_root(&brought::write_cluster_file(home.path(), cluster));
     let node = Host::alone();
     let store = Host::alone();
     node.link(&store, "lan");
@@ -67,7 +69,7 @@ fn does_its_old_job(
             (text.contains(edition) && text.contains("store")).then_some(()).ok_or(text)
         };
         until(|| serves("first"));
-        let mut open = Echo::open(&store, (VIP, 143).into(), connections);
+        let mut open = EchoConnection::open(&store, (VIP, 143).into(), connections);
         let file = home.path().join(format!("root/etc/{program}/{configuration}"));
         let text = std::fs::read_to_string(&file).expect("the configuration");
         std::fs::write(file, text.replace("first", "second")).expect("written");
@@ -80,6 +82,6 @@ fn does_its_old_job(
             }
             serves("second")
         });
-        assert_eq!(Echo::working(&mut open), connections);
+        assert_eq!(EchoConnection::count_working(&mut open), connections);
     });
 }

@@ -1,23 +1,23 @@
 //! Draws a cluster: size, policy, timing, features and machines, in any combination that the parser
 //! accepts.
 
-use super::faults::rough;
+use super::faults::draw_quality;
 use crate::plan::{GroupPlan, Policy, RouterPlan, Rule};
 use crate::rng::Rng;
 use crate::scenario::draft::{Draft, ms, secs};
 use crate::scenario::{data, policy};
 
 pub(super) fn draw(draft: &mut Draft) {
-    size(draft);
-    times(draft);
-    groups(draft);
-    features(draft);
-    machines(draft);
+    draw_size(draft);
+    draw_timing(draft);
+    draw_groups(draft);
+    draw_features(draft);
+    draw_machines(draft);
 }
 
-/// The work grows with the square of the size, so the largest clusters have a scenario of their
-/// own.
-fn size(draft: &mut Draft) {
+/// Draws the size, the policy and the networks. The work grows with the square of the size, so the
+/// largest clusters have a scenario of their own.
+fn draw_size(draft: &mut Draft) {
     use Policy::{Accept, Fence, Ping, Quorum, QuorumFirst, Witness};
     let (nodes, policies): (usize, &[Policy]) = match draft.rng.below(100) {
         0..68 => (2, &[Accept, Ping, Ping, Ping, Witness, Witness, Witness, Fence, Fence]),
@@ -26,7 +26,7 @@ fn size(draft: &mut Draft) {
         _ => (5, &[Quorum]),
     };
     let policy = draft.rng.pick(policies);
-    draft.cluster(nodes, policy);
+    draft.set_cluster(nodes, policy);
     let file = &mut draft.plan.cluster;
     let rng = &mut draft.rng;
     file.voters = usize::from(nodes > 2 && policy != Accept && rng.chance(600));
@@ -37,7 +37,7 @@ fn size(draft: &mut Draft) {
     file.baud = rng.chance(150).then_some(115_200);
 }
 
-fn times(draft: &mut Draft) {
+fn draw_timing(draft: &mut Draft) {
     let file = &mut draft.plan.cluster;
     let rng = &mut draft.rng;
     let (profile, deadtime) = match rng.below(20) {
@@ -58,10 +58,10 @@ fn times(draft: &mut Draft) {
     file.failure_timeout = rng.time(ms(2100), secs(10));
     file.watchdog = secs(rng.range(2, 4));
     file.hold_off = deadtime + ms(500);
-    file.witness_ppm = drift(rng);
+    file.witness_ppm = draw_drift(rng);
 }
 
-fn groups(draft: &mut Draft) {
+fn draw_groups(draft: &mut Draft) {
     let file = &mut draft.plan.cluster;
     let rng = &mut draft.rng;
     let runners = file.runners();
@@ -70,7 +70,7 @@ fn groups(draft: &mut Draft) {
     // Each group prefers another node, then the others in turn.
     let group = |number| GroupPlan {
         prefer: (0..runners).map(|n| (first + number + n) % runners).collect(),
-        guarded: file.policy.excludes() && rng.chance(80),
+        guarded: file.policy.is_exclusive() && rng.chance(80),
         promotable: rng.chance(150),
         ..GroupPlan::default()
     };
@@ -79,7 +79,7 @@ fn groups(draft: &mut Draft) {
         file.hold_off += file.watchdog;
     }
     if count > 1 && rng.chance(300) {
-        file.rules = policy::any(rng, runners);
+        file.rules = policy::draw_rules(rng, runners);
         file.rules.extend((count > 2).then_some(Rule::After { first: 1, then: 2, must: true }));
     } else if count > 1 && rng.chance(300) {
         // A web group that needs its database.
@@ -87,7 +87,7 @@ fn groups(draft: &mut Draft) {
     }
 }
 
-fn features(draft: &mut Draft) {
+fn draw_features(draft: &mut Draft) {
     let file = &mut draft.plan.cluster;
     let rng = &mut draft.rng;
     let runners = u8::try_from(file.runners()).unwrap_or(0);
@@ -97,26 +97,26 @@ fn features(draft: &mut Draft) {
     file.servers = (file.balancer && rng.chance(500)).then_some(2);
     file.agents = if rng.chance(250) { runners } else { 0 };
     file.quarantine = rng.chance(50).then_some((2, secs(60)));
-    if file.policy.excludes() && runners == 2 && rng.chance(450) {
+    if file.policy.is_exclusive() && runners == 2 && rng.chance(450) {
         file.groups[0].promotable = false;
         file.servers = None;
         file.disks = rng.chance(700);
         file.witness_state = rng.chance(700);
         data::with_volume(draft);
-    } else if file.policy.excludes() && !file.balancer && rng.chance(100) {
+    } else if file.policy.is_exclusive() && !file.balancer && rng.chance(100) {
         file.router =
             Some(RouterPlan { delay: rng.time(ms(20), ms(800)), compares_med: rng.chance(600) });
         file.agents = runners;
     }
 }
 
-fn machines(draft: &mut Draft) {
+fn draw_machines(draft: &mut Draft) {
     let rng = &mut draft.rng;
     for machine in &mut draft.plan.machines {
         let latest = if rng.chance(40) { secs(8) } else { ms(200) };
         machine.power_on = Some(rng.time(ms(0), latest));
         if rng.chance(300) {
-            machine.ppm = drift(rng);
+            machine.ppm = draw_drift(rng);
         }
         if rng.chance(200) {
             machine.boot = rng.time(ms(60), ms(500));
@@ -126,7 +126,7 @@ fn machines(draft: &mut Draft) {
         }
     }
     if rng.chance(150) {
-        let quality = rough(rng, 20);
+        let quality = draw_quality(rng, 20);
         for wire in draft.every_wire() {
             draft.plan.wires.push((wire, quality));
         }
@@ -134,6 +134,6 @@ fn machines(draft: &mut Draft) {
 }
 
 /// A clock's error in millionths, within what the protocol allows.
-fn drift(rng: &mut Rng) -> i64 {
+fn draw_drift(rng: &mut Rng) -> i64 {
     i64::try_from(rng.range(0, 18_000)).unwrap_or(0) - 9_000
 }

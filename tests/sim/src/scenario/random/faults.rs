@@ -3,56 +3,59 @@
 use core::time::Duration;
 
 use crate::plan::{
-    ClusterPlan, Fault, File, Mishap, On, Part, Policy, Quality, Tape, Way, Wire, Wish,
+    ClusterPlan, CutScope, Direction, Fault, File, MachineSet, Mishap, OperatorCommand, Policy,
+    ReplaySource, Wire, WireQuality,
 };
 use crate::rng::Rng;
 use crate::scenario::data;
 use crate::scenario::draft::{Draft, ms, secs};
 
 /// Draws one fault of a kind.
-pub(super) type Kind = fn(&mut Draft) -> Fault;
+pub(super) type FaultGenerator = fn(&mut Draft) -> Fault;
 
 /// The kinds that suit a cluster, each as often as its weight.
-pub(super) fn kinds(cluster: &ClusterPlan) -> Vec<Kind> {
+pub(super) fn kinds(cluster: &ClusterPlan) -> Vec<FaultGenerator> {
     let only = |suits: bool, weight| if suits { weight } else { 0 };
-    let weighted: [(usize, Kind); _] = [
-        (4, apart),
-        (3, parted_runners),
-        (3, cable),
-        (1, unsteady_cable),
-        (4, |draft| Fault::PowerCut(node(draft))),
-        (1, |draft| Fault::Crash(node(draft), draft.rng.time(ms(1), ms(1500)))),
-        (4, |draft| Fault::Stall(node(draft))),
-        (2, standstill),
-        (2, service),
-        (3, net_helper),
-        (1, foreign),
+    let weighted: [(usize, FaultGenerator); _] = [
+        (4, draw_partition),
+        (3, draw_runner_cut),
+        (3, draw_cable_fault),
+        (1, draw_unsteady_cable),
+        (4, |draft| Fault::PowerCut(draw_node(draft))),
+        (1, |draft| Fault::Crash(draw_node(draft), draft.rng.time(ms(1), ms(1500)))),
+        (4, |draft| Fault::Stall(draw_node(draft))),
+        (2, draw_halt),
+        (2, draw_service_fault),
+        (3, draw_net_helper_fault),
+        (1, draw_foreign_frames),
         (1, |_| Fault::Stranger),
-        (2, mishap),
-        (4, planned_move),
-        (2, |draft| Fault::Operator(node(draft), Wish::Standby(node(draft)))),
-        (2, maintenance),
-        (2, command),
-        (1, new_file),
-        (only(cluster.pings, 2), flood),
-        (only(cluster.policy == Policy::Witness, 3), witness),
-        (only(cluster.policy == Policy::Fence, 1), |draft| Fault::NoFence(node(draft))),
-        (only(cluster.volume, 3), |_| data::unreplicated()),
-        (only(cluster.volume, 4), |draft| Fault::Operator(node(draft), Wish::TakeoverAnyway)),
+        (2, draw_mishap),
+        (4, draw_planned_move),
+        (2, |draft| Fault::Operator(draw_node(draft), OperatorCommand::Standby(draw_node(draft)))),
+        (2, draw_maintenance),
+        (2, draw_command),
+        (1, draw_file_change),
+        (only(cluster.pings, 2), draw_flood),
+        (only(cluster.policy == Policy::Witness, 3), draw_witness_fault),
+        (only(cluster.policy == Policy::Fence, 1), |draft| Fault::NoFence(draw_node(draft))),
+        (only(cluster.volume, 3), |_| data::replication_cut()),
+        (only(cluster.volume, 4), |draft| {
+            Fault::Operator(draw_node(draft), OperatorCommand::TakeoverAnyway)
+        }),
         (only(cluster.volume, 3), |draft| Fault::StalledVolume(draft.rng.index(2))),
         (only(cluster.volume, 2), |draft| Fault::FailedVolume(draft.rng.index(2))),
         (only(cluster.volume, 4), arbiter_off),
-        (only(cluster.disks, 1), |draft| Fault::HungDisk(node(draft))),
-        (only(cluster.servers.is_some(), 3), |draft| Fault::NoServers(node(draft))),
-        (only(cluster.router.is_some(), 6), speaker),
+        (only(cluster.disks, 1), |draft| Fault::HungDisk(draw_node(draft))),
+        (only(cluster.servers.is_some(), 3), |draft| Fault::NoServers(draw_node(draft))),
+        (only(cluster.router.is_some(), 6), draw_speaker_fault),
         (only(cluster.router.is_some(), 6), |draft| {
-            Fault::Operator(node(draft), Wish::Adopt(File::Grown))
+            Fault::Operator(draw_node(draft), OperatorCommand::Adopt(File::Grown))
         }),
     ];
     weighted.into_iter().flat_map(|(weight, kind)| core::iter::repeat_n(kind, weight)).collect()
 }
 
-/// Whether a fault may stay for good beside others. See also [`recurring`].
+/// Whether a fault may stay for good beside others. See also [`draw_recurring`].
 pub(super) fn may_last(fault: &Fault) -> bool {
     matches!(
         fault,
@@ -72,7 +75,7 @@ pub(super) fn may_last(fault: &Fault) -> bool {
 }
 
 /// A fault of one node that comes back for ever.
-pub(super) fn recurring(draft: &mut Draft, deadtime: Duration) -> (Fault, Duration) {
+pub(super) fn draw_recurring(draft: &mut Draft, deadtime: Duration) -> (Fault, Duration) {
     let id = draft.rng.index(draft.plan.cluster.runners());
     let period = deadtime * 2 + draft.rng.time(ms(0), secs(8));
     let cluster = &draft.plan.cluster;
@@ -100,45 +103,48 @@ pub(super) fn is_latent(fault: &Fault) -> bool {
 }
 
 /// The faults for which a cluster is built. One of them shows what the others have left behind.
-pub(super) fn last_blow(draft: &mut Draft) -> Fault {
+pub(super) fn draw_final_fault(draft: &mut Draft) -> Fault {
     if draft.rng.chance(500) {
         Fault::PowerCut(draft.rng.index(draft.plan.cluster.runners()))
     } else {
-        parted_runners(draft)
+        draw_runner_cut(draft)
     }
 }
 
-/// The order that takes an earlier one back.
+/// The command that takes an earlier one back.
 pub(super) fn reversal(draft: &mut Draft, order: Fault) -> Option<Fault> {
     let Fault::Operator(_, wish) = order else { return None };
     let back = match wish {
-        Wish::Standby(node) => Wish::Online(node),
-        Wish::Maintenance(true) => Wish::Maintenance(false),
-        Wish::Manage(group, false) => Wish::Manage(group, true),
-        Wish::MoveOf(group, _) => Wish::MoveOf(group, draft.plan.cluster.prefer(group)[0]),
+        OperatorCommand::Standby(node) => OperatorCommand::Online(node),
+        OperatorCommand::Maintenance(true) => OperatorCommand::Maintenance(false),
+        OperatorCommand::Manage(group, false) => OperatorCommand::Manage(group, true),
+        OperatorCommand::MoveOf(group, _) => {
+            OperatorCommand::MoveOf(group, draft.plan.cluster.prefer(group)[0])
+        }
         _ => return None,
     };
-    Some(Fault::Operator(node(draft), back))
+    Some(Fault::Operator(draw_node(draft), back))
 }
 
 /// A cut between two nodes that run groups. All others still reach both.
-fn parted_runners(draft: &mut Draft) -> Fault {
-    let pair = draft.some(draft.plan.cluster.runners(), 2);
+fn draw_runner_cut(draft: &mut Draft) -> Fault {
+    let pair = draft.draw_nodes(draft.plan.cluster.runners(), 2);
     Fault::Apart {
-        these: Part::only(pair[0]),
-        those: Part::only(pair[1]),
-        way: draft.rng.pick(&[Way::Both, Way::Both, Way::Out]),
-        on: draft.rng.pick(&[On::All, On::Heartbeats]),
+        these: MachineSet::only(pair[0]),
+        those: MachineSet::only(pair[1]),
+        way: draft.rng.pick(&[Direction::Both, Direction::Both, Direction::Out]),
+        on: draft.rng.pick(&[CutScope::All, CutScope::Heartbeats]),
     }
 }
 
-fn node(draft: &mut Draft) -> usize {
+fn draw_node(draft: &mut Draft) -> usize {
     draft.rng.index(draft.plan.cluster.nodes)
 }
 
-pub(super) fn rough(rng: &mut Rng, worst: u64) -> Quality {
+/// Draws a wire's quality, with a loss of less than `worst` thousandths.
+pub(super) fn draw_quality(rng: &mut Rng, worst: u64) -> WireQuality {
     let mut part = |most: u64| u32::try_from(rng.below(most)).unwrap_or(0);
-    Quality {
+    WireQuality {
         loss: part(worst),
         duplicate: part(100),
         corrupt: part(50),
@@ -149,7 +155,7 @@ pub(super) fn rough(rng: &mut Rng, worst: u64) -> Quality {
 }
 
 /// A random cable.
-fn wire(draft: &mut Draft) -> Wire {
+fn draw_wire(draft: &mut Draft) -> Wire {
     let nodes = draft.plan.cluster.nodes;
     let lines = draft.plan.cluster.line_ends().len();
     let rng = &mut draft.rng;
@@ -165,10 +171,10 @@ fn wire(draft: &mut Draft) -> Wire {
 }
 
 /// A cut between some nodes and some others.
-fn apart(draft: &mut Draft) -> Fault {
+fn draw_partition(draft: &mut Draft) -> Fault {
     let nodes = draft.plan.cluster.nodes;
     let these = 1 + draft.rng.index(nodes - 1);
-    let order = draft.some(nodes, nodes);
+    let order = draft.draw_nodes(nodes, nodes);
     let (these, others) = order.split_at(these);
     let those =
         if draft.rng.chance(500) { others.len() } else { 1 + draft.rng.index(others.len()) };
@@ -176,27 +182,34 @@ fn apart(draft: &mut Draft) -> Fault {
     Fault::Apart {
         these: these.iter().copied().collect(),
         those: others[..those].iter().copied().collect(),
-        way: rng.pick(&[Way::Both, Way::Both, Way::Out, Way::In]),
-        on: rng.pick(&[On::All, On::All, On::Heartbeats, On::Heartbeats, On::Lan, On::Private]),
+        way: rng.pick(&[Direction::Both, Direction::Both, Direction::Out, Direction::In]),
+        on: rng.pick(&[
+            CutScope::All,
+            CutScope::All,
+            CutScope::Heartbeats,
+            CutScope::Heartbeats,
+            CutScope::Lan,
+            CutScope::Private,
+        ]),
     }
 }
 
 /// A fault of the witness, or on the way to it.
-fn witness(draft: &mut Draft) -> Fault {
+fn draw_witness_fault(draft: &mut Draft) -> Fault {
     let nodes = draft.plan.cluster.nodes;
     let rng = &mut draft.rng;
     let apart = Fault::Apart {
-        these: Part::only(rng.index(nodes)),
-        those: Part::WITNESS,
-        way: rng.pick(&[Way::Both, Way::Out, Way::In]),
-        on: On::Lan,
+        these: MachineSet::only(rng.index(nodes)),
+        those: MachineSet::WITNESS,
+        way: rng.pick(&[Direction::Both, Direction::Out, Direction::In]),
+        on: CutScope::Lan,
     };
     rng.pick(&[
         apart,
         apart,
         apart,
         Fault::Cut(Wire::Witness),
-        Fault::Mute(Wire::Witness, Way::Out),
+        Fault::Mute(Wire::Witness, Direction::Out),
         Fault::WitnessDark,
         Fault::WitnessDark,
         Fault::WitnessWiped,
@@ -229,51 +242,52 @@ fn has_carrier(wire: Wire) -> bool {
     !matches!(wire, Wire::Serial | Wire::Line(_))
 }
 
-fn cable(draft: &mut Draft) -> Fault {
-    let wire = wire(draft);
+fn draw_cable_fault(draft: &mut Draft) -> Fault {
+    let wire = draw_wire(draft);
     let rng = &mut draft.rng;
     match rng.below(8) {
         0 => Fault::EatHeartbeats,
         1..4 if has_carrier(wire) => Fault::Cut(wire),
-        _ => Fault::Mute(wire, rng.pick(&[Way::Both, Way::Out, Way::In])),
+        _ => Fault::Mute(wire, rng.pick(&[Direction::Both, Direction::Out, Direction::In])),
     }
 }
 
-fn unsteady_cable(draft: &mut Draft) -> Fault {
-    let wire = wire(draft);
+fn draw_unsteady_cable(draft: &mut Draft) -> Fault {
+    let wire = draw_wire(draft);
     let rng = &mut draft.rng;
     if has_carrier(wire) && rng.chance(400) {
         Fault::Flap(wire, rng.time(ms(40), ms(1500)))
     } else {
-        Fault::Rough(wire, rough(rng, 700))
+        Fault::Rough(wire, draw_quality(rng, 700))
     }
 }
 
-fn standstill(draft: &mut Draft) -> Fault {
-    let who = node(draft);
+/// Pauses a machine, or makes its PID 1 stuck or slow to wake up.
+fn draw_halt(draft: &mut Draft) -> Fault {
+    let who = draw_node(draft);
     let late = draft.rng.time(ms(1), ms(12));
     draft.rng.pick(&[Fault::Pause(who), Fault::Stuck(who), Fault::Sluggish(who, late)])
 }
 
-fn service(draft: &mut Draft) -> Fault {
+fn draw_service_fault(draft: &mut Draft) -> Fault {
     use Fault::{HookHang, IgnoreTerm, NoExec, ServiceCrash, ServiceHang, Unkillable};
-    draft.rng.pick(&[ServiceCrash, ServiceHang, IgnoreTerm, Unkillable, NoExec, HookHang])(node(
-        draft,
-    ))
+    draft.rng.pick(&[ServiceCrash, ServiceHang, IgnoreTerm, Unkillable, NoExec, HookHang])(
+        draw_node(draft),
+    )
 }
 
-fn net_helper(draft: &mut Draft) -> Fault {
-    let who = node(draft);
+fn draw_net_helper_fault(draft: &mut Draft) -> Fault {
+    let who = draw_node(draft);
     let [slow, overdue] =
         [ms(400), secs(2)].map(|most| Fault::SlowNet(who, draft.rng.time(most / 2, most)));
     draft.rng.pick(&[slow, overdue, Fault::DeadNet(who), Fault::RefusedNet(who)])
 }
 
 /// Frames that no node has sent.
-fn foreign(draft: &mut Draft) -> Fault {
-    let to = node(draft);
+fn draw_foreign_frames(draft: &mut Draft) -> Fault {
+    let to = draw_node(draft);
     let every = draft.rng.time(ms(4), ms(200));
-    let what = draft.rng.pick(&[Tape::Peers, Tape::EarlierLife, Tape::Own]);
+    let what = draft.rng.pick(&[ReplaySource::Peers, ReplaySource::EarlierLife, ReplaySource::Own]);
     draft.rng.pick(&[
         Fault::Noise { to, every },
         Fault::Replay { to, what, every },
@@ -282,14 +296,14 @@ fn foreign(draft: &mut Draft) -> Fault {
     ])
 }
 
-fn mishap(draft: &mut Draft) -> Fault {
+fn draw_mishap(draft: &mut Draft) -> Fault {
     use Mishap::{DiskVanishes, Export, Heat, HelperDies, PortVanishes, PowerButton, Update};
     let all = [HelperDies, DiskVanishes, PortVanishes, Heat, Export, PowerButton, Update];
-    Fault::Mishap(node(draft), draft.rng.pick(&all))
+    Fault::Mishap(draw_node(draft), draft.rng.pick(&all))
 }
 
-fn speaker(draft: &mut Draft) -> Fault {
-    let who = node(draft);
+fn draw_speaker_fault(draft: &mut Draft) -> Fault {
+    let who = draw_node(draft);
     draft.rng.pick(&[
         Fault::NoSession(who),
         Fault::DeafSpeaker(who),
@@ -297,29 +311,34 @@ fn speaker(draft: &mut Draft) -> Fault {
     ])
 }
 
-fn flood(draft: &mut Draft) -> Fault {
+fn draw_flood(draft: &mut Draft) -> Fault {
     Fault::Flood(draft.rng.pick(&[0, 500, 800]), draft.rng.time(ms(10), secs(2)))
 }
 
-fn planned_move(draft: &mut Draft) -> Fault {
+fn draw_planned_move(draft: &mut Draft) -> Fault {
     let group = draft.rng.index(draft.plan.cluster.group_count());
     let to = draft.rng.index(draft.plan.cluster.runners());
-    Fault::Operator(node(draft), Wish::MoveOf(group, to))
+    Fault::Operator(draw_node(draft), OperatorCommand::MoveOf(group, to))
 }
 
-fn maintenance(draft: &mut Draft) -> Fault {
+fn draw_maintenance(draft: &mut Draft) -> Fault {
     let on = draft.rng.chance(700);
-    Fault::Operator(node(draft), draft.rng.pick(&[Wish::Maintenance(on), Wish::Manage(0, !on)]))
+    Fault::Operator(
+        draw_node(draft),
+        draft.rng.pick(&[OperatorCommand::Maintenance(on), OperatorCommand::Manage(0, !on)]),
+    )
 }
 
-fn command(draft: &mut Draft) -> Fault {
-    use Wish::{Ask, Cleanup, Drill, Online, PowerOff, Reboot, Reload, Restart, TakeoverAnyway};
-    let online = Online(node(draft));
+fn draw_command(draft: &mut Draft) -> Fault {
+    use OperatorCommand::{
+        Ask, Cleanup, Drill, Online, PowerOff, Reboot, Reload, Restart, TakeoverAnyway,
+    };
+    let online = Online(draw_node(draft));
     let all = [online, Cleanup, PowerOff, Reboot, Ask, Restart, Reload, Drill, TakeoverAnyway];
-    Fault::Operator(node(draft), draft.rng.pick(&all))
+    Fault::Operator(draw_node(draft), draft.rng.pick(&all))
 }
 
-fn new_file(draft: &mut Draft) -> Fault {
+fn draw_file_change(draft: &mut Draft) -> Fault {
     let file = draft.rng.pick(&[File::Changed, File::Remade, File::Remade, File::BothKeys]);
-    Fault::Operator(node(draft), Wish::Adopt(file))
+    Fault::Operator(draw_node(draft), OperatorCommand::Adopt(file))
 }

@@ -8,7 +8,7 @@ use crate::model::firewall::ranges::Ranges;
 use crate::model::firewall::rule::Subject;
 use crate::model::firewall::{Rule, Verdict};
 use crate::model::names::is_in;
-use crate::read::firewall::RULES;
+use crate::read::firewall::RULES_MAX;
 
 /// Words that begin a verdict.
 const VERDICTS: &str = "accept drop reject return jump goto continue masquerade snat dnat queue redirect tproxy synproxy fwd vmap";
@@ -26,7 +26,8 @@ struct Expression<'a> {
     header: &'a str,
 }
 
-struct Reader<'a> {
+/// Consumes the items of one statement, and builds its rules.
+struct RuleReader<'a> {
     rest: &'a [Item],
     table: &'a str,
     sets: &'a Sets,
@@ -48,7 +49,8 @@ pub(super) fn read(statement: &Statement, table: &str, sets: &Sets) -> Vec<Rule>
         text: text.chars().take(400).collect(),
         ..Rule::default()
     };
-    let mut reader = Reader { rest: &statement.items, table, sets, rules: vec![rule], clamp: None };
+    let mut reader =
+        RuleReader { rest: &statement.items, table, sets, rules: vec![rule], clamp: None };
     while !reader.rest.is_empty() {
         let before = reader.rest;
         let rules = reader.rules.clone();
@@ -91,7 +93,9 @@ fn nat_verdict(kind: &str, target: &[&str]) -> Option<Verdict> {
     })
 }
 
-fn add(
+/// Adds to `rule` the condition that the expression has one of `values`. `None` if a cluster file
+/// cannot express it.
+fn add_condition(
     rule: &mut Rule,
     Expression { subject, header }: Expression<'_>,
     is_negated: bool,
@@ -105,7 +109,7 @@ fn add(
     rule.add(subject, is_negated, values)
 }
 
-impl<'a> Reader<'a> {
+impl<'a> RuleReader<'a> {
     /// The next 32 items as words, without consuming them. Quoted texts and blocks are empty.
     fn peek_words(&self) -> Vec<&'a str> {
         self.rest.iter().take(32).map(Item::word).collect()
@@ -166,11 +170,13 @@ impl<'a> Reader<'a> {
             ["meta" | "ct", "mark", "set", ..] => self.skip(4),
             ["counter" | "log", ..] => self.skip_options(),
             [kind @ ("snat" | "dnat"), ..] => self.read_nat(kind)?,
-            ["tcp", "option", "maxseg", "size", "set", "rt", "mtu", ..] => self.clamp("\"mtu\"", 7),
+            ["tcp", "option", "maxseg", "size", "set", "rt", "mtu", ..] => {
+                self.record_mss_clamp("\"mtu\"", 7);
+            }
             ["tcp", "option", "maxseg", "size", "set", bytes, ..]
                 if bytes.parse::<u16>().is_ok() =>
             {
-                self.clamp(bytes, 6);
+                self.record_mss_clamp(bytes, 6);
             }
             ["tcp", "flags", ..] => self.read_tcp_flags()?,
             _ => self.read_comparison()?,
@@ -193,7 +199,7 @@ impl<'a> Reader<'a> {
 
     /// Records a clause of `length` items that clamps the MSS to `size`. It becomes a separate
     /// rule, because a verdict may follow.
-    fn clamp(&mut self, size: &str, length: usize) {
+    fn record_mss_clamp(&mut self, size: &str, length: usize) {
         self.clamp = self
             .rules
             .first()
@@ -279,7 +285,7 @@ impl<'a> Reader<'a> {
         // A concatenation needs one rule for each element, which cannot express a negation.
         let [expression] = expressions[..] else {
             return self
-                .split(&expressions, &elements, |_| Some(Verdict::Continue))
+                .split_by_element(&expressions, &elements, |_| Some(Verdict::Continue))
                 .filter(|()| !is_negated);
         };
         let values = elements.iter().map(|element| match operator {
@@ -289,7 +295,9 @@ impl<'a> Reader<'a> {
         });
         let values: Vec<_> = values.collect();
         let values: Vec<_> = values.iter().map(String::as_str).collect();
-        self.rules.iter_mut().try_for_each(|rule| add(rule, expression, is_negated, &values))
+        self.rules
+            .iter_mut()
+            .try_for_each(|rule| add_condition(rule, expression, is_negated, &values))
     }
 
     /// Reads a map that ends the statement, and makes one rule for each element. `verdict` converts
@@ -301,11 +309,11 @@ impl<'a> Reader<'a> {
     ) -> Option<()> {
         let elements = values::take(&mut self.rest, self.table, self.sets)?;
         self.rest = &[];
-        self.split(expressions, &elements, verdict)
+        self.split_by_element(expressions, &elements, verdict)
     }
 
     /// Replaces each rule by one for each element.
-    fn split(
+    fn split_by_element(
         &mut self,
         expressions: &[Expression<'_>],
         elements: &[Element],
@@ -315,17 +323,16 @@ impl<'a> Reader<'a> {
         for (rule, Element { keys, data }) in
             self.rules.iter().flat_map(|rule| elements.iter().map(move |element| (rule, element)))
         {
-            if keys.len() != expressions.len() || rules.len() == RULES {
+            if keys.len() != expressions.len() || rules.len() == RULES_MAX {
                 return None;
             }
             let mut rule = Rule {
                 verdict: verdict(&data.iter().map(String::as_str).collect::<Vec<_>>())?,
                 ..rule.clone()
             };
-            expressions
-                .iter()
-                .zip(keys)
-                .try_for_each(|(expression, key)| add(&mut rule, *expression, false, &[key]))?;
+            expressions.iter().zip(keys).try_for_each(|(expression, key)| {
+                add_condition(&mut rule, *expression, false, &[key])
+            })?;
             rules.push(rule);
         }
         self.rules = rules;

@@ -37,7 +37,7 @@ pub(super) struct Statement {
     pub(super) items: Vec<Item>,
 }
 
-struct Reader<'a> {
+struct Parser<'a> {
     file: File<'a>,
     chars: Peekable<CharIndices<'a>>,
     line: usize,
@@ -45,11 +45,11 @@ struct Reader<'a> {
 
 /// The statements of a file, or the place of a brace or quote without its partner.
 pub(super) fn parse(file: File<'_>) -> Result<Vec<Statement>, Place> {
-    let mut reader = Reader { file, chars: file.1.char_indices().peekable(), line: 1 };
+    let mut reader = Parser { file, chars: file.1.char_indices().peekable(), line: 1 };
     reader.read_block(0).ok_or_else(|| Place::new(file.0, reader.line))
 }
 
-impl Reader<'_> {
+impl Parser<'_> {
     /// The byte offset of the next character, or the length of the file at its end.
     fn offset(&mut self) -> usize {
         self.chars.peek().map_or(self.file.1.len(), |(offset, _)| *offset)

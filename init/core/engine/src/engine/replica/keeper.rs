@@ -1,20 +1,23 @@
-//! The dealings with the arbiter that keeps a volume's record, and a voter's part as that arbiter.
+//! The exchange with the arbiter that keeps a volume's record, and a voter's part as that arbiter.
 
-use super::recorded::{Claimant, Heard};
+use super::recorded::{ArbiterReport, Claimant};
 use super::{Arbiter, Engine, Replica};
 use crate::record::statement::Statement;
 use crate::record::{Record, Request, Requests};
-use crate::surface::Keeping;
+use crate::surface::RecordStorage;
 use crate::types::{NodeId, ResourceId};
-use crate::witness::{Client, Word};
+use crate::witness::{Client, WitnessVerdict};
 
 impl Engine {
     /// What a replica wants of its arbiter: its claim, or a record for replicas that are in sync.
-    pub(super) fn request(&self, replica: &Replica) -> Option<Request> {
-        let is_missing =
-            replica.recorded.heard.is_some_and(|it| it.keeps_records && it.record.is_none());
-        let is_partner_ready = replica.partner.is_some_and(|node| self.alive(node).is_some())
-            && self.partners_release(replica).keeps_records;
+    pub(super) fn arbiter_request(&self, replica: &Replica) -> Option<Request> {
+        let is_missing = replica
+            .recorded
+            .heard
+            .is_some_and(|report| report.keeps_records && report.record.is_none());
+        let is_partner_ready =
+            replica.partner.is_some_and(|node| self.live_incarnation(node).is_some())
+                && self.partners_release(replica).keeps_records;
         let claim = replica.recorded.claim;
         (claim.is_some() || (is_missing && replica.is_synced() && is_partner_ready))
             .then_some(Request { volume: replica.volume, claim })
@@ -23,8 +26,9 @@ impl Engine {
     /// The requests of the next question to the witness.
     pub(in crate::engine) fn witness_requests(&self) -> Requests {
         core::array::from_fn(|n| {
-            let replica = self.replicas.get(n).filter(|it| it.arbiter == Some(Arbiter::Witness));
-            self.request(replica?)
+            let replica =
+                self.replicas.get(n).filter(|replica| replica.arbiter == Some(Arbiter::Witness));
+            self.arbiter_request(replica?)
         })
     }
 
@@ -41,10 +45,12 @@ impl Engine {
     }
 
     /// Takes the records in the witness's newest answer.
-    pub(in crate::engine) fn hear_witness_records(&mut self) {
+    pub(in crate::engine) fn receive_witness_records(&mut self) {
         let newest = self.witness().and_then(Client::newest);
         // Until a question proves its age, the witness may not know that this node reads records.
-        let Some((answer, at)) = newest.filter(|(answer, _)| answer.word != Word::Unproven) else {
+        let Some((answer, at)) =
+            newest.filter(|(answer, _)| answer.word != WitnessVerdict::Unproven)
+        else {
             return;
         };
         for n in 0..self.replicas.len() {
@@ -53,65 +59,73 @@ impl Engine {
             };
             let mut records = answer.kept.iter().flat_map(|kept| kept.records).flatten();
             let record = records.find(|record| record.volume == volume);
-            self.hear_arbiter(n, Heard { record, keeps_records: answer.kept.is_some(), at });
+            self.receive_arbiter_report(
+                n,
+                ArbiterReport { record, keeps_records: answer.kept.is_some(), at },
+            );
         }
     }
 
-    pub(super) fn hear_arbiter(&mut self, n: usize, heard: Heard) {
+    /// Takes the arbiter's report on replica `n`. A new claim decides whether it is current.
+    pub(super) fn receive_arbiter_report(&mut self, n: usize, report: ArbiterReport) {
         let replica = &mut self.replicas[n];
         let id = |record: Record| record.generation.id;
-        replica.has_claimed &= heard.record.map(id) == replica.recorded.record().map(id);
-        match replica.recorded.hear_arbiter(self.config.me, heard, replica.own.data_id) {
+        replica.has_claimed &= report.record.map(id) == replica.recorded.record().map(id);
+        match replica.recorded.receive_arbiter_report(self.config.me, report, replica.own.data_id) {
             Claimant::Me => {
                 replica.is_current = true;
                 replica.has_claimed = !replica.is_synced();
             }
-            Claimant::Partner => replica.doubt(self.schedule.now),
+            Claimant::Partner => replica.mark_not_proven_current(self.schedule.now),
             Claimant::Nobody => {}
         }
     }
 
     /// How the arbiter keeps a volume's record. `None` without an arbiter, or a report from it.
-    pub fn keeping(&self, resource: ResourceId) -> Option<Keeping> {
-        let replica = self.replicas.iter().find(|replica| replica.is(resource))?;
-        let heard = replica.recorded.heard.filter(|_| replica.arbiter.is_some())?;
+    pub fn keeping(&self, resource: ResourceId) -> Option<RecordStorage> {
+        let replica = self.replicas.iter().find(|replica| replica.is_for(resource))?;
+        let report = replica.recorded.heard.filter(|_| replica.arbiter.is_some())?;
         let is_partner_older =
             self.partners_report(replica).is_some_and(|(_, release)| !release.keeps_records);
         let kept = self.witness().and_then(Client::newest).and_then(|(answer, _)| answer.kept);
-        Some(match heard.record {
-            _ if !heard.keeps_records || is_partner_older => Keeping::OlderRelease,
-            _ if kept.is_some_and(|kept| kept.is_failing) => Keeping::Failing,
-            Some(_) if replica.is_synced() && !replica.recorded.covers_both() => Keeping::NotYet,
-            Some(record) if record.generation.is_durable() => Keeping::OnDisk,
-            Some(_) => Keeping::InMemory,
-            None => Keeping::NotYet,
+        Some(match report.record {
+            _ if !report.keeps_records || is_partner_older => RecordStorage::OlderRelease,
+            _ if kept.is_some_and(|kept| kept.is_failing) => RecordStorage::Failing,
+            Some(_) if replica.is_synced() && !replica.recorded.covers_both() => {
+                RecordStorage::NotYet
+            }
+            Some(record) if record.generation.is_durable() => RecordStorage::OnDisk,
+            Some(_) => RecordStorage::InMemory,
+            None => RecordStorage::NotYet,
         })
     }
 
     /// The record that this node keeps as a volume's arbiter, once it knows its disk.
     pub(super) fn kept_record(&self, replica: &Replica) -> Option<Statement> {
         let is_keeper = replica.arbiter == Some(Arbiter::Voter(self.config.me));
-        (is_keeper && replica.recorded.knows_disk()).then(|| {
-            let shown = self.records.shown();
-            Statement::of_record(shown.iter().flatten().find(|it| it.volume == replica.volume))
+        (is_keeper && replica.recorded.is_disk_search_over()).then(|| {
+            let published = self.records.published();
+            Statement::of_record(
+                published.iter().flatten().find(|record| record.volume == replica.volume),
+            )
         })
     }
 
     /// Carries out a node's requests, as the volume's arbiter.
-    pub(super) fn hear_requests(
+    pub(super) fn handle_record_requests(
         &mut self,
         volume: u32,
         sender: NodeId,
         statements: impl Iterator<Item = Statement>,
     ) {
-        let before = self.records.shown();
+        let before = self.records.published();
         for statement in statements {
             if let Statement::Requests(claim) = statement {
                 self.records.handle_request(sender, Request { volume, claim });
             }
         }
-        if self.records.shown() != before {
-            self.heartbeats.urge();
+        if self.records.published() != before {
+            self.heartbeats.request_extra();
         }
     }
 
@@ -124,9 +138,11 @@ impl Engine {
                 continue;
             };
             if arbiter == Some(Arbiter::Voter(self.config.me))
-                && self.report_of(node, id).is_some_and(|(_, release)| !release.keeps_records)
+                && self
+                    .replica_report_of(node, id)
+                    .is_some_and(|(_, release)| !release.keeps_records)
             {
-                are_gone &= self.records.erase(|of| of == volume);
+                are_gone &= self.records.erase(|other| other == volume);
             }
         }
         are_gone

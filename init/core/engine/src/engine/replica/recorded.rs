@@ -12,7 +12,7 @@ use crate::types::{NodeId, Now};
 
 /// The newest right that the partner may hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Lent {
+enum LentRight {
     Nothing,
     UpTo(Generation),
     /// After a boot: any right of the record with this id.
@@ -23,7 +23,7 @@ enum Lent {
 
 /// What is known of this node's state partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Disk {
+enum PartitionState {
     Unread,
     /// It was not found or is damaged. The next boot may find a right there.
     Missing,
@@ -33,7 +33,7 @@ enum Disk {
 
 /// The newest report from the arbiter.
 #[derive(Clone, Copy, Debug, Hash)]
-pub(super) struct Heard {
+pub(super) struct ArbiterReport {
     pub(super) record: Option<Record>,
     /// False for an older release.
     pub(super) keeps_records: bool,
@@ -43,8 +43,9 @@ pub(super) struct Heard {
 /// A right, and the [`ReplicaStatus::data_id`] of the replica that it is for.
 pub(in crate::engine) type Right = (Generation, u32);
 
+/// This node's recorded right to promote, and what it knows of its partner's.
 #[derive(Clone, Copy, Debug, Hash)]
-pub(super) struct Recorded {
+pub(super) struct RecordedRights {
     right: Option<Right>,
     /// The right that may be on the state partition.
     stored: Option<Generation>,
@@ -54,25 +55,25 @@ pub(super) struct Recorded {
         reason = "there may have been no write, or one without a right"
     )]
     confirmed: Option<Option<Right>>,
-    disk: Disk,
-    lent: Lent,
+    disk: PartitionState,
+    lent: LentRight,
     /// The number of the newest heartbeat with an offer.
     offered_by: u64,
     /// The right that the partner has reported last.
     partners: Option<Generation>,
-    pub(super) heard: Option<Heard>,
+    pub(super) heard: Option<ArbiterReport>,
     /// The claim that waits for the arbiter.
     pub(super) claim: Option<Generation>,
 }
 
-impl Recorded {
-    pub(super) fn new(has_disk: bool) -> Recorded {
-        Recorded {
+impl RecordedRights {
+    pub(super) fn new(has_disk: bool) -> RecordedRights {
+        RecordedRights {
             right: None,
             stored: None,
             confirmed: None,
-            disk: if has_disk { Disk::Unread } else { Disk::Known },
-            lent: Lent::Unknown,
+            disk: if has_disk { PartitionState::Unread } else { PartitionState::Known },
+            lent: LentRight::Unknown,
             offered_by: 0,
             partners: None,
             heard: None,
@@ -81,23 +82,25 @@ impl Recorded {
     }
 
     /// No machine keeps a record. During a resize the partner may still report a right.
-    pub(super) fn lack_arbiter(&mut self) {
-        self.heard = Some(Heard { record: None, keeps_records: false, at: Now::ZERO });
-        if self.lent == Lent::Unknown {
-            self.lent = Lent::Nothing;
+    pub(super) fn note_no_arbiter(&mut self) {
+        self.heard = Some(ArbiterReport { record: None, keeps_records: false, at: Now::ZERO });
+        if self.lent == LentRight::Unknown {
+            self.lent = LentRight::Nothing;
         }
     }
 
     /// Whether the search for the state partition is over.
-    pub(super) fn knows_disk(&self) -> bool {
-        self.disk != Disk::Unread
+    pub(super) fn is_disk_search_over(&self) -> bool {
+        self.disk != PartitionState::Unread
     }
 
-    /// What heartbeats say about this node's right.
+    /// The statement in heartbeats about this node's right.
     pub(super) fn statement(&self) -> Statement {
         match self.disk {
-            Disk::Known => Statement::Holds(self.held()),
-            Disk::Unread | Disk::Missing => Statement::HoldsAtLeast(self.held()),
+            PartitionState::Known => Statement::Holds(self.held_right()),
+            PartitionState::Unread | PartitionState::Missing => {
+                Statement::HoldsAtLeast(self.held_right())
+            }
         }
     }
 
@@ -108,56 +111,65 @@ impl Recorded {
     /// The newest known generation of the arbiter's record, or of the last known one.
     pub(super) fn newest(&self) -> Option<Generation> {
         let lent = match self.lent {
-            Lent::UpTo(right) => Some(right),
-            Lent::Nothing | Lent::AnyOf(_) | Lent::Unknown => None,
+            LentRight::UpTo(right) => Some(right),
+            LentRight::Nothing | LentRight::AnyOf(_) | LentRight::Unknown => None,
         };
         let own = self.right.map(|(right, _)| right);
         let known = match self.heard {
             Some(heard) => heard.record?.generation,
             None => own.or(lent)?,
         };
-        let same = [own, lent, Some(known)].into_iter().flatten().filter(|it| it.id == known.id);
+        let same = [own, lent, Some(known)]
+            .into_iter()
+            .flatten()
+            .filter(|generation| generation.id == known.id);
         same.max_by_key(|generation| generation.number)
     }
 
     /// The generation that a claim names. A replica that is not known to be current must not use
     /// one that it knows only from its partner: the arbiter would grant that claim, although it has
     /// voided the right.
-    pub(super) fn claimable(&self, is_current: bool) -> Option<Generation> {
+    pub(super) fn generation_to_claim(&self, is_current: bool) -> Option<Generation> {
         let heard = self.record()?.generation;
         if is_current { self.newest() } else { Some(heard) }
     }
 
     /// The right that this node may have, in memory or on disk.
-    pub(super) fn held(&self) -> Option<Generation> {
+    pub(super) fn held_right(&self) -> Option<Generation> {
         self.right.map(|(right, _)| right).or(self.stored)
     }
 
     /// Whether neither node can hold a right of another record.
-    fn is_only(&self, id: u32) -> bool {
+    fn is_only_record(&self, id: u32) -> bool {
         let is_lent_only = match self.lent {
-            Lent::Nothing => true,
-            Lent::UpTo(right) => right.id == id,
-            Lent::AnyOf(lent) => lent == id,
-            Lent::Unknown => false,
+            LentRight::Nothing => true,
+            LentRight::UpTo(right) => right.id == id,
+            LentRight::AnyOf(lent) => lent == id,
+            LentRight::Unknown => false,
         };
-        is_lent_only && self.knows_disk() && self.held().is_none_or(|held| held.id == id)
+        is_lent_only
+            && self.is_disk_search_over()
+            && self.held_right().is_none_or(|held| held.id == id)
     }
 
     /// Whether the record, as last heard, confirms that this replica is current.
     pub(super) fn is_confirmed(&self, me: NodeId, own: ReplicaStatus) -> bool {
-        let right = self.right.filter(|(_, of)| *of == own.data_id || Some(*of) == own.earlier_id);
-        right.zip(self.record()).is_some_and(|((right, _), record)| record.confirms(me, right))
+        let right = self
+            .right
+            .filter(|(_, data_id)| *data_id == own.data_id || Some(*data_id) == own.earlier_id);
+        let (Some((right, _)), Some(record)) = (right, self.record()) else { return false };
+        record.confirms(me, right)
     }
 
     /// Whether the partner has claimed the record since this node took its right.
     pub(super) fn is_void(&self, me: NodeId) -> bool {
-        self.right.zip(self.record()).is_some_and(|((right, _), record)| record.voids(me, right))
+        let (Some((right, _)), Some(record)) = (self.right, self.record()) else { return false };
+        record.voids(me, right)
     }
 
     /// Whether the partner has claimed the record, and has offered no right since. Its disk may
     /// then still have the mark, even after a resync.
-    pub(super) fn is_partners(&self, me: NodeId) -> bool {
+    pub(super) fn is_claimed_by_partner(&self, me: NodeId) -> bool {
         self.record().is_some_and(|record| {
             record.claimant.is_some_and(|node| node != me)
                 && self.right.is_none_or(|(right, _)| right != record.generation)
@@ -165,18 +177,21 @@ impl Recorded {
     }
 
     /// Whether the partner has no right that the arbiter could confirm.
-    pub(super) fn is_over(&self, partner: NodeId) -> bool {
+    pub(super) fn is_partner_right_over(&self, partner: NodeId) -> bool {
         match self.lent {
-            Lent::Nothing => true,
-            Lent::UpTo(right) => self.record().is_some_and(|record| record.voids(partner, right)),
-            Lent::AnyOf(_) | Lent::Unknown => false,
+            LentRight::Nothing => true,
+            LentRight::UpTo(right) => {
+                self.record().is_some_and(|record| record.voids(partner, right))
+            }
+            LentRight::AnyOf(_) | LentRight::Unknown => false,
         }
     }
 
     /// Whether the partner's right is over, or is of the arbiter's record.
-    pub(super) fn can_end(&self, partner: NodeId) -> bool {
+    pub(super) fn can_end_partner_right(&self, partner: NodeId) -> bool {
         let id = self.record().map(|record| record.generation.id);
-        self.is_over(partner) || matches!(self.lent, Lent::UpTo(right) if Some(right.id) == id)
+        self.is_partner_right_over(partner)
+            || matches!(self.lent, LentRight::UpTo(right) if Some(right.id) == id)
     }
 
     /// Whether the arbiter shows an older generation than before, as after a snapshot was restored.
@@ -198,20 +213,22 @@ impl Recorded {
 
     /// The right that the partner lacks, and may take while the replicas are in sync.
     pub(super) fn offer(&self) -> Option<Generation> {
-        self.newest().filter(|newest| self.is_only(newest.id) && !self.covers_partner())
+        self.newest().filter(|newest| self.is_only_record(newest.id) && !self.covers_partner())
     }
 
     /// Records that the heartbeat with this number has an offer.
     pub(super) fn lend(&mut self, right: Generation, heartbeat: u64) {
-        if !matches!(self.lent, Lent::AnyOf(_)) {
-            self.lent = Lent::UpTo(right);
+        if !matches!(self.lent, LentRight::AnyOf(_)) {
+            self.lent = LentRight::UpTo(right);
         }
         self.offered_by = heartbeat;
     }
 
     /// Takes a right, if it is of the only record.
-    fn take(&mut self, right: Generation, data_id: u32) {
-        if self.newest().is_some_and(|newest| newest.id == right.id) && self.is_only(right.id) {
+    fn take_right(&mut self, right: Generation, data_id: u32) {
+        if self.newest().is_some_and(|newest| newest.id == right.id)
+            && self.is_only_record(right.id)
+        {
             self.right = Some((right, data_id));
         }
     }
@@ -228,52 +245,57 @@ impl Recorded {
     /// Assumes that an unknown right of the partner is one of the arbiter's present record, unless
     /// the state partition may still show a right of another.
     pub(super) fn assume_present_record(&mut self) {
-        if self.lent == Lent::Unknown && self.heard.is_some() && self.knows_disk() {
-            self.lent = self.newest().map_or(Lent::Nothing, Lent::UpTo);
+        if self.lent == LentRight::Unknown && self.heard.is_some() && self.is_disk_search_over() {
+            self.lent = self.newest().map_or(LentRight::Nothing, LentRight::UpTo);
         }
     }
 
     /// Notes that the partner may have this right too.
     fn raise_lent(&mut self, held: Generation) {
         self.lent = match self.lent {
-            Lent::Nothing => Lent::UpTo(held),
-            Lent::UpTo(lent) if held.id != lent.id => Lent::Unknown,
-            Lent::UpTo(lent) if held.number > lent.number => Lent::UpTo(held),
+            LentRight::Nothing => LentRight::UpTo(held),
+            LentRight::UpTo(lent) if held.id != lent.id => LentRight::Unknown,
+            LentRight::UpTo(lent) if held.number > lent.number => LentRight::UpTo(held),
             lent => lent,
         };
     }
 
     /// Takes a statement from the partner's newest heartbeat, which echoes `echoed`.
-    pub(super) fn hear_partner(&mut self, statement: Statement, echoed: u64, synced: Option<u32>) {
+    pub(super) fn receive_partner_statement(
+        &mut self,
+        statement: Statement,
+        echoed: u64,
+        synced: Option<u32>,
+    ) {
         match (statement, synced) {
             (Statement::Holds(right) | Statement::HoldsAtLeast(right), _) => {
                 self.partners = right;
                 // Only a claim ends a right that may be on a disk which the partner cannot read.
                 let may_be_stored = match self.lent {
                     _ if matches!(statement, Statement::Holds(_)) => false,
-                    Lent::Nothing => false,
-                    Lent::UpTo(lent) => lent.is_durable(),
-                    Lent::AnyOf(_) | Lent::Unknown => true,
+                    LentRight::Nothing => false,
+                    LentRight::UpTo(lent) => lent.is_durable(),
+                    LentRight::AnyOf(_) | LentRight::Unknown => true,
                 };
                 // It accepts no older heartbeat any more, and so no earlier offer.
                 if echoed > self.offered_by && !may_be_stored {
-                    self.lent = Lent::Nothing;
+                    self.lent = LentRight::Nothing;
                 }
                 self.assume_present_record();
                 right.into_iter().for_each(|right| self.raise_lent(right));
                 self.forget_lost_record();
             }
-            (Statement::Offers(right), Some(data_id)) => self.take(right, data_id),
+            (Statement::Offers(right), Some(data_id)) => self.take_right(right, data_id),
             (Statement::Recalls, _) => self.give_up(),
             _ => {}
         }
     }
 
     /// The partner runs an older release. It has no right, and does not respect this node's.
-    pub(super) fn hear_older_partner(&mut self) {
+    pub(super) fn note_older_partner(&mut self) {
         self.right = None;
         self.partners = None;
-        self.lent = Lent::Nothing;
+        self.lent = LentRight::Nothing;
     }
 
     pub(super) fn forget_partners_report(&mut self) {
@@ -291,13 +313,18 @@ impl Recorded {
     }
 
     /// Takes a report from the arbiter.
-    pub(super) fn hear_arbiter(&mut self, me: NodeId, heard: Heard, data_id: u32) -> Claimant {
+    pub(super) fn receive_arbiter_report(
+        &mut self,
+        me: NodeId,
+        heard: ArbiterReport,
+        data_id: u32,
+    ) -> Claimant {
         let before = self.newest();
         self.heard = Some(heard);
         self.forget_lost_record();
         let Some(record) = heard.record else { return Claimant::Nobody };
-        if self.lent == Lent::AnyOf(record.generation.id) {
-            self.lent = self.newest().map_or(self.lent, Lent::UpTo);
+        if self.lent == LentRight::AnyOf(record.generation.id) {
+            self.lent = self.newest().map_or(self.lent, LentRight::UpTo);
         }
         // A claim gives its node a right, which it may not have reported yet.
         if before != Some(record.generation) && record.claimant.is_some_and(|node| node != me) {
@@ -311,7 +338,7 @@ impl Recorded {
         if self.claim.take_if(is_granted).is_none() {
             return Claimant::Nobody;
         }
-        self.take(record.generation, data_id);
+        self.take_right(record.generation, data_id);
         Claimant::Me
     }
 
@@ -321,8 +348,8 @@ impl Recorded {
             let id = self.record().map(|record| record.generation.id);
             self.heard.is_some() && !right.is_durable() && id != Some(right.id)
         };
-        if matches!(self.lent, Lent::UpTo(right) if is_lost(right)) {
-            self.lent = Lent::Nothing;
+        if matches!(self.lent, LentRight::UpTo(right) if is_lost(right)) {
+            self.lent = LentRight::Nothing;
         }
     }
 
@@ -337,7 +364,7 @@ impl Recorded {
         self.stored = if is_certain { generation } else { generation.or(self.stored) };
         if is_certain {
             self.confirmed = Some(right);
-            self.disk = Disk::Known;
+            self.disk = PartitionState::Known;
         }
     }
 
@@ -347,13 +374,20 @@ impl Recorded {
     pub(super) fn restore(&mut self, right: Option<Right>, was_read: bool) {
         self.note_stored(right, false);
         let before = self.disk;
-        self.disk = if was_read || before == Disk::Known { Disk::Known } else { Disk::Missing };
-        let fits =
-            right.is_some_and(|(right, _)| self.lent == Lent::Unknown || self.is_only(right.id));
-        if before == Disk::Unread || (before == Disk::Missing && self.right.is_none() && fits) {
+        self.disk = if was_read || before == PartitionState::Known {
+            PartitionState::Known
+        } else {
+            PartitionState::Missing
+        };
+        let fits = right.is_some_and(|(right, _)| {
+            self.lent == LentRight::Unknown || self.is_only_record(right.id)
+        });
+        if before == PartitionState::Unread
+            || (before == PartitionState::Missing && self.right.is_none() && fits)
+        {
             self.right = right;
-            if let (Some((right, _)), Lent::Unknown) = (right, self.lent) {
-                self.lent = Lent::AnyOf(right.id);
+            if let (Some((right, _)), LentRight::Unknown) = (right, self.lent) {
+                self.lent = LentRight::AnyOf(right.id);
             }
         }
     }
@@ -375,11 +409,15 @@ mod tests {
     const RIGHT: Generation = Generation { id: 1, number: 6 };
 
     /// A rebooted node whose right is for the data 10, and whose arbiter shows the same generation.
-    fn rebooted() -> Recorded {
-        let mut recorded = Recorded::new(true);
+    fn rebooted() -> RecordedRights {
+        let mut recorded = RecordedRights::new(true);
         recorded.restore(Some((RIGHT, 10)), true);
         let record = Some(Record { volume: 0, generation: RIGHT, claimant: None });
-        recorded.hear_arbiter(ME, Heard { record, keeps_records: true, at: Now::ZERO }, 10);
+        recorded.receive_arbiter_report(
+            ME,
+            ArbiterReport { record, keeps_records: true, at: Now::ZERO },
+            10,
+        );
         recorded
     }
 
@@ -387,9 +425,9 @@ mod tests {
     fn unproven_replica_does_not_claim_with_its_partners_number() {
         let mut recorded = rebooted();
         let newer = Generation { number: 7, ..RIGHT };
-        recorded.hear_partner(Statement::Holds(Some(newer)), 1, None);
-        assert_eq!(recorded.claimable(false), Some(RIGHT));
-        assert_eq!(recorded.claimable(true), Some(newer));
+        recorded.receive_partner_statement(Statement::Holds(Some(newer)), 1, None);
+        assert_eq!(recorded.generation_to_claim(false), Some(RIGHT));
+        assert_eq!(recorded.generation_to_claim(true), Some(newer));
     }
 
     #[test]

@@ -1,10 +1,10 @@
-//! A node's report on its replica: the bits of [`crate::codec::GroupLine::fit`].
+//! A node's report on its replica: the bits of [`crate::codec::GroupEntry::fit`].
 //!
 //! All that a partner of release 0.5.0 or older needs is here. Such a node keeps no records. It
 //! lends a timed right while it holds the group, and reads the same into its partner's reports.
 
-use crate::claims::Hold;
-use crate::peer::Word;
+use crate::claims::TenureState;
+use crate::peer::GroupReport;
 
 const SYNCED: i16 = 1;
 const RIGHT: i16 = 2;
@@ -21,7 +21,7 @@ const MARK: i16 = 4096;
 
 #[derive(Clone, Copy, Debug)]
 #[allow(clippy::struct_excessive_bools, reason = "independent bits of a heartbeat")]
-pub(super) struct Report {
+pub(super) struct ReplicaReport {
     /// The replica is in sync.
     pub(super) is_synced: bool,
     /// The node has a timed right.
@@ -36,30 +36,32 @@ pub(super) struct Report {
 
 /// What a node's release does.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Release {
+pub(super) struct ReleaseFeatures {
     pub(super) keeps_records: bool,
     pub(super) waits_long: bool,
 }
 
-impl Report {
-    pub(super) fn encode(self, hold: Hold) -> i16 {
+impl ReplicaReport {
+    pub(super) fn encode(self, hold: TenureState) -> i16 {
         let bits = [
             (self.is_synced, SYNCED),
             (self.has_right, RIGHT),
             (self.is_usable, USABLE),
             (self.lends, LENDS),
             (self.has_mark, MARK),
-            (hold == Hold::Releasing, STILL_LENDS),
+            (hold == TenureState::Releasing, STILL_LENDS),
             (true, WAITS_LONG | KEEPS_RECORDS),
         ];
         bits.into_iter().filter(|(is_set, _)| *is_set).map(|(_, bit)| bit).sum()
     }
 
-    pub(super) fn decode(word: &Word) -> (Report, Release) {
-        let has = |bit: i16| word.fit.is_some_and(|bits| bits & bit != 0);
-        let release = Release { keeps_records: has(KEEPS_RECORDS), waits_long: has(WAITS_LONG) };
-        let older_lends = has(SYNCED) && (word.claim.hold == Hold::Holding || has(STILL_LENDS));
-        let report = Report {
+    pub(super) fn decode(entry: &GroupReport) -> (ReplicaReport, ReleaseFeatures) {
+        let has = |bit: i16| entry.fit.is_some_and(|bits| bits & bit != 0);
+        let release =
+            ReleaseFeatures { keeps_records: has(KEEPS_RECORDS), waits_long: has(WAITS_LONG) };
+        let older_lends =
+            has(SYNCED) && (entry.claim.hold == TenureState::Holding || has(STILL_LENDS));
+        let report = ReplicaReport {
             is_synced: has(SYNCED),
             has_right: has(RIGHT),
             is_usable: has(USABLE),

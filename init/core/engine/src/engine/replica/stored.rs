@@ -9,7 +9,7 @@ use crate::record::{Records, Table};
 
 /// What one table holds about volumes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(in crate::engine) struct Stored {
+pub(in crate::engine) struct StoredVolumes {
     /// In the order of the engine's volumes.
     rights: [Option<Right>; limits::VOLUMES],
     records: Table,
@@ -17,8 +17,8 @@ pub(in crate::engine) struct Stored {
 
 impl Engine {
     /// What belongs on the state partition.
-    pub(in crate::engine) fn volumes_to_store(&self) -> Stored {
-        Stored {
+    pub(in crate::engine) fn volumes_to_store(&self) -> StoredVolumes {
+        StoredVolumes {
             rights: core::array::from_fn(|n| self.replicas.get(n)?.recorded.durable_right()),
             records: self.records.newest(),
         }
@@ -26,7 +26,7 @@ impl Engine {
 
     pub(in crate::engine) fn encode_stored(
         &self,
-        stored: Stored,
+        stored: StoredVolumes,
     ) -> impl Iterator<Item = Register> {
         let rights = self.replicas.iter().zip(stored.rights).filter_map(|(replica, right)| {
             let (right, data_id) = right?;
@@ -34,18 +34,19 @@ impl Engine {
             Some(statements.map(|statement| statement.encode(replica.volume)))
         });
         let records = stored.records.into_iter().flatten();
-        let records = records.map(|it| Statement::of_record(Some(&it)).encode(it.volume));
+        let records =
+            records.map(|record| Statement::of_record(Some(&record)).encode(record.volume));
         rights.flatten().chain(records)
     }
 
     /// Notes a write that has begun, or is confirmed.
-    pub(in crate::engine) fn note_stored(&mut self, stored: Stored, is_confirmed: bool) {
+    pub(in crate::engine) fn note_stored(&mut self, stored: StoredVolumes, is_confirmed: bool) {
         for (replica, right) in self.replicas.iter_mut().zip(stored.rights) {
             replica.recorded.note_stored(right, is_confirmed);
         }
         if is_confirmed && !self.replicas.is_empty() {
             self.records.handle_stored(stored.records);
-            self.heartbeats.urge();
+            self.heartbeats.request_extra();
         }
     }
 

@@ -7,8 +7,9 @@
 
 use crate::types::Now;
 
+/// This node's timed right to promote, and the one that it has lent to its partner.
 #[derive(Clone, Copy, Debug, Hash)]
-pub(super) struct Timed {
+pub(super) struct TimedRights {
     /// This node has a right until then.
     until: Option<Now>,
     /// This node's newest heartbeat when the partner began to recall the right.
@@ -19,10 +20,10 @@ pub(super) struct Timed {
     lent_by: u64,
 }
 
-impl Timed {
+impl TimedRights {
     /// An earlier incarnation may have lent a right until `now`.
-    pub(super) fn new(now: Now) -> Timed {
-        Timed { until: None, recalled_after: None, lent_at: Some(now), lent_by: 0 }
+    pub(super) fn new(now: Now) -> TimedRights {
+        TimedRights { until: None, recalled_after: None, lent_at: Some(now), lent_by: 0 }
     }
 
     /// When this node's right ends, unless it has ended.
@@ -38,8 +39,8 @@ impl Timed {
 
     /// Takes a heartbeat that recalls it. `echoed` is this node's newest heartbeat that the partner
     /// received, and `sent` the newest one sent. The right ends only once the partner has shown
-    /// that it still receives: a deaf holder gains nothing by that, and its standby needs the
-    /// right. True if the partner should get a heartbeat to show it.
+    /// that it still receives: a holder that receives nothing gains nothing by that, and its
+    /// standby needs the right. True if the partner should get a heartbeat to show it.
     pub(super) fn recall(&mut self, now: Now, echoed: u64, sent: u64) -> bool {
         match self.recalled_after {
             None if self.valid_until(now).is_some() => {
@@ -64,7 +65,7 @@ impl Timed {
     }
 
     /// The partner reports no right, in a heartbeat that echoes `echoed`.
-    pub(super) fn hear_without_right(&mut self, echoed: u64) {
+    pub(super) fn note_partner_has_no_right(&mut self, echoed: u64) {
         // It accepts no older heartbeat any more.
         if echoed > self.lent_by {
             self.end_lending();

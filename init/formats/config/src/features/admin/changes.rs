@@ -1,10 +1,10 @@
 //! The differences between the API's settings in two files.
 
 use crate::cluster::{Admin, Token};
-use crate::shared::changes::{ChangeCost, List, Named, Row, secret, word};
+use crate::shared::changes::{ChangeCost, ChangeList, NamedTable, Row, describe_secret, keyword};
 
 /// Adds the differences in `[admin]` to `list`: the port, the tokens and the TLS settings.
-pub(crate) fn compare(list: &mut List, old: Option<&Admin>, new: Option<&Admin>) {
+pub(crate) fn compare(list: &mut ChangeList, old: Option<&Admin>, new: Option<&Admin>) {
     let port = |admin: &Admin| {
         let Admin { port, tokens: _, tls: _ } = admin;
         format!("port {port}")
@@ -15,9 +15,9 @@ pub(crate) fn compare(list: &mut List, old: Option<&Admin>, new: Option<&Admin>)
         list.named("admin token", &old.tokens, &new.tokens);
         let tls = |admin: &Admin| {
             let other = admin.tls.certificates != old.tls.certificates;
-            let certificates = secret("set", other);
+            let certificates = describe_secret("set", other);
             vec![
-                ("tls", ChangeCost::Nothing, word(admin.tls.mode)),
+                ("tls", ChangeCost::Nothing, keyword(admin.tls.mode)),
                 ("certificates", ChangeCost::Nothing, certificates),
             ]
         };
@@ -25,7 +25,7 @@ pub(crate) fn compare(list: &mut List, old: Option<&Admin>, new: Option<&Admin>)
     }
 }
 
-impl Named for Token {
+impl NamedTable for Token {
     fn name(&self) -> &str {
         &self.name
     }
@@ -38,8 +38,8 @@ impl Named for Token {
         let Token { name: _, sha256, role } = self;
         let other = old.is_some_and(|old| old.sha256 != *sha256);
         vec![
-            ("sha256", ChangeCost::Nothing, secret("token", other)),
-            ("role", ChangeCost::Nothing, word(*role)),
+            ("sha256", ChangeCost::Nothing, describe_secret("token", other)),
+            ("role", ChangeCost::Nothing, keyword(*role)),
         ]
     }
 }

@@ -7,7 +7,7 @@ use toml::Spanned;
 
 use crate::cluster::{Node, Tls};
 use crate::diagnostic::Sink;
-use crate::shared::check::value;
+use crate::shared::check::optional_value;
 use crate::shared::secrets::{FileKind, LoadError, Loader};
 use crate::shared::value::{Choice, Text};
 
@@ -33,6 +33,7 @@ impl Tls {
     /// The name of its private key, which only the operator's host has.
     pub const AUTHORITY_KEY: &'static str = "authority.key";
 
+    /// Checks `tls` and `certificates`. The certificates themselves are read by [`Tls::load`].
     pub(crate) fn read(
         sink: &mut Sink<'_>,
         table: &Range<usize>,
@@ -49,7 +50,7 @@ impl Tls {
         }
         Tls {
             place: mode.as_ref().map_or(table.clone(), Text::span),
-            mode: value(sink, mode).unwrap_or_default(),
+            mode: optional_value(sink, mode).unwrap_or_default(),
             directory: directory.map_or(Tls::DIRECTORY.into(), Spanned::into_inner),
             certificates: Vec::new(),
         }

@@ -3,21 +3,26 @@
 use kodo_settings::balancer::Balancer;
 
 use crate::cluster::Cluster;
-use crate::shared::changes::{ChangeCost, List, MODULES, Named, Row, each, or_none, time};
+use crate::shared::changes::{
+    ChangeCost, ChangeList, MODULES, NamedTable, Row, comma_list, duration_text, or_none,
+};
 use kodo_settings::balancer::{ftp_ports, modules};
 
 /// Adds the differences in `[[balancer]]` and `[balancing]` to `list`.
-pub(crate) fn compare(list: &mut List, both @ [old, new]: [&Cluster; 2]) {
+pub(crate) fn compare(list: &mut ChangeList, both @ [old, new]: [&Cluster; 2]) {
     list.named("balancer", &old.balancers, &new.balancers);
     let modules = missing_kernel_support(&old.balancers, &new.balancers);
     list.push(MODULES, None, modules.map(str::to_owned), ChangeCost::Images);
     let timeouts = |file: &Cluster| {
-        file.balancing.all().map(|(key, timeout)| (key, ChangeCost::Nothing, time(timeout))).into()
+        file.balancing
+            .all()
+            .map(|(key, timeout)| (key, ChangeCost::Nothing, duration_text(timeout)))
+            .into()
     };
     list.rows("balancing", both.map(timeouts));
 }
 
-impl Named for Balancer {
+impl NamedTable for Balancer {
     fn name(&self) -> &str {
         &self.name
     }
@@ -48,10 +53,10 @@ impl Named for Balancer {
             ("group", group.clone()),
             ("address", self.listens()),
             ("method", kodo_settings::balancer::method(self)),
-            ("sticky", or_none(&sticky.map(time))),
+            ("sticky", or_none(&sticky.map(duration_text))),
             ("emergency", or_none(emergency)),
-            ("servers", each(servers)),
-            ("probe", each(checks)),
+            ("servers", comma_list(servers)),
+            ("probe", comma_list(checks)),
         ];
         rows.map(|(key, value)| (key, ChangeCost::Nothing, value)).into()
     }

@@ -8,16 +8,16 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use crate::diagnostic::Sink;
-use crate::shared::check::{at_least, port, take};
+use crate::shared::check::{duration_at_least, read_port_number, take_parsed};
 use crate::shared::entry::Entry;
-use crate::shared::http::{host_name, sound_body, sound_path, sound_status};
+use crate::shared::http::{checked_body, checked_host_name, checked_path, checked_status};
 use crate::shared::schema::{Form, key_types};
 use crate::shared::value::{Choice, Parsed, Text};
 
 pub(crate) use kodo_settings::balancer::{Check, CheckKind};
 
-/// The longest host name (RFC 1035, 2.3.4), and the longest datagram of a check.
-const TEXT: usize = 253;
+/// The longest datagram that a check sends, in bytes.
+const MAX_DATAGRAM: usize = 253;
 
 /// The health check of real servers. `[balancer.server.probe]` and `[proxy.route.probe]` have the
 /// same keys.
@@ -30,7 +30,7 @@ pub(crate) struct Table {
     ///
     /// Default: `"http"` if `path`, `status`, `body` or `host` is set; otherwise the balancer's
     /// protocol
-    kind: Option<Text<Word>>,
+    kind: Option<Text<CheckKeyword>>,
     /// The port to check, such as a TCP port of a UDP server.
     ///
     /// Default: the server's
@@ -83,9 +83,9 @@ key_types!(Status => [Form::String, Form::Integer]);
 
 /// Checks the HTTP status that a health check expects. Returns `ANY_SUCCESS` for `"2xx"`, and also
 /// after reporting any other text.
-fn status(sink: &mut Sink<'_>, written: &Spanned<Status>) -> u16 {
+fn read_status(sink: &mut Sink<'_>, written: &Spanned<Status>) -> u16 {
     match written.get_ref() {
-        Status::One(status) => return sound_status(sink, &Spanned::new(written.span(), *status)),
+        Status::One(status) => return checked_status(sink, &Spanned::new(written.span(), *status)),
         Status::Class(class) if class == "2xx" => {}
         Status::Class(_) => {
             sink.error(written, "this is not an HTTP status")
@@ -95,8 +95,9 @@ fn status(sink: &mut Sink<'_>, written: &Spanned<Status>) -> u16 {
     kodo_settings::balancer::ANY_SUCCESS
 }
 
+/// The values of `kind`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Word {
+enum CheckKeyword {
     Tcp,
     Http,
     Https,
@@ -105,7 +106,7 @@ enum Word {
     None,
 }
 
-impl Choice for Word {
+impl Choice for CheckKeyword {
     const WHAT: &'static str = "a kind of health check for real servers";
     const WORDS: &'static [(&'static str, Self)] = &[
         ("tcp", Self::Tcp),
@@ -120,12 +121,15 @@ impl Choice for Word {
 impl Table {
     /// The table `kind = "none"`, as if it were written at `place`.
     pub(crate) fn none(place: &Range<usize>) -> Table {
-        Table { kind: Some(Text::new(place.clone(), Parsed(Ok(Word::None)))), ..Table::default() }
+        Table {
+            kind: Some(Text::new(place.clone(), Parsed(Ok(CheckKeyword::None)))),
+            ..Table::default()
+        }
     }
 
     /// The keys of a server's own table, completed by those of the common one. Those of another
     /// kind of check do not carry over.
-    pub(crate) fn over(own: Option<&Entry<Table>>, common: Option<&Entry<Table>>) -> Table {
+    pub(crate) fn merge(own: Option<&Entry<Table>>, common: Option<&Entry<Table>>) -> Table {
         let [own, mut common] =
             [own, common].map(|table| table.map(|table| table.value.clone()).unwrap_or_default());
         let word =
@@ -151,22 +155,26 @@ impl Table {
 
     /// Checks the values. `udp`: the server's own protocol is UDP.
     pub(crate) fn read(self, sink: &mut Sink<'_>, udp: bool) -> Option<Check> {
-        let page = self.path.is_some() || self.status.is_some() || self.host.is_some();
+        let has_http_keys = self.path.is_some() || self.status.is_some() || self.host.is_some();
         let word = match self.kind.clone() {
-            Some(kind) => take(sink, kind)?.into_inner(),
-            None if self.send.is_some() => Word::Udp,
-            None if page || self.body.is_some() => Word::Http,
-            None if udp => Word::Udp,
-            None => Word::Tcp,
+            Some(kind) => take_parsed(sink, kind)?.into_inner(),
+            None if self.send.is_some() => CheckKeyword::Udp,
+            None if has_http_keys || self.body.is_some() => CheckKeyword::Http,
+            None if udp => CheckKeyword::Udp,
+            None => CheckKeyword::Tcp,
         };
-        let http = matches!(word, Word::Http | Word::Https);
+        let is_http = matches!(word, CheckKeyword::Http | CheckKeyword::Https);
         let place = |text: &Option<Spanned<String>>| text.as_ref().map(Spanned::span);
         for (key, place, applies) in [
-            ("path", place(&self.path), http),
-            ("status", self.status.as_ref().map(Spanned::span), http),
-            ("body", place(&self.body), http || (word == Word::Udp && self.send.is_some())),
-            ("host", place(&self.host), http || word == Word::Dns),
-            ("send", place(&self.send), word == Word::Udp),
+            ("path", place(&self.path), is_http),
+            ("status", self.status.as_ref().map(Spanned::span), is_http),
+            (
+                "body",
+                place(&self.body),
+                is_http || (word == CheckKeyword::Udp && self.send.is_some()),
+            ),
+            ("host", place(&self.host), is_http || word == CheckKeyword::Dns),
+            ("send", place(&self.send), word == CheckKeyword::Udp),
         ] {
             if let Some(place) = place.filter(|_| !applies) {
                 sink.error(place, format!("`{key}` does not apply to this health check"))
@@ -174,20 +182,20 @@ impl Table {
                     .help(format!("remove `{key}`, or change `kind`; a UDP `body` needs `send`"));
             }
         }
-        if let Some(send) = self.send.as_ref().filter(|send| send.get_ref().len() > TEXT) {
+        if let Some(send) = self.send.as_ref().filter(|send| send.get_ref().len() > MAX_DATAGRAM) {
             sink.error(send, "this datagram is too long")
-                .help(format!("write {TEXT} bytes or less"));
+                .help(format!("write {MAX_DATAGRAM} bytes or less"));
         }
-        let body = self.body.map(|body| sound_body(sink, body));
+        let body = self.body.map(|body| checked_body(sink, body));
         let kind = match word {
-            Word::None => CheckKind::None,
-            Word::Tcp => CheckKind::Tcp,
-            Word::Dns => CheckKind::Dns,
-            Word::Udp => CheckKind::Udp { send: self.send.map(Spanned::into_inner), body },
-            Word::Http | Word::Https => CheckKind::Http {
-                secure: word == Word::Https,
-                path: self.path.map_or_else(|| "/".into(), |path| sound_path(sink, path)),
-                status: self.status.map(|written| status(sink, &written)),
+            CheckKeyword::None => CheckKind::None,
+            CheckKeyword::Tcp => CheckKind::Tcp,
+            CheckKeyword::Dns => CheckKind::Dns,
+            CheckKeyword::Udp => CheckKind::Udp { send: self.send.map(Spanned::into_inner), body },
+            CheckKeyword::Http | CheckKeyword::Https => CheckKind::Http {
+                secure: word == CheckKeyword::Https,
+                path: self.path.map_or_else(|| "/".into(), |path| checked_path(sink, path)),
+                status: self.status.map(|written| read_status(sink, &written)),
                 body,
             },
         };
@@ -201,12 +209,12 @@ impl Table {
         let fall = count(self.fall, 2);
         Some(Check {
             kind,
-            port: self
-                .port
-                .map(|written| port(sink, Some(written), 80, "omit `port` for the server's own")),
-            host: self.host.map(|host| host_name(sink, host)),
-            interval: at_least(sink, self.interval, "interval", 2_000, 50)?,
-            timeout: at_least(sink, self.timeout, "timeout", 2_000, 50)?,
+            port: self.port.map(|written| {
+                read_port_number(sink, Some(written), 80, "omit `port` for the server's own")
+            }),
+            host: self.host.map(|host| checked_host_name(sink, host)),
+            interval: duration_at_least(sink, self.interval, "interval", 2_000, 50)?,
+            timeout: duration_at_least(sink, self.timeout, "timeout", 2_000, 50)?,
             rise,
             fall,
         })

@@ -6,7 +6,7 @@ use toml::Spanned;
 
 use crate::cluster::{Cluster, Member};
 use crate::diagnostic::Sink;
-use crate::shared::check::{suggest, take};
+use crate::shared::check::{suggest, take_parsed};
 use crate::shared::value::{Name, Parse, ParseError, Text};
 
 pub(crate) use kodo_settings::balancer::Endpoint;
@@ -30,13 +30,13 @@ impl Parse for Endpoint {
 
 /// The position of the group of the VIP with this name, and the VIP's addresses, or the one that
 /// `address` selects.
-pub(crate) fn listener(
+pub(crate) fn resolve_vip(
     sink: &mut Sink<'_>,
     cluster: &Cluster,
     vip: Text<Name>,
     address: Option<Text<IpAddr>>,
 ) -> Option<(usize, Vec<IpAddr>)> {
-    let name = take(sink, vip)?;
+    let name = take_parsed(sink, vip)?;
     let wanted = &name.get_ref().0;
     let Some(at) = cluster.vips.iter().position(|vip| vip.name == *wanted) else {
         let known: Vec<&str> = cluster.vips.iter().map(|vip| vip.name.as_str()).collect();
@@ -56,7 +56,7 @@ pub(crate) fn listener(
     };
     let all: Vec<IpAddr> = cluster.vips[at].addresses.iter().map(|cidr| cidr.address).collect();
     let Some(address) = address else { return Some((group, all)) };
-    let address: Spanned<IpAddr> = take(sink, address)?;
+    let address: Spanned<IpAddr> = take_parsed(sink, address)?;
     if !all.contains(address.get_ref()) {
         sink.error(&address, format!("this is not an address of the VIP `{wanted}`"))
             .help(format!("it has {}", cluster.vips[at].ranges().join(", ")));

@@ -6,14 +6,14 @@ use kodo_config_derive::Documented;
 use serde::Deserialize;
 
 use crate::diagnostic::Sink;
-use crate::shared::check::at_least;
+use crate::shared::check::duration_at_least;
 use crate::shared::entry::Entry;
 use crate::shared::value::Text;
 
 pub(crate) use kodo_settings::balancer::Balancing;
 
 /// The kernel counts ticks in 31 bits.
-const LONGEST: Duration = Duration::from_secs(576 * 3600);
+const MAX_TIMEOUT: Duration = Duration::from_secs(576 * 3600);
 
 /// How long an idle connection stays in the connection table of all balancers.
 ///
@@ -43,8 +43,8 @@ pub(crate) fn read(sink: &mut Sink<'_>, table: Option<Entry<Table>>) -> Balancin
         Balancing::default().all().map(|(key, default)| {
             let Some(text) = written.next().flatten() else { return default };
             let place = text.span();
-            let time = at_least(sink, Some(text), key, 0, 1_000).unwrap_or(default);
-            if time > LONGEST {
+            let time = duration_at_least(sink, Some(text), key, 0, 1_000).unwrap_or(default);
+            if time > MAX_TIMEOUT {
                 sink.error(place, format!("`{key}` is too long")).help("write 576h or less");
             }
             time

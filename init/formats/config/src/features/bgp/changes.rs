@@ -1,12 +1,12 @@
 //! The differences between the BGP settings of two files.
 
 use crate::cluster::{Cluster, Session, Speaker};
-use crate::shared::changes::{ChangeCost, List, Place};
-use crate::shared::time::Show;
+use crate::shared::changes::{ChangeCost, ChangeList, Place};
+use crate::shared::time::ExactDuration;
 use kodo_settings::bgp::HOLD_TIME;
 
 /// Adds one change to `list` for each node whose BGP settings differ.
-pub(crate) fn compare(list: &mut List, both @ [_, new_file]: [&Cluster; 2]) {
+pub(crate) fn compare(list: &mut ChangeList, both @ [_, new_file]: [&Cluster; 2]) {
     for node in &new_file.nodes {
         let [old, new] = both.map(|file| file.speaker(node));
         // BIRD starts with the node.
@@ -30,7 +30,8 @@ fn summary(speaker: &Speaker, old: Option<&Speaker>) -> String {
         let settings = [
             has_new_password.then(|| " with another password".to_owned()),
             (!bfd).then(|| " without BFD".to_owned()),
-            (hold_time != HOLD_TIME).then(|| format!(" with a hold time of {}", Show(hold_time))),
+            (hold_time != HOLD_TIME)
+                .then(|| format!(" with a hold time of {}", ExactDuration(hold_time))),
             ttl_security.then(|| " with TTL security".to_owned()),
             multihop.map(|hops| format!(" with multihop {hops}")),
         ];
@@ -41,5 +42,5 @@ fn summary(speaker: &Speaker, old: Option<&Speaker>) -> String {
             settings.into_iter().flatten().collect::<String>()
         )
     });
-    format!("AS {}, BFD {}{}", speaker.asn, Show(speaker.bfd), peers.collect::<String>())
+    format!("AS {}, BFD {}{}", speaker.asn, ExactDuration(speaker.bfd), peers.collect::<String>())
 }

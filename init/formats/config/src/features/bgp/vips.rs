@@ -23,7 +23,8 @@ pub(super) fn validate(sink: &mut Sink<'_>, cluster: &Cluster, places: &[Range<u
             {
                 sink.error(&places[vip], what).help(help);
             } else if let Member::Vip(vip) = *member
-                && let Some((node, version)) = without_gateway(cluster, group, &cluster.vips[vip])
+                && let Some((node, version)) =
+                    node_without_gateway(cluster, group, &cluster.vips[vip])
             {
                 sink.warning(&places[vip], format!("{node} has no IPv{version} `gateway` for its answers to the clients of this VIP"))
                     .because("a node learns no routes by BGP, so only clients on its LANs and in its `routes` get an answer")
@@ -35,7 +36,11 @@ pub(super) fn validate(sink: &mut Sink<'_>, cluster: &Cluster, places: &[Range<u
 
 /// Finds a node that may announce this routed VIP but has no default route for one of its
 /// addresses. Returns the node's name and the IP version, 4 or 6.
-fn without_gateway<'c>(cluster: &'c Cluster, group: &Group, vip: &Vip) -> Option<(&'c str, u8)> {
+fn node_without_gateway<'c>(
+    cluster: &'c Cluster,
+    group: &Group,
+    vip: &Vip,
+) -> Option<(&'c str, u8)> {
     let mut nodes =
         cluster.nodes.iter().enumerate().filter(|(at, _)| vip.routed && group.may_run(*at));
     nodes.find_map(|(_, node)| {

@@ -6,18 +6,18 @@ use core::fmt;
 
 use toml::Spanned;
 
-use super::parameters::{self, Parameter};
+use super::parameters::{self, KernelParameter};
 use crate::cluster::{Console, Firmware, Image, Microcode, Suite};
 use crate::diagnostic::Sink;
 use crate::features::node::Nodes;
-use crate::shared::changes::each;
-use crate::shared::check::take;
+use crate::shared::changes::comma_list;
+use crate::shared::check::take_parsed;
 use crate::shared::value::{Choice, Module, Parse, ParseError, Text};
 
 /// The rates of a console that GRUB supports, too.
-const BAUDS: [u32; 5] = [9_600, 19_200, 38_400, 57_600, 115_200];
+const BAUD_RATES: [u32; 5] = [9_600, 19_200, 38_400, 57_600, 115_200];
 /// The number of serial ports that GRUB and the kernel know without a driver.
-const PORTS: u8 = 4;
+const SERIAL_PORTS: u8 = 4;
 
 impl Choice for Firmware {
     const WHAT: &'static str = "a firmware selection";
@@ -52,7 +52,7 @@ impl Parse for Console {
                 None => (text, Self::default().baud),
             };
             let port = device.strip_prefix("ttyS")?.parse().ok()?;
-            (port < PORTS && BAUDS.contains(&baud)).then_some(Self { port, baud })
+            (port < SERIAL_PORTS && BAUD_RATES.contains(&baud)).then_some(Self { port, baud })
         };
         parse().ok_or_else(|| ParseError {
             message: format!("{text:?} is not a serial console"),
@@ -72,10 +72,10 @@ pub(crate) fn read(
     console: Option<Text<Console>>,
     modules: Option<Vec<Text<Module>>>,
     microcode: Option<Text<Microcode>>,
-    parameters: Option<Vec<Text<Parameter>>>,
+    parameters: Option<Vec<Text<KernelParameter>>>,
 ) -> Image {
     fn value<T>(sink: &mut Sink<'_>, text: Option<Text<T>>) -> Option<T> {
-        take(sink, text?).map(Spanned::into_inner)
+        take_parsed(sink, text?).map(Spanned::into_inner)
     }
     let modules = modules.into_iter().flatten();
     Image {
@@ -107,8 +107,8 @@ impl Image {
         [
             ("suite", self.suite.unwrap_or_default().to_string()),
             ("console", self.console.to_string()),
-            ("modules", each(&self.modules)),
-            ("kernel_parameters", each(&self.kernel_parameters)),
+            ("modules", comma_list(&self.modules)),
+            ("kernel_parameters", comma_list(&self.kernel_parameters)),
             ("microcode", self.microcode.word().to_owned()),
         ]
     }

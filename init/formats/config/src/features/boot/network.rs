@@ -11,7 +11,7 @@ use crate::cluster::{BondMode, BootRange, Cluster, NicRole, Node};
 use crate::diagnostic::Sink;
 
 /// Refuses keys in the text of the cluster file: machines fetch that text too.
-pub(crate) fn no_key_in_text(
+pub(crate) fn refuse_inline_keys(
     sink: &mut Sink<'_>,
     enrolled: &Spanned<bool>,
     written: impl Iterator<Item = Range<usize>>,
@@ -26,8 +26,8 @@ pub(crate) fn no_key_in_text(
     }
 }
 
-/// Refuses passwords of controllers: machines keep only keys themselves, and fetch all the rest.
-pub(crate) fn no_password_in_image(
+/// Refuses BMC passwords with `enrolled`: a machine stores only the keys, and downloads the rest.
+pub(crate) fn refuse_bmc_passwords(
     sink: &mut Sink<'_>,
     enrolled: &Spanned<bool>,
     cluster: &Cluster,
@@ -58,6 +58,8 @@ impl Cluster {
     }
 }
 
+/// Checks that `boot_range` is on every node's LAN and unused, and warns of the risks of network
+/// boot.
 pub(crate) fn validate(sink: &mut Sink<'_>, range: &Spanned<BootRange>, cluster: &Cluster) {
     let place = || range.span();
     let range = *range.get_ref();

@@ -2,11 +2,11 @@
 //! `MODULE.NAME=VALUE` to that module.
 
 use crate::diagnostic::Sink;
-use crate::shared::check::{plain, take_all};
+use crate::shared::check::{take_all, without_spans};
 use crate::shared::value::{Parse, ParseError, Text};
 
 /// The limit for all parameters together, in bytes: half of the kernel's command line.
-const LENGTH: usize = 1024;
+const MAX_LENGTH: usize = 1024;
 /// What a parameter may contain besides letters and digits. GRUB and iPXE pass these on unchanged.
 const PUNCTUATION: &str = "_-.,:=/+@!";
 
@@ -33,9 +33,9 @@ const REFUSED: [(&str, &str); 9] = [
 
 /// One word of the command line.
 #[derive(Debug)]
-pub(crate) struct Parameter(String);
+pub(crate) struct KernelParameter(String);
 
-impl Parse for Parameter {
+impl Parse for KernelParameter {
     const WHAT: &'static str = "a kernel parameter in quotes";
 
     fn parse(text: &str) -> Result<Self, ParseError> {
@@ -65,17 +65,18 @@ impl Parse for Parameter {
     }
 }
 
-pub(crate) fn read(sink: &mut Sink<'_>, list: Option<Vec<Text<Parameter>>>) -> Vec<String> {
+/// Returns the valid parameters, and reports an error if they are too long together.
+pub(crate) fn read(sink: &mut Sink<'_>, list: Option<Vec<Text<KernelParameter>>>) -> Vec<String> {
     let all = take_all(sink, list);
     let length: usize = all.iter().map(|word| word.get_ref().0.len() + 1).sum();
-    if let Some(last) = all.last().filter(|_| length > LENGTH) {
+    if let Some(last) = all.last().filter(|_| length > MAX_LENGTH) {
         sink.error(
             last,
-            format!("the kernel parameters have {length} bytes, and the limit is {LENGTH}"),
+            format!("the kernel parameters have {length} bytes, and the limit is {MAX_LENGTH}"),
         )
         .help("remove some entries from `kernel_parameters`");
     }
-    plain(all).into_iter().map(|word| word.0).collect()
+    without_spans(all).into_iter().map(|word| word.0).collect()
 }
 
 #[cfg(test)]
@@ -83,9 +84,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn workarounds_pass_and_what_breaks_a_promise_does_not() {
+    fn hardware_workarounds_are_accepted_and_unsafe_parameters_refused() {
         for good in ["ixgbe.allow_unsupported_sfp=1", "pci=noaer,nomsi", "panic_print=1", "nosmt"] {
-            assert!(Parameter::parse(good).is_ok(), "{good}");
+            assert!(KernelParameter::parse(good).is_ok(), "{good}");
         }
         for bad in [
             "",
@@ -97,7 +98,7 @@ mod tests {
             "a=$b",
             "a;reboot",
         ] {
-            assert!(Parameter::parse(bad).is_err(), "{bad}");
+            assert!(KernelParameter::parse(bad).is_err(), "{bad}");
         }
     }
 }

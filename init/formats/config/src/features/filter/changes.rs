@@ -1,13 +1,13 @@
 //! The differences between the filter and NAT rules of two files.
 
 use crate::cluster::{Cluster, Filter};
-use crate::shared::changes::{ChangeCost, List};
+use crate::shared::changes::{ChangeCost, ChangeList};
 
 /// Adds the removed, added and reordered rules to `list`.
 ///
 /// Turning the filter on or off needs a new image: an image has nftables only if the file uses it,
 /// and the filter's helper starts at boot.
-pub(crate) fn compare(list: &mut List, both: [&Cluster; 2]) {
+pub(crate) fn compare(list: &mut ChangeList, both: [&Cluster; 2]) {
     let [was, is] =
         both.map(|file| file.filter.as_ref().map(Filter::summaries).unwrap_or_default());
     let takes =

@@ -6,7 +6,7 @@ use core::net::{IpAddr, SocketAddr};
 use kodo_settings::balancer::Endpoint;
 
 use crate::cluster::Network;
-use crate::cluster::filter::{IpProtocol, Mss, Ports};
+use crate::cluster::filter::{IpProtocol, Mss, PortRange};
 
 /// The source or the destination of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub(super) enum Side {
 pub(super) enum Condition {
     /// It arrives, or leaves, on one of these links.
     Link(Side, Vec<usize>),
-    ArrivesBeside(usize),
+    ArrivesNotOn(usize),
     /// It does not both arrive and leave on one of these links.
     ChangesLink(Vec<usize>),
     Loopback,
@@ -33,9 +33,9 @@ pub(super) enum Condition {
     NotRouted,
     Protocol(Vec<IpProtocol>),
     NotProtocol(Vec<IpProtocol>),
-    Port(IpProtocol, Side, Vec<Ports>),
+    Port(IpProtocol, Side, Vec<PortRange>),
     /// A source port of any protocol.
-    SourcePort(Vec<Ports>),
+    SourcePort(Vec<PortRange>),
     Socket(IpProtocol, Side, Vec<SocketAddr>),
     Syn,
     /// A segment that cannot open a connection.
@@ -46,7 +46,7 @@ pub(super) enum Condition {
     VitalIcmp(IpProtocol),
     /// An ICMP error about a packet to one of these addresses.
     ErrorAbout(Vec<IpAddr>),
-    Tracked(Tracking),
+    Tracked(ConntrackState),
     /// Destination NAT has changed it.
     Forwarded,
     /// Its destination before that.
@@ -57,7 +57,7 @@ pub(super) enum Condition {
 
 /// What connection tracking knows of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Tracking {
+pub(super) enum ConntrackState {
     New,
     Established,
     Related,
@@ -76,11 +76,11 @@ pub(super) enum Action {
     MarkConnection(u32),
     ClampMss(Mss),
     Dnat(Endpoint),
-    Snat(IpAddr, Option<Ports>),
+    Snat(IpAddr, Option<PortRange>),
 }
 
 /// The mark of [`Action::OfferToBalancers`].
-const OFFERED: u32 = 21;
+const OFFERED_MARK: u32 = 21;
 
 /// A selection of packets. Each element becomes a rule, whose conditions must all hold.
 pub(super) type Selection = Vec<Vec<Condition>>;
@@ -91,7 +91,7 @@ pub(super) fn any_of(conditions: impl IntoIterator<Item = Condition>) -> Selecti
 }
 
 /// Narrows a selection by more conditions.
-pub(super) fn and(selection: Selection, more: &[Condition]) -> Selection {
+pub(super) fn narrow(selection: Selection, more: &[Condition]) -> Selection {
     selection.into_iter().map(|conditions| [&conditions, more].concat()).collect()
 }
 
@@ -102,7 +102,7 @@ pub(super) fn by_version<T: Copy>(all: &[T], address: impl Fn(T) -> IpAddr) -> [
 }
 
 /// Selects the packets whose source or destination, as `side` says, is one of these sockets.
-pub(super) fn sockets(protocol: IpProtocol, side: Side, all: &[SocketAddr]) -> Selection {
+pub(super) fn select_sockets(protocol: IpProtocol, side: Side, all: &[SocketAddr]) -> Selection {
     any_of(by_version(all, |socket| socket.ip()).map(|all| Condition::Socket(protocol, side, all)))
 }
 
@@ -126,12 +126,12 @@ impl Condition {
     }
 }
 
-fn family(address: IpAddr) -> &'static str {
+fn nft_family(address: IpAddr) -> &'static str {
     if address.is_ipv4() { "ip" } else { "ip6" }
 }
 
 /// Formats values for `nft`: a single value as it is, several as a sorted set in braces.
-fn set(values: impl IntoIterator<Item = impl Display>) -> String {
+fn nft_set(values: impl IntoIterator<Item = impl Display>) -> String {
     let mut all: Vec<_> = values.into_iter().map(|value| value.to_string()).collect();
     all.sort();
     all.dedup();
@@ -165,7 +165,7 @@ impl Side {
 
     /// The `nft` field for this side's address, such as `ip saddr`. `example` sets the IP version.
     fn address_field(self, example: IpAddr) -> String {
-        format!("{} {}", family(example), self.choose("saddr", "daddr"))
+        format!("{} {}", nft_family(example), self.choose("saddr", "daddr"))
     }
 
     /// The `nft` field for this side's port, such as `tcp dport`.
@@ -180,7 +180,7 @@ impl Side {
 /// An error quotes the packet after its own header of 8 bytes. The destination is at byte 16 of the
 /// quoted IPv4 header, or at byte 24 for IPv6.
 fn error_about(addresses: &[IpAddr]) -> String {
-    let bits = set(addresses.iter().map(|address| match address {
+    let bits = nft_set(addresses.iter().map(|address| match address {
         IpAddr::V4(address) => format!("{:#x}", address.to_bits()),
         IpAddr::V6(address) => format!("{:#x}", address.to_bits()),
     }));
@@ -196,22 +196,22 @@ fn error_about(addresses: &[IpAddr]) -> String {
 impl Display for Condition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Link(side, links) => write!(f, "{} {}", side.choose("iifgroup", "oifgroup"), set(links)),
-            Self::ArrivesBeside(link) => write!(f, "iifgroup != {link}"),
+            Self::Link(side, links) => write!(f, "{} {}", side.choose("iifgroup", "oifgroup"), nft_set(links)),
+            Self::ArrivesNotOn(link) => write!(f, "iifgroup != {link}"),
             Self::ChangesLink(links) => {
-                write!(f, "iifgroup . oifgroup != {}", set(links.iter().map(|link| format!("{link} . {link}"))))
+                write!(f, "iifgroup . oifgroup != {}", nft_set(links.iter().map(|link| format!("{link} . {link}"))))
             }
             Self::Loopback => f.write_str("iif lo"),
-            Self::Address(side, all) => write!(f, "{} {}", side.address_field(all[0].0.address), set(all)),
-            Self::NotAddress(side, all) => write!(f, "{} != {}", side.address_field(all[0].0.address), set(all)),
+            Self::Address(side, all) => write!(f, "{} {}", side.address_field(all[0].0.address), nft_set(all)),
+            Self::NotAddress(side, all) => write!(f, "{} != {}", side.address_field(all[0].0.address), nft_set(all)),
             Self::ForeignSource => f.write_str("fib saddr type != local"),
             Self::NotRouted => f.write_str("fib daddr type != unicast"),
-            Self::Protocol(all) => write!(f, "meta l4proto {}", set(all.iter().map(protocol_name))),
-            Self::NotProtocol(all) => write!(f, "meta l4proto != {}", set(all.iter().map(protocol_name))),
-            Self::Port(protocol, side, ports) => write!(f, "{} {}", side.port_field(*protocol), set(ports)),
-            Self::SourcePort(ports) => write!(f, "th sport {}", set(ports)),
+            Self::Protocol(all) => write!(f, "meta l4proto {}", nft_set(all.iter().map(protocol_name))),
+            Self::NotProtocol(all) => write!(f, "meta l4proto != {}", nft_set(all.iter().map(protocol_name))),
+            Self::Port(protocol, side, ports) => write!(f, "{} {}", side.port_field(*protocol), nft_set(ports)),
+            Self::SourcePort(ports) => write!(f, "th sport {}", nft_set(ports)),
             Self::Socket(protocol, side, all) => {
-                let pairs = set(all.iter().map(|socket| format!("{} . {}", socket.ip(), socket.port())));
+                let pairs = nft_set(all.iter().map(|socket| format!("{} . {}", socket.ip(), socket.port())));
                 write!(f, "{} . {} {pairs}", side.address_field(all[0].ip()), side.port_field(*protocol))
             }
             Self::Syn => f.write_str("tcp flags & (syn | rst) == syn"),
@@ -225,16 +225,16 @@ impl Display for Condition {
             Self::VitalIcmp(_) => f.write_str("icmpv6 type { 1-4, 129-132, 135-136, 143 }"),
             Self::ErrorAbout(addresses) => f.write_str(&error_about(addresses)),
             Self::Tracked(tracking) => f.write_str(match tracking {
-                Tracking::New => "ct state new",
-                Tracking::Established => "ct state established",
-                Tracking::Related => "ct state related",
-                Tracking::EstablishedOrRelated => "ct state established,related",
-                Tracking::Reply => "ct direction reply",
-                Tracking::Invalid => "ct state invalid",
+                ConntrackState::New => "ct state new",
+                ConntrackState::Established => "ct state established",
+                ConntrackState::Related => "ct state related",
+                ConntrackState::EstablishedOrRelated => "ct state established,related",
+                ConntrackState::Reply => "ct direction reply",
+                ConntrackState::Invalid => "ct state invalid",
             }),
             Self::Forwarded => f.write_str("ct status dnat"),
-            Self::SentTo(all) => write!(f, "ct original {} daddr {}", family(all[0]), set(all)),
-            Self::Offered => write!(f, "meta mark {OFFERED}"),
+            Self::SentTo(all) => write!(f, "ct original {} daddr {}", nft_family(all[0]), nft_set(all)),
+            Self::Offered => write!(f, "meta mark {OFFERED_MARK}"),
         }
     }
 }
@@ -245,14 +245,19 @@ impl Display for Action {
             Self::Accept => f.write_str("accept"),
             Self::Drop => f.write_str("drop"),
             Self::SkipTracking => f.write_str("notrack accept"),
-            Self::OfferToBalancers => write!(f, "meta mark set {OFFERED} accept"),
+            Self::OfferToBalancers => write!(f, "meta mark set {OFFERED_MARK} accept"),
             Self::MarkConnection(mark) => write!(f, "ct mark set {mark}"),
             Self::ClampMss(Mss::Mtu) => f.write_str("tcp option maxseg size set rt mtu"),
             Self::ClampMss(Mss::Bytes(bytes)) => write!(f, "tcp option maxseg size set {bytes}"),
-            Self::Dnat(host) => write!(f, "dnat {} to {host}", family(host.address)),
-            Self::Snat(address, None) => write!(f, "snat {} to {address}", family(address)),
-            Self::Snat(address, Some(Ports(first, last))) => {
-                write!(f, "snat {} to {}-{last}", family(address), SocketAddr::new(address, first))
+            Self::Dnat(host) => write!(f, "dnat {} to {host}", nft_family(host.address)),
+            Self::Snat(address, None) => write!(f, "snat {} to {address}", nft_family(address)),
+            Self::Snat(address, Some(PortRange(first, last))) => {
+                write!(
+                    f,
+                    "snat {} to {}-{last}",
+                    nft_family(address),
+                    SocketAddr::new(address, first)
+                )
             }
         }
     }

@@ -5,30 +5,32 @@ use kodo_settings::filter::{Chain, DATAGRAMS, FORWARDED};
 use kodo_settings::network::DEFAULT_MTU;
 
 use super::condition::{
-    Action, Condition, Selection, Side, Tracking, and, any_of, by_version, sockets,
+    Action, Condition, ConntrackState, Selection, Side, any_of, by_version, narrow, select_sockets,
 };
 use super::implied;
-use super::rules::Rules;
-use super::traffic::{covers, links};
-use crate::cluster::filter::{IpProtocol, Mss, Nat, Ports, Traffic};
+use super::rules::RuleBuilder;
+use super::traffic::{covers, link_groups};
+use crate::cluster::filter::{IpProtocol, Mss, Nat, PortRange, Traffic};
 use crate::cluster::{Cluster, Network, Nic, NicRole};
 
-const OPEN: &str = "open connections";
+const OPEN_CONNECTIONS: &str = "open connections";
+/// The source port of a server's data connections in active FTP.
+const FTP_DATA_PORT: u16 = 20;
 
 /// Returns the networks that a port is attached to, and the networks of its static routes other
 /// than default routes.
-fn networks(nic: &Nic) -> [Vec<Network>; 2] {
+fn networks_of_port(nic: &Nic) -> [Vec<Network>; 2] {
     let routed =
         nic.routes.iter().map(|route| Network(route.to)).filter(|network| network.0.prefix > 0);
     [nic.addresses.iter().map(|address| Network::of(*address)).collect(), routed.collect()]
 }
 
-impl Rules<'_> {
+impl RuleBuilder<'_> {
     /// Adds the rules of the forward chain, if the node forwards on any port.
     pub(super) fn add_forward_rules(&mut self) {
         let filter = self.filter;
         let node = self.node;
-        let own = self.filter.lines.own;
+        let filter_line = self.filter.lines.own;
         if !node.nics.iter().any(|nic| nic.forward) {
             return;
         }
@@ -36,22 +38,27 @@ impl Rules<'_> {
         if let Some(mss) = filter.clamp_mss {
             self.clamp_mss(vec![Vec::new()], mss);
         }
-        let [first, rest] = self.written_rules();
-        let open: &[_] = if first.is_empty() {
-            &[Tracking::EstablishedOrRelated]
+        let [up_to_last_deny, later_rules] = self.written_rules();
+        let open: &[_] = if up_to_last_deny.is_empty() {
+            &[ConntrackState::EstablishedOrRelated]
         } else {
             // The packets of clients go on, so that a new rule also denies their open connections.
-            &[Tracking::Reply, Tracking::Related]
+            &[ConntrackState::Reply, ConntrackState::Related]
         };
-        self.add(own, OPEN, any_of(open.iter().copied().map(Condition::Tracked)), Action::Accept);
+        self.add(
+            filter_line,
+            OPEN_CONNECTIONS,
+            any_of(open.iter().copied().map(Condition::Tracked)),
+            Action::Accept,
+        );
         let crossover =
-            Condition::Link(Side::Destination, links(node, NicRole::Crossover).collect());
-        self.add(own, "the crossover", any_of([crossover]), Action::Drop);
+            Condition::Link(Side::Destination, link_groups(node, NicRole::Crossover).collect());
+        self.add(filter_line, "the crossover", any_of([crossover]), Action::Drop);
         if filter.drops {
             self.drop_forged_sources();
         }
         for (balancer, line) in self.cluster.balancers.iter().zip(&filter.lines.balancers) {
-            self.admit_answers(balancer, *line);
+            self.admit_server_replies(balancer, *line);
         }
         self.drop_invalid();
         if filter.gateway.is_some() {
@@ -60,19 +67,22 @@ impl Rules<'_> {
                 (Condition::Protocol(vec![IpProtocol::TCP]), FORWARDED),
                 (Condition::NotProtocol(with_states), FORWARDED | DATAGRAMS),
             ] {
-                let new = vec![Condition::Tracked(Tracking::New), protocols];
-                self.add(own, "replication", vec![new], Action::MarkConnection(mark));
+                let new = vec![Condition::Tracked(ConntrackState::New), protocols];
+                self.add(filter_line, "replication", vec![new], Action::MarkConnection(mark));
             }
         }
-        self.add_written(&first);
+        self.add_written(&up_to_last_deny);
         self.add(
-            own,
-            OPEN,
-            any_of(first.first().map(|_| Condition::Tracked(Tracking::Established))),
+            filter_line,
+            OPEN_CONNECTIONS,
+            // Needed only if there is a deny rule.
+            any_of(
+                up_to_last_deny.first().map(|_| Condition::Tracked(ConntrackState::Established)),
+            ),
             Action::Accept,
         );
         self.admit_forwarded_ports();
-        self.add_written(&rest);
+        self.add_written(&later_rules);
         self.drop_the_rest();
     }
 
@@ -81,7 +91,7 @@ impl Rules<'_> {
         self.add(
             self.filter.lines.own,
             "MSS clamping",
-            and(packets, &[Condition::Syn]),
+            narrow(packets, &[Condition::Syn]),
             Action::ClampMss(mss),
         );
     }
@@ -93,14 +103,15 @@ impl Rules<'_> {
         let mtus =
             Cluster::ports(self.node, NicRole::Lan).map(|(_, nic)| nic.mtu.unwrap_or(DEFAULT_MTU));
         let mtu = mtus.min().unwrap_or(DEFAULT_MTU);
-        for (is_ipv4, headers) in [(true, 40), (false, 60)] {
+        for (is_ipv4, ip_and_tcp_header_bytes) in [(true, 40), (false, 60)] {
             let addresses = self.cluster.balancers.iter().map(|balancer| balancer.address);
             let to: Vec<_> = addresses
                 .filter(|address| address.is_ipv4() == is_ipv4)
                 .map(Network::from)
                 .collect();
             if !to.is_empty() {
-                let mss = if mss == Mss::Mtu { Mss::Bytes(mtu - headers) } else { mss };
+                let mss =
+                    if mss == Mss::Mtu { Mss::Bytes(mtu - ip_and_tcp_header_bytes) } else { mss };
                 self.clamp_mss(Traffic { to, ..Traffic::default() }.matches(self.node), mss);
             }
         }
@@ -117,7 +128,7 @@ impl Rules<'_> {
             .filter(|vip| vip.lan != lan && !vip.routed)
             .flat_map(|vip| &vip.addresses);
         ports
-            .flat_map(|(_, (_, nic))| networks(nic).concat())
+            .flat_map(|(_, (_, nic))| networks_of_port(nic).concat())
             .chain(vips.map(|cidr| Network::of(*cidr)))
             .collect()
     }
@@ -125,9 +136,9 @@ impl Rules<'_> {
     /// Drops packets whose source belongs to another port.
     fn drop_forged_sources(&mut self) {
         for (lan, (link, nic)) in Cluster::ports(self.node, NicRole::Lan).enumerate() {
-            let [near, routed] = networks(nic);
+            let [attached, routed] = networks_of_port(nic);
             let others = self.other_lans_networks(lan);
-            let from = Traffic { from: near, ..Traffic::default() };
+            let from = Traffic { from: attached, ..Traffic::default() };
             let mut sources =
                 if from.from.is_empty() { Vec::new() } else { from.matches(self.node) };
             for network in routed {
@@ -138,11 +149,11 @@ impl Rules<'_> {
                 ]);
             }
             // With direct routing, a real server answers from the VIP.
-            let elsewhere = [Condition::ArrivesBeside(link + 1), Condition::ForeignSource];
+            let elsewhere = [Condition::ArrivesNotOn(link + 1), Condition::ForeignSource];
             self.add(
                 self.filter.lines.own,
                 "forged source",
-                and(sources, &elsewhere),
+                narrow(sources, &elsewhere),
                 Action::Drop,
             );
         }
@@ -150,7 +161,7 @@ impl Rules<'_> {
 
     /// Adds rules that forward the replies of a balancer's real servers, and with NAT also the ICMP
     /// errors about those servers. `line` is the balancer's line in the cluster file.
-    fn admit_answers(&mut self, balancer: &Balancer, line: u32) {
+    fn admit_server_replies(&mut self, balancer: &Balancer, line: u32) {
         let servers = implied::reply_sources(balancer);
         if servers.is_empty() {
             return;
@@ -159,15 +170,19 @@ impl Rules<'_> {
         let hosts = Traffic { from, ..Traffic::default() }.matches(self.node);
         let mut matches = match (balancer.protocol, implied::has_all_ports(balancer)) {
             (Protocol::Ftp, _) => {
-                let active_data = Condition::Port(IpProtocol::TCP, Side::Source, Ports::each([20]));
-                [and(hosts.clone(), &[Condition::NoSyn]), and(hosts, &[active_data])].concat()
+                let active_data = Condition::Port(
+                    IpProtocol::TCP,
+                    Side::Source,
+                    PortRange::each([FTP_DATA_PORT]),
+                );
+                [narrow(hosts.clone(), &[Condition::NoSyn]), narrow(hosts, &[active_data])].concat()
             }
-            (Protocol::Tcp, true) => and(hosts, &[Condition::NoSyn]),
-            (Protocol::Udp, true) => and(hosts, &[Condition::Protocol(vec![IpProtocol::UDP])]),
+            (Protocol::Tcp, true) => narrow(hosts, &[Condition::NoSyn]),
+            (Protocol::Udp, true) => narrow(hosts, &[Condition::Protocol(vec![IpProtocol::UDP])]),
             (Protocol::Tcp, false) => {
-                and(sockets(IpProtocol::TCP, Side::Source, &servers), &[Condition::NoSyn])
+                narrow(select_sockets(IpProtocol::TCP, Side::Source, &servers), &[Condition::NoSyn])
             }
-            (Protocol::Udp, false) => sockets(IpProtocol::UDP, Side::Source, &servers),
+            (Protocol::Udp, false) => select_sockets(IpProtocol::UDP, Side::Source, &servers),
         };
         if balancer.forward == Forward::Nat {
             // Connection tracking does not know these flows. IPVS translates the errors after this
@@ -182,7 +197,7 @@ impl Rules<'_> {
             let errors =
                 any_of(by_version(&addresses, |address| address).map(Condition::ErrorAbout));
             for leaves in to_clients.matches(self.node) {
-                matches.extend(and(errors.clone(), &leaves));
+                matches.extend(narrow(errors.clone(), &leaves));
             }
         }
         self.add(line, &format!("answers of balancer {}", balancer.name), matches, Action::Accept);
@@ -195,18 +210,23 @@ impl Rules<'_> {
     /// Between a host and a router on one LAN the node sees only one direction, so most TCP packets
     /// look invalid.
     fn drop_invalid(&mut self) {
-        let own = self.filter.lines.own;
+        let filter_line = self.filter.lines.own;
         let node = self.node;
-        let routed = any_of([Condition::ChangesLink(links(node, NicRole::Lan).collect())]);
+        let routed = any_of([Condition::ChangesLink(link_groups(node, NicRole::Lan).collect())]);
         let may_stay_on_lan = |nat: &&Nat| {
-            !covers(&self.other_lans_networks(nat.lan), &nat.inside())
+            !covers(&self.other_lans_networks(nat.lan), &nat.inside_hosts())
                 || self.other_lans_networks(nat.lan).is_empty()
         };
-        let translated =
-            self.filter.nat.iter().filter(may_stay_on_lan).flat_map(|nat| nat.leaving(node));
-        let invalid = |packets| [vec![Condition::Tracked(Tracking::Invalid)], packets].concat();
+        let translated = self
+            .filter
+            .nat
+            .iter()
+            .filter(may_stay_on_lan)
+            .flat_map(|nat| nat.outgoing_packets(node));
+        let invalid =
+            |packets| [vec![Condition::Tracked(ConntrackState::Invalid)], packets].concat();
         let matches = routed.into_iter().chain(translated).map(invalid).collect();
-        self.add(own, "invalid", matches, Action::Drop);
+        self.add(filter_line, "invalid", matches, Action::Drop);
     }
 
     /// Adds rules that accept the connections to forwarded ports. One-to-one NAT gets no such rule:

@@ -5,7 +5,7 @@ use core::net::SocketAddr;
 use kodo_settings::balancer::{Balancer, CheckKind, Endpoint, Forward, Protocol};
 use kodo_settings::service::ProbeKind;
 
-use crate::cluster::filter::{Ports, Traffic};
+use crate::cluster::filter::{PortRange, Traffic};
 use crate::cluster::{Cluster, FenceKind, Filter, Network, Node};
 
 /// Something on the nodes that other hosts connect to.
@@ -16,7 +16,7 @@ pub(super) struct Listener {
 }
 
 /// The static addresses of all nodes, each as a network of one host.
-pub(super) fn addresses(nodes: &[Node]) -> Vec<Network> {
+pub(super) fn node_addresses(nodes: &[Node]) -> Vec<Network> {
     nodes
         .iter()
         .flat_map(|node| &node.nics)
@@ -37,7 +37,7 @@ pub(super) fn listeners(
     Filter { lines, admin_from, snmp_from, clients, .. }: &Filter,
 ) -> Vec<Listener> {
     let mut all = Vec::new();
-    let nodes = addresses(&cluster.nodes);
+    let nodes = node_addresses(&cluster.nodes);
     let none = Traffic::default;
     let mut add = |line: &u32, name: String, mut traffic: Traffic| {
         traffic.from.extend(clients.of(&name));
@@ -47,16 +47,16 @@ pub(super) fn listeners(
         let mut traffic = Traffic { to: vec![balancer.address.into()], ..none() };
         *(if balancer.protocol == Protocol::Udp { &mut traffic.udp } else { &mut traffic.tcp }) =
             if has_all_ports(balancer) {
-                vec![Ports::ALL]
+                vec![PortRange::ALL]
             } else {
-                Ports::each(balancer.ports.clone())
+                PortRange::each(balancer.ports.clone())
             };
         add(line, format!("balancer {}", balancer.name), traffic);
     }
     for (proxy, line) in cluster.proxies.iter().zip(padded_with_zeros(&lines.proxies)) {
         let at = |port| Traffic {
             to: proxy.addresses.iter().map(|address| (*address).into()).collect(),
-            tcp: Ports::each([port]),
+            tcp: PortRange::each([port]),
             ..none()
         };
         add(line, format!("proxy {}", proxy.name), at(proxy.port));
@@ -86,7 +86,7 @@ pub(super) fn listeners(
     // The port of a proxy's own service is only for its health check.
     let services = cluster.services.iter().filter(|service| service.proxies_of.is_none());
     for (service, line) in services.zip(padded_with_zeros(&lines.services)) {
-        let tcp = Ports::each(service.public_ports().filter(|port| !is_proxied(*port)));
+        let tcp = PortRange::each(service.public_ports().filter(|port| !is_proxied(*port)));
         let udp =
             if matches!(service.probe.kind, ProbeKind::Dns(_)) { tcp.clone() } else { Vec::new() };
         if !tcp.is_empty() {
@@ -97,7 +97,7 @@ pub(super) fn listeners(
         add(
             &lines.admin,
             API.into(),
-            Traffic { from: admin_from.clone(), tcp: Ports::each([admin.port]), ..none() },
+            Traffic { from: admin_from.clone(), tcp: PortRange::each([admin.port]), ..none() },
         );
     }
     if let Some(snmp) = cluster
@@ -109,7 +109,7 @@ pub(super) fn listeners(
         add(
             &lines.snmp,
             SNMP.into(),
-            Traffic { from: snmp_from.clone(), udp: Ports::each([snmp.port]), ..none() },
+            Traffic { from: snmp_from.clone(), udp: PortRange::each([snmp.port]), ..none() },
         );
     }
     if let Some(traffic) = peerings(cluster) {
@@ -120,8 +120,9 @@ pub(super) fn listeners(
             &lines.boot,
             "network boot".into(),
             Traffic {
-                udp: Ports::each([67, 69, 4011]),
-                tcp: Ports::each([kodo_settings::image::BOOT_HTTP_PORT]),
+                // DHCP, TFTP and PXE's proxy DHCP.
+                udp: PortRange::each([67, 69, 4011]),
+                tcp: PortRange::each([kodo_settings::image::BOOT_HTTP_PORT]),
                 ..none()
             },
         );
@@ -134,6 +135,8 @@ pub(super) const API: &str = "the API";
 pub(super) const SNMP: &str = "SNMP";
 /// The name of the listener for [`peerings`].
 pub(super) const PEERINGS: &str = "BGP and BFD";
+const BGP_PORT: u16 = 179;
+const DNS_PORT: u16 = 53;
 /// The ports of BFD over one hop and over several.
 pub(super) const BFD: [u16; 2] = [3784, 4784];
 
@@ -147,8 +150,8 @@ pub(super) fn peerings(cluster: &Cluster) -> Option<Traffic> {
         .collect();
     (!from.is_empty()).then(|| Traffic {
         from,
-        tcp: Ports::each([179]),
-        udp: Ports::each(BFD),
+        tcp: PortRange::each([BGP_PORT]),
+        udp: PortRange::each(BFD),
         ..Traffic::default()
     })
 }
@@ -200,7 +203,7 @@ pub(super) fn vital_servers(cluster: &Cluster) -> Vec<SocketAddr> {
         })
     });
     bmcs.chain(checked)
-        .chain(cluster.dns.iter().map(|server| (*server, 53)))
+        .chain(cluster.dns.iter().map(|server| (*server, DNS_PORT)))
         .map(SocketAddr::from)
         .collect()
 }

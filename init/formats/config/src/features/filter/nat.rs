@@ -7,13 +7,13 @@ use kodo_config_derive::Documented;
 use kodo_settings::balancer::Endpoint;
 use serde::Deserialize;
 
-use super::{List, forwards, implied, line, list, networks, warnings};
-use crate::cluster::filter::{IpProtocol, Nat, Ports, Traffic};
+use super::{OptionalList, implied, lan_forwards, line_number, read_list, read_networks, warnings};
+use crate::cluster::filter::{IpProtocol, Nat, PortRange, Traffic};
 use crate::cluster::{Cluster, Filter, NicRole};
 use crate::diagnostic::Sink;
-use crate::features::balancer::endpoint::listener;
-use crate::shared::changes::each;
-use crate::shared::check::value;
+use crate::features::balancer::endpoint::resolve_vip;
+use crate::shared::changes::comma_list;
+use crate::shared::check::optional_value;
 use crate::shared::entry::Entry;
 use crate::shared::spelling::Networks;
 use crate::shared::value::{Name, Text};
@@ -40,11 +40,11 @@ pub(crate) struct Table {
     /// Default: none
     except: Networks,
     /// The VIP's TCP ports that are forwarded.
-    tcp: List<Ports>,
+    tcp: OptionalList<PortRange>,
     /// The VIP's UDP ports that are forwarded.
-    udp: List<Ports>,
+    udp: OptionalList<PortRange>,
     /// Whole IP protocols that are forwarded: `["esp", "gre"]`.
-    protocols: List<IpProtocol>,
+    protocols: OptionalList<IpProtocol>,
     /// The host that gets the forwarded ports, optionally with a different port.
     to: Option<Text<Endpoint>>,
     /// `true`: all packets for `address` go to the host in `to`, and that host's packets leave with
@@ -59,7 +59,7 @@ impl fmt::Display for Nat {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.to {
             Some(host) if self.is_one_to_one => {
-                write!(f, "{host} is {}, except to {}", self.address, each(&self.except))
+                write!(f, "{host} is {}, except to {}", self.address, comma_list(&self.except))
             }
             Some(host) => write!(f, "{host} gets connections{}", self.traffic),
             None => write!(
@@ -67,7 +67,7 @@ impl fmt::Display for Nat {
                 "source NAT as {}{}, except to {}",
                 self.address,
                 self.traffic,
-                each(&self.except)
+                comma_list(&self.except)
             ),
         }
     }
@@ -81,16 +81,16 @@ pub(super) fn add(
     filter: &mut Filter,
 ) -> Option<()> {
     let mut traffic = Traffic {
-        from: networks(sink, raw.from),
-        tcp: list(sink, raw.tcp),
-        udp: list(sink, raw.udp),
-        protocols: list(sink, raw.protocols),
+        from: read_networks(sink, raw.from),
+        tcp: read_list(sink, raw.tcp),
+        udp: read_list(sink, raw.udp),
+        protocols: read_list(sink, raw.protocols),
         ..Traffic::default()
     };
-    let except = networks(sink, raw.except);
-    let to = value(sink, raw.to);
+    let except = read_networks(sink, raw.except);
+    let to = optional_value(sink, raw.to);
     let (group, addresses) =
-        listener(sink, cluster, raw.vip, raw.address).filter(|_| !sink.failed())?;
+        resolve_vip(sink, cluster, raw.vip, raw.address).filter(|_| !sink.has_errors())?;
     let others: Vec<_> = traffic
         .from
         .iter()
@@ -113,7 +113,7 @@ pub(super) fn add(
         None => traffic.lans[1] = Some(lan),
     }
     let nat = Nat {
-        line: line(sink, &span),
+        line: line_number(sink, &span),
         address,
         traffic,
         except,
@@ -126,9 +126,9 @@ pub(super) fn add(
         sink.error(&span, "all NAT must use the VIPs of one group")
             .because("one node has the table of connections, and the others have copies")
             .help(format!("move this VIP to the group `{}`", cluster.groups[first].name));
-    } else if let Some((what, help)) = mistake(&nat, cluster, filter) {
+    } else if let Some((what, help)) = first_error(&nat, cluster, filter) {
         sink.error(&span, what).help(help);
-    } else if let Some((what, help)) = warnings::of_nat(&nat, cluster, filter) {
+    } else if let Some((what, help)) = warnings::nat_warning(&nat, cluster, filter) {
         sink.warning(&span, what).help(help);
     }
     filter.nat.push(nat);
@@ -136,7 +136,7 @@ pub(super) fn add(
 }
 
 /// The first error in a `[[nat]]` table, as a message and a help text; `None` if it is valid.
-fn mistake(
+fn first_error(
     Nat { address, traffic, except, to, is_one_to_one, lan, .. }: &Nat,
     cluster: &Cluster,
     filter: &Filter,
@@ -148,18 +148,21 @@ fn mistake(
     let lans = lans.filter(|(at, (_, nic))| {
         at == lan || inside.iter().any(|network| nic.is_on_link(network.0.address))
     });
+    // Find another table or listener that already uses this address or these ports.
     let clashes = |other: &Traffic| {
         to.is_some()
             && other.to.contains(&(*address).into())
             && (traffic.shares_port_with(other)
                 || traffic.protocols.iter().any(|protocol| other.protocols.contains(protocol)))
     };
-    let shares_whole =
+    let shares_one_to_one_address =
         |other: &Nat| other.address == *address && (*is_one_to_one || other.is_one_to_one);
     let earlier = filter
         .nat
         .iter()
-        .filter(|nat| shares_whole(nat) || (nat.traffic.from.is_empty() && clashes(&nat.traffic)))
+        .filter(|nat| {
+            shares_one_to_one_address(nat) || (nat.traffic.from.is_empty() && clashes(&nat.traffic))
+        })
         .map(|nat| nat.line);
     let clashing_line = implied::listeners(cluster, filter)
         .into_iter()
@@ -187,7 +190,7 @@ fn mistake(
         Some(to)
             if to.address.is_loopback()
                 || cluster.vip_addresses().any(|address| address.address == to.address)
-                || implied::addresses(&cluster.nodes).contains(&inside[0]) =>
+                || implied::node_addresses(&cluster.nodes).contains(&inside[0]) =>
         {
             (
                 "`to` is an address of the cluster itself".into(),
@@ -201,7 +204,7 @@ fn mistake(
         _ => (
             format!(
                 "the nodes do not forward from LAN {}",
-                lans.map(|(at, _)| at).find(|at| !forwards(cluster, *at))? + 1
+                lans.map(|(at, _)| at).find(|at| !lan_forwards(cluster, *at))? + 1
             ),
             "write `forward = true` in that port of each node",
         ),

@@ -6,12 +6,12 @@ use kodo_settings::filter::{Chain, Rule};
 use kodo_settings::network::Cidr;
 use serde::Serialize;
 
-use super::condition::{Action, Condition, Side, Tracking};
+use super::condition::{Action, Condition, ConntrackState, Side};
 use super::implied;
-use super::rules::{Rules, TypedRule};
-use crate::cluster::filter::{IpProtocol, Ports, Traffic};
+use super::rules::{RuleBuilder, TypedRule};
+use crate::cluster::filter::{IpProtocol, PortRange, Traffic};
 use crate::cluster::{Cluster, Filter, Network, NicRole, Node};
-use crate::shared::changes::each;
+use crate::shared::changes::comma_list;
 
 /// A SYN, a datagram, an echo request, or a packet of another protocol.
 #[derive(Clone, Copy, Debug)]
@@ -27,7 +27,7 @@ pub struct Packet {
 /// Where a packet ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Fate {
+pub enum Outcome {
     /// A rule drops it, or the node cannot route it.
     Dropped,
     /// The node routes it to another host.
@@ -46,15 +46,15 @@ pub struct Trace {
     /// The rules that it meets, in their order.
     pub rules: Vec<Rule>,
     /// Where it ends.
-    pub fate: Fate,
+    pub fate: Outcome,
     /// Whether source NAT applies to it.
     pub is_translated: bool,
     /// The packet's fate, described in a sentence.
     pub text: String,
 }
 
-/// A packet on its way. Links are numbered as in [`Condition::Link`].
-struct Walk {
+/// The state of a packet while it is traced. Links are numbered as in [`Condition::Link`].
+struct PacketTracer {
     packet: Packet,
     sent_to: SocketAddr,
     arrives_on: usize,
@@ -63,24 +63,25 @@ struct Walk {
     is_tracked: bool,
     is_offered: bool,
     is_translated: bool,
-    met: Vec<Rule>,
+    matched_rules: Vec<Rule>,
 }
 
-impl Walk {
+impl PacketTracer {
     /// Whether the packet, at this point of its way, meets a rule's condition.
-    fn holds(&self, condition: &Condition) -> bool {
+    fn meets_condition(&self, condition: &Condition) -> bool {
         let Packet { protocol, from, to } = self.packet;
         let protocol = IpProtocol(protocol);
         let is_in = |side: &Side, networks: &[Network]| {
             networks.iter().any(|network| network.0.contains(side.choose(from, to).ip()))
         };
-        let has_port =
-            |end: SocketAddr, ports: &[Ports]| Ports(end.port(), end.port()).overlaps_any(ports);
+        let has_port = |end: SocketAddr, ports: &[PortRange]| {
+            PortRange(end.port(), end.port()).overlaps_any(ports)
+        };
         match condition {
             Condition::Link(side, links) => side
                 .choose(Some(self.arrives_on), self.leaves_on)
                 .is_some_and(|link| links.contains(&link)),
-            Condition::ArrivesBeside(link) => self.arrives_on != *link,
+            Condition::ArrivesNotOn(link) => self.arrives_on != *link,
             Condition::ChangesLink(links) => {
                 self.leaves_on != Some(self.arrives_on) || !links.contains(&self.arrives_on)
             }
@@ -99,7 +100,7 @@ impl Walk {
             }
             Condition::Syn => protocol == IpProtocol::TCP,
             Condition::Ping(wanted) => *wanted == protocol,
-            Condition::Tracked(tracking) => self.is_tracked && *tracking == Tracking::New,
+            Condition::Tracked(tracking) => self.is_tracked && *tracking == ConntrackState::New,
             Condition::Forwarded => to != self.sent_to,
             Condition::SentTo(addresses) => addresses.contains(&self.sent_to.ip()),
             Condition::Offered => self.is_offered,
@@ -120,8 +121,8 @@ impl Walk {
     /// ends the chain, or as the error a sentence that names the rule that drops the packet.
     fn run_chain(&mut self, rules: &[TypedRule], chain: Chain) -> Result<Action, String> {
         for rule in rules.iter().filter(|rule| rule.chain == chain) {
-            if rule.conditions.iter().all(|condition| self.holds(condition)) {
-                self.met.push(rule.printed());
+            if rule.conditions.iter().all(|condition| self.meets_condition(condition)) {
+                self.matched_rules.push(rule.to_nft());
                 match rule.action {
                     Action::MarkConnection(_) | Action::ClampMss(_) => {}
                     Action::Drop => {
@@ -136,11 +137,11 @@ impl Walk {
 
     /// Runs the packet through all chains in the kernel's order. Returns its fate with a sentence
     /// that describes it, or as the error a sentence that says why the packet is dropped.
-    fn follow(&mut self, cluster: &Cluster, node: &Node) -> Result<(Fate, String), String> {
+    fn follow(&mut self, cluster: &Cluster, node: &Node) -> Result<(Outcome, String), String> {
         let rules = cluster
             .filter
             .as_ref()
-            .map(|filter| Rules::of(cluster, filter, node))
+            .map(|filter| RuleBuilder::of(cluster, filter, node))
             .unwrap_or_default();
         self.is_tracked = self.run_chain(&rules, Chain::RawInput)? != Action::SkipTracking;
         if self.is_tracked
@@ -153,11 +154,11 @@ impl Walk {
             let Some(receiver) = self.receiver(cluster, node) else {
                 self.run_chain(&rules, Chain::AfterBalancers)?;
                 return Ok((
-                    Fate::Unclaimed,
+                    Outcome::Unclaimed,
                     "reaches the node, but the cluster file has nothing that listens there".into(),
                 ));
             };
-            return Ok((Fate::Delivered, receiver));
+            return Ok((Outcome::Delivered, receiver));
         }
         let arrival = self.arrives_on - 1;
         let to = self.packet.to;
@@ -168,7 +169,7 @@ impl Walk {
                 to.ip()
             ));
         }
-        let exit = route(cluster, node, to.ip())
+        let exit = port_with_route_to(cluster, node, to.ip())
             .ok_or_else(|| format!("dropped: {} has no route to {}", node.name, to.ip()))?;
         self.leaves_on = Some(exit + 1);
         self.run_chain(&rules, Chain::Forward)?;
@@ -181,7 +182,7 @@ impl Walk {
         }
         let host = if to.port() == 0 { to.ip().to_string() } else { to.to_string() };
         Ok((
-            Fate::Forwarded,
+            Outcome::Forwarded,
             format!(
                 "forwarded on {} to {host}, with the source {source}",
                 Cluster::port_name(node, exit)
@@ -207,9 +208,9 @@ impl Walk {
             });
         let listener = listeners.find(|listener| {
             let selection = Traffic { from: Vec::new(), ..listener.traffic.clone() }.matches(node);
-            selection
-                .iter()
-                .any(|conditions| conditions.iter().all(|condition| self.holds(condition)))
+            selection.iter().any(|conditions| {
+                conditions.iter().all(|condition| self.meets_condition(condition))
+            })
         })?;
         let balancer = cluster
             .balancers
@@ -227,13 +228,13 @@ impl Walk {
         Some(if servers.is_empty() {
             format!("delivered to {}", listener.name)
         } else {
-            format!("delivered to {}, with the servers {}", listener.name, each(servers))
+            format!("delivered to {}, with the servers {}", listener.name, comma_list(servers))
         })
     }
 }
 
 /// The position of the port with the most specific route to an address.
-fn route(cluster: &Cluster, node: &Node, address: IpAddr) -> Option<usize> {
+fn port_with_route_to(cluster: &Cluster, node: &Node, address: IpAddr) -> Option<usize> {
     let mut routes = Vec::new();
     for (position, nic) in node.nics.iter().enumerate() {
         let default = nic.gateways.iter().map(|gateway| Cidr { address: *gateway, prefix: 0 });
@@ -270,14 +271,14 @@ pub fn follow(
             .iter()
             .position(|name| name == port)
             .ok_or_else(|| format!("{} has no port {port:?}", node.name)),
-        None => route(cluster, node, packet.from.ip()).ok_or_else(|| {
+        None => port_with_route_to(cluster, node, packet.from.ip()).ok_or_else(|| {
             format!("{} has no route to {}, so it could not answer", node.name, packet.from.ip())
         }),
     };
     let arrival =
         arrival.map_err(|why| format!("{why}\n  try: --port with one of {}", names.join(", ")))?;
     let own = node.nics.iter().flat_map(|nic| &nic.addresses).chain(cluster.vip_addresses());
-    let mut walk = Walk {
+    let mut tracer = PacketTracer {
         packet,
         sent_to: packet.to,
         arrives_on: arrival + 1,
@@ -286,14 +287,14 @@ pub fn follow(
         is_tracked: false,
         is_offered: false,
         is_translated: false,
-        met: Vec::new(),
+        matched_rules: Vec::new(),
     };
-    let (fate, text) = walk.follow(cluster, node).unwrap_or_else(|why| (Fate::Dropped, why));
+    let (fate, text) = tracer.follow(cluster, node).unwrap_or_else(|why| (Outcome::Dropped, why));
     Ok(Trace {
         port: names[arrival].clone(),
-        rules: walk.met,
+        rules: tracer.matched_rules,
         fate,
-        is_translated: walk.is_translated,
+        is_translated: tracer.is_translated,
         text,
     })
 }

@@ -6,14 +6,16 @@ use kodo_settings::LOCAL_PORTS;
 use kodo_settings::balancer::Protocol;
 use kodo_settings::filter::{Chain, Rule, Ruleset};
 
-use super::condition::{Action, Condition, Selection, Side, Tracking, and, any_of, sockets};
+use super::condition::{
+    Action, Condition, ConntrackState, Selection, Side, any_of, narrow, select_sockets,
+};
 use super::implied::{self, Listener};
-use super::traffic::links;
-use crate::cluster::filter::{IpProtocol, Ports, Traffic, WrittenRule};
+use super::traffic::link_groups;
+use crate::cluster::filter::{IpProtocol, PortRange, Traffic, WrittenRule};
 use crate::cluster::{Cluster, Filter, NicRole, Node};
 
 /// The kernel's range for the node's own requests.
-pub(super) const EPHEMERAL: Ports = Ports(*LOCAL_PORTS.start(), *LOCAL_PORTS.end());
+pub(super) const EPHEMERAL_PORTS: PortRange = PortRange(*LOCAL_PORTS.start(), *LOCAL_PORTS.end());
 const ICMP: [IpProtocol; 2] = [IpProtocol::ICMP, IpProtocol::ICMPV6];
 
 /// A [`Rule`] before it is printed.
@@ -28,7 +30,7 @@ pub(super) struct TypedRule {
 
 impl TypedRule {
     /// Converts the rule's conditions and action to `nft` syntax.
-    pub(super) fn printed(&self) -> Rule {
+    pub(super) fn to_nft(&self) -> Rule {
         Rule {
             chain: self.chain,
             line: self.line,
@@ -40,7 +42,8 @@ impl TypedRule {
     }
 }
 
-pub(super) struct Rules<'a> {
+/// Collects the rules of one node. New rules go into `chain`.
+pub(super) struct RuleBuilder<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) filter: &'a Filter,
     pub(super) node: &'a Node,
@@ -57,18 +60,18 @@ impl Cluster {
         Some(Ruleset {
             file: self.file_hash(),
             admin_port: self.admin.as_ref().map(|admin| admin.port),
-            rules: Rules::of(self, filter, node).iter().map(TypedRule::printed).collect(),
+            rules: RuleBuilder::of(self, filter, node).iter().map(TypedRule::to_nft).collect(),
             translations: filter.translations(),
         })
     }
 }
 
-impl<'a> Rules<'a> {
+impl<'a> RuleBuilder<'a> {
     /// All rules of a node, by chain.
     pub(super) fn of(cluster: &'a Cluster, filter: &'a Filter, node: &'a Node) -> Vec<TypedRule> {
         let listeners = implied::listeners(cluster, filter);
         let mut rules =
-            Rules { cluster, filter, node, listeners, chain: Chain::Input, all: Vec::new() };
+            RuleBuilder { cluster, filter, node, listeners, chain: Chain::Input, all: Vec::new() };
         rules.add_input_rules();
         rules.add_forward_rules();
         rules.add_nat_rules();
@@ -132,6 +135,7 @@ impl<'a> Rules<'a> {
         self.add(
             self.filter.lines.own,
             "all else",
+            // One rule without conditions, or no rule.
             self.filter.drops.then(Vec::new).into_iter().collect::<Vec<_>>(),
             Action::Drop,
         );
@@ -157,7 +161,7 @@ impl<'a> Rules<'a> {
                 Traffic {
                     from: self.filter.clients.of(&format!("balancer {}", balancer.name)),
                     to: vec![balancer.address.into()],
-                    tcp: vec![Ports(1024, u16::MAX)],
+                    tcp: vec![PortRange(1024, u16::MAX)],
                     ..Traffic::default()
                 }
                 .matches(self.node),
@@ -171,7 +175,7 @@ impl<'a> Rules<'a> {
         let cluster = self.cluster;
         let filter = self.filter;
         let node = self.node;
-        let own = self.filter.lines.own;
+        let filter_line = self.filter.lines.own;
         // The kernel would reset a connection whose entry is late. FTP's are picked up after a
         // failover.
         let has_ftp = |at| {
@@ -188,11 +192,11 @@ impl<'a> Rules<'a> {
             .collect();
         if !to.is_empty() {
             self.add(
-                own,
+                filter_line,
                 "unknown to NAT",
-                and(
+                narrow(
                     Traffic { to, ..Traffic::default() }.matches(node),
-                    &[Condition::Tracked(Tracking::New), Condition::NoSyn],
+                    &[Condition::Tracked(ConntrackState::New), Condition::NoSyn],
                 ),
                 Action::Drop,
             );
@@ -202,55 +206,58 @@ impl<'a> Rules<'a> {
         }
         self.clamp_mss_of_balancers();
         self.add(
-            own,
+            filter_line,
             "open connections",
-            any_of([Condition::NoSyn, Condition::Tracked(Tracking::EstablishedOrRelated)]),
+            any_of([Condition::NoSyn, Condition::Tracked(ConntrackState::EstablishedOrRelated)]),
             Action::Accept,
         );
-        self.add(own, "the node itself", any_of([Condition::Loopback]), Action::Accept);
+        self.add(filter_line, "the node itself", any_of([Condition::Loopback]), Action::Accept);
         self.add(
             filter.lines.nodes,
             "the crossover",
-            any_of([Condition::Link(Side::Source, links(node, NicRole::Crossover).collect())]),
+            any_of([Condition::Link(
+                Side::Source,
+                link_groups(node, NicRole::Crossover).collect(),
+            )]),
             Action::Accept,
         );
         let peers = Traffic {
-            from: implied::addresses(&cluster.nodes),
-            udp: Ports::each([cluster.udp_port]),
+            from: implied::node_addresses(&cluster.nodes),
+            udp: PortRange::each([cluster.udp_port]),
             protocols: vec![IpProtocol::TCP],
             ..Traffic::default()
         };
         self.add(filter.lines.nodes, "the other nodes", peers.matches(node), Action::Accept);
         let answers = |servers: &[_], ports| {
             let to_ports = Condition::Port(IpProtocol::UDP, Side::Destination, ports);
-            and(sockets(IpProtocol::UDP, Side::Source, servers), &[to_ports])
+            narrow(select_sockets(IpProtocol::UDP, Side::Source, servers), &[to_ports])
         };
         self.add(
-            own,
+            filter_line,
             "answers",
-            answers(&implied::vital_servers(cluster), vec![EPHEMERAL]),
+            answers(&implied::vital_servers(cluster), vec![EPHEMERAL_PORTS]),
             Action::Accept,
         );
         // These would only be counted as drops.
         let witness: Vec<_> =
             cluster.witness.iter().map(|witness| (witness.address, witness.port).into()).collect();
         self.add(
-            own,
+            filter_line,
             "the witness",
-            answers(&witness, Ports::each([kodo_node::WITNESS_PORT])),
+            answers(&witness, PortRange::each([kodo_node::WITNESS_PORT])),
             Action::Accept,
         );
-        self.add(own, "ICMP", any_of(ICMP.map(Condition::VitalIcmp)), Action::Accept);
+        self.add(filter_line, "ICMP", any_of(ICMP.map(Condition::VitalIcmp)), Action::Accept);
         // No rule of the file can cut the node off from its routers.
         let (routers, clients): (Vec<_>, Vec<_>) = implied::listeners(cluster, filter)
             .into_iter()
             .partition(|listener| listener.name == implied::PEERINGS);
-        let [first, rest] = self.written_rules();
+        let [up_to_last_deny, later_rules] = self.written_rules();
         self.admit_listeners(&routers);
-        self.add_written(&first);
-        self.add(own, "ping", any_of(ICMP.map(Condition::Ping)), Action::Accept);
+        self.add_written(&up_to_last_deny);
+        self.add(filter_line, "ping", any_of(ICMP.map(Condition::Ping)), Action::Accept);
         self.admit_listeners(&clients);
-        self.add_written(&rest);
+        self.add_written(&later_rules);
         self.admit_passive_ftp();
         self.drop_the_rest();
     }

@@ -7,22 +7,22 @@ use std::collections::BTreeSet;
 use kodo_settings::balancer::Protocol;
 use kodo_settings::filter::Chain;
 
-use super::condition::{Action, Condition, Side, and, any_of, sockets};
+use super::condition::{Action, Condition, Side, any_of, narrow, select_sockets};
 use super::implied;
-use super::rules::{EPHEMERAL, Rules};
-use crate::cluster::filter::{IpProtocol, Nat, Ports};
+use super::rules::{EPHEMERAL_PORTS, RuleBuilder};
+use crate::cluster::filter::{IpProtocol, Nat, PortRange};
 use kodo_settings::balancer;
 
-/// The balancers' connection table.
-const IPVS: Ports = Ports(8848, 8850);
+/// The UDP ports on which nodes replicate the balancers' connection table.
+const IPVS_SYNC_PORTS: PortRange = PortRange(8848, 8850);
 
-impl Rules<'_> {
+impl RuleBuilder<'_> {
     /// The TCP ports and the UDP ports of the listeners on `address` that skip connection tracking.
     /// Ports that FTP or port forwarding uses stay tracked, and are left out.
-    pub(super) fn untracked_ports(&self, address: IpAddr) -> [Vec<Ports>; 2] {
-        let ftp = Ports::each(balancer::ftp_ports(&self.cluster.balancers));
+    pub(super) fn untracked_ports(&self, address: IpAddr) -> [Vec<PortRange>; 2] {
+        let ftp = PortRange::each(balancer::ftp_ports(&self.cluster.balancers));
         [0, 1].map(|protocol| {
-            let is_tracked = |own: &Ports| {
+            let is_tracked = |own: &PortRange| {
                 own.overlaps_any(&ftp)
                     || self.filter.nat.iter().any(|nat| {
                         nat.address == address
@@ -42,20 +42,20 @@ impl Rules<'_> {
 
     /// The largest range of ports from 1024 on that source NAT may use on `address`. It avoids the
     /// untracked ports, because replies to those would not be translated.
-    pub(super) fn free_ports(&self, address: IpAddr) -> Option<Ports> {
+    pub(super) fn free_ports(&self, address: IpAddr) -> Option<PortRange> {
         let mut taken = [
             self.untracked_ports(address).concat(),
-            vec![Ports(0, 1023), Ports(u16::MAX, u16::MAX)],
+            vec![PortRange(0, 1023), PortRange(u16::MAX, u16::MAX)],
         ]
         .concat();
         taken.sort();
         let gaps = taken.windows(2).map(|pair| {
-            let Ports(_, end) = pair[0];
-            let Ports(next, _) = pair[1];
-            Ports(end.saturating_add(1).max(1024), next - 1)
+            let PortRange(_, end) = pair[0];
+            let PortRange(next, _) = pair[1];
+            PortRange(end.saturating_add(1).max(1024), next - 1)
         });
-        gaps.filter(|&Ports(first, last)| first < last)
-            .max_by_key(|&Ports(first, last)| last - first)
+        gaps.filter(|&PortRange(first, last)| first < last)
+            .max_by_key(|&PortRange(first, last)| last - first)
     }
 
     /// Adds the rules of the raw chains, which decide which packets skip connection tracking.
@@ -68,8 +68,9 @@ impl Rules<'_> {
             .iter()
             .filter(|balancer| balancer.protocol == Protocol::Ftp)
             .map(|balancer| balancer.address);
+        // NAT and FTP need connection tracking on their addresses.
         let tracked: BTreeSet<_> = filter.nat.iter().map(|nat| nat.address).chain(ftp).collect();
-        let open = filter.allowed().filter(|rule| {
+        let open = filter.allow_rules().filter(|rule| {
             !rule.forward
                 && rule.traffic.from.is_empty()
                 && rule.traffic.to.is_empty()
@@ -82,41 +83,47 @@ impl Rules<'_> {
             .chain(open.map(|rule| &rule.traffic))
             .flat_map(|traffic| traffic.udp.clone());
         let udp: Vec<_> = udp
-            .filter(|ports| *ports != Ports::ALL)
-            .chain([IPVS])
-            .chain(Ports::each([cluster.udp_port]))
+            .filter(|ports| *ports != PortRange::ALL)
+            .chain([IPVS_SYNC_PORTS])
+            .chain(PortRange::each([cluster.udp_port]))
             .collect();
-        for (chain, own, is_local) in [
+        // The node's own traffic, in both directions.
+        for (chain, own_side, is_local) in [
             (Chain::RawInput, Side::Destination, &[Condition::NotRouted][..]),
             (Chain::RawOutput, Side::Source, &[]),
         ] {
             self.chain = chain;
             for address in &tracked {
-                let vip = Condition::Address(own, vec![(*address).into()]);
+                let vip = Condition::Address(own_side, vec![(*address).into()]);
                 let [tcp, udp] = self.untracked_ports(*address);
                 let listeners =
                     [(IpProtocol::TCP, tcp), (IpProtocol::UDP, udp)].map(|(protocol, ports)| {
-                        vec![vip.clone(), Condition::Port(protocol, own, ports)]
+                        vec![vip.clone(), Condition::Port(protocol, own_side, ports)]
                     });
                 self.add(line, "listeners", listeners.into(), Action::SkipTracking);
                 self.add(line, "NAT or FTP", any_of([vip]), Action::Accept);
             }
-            let own_udp = |ports| Condition::Port(IpProtocol::UDP, own, ports);
+            let own_udp = |ports| Condition::Port(IpProtocol::UDP, own_side, ports);
             let mut all =
                 any_of([Condition::NotProtocol(vec![IpProtocol::UDP]), own_udp(udp.clone())]);
             // A service may ask from any port, and only tracking admits the answers to those.
-            let vital = sockets(IpProtocol::UDP, own.opposite(), &implied::vital_servers(cluster));
-            all.extend(and(vital, &[own_udp(vec![EPHEMERAL])]));
+            let vital = select_sockets(
+                IpProtocol::UDP,
+                own_side.opposite(),
+                &implied::vital_servers(cluster),
+            );
+            all.extend(narrow(vital, &[own_udp(vec![EPHEMERAL_PORTS])]));
             // BFD is never answered, so a full table would evict its entry.
             if chain == Chain::RawOutput && !cluster.bgp.is_empty() {
                 all.push(vec![Condition::Port(
                     IpProtocol::UDP,
                     Side::Destination,
-                    Ports::each(implied::BFD),
+                    PortRange::each(implied::BFD),
                 )]);
             }
-            self.add(line, "the node's own", and(all, is_local), Action::SkipTracking);
+            self.add(line, "the node's own", narrow(all, is_local), Action::SkipTracking);
         }
+        // The traffic of real servers, unless NAT applies to it.
         self.chain = Chain::RawInput;
         for (protocol, number) in
             [(Protocol::Tcp, IpProtocol::TCP), (Protocol::Udp, IpProtocol::UDP)]
@@ -140,13 +147,15 @@ impl Rules<'_> {
                     || !filter
                         .nat
                         .iter()
-                        .flat_map(Nat::inside)
+                        .flat_map(Nat::inside_hosts)
                         .any(|hosts| hosts.0.contains(server.ip()))
             });
             self.add(
                 line,
                 "real servers",
-                [Side::Source, Side::Destination].map(|side| sockets(number, side, &all)).concat(),
+                [Side::Source, Side::Destination]
+                    .map(|side| select_sockets(number, side, &all))
+                    .concat(),
                 Action::SkipTracking,
             );
         }

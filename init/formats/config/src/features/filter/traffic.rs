@@ -3,10 +3,10 @@
 use core::fmt::{self, Display};
 use core::net::IpAddr;
 
-use super::condition::{Condition, Selection, Side, and, any_of, by_version};
-use crate::cluster::filter::{IpProtocol, Ports, Traffic};
+use super::condition::{Condition, Selection, Side, any_of, by_version, narrow};
+use crate::cluster::filter::{IpProtocol, PortRange, Traffic};
 use crate::cluster::{Cluster, Network, NicRole, Node};
-use crate::shared::changes::each;
+use crate::shared::changes::comma_list;
 
 /// Whether `own` contains every network in `others`. An empty list means all addresses.
 pub(super) fn covers(own: &[Network], others: &[Network]) -> bool {
@@ -17,7 +17,7 @@ pub(super) fn covers(own: &[Network], others: &[Network]) -> bool {
 
 /// The interface group numbers of a node's ports with this role. The net helper puts each port's
 /// link in a group whose number is the port's position, counted from 1.
-pub(super) fn links(node: &Node, role: NicRole) -> impl Iterator<Item = usize> {
+pub(super) fn link_groups(node: &Node, role: NicRole) -> impl Iterator<Item = usize> {
     Cluster::ports(node, role).map(|(position, _)| position + 1)
 }
 
@@ -27,8 +27,9 @@ impl Traffic {
     pub(super) fn matches(&self, node: &Node) -> Selection {
         let mut on_links = Vec::new();
         for (side, lan) in [Side::Source, Side::Destination].into_iter().zip(self.lans) {
-            let link =
-                lan.map(|lan| links(node, NicRole::Lan).nth(lan).into_iter().collect::<Vec<_>>());
+            let link = lan.map(|lan| {
+                link_groups(node, NicRole::Lan).nth(lan).into_iter().collect::<Vec<_>>()
+            });
             on_links.extend(link.map(|link| Condition::Link(side, link)));
         }
         let [from, to] =
@@ -53,7 +54,7 @@ impl Traffic {
                 Condition::Protocol(self.protocols.clone()),
             ])
         };
-        let all = kinds.iter().flat_map(|kind| and(addressed.clone(), kind));
+        let all = kinds.iter().flat_map(|kind| narrow(addressed.clone(), kind));
         all.filter(|conditions| !conditions.iter().any(Condition::is_impossible)).collect()
     }
 
@@ -63,10 +64,10 @@ impl Traffic {
     }
 
     /// The selected TCP ports, and the selected UDP ports.
-    pub(super) fn ports(&self) -> [&[Ports]; 2] {
+    pub(super) fn ports(&self) -> [&[PortRange]; 2] {
         [(IpProtocol::TCP, &self.tcp), (IpProtocol::UDP, &self.udp)].map(|(protocol, ports)| {
             if self.has_all_protocols() || self.protocols.contains(&protocol) {
-                &[Ports::ALL][..]
+                &[PortRange::ALL][..]
             } else {
                 ports
             }
@@ -83,7 +84,7 @@ impl Traffic {
 
     /// Whether `self` selects every packet that `other` selects.
     pub(super) fn covers(&self, other: &Traffic) -> bool {
-        let has_ports = |(own, theirs): (&[Ports], &[Ports])| {
+        let has_ports = |(own, theirs): (&[PortRange], &[PortRange])| {
             theirs.iter().all(|ports| own.iter().any(|own| own.0 <= ports.0 && ports.1 <= own.1))
         };
         let has_protocols = self.has_all_protocols()
@@ -104,18 +105,19 @@ impl Traffic {
 
 impl Display for Traffic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [from_lan, to_lan] = self.lans.map(|lan| each(lan.map(|index| index + 1)));
+        let [from_lan, to_lan] = self.lans.map(|lan| comma_list(lan.map(|index| index + 1)));
         let all = [
-            ("from", each(&self.from)),
+            ("from", comma_list(&self.from)),
             ("from LAN", from_lan),
-            ("to", each(&self.to)),
+            ("to", comma_list(&self.to)),
             ("to LAN", to_lan),
-            ("TCP", each(&self.tcp)),
-            ("UDP", each(&self.udp)),
-            ("protocol", each(&self.protocols)),
+            ("TCP", comma_list(&self.tcp)),
+            ("UDP", comma_list(&self.udp)),
+            ("protocol", comma_list(&self.protocols)),
         ];
         all.iter()
-            .filter(|part| part.1 != each([0; 0]))
+            // Leave out the empty lists.
+            .filter(|(_, value)| *value != comma_list([0; 0]))
             .try_for_each(|(key, value)| write!(f, " {key} {value}"))
     }
 }

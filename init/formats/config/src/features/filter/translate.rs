@@ -2,17 +2,21 @@
 
 use kodo_settings::filter::{Chain, Forwarding, SourceNat, Translations};
 
-use super::condition::{Action, Condition, Selection, Side, and};
-use super::rules::Rules;
-use crate::cluster::filter::{IpProtocol, Nat, Ports, Traffic};
+use super::condition::{Action, Condition, Selection, Side, narrow};
+use super::rules::RuleBuilder;
+use crate::cluster::filter::{IpProtocol, Nat, PortRange, Traffic};
 use crate::cluster::{Filter, Network, Node};
 
 impl Nat {
     /// The inside hosts whose source address is translated to the VIP. Empty for port forwarding.
-    pub(super) fn inside(&self) -> Vec<Network> {
+    pub(super) fn inside_hosts(&self) -> Vec<Network> {
         match self.to {
             Some(host) => {
-                self.is_one_to_one.then(|| host.address.into()).into_iter().collect::<Vec<_>>()
+                if self.is_one_to_one {
+                    vec![host.address.into()]
+                } else {
+                    Vec::new()
+                }
             }
             None => self.traffic.from.clone(),
         }
@@ -20,9 +24,12 @@ impl Nat {
 
     /// Selects the packets whose source is translated: those from the inside hosts that leave on
     /// the VIP's LAN, unless their destination is in `except`.
-    pub(super) fn leaving(&self, node: &Node) -> Selection {
-        let traffic =
-            Traffic { from: self.inside(), lans: [None, Some(self.lan)], ..Traffic::default() };
+    pub(super) fn outgoing_packets(&self, node: &Node) -> Selection {
+        let traffic = Traffic {
+            from: self.inside_hosts(),
+            lans: [None, Some(self.lan)],
+            ..Traffic::default()
+        };
         let except = self
             .except
             .iter()
@@ -33,7 +40,7 @@ impl Nat {
         if traffic.from.is_empty() {
             Vec::new()
         } else {
-            and(traffic.matches(node), except.as_slice())
+            narrow(traffic.matches(node), except.as_slice())
         }
     }
 }
@@ -55,14 +62,14 @@ impl Filter {
                 Forwarding {
                     from: cidrs(&traffic.from),
                     address: *address,
-                    udp: traffic.udp.iter().map(|&Ports(first, last)| (first, last)).collect(),
+                    udp: traffic.udp.iter().map(|&PortRange(first, last)| (first, last)).collect(),
                     protocols: (!nat.is_one_to_one)
                         .then(|| traffic.protocols.iter().map(|protocol| protocol.0).collect()),
                     to,
                 }
             }));
             all.sources.push(SourceNat {
-                from: cidrs(&nat.inside()),
+                from: cidrs(&nat.inside_hosts()),
                 except: cidrs(&nat.except),
                 address: *address,
             });
@@ -73,18 +80,18 @@ impl Filter {
 
 /// What source NAT does to the ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum SourcePorts {
+enum SourcePortPolicy {
     /// Kept where possible, outside the listeners' ports and the free range.
     Kept,
     Replaced,
 }
 
-impl Rules<'_> {
+impl RuleBuilder<'_> {
     /// Adds the source NAT and destination NAT rules of all `[[nat]]` tables.
     pub(super) fn add_nat_rules(&mut self) {
         for nat in self.filter.ordered_nat() {
             let node = self.node;
-            self.translate_source(nat, nat.leaving(node), SourcePorts::Kept);
+            self.translate_source(nat, nat.outgoing_packets(node), SourcePortPolicy::Kept);
             let Some(host) = nat.to else { continue };
             self.chain = Chain::DestinationNat;
             let reason = if nat.is_one_to_one { "one-to-one NAT" } else { "port forwarding" };
@@ -105,7 +112,7 @@ impl Rules<'_> {
             self.translate_source(
                 nat,
                 neighbours.into_iter().collect::<Vec<_>>(),
-                SourcePorts::Replaced,
+                SourcePortPolicy::Replaced,
             );
         }
     }
@@ -116,10 +123,10 @@ impl Rules<'_> {
         &mut self,
         Nat { line, address, is_one_to_one, .. }: &Nat,
         packets: Selection,
-        ports: SourcePorts,
+        ports: SourcePortPolicy,
     ) {
         // The node's own packets keep their source, because a standby lacks the VIP.
-        let packets = and(packets, &[Condition::ForeignSource]);
+        let packets = narrow(packets, &[Condition::ForeignSource]);
         self.chain = Chain::SourceNat;
         if self
             .all
@@ -133,12 +140,13 @@ impl Rules<'_> {
             let replaceable = self.untracked_ports(*address).concat().into_iter().chain([free]);
             let mut with_ports = vec![Condition::Protocol(vec![IpProtocol::TCP, IpProtocol::UDP])];
             with_ports.extend(
-                (ports == SourcePorts::Kept).then(|| Condition::SourcePort(replaceable.collect())),
+                (ports == SourcePortPolicy::Kept)
+                    .then(|| Condition::SourcePort(replaceable.collect())),
             );
             self.add(
                 *line,
                 "source NAT",
-                and(packets.clone(), &with_ports),
+                narrow(packets.clone(), &with_ports),
                 Action::Snat(*address, Some(free)),
             );
         }

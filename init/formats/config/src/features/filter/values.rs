@@ -5,7 +5,7 @@ use core::net::IpAddr;
 use kodo_settings::network::Cidr;
 
 use crate::cluster::Network;
-use crate::cluster::filter::{IpProtocol, Mss, Ports};
+use crate::cluster::filter::{IpProtocol, Mss, PortRange};
 use crate::shared::value::{self, Parse, ParseError};
 
 impl Parse for Network {
@@ -28,12 +28,12 @@ impl Parse for Network {
     }
 }
 
-impl Parse for Ports {
+impl Parse for PortRange {
     const WHAT: &'static str = "a port, or a range in quotes such as \"8000-8010\"";
     fn parse(text: &str) -> Result<Self, ParseError> {
         let (first, last) = text.split_once('-').unwrap_or((text, text));
         match (first.parse(), last.parse()) {
-            (Ok(first @ 1..), Ok(last)) if first <= last => Ok(Ports(first, last)),
+            (Ok(first @ 1..), Ok(last)) if first <= last => Ok(PortRange(first, last)),
             _ => Err(ParseError::new(
                 format!("\"{text}\" is not a port"),
                 "write a number from 1 to 65535, or a range such as \"8000-8010\"",
@@ -82,16 +82,13 @@ impl Parse for IpProtocol {
     fn parse(text: &str) -> Result<Self, ParseError> {
         let number = PROTOCOLS
             .iter()
-            .find(|protocol| protocol.0 == text)
-            .map(|protocol| protocol.1)
+            .find(|(name, _)| *name == text)
+            .map(|(_, number)| *number)
             .or(text.parse().ok());
         number.map(IpProtocol).ok_or_else(|| {
             ParseError::new(
                 format!("\"{text}\" is not an IP protocol"),
-                format!(
-                    "write its number, or {}",
-                    value::one_of(PROTOCOLS.map(|protocol| protocol.0))
-                ),
+                format!("write its number, or {}", value::one_of(PROTOCOLS.map(|(name, _)| name))),
             )
         })
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::implied;
 use super::traffic::covers;
-use crate::cluster::filter::{Nat, Ports, Traffic, WrittenRule};
+use crate::cluster::filter::{Nat, PortRange, Traffic, WrittenRule};
 use crate::cluster::{Affinity, Cluster, Filter, Member, Network, Nic, NicRole};
 use crate::diagnostic::Sink;
 
@@ -18,7 +18,7 @@ pub(crate) fn warn_of_fragile_gateways(
     for (at, group) in cluster.groups.iter().enumerate() {
         // With `[filter]`, the rules decide whether the nodes route. Ports also forward for
         // balancers.
-        let is_gateway = cluster.routes(group)
+        let is_gateway = cluster.has_router_vip(group)
             && cluster.filter.as_ref().is_none_or(|_| cluster.gateway().is_some());
         let promoted = group.promotes.iter().flat_map(|clone| &cluster.groups[*clone].members);
         let services = promoted.chain(&group.members).filter_map(|member| member.service());
@@ -51,7 +51,7 @@ pub(crate) fn warn_of_fragile_gateways(
 
 /// Warns if two routing groups have their VIPs on different LANs, and no colocation keeps both on
 /// one node.
-pub(crate) fn warn_of_parting_routers(
+pub(crate) fn warn_of_separable_routers(
     sink: &mut Sink<'_>,
     cluster: &Cluster,
     places: &[core::ops::Range<usize>],
@@ -73,13 +73,14 @@ pub(crate) fn warn_of_parting_routers(
         };
         core::iter::successors(Some(at), next).take(cluster.groups.len()).last()
     };
-    let routers: Vec<_> =
-        (0..cluster.groups.len()).filter(|at| cluster.routes(&cluster.groups[*at])).collect();
+    let routers: Vec<_> = (0..cluster.groups.len())
+        .filter(|at| cluster.has_router_vip(&cluster.groups[*at]))
+        .collect();
     for &at in &routers {
-        let can_part = |other: &&usize| {
+        let can_separate = |other: &&usize| {
             **other < at && leader(**other) != leader(at) && lans(**other).is_disjoint(&lans(at))
         };
-        if let Some(&other) = routers.iter().find(can_part) {
+        if let Some(&other) = routers.iter().find(can_separate) {
             let [first, second] = [other, at].map(|at| &cluster.groups[at].name);
             sink.warning(&places[at], format!("the router's VIPs in `{first}` and `{second}` can move to different nodes"))
 .because("requests and replies then pass through different nodes, so a filter or NAT drops the replies")
@@ -88,14 +89,18 @@ pub(crate) fn warn_of_parting_routers(
     }
 }
 
-/// What is doubtful, and the remedy.
+/// A warning's message and its help text.
 type Warning = (String, &'static str);
 
 /// The warning for a rule that never matches, or that lifts a restriction. `filter` has the rules
 /// that come before it.
-pub(super) fn of_rule(rule: &WrittenRule, cluster: &Cluster, filter: &Filter) -> Option<Warning> {
+pub(super) fn rule_warning(
+    rule: &WrittenRule,
+    cluster: &Cluster,
+    filter: &Filter,
+) -> Option<Warning> {
     let WrittenRule { denies, forward, traffic, .. } = rule;
-    let mut own = implied::addresses(&cluster.nodes);
+    let mut own = implied::node_addresses(&cluster.nodes);
     own.extend(cluster.vip_addresses().map(|cidr| Network::from(cidr.address)));
     let is_for_all_hosts = |network: &Network| {
         network.0.address.is_multicast() || network.0.address.to_string().ends_with(".255")
@@ -154,26 +159,26 @@ fn lifted_restriction(
         .map(|snmp| ("snmp_from", &filter.snmp_from, snmp.port, udp));
     let mut restricted = api.into_iter().chain(snmp);
     restricted.find_map(|(key, from, port, ports)| {
-        (Ports(port, port).overlaps_any(ports) && !covers(from, &traffic.from)).then_some(key)
+        (PortRange(port, port).overlaps_any(ports) && !covers(from, &traffic.from)).then_some(key)
     })
 }
 
 /// The warning for a `[[nat]]` table that is valid, but is unlikely to have an effect. `filter` has
 /// the tables that come before it.
-pub(super) fn of_nat(nat: &Nat, cluster: &Cluster, filter: &Filter) -> Option<Warning> {
+pub(super) fn nat_warning(nat: &Nat, cluster: &Cluster, filter: &Filter) -> Option<Warning> {
     let ports: Vec<_> =
         Cluster::ports(cluster.runners().next()?, NicRole::Lan).map(|(_, nic)| nic).collect();
-    let has = |nic: &Nic, hosts: &Network| {
+    let reaches = |nic: &Nic, hosts: &Network| {
         nic.is_on_link(hosts.0.address)
             || nic.routes.iter().any(|route| Network(route.to).covers(*hosts))
     };
     let is_behind = |lan: usize, hosts: &Network| {
         let mut vips =
             cluster.vips.iter().filter(|vip| vip.lan == lan).flat_map(|vip| &vip.addresses);
-        has(ports[lan], hosts) || vips.any(|vip| vip.contains(hosts.0.address))
+        reaches(ports[lan], hosts) || vips.any(|vip| vip.contains(hosts.0.address))
     };
-    let inside = nat.inside();
-    let hides = |other: &&Nat| {
+    let inside = nat.inside_hosts();
+    let shadows = |other: &&Nat| {
         let is_never_wider =
             other.except.iter().all(|except| nat.except.iter().any(|own| own.covers(*except)));
         other.to.is_none() && other.traffic.covers(&nat.traffic) && is_never_wider
@@ -190,11 +195,11 @@ pub(super) fn of_nat(nat: &Nat, cluster: &Cluster, filter: &Filter) -> Option<Wa
             format!("{} is on no LAN of the nodes, and in none of their `routes`", host.address),
             "correct `to`; its answers must pass the nodes",
         ),
-        None if covers(&implied::addresses(&cluster.nodes), &inside) => (
+        None if covers(&implied::node_addresses(&cluster.nodes), &inside) => (
             "this table never applies: the nodes' own packets are not translated".into(),
             "write the inside hosts in `from`; a service can bind the VIP as its source address",
         ),
-        None if let Some(other) = filter.nat.iter().find(hides) => (
+        None if let Some(other) = filter.nat.iter().find(shadows) => (
             format!(
                 "this table never applies: the one at line {} translates these hosts first",
                 other.line
@@ -212,7 +217,7 @@ pub(super) fn of_nat(nat: &Nat, cluster: &Cluster, filter: &Filter) -> Option<Wa
                 "name the outside VIP; a routed one needs the number of the outside LAN in `lan`",
             )
         }
-        _ if filter.drops && !inside.is_empty() && !filter.allowed().any(is_allowed) => (
+        _ if filter.drops && !inside.is_empty() && !filter.allow_rules().any(is_allowed) => (
             "the filter forwards nothing for these hosts".into(),
             "add a `[[filter.allow]]` with `forward = true`, and these hosts in `from`",
         ),

@@ -14,46 +14,47 @@ const EXAMPLE_KEY: [u8; 8] = *b"example!";
 /// The first bytes of the placeholders that `kodo import` writes for keys.
 const IMPORT_KEY: &[u8] = b"kodo import";
 
-/// Texts for messages about a key.
-pub(crate) struct Wanted {
+/// Which key is read, and the texts for messages about it.
+pub(crate) struct KeyPurpose {
     secret: FileKind,
     /// Its owner, as in "the … key".
     whose: &'static str,
-    /// What the key signs.
-    signs: &'static str,
+    /// Why the key is needed.
+    why_needed: &'static str,
     /// A suggested name for its file.
     file: &'static str,
-    /// What an attacker could do with the key.
-    forge: &'static str,
+    /// What an attacker could forge with the key.
+    forgeable: &'static str,
 }
 
-impl Wanted {
+impl KeyPurpose {
     pub(crate) const CLUSTER: Self = Self {
         secret: FileKind::Key,
         whose: "cluster",
-        signs: "the key signs heartbeats; without one, any machine on the LAN could control the \
+        why_needed: "the key signs heartbeats; without one, any machine on the LAN could control the \
              cluster",
         file: "cluster.key",
-        forge: "heartbeats",
+        forgeable: "heartbeats",
     };
     pub(crate) const WITNESS: Self = Self {
         secret: FileKind::Witness,
         whose: "witness",
-        signs: "the key signs requests to the witness and its votes; without one, any machine on \
+        why_needed: "the key signs requests to the witness and its votes; without one, any machine on \
              the route could forge a vote",
         file: "witness.key",
-        forge: "the witness's votes",
+        forgeable: "the witness's votes",
     };
 }
 
+/// Reads one or two keys, from the `key` or the `key_file` in `given`. Empty after an error.
 pub(crate) fn read(
     sink: &mut Sink<'_>,
-    wanted: &Wanted,
+    wanted: &KeyPurpose,
     table: &Range<usize>,
     given: (Option<Text<Hex256>>, Option<Spanned<String>>),
     load: Loader<'_>,
 ) -> Vec<Key> {
-    let Wanted { secret, whose, signs, file: name, forge } = *wanted;
+    let KeyPurpose { secret, whose, why_needed, file: name, forgeable } = *wanted;
     let make = format!("run `kodo keygen {name}` and write `key_file = \"{name}\"`");
     let (span, read) = match given {
         (Some(inline), Some(file)) => {
@@ -63,7 +64,7 @@ pub(crate) fn read(
             return Vec::new();
         }
         (None, None) => {
-            sink.error(table, format!("the {whose} has no key")).because(signs).help(make);
+            sink.error(table, format!("the {whose} has no key")).because(why_needed).help(make);
             return Vec::new();
         }
         (Some(inline), None) => {
@@ -72,7 +73,7 @@ pub(crate) fn read(
             (
                 span,
                 read.map_err(|error| error.message)
-                    .and_then(|hex| secrets::sound(hex.0))
+                    .and_then(|hex| secrets::require_random_key(hex.0))
                     .map(|key| vec![key]),
             )
         }
@@ -92,7 +93,9 @@ pub(crate) fn read(
             let is_used = |prefix| keys.iter().any(|key| key.0.starts_with(prefix));
             if let Some((_, message)) = published.into_iter().find(|(prefix, _)| is_used(prefix)) {
                 sink.warning(span, message)
-                    .because(format!("the key is public: anyone on the network can forge {forge}"))
+                    .because(format!(
+                        "the key is public: anyone on the network can forge {forgeable}"
+                    ))
                     .help(format!("outside a lab, {make}"));
             }
             keys

@@ -7,22 +7,22 @@ use kodo_netstack::limits::{ANNOUNCE_RATE, UDP_PORT, WITNESS_PORT};
 use toml::Spanned;
 
 use crate::diagnostic::Sink;
-use crate::shared::check::{self, port};
+use crate::shared::check::{self, read_port_number};
 use crate::shared::{http, lists, value};
 
 /// From below the limit of a switch's ARP inspection to what a server sends without effort.
 const RATES: RangeInclusive<u32> = 10..=100_000;
 
-pub(crate) fn udp_port(sink: &mut Sink<'_>, written: Option<Spanned<u16>>) -> u16 {
+pub(crate) fn read_udp_port(sink: &mut Sink<'_>, written: Option<Spanned<u16>>) -> u16 {
     let help = format!("write {UDP_PORT}, or omit `udp_port`");
     if let Some(taken) = written.as_ref().filter(|port| *port.get_ref() == WITNESS_PORT) {
         sink.error(taken, format!("UDP port {WITNESS_PORT} is reserved for a witness's replies"))
             .help(&help);
     }
-    port(sink, written, UDP_PORT, &help)
+    read_port_number(sink, written, UDP_PORT, &help)
 }
 
-pub(crate) fn announce_rate(sink: &mut Sink<'_>, written: Option<Spanned<u32>>) -> u32 {
+pub(crate) fn read_announce_rate(sink: &mut Sink<'_>, written: Option<Spanned<u32>>) -> u32 {
     if let Some(rate) = written.as_ref().filter(|rate| !RATES.contains(rate.get_ref())) {
         sink.error(rate, format!("`announce_rate` {} is out of range", rate.get_ref()))
             .help(format!("write {} to {} frames a second", RATES.start(), RATES.end()));
@@ -30,33 +30,36 @@ pub(crate) fn announce_rate(sink: &mut Sink<'_>, written: Option<Spanned<u32>>) 
     written.map_or(ANNOUNCE_RATE, Spanned::into_inner)
 }
 
-/// Name servers that the C library uses, and time servers.
-const SERVERS: usize = 3;
+/// The most name servers that the C library uses. One more time server is allowed.
+const MAX_NAME_SERVERS: usize = 3;
 
 /// Checks the `dns` key, and returns the valid addresses of name servers.
-pub(crate) fn dns(sink: &mut Sink<'_>, list: Option<Vec<value::Text<IpAddr>>>) -> Vec<IpAddr> {
+pub(crate) fn read_name_servers(
+    sink: &mut Sink<'_>,
+    list: Option<Vec<value::Text<IpAddr>>>,
+) -> Vec<IpAddr> {
     let all = check::take_all(sink, list);
-    lists::too_many(sink, "name servers", &all, SERVERS);
-    check::plain(all)
+    lists::refuse_too_many(sink, "name servers", &all, MAX_NAME_SERVERS);
+    check::without_spans(all)
 }
 
-/// `resolves`: the file has name servers.
-pub(crate) fn ntp(
+/// Checks the `ntp` key. A host name is refused unless the file has name servers.
+pub(crate) fn read_ntp_servers(
     sink: &mut Sink<'_>,
     list: Option<Vec<Spanned<String>>>,
-    resolves: bool,
+    has_name_servers: bool,
 ) -> Vec<String> {
     let all = list.unwrap_or_default();
-    lists::too_many(sink, "NTP servers", &all, SERVERS + 1);
+    lists::refuse_too_many(sink, "NTP servers", &all, MAX_NAME_SERVERS + 1);
     let server = |server: Spanned<String>| match server.get_ref().parse::<IpAddr>() {
         Ok(address) => address.to_string(),
         Err(_) => {
-            if !resolves {
+            if !has_name_servers {
                 sink.error(&server, "a node cannot look up this name").help(
                     "write a numeric address, or add name servers: `dns = [\"192.168.0.1\"]`",
                 );
             }
-            http::host_name(sink, server)
+            http::checked_host_name(sink, server)
         }
     };
     all.into_iter().map(server).collect()

@@ -4,18 +4,18 @@
 use core::time::Duration;
 
 use kodo_engine::config::Quarantine;
-use kodo_settings::time::Show;
+use kodo_settings::time::ExactDuration;
 use toml::Spanned;
 
 use crate::diagnostic::Sink;
-use crate::shared::check::take;
+use crate::shared::check::take_parsed;
 use crate::shared::value::Text;
 
 /// The default window. It is as long as the default `failure_timeout` of a group.
-const WINDOW: Duration = Duration::from_secs(600);
+const DEFAULT_WINDOW: Duration = Duration::from_secs(600);
 /// The shortest window. Real machines take minutes from power-on to their first heartbeat, so two
 /// deaths that are closer together than this are rarely seen as two.
-const SHORTEST: Duration = Duration::from_secs(60);
+const MIN_WINDOW: Duration = Duration::from_secs(60);
 
 /// Reads both settings. Without `quarantine_exits` no node is ever put into quarantine.
 pub(crate) fn read(
@@ -25,8 +25,8 @@ pub(crate) fn read(
 ) -> Option<Quarantine> {
     let place = window.as_ref().map(Text::span);
     let time = match window {
-        None => Some(WINDOW),
-        Some(text) => take(sink, text).map(|time| bounded(sink, &time)),
+        None => Some(DEFAULT_WINDOW),
+        Some(text) => take_parsed(sink, text).map(|time| checked_window(sink, &time)),
     };
     let Some(exits) = exits else {
         if let Some(place) = place {
@@ -48,19 +48,20 @@ pub(crate) fn read(
     Some(Quarantine { exits: exits.into_inner(), window: time? })
 }
 
-fn bounded(sink: &mut Sink<'_>, time: &Spanned<Duration>) -> Duration {
+/// Returns the window, and reports an error if it is too short.
+fn checked_window(sink: &mut Sink<'_>, time: &Spanned<Duration>) -> Duration {
     let value = *time.get_ref();
-    if value < SHORTEST {
+    if value < MIN_WINDOW {
         sink.error(
             time,
-            format!("node failures expire after {}, before they can add up", Show(value)),
+            format!("node failures expire after {}, before they can add up", ExactDuration(value)),
         )
         .because(
             "each failure must follow the previous one within this time, but a machine has to \
              boot and rejoin before it can fail again",
         )
-        .help(format!("write {} or more", Show(SHORTEST)))
-        .fix(format!("\"{}\"", Show(SHORTEST)));
+        .help(format!("write {} or more", ExactDuration(MIN_WINDOW)))
+        .fix(format!("\"{}\"", ExactDuration(MIN_WINDOW)));
     }
     value
 }

@@ -3,31 +3,34 @@
 use std::collections::BTreeSet;
 
 use kodo_engine::config::{Affinity, Failback};
-use kodo_settings::time::Show;
+use kodo_settings::time::ExactDuration;
 
 use crate::cluster::{Cluster, Group, LocationScore, Member, Order};
-use crate::shared::changes::{ChangeCost, List, Named, Place, Row, each, or_none, time, word};
+use crate::shared::changes::{
+    ChangeCost, ChangeList, NamedTable, Place, Row, comma_list, duration_text, keyword, or_none,
+};
 use crate::shared::words::and;
 
 /// Adds the differences in the groups, their order, and the rules between them to `list`.
-pub(crate) fn compare(list: &mut List, both @ [old, new]: [&Cluster; 2]) {
-    list.named("group", &InFile::all(old), &InFile::all(new));
+pub(crate) fn compare(list: &mut ChangeList, both @ [old, new]: [&Cluster; 2]) {
+    list.named("group", &GroupInFile::all(old), &GroupInFile::all(new));
     let order = both.map(|file| file.groups.iter().map(|group| &group.name).collect::<Vec<_>>());
     let [old_names, new_names] = order.each_ref().map(BTreeSet::from_iter);
     if old_names == new_names {
-        let rows = order.map(|names| vec![("order in the file", ChangeCost::Nothing, each(names))]);
+        let rows =
+            order.map(|names| vec![("order in the file", ChangeCost::Nothing, comma_list(names))]);
         list.rows("groups", rows);
     }
-    rules(list, old, new);
+    compare_constraints(list, old, new);
 }
 
 /// A group with its file. The group refers to nodes, members and groups by position in that file.
-struct InFile<'c> {
+struct GroupInFile<'c> {
     file: &'c Cluster,
     group: &'c Group,
 }
 
-impl<'c> InFile<'c> {
+impl<'c> GroupInFile<'c> {
     /// Pairs each group with the file that it is in.
     fn all(file: &'c Cluster) -> Vec<Self> {
         let groups = file.groups.iter();
@@ -50,14 +53,14 @@ impl<'c> InFile<'c> {
     }
 }
 
-impl Named for InFile<'_> {
+impl NamedTable for GroupInFile<'_> {
     fn name(&self) -> &str {
         &self.group.name
     }
 
     fn summary(&self) -> String {
         let members = self.group.members.iter();
-        each(members.map(|member| self.file.member_name(*member)))
+        comma_list(members.map(|member| self.file.member_name(*member)))
     }
 
     fn rows(&self, old: Option<&Self>) -> Vec<Row> {
@@ -90,37 +93,38 @@ impl Named for InFile<'_> {
         let failback = match failback {
             Failback::Auto => "auto".to_owned(),
             Failback::Manual => "manual".to_owned(),
-            Failback::Delayed(delay) => format!("delayed by {}", Show(*delay)),
+            Failback::Delayed(delay) => format!("delayed by {}", ExactDuration(*delay)),
         };
         let promotes = promotes.map(|at| &self.file.groups[at].name);
         let live = ChangeCost::Nothing;
         let restart = ChangeCost::Restart;
-        let goes_on = old.is_some_and(|old| self.shared_members(old).eq(old.shared_members(self)));
+        let keeps_running =
+            old.is_some_and(|old| self.shared_members(old).eq(old.shared_members(self)));
         vec![
-            ("members", if goes_on { live } else { restart }, self.summary()),
+            ("members", if keeps_running { live } else { restart }, self.summary()),
             ("guarded", restart, guarded.to_string()),
             ("clones", restart, or_none(clones)),
             ("promotes", restart, or_none(&promotes)),
             ("requires_services", restart, requires_services.to_string()),
-            ("prefer", live, each(prefer.iter().map(|at| node(*at)))),
-            ("location scores", live, each(locations)),
+            ("prefer", live, comma_list(prefer.iter().map(|at| node(*at)))),
+            ("location scores", live, comma_list(locations)),
             ("priority", live, priority.to_string()),
             ("weight", live, weight.to_string()),
             ("stickiness", live, stickiness.to_string()),
             ("failback", live, failback),
             ("migration_threshold", live, migration_threshold.to_string()),
-            ("failure_timeout", live, time(*failure_timeout)),
-            ("health", live, word(*health)),
+            ("failure_timeout", live, duration_text(*failure_timeout)),
+            ("health", live, keyword(*health)),
             ("start_failure_is_fatal", live, start_failure_is_fatal.to_string()),
             ("retry_when_down", live, retry_when_down.to_string()),
-            ("on_stop_failure", live, word(*on_stop_failure)),
+            ("on_stop_failure", live, keyword(*on_stop_failure)),
         ]
     }
 }
 
 /// Adds the colocations and orders that were added, removed or changed to `list`.
-fn rules(list: &mut List, old: &Cluster, new: &Cluster) {
-    for [was, becomes] in [[old, new].map(colocations), [old, new].map(orders)] {
+fn compare_constraints(list: &mut ChangeList, old: &Cluster, new: &Cluster) {
+    for [was, becomes] in [[old, new].map(describe_colocations), [old, new].map(describe_orders)] {
         let find = |rules: &[(Place, String)], place: &Place| {
             let found = rules.iter().find(|(known, _)| known == place);
             found.map(|(_, word)| word.clone())
@@ -132,7 +136,7 @@ fn rules(list: &mut List, old: &Cluster, new: &Cluster) {
     }
 }
 
-fn colocations(file: &Cluster) -> Vec<(Place, String)> {
+fn describe_colocations(file: &Cluster) -> Vec<(Place, String)> {
     let name = |at: usize| file.groups[at].name.as_str();
     let pairs = file.colocations.iter().map(|pair| {
         let affinity = match pair.affinity {
@@ -148,7 +152,7 @@ fn colocations(file: &Cluster) -> Vec<(Place, String)> {
     pairs.collect()
 }
 
-fn orders(file: &Cluster) -> Vec<(Place, String)> {
+fn describe_orders(file: &Cluster) -> Vec<(Place, String)> {
     let name = |at: usize| file.groups[at].name.as_str();
     let orders = file.orders.iter().map(|Order { first, then, must }| {
         let kind = if *must { "must" } else { "should" };

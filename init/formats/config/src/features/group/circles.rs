@@ -18,13 +18,13 @@ pub(crate) struct Edge {
 
 /// Reports cycles of orders, and of groups that must run with each other.
 pub(crate) fn validate(sink: &mut Sink<'_>, groups: &Groups, [orders, follows]: &[Vec<Edge>; 2]) {
-    for circle in closed(orders) {
-        report(sink, groups, &circle, "have a cyclic start order", "starts before")
+    for cycle in find_cycles(orders) {
+        report_cycle(sink, groups, &cycle, "have a cyclic start order", "starts before")
             .because("each group starts after another one in the cycle, so none can start first")
             .help("remove one of these order constraints");
     }
-    for circle in closed(follows) {
-        report(sink, groups, &circle, "have cyclic colocations", "follows")
+    for cycle in find_cycles(follows) {
+        report_cycle(sink, groups, &cycle, "have cyclic colocations", "follows")
             .because(
                 "a group is placed after the group that it must run with, so none can be \
                  placed first. One direction is enough: the dependent group follows the other",
@@ -35,33 +35,33 @@ pub(crate) fn validate(sink: &mut Sink<'_>, groups: &Groups, [orders, follows]: 
 
 /// Finds every edge that closes a cycle with earlier ones. Returns the edges of each cycle in their
 /// order round it. Later searches leave the closing edge out.
-fn closed(edges: &[Edge]) -> Vec<Vec<&Edge>> {
+fn find_cycles(edges: &[Edge]) -> Vec<Vec<&Edge>> {
     let mut known: Vec<&Edge> = Vec::new();
-    let mut circles = Vec::new();
+    let mut cycles = Vec::new();
     for edge in edges {
         // `constraints` reports a pair that is joined twice.
         if known.iter().any(|old| (old.from, old.to) == (edge.from, edge.to)) {
             continue;
         }
-        match way(&known, edge.to, edge.from) {
-            Some(back) => circles.push([vec![edge], back].concat()),
+        match shortest_path(&known, edge.to, edge.from) {
+            Some(back) => cycles.push([vec![edge], back].concat()),
             None => known.push(edge),
         }
     }
-    circles
+    cycles
 }
 
 /// The shortest path from one group to another.
-fn way<'a>(edges: &[&'a Edge], from: usize, to: usize) -> Option<Vec<&'a Edge>> {
-    let mut ways: Vec<(usize, Vec<&Edge>)> = vec![(from, Vec::new())];
+fn shortest_path<'a>(edges: &[&'a Edge], from: usize, to: usize) -> Option<Vec<&'a Edge>> {
+    let mut reached: Vec<(usize, Vec<&Edge>)> = vec![(from, Vec::new())];
     let mut next = 0;
-    while let Some((at, path)) = ways.get(next).cloned() {
+    while let Some((at, path)) = reached.get(next).cloned() {
         if at == to {
             return Some(path);
         }
         for edge in edges.iter().filter(|edge| edge.from == at) {
-            if ways.iter().all(|(known, _)| *known != edge.to) {
-                ways.push((edge.to, [&path[..], &[*edge]].concat()));
+            if reached.iter().all(|(known, _)| *known != edge.to) {
+                reached.push((edge.to, [&path[..], &[*edge]].concat()));
             }
         }
         next += 1;
@@ -71,18 +71,18 @@ fn way<'a>(edges: &[&'a Edge], from: usize, to: usize) -> Option<Vec<&'a Edge>> 
 
 /// Reports a cycle as one error with a label at each of its rules. The message is the groups' names
 /// followed by `what`, and `verb` joins the two groups in each label.
-fn report<'s>(
+fn report_cycle<'s>(
     sink: &'s mut Sink<'_>,
     groups: &Groups,
-    circle: &[&Edge],
+    cycle: &[&Edge],
     what: &str,
     verb: &str,
 ) -> &'s mut Diagnostic {
     let name = |group: usize| &groups.list[group].name;
-    let names: Vec<_> = circle.iter().map(|edge| format!("`{}`", name(edge.from))).collect();
+    let names: Vec<_> = cycle.iter().map(|edge| format!("`{}`", name(edge.from))).collect();
     let step = |edge: &Edge| format!("`{}` {verb} `{}`", name(edge.from), name(edge.to));
     let item = sink
-        .error(circle[0].place.clone(), format!("{} {what}", words::and(&names)))
-        .label(step(circle[0]));
-    circle[1..].iter().fold(item, |item, edge| item.see(&edge.place, step(edge)))
+        .error(cycle[0].place.clone(), format!("{} {what}", words::and(&names)))
+        .label(step(cycle[0]));
+    cycle[1..].iter().fold(item, |item, edge| item.see(&edge.place, step(edge)))
 }

@@ -13,7 +13,7 @@ use crate::features::node::Nodes;
 use crate::shared::value::Clones;
 
 /// Refuses exclusive members: a clone may have none.
-pub(crate) fn members(
+pub(crate) fn refuse_exclusive_members(
     sink: &mut Sink<'_>,
     clones: &Spanned<Clones>,
     members: &[Spanned<Member>],
@@ -51,7 +51,7 @@ pub(crate) fn members(
 }
 
 /// On how many nodes a clone runs, before the nodes that may run it are known.
-pub(crate) fn wanted(clones: Clones) -> u8 {
+pub(crate) fn requested_instances(clones: Clones) -> u8 {
     match clones {
         Clones::All => u8::MAX,
         Clones::On(count) => count,
@@ -59,7 +59,7 @@ pub(crate) fn wanted(clones: Clones) -> u8 {
 }
 
 /// Checks each clone against the nodes that may run it. For "all", counts these nodes.
-pub(crate) fn count(sink: &mut Sink<'_>, nodes: &Nodes, groups: &mut Groups) {
+pub(crate) fn resolve_instance_counts(sink: &mut Sink<'_>, nodes: &Nodes, groups: &mut Groups) {
     if !nodes.complete {
         return;
     }
@@ -67,20 +67,20 @@ pub(crate) fn count(sink: &mut Sink<'_>, nodes: &Nodes, groups: &mut Groups) {
         let Some((wanted, place)) = group.clones.zip(places.clones.clone()) else {
             continue;
         };
-        let may = (0..nodes.list.len()).filter(|node| group.may_run(*node));
-        let may = u8::try_from(may.count()).unwrap_or(u8::MAX);
+        let eligible = (0..nodes.list.len()).filter(|node| group.may_run(*node));
+        let eligible = u8::try_from(eligible.count()).unwrap_or(u8::MAX);
         if usize::from(wanted) > limits::NODES {
-            group.clones = Some(may);
-        } else if wanted > may && may > 0 {
-            let nodes = match may {
+            group.clones = Some(eligible);
+        } else if wanted > eligible && eligible > 0 {
+            let nodes = match eligible {
                 1 => "one node".to_owned(),
                 more => format!("{more} nodes"),
             };
-            let wrong = format!("`{}` cannot run on {wanted} nodes", group.name);
-            sink.error(place, wrong)
+            let message = format!("`{}` cannot run on {wanted} nodes", group.name);
+            sink.error(place, message)
                 .because(format!("{nodes} may run it, and a node runs at most one instance"))
                 .help(format!(
-                    "write {may} or less, or \"all\"; or allow more nodes with `prefer` and \
+                    "write {eligible} or less, or \"all\"; or allow more nodes with `prefer` and \
                      `[[location]]`"
                 ));
         }

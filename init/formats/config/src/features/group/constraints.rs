@@ -13,13 +13,13 @@ use toml::Spanned;
 
 use super::Groups;
 use super::circles::{self, Edge};
-use super::role::{self, Promotes};
+use super::role::{self, Promotions};
 use crate::cluster::{Colocation, Order};
 use crate::diagnostic::Sink;
 use crate::features::node::Nodes;
-use crate::shared::check::{suggest, take};
+use crate::shared::check::{suggest, take_parsed};
 use crate::shared::entry::Entry;
-use crate::shared::lists::{Unique, too_many};
+use crate::shared::lists::{UniqueValues, refuse_too_many};
 use crate::shared::value::{Choice, Name, Text};
 
 /// Keeps two groups [together or apart](../configure/placement.md).
@@ -77,23 +77,24 @@ pub(crate) fn read(
     (colocations, orders): (Vec<Entry<ColocationTable>>, Vec<Entry<OrderTable>>),
     nodes: &Nodes,
     groups: &Groups,
-    promotes: &Promotes,
+    promotes: &Promotions,
 ) -> Constraints {
-    let (pairs, implied): (Vec<_>, Vec<_>) = role::rules(promotes).into_iter().unzip();
+    let (pairs, implied): (Vec<_>, Vec<_>) =
+        role::implied_constraints(promotes).into_iter().unzip();
     let mut spans: Vec<_> = pairs.iter().map(Spanned::span).collect();
     spans.extend(colocations.iter().map(|entry| entry.span.clone()));
-    too_many(sink, "colocations", &spans, limits::COLOCATIONS);
-    let mut few = spans.len() <= limits::COLOCATIONS;
+    refuse_too_many(sink, "colocations", &spans, limits::COLOCATIONS);
+    let mut is_within_limits = spans.len() <= limits::COLOCATIONS;
     let mut spans: Vec<_> = implied.iter().map(Spanned::span).collect();
     spans.extend(orders.iter().map(|entry| entry.span.clone()));
-    too_many(sink, "orders", &spans, limits::ORDERS);
-    few &= spans.len() <= limits::ORDERS;
+    refuse_too_many(sink, "orders", &spans, limits::ORDERS);
+    is_within_limits &= spans.len() <= limits::ORDERS;
     let mut read = Constraints { colocations: pairs, orders: implied };
     for Entry { value: raw, .. } in colocations {
-        let score = take(sink, raw.score);
-        let pair = pair(sink, (raw.group, raw.with), "colocation", nodes, groups);
+        let score = take_parsed(sink, raw.score);
+        let pair = find_two_groups(sink, (raw.group, raw.with), "colocation", nodes, groups);
         if let (Some(score), Some((group, with))) = (score, pair) {
-            follows(sink, groups, &group, &score);
+            refuse_following_clone(sink, groups, &group, &score);
             let group = group.into_inner();
             let with = with.into_inner();
             let affinity = *score.get_ref();
@@ -102,12 +103,12 @@ pub(crate) fn read(
         }
     }
     for Entry { value: raw, .. } in orders {
-        let wanted = raw.kind.is_some();
-        let kind = raw.kind.and_then(|text| take(sink, text));
-        let known = wanted == kind.is_some();
+        let has_kind = raw.kind.is_some();
+        let kind = raw.kind.and_then(|text| take_parsed(sink, text));
+        let is_kind_valid = has_kind == kind.is_some();
         let must = kind.is_none_or(|kind| kind.into_inner() == OrderKind::Must);
-        let pair = pair(sink, (raw.first, raw.then), "order", nodes, groups);
-        if let (Some((first, then)), true) = (pair, known) {
+        let pair = find_two_groups(sink, (raw.first, raw.then), "order", nodes, groups);
+        if let (Some((first, then)), true) = (pair, is_kind_valid) {
             let place = first.span();
             let first = first.into_inner();
             let then = then.into_inner();
@@ -115,27 +116,27 @@ pub(crate) fn read(
             read.orders.push(Spanned::new(place, order));
         }
     }
-    if few {
-        twice(sink, groups, &read);
+    if is_within_limits {
+        report_duplicates(sink, groups, &read);
         circles::validate(sink, groups, &edges(&read));
     }
     read
 }
 
 /// The position of the group with this name, and the place of the name.
-pub(crate) fn named(
+pub(crate) fn find_group(
     sink: &mut Sink<'_>,
     text: Text<Name>,
     nodes: &Nodes,
     groups: &Groups,
 ) -> Option<Spanned<usize>> {
-    let name = take(sink, text)?;
+    let name = take_parsed(sink, text)?;
     let place = name.span();
     let name = name.into_inner().0;
     let found = groups.list.iter().position(|group| group.name == name);
     if found.is_none() && groups.complete {
         let known: Vec<&str> = groups.list.iter().map(|group| group.name.as_str()).collect();
-        let node = nodes.list.iter().any(|node| node.title() == name);
+        let node = nodes.list.iter().any(|node| node.display_name() == name);
         let item = sink.error(&place, format!("there is no group `{name}`"));
         match known[..] {
             _ if node => item.help(format!(
@@ -148,15 +149,17 @@ pub(crate) fn named(
     found.map(|group| Spanned::new(place, group))
 }
 
-fn pair(
+/// Resolves the two group names of a constraint, and refuses the same group twice. `what` names the
+/// kind of constraint.
+fn find_two_groups(
     sink: &mut Sink<'_>,
     (one, other): (Text<Name>, Text<Name>),
     what: &str,
     nodes: &Nodes,
     groups: &Groups,
 ) -> Option<(Spanned<usize>, Spanned<usize>)> {
-    let one = named(sink, one, nodes, groups);
-    let other = named(sink, other, nodes, groups);
+    let one = find_group(sink, one, nodes, groups);
+    let other = find_group(sink, other, nodes, groups);
     let one = one?;
     let other = other?;
     if one.get_ref() == other.get_ref() {
@@ -170,7 +173,7 @@ fn pair(
 }
 
 /// Refuses a clone that follows another group.
-fn follows(
+fn refuse_following_clone(
     sink: &mut Sink<'_>,
     groups: &Groups,
     group: &Spanned<usize>,
@@ -192,11 +195,11 @@ fn follows(
         );
 }
 
-/// Reports pairs that are joined twice. Leaves a "must" with a "never" to `clash`, which explains
-/// more.
-fn twice(sink: &mut Sink<'_>, groups: &Groups, all: &Constraints) {
+/// Reports pairs of groups that have the same kind of constraint twice. The module `clash` reports
+/// a "must" together with a "never", with a better explanation.
+fn report_duplicates(sink: &mut Sink<'_>, groups: &Groups, all: &Constraints) {
     let name = |group: usize| &groups.list[group].name;
-    let mut seen = Unique::new();
+    let mut seen = UniqueValues::new();
     for colocation in &all.colocations {
         let Colocation { group, with, affinity } = *colocation.get_ref();
         // The rule is the same in both directions.
@@ -206,7 +209,7 @@ fn twice(sink: &mut Sink<'_>, groups: &Groups, all: &Constraints) {
         };
         let key = (one, other, affinity == Affinity::Never);
         if let Some(first) = seen.insert(key, colocation.span()) {
-            again(
+            report_duplicate(
                 sink,
                 colocation.span(),
                 first,
@@ -214,11 +217,11 @@ fn twice(sink: &mut Sink<'_>, groups: &Groups, all: &Constraints) {
             );
         }
     }
-    let mut seen = Unique::new();
+    let mut seen = UniqueValues::new();
     for order in &all.orders {
         let Order { first, then, .. } = *order.get_ref();
         if let Some(place) = seen.insert((first, then), order.span()) {
-            again(
+            report_duplicate(
                 sink,
                 order.span(),
                 place,
@@ -228,7 +231,12 @@ fn twice(sink: &mut Sink<'_>, groups: &Groups, all: &Constraints) {
     }
 }
 
-fn again(sink: &mut Sink<'_>, place: Range<usize>, first: Range<usize>, message: String) {
+fn report_duplicate(
+    sink: &mut Sink<'_>,
+    place: Range<usize>,
+    first: Range<usize>,
+    message: String,
+) {
     sink.error(place, message).see(first, "here").help("keep one of the two");
 }
 

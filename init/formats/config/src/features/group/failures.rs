@@ -6,7 +6,7 @@ use kodo_engine::config::{HealthRule, OnStopFailure};
 
 use crate::cluster::Group;
 use crate::diagnostic::Sink;
-use crate::shared::check::take;
+use crate::shared::check::take_parsed;
 use crate::shared::value::Choice;
 
 impl Choice for HealthRule {
@@ -26,9 +26,9 @@ impl Choice for OnStopFailure {
 
 /// Copies the failure settings from `table` to `group`; `None` if one of them is invalid.
 pub(crate) fn read(sink: &mut Sink<'_>, table: &super::Table, group: &mut Group) -> Option<()> {
-    let health = table.health.clone().map(|text| take(sink, text));
+    let health = table.health.clone().map(|text| take_parsed(sink, text));
     if let Some(stop) = &table.on_stop_failure {
-        let stop = take(sink, stop.clone())?;
+        let stop = take_parsed(sink, stop.clone())?;
         if *stop.get_ref() == OnStopFailure::Block {
             sink.note(&stop, "a group that fails to stop stays on its node and does not fail over")
                 .because(

@@ -5,13 +5,13 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use super::Groups;
-use super::constraints::named;
+use super::constraints::find_group;
 use crate::cluster::{Location, LocationScore};
 use crate::diagnostic::Sink;
 use crate::features::node::Nodes;
-use crate::shared::check::take;
+use crate::shared::check::take_parsed;
 use crate::shared::entry::Entry;
-use crate::shared::lists::Unique;
+use crate::shared::lists::UniqueValues;
 use crate::shared::value::{self, Name, Text};
 
 /// Changes a group's [score](../configure/placement.md) on some nodes.
@@ -29,16 +29,17 @@ pub(crate) struct Table {
     pub(crate) score: Text<LocationScore>,
 }
 
+/// Checks each `[[location]]`, and adds its score to the group.
 pub(crate) fn read(
     sink: &mut Sink<'_>,
     tables: Vec<Entry<Table>>,
     nodes: &Nodes,
     groups: &mut Groups,
 ) {
-    let mut seen = Unique::new();
+    let mut seen = UniqueValues::new();
     for Entry { span, value: raw, .. } in tables {
-        let group = named(sink, raw.group, nodes, groups);
-        let worth = take(sink, raw.score);
+        let group = find_group(sink, raw.group, nodes, groups);
+        let worth = take_parsed(sink, raw.score);
         let both = raw.node.as_ref().map(value::Text::span);
         let both = both.zip(raw.nodes.as_ref().map(Spanned::span));
         if let Some((one, several)) = both {
@@ -54,9 +55,9 @@ pub(crate) fn read(
                 .help("write `node = \"...\"` for one, or `nodes = [...]` for several");
             continue;
         }
-        let wanted = "a location gives a score to a node that can run the group";
+        let reason = "a location gives a score to a node that can run the group";
         let found: Vec<_> =
-            names.into_iter().filter_map(|text| nodes.named(sink, text, wanted)).collect();
+            names.into_iter().filter_map(|text| nodes.find_by_name(sink, text, reason)).collect();
         let (Some(group), Some(worth)) = (group, worth) else {
             continue;
         };
@@ -68,14 +69,14 @@ pub(crate) fn read(
                     format!(
                         "`{}` has two locations for `{}`",
                         groups.list[*group.get_ref()].name,
-                        nodes.list[*node.get_ref()].title()
+                        nodes.list[*node.get_ref()].display_name()
                     ),
                 )
                 .see(first, "the first one")
                 .help("remove one of the two");
                 continue;
             }
-            enter(sink, groups, *group.get_ref(), &node, *worth.get_ref(), nodes);
+            add_location(sink, groups, *group.get_ref(), &node, *worth.get_ref(), nodes);
         }
     }
     for group in &mut groups.list {
@@ -84,7 +85,7 @@ pub(crate) fn read(
 }
 
 /// Adds a location to a group, unless the node cannot run the group anyway.
-fn enter(
+fn add_location(
     sink: &mut Sink<'_>,
     groups: &mut Groups,
     at: usize,
@@ -94,7 +95,7 @@ fn enter(
 ) {
     let group = &mut groups.list[at];
     let places = &mut groups.places[at];
-    let title = nodes.list[*node.get_ref()].title();
+    let title = nodes.list[*node.get_ref()].display_name();
     if !group.prefer.contains(node.get_ref())
         && let Some(prefer) = &places.prefer
     {

@@ -7,12 +7,12 @@ use core::ops::Range;
 use core::time::Duration;
 
 use kodo_engine::config::{Failback, SCORES, Score};
-use kodo_settings::time::Show;
+use kodo_settings::time::ExactDuration;
 use toml::Spanned;
 
 use crate::cluster::{Group, Member};
 use crate::diagnostic::Sink;
-use crate::shared::check::{at_least, value};
+use crate::shared::check::{duration_at_least, optional_value};
 use crate::shared::entry::Entry;
 use crate::shared::resources::Resources;
 use crate::shared::value::{Choice, Text};
@@ -42,19 +42,20 @@ pub(crate) fn read(
     group: &mut Group,
 ) -> Option<()> {
     let raw = &table.value;
-    group.migration_threshold = threshold(sink, raw.migration_threshold.as_ref());
+    group.migration_threshold = read_migration_threshold(sink, raw.migration_threshold.as_ref());
     let default = u64::try_from(group.failure_timeout.as_millis()).unwrap_or(u64::MAX);
-    let timeout = at_least(sink, raw.failure_timeout.clone(), "failure_timeout", default, 1_000);
+    let timeout =
+        duration_at_least(sink, raw.failure_timeout.clone(), "failure_timeout", default, 1_000);
     if let Some(timeout) = timeout {
         let place = table.place("failure_timeout");
-        forgets(sink, timeout, place, name.clone(), members, resources);
+        check_failure_timeout(sink, timeout, place, name.clone(), members, resources);
     }
-    let rule = raw.failback.clone().map(|text| value(sink, Some(text)));
-    let known = rule != Some(None);
+    let rule = raw.failback.clone().map(|text| optional_value(sink, Some(text)));
+    let is_rule_valid = rule != Some(None);
     let rule = rule.flatten().unwrap_or(FailbackRule::Manual);
-    let place = table.place("failback").filter(|_| known);
-    let returns = place.clone().filter(|_| rule != FailbackRule::Manual);
-    match table.place("clones").zip(returns.or(table.place("stickiness"))) {
+    let place = table.place("failback").filter(|_| is_rule_valid);
+    let automatic_failback_span = place.clone().filter(|_| rule != FailbackRule::Manual);
+    match table.place("clones").zip(automatic_failback_span.or(table.place("stickiness"))) {
         Some((clones, place)) => {
             sink.error(place, "a clone has no failback")
                 .see(clones, "it runs on several nodes at once")
@@ -64,17 +65,19 @@ pub(crate) fn read(
                 )
                 .help("remove `failback`, `failback_delay` and `stickiness`");
         }
-        None if known => sticks(sink, raw.stickiness.as_ref(), rule, place.as_ref()),
+        None if is_rule_valid => {
+            check_stickiness(sink, raw.stickiness.as_ref(), rule, place.as_ref());
+        }
         None => {}
     }
-    let failback = delay(sink, rule, place, raw.failback_delay.clone(), known);
+    let failback = read_failback(sink, rule, place, raw.failback_delay.clone(), is_rule_valid);
     group.stickiness = raw.stickiness.as_ref().map_or(0, |value| *value.get_ref());
-    group.failback = failback.filter(|_| known)?;
+    group.failback = failback.filter(|_| is_rule_valid)?;
     group.failure_timeout = timeout?;
     Some(())
 }
 
-fn threshold(sink: &mut Sink<'_>, value: Option<&Spanned<u8>>) -> u8 {
+fn read_migration_threshold(sink: &mut Sink<'_>, value: Option<&Spanned<u8>>) -> u8 {
     let Some(value) = value else { return 3 };
     if *value.get_ref() == 0 {
         sink.error(value, "a `migration_threshold` of 0 would ban every node at once")
@@ -86,7 +89,7 @@ fn threshold(sink: &mut Sink<'_>, value: Option<&Spanned<u8>>) -> u8 {
 
 /// Refuses a `failure_timeout` that ends before the next failure can be noticed. `place` is where
 /// it is written, if it is; `name` is the place of the group's name.
-pub(crate) fn forgets(
+pub(crate) fn check_failure_timeout(
     sink: &mut Sink<'_>,
     timeout: Duration,
     place: Option<Range<usize>>,
@@ -94,7 +97,7 @@ pub(crate) fn forgets(
     members: &[Spanned<Member>],
     resources: &Resources,
 ) {
-    let default = place.is_none();
+    let is_default = place.is_none();
     let place = place.unwrap_or(name);
     let services = members.iter().filter_map(|member| {
         let at = member.get_ref().service()?;
@@ -102,7 +105,7 @@ pub(crate) fn forgets(
     });
     let times = services.flat_map(|(place, service)| {
         let start = (
-            service.released_start_timeout(),
+            service.original_start_timeout(),
             "start",
             ", or shorten `start_timeout`",
             place.clone(),
@@ -113,18 +116,19 @@ pub(crate) fn forgets(
         let volume = &resources.volumes[member.get_ref().volume()?];
         Some((volume.start_timeout(), "start", "", member.span()))
     });
-    let Some((longest, what, or, member)) = times.chain(volumes).max_by_key(|(time, ..)| *time)
+    let Some((longest, what, other_remedy, member)) =
+        times.chain(volumes).max_by_key(|(time, ..)| *time)
     else {
         return;
     };
     if timeout > longest {
         return;
     }
-    let longest = Show(longest);
-    let timeout = Show(timeout);
+    let longest = ExactDuration(longest);
+    let timeout = ExactDuration(timeout);
     let item =
         sink.error(place, format!("failures expire after {timeout}, before they can add up"));
-    if default {
+    if is_default {
         item.label(format!("`failure_timeout` is {timeout} by default"));
     }
     item.see(member, format!("a {what} of this member may take {longest}"))
@@ -132,11 +136,11 @@ pub(crate) fn forgets(
             "a {what} that hangs fails every {longest}; by then the previous failure has \
              expired, so `migration_threshold` is never reached"
         ))
-        .help(format!("write a `failure_timeout` of several times {longest}{or}"));
+        .help(format!("write a `failure_timeout` of several times {longest}{other_remedy}"));
 }
 
 /// Refuses stickiness that is out of range, or useless because the group never moves by itself.
-fn sticks(
+fn check_stickiness(
     sink: &mut Sink<'_>,
     stickiness: Option<&Spanned<Score>>,
     rule: FailbackRule,
@@ -162,16 +166,16 @@ fn sticks(
     }
 }
 
-/// Joins the failback rule with its delay.
-fn delay(
+/// Joins the failback rule with its delay. `place` is where `failback` is written, if it is.
+fn read_failback(
     sink: &mut Sink<'_>,
     rule: FailbackRule,
     place: Option<Range<usize>>,
     delay: Option<Text<Duration>>,
-    known: bool,
+    is_rule_valid: bool,
 ) -> Option<Failback> {
     let written = delay.as_ref().map(Text::span);
-    let time = at_least(sink, delay, "failback_delay", 0, 1_000)?;
+    let time = duration_at_least(sink, delay, "failback_delay", 0, 1_000)?;
     match (rule, written) {
         (FailbackRule::Delayed, None) => {
             sink.error(place.unwrap_or(0..0), "`failback = \"delayed\"` has no `failback_delay`")
@@ -180,7 +184,7 @@ fn delay(
                 )
                 .help("add a line such as `failback_delay = \"5min\"`");
         }
-        (FailbackRule::Auto | FailbackRule::Manual, Some(written)) if known => {
+        (FailbackRule::Auto | FailbackRule::Manual, Some(written)) if is_rule_valid => {
             let item = sink.error(written, "`failback_delay` has no effect");
             match place {
                 Some(place) => item.see(place, "only \"delayed\" waits"),

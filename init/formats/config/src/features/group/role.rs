@@ -11,76 +11,81 @@ use kodo_engine::config::Affinity;
 use kodo_engine::{ResourceId, config as engine, limits};
 use toml::Spanned;
 
-use super::constraints::named;
+use super::constraints::find_group;
 use super::{Groups, moves};
 use crate::cluster::{Cluster, Colocation, Member, Order, Service};
 use crate::diagnostic::Sink;
 use crate::features::node::Nodes;
-use crate::shared::fixed::{id, word};
-use crate::shared::lists::{Unique, too_many};
+use crate::shared::fixed::{fixed_string, id};
+use crate::shared::lists::{UniqueValues, refuse_too_many};
 use crate::shared::resources::Resources;
 use crate::shared::value::{Name, Text};
 
 /// The groups that promote, by position, with their clones and the place of `promotes`.
-pub(crate) type Promotes = Vec<(usize, Spanned<usize>)>;
+pub(crate) type Promotions = Vec<(usize, Spanned<usize>)>;
 
-/// Joins each group that promotes with its clone. `texts` are the names of the clones.
+/// Links each group that has `promotes` to its clone. `texts` has the position of each such group,
+/// with the name of its clone.
 pub(crate) fn read(
     sink: &mut Sink<'_>,
     texts: Vec<(usize, Text<Name>)>,
     nodes: &Nodes,
     resources: &Resources,
     groups: &mut Groups,
-) -> Promotes {
-    let mut promotes: Promotes = Vec::new();
-    let mut taken = Unique::new();
-    let whole = groups.complete && resources.complete;
+) -> Promotions {
+    let mut promotes: Promotions = Vec::new();
+    let mut taken = UniqueValues::new();
+    let is_complete = groups.complete && resources.complete;
     for (group, text) in texts {
-        let Some(clone) = named(sink, text, nodes, groups) else {
+        let Some(clone) = find_group(sink, text, nodes, groups) else {
             groups.complete = false;
             continue;
         };
         let place = clone.span();
-        let of = *clone.get_ref();
-        if let Some(first) = taken.insert(of, place.clone()) {
-            let name = &groups.list[of].name;
+        let clone_index = *clone.get_ref();
+        if let Some(first) = taken.insert(clone_index, place.clone()) {
+            let name = &groups.list[clone_index].name;
             sink.error(place, format!("`{name}` is already promoted by another group"))
                 .see(first, "here")
                 .because("two groups could promote two instances at once")
                 .help("keep one of the two groups; it can have several VIPs");
-        } else if let Some(service) = promotable(sink, groups, resources, group, &clone) {
+        } else if let Some(service) =
+            find_promotable_service(sink, groups, resources, group, &clone)
+        {
             let member = Spanned::new(place, Member::Service(service));
-            let list = &groups.list[group];
+            let promoter = &groups.list[group];
             let places = &groups.places[group];
-            moves::forgets(
+            moves::check_failure_timeout(
                 sink,
-                list.failure_timeout,
+                promoter.failure_timeout,
                 places.failure_timeout.clone(),
                 places.name.clone(),
                 &[member],
                 resources,
             );
-            groups.list[group].promotes = Some(of);
+            groups.list[group].promotes = Some(clone_index);
             promotes.push((group, clone));
         }
     }
     for (group, clone) in &promotes {
         let spans = vec![clone.span(); groups.list[*group].members.len() + 1];
-        too_many(
+        refuse_too_many(
             sink,
             "members in this group, including the promoted role",
             &spans,
             limits::MEMBERS,
         );
     }
-    if whole {
-        idle(sink, groups, resources);
+    if is_complete {
+        warn_of_unpromoted_services(sink, groups, resources);
     }
     promotes
 }
 
 /// The rules that follow from `promotes`.
-pub(crate) fn rules(promotes: &Promotes) -> Vec<(Spanned<Colocation>, Spanned<Order>)> {
+pub(crate) fn implied_constraints(
+    promotes: &Promotions,
+) -> Vec<(Spanned<Colocation>, Spanned<Order>)> {
     let rules = promotes.iter().map(|(group, clone)| {
         let group = *group;
         let with = *clone.get_ref();
@@ -94,18 +99,18 @@ pub(crate) fn rules(promotes: &Promotes) -> Vec<(Spanned<Colocation>, Spanned<Or
 }
 
 /// Finds the service of a clone that a group may promote, or reports why there is none.
-fn promotable(
+fn find_promotable_service(
     sink: &mut Sink<'_>,
     groups: &Groups,
     resources: &Resources,
     group: usize,
     clone: &Spanned<usize>,
 ) -> Option<usize> {
-    let of = *clone.get_ref();
-    let name = &groups.list[of].name;
-    let own = &groups.list[group].name;
-    if of == group {
-        sink.error(clone, format!("`{own}` cannot promote itself")).help(
+    let clone_index = *clone.get_ref();
+    let name = &groups.list[clone_index].name;
+    let own_name = &groups.list[group].name;
+    if clone_index == group {
+        sink.error(clone, format!("`{own_name}` cannot promote itself")).help(
             "write two groups: a clone of the service, and one that promotes it and has the VIP",
         );
         return None;
@@ -117,14 +122,16 @@ fn promotable(
             .help("remove `clones` here: the promoting group runs on one node");
         return None;
     }
-    if groups.places[of].clones.is_none() {
+    if groups.places[clone_index].clones.is_none() {
         sink.error(clone, format!("`{name}` is not a clone"))
-            .see(&groups.places[of].name, "it runs on one node at a time")
+            .see(&groups.places[clone_index].name, "it runs on one node at a time")
             .because("one of several running instances is promoted; the others are standbys")
-            .help(format!("write `clones = \"all\"` in `{name}`, or put its members into `{own}`"));
+            .help(format!(
+                "write `clones = \"all\"` in `{name}`, or put its members into `{own_name}`"
+            ));
         return None;
     }
-    let members = groups.list[of].members.iter();
+    let members = groups.list[clone_index].members.iter();
     let services = members.filter_map(|member| member.service());
     let services = services.filter(|at| resources.services[*at].promotable);
     let services: Vec<usize> = services.collect();
@@ -132,7 +139,7 @@ fn promotable(
         [service] => Some(service),
         [] => {
             sink.error(clone, format!("nothing in `{name}` can be promoted"))
-                .see(&groups.places[of].name, "none of its members is promotable")
+                .see(&groups.places[clone_index].name, "none of its members is promotable")
                 .help("write `promotable = true` in the `[[service]]` that supports promotion");
             None
         }
@@ -151,13 +158,13 @@ fn promotable(
 }
 
 /// Warns of promotable services that no group promotes.
-fn idle(sink: &mut Sink<'_>, groups: &Groups, resources: &Resources) {
+fn warn_of_unpromoted_services(sink: &mut Sink<'_>, groups: &Groups, resources: &Resources) {
     for (name, member) in &resources.names {
         let service = member.service();
         let promotable = service.is_some_and(|at| resources.services[at].promotable);
         let mut promoted = groups.list.iter().filter_map(|group| group.promotes);
         let promoted = promoted.any(|clone| groups.list[clone].members.contains(member));
-        if promotable && !promoted && !sink.failed() {
+        if promotable && !promoted && !sink.has_errors() {
             sink.warning(name, format!("`{}` is never promoted", name.get_ref()))
                 .because("it is promotable, but no group promotes it")
                 .help("write a `[[group]]` that `promotes` its clone, or remove `promotable`");
@@ -180,22 +187,26 @@ impl Cluster {
 }
 
 /// The role of the service at a position, for the engine.
-pub(crate) fn resource(service: &Service, position: usize, act: Duration) -> engine::Resource {
+pub(crate) fn resource(
+    service: &Service,
+    position: usize,
+    act_timeout: Duration,
+) -> engine::Resource {
     let config = service.config();
     engine::Resource {
-        name: name(service),
+        name: role_name(service),
         exclusivity: engine::Exclusivity::Promoted(ResourceId(id(position))),
         spec_hash: service.spec_hash(),
         starts_early: false,
         // A hook may take as long as a start or a stop, and so may its confirmation.
-        start_timeout: config.start_bound() + act,
-        stop_timeout: config.stop_bound() + act,
+        start_timeout: config.start_bound() + act_timeout,
+        stop_timeout: config.stop_bound() + act_timeout,
     }
 }
 
 /// The name of a service's role. It has a space, so it differs from all names in the file.
-fn name<const N: usize>(service: &Service) -> heapless::String<N> {
+fn role_name<const N: usize>(service: &Service) -> heapless::String<N> {
     let what = if service.everywhere { " in use" } else { " role" };
     let name = &service.name[..service.name.len().min(N - what.len())];
-    word(&format!("{name}{what}"))
+    fixed_string(&format!("{name}{what}"))
 }

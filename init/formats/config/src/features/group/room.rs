@@ -25,10 +25,10 @@ pub(crate) fn validate(sink: &mut Sink<'_>, nodes: &Nodes, groups: &Groups) {
                 .help("use larger units for weights and capacities");
             return;
         }
-        let may = (0..nodes.list.len()).filter(|node| group.may_run(*node));
-        let may: Vec<_> = may.map(|node| &nodes.list[node]).collect();
+        let eligible = (0..nodes.list.len()).filter(|node| group.may_run(*node));
+        let eligible: Vec<_> = eligible.map(|node| &nodes.list[node]).collect();
         let capacities: Option<Vec<&Spanned<u16>>> =
-            may.iter().map(|node| node.capacity.as_ref()).collect();
+            eligible.iter().map(|node| node.capacity.as_ref()).collect();
         // A node without a capacity has room for everything.
         let Some(capacities) = capacities else {
             continue;

@@ -6,11 +6,13 @@ use kodo_settings::monitoring::{
 
 use super::syslog::Facility;
 use crate::cluster::Cluster;
-use crate::shared::changes::{ChangeCost, List, PROGRAM, Row, each, time, word};
+use crate::shared::changes::{
+    ChangeCost, ChangeList, PROGRAM, Row, comma_list, duration_text, keyword,
+};
 
 /// Adds the differences in SNMP, syslog, webhooks and mail to `list`. The first use of any of them
 /// needs a new image, which then has their program.
-pub(crate) fn compare(list: &mut List, both: [&Cluster; 2]) {
+pub(crate) fn compare(list: &mut ChangeList, both: [&Cluster; 2]) {
     let [old, new] = both.map(|file| &file.monitoring);
     list.rows("monitoring", [rows(old, None), rows(new, Some(old))]);
     let is_first_use = old.is_empty() && !new.is_empty();
@@ -19,12 +21,12 @@ pub(crate) fn compare(list: &mut List, both: [&Cluster; 2]) {
 }
 
 /// Adds a change to `list` if the channels' `all_well_interval` settings differ.
-pub(crate) fn compare_all_well(list: &mut List, both: [&Cluster; 2]) {
+pub(crate) fn compare_all_well(list: &mut ChangeList, both: [&Cluster; 2]) {
     let rows = |file: &Cluster| {
         let channels = file.all_well.iter();
         let intervals =
-            channels.map(|(channel, interval)| format!("{channel} {}", time(*interval)));
-        vec![("all_well_interval", ChangeCost::Nothing, each(intervals))]
+            channels.map(|(channel, interval)| format!("{channel} {}", duration_text(*interval)));
+        vec![("all_well_interval", ChangeCost::Nothing, comma_list(intervals))]
     };
     list.rows("monitoring", both.map(rows));
 }
@@ -40,16 +42,17 @@ fn rows(new: &Monitoring, old: Option<&Monitoring>) -> Vec<Row> {
     let own = |snmp: &Snmp| Snmp { users: Vec::new(), traps: Vec::new(), ..snmp.clone() };
     let [was, is] = [&old.snmp, snmp].map(|settings| settings.as_ref().map(own));
     vec![
-        row("snmp", is.as_slice(), was.as_slice(), agent),
-        row("snmp users", users(new), users(old), user),
-        row("snmp traps", new.traps(), old.traps(), trap),
-        row("syslog", &new.syslog, &old.syslog, syslog),
-        row("webhooks", &new.webhooks, &old.webhooks, webhook),
-        row("mail", &new.mail, &old.mail, mail),
+        row("snmp", is.as_slice(), was.as_slice(), describe_agent),
+        row("snmp users", users(new), users(old), describe_user),
+        row("snmp traps", new.traps(), old.traps(), describe_trap),
+        row("syslog", &new.syslog, &old.syslog, describe_syslog),
+        row("webhooks", &new.webhooks, &old.webhooks, describe_webhook),
+        row("mail", &new.mail, &old.mail, describe_mail),
     ]
 }
 
-/// A table that differs from an old one, but is described alike, has other secrets.
+/// Describes all tables of one kind. A table that differs from an old one with the same description
+/// is marked as having another secret.
 fn row<T: PartialEq>(kind: &'static str, new: &[T], old: &[T], describe: fn(&T) -> String) -> Row {
     let one = |table: &T| {
         let text = describe(table);
@@ -59,52 +62,52 @@ fn row<T: PartialEq>(kind: &'static str, new: &[T], old: &[T], describe: fn(&T) 
             text
         }
     };
-    (kind, ChangeCost::Nothing, each(new.iter().map(one)))
+    (kind, ChangeCost::Nothing, comma_list(new.iter().map(one)))
 }
 
-fn agent(snmp: &Snmp) -> String {
+fn describe_agent(snmp: &Snmp) -> String {
     let Snmp { port, community, contact, location, users: _, traps: _ } = snmp;
     let community = if community.is_some() { "a community" } else { "no community" };
     format!("port {port}, {community}, contact {contact:?}, location {location:?}")
 }
 
-fn user(user: &SnmpUser) -> String {
+fn describe_user(user: &SnmpUser) -> String {
     let SnmpUser { name, authentication, password: _, privacy } = user;
     format!(
         "{name} ({}, {})",
-        word(*authentication),
-        word(privacy.as_ref().map(|privacy| privacy.0))
+        keyword(*authentication),
+        keyword(privacy.as_ref().map(|privacy| privacy.0))
     )
 }
 
-fn trap(trap: &Trap) -> String {
+fn describe_trap(trap: &Trap) -> String {
     let Trap { name, server, security, inform, linux_ha } = trap;
     let security = match security {
         TrapSecurity::V1(_) => "v1".to_owned(),
         TrapSecurity::V2c(_) => "v2c".to_owned(),
-        TrapSecurity::V3(sender) => format!("v3 as {}", user(sender)),
+        TrapSecurity::V3(sender) => format!("v3 as {}", describe_user(sender)),
     };
     format!("{name} ({server}, {security}, inform {inform}, linux_ha {linux_ha})")
 }
 
-fn syslog(syslog: &Syslog) -> String {
+fn describe_syslog(syslog: &Syslog) -> String {
     let Syslog { name, server, transport, facility, output } = syslog;
     let transport = match transport {
         SyslogTransport::Udp => "udp",
         SyslogTransport::Tcp => "tcp",
         SyslogTransport::Tls(_) => "tls",
     };
-    format!("{name} ({server}, {transport}, {}, output {output})", word(Facility(*facility)))
+    format!("{name} ({server}, {transport}, {}, output {output})", keyword(Facility(*facility)))
 }
 
-fn webhook(webhook: &Webhook) -> String {
+fn describe_webhook(webhook: &Webhook) -> String {
     let Webhook { name, server, tls, path: _, token: _, format } = webhook;
     let scheme = if tls.is_some() { "https" } else { "http" };
-    format!("{name} ({scheme}://{server}, {})", word(*format))
+    format!("{name} ({scheme}://{server}, {})", keyword(*format))
 }
 
-fn mail(mail: &Mail) -> String {
+fn describe_mail(mail: &Mail) -> String {
     let Mail { name, server, tls, trust: _, login, from, to } = mail;
     let login = login.as_ref().map(|(user, _)| format!(" as {user}")).unwrap_or_default();
-    format!("{name} ({server}{login}, tls {}, from {from} to {})", word(*tls), to.join(" "))
+    format!("{name} ({server}{login}, tls {}, from {from} to {})", keyword(*tls), to.join(" "))
 }

@@ -6,14 +6,14 @@ use kodo_settings::monitoring::{Mail, MailTls};
 use serde::Deserialize;
 use toml::Spanned;
 
-use super::reader::{PASSWORD, Reader};
+use super::reader::{ChannelReader, MAX_PASSWORD};
 use super::server::{Host, is_domain};
-use crate::shared::check::{take, take_all, value};
+use crate::shared::check::{optional_value, take_all, take_parsed};
 use crate::shared::entry::Entry;
 use crate::shared::value::{Choice, Name, Parse, ParseError, Text};
 
 /// The most recipients of one table. More belong on a mailing list.
-const RECIPIENTS: usize = 16;
+const MAX_RECIPIENTS: usize = 16;
 
 impl Choice for MailTls {
     const WHAT: &'static str = "a way to encrypt mail";
@@ -53,9 +53,9 @@ pub(super) struct Table {
     /// That user's password.
     password_file: Option<Spanned<String>>,
     /// The sender's address.
-    from: Text<Address>,
+    from: Text<MailAddress>,
     /// A list of up to 16 addresses.
-    to: Spanned<Vec<Text<Address>>>,
+    to: Spanned<Vec<Text<MailAddress>>>,
     /// The time between two [messages from a healthy
     /// cluster](../operate/monitoring.md#a-dead-mans-switch), from `"10s"`.
     ///
@@ -64,9 +64,9 @@ pub(super) struct Table {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Address(pub(crate) String);
+pub(crate) struct MailAddress(pub(crate) String);
 
-impl Parse for Address {
+impl Parse for MailAddress {
     const WHAT: &'static str = "a mail address in quotes";
 
     fn parse(text: &str) -> Result<Self, ParseError> {
@@ -76,12 +76,13 @@ impl Parse for Address {
             !atom.is_empty() && atom.chars().all(allowed)
         };
         let (user, domain) = text.split_once('@').unwrap_or_default();
+        // The limits of RFC 5321, section 4.5.3.1.
         if text.len() <= 254
             && user.len() <= 64
             && user.split('.').all(is_atom)
             && is_domain(domain)
         {
-            Ok(Address(text.to_owned()))
+            Ok(MailAddress(text.to_owned()))
         } else {
             Err(ParseError::new(
                 format!("{text:?} is not a mail address"),
@@ -91,31 +92,37 @@ impl Parse for Address {
     }
 }
 
-pub(super) fn read(reader: &mut Reader<'_, '_>, entry: &Entry<Table>) -> Option<Mail> {
+/// Checks one `[[mail]]` table.
+pub(super) fn read(reader: &mut ChannelReader<'_, '_>, entry: &Entry<Table>) -> Option<Mail> {
     let table = &entry.value;
-    let name = reader.channel(&entry.span, &table.name);
+    let name = reader.channel_name(&entry.span, &table.name);
     reader.add_all_well_interval(&name, &table.all_well_interval);
-    let tls = value(reader.sink, table.tls.clone()).unwrap_or(MailTls::StartTls);
+    let tls = optional_value(reader.sink, table.tls.clone()).unwrap_or(MailTls::StartTls);
     let standard = match tls {
         MailTls::StartTls => 587,
         MailTls::Implicit => 465,
         MailTls::None => 25,
     };
     let server = reader.server(&table.host, &table.port, standard);
-    let trust = reader.trust(&table.ca_file, tls != MailTls::None);
-    let login = login(reader, table, tls);
+    let trust = reader.read_ca_file(&table.ca_file, tls != MailTls::None);
+    let login = read_login(reader, table, tls);
     let count = table.to.get_ref().len();
-    if !(1..=RECIPIENTS).contains(&count) {
-        let help = format!("write 1 to {RECIPIENTS} addresses");
+    if !(1..=MAX_RECIPIENTS).contains(&count) {
+        let help = format!("write 1 to {MAX_RECIPIENTS} addresses");
         reader.sink.error(&table.to, format!("there are {count} recipients")).help(help);
     }
     let to = take_all(reader.sink, Some(table.to.get_ref().clone()));
     let to = to.into_iter().map(|address| address.into_inner().0).collect();
-    let from = take(reader.sink, table.from.clone())?.into_inner().0;
+    let from = take_parsed(reader.sink, table.from.clone())?.into_inner().0;
     Some(Mail { name, server: server?, tls, trust: trust?, login, from, to })
 }
 
-fn login(reader: &mut Reader<'_, '_>, table: &Table, tls: MailTls) -> Option<(String, Secret)> {
+/// The user and the password. `None` without a login, or after an error.
+fn read_login(
+    reader: &mut ChannelReader<'_, '_>,
+    table: &Table,
+    tls: MailTls,
+) -> Option<(String, Secret)> {
     match (&table.user, &table.password_file) {
         (None, None) => {}
         (Some(one), None) | (None, Some(one)) => {
@@ -129,8 +136,8 @@ fn login(reader: &mut Reader<'_, '_>, table: &Table, tls: MailTls) -> Option<(St
                 .help("write `tls = \"starttls\"`, or use a relay that needs no login");
         }
         (Some(user), Some(file)) => {
-            let user = reader.line(user, 1..=PASSWORD);
-            return Some((user, reader.secret(file, "a password", 1..=PASSWORD)?));
+            let user = reader.checked_line(user, 1..=MAX_PASSWORD);
+            return Some((user, reader.read_secret(file, "a password", 1..=MAX_PASSWORD)?));
         }
     }
     None

@@ -10,22 +10,23 @@ use toml::Spanned;
 use super::server::Host;
 use crate::cluster::Cluster;
 use crate::diagnostic::Sink;
-use crate::shared::check::{port, take};
+use crate::shared::check::{read_port_number, take_parsed};
 use crate::shared::entry::Entry;
 use crate::shared::password;
 use crate::shared::secrets::{FileKind, LoadError, Loader};
 use crate::shared::value::{Name, Text};
 
 /// The most tables of one kind. Each costs a node a thread.
-const TABLES: usize = 4;
+const MAX_TABLES: usize = 4;
 /// Bytes of all `ca_file`s together. A node passes all settings on in one message of 96 KiB.
-const AUTHORITIES: usize = 32 * 1024;
+const MAX_CA_BYTES: usize = 32 * 1024;
 /// The shortest time between two `all-well` messages.
 const MIN_ALL_WELL_INTERVAL: Duration = Duration::from_secs(10);
 /// Bytes of a password.
-pub(super) const PASSWORD: usize = 255;
+pub(super) const MAX_PASSWORD: usize = 255;
 
-pub(crate) struct Reader<'r, 's> {
+/// Reads the tables of alert channels, and the secrets and certificates that a table names.
+pub(crate) struct ChannelReader<'r, 's> {
     pub(super) sink: &'r mut Sink<'s>,
     cluster: &'r Cluster,
     load: Loader<'r>,
@@ -36,7 +37,7 @@ pub(crate) struct Reader<'r, 's> {
     pub(super) all_well: Vec<(String, Duration)>,
 }
 
-impl<'r, 's> Reader<'r, 's> {
+impl<'r, 's> ChannelReader<'r, 's> {
     pub(crate) fn new(sink: &'r mut Sink<'s>, cluster: &'r Cluster, load: Loader<'r>) -> Self {
         Self {
             sink,
@@ -56,20 +57,20 @@ impl<'r, 's> Reader<'r, 's> {
         tables: &[Entry<T>],
         read: impl Fn(&mut Self, &Entry<T>) -> Option<U>,
     ) -> Vec<U> {
-        if let Some(first) = tables.get(TABLES) {
+        if let Some(first) = tables.get(MAX_TABLES) {
             let message = format!("there are {} `[[{kind}]]` tables", tables.len());
-            self.sink.error(first, message).help(format!("keep {TABLES} of them"));
+            self.sink.error(first, message).help(format!("keep {MAX_TABLES} of them"));
         }
         let one = |(number, table)| {
             self.default_name = format!("{}-{number}", kind.trim_start_matches("snmp."));
             read(self, table)
         };
-        (1..=TABLES).zip(tables).filter_map(one).collect()
+        (1..=MAX_TABLES).zip(tables).filter_map(one).collect()
     }
 
     /// Reports a table that cannot work, because the cluster has no API.
-    pub(super) fn needs_api(&mut self, table: &Range<usize>) {
-        if self.cluster.admin.is_none() && !self.sink.failed() {
+    pub(super) fn require_api(&mut self, table: &Range<usize>) {
+        if self.cluster.admin.is_none() && !self.sink.has_errors() {
             self.sink
                 .error(table, "this table needs `[admin]`")
                 .because("SNMP, syslog and alerts read the node's state from its API")
@@ -78,9 +79,13 @@ impl<'r, 's> Reader<'r, 's> {
     }
 
     /// The name of a channel. It is unique among all kinds, because events name only the channel.
-    pub(super) fn channel(&mut self, table: &Range<usize>, name: &Option<Text<Name>>) -> String {
-        self.needs_api(table);
-        let name = name.clone().and_then(|name| take(self.sink, name));
+    pub(super) fn channel_name(
+        &mut self,
+        table: &Range<usize>,
+        name: &Option<Text<Name>>,
+    ) -> String {
+        self.require_api(table);
+        let name = name.clone().and_then(|name| take_parsed(self.sink, name));
         let name = name.map_or_else(
             || Spanned::new(table.clone(), self.default_name.clone()),
             |name| Spanned::new(name.span(), name.into_inner().0),
@@ -103,7 +108,8 @@ impl<'r, 's> Reader<'r, 's> {
         channel: &str,
         interval: &Option<Text<Duration>>,
     ) {
-        let Some(interval) = interval.clone().and_then(|interval| take(self.sink, interval)) else {
+        let Some(interval) = interval.clone().and_then(|interval| take_parsed(self.sink, interval))
+        else {
             return;
         };
         if *interval.get_ref() < MIN_ALL_WELL_INTERVAL {
@@ -114,19 +120,26 @@ impl<'r, 's> Reader<'r, 's> {
         self.all_well.push((channel.to_owned(), interval.into_inner()));
     }
 
+    /// Checks `host` and `port`. `standard` is the default port.
     pub(super) fn server(
         &mut self,
         host: &Text<Host>,
         given: &Option<Spanned<u16>>,
         standard: u16,
     ) -> Option<Server> {
-        let port = port(self.sink, given.clone(), standard, "omit `port` for the standard one");
-        let host = take(self.sink, host.clone())?;
-        self.resolvable(host.span(), host.get_ref());
+        let port = read_port_number(
+            self.sink,
+            given.clone(),
+            standard,
+            "omit `port` for the standard one",
+        );
+        let host = take_parsed(self.sink, host.clone())?;
+        self.check_resolvable(host.span(), host.get_ref());
         Some(Server { host: host.into_inner().0, port })
     }
 
-    pub(super) fn resolvable(&mut self, place: Range<usize>, host: &Host) {
+    /// Refuses a host name if the cluster has no name server.
+    pub(super) fn check_resolvable(&mut self, place: Range<usize>, host: &Host) {
         if host.is_name() && self.cluster.dns.is_empty() {
             self.sink
                 .error(place, format!("nodes cannot resolve the name {}", host.0))
@@ -135,7 +148,8 @@ impl<'r, 's> Reader<'r, 's> {
         }
     }
 
-    fn text(&mut self, file: &Spanned<String>) -> Option<String> {
+    /// Loads a file that a table names, or reports why it cannot be read.
+    fn read_file(&mut self, file: &Spanned<String>) -> Option<String> {
         let path = file.get_ref();
         let text = (self.load)(FileKind::Sealed, path).map_err(|error| {
             let LoadError::Unreadable(why) = error else { return };
@@ -148,13 +162,13 @@ impl<'r, 's> Reader<'r, 's> {
 
     /// Reads a secret from a file of one line, whose length must be within `bytes`. Otherwise
     /// reports an error, in which `what` names the secret.
-    pub(crate) fn secret(
+    pub(crate) fn read_secret(
         &mut self,
         file: &Spanned<String>,
         what: &str,
         bytes: RangeInclusive<usize>,
     ) -> Option<Secret> {
-        let why = match password::read(&self.text(file)?) {
+        let why = match password::read(&self.read_file(file)?) {
             Ok(line) if bytes.contains(&line.expose().len()) => return Some(line),
             Ok(line) if line.expose().len() < *bytes.start() => "it is too short".to_owned(),
             Ok(_) => "it is too long".to_owned(),
@@ -167,7 +181,11 @@ impl<'r, 's> Reader<'r, 's> {
     }
 
     /// The authorities of a `ca_file`. Only its certificates are kept.
-    pub(super) fn trust(&mut self, file: &Option<Spanned<String>>, has_tls: bool) -> Option<Trust> {
+    pub(super) fn read_ca_file(
+        &mut self,
+        file: &Option<Spanned<String>>,
+        has_tls: bool,
+    ) -> Option<Trust> {
         const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
         const END: &str = "-----END CERTIFICATE-----";
         let Some(file) = file else {
@@ -179,7 +197,7 @@ impl<'r, 's> Reader<'r, 's> {
                 .help("use TLS, or remove it");
             return None;
         }
-        let text = self.text(file)?;
+        let text = self.read_file(file)?;
         let bodies = text.split(BEGIN).skip(1).filter_map(|rest| Some(rest.split_once(END)?.0));
         let pem: String = bodies.map(|body| format!("{BEGIN}{body}{END}\n")).collect();
         self.authorities += pem.len();
@@ -187,16 +205,21 @@ impl<'r, 's> Reader<'r, 's> {
             self.sink
                 .error(file, format!("{:?} is not a file of certificates", file.get_ref()))
                 .help("name the PEM file of the authority that issued the server's certificate, without its key");
-        } else if self.authorities > AUTHORITIES {
+        } else if self.authorities > MAX_CA_BYTES {
             self.sink
-                .error(file, format!("all `ca_file`s together exceed {AUTHORITIES} bytes"))
+                .error(file, format!("all `ca_file`s together exceed {MAX_CA_BYTES} bytes"))
                 .help("keep only the server's authority; omit `ca_file` for a public one");
         }
         Some(Trust::Only(pem))
     }
 
-    /// A line of text that is sent as it is.
-    pub(super) fn line(&mut self, text: &Spanned<String>, bytes: RangeInclusive<usize>) -> String {
+    /// Returns a text that is sent as it is. Reports an error unless it is one line whose length is
+    /// within `bytes`.
+    pub(super) fn checked_line(
+        &mut self,
+        text: &Spanned<String>,
+        bytes: RangeInclusive<usize>,
+    ) -> String {
         let line = text.get_ref();
         if !bytes.contains(&line.len()) || line.contains(char::is_control) {
             self.sink

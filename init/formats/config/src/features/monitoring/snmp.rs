@@ -6,14 +6,14 @@ use kodo_settings::monitoring::{Authentication, Privacy, Snmp, SnmpUser, Trap, T
 use serde::Deserialize;
 use toml::Spanned;
 
-use super::reader::{PASSWORD, Reader};
+use super::reader::{ChannelReader, MAX_PASSWORD};
 use super::server::Host;
-use crate::shared::check::{port, take, value};
+use crate::shared::check::{optional_value, read_port_number, take_parsed};
 use crate::shared::entry::Entry;
 use crate::shared::value::{Choice, Name, Text};
 
 /// Bytes of a community: it is the security name, which has at most 32 (RFC 3415).
-const COMMUNITY: usize = 32;
+const MAX_COMMUNITY: usize = 32;
 /// The shortest password that managers accept (RFC 3414, section 11.2).
 const SHORTEST_PASSWORD: usize = 8;
 /// Bytes of a DisplayString (RFC 2579).
@@ -138,16 +138,17 @@ impl Choice for Version {
         &[("1", Self::V1), ("2c", Self::V2c), ("3", Self::V3)];
 }
 
-pub(super) fn read(reader: &mut Reader<'_, '_>, tables: &Tables) -> Snmp {
+/// Checks `[snmp]` with its users and trap receivers.
+pub(super) fn read(reader: &mut ChannelReader<'_, '_>, tables: &Tables) -> Snmp {
     let own = &tables.own.value;
-    reader.needs_api(&tables.own.span);
+    reader.require_api(&tables.own.span);
     if own.community_file.is_none() && tables.users.is_empty() && tables.traps.is_empty() {
         reader
             .sink
             .error(&tables.own, "`[snmp]` has no reader and no receiver")
             .help("add `community_file`, an `[[snmp.user]]` or an `[[snmp.trap]]`");
     }
-    let users = reader.each("snmp.user", &tables.users, user);
+    let users = reader.each("snmp.user", &tables.users, read_user);
     for (at, user) in users.iter().enumerate() {
         let name = &user.get_ref().name;
         if let Some(first) = users[..at].iter().find(|first| first.get_ref().name == *name) {
@@ -157,38 +158,49 @@ pub(super) fn read(reader: &mut Reader<'_, '_>, tables: &Tables) -> Snmp {
     }
     let users: Vec<SnmpUser> = users.into_iter().map(Spanned::into_inner).collect();
     let mut line = |text: &Option<Spanned<String>>| {
-        text.as_ref().map(|text| reader.line(text, 0..=DISPLAY_STRING)).unwrap_or_default()
+        text.as_ref().map(|text| reader.checked_line(text, 0..=DISPLAY_STRING)).unwrap_or_default()
     };
     Snmp {
         contact: line(&own.contact),
         location: line(&own.location),
-        port: port(reader.sink, own.port.clone(), 161, "omit `port` for the standard one"),
-        community: own.community_file.as_ref().and_then(|file| community(reader, file)),
-        traps: reader.each("snmp.trap", &tables.traps, |reader, entry| trap(reader, entry, &users)),
+        port: read_port_number(
+            reader.sink,
+            own.port.clone(),
+            161,
+            "omit `port` for the standard one",
+        ),
+        community: own.community_file.as_ref().and_then(|file| read_community(reader, file)),
+        traps: reader
+            .each("snmp.trap", &tables.traps, |reader, entry| read_trap(reader, entry, &users)),
         users,
     }
 }
 
-fn community(reader: &mut Reader<'_, '_>, file: &Spanned<String>) -> Option<Secret> {
-    reader.secret(file, "a community", 1..=COMMUNITY)
+fn read_community(reader: &mut ChannelReader<'_, '_>, file: &Spanned<String>) -> Option<Secret> {
+    reader.read_secret(file, "a community", 1..=MAX_COMMUNITY)
 }
 
-fn user(reader: &mut Reader<'_, '_>, entry: &Entry<UserTable>) -> Option<Spanned<SnmpUser>> {
+fn read_user(
+    reader: &mut ChannelReader<'_, '_>,
+    entry: &Entry<UserTable>,
+) -> Option<Spanned<SnmpUser>> {
     let table = &entry.value;
-    let name = take(reader.sink, table.name.clone());
-    let authentication = value(reader.sink, table.authentication.clone());
-    let cipher = value(reader.sink, table.privacy.clone()).unwrap_or(Some(Privacy::Aes128));
+    let name = take_parsed(reader.sink, table.name.clone());
+    let authentication = optional_value(reader.sink, table.authentication.clone());
+    let cipher =
+        optional_value(reader.sink, table.privacy.clone()).unwrap_or(Some(Privacy::Aes128));
     if let (None, Some(file)) = (cipher, &table.privacy_password_file) {
         let message = "`privacy_password_file` has no effect with `privacy = \"none\"`";
         reader.sink.error(file, message).help("remove one of them");
     }
     // After an error the user still exists, so that its traps are not reported too.
     let mut read = |file| {
-        let password = reader.secret(file, "a password", SHORTEST_PASSWORD..=PASSWORD);
+        let password = reader.read_secret(file, "a password", SHORTEST_PASSWORD..=MAX_PASSWORD);
         password.unwrap_or(Secret::from(String::new()))
     };
     let password = read(&table.password_file);
-    let second = table.privacy_password_file.as_ref().map_or_else(|| password.clone(), read);
+    let privacy_password =
+        table.privacy_password_file.as_ref().map_or_else(|| password.clone(), read);
     let name = name?;
     Some(Spanned::new(
         name.span(),
@@ -196,25 +208,29 @@ fn user(reader: &mut Reader<'_, '_>, entry: &Entry<UserTable>) -> Option<Spanned
             name: name.into_inner().0,
             authentication: authentication.unwrap_or(Authentication::Sha256),
             password,
-            privacy: cipher.map(|cipher| (cipher, second)),
+            privacy: cipher.map(|cipher| (cipher, privacy_password)),
         },
     ))
 }
 
-fn trap(reader: &mut Reader<'_, '_>, entry: &Entry<TrapTable>, users: &[SnmpUser]) -> Option<Trap> {
+fn read_trap(
+    reader: &mut ChannelReader<'_, '_>,
+    entry: &Entry<TrapTable>,
+    users: &[SnmpUser],
+) -> Option<Trap> {
     let table = &entry.value;
-    let name = reader.channel(&entry.span, &table.name);
+    let name = reader.channel_name(&entry.span, &table.name);
     let server = reader.server(&table.host, &table.port, 162);
     let implied = if table.user.is_some() { Version::V3 } else { Version::V2c };
-    let version = value(reader.sink, table.version.clone()).unwrap_or(implied);
+    let version = optional_value(reader.sink, table.version.clone()).unwrap_or(implied);
     let inform = table.inform.as_ref().map_or(version != Version::V1, |inform| *inform.get_ref());
     if let (Version::V1, true, Some(place)) = (version, inform, &table.inform) {
         let help = "write `version = \"2c\"`, or remove `inform`";
         reader.sink.error(place, "SNMPv1 has no informs").help(help);
     }
     let security = match (version, &table.community_file, &table.user) {
-        (Version::V1, Some(file), None) => TrapSecurity::V1(community(reader, file)?),
-        (Version::V2c, Some(file), None) => TrapSecurity::V2c(community(reader, file)?),
+        (Version::V1, Some(file), None) => TrapSecurity::V1(read_community(reader, file)?),
+        (Version::V2c, Some(file), None) => TrapSecurity::V2c(read_community(reader, file)?),
         (Version::V3, None, Some(name)) => {
             let Some(user) = users.iter().find(|user| user.name == *name.get_ref()) else {
                 let message = format!("there is no SNMP user {:?}", name.get_ref());

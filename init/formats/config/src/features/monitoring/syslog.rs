@@ -5,9 +5,9 @@ use kodo_settings::monitoring::{Syslog, SyslogTransport};
 use serde::Deserialize;
 use toml::Spanned;
 
-use super::reader::Reader;
+use super::reader::ChannelReader;
 use super::server::Host;
-use crate::shared::check::value;
+use crate::shared::check::optional_value;
 use crate::shared::entry::Entry;
 use crate::shared::value::{Choice, Name, Text};
 
@@ -79,14 +79,15 @@ impl Choice for Facility {
     ];
 }
 
-pub(super) fn read(reader: &mut Reader<'_, '_>, entry: &Entry<Table>) -> Option<Syslog> {
+/// Checks one `[[syslog]]` table.
+pub(super) fn read(reader: &mut ChannelReader<'_, '_>, entry: &Entry<Table>) -> Option<Syslog> {
     let table = &entry.value;
-    let name = reader.channel(&entry.span, &table.name);
-    let transport = value(reader.sink, table.transport.clone()).unwrap_or(Transport::Udp);
+    let name = reader.channel_name(&entry.span, &table.name);
+    let transport = optional_value(reader.sink, table.transport.clone()).unwrap_or(Transport::Udp);
     let has_tls = transport == Transport::Tls;
     let server = reader.server(&table.host, &table.port, if has_tls { 6514 } else { 514 });
-    let facility = value(reader.sink, table.facility.clone()).unwrap_or(DAEMON).0;
-    let trust = reader.trust(&table.ca_file, has_tls)?;
+    let facility = optional_value(reader.sink, table.facility.clone()).unwrap_or(DAEMON).0;
+    let trust = reader.read_ca_file(&table.ca_file, has_tls)?;
     let transport = match transport {
         Transport::Udp => SyslogTransport::Udp,
         Transport::Tcp => SyslogTransport::Tcp,

@@ -8,17 +8,17 @@ use kodo_settings::monitoring::{Server, Webhook, WebhookFormat};
 use serde::Deserialize;
 use toml::Spanned;
 
-use super::reader::Reader;
+use super::reader::ChannelReader;
 use super::server::Host;
 use crate::cluster::Cluster;
 use crate::diagnostic;
-use crate::shared::check::value;
+use crate::shared::check::optional_value;
 use crate::shared::entry::Entry;
 use crate::shared::secrets;
 use crate::shared::value::{Choice, Name, Parse as _, Text};
 
 /// Bytes of a URL, and of a bearer token.
-const TEXT: usize = 2048;
+const MAX_TEXT: usize = 2048;
 
 impl Choice for WebhookFormat {
     const WHAT: &'static str = "a format of webhooks";
@@ -65,12 +65,13 @@ pub(super) struct Table {
     all_well_interval: Option<Text<core::time::Duration>>,
 }
 
-pub(super) fn read(reader: &mut Reader<'_, '_>, entry: &Entry<Table>) -> Option<Webhook> {
+/// Checks one `[[webhook]]` table, and loads its URL and token.
+pub(super) fn read(reader: &mut ChannelReader<'_, '_>, entry: &Entry<Table>) -> Option<Webhook> {
     let table = &entry.value;
-    let name = reader.channel(&entry.span, &table.name);
-    let format = value(reader.sink, table.format.clone()).unwrap_or(WebhookFormat::Json);
+    let name = reader.channel_name(&entry.span, &table.name);
+    let format = optional_value(reader.sink, table.format.clone()).unwrap_or(WebhookFormat::Json);
     let token = table.token_file.as_ref().and_then(|file| {
-        let token = reader.secret(file, "a token", 1..=TEXT)?;
+        let token = reader.read_secret(file, "a token", 1..=MAX_TEXT)?;
         if !is_printable(token.expose()) {
             let message = "the token contains a space, or a character that is not ASCII";
             reader.sink.error(file, message).help("write only the token, without `Bearer`");
@@ -92,7 +93,7 @@ pub(super) fn read(reader: &mut Reader<'_, '_>, entry: &Entry<Table>) -> Option<
         );
     }
     let file = &table.url_file;
-    let url = parse(reader.secret(file, "a URL", 1..=TEXT)?.expose()).map_err(|why| {
+    let url = parse_url(reader.read_secret(file, "a URL", 1..=MAX_TEXT)?.expose()).map_err(|why| {
         reader
             .sink
             .error(file, format!("{:?} does not contain a URL: {why}", file.get_ref()))
@@ -117,41 +118,41 @@ pub(super) fn read(reader: &mut Reader<'_, '_>, entry: &Entry<Table>) -> Option<
             .warning(file, "this is not the URL of Alertmanager's API")
             .help("end the URL with `/api/v2/alerts`");
     }
-    reader.resolvable(file.span(), &host);
-    let trust = reader.trust(&table.ca_file, has_tls)?;
+    reader.check_resolvable(file.span(), &host);
+    let trust = reader.read_ca_file(&table.ca_file, has_tls)?;
     let server = Server { host: host.0, port };
     Some(Webhook { name, server, tls: has_tls.then_some(trust), path, token, format })
 }
 
 /// Checks an HTTPS URL in the cluster file. Returns the certificate authorities to trust for its
 /// server.
-pub(crate) fn https_server(
+pub(crate) fn check_https_url(
     sink: &mut diagnostic::Sink<'_>,
     cluster: &Cluster,
     load: secrets::Loader<'_>,
     url: &Spanned<String>,
     ca_file: &Option<Spanned<String>>,
 ) -> Option<kodo_settings::monitoring::Trust> {
-    if parse(url.get_ref()).is_ok_and(|url| !url.has_tls) {
+    if parse_url(url.get_ref()).is_ok_and(|url| !url.has_tls) {
         sink.error(url, "this URL cannot be used: it has no TLS").help(URL_HELP);
     }
-    web_server(sink, cluster, load, url, ca_file)
+    check_web_url(sink, cluster, load, url, ca_file)
 }
 
-/// As [`https_server`], but the URL may be one of plain HTTP.
-pub(crate) fn web_server(
+/// As [`check_https_url`], but the URL may be one of plain HTTP.
+pub(crate) fn check_web_url(
     sink: &mut diagnostic::Sink<'_>,
     cluster: &Cluster,
     load: secrets::Loader<'_>,
     url: &Spanned<String>,
     ca_file: &Option<Spanned<String>>,
 ) -> Option<kodo_settings::monitoring::Trust> {
-    let mut reader = Reader::new(sink, cluster, load);
-    let parsed = parse(url.get_ref());
+    let mut reader = ChannelReader::new(sink, cluster, load);
+    let parsed = parse_url(url.get_ref());
     match parsed.and_then(|url| url.login.is_none().then_some(url).ok_or("it has a user name")) {
         Ok(endpoint) => {
-            reader.resolvable(url.span(), &endpoint.host);
-            reader.trust(ca_file, endpoint.has_tls)
+            reader.check_resolvable(url.span(), &endpoint.host);
+            reader.read_ca_file(ca_file, endpoint.has_tls)
         }
         Err(why) => {
             reader.sink.error(url, format!("this URL cannot be used: {why}")).help(URL_HELP);
@@ -190,8 +191,8 @@ fn basic_authorization(login: &str) -> Option<Secret> {
     })
 }
 
-/// An error never quotes the text.
-fn parse(text: &str) -> Result<Url, &'static str> {
+/// Splits an HTTP or HTTPS URL. An error never quotes the text, which may be a secret.
+fn parse_url(text: &str) -> Result<Url, &'static str> {
     let text = text.trim();
     if !is_printable(text) {
         return Err("it contains a space, or a character that is not ASCII");

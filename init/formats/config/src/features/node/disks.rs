@@ -8,13 +8,13 @@ use super::{Node, Nodes};
 use crate::cluster::{End, Path, PathKind};
 use crate::diagnostic::Sink;
 
-/// Reports the nodes that restore nothing after all nodes lost power.
+/// Warns if only some nodes have a state partition.
 pub(crate) fn validate(sink: &mut Sink<'_>, nodes: &Nodes) {
     let Some(first) = nodes.list.iter().find_map(|node| node.state_partition.as_ref()) else {
         return;
     };
     let without = nodes.list.iter().filter(|node| node.state_partition.is_none());
-    let without: Vec<&str> = without.map(Node::title).collect();
+    let without: Vec<&str> = without.map(Node::display_name).collect();
     if !without.is_empty() {
         sink.warning(
             first,
@@ -30,7 +30,11 @@ pub(crate) fn validate(sink: &mut Sink<'_>, nodes: &Nodes) {
 }
 
 /// The heartbeat path between the nodes that name a `heartbeat_partition`.
-pub(crate) fn path(sink: &mut Sink<'_>, nodes: &[Node], keepalive: Duration) -> Option<Path> {
+pub(crate) fn heartbeat_disk_path(
+    sink: &mut Sink<'_>,
+    nodes: &[Node],
+    keepalive: Duration,
+) -> Option<Path> {
     let first = nodes.iter().find_map(|node| node.heartbeat_partition.as_ref())?;
     let name = &first.get_ref().0;
     let mut ends = Vec::new();

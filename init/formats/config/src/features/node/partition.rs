@@ -4,7 +4,7 @@
 use crate::shared::value::{Parse, ParseError};
 
 /// The longest name in a GPT, in UTF-16 units (UEFI specification, 5.3.3).
-const LONGEST: usize = 36;
+const MAX_LENGTH: usize = 36;
 
 #[derive(Clone, Debug)]
 pub(crate) struct PartitionName(pub(crate) String);
@@ -16,14 +16,14 @@ impl Parse for PartitionName {
         let error = |message: String| ParseError {
             message,
             help: Some(format!(
-                "use 1 to {LONGEST} of a-z, A-Z, 0-9, '-', '_' and '.': its name in the disk's GPT"
+                "use 1 to {MAX_LENGTH} of a-z, A-Z, 0-9, '-', '_' and '.': its name in the disk's GPT"
             )),
             fix: None,
         };
         if text.starts_with('/') {
             return Err(error(format!("{text:?} is a path, not a partition name")));
         }
-        if !(1..=LONGEST).contains(&text.len()) {
+        if !(1..=MAX_LENGTH).contains(&text.len()) {
             return Err(error(format!("the partition name is {} bytes long", text.len())));
         }
         let odd = |c: &char| !c.is_ascii_alphanumeric() && !matches!(c, '-' | '_' | '.');

@@ -3,9 +3,9 @@
 
 use crate::shared::value::{Parse, ParseError};
 
-const LONGEST: usize = 64;
+const MAX_LENGTH: usize = 64;
 /// Placeholders of firmware without a serial number. Many machines have the same.
-const FILLERS: [&str; 8] = [
+const PLACEHOLDERS: [&str; 8] = [
     "to be filled by o.e.m.",
     "default string",
     "system serial number",
@@ -34,7 +34,7 @@ impl Parse for SerialNumber {
             fix: None,
         };
         let text = text.trim();
-        if !(1..=LONGEST).contains(&text.len()) {
+        if !(1..=MAX_LENGTH).contains(&text.len()) {
             return Err(error(format!("the serial number is {} bytes long", text.len())));
         }
         if let Some(odd) = text.chars().find(|c| !(' '..='~').contains(c)) {
@@ -42,7 +42,7 @@ impl Parse for SerialNumber {
         }
         let text = text.to_ascii_lowercase();
         let first = text.chars().next();
-        if FILLERS.contains(&text.as_str()) || text.chars().all(|c| Some(c) == first) {
+        if PLACEHOLDERS.contains(&text.as_str()) || text.chars().all(|c| Some(c) == first) {
             return Err(error(format!(
                 "{text:?} is a placeholder that many machines report, not a serial number"
             )));

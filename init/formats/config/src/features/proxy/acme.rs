@@ -12,22 +12,22 @@ use kodo_settings::haproxy::CHALLENGES;
 use serde::Deserialize;
 use toml::Spanned;
 
-use super::{LIST, user_of_port};
+use super::{MAX_LIST, user_of_port};
 use crate::cluster::Cluster;
 use crate::diagnostic::Sink;
-use crate::features::monitoring::mail::Address;
-use crate::features::monitoring::reader::Reader;
+use crate::features::monitoring::mail::MailAddress;
+use crate::features::monitoring::reader::ChannelReader;
 use crate::features::monitoring::webhook;
 use crate::shared::check::take_all;
 use crate::shared::entry::Entry;
-use crate::shared::http::host_name;
-use crate::shared::lists::too_many;
+use crate::shared::http::checked_host_name;
+use crate::shared::lists::refuse_too_many;
 use crate::shared::secrets::Loader;
 use crate::shared::value::Text;
 
 const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 /// Top-level domains that are reserved, or common in private networks.
-const PRIVATE: [&str; 11] = [
+const PRIVATE_DOMAINS: [&str; 11] = [
     "arpa",
     "corp",
     "example",
@@ -40,7 +40,7 @@ const PRIVATE: [&str; 11] = [
     "localhost",
     "test",
 ];
-const CONTACTS: usize = 4;
+const MAX_CONTACTS: usize = 4;
 
 /// The certificate authority for [ACME](../operate/certificates.md#certificates-by-acme).
 ///
@@ -58,7 +58,7 @@ pub(crate) struct Table {
     /// A list of mail addresses for the account.
     ///
     /// Default: none
-    contact: Option<Vec<Text<Address>>>,
+    contact: Option<Vec<Text<MailAddress>>>,
     /// The key id of an external account binding, which ZeroSSL, Google, Sectigo and DigiCert
     /// require.
     ///
@@ -72,15 +72,15 @@ pub(crate) struct Table {
 
 /// Checks the host names of one certificate. Returns them sorted, in lower case and without
 /// duplicates, so that rearranging them in the file does not request a new certificate.
-pub(super) fn names(sink: &mut Sink<'_>, written: Vec<Spanned<String>>) -> Vec<String> {
-    too_many(sink, "names in this certificate", &written, LIST);
+pub(super) fn read_host_names(sink: &mut Sink<'_>, written: Vec<Spanned<String>>) -> Vec<String> {
+    refuse_too_many(sink, "names in this certificate", &written, MAX_LIST);
     if let Some(address) = written.iter().find(|name| name.get_ref().parse::<IpAddr>().is_ok()) {
         sink.error(address, "certificates are ordered for host names only")
             .help("write a name that DNS resolves to the VIP");
     }
     let mut names: Vec<_> = written
         .into_iter()
-        .map(|name| host_name(sink, name).trim_end_matches('.').to_lowercase())
+        .map(|name| checked_host_name(sink, name).trim_end_matches('.').to_lowercase())
         .collect();
     names.sort();
     names.dedup();
@@ -97,7 +97,7 @@ pub(crate) fn read(
 ) -> Option<(Authority, Account)> {
     let proxies = || cluster.proxies.iter().filter(|proxy| !proxy.acme.is_empty());
     let (_, first) = proxies().zip(places).next()?;
-    too_many(sink, "proxies with `acme`", places, CERTIFICATES);
+    refuse_too_many(sink, "proxies with `acme`", places, CERTIFICATES);
     for (proxy, place) in proxies().zip(places) {
         let other = cluster.proxies.iter().find(|other| {
             other.port == CHALLENGES
@@ -131,13 +131,15 @@ pub(crate) fn read(
     let Table { directory, ca_file, contact, eab_key_id, eab_key_file } =
         table.map(|table| table.value).unwrap_or_default();
     let contact = take_all(sink, contact);
-    too_many(sink, "contact addresses", &contact, CONTACTS);
+    refuse_too_many(sink, "contact addresses", &contact, MAX_CONTACTS);
     let account = Account {
         contact: contact.into_iter().map(|address| address.into_inner().0).collect(),
-        binding: binding(sink, cluster, load, eab_key_id, eab_key_file),
+        binding: read_account_binding(sink, cluster, load, eab_key_id, eab_key_file),
     };
     let directory = directory.unwrap_or_else(|| {
-        proxies().zip(places).for_each(|(proxy, place)| check_public(sink, &proxy.acme, place));
+        proxies()
+            .zip(places)
+            .for_each(|(proxy, place)| warn_of_private_names(sink, &proxy.acme, place));
         if cluster
             .runners()
             .any(|node| node.nics.iter().all(|nic| nic.gateways.is_empty() && !nic.dhcp))
@@ -149,14 +151,15 @@ pub(crate) fn read(
             .help("for another authority, write its `directory` in `[acme]`");
         Spanned::new(first.clone(), LETS_ENCRYPT.to_owned())
     });
-    let trust = webhook::https_server(sink, cluster, load, &directory, &ca_file)?;
+    let trust = webhook::check_https_url(sink, cluster, load, &directory, &ca_file)?;
     Some((Authority { directory: directory.into_inner(), trust }, account))
 }
 
 /// Warns if one of `names` is a name for which Let's Encrypt issues no certificate.
-fn check_public(sink: &mut Sink<'_>, names: &[String], place: &Range<usize>) {
+fn warn_of_private_names(sink: &mut Sink<'_>, names: &[String], place: &Range<usize>) {
     let is_private = |name: &&String| {
-        name.contains('_') || name.rsplit_once('.').is_none_or(|(_, top)| PRIVATE.contains(&top))
+        name.contains('_')
+            || name.rsplit_once('.').is_none_or(|(_, top)| PRIVATE_DOMAINS.contains(&top))
     };
     if let Some(name) = names.iter().find(is_private) {
         sink.warning(place, format!("Let's Encrypt issues no certificate for {name}"))
@@ -169,7 +172,7 @@ fn check_public(sink: &mut Sink<'_>, names: &[String], place: &Range<usize>) {
 
 /// Checks the external account binding. Returns the key id and the HMAC key in URL-safe base64;
 /// `None` if either is missing, or the key cannot be read.
-fn binding(
+fn read_account_binding(
     sink: &mut Sink<'_>,
     cluster: &Cluster,
     load: Loader<'_>,
@@ -190,7 +193,8 @@ fn binding(
     {
         sink.error(&id, "this is not a key id").help("copy it from the authority, without spaces");
     }
-    let key = Reader::new(sink, cluster, load).secret(&file, "an HMAC key", 1..=1024)?;
+    let key =
+        ChannelReader::new(sink, cluster, load).read_secret(&file, "an HMAC key", 1..=1024)?;
     let key = key.expose().trim().trim_end_matches('=').replace('+', "-").replace('/', "_");
     if URL_SAFE_NO_PAD.decode(&key).is_err() {
         sink.error(&file, format!("{:?} does not contain a key in base64", file.get_ref()))

@@ -2,11 +2,13 @@
 
 use crate::cluster::identity::spec_hash;
 use crate::cluster::{Backend, Cluster, Proxy, ProxyRoute};
-use crate::shared::changes::{ChangeCost, List, Named, Place, Row, each, or_none, time, word};
+use crate::shared::changes::{
+    ChangeCost, ChangeList, NamedTable, Place, Row, comma_list, duration_text, keyword, or_none,
+};
 use kodo_settings::proxy::Affinity;
 
 /// Adds the differences in `[[proxy]]` and `[acme]` to `list`.
-pub(crate) fn compare(list: &mut List, both @ [old, new]: [&Cluster; 2]) {
+pub(crate) fn compare(list: &mut ChangeList, both @ [old, new]: [&Cluster; 2]) {
     list.named("proxy", &old.proxies, &new.proxies);
     for proxy in &new.proxies {
         let before = old.proxies.iter().find(|before| before.name == proxy.name);
@@ -23,14 +25,14 @@ pub(crate) fn compare(list: &mut List, both @ [old, new]: [&Cluster; 2]) {
         let binding = account.binding.as_ref();
         let id = binding.map(|binding| format!("{} ({:08x})", binding.0, spec_hash(binding)));
         vec![
-            ("contact", ChangeCost::Nothing, each(&account.contact)),
-            ("eab_key_id", ChangeCost::Nothing, each(id)),
+            ("contact", ChangeCost::Nothing, comma_list(&account.contact)),
+            ("eab_key_id", ChangeCost::Nothing, comma_list(id)),
         ]
     };
     list.rows("acme", both.map(account));
 }
 
-impl Named for Proxy {
+impl NamedTable for Proxy {
     fn name(&self) -> &str {
         &self.name
     }
@@ -65,45 +67,47 @@ impl Named for Proxy {
         } = self;
         // A header's value may be a secret.
         let headers = |all: &[(String, String)]| {
-            format!("{} ({:08x})", each(all.iter().map(|(name, _)| name)), spec_hash(&all))
+            format!("{} ({:08x})", comma_list(all.iter().map(|(name, _)| name)), spec_hash(&all))
         };
         let rows = [
             ("group", group.clone()),
-            ("address", each(addresses)),
+            ("address", comma_list(addresses)),
             ("port", port.to_string()),
             ("protocol", self.scheme().to_owned()),
-            ("accept_proxy", each(accept_proxy)),
-            ("acme", each(acme)),
-            ("certificates", each(certificates)),
-            ("methods", each(methods)),
+            ("accept_proxy", comma_list(accept_proxy)),
+            ("acme", comma_list(acme)),
+            ("certificates", comma_list(certificates)),
+            ("methods", comma_list(methods)),
             ("max_body", or_none(max_body)),
             ("max_url", or_none(max_url)),
             ("max_connections", or_none(max_connections)),
             ("threads", or_none(threads)),
             ("request_log", request_log.to_string()),
-            ("client_timeout", time(*client_timeout)),
-            ("remove_headers", each(remove_headers)),
+            ("client_timeout", duration_text(*client_timeout)),
+            ("remove_headers", comma_list(remove_headers)),
             ("set_headers", headers(set_headers)),
             ("set_response_headers", headers(set_response_headers)),
             ("rewrite_location", rewrite_location.to_string()),
-            ("routes", each(routes.iter().map(route))),
+            ("routes", comma_list(routes.iter().map(describe_route))),
         ];
         rows.map(|(key, value)| (key, ChangeCost::Nothing, value)).into()
     }
 }
 
 /// Compares the settings of the routes that have the same conditions in both files.
-fn compare_routes(list: &mut List, proxy: &Proxy, old: &[ProxyRoute]) {
+fn compare_routes(list: &mut ChangeList, proxy: &Proxy, old: &[ProxyRoute]) {
     let mut unpaired: Vec<_> = old.iter().collect();
     for (number, new) in (1..).zip(&proxy.routes) {
-        if let Some(at) = unpaired.iter().position(|old| conditions(old) == conditions(new)) {
+        if let Some(at) =
+            unpaired.iter().position(|old| describe_conditions(old) == describe_conditions(new))
+        {
             let place = Place::named("proxy", &proxy.name).key(format!("route {number}"));
             list.rows(place, [unpaired.remove(at), new].map(route_rows));
         }
     }
 }
 
-fn conditions(route: &ProxyRoute) -> String {
+fn describe_conditions(route: &ProxyRoute) -> String {
     let plain = route.hosts.iter().chain(&route.path).cloned();
     let path = route.path_regex.iter().map(|regex| format!("~{regex}"));
     let headers = route.header_regex.iter().map(|(name, regex)| format!("{name}~{regex}"));
@@ -111,22 +115,24 @@ fn conditions(route: &ProxyRoute) -> String {
 }
 
 /// A route's conditions, and where it leads.
-fn route(route: &ProxyRoute) -> String {
+fn describe_route(route: &ProxyRoute) -> String {
     let to = match &route.redirect {
         Some((url, status)) => format!("{url} status {status}"),
-        None => each(route.servers.iter().map(server)),
+        None => comma_list(route.servers.iter().map(describe_server)),
     };
-    format!("[{}to {to}]", conditions(route))
+    format!("[{}to {to}]", describe_conditions(route))
 }
 
-fn server(Backend { address, weight, tls, emergency, backup, verified }: &Backend) -> String {
+fn describe_server(
+    Backend { address, weight, tls, emergency, backup, verified }: &Backend,
+) -> String {
     let flags = [(tls, " tls"), (backup, " backup"), (emergency, " emergency")];
     let flags: String = flags.iter().filter(|(set, _)| **set).map(|(_, word)| *word).collect();
     let verified = verified.as_ref().map(|(file, name)| format!(" verified by {file} as {name}"));
     format!("{address} weight {weight}{flags}{}", verified.unwrap_or_default())
 }
 
-/// The settings that [`route`] does not show.
+/// The settings that [`describe_route`] does not show.
 fn route_rows(route: &ProxyRoute) -> Vec<Row> {
     let ProxyRoute {
         hosts: _,
@@ -151,14 +157,14 @@ fn route_rows(route: &ProxyRoute) -> Vec<Row> {
         Affinity::Login => "login".to_owned(),
     });
     let rows = [
-        ("timeout", time(*timeout)),
-        ("schedule", word(*schedule)),
-        ("sticky", each(sticky.iter().map(|(_, lasts)| time(*lasts)))),
-        ("sticky_by", each(sticky_by)),
+        ("timeout", duration_text(*timeout)),
+        ("schedule", keyword(*schedule)),
+        ("sticky", comma_list(sticky.iter().map(|(_, lasts)| duration_text(*lasts)))),
+        ("sticky_by", comma_list(sticky_by)),
         ("probe", check.to_string()),
-        ("send_proxy", each(send_proxy.map(|(version, _)| word(version)))),
+        ("send_proxy", comma_list(send_proxy.map(|(version, _)| keyword(version)))),
         ("probe_send_proxy", send_proxy.is_some_and(|(_, probes)| probes).to_string()),
-        ("failover", each(failover.map(word))),
+        ("failover", comma_list(failover.map(keyword))),
     ];
     rows.map(|(key, value)| (key, ChangeCost::Nothing, value)).into()
 }

@@ -9,22 +9,25 @@ use kodo_settings::balancer::{CheckKind, Endpoint};
 use serde::Deserialize;
 use toml::Spanned;
 
-use super::{LIST, TCP_TIMEOUT, duration, headers, refuse_http, text, token};
+use super::{
+    MAX_LIST, TCP_TIMEOUT, checked_text, checked_token, read_headers, read_timeout,
+    refuse_http_keys,
+};
 use crate::cluster::proxy::Headers;
 use crate::cluster::{Backend, Cluster, Failover, Member, NicRole, ProxyRoute};
 use crate::diagnostic::Sink;
 use crate::features::balancer::check;
 use crate::features::proxy::Syntax;
-use crate::shared::check::{suggest, take, value};
+use crate::shared::check::{optional_value, suggest, take_parsed};
 use crate::shared::entry::Entry;
-use crate::shared::http::host_name;
-use crate::shared::lists::{Unique, too_many};
+use crate::shared::http::checked_host_name;
+use crate::shared::lists::{UniqueValues, refuse_too_many};
 use crate::shared::schema::{Form, key_types};
 use crate::shared::value::{Choice, Name, Parse as _, Parsed, Text};
 use kodo_settings::proxy::{Affinity, ProxyVersion, Schedule};
 
 /// HAProxy's highest weight.
-const WEIGHT: u16 = 256;
+const MAX_WEIGHT: u16 = 256;
 
 /// A route of the preceding `[[proxy]]`. The first one whose conditions all match is used.
 ///
@@ -150,9 +153,9 @@ impl Tables {
         let service = Some(Text::new(place.clone(), Parsed(Name::parse(name))));
         let timeout = timeout.map(|time| Text::new(place.clone(), Parsed(Ok(time))));
         Tables {
-            own: implied(place, Table { timeout, ..Table::default() }),
+            own: implied_entry(place, Table { timeout, ..Table::default() }),
             probe: None,
-            servers: vec![implied(place, ServerTable { service, ..ServerTable::default() })],
+            servers: vec![implied_entry(place, ServerTable { service, ..ServerTable::default() })],
         }
     }
 
@@ -160,14 +163,15 @@ impl Tables {
     pub(super) fn to_https(place: &Range<usize>) -> Tables {
         let redirect = Some(Spanned::new(place.clone(), "https".to_owned()));
         Tables {
-            own: implied(place, Table { redirect, ..Table::default() }),
+            own: implied_entry(place, Table { redirect, ..Table::default() }),
             probe: None,
             servers: Vec::new(),
         }
     }
 }
 
-fn implied<T>(place: &Range<usize>, value: T) -> Entry<T> {
+/// A table that is not in the file, as if it were written at `place`.
+fn implied_entry<T>(place: &Range<usize>, value: T) -> Entry<T> {
     Entry { span: place.clone(), keys: Vec::new(), value }
 }
 
@@ -188,6 +192,7 @@ impl Choice for Schedule {
         &[("wrr", Self::RoundRobin), ("wlc", Self::LeastConnections)];
 }
 
+/// Checks one `[[proxy.route]]` with its servers and health check. `tcp` is set for a TCP proxy.
 pub(super) fn read(
     sink: &mut Sink<'_>,
     tables: Tables,
@@ -195,7 +200,7 @@ pub(super) fn read(
     tcp: bool,
 ) -> Option<ProxyRoute> {
     if tcp {
-        refuse_http(
+        refuse_http_keys(
             sink,
             &tables.own,
             &["path", "path_regex", "header_regex", "redirect", "sticky_by"],
@@ -212,7 +217,7 @@ pub(super) fn read(
             }
         }
     });
-    too_many(sink, "host names in this route", &hosts, LIST);
+    refuse_too_many(sink, "host names in this route", &hosts, MAX_LIST);
     if let Some(path) = raw.path.as_ref().filter(|path| !path.get_ref().starts_with('/')) {
         sink.error(path, "a path begins with a slash").help("write for example \"/api/\"");
     }
@@ -220,17 +225,18 @@ pub(super) fn read(
         sink.error(&span, "a route needs either `redirect` or servers")
             .help("write `redirect`, or add `[[proxy.route.server]]`, but not both");
     }
-    let mut seen = Unique::new();
+    // The servers: regular ones, then backups, then the emergency server.
+    let mut seen = UniqueValues::new();
     let mut all = Vec::new();
     for table in tables.servers {
         let place = table.span.clone();
-        for server in servers(sink, table, cluster).unwrap_or_default() {
+        for server in read_servers(sink, table, cluster).unwrap_or_default() {
             all.push(Spanned::new(place.clone(), server));
         }
     }
     all.sort_by_key(|server| server.get_ref().backup);
-    if let Some(written) = raw.emergency.and_then(|text| take(sink, text)) {
-        let spare = |address| Backend {
+    if let Some(written) = raw.emergency.and_then(|text| take_parsed(sink, text)) {
+        let emergency_server = |address| Backend {
             address,
             weight: 1,
             tls: false,
@@ -239,7 +245,8 @@ pub(super) fn read(
             verified: None,
         };
         all.extend(
-            socket(sink, &written).map(|address| Spanned::new(written.span(), spare(address))),
+            require_port(sink, &written)
+                .map(|address| Spanned::new(written.span(), emergency_server(address))),
         );
     }
     for server in &all {
@@ -255,24 +262,25 @@ pub(super) fn read(
     let check = if is_implied && !all.is_empty() && all.iter().all(is_local) {
         check::Table::none(&span)
     } else {
-        check::Table::over(None, tables.probe.as_ref())
+        check::Table::merge(None, tables.probe.as_ref())
     };
     let check = check.read(sink, false)?;
     if let (Some(probe), CheckKind::Udp { .. } | CheckKind::Dns) = (&tables.probe, &check.kind) {
         sink.error(probe, "a proxy cannot check servers by UDP")
             .help("write kind = \"tcp\", \"http\", \"https\" or \"none\"");
     }
+    // Keys that need another key.
     if let Some(by) = raw.sticky_by.as_ref().filter(|_| raw.sticky.is_none()) {
         sink.error(by, "`sticky_by` has no effect without `sticky`")
             .help("add how long a client keeps its server: `sticky = \"20min\"`");
     }
-    let by = raw.sticky_by.map_or(Some(Affinity::Address), |by| affinity(sink, &by));
-    let sticky = raw.sticky.and_then(|text| duration(sink, Some(text), "sticky", 0));
+    let by = raw.sticky_by.map_or(Some(Affinity::Address), |by| read_sticky_by(sink, &by));
+    let sticky = raw.sticky.and_then(|text| read_timeout(sink, Some(text), "sticky", 0));
     if let Some(key) = raw.probe_send_proxy.as_ref().filter(|_| raw.send_proxy.is_none()) {
         sink.error(key, "`probe_send_proxy` has no effect without `send_proxy`")
             .help("add `send_proxy = \"v2\"`");
     }
-    let failover = raw.failover.and_then(|key| take(sink, key));
+    let failover = raw.failover.and_then(|key| take_parsed(sink, key));
     let regular =
         all.iter().filter(|server| !server.get_ref().backup && !server.get_ref().emergency).count();
     match &failover {
@@ -288,22 +296,28 @@ pub(super) fn read(
     }
     Some(ProxyRoute {
         failover: failover.map(Spanned::into_inner),
-        send_proxy: value(sink, raw.send_proxy)
+        send_proxy: optional_value(sink, raw.send_proxy)
             .map(|version| (version, raw.probe_send_proxy.is_some_and(Spanned::into_inner))),
-        hosts: hosts.into_iter().map(|host| host_name(sink, host)).collect(),
-        path: raw.path.map(|path| text(sink, &path, Syntax::Literal)),
-        path_regex: raw.path_regex.map(|regex| text(sink, &regex, Syntax::Regex)),
-        header_regex: headers(sink, raw.header_regex, Syntax::Regex),
-        redirect: redirect(sink, raw.redirect, raw.status),
-        timeout: duration(sink, raw.timeout, "timeout", if tcp { TCP_TIMEOUT } else { 60_000 })?,
-        schedule: value(sink, raw.schedule).unwrap_or(Schedule::RoundRobin),
+        hosts: hosts.into_iter().map(|host| checked_host_name(sink, host)).collect(),
+        path: raw.path.map(|path| checked_text(sink, &path, Syntax::Literal)),
+        path_regex: raw.path_regex.map(|regex| checked_text(sink, &regex, Syntax::Regex)),
+        header_regex: read_headers(sink, raw.header_regex, Syntax::Regex),
+        redirect: read_redirect(sink, raw.redirect, raw.status),
+        timeout: read_timeout(
+            sink,
+            raw.timeout,
+            "timeout",
+            if tcp { TCP_TIMEOUT } else { 60_000 },
+        )?,
+        schedule: optional_value(sink, raw.schedule).unwrap_or(Schedule::RoundRobin),
         sticky: by.zip(sticky),
         check,
         servers: all.into_iter().map(Spanned::into_inner).collect(),
     })
 }
 
-fn redirect(
+/// Checks `redirect` and `status`, and returns both. `None` if the route is not a redirect.
+fn read_redirect(
     sink: &mut Sink<'_>,
     url: Option<Spanned<String>>,
     status: Option<Spanned<u16>>,
@@ -319,17 +333,17 @@ fn redirect(
         sink.error(&url, "this is not a URL")
             .help("write \"https\", or a URL such as \"https://example.org\"");
     }
-    Some((text(sink, &url, Syntax::Literal), status.map_or(302, Spanned::into_inner)))
+    Some((checked_text(sink, &url, Syntax::Literal), status.map_or(302, Spanned::into_inner)))
 }
 
-fn affinity(sink: &mut Sink<'_>, by: &Spanned<String>) -> Option<Affinity> {
+fn read_sticky_by(sink: &mut Sink<'_>, by: &Spanned<String>) -> Option<Affinity> {
     Some(match by.get_ref().split_whitespace().collect::<Vec<_>>()[..] {
         ["address"] => Affinity::Address,
         ["login"] => Affinity::Login,
         ["path-parameter"] => Affinity::PathParameter,
-        ["cookie", name] => Affinity::Cookie(token(sink, name, by)),
-        ["header", name] => Affinity::Header(token(sink, name, by)),
-        ["parameter", name] => Affinity::Parameter(token(sink, name, by)),
+        ["cookie", name] => Affinity::Cookie(checked_token(sink, name, by)),
+        ["header", name] => Affinity::Header(checked_token(sink, name, by)),
+        ["parameter", name] => Affinity::Parameter(checked_token(sink, name, by)),
         _ => {
             sink.error(by, "this is not a kind of session affinity").help(
                 "write \"address\", \"cookie NAME\", \"header NAME\", \"parameter NAME\", \
@@ -340,7 +354,8 @@ fn affinity(sink: &mut Sink<'_>, by: &Spanned<String>) -> Option<Affinity> {
     })
 }
 
-fn socket(sink: &mut Sink<'_>, written: &Spanned<Endpoint>) -> Option<SocketAddr> {
+/// Returns the server's address and port, or reports that the port is missing.
+fn require_port(sink: &mut Sink<'_>, written: &Spanned<Endpoint>) -> Option<SocketAddr> {
     let Endpoint { address, port } = *written.get_ref();
     if port.is_none() {
         sink.error(written, "this server has no port")
@@ -351,23 +366,23 @@ fn socket(sink: &mut Sink<'_>, written: &Spanned<Endpoint>) -> Option<SocketAddr
 }
 
 /// The server of one table, or one for each instance of a service.
-fn servers(
+fn read_servers(
     sink: &mut Sink<'_>,
     table: Entry<ServerTable>,
     cluster: &Cluster,
 ) -> Option<Vec<Backend>> {
     let raw = table.value;
-    if let Some(weight) = raw.weight.as_ref().filter(|weight| *weight.get_ref() > WEIGHT) {
-        sink.error(weight, "this weight is too high").help(format!("write 0 to {WEIGHT}"));
+    if let Some(weight) = raw.weight.as_ref().filter(|weight| *weight.get_ref() > MAX_WEIGHT) {
+        sink.error(weight, "this weight is too high").help(format!("write 0 to {MAX_WEIGHT}"));
     }
     let addresses = match (raw.address, raw.service) {
         (Some(address), None) => {
-            let written = take(sink, address)?;
-            vec![socket(sink, &written)?]
+            let written = take_parsed(sink, address)?;
+            vec![require_port(sink, &written)?]
         }
         (None, Some(service)) => {
-            let name = take(sink, service)?;
-            instances(sink, &name, cluster)?
+            let name = take_parsed(sink, service)?;
+            service_addresses(sink, &name, cluster)?
         }
         _ => {
             sink.error(table.span, "a server needs either `address` or `service`")
@@ -378,7 +393,7 @@ fn servers(
     let verified = match (raw.ca_file, raw.tls_name) {
         (None, None) => None,
         (Some(file), Some(name)) if raw.tls == Some(true) => {
-            Some((file.into_inner(), host_name(sink, name)))
+            Some((file.into_inner(), checked_host_name(sink, name)))
         }
         (Some(key), _) | (_, Some(key)) => {
             sink.error(key, "verifying a server needs `tls = true`, `ca_file` and `tls_name`")
@@ -405,7 +420,7 @@ fn servers(
 
 /// The service's port on the first LAN address of each node that may run it. A service that runs
 /// only with a proxy's own group is reached on loopback, so that no server is always down.
-fn instances(
+fn service_addresses(
     sink: &mut Sink<'_>,
     name: &Spanned<Name>,
     cluster: &Cluster,
@@ -423,7 +438,7 @@ fn instances(
     };
     let port = cluster.services[at].port;
     if cluster.services.iter().any(|service| service.proxies_of.as_ref() == Some(&group.name)) {
-        return Some(vec![SocketAddr::new(IpAddr::from([127, 0, 0, 1]), port)]);
+        return Some(vec![SocketAddr::new(IpAddr::V4(core::net::Ipv4Addr::LOCALHOST), port)]);
     }
     let nodes = cluster.nodes.iter().enumerate().filter(|(at, _)| group.may_run(*at));
     let addresses = nodes.filter_map(|(_, node)| {

@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use kodo_settings::service::{Bounds, ProbeKind, Signal};
+use kodo_settings::service::{ProbeKind, ResourceLimits, Signal};
 use toml::Spanned;
 
 use super::Tables;
@@ -11,9 +11,9 @@ use crate::cluster::service::BUSY_TIMEOUT;
 use crate::cluster::{Member, Origin, Probe, Root, Seccomp, Service, ServiceKind};
 use crate::diagnostic::Sink;
 use crate::features::group;
-use crate::features::service::bounds::PIDS;
+use crate::features::service::bounds::DEFAULT_PIDS;
 use crate::shared::entry::Entry;
-use crate::shared::lists::too_many;
+use crate::shared::lists::refuse_too_many;
 use crate::shared::resources::Resources;
 use crate::shared::value::{NAME_MAX, Name, Parsed, Text};
 use kodo_settings::haproxy::{CONFIGURATION, DIRECTORY};
@@ -34,16 +34,18 @@ pub(crate) fn add(
     for Entry { value: group, .. } in groups {
         let members = group.members.get_ref();
         let is_member = |vip: &str| members.iter().any(|member| member.as_str() == Some(vip));
-        let mut own =
+        let mut own_proxies =
             proxies.iter().filter(|(table, _)| table.value.vip.as_str().is_some_and(is_member));
-        let (Some((first, _)), Some(group_name)) = (own.clone().next(), group.name.as_str()) else {
+        let (Some((first, _)), Some(group_name)) =
+            (own_proxies.clone().next(), group.name.as_str())
+        else {
             continue;
         };
         // Nodes of two releases need the same groups, so only this newer key gets a hot standby
         // beside a volume.
-        let is_short = own.clone().any(|(table, _)| table.value.service.is_some());
-        let secure =
-            own.any(|(table, _)| table.value.certificates.iter().flatten().next().is_some());
+        let is_short = own_proxies.clone().any(|(table, _)| table.value.service.is_some());
+        let secure = own_proxies
+            .any(|(table, _)| table.value.certificates.iter().flatten().next().is_some());
         let kinds: Vec<_> = members.iter().map(|member| all.named(member.as_str()?)).collect();
         let has_volume = kinds.iter().flatten().any(|member| member.volume().is_some());
         let guarded = group.guarded.as_ref().is_some_and(|guarded| *guarded.get_ref());
@@ -65,18 +67,21 @@ pub(crate) fn add(
             diagnostic.help(format!("give the service `{}` another port", other.name));
         }
         let stem = &group_name[..group_name.len().min(NAME_MAX - SUFFIX.len())];
-        let called = Name(format!("{stem}{SUFFIX}"));
+        let service_name = Name(format!("{stem}{SUFFIX}"));
         let service = Service {
             environment_file: None,
-            name: called.0.clone(),
-            kind: ServiceKind::Root(Box::new(root(Spanned::new(place.clone(), origin())))),
+            name: service_name.0.clone(),
+            kind: ServiceKind::Root(Box::new(haproxy_root(Spanned::new(
+                place.clone(),
+                haproxy_origin(),
+            )))),
             port,
             other_ports: Vec::new(),
             open_files: None,
             files: Some(Spanned::new(place.clone(), "generated".into())),
             promotable: false,
             everywhere,
-            bounds: Bounds { memory: None, pids: PIDS, cpu: None },
+            bounds: ResourceLimits { memory: None, pids: DEFAULT_PIDS, cpu: None },
             stop_signal: Signal::Term,
             reload_signal: Some(Signal::Usr2),
             probe: Probe {
@@ -102,13 +107,13 @@ pub(crate) fn add(
             backup: None,
             hashed: None,
         };
-        all.enter(
+        all.register(
             sink,
-            &Spanned::new(place.clone(), called.clone()),
+            &Spanned::new(place.clone(), service_name.clone()),
             Member::Service(all.services.len()),
         );
         all.services.push(service);
-        too_many(
+        refuse_too_many(
             sink,
             "services, with those of proxies",
             &vec![place.clone(); all.services.len()],
@@ -116,15 +121,16 @@ pub(crate) fn add(
         );
         let first_vip = kinds.iter().position(|member| matches!(member, Some(Member::Vip(_))));
         let at = first_vip.filter(|_| !everywhere).unwrap_or(0);
-        group.members.get_mut().insert(at, Text::new(place, Parsed(Ok(called))));
+        group.members.get_mut().insert(at, Text::new(place, Parsed(Ok(service_name))));
     }
 }
 
-fn origin() -> Origin {
+fn haproxy_origin() -> Origin {
     Origin::Debian(vec!["haproxy".into()])
 }
 
-fn root(origin: Spanned<Origin>) -> Root {
+/// The service's root file system, and the command that starts HAProxy in it.
+fn haproxy_root(origin: Spanned<Origin>) -> Root {
     let file = format!("{DIRECTORY}/{CONFIGURATION}");
     Root {
         origin,

@@ -16,26 +16,26 @@ use crate::shared::entry::Entry;
 use crate::shared::table::Table;
 use crate::shared::value::{NAME_MAX, Text};
 
-const HTTP: u16 = 80;
+const HTTP_PORT: u16 = 80;
 /// The first port for the recipes that leave port 80 to their proxy.
 const FIRST_PORT: u16 = 8080;
-const MOVABLE: [&str; 2] = ["php", "python"];
+const RECIPES_WITH_MOVABLE_PORT: [&str; 2] = ["php", "python"];
 /// How long the service may take to answer: longer than the application recipes allow a request.
 const TIMEOUT: Duration = Duration::from_mins(5);
 const SUFFIX: &str = "-redirect";
 /// The keys that the redirect shares with its proxy.
-const SHARED: [&str; 5] = ["vip", "address", "from", "accept_proxy", "request_log"];
+const SHARED_KEYS: [&str; 5] = ["vip", "address", "from", "accept_proxy", "request_log"];
 
 /// Expands the proxies of one file.
-pub(crate) struct Expansion<'f> {
+pub(crate) struct ShortFormExpander<'f> {
     groups: &'f [Entry<group::Table>],
     vips: &'f [Entry<vip::Table>],
     redirects: Vec<Tables>,
 }
 
-impl<'f> Expansion<'f> {
+impl<'f> ShortFormExpander<'f> {
     pub(crate) fn new(groups: &'f [Entry<group::Table>], vips: &'f [Entry<vip::Table>]) -> Self {
-        Expansion { groups, vips, redirects: Vec::new() }
+        ShortFormExpander { groups, vips, redirects: Vec::new() }
     }
 
     /// Adds the default keys and the last route to a proxy with `service`. Returns `None` after an
@@ -50,11 +50,11 @@ impl<'f> Expansion<'f> {
         let place = key.span();
         let service = key.get_ref().as_str().unwrap_or_default().to_owned();
         if !table.keys.contains_key("vip") {
-            let vip = self.vip_beside(sink, &place, &service)?;
-            insert(&mut table.keys, &place, "vip", vip);
+            let vip = self.vip_of_service(sink, &place, &service)?;
+            insert_string(&mut table.keys, &place, "vip", vip);
         }
         if !table.keys.contains_key("name") {
-            insert(&mut table.keys, &place, "name", &service);
+            insert_string(&mut table.keys, &place, "name", &service);
         }
         let text = |key| table.keys.get(key).and_then(|value| value.get_ref().as_str());
         let is_tcp = text("protocol") == Some("tcp");
@@ -64,11 +64,11 @@ impl<'f> Expansion<'f> {
             let proxy = text("name").unwrap_or_default();
             let stem = &proxy[..proxy.floor_char_boundary(NAME_MAX - SUFFIX.len())];
             let mut keys: DeTable<'_> = (table.keys.clone().into_iter())
-                .filter(|(key, _)| SHARED.contains(&key.get_ref().as_ref()))
+                .filter(|(key, _)| SHARED_KEYS.contains(&key.get_ref().as_ref()))
                 .collect();
-            insert(&mut keys, &place, "name", &format!("{stem}{SUFFIX}"));
+            insert_string(&mut keys, &place, "name", &format!("{stem}{SUFFIX}"));
             // The proxy itself reports the mistakes in these keys.
-            let mut unreported = Sink::new("", sink.whole());
+            let mut unreported = Sink::new("", sink.whole_text());
             let listener = Table { header: table.header, span: table.span.clone(), keys };
             let routes = vec![route::Tables::to_https(&place)];
             self.redirects.extend(listener.read(&mut unreported, &[]).map(|own| (own, routes)));
@@ -84,14 +84,14 @@ impl<'f> Expansion<'f> {
                 .service
                 .iter()
                 .filter_map(Text::as_str)
-                .for_each(|name| move_port(services, name));
+                .for_each(|name| assign_free_port(services, name));
         }
         for redirect in self.redirects {
             let has_port = |(other, _): &Tables| {
                 let is_plain = other.value.certificates.is_none() && other.value.acme.is_none();
                 let port = other.value.port.as_ref().map(|port| *port.get_ref());
                 other.value.vip.as_str() == redirect.0.value.vip.as_str()
-                    && port.map_or(is_plain, |port| port == HTTP)
+                    && port.map_or(is_plain, |port| port == HTTP_PORT)
             };
             if !proxies.iter().any(has_port) {
                 proxies.push(redirect);
@@ -100,7 +100,7 @@ impl<'f> Expansion<'f> {
     }
 
     /// The only VIP in the group of a service.
-    fn vip_beside(
+    fn vip_of_service(
         &self,
         sink: &mut Sink<'_>,
         place: &Range<usize>,
@@ -130,13 +130,13 @@ impl<'f> Expansion<'f> {
 }
 
 /// Gives an application's recipe without a `port` the first one that no service has.
-fn move_port(services: &mut [ServiceEntry], wanted: &str) {
+fn assign_free_port(services: &mut [ServiceEntry], wanted: &str) {
     let ports = services.iter().filter_map(|(entry, ..)| entry.value.0.port.as_ref());
     let taken: Vec<u16> = ports.map(|port| *port.get_ref()).collect();
     for (Entry { span, value: (service, _), .. }, ..) in services {
         let recipe = service.recipe.as_ref().map_or("", |recipe| recipe.get_ref());
         if service.name.as_str() == Some(wanted)
-            && MOVABLE.contains(&recipe)
+            && RECIPES_WITH_MOVABLE_PORT.contains(&recipe)
             && service.port.is_none()
         {
             let free = (FIRST_PORT..).find(|port| !taken.contains(port));
@@ -145,7 +145,8 @@ fn move_port(services: &mut [ServiceEntry], wanted: &str) {
     }
 }
 
-fn insert(keys: &mut DeTable<'_>, place: &Range<usize>, key: &'static str, text: &str) {
+/// Adds a key with a string value, as if it were written at `place`.
+fn insert_string(keys: &mut DeTable<'_>, place: &Range<usize>, key: &'static str, text: &str) {
     let value = DeValue::String(text.to_owned().into());
     keys.insert(Spanned::new(place.clone(), key.into()), Spanned::new(place.clone(), value));
 }

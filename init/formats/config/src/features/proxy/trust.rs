@@ -12,10 +12,11 @@ const ADDRESSES: &str = "@PROXIES@";
 const HAS_ADDRESSES: &str = "@HAS_PROXIES@";
 
 /// Replaces the placeholders in the variables of all services.
-pub(crate) fn expand(cluster: &mut Cluster) {
+pub(crate) fn expand_placeholders(cluster: &mut Cluster) {
     for at in 0..cluster.services.len() {
         // A TCP proxy passes on the headers that its client has written.
-        let [http, tcp] = [false, true].map(|tcp| sources(cluster, &cluster.services[at], tcp));
+        let [http, tcp] =
+            [false, true].map(|tcp| proxy_source_addresses(cluster, &cluster.services[at], tcp));
         let trusted: Vec<String> = http.difference(&tcp).map(ToString::to_string).collect();
         let ServiceKind::Root(root) = &mut cluster.services[at].kind else { continue };
         for value in root.environment.values_mut() {
@@ -29,7 +30,7 @@ pub(crate) fn expand(cluster: &mut Cluster) {
 }
 
 /// The source addresses of the connections that the TCP or the HTTP proxies make to a service.
-fn sources(cluster: &Cluster, service: &Service, tcp: bool) -> BTreeSet<IpAddr> {
+fn proxy_source_addresses(cluster: &Cluster, service: &Service, tcp: bool) -> BTreeSet<IpAddr> {
     let nics = cluster.runners().flat_map(|node| &node.nics);
     let nodes: Vec<IpAddr> = nics.flat_map(|nic| &nic.addresses).map(|cidr| cidr.address).collect();
     let proxies = cluster.proxies.iter().filter(|proxy| proxy.tcp == tcp);

@@ -4,12 +4,12 @@ use core::net::IpAddr;
 
 use toml::Spanned;
 
-use super::witness::WitnessChecked;
+use super::witness::CheckedWitness;
 use crate::cluster::{NicRole, SplitBrain};
 use crate::diagnostic::Sink;
-use crate::features::general::General;
+use crate::features::general::ClusterSettings;
 use crate::features::node::{Node, Nodes};
-use crate::shared::lists::{Unique, too_many};
+use crate::shared::lists::{UniqueValues, refuse_too_many};
 use crate::shared::resources::Resources;
 use crate::shared::words::and;
 
@@ -17,15 +17,15 @@ use crate::shared::words::and;
 /// `readable` tells whether every table of the file could be read.
 pub(crate) fn validate(
     sink: &mut Sink<'_>,
-    general: &General,
-    witness: Option<&WitnessChecked>,
+    general: &ClusterSettings,
+    witness: Option<&CheckedWitness>,
     nodes: &Nodes,
     resources: &Resources,
     readable: bool,
 ) {
     let policy = general.split_brain.as_ref();
     let limit = kodo_netstack::limits::TARGETS;
-    too_many(sink, "ping targets", &general.ping, limit);
+    refuse_too_many(sink, "ping targets", &general.ping, limit);
     match (policy.map(|policy| (*policy.get_ref(), policy.span())), witness) {
         (Some((SplitBrain::Ping, place)), _) if general.ping_span.is_none() => {
             sink.error(place, "`split_brain = \"ping\"` needs ping targets")
@@ -46,60 +46,60 @@ pub(crate) fn validate(
         }
         _ => {}
     }
-    let mut seen = Unique::new();
+    let mut seen = UniqueValues::new();
     for target in &general.ping {
         if let Some(first) = seen.insert(*target.get_ref(), target.span()) {
             sink.error(target, format!("{} is listed twice", target.get_ref()))
                 .see(first, "here")
                 .help("remove one of the two");
         }
-        outside(sink, &PING, target, nodes, resources);
+        check_arbiter_address(sink, &PING, target, nodes, resources);
     }
     if let Some(address) = witness.and_then(|witness| witness.address.as_ref()) {
-        outside(sink, &WITNESS, address, nodes, resources);
+        check_arbiter_address(sink, &WITNESS, address, nodes, resources);
     }
 }
 
 /// Texts for an address that cannot be an arbiter's.
-struct Words {
-    nowhere: &'static str,
-    inside: &'static str,
-    instead: &'static str,
-    within_reach: &'static str,
+struct ArbiterMessages {
+    not_unicast: &'static str,
+    why_not_a_node: &'static str,
+    address_help: &'static str,
+    route_help: &'static str,
 }
 
-const PING: Words = Words {
-    nowhere: "is not a usable ping target",
-    inside: "the ping targets decide between the nodes, so a node cannot be one of them",
-    instead: "write the address of a router or switch on the LAN",
-    within_reach: "write a target on the LAN itself, or give the LAN NICs a `gateway`",
+const PING: ArbiterMessages = ArbiterMessages {
+    not_unicast: "is not a usable ping target",
+    why_not_a_node: "the ping targets decide between the nodes, so a node cannot be one of them",
+    address_help: "write the address of a router or switch on the LAN",
+    route_help: "write a target on the LAN itself, or give the LAN NICs a `gateway`",
 };
 
-const WITNESS: Words = Words {
-    nowhere: "is not a unicast address on a network",
-    inside: "the witness decides between the nodes, so it must not run on one of them",
-    instead: "write the address of a third machine that runs `kodo witness`",
-    within_reach: "write the address of a machine on the LAN itself, or give the LAN NICs a `gateway`",
+const WITNESS: ArbiterMessages = ArbiterMessages {
+    not_unicast: "is not a unicast address on a network",
+    why_not_a_node: "the witness decides between the nodes, so it must not run on one of them",
+    address_help: "write the address of a third machine that runs `kodo witness`",
+    route_help: "write the address of a machine on the LAN itself, or give the LAN NICs a `gateway`",
 };
 
 /// Refuses an address that belongs to the cluster, or that a node cannot reach.
-fn outside(
+fn check_arbiter_address(
     sink: &mut Sink<'_>,
-    words: &Words,
+    words: &ArbiterMessages,
     target: &Spanned<IpAddr>,
     nodes: &Nodes,
     resources: &Resources,
 ) {
     let address = *target.get_ref();
     if address.is_loopback() || address.is_multicast() || address.is_unspecified() {
-        sink.error(target, format!("{address} {}", words.nowhere)).help(words.instead);
+        sink.error(target, format!("{address} {}", words.not_unicast)).help(words.address_help);
         return;
     }
-    if let Some((node, own)) = nodes.owner(address) {
-        sink.error(target, format!("{address} is {}'s own address", node.title()))
+    if let Some((node, own)) = nodes.address_owner(address) {
+        sink.error(target, format!("{address} is {}'s own address", node.display_name()))
             .see(own, "given here")
-            .because(words.inside)
-            .help(words.instead);
+            .because(words.why_not_a_node)
+            .help(words.address_help);
         return;
     }
     let mut vips = resources.vip_addresses.iter();
@@ -107,23 +107,24 @@ fn outside(
         sink.error(target, format!("{address} is a VIP"))
             .see(vip, "given here")
             .because("the active node would always reach it, whatever the state of the network")
-            .help(words.instead);
+            .help(words.address_help);
         return;
     }
     if !nodes.complete {
         return;
     }
     // A port with a mistake in its address has its own message.
-    let reaches =
-        |node: &&Node| node.ports(NicRole::Lan).any(|nic| !nic.sound || nic.reaches(address));
-    let lost: Vec<_> = nodes.list.iter().filter(|node| !reaches(node)).collect();
-    if !lost.is_empty() {
-        let titles: Vec<_> = lost.iter().map(|node| node.title()).collect();
+    let reaches = |node: &&Node| {
+        node.ports(NicRole::Lan).any(|nic| !nic.has_valid_addresses || nic.reaches(address))
+    };
+    let without_route: Vec<_> = nodes.list.iter().filter(|node| !reaches(node)).collect();
+    if !without_route.is_empty() {
+        let titles: Vec<_> = without_route.iter().map(|node| node.display_name()).collect();
         let item = sink
             .error(target.span(), format!("no route from {} to {address}", and(&titles)))
             .because("no LAN NIC there is in that network, or has a gateway of that address family")
-            .help(words.within_reach);
-        for node in lost {
+            .help(words.route_help);
+        for node in without_route {
             item.see(&node.span, "from here");
         }
     }

@@ -1,41 +1,42 @@
 //! Warnings and notes on the guarantees and limits of the chosen policies.
 
 use kodo_engine::timing::wait_bound;
-use kodo_settings::time::Show;
+use kodo_settings::time::ExactDuration;
 use toml::Spanned;
 
-use super::split::{Clocks, total};
-use crate::cluster::timing::guard;
+use super::split::{TimingAndWatchdog, total_votes};
+use crate::cluster::timing::guarded_release_time;
 use crate::cluster::{EvenSplit, SplitBrain, Timing};
 use crate::diagnostic::Sink;
-use crate::features::general::General;
+use crate::features::general::ClusterSettings;
 use crate::features::group::Groups;
 use crate::features::node::Nodes;
 use crate::features::timing;
 
 /// Stalls up to this length are common. keepalived survives them at ten advertisements a second.
 const COMMON_STALL: core::time::Duration = core::time::Duration::from_millis(260);
-const SPREAD: &str =
+const SPREAD_ADVICE: &str =
     "spread the nodes over switches and power feeds, so that the loss of one leaves a majority";
 
-/// Reports what the author of the file must know.
-pub(crate) fn add(
+/// Adds notes and warnings on the limits of the split-brain policy, of drills, and of groups that
+/// are not guarded.
+pub(crate) fn add_remarks(
     sink: &mut Sink<'_>,
-    general: &General,
+    general: &ClusterSettings,
     nodes: &Nodes,
     groups: &Groups,
-    clocks: Clocks<'_>,
+    clocks: TimingAndWatchdog<'_>,
 ) {
     let Some(policy) = &general.split_brain else {
         return;
     };
     if nodes.list.len() > 1 {
         match policy.get_ref() {
-            SplitBrain::Accept => accept(sink, policy, general, nodes),
-            SplitBrain::Ping => ping(sink, policy, general),
-            SplitBrain::Quorum => quorum(sink, policy, general, nodes),
-            SplitBrain::Witness => witness(sink, policy),
-            SplitBrain::Fence => fence(sink, policy),
+            SplitBrain::Accept => note_accept_policy(sink, policy, general, nodes),
+            SplitBrain::Ping => note_ping_policy(sink, policy, general),
+            SplitBrain::Quorum => note_quorum_policy(sink, policy, general, nodes),
+            SplitBrain::Witness => note_witness_policy(sink, policy),
+            SplitBrain::Fence => note_fence_policy(sink, policy),
         }
     }
     if let Some(drills) = &general.drills
@@ -48,8 +49,8 @@ pub(crate) fn add(
             )
             .help("remove `drills` when testing is finished");
     }
-    if let (Some((timing, watchdog)), Some(place)) = (clocks, &groups.bare) {
-        let timeout = Show(watchdog.value.timeout);
+    if let (Some((timing, watchdog)), Some(place)) = (clocks, &groups.without_vip) {
+        let timeout = ExactDuration(watchdog.value.timeout);
         sink.note(
             place,
             format!("if PID 1 hangs, this group may run on two nodes for up to {timeout}"),
@@ -57,13 +58,13 @@ pub(crate) fn add(
         .because(format!(
             "the NIC's gate cannot silence a group without a VIP: its processes run until the \
              watchdog ({timeout}) resets the machine, and another node takes over after {}",
-            Show(timing.value.deadtime)
+            ExactDuration(timing.value.deadtime)
         ))
         .help("give it a VIP, or write `guarded = true` if it must never run twice");
     }
-    if let (Some((timing, watchdog)), Some(place)) = (clocks, &groups.light_role) {
+    if let (Some((timing, watchdog)), Some(place)) = (clocks, &groups.unguarded_promotion) {
         if timing.value.profile.is_tight() && !timing.value.written.release {
-            let release = Show(timing.value.release);
+            let release = ExactDuration(timing.value.release);
             sink.warning(
                 place,
                 format!(
@@ -74,8 +75,8 @@ pub(crate) fn add(
             .because("a node that has lost its lease resets itself if that takes longer")
             .help("write `release = \"50ms\"` in [timing], with a `deadtime` of 260ms or more");
         }
-        let guard = guard(&timing.value, &watchdog.value);
-        let timeout = Show(watchdog.value.timeout);
+        let guard = guarded_release_time(&timing.value, &watchdog.value);
+        let timeout = ExactDuration(watchdog.value.timeout);
         sink.note(
             place,
             format!("if PID 1 hangs, two instances may be promoted for up to {timeout}"),
@@ -84,21 +85,21 @@ pub(crate) fn add(
             "the NIC's gate silences the VIP, so clients reach only one instance; but the old \
              process runs until the watchdog ({timeout}) resets the machine, and another \
              instance is promoted after {}",
-            Show(timing.value.deadtime)
+            ExactDuration(timing.value.deadtime)
         ))
         .help(format!(
             "write `guarded = true` if two instances must never be promoted at once; promotion \
              then waits for {}",
-            Show(timing::ceil_ms(wait_bound(timing.value.lease, guard)))
+            ExactDuration(timing::ceil_ms(wait_bound(timing.value.lease, guard)))
         ));
     }
 }
 
 /// Warns if a profile other than the default does not survive a common stall, and a needless
 /// failover is expensive because the cluster has volumes, roles or fencing.
-pub(crate) fn hiccups(
+pub(crate) fn warn_of_short_stall_tolerance(
     sink: &mut Sink<'_>,
-    general: &General,
+    general: &ClusterSettings,
     timing: &Timing,
     has_volumes: bool,
     has_roles: bool,
@@ -119,13 +120,18 @@ pub(crate) fn hiccups(
     ];
     let stall = timing.survived_stall();
     if let Some((_, cost)) = costs.iter().find(|(applies, _)| *applies && stall < COMMON_STALL) {
-        sink.warning(profile, format!("profile \"{}\" survives a stall of only {}", timing.profile.word(), Show(stall)))
+        sink.warning(profile, format!("profile \"{}\" survives a stall of only {}", timing.profile.word(), ExactDuration(stall)))
 .because(format!("firmware, a hypervisor or load can stall a node for longer; then {cost}"))
 .help("write `profile = \"patient\"`, without `deadtime` in [timing]; a running cluster needs `kodo update` for that");
     }
 }
 
-fn accept(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, general: &General, nodes: &Nodes) {
+fn note_accept_policy(
+    sink: &mut Sink<'_>,
+    policy: &Spanned<SplitBrain>,
+    general: &ClusterSettings,
+    nodes: &Nodes,
+) {
     let (message, both, better) = if nodes.list.len() > 2 {
         (
             "in a network partition, every side runs the groups (split brain)",
@@ -153,7 +159,7 @@ fn accept(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, general: &General, 
         .help(format!("add independent heartbeat paths, or use \"{better}\". {evidence}"));
 }
 
-fn ping(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, general: &General) {
+fn note_ping_policy(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, general: &ClusterSettings) {
     let targets: Vec<_> = general.ping.iter().map(|target| target.get_ref().to_string()).collect();
     sink.note(policy, "in a network partition, the side that reaches the ping targets serves")
         .because(format!(
@@ -170,22 +176,27 @@ fn ping(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, general: &General) {
         );
 }
 
-fn quorum(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, general: &General, nodes: &Nodes) {
-    let total = total(nodes);
+fn note_quorum_policy(
+    sink: &mut Sink<'_>,
+    policy: &Spanned<SplitBrain>,
+    general: &ClusterSettings,
+    nodes: &Nodes,
+) {
+    let total = total_votes(nodes);
     let need = total / 2 + 1;
     let even = general.even_split.as_ref().map(|rule| *rule.get_ref());
-    let first = nodes.list.first().map_or("the first node", |node| node.title());
+    let first = nodes.list.first().map_or("the first node", |node| node.display_name());
     let (who, help) = match even {
         Some(EvenSplit::First) => (
             format!("that has neither {need} of {total} votes nor half of them including {first}"),
-            SPREAD,
+            SPREAD_ADVICE,
         ),
         None if total.is_multiple_of(2) => (
             format!("without {need} of {total} votes"),
             "in an even split both halves stop: use an odd number of votes, or write \
              `even_split = \"first\"` to favour the half with the first node of the file",
         ),
-        _ => (format!("without {need} of {total} votes"), SPREAD),
+        _ => (format!("without {need} of {total} votes"), SPREAD_ADVICE),
     };
     sink.note(
         policy,
@@ -198,7 +209,7 @@ fn quorum(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, general: &General, 
     .help(help);
 }
 
-fn fence(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>) {
+fn note_fence_policy(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>) {
     sink.note(policy, "in a network partition, one node powers off the other (STONITH)")
         .because(
             "\"fence\" prevents split brain: a node takes over a group only after the other \
@@ -209,7 +220,7 @@ fn fence(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>) {
         .help("give the BMCs a power feed and a switch that do not fail with the nodes");
 }
 
-fn witness(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>) {
+fn note_witness_policy(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>) {
     sink.note(policy, "in a network partition, the half that the witness votes for serves")
         .because(
             "\"witness\" prevents split brain: the witness votes for at most one half at a \

@@ -4,36 +4,36 @@
 use core::time::Duration;
 
 use kodo_engine::timing::wait_bound;
-use kodo_settings::time::Show;
+use kodo_settings::time::ExactDuration;
 use toml::Spanned;
 
-use super::witness::WitnessChecked;
-use crate::cluster::timing::guard;
+use super::witness::CheckedWitness;
+use crate::cluster::timing::guarded_release_time;
 use crate::cluster::{EvenSplit, SplitBrain};
 use crate::diagnostic::Sink;
-use crate::features::general::General;
+use crate::features::general::ClusterSettings;
 use crate::features::group::Groups;
 use crate::features::node::{Node, Nodes};
 use crate::features::timing;
-use crate::features::timing::watchdog::WatchdogChecked;
+use crate::features::timing::watchdog::CheckedWatchdog;
 
 /// How long a restarted witness grants nothing by default. Its earlier grants may still be valid
 /// for as long.
 const HOLD_OFF: Duration = Duration::from_secs(60);
 
 /// Timings and watchdog, if both could be read.
-pub(crate) type Clocks<'a> = Option<(&'a timing::Checked, &'a WatchdogChecked)>;
+pub(crate) type TimingAndWatchdog<'a> = Option<(&'a timing::CheckedTiming, &'a CheckedWatchdog)>;
 
-pub(crate) fn total(nodes: &Nodes) -> u32 {
-    nodes.list.iter().map(weight).sum()
+pub(crate) fn total_votes(nodes: &Nodes) -> u32 {
+    nodes.list.iter().map(votes_of).sum()
 }
 
-fn weight(node: &Node) -> u32 {
+fn votes_of(node: &Node) -> u32 {
     u32::from(*node.votes.get_ref())
 }
 
 /// Checks the votes, and the rule for two halves.
-pub(crate) fn validate(sink: &mut Sink<'_>, general: &General, nodes: &Nodes) {
+pub(crate) fn validate(sink: &mut Sink<'_>, general: &ClusterSettings, nodes: &Nodes) {
     let Some(policy) = &general.split_brain else {
         return;
     };
@@ -48,16 +48,16 @@ pub(crate) fn validate(sink: &mut Sink<'_>, general: &General, nodes: &Nodes) {
         return;
     }
     match policy.get_ref() {
-        SplitBrain::Accept => idle_votes(sink, policy, nodes),
-        SplitBrain::Ping => ping(sink, policy, nodes),
-        SplitBrain::Quorum => quorum(sink, policy, general, nodes),
-        SplitBrain::Witness => witness(sink, policy, nodes),
-        SplitBrain::Fence => fence(sink, policy, nodes),
+        SplitBrain::Accept => warn_of_unused_votes(sink, policy, nodes),
+        SplitBrain::Ping => check_ping_policy(sink, policy, nodes),
+        SplitBrain::Quorum => check_quorum_policy(sink, policy, general, nodes),
+        SplitBrain::Witness => check_witness_policy(sink, policy, nodes),
+        SplitBrain::Fence => check_fence_policy(sink, policy, nodes),
     }
 }
 
 /// Warns of votes that nobody counts.
-fn idle_votes(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
+fn warn_of_unused_votes(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
     let voter = nodes.list.iter().find_map(|node| node.voter.clone());
     let votes =
         nodes.list.iter().find(|node| node.votes.span() != node.span).map(|node| node.votes.span());
@@ -72,8 +72,8 @@ fn idle_votes(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) 
 }
 
 /// Checks that each of two nodes can switch the other one off.
-fn fence(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
-    let runners = nodes.list.iter().filter(|node| node.runs()).count();
+fn check_fence_policy(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
+    let runners = nodes.list.iter().filter(|node| node.runs_groups()).count();
     if (nodes.list.len(), runners) != (2, 2) {
         sink.error(policy, "`split_brain = \"fence\"` is for two nodes that both run groups")
             .because(
@@ -83,16 +83,17 @@ fn fence(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
             .help("write `split_brain = \"quorum\"`: with a third vote no fencing is needed");
         return;
     }
-    if let Some(bare) = nodes.list.iter().find(|node| node.fences.is_empty()) {
-        sink.error(&bare.span, format!("{} cannot be fenced", bare.title()))
+    if let Some(without_bmc) = nodes.list.iter().find(|node| node.fences.is_empty()) {
+        sink.error(&without_bmc.span, format!("{} cannot be fenced", without_bmc.display_name()))
             .see(policy, "this policy fails over only after a confirmed power-off")
             .help("add its BMC in a `[[node.fence]]`");
     }
-    idle_votes(sink, policy, nodes);
+    warn_of_unused_votes(sink, policy, nodes);
 }
 
-fn ping(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
-    let runners = nodes.list.iter().filter(|node| node.runs()).count();
+/// Checks that there are two nodes that run groups, with one vote each.
+fn check_ping_policy(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
+    let runners = nodes.list.iter().filter(|node| node.runs_groups()).count();
     if (nodes.list.len(), runners) != (2, 2) {
         let item = sink
             .error(policy, "`split_brain = \"ping\"` is for two nodes that both run groups")
@@ -100,7 +101,7 @@ fn ping(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
                 "ping targets answer every node that reaches them: they show which of two nodes is \
              isolated, but cannot choose among several sides",
             );
-        match total(nodes) {
+        match total_votes(nodes) {
             0..3 => {
                 item.help("write `split_brain = \"accept\"`: a single node cannot be partitioned")
             }
@@ -111,7 +112,7 @@ fn ping(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
         };
         return;
     }
-    if let Some(odd) = nodes.list.iter().find(|node| weight(node) != 1) {
+    if let Some(odd) = nodes.list.iter().find(|node| votes_of(node) != 1) {
         sink.error(&odd.votes, "with \"ping\" each of the two nodes has one vote")
             .because(
                 "the node with more votes would decide alone, and the ping targets would never be \
@@ -121,10 +122,16 @@ fn ping(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
     }
 }
 
-fn quorum(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, general: &General, nodes: &Nodes) {
-    let total = total(nodes);
+/// Checks that a majority can survive the loss of a node, and that `even_split` can apply.
+fn check_quorum_policy(
+    sink: &mut Sink<'_>,
+    policy: &Spanned<SplitBrain>,
+    general: &ClusterSettings,
+    nodes: &Nodes,
+) {
+    let total = total_votes(nodes);
     if total < 2 {
-        return too_few(sink, policy, nodes);
+        return refuse_too_few_votes(sink, policy, nodes);
     }
     if total == 2 {
         sink.error(policy, "`split_brain = \"quorum\"` with 2 votes in the file")
@@ -150,17 +157,18 @@ fn quorum(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, general: &General, 
     let first = general.even_split.as_ref();
     let first = first.is_some_and(|rule| *rule.get_ref() == EvenSplit::First);
     for (at, node) in nodes.list.iter().enumerate() {
-        let tie = weight(node) * 2 == total && !(first && at > 0);
-        if weight(node) * 2 > total || tie {
-            indispensable(sink, node, total);
+        let tie = votes_of(node) * 2 == total && !(first && at > 0);
+        if votes_of(node) * 2 > total || tie {
+            warn_of_indispensable_node(sink, node, total);
         }
     }
 }
 
-fn witness(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
-    let total = total(nodes);
+/// Checks that the votes can split into two equal halves.
+fn check_witness_policy(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
+    let total = total_votes(nodes);
     if total < 2 {
-        return too_few(sink, policy, nodes);
+        return refuse_too_few_votes(sink, policy, nodes);
     }
     if !total.is_multiple_of(2) {
         sink.error(policy, format!("with {total} votes the witness is never queried"))
@@ -171,14 +179,14 @@ fn witness(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
             .help("write `split_brain = \"quorum\"` without a `[witness]`, or change `votes`");
         return;
     }
-    for node in nodes.list.iter().filter(|node| weight(node) * 2 > total) {
-        indispensable(sink, node, total);
+    for node in nodes.list.iter().filter(|node| votes_of(node) * 2 > total) {
+        warn_of_indispensable_node(sink, node, total);
     }
 }
 
 /// Refuses a policy that counts votes if there are not two.
-fn too_few(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
-    let total = total(nodes);
+fn refuse_too_few_votes(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
+    let total = total_votes(nodes);
     let item = sink
         .error(
             policy.span(),
@@ -195,13 +203,13 @@ fn too_few(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
 }
 
 /// Warns of a node without which the others can never decide.
-fn indispensable(sink: &mut Sink<'_>, node: &Node, total: u32) {
+fn warn_of_indispensable_node(sink: &mut Sink<'_>, node: &Node, total: u32) {
     sink.warning(
         &node.votes,
         format!(
             "{} is a single point of failure: it has {} of {total} votes",
-            node.title(),
-            weight(node)
+            node.display_name(),
+            votes_of(node)
         ),
     )
     .because("the other nodes together have no quorum, so there is no failover when it fails")
@@ -209,44 +217,44 @@ fn indispensable(sink: &mut Sink<'_>, node: &Node, total: u32) {
 }
 
 /// Checks the timings against the needs of a witness and of guarded groups.
-pub(crate) fn clocks(
+pub(crate) fn check_timings(
     sink: &mut Sink<'_>,
-    general: &General,
-    witness: Option<&WitnessChecked>,
+    general: &ClusterSettings,
+    witness: Option<&CheckedWitness>,
     groups: &Groups,
-    clocks: Clocks<'_>,
+    clocks: TimingAndWatchdog<'_>,
 ) {
     let Some((timing, watchdog)) = clocks else {
         return;
     };
     let lease = timing.value.lease;
     let deadtime = timing.value.deadtime;
-    let guarded = wait_bound(lease, guard(&timing.value, &watchdog.value));
+    let guarded_wait = wait_bound(lease, guarded_release_time(&timing.value, &watchdog.value));
     if witness.is_some() && deadtime > HOLD_OFF {
         sink.error(
             &timing.deadtime,
             format!(
                 "`deadtime` {} is longer than a witness's hold-off of {}",
-                Show(deadtime),
-                Show(HOLD_OFF)
+                ExactDuration(deadtime),
+                ExactDuration(HOLD_OFF)
             ),
         )
         .because(
             "a restarted witness has forgotten its votes, and casts none until its hold-off \
              has expired",
         )
-        .help(format!("write a deadtime of {} or less", Show(HOLD_OFF)));
+        .help(format!("write a deadtime of {} or less", ExactDuration(HOLD_OFF)));
     } else if let Some(place) = &groups.guarded
         && witness.is_some()
-        && guarded > HOLD_OFF
+        && guarded_wait > HOLD_OFF
     {
         sink.error(
             place,
             format!(
                 "a guarded group may fail over only after {}, longer than a witness's hold-off \
                  of {}",
-                Show(timing::ceil_ms(guarded)),
-                Show(HOLD_OFF)
+                ExactDuration(timing::ceil_ms(guarded_wait)),
+                ExactDuration(HOLD_OFF)
             ),
         )
         .see(&timing.deadtime, "the lease is derived from this")
@@ -257,15 +265,15 @@ pub(crate) fn clocks(
         .help("write a shorter watchdog `timeout`, or a shorter `deadtime`");
     }
     if let Some(place) = &groups.guarded {
-        self::guarded(sink, general, watchdog, place);
+        self::check_guarded_group(sink, general, watchdog, place);
     }
 }
 
 /// Checks that a guarded group's data can have only one owner.
-fn guarded(
+fn check_guarded_group(
     sink: &mut Sink<'_>,
-    general: &General,
-    watchdog: &WatchdogChecked,
+    general: &ClusterSettings,
+    watchdog: &CheckedWatchdog,
     place: &core::ops::Range<usize>,
 ) {
     if let Some(softdog) = &watchdog.softdog {

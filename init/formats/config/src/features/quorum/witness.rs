@@ -10,8 +10,8 @@ use toml::Spanned;
 
 use crate::cluster::Witness;
 use crate::diagnostic::Sink;
-use crate::features::general::keys::{self, Wanted};
-use crate::shared::check::{port, take};
+use crate::features::general::keys::{self, KeyPurpose};
+use crate::shared::check::{read_port_number, take_parsed};
 use crate::shared::entry::Entry;
 use crate::shared::secrets::{self, FileKind, Loader};
 use crate::shared::value::{Hex256, Text};
@@ -38,7 +38,7 @@ pub(crate) struct Table {
 const WITNESS_PORT: u16 = 5581;
 
 /// `[witness]`, with the places of its values.
-pub(crate) struct WitnessChecked {
+pub(crate) struct CheckedWitness {
     pub(crate) span: Range<usize>,
     /// The place of a key in the cluster file itself.
     pub(crate) key: Option<Range<usize>>,
@@ -52,11 +52,11 @@ pub(crate) fn read(
     table: Entry<Table>,
     keys: &[Key],
     load: Loader<'_>,
-) -> WitnessChecked {
+) -> CheckedWitness {
     let span = table.span;
     let raw = table.value;
-    let address = take(sink, raw.address);
-    let port = port(sink, raw.port, WITNESS_PORT, "write 5581, or omit `port`");
+    let address = take_parsed(sink, raw.address);
+    let port = read_port_number(sink, raw.port, WITNESS_PORT, "write 5581, or omit `port`");
     let written = raw.key.as_ref().map(Text::span);
     let place = match (&raw.key, &raw.key_file) {
         (Some(key), _) => key.span(),
@@ -69,7 +69,7 @@ pub(crate) fn read(
         .map_or(Ok(String::new()), |file| load(FileKind::Witness, file.get_ref()));
     let id = text.as_deref().ok().and_then(secrets::witness_id);
     let given = (raw.key, raw.key_file);
-    let own = keys::read(sink, &Wanted::WITNESS, &span, given, &|_, _| text.clone());
+    let own = keys::read(sink, &KeyPurpose::WITNESS, &span, given, &|_, _| text.clone());
     let key = match &own[..] {
         [_, _, ..] => {
             sink.error(place, "the witness key file contains two keys")
@@ -97,5 +97,5 @@ pub(crate) fn read(
         key,
         id,
     });
-    WitnessChecked { span, key: written, address, value }
+    CheckedWitness { span, key: written, address, value }
 }

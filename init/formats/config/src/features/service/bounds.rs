@@ -4,7 +4,7 @@
 use toml::Spanned;
 
 use crate::diagnostic::Sink;
-use crate::shared::check::take;
+use crate::shared::check::take_parsed;
 use crate::shared::size::{self, Size};
 use crate::shared::value::{Choice, Text};
 
@@ -29,35 +29,40 @@ impl Choice for Signal {
 /// The least memory. Less holds no program with its stack and libraries.
 const MEMORY_MIN: u64 = 4 << 20;
 /// The default number of processes and threads.
-pub(crate) const PIDS: u32 = 512;
+pub(crate) const DEFAULT_PIDS: u32 = 512;
 /// The kernel has no more process numbers than this (`PID_MAX_DEFAULT`).
 const PIDS_MAX: u32 = 32_768;
 /// The highest `cpu`, in percent of one processor: 64 processors.
 const CPU_MAX: u32 = 6_400;
 
-pub(crate) fn memory(sink: &mut Sink<'_>, text: Option<Text<Size>>) -> Option<u64> {
-    let memory = take(sink, text?)?;
+pub(crate) fn read_memory(sink: &mut Sink<'_>, text: Option<Text<Size>>) -> Option<u64> {
+    let memory = take_parsed(sink, text?)?;
     let bytes = memory.get_ref().0;
     if bytes < MEMORY_MIN {
-        sink.error(&memory, format!("{} is too little memory for a program", size::show(bytes)))
-            .because(
-                "`memory` limits all processes of the service together; the service is killed \
+        sink.error(
+            &memory,
+            format!("{} is too little memory for a program", size::format_size(bytes)),
+        )
+        .because(
+            "`memory` limits all processes of the service together; the service is killed \
                  if it exceeds the limit",
-            )
-            .help(format!("write {} or more", size::show(MEMORY_MIN)));
+        )
+        .help(format!("write {} or more", size::format_size(MEMORY_MIN)));
     }
     Some(bytes)
 }
 
-pub(crate) fn pids(sink: &mut Sink<'_>, value: Option<Spanned<u32>>) -> Option<u32> {
-    number(sink, value, "pids", "processes and threads", PIDS_MAX)
+pub(crate) fn read_pids(sink: &mut Sink<'_>, value: Option<Spanned<u32>>) -> Option<u32> {
+    read_limit(sink, value, "pids", "processes and threads", PIDS_MAX)
 }
 
-pub(crate) fn cpu(sink: &mut Sink<'_>, value: Option<Spanned<u32>>) -> Option<u32> {
-    number(sink, value, "cpu", "percent of one processor", CPU_MAX)
+pub(crate) fn read_cpu(sink: &mut Sink<'_>, value: Option<Spanned<u32>>) -> Option<u32> {
+    read_limit(sink, value, "cpu", "percent of one processor", CPU_MAX)
 }
 
-fn number(
+/// Returns the value of the key `word`, and reports an error unless it is from 1 to `most`. `what`
+/// is its unit.
+fn read_limit(
     sink: &mut Sink<'_>,
     value: Option<Spanned<u32>>,
     word: &str,

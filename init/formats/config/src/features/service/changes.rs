@@ -8,10 +8,12 @@ use kodo_settings::service::ProbeKind;
 use crate::cluster::{
     Job, Layout, Origin, Probe, Recipe, Root, Seccomp, Service, ServiceKind, User,
 };
-use crate::shared::changes::{self, ChangeCost, Named, Row, each, or_none, time, word};
+use crate::shared::changes::{
+    self, ChangeCost, NamedTable, Row, comma_list, duration_text, keyword, or_none,
+};
 use crate::shared::size;
 
-impl Named for Service {
+impl NamedTable for Service {
     fn name(&self) -> &str {
         &self.name
     }
@@ -20,7 +22,7 @@ impl Named for Service {
         match self.port {
             _ if self.backup.is_some() => "a backup".to_owned(),
             0 => "a worker".to_owned(),
-            port => format!("{} on port {port}", kind(&self.kind)),
+            port => format!("{} on port {port}", describe_kind(&self.kind)),
         }
     }
 
@@ -64,12 +66,12 @@ impl Named for Service {
         let deploy = if self.is_deployable() { ChangeCost::Deploy } else { restart };
         // The image has the old files under the service's name.
         let replaced = files.is_some() && old.is_some_and(|old| old.files.is_some());
-        let files_take = if replaced && !self.is_deployable() { images } else { deploy };
+        let files_cost = if replaced && !self.is_deployable() { images } else { deploy };
         let files = files.as_ref().map(toml::Spanned::get_ref);
         let mode = if *everywhere { "everywhere" } else { "with-group" };
         let shared = |most: Option<String>| most.unwrap_or_else(|| "shared".to_owned());
-        let mut rows = vec![("kind", images, kind(runs).to_string())];
-        rows.extend(runs.root().into_iter().flat_map(|new_root| root(new_root, old_root)));
+        let mut rows = vec![("kind", images, describe_kind(runs).to_string())];
+        rows.extend(runs.root().into_iter().flat_map(|new_root| root_rows(new_root, old_root)));
         rows.extend([
             ("port", deploy, port.to_string()),
             (
@@ -79,44 +81,44 @@ impl Named for Service {
                 } else {
                     live
                 },
-                changes::each(other_ports),
+                changes::comma_list(other_ports),
             ),
             ("private", deploy, private.to_string()),
             ("restart_for_files", deploy, restart_for_files.to_string()),
             ("request_log", deploy, request_log.to_string()),
             ("open_files", deploy, or_none(open_files)),
-            ("files", files_take, or_none(&files)),
+            ("files", files_cost, or_none(&files)),
             ("promotable", restart, promotable.to_string()),
             ("mode", restart, mode.to_string()),
-            ("memory", live, shared(bounds.memory.map(size::show))),
+            ("memory", live, shared(bounds.memory.map(size::format_size))),
             ("pids", live, bounds.pids.to_string()),
             ("cpu", live, shared(bounds.cpu.map(|cpu| cpu.to_string()))),
-            ("stop_signal", live, word(*stop_signal)),
-            ("reload_signal", live, or_none(&reload_signal.map(word))),
+            ("stop_signal", live, keyword(*stop_signal)),
+            ("reload_signal", live, or_none(&reload_signal.map(keyword))),
         ]);
         rows.extend(backup.iter().map(|source| ("volume", images, source.volume.clone())));
         rows.extend(probe_rows(probe));
         rows.extend([
-            ("start_timeout", live, time(*start_timeout)),
+            ("start_timeout", live, duration_text(*start_timeout)),
             ("start_early", live, start_early.to_string()),
-            ("stop_timeout", live, time(*stop_timeout)),
-            ("backoff_min", live, time(*backoff_min)),
-            ("backoff_max", live, time(*backoff_max)),
-            ("job", live, each(jobs.iter().map(job))),
+            ("stop_timeout", live, duration_text(*stop_timeout)),
+            ("backoff_min", live, duration_text(*backoff_min)),
+            ("backoff_max", live, duration_text(*backoff_max)),
+            ("job", live, comma_list(jobs.iter().map(describe_job))),
         ]);
         rows
     }
 }
 
-fn job(job: &Job) -> String {
+fn describe_job(job: &Job) -> String {
     let Job { name, schedule, time_zone, command, timeout, max_age, begins_at_once: _ } = job;
     let zone = time_zone.as_ref().map(|zone| format!(" in {}, {}", zone.name, zone.rule));
     let schedule = format!("{schedule}{}", zone.unwrap_or_default());
-    let age = max_age.map(|age| format!(", max_age {}", time(age))).unwrap_or_default();
-    format!("{name} ({schedule}: {command:?} within {}{age})", time(*timeout))
+    let age = max_age.map(|age| format!(", max_age {}", duration_text(age))).unwrap_or_default();
+    format!("{name} ({schedule}: {command:?} within {}{age})", duration_text(*timeout))
 }
 
-fn kind(kind: &ServiceKind) -> &'static str {
+fn describe_kind(kind: &ServiceKind) -> &'static str {
     match kind {
         ServiceKind::Builtin => "builtin",
         ServiceKind::Root(_) => "in its own root file system",
@@ -126,7 +128,7 @@ fn kind(kind: &ServiceKind) -> &'static str {
 /// The settings of a health check, as rows to compare.
 fn probe_rows(probe: &Probe) -> [Row; 6] {
     let Probe { kind, host, interval, timeout, rise, fall, busy_timeout } = probe;
-    let asks = match kind {
+    let description = match kind {
         ProbeKind::Tcp => "a connection".to_owned(),
         ProbeKind::Dns(name) => {
             format!("a DNS query for {}", name.as_deref().unwrap_or("the root"))
@@ -139,23 +141,23 @@ fn probe_rows(probe: &Probe) -> [Row; 6] {
             let rest = [host, status, body].into_iter().flatten().collect::<String>();
             format!("the page {path}{over}{rest}")
         }
-        ProbeKind::Exec(command) => each(command),
+        ProbeKind::Exec(command) => comma_list(command),
         ProbeKind::Agent => "its agent".to_owned(),
         ProbeKind::Process => "none".to_owned(),
     };
     let live = ChangeCost::Nothing;
     [
-        ("probe", live, asks),
-        ("probe interval", live, time(*interval)),
-        ("probe timeout", live, time(*timeout)),
+        ("probe", live, description),
+        ("probe interval", live, duration_text(*interval)),
+        ("probe timeout", live, duration_text(*timeout)),
         ("probe rise", live, rise.to_string()),
         ("probe fall", live, fall.to_string()),
-        ("probe busy_timeout", live, time(*busy_timeout)),
+        ("probe busy_timeout", live, duration_text(*busy_timeout)),
     ]
 }
 
 /// The settings of a root, as rows to compare.
-fn root(root: &Root, old: Option<&Root>) -> Vec<Row> {
+fn root_rows(root: &Root, old: Option<&Root>) -> Vec<Row> {
     let Root {
         origin,
         recipe,
@@ -191,47 +193,57 @@ fn root(root: &Root, old: Option<&Root>) -> Vec<Row> {
         Recipe::Ready(name) | Recipe::Directory(name) => name,
     });
     let links = links.iter().map(|(from, to)| format!("{from} to {to}"));
-    let runs = agent.as_ref().map(|agent| format!("{}:{}", agent.provider, agent.kind));
-    let told = |root: &Root| root.agent.clone().map(|agent| agent.parameters).unwrap_or_default();
+    let agent_name = agent.as_ref().map(|agent| format!("{}:{}", agent.provider, agent.kind));
+    let agent_parameters =
+        |root: &Root| root.agent.clone().map(|agent| agent.parameters).unwrap_or_default();
     let user = user.as_ref().map(|user| match user {
         User::Id(id) => id.to_string(),
         User::Name(name) => name.clone(),
     });
     // Only the image contains the compiled profile.
-    let (filter_takes, filter) = match seccomp {
+    let (filter_cost, filter) = match seccomp {
         Seccomp::Common => (deploy, "common".to_owned()),
         Seccomp::None => (deploy, "none".to_owned()),
         Seccomp::Profile(path) => (images, format!("the profile {}", path.get_ref())),
     };
     let ready = if *notifies { "notify" } else { "probe" };
-    let parameters = variables(&told(root), old.map(told).as_ref());
-    let environment = variables(environment, old.map(|old| &old.environment));
+    let parameters =
+        describe_variables(&agent_parameters(root), old.map(agent_parameters).as_ref());
+    let environment = describe_variables(environment, old.map(|old| &old.environment));
     vec![
         ("origin", deploy, origin),
         ("recipe", deploy, or_none(&recipe)),
-        ("keep", deploy, each(keep)),
-        ("links", deploy, each(links)),
-        ("ocf", deploy, or_none(&runs)),
+        ("keep", deploy, comma_list(keep)),
+        ("links", deploy, comma_list(links)),
+        ("ocf", deploy, or_none(&agent_name)),
         ("parameters", deploy, parameters),
         ("files_at", deploy, or_none(files_at)),
-        ("writable", deploy, each(writable)),
-        ("writable_size", deploy, or_none(&writable_size.map(size::show))),
-        ("shared_memory", deploy, or_none(&shared_memory.map(size::show))),
-        ("whole_packages", deploy, each(whole_packages)),
+        ("writable", deploy, comma_list(writable)),
+        ("writable_size", deploy, or_none(&writable_size.map(size::format_size))),
+        ("shared_memory", deploy, or_none(&shared_memory.map(size::format_size))),
+        ("whole_packages", deploy, comma_list(whole_packages)),
         (
             "places of files",
             deploy,
-            each(places.iter().map(|(at, source)| format!("{at} from {source}"))),
+            comma_list(places.iter().map(|(at, source)| format!("{at} from {source}"))),
         ),
-        ("persistent", deploy, each(persistent.iter().map(|(from, to)| format!("{from} in {to}")))),
+        (
+            "persistent",
+            deploy,
+            comma_list(persistent.iter().map(|(from, to)| format!("{from} in {to}"))),
+        ),
         // The volume helper learns the owners of directories at boot.
         ("user", images, or_none(&user)),
-        ("seccomp", filter_takes, filter),
+        ("seccomp", filter_cost, filter),
         ("command", deploy, or_none(command)),
-        ("arguments", deploy, or_none(&arguments.as_ref().map(each))),
-        ("check_arguments", ChangeCost::Nothing, or_none(&check_arguments.as_ref().map(each))),
-        ("before_start", deploy, each(before_start)),
-        ("before_stop", deploy, each(before_stop)),
+        ("arguments", deploy, or_none(&arguments.as_ref().map(comma_list))),
+        (
+            "check_arguments",
+            ChangeCost::Nothing,
+            or_none(&check_arguments.as_ref().map(comma_list)),
+        ),
+        ("before_start", deploy, comma_list(before_start)),
+        ("before_stop", deploy, comma_list(before_stop)),
         ("ready", deploy, ready.to_string()),
         ("environment", deploy, environment),
         ("directory", deploy, or_none(directory)),
@@ -239,9 +251,12 @@ fn root(root: &Root, old: Option<&Root>) -> Vec<Row> {
 }
 
 /// Names the variables without their values, which may be secret.
-fn variables(all: &BTreeMap<String, Secret>, old: Option<&BTreeMap<String, Secret>>) -> String {
+fn describe_variables(
+    all: &BTreeMap<String, Secret>,
+    old: Option<&BTreeMap<String, Secret>>,
+) -> String {
     let others = old.is_some_and(|old| old != all && old.keys().eq(all.keys()));
-    each(all.keys()) + if others { " with other values" } else { "" }
+    comma_list(all.keys()) + if others { " with other values" } else { "" }
 }
 
 #[cfg(test)]
@@ -262,10 +277,10 @@ mod tests {
 
     /// A node restarts a service if its hash changes. The list of changes must say the same.
     #[test]
-    fn what_costs_a_restart_changes_the_hash_of_the_definition() {
+    fn start_hash_changes_exactly_if_a_restart_is_listed() {
         let root = "debian = [\"a1\"]\ncommand = \"/bin/a\"";
         let old = service(root);
-        for (word, restarts) in [
+        for (setting, restarts) in [
             ("arguments = [\"-x\"]", true),
             ("environment = { A = \"1\" }", true),
             ("directory = \"/tmp\"", true),
@@ -299,13 +314,13 @@ mod tests {
             ("backoff_min = \"1s\"", false),
             ("backoff_max = \"50s\"", false),
         ] {
-            let new = service(&format!("{root}\n{word}"));
+            let new = service(&format!("{root}\n{setting}"));
             let rows = old.rows(None).into_iter().zip(new.rows(Some(&old)));
             let mut differ = rows.filter(|((.., was), (.., becomes))| was != becomes);
-            let told = differ.any(|(_, (_, takes, _))| takes > ChangeCost::Nothing);
-            assert_eq!(told, restarts, "{word}");
-            assert_eq!(old.spec_hash(), new.spec_hash(), "its group goes on: {word}");
-            assert_eq!(old.start_hash() != new.start_hash(), restarts, "{word}");
+            let is_restart_listed = differ.any(|(_, (_, takes, _))| takes > ChangeCost::Nothing);
+            assert_eq!(is_restart_listed, restarts, "{setting}");
+            assert_eq!(old.spec_hash(), new.spec_hash(), "its group goes on: {setting}");
+            assert_eq!(old.start_hash() != new.start_hash(), restarts, "{setting}");
         }
     }
 }

@@ -7,47 +7,49 @@ use std::collections::BTreeMap;
 use toml::Spanned;
 
 use super::start;
-use super::words::{Ready, Words};
+use super::words::{Readiness, RootSettings};
 use crate::cluster::{Agent, Origin, Provider, Recipe, Root, ServiceKind};
 use crate::diagnostic::Sink;
 use crate::shared::entry::place;
-use crate::shared::place::{AgentName, below};
+use crate::shared::place::{AgentName, is_within};
 
 /// What a service runs, by its own settings and those of its recipe. `span` is the place of the
 /// service's table. `own_files_at` tells whether the service itself has `files_at`.
-pub(crate) fn kind(
+pub(crate) fn service_kind(
     sink: &mut Sink<'_>,
     span: &Range<usize>,
     builtin: Option<Range<usize>>,
     files: Option<&Spanned<String>>,
     own_files_at: bool,
-    mut words: Words,
+    mut settings: RootSettings,
     recipe: Option<Spanned<Recipe>>,
 ) -> Option<ServiceKind> {
-    let Some(origin) = words.origin else {
-        return without_origin(sink, &words.need_origin, recipe).then_some(ServiceKind::Builtin);
+    let Some(origin) = settings.origin else {
+        return check_builtin_settings(sink, &settings.need_origin, recipe)
+            .then_some(ServiceKind::Builtin);
     };
     if let Some(place) = builtin {
         sink.error(place, "the built-in web server cannot have an origin")
             .see(&origin, "the origin")
             .help("remove `kind`, or remove the origin and its related keys");
     }
-    let written = &words.need_origin;
+    let written = &settings.need_origin;
     if let (Origin::Oci(_), Some(place)) = (origin.get_ref(), place(written, "keep")) {
         sink.error(place, "a container image is always included completely")
             .because("`keep` selects files that would otherwise be omitted")
             .help("remove `keep`");
     }
-    let agent = agent(sink, words.agent, words.parameters, &origin, written);
+    // The program to start.
+    let agent = read_agent(sink, settings.agent, settings.parameters, &origin, written);
     let (command, arguments) = match &agent {
         Some(agent) => (
             Some(Spanned::new(origin.span(), agent.program())),
-            words.arguments.filter(|_| agent.provider == Provider::ResourceD),
+            settings.arguments.filter(|_| agent.provider == Provider::ResourceD),
         ),
-        None => (words.command, words.arguments),
+        None => (settings.command, settings.arguments),
     };
     match (origin.get_ref(), &command) {
-        (Origin::Debian(_), None) if !names_start(written) => {
+        (Origin::Debian(_), None) if !has_start_key(written) => {
             sink.error(&origin, "the service has no program to start")
                 .because("a package may contain many programs")
                 .help(match recipe.as_ref().map(Spanned::get_ref) {
@@ -67,8 +69,9 @@ pub(crate) fn kind(
         }
         _ => {}
     }
-    let mut layout = words.layout;
-    match (files, &words.files_at) {
+    // Where `files` go in the root.
+    let mut layout = settings.layout;
+    match (files, &settings.files_at) {
         (_, Some(at)) if own_files_at && !layout.places.is_empty() => {
             sink.error(at, "`files` already names its places").help("remove `files_at`");
         }
@@ -88,21 +91,22 @@ pub(crate) fn kind(
         _ => {}
     }
     if !layout.places.is_empty() {
-        words.files_at = Some(Spanned::new(span.clone(), "/".into()));
+        settings.files_at = Some(Spanned::new(span.clone(), "/".into()));
     }
-    let mut writable = words.writable;
+    // A writable directory must not hide the program or its files.
+    let mut writable = settings.writable;
     if let Some(Provider::Ocf(_)) = agent.as_ref().map(|agent| &agent.provider) {
         writable.push(Spanned::new(origin.span(), Agent::STATE.into()));
     }
     let hidden = writable.iter().find(|place| {
-        let hides = |path: &Spanned<String>| below(path.get_ref(), place.get_ref());
+        let hides = |path: &Spanned<String>| is_within(path.get_ref(), place.get_ref());
         command.as_ref().is_some_and(hides)
             || layout
                 .places
                 .keys()
                 .chain(layout.persistent.keys())
-                .any(|path| below(path, place.get_ref()))
-            || files.is_some() && words.files_at.as_ref().is_some_and(hides)
+                .any(|path| is_within(path, place.get_ref()))
+            || files.is_some() && settings.files_at.as_ref().is_some_and(hides)
     });
     if let Some(hidden) = hidden {
         sink.error(
@@ -122,47 +126,47 @@ pub(crate) fn kind(
     let root = Root {
         origin,
         recipe: recipe.map(Spanned::into_inner),
-        keep: words.keep,
-        links: words.links,
+        keep: settings.keep,
+        links: settings.links,
         agent,
-        files_at: words.files_at.map(Spanned::into_inner),
-        document_root: words.document_root,
-        check_arguments: words.check_arguments.filter(|_| !has_agent),
-        check_lacks_hook: words.check_lacks_hook,
+        files_at: settings.files_at.map(Spanned::into_inner),
+        document_root: settings.document_root,
+        check_arguments: settings.check_arguments.filter(|_| !has_agent),
+        check_lacks_hook: settings.check_lacks_hook,
         command: command.map(Spanned::into_inner),
         arguments,
-        environment: as_secrets(words.environment),
-        directory: words.directory,
+        environment: as_secrets(settings.environment),
+        directory: settings.directory,
         writable: paths,
-        user: words.user,
-        seccomp: words.seccomp.unwrap_or_default(),
-        before_start: words.before_start.unwrap_or_default(),
-        before_stop: words.before_stop.unwrap_or_default(),
-        notifies: words.ready == Some(Ready::Notify),
-        shared_memory: words.shared_memory,
-        lacks_secrets: words.lacks_secrets,
+        user: settings.user,
+        seccomp: settings.seccomp.unwrap_or_default(),
+        before_start: settings.before_start.unwrap_or_default(),
+        before_stop: settings.before_stop.unwrap_or_default(),
+        notifies: settings.ready == Some(Readiness::Notify),
+        shared_memory: settings.shared_memory,
+        lacks_secrets: settings.lacks_secrets,
         layout,
     };
-    bounded(sink, span, &root);
+    check_launch_size(sink, span, &root);
     Some(ServiceKind::Root(Box::new(root)))
 }
 
 /// Whether these settings name something to start, whether or not it could be read.
-fn names_start(words: &[(String, Range<usize>)]) -> bool {
+fn has_start_key(words: &[(String, Range<usize>)]) -> bool {
     let starts = ["command", "ocf", "lsb", "resource_d"];
     words.iter().any(|(word, _)| starts.contains(&word.as_str()))
 }
 
 /// The agent with its parameters. Refuses settings that do not go with an agent. `words` are the
 /// service's own settings.
-fn agent(
+fn read_agent(
     sink: &mut Sink<'_>,
     named: Option<Spanned<AgentName>>,
     parameters: BTreeMap<String, String>,
     origin: &Spanned<Origin>,
     words: &[(String, Range<usize>)],
 ) -> Option<Agent> {
-    let written = |word: &str| place(words, word);
+    let written = |key: &str| place(words, key);
     let Some(named) = named else {
         if let Some(place) = written("parameters") {
             sink.error(place, "only OCF agents have `parameters`").help(
@@ -173,13 +177,13 @@ fn agent(
         return None;
     };
     let AgentName { provider, kind } = named.into_inner();
-    let what = provider.what();
+    let what = provider.description();
     if let Origin::Program(_) = origin.get_ref() {
         sink.error(origin, "an agent needs more than a single program")
             .because("agents are scripts: they need a shell and the programs that they call")
             .help("write `debian` or `oci` instead, or a recipe that has them");
     }
-    let (strangers, told): (&[&str], _) = match provider {
+    let (refused_keys, advice): (&[&str], _) = match provider {
         Provider::Ocf(_) => {
             (&["command", "arguments"], "configure the agent in `[service.parameters]`")
         }
@@ -191,16 +195,16 @@ fn agent(
             (&["command", "parameters"], "pass the script's parameters in `arguments`")
         }
     };
-    for word in strangers {
-        if let Some(place) = written(word) {
-            sink.error(place, format!("`{word}` does not apply to {what}"))
+    for key in refused_keys {
+        if let Some(place) = written(key) {
+            sink.error(place, format!("`{key}` does not apply to {what}"))
                 .because("the agent is run with the name of each action")
-                .help(format!("remove `{word}`; {told}"));
+                .help(format!("remove `{key}`; {advice}"));
         }
     }
     let start = "its start action is responsible for that";
     let stop = "its stop action is responsible for that";
-    for (word, why) in [
+    for (key, why) in [
         ("stop_signal", stop),
         ("before_stop", stop),
         ("before_start", start),
@@ -209,10 +213,10 @@ fn agent(
         ("check_arguments", "the agent is only called with the names of its actions"),
         ("reload_signal", "it is controlled only through its actions"),
     ] {
-        if let Some(place) = written(word) {
-            sink.error(place, format!("`{word}` does not apply to {what}"))
+        if let Some(place) = written(key) {
+            sink.error(place, format!("`{key}` does not apply to {what}"))
                 .because(why)
-                .help(format!("remove `{word}`"));
+                .help(format!("remove `{key}`"));
         }
     }
     let parameters = match provider {
@@ -222,9 +226,9 @@ fn agent(
     Some(Agent { provider, kind, parameters })
 }
 
-/// Refuses most settings of a service without an origin: it is the built-in web server, which does
-/// not have them.
-fn without_origin(
+/// Refuses the settings that need an origin: a service without one is the built-in web server.
+/// Returns whether there were none.
+fn check_builtin_settings(
     sink: &mut Sink<'_>,
     words: &[(String, Range<usize>)],
     recipe: Option<Spanned<Recipe>>,
@@ -263,7 +267,7 @@ fn without_origin(
 }
 
 /// Refuses a start command and environment that are too long already without the image's part.
-fn bounded(sink: &mut Sink<'_>, span: &Range<usize>, root: &Root) {
+fn check_launch_size(sink: &mut Sink<'_>, span: &Range<usize>, root: &Root) {
     let stand_in = start::Start { entrypoint: vec![String::new()], ..start::Start::default() };
     if let Err(why) = root.launch(&stand_in) {
         sink.error(span, why)

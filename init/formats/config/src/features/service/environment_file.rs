@@ -51,12 +51,14 @@ fn has_doubled_dollars(value: &str) -> bool {
     value.len() >= 30 && value.matches("$$").count() >= 2 && !value.replace("$$", "").contains('$')
 }
 
+/// Parses the text of a `.env` file. An error names the line, but no value.
 fn parse(text: &str) -> Result<Variables, String> {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let mut variables = Variables::new();
     let mut rest = text.as_str();
     let mut bytes = 0;
     loop {
+        // Skip blanks, byte-order marks and DOS's end-of-file character.
         rest = rest
             .trim_start_matches(|c: char| c.is_whitespace() || c == '\u{feff}' || c == '\u{1a}');
         if rest.is_empty() {
@@ -68,7 +70,7 @@ fn parse(text: &str) -> Result<Variables, String> {
         }
         let before = &text[..text.len() - rest.len()];
         let at_line = |why| format!("line {}: {why}", before.split('\n').count());
-        let (name, value, after) = assignment(rest, &variables).map_err(at_line)?;
+        let (name, value, after) = parse_assignment(rest, &variables).map_err(at_line)?;
         bytes += value.len();
         if bytes > super::start::BYTES {
             return Err(at_line(TOO_LONG));
@@ -86,7 +88,7 @@ fn split_line(text: &str) -> (&str, &str) {
 
 /// Reads the assignment at the start of a text. Returns its name, its value and the following
 /// lines.
-fn assignment<'t>(
+fn parse_assignment<'t>(
     text: &'t str,
     known: &Variables,
 ) -> Result<(&'t str, String, &'t str), &'static str> {
@@ -106,7 +108,7 @@ fn assignment<'t>(
     }
     let begin = rest.trim_start_matches(BLANKS);
     let (value, after) = if let Some(quote @ ('"' | '\'')) = begin.chars().next() {
-        let (value, after) = expand(&begin[1..], Some(quote), known)?;
+        let (value, after) = expand_value(&begin[1..], Some(quote), known)?;
         let (comment, after) = split_line(after);
         if !comment.trim().is_empty() && !comment.trim().starts_with('#') {
             return Err("text follows the closing quote");
@@ -115,7 +117,7 @@ fn assignment<'t>(
     } else {
         let (line, after) = split_line(rest);
         let comment = line.match_indices('#').find(|(at, _)| line[..*at].ends_with(BLANKS));
-        (expand(comment.map_or(line, |(at, _)| &line[..at]).trim(), None, known)?.0, after)
+        (expand_value(comment.map_or(line, |(at, _)| &line[..at]).trim(), None, known)?.0, after)
     };
     if value.contains('\0') {
         Err("the value contains a null byte")
@@ -126,7 +128,7 @@ fn assignment<'t>(
 
 /// Expands the escapes and variable references of a value, up to its closing `quote`. Returns the
 /// value, and the text after the quote.
-fn expand<'t>(
+fn expand_value<'t>(
     text: &'t str,
     quote: Option<char>,
     known: &Variables,
@@ -144,7 +146,7 @@ fn expand<'t>(
                 other => value.extend([c].into_iter().chain(other)),
             },
             '$' if quote != Some('\'') => {
-                let (found, after) = reference(chars.as_str(), known)?;
+                let (found, after) = resolve_reference(chars.as_str(), known)?;
                 value += found;
                 chars = after.chars();
             }
@@ -158,7 +160,7 @@ fn expand<'t>(
 }
 
 /// Resolves the text after a dollar sign. Returns its replacement, and the text that follows.
-fn reference<'t: 'v, 'v>(
+fn resolve_reference<'t: 'v, 'v>(
     text: &'t str,
     known: &'v Variables,
 ) -> Result<(&'v str, &'t str), &'static str> {
@@ -195,7 +197,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_read_as_people_write_them() {
+    fn quotes_comments_and_references_are_parsed() {
         for (line, value) in [
             ("A=two words  # comment", "two words"),
             ("  export\tA = x", "x"),
@@ -215,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_hash_counts_as_doubled() {
+    fn doubled_dollars_are_detected_only_in_password_hashes() {
         let hash = "$2b$11$madeUpSaltMadeUpSaltMadeUpHashMadeUpHash";
         assert!(has_doubled_dollars(&hash.replace('$', "$$")));
         for value in [hash, "pa$$word", "pa$$word$$", "a long pa$$word that has only one pair"] {

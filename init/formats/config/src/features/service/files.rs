@@ -6,7 +6,7 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use crate::diagnostic::Sink;
-use crate::shared::place::Place;
+use crate::shared::place::RootPath;
 use crate::shared::schema::{Form, key_types};
 use crate::shared::value::Parse as _;
 
@@ -39,7 +39,7 @@ pub(super) fn read(
     }
     let mut places = BTreeMap::new();
     for (place, source) in written {
-        if let Ok(Place(place)) = Place::parse(&place) {
+        if let Ok(RootPath(place)) = RootPath::parse(&place) {
             places.insert(place, source);
         } else {
             sink.error(&span, format!("{place:?} is not a path in the service's root file system"))

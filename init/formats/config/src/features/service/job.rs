@@ -4,24 +4,24 @@ use core::time::Duration;
 
 use kodo_config_derive::Documented;
 use kodo_settings::service::TimeZone;
-use kodo_settings::time::Show;
+use kodo_settings::time::ExactDuration;
 use serde::Deserialize;
 use toml::Spanned;
 
 use crate::cluster::{Group, Job, Member};
 use crate::diagnostic::Sink;
-use crate::shared::check::{at_least, take};
+use crate::shared::check::{duration_at_least, take_parsed};
 use crate::shared::entry::Entry;
-use crate::shared::lists::{Unique, too_many};
+use crate::shared::lists::{UniqueValues, refuse_too_many};
 use crate::shared::resources::Resources;
 use crate::shared::secrets::{FileKind, Loader, TIME_ZONE};
 use crate::shared::value::{Name, Text};
 use kodo_settings::schedule::Schedule;
 
 /// The maximum number of jobs of one service.
-const JOBS: usize = 32;
+const MAX_JOBS: usize = 32;
 /// The maximum length of a command with its arguments, in bytes.
-const COMMAND_BYTES: usize = 1000;
+const MAX_COMMAND_BYTES: usize = 1000;
 const DEFAULT_TIMEOUT_MS: u64 = 3_600_000;
 
 /// A [scheduled command](../configure/jobs.md#scheduled-jobs) of the preceding `[[service]]`, which
@@ -52,7 +52,7 @@ pub(crate) struct Table {
 }
 
 /// Parses a schedule, or reports why it is not valid.
-pub(crate) fn schedule(sink: &mut Sink<'_>, text: &Spanned<String>) -> Option<Schedule> {
+pub(crate) fn read_schedule(sink: &mut Sink<'_>, text: &Spanned<String>) -> Option<Schedule> {
     let why = match Schedule::parse(text.get_ref()) {
         Ok(times) if times.is_ever_due() => return Some(times),
         Ok(_) => "no date matches it".to_owned(),
@@ -66,16 +66,18 @@ pub(crate) fn schedule(sink: &mut Sink<'_>, text: &Spanned<String>) -> Option<Sc
 
 /// Reads a `max_age`, and refuses one with which a job of this `schedule` would regularly be
 /// overdue.
-pub(crate) fn max_age(
+pub(crate) fn read_max_age(
     sink: &mut Sink<'_>,
     text: Option<Text<Duration>>,
     schedule: &str,
 ) -> Option<Duration> {
-    let age = take(sink, text?)?;
+    let age = take_parsed(sink, text?)?;
     let interval = Schedule::parse(schedule).ok().filter(Schedule::is_ever_due)?.longest_interval();
     if *age.get_ref() <= interval {
-        sink.error(&age, "this `max_age` passes between two runs")
-            .help(format!("write more than {}, plus the time that a run takes", Show(interval)));
+        sink.error(&age, "this `max_age` passes between two runs").help(format!(
+            "write more than {}, plus the time that a run takes",
+            ExactDuration(interval)
+        ));
     }
     Some(age.into_inner())
 }
@@ -110,11 +112,11 @@ pub(super) fn read(
     load: Loader<'_>,
 ) -> Vec<Job> {
     let spans: Vec<_> = tables.iter().map(|table| table.span.clone()).collect();
-    too_many(sink, "jobs in one service", &spans, JOBS);
-    let mut names = Unique::new();
+    refuse_too_many(sink, "jobs in one service", &spans, MAX_JOBS);
+    let mut names = UniqueValues::new();
     let job = |Entry { value: table, .. }| {
         let Table { name, schedule, time_zone, command, timeout, max_age } = table;
-        self::schedule(sink, &schedule);
+        self::read_schedule(sink, &schedule);
         if has_cron_tz && time_zone.is_none() {
             sink.warning(&schedule, "this schedule is in UTC: `CRON_TZ` has no effect on it")
                 .help("add `time_zone` to the job");
@@ -123,19 +125,19 @@ pub(super) fn read(
             Some(TimeZone { rule: zone_rule(sink, &name, load)?, name: name.into_inner() })
         });
         warn_of_shell_syntax(sink, &command);
-        let max_age = self::max_age(sink, max_age, schedule.get_ref());
+        let max_age = self::read_max_age(sink, max_age, schedule.get_ref());
         let whole = command.get_ref().concat();
         let is_program = |word: &String| !word.is_empty() && !word.contains(' ');
         if !command.get_ref().first().is_some_and(is_program)
             || whole.contains('\0')
-            || whole.len() > COMMAND_BYTES
+            || whole.len() > MAX_COMMAND_BYTES
         {
             sink.error(&command, "this is not a valid command").help(format!(
-                "list the program and each argument, in at most {COMMAND_BYTES} bytes: [\"php\", \"cron.php\"]"
+                "list the program and each argument, in at most {MAX_COMMAND_BYTES} bytes: [\"php\", \"cron.php\"]"
             ));
         }
-        let timeout = at_least(sink, timeout, "timeout", DEFAULT_TIMEOUT_MS, 1_000);
-        let name = take(sink, name)?;
+        let timeout = duration_at_least(sink, timeout, "timeout", DEFAULT_TIMEOUT_MS, 1_000);
+        let name = take_parsed(sink, name)?;
         if let Some(first) = names.insert(name.get_ref().0.clone(), name.span()) {
             sink.error(&name, "the service has two jobs with this name")
                 .see(first, "the first")
@@ -151,7 +153,7 @@ pub(super) fn read(
             begins_at_once: false,
         })
     };
-    tables.into_iter().take(JOBS).filter_map(job).collect()
+    tables.into_iter().take(MAX_JOBS).filter_map(job).collect()
 }
 
 /// Refuses jobs of a clone unless one of its instances is promoted, which then runs them.

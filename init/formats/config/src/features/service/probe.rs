@@ -11,9 +11,9 @@ use super::words;
 use crate::cluster::service::BUSY_TIMEOUT;
 use crate::cluster::{Probe, Provider};
 use crate::diagnostic::Sink;
-use crate::shared::check::{at_least, take, value};
+use crate::shared::check::{duration_at_least, optional_value, take_parsed};
 use crate::shared::entry::Entry;
-use crate::shared::http::{self, sound_body, sound_path, sound_status};
+use crate::shared::http::{self, checked_body, checked_path, checked_status};
 use crate::shared::value::{Choice, Text};
 
 pub(crate) use kodo_settings::service::ProbeKind;
@@ -30,7 +30,7 @@ pub(crate) struct Table {
     /// `"exec"` runs a program beside the service.
     ///
     /// Default: `"http"`
-    pub(crate) kind: Option<Text<ProbeWord>>,
+    pub(crate) kind: Option<Text<ProbeKeyword>>,
     /// The only HTTP status that counts as healthy.
     ///
     /// Default: any below 400
@@ -72,7 +72,7 @@ pub(crate) struct Table {
 
 /// The kind of a probe in the cluster file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ProbeWord {
+pub(crate) enum ProbeKeyword {
     /// Requests a page.
     Http,
     /// Requests a page over TLS.
@@ -85,7 +85,7 @@ pub(crate) enum ProbeWord {
     Dns,
 }
 
-impl Choice for ProbeWord {
+impl Choice for ProbeKeyword {
     const WHAT: &'static str = "a kind of health check";
     const WORDS: &'static [(&'static str, Self)] = &[
         ("http", Self::Http),
@@ -101,35 +101,36 @@ impl Choice for ProbeWord {
 pub(crate) fn read(
     sink: &mut Sink<'_>,
     own: Option<Entry<Table>>,
-    advised: Option<Table>,
+    of_recipe: Option<Table>,
     agent: Option<&Provider>,
 ) -> Option<Probe> {
     let place = |word: &'static str| Some((word, own.as_ref()?.place(word)?));
     let written = ["path", "status", "body", "command", "host"].into_iter();
     let written: Vec<_> = written.filter_map(place).collect();
     let own = own.map(|entry| entry.value).unwrap_or_default();
-    let advised = advised.unwrap_or_default();
-    let kinds = [own.kind, advised.kind];
+    let of_recipe = of_recipe.unwrap_or_default();
+    let kinds = [own.kind, of_recipe.kind];
     let table = Table {
         kind: None,
-        status: own.status.or(advised.status),
-        body: own.body.or(advised.body),
-        path: own.path.or(advised.path),
-        host: own.host.or(advised.host),
-        command: own.command.or(advised.command),
-        interval: own.interval.or(advised.interval),
-        timeout: own.timeout.or(advised.timeout),
-        rise: own.rise.or(advised.rise),
-        fall: own.fall.or(advised.fall),
-        busy_timeout: own.busy_timeout.or(advised.busy_timeout),
+        status: own.status.or(of_recipe.status),
+        body: own.body.or(of_recipe.body),
+        path: own.path.or(of_recipe.path),
+        host: own.host.or(of_recipe.host),
+        command: own.command.or(of_recipe.command),
+        interval: own.interval.or(of_recipe.interval),
+        timeout: own.timeout.or(of_recipe.timeout),
+        rise: own.rise.or(of_recipe.rise),
+        fall: own.fall.or(of_recipe.fall),
+        busy_timeout: own.busy_timeout.or(of_recipe.busy_timeout),
     };
-    let (often, long, lost) = match agent {
+    let (default_interval_ms, default_timeout_ms, default_fall) = match agent {
         Some(_) => (10_000, 20_000, 1),
         None => (1_000, 1_000, 2),
     };
-    let interval = at_least(sink, table.interval.clone(), "interval", often, 50);
-    let timeout = at_least(sink, table.timeout.clone(), "timeout", long, 50);
-    let busy_timeout = value(sink, table.busy_timeout.clone()).unwrap_or(BUSY_TIMEOUT);
+    let interval =
+        duration_at_least(sink, table.interval.clone(), "interval", default_interval_ms, 50);
+    let timeout = duration_at_least(sink, table.timeout.clone(), "timeout", default_timeout_ms, 50);
+    let busy_timeout = optional_value(sink, table.busy_timeout.clone()).unwrap_or(BUSY_TIMEOUT);
     let mut count = |value: Option<&Spanned<u8>>, what: &str| {
         let value = value?;
         if *value.get_ref() == 0 {
@@ -138,21 +139,21 @@ pub(crate) fn read(
         Some(*value.get_ref())
     };
     let rise = count(table.rise.as_ref(), "rise").unwrap_or(1);
-    let fall = count(table.fall.as_ref(), "fall").unwrap_or(lost);
+    let fall = count(table.fall.as_ref(), "fall").unwrap_or(default_fall);
     let host = table.host.clone();
     let kind = match agent {
-        Some(agent) => by_agent(sink, agent, kinds, written),
-        None => kind(sink, kinds, &written, table),
+        Some(agent) => agent_probe_kind(sink, agent, kinds, written),
+        None => choose_probe_kind(sink, kinds, &written, table),
     };
     let host = host
         .filter(|_| matches!(kind, ProbeKind::Http { .. }))
-        .map(|host| http::host_name(sink, host));
+        .map(|host| http::checked_host_name(sink, host));
     Some(Probe { kind, host, interval: interval?, timeout: timeout?, rise, fall, busy_timeout })
 }
 
 /// Reads a worker's `[service.probe]`, which must run a command. Without that table, only the
 /// worker's process is watched.
-pub(super) fn of_worker(sink: &mut Sink<'_>, own: Option<Entry<Table>>) -> Option<Probe> {
+pub(super) fn read_for_worker(sink: &mut Sink<'_>, own: Option<Entry<Table>>) -> Option<Probe> {
     let place = own.as_ref().map(|table| table.span.clone());
     let mut probe = read(sink, own, None, None)?;
     match (&probe.kind, place) {
@@ -167,10 +168,10 @@ pub(super) fn of_worker(sink: &mut Sink<'_>, own: Option<Entry<Table>>) -> Optio
 }
 
 /// Refuses all settings about the kind of check: the agent's own action does it.
-fn by_agent(
+fn agent_probe_kind(
     sink: &mut Sink<'_>,
     agent: &Provider,
-    [own, _]: [Option<Text<ProbeWord>>; 2],
+    [own, _]: [Option<Text<ProbeKeyword>>; 2],
     written: Vec<(&str, Range<usize>)>,
 ) -> ProbeKind {
     let (action, instead) = match agent {
@@ -179,10 +180,10 @@ fn by_agent(
         }
         Provider::Lsb | Provider::ResourceD => ("status", ""),
     };
-    let own = own.and_then(|text| take(sink, text));
+    let own = own.and_then(|text| take_parsed(sink, text));
     let kind = own.map(|kind| ("kind", kind.span()));
     for (word, place) in kind.into_iter().chain(written) {
-        let wrong = format!("{} has its own health check", agent.what());
+        let wrong = format!("{} has its own health check", agent.description());
         sink.error(place, wrong)
             .because(format!("its {action} action reports whether the service is healthy"))
             .help(format!("remove `{word}`{instead}"));
@@ -192,27 +193,27 @@ fn by_agent(
 
 /// The kind of check. `kinds` are those of the service and of the recipe. `written` are the
 /// service's other settings about it.
-fn kind(
+fn choose_probe_kind(
     sink: &mut Sink<'_>,
-    kinds: [Option<Text<ProbeWord>>; 2],
+    kinds: [Option<Text<ProbeKeyword>>; 2],
     written: &[(&str, Range<usize>)],
     table: Table,
 ) -> ProbeKind {
     let place = kinds.iter().flatten().next().map_or(0..0, Text::span);
-    let [named, advice] = kinds.map(|kind| value(sink, kind));
+    let [named, of_recipe] = kinds.map(|kind| optional_value(sink, kind));
     let implied = written.first().map(|(word, _)| match *word {
-        "command" => ProbeWord::Exec,
-        "host" => ProbeWord::Dns,
-        _ if advice == Some(ProbeWord::Https) => ProbeWord::Https,
-        _ => ProbeWord::Http,
+        "command" => ProbeKeyword::Exec,
+        "host" => ProbeKeyword::Dns,
+        _ if of_recipe == Some(ProbeKeyword::Https) => ProbeKeyword::Https,
+        _ => ProbeKeyword::Http,
     });
-    let kind = named.or(implied).or(advice).unwrap_or(ProbeWord::Http);
-    let stray = written.iter().find(|(word, _)| {
-        kind == ProbeWord::Tcp
-            || (kind == ProbeWord::Exec) != (*word == "command")
-            || (kind == ProbeWord::Dns && *word != "host")
+    let kind = named.or(implied).or(of_recipe).unwrap_or(ProbeKeyword::Http);
+    let misplaced = written.iter().find(|(word, _)| {
+        kind == ProbeKeyword::Tcp
+            || (kind == ProbeKeyword::Exec) != (*word == "command")
+            || (kind == ProbeKeyword::Dns && *word != "host")
     });
-    if let Some((word, place)) = stray {
+    if let Some((word, place)) = misplaced {
         let (what, fits) = match *word {
             "command" => ("runs a program", "exec"),
 
@@ -223,21 +224,23 @@ fn kind(
             .help(format!("remove `{word}`, or write kind = \"{fits}\""));
     }
     match (kind, table.command) {
-        (ProbeWord::Tcp, _) => ProbeKind::Tcp,
-        (ProbeWord::Dns, _) => ProbeKind::Dns(table.host.map(|host| http::host_name(sink, host))),
-        (ProbeWord::Exec, Some(command)) => ProbeKind::Exec(words::program(sink, command)),
-        (ProbeWord::Exec, None) => {
+        (ProbeKeyword::Tcp, _) => ProbeKind::Tcp,
+        (ProbeKeyword::Dns, _) => {
+            ProbeKind::Dns(table.host.map(|host| http::checked_host_name(sink, host)))
+        }
+        (ProbeKeyword::Exec, Some(command)) => ProbeKind::Exec(words::read_command(sink, command)),
+        (ProbeKeyword::Exec, None) => {
             sink.error(place, "the health check has no command").help(
                 "add `command`, a program in the service's root file system and its \
                      arguments: [\"/usr/bin/check\"]",
             );
             ProbeKind::Tcp
         }
-        (ProbeWord::Http | ProbeWord::Https, _) => ProbeKind::Http {
-            secure: kind == ProbeWord::Https,
-            path: table.path.map_or_else(|| "/".into(), |path| sound_path(sink, path)),
-            status: table.status.map(|status| sound_status(sink, &status)),
-            body: table.body.map(|body| sound_body(sink, body)),
+        (ProbeKeyword::Http | ProbeKeyword::Https, _) => ProbeKind::Http {
+            secure: kind == ProbeKeyword::Https,
+            path: table.path.map_or_else(|| "/".into(), |path| checked_path(sink, path)),
+            status: table.status.map(|status| checked_status(sink, &status)),
+            body: table.body.map(|body| checked_body(sink, body)),
         },
     }
 }

@@ -9,13 +9,13 @@
 use toml::Spanned;
 
 use super::probe;
-use super::words::{self, Words};
+use super::words::{self, RootSettings};
 use crate::cluster::{Origin, Recipe, Seccomp};
 use crate::diagnostic::{Severity, Sink};
 use crate::shared::entry::Entry;
 use crate::shared::secrets::{FileKind, Loader};
 use crate::shared::table::Table;
-use crate::shared::value::{nearest, one_of};
+use crate::shared::value::{closest_match, one_of};
 
 macro_rules! built_in {
     ($($name:literal),+) => {
@@ -73,7 +73,7 @@ impl Recipe {
             return Ok(Self::Ready(text.into()));
         }
         let ready = one_of(names());
-        Err(match nearest(text, names()) {
+        Err(match closest_match(text, names()) {
             Some(near) => format!("did you mean \"{near}\"? Built-in recipes: {ready}"),
             None => format!(
                 "write {ready}, or the path of a recipe directory, with a slash: \"./mine\""
@@ -98,7 +98,7 @@ impl Recipe {
     }
 
     /// Makes a path in the recipe relative to the cluster file.
-    pub(crate) fn beside(&self, path: String) -> String {
+    pub(crate) fn resolve_path(&self, path: String) -> String {
         match self {
             Self::Directory(directory) if !path.starts_with('/') => format!("{directory}/{path}"),
             _ => path,
@@ -108,21 +108,22 @@ impl Recipe {
 
 /// The content of a recipe.
 #[derive(Debug)]
-pub(crate) struct Followed {
+pub(crate) struct LoadedRecipe {
     /// The recipe, with the place where the service names it.
     pub(crate) recipe: Spanned<Recipe>,
     /// Its settings, as if the cluster file had them.
-    pub(crate) words: Words,
+    pub(crate) words: RootSettings,
     /// Its `[probe]`, already checked.
     pub(crate) probe: Option<probe::Table>,
 }
 
-pub(crate) fn follow(
+/// Loads and checks the recipe that a service names. Its errors are reported at that name.
+pub(crate) fn load_recipe(
     sink: &mut Sink<'_>,
     named: &Spanned<String>,
     edition: Edition,
     load: Loader<'_>,
-) -> Option<Followed> {
+) -> Option<LoadedRecipe> {
     let place = named.span();
     let recipe = match Recipe::named(named.get_ref()) {
         Ok(recipe) => recipe,
@@ -166,11 +167,11 @@ pub(crate) fn follow(
     }
     let (mut words, probe) = read?;
     let here =
-        |path: Spanned<String>| Spanned::new(place.clone(), recipe.beside(path.into_inner()));
+        |path: Spanned<String>| Spanned::new(place.clone(), recipe.resolve_path(path.into_inner()));
     words.origin = words.origin.map(|origin| {
         let origin = match origin.into_inner() {
-            Origin::Program(path) => Origin::Program(recipe.beside(path)),
-            Origin::Oci(path) => Origin::Oci(recipe.beside(path)),
+            Origin::Program(path) => Origin::Program(recipe.resolve_path(path)),
+            Origin::Oci(path) => Origin::Oci(recipe.resolve_path(path)),
             packages @ Origin::Debian(_) => packages,
         };
         Spanned::new(place.clone(), origin)
@@ -183,7 +184,7 @@ pub(crate) fn follow(
         Seccomp::Profile(path) => Seccomp::Profile(here(path)),
         other => other,
     });
-    Some(Followed {
+    Some(LoadedRecipe {
         recipe: Spanned::new(place.clone(), recipe.clone()),
         words,
         probe: probe.map(|entry| entry.value),
@@ -197,6 +198,6 @@ pub(crate) type RecipeEntry = (Entry<words::Table>, Option<Entry<probe::Table>>)
 /// optional `[probe]`.
 pub(crate) fn read_tables(sink: &mut Sink<'_>) -> Option<RecipeEntry> {
     let mut root = Table::root(sink, "the recipe")?;
-    let probe = root.one(sink, "probe", "[probe]");
+    let probe = root.read_one(sink, "probe", "[probe]");
     Some((root.read(sink, &["probe"])?, probe))
 }

@@ -19,7 +19,7 @@ use syscalls::{Errno, x86_64};
 use crate::cluster::{Cluster, Seccomp, ServiceKind};
 use crate::diagnostic::{Diagnostic, Severity, Sink};
 use crate::shared::text;
-use crate::shared::value::nearest;
+use crate::shared::value::closest_match;
 
 /// The profile of all services without one of their own, and of the node's own children.
 pub const COMMON: &str = include_str!("../../../../../../image/seccomp.json");
@@ -27,7 +27,7 @@ pub const COMMON: &str = include_str!("../../../../../../image/seccomp.json");
 /// The kernel version of the images, for `minKernel`.
 const KERNEL: (u32, u32) = (6, 12);
 /// The only capability that a service can have.
-const HELD: &str = "CAP_NET_BIND_SERVICE";
+const HELD_CAPABILITY: &str = "CAP_NET_BIND_SERVICE";
 
 /// A compiled profile.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,10 +94,10 @@ pub fn filters(
         match compile(&profile) {
             Ok(filter) => {
                 for name in &filter.unknown {
-                    if sink.full(Severity::Warning) {
+                    if sink.is_full(Severity::Warning) {
                         break;
                     }
-                    stranger(&mut sink, place.clone(), path, name);
+                    warn_of_unknown_syscall(&mut sink, place.clone(), path, name);
                 }
                 all.insert(service.name.clone(), filter);
             }
@@ -108,12 +108,17 @@ pub fn filters(
             }
         }
     }
-    if sink.failed() { Err(sink.finish()) } else { Ok((all, sink.finish())) }
+    if sink.has_errors() { Err(sink.finish()) } else { Ok((all, sink.finish())) }
 }
 
-fn stranger(sink: &mut Sink<'_>, place: core::ops::Range<usize>, path: &str, name: &str) {
+fn warn_of_unknown_syscall(
+    sink: &mut Sink<'_>,
+    place: core::ops::Range<usize>,
+    path: &str,
+    name: &str,
+) {
     let known = x86_64::Sysno::iter().map(|call| call.name());
-    let help = match nearest(name, known) {
+    let help = match closest_match(name, known) {
         Some(near) => format!("did you mean `{near}`?"),
         None => "ignore this if it is a system call of a newer kernel".to_owned(),
     };
@@ -123,19 +128,20 @@ fn stranger(sink: &mut Sink<'_>, place: core::ops::Range<usize>, path: &str, nam
 
 /// What the kernel does with a call: `SECCOMP_RET_*` and its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Answer(u32);
+struct ReturnValue(u32);
 
-impl Answer {
-    const fn errno(number: u16) -> Answer {
-        Answer(0x0005_0000 | number as u32)
+impl ReturnValue {
+    const fn errno(number: u16) -> ReturnValue {
+        // `SECCOMP_RET_ERRNO`, with the error number in the lower 16 bits.
+        ReturnValue(0x0005_0000 | number as u32)
     }
 }
 
 /// The rules for a system call. The first one whose conditions all hold gives the answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Verdict {
-    rules: Vec<(Vec<Condition>, Answer)>,
-    otherwise: Answer,
+struct SyscallPolicy {
+    rules: Vec<(Vec<Condition>, ReturnValue)>,
+    otherwise: ReturnValue,
 }
 
 #[derive(Deserialize)]
@@ -143,7 +149,7 @@ struct Verdict {
 struct Profile {
     default_action: Action,
     default_errno_ret: Option<u16>,
-    default_errno: Option<Name>,
+    default_errno: Option<ErrnoName>,
     #[serde(default)]
     syscalls: Vec<Rule>,
     // Ignored: other architectures always get one answer, and flags change nothing.
@@ -163,7 +169,7 @@ struct Rule {
     names: Vec<String>,
     action: Action,
     errno_ret: Option<u16>,
-    errno: Option<Name>,
+    errno: Option<ErrnoName>,
     args: Option<Vec<Condition>>,
     includes: Option<Circumstances>,
     excludes: Option<Circumstances>,
@@ -190,25 +196,28 @@ enum Action {
 
 impl Action {
     /// The kernel's answer for this action. The default error number is `EPERM`.
-    fn answer(self, name: Option<&Name>, number: Option<u16>) -> Answer {
+    fn answer(self, name: Option<&ErrnoName>, number: Option<u16>) -> ReturnValue {
+        // The `SECCOMP_RET_*` values of <linux/seccomp.h>.
         match self {
-            Action::Allow => Answer(0x7fff_0000),
-            Action::Log => Answer(0x7ffc_0000),
-            Action::Errno => Answer::errno(name.map(|name| name.0).or(number).unwrap_or(1)),
-            Action::Trap => Answer(0x0003_0000),
-            Action::KillThread => Answer(0),
-            Action::KillProcess => Answer(0x8000_0000),
+            Action::Allow => ReturnValue(0x7fff_0000),
+            Action::Log => ReturnValue(0x7ffc_0000),
+            Action::Errno => ReturnValue::errno(name.map(|name| name.0).or(number).unwrap_or(1)),
+            Action::Trap => ReturnValue(0x0003_0000),
+            Action::KillThread => ReturnValue(0),
+            Action::KillProcess => ReturnValue(0x8000_0000),
         }
     }
 }
 
-struct Name(u16);
+/// An error number, written by its name, such as `EPERM`.
+struct ErrnoName(u16);
 
-impl<'de> Deserialize<'de> for Name {
+impl<'de> Deserialize<'de> for ErrnoName {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let text = String::deserialize(from)?;
         let is = |number: &u16| Errno::new(i32::from(*number)).name() == Some(&text);
-        let found = (1..200).find(is).map(Name);
+        // All error numbers of Linux are below 200.
+        let found = (1..200).find(is).map(ErrnoName);
         found.ok_or_else(|| D::Error::custom(format!("`{text}` is not an errno name")))
     }
 }
@@ -216,7 +225,7 @@ impl<'de> Deserialize<'de> for Name {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 struct Condition {
-    #[serde(deserialize_with = "argument")]
+    #[serde(deserialize_with = "deserialize_argument_index")]
     index: u8,
     #[serde(rename = "op")]
     compare: Compare,
@@ -227,7 +236,7 @@ struct Condition {
     value_two: u64,
 }
 
-fn argument<'de, D: Deserializer<'de>>(from: D) -> Result<u8, D::Error> {
+fn deserialize_argument_index<'de, D: Deserializer<'de>>(from: D) -> Result<u8, D::Error> {
     let index = u8::deserialize(from)?;
     match index {
         0..6 => Ok(index),
@@ -259,11 +268,13 @@ enum Compare {
 struct Circumstances {
     arches: Option<Vec<String>>,
     caps: Option<Vec<String>>,
-    #[serde(default, deserialize_with = "version")]
+    #[serde(default, deserialize_with = "deserialize_kernel_version")]
     min_kernel: Option<(u32, u32)>,
 }
 
-fn version<'de, D: Deserializer<'de>>(from: D) -> Result<Option<(u32, u32)>, D::Error> {
+fn deserialize_kernel_version<'de, D: Deserializer<'de>>(
+    from: D,
+) -> Result<Option<(u32, u32)>, D::Error> {
     let Some(text) = Option::<String>::deserialize(from)? else {
         return Ok(None);
     };
@@ -275,9 +286,10 @@ fn version<'de, D: Deserializer<'de>>(from: D) -> Result<Option<(u32, u32)>, D::
 }
 
 impl Rule {
+    /// Whether the rule's `includes` and `excludes` select a service on a node.
     fn applies(&self) -> bool {
         let here = |arch: &String| arch == "amd64";
-        let held = |cap: &String| cap == HELD;
+        let held = |cap: &String| cap == HELD_CAPABILITY;
         let list = |list| Option::as_deref(list).unwrap_or_default();
         let includes = self.includes.as_ref().is_none_or(|only| {
             let arches = list(&only.arches);
@@ -305,15 +317,15 @@ impl Rule {
 }
 
 impl Profile {
-    /// The verdicts for all calls, each from its first number on, and the names that are no system
-    /// call.
-    fn verdicts(&self) -> (Vec<(u32, Verdict)>, BTreeSet<String>) {
+    /// The policies of all system calls, each with the first number to which it applies, and the
+    /// names that are not a system call.
+    fn verdicts(&self) -> (Vec<(u32, SyscallPolicy)>, BTreeSet<String>) {
         let name = self.default_errno.as_ref();
         let number = self.default_errno_ret;
         let otherwise = self.default_action.answer(name, number);
-        let default = Verdict { rules: Vec::new(), otherwise };
+        let default = SyscallPolicy { rules: Vec::new(), otherwise };
         let mut unknown = BTreeSet::new();
-        let mut calls: BTreeMap<u32, Verdict> = BTreeMap::new();
+        let mut calls: BTreeMap<u32, SyscallPolicy> = BTreeMap::new();
         // The numbers of calls that have a rule without conditions.
         let mut settled = BTreeSet::new();
         for rule in self.syscalls.iter().filter(|rule| rule.applies()) {
@@ -321,7 +333,7 @@ impl Profile {
             for name in rule.name.iter().chain(&rule.names) {
                 let number = name.parse::<x86_64::Sysno>().map(|call| call.id());
                 let Some(number) = number.ok().and_then(|id| u32::try_from(id).ok()) else {
-                    if !elsewhere(name) {
+                    if !exists_on_other_architecture(name) {
                         unknown.insert(name.clone());
                     }
                     continue;
@@ -333,7 +345,7 @@ impl Profile {
                 for conditions in rule.alternatives() {
                     if conditions.is_empty() {
                         settled.insert(number);
-                        *verdict = Verdict { rules: Vec::new(), otherwise: answer };
+                        *verdict = SyscallPolicy { rules: Vec::new(), otherwise: answer };
                     } else {
                         verdict.rules.push((conditions, answer));
                     }
@@ -341,7 +353,7 @@ impl Profile {
             }
         }
         let beyond = calls.keys().next_back().map_or(0, |last| last + 1);
-        let mut verdicts: Vec<(u32, Verdict)> = Vec::new();
+        let mut verdicts: Vec<(u32, SyscallPolicy)> = Vec::new();
         for number in 0..=beyond {
             let verdict = calls.get(&number).unwrap_or(&default);
             if verdicts.last().is_none_or(|(_, last)| last != verdict) {
@@ -354,7 +366,7 @@ impl Profile {
 
 /// Whether another architecture has a call with this name. Profiles are written for all
 /// architectures.
-fn elsewhere(name: &str) -> bool {
+fn exists_on_other_architecture(name: &str) -> bool {
     use syscalls::{aarch64, arm, mips, mips64, powerpc64, riscv64, s390x, x86};
     name.parse::<x86::Sysno>().is_ok()
         || name.parse::<arm::Sysno>().is_ok()

@@ -16,7 +16,7 @@ use crate::cluster::{Provider, Root, Seccomp, Service};
 pub use kodo_settings::image::{BOOT, COMMON_FILTER};
 pub use kodo_settings::service::Identity;
 
-pub use crate::shared::place::may_be;
+pub use crate::shared::place::check_uid;
 
 /// Adds arguments to the command of the HAProxy service on `port`: the node's local configuration,
 /// which is read first, and the master's command sockets. These arguments are not in the file's

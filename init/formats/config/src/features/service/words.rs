@@ -11,10 +11,12 @@ use toml::Spanned;
 use super::bounds;
 use crate::cluster::{Layout, Origin, Provider, Seccomp, User};
 use crate::diagnostic::Sink;
-use crate::shared::check::{take, take_all, value};
-use crate::shared::place::{AgentName, InitScript, Package, Pattern, Place, ResourceScript, below};
+use crate::shared::check::{optional_value, take_all, take_parsed};
+use crate::shared::place::{
+    AgentName, InitScript, Package, Pattern, ResourceScript, RootPath, is_within,
+};
 use crate::shared::size::Size;
-use crate::shared::table::fields;
+use crate::shared::table::field_names;
 use crate::shared::value::{Choice, Parse, Text};
 
 /// The settings that a `[[service]]` and a recipe share. A recipe's setting applies if the service
@@ -48,16 +50,16 @@ pub(crate) struct Table {
     /// Where the `files` directory appears in the service's root file system.
     ///
     /// Default: from the recipe
-    pub(crate) files_at: Option<Text<Place>>,
+    pub(crate) files_at: Option<Text<RootPath>>,
     /// The directory that the service publishes; a private key below it is refused. The recipe
     /// `php` serves this directory.
     ///
     /// Default: from the recipe
-    pub(crate) document_root: Option<Text<Place>>,
+    pub(crate) document_root: Option<Text<RootPath>>,
     /// An absolute path in its root file system.
     ///
     /// Default: the `program`, or the container image's command
-    pub(crate) command: Option<Text<Place>>,
+    pub(crate) command: Option<Text<RootPath>>,
     /// The command's arguments, or a resource script's parameters.
     pub(crate) arguments: Option<Spanned<Vec<Spanned<String>>>>,
     /// Appended to `arguments` to make the program test its files and exit, such as `["-t"]`.
@@ -72,9 +74,9 @@ pub(crate) struct Table {
     /// Its working directory.
     ///
     /// Default: `"/"`
-    pub(crate) directory: Option<Text<Place>>,
+    pub(crate) directory: Option<Text<RootPath>>,
     /// Directories that it may write to. They are in memory, and start empty.
-    pub(crate) writable: Option<Spanned<Vec<Text<Place>>>>,
+    pub(crate) writable: Option<Spanned<Vec<Text<RootPath>>>>,
     /// The size limit of each of them.
     ///
     /// Default: `"16M"`; for a container `"256M"`
@@ -133,7 +135,7 @@ pub(crate) struct Table {
     /// `"notify"`: the service reports readiness with sd_notify.
     ///
     /// Default: `"probe"`
-    pub(crate) ready: Option<Text<Ready>>,
+    pub(crate) ready: Option<Text<Readiness>>,
     /// A program that runs in the service's root file system before each start. If it fails, the
     /// start fails.
     pub(crate) before_start: Option<Spanned<Vec<Spanned<String>>>>,
@@ -143,14 +145,14 @@ pub(crate) struct Table {
 
 /// How the supervisor knows that a started service is up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ready {
+pub(crate) enum Readiness {
     /// By its probe.
     Probe,
     /// By the service's own notification, then by its probe.
     Notify,
 }
 
-impl Choice for Ready {
+impl Choice for Readiness {
     const WHAT: &'static str = "a readiness mechanism";
     const WORDS: &'static [(&'static str, Self)] =
         &[("probe", Self::Probe), ("notify", Self::Notify)];
@@ -161,11 +163,11 @@ const LIST_MAX: usize = 128;
 /// The most writable directories. Each is a separate mount at every start.
 const WRITABLE_MAX: usize = 16;
 /// Directories that every service has for itself. None of them can be made writable.
-const OWN: [&str; 3] = ["/dev", "/proc", "/sys"];
+const NODE_DIRECTORIES: [&str; 3] = ["/dev", "/proc", "/sys"];
 
 /// The checked settings of a service or a recipe.
 #[derive(Debug, Default)]
-pub(crate) struct Words {
+pub(crate) struct RootSettings {
     pub(crate) origin: Option<Spanned<Origin>>,
     pub(crate) keep: Vec<String>,
     pub(crate) links: BTreeMap<String, String>,
@@ -183,7 +185,7 @@ pub(crate) struct Words {
     pub(crate) seccomp: Option<Seccomp>,
     pub(crate) before_start: Option<Vec<String>>,
     pub(crate) before_stop: Option<Vec<String>>,
-    pub(crate) ready: Option<Ready>,
+    pub(crate) ready: Option<Readiness>,
     pub(crate) memory: Option<u64>,
     pub(crate) shared_memory: Option<u64>,
     pub(crate) pids: Option<u32>,
@@ -197,23 +199,28 @@ pub(crate) struct Words {
     pub(crate) need_origin: Vec<(String, Range<usize>)>,
 }
 
-impl Words {
+impl RootSettings {
     /// The kind of agent that these settings name.
     pub(crate) fn agent(&self) -> Option<&Provider> {
         self.agent.as_ref().map(|agent| &agent.get_ref().provider)
     }
 
-    /// Joins a service's settings with its recipe's. Lists and tables are merged; otherwise the
-    /// service's setting counts. Unless `keeps_check`, an own `before_start` ends the recipe's
-    /// check, which the hash of earlier releases depends on.
-    pub(crate) fn over(self, sink: &mut Sink<'_>, base: Self, keeps_check: bool) -> Self {
+    /// Merges a service's settings with its recipe's. Lists and tables are joined; otherwise the
+    /// service's setting wins. Unless `keeps_check` is set, a service with its own `before_start`
+    /// does not inherit `check_arguments`: the hashes of earlier releases depend on that.
+    pub(crate) fn merge_with_recipe(
+        self,
+        sink: &mut Sink<'_>,
+        base: Self,
+        keeps_check: bool,
+    ) -> Self {
         let both =
             |base: BTreeMap<_, _>, own| base.into_iter().chain::<BTreeMap<_, _>>(own).collect();
         let has_hook = self.before_start.is_some();
         let fits = self.command.is_none() && (keeps_check || !has_hook);
         let inherited_check = base.check_arguments.filter(|_| fits);
         Self {
-            origin: joined(sink, self.origin, base.origin),
+            origin: merge_origins(sink, self.origin, base.origin),
             keep: [base.keep, self.keep].concat(),
             links: both(base.links, self.links),
             agent: self.agent.or(base.agent),
@@ -251,7 +258,7 @@ impl Words {
 }
 
 /// The origin of the service, or else of its recipe. Debian packages of both are joined.
-fn joined(
+fn merge_origins(
     sink: &mut Sink<'_>,
     own: Option<Spanned<Origin>>,
     base: Option<Spanned<Origin>>,
@@ -278,90 +285,96 @@ fn joined(
 
 /// Settings that need no other origin: the origins themselves, and the limits that the built-in web
 /// server has as well.
-const ALWAYS: [&str; 7] = ["program", "debian", "whole_packages", "oci", "memory", "pids", "cpu"];
+const KEYS_WITHOUT_ORIGIN: [&str; 7] =
+    ["program", "debian", "whole_packages", "oci", "memory", "pids", "cpu"];
 
 /// Checks the settings of a service or a recipe. `keys` are all keys of its table.
-pub(crate) fn check(sink: &mut Sink<'_>, keys: &[(String, Range<usize>)], table: Table) -> Words {
-    let known = fields::<Table>();
+pub(crate) fn check(
+    sink: &mut Sink<'_>,
+    keys: &[(String, Range<usize>)],
+    table: Table,
+) -> RootSettings {
+    let known = field_names::<Table>();
     let need_origin = keys.iter().filter(|(key, _)| {
         let key = key.as_str();
-        known.contains(&key) && !ALWAYS.contains(&key)
+        known.contains(&key) && !KEYS_WITHOUT_ORIGIN.contains(&key)
     });
-    let command = take_place(sink, table.command);
+    let command = take_path(sink, table.command);
     if let Some(command) = command.as_ref().filter(|command| command.get_ref() == "/") {
         sink.error(command, "the root directory is not a program").help(
             "write the program's path in the service's root file system, such as \
                  \"/usr/sbin/nginx\"",
         );
     }
-    let keep = list(sink, table.keep, "keep", LIST_MAX);
-    let debian = table.debian.map(|all| packages(sink, all, "debian"));
-    let whole = table.whole_packages.map(|all| packages(sink, all, "whole_packages"));
+    let keep = read_list(sink, table.keep, "keep", LIST_MAX);
+    let debian = table.debian.map(|all| read_packages(sink, all, "debian"));
+    let whole = table.whole_packages.map(|all| read_packages(sink, all, "whole_packages"));
     let whole_packages = whole.clone().map(Spanned::into_inner).unwrap_or_default();
     let debian = debian.into_iter().chain(whole).reduce(|mut all, more| {
         all.get_mut().extend(more.into_inner());
         all
     });
-    Words {
+    RootSettings {
         layout: Layout {
             whole_packages,
             places: BTreeMap::new(),
-            persistent: table.persistent.map(|all| links(sink, all)).unwrap_or_default(),
-            writable_size: size(sink, table.writable_size, "writable_size"),
+            persistent: table.persistent.map(|all| read_links(sink, all)).unwrap_or_default(),
+            writable_size: read_tmpfs_size(sink, table.writable_size, "writable_size"),
         },
         lacks_secrets: false,
         need_origin: need_origin.cloned().collect(),
-        origin: origin(sink, table.program, debian, table.oci),
+        origin: read_origin(sink, table.program, debian, table.oci),
         keep: keep.into_iter().map(|pattern| pattern.into_inner().0).collect(),
-        links: table.links.map(|all| links(sink, all)).unwrap_or_default(),
-        agent: agent(sink, table.ocf, table.lsb, table.resource_d),
-        parameters: table.parameters.map(|all| parameters(sink, all)).unwrap_or_default(),
-        files_at: take_place(sink, table.files_at),
-        document_root: take_place(sink, table.document_root).map(Spanned::into_inner),
+        links: table.links.map(|all| read_links(sink, all)).unwrap_or_default(),
+        agent: read_agent_name(sink, table.ocf, table.lsb, table.resource_d),
+        parameters: table.parameters.map(|all| read_parameters(sink, all)).unwrap_or_default(),
+        files_at: take_path(sink, table.files_at),
+        document_root: take_path(sink, table.document_root).map(Spanned::into_inner),
         check_lacks_hook: false,
-        check_arguments: table.check_arguments.map(|all| arguments(sink, all)),
+        check_arguments: table.check_arguments.map(|all| read_arguments(sink, all)),
         command,
-        directory: take_place(sink, table.directory).map(Spanned::into_inner),
-        arguments: table.arguments.map(|all| arguments(sink, all)),
-        environment: table.environment.map(|all| environment(sink, all)).unwrap_or_default(),
-        writable: writable(sink, table.writable),
-        user: value(sink, table.user),
-        seccomp: table.seccomp.map(|word| seccomp(sink, word)),
-        before_start: table.before_start.map(|all| program(sink, all)),
-        before_stop: table.before_stop.map(|all| program(sink, all)),
-        ready: value(sink, table.ready),
-        memory: bounds::memory(sink, table.memory),
-        shared_memory: size(sink, table.shared_memory, "shared_memory"),
-        pids: bounds::pids(sink, table.pids),
-        cpu: bounds::cpu(sink, table.cpu),
-        stop_signal: value(sink, table.stop_signal),
-        reload_signal: value(sink, table.reload_signal),
+        directory: take_path(sink, table.directory).map(Spanned::into_inner),
+        arguments: table.arguments.map(|all| read_arguments(sink, all)),
+        environment: table.environment.map(|all| read_environment(sink, all)).unwrap_or_default(),
+        writable: read_writable(sink, table.writable),
+        user: optional_value(sink, table.user),
+        seccomp: table.seccomp.map(|word| read_seccomp(sink, word)),
+        before_start: table.before_start.map(|all| read_command(sink, all)),
+        before_stop: table.before_stop.map(|all| read_command(sink, all)),
+        ready: optional_value(sink, table.ready),
+        memory: bounds::read_memory(sink, table.memory),
+        shared_memory: read_tmpfs_size(sink, table.shared_memory, "shared_memory"),
+        pids: bounds::read_pids(sink, table.pids),
+        cpu: bounds::read_cpu(sink, table.cpu),
+        stop_signal: optional_value(sink, table.stop_signal),
+        reload_signal: optional_value(sink, table.reload_signal),
     }
 }
 
-/// The size of a tmpfs, which takes 0 for no limit.
-fn size(sink: &mut Sink<'_>, text: Option<Text<Size>>, key: &str) -> Option<u64> {
-    let size = take(sink, text?)?;
+/// Reads the size of a tmpfs. Refuses 0, which the kernel takes for no limit.
+fn read_tmpfs_size(sink: &mut Sink<'_>, text: Option<Text<Size>>, key: &str) -> Option<u64> {
+    let size = take_parsed(sink, text?)?;
     if size.get_ref().0 == 0 {
         sink.error(&size, format!("`{key}` cannot be 0")).help("write a size such as \"256M\"");
     }
     Some(size.into_inner().0)
 }
 
-fn take_place(sink: &mut Sink<'_>, text: Option<Text<Place>>) -> Option<Spanned<String>> {
-    let place = take(sink, text?)?;
+fn take_path(sink: &mut Sink<'_>, text: Option<Text<RootPath>>) -> Option<Spanned<String>> {
+    let place = take_parsed(sink, text?)?;
     Some(Spanned::new(place.span(), place.into_inner().0))
 }
 
-fn agent(
+/// Reads `ocf`, `lsb` and `resource_d`, and refuses more than one of them.
+fn read_agent_name(
     sink: &mut Sink<'_>,
     ocf: Option<Text<AgentName>>,
     lsb: Option<Text<InitScript>>,
     resource_d: Option<Text<ResourceScript>>,
 ) -> Option<Spanned<AgentName>> {
-    let ocf = ocf.and_then(|text| take(sink, text));
-    let lsb = lsb.and_then(|text| take(sink, text));
-    let resource_d = resource_d.and_then(|text| take(sink, text));
+    let ocf = ocf.and_then(|text| take_parsed(sink, text));
+    let lsb = lsb.and_then(|text| take_parsed(sink, text));
+    let resource_d = resource_d.and_then(|text| take_parsed(sink, text));
     let lsb = lsb.map(|name| Spanned::new(name.span(), name.into_inner().0));
     let resource_d = resource_d.map(|name| Spanned::new(name.span(), name.into_inner().0));
     let mut found: Vec<_> = [ocf, lsb, resource_d].into_iter().flatten().collect();
@@ -375,7 +388,8 @@ fn agent(
     found.into_iter().next()
 }
 
-fn origin(
+/// Reads the origin, and refuses more than one.
+fn read_origin(
     sink: &mut Sink<'_>,
     program: Option<Spanned<String>>,
     debian: Option<Spanned<Vec<String>>>,
@@ -404,7 +418,7 @@ fn origin(
     found.into_iter().next()
 }
 
-fn packages(
+fn read_packages(
     sink: &mut Sink<'_>,
     written: Spanned<Vec<Text<Package>>>,
     key: &str,
@@ -414,11 +428,12 @@ fn packages(
         sink.error(&span, format!("`{key}` is empty"))
             .help("list the packages that contain the program: [\"apache2-bin\"]");
     }
-    let names = list(sink, Some(written), key, LIST_MAX);
+    let names = read_list(sink, Some(written), key, LIST_MAX);
     Spanned::new(span, names.into_iter().map(|name| name.into_inner().0).collect())
 }
 
-fn list<T>(
+/// Returns the valid entries of the key `word`, and reports an error if it has more than `limit`.
+fn read_list<T>(
     sink: &mut Sink<'_>,
     texts: Option<Spanned<Vec<Text<T>>>>,
     word: &str,
@@ -434,7 +449,7 @@ fn list<T>(
     take_all(sink, Some(texts.into_inner()))
 }
 
-fn arguments(sink: &mut Sink<'_>, list: Spanned<Vec<Spanned<String>>>) -> Vec<String> {
+fn read_arguments(sink: &mut Sink<'_>, list: Spanned<Vec<Spanned<String>>>) -> Vec<String> {
     for argument in list.get_ref() {
         if argument.get_ref().contains('\0') {
             sink.error(argument, "an argument cannot contain a null byte")
@@ -445,11 +460,14 @@ fn arguments(sink: &mut Sink<'_>, list: Spanned<Vec<Spanned<String>>>) -> Vec<St
 }
 
 /// A program of the root that runs beside a service, with its arguments.
-pub(crate) fn program(sink: &mut Sink<'_>, list: Spanned<Vec<Spanned<String>>>) -> Vec<String> {
+pub(crate) fn read_command(
+    sink: &mut Sink<'_>,
+    list: Spanned<Vec<Spanned<String>>>,
+) -> Vec<String> {
     let first = list.get_ref().first();
-    if !first
-        .is_some_and(|first| matches!(Place::parse(first.get_ref()), Ok(Place(at)) if at != "/"))
-    {
+    if !first.is_some_and(
+        |first| matches!(RootPath::parse(first.get_ref()), Ok(RootPath(at)) if at != "/"),
+    ) {
         let place = first.map_or(list.span(), Spanned::span);
         sink.error(place, "this command has no program")
             .because(
@@ -458,7 +476,7 @@ pub(crate) fn program(sink: &mut Sink<'_>, list: Spanned<Vec<Spanned<String>>>) 
             )
             .help("write both: [\"/usr/bin/check\", \"--quick\"]");
     }
-    arguments(sink, list)
+    read_arguments(sink, list)
 }
 
 /// Whether every shell accepts this as the name of a variable.
@@ -467,7 +485,7 @@ pub(super) fn is_variable(name: &str) -> bool {
     name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_') && name.chars().all(plain)
 }
 
-fn environment(
+fn read_environment(
     sink: &mut Sink<'_>,
     table: Spanned<BTreeMap<String, Spanned<String>>>,
 ) -> BTreeMap<String, String> {
@@ -489,14 +507,14 @@ fn environment(
 }
 
 /// Checks links. Both ends must be paths in the root.
-fn links(
+fn read_links(
     sink: &mut Sink<'_>,
     table: Spanned<BTreeMap<String, Spanned<String>>>,
 ) -> BTreeMap<String, String> {
     let mut all = BTreeMap::new();
     for (from, to) in table.into_inner() {
-        match (Place::parse(&from), Place::parse(to.get_ref())) {
-            (Ok(Place(from)), Ok(Place(to))) if from != "/" => {
+        match (RootPath::parse(&from), RootPath::parse(to.get_ref())) {
+            (Ok(RootPath(from)), Ok(RootPath(to))) if from != "/" => {
                 all.insert(from, to);
             }
             _ => {
@@ -512,7 +530,7 @@ fn links(
     all
 }
 
-fn parameters(
+fn read_parameters(
     sink: &mut Sink<'_>,
     table: Spanned<BTreeMap<String, Spanned<String>>>,
 ) -> BTreeMap<String, String> {
@@ -543,18 +561,21 @@ fn parameters(
     table.map(|(name, value)| (name, value.into_inner())).collect()
 }
 
-fn writable(sink: &mut Sink<'_>, texts: Option<Spanned<Vec<Text<Place>>>>) -> Vec<Spanned<String>> {
-    let places = list(sink, texts, "writable", WRITABLE_MAX);
+fn read_writable(
+    sink: &mut Sink<'_>,
+    texts: Option<Spanned<Vec<Text<RootPath>>>>,
+) -> Vec<Spanned<String>> {
+    let places = read_list(sink, texts, "writable", WRITABLE_MAX);
     let mut all: Vec<Spanned<String>> = Vec::new();
     for place in places {
         let span = place.span();
         let path = place.into_inner().0;
-        let within = |outer: &str| below(&path, outer);
+        let within = |outer: &str| is_within(&path, outer);
         if path == "/" {
             sink.error(&span, "the whole root file system cannot be writable")
                 .because("an intruder could modify the service's own programs")
                 .help("list the directories that it writes to: [\"/run/NAME\", \"/tmp\"]");
-        } else if let Some(own) = OWN.into_iter().find(|own| within(own)) {
+        } else if let Some(own) = NODE_DIRECTORIES.into_iter().find(|own| within(own)) {
             sink.error(&span, format!("{path} cannot be made writable"))
                 .because(format!("the node provides {own} to every service"))
                 .help("name another directory, or remove this one");
@@ -565,7 +586,7 @@ fn writable(sink: &mut Sink<'_>, texts: Option<Spanned<Vec<Text<Place>>>>) -> Ve
 }
 
 /// Reads `seccomp`. The profile itself is read when the image is built; see [`crate::seccomp`].
-fn seccomp(sink: &mut Sink<'_>, word: Spanned<String>) -> Seccomp {
+fn read_seccomp(sink: &mut Sink<'_>, word: Spanned<String>) -> Seccomp {
     if word.get_ref() == "none" {
         return Seccomp::None;
     }

@@ -1,10 +1,10 @@
 //! The timings, as `kodo diff` compares them.
 
 use crate::cluster::{Cluster, Timing};
-use crate::shared::changes::{ChangeCost, List, Row, time};
+use crate::shared::changes::{ChangeCost, ChangeList, Row, duration_text};
 
 /// Adds the differences in `[timing]` to `list`.
-pub(crate) fn compare(list: &mut List, both: [&Cluster; 2]) {
+pub(crate) fn compare(list: &mut ChangeList, both: [&Cluster; 2]) {
     list.rows("timing", both.map(|file| rows(&file.timing)));
 }
 
@@ -30,6 +30,6 @@ fn rows(timing: &Timing) -> Vec<Row> {
         ("lease", lease),
         ("release", release),
     ];
-    let rows = times.map(|(word, value)| (word, ChangeCost::Images, time(value)));
+    let rows = times.map(|(word, value)| (word, ChangeCost::Images, duration_text(value)));
     rows.to_vec()
 }

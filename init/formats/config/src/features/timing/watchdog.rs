@@ -4,14 +4,14 @@ use core::ops::Range;
 use core::time::Duration;
 
 use kodo_config_derive::Documented;
-use kodo_settings::time::Show;
+use kodo_settings::time::ExactDuration;
 use serde::Deserialize;
 use toml::Spanned;
 
 use crate::cluster::{Cluster, Profile, Watchdog};
 use crate::diagnostic::Sink;
-use crate::shared::changes::{ChangeCost, List, or_none, time};
-use crate::shared::check::take;
+use crate::shared::changes::{ChangeCost, ChangeList, duration_text, or_none};
+use crate::shared::check::take_parsed;
 use crate::shared::entry::Entry;
 use crate::shared::value::{Module, Text};
 
@@ -36,7 +36,7 @@ pub(crate) struct Table {
 }
 
 /// `[watchdog]`, with the place of `softdog`.
-pub(crate) struct WatchdogChecked {
+pub(crate) struct CheckedWatchdog {
     pub(crate) value: Watchdog,
     pub(crate) driver: Option<String>,
     /// The place of `softdog = true`, which accepts the kernel's own timer.
@@ -47,16 +47,16 @@ pub(crate) struct WatchdogChecked {
 pub(crate) fn read(
     sink: &mut Sink<'_>,
     table: Option<Entry<Table>>,
-    timing: Option<&super::Checked>,
-) -> Option<WatchdogChecked> {
+    timing: Option<&super::CheckedTiming>,
+) -> Option<CheckedWatchdog> {
     let raw = table.map(|table| table.value).unwrap_or_default();
     let softdog = raw.softdog.filter(|softdog| *softdog.get_ref());
-    let driver = raw.driver.and_then(|text| take(sink, text));
+    let driver = raw.driver.and_then(|text| take_parsed(sink, text));
     if let Some(driver) = driver.as_ref().filter(|driver| driver.get_ref().0 == "softdog") {
         sink.error(driver, "`driver` must name a hardware watchdog, not softdog")
             .help("write `softdog = true` instead");
     }
-    let checked = |timeout| WatchdogChecked {
+    let checked = |timeout| CheckedWatchdog {
         value: Watchdog { timeout, softdog: softdog.is_some() },
         driver: driver.map(|driver| driver.into_inner().0),
         softdog: softdog.as_ref().map(Spanned::span),
@@ -68,13 +68,13 @@ pub(crate) fn read(
         };
         return Some(checked(Duration::from_secs(seconds)));
     };
-    let timeout = take(sink, text)?;
+    let timeout = take_parsed(sink, text)?;
     let value = *timeout.get_ref();
     if value.subsec_nanos() != 0
         || value < Duration::from_secs(1)
         || value > Duration::from_secs(60)
     {
-        sink.error(&timeout, format!("{} is not a valid watchdog timeout", Show(value)))
+        sink.error(&timeout, format!("{} is not a valid watchdog timeout", ExactDuration(value)))
             .because(
                 "hardware watchdogs count whole seconds, and a hung node stays hung until its \
                  watchdog fires",
@@ -90,7 +90,10 @@ pub(crate) fn read(
     {
         sink.error(
             &timeout,
-            format!("the watchdog timeout of {} is less than three keepalives", Show(value)),
+            format!(
+                "the watchdog timeout of {} is less than three keepalives",
+                ExactDuration(value)
+            ),
         )
         .see(&timing.keepalive, "keepalive is derived from this")
         .because("the watchdog is fed once per keepalive")
@@ -100,11 +103,11 @@ pub(crate) fn read(
 }
 
 /// Adds the differences in `[watchdog]` to `list`.
-pub(crate) fn compare(list: &mut List, both: [&Cluster; 2]) {
+pub(crate) fn compare(list: &mut ChangeList, both: [&Cluster; 2]) {
     let rows = |file: &Cluster| {
         let Watchdog { timeout, softdog } = file.watchdog;
         vec![
-            ("timeout", ChangeCost::Images, time(timeout)),
+            ("timeout", ChangeCost::Images, duration_text(timeout)),
             ("softdog", ChangeCost::Images, softdog.to_string()),
             ("driver", ChangeCost::Images, or_none(&file.image.watchdog_driver)),
         ]

@@ -25,10 +25,10 @@ pub(super) fn find(
     if !nodes.complete {
         return None;
     }
-    let runners: Vec<&Node> = nodes.list.iter().filter(|node| node.runs()).collect();
+    let runners: Vec<&Node> = nodes.list.iter().filter(|node| node.runs_groups()).collect();
     let mut lan = match written {
         Some(written) => Some((
-            numbered(sink, written, nodes)
+            lan_index(sink, written, nodes)
                 .and_then(|at| require_one_network(sink, name, written, at, &runners))?,
             written.span(),
         )),
@@ -40,7 +40,7 @@ pub(super) fn find(
         if written.is_some() && !own.any(|own| own.get_ref().overlaps(vip.get_ref())) {
             continue;
         }
-        let here = containing(sink, name, &vip, &runners)?;
+        let here = lan_containing(sink, name, &vip, &runners)?;
         let (first, place) = lan.get_or_insert((here, vip.span()));
         if *first != here {
             sink.error(&vip, format!("the VIP `{name}` has addresses on different LANs"))
@@ -62,11 +62,11 @@ fn ports<'n>(nodes: &[&'n Node], lan: usize) -> impl Iterator<Item = (&'n Node, 
 
 /// Converts the `lan` key, counted from 1, to a position from 0. Reports an error and returns
 /// `None` if a node lacks that LAN.
-pub(super) fn numbered(sink: &mut Sink<'_>, lan: &Spanned<u8>, nodes: &Nodes) -> Option<usize> {
+pub(super) fn lan_index(sink: &mut Sink<'_>, lan: &Spanned<u8>, nodes: &Nodes) -> Option<usize> {
     let count = nodes
         .list
         .iter()
-        .filter(|node| node.runs())
+        .filter(|node| node.runs_groups())
         .map(|node| node.ports(NicRole::Lan).count())
         .min()?;
     let Some(at) = usize::from(*lan.get_ref()).checked_sub(1).filter(|at| *at < count) else {
@@ -88,8 +88,8 @@ fn require_one_network(
 ) -> Option<usize> {
     let (one, first) = ports(nodes, at).next()?;
     if let Some((other, nic)) = ports(nodes, at).find(|(_, nic)| !shares_network(first, nic)) {
-        let one = one.title();
-        let other = other.title();
+        let one = one.display_name();
+        let other = other.display_name();
         sink.error(lan, format!("ARP cannot move the VIP `{name}` between {one} and {other}"))
             .see(&first.span, "this port")
             .see(&nic.span, "and this one are in different networks")
@@ -101,29 +101,31 @@ fn require_one_network(
 }
 
 /// The LAN whose network contains an address on all these nodes.
-fn containing(
+fn lan_containing(
     sink: &mut Sink<'_>,
     name: &str,
     vip: &Spanned<Cidr>,
     nodes: &[&Node],
 ) -> Option<usize> {
     let Cidr { address, prefix } = *vip.get_ref();
-    let lan = |node: &Node| node.ports(NicRole::Lan).position(|nic| nic.toward(address).is_some());
+    let lan = |node: &Node| {
+        node.ports(NicRole::Lan).position(|nic| nic.address_in_network_of(address).is_some())
+    };
     let first = lan(nodes.first()?);
     let Some(at) = first.filter(|_| nodes.iter().all(|node| lan(node) == first)) else {
-        let wrong = match nodes.iter().find(|node| lan(node).is_none()) {
-            Some(node) => format!("is not in any LAN network of {}", node.title()),
+        let problem = match nodes.iter().find(|node| lan(node).is_none()) {
+            Some(node) => format!("is not in any LAN network of {}", node.display_name()),
             None => "is in different LANs on the nodes".to_owned(),
         };
-        let item = sink.error(vip, format!("the VIP `{name}` {address} {wrong}"));
+        let item = sink.error(vip, format!("the VIP `{name}` {address} {problem}"));
         for nic in nodes.iter().take(2).flat_map(|node| node.ports(NicRole::Lan)) {
             for own in &nic.addresses {
                 item.see(own, "a LAN address");
             }
         }
-        let is_flat =
+        let share_first_lan =
             ports(nodes, 0).all(|(_, a)| ports(nodes, 0).all(|(_, b)| shares_network(a, b)));
-        if is_flat {
+        if share_first_lan {
             item.because("without `lan`, a VIP belongs to the LAN whose network contains it").help(
                 "write an unused address of that network; if the LAN carries another network \
                  too, write `lan = 1`",
@@ -135,15 +137,17 @@ fn containing(
         };
         return None;
     };
-    let own = ports(nodes, at).find_map(|(_, nic)| nic.toward(address));
+    let own = ports(nodes, at).find_map(|(_, nic)| nic.address_in_network_of(address));
     if let Some(own) = own.filter(|own| own.get_ref().prefix != prefix) {
-        let right = own.get_ref().prefix;
+        let lan_prefix = own.get_ref().prefix;
         let written = sink.text(vip.span()).trim_matches(['"', '\'']);
         let addresses = written.rsplit_once('/').map_or(written, |(addresses, _)| addresses);
-        let fix = format!("\"{addresses}/{right}\"");
+        let fix = format!("\"{addresses}/{lan_prefix}\"");
         sink.error(
             vip,
-            format!("the VIP `{name}` has the prefix length /{prefix}, but its LAN is a /{right}"),
+            format!(
+                "the VIP `{name}` has the prefix length /{prefix}, but its LAN is a /{lan_prefix}"
+            ),
         )
         .see(own, "the LAN's prefix length")
         .help("write the LAN's prefix length")

@@ -15,22 +15,23 @@ const RECIPES: [[&str; 3]; 2] = [
 const MOUNT: &str = "/data";
 /// The defaults of `start_timeout` and `stop_timeout`, in milliseconds: a start may be a crash
 /// recovery, and a stop writes a checkpoint.
-pub(crate) const ACTIONS: (u64, u64) = (180_000, 20_000);
+pub(crate) const TIMEOUTS_MS: (u64, u64) = (180_000, 20_000);
 
-pub(crate) fn is(recipe: Option<&Recipe>) -> bool {
-    find(recipe).is_some()
+pub(crate) fn is_database_recipe(recipe: Option<&Recipe>) -> bool {
+    find_recipe(recipe).is_some()
 }
 
-fn find(recipe: Option<&Recipe>) -> Option<[&'static str; 3]> {
+fn find_recipe(recipe: Option<&Recipe>) -> Option<[&'static str; 3]> {
     let Some(Recipe::Ready(name)) = recipe else { return None };
     RECIPES.into_iter().find(|[known, ..]| known == name)
 }
 
+/// Warns of a database that has no volume at `/data`, or no password for its first start.
 pub(super) fn check(sink: &mut Sink<'_>, members: &[Spanned<Member>], resources: &Resources) {
     let volume = members.iter().find_map(|member| member.get_ref().volume());
     for service in members.iter().filter_map(|member| member.get_ref().service()) {
         let Some(root) = resources.services[service].kind.root() else { continue };
-        let Some([recipe, password, user]) = find(root.recipe.as_ref()) else { continue };
+        let Some([recipe, password, user]) = find_recipe(root.recipe.as_ref()) else { continue };
         let title = resources.name(Member::Service(service));
         let name = title.get_ref();
         if volume.is_none_or(|at| resources.volumes[at].mount != MOUNT) {

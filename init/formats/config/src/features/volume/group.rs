@@ -4,30 +4,30 @@ use core::ops::Range;
 use core::time::Duration;
 
 use kodo_engine::config::OnStopFailure;
-use kodo_engine::timing::{right, surely_over, wait_bound};
-use kodo_settings::time::Show;
+use kodo_engine::timing::{right, wait_bound, with_clock_drift};
+use kodo_settings::time::ExactDuration;
 use toml::Spanned;
 
-use super::{PROGRAMS, database, persistent};
-use crate::cluster::timing::guard;
+use super::{PROGRAM_DIRECTORIES, database, persistent};
+use crate::cluster::timing::guarded_release_time;
 use crate::cluster::{Link, Member, NicRole, Origin, Service, ServiceKind, SplitBrain};
 use crate::diagnostic::Sink;
-use crate::features::general::General;
+use crate::features::general::ClusterSettings;
 use crate::features::group::{self, Groups};
 use crate::features::node::{Node, Nodes};
-use crate::features::quorum::split::Clocks;
+use crate::features::quorum::split::TimingAndWatchdog;
 use crate::features::timing::ceil_ms;
 use crate::shared::entry::Entry;
-use crate::shared::place::below;
+use crate::shared::place::is_within;
 use crate::shared::resources::Resources;
 use crate::shared::words::and;
 
 /// The longest time for which writes may stall: half of the time after which the kernel takes
 /// a node down because a process waits for its disk.
-const FROZEN_MAX: Duration = Duration::from_secs(30);
+const MAX_WRITE_STALL: Duration = Duration::from_secs(30);
 
 /// Checks the members and settings of a group, if it has a volume. `stop` is its `on_stop_failure`.
-pub(crate) fn in_group(
+pub(crate) fn check_group_members(
     sink: &mut Sink<'_>,
     table: &Entry<group::Table>,
     members: &[Spanned<Member>],
@@ -82,7 +82,7 @@ pub(crate) fn in_group(
     let mut used = false;
     for service in services.filter(|at| resources.services[*at].backup.is_none()) {
         used |= resources.services[service].kind.root().is_some();
-        in_root(sink, resources, volume, service);
+        check_service_root(sink, resources, volume, service);
     }
     if !used {
         sink.warning(place, format!("no service of this group can use `{name}`"))
@@ -95,20 +95,20 @@ pub(crate) fn in_group(
 }
 
 /// Checks the volume against the root of a service that sees it.
-fn in_root(sink: &mut Sink<'_>, resources: &Resources, volume: usize, service: usize) {
+fn check_service_root(sink: &mut Sink<'_>, resources: &Resources, volume: usize, service: usize) {
     let mount = &resources.volumes[volume].mount;
     let place = &resources.volume_mounts[volume];
-    let title = resources.name(Member::Service(service));
+    let service_name = resources.name(Member::Service(service));
     let Service { kind: ServiceKind::Root(root), files, name, .. } = &resources.services[service]
     else {
         return;
     };
     let mut writable = root.writable.iter();
     if let Some(memory) =
-        writable.find(|directory| below(directory, mount) || below(mount, directory))
+        writable.find(|directory| is_within(directory, mount) || is_within(mount, directory))
     {
         sink.error(place, format!("`{name}` has {memory} in memory"))
-            .see(title, format!("{memory} is `writable` in this service or its recipe"))
+            .see(service_name, format!("{memory} is `writable` in this service or its recipe"))
             .because("a `writable` directory is empty at each start, so its data is lost")
             .help(format!(
                 "remove {memory} from `writable`, because the volume is already writable; or \
@@ -117,16 +117,16 @@ fn in_root(sink: &mut Sink<'_>, resources: &Resources, volume: usize, service: u
     }
     let files = root.files_at.as_ref().filter(|_| files.is_some());
     let mut needed = root.command.iter().chain(files).chain(root.layout.places.keys());
-    if let Some(hidden) = needed.find(|path| below(path, mount))
-        && !PROGRAMS.contains(&mount.as_str())
+    if let Some(hidden) = needed.find(|path| is_within(path, mount))
+        && !PROGRAM_DIRECTORIES.contains(&mount.as_str())
     {
         sink.error(place, format!("the volume would hide {hidden}"))
-            .see(title, "this service needs it")
+            .see(service_name, "this service needs it")
             .help("write a dedicated data directory, such as \"/data\"");
     }
-    let lasts = resources.volumes[volume].partition().is_some();
-    if lasts && root.user.is_none() && !matches!(root.origin.get_ref(), Origin::Oci(_)) {
-        sink.warning(title, format!("`{name}` may lose access to its data"))
+    let is_on_disk = resources.volumes[volume].partition().is_some();
+    if is_on_disk && root.user.is_none() && !matches!(root.origin.get_ref(), Origin::Oci(_)) {
+        sink.warning(service_name, format!("`{name}` may lose access to its data"))
             .see(place, "its data is here")
             .because(
                 "files keep the UID that wrote them. Without `user`, the UID depends on the \
@@ -141,15 +141,15 @@ fn in_root(sink: &mut Sink<'_>, resources: &Resources, volume: usize, service: u
 /// Checks who decides in a split, the timings, and the nodes that have a replica.
 pub(crate) fn validate(
     sink: &mut Sink<'_>,
-    general: &General,
+    general: &ClusterSettings,
     nodes: &Nodes,
     groups: &Groups,
     resources: &Resources,
-    clocks: Clocks<'_>,
+    clocks: TimingAndWatchdog<'_>,
 ) {
     if let Some(at) = resources.volumes.iter().position(|volume| volume.partition().is_some()) {
         let name = resources.name(Member::Volume(at));
-        one_writer(sink, general, name, resources.volumes[at].is_shared());
+        require_single_writer(sink, general, name, resources.volumes[at].is_shared());
     }
     for (at, group) in groups.list.iter().enumerate() {
         let Some(position) = group.members.iter().find_map(|member| member.volume()) else {
@@ -160,28 +160,28 @@ pub(crate) fn validate(
         if kind.partition().is_some()
             && group.members.iter().any(|member| matches!(member, Member::Vip(_)))
         {
-            dead_lan(sink, general, nodes, &groups.places[at].name);
+            warn_of_undetected_lan_failure(sink, general, nodes, &groups.places[at].name);
         }
         if kind.is_mirrored() {
-            frozen(sink, volume, group.guarded, clocks);
+            check_write_stall(sink, volume, group.guarded, clocks);
         }
         if !nodes.complete || kind.is_shared() {
             continue;
         }
-        let copies = (0..nodes.list.len()).filter(|node| group.may_run(*node));
-        let copies: Vec<&Node> = copies.map(|node| &nodes.list[node]).collect();
+        let replica_nodes = (0..nodes.list.len()).filter(|node| group.may_run(*node));
+        let replica_nodes: Vec<&Node> = replica_nodes.map(|node| &nodes.list[node]).collect();
         if !kind.is_mirrored() {
-            reachable(sink, volume, &copies);
+            check_sync_network(sink, volume, &replica_nodes);
             continue;
         }
-        if let [one, other] = copies[..] {
-            linked(sink, volume, one, other);
+        if let [one, other] = replica_nodes[..] {
+            check_mirror_network(sink, volume, one, other);
             continue;
         }
-        let of = &groups.places[at];
-        let place = of.prefer.clone().unwrap_or(of.name.clone());
-        if copies.len() > 2 {
-            let titles: Vec<_> = copies.iter().map(|node| node.title()).collect();
+        let spans = &groups.places[at];
+        let place = spans.prefer.clone().unwrap_or(spans.name.clone());
+        if replica_nodes.len() > 2 {
+            let titles: Vec<_> = replica_nodes.iter().map(|node| node.display_name()).collect();
             sink.error(place, format!("`{}` may run on {}", group.name, and(&titles)))
                 .see(volume, "two of them have a replica of this volume")
                 .because("a volume has two replicas, on the nodes that may run its group")
@@ -189,7 +189,7 @@ pub(crate) fn validate(
                     "list the two nodes that have its partition: `prefer = [\"{}\", \"{}\"]`",
                     titles[0], titles[1]
                 ));
-        } else if !sink.failed() {
+        } else if !sink.has_errors() {
             // A node that could not be read is missing here, and was reported.
             sink.error(place, format!("`{}` has no second node", group.name))
                 .see(volume, "this volume has a replica on each of two nodes")
@@ -200,7 +200,12 @@ pub(crate) fn validate(
 }
 
 /// Warns if a node whose LAN is dead would keep a group, because its heartbeats pass a crossover.
-fn dead_lan(sink: &mut Sink<'_>, general: &General, nodes: &Nodes, group: &Range<usize>) {
+fn warn_of_undetected_lan_failure(
+    sink: &mut Sink<'_>,
+    general: &ClusterSettings,
+    nodes: &Nodes,
+    group: &Range<usize>,
+) {
     let crossover = nodes.list.iter().find_map(|node| node.ports(NicRole::Crossover).next());
     if let Some(port) = crossover.filter(|_| general.ping_span.is_none()) {
         sink.warning(
@@ -216,7 +221,12 @@ fn dead_lan(sink: &mut Sink<'_>, general: &General, nodes: &Nodes, group: &Range
 }
 
 /// Refuses a policy by which both nodes can own the volume. `volume` is the first one of the file.
-fn one_writer(sink: &mut Sink<'_>, general: &General, volume: &Spanned<String>, shared: bool) {
+fn require_single_writer(
+    sink: &mut Sink<'_>,
+    general: &ClusterSettings,
+    volume: &Spanned<String>,
+    shared: bool,
+) {
     let Some(policy) = &general.split_brain else {
         return;
     };
@@ -244,19 +254,25 @@ fn one_writer(sink: &mut Sink<'_>, general: &General, volume: &Spanned<String>, 
     );
 }
 
-/// Refuses timings with which a node does not survive the loss of the other one: until that one can
-/// no longer take over, all writes stall.
-fn frozen(sink: &mut Sink<'_>, volume: &Spanned<String>, guarded: bool, clocks: Clocks<'_>) {
+/// Refuses timings with which writes stall for too long after the loss of the other node. They wait
+/// until that node can no longer take over.
+fn check_write_stall(
+    sink: &mut Sink<'_>,
+    volume: &Spanned<String>,
+    guarded: bool,
+    clocks: TimingAndWatchdog<'_>,
+) {
     let Some((timing, watchdog)) = clocks else {
         return;
     };
     let place = &timing.deadtime;
     let timing = &timing.value;
-    let release = if guarded { guard(timing, &watchdog.value) } else { timing.release };
+    let release =
+        if guarded { guarded_release_time(timing, &watchdog.value) } else { timing.release };
     let wait = wait_bound(timing.lease, release).max(timing.deadtime);
-    let longest = surely_over(right(wait, timing.keepalive));
-    if longest > FROZEN_MAX {
-        let longest = Show(ceil_ms(longest));
+    let longest = with_clock_drift(right(wait, timing.keepalive));
+    if longest > MAX_WRITE_STALL {
+        let longest = ExactDuration(ceil_ms(longest));
         sink.error(volume, format!("writes to `{}` can be paused for {longest}", volume.get_ref()))
             .see(place, "the time is derived from this")
             .because(
@@ -281,24 +297,24 @@ fn link(nodes: [&Node; 2], role: NicRole) -> Option<Link> {
 }
 
 /// Checks that all nodes of a synced directory reach each other.
-fn reachable(sink: &mut Sink<'_>, directory: &Spanned<String>, nodes: &[&Node]) {
+fn check_sync_network(sink: &mut Sink<'_>, directory: &Spanned<String>, nodes: &[&Node]) {
     let mut pairs = (0..nodes.len()).flat_map(|b| (0..b).map(move |a| [nodes[a], nodes[b]]));
     let apart =
         |pair: &[&Node; 2]| link(*pair, NicRole::Lan).or(link(*pair, NicRole::Crossover)).is_none();
-    if let Some([one, other]) = pairs.find(apart).map(|pair| pair.map(Node::title)) {
+    if let Some([one, other]) = pairs.find(apart).map(|pair| pair.map(Node::display_name)) {
         sink.error(directory, format!("{one} and {other} cannot sync `{}`", directory.get_ref()))
             .help("give their LAN or crossover NICs an `address` in the same network");
     }
 }
 
 /// Checks that two nodes can mirror a volume, and how.
-fn linked(sink: &mut Sink<'_>, volume: &Spanned<String>, one: &Node, other: &Node) {
+fn check_mirror_network(sink: &mut Sink<'_>, volume: &Spanned<String>, one: &Node, other: &Node) {
     let link = |role| link([one, other], role);
     let cable = [one, other].map(|node| node.ports(NicRole::Crossover).next());
     let name = volume.get_ref();
     match (link(NicRole::Crossover), link(NicRole::Lan), cable) {
         (None, None, _) => {
-            let [first, second] = [one, other].map(Node::title);
+            let [first, second] = [one, other].map(Node::display_name);
             sink.error(volume, format!("{first} and {second} cannot mirror `{name}`"))
                 .because("the replicas reach each other in a network in which both nodes have an address: that of the crossover ports, or else of the lan ports")
                 .help("give their crossover NICs addresses in the same network: `address = \

@@ -6,9 +6,10 @@ use toml::Spanned;
 
 use crate::cluster::{Member, Recipe, Service, Volume};
 use crate::diagnostic::Sink;
-use crate::shared::place::below;
+use crate::shared::place::is_within;
 use crate::shared::resources::Resources;
 
+/// Checks that each `persistent` directory of the group's services links into its volume.
 pub(super) fn check(sink: &mut Sink<'_>, members: &[Spanned<Member>], resources: &Resources) {
     let volume = members.iter().find_map(|member| member.get_ref().volume());
     let volume = volume.map(|at| &resources.volumes[at]);
@@ -60,7 +61,7 @@ fn warn_unless_durable(
 
 /// Whether `target` is in a durable directory, or contains one.
 fn is_covered(durable: &[String], target: &str) -> bool {
-    durable.iter().any(|path| below(target, path) || below(path, target))
+    durable.iter().any(|path| is_within(target, path) || is_within(path, target))
 }
 
 /// Returns a help text if the directory `from` cannot be linked to `to` on the volume, or `None` if
@@ -69,7 +70,8 @@ fn remedy(volume: Option<&Volume>, from: &str, to: &str) -> Option<String> {
     let Some(Volume { mount, .. }) = volume else {
         return Some("give its group a `[[volume]]`".to_owned());
     };
-    let is_valid = below(to, mount) && to != mount && !below(from, mount) && !below(mount, from);
+    let is_valid =
+        is_within(to, mount) && to != mount && !is_within(from, mount) && !is_within(mount, from);
     let example = format!("{{ \"/var/lib/app\" = \"{mount}/app\" }}");
     (!is_valid)
         .then(|| format!("write the service's directory, and then one below {mount}: {example}"))

@@ -11,7 +11,7 @@ const PORT: u16 = 7788;
 /// The bytes of the secret. In hex it fits into the 64 characters that DRBD has for it.
 const SECRET: usize = 16;
 
-/// The port of the volume at a position.
+/// The TCP port on which the volume at this position is replicated.
 pub(crate) fn port(volume: usize) -> u16 {
     u16::try_from(volume).map_or(u16::MAX, |volume| PORT.saturating_add(volume))
 }

@@ -5,12 +5,13 @@ use core::time::Duration;
 use kodo_engine::limits::{EXTRA_HEARTBEATS, FENCE_WAIT};
 use kodo_engine::timing::{RHO_PERCENT, tolerated_heartbeat_losses, wait_bound, wants_answers};
 use kodo_netstack::limits::SEARCH;
-use kodo_settings::time::Show;
+use kodo_settings::time::ExactDuration;
 
 use super::page::{Page, ms};
 use crate::cluster::{Cluster, SplitBrain};
 
-pub(super) struct Bounds {
+/// The time limits of the protocol for one cluster file.
+pub(super) struct TimeLimits {
     pub(super) keepalive: Duration,
     pub(super) deadtime: Duration,
     pub(super) lease: Duration,
@@ -26,18 +27,19 @@ pub(super) struct Bounds {
     /// The time in which the survivors agree on a view; zero if there is only one survivor.
     agreement: Duration,
     /// The time to ask the witness after the loss of one node.
-    question: Duration,
+    witness_query: Duration,
     /// The wait before the other node is switched off.
     pub(super) fence: Duration,
 }
 
-impl Bounds {
+impl TimeLimits {
     pub(super) fn new(cluster: &Cluster) -> Self {
         let timing = &cluster.timing;
         let guard = cluster.guard();
         let guarded = cluster.groups.iter().any(|group| group.guarded);
         let total = cluster.votes();
-        let halved = cluster.nodes.iter().any(|node| u32::from(node.votes) * 2 == total);
+        let has_node_with_half =
+            cluster.nodes.iter().any(|node| u32::from(node.votes) * 2 == total);
         let when = |holds: bool, time: Duration| if holds { time } else { Duration::ZERO };
         Self {
             keepalive: timing.keepalive,
@@ -49,7 +51,10 @@ impl Bounds {
             guarded: guarded.then(|| wait_bound(timing.lease, guard)),
             hold_back: cluster.longest_wait(),
             agreement: when(cluster.nodes.len() > 2, timing.keepalive),
-            question: when(cluster.split_brain == SplitBrain::Witness && halved, timing.keepalive),
+            witness_query: when(
+                cluster.split_brain == SplitBrain::Witness && has_node_with_half,
+                timing.keepalive,
+            ),
             fence: when(cluster.split_brain == SplitBrain::Fence, FENCE_WAIT),
         }
     }
@@ -68,7 +73,7 @@ impl Bounds {
     pub(super) fn takeover(&self, guarded: bool) -> [Duration; 2] {
         let silence = self.silence(guarded);
         let earliest = silence.saturating_sub(self.keepalive);
-        [earliest + self.fence, silence + self.agreement + self.question + self.fence]
+        [earliest + self.fence, silence + self.agreement + self.witness_query + self.fence]
     }
 
     /// The shortest and the longest time of a takeover, as text.
@@ -79,10 +84,10 @@ impl Bounds {
 
     /// Writes the limits to the page.
     pub(super) fn write(&self, page: &mut Page, cluster: &Cluster) {
-        let light = cluster.groups.iter().any(|group| !group.guarded);
+        let has_unguarded = cluster.groups.iter().any(|group| !group.guarded);
         page.heading("Derived values");
-        self.lease(page, cluster);
-        if light || self.guarded.is_none() {
+        self.write_lease(page, cluster);
+        if has_unguarded || self.guarded.is_none() {
             page.row(
                 "wait W",
                 &ms(self.wait).to_string(),
@@ -109,7 +114,7 @@ impl Bounds {
                     "R of a guarded group: release, one last keepalive in which the watchdog was \
                  fed, and the watchdog timeout of {}. The node may write the group's data \
                  until it is reset, so it counts as active until then.",
-                    Show(cluster.watchdog.timeout)
+                    ExactDuration(cluster.watchdog.timeout)
                 ),
             );
             page.row(
@@ -133,7 +138,7 @@ impl Bounds {
         if !self.agreement.is_zero() {
             page.row(
                 "agreement",
-                &format!("<{}", Show(self.agreement)),
+                &format!("<{}", ExactDuration(self.agreement)),
                 &format!(
                     "The surviving nodes agree on the membership: a proposal, the answers and the \
                  plan, each sent at once or {} after the previous message. If another node \
@@ -142,10 +147,10 @@ impl Bounds {
                 ),
             );
         }
-        if !self.question.is_zero() {
+        if !self.witness_query.is_zero() {
             page.row(
                 "question",
-                &format!("<{}", Show(self.question)),
+                &format!("<{}", ExactDuration(self.witness_query)),
                 "The surviving half queries the witness once per keepalive, and again when it \
                  may take over.",
             );
@@ -153,7 +158,7 @@ impl Bounds {
         if !self.fence.is_zero() {
             page.row(
                 "power-off",
-                &Show(self.fence).to_string(),
+                &ExactDuration(self.fence).to_string(),
                 "A node without groups waits this long before it fences the silent node, so \
                  that the active node wins if it is still up. The BMC needs a few more \
                  seconds.",
@@ -176,13 +181,13 @@ impl Bounds {
         );
         page.row(
             "survived stall",
-            &Show(cluster.timing.survived_stall()).to_string(),
+            &ExactDuration(cluster.timing.survived_stall()).to_string(),
             "The longest time for which the active node may stand still without losing its lease. \
              After a longer stall its groups resume, unless another node has taken over.",
         );
         page.row(
             "address probe",
-            &Show(SEARCH).to_string(),
+            &ExactDuration(SEARCH).to_string(),
             "Interval at which nodes probe for a foreign host that uses a VIP they may take \
              over, so that a failover need not wait for the probe. If the file lacks the MAC \
              address of a node's LAN NIC, probing starts at warntime instead.",
@@ -190,17 +195,17 @@ impl Bounds {
         if cluster.runners().count() < 2 {
             return;
         }
-        for (guarded, whose) in kinds(cluster) {
+        for (guarded, group_names) in group_kinds(cluster) {
             let [_, latest] = self.takeover(guarded);
             page.row(
                 "failover",
                 &ms(latest).to_string(),
                 &format!(
                     "{}{}{}: the longest time from a silent failure of the active node to the \
-                 start of its groups elsewhere{whose}.",
+                 start of its groups elsewhere{group_names}.",
                     if guarded { "The guarded wait" } else { "deadtime" },
                     if self.agreement.is_zero() { "" } else { " and agreement" },
-                    match (self.question.is_zero(), self.fence.is_zero()) {
+                    match (self.witness_query.is_zero(), self.fence.is_zero()) {
                         (false, _) => " and the witness query",
                         (_, false) => " and the fencing delay",
                         _ => "",
@@ -210,7 +215,7 @@ impl Bounds {
         }
     }
 
-    fn lease(&self, page: &mut Page, cluster: &Cluster) {
+    fn write_lease(&self, page: &mut Page, cluster: &Cluster) {
         let origin = if cluster.timing.written.lease {
             "Set in the file.".to_owned()
         } else {
@@ -248,8 +253,9 @@ impl Bounds {
     }
 }
 
-/// The kinds of groups in the file (guarded or not). If it has both, the text names the groups.
-pub(super) fn kinds(cluster: &Cluster) -> Vec<(bool, String)> {
+/// The kinds of groups in the file: whether each is guarded, and a suffix for headings. The suffix
+/// names the groups if the file has both kinds, and is empty otherwise.
+pub(super) fn group_kinds(cluster: &Cluster) -> Vec<(bool, String)> {
     let kind = |guarded: bool| {
         let groups = cluster.groups.iter();
         let names =

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use super::bounds::Bounds;
+use super::bounds::TimeLimits;
 use super::{routed, waits};
 use crate::cluster::{Cluster, Group, Nic};
 
@@ -58,7 +58,7 @@ impl Outages {
             .chain([group])
             .flat_map(|group| &group.members)
             .filter_map(|member| member.service());
-        let [_, takeover] = Bounds::new(cluster).takeover(group.guarded);
+        let [_, takeover] = TimeLimits::new(cluster).takeover(group.guarded);
         let withdrawal =
             routed::detection_time(cluster).filter(|_| routed::is_routed(cluster, group));
         let node =

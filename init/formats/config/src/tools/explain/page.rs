@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use kodo_settings::time::Show;
+use kodo_settings::time::ExactDuration;
 
 use crate::tools::wrap;
 
@@ -10,6 +10,7 @@ const WIDTH: usize = 88;
 /// The width of the column before the explanations.
 const MARGIN: usize = 26;
 
+/// The text of a page, while it is written.
 #[derive(Default)]
 pub(super) struct Page {
     pub(super) text: String,
@@ -74,7 +75,7 @@ impl Page {
 }
 
 /// Rounds a time up to whole milliseconds.
-pub(super) fn ms(value: Duration) -> Show {
+pub(super) fn ms(value: Duration) -> ExactDuration {
     let up = value + Duration::from_nanos(999_999);
-    Show(Duration::new(up.as_secs(), up.subsec_millis() * 1_000_000))
+    ExactDuration(Duration::new(up.as_secs(), up.subsec_millis() * 1_000_000))
 }

@@ -1,6 +1,6 @@
 //! How long the clients of routed VIPs wait.
 
-use super::bounds::Bounds;
+use super::bounds::TimeLimits;
 use super::page::{Page, ms};
 use crate::cluster::{Cluster, Group, Member};
 
@@ -20,7 +20,8 @@ pub(super) fn is_routed(cluster: &Cluster, group: &Group) -> bool {
     group.members.iter().any(|member| matches!(member, Member::Vip(at) if cluster.vips[*at].routed))
 }
 
-pub(super) fn failures(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
+/// Explains failovers and moves of groups with routed VIPs.
+pub(super) fn explain_failures(page: &mut Page, cluster: &Cluster, bounds: &TimeLimits) {
     let Some(noticed) = detection_time(cluster) else { return };
     let (clones, others): (Vec<_>, Vec<_>) = cluster
         .groups

@@ -2,18 +2,18 @@
 
 use kodo_engine::config::Failback;
 use kodo_settings::network::BOND_MONITOR;
-use kodo_settings::time::Show;
+use kodo_settings::time::ExactDuration;
 
-use super::bounds::{Bounds, kinds};
+use super::bounds::{TimeLimits, group_kinds};
 use super::page::{Page, ms};
 use super::routed;
 use crate::cluster::{Cluster, Group, Member, Nic, Service, SplitBrain};
 
 /// Explains every failure of a single machine or cable.
-pub(super) fn failures(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
+pub(super) fn explain_failures(page: &mut Page, cluster: &Cluster, bounds: &TimeLimits) {
     let place = match cluster.runners().count() {
         1 => "again".to_owned(),
-        _ => format!("on {}", other(cluster)),
+        _ => format!("on {}", other_node_text(cluster)),
     };
     page.heading("Outage for clients, by failure");
     page.paragraph(&format!(
@@ -29,16 +29,16 @@ pub(super) fn failures(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
             "No failover: no other node may run the groups.",
         );
     } else {
-        silent(page, cluster, bounds);
-        moved(page, cluster, bounds);
-        volumes(page, cluster);
-        routed::failures(page, cluster, bounds);
+        explain_node_failures(page, cluster, bounds);
+        explain_planned_moves(page, cluster, bounds);
+        explain_volume_failures(page, cluster);
+        routed::explain_failures(page, cluster, bounds);
         explain_unreachable_servers(page, cluster);
     }
     for service in &cluster.services {
-        crash(page, cluster, service);
+        explain_service_failures(page, cluster, service);
     }
-    lonely(page, cluster, bounds);
+    explain_boot_with_missing_nodes(page, cluster, bounds);
     if cluster.groups.iter().any(|group| group.failback == Failback::Auto) {
         page.case(
             "The preferred node returns (failback = \"auto\")",
@@ -76,9 +76,9 @@ pub(super) fn carrier_delay(cluster: &Cluster) -> core::time::Duration {
     kodo_engine::limits::CUT_OFF.min(cluster.timing.warntime)
 }
 
-/// Explains planned moves.
-fn moved(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
-    let other = other(cluster);
+/// Explains planned moves, and the failures of the LAN.
+fn explain_planned_moves(page: &mut Page, cluster: &Cluster, bounds: &TimeLimits) {
+    let other = other_node_text(cluster);
     let gapless = |group: &&Group| moves_unnoticed(cluster, group);
     let names: Vec<&str> =
         cluster.groups.iter().filter(gapless).map(|group| group.name.as_str()).collect();
@@ -117,13 +117,15 @@ fn moved(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
             "The carrier must stay down for this long; then the groups fail over. If the LAN \
              fails behind the switch, the carrier stays up and unanswered pings detect the \
              failure, which takes up to {} longer.",
-            Show(kodo_engine::limits::PING_SILENCE * bounds.deadtime + cluster.timing.warntime)
+            ExactDuration(
+                kodo_engine::limits::PING_SILENCE * bounds.deadtime + cluster.timing.warntime
+            )
         )
     };
-    let patience = carrier_delay(cluster);
-    let wait = format!("{} + stop + S", ms(patience));
+    let carrier_wait = carrier_delay(cluster);
+    let wait = format!("{} + stop + S", ms(carrier_wait));
     page.case("The active node's LAN cable is pulled, another path is up", &wait, &lan);
-    networks(page, cluster, patience);
+    explain_bonds_and_announcements(page, cluster, carrier_wait);
     page.case("The pulled cable is gigabit copper (1000BASE-T)", &format!("up to {} more", ms(Nic::LATE_CARRIER)),
 "The NIC may report the lost carrier this late. Until then, a bond also keeps sending into that cable.");
 }
@@ -151,13 +153,17 @@ fn explain_unreachable_servers(page: &mut Page, cluster: &Cluster) {
 }
 
 /// The waits that bonds and many addresses add.
-fn networks(page: &mut Page, cluster: &Cluster, patience: core::time::Duration) {
+fn explain_bonds_and_announcements(
+    page: &mut Page,
+    cluster: &Cluster,
+    carrier_wait: core::time::Duration,
+) {
     let monitor = BOND_MONITOR;
     if cluster.nodes.iter().flat_map(|node| &node.nics).any(|nic| nic.bond.is_some()) {
         let text = "The bond uses its other members, and nothing fails over. An 802.3ad member \
              that is silent with its carrier up is dropped only after 3s.";
         page.case("A member of a bond loses its carrier", &ms(monitor).to_string(), text);
-        let wait = format!("{} + stop + S", ms(monitor + patience));
+        let wait = format!("{} + stop + S", ms(monitor + carrier_wait));
         let text = "The bond notices it first, and then counts as a pulled cable.";
         page.case("All members of the active node's LAN bond lose their carrier", &wait, text);
     }
@@ -174,45 +180,45 @@ fn networks(page: &mut Page, cluster: &Cluster, patience: core::time::Duration) 
 }
 
 /// The node that takes over, as text.
-fn other(cluster: &Cluster) -> &'static str {
+fn other_node_text(cluster: &Cluster) -> &'static str {
     match cluster.runners().count() {
         2 => "the other node",
         _ => "another node",
     }
 }
 
-/// Explains a holder that falls silent.
-fn silent(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
-    let kinds = kinds(cluster);
-    let heard = match cluster.nodes.len() {
+/// Explains a power loss, a reboot and a hang of the active node.
+fn explain_node_failures(page: &mut Page, cluster: &Cluster, bounds: &TimeLimits) {
+    let kinds = group_kinds(cluster);
+    let subject = match cluster.nodes.len() {
         2 => "The other node receives",
         _ => "The other nodes receive",
     };
-    for (guarded, whose) in &kinds {
+    for (guarded, group_names) in &kinds {
         let wait = if *guarded {
             "the data might still be written, so the guarded wait"
         } else {
             "deadtime"
         };
         page.case(
-            &format!("Power loss or kernel panic of the active node{whose}"),
+            &format!("Power loss or kernel panic of the active node{group_names}"),
             &bounds.range(*guarded),
             &format!(
-                "{heard} no more heartbeats: {wait}, counted from the last heartbeat, which \
+                "{subject} no more heartbeats: {wait}, counted from the last heartbeat, which \
                  arrived up to one keepalive before the failure."
             ),
         );
     }
-    for (guarded, whose) in &kinds {
+    for (guarded, group_names) in &kinds {
         let [_, latest] = bounds.takeover(*guarded);
         page.case(
-            &format!("The active node reboots in less than that{whose}"),
+            &format!("The active node reboots in less than that{group_names}"),
             &format!("at most {} + S", ms(latest)),
             "Its first heartbeat after the reboot proves that its groups have stopped, so the \
              wait ends early.",
         );
     }
-    for (guarded, whose) in &kinds {
+    for (guarded, group_names) in &kinds {
         let stuck = if *guarded {
             format!(
                 "As with power loss: the watchdog resets the node within {}, and the guarded wait includes that.",
@@ -232,7 +238,7 @@ fn silent(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
             )
         };
         page.case(
-            &format!("PID 1 of the active node hangs{whose}"),
+            &format!("PID 1 of the active node hangs{group_names}"),
             &bounds.range(*guarded),
             &stuck,
         );
@@ -240,21 +246,21 @@ fn silent(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
 }
 
 /// Explains the failure of a service.
-fn crash(page: &mut Page, cluster: &Cluster, service: &Service) {
-    let is_it = |member: &Member| {
+fn explain_service_failures(page: &mut Page, cluster: &Cluster, service: &Service) {
+    let is_this_service = |member: &Member| {
         member.service().is_some_and(|at| cluster.services[at].name == service.name)
     };
-    let own = cluster.groups.iter().position(|group| group.members.iter().any(is_it));
+    let own = cluster.groups.iter().position(|group| group.members.iter().any(is_this_service));
     let promoted = own.is_some() && cluster.groups.iter().any(|group| group.promotes == own);
     let own = own.map(|at| &cluster.groups[at]);
-    let several =
+    let has_several_instances =
         |clone: &Group| clone.clones > Some(1) && clone.prefer.len() + clone.locations.len() > 1;
-    let has_standby = promoted && own.is_some_and(several);
+    let has_standby = promoted && own.is_some_and(has_several_instances);
     let threshold = match own {
         _ if has_standby => {
             format!(
                 " Meanwhile its clients go to the instance on {}, if that instance is healthy.",
-                other(cluster)
+                other_node_text(cluster)
             )
         }
         Some(group) => format!(
@@ -262,9 +268,9 @@ fn crash(page: &mut Page, cluster: &Cluster, service: &Service) {
             group.migration_threshold,
             match cluster.runners().count() {
                 1 => "stays down".to_owned(),
-                _ => format!("moves to {}", other(cluster)),
+                _ => format!("moves to {}", other_node_text(cluster)),
             },
-            Show(group.failure_timeout)
+            ExactDuration(group.failure_timeout)
         ),
         None => String::new(),
     };
@@ -273,12 +279,12 @@ fn crash(page: &mut Page, cluster: &Cluster, service: &Service) {
         &if has_standby {
             "stop + S".to_owned()
         } else {
-            format!("{} + its start", Show(service.backoff_min))
+            format!("{} + its start", ExactDuration(service.backoff_min))
         },
         &format!(
             "Detected at once and restarted in place after backoff_min; repeated crashes wait \
              longer, up to {}.{threshold}",
-            Show(service.backoff_max)
+            ExactDuration(service.backoff_max)
         ),
     );
     let probe = &service.probe;
@@ -287,21 +293,21 @@ fn crash(page: &mut Page, cluster: &Cluster, service: &Service) {
     page.case(
         &format!("Service {} hangs", service.name),
         &if has_standby {
-            format!("up to {} + stop + S", Show(noticed))
+            format!("up to {} + stop + S", ExactDuration(noticed))
         } else {
-            format!("up to {} + its start", Show(noticed + service.backoff_min))
+            format!("up to {} + its start", ExactDuration(noticed + service.backoff_min))
         },
         &format!(
             "{fall} consecutive failed health checks, one every {}, each with a timeout of {}. \
              Then it is killed and restarted.",
-            Show(probe.interval),
-            Show(probe.timeout)
+            ExactDuration(probe.interval),
+            ExactDuration(probe.timeout)
         ),
     );
 }
 
 /// Explains the failures that concern only groups with a volume.
-fn volumes(page: &mut Page, cluster: &Cluster) {
+fn explain_volume_failures(page: &mut Page, cluster: &Cluster) {
     if !cluster.volumes.is_empty() {
         page.case(
             "A node with a volume in use loses its LAN carrier",
@@ -336,7 +342,7 @@ fn volume_without_partner(cluster: &Cluster) -> &'static str {
 }
 
 /// Explains a boot at which another node is missing.
-fn lonely(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
+fn explain_boot_with_missing_nodes(page: &mut Page, cluster: &Cluster, bounds: &TimeLimits) {
     let timing = &cluster.timing;
     let longest = (timing.linkwait + cluster.initdead()).max(bounds.hold_back);
     let wait = format!("up to {} + S", ms(longest));
@@ -376,8 +382,8 @@ fn lonely(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
     page.case(what, &wait, &format!("{why} {end}{}", volume_without_partner(cluster)));
 }
 
-/// Explains a split: live nodes do not hear each other.
-pub(super) fn split(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
+/// Explains a network partition between running nodes.
+pub(super) fn explain_partition(page: &mut Page, cluster: &Cluster, bounds: &TimeLimits) {
     if cluster.nodes.len() < 2 {
         return;
     }
@@ -396,64 +402,70 @@ pub(super) fn split(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
              node. If both are active, the first node of the file fences. If the BMC confirms \
              nothing, the active node still keeps its groups, and there is no failover.",
         ),
-        SplitBrain::Ping => decided(
+        SplitBrain::Ping => explain_partition_cases(
             page,
             cluster,
             bounds,
-            &Words {
+            &PolicyTexts {
                 rule: "\"ping\": the node that reaches the ping targets serves. If both do, both \
                  serve until a path returns; then one releases its groups within one \
                  keepalive.",
-                keeps: "The active node reaches the ping targets, the other node does not",
-                loses: "The other node reaches the ping targets, the active node does not",
-                neither: "Neither node reaches the ping targets",
-                lost: Some("Only the ping targets are lost"),
+                active_side_wins: "The active node reaches the ping targets, the other node does not",
+                other_side_wins: "The other node reaches the ping targets, the active node does not",
+                no_side_wins: "Neither node reaches the ping targets",
+                only_arbiter_lost: Some("Only the ping targets are lost"),
             },
         ),
-        SplitBrain::Quorum => decided(
+        SplitBrain::Quorum => explain_partition_cases(
             page,
             cluster,
             bounds,
-            &Words {
+            &PolicyTexts {
                 rule: "\"quorum\": the side with more than half of the votes serves; in an even \
                  split, the half that `even_split` selects, or neither.",
-                keeps: "The active node is on the side with quorum",
-                loses: "The active node is on another side",
-                neither: "No side has quorum",
-                lost: None,
+                active_side_wins: "The active node is on the side with quorum",
+                other_side_wins: "The active node is on another side",
+                no_side_wins: "No side has quorum",
+                only_arbiter_lost: None,
             },
         ),
-        SplitBrain::Witness => decided(
+        SplitBrain::Witness => explain_partition_cases(
             page,
             cluster,
             bounds,
-            &Words {
+            &PolicyTexts {
                 rule: "\"witness\": the side with more than half of the votes serves; in an even \
                  split, the half that the witness votes for. The active node queries the \
                  witness as soon as its heartbeats go unacknowledged, so its half gets the \
                  vote if both halves reach the witness.",
-                keeps: "The active node's half reaches the witness",
-                loses: "Only the other half reaches the witness",
-                neither: "Neither half reaches the witness",
-                lost: Some("Only the witness is lost"),
+                active_side_wins: "The active node's half reaches the witness",
+                other_side_wins: "Only the other half reaches the witness",
+                no_side_wins: "Neither half reaches the witness",
+                only_arbiter_lost: Some("Only the witness is lost"),
             },
         ),
     }
 }
 
 /// The texts for the cases of a policy.
-struct Words {
+struct PolicyTexts {
     rule: &'static str,
-    keeps: &'static str,
-    loses: &'static str,
-    neither: &'static str,
-    lost: Option<&'static str>,
+    active_side_wins: &'static str,
+    other_side_wins: &'static str,
+    no_side_wins: &'static str,
+    only_arbiter_lost: Option<&'static str>,
 }
 
-fn decided(page: &mut Page, cluster: &Cluster, bounds: &Bounds, words: &Words) {
-    page.paragraph(&format!("split_brain = {}", words.rule));
-    page.case(words.keeps, "none", "Nothing moves.");
-    for (guarded, whose) in kinds(cluster) {
+/// Explains each outcome of a partition under a policy that chooses one side.
+fn explain_partition_cases(
+    page: &mut Page,
+    cluster: &Cluster,
+    bounds: &TimeLimits,
+    texts: &PolicyTexts,
+) {
+    page.paragraph(&format!("split_brain = {}", texts.rule));
+    page.case(texts.active_side_wins, "none", "Nothing moves.");
+    for (guarded, group_names) in group_kinds(cluster) {
         let stops = if guarded {
             format!(
                 "its VIPs are silent {} (L and R), and all members are stopped or the node is \
@@ -468,7 +480,7 @@ fn decided(page: &mut Page, cluster: &Cluster, bounds: &Bounds, words: &Words) {
             )
         };
         page.case(
-            &format!("{}{whose}", words.loses),
+            &format!("{}{group_names}", texts.other_side_wins),
             &bounds.range(guarded),
             &format!(
                 "The active node releases its groups: {stops}. The other side takes over as \
@@ -477,18 +489,18 @@ fn decided(page: &mut Page, cluster: &Cluster, bounds: &Bounds, words: &Words) {
         );
     }
     page.case(
-        words.neither,
+        texts.no_side_wins,
         "until it ends",
         "The active node releases its groups, and there is no failover until a path returns or \
          an operator who knows that the other nodes are down runs kodo takeover-anyway.",
     );
-    if let Some(lost) = words.lost {
+    if let Some(lost) = texts.only_arbiter_lost {
         page.case(lost, "none", "Nothing moves while the nodes exchange heartbeats.");
     }
 }
 
 /// Explains that the `fast` profile needs proof.
-pub(super) fn fast(page: &mut Page) {
+pub(super) fn explain_fast_profile(page: &mut Page) {
     page.paragraph("");
     page.paragraph(
         "Profile \"fast\" leaves little margin on a busy machine. Test it on your hardware \

@@ -6,7 +6,7 @@ use super::{Key, all};
 use crate::cluster::{Cluster, Profile};
 use crate::features::node::network::lines;
 use crate::features::{balancer, proxy};
-use crate::shared::changes::{ChangeCost, time};
+use crate::shared::changes::{ChangeCost, duration_text};
 use crate::shared::secrets;
 use crate::shared::value::Choice as _;
 
@@ -24,18 +24,18 @@ const COSTS: [(ChangeCost, &str, &str); 4] = [
 
 const GUIDE: &str = include_str!("../../../../../../docs/configure/cluster-file.md");
 
-fn change(key: &Key) -> &str {
+fn documented_cost(key: &Key) -> &str {
     key.description.change.as_deref().or(key.table.change.as_deref()).unwrap_or_default()
 }
 
 fn parse(text: &str) -> Option<Cluster> {
-    Cluster::parse("", text, &secrets::stand_in).ok()
+    Cluster::parse("", text, &secrets::placeholder).ok()
 }
 
 #[test]
 fn every_key_has_a_type_a_description_and_a_cost() {
     for key in all() {
-        let has_cost = COSTS.iter().any(|(_, word, _)| change(&key).starts_with(word));
+        let has_cost = COSTS.iter().any(|(_, word, _)| documented_cost(&key).starts_with(word));
         assert!(!key.forms.is_empty() && has_cost, "{key:?}");
         assert!(
             !key.description.meaning.is_empty(),
@@ -62,7 +62,7 @@ fn documented_costs_agree_with_the_differences_between_examples() {
             key.header.trim_matches(['[', ']']) == found.place.table
                 && found.place.keys == [key.name]
         };
-        let Some(documented) = keys.iter().find(is_meant).map(change) else { continue };
+        let Some(documented) = keys.iter().find(is_meant).map(documented_cost) else { continue };
         let (_, word, _) = COSTS.iter().find(|(takes, ..)| *takes == found.takes).unwrap();
         let is_builtin = found.takes == ChangeCost::Restart && documented.contains("deploy");
         assert!(documented.contains(word) || is_builtin, "{found}, but documented as {documented}");
@@ -72,17 +72,17 @@ fn documented_costs_agree_with_the_differences_between_examples() {
 }
 
 /// The times of each profile, for the first cluster file of the guide.
-fn profiles() -> String {
+fn profile_table() -> String {
     let example = GUIDE.split("```").nth(1).unwrap().trim_start_matches("toml");
     let rows = Profile::WORDS.iter().map(|(name, _)| {
         let timing = parse(&example.replace("\"steady\"", &format!("{name:?}"))).unwrap().timing;
         [
             format!("`{name:?}`"),
-            time(timing.keepalive),
-            time(timing.warntime),
-            time(timing.deadtime),
-            time(timing.lease),
-            time(timing.release),
+            duration_text(timing.keepalive),
+            duration_text(timing.warntime),
+            duration_text(timing.deadtime),
+            duration_text(timing.lease),
+            duration_text(timing.release),
         ]
     });
     table(["profile", "`keepalive`", "`warntime`", "`deadtime`", "`lease`", "`release`"], rows)
@@ -107,13 +107,13 @@ fn reference_of_keys_is_current() {
             [
                 format!("`{}`", key.name),
                 default.into(),
-                change(key).into(),
+                documented_cost(key).into(),
                 key.description.meaning.clone(),
             ]
         };
         page += &table(["key", "default", "change", "meaning"], keys.iter().map(row));
         if header == "[timing]" {
-            page += profiles().trim_start();
+            page += profile_table().trim_start();
         }
     }
     assert_current("keys.md", &page);
@@ -169,7 +169,7 @@ fn reference_of_limits_is_current() {
         ("nodes", engine::NODES),
         ("heartbeat paths", engine::PATHS),
         ("groups", engine::GROUPS),
-        ("groups, with a serial link or a heartbeat disk", lines::MOST_GROUPS),
+        ("groups, with a serial link or a heartbeat disk", lines::MAX_GROUPS),
         ("members of a group", engine::MEMBERS),
         ("colocations", engine::COLOCATIONS),
         ("orders", engine::ORDERS),
@@ -182,10 +182,10 @@ fn reference_of_limits_is_current() {
         ("addresses of one VIP", network::LIST),
         ("addresses of all VIPs", network::VIP_ADDRESSES),
         ("IPv6 addresses of all VIPs", node::VIP_ADDRESSES_IPV6),
-        ("balancers", balancer::BALANCERS),
-        ("server entries of all balancers", balancer::SERVERS),
+        ("balancers", balancer::MAX_BALANCERS),
+        ("server entries of all balancers", balancer::MAX_SERVERS),
         ("drained servers, and failed jobs without a volume", engine::MARKS),
-        ("proxies", proxy::PROXIES),
+        ("proxies", proxy::MAX_PROXIES),
         ("certificates by ACME", kodo_settings::acme::CERTIFICATES),
         ("NICs of a node", node::NICS),
         ("network ports of a node", network::PORTS),

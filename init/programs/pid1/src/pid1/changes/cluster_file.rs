@@ -15,7 +15,7 @@ use kodo_node::status::Name;
 use kodo_processes::Process;
 use kodo_processes::admin::{ActiveConfiguration, FileRead, FromNode};
 use kodo_processes::files::ToFiles;
-use kodo_processes::plan::Duties;
+use kodo_processes::plan::RuntimeSettings;
 use kodo_processes::reader::{FromReader, Part, Read, Source, ToReader};
 use kodo_sys::{AsFd, BorrowedFd, clock};
 
@@ -39,49 +39,49 @@ pub(crate) struct ClusterFile {
     /// The active change, sealed for other nodes.
     for_nodes: Option<OwnedFd>,
     /// The change on the state partition, while it waits for the reader.
-    stored: Option<(Slots, OwnedFd)>,
+    stored: Option<(StateTables, OwnedFd)>,
     /// The request that the reader works on.
     reading: Option<ChangeOrigin>,
     /// The parts that the reader has sent so far.
-    parts: Parts,
+    parts: ChangeParts,
     /// The change that the node was asked to stage, until it answers or activates it at once.
-    offered: Option<(Question, Option<Staged>)>,
+    offered: Option<(ReadRequest, Option<StagedChange>)>,
     /// The staged change, to be activated when the node does.
-    staged: Option<Staged>,
+    staged: Option<StagedChange>,
 }
 
 /// The origin of the change that is being read.
 #[derive(Debug)]
 pub(crate) enum ChangeOrigin {
     /// From an operator or another node.
-    Question(Question),
+    Request(ReadRequest),
     /// From this node's disk, which kept what this node ran before it booted. The tables of the
     /// state partition wait until it is active, because that file's key signed them.
-    Disk(Slots),
+    Disk(StateTables),
 }
 
-/// A request to read a change.
+/// A request to read a change, from an operator or another node.
 #[derive(Debug)]
-pub(crate) struct Question {
+pub(crate) struct ReadRequest {
     token: Token,
     /// Name of the operator or node that sent it.
     by: Name,
-    /// Another node has it, and this node missed it.
-    kept: bool,
-    step: Step,
+    /// The change was applied earlier, and this node missed it.
+    is_missed: bool,
+    step: RequestAction,
     /// The differences that the reader found.
     found: FileRead,
 }
 
-impl Question {
-    fn new(token: Token, by: Name, step: Step) -> Question {
-        Question { token, by, kept: false, step, found: FileRead::default() }
+impl ReadRequest {
+    fn new(token: Token, by: Name, step: RequestAction) -> ReadRequest {
+        ReadRequest { token, by, is_missed: false, step, found: FileRead::default() }
     }
 }
 
 /// What is done with a change once it is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
+enum RequestAction {
     Compare,
     /// Compare it, although it may need a new image.
     CompareImage,
@@ -91,49 +91,52 @@ enum Step {
 }
 
 impl ChangeOrigin {
-    /// By an operator. `stage`: the file is to be staged, not only compared.
+    /// A request by an operator. With `stage`, the file is staged and not only compared.
     pub(crate) fn by_operator(token: Token, by: Name, stage: bool) -> ChangeOrigin {
-        let step = if stage { Step::Stage } else { Step::Compare };
-        ChangeOrigin::Question(Question::new(token, by, step))
+        let step = if stage { RequestAction::Stage } else { RequestAction::Compare };
+        ChangeOrigin::Request(ReadRequest::new(token, by, step))
     }
 
-    /// By an operator who will send the content of its files next.
+    /// A request by an operator who will send the content of its files next.
     pub(crate) fn announced(token: Token, by: Name) -> ChangeOrigin {
-        ChangeOrigin::Question(Question::new(token, by, Step::Announce))
+        ChangeOrigin::Request(ReadRequest::new(token, by, RequestAction::Announce))
     }
 
     /// An operator's request to compare the running configuration with that of an image which is
     /// about to be installed.
     pub(crate) fn of_image(token: Token, by: Name) -> ChangeOrigin {
-        ChangeOrigin::Question(Question::new(token, by, Step::CompareImage))
+        ChangeOrigin::Request(ReadRequest::new(token, by, RequestAction::CompareImage))
     }
 
-    /// By another node, because this one missed the change.
+    /// A request by another node, because this one missed the change.
     pub(crate) fn by_node(token: Token, by: Name) -> ChangeOrigin {
-        ChangeOrigin::Question(Question { kept: true, ..Question::new(token, by, Step::Stage) })
+        ChangeOrigin::Request(ReadRequest {
+            is_missed: true,
+            ..ReadRequest::new(token, by, RequestAction::Stage)
+        })
     }
 }
 
 /// A change without the node's configuration.
 #[derive(Debug)]
-struct Staged {
+struct StagedChange {
     active: ActiveConfiguration,
-    duties: Duties,
+    duties: RuntimeSettings,
     running: OwnedFd,
-    parts: Parts,
+    parts: ChangeParts,
     /// The device from which it was read, if it was.
     stored_on: Option<String>,
 }
 
 /// The parts of a change for other processes and nodes.
 #[derive(Debug, Default)]
-struct Parts {
+struct ChangeParts {
     nodes: Option<OwnedFd>,
     files: Option<OwnedFd>,
 }
 
 /// The tables of a state partition.
-pub(super) type Slots = [Vec<u8>; 2];
+pub(super) type StateTables = [Vec<u8>; 2];
 
 impl ClusterFile {
     pub(super) fn new(
@@ -149,7 +152,7 @@ impl ClusterFile {
             for_nodes: None,
             stored: None,
             reading: None,
-            parts: Parts::default(),
+            parts: ChangeParts::default(),
             offered: None,
             staged: None,
         }
@@ -162,7 +165,7 @@ impl ClusterFile {
     }
 
     /// Whether the change on the state partition is still to be read.
-    pub(crate) fn reads_disk(&self) -> bool {
+    pub(crate) fn is_reading_stored_change(&self) -> bool {
         self.stored.is_some() || matches!(self.reading, Some(ChangeOrigin::Disk(_)))
     }
 
@@ -174,14 +177,14 @@ impl ClusterFile {
 
 /// What was done with a change that has been read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Outcome {
+enum ReadOutcome {
     Staged,
     Compared,
 }
 
 impl Pid1 {
-    /// Has the change on the state partition read, as soon as no reader runs.
-    pub(crate) fn read_stored_change(&mut self, slots: Slots, sealed: OwnedFd) {
+    /// Reads the change from the state partition, or queues it while another reader runs.
+    pub(crate) fn read_stored_change(&mut self, slots: StateTables, sealed: OwnedFd) {
         if self.processes.runs(Process::Reader) || self.changes.cluster_file.is_busy() {
             self.changes.cluster_file.stored = Some((slots, sealed));
         } else {
@@ -189,25 +192,25 @@ impl Pid1 {
         }
     }
 
-    /// Lets a reader read a change.
-    pub(crate) fn read_change(&mut self, asked: ChangeOrigin, sealed: Option<OwnedFd>) {
-        let source = match &asked {
-            ChangeOrigin::Question(question) if question.step == Step::CompareImage => {
+    /// Starts a reader process for a sealed change, or refuses the request.
+    pub(crate) fn read_change(&mut self, origin: ChangeOrigin, sealed: Option<OwnedFd>) {
+        let source = match &origin {
+            ChangeOrigin::Request(question) if question.step == RequestAction::CompareImage => {
                 Source::Image
             }
-            ChangeOrigin::Question(question) if !question.kept => Source::Operator,
+            ChangeOrigin::Request(question) if !question.is_missed => Source::Operator,
             // The stored change may revoke the keys of the image.
-            ChangeOrigin::Question(question) if self.awaits_stored_change() => {
+            ChangeOrigin::Request(question) if self.awaits_stored_change() => {
                 return self.reply_file(question.token, Err(FileRefused::Busy));
             }
-            ChangeOrigin::Question(_) => Source::Peer,
+            ChangeOrigin::Request(_) => Source::Peer,
             ChangeOrigin::Disk(_) => Source::Disk,
         };
         let begun = match sealed {
             _ if self.changes.cluster_file.is_busy() => Err(FileRefused::Busy),
             Some(sealed) => {
-                let by = match &asked {
-                    ChangeOrigin::Question(question) => question.by.to_string(),
+                let by = match &origin {
+                    ChangeOrigin::Request(question) => question.by.to_string(),
                     ChangeOrigin::Disk(_) => String::new(),
                 };
                 self.ask_reader(source, by, &sealed).map_err(FileRefused::Wrong)
@@ -215,8 +218,8 @@ impl Pid1 {
             None => Err(FileRefused::Unread),
         };
         match begun {
-            Ok(()) => self.changes.cluster_file.reading = Some(asked),
-            Err(refused) => self.refuse(asked, refused),
+            Ok(()) => self.changes.cluster_file.reading = Some(origin),
+            Err(refused) => self.refuse(origin, refused),
         }
     }
 
@@ -230,20 +233,20 @@ impl Pid1 {
             active: Box::new(self.changes.cluster_file.active.clone()),
             by,
         };
-        let asked = kodo_sys::seqpacket::pair().and_then(|(ours, theirs)| {
+        let channels = kodo_sys::seqpacket::pair().and_then(|(ours, theirs)| {
             send(&ours, &ToReader::Image, Some(image.as_fd()))?;
             send(&ours, &setup, Some(running.as_fd()))?;
             send(&ours, &ToReader::ChangeSet(source), Some(sealed.as_fd()))?;
             Ok((ours, theirs))
         });
-        let started = asked.and_then(|pair| self.launch(Process::Reader, pair));
+        let started = channels.and_then(|pair| self.launch(Process::Reader, pair));
         started.map_err(|error| format!("the reader process does not start: {error}"))?;
-        self.changes.cluster_file.parts = Parts::default();
+        self.changes.cluster_file.parts = ChangeParts::default();
         Ok(())
     }
 
     /// Handles a message of the reader.
-    pub(crate) fn file_read(&mut self, answer: FromReader, memory: Option<OwnedFd>) {
+    pub(crate) fn handle_reader_message(&mut self, answer: FromReader, memory: Option<OwnedFd>) {
         if let FromReader::Part(part) = answer {
             let parts = &mut self.changes.cluster_file.parts;
             *match part {
@@ -252,42 +255,45 @@ impl Pid1 {
             } = memory;
             return;
         }
-        let Some(asked) = self.changes.cluster_file.reading.take() else {
+        let Some(origin) = self.changes.cluster_file.reading.take() else {
             return;
         };
         let (read, running) = match (answer, memory) {
             (FromReader::Read(read), Some(running)) => (*read, running),
             (FromReader::Compared(hash, changes), _)
-                if let ChangeOrigin::Question(question) = &asked =>
+                if let ChangeOrigin::Request(question) = &origin =>
             {
                 let read = FileRead { hash, changes, ..FileRead::default() };
                 return self.reply_file(question.token, Ok(read));
             }
-            (FromReader::Refused(why), _) => return self.refuse(asked, FileRefused::Wrong(why)),
-            _ => return self.refuse(asked, FileRefused::Unread),
+            (FromReader::Refused(why), _) => return self.refuse(origin, FileRefused::Wrong(why)),
+            _ => return self.refuse(origin, FileRefused::Unread),
         };
-        match asked {
-            ChangeOrigin::Question(question) => self.offer(question, read, running),
+        match origin {
+            ChangeOrigin::Request(question) => self.compare_or_stage(question, read, running),
             ChangeOrigin::Disk(slots) => {
-                let (config, mut staged) = self.staged(read, running);
+                let (config, mut staged) = self.split_change(read, running);
                 staged.stored_on = self.storage.partition.device();
-                if let Err((_, staged)) = self.begin_with(&config, staged) {
+                if let Err((_, staged)) = self.activate_at_boot(&config, staged) {
                     // The disk came late: the nodes have formed a cluster with their images' file.
                     let by = Name::try_from("state partition").unwrap_or_default();
                     self.stage(
-                        Question { kept: true, ..Question::new(OWN_TOKEN, by, Step::Stage) },
+                        ReadRequest {
+                            is_missed: true,
+                            ..ReadRequest::new(OWN_TOKEN, by, RequestAction::Stage)
+                        },
                         &config,
                         *staged,
                     );
                 }
-                self.give(Input::StateFound([&slots[0], &slots[1]]));
+                self.handle_input(Input::StateFound([&slots[0], &slots[1]]));
             }
         }
     }
 
     /// Separates the node's configuration from the rest of a change.
-    fn staged(&mut self, read: Read, running: OwnedFd) -> (kodo_node::Config, Staged) {
-        let staged = Staged {
+    fn split_change(&mut self, read: Read, running: OwnedFd) -> (kodo_node::Config, StagedChange) {
+        let staged = StagedChange {
             active: read.active,
             duties: read.duties,
             running,
@@ -297,79 +303,80 @@ impl Pid1 {
         (read.config, staged)
     }
 
-    fn offer(&mut self, mut question: Question, read: Read, running: OwnedFd) {
+    /// Continues a request whose change has been read: answers a comparison, or stages the change.
+    fn compare_or_stage(&mut self, mut question: ReadRequest, read: Read, running: OwnedFd) {
         let hash = read.active.file;
         question.found.changes.clone_from(&read.changes);
         question.found.settings = Some(read.settings.clone());
         question.found.key_step = read.key_step;
-        if question.step != Step::Stage {
+        if question.step != RequestAction::Stage {
             let plan = core::mem::take(&mut self.changes.cluster_file.parts).files;
-            let plan = plan.filter(|_| question.step == Step::Announce);
+            let plan = plan.filter(|_| question.step == RequestAction::Announce);
             let offered = plan.map(|plan| self.send_to_files(&ToFiles::Offer, Some(&plan)));
             self.send_partition();
             return match offered {
                 Some(Err(why)) => {
-                    self.refuse(ChangeOrigin::Question(question), FileRefused::Wrong(why));
+                    self.refuse(ChangeOrigin::Request(question), FileRefused::Wrong(why));
                 }
-                _ => self.answer_file(&question, hash, Outcome::Compared),
+                _ => self.answer_file(&question, hash, ReadOutcome::Compared),
             };
         }
-        let (config, mut staged) = self.staged(read, running);
-        if question.kept {
+        let (config, mut staged) = self.split_change(read, running);
+        if question.is_missed {
             let text = format!("{} has a newer change than this node: {hash:016x}", question.by);
-            self.note(&Class::INFO, &text);
-            match self.begin_with(&config, staged) {
-                Ok(()) => return self.answer_file(&question, hash, Outcome::Staged),
+            self.log_event(&Class::INFO, &text);
+            match self.activate_at_boot(&config, staged) {
+                Ok(()) => return self.answer_file(&question, hash, ReadOutcome::Staged),
                 // Other nodes count on this one already, so it must change together with them.
-                Err((_, back)) => staged = *back,
+                Err((_, returned)) => staged = *returned,
             }
         }
         self.stage(question, &config, staged);
     }
 
     /// Stages a change. If it was applied earlier, also orders the switch to it.
-    fn stage(&mut self, question: Question, config: &kodo_node::Config, staged: Staged) {
+    fn stage(&mut self, question: ReadRequest, config: &kodo_node::Config, staged: StagedChange) {
         let hash = staged.active.file;
         let token = question.token;
-        let kept = question.kept;
+        let is_missed = question.is_missed;
         let operator = question.by.clone();
         // Without these trials, `kodo apply` does not order the switch.
-        if !kept && hash != self.changes.cluster_file.active.file {
+        if !is_missed && hash != self.changes.cluster_file.active.file {
             self.try_settings(&staged.duties, hash);
         }
         self.changes.cluster_file.offered = Some((question, Some(staged)));
-        // `file_staged` answers within this call.
-        self.give(Input::Stage(token, config));
+        // `handle_stage_verdict` answers within this call.
+        self.handle_input(Input::Stage(token, config));
         let staged = self.changes.cluster_file.staged.as_ref();
-        if kept && staged.is_some_and(|staged| staged.active.file == hash) {
+        if is_missed && staged.is_some_and(|staged| staged.active.file == hash) {
             // The operator who applied the change ordered it for all nodes.
             let command = Command::Adopt(hash);
-            let wish = Request::Command { command, operator };
-            self.give(Input::Operator(OWN_TOKEN, wish));
+            let request = Request::Command { command, operator };
+            self.handle_input(Input::Operator(OWN_TOKEN, request));
         }
     }
 
     /// Activates a change at once, which is possible while no other node counts on this one.
-    fn begin_with(
+    fn activate_at_boot(
         &mut self,
         config: &kodo_node::Config,
-        staged: Staged,
-    ) -> Result<(), (kodo_node::Unfit, Box<Staged>)> {
+        staged: StagedChange,
+    ) -> Result<(), (kodo_node::Unfit, Box<StagedChange>)> {
         if staged.active.file == self.changes.cluster_file.active.file {
             // Only the service files differ, which do not concern the node.
-            self.activate_alone(staged);
+            self.activate_files_only(staged);
             return Ok(());
         }
         let before = self.changes.cluster_file.staged.replace(staged);
-        match self.node.begin_with(clock::boottime(), config) {
+        match self.node.activate_at_boot(clock::boottime(), config) {
             Ok(()) => {
-                self.drain();
+                self.perform_outputs();
                 Ok(())
             }
             Err(why) => {
                 let staged = core::mem::replace(&mut self.changes.cluster_file.staged, before);
                 // The node may have activated the file that was staged before.
-                self.drain();
+                self.perform_outputs();
                 let Some(staged) = staged else {
                     unreachable!("it was put there, and nothing has changed");
                 };
@@ -378,8 +385,8 @@ impl Pid1 {
         }
     }
 
-    /// The reader has ended. If it sent no answer, the request failed.
-    pub(crate) fn reader_ended(&mut self, why: &str) {
+    /// Handles the reader's exit. If it sent no answer, the request has failed.
+    pub(crate) fn handle_reader_exit(&mut self, why: &str) {
         match self.changes.cluster_file.reading.take() {
             None => {}
             Some(disk @ ChangeOrigin::Disk(_)) => {
@@ -388,7 +395,7 @@ impl Pid1 {
             }
             Some(question) => {
                 let text = format!("the reader of a cluster file ended without an answer: {why}");
-                self.note(&Class::WARN, &text);
+                self.log_event(&Class::WARN, &text);
                 self.refuse(question, FileRefused::Unread);
             }
         }
@@ -398,21 +405,25 @@ impl Pid1 {
         self.send_partition();
     }
 
-    /// The node has staged the change, or refused it.
-    pub(crate) fn file_staged(&mut self, token: Token, verdict: Result<u64, kodo_node::Unfit>) {
+    /// Handles the node's verdict on a change that it was asked to stage.
+    pub(crate) fn handle_stage_verdict(
+        &mut self,
+        token: Token,
+        verdict: Result<u64, kodo_node::Unfit>,
+    ) {
         let Some((question, offered)) = self.changes.cluster_file.offered.take() else {
             panic!("a file that nobody offered was staged");
         };
         assert!(question.token == token, "one file at a time is offered");
         match verdict {
             Ok(hash) => {
-                self.answer_file(&question, hash, Outcome::Staged);
+                self.answer_file(&question, hash, ReadOutcome::Staged);
                 match offered {
                     // Staging the running file removes the staged one. The service files may be
                     // new.
                     Some(staged) if hash == self.changes.cluster_file.active.file => {
                         self.changes.cluster_file.staged = None;
-                        self.activate_alone(staged);
+                        self.activate_files_only(staged);
                     }
                     offered => self.changes.cluster_file.staged = offered,
                 }
@@ -424,19 +435,20 @@ impl Pid1 {
         }
     }
 
-    /// The node has activated the staged file, so all helpers and children get their new settings.
-    pub(crate) fn adopted(&mut self, hash: u64) {
-        let reload = &mut self.changes.cluster_file;
-        let wanted = |staged: &mut Staged| staged.active.file == hash;
-        let offered = reload.offered.as_mut();
+    /// Gives all helpers and children their new settings, after the node has activated the staged
+    /// file.
+    pub(crate) fn handle_adopted(&mut self, hash: u64) {
+        let state = &mut self.changes.cluster_file;
+        let wanted = |staged: &mut StagedChange| staged.active.file == hash;
+        let offered = state.offered.as_mut();
         let offered = offered.and_then(|(_, staged)| staged.take_if(wanted));
         // The node can only stage files that are kept here.
-        let Some(mut staged) = offered.or_else(|| reload.staged.take_if(wanted)) else {
+        let Some(mut staged) = offered.or_else(|| state.staged.take_if(wanted)) else {
             panic!("a file that nobody kept was adopted: {hash:016x}");
         };
         core::mem::swap(&mut self.plan.duties, &mut staged.duties);
         self.adopt_versions(&staged.duties);
-        let Duties {
+        let RuntimeSettings {
             services: _,
             restrictions: _,
             admin: _,
@@ -483,7 +495,7 @@ impl Pid1 {
     }
 
     /// Activates a change whose cluster file is active already.
-    fn activate_alone(&mut self, mut staged: Staged) {
+    fn activate_files_only(&mut self, mut staged: StagedChange) {
         core::mem::swap(&mut self.plan.duties.services, &mut staged.duties.services);
         core::mem::swap(&mut self.plan.duties.probe, &mut staged.duties.probe);
         self.adopt_versions(&staged.duties);
@@ -491,20 +503,20 @@ impl Pid1 {
     }
 
     /// Activates the rest of a change, which needs no agreement between nodes.
-    fn activate(&mut self, staged: Staged) {
-        let reload = &mut self.changes.cluster_file;
+    fn activate(&mut self, staged: StagedChange) {
+        let state = &mut self.changes.cluster_file;
         let ActiveConfiguration { file, number, files, roots, versions, .. } = staged.active;
-        reload.active.roots = roots;
-        reload.active.versions = versions;
-        reload.active.file = file;
-        reload.active.number = number;
+        state.active.roots = roots;
+        state.active.versions = versions;
+        state.active.file = file;
+        state.active.number = number;
         // New digests are reported when the files are installed.
-        reload.active.files.retain(|service, _| files.contains_key(service));
-        reload.active.applied.certificates.retain(|service, _| {
+        state.active.files.retain(|service, _| files.contains_key(service));
+        state.active.applied.certificates.retain(|service, _| {
             self.plan.duties.services.iter().flatten().any(|setup| setup.name == *service)
         });
-        reload.running = Ok(staged.running);
-        reload.for_nodes = staged.parts.nodes;
+        state.running = Ok(staged.running);
+        state.for_nodes = staged.parts.nodes;
         self.activate_files(staged.parts.files, files, staged.stored_on);
     }
 
@@ -516,16 +528,17 @@ impl Pid1 {
         self.processes.try_send_with(Process::Admin, &active, update);
     }
 
-    fn answer_file(&mut self, question: &Question, hash: u64, outcome: Outcome) {
+    /// Answers a request with the differences that the reader has found.
+    fn answer_file(&mut self, question: &ReadRequest, hash: u64, outcome: ReadOutcome) {
         self.reply_file(
             question.token,
-            Ok(FileRead { hash, staged: outcome == Outcome::Staged, ..question.found.clone() }),
+            Ok(FileRead { hash, staged: outcome == ReadOutcome::Staged, ..question.found.clone() }),
         );
     }
 
     /// Logs why a change is refused, and answers the requester. The tables of the state partition
     /// no longer wait for this change.
-    fn refuse(&mut self, asked: ChangeOrigin, refused: FileRefused) {
+    fn refuse(&mut self, origin: ChangeOrigin, refused: FileRefused) {
         let answer = kodo_api::Error::from(refused.clone());
         let mut lines = answer.error.lines();
         let mut why = lines.next().unwrap_or_default().to_owned();
@@ -533,20 +546,21 @@ impl Pid1 {
             // It introduces a list, whose first entry is an example.
             why = format!("{why} {}", lines.next().unwrap_or_default().trim());
         }
-        match asked {
-            ChangeOrigin::Question(question) => {
+        match origin {
+            ChangeOrigin::Request(question) => {
                 let text = format!("a cluster file of {} is refused: {why}", question.by);
-                self.note(&Class::WARN, &text);
+                self.log_event(&Class::WARN, &text);
                 self.reply_file(question.token, Err(refused));
             }
             ChangeOrigin::Disk(slots) => {
                 let text = format!("the cluster file on the state partition is not used: {why}");
-                self.note(&Class::WARN, &text);
-                self.give(Input::StateFound([&slots[0], &slots[1]]));
+                self.log_event(&Class::WARN, &text);
+                self.handle_input(Input::StateFound([&slots[0], &slots[1]]));
             }
         }
     }
 
+    /// Sends the verdict to the admin process, unless the request was PID 1's own.
     fn reply_file(&self, token: Token, verdict: Result<FileRead, FileRefused>) {
         if !Pid1::is_own(token) {
             self.processes.try_send(Process::Admin, &FromNode::File { token, verdict });

@@ -30,6 +30,7 @@ const HELPER_TIMEOUT: Duration = DISK_TIMEOUT.saturating_add(Duration::from_secs
 /// The same for files that must come from another node. Possibly no node has them.
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The state of the services' files in the active change.
 #[derive(Debug, Default)]
 pub(crate) struct Files {
     /// Counts the changes that became active.
@@ -43,11 +44,12 @@ pub(crate) struct Files {
     /// Starts that wait for files.
     held: Vec<(ServiceId, ToSvc)>,
     /// By `ServiceId`.
-    services: BTreeMap<u8, Observed>,
+    services: BTreeMap<u8, ServiceObservation>,
 }
 
+/// What the health checks have found about one service, and its reload state.
 #[derive(Debug, Default)]
-struct Observed {
+struct ServiceObservation {
     /// The health check under way.
     probe: Option<Token>,
     /// The days left of a certificate, from that check.
@@ -60,12 +62,12 @@ struct Observed {
 }
 
 impl Files {
-    fn service(&mut self, id: ServiceId) -> &mut Observed {
+    fn service(&mut self, id: ServiceId) -> &mut ServiceObservation {
         self.services.entry(id.0).or_default()
     }
 
-    /// A health check of this service begins.
-    pub(crate) fn probing(&mut self, token: Token, id: ServiceId) {
+    /// Records that a health check of this service begins.
+    pub(crate) fn record_check_start(&mut self, token: Token, id: ServiceId) {
         let service = self.service(id);
         service.probe = Some(token);
         service.days = None;
@@ -96,8 +98,8 @@ impl Files {
         self.service(id).routes = routes;
     }
 
-    /// The health check under way has seen a certificate with few days left.
-    pub(crate) fn certificate_expires(&mut self, id: ServiceId, days: i64) {
+    /// Records that the current health check has seen a certificate with few days left.
+    pub(crate) fn record_certificate_expiry(&mut self, id: ServiceId, days: i64) {
         self.service(id).days = Some(days);
     }
 
@@ -147,7 +149,7 @@ impl Pid1 {
     }
 
     /// Relays a sealed message about files from the admin process.
-    pub(crate) fn transfer(&mut self, token: Token, memory: Option<&OwnedFd>) {
+    pub(crate) fn relay_transfer(&mut self, token: Token, memory: Option<&OwnedFd>) {
         let sent = match self.processes.state(Process::Files).phase {
             crate::pid1::processes::Phase::Down => {
                 Err("this node does not know the change".to_owned())
@@ -159,8 +161,8 @@ impl Pid1 {
         }
     }
 
-    pub(crate) fn files_event(&mut self) {
-        let Some((message, memory)) = self.hear(Process::Files) else { return };
+    pub(crate) fn handle_files_message(&mut self) {
+        let Some((message, memory)) = self.receive_from(Process::Files) else { return };
         let files = &mut self.changes.files;
         match message {
             FromFiles::Done(token, result) => self.answer_done(token, result),
@@ -169,8 +171,8 @@ impl Pid1 {
             FromFiles::Reminder => self.notify_trial(TrialInput::Reminder),
             FromFiles::Cancel => self.notify_trial(TrialInput::Cancel),
             FromFiles::Applied(token, result) => self.handle_installed(token, result),
-            FromFiles::Report(report) => self.files_reported(report),
-            FromFiles::Log(class, text) => self.note(&class, &text),
+            FromFiles::Report(report) => self.handle_files_report(report),
+            FromFiles::Log(class, text) => self.log_event(&class, &text),
         }
     }
 
@@ -185,15 +187,16 @@ impl Pid1 {
         self.send_partition();
     }
 
-    fn files_reported(&mut self, report: Report) {
+    /// Takes over the helper's report on the installation, unless it is about an earlier change.
+    fn handle_files_report(&mut self, report: Report) {
         if report.serial == self.changes.files.serial {
             let files = &mut self.changes.cluster_file.active.files;
             let changed = report.digests.iter().any(|(name, new)| files.get(name) != Some(new));
             files.extend(report.digests);
             if changed {
                 // They may be the repair for a group that is banned here.
-                self.node.files_replaced(clock::boottime());
-                self.drain();
+                self.node.handle_files_replaced(clock::boottime());
+                self.perform_outputs();
             }
             let old = &self.changes.cluster_file.active.applied;
             let new = &report.applied;
@@ -202,7 +205,8 @@ impl Pid1 {
         }
     }
 
-    /// `advanced`: the installation has begun, ended or made progress.
+    /// Stores and publishes the state of the installation. `advanced` means that it has begun,
+    /// ended or made progress.
     fn set_applied(&mut self, new: Applied, advanced: bool) {
         let timeout = match new.install {
             Install::Working => Some(HELPER_TIMEOUT),
@@ -231,7 +235,7 @@ impl Pid1 {
     }
 
     /// Whether files are being loaded, with recent progress.
-    pub(crate) fn loads_files(&self) -> bool {
+    pub(crate) fn is_loading_files(&self) -> bool {
         self.changes.files.wait_until.is_some()
     }
 
@@ -240,12 +244,13 @@ impl Pid1 {
         if self.changes.files.wait_until.is_some_and(|until| now >= until) {
             let text = "loading the applied files makes no progress: services run with older files \
                         until they arrive";
-            self.note(&Reason::FilesLoading.raised(), text);
+            self.log_event(&Reason::FilesLoading.raised(), text);
             self.wait_for_files(None);
         }
     }
 
-    /// Whether this action on a service has to wait for files. It is sent later then.
+    /// Holds back a service's start while its files are being loaded. Returns whether `action` was
+    /// held back; it is then sent later.
     pub(crate) fn hold_for_files(&mut self, token: Token, action: &Action) -> bool {
         match *action {
             Action::Spawn(id, _) => {
@@ -254,7 +259,7 @@ impl Pid1 {
                 let has_files = self.plan.duties.service(id).is_some_and(|setup| {
                     self.awaits_version(id) || self.changes.files.wanted.contains_key(&setup.name)
                 });
-                let waits = has_files && self.loads_files();
+                let waits = has_files && self.is_loading_files();
                 if waits {
                     self.changes.files.held.push((id, ToSvc::Act(token, action.clone())));
                 }
@@ -270,6 +275,7 @@ impl Pid1 {
         false
     }
 
+    /// Sends the held-back starts of the `selected` services to the svc helper.
     fn send_held(&mut self, selected: impl Fn(ServiceId) -> bool) {
         let files = &mut self.changes.files;
         for (id, start) in files.held.extract_if(.., |(id, _)| selected(*id)).collect::<Vec<_>>() {
@@ -281,7 +287,7 @@ impl Pid1 {
     }
 
     /// Takes note of the health checks and exits among the node's inputs.
-    pub(crate) fn observe(&mut self, input: &Input<'_>) {
+    pub(crate) fn track_checks_and_exits(&mut self, input: &Input<'_>) {
         let files = &mut self.changes.files;
         match *input {
             Input::Exited(id, _) => {
@@ -289,7 +295,7 @@ impl Pid1 {
                 service.days = None;
                 service.days_of_files = None;
                 service.reloader.handle_stop();
-                self.certificate_seen(id, None);
+                self.update_certificate_expiry(id, None);
             }
             Input::Probed(token, result) => {
                 let mut services = files.services.iter_mut();
@@ -304,7 +310,7 @@ impl Pid1 {
                 let days = service.days.into_iter().chain(service.days_of_files).min();
                 // A failed check may not have seen the certificate.
                 if result.is_ok() || days.is_some() {
-                    self.certificate_seen(ServiceId(id), days);
+                    self.update_certificate_expiry(ServiceId(id), days);
                 }
                 self.answer_trial(TrialInput::Caveat(caveat));
             }
@@ -317,7 +323,7 @@ impl Pid1 {
         if self.changes.files.service(id).reloader.handle_attempt(clock::boottime(), found)
             && let Some(setup) = self.plan.duties.service(id)
         {
-            self.note(
+            self.log_event(
                 &Class::WARN,
                 &format!("service {}: it ignores its `reload_signal`", setup.name),
             );
@@ -327,7 +333,7 @@ impl Pid1 {
 
     /// Sends the reload signals that are due. Called in every turn of the loop.
     pub(crate) fn drive_reloads(&mut self, now: Duration) {
-        for (id, Observed { reloader, .. }) in &mut self.changes.files.services {
+        for (id, ServiceObservation { reloader, .. }) in &mut self.changes.files.services {
             if let Some(needs) = reloader.poll(now)
                 && !self.processes.try_send(Process::Svc, &ToSvc::Reload(ServiceId(*id), needs))
             {
@@ -337,7 +343,7 @@ impl Pid1 {
     }
 
     /// Keeps the status up to date, and logs an expiring certificate once a day.
-    fn certificate_seen(&mut self, id: ServiceId, days: Option<i64>) {
+    fn update_certificate_expiry(&mut self, id: ServiceId, days: Option<i64>) {
         let Some(name) = self.plan.duties.service(id).map(|setup| &setup.name) else {
             return;
         };
@@ -349,7 +355,7 @@ impl Pid1 {
         if let Some(days) = days {
             known.insert(name.clone(), days);
             let text = format!("service {name}: its certificate {}", kodo_api::expiry(days));
-            self.note(&Class::WARN, &text);
+            self.log_event(&Class::WARN, &text);
         }
         self.publish_active();
     }

@@ -9,12 +9,13 @@ use kodo_processes::Process;
 use kodo_processes::bgp::ToBgp;
 use kodo_processes::files::{Candidate, Passed, ToFiles};
 use kodo_processes::filter::ToFilter;
-use kodo_processes::plan::Duties;
+use kodo_processes::plan::RuntimeSettings;
 use kodo_processes::svc::ToSvc;
 use kodo_sys::{AsFd as _, clock};
 
 use crate::pid1::Pid1;
 
+/// PID 1's data about the trial of a change.
 #[derive(Debug, Default)]
 pub(super) struct Trial {
     /// The service that was tried last, and the result of its check command.
@@ -32,7 +33,7 @@ pub(super) struct Trial {
 
 impl Pid1 {
     /// Tries the packet filter and the BGP peers of a staged file.
-    pub(super) fn try_settings(&mut self, staged: &Duties, file: u64) {
+    pub(super) fn try_settings(&mut self, staged: &RuntimeSettings, file: u64) {
         if let Some(rules) = staged.settings.get(&Process::Filter) {
             self.changes.trial.rules.clone_from(rules);
             self.notify_trial(TrialInput::Try(Subject::Filter));
@@ -60,7 +61,7 @@ impl Pid1 {
             return self.log_invalid_message(Process::Files);
         };
         let run = match candidate.versions.iter().find(|version| version.id == candidate.id) {
-            Some(version) => Run::Version { restarts: self.restarts_for(version) },
+            Some(version) => Run::Version { restarts: self.needs_restart_for(version) },
             None if candidate.reloads => Run::Reload,
             None => Run::Untouched,
         };
@@ -72,16 +73,18 @@ impl Pid1 {
         self.notify_trial(TrialInput::Try(subject));
     }
 
-    pub(crate) fn notify_trial(&mut self, news: TrialInput<'_>) {
-        self.give(Input::Trial(news));
+    /// Passes an input to the node's trial, and carries out the outputs.
+    pub(crate) fn notify_trial(&mut self, input: TrialInput<'_>) {
+        self.handle_input(Input::Trial(input));
     }
 
-    /// The same while the node's outputs are being carried out.
-    pub(super) fn answer_trial(&mut self, news: TrialInput<'_>) {
-        self.node.handle(clock::boottime(), Input::Trial(news));
+    /// Like `notify_trial`, for use while the node's outputs are already being carried out.
+    pub(super) fn answer_trial(&mut self, input: TrialInput<'_>) {
+        self.node.handle(clock::boottime(), Input::Trial(input));
     }
 
-    /// A message that a helper does not take is lost. The node's limits then end the trial.
+    /// Carries out a task of the trial. A message that a helper does not accept is lost, and the
+    /// node's time limits then end the trial.
     pub(crate) fn perform_trial(&mut self, task: Task) {
         match task {
             Task::Check(token, id) => self.start_check(token, id),
@@ -90,16 +93,16 @@ impl Pid1 {
                 self.processes.try_send(Process::Files, &ToFiles::Apply(token, id));
             }
             Task::Apply(token, Subject::Peers) => {
-                let order = ToBgp::Try(Some(self.changes.trial.speaker.clone()));
+                let request = ToBgp::Try(Some(self.changes.trial.speaker.clone()));
                 self.answer_trial(TrialInput::Done(
                     token,
-                    self.processes.try_send(Process::Bgp, &order),
+                    self.processes.try_send(Process::Bgp, &request),
                 ));
                 self.publish_peerings();
             }
             Task::Apply(token, Subject::Filter) => {
-                let order = ToFilter::Try(token, self.changes.trial.rules.clone());
-                self.processes.try_send(Process::Filter, &order);
+                let request = ToFilter::Try(token, self.changes.trial.rules.clone());
+                self.processes.try_send(Process::Filter, &request);
             }
             Task::Pass(Subject::Service(id, _), probed) => {
                 let (checked, notes) = match self.changes.trial.check.take() {
@@ -125,6 +128,7 @@ impl Pid1 {
         self.changes.trial.candidate.as_ref().map_or(0, |candidate| candidate.offer)
     }
 
+    /// Asks the svc helper to run the candidate's check command, if it has one.
     fn start_check(&mut self, token: Token, id: ServiceId) {
         let check =
             self.changes.trial.candidate.as_ref().and_then(|candidate| candidate.check.clone());
@@ -132,12 +136,12 @@ impl Pid1 {
             return self.answer_trial(TrialInput::Checked(token, Check::Absent));
         };
         let has_volume = check.setup.root.as_ref().is_some_and(|root| root.volume.is_some());
-        // The node with the volume has the last word.
+        // Only the node with the volume can run the whole check.
         check.is_partial |= has_volume && self.node.is_on_other_node(id);
         self.changes.trial.check = Some((token, Check::Absent, Vec::new()));
         let is_sent = kodo_processes::channel::memory::encode(&check).is_ok_and(|memory| {
-            let order = ToSvc::Check(token, id);
-            self.processes.try_send_with(Process::Svc, &order, Some(memory.as_fd()))
+            let request = ToSvc::Check(token, id);
+            self.processes.try_send_with(Process::Svc, &request, Some(memory.as_fd()))
         });
         if !is_sent {
             self.changes.trial.refusal =
@@ -146,6 +150,7 @@ impl Pid1 {
         }
     }
 
+    /// Handles the result of the check command, unless it belongs to an earlier one.
     pub(crate) fn handle_checked(&mut self, token: Token, check: Check, lines: Vec<String>) {
         if let Some(known) = self.changes.trial.check.as_mut().filter(|(own, ..)| *own == token) {
             self.changes.trial.refusal = (check == Check::Failed).then(|| lines.join("\n    "));
@@ -167,14 +172,14 @@ impl Pid1 {
         let services: Vec<_> = versions
             .iter()
             .filter_map(|version| {
-                Some((version.id, version.config.as_ref()?, self.restarts_for(version)))
+                Some((version.id, version.config.as_ref()?, self.needs_restart_for(version)))
             })
             .collect();
         self.try_versions(&versions);
         self.notify_trial(TrialInput::Versions(token, &services));
     }
 
-    /// Passes on how the peers on trial do.
+    /// Passes the state of the BGP peers on trial to the node.
     pub(crate) fn judge_peers(&mut self, evidence: Evidence, down: Vec<kodo_api::Peering>) {
         let is_running = |peers: &&mut PeeringTrial| peers.state == TrialState::Running;
         if let Some(peers) = self.changes.trial.peers.as_mut().filter(is_running) {
@@ -188,6 +193,7 @@ impl Pid1 {
         self.publish_peerings();
     }
 
+    /// Undoes all that is on trial: versions, packet filter, BGP peers and files.
     fn undo(&mut self, token: Token, fault: Option<(Subject, Fault)>) {
         self.changes.trial.applying = None;
         self.end_tried_versions();
@@ -207,7 +213,8 @@ impl Pid1 {
         self.undo_files(token, why);
     }
 
-    /// A files helper that is not running has no files on trial, or undoes them when it starts.
+    /// Asks the files helper to undo the files on trial. If it is not running, it has none, or
+    /// undoes them when it starts.
     pub(crate) fn undo_files(&mut self, token: Token, why: Option<String>) {
         if !self.processes.try_send(Process::Files, &ToFiles::Undo(token, self.offer_number(), why))
         {
@@ -215,6 +222,7 @@ impl Pid1 {
         }
     }
 
+    /// The reason why a trial has failed, for the operator.
     fn explain_fault(&mut self, subject: Subject, fault: Fault) -> String {
         let id = match subject {
             Subject::Service(id, _) => id,

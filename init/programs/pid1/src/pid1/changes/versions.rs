@@ -13,7 +13,7 @@ use kodo_node::io::ServiceId;
 use kodo_node::trial::TrialInput;
 use kodo_processes::Process;
 use kodo_processes::files::{ToFiles, Version};
-use kodo_processes::plan::Duties;
+use kodo_processes::plan::RuntimeSettings;
 use kodo_processes::probe::ToProbe;
 use kodo_processes::svc::ServiceSetup;
 use kodo_sys::clock;
@@ -35,7 +35,7 @@ pub(super) struct Versions {
 impl Pid1 {
     /// Adopts the service versions of a newly active change. A service whose root changes keeps its
     /// running version, from `old`, until it restarts.
-    pub(super) fn adopt_versions(&mut self, old: &Duties) {
+    pub(super) fn adopt_versions(&mut self, old: &RuntimeSettings) {
         self.answer_trial(TrialInput::Activated);
         if self.changes.trial.peers.take().is_some() {
             self.publish_peerings();
@@ -45,7 +45,7 @@ impl Pid1 {
         self.changes.cluster_file.active.applied.install = Install::Working;
         for id in (0..).map(ServiceId).take(old.services.len()) {
             if let Some((old, new)) = old.version(id).zip(self.plan.duties.version(id))
-                && self.restarts_for(&old)
+                && self.needs_restart_for(&old)
             {
                 self.changes.versions.active.insert(id.0, new);
                 self.changes.versions.lifts_bans = true;
@@ -69,7 +69,7 @@ impl Pid1 {
         }
         for version in versions {
             let text = format!("service {}: trying a new version", version.setup.name);
-            self.note(&Class::INFO, &text);
+            self.log_event(&Class::INFO, &text);
         }
     }
 
@@ -84,19 +84,19 @@ impl Pid1 {
             return;
         }
         for id in self.changes.versions.active.keys().copied().map(ServiceId).collect::<Vec<_>>() {
-            let Some(restarts) = self.due_version(id).map(|due| self.restarts_for(due)) else {
+            let Some(restarts) = self.due_version(id).map(|due| self.needs_restart_for(due)) else {
                 continue;
             };
-            if !restarts || !self.node.outdate(id) {
+            if !restarts || !self.node.mark_outdated(id) {
                 self.switch_version(id);
             }
         }
         if self.changes.cluster_file.active.applied.install == Install::Done
             && mem::take(&mut self.changes.versions.lifts_bans)
         {
-            self.node.files_replaced(clock::boottime());
+            self.node.handle_files_replaced(clock::boottime());
         }
-        self.drain();
+        self.perform_outputs();
         let deploying = self.is_deploying();
         if mem::replace(&mut self.changes.cluster_file.active.applied.deploying, deploying)
             != deploying
@@ -112,6 +112,7 @@ impl Pid1 {
         }
     }
 
+    /// Whether a service still has to switch to another version.
     pub(super) fn is_deploying(&self) -> bool {
         !self.changes.versions.active.is_empty() || self.node.is_deploying()
     }
@@ -134,6 +135,7 @@ impl Pid1 {
         self.changes.versions.active.contains_key(&id.0) || !self.is_in_image(id)
     }
 
+    /// Whether a service's root comes from the image. The path of a deployed root contains `@`.
     fn is_in_image(&self, id: ServiceId) -> bool {
         self.plan
             .duties
@@ -179,7 +181,7 @@ impl Pid1 {
     }
 
     /// Whether switching to `version` needs a restart, because it has another root directory.
-    pub(super) fn restarts_for(&self, version: &Version) -> bool {
+    pub(super) fn needs_restart_for(&self, version: &Version) -> bool {
         self.plan.duties.service(version.id).and_then(ServiceSetup::directory)
             != version.setup.directory()
     }
@@ -189,6 +191,7 @@ impl Pid1 {
         self.plan.duties.probe.services[usize::from(id.0)] = Some(probe);
     }
 
+    /// Sends the services' current settings to the svc helper and the probe process.
     fn send_versions(&self) {
         // If the helper takes no requests it is stuck, and its overdue answers show that.
         let _ = self.processes.send_services(&self.plan.duties);

@@ -12,7 +12,7 @@ impl Pid1 {
     }
 
     /// Logs the end of the boot, when the first VIP is bound.
-    pub(crate) fn first_address(&mut self) {
+    pub(crate) fn log_first_vip(&mut self) {
         if self.machine.awaits_first_vip {
             self.machine.awaits_first_vip = false;
             let resident = kodo_sys::memory::resident().unwrap_or(0) / 1024;
@@ -20,7 +20,7 @@ impl Pid1 {
                 "boot: first VIP bound {} ms after PID 1 began, PID 1 has {resident} kB resident",
                 self.since_start()
             );
-            self.note(&Class::INFO, &text);
+            self.log_event(&Class::INFO, &text);
         }
     }
 }

@@ -26,10 +26,12 @@ pub(super) struct Clock {
 
 impl Pid1 {
     /// Handles a measurement of the time process.
-    pub(crate) fn time_event(&mut self) {
-        let Some((Report { correction, problem }, _)) = self.hear(Process::Time) else { return };
+    pub(crate) fn handle_time_message(&mut self) {
+        let Some((Report { correction, problem }, _)) = self.receive_from(Process::Time) else {
+            return;
+        };
         if let Some(text) = problem.as_ref().filter(|_| problem != self.machine.clock.problem) {
-            self.note(&Class::WARN, text);
+            self.log_event(&Class::WARN, text);
         }
         self.machine.clock.problem = problem;
         if let Some(correction) = correction {
@@ -49,7 +51,10 @@ impl Pid1 {
         let is_sent = self.processes.send(Process::Dev, &ToDev::Clock { micros, step }).is_ok();
         if is_sent && step {
             self.machine.clock.set_back += Duration::from_micros(micros.min(0).unsigned_abs());
-            self.note(&Class::INFO, &format!("the clock is set by NTP: {:+} ms", micros / 1000));
+            self.log_event(
+                &Class::INFO,
+                &format!("the clock is set by NTP: {:+} ms", micros / 1000),
+            );
         }
         is_sent
     }

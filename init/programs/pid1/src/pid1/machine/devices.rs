@@ -13,17 +13,19 @@ use crate::pid1::Pid1;
 use kodo_engine::surface::Level;
 
 impl Pid1 {
-    pub(crate) fn dev_event(&mut self) {
-        if let Some((event, descriptor)) = self.hear(Process::Dev) {
-            self.device(event, descriptor);
+    pub(crate) fn handle_dev_message(&mut self) {
+        if let Some((event, descriptor)) = self.receive_from(Process::Dev) {
+            self.handle_device_event(event, descriptor);
         }
     }
 
-    fn devices_found(&mut self, devices: Vec<Device>) {
-        let dark = |device: &&Device| device.kind == DeviceKind::Network && device.driver.is_none();
-        for Device { id, place, .. } in devices.iter().filter(dark) {
+    /// Stores and publishes the list of devices, and warns of NICs without a driver.
+    fn handle_devices(&mut self, devices: Vec<Device>) {
+        let lacks_driver =
+            |device: &&Device| device.kind == DeviceKind::Network && device.driver.is_none();
+        for Device { id, place, .. } in devices.iter().filter(lacks_driver) {
             let text = format!("the NIC {id} at {place} has no driver in this image");
-            self.note(&Class::WARN, &text);
+            self.log_event(&Class::WARN, &text);
         }
         self.machine.devices = devices;
         self.publish_devices();
@@ -49,16 +51,16 @@ impl Pid1 {
     }
 
     /// Handles a message of the dev helper, also one from before the loop.
-    pub(crate) fn device(&mut self, event: FromDev, descriptor: Option<OwnedFd>) {
+    pub(crate) fn handle_device_event(&mut self, event: FromDev, descriptor: Option<OwnedFd>) {
         match (event, descriptor) {
-            (FromDev::Nic(nic), _) => self.nic(nic),
-            (FromDev::Line(line), Some(tty)) => self.line_ready(line, tty),
-            (FromDev::LineGone(line), _) => self.line_gone(line),
-            (FromDev::Watchdog(found), Some(device)) => self.watchdog_found(found, device),
+            (FromDev::Nic(nic), _) => self.handle_nic(nic),
+            (FromDev::Line(line), Some(tty)) => self.attach_line(line, tty),
+            (FromDev::LineGone(line), _) => self.detach_line(line),
+            (FromDev::Watchdog(found), Some(device)) => self.attach_watchdog(found, device),
             (FromDev::NoWatchdog { why, is_named }, _) => {
                 self.machine.lacks_named_watchdog = is_named;
                 let text = format!("no watchdog: {why}; a hung PID 1 will not be reset");
-                self.note(&Reason::NoWatchdog.raised(), &text);
+                self.log_event(&Reason::NoWatchdog.raised(), &text);
             }
             (FromDev::Settled { modules, took }, _) => {
                 let text = format!(
@@ -66,26 +68,26 @@ impl Pid1 {
                     took.as_millis(),
                     self.since_start()
                 );
-                self.note(&Class::INFO, &text);
-                self.missing_nics();
+                self.log_event(&Class::INFO, &text);
+                self.report_missing_nics();
                 self.machine.has_drivers = true;
-                self.find_state();
+                self.find_state_partition();
                 self.find_slots();
                 self.find_volumes();
                 self.find_disks();
             }
-            (FromDev::Devices(devices), _) => self.devices_found(devices),
+            (FromDev::Devices(devices), _) => self.handle_devices(devices),
             (FromDev::Enrolled(token, result), _) => self.answer_done(token, result),
             (FromDev::LastWords { text, is_panic }, _) => {
                 let panic = Class::new(Level::Warn, EventKind::KernelPanic, "");
-                self.note(
+                self.log_event(
                     &if is_panic { panic } else { Class::WARN },
                     &format!("before the last reset: {text}"),
                 );
             }
-            (FromDev::Health(health, why), _) => self.give(Input::Health(health, &why)),
-            (FromDev::PowerButton, _) => self.give(Input::PowerButton),
-            (FromDev::Trouble(text), _) => self.note(&Class::WARN, &text),
+            (FromDev::Health(health, why), _) => self.handle_input(Input::Health(health, &why)),
+            (FromDev::PowerButton, _) => self.handle_input(Input::PowerButton),
+            (FromDev::Trouble(text), _) => self.log_event(&Class::WARN, &text),
             (FromDev::Line(_) | FromDev::Watchdog(_), None) => {
                 self.log_invalid_message(Process::Dev);
             }

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use kodo_node::fact::{Class, EventKind, Fact};
-use kodo_sys::delays::{Accounts, Times};
+use kodo_sys::delays::{SchedStatFiles, SchedTimes};
 
 use crate::pid1::Pid1;
 
@@ -15,21 +15,21 @@ const TICK: Duration = Duration::from_millis(10);
 
 #[derive(Debug)]
 pub(crate) struct Stalls {
-    accounts: Option<Accounts>,
+    accounts: Option<SchedStatFiles>,
     /// The last three regular readings, the oldest first. The newest may be from after a stall.
-    readings: [Times; 3],
+    readings: [SchedTimes; 3],
     /// The length of a stall that was logged, and when to explain it.
     unexplained: Option<(Duration, Duration)>,
 }
 
 impl Stalls {
     pub(super) fn new() -> Stalls {
-        let accounts = Accounts::open().ok();
-        let first = accounts.as_ref().and_then(Accounts::read).unwrap_or_default();
+        let accounts = SchedStatFiles::open().ok();
+        let first = accounts.as_ref().and_then(SchedStatFiles::read).unwrap_or_default();
         Stalls { accounts, readings: [first; 3], unexplained: None }
     }
 
-    fn read(&self) -> Option<Times> {
+    fn read(&self) -> Option<SchedTimes> {
         self.accounts.as_ref()?.read()
     }
 
@@ -41,7 +41,7 @@ impl Stalls {
     }
 
     /// Schedules an explanation if a logged event reports that this node ran late.
-    pub(crate) fn notice(&mut self, fact: &Fact) {
+    pub(crate) fn record_stall(&mut self, fact: &Fact) {
         if matches!(fact.kind, EventKind::Stalled | EventKind::LeaseExpired)
             && let Some(late) = fact.duration.filter(|late| !late.is_zero())
         {
@@ -52,19 +52,20 @@ impl Stalls {
 }
 
 impl Pid1 {
+    /// Logs the likely cause of a recorded stall, once that is due.
     pub(crate) fn explain_stall(&mut self, now: Duration) {
         if let Some((late, _)) = self.machine.stalls.unexplained.take_if(|(_, due)| now >= *due)
             && let Some(times) = self.machine.stalls.read()
         {
-            self.note(&Class::WARN, &explanation(late, self.machine.stalls.readings, times));
+            self.log_event(&Class::WARN, &explanation(late, self.machine.stalls.readings, times));
         }
     }
 }
 
 /// The log line with the likely cause of a stall of length `late`. Each counter's increase from
 /// `before` to `after` is compared with its usual increase, from `earlier` to `before`.
-fn explanation(late: Duration, [earlier, before, _]: [Times; 3], after: Times) -> String {
-    let excess = |of: fn(Times) -> Duration| {
+fn explanation(late: Duration, [earlier, before, _]: [SchedTimes; 3], after: SchedTimes) -> String {
+    let excess = |of: fn(SchedTimes) -> Duration| {
         of(after).saturating_sub(of(before) + of(before).saturating_sub(of(earlier)))
     };
     let shares = [
@@ -93,8 +94,8 @@ mod tests {
     #[test]
     fn largest_share_is_blamed_only_if_it_explains_the_stall() {
         let ms = Duration::from_millis;
-        let before = Times { running: ms(9000), ..Times::default() };
-        let after = Times { running: ms(9004), stolen: ms(230), ..before };
+        let before = SchedTimes { running: ms(9000), ..SchedTimes::default() };
+        let after = SchedTimes { running: ms(9004), stolen: ms(230), ..before };
         assert!(explanation(ms(240), [before; 3], after).contains("stall: steal time ("));
         assert!(explanation(ms(900), [before; 3], after).contains("a paused machine"));
     }

@@ -10,7 +10,7 @@ use kodo_node::fact::{Class, EventKind};
 use kodo_node::io::Input;
 use kodo_processes::Process;
 use kodo_processes::dev::FoundWatchdog;
-use kodo_processes::feeder::{Fed, ToFeeder};
+use kodo_processes::feeder::{FeedResult, ToFeeder};
 use kodo_sys::clock;
 use kodo_sys::seqpacket::Channel;
 
@@ -21,7 +21,7 @@ use crate::pid1::poll_source::PollSource;
 const SOFTDOG: &str = "Software Watchdog";
 /// Seconds that drivers get to stop their devices before a restart. After that the watchdog resets
 /// the machine.
-const RESTART: u32 = 10;
+const RESTART_SECONDS: u32 = 10;
 /// Errors for less than this time change nothing: the countdown of the last feeding still runs.
 const TOLERATED: Duration = Duration::from_millis(500);
 /// Time without an error after which the watchdog counts as armed again.
@@ -45,7 +45,7 @@ struct Feedings {
 }
 
 impl Feedings {
-    fn record(&mut self, now: Duration, result: Fed) {
+    fn record(&mut self, now: Duration, result: FeedResult) {
         match result {
             Ok(()) => self.unconfirmed_since = None,
             Err(_) => self.failed_at = Some(now),
@@ -67,15 +67,15 @@ impl Feedings {
 
 impl Pid1 {
     /// Starts to use a watchdog. `descriptor` is the open device, or the channel to the feeder.
-    pub(super) fn watchdog_found(&mut self, found: FoundWatchdog, descriptor: OwnedFd) {
+    pub(super) fn attach_watchdog(&mut self, found: FoundWatchdog, descriptor: OwnedFd) {
         if found.caused_last_reset {
             let text = format!("the watchdog {} caused the last reset", found.name);
-            self.note(&Class::alert(EventKind::WatchdogReset, ""), &text);
+            self.log_event(&Class::alert(EventKind::WatchdogReset, ""), &text);
         }
         if found.name == SOFTDOG {
             let text =
                 "the watchdog is a software watchdog (softdog): it cannot reset a dead kernel";
-            self.note(&Class::WARN, text);
+            self.log_event(&Class::WARN, text);
         }
         let device = if found.through_helper {
             // If this fails, no feeding is confirmed, and the watchdog does not count as armed.
@@ -89,7 +89,7 @@ impl Pid1 {
         let granted = found.granted;
         self.machine.watchdog =
             Some(Watchdog { found, device, feedings: Feedings::default(), is_armed: true });
-        self.give(Input::Watchdog { granted, name: &name, is_armed: true });
+        self.handle_input(Input::Watchdog { granted, name: &name, is_armed: true });
     }
 
     pub(crate) fn feed_watchdog(&mut self) {
@@ -104,9 +104,10 @@ impl Pid1 {
         }
     }
 
-    pub(crate) fn feeder_event(&mut self) {
+    /// Handles the feeder process's result of one feeding.
+    pub(crate) fn handle_feeder_message(&mut self) {
         if let (Some((result, _)), Some(watchdog)) =
-            (self.hear(Process::Feeder), &mut self.machine.watchdog)
+            (self.receive_from(Process::Feeder), &mut self.machine.watchdog)
         {
             watchdog.feedings.record(clock::boottime(), result);
             // Check at once, because the next feeding may begin before this turn ends.
@@ -118,7 +119,7 @@ impl Pid1 {
     pub(crate) fn watch_watchdog(&mut self, now: Duration) {
         let Some(watchdog) = &mut self.machine.watchdog else { return };
         let FoundWatchdog { ref name, granted, .. } = watchdog.found;
-        let (class, news) = if watchdog.is_armed && watchdog.feedings.have_failed(now, granted) {
+        let (class, change) = if watchdog.is_armed && watchdog.feedings.have_failed(now, granted) {
             (
                 Reason::NoWatchdog.raised(),
                 "cannot be fed, so it may not be armed: see `kodo log --kernel`",
@@ -131,16 +132,16 @@ impl Pid1 {
         watchdog.is_armed = !watchdog.is_armed;
         let name = name.clone();
         let is_armed = watchdog.is_armed;
-        self.note(&class, &format!("the watchdog {name} {news}"));
-        self.give(Input::Watchdog { granted, name: &name, is_armed });
+        self.log_event(&class, &format!("the watchdog {name} {change}"));
+        self.handle_input(Input::Watchdog { granted, name: &name, is_armed });
     }
 
-    /// Sets the timeout to `RESTART` seconds before a reboot, and feeds the watchdog. The driver of
+    /// Sets the timeout to `RESTART_SECONDS` before a reboot, and feeds the watchdog. The driver of
     /// a BMC extends its timeout by itself.
     pub(crate) fn extend_watchdog(&mut self) {
         if let Some(Watchdog { device: Some(device), .. }) = &self.machine.watchdog {
             // If the driver refuses, the restart only ends earlier.
-            let _ = device.set_timeout(RESTART);
+            let _ = device.set_timeout(RESTART_SECONDS);
         }
         self.feed_watchdog();
     }

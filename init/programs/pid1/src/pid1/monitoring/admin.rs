@@ -17,13 +17,13 @@ use crate::pid1::{OWN_TOKEN, Pid1};
 
 impl Pid1 {
     /// Receives and handles one message from the admin process.
-    pub(crate) fn admin_event(&mut self) {
-        let Some((message, memory)) = self.hear(Process::Admin) else {
+    pub(crate) fn handle_admin_message(&mut self) {
+        let Some((message, memory)) = self.receive_from(Process::Admin) else {
             return;
         };
         match message {
             ToNode::Ask { token, request } if token < OWN_TOKEN => {
-                self.give(Input::Operator(token, request));
+                self.handle_input(Input::Operator(token, request));
             }
             ToNode::File { token, operator, stage } => {
                 self.read_change(ChangeOrigin::by_operator(token, operator, stage), memory);
@@ -31,29 +31,29 @@ impl Pid1 {
             ToNode::ImageFile { token, operator } => {
                 self.read_change(ChangeOrigin::of_image(token, operator), memory);
             }
-            ToNode::Image { token, step } => self.image(token, step, memory.as_ref()),
+            ToNode::Image { token, step } => self.handle_image_step(token, step, memory.as_ref()),
             ToNode::Volume { token, operator, order } => {
-                self.volume_order(token, &operator, &order);
+                self.relay_volume_command(token, &operator, &order);
             }
             ToNode::Archive { token, operator, step } => {
-                self.archive_step(token, operator, step, memory.as_ref());
+                self.relay_archive_step(token, operator, step, memory.as_ref());
             }
             ToNode::Disks(token) => self.scan_disks(token),
             ToNode::DiskCommand { token, operator } => {
-                self.disk_command(token, operator, memory.as_ref());
+                self.relay_disk_command(token, operator, memory.as_ref());
             }
-            ToNode::Note(class, text) => self.note(&class, &text),
+            ToNode::Note(class, text) => self.log_event(&class, &text),
             ToNode::Problems => {
                 let memory = memory.as_ref().map(AsFd::as_fd);
                 self.processes.try_send_with(Process::Console, &ToConsole::Problems, memory);
             }
-            ToNode::Journal => self.journal_changed(memory),
+            ToNode::Journal => self.handle_new_journal(memory),
             ToNode::Renew { token, proxy } => self.renew_certificate(token, proxy.as_str().into()),
             ToNode::Enrol(token) => self.enrol(token),
             ToNode::Offer { token, operator } => {
                 self.read_change(ChangeOrigin::announced(token, operator), memory);
             }
-            ToNode::Transfer(token) => self.transfer(token, memory.as_ref()),
+            ToNode::Transfer(token) => self.relay_transfer(token, memory.as_ref()),
             ToNode::Handed { token, node } => {
                 self.read_change(ChangeOrigin::by_node(token, node), memory);
             }

@@ -10,8 +10,8 @@ use kodo_engine::surface::Level;
 
 impl Pid1 {
     /// Logs the result of an alert, or a problem that has lasted or ended.
-    pub(crate) fn notify_event(&mut self) {
-        let (class, text) = match self.hear(Process::Notify) {
+    pub(crate) fn handle_notify_message(&mut self) {
+        let (class, text) = match self.receive_from(Process::Notify) {
             Some((FromNotify::Log(class, text), _)) => (class, text),
             Some((FromNotify::Delivery(Delivery { channel, outcome: Outcome::Sent, text }), _)) => {
                 self.faults.remove(|fault| fault.is(Reason::Channel, &channel));
@@ -26,7 +26,7 @@ impl Pid1 {
             None => return,
         };
         // It may quote a remote server.
-        self.note(&class, &text.replace(char::is_control, " "));
+        self.log_event(&class, &text.replace(char::is_control, " "));
     }
 
     /// Restarts the notify process after the alert channels have changed, and forgets their

@@ -20,8 +20,8 @@ pub(super) struct Journal {
 }
 
 impl Pid1 {
-    /// The disk helper has read the events on the state partition.
-    pub(crate) fn journal_found(&mut self, events: Option<OwnedFd>) {
+    /// Takes the events that the disk helper has read from the state partition.
+    pub(crate) fn handle_stored_journal(&mut self, events: Option<OwnedFd>) {
         self.monitoring.journal.events = Some(events);
         self.send_journal();
     }
@@ -37,8 +37,8 @@ impl Pid1 {
         }
     }
 
-    /// The admin process has new events for the state partition. They are not read here.
-    pub(super) fn journal_changed(&mut self, events: Option<OwnedFd>) {
+    /// Takes the admin process's new events for the state partition, without reading them.
+    pub(super) fn handle_new_journal(&mut self, events: Option<OwnedFd>) {
         if let Some(known) = &mut self.monitoring.journal.events {
             *known = events;
             self.monitoring.journal.unstored = true;
@@ -52,7 +52,7 @@ impl Pid1 {
         }
     }
 
-    /// Has the events written. Called regularly.
+    /// Asks the disk helper to write new events, if it is idle. Called regularly.
     pub(crate) fn watch_journal(&mut self, status: &Status) {
         let own = status.nodes.iter().find(|node| node.name == status.node);
         self.monitoring.journal.owns_partition =

@@ -9,9 +9,9 @@ use kodo_processes::console::Machine;
 use crate::pid1::Pid1;
 
 /// How long after an event each status is drawn: other nodes react to it without an event here.
-const AFTERMATH: Duration = Duration::from_secs(5);
+const REDRAW_AFTER_EVENT: Duration = Duration::from_secs(5);
 /// The interval otherwise, which shows that the node runs.
-const QUIET: Duration = Duration::from_secs(30);
+const IDLE_REDRAW: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
 pub(crate) struct Panel {
@@ -26,8 +26,9 @@ impl Panel {
     /// Returns whether the panel is due for a redraw, and if so records it as drawn. `new` is the
     /// set of visible nodes, and whether maintenance mode is on.
     pub(crate) fn claim_redraw(&mut self, now: Duration, new: (Nodes, bool)) -> bool {
-        let is_due =
-            new != self.shown || now < self.event_at + AFTERMATH || now >= self.drawn_at + QUIET;
+        let is_due = new != self.shown
+            || now < self.event_at + REDRAW_AFTER_EVENT
+            || now >= self.drawn_at + IDLE_REDRAW;
         if is_due {
             self.drawn_at = now;
             self.shown = new;
@@ -38,7 +39,7 @@ impl Panel {
 
 impl Pid1 {
     /// What the console shows of this machine.
-    pub(crate) fn machine(&self) -> Machine {
+    pub(crate) fn console_machine_status(&self) -> Machine {
         let vips = self.plan.duties.vips.iter().filter_map(|addresses| addresses.first());
         Machine {
             faults: self.faults.all().to_vec(),

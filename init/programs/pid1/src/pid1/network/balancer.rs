@@ -17,7 +17,7 @@ use kodo_sys::clock;
 use crate::pid1::Pid1;
 
 /// The longest wait of a node that boots, while no part of the table arrives.
-pub(super) const JOIN: Duration = Duration::from_secs(15);
+pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Debug)]
 pub(super) struct Balancers {
@@ -30,7 +30,7 @@ pub(super) struct Balancers {
 
 impl Balancers {
     pub(super) fn new() -> Balancers {
-        let joins_at = Some(clock::boottime() + JOIN);
+        let joins_at = Some(clock::boottime() + JOIN_TIMEOUT);
         Balancers { joins_at, published: Situation::default(), crossover: None }
     }
 
@@ -138,7 +138,7 @@ impl Pid1 {
             .and_then(|balancer| balancer.joins_at.take_if(|at| now >= *at))
             .is_some()
         {
-            self.note(
+            self.log_event(
                 &Class::WARN,
                 "balancers: joining without the connection table, or with unchecked servers",
             );
@@ -159,27 +159,27 @@ impl Pid1 {
         self.restart(Process::Checker);
     }
 
-    pub(crate) fn balancer_event(&mut self) {
+    pub(crate) fn handle_balancer_message(&mut self) {
         let (Some((message, _)), Some(balancers)) =
-            (self.hear(Process::Balancer), &mut self.network.balancers)
+            (self.receive_from(Process::Balancer), &mut self.network.balancers)
         else {
             return;
         };
         match message {
             FromBalancer::Ready => {
                 balancers.joins_at = None;
-                self.note(
+                self.log_event(
                     &Class::INFO,
                     "balancers: all servers are checked, and the connection table is here",
                 );
                 self.update_loading();
             }
             FromBalancer::Loading => {
-                balancers.joins_at = balancers.joins_at.map(|_| clock::boottime() + JOIN);
+                balancers.joins_at = balancers.joins_at.map(|_| clock::boottime() + JOIN_TIMEOUT);
             }
-            FromBalancer::Servers(report) => self.take_servers(Process::Balancer, report),
-            FromBalancer::Flushed(token) => self.give(Input::Done(token, Ok(()))),
-            FromBalancer::Log(class, text) => self.note(&class, &text),
+            FromBalancer::Servers(report) => self.handle_server_report(Process::Balancer, report),
+            FromBalancer::Flushed(token) => self.handle_input(Input::Done(token, Ok(()))),
+            FromBalancer::Log(class, text) => self.log_event(&class, &text),
         }
     }
 }

@@ -67,17 +67,17 @@ impl Pid1 {
                 ),
                 _ => continue,
             };
-            self.note(&Class::new(level, kind, &new.peer.to_string()), &text);
+            self.log_event(&Class::new(level, kind, &new.peer.to_string()), &text);
         }
     }
 
     /// Receives and handles one message from the bgp helper.
-    pub(crate) fn bgp_event(&mut self) {
-        match self.hear(Process::Bgp) {
-            Some((FromBgp::Done, _)) => self.give(Input::Speaker(Speaker::Done)),
+    pub(crate) fn handle_bgp_message(&mut self) {
+        match self.receive_from(Process::Bgp) {
+            Some((FromBgp::Done, _)) => self.handle_input(Input::Speaker(Speaker::Done)),
             Some((FromBgp::Sessions(sessions), _)) => {
                 self.log_peerings(&sessions.peerings);
-                self.give(Input::Speaker(Speaker::Heard(sessions.is_heard)));
+                self.handle_input(Input::Speaker(Speaker::Heard(sessions.is_heard)));
                 if let Some((evidence, down)) = sessions.trial.clone() {
                     self.judge_peers(evidence, down);
                 }

@@ -5,20 +5,22 @@ use std::net::IpAddr;
 use kodo_api::Reason;
 use kodo_node::fact::Class;
 use kodo_processes::Process;
-use kodo_processes::net::{Lease, Part, Prefixed, Socket, ToNet};
+use kodo_processes::net::{Lease, Part, PrefixedAddress, Socket, ToNet};
 use kodo_settings::network::Cidr;
 
 use crate::pid1::Pid1;
 
 impl Pid1 {
-    /// The port has got its carrier. It may be on another network now.
-    pub(super) fn find_lease(&mut self) {
+    /// Restarts the DHCP client when its port gets a carrier, because the network may be another
+    /// one.
+    pub(super) fn restart_dhcp_client(&mut self) {
         self.restart(Process::Dhcp);
     }
 
     /// Handles a message of the DHCP client.
-    pub(crate) fn lease_event(&mut self) {
-        let Some((news, _)) = self.hear::<kodo_processes::dhcp::News>(Process::Dhcp) else {
+    pub(crate) fn handle_dhcp_message(&mut self) {
+        let Some((news, _)) = self.receive_from::<kodo_processes::dhcp::LeaseUpdate>(Process::Dhcp)
+        else {
             return;
         };
         let (offered, end) = news.unzip();
@@ -42,7 +44,7 @@ impl Pid1 {
         self.set_net_fault(Part::Lease, None);
         // If the helper takes no requests it is stuck, and its overdue answers show that.
         let _ = self.processes.send(Process::Net, &ToNet::Lease(port, lease));
-        self.note(&class, &format!("{name} port: {text}"));
+        self.log_event(&class, &format!("{name} port: {text}"));
         if let Some(Lease { address: (address, _), .. }) = lease
             && self.network.ports.leased.replace(address) != Some(address)
         {
@@ -53,8 +55,11 @@ impl Pid1 {
 }
 
 /// Why a lease must not be used. A DHCP server must not be able to divert the cluster's traffic.
-fn refusal<'a>(lease: Lease, mut own: impl Iterator<Item = &'a Prefixed>) -> Option<&'static str> {
-    let cidr = |&(address, prefix): &Prefixed| Cidr { address, prefix };
+fn refusal<'a>(
+    lease: Lease,
+    mut own: impl Iterator<Item = &'a PrefixedAddress>,
+) -> Option<&'static str> {
+    let cidr = |&(address, prefix): &PrefixedAddress| Cidr { address, prefix };
     let leased = cidr(&lease.address);
     let is_host = matches!(leased.address, IpAddr::V4(ipv4) if !ipv4.is_loopback() && (1..224).contains(&ipv4.octets()[0]));
     if !is_host || !(8..=32).contains(&leased.prefix) || leased.is_network_or_broadcast() {

@@ -13,7 +13,7 @@ use kodo_processes::plan::Plan;
 use kodo_sys::clock;
 
 use crate::pid1::Pid1;
-use crate::pid1::network::balancer::JOIN;
+use crate::pid1::network::balancer::JOIN_TIMEOUT;
 
 #[derive(Debug)]
 pub(super) struct Filter {
@@ -31,7 +31,7 @@ impl Filter {
         let has = |process| plan.duties.settings.contains_key(&process);
         Filter {
             is_behind: has(Process::Filter) && plan.state_partition.is_some(),
-            joins_at: has(Process::Conntrack).then(|| clock::boottime() + JOIN),
+            joins_at: has(Process::Conntrack).then(|| clock::boottime() + JOIN_TIMEOUT),
             bound: 0,
             table: None,
         }
@@ -40,7 +40,7 @@ impl Filter {
 
 /// What is about to happen to a VIP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Binding {
+pub(crate) enum VipBinding {
     Bound,
     Removed,
 }
@@ -71,7 +71,10 @@ impl Pid1 {
     pub(crate) fn watch_filter(&mut self, now: Duration) {
         self.renew_filter();
         if self.network.filter.joins_at.take_if(|at| now >= *at).is_some() {
-            self.note(&Class::WARN, "joining without the forwarded connections of another node");
+            self.log_event(
+                &Class::WARN,
+                "joining without the forwarded connections of another node",
+            );
             self.update_loading();
         }
         if !self.plan.duties.settings.contains_key(&Process::Conntrack)
@@ -82,9 +85,11 @@ impl Pid1 {
     }
 
     /// Receives one message from the filter helper, and logs an alert if it reports a failure.
-    pub(crate) fn filter_event(&mut self) {
-        match self.hear(Process::Filter) {
-            Some((FromFilter::Loaded(Some(why)), _)) => self.note(&Reason::Rules.raised(), &why),
+    pub(crate) fn handle_filter_message(&mut self) {
+        match self.receive_from(Process::Filter) {
+            Some((FromFilter::Loaded(Some(why)), _)) => {
+                self.log_event(&Reason::Rules.raised(), &why);
+            }
             Some((FromFilter::Tried(token, is_tried), _)) => {
                 self.notify_trial(TrialInput::Done(token, is_tried));
             }
@@ -99,10 +104,10 @@ impl Pid1 {
 
     /// Records that a VIP is about to be bound or removed. If this node thereby becomes the gateway
     /// or ceases to be, notifies the conntrack process, or restarts it if that fails.
-    pub(crate) fn update_gateway_role(&mut self, vip: VipIndex, binding: Binding) {
+    pub(crate) fn update_gateway_role(&mut self, vip: VipIndex, binding: VipBinding) {
         let was = self.is_gateway();
         self.network.filter.bound = self.network.filter.bound & !(1 << vip.0)
-            | u128::from(binding == Binding::Bound) << vip.0;
+            | u128::from(binding == VipBinding::Bound) << vip.0;
         if was != self.is_gateway()
             && !self.processes.try_send(Process::Conntrack, &ToConntrack::Active(!was))
         {
@@ -127,11 +132,11 @@ impl Pid1 {
     }
 
     /// Receives and handles one message from the conntrack process.
-    pub(crate) fn conntrack_event(&mut self) {
-        match self.hear(Process::Conntrack).map(|(message, _)| message) {
+    pub(crate) fn handle_conntrack_message(&mut self) {
+        match self.receive_from(Process::Conntrack).map(|(message, _)| message) {
             Some(FromConntrack::Loading) => {
                 self.network.filter.joins_at =
-                    self.network.filter.joins_at.map(|_| clock::boottime() + JOIN);
+                    self.network.filter.joins_at.map(|_| clock::boottime() + JOIN_TIMEOUT);
             }
             Some(FromConntrack::Ready) => {
                 self.network.filter.joins_at = None;
@@ -139,7 +144,7 @@ impl Pid1 {
             }
             Some(FromConntrack::Flushed(token, vip)) => {
                 self.flush_table(token, vip);
-                self.drain();
+                self.perform_outputs();
             }
             Some(FromConntrack::Table(table)) => {
                 self.network.filter.table = Some(table);

@@ -19,7 +19,7 @@ use crate::pid1::poll_source::PollSource;
 const GATHER: Duration = Duration::from_millis(5);
 
 #[derive(Debug)]
-pub(super) struct Lines {
+pub(super) struct HeartbeatLines {
     /// The open lines.
     links: Vec<Option<Link<SerialLine>>>,
     /// When to read each line next, while its bytes are collected.
@@ -28,13 +28,17 @@ pub(super) struct Lines {
     pub(super) unsent: u32,
 }
 
-impl Lines {
-    pub(super) fn new(plan: &Plan) -> Lines {
+impl HeartbeatLines {
+    pub(super) fn new(plan: &Plan) -> HeartbeatLines {
         let lines = plan.lines.len() + usize::from(plan.heartbeat.is_some());
-        Lines { links: (0..lines).map(|_| None).collect(), due: vec![None; lines], unsent: 0 }
+        HeartbeatLines {
+            links: (0..lines).map(|_| None).collect(),
+            due: vec![None; lines],
+            unsent: 0,
+        }
     }
 
-    /// When [`Pid1::gather`] is due.
+    /// When [`Pid1::read_gathered_lines`] is due.
     pub(super) fn deadline(&self) -> Duration {
         let due = self.due.iter().flatten().min();
         due.copied().unwrap_or(Duration::MAX)
@@ -46,38 +50,40 @@ impl Lines {
 }
 
 impl Pid1 {
-    /// A helper has opened a line.
-    pub(crate) fn line_ready(&mut self, line: Line, tty: OwnedFd) {
+    /// Starts to use a line that a helper has opened.
+    pub(crate) fn attach_line(&mut self, line: Line, tty: OwnedFd) {
         if let Err(error) = self.listen(&tty, PollSource::Line(line)) {
-            return self
-                .note(&Reason::PathDown.raised(), &format!("serial line {}: {error}", line.0));
+            return self.log_event(
+                &Reason::PathDown.raised(),
+                &format!("serial line {}: {error}", line.0),
+            );
         }
         if let Some(link) = self.network.lines.links.get_mut(usize::from(line.0)) {
             *link = Some(Link::new(SerialLine::from(tty)));
-            self.give(Input::LineReady(line, true));
+            self.handle_input(Input::LineReady(line, true));
         }
     }
 
-    /// A line's device disappeared.
-    pub(crate) fn line_gone(&mut self, line: Line) {
+    /// Closes a line whose device has disappeared.
+    pub(crate) fn detach_line(&mut self, line: Line) {
         let link = self.network.lines.links.get_mut(usize::from(line.0));
         if let Some(link) = link.and_then(Option::take) {
             self.network.lines.due[usize::from(line.0)] = None;
             // The kernel also does this when the descriptor is closed.
             let _ = self.poller.remove(link.device());
-            self.give(Input::LineReady(line, false));
+            self.handle_input(Input::LineReady(line, false));
         }
     }
 
     /// Handles an event of a line: it is readable, failed, or writable.
-    pub(crate) fn serial(&mut self, line: Line, read: bool, write: bool) {
+    pub(crate) fn handle_line_event(&mut self, line: Line, read: bool, write: bool) {
         let Some(link) = self.network.lines.link(line) else {
             return;
         };
         if write {
             link.flush();
             if !link.is_waiting() {
-                self.watch(line);
+                self.update_line_interest(line);
             }
         }
         if !read {
@@ -89,19 +95,19 @@ impl Pid1 {
             None => {}
             Some(Ok(None)) => self.gather_until(line, None),
             // The device hung up, or its driver failed.
-            Some(Ok(Some([])) | Err(_)) => self.line_gone(line),
+            Some(Ok(Some([])) | Err(_)) => self.detach_line(line),
             Some(Ok(Some(bytes))) => {
                 self.gather_until(line, Some(clock::boottime() + GATHER));
-                self.give(Input::Serial(line, bytes));
+                self.handle_input(Input::Serial(line, bytes));
             }
         }
     }
 
     /// Reads the lines whose bytes were collected for long enough.
-    pub(crate) fn gather(&mut self, now: Duration) {
+    pub(crate) fn read_gathered_lines(&mut self, now: Duration) {
         for line in (0..=u8::MAX).map(Line).take(self.network.lines.due.len()) {
             if self.network.lines.due[usize::from(line.0)].is_some_and(|due| now >= due) {
-                self.serial(line, true, false);
+                self.handle_line_event(line, true, false);
             }
         }
     }
@@ -110,7 +116,7 @@ impl Pid1 {
     fn gather_until(&mut self, line: Line, until: Option<Duration>) {
         let before = std::mem::replace(&mut self.network.lines.due[usize::from(line.0)], until);
         if before.is_some() != until.is_some() {
-            self.watch(line);
+            self.update_line_interest(line);
         }
     }
 
@@ -123,12 +129,12 @@ impl Pid1 {
             self.network.lines.unsent = self.network.lines.unsent.saturating_add(1);
         }
         if waits {
-            self.watch(line);
+            self.update_line_interest(line);
         }
     }
 
     /// Sets the events of a line that wake this process.
-    fn watch(&mut self, line: Line) {
+    fn update_line_interest(&mut self, line: Line) {
         let gathers = self.network.lines.due[usize::from(line.0)].is_some();
         if let Some(link) = self.network.lines.link(line) {
             let interest = match (link.is_waiting(), gathers) {

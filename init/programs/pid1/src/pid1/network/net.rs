@@ -7,7 +7,7 @@ use kodo_processes::net::{FromNet, Part, ToNet};
 use kodo_sys::link::LinkChange;
 
 use crate::pid1::Pid1;
-use crate::pid1::network::filter::Binding;
+use crate::pid1::network::filter::VipBinding;
 
 impl Pid1 {
     /// Asks the net helper to bind some addresses of a VIP.
@@ -23,34 +23,34 @@ impl Pid1 {
         let addresses = selection.of(addresses.ok_or(ActError::Absent)?).collect();
         self.network.binding = Some(token);
         self.prepare_balancer_takeover(vip);
-        self.update_gateway_role(vip, Binding::Bound);
+        self.update_gateway_role(vip, VipBinding::Bound);
         let request = ToNet::Bind(token, vip, link, addresses);
         self.processes.send(Process::Net, &request).map_err(|_| ActError::Overdue)
     }
 
     /// Asks the net helper to remove a VIP. The helper knows where its addresses are.
     pub(crate) fn unbind(&mut self, token: Token, vip: VipIndex) -> Result<(), ActError> {
-        self.update_gateway_role(vip, Binding::Removed);
+        self.update_gateway_role(vip, VipBinding::Removed);
         let request = ToNet::Bind(token, vip, 0, Vec::new());
         self.processes.send(Process::Net, &request).map_err(|_| ActError::Overdue)
     }
 
-    pub(crate) fn net_event(&mut self) {
-        let Some((message, descriptor)) = self.hear(Process::Net) else {
+    pub(crate) fn handle_net_message(&mut self) {
+        let Some((message, descriptor)) = self.receive_from(Process::Net) else {
             return;
         };
         match message {
-            FromNet::Gate => self.gate_ready(descriptor),
-            FromNet::NoGate(why) => self.no_gate(&why),
+            FromNet::Gate => self.attach_gate(descriptor),
+            FromNet::NoGate(why) => self.disable_gate(&why),
             FromNet::Done(token, result) => {
                 let bound = result.is_ok() && self.network.binding == Some(token);
-                self.give(Input::Done(token, result));
+                self.handle_input(Input::Done(token, result));
                 if bound {
-                    self.first_address();
+                    self.log_first_vip();
                 }
             }
             FromNet::Socket(port, kind) => match descriptor {
-                Some(socket) => self.port_socket(port, kind, socket),
+                Some(socket) => self.attach_port_socket(port, kind, socket),
                 None => self.log_invalid_message(Process::Net),
             },
             FromNet::Ready { port, index, mac, carrier, detail } => {
@@ -61,13 +61,13 @@ impl Pid1 {
                     self.since_start(),
                     if carrier { "on" } else { "off" },
                 );
-                self.note(&Class::INFO, &text);
+                self.log_event(&Class::INFO, &text);
                 self.set_net_fault(Part::Port(role), detail.as_deref());
-                self.port_ready(port, index, mac, carrier);
+                self.handle_port_ready(port, index, mac, carrier);
                 self.report_port_to_balancer(port, index);
             }
             FromNet::Unusable(part, why) => self.set_net_fault(part, Some(&why)),
-            FromNet::Warning(text) => self.note(&Class::WARN, &text),
+            FromNet::Warning(text) => self.log_event(&Class::WARN, &text),
             FromNet::Queues(nic, queues) => {
                 _ = self.processes.try_send(
                     Process::Admin,
@@ -75,7 +75,7 @@ impl Pid1 {
                 );
             }
             FromNet::Carrier(index, carrier, backup) => {
-                self.link_change(LinkChange { index, carrier, backup });
+                self.handle_link_change(LinkChange { index, carrier, backup });
             }
         }
     }

@@ -20,7 +20,7 @@ const NEGOTIATION: Duration = Duration::from_secs(15);
 
 #[derive(Debug)]
 pub(super) struct Nics {
-    wanted: Vec<Wanted>,
+    wanted: Vec<ConfiguredNic>,
     /// Number of Ethernet NICs seen so far.
     seen: usize,
     /// The NICs that no port uses, as far as there is room.
@@ -29,7 +29,7 @@ pub(super) struct Nics {
 
 /// A NIC of the cluster file.
 #[derive(Debug)]
-struct Wanted {
+struct ConfiguredNic {
     id: NicId,
     /// Its position in [`Plan::wires`].
     wire: usize,
@@ -41,7 +41,12 @@ struct Wanted {
 impl Nics {
     pub(super) fn new(plan: &Plan) -> Nics {
         let wanted = plan.wires.iter().enumerate().flat_map(|(wire, plan)| {
-            plan.nics.iter().map(move |id| Wanted { id: id.clone(), wire, index: None, lost: None })
+            plan.nics.iter().map(move |id| ConfiguredNic {
+                id: id.clone(),
+                wire,
+                index: None,
+                lost: None,
+            })
         });
         Nics { wanted: wanted.collect(), seen: 0, unused: heapless::Vec::new() }
     }
@@ -51,7 +56,7 @@ impl Nics {
         self.wanted.iter().filter_map(|nic| nic.index)
     }
 
-    /// Those of them that are in no bond.
+    /// The indices of the NICs in use that are not in a bond.
     pub(super) fn unbonded(&self, plan: &Plan) -> impl Iterator<Item = u32> {
         let alone = self.wanted.iter().filter(|nic| plan.wires[nic.wire].setup.bond.is_none());
         alone.filter_map(|nic| nic.index)
@@ -62,7 +67,7 @@ impl Nics {
         self.unused.iter().map(|nic| (nic.name.clone(), Mac(nic.mac).to_string())).collect()
     }
 
-    /// A link is gone.
+    /// Forgets a link that is gone.
     pub(super) fn forget(&mut self, index: u32) {
         self.unused.retain(|nic| nic.index != index);
         for nic in &mut self.wanted {
@@ -72,8 +77,8 @@ impl Nics {
 }
 
 impl Pid1 {
-    /// A NIC exists. If a port uses it, the net helper sets it up.
-    pub(crate) fn nic(&mut self, nic: Nic) {
+    /// Handles a NIC that the dev helper has found. If a port uses it, the net helper sets it up.
+    pub(crate) fn handle_nic(&mut self, nic: Nic) {
         let nics = &mut self.network.ports.nics;
         nics.seen += 1;
         let Some(wanted) =
@@ -83,7 +88,7 @@ impl Pid1 {
             let mac = Mac(nic.mac);
             let text = format!("NIC {name} with MAC address {mac} is not in the cluster file");
             let _ = nics.unused.push(nic);
-            return self.note(&Class::INFO, &text);
+            return self.log_event(&Class::INFO, &text);
         };
         wanted.index = Some(nic.index);
         let setup = self.plan.wires[wanted.wire].setup.clone();
@@ -112,18 +117,18 @@ impl Pid1 {
 
     /// Asks the net helper to spread a NIC's packets over the processors again. Its answer is
     /// forwarded to the admin process.
-    pub(super) fn steer(&self, nic: u32) {
+    pub(super) fn request_packet_steering(&self, nic: u32) {
         self.processes.try_send(Process::Net, &ToNet::Steer(nic));
     }
 
-    pub(crate) fn steer_all(&self) {
-        self.network.ports.nics.indices().for_each(|nic| self.steer(nic));
+    pub(crate) fn request_steering_for_all_nics(&self) {
+        self.network.ports.nics.indices().for_each(|nic| self.request_packet_steering(nic));
     }
 
     /// Raises a fault for each NIC that has not appeared.
-    pub(crate) fn missing_nics(&mut self) {
+    pub(crate) fn report_missing_nics(&mut self) {
         let missing = self.network.ports.nics.wanted.iter().filter(|nic| nic.index.is_none());
-        let describe = |nic: &Wanted| {
+        let describe = |nic: &ConfiguredNic| {
             let port = self.plan.wires[nic.wire].name();
             (
                 format!("the NIC {}", nic.id),
@@ -142,7 +147,7 @@ impl Pid1 {
             let nic = &self.network.ports.nics.wanted[at];
             let wire = &self.plan.wires[nic.wire];
             let Some(bond) = &wire.setup.bond else { continue };
-            let link = nic.index.and_then(|index| self.network.ports.remembered(index));
+            let link = nic.index.and_then(|index| self.network.ports.last_link_state(index));
             let fault = match link.filter(|link| link.carrier == Some(true)) {
                 Some(link) => {
                     (bond.lacp && link.backup).then_some("is not in the LACP aggregation")
@@ -161,7 +166,10 @@ impl Pid1 {
             if begins {
                 *lost = fault.is_none().then_some(false);
             } else if lost.replace(fault.is_some()) != Some(fault.is_some()) {
-                self.note(&fault.map_or(Reason::Bond.cleared(), |_| Reason::Bond.raised()), &text);
+                self.log_event(
+                    &fault.map_or(Reason::Bond.cleared(), |_| Reason::Bond.raised()),
+                    &text,
+                );
                 self.publish_bonds();
             }
         }

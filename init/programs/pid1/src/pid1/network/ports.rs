@@ -55,6 +55,7 @@ struct CarrierPoll {
     ends_at: Duration,
 }
 
+/// The link and the sockets of one port.
 #[derive(Debug, Default)]
 struct PortIo {
     link: Option<u32>,
@@ -100,6 +101,7 @@ impl Ports {
         })
     }
 
+    /// Stores a link's latest state. A full list drops its oldest entry.
     fn remember(&mut self, change: LinkChange) {
         self.links.retain(|known| known.index != change.index);
         if self.links.is_full() {
@@ -110,7 +112,7 @@ impl Ports {
     }
 
     /// The latest event of a link.
-    pub(super) fn remembered(&self, index: u32) -> Option<LinkChange> {
+    pub(super) fn last_link_state(&self, index: u32) -> Option<LinkChange> {
         self.links.iter().find(|known| known.index == index).copied()
     }
 
@@ -174,8 +176,8 @@ fn sockets_for(frame: &[u8]) -> [Socket; 2] {
 }
 
 impl Pid1 {
-    /// The net helper has opened a socket of a port.
-    pub(super) fn port_socket(&mut self, port: Port, kind: Socket, socket: OwnedFd) {
+    /// Starts to use a socket that the net helper has opened for a port.
+    pub(super) fn attach_port_socket(&mut self, port: Port, kind: Socket, socket: OwnedFd) {
         let socket = PacketSocket::from_fd(socket);
         if kind != Socket::Dhcp
             && let Err(error) = self.listen(&socket, PollSource::Port(port, kind))
@@ -187,60 +189,66 @@ impl Pid1 {
         }
     }
 
-    /// The net helper has set up a port.
-    pub(super) fn port_ready(&mut self, port: Port, index: u32, mac: [u8; 6], carrier: bool) {
+    /// Starts to use a port that the net helper has set up.
+    pub(super) fn handle_port_ready(
+        &mut self,
+        port: Port,
+        index: u32,
+        mac: [u8; 6],
+        carrier: bool,
+    ) {
         let carrier =
-            self.network.ports.remembered(index).map_or(Some(carrier), |known| known.carrier);
+            self.network.ports.last_link_state(index).map_or(Some(carrier), |known| known.carrier);
         let Some(io) = self.network.ports.ports.get_mut(usize::from(port.0)) else { return };
         io.link = Some(index);
         io.mac = mac;
-        self.give(Input::PortReady(port, mac));
-        self.carrier(port, carrier);
+        self.handle_input(Input::PortReady(port, mac));
+        self.set_carrier(port, carrier);
     }
 
-    /// Passes on the carrier of a port, or that its link is gone.
-    fn carrier(&mut self, port: Port, carrier: Option<bool>) {
+    /// Passes the carrier of a port to the node. `None` means that its link is gone.
+    fn set_carrier(&mut self, port: Port, carrier: Option<bool>) {
         let io = &mut self.network.ports.ports[usize::from(port.0)];
         let Some(carrier) = carrier else {
             for socket in std::mem::take(io).sockets.iter().flatten() {
                 // The kernel also does this when the descriptor is closed.
                 let _ = self.poller.remove(socket);
             }
-            return self.give(Input::PortGone(port));
+            return self.handle_input(Input::PortGone(port));
         };
         io.carrier = carrier;
         let leases = carrier && io.sockets[Socket::Dhcp as usize].is_some();
-        self.give(Input::Carrier(port, carrier));
+        self.handle_input(Input::Carrier(port, carrier));
         if leases {
-            self.find_lease();
+            self.restart_dhcp_client();
         }
     }
 
     /// Handles one frame.
-    pub(crate) fn packet(&mut self, port: Port, kind: Socket) {
+    pub(crate) fn receive_packet(&mut self, port: Port, kind: Socket) {
         let Some(socket) = self.network.ports.socket(port, kind) else {
             return;
         };
         let mut frame = [0; limits::PACKET];
         // Errors (no frame after all, link down) are ignored: link events report them too.
         if let Ok(len) = socket.receive(&mut frame) {
-            self.give(Input::Packet(port, &frame[..len]));
+            self.handle_input(Input::Packet(port, &frame[..len]));
         }
     }
 
     /// Handles one datagram of link events.
-    pub(crate) fn link_changes(&mut self) {
+    pub(crate) fn receive_link_events(&mut self) {
         let mut buffer = [0; 8192];
         let len = match self.network.link_events.receive(&mut buffer) {
             Ok(len) => len,
             Err(error) if kodo_sys::would_block(&error) => return,
             // Some events were lost: the net helper looks up the present state.
-            Err(_) => return self.ask_carriers(),
+            Err(_) => return self.query_all_carriers(),
         };
         for change in
             Messages::new(&buffer[..len]).filter_map(|message| LinkChange::parse(&message))
         {
-            self.link_change(change);
+            self.handle_link_change(change);
         }
         let now = clock::boottime();
         let next_at = self.network.ports.deadline().min(now + CARRIER_POLL);
@@ -255,7 +263,10 @@ impl Pid1 {
         *carrier_poll =
             (now < poll.ends_at).then_some(CarrierPoll { next_at: now + CARRIER_POLL, ..poll });
         let is_up = |index: &u32| {
-            self.network.ports.remembered(*index).is_some_and(|link| link.carrier == Some(true))
+            self.network
+                .ports
+                .last_link_state(*index)
+                .is_some_and(|link| link.carrier == Some(true))
         };
         let links: Vec<u32> = self.network.ports.nics.unbonded(&self.plan).filter(is_up).collect();
         if !links.is_empty() && self.processes.is_idle(Process::Net) {
@@ -264,7 +275,8 @@ impl Pid1 {
         }
     }
 
-    fn ask_carriers(&mut self) {
+    /// Asks the net helper for the present state of all links in use.
+    fn query_all_carriers(&mut self) {
         let tops = self.network.ports.ports.iter().filter_map(|port| port.link);
         for index in
             tops.chain(self.network.ports.nics.indices()).collect::<std::collections::BTreeSet<_>>()
@@ -275,17 +287,17 @@ impl Pid1 {
     }
 
     /// Handles a link's state, from the kernel or from the net helper.
-    pub(crate) fn link_change(&mut self, change: LinkChange) {
+    pub(crate) fn handle_link_change(&mut self, change: LinkChange) {
         let had_carrier = self
             .network
             .ports
-            .remembered(change.index)
+            .last_link_state(change.index)
             .is_some_and(|old| old.carrier == Some(true));
         if change.carrier == Some(true)
             && !had_carrier
             && self.network.ports.nics.indices().any(|nic| nic == change.index)
         {
-            self.steer(change.index);
+            self.request_packet_steering(change.index);
         }
         self.network.ports.remember(change);
         if change.carrier.is_none() {
@@ -295,7 +307,7 @@ impl Pid1 {
         let changed =
             |io: &PortIo| io.link == Some(change.index) && Some(io.carrier) != change.carrier;
         if let Some((port, _)) = ports.find(|(_, io)| changed(io)) {
-            self.carrier(port, change.carrier);
+            self.set_carrier(port, change.carrier);
         }
     }
 }

@@ -28,8 +28,12 @@ impl Pid1 {
     pub(crate) fn renew_certificate(&self, token: Token, proxy: String) {
         let is_sent = self.processes.runs(Process::Acme)
             && self.processes.try_send(Process::Proxy, &ToProxy::Renew(proxy));
-        let refusal = || "the acme process does not run on this node".to_owned();
-        self.answer_done(token, is_sent.then_some(()).ok_or_else(refusal));
+        let result = if is_sent {
+            Ok(())
+        } else {
+            Err("the acme process does not run on this node".to_owned())
+        };
+        self.answer_done(token, result);
     }
 
     /// Sends the running groups, the live peers and the state partition to the proxy helper, if
@@ -60,8 +64,8 @@ impl Pid1 {
     }
 
     /// Receives and handles one message from the proxy helper.
-    pub(crate) fn proxy_event(&mut self) {
-        match self.hear(Process::Proxy) {
+    pub(crate) fn handle_proxy_message(&mut self) {
+        match self.receive_from(Process::Proxy) {
             Some((FromProxy::Reload(name), _)) => {
                 let mut services = (0..).map(ServiceId).zip(&self.plan.duties.services);
                 if let Some((id, _)) = services
@@ -70,8 +74,10 @@ impl Pid1 {
                     self.changes.files.request_reload(id);
                 }
             }
-            Some((FromProxy::Servers(report), _)) => self.take_servers(Process::Proxy, report),
-            Some((FromProxy::Log(class, text), _)) => self.note(&class, &text),
+            Some((FromProxy::Servers(report), _)) => {
+                self.handle_server_report(Process::Proxy, report);
+            }
+            Some((FromProxy::Log(class, text), _)) => self.log_event(&class, &text),
             Some((FromProxy::Fault(cause), _)) => {
                 self.set_fault(Reason::Proxy, "", cause.as_deref());
             }

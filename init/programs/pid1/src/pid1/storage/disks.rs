@@ -36,6 +36,7 @@ impl Pid1 {
         }
     }
 
+    /// Starts the storage helper if it is down and the drivers are loaded.
     fn start_storage(&mut self) {
         if self.machine.has_drivers()
             && matches!(self.processes.state(Process::Storage).phase, Phase::Down)
@@ -48,7 +49,11 @@ impl Pid1 {
     pub(crate) fn set_up_storage(&self) {
         let setup = StorageSetup {
             volumes: self.plan.volumes.clone(),
-            heartbeat_partition: self.plan.heartbeat.as_ref().map(|it| it.partition.clone()),
+            heartbeat_partition: self
+                .plan
+                .heartbeat
+                .as_ref()
+                .map(|heartbeat| heartbeat.partition.clone()),
             image: self.image_status().map(|slots| slots.image),
         };
         self.processes.try_send(Process::Storage, &ToStorage::Setup(setup));
@@ -58,11 +63,17 @@ impl Pid1 {
         self.ask_storage(token, &ToStorage::Scan(token), None);
     }
 
-    pub(crate) fn disk_command(&mut self, token: Token, operator: Name, memory: Option<&OwnedFd>) {
+    pub(crate) fn relay_disk_command(
+        &mut self,
+        token: Token,
+        operator: Name,
+        memory: Option<&OwnedFd>,
+    ) {
         let keys = self.plan.duties.secrets.disks.clone();
         self.ask_storage(token, &ToStorage::Command { token, operator, keys }, memory);
     }
 
+    /// Sends an operator's request to the storage helper, or refuses it if that fails.
     fn ask_storage(&mut self, token: Token, request: &ToStorage, memory: Option<&OwnedFd>) {
         self.start_storage();
         if !self.processes.try_send_with(Process::Storage, request, memory.map(OwnedFd::as_fd)) {
@@ -82,20 +93,20 @@ impl Pid1 {
     pub(crate) fn suspend_hung_task_panic(&mut self, status: &Status) {
         let disks = &mut self.storage.disks;
         let is_blocked = disks.is_stalled
-            || status.volumes.iter().any(|it| it.replica.asks || it.replica.is_stalled);
-        let was_spared = disks.blocked_at.is_some();
+            || status.volumes.iter().any(|volume| volume.replica.asks || volume.replica.is_stalled);
+        let was_suspended = disks.blocked_at.is_some();
         // The last task may get its turn long after the first.
         let recently = disks.blocked_at.filter(|at| status.uptime < *at + kernel::HUNG_TASK);
-        disks.blocked_at = is_blocked.then_some(status.uptime).or(recently);
-        if disks.blocked_at.is_some() != was_spared
-            && let Err(error) = kernel::panic_on_hung_task(was_spared)
+        disks.blocked_at = if is_blocked { Some(status.uptime) } else { recently };
+        if disks.blocked_at.is_some() != was_suspended
+            && let Err(error) = kernel::panic_on_hung_task(was_suspended)
         {
-            self.note(&Class::WARN, &format!("cannot set whether hung tasks panic: {error}"));
+            self.log_event(&Class::WARN, &format!("cannot set whether hung tasks panic: {error}"));
         }
     }
 
-    pub(crate) fn storage_event(&mut self) {
-        let Some((message, attached)) = self.hear(Process::Storage) else { return };
+    pub(crate) fn handle_storage_message(&mut self) {
+        let Some((message, attached)) = self.receive_from(Process::Storage) else { return };
         match message {
             FromStorage::Disks { is_stalled } => {
                 self.storage.disks.list = attached;
@@ -112,7 +123,7 @@ impl Pid1 {
                     channel,
                 );
             }
-            FromStorage::Log(class, text) => self.note(&class, &text),
+            FromStorage::Log(class, text) => self.log_event(&class, &text),
         }
     }
 }

@@ -15,7 +15,7 @@ use kodo_processes::slots::{Failed, FromSlots, State, ToSlots};
 use kodo_settings::image::Uploads;
 use kodo_sys::{AsFd, clock};
 
-use crate::pid1::storage::image::trial::{Judge, Sample, Verdict};
+use crate::pid1::storage::image::trial::{ImageJudge, Sample, Verdict};
 use crate::pid1::{OWN_TOKEN, Pid1};
 
 /// The running image.
@@ -41,7 +41,7 @@ pub(super) struct Disk {
     image: String,
     state: State,
     /// Present during the trial and the probation of the running image.
-    judge: Option<Judge>,
+    judge: Option<ImageJudge>,
     /// The verdict on the image, until the helper has carried it out.
     verdict: Option<ToSlots>,
     /// The last distinct lines that services printed.
@@ -67,17 +67,17 @@ impl Pid1 {
         }
     }
 
-    pub(crate) fn slots_event(&mut self) {
-        match self.hear(Process::Slots) {
-            Some((FromSlots::State(state), _)) => self.slots_changed(state),
+    pub(crate) fn handle_slots_message(&mut self) {
+        match self.receive_from(Process::Slots) {
+            Some((FromSlots::State(state), _)) => self.handle_slots_state(state),
             Some((FromSlots::Done(token, result), _)) => self.answer_done(token, result),
             Some((FromSlots::RolledBack, _)) => {
                 let operator = heapless::String::try_from("rollback").unwrap_or_default();
                 let halt = Halt::Reboot;
-                self.give(Input::Operator(OWN_TOKEN, Request::Halt { halt, operator }));
+                self.handle_input(Input::Operator(OWN_TOKEN, Request::Halt { halt, operator }));
             }
             Some((FromSlots::Trouble(text), _)) => {
-                self.note(&Class::alert(EventKind::DiskError, ""), &text);
+                self.log_event(&Class::alert(EventKind::DiskError, ""), &text);
             }
             Some((FromSlots::Fault(cause), _)) => {
                 self.set_fault(Reason::BootDisk, "", cause.as_deref());
@@ -86,7 +86,8 @@ impl Pid1 {
         }
     }
 
-    fn slots_changed(&mut self, state: State) {
+    /// Takes the helper's new state of the slots, starts or ends the trial, and logs the change.
+    fn handle_slots_state(&mut self, state: State) {
         let Some(disk) = &mut self.storage.image.disk else {
             return;
         };
@@ -98,7 +99,7 @@ impl Pid1 {
         let image = &disk.image;
         let line = match (state.trial, state.failed) {
             (Trial::Running, _) if found => {
-                disk.judge = Some(Judge::new(clock::boottime() + self.plan.settled));
+                disk.judge = Some(ImageJudge::new(clock::boottime() + self.plan.settled));
                 Some((Class::INFO, format!("image {image} is on trial")))
             }
             (Trial::None, _) if before.trial == Trial::Running => {
@@ -121,7 +122,7 @@ impl Pid1 {
         };
         self.publish_slots();
         if let Some((class, text)) = line {
-            self.note(&class, &text);
+            self.log_event(&class, &text);
         }
     }
 
@@ -171,7 +172,12 @@ impl Pid1 {
     }
 
     /// Carries out a step of an update, at an operator's command.
-    pub(crate) fn image(&mut self, token: Token, step: ImageStep, memory: Option<&OwnedFd>) {
+    pub(crate) fn handle_image_step(
+        &mut self,
+        token: Token,
+        step: ImageStep,
+        memory: Option<&OwnedFd>,
+    ) {
         let message = match step {
             ImageStep::Part(at) => {
                 let accepted = Uploads { id: self.upload_id(), ..self.plan.duties.uploads.clone() };
@@ -196,15 +202,16 @@ impl Pid1 {
         self.answer_done(token, Err(refused.to_owned()));
     }
 
+    /// Starts a guarded reboot, or with `check` only reports what would prevent one.
     fn reboot(&mut self, token: Token, operator: &str, check: bool) {
         let begun = if check {
-            self.node.hindrance().map_or(Ok(()), Err)
+            self.node.reboot_blocker().map_or(Ok(()), Err)
         } else {
             self.node.reboot_guarded(clock::boottime(), operator)
         };
         self.publish_slots();
         self.answer_done(token, begun.map_err(|why| self.node.explain(why).to_string()));
-        self.drain();
+        self.perform_outputs();
     }
 
     /// Answers an operator's command that a helper carried out.
@@ -215,7 +222,7 @@ impl Pid1 {
     /// Reports the progress of an update, and judges an image on trial. Called every second.
     pub(crate) fn judge_image(&mut self, status: &Status) {
         let image = self.image_status();
-        let loads_files = self.loads_files();
+        let loads_files = self.is_loading_files();
         if image != self.storage.image.published {
             self.publish_slots();
         }
@@ -254,7 +261,7 @@ impl Pid1 {
                 disk.judge = None;
                 let verdict = disk.verdict.insert(ToSlots::RollBack { reason, output });
                 let _ = self.processes.send(Process::Slots, verdict);
-                self.note(&Reason::Rollback.raised(), &text);
+                self.log_event(&Reason::Rollback.raised(), &text);
             }
         }
     }

@@ -50,7 +50,7 @@ impl Partition {
 
 impl Pid1 {
     /// Lets the helper look for its disk, once all other drivers are loaded.
-    pub(crate) fn find_state(&mut self) {
+    pub(crate) fn find_state_partition(&mut self) {
         if let Some(name) = &self.plan.state_partition {
             // If this fails, no partition is found, and the node logs that in time.
             self.processes.try_send(Process::Disk, &ToDisk::Find(name.clone()));
@@ -73,7 +73,9 @@ impl Pid1 {
     /// Tells the files helper where to store changes. The change that is stored there is read
     /// first, so that an older one cannot overwrite it.
     pub(crate) fn send_partition(&mut self) {
-        if self.processes.runs(Process::Files) && !self.changes.cluster_file.reads_disk() {
+        if self.processes.runs(Process::Files)
+            && !self.changes.cluster_file.is_reading_stored_change()
+        {
             // If this fails, the status does not show the change as stored.
             let _ = self
                 .send_to_files(&ToFiles::Partition(self.storage.partition.device.clone()), None);
@@ -84,7 +86,7 @@ impl Pid1 {
     /// search for it has not ended.
     pub(crate) fn awaits_stored_change(&self) -> bool {
         let Partition { found, overdue, .. } = self.storage.partition;
-        self.changes.cluster_file.reads_disk()
+        self.changes.cluster_file.is_reading_stored_change()
             || (self.plan.state_partition.is_some() && !found && !overdue)
     }
 
@@ -95,44 +97,46 @@ impl Pid1 {
         partition.overdue |= now >= self.machine.start() + OPTIONAL;
         if partition.optional && !partition.found && partition.overdue {
             partition.optional = false;
-            self.note(
+            self.log_event(
                 &Class::INFO,
                 "no state partition so far: nothing is kept through a power loss",
             );
-            self.give(Input::StateGone);
+            self.handle_input(Input::StateGone);
         }
     }
 
-    pub(crate) fn disk_event(&mut self) {
-        let Some((message, kept)) = self.hear(Process::Disk) else {
+    pub(crate) fn handle_disk_message(&mut self) {
+        let Some((message, kept)) = self.receive_from(Process::Disk) else {
             return;
         };
         match message {
             FromDisk::Found { device, slots } => {
                 let name = self.plan.state_partition.as_deref().unwrap_or_default();
                 let text = format!("state partition {name}: it is {device}");
-                self.note(&Class::INFO, &text);
+                self.log_event(&Class::INFO, &text);
                 let partition = &mut self.storage.partition;
                 partition.device = Some(device);
                 let found_before = core::mem::replace(&mut partition.found, true);
                 match kept.filter(|_| !found_before) {
                     Some(kept) => self.read_stored_change(slots, kept),
-                    None => self.give(Input::StateFound([&slots[0], &slots[1]])),
+                    None => self.handle_input(Input::StateFound([&slots[0], &slots[1]])),
                 }
                 self.send_partition();
             }
             FromDisk::Written { serial, result } => {
-                self.give(Input::StateWritten(serial, result));
+                self.handle_input(Input::StateWritten(serial, result));
             }
-            FromDisk::Journal => self.journal_found(kept),
+            FromDisk::Journal => self.handle_stored_journal(kept),
             FromDisk::CleanShutdown => {
-                self.note(
+                self.log_event(
                     &Class::new(Level::Info, EventKind::CleanShutdown, ""),
                     "the last shutdown was graceful",
                 );
             }
             FromDisk::Gone => self.handle_partition_loss(),
-            FromDisk::Trouble(text) => self.note(&Class::alert(EventKind::DiskError, ""), &text),
+            FromDisk::Trouble(text) => {
+                self.log_event(&Class::alert(EventKind::DiskError, ""), &text);
+            }
         }
     }
 
@@ -140,7 +144,7 @@ impl Pid1 {
     pub(crate) fn handle_partition_loss(&mut self) {
         // The engine reports by itself that a required partition was never found.
         if self.storage.partition.device.take().is_some() {
-            self.give(Input::StateGone);
+            self.handle_input(Input::StateGone);
             self.send_partition();
         }
     }

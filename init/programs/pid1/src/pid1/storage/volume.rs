@@ -13,7 +13,9 @@ use kodo_node::status::{Name, Status};
 use kodo_processes::Process;
 use kodo_processes::net::ToNet;
 use kodo_processes::svc::{JobRecord, ToSvc};
-use kodo_processes::volume::{FromVolume, Relayed, Situation, StoreSetup, ToVolume, VolumeSetup};
+use kodo_processes::volume::{
+    FromVolume, RelayedArchiveStep, Situation, StoreSetup, ToVolume, VolumeSetup,
+};
 
 use crate::pid1::Pid1;
 
@@ -61,9 +63,9 @@ impl Pid1 {
 
     /// Routes each replication over the LAN while heartbeats do not pass its crossover both ways.
     /// Its addresses stay the same, so its connection may even survive. Called regularly.
-    pub(crate) fn watch_partners(&mut self, status: &Status) {
+    pub(crate) fn update_replication_routes(&mut self, status: &Status) {
         let Some(volumes) = &mut self.storage.volumes else { return };
-        let mut news = Vec::new();
+        let mut log_lines = Vec::new();
         for (at, setup) in self.plan.volumes.iter().enumerate() {
             let Some(VolumeSetup { name, store: StoreSetup::Mirrored(mirror), .. }) = setup else {
                 continue;
@@ -88,10 +90,10 @@ impl Pid1 {
             let route = ToNet::Detour(mirror.peer.ip(), detour);
             if volumes.detours[at] != detour && self.processes.send(Process::Net, &route).is_ok() {
                 volumes.detours[at] = detour;
-                news.push(format!("volume {name}: mirrored over {way}"));
+                log_lines.push(format!("volume {name}: mirrored over {way}"));
             }
         }
-        news.iter().for_each(|text| self.note(&Class::INFO, text));
+        log_lines.iter().for_each(|text| self.log_event(&Class::INFO, text));
     }
 
     /// Tells the helper what has changed about the volumes' groups. Called regularly.
@@ -104,8 +106,8 @@ impl Pid1 {
             let Some(VolumeSetup { name, .. }) = setup else { continue };
             let member = status.members.iter().find(|member| member.name == name.as_str());
             let group = member.and_then(|member| status.groups.get(usize::from(member.group)));
-            let elsewhere =
-                group.filter(|group| group.holder.as_ref().is_some_and(|it| *it != status.node));
+            let elsewhere = group
+                .filter(|group| group.holder.as_ref().is_some_and(|holder| *holder != status.node));
             let situation = Situation {
                 is_held: self.node.is_held(id),
                 is_elsewhere: elsewhere.is_some(),
@@ -120,7 +122,12 @@ impl Pid1 {
     }
 
     /// Passes on an operator's command.
-    pub(crate) fn volume_order(&mut self, token: Token, operator: &str, order: &VolumeOrder) {
+    pub(crate) fn relay_volume_command(
+        &mut self,
+        token: Token,
+        operator: &str,
+        order: &VolumeOrder,
+    ) {
         let name = order.volume.as_str();
         let action = order.action;
         let silent = |id: VolumeId| {
@@ -133,8 +140,10 @@ impl Pid1 {
             }
             Some(id) if self.send_to_volumes(&ToVolume::OperatorCommand(token, id, action)) => {
                 let action = format!("{action:?}").to_lowercase();
-                return self
-                    .note(&Class::INFO, &format!("operator {operator}: volume {name} {action}"));
+                return self.log_event(
+                    &Class::INFO,
+                    &format!("operator {operator}: volume {name} {action}"),
+                );
             }
             Some(_) => NOT_READY,
         };
@@ -142,7 +151,7 @@ impl Pid1 {
     }
 
     /// Passes on a request of an export or import. Its memory is not read here.
-    pub(crate) fn archive_step(
+    pub(crate) fn relay_archive_step(
         &mut self,
         token: Token,
         operator: Name,
@@ -150,7 +159,7 @@ impl Pid1 {
         memory: Option<&OwnedFd>,
     ) {
         let sent = self.volume_named(&step.volume).ok_or(UNKNOWN).and_then(|id| {
-            let relayed = Relayed { token, operator, step, held: self.node.is_held(id) };
+            let relayed = RelayedArchiveStep { token, operator, step, held: self.node.is_held(id) };
             self.storage.volumes.as_ref().filter(|volume| volume.begun).ok_or(NOT_READY)?;
             let request = ToVolume::Archive(id, relayed);
             self.processes
@@ -184,8 +193,8 @@ impl Pid1 {
         }
     }
 
-    pub(crate) fn volume_event(&mut self) {
-        let Some((message, attached)) = self.hear(Process::Volume) else {
+    pub(crate) fn handle_volume_message(&mut self) {
+        let Some((message, attached)) = self.receive_from(Process::Volume) else {
             return;
         };
         match message {
@@ -194,15 +203,15 @@ impl Pid1 {
                 let known = questions.and_then(|all| all.get_mut(usize::from(id.0)));
                 if let Some(known) = known {
                     *known = question;
-                    self.give(Input::Copy(id, status));
+                    self.handle_input(Input::Copy(id, status));
                 }
             }
-            FromVolume::Facts(id, facts) => self.give(Input::Volume(id, facts)),
-            FromVolume::Hold(id, wanted) => self.give(Input::Hold(id, wanted)),
-            FromVolume::Done(token, result) => self.give(Input::Done(token, result)),
+            FromVolume::Facts(id, facts) => self.handle_input(Input::Volume(id, facts)),
+            FromVolume::Hold(id, wanted) => self.handle_input(Input::Hold(id, wanted)),
+            FromVolume::Done(token, result) => self.handle_input(Input::Done(token, result)),
             FromVolume::CommandDone(token, result) => self.answer_done(token, result),
             FromVolume::Line(line) => {
-                attached.into_iter().for_each(|descriptor| self.line_ready(line, descriptor));
+                attached.into_iter().for_each(|descriptor| self.attach_line(line, descriptor));
             }
             FromVolume::Fault(reason, name, cause) => {
                 self.set_fault(reason, &name, cause.as_deref());
@@ -219,7 +228,7 @@ impl Pid1 {
                     );
                 }
             }
-            FromVolume::Log(class, text) => self.note(&class, &text),
+            FromVolume::Log(class, text) => self.log_event(&class, &text),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kodo_engine::placement::{Nodes, State};
 use kodo_engine::{NodeId, NodeSet};
-use kodo_node::status::{Counters, MemberStatus, PathStatus, Stranger};
+use kodo_node::status::{Counters, ForeignHost, MemberStatus, PathStatus};
 
 use super::*;
 
@@ -73,7 +73,7 @@ fn status() -> Status {
 }
 
 /// The text without its colours.
-fn plain(text: &str) -> String {
+fn without_colours(text: &str) -> String {
     let mut plain = String::new();
     let mut in_code = false;
     for c in text.chars() {
@@ -88,7 +88,7 @@ fn plain(text: &str) -> String {
 }
 
 fn screen(status: &Status, machine: &Machine, recent: &[String], size: (u16, u16)) -> Vec<String> {
-    let text = plain(&render(status, machine, &[], recent, Some(size)));
+    let text = without_colours(&render(status, machine, &[], recent, Some(size)));
     text.split_terminator("\r\n").map(str::to_owned).collect()
 }
 
@@ -152,7 +152,7 @@ fn long_lines_are_wrapped_and_the_newest_log_line_is_shown() {
 }
 
 #[test]
-fn the_screen_tells_what_is_left_alone_and_what_waits() {
+fn screen_shows_maintenance_unmanaged_and_waiting_groups() {
     let name = |text: &str| heapless::String::try_from(text).unwrap();
     let mut status = status();
     status.maintenance = true;
@@ -174,14 +174,14 @@ fn the_screen_tells_what_is_left_alone_and_what_waits() {
     cache.state = GroupState::Stopped;
     cache.waits_for = Some(name("www"));
     cache.managed = false;
-    status.strangers.push(Stranger {
+    status.strangers.push(ForeignHost {
         address: heapless::String::try_from("192.168.0.33").unwrap(),
         mac: heapless::String::try_from("52:54:00:00:09:01").unwrap(),
         group: name("cache"),
     });
     status.groups.push(cache);
     status.members.push(MemberStatus { busy: None, group: 1, ..status.members[0].clone() });
-    let text = plain(&render(&status, &Machine::default(), &[], &[], Some((25, 200))));
+    let text = without_colours(&render(&status, &Machine::default(), &[], &[], Some((25, 200))));
     for line in [
         "maintenance: nothing is started, stopped or moved",
         "this node  standby by operator  unhealthy  acpitz has 97 C, its limit is 95 C (hot 95 C)",
@@ -195,8 +195,13 @@ fn the_screen_tells_what_is_left_alone_and_what_waits() {
 
 #[test]
 fn a_small_screen_shows_the_beginning() {
-    let text =
-        plain(&render(&status(), &Machine::default(), &[], &["x".repeat(300)], Some((4, 20))));
+    let text = without_colours(&render(
+        &status(),
+        &Machine::default(),
+        &[],
+        &["x".repeat(300)],
+        Some((4, 20)),
+    ));
     assert_eq!(text.split("\r\n").count(), 4);
     assert!(text.starts_with("kodo  cluster web"));
 }
@@ -204,6 +209,6 @@ fn a_small_screen_shows_the_beginning() {
 #[test]
 fn problem_that_only_the_admin_process_knows_is_shown() {
     let problems = [kodo_api::Reason::NoServer.of("shop", "shop has no server".into())];
-    let text = plain(&render(&status(), &Machine::default(), &problems, &[], None));
+    let text = without_colours(&render(&status(), &Machine::default(), &problems, &[], None));
     assert!(text.contains("DEGRADED") && text.contains("- shop has no server"), "{text}");
 }

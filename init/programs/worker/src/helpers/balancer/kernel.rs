@@ -5,7 +5,7 @@ use kodo_settings::balancer::{Balancer, ftp_ports, modules};
 use kodo_sys::Result;
 use kodo_sys::ipvs::BUFFER;
 
-use crate::helpers::Index;
+use crate::helpers::ModuleIndex;
 
 /// Settings below `/proc/sys/net/ipv4/vs` (`Documentation/networking/ipvs-sysctl.rst`).
 const SETTINGS: [(&str, &str); 8] = [
@@ -30,7 +30,7 @@ fn set_sysctl(name: &str, value: impl std::fmt::Display) -> Result<()> {
 
 /// Loads the kernel modules that these balancers need, and sets their table sizes and sysctls.
 pub(super) fn load(balancers: &[Balancer]) -> Result<()> {
-    let mut index = Index::of_this_kernel();
+    let mut index = ModuleIndex::of_this_kernel();
     let sizes = Sizes::of_this_machine();
     index.set_parameters("ip_vs", format!("conn_tab_bits={}", sizes.ipvs_bits()));
     let ftp: Vec<String> = ftp_ports(balancers).iter().map(u16::to_string).collect();

@@ -27,14 +27,14 @@ impl Listing {
     /// listing has ended.
     pub(super) fn advance(&mut self, now: u32, balancers: &[Balancer], table: &mut Table) -> bool {
         let lines: Vec<_> = self.0.by_ref().take(BATCH).map_while(Result::ok).collect();
-        for connection in lines.iter().filter_map(|line| parse(line, balancers)) {
+        for connection in lines.iter().filter_map(|line| parse_connection(line, balancers)) {
             table.adopt(now, &connection);
         }
         lines.len() < BATCH
     }
 }
 
-fn socket(address: &str, port: &str) -> Option<SocketAddr> {
+fn parse_socket_address(address: &str, port: &str) -> Option<SocketAddr> {
     let ipv4 = u32::from_str_radix(address, 16).map(|bits| IpAddr::V4(Ipv4Addr::from_bits(bits)));
     let address = ipv4.ok().or_else(|| address.parse().ok())?;
     Some(SocketAddr::new(address, u16::from_str_radix(port, 16).ok()?))
@@ -42,7 +42,7 @@ fn socket(address: &str, port: &str) -> Option<SocketAddr> {
 
 /// A line of `ip_vs_conn_seq_show` in `net/netfilter/ipvs/ip_vs_conn.c`.
 #[derive(serde::Serialize, serde::Deserialize)]
-pub(crate) struct Listed {
+pub(crate) struct ListedConnection {
     /// 0 for a sticky client of a balancer with a mark.
     pub(crate) protocol: u8,
     pub(crate) client: SocketAddr,
@@ -53,22 +53,22 @@ pub(crate) struct Listed {
     pub(crate) expires: u32,
 }
 
-impl Listed {
-    pub(crate) fn parse(line: &str) -> Option<Listed> {
+impl ListedConnection {
+    pub(crate) fn parse(line: &str) -> Option<ListedConnection> {
         let words: Vec<_> = line.split_ascii_whitespace().collect();
         let [protocol, from, from_port, to, to_port, at, at_port, state, expires, ..] = words[..]
         else {
             return None;
         };
-        let client = socket(from, from_port)?;
-        let vip = socket(to, to_port)?;
-        let server = socket(at, at_port)?;
+        let client = parse_socket_address(from, from_port)?;
+        let vip = parse_socket_address(to, to_port)?;
+        let server = parse_socket_address(at, at_port)?;
         let protocol = match protocol {
             "TCP" => TCP,
             "UDP" => UDP,
             _ => 0,
         };
-        Some(Listed {
+        Some(ListedConnection {
             protocol,
             client,
             vip,
@@ -79,20 +79,24 @@ impl Listed {
     }
 }
 
-fn parse(line: &str, balancers: &[Balancer]) -> Option<Connection> {
-    let Listed { protocol, client, vip, server, state, expires } = Listed::parse(line)?;
+/// Parses a line of `/proc/net/ip_vs_conn`. Returns `None` unless it is an open connection or a
+/// sticky client of one of the `balancers`.
+fn parse_connection(line: &str, balancers: &[Balancer]) -> Option<Connection> {
+    let ListedConnection { protocol, client, vip, server, state, expires } =
+        ListedConnection::parse(line)?;
     // A sticky client of a balancer with a mark has that mark in the place of the VIP.
     let leading = match vip.ip() {
         IpAddr::V4(address) => address.to_bits(),
         IpAddr::V6(address) => u32::from_be_bytes(*address.octets().first_chunk()?),
     };
-    let is_its = |balancer: &&Balancer| match protocol {
+    let is_owner = |balancer: &&Balancer| match protocol {
         0 => balancer.mark() == Some(leading),
         _ => balancer.address == vip.ip() && rules::protocol(balancer) == protocol,
     };
-    let mut candidates = balancers.iter().filter(is_its);
+    let mut candidates = balancers.iter().filter(is_owner);
     let exact = candidates.clone().find(|balancer| balancer.ports.contains(&vip.port()));
     let balancer = exact.or_else(|| candidates.next())?;
+    // The template flag, and the kernel's number of the state.
     let (kind, state) = match &*state {
         "ESTABLISHED" => (0, 1),
         "FIN_WAIT" => (0, 4),
@@ -124,7 +128,7 @@ mod tests {
         let text = include_str!("../../../../../../image/examples/directors.toml");
         let cluster = kodo_config::Cluster::parse("", text, &kodo_config::no_files).unwrap();
         let read = |to: &str, state: &str| {
-            parse(
+            parse_connection(
                 &format!("TCP C0A80032 9C40 {to} 0050 0A010015 1F90 {state}     899"),
                 &cluster.balancers,
             )

@@ -40,8 +40,18 @@ pub(super) struct Peers {
     /// Since when this node has fewer connections than the active one, and that node's lowest
     /// number since.
     behind: Option<(Duration, u64)>,
-    /// By node: its newest report, when that came, and its newest request that was answered here.
-    known: BTreeMap<String, (Report, Duration, Option<u64>)>,
+    /// By the names of the other nodes.
+    known: BTreeMap<String, Peer>,
+}
+
+/// What this node knows of another one.
+#[derive(Debug)]
+struct Peer {
+    /// Its newest report.
+    report: Report,
+    received_at: Duration,
+    /// Its newest request that this node has answered.
+    answered: Option<u64>,
 }
 
 impl Peers {
@@ -52,8 +62,8 @@ impl Peers {
         Peers { request, is_stale: true, quiet_until, behind: None, known }
     }
 
-    /// This node may lack connections.
-    pub(super) fn ask(&mut self) {
+    /// Records that this node may lack connections, and so needs the table again.
+    pub(super) fn mark_stale(&mut self) {
         self.is_stale = true;
     }
 
@@ -76,7 +86,7 @@ impl Peers {
     pub(super) fn compare(&mut self, now: Duration, own: (&String, u64), active: &[String]) {
         let (name, ours) = own;
         let theirs = self
-            .heard(now)
+            .recent_reports(now)
             .filter(|report| active.contains(&report.node) && !active.contains(name));
         let theirs = theirs.map(|report| report.table.connections).max().unwrap_or(0);
         // A copy that only lags behind a growing table reaches the earlier number.
@@ -99,50 +109,51 @@ impl Peers {
             return;
         }
         let old = self.known.get(&report.node);
-        self.is_stale |= old.is_some_and(|(_, at, _)| now >= *at + SILENCE);
-        let answered = old.and_then(|(.., answered)| *answered);
-        self.known.insert(report.node.clone(), (report, now, answered));
+        self.is_stale |= old.is_some_and(|peer| now >= peer.received_at + SILENCE);
+        let answered = old.and_then(|peer| peer.answered);
+        self.known.insert(report.node.clone(), Peer { report, received_at: now, answered });
     }
 
     /// The requests for the table that this node has not answered yet. Those of silent nodes are
     /// left out.
-    pub(super) fn waiting(&self, now: Duration) -> impl Iterator<Item = u64> {
-        let heard = self.known.values().filter(move |(_, at, _)| now < *at + SILENCE);
-        heard
-            .filter(|(report, _, done)| *done != Some(report.request))
-            .map(|(report, ..)| report.request)
+    pub(super) fn pending_requests(&self, now: Duration) -> impl Iterator<Item = u64> {
+        let live = self.known.values().filter(move |peer| now < peer.received_at + SILENCE);
+        live.filter(|peer| peer.answered != Some(peer.report.request))
+            .map(|peer| peer.report.request)
     }
 
-    /// The connections were sent for this request.
-    pub(super) fn answered(&mut self, request: u64) {
-        for (.., answered) in
-            self.known.values_mut().filter(|(report, ..)| report.request == request)
-        {
-            *answered = Some(request);
+    /// Records that the connections were sent for this request.
+    pub(super) fn mark_answered(&mut self, request: u64) {
+        for peer in self.known.values_mut().filter(|peer| peer.report.request == request) {
+            peer.answered = Some(request);
         }
     }
 
     /// The number of other nodes that have sent a report within [`SILENCE`].
-    pub(super) fn count_heard(&self, now: Duration) -> usize {
-        self.heard(now).count()
+    pub(super) fn count_live(&self, now: Duration) -> usize {
+        self.recent_reports(now).count()
     }
 
-    fn heard(&self, now: Duration) -> impl Iterator<Item = &Report> {
-        self.known.values().filter(move |(_, at, _)| now < *at + SILENCE).map(|(report, ..)| report)
+    fn recent_reports(&self, now: Duration) -> impl Iterator<Item = &Report> {
+        self.known
+            .values()
+            .filter(move |peer| now < peer.received_at + SILENCE)
+            .map(|peer| &peer.report)
     }
 
-    pub(super) fn hears_all(&self, now: Duration, setup: &BalancerSetup) -> bool {
-        self.count_heard(now) == setup.peers.len()
+    /// Whether every other node has sent a report within [`SILENCE`].
+    pub(super) fn are_all_live(&self, now: Duration, setup: &BalancerSetup) -> bool {
+        self.count_live(now) == setup.peers.len()
     }
 
     /// Whether every node that is not silent has answered this node's newest request.
     fn is_answered(&self, now: Duration) -> bool {
-        self.heard(now).all(|report| report.answered.contains(&self.request))
+        self.recent_reports(now).all(|report| report.answered.contains(&self.request))
     }
 
-    /// Whether this node has the connections of every node that is heard.
+    /// Whether this node has the connections of every node that is not silent.
     pub(super) fn is_complete(&self, now: Duration) -> bool {
-        (!self.is_stale || self.count_heard(now) == 0)
+        (!self.is_stale || self.count_live(now) == 0)
             && self.is_answered(now)
             && !self.is_behind(now)
     }
@@ -159,7 +170,7 @@ impl Peers {
             cluster: setup.cluster,
             node: setup.node.clone(),
             request: self.request,
-            answered: self.known.values().filter_map(|(.., answered)| *answered).collect(),
+            answered: self.known.values().filter_map(|peer| peer.answered).collect(),
             table: ConnectionTable { connections, complete: self.is_complete(now) },
         }
     }
@@ -173,7 +184,8 @@ impl Peers {
     ) -> BTreeMap<String, ConnectionTable> {
         let silent = setup.peers.iter().map(|name| (name.clone(), ConnectionTable::default()));
         let own = (!setup.peers.is_empty()).then(|| self.report(now, setup, connections));
-        let heard = self.heard(now).chain(&own).map(|report| (report.node.clone(), report.table));
+        let heard =
+            self.recent_reports(now).chain(&own).map(|report| (report.node.clone(), report.table));
         silent.chain(heard).collect()
     }
 }
@@ -217,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn standby_that_lost_connections_says_so_and_asks_again() {
+    fn standby_that_lost_connections_is_incomplete_and_requests_the_table() {
         let mut pair = Pair::new();
         assert_eq!(pair.run(60, 50, false), 0);
         assert!(pair.standby.is_complete(pair.now));

@@ -17,7 +17,7 @@ struct Slot {
 }
 
 #[derive(Debug)]
-pub(super) struct Recent {
+pub(super) struct RecentEntries {
     slots: Vec<Slot>,
     is_empty: bool,
 }
@@ -31,9 +31,12 @@ fn is_same_connection(one: &[u8], other: &[u8]) -> bool {
         && one.get(FIXED..end) == other.get(FIXED..end)
 }
 
-impl Recent {
-    pub(super) fn new() -> Recent {
-        Recent { slots: vec![Slot { since: None, bytes: [0; LONGEST] }; SLOTS], is_empty: true }
+impl RecentEntries {
+    pub(super) fn new() -> RecentEntries {
+        RecentEntries {
+            slots: vec![Slot { since: None, bytes: [0; LONGEST] }; SLOTS],
+            is_empty: true,
+        }
     }
 
     /// Buffers an entry of a sync message, instead of passing it to [`Table::enter`] at once. The
@@ -79,16 +82,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_is_the_same_as_without_waiting() {
+    fn buffering_gives_the_same_table_as_direct_entry() {
         let mut direct = Table::new(1, 1 << 20);
         let mut delayed = Table::new(1, 1 << 20);
-        let mut recent = Recent::new();
+        let mut recent = RecentEntries::new();
         for step in 0..50_000_u32 {
             // Few enough connections to meet again, and more than there are slots.
             let [a, b, c, d] = step.wrapping_mul(2_654_435_761).to_be_bytes();
             let high = a % 16;
             let low = b;
             let state = [1, 1, 4, 5, 6][usize::from(c % 5)];
+            // The fixed part of an IPv4 TCP entry, with this state and client port.
             let head = [
                 0, 6, 0, 36, 0, 0, 0, 0, 0, state, high, low, 0, 80, 0, 80, 0, 0, 0, 0, 0, 0, 3, d,
             ];
@@ -103,7 +107,8 @@ mod tests {
         recent.flush(&mut delayed);
         let all = |table: &Table| {
             let mut cursor = table::Key::default();
-            std::iter::from_fn(|| table.write(50, &mut cursor, |_| true, 0)).collect::<Vec<_>>()
+            std::iter::from_fn(|| table.next_message(50, &mut cursor, |_| true, 0))
+                .collect::<Vec<_>>()
         };
         assert!(all(&direct).len() > 50 && all(&direct) == all(&delayed));
     }

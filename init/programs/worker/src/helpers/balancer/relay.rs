@@ -9,7 +9,9 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use kodo_processes::sizes::Sizes;
-use kodo_sys::ipvs::{self, Daemon, Destination, GROUP, Ipvs, Match, Method, SYNC_PORT, multicast};
+use kodo_sys::ipvs::{
+    self, Daemon, Destination, GROUP, Ipvs, Method, SYNC_PORT, ServiceMatch, multicast,
+};
 use kodo_sys::netlink::Route;
 use kodo_sys::poll::{Interest, Poller};
 use kodo_sys::{Result, inventory};
@@ -18,7 +20,7 @@ use serde::de::DeserializeOwned;
 
 use super::listing::Listing;
 use super::peers::Report;
-use super::recent::Recent;
+use super::recent::RecentEntries;
 use super::rules::UDP;
 use super::table::{self, Service, Table};
 use super::transfer::{Control, Transfer};
@@ -30,21 +32,21 @@ const CONTROL_PORT: u16 = SYNC_PORT + 2;
 const OWN_PORT: u16 = SYNC_PORT + 3;
 const LOOPBACK: u32 = 1;
 /// Bytes of a report with 31 answered requests.
-const REPORT: usize = 512;
+const MAX_REPORT: usize = 512;
 /// Datagrams that are read from one socket at a time.
 const BATCH: usize = 128;
-/// Interval of looks at the receiving daemon's backlog.
-const LOOK: Duration = Duration::from_millis(5);
+/// The interval at which the receiving daemon's backlog is checked.
+const BACKLOG_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The address of a virtual service whose connections push all others out of the sending daemon,
 /// which holds them back for up to three seconds until a datagram is full.
 const FILLER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 4);
-pub(super) const FILLER_SERVICE: Match =
-    Match::Port(UDP, SocketAddr::new(IpAddr::V4(FILLER), OWN_PORT));
+pub(super) const FILLER_SERVICE: ServiceMatch =
+    ServiceMatch::Port(UDP, SocketAddr::new(IpAddr::V4(FILLER), OWN_PORT));
 /// More of them than fit into a datagram.
 const FILLERS: usize = 40;
 
 #[derive(Debug)]
-struct Crossover {
+struct CrossoverSockets {
     sync: UdpSocket,
     reports: UdpSocket,
     control: UdpSocket,
@@ -54,9 +56,9 @@ struct Crossover {
 pub(super) struct Relay {
     id: u8,
     own: UdpSocket,
-    crossover: Option<Crossover>,
+    crossover: Option<CrossoverSockets>,
     table: Table,
-    recent: Recent,
+    recent: RecentEntries,
     /// The kernel's connections, while the table still lacks those from before this helper.
     pub(super) listing: Option<Listing>,
     /// The transfer to another node.
@@ -74,7 +76,7 @@ pub(super) struct Relay {
 
 /// What has happened in one turn.
 #[derive(Debug, Default)]
-pub(super) struct TurnEvents {
+pub(super) struct RelayEvents {
     /// The connections before [`Relay::flush`] have been sent.
     pub(super) flushed: bool,
     /// The number of answers to [`Relay::ask_for_confirmation`].
@@ -87,14 +89,14 @@ pub(super) struct TurnEvents {
 /// Sends a message to a port of the multicast group. Errors are ignored, because reports and parts
 /// are repeated.
 fn send(socket: &UdpSocket, port: u16, message: &impl Serialize) {
-    if let Ok(bytes) = kodo_processes::channel::encode(message, &mut [0; REPORT]) {
+    if let Ok(bytes) = kodo_processes::channel::encode(message, &mut [0; MAX_REPORT]) {
         let _ = socket.send_to(bytes, (GROUP, port));
     }
 }
 
 /// Reads up to [`BATCH`] waiting datagrams, and returns the messages of those that decode.
 fn receive_messages<T: DeserializeOwned>(socket: &UdpSocket) -> Vec<T> {
-    let mut buffer = [0; REPORT];
+    let mut buffer = [0; MAX_REPORT];
     let next = || {
         socket
             .recv(&mut buffer)
@@ -136,7 +138,7 @@ impl Relay {
             own,
             crossover: None,
             table: Table::new(id, limit.try_into().unwrap_or(usize::MAX)),
-            recent: Recent::new(),
+            recent: RecentEntries::new(),
             listing: Some(Listing::open()?),
             transfer: None,
             arrived: BTreeMap::new(),
@@ -162,7 +164,7 @@ impl Relay {
         let sync = open(SYNC_PORT)?;
         let reports = open(REPORT_PORT)?;
         let control = open(CONTROL_PORT)?;
-        self.crossover = Some(Crossover { sync, reports, control });
+        self.crossover = Some(CrossoverSockets { sync, reports, control });
         Ok(())
     }
 
@@ -178,7 +180,7 @@ impl Relay {
     }
 
     /// Makes the sending daemon send the connections that it holds back, by opening enough filler
-    /// connections to fill its datagram. [`TurnEvents::flushed`] reports the result.
+    /// connections to fill its datagram. [`RelayEvents::flushed`] reports the result.
     pub(super) fn flush() -> Result<()> {
         let clients = (0..FILLERS).map(|_| UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)));
         let clients = clients.collect::<Result<Vec<_>>>()?;
@@ -202,7 +204,10 @@ impl Relay {
         self.transfer
             .iter()
             .map(|transfer| transfer.due)
-            .chain((self.answer.is_some() || self.other_flush.is_some()).then_some(now + LOOK))
+            .chain(
+                (self.answer.is_some() || self.other_flush.is_some())
+                    .then_some(now + BACKLOG_POLL_INTERVAL),
+            )
             .chain(reads)
             .min()
     }
@@ -210,12 +215,12 @@ impl Relay {
     /// Handles the waiting datagrams: forwards the local daemon's messages to the crossover,
     /// records the connections of all nodes, and acknowledges the parts of a transfer. `request` is
     /// the number of this node's request for the table.
-    pub(super) fn exchange(&mut self, now: Duration, request: u64) -> TurnEvents {
-        let mut news = TurnEvents::default();
+    pub(super) fn exchange(&mut self, now: Duration, request: u64) -> RelayEvents {
+        let mut events = RelayEvents::default();
         let second = seconds(now);
         for _ in 0..BATCH {
             let Ok(length) = self.own.recv(&mut self.buffer) else { break };
-            table::prolong(&mut self.buffer[..length], self.id);
+            table::extend_timeouts(&mut self.buffer[..length], self.id);
             let message = &self.buffer[..length];
             if let Some(crossover) = &self.crossover {
                 // A node that misses messages requests the whole table.
@@ -223,11 +228,11 @@ impl Relay {
             }
             for entry in table::entries(message, self.id) {
                 self.recent.enter(second, entry, &mut self.table);
-                news.flushed |= entry[table::PROTOCOL] == UDP
+                events.flushed |= entry[table::PROTOCOL] == UDP
                     && table::address(entry, 1) == Some(FILLER.into());
             }
         }
-        let Some(crossover) = &self.crossover else { return news };
+        let Some(crossover) = &self.crossover else { return events };
         // Read these first, so that the datagrams that preceded them are counted in this call.
         let controls = receive_messages(&crossover.control);
         for _ in 0..BATCH {
@@ -245,7 +250,7 @@ impl Relay {
                     let whole = self.arrived.remove(&tag) >= Some(datagrams);
                     if theirs == request {
                         self.answer = Some(Control::Got { request, tag, whole });
-                        news.loading |= whole;
+                        events.loading |= whole;
                     }
                 }
                 (Control::Got { request, tag, whole }, Some(transfer))
@@ -256,7 +261,7 @@ impl Relay {
                 (Control::Got { .. }, _) => {}
                 (Control::Flushed { number }, _) => self.other_flush = Some(number),
                 (Control::Confirmed { number }, _) => {
-                    news.confirmations += usize::from(number == self.own_flush);
+                    events.confirmations += usize::from(number == self.own_flush);
                 }
             }
         }
@@ -267,8 +272,8 @@ impl Relay {
         if let Some(number) = self.other_flush.take_if(|_| backlog() == 0) {
             send(&crossover.control, CONTROL_PORT, &Control::Confirmed { number });
         }
-        news.reports = receive_messages(&crossover.reports);
-        news
+        events.reports = receive_messages(&crossover.reports);
+        events
     }
 
     /// Sends the next part of the running transfer, if one is due, with the entries of the

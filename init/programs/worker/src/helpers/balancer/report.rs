@@ -60,7 +60,7 @@ impl Helper {
         // A full table counts as full until it has shrunk to 98%.
         let is_full = entries >= if self.is_full { most / 100 * 98 } else { most };
         if std::mem::replace(&mut self.is_full, is_full) != is_full {
-            self.update()?;
+            self.update_rules()?;
         }
         self.log_outages(&balancers)?;
         let report = Balancing {
@@ -97,7 +97,7 @@ impl Helper {
                 let is_up = self
                     .health
                     .get(&checked)
-                    .filter(|_| !self.in_doubt.contains(&checked))
+                    .filter(|_| !self.contradicted.contains(&checked))
                     .map(std::result::Result::is_ok);
                 own = Unserved {
                     certainly: own.certainly & u16::from(is_up == Some(false)),
@@ -133,7 +133,7 @@ impl Helper {
     /// The real servers that answer ARP for a VIP, by their hardware addresses. Logs new ones.
     fn conflicts(&mut self) -> Result<Vec<(String, String)>> {
         if self.situation.conflicts.is_empty() {
-            self.named.clear();
+            self.logged_macs.clear();
             return Ok(Vec::new());
         }
         let neighbours =
@@ -149,7 +149,7 @@ impl Helper {
                 .find(|(_, claimant)| Some(claimant) == mac.as_ref());
             let is_server = self.targets.iter().any(|(checked, _)| checked.ip() == server);
             let Some((vip, mac)) = conflict.filter(|_| is_server).cloned() else { continue };
-            if self.named.insert(mac.clone()) {
+            if self.logged_macs.insert(mac.clone()) {
                 let text = format!(
                     "the real server {server} answers ARP for {vip}: set arp_ignore=1 and arp_announce=2 there"
                 );

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use kodo_api::{Server, ServerState};
 use kodo_processes::checker::{Failure, Target, target};
 use kodo_settings::balancer::{Balancer, Endpoint, Forward, Protocol};
-use kodo_sys::ipvs::{Destination, Ipvs, Match, Method, Service};
+use kodo_sys::ipvs::{Destination, Ipvs, Method, Service, ServiceMatch};
 use kodo_sys::{Result, nftables};
 
 pub(super) const TCP: u8 = 6;
@@ -20,10 +20,13 @@ pub(super) fn protocol(balancer: &Balancer) -> u8 {
     if balancer.protocol == Protocol::Udp { UDP } else { TCP }
 }
 
-pub(super) fn key(balancer: &Balancer) -> Match {
+/// The key of a balancer's virtual service in IPVS: its firewall mark, or its VIP and port.
+pub(super) fn key(balancer: &Balancer) -> ServiceMatch {
     match balancer.mark() {
-        Some(mark) => Match::Mark(mark, balancer.address.is_ipv6()),
-        None => Match::Port(protocol(balancer), (balancer.address, balancer.ports[0]).into()),
+        Some(mark) => ServiceMatch::Mark(mark, balancer.address.is_ipv6()),
+        None => {
+            ServiceMatch::Port(protocol(balancer), (balancer.address, balancer.ports[0]).into())
+        }
     }
 }
 
@@ -65,8 +68,8 @@ pub(super) fn servers(
         all.push(entry(server.endpoint, state, server.weight, reason));
     }
     if let Some(endpoint) = balancer.emergency {
-        let is_spare = all.iter().any(|(_, server)| server.state == ServerState::Up);
-        let state = if is_spare { ServerState::Spare } else { ServerState::Up };
+        let has_regular_server = all.iter().any(|(_, server)| server.state == ServerState::Up);
+        let state = if has_regular_server { ServerState::Spare } else { ServerState::Up };
         let (address, server) = entry(endpoint, state, 1, String::new());
         all.push((address, Server { emergency: true, ..server }));
     }
@@ -84,7 +87,7 @@ pub(super) struct Changes {
 /// The rules in the kernel.
 #[derive(Debug, Default)]
 pub(super) struct Rules {
-    services: BTreeMap<Match, (Service, Servers)>,
+    services: BTreeMap<ServiceMatch, (Service, Servers)>,
     marks: Vec<nftables::Rule>,
 }
 
@@ -151,7 +154,7 @@ impl Rules {
             // Every director must build the same table for `mh` (`ip_vs_mh.c`). That depends on the
             // order in which the servers were added, and on each one's last weight above 0.
             let is_hashed = balancer.schedule == "mh";
-            let mut is_behind_new = false;
+            let mut follows_new_server = false;
             // New servers come first, so that the service is never without one.
             for (address, settings) in &wanted {
                 let old = present.get(address).copied();
@@ -168,7 +171,7 @@ impl Rules {
                     }
                     ipvs.set_server(key, *address, Some(*settings))
                 };
-                if is_hashed && is_behind_new && old.is_some() {
+                if is_hashed && follows_new_server && old.is_some() {
                     super::kernel::keeping_connections(|| {
                         ipvs.set_server(key, *address, None)?;
                         present.remove(address);
@@ -178,9 +181,9 @@ impl Rules {
                     set(ipvs, old.is_none())?;
                 }
                 present.insert(*address, *settings);
-                is_behind_new |= old.is_none();
+                follows_new_server |= old.is_none();
             }
-            changes.added |= is_behind_new;
+            changes.added |= follows_new_server;
             for address in
                 present.keys().filter(|key| !wanted.contains_key(key)).copied().collect::<Vec<_>>()
             {
@@ -190,7 +193,8 @@ impl Rules {
             }
         }
         self.update_marks(balancers)?;
-        let is_gone = |known: &Match| balancers.iter().all(|balancer| key(balancer) != *known);
+        let is_gone =
+            |known: &ServiceMatch| balancers.iter().all(|balancer| key(balancer) != *known);
         for key in self.services.keys().copied().filter(is_gone).collect::<Vec<_>>() {
             ipvs.set_service(key, None)?;
             self.services.remove(&key);
@@ -198,6 +202,7 @@ impl Rules {
         Ok(changes)
     }
 
+    /// Sets the nftables rules that mark the packets of balancers with several ports.
     fn update_marks(&mut self, balancers: &[Balancer]) -> Result<()> {
         let mut wanted = Vec::new();
         for (balancer, mark) in

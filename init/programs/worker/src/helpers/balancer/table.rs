@@ -10,7 +10,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 
 use kodo_sys::ipvs::DATAGRAM;
 
-use super::listing::Listed;
+use super::listing::ListedConnection;
 use super::rules::TCP;
 
 /// Bytes of a message's header, and of an entry before its addresses.
@@ -46,7 +46,7 @@ const SWEEPS: usize = 60;
 type Address = [u8; 16];
 
 /// The result of [`Table::page`]. The last one has no cursor.
-pub(crate) type Page = (Vec<Listed>, Option<Key>);
+pub(crate) type Page = (Vec<ListedConnection>, Option<Key>);
 
 /// What many entries have in common.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -104,14 +104,14 @@ struct Entry {
 
 /// Values that entries refer to by a number.
 #[derive(Debug)]
-struct Numbered<T> {
+struct Interner<T> {
     values: Vec<T>,
     numbers: BTreeMap<T, u16>,
 }
 
-impl<T: Copy + Ord> Numbered<T> {
+impl<T: Copy + Ord> Interner<T> {
     fn new() -> Self {
-        Numbered { values: Vec::new(), numbers: BTreeMap::new() }
+        Interner { values: Vec::new(), numbers: BTreeMap::new() }
     }
 
     /// Returns the number of a value, and assigns one if the value is new. Returns `None` if all
@@ -130,8 +130,8 @@ impl<T: Copy + Ord> Numbered<T> {
 #[derive(Debug)]
 pub(super) struct Table {
     entries: BTreeMap<Key, Entry>,
-    services: Numbered<Service>,
-    servers: Numbered<IpAddr>,
+    services: Interner<Service>,
+    servers: Interner<IpAddr>,
     /// The most entries.
     limit: usize,
     /// The cluster's number in each message.
@@ -169,7 +169,7 @@ pub(super) fn is_closed(entry: &[u8]) -> bool {
 /// Extends the timeout of each open connection in a sync message, so that no copy expires before
 /// its original. The extension is the time for which the kernel may renew a connection without
 /// sending a message (`ip_vs_sync_conn_needed`).
-pub(super) fn prolong(message: &mut [u8], id: u8) {
+pub(super) fn extend_timeouts(message: &mut [u8], id: u8) {
     /// `sync_refresh_period`, and the kernel's own lower limit, in seconds.
     const UNREPORTED: [u32; 2] = [60, 10];
     let lengths: Vec<_> = entries(message, id).map(<[u8]>::len).collect();
@@ -212,16 +212,16 @@ pub(super) fn empty_message(id: u8) -> [u8; HEADER] {
     header(id, HEADER.try_into().unwrap_or_default(), 0)
 }
 
-/// Reads the tag that [`Table::write`] has put into a message. In the kernel's own messages, the
-/// value is below [`FIRST_TAG`].
+/// Reads the tag that [`Table::next_message`] has put into a message. In the kernel's own messages,
+/// the value is below [`FIRST_TAG`].
 pub(super) fn tag(message: &[u8]) -> u16 {
     message.get(TAG..).and_then(<[u8]>::first_chunk).map_or(0, |bytes| u16::from_be_bytes(*bytes))
 }
 
 impl Table {
     pub(super) fn new(id: u8, limit: usize) -> Table {
-        let services = Numbered::new();
-        let servers = Numbered::new();
+        let services = Interner::new();
+        let servers = Interner::new();
         Table { entries: BTreeMap::new(), services, servers, limit, id, swept: Key::default() }
     }
 
@@ -229,20 +229,20 @@ impl Table {
     /// closed. A full table ignores new connections. Returns `None` if the entry is truncated, or
     /// its service or server cannot be numbered.
     pub(super) fn enter(&mut self, now: u32, bytes: &[u8]) -> Option<()> {
-        let half = |at: usize| u16::from_be_bytes([bytes[at], bytes[at + 1]]);
-        let word = |at: usize| u32::from(half(at)) << 16 | u32::from(half(at + 2));
+        let u16_at = |at: usize| u16::from_be_bytes([bytes[at], bytes[at + 1]]);
+        let u32_at = |at: usize| u32::from(u16_at(at)) << 16 | u32::from(u16_at(at + 2));
         let protocol = bytes[PROTOCOL];
-        let flags = half(LOW_FLAGS) & FLAGS;
+        let flags = u16_at(LOW_FLAGS) & FLAGS;
         let state = bytes[STATE];
-        let timeout = word(TIMEOUT);
-        let service = Service { address: address(bytes, 1)?, mark: word(MARK), protocol };
+        let timeout = u32_at(TIMEOUT);
+        let service = Service { address: address(bytes, 1)?, mark: u32_at(MARK), protocol };
         let client = mapped(address(bytes, 0)?);
         let service = self.services.intern(service)?;
-        let key = Key { ports: word(PORTS), service, client };
+        let key = Key { ports: u32_at(PORTS), service, client };
         if is_closed(bytes) {
             self.entries.remove(&key);
         } else if self.entries.len() < self.limit || self.entries.contains_key(&key) {
-            let server = [self.servers.intern(address(bytes, 2)?)?, half(SERVER_PORT)];
+            let server = [self.servers.intern(address(bytes, 2)?)?, u16_at(SERVER_PORT)];
             let expires = now.saturating_add(timeout);
             self.entries.insert(key, Entry { expires, timeout, server, flags, state });
         }
@@ -281,7 +281,12 @@ impl Table {
 
     /// Removes the entries of a failed server in the `selected` services, as the kernel does. Port
     /// 0 matches every port.
-    pub(super) fn forget(&mut self, selected: impl Fn(Service) -> bool, server: IpAddr, port: u16) {
+    pub(super) fn remove_server(
+        &mut self,
+        selected: impl Fn(Service) -> bool,
+        server: IpAddr,
+        port: u16,
+    ) {
         let Some(&number) = self.servers.numbers.get(&server) else { return };
         self.entries.retain(|key, entry| {
             let [server_number, server_port] = entry.server;
@@ -306,7 +311,7 @@ impl Table {
                 _ => "UDP",
             };
             let [server_number, server_port] = entry.server;
-            Listed {
+            ListedConnection {
                 protocol,
                 client: (IpAddr::from(key.client).to_canonical(), client_port).into(),
                 vip: (address, port).into(),
@@ -320,7 +325,7 @@ impl Table {
 
     /// A message with the next entries of some services after `cursor`, which is moved on. `None`
     /// at the table's end.
-    pub(super) fn write(
+    pub(super) fn next_message(
         &self,
         now: u32,
         cursor: &mut Key,
@@ -390,7 +395,7 @@ mod tests {
 
     fn all(table: &Table, now: u32) -> Vec<Vec<u8>> {
         let mut cursor = Key::default();
-        std::iter::from_fn(|| table.write(now, &mut cursor, |_| true, 0)).collect()
+        std::iter::from_fn(|| table.next_message(now, &mut cursor, |_| true, 0)).collect()
     }
 
     #[test]
@@ -410,7 +415,7 @@ mod tests {
     fn only_open_connections_are_prolonged() {
         for (flags, state, timeout) in [(0, 1, 960_u32), (0, 5, 900), (TEMPLATE, 0, 900)] {
             let mut message = message(1, flags, state);
-            prolong(&mut message, ID);
+            extend_timeouts(&mut message, ID);
             assert_eq!(message[28..32], timeout.to_be_bytes());
         }
     }
@@ -429,9 +434,9 @@ mod tests {
         (0..60_000).for_each(|client| table.read(0, &message(client, 0, 1)));
         all(&table, 0).iter().for_each(|message| copy.read(0, message));
         assert_eq!(copy.entries.len(), 50_000);
-        copy.forget(|_| true, SERVER.into(), 8081);
+        copy.remove_server(|_| true, SERVER.into(), 8081);
         assert_eq!(copy.entries.len(), 50_000);
-        copy.forget(|_| true, SERVER.into(), 8080);
+        copy.remove_server(|_| true, SERVER.into(), 8080);
         assert!(copy.entries.is_empty());
     }
 
@@ -445,7 +450,7 @@ mod tests {
             all.extend(page);
             cursor = next;
         }
-        let Listed { client, vip, server, state, expires, .. } = &all[1];
+        let ListedConnection { client, vip, server, state, expires, .. } = &all[1];
         assert_eq!(
             format!("{client} {vip} {server} {state} {expires}"),
             "0.0.0.1:40000 192.168.0.33:80 10.1.0.21:8080 ESTABLISHED 800"

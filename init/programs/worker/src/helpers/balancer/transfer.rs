@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 use super::table::{FIRST_TAG, Key, Service, Table};
 
 /// Datagrams in one part. They fit into a NIC's ring, and into a socket's default buffer.
-const PART: usize = 64;
+const PART_DATAGRAMS: usize = 64;
 /// Time after which a part is sent again.
-const AGAIN: Duration = Duration::from_secs(1);
+const RESEND_TIMEOUT: Duration = Duration::from_secs(1);
 /// A node that answers none of so many tries runs 0.2.0, which does not acknowledge.
 const TRIES: u8 = 3;
 /// Time between two parts for such a node.
@@ -66,9 +66,9 @@ impl Transfer {
         self.unanswered = self.unanswered.map(|tries| (tries + 1).min(TRIES));
         self.end = self.begin;
         self.tag = self.tag.wrapping_add(1).max(FIRST_TAG);
-        self.due = now + if never_answers { PACE } else { AGAIN };
-        let write = || table.write(super::seconds(now), &mut self.end, &selected, self.tag);
-        let part: Vec<Vec<u8>> = std::iter::from_fn(write).take(PART).collect();
+        self.due = now + if never_answers { PACE } else { RESEND_TIMEOUT };
+        let write = || table.next_message(super::seconds(now), &mut self.end, &selected, self.tag);
+        let part: Vec<Vec<u8>> = std::iter::from_fn(write).take(PART_DATAGRAMS).collect();
         let sent = Control::Sent { request: self.request, tag: self.tag, datagrams: part.len() };
         (!part.is_empty()).then_some((part, sent))
     }
@@ -91,10 +91,12 @@ impl Transfer {
 mod tests {
     use super::*;
 
-    /// The distinct datagrams that arrive, and the time, if every so many-th is lost.
-    fn copied(acknowledges: bool, lost: usize) -> (usize, Duration) {
+    /// Transfers a table while every `lost`-th datagram is lost. Returns the number of distinct
+    /// datagrams that arrive, and the time taken.
+    fn simulate_transfer(acknowledges: bool, lost: usize) -> (usize, Duration) {
         let mut table = Table::new(1, usize::MAX);
         for client in 0..32_000_u32 {
+            // The header of a sync message, and the beginning of its one UDP entry.
             let head = [0, 1, 0, 44, 1, 1, 0, 0, 0, 17, 0, 36];
             table.read(0, &[&head[..], &[1; 20], &client.to_be_bytes(), &[2; 8]].concat());
         }
@@ -119,11 +121,11 @@ mod tests {
 
     #[test]
     fn lost_datagrams_are_sent_again_without_a_wait() {
-        assert_eq!(copied(true, 100), (1000, Duration::ZERO));
+        assert_eq!(simulate_transfer(true, 100), (1000, Duration::ZERO));
     }
 
     #[test]
     fn node_that_never_acknowledges_gets_the_table_at_a_pace() {
-        assert_eq!(copied(false, usize::MAX), (1000, 3 * AGAIN + 15 * PACE));
+        assert_eq!(simulate_transfer(false, usize::MAX), (1000, 3 * RESEND_TIMEOUT + 15 * PACE));
     }
 }

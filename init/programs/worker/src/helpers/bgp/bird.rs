@@ -14,27 +14,27 @@ use kodo_processes::spawn::{filter, give, privileged};
 use kodo_settings::image::BIRD_FILTER;
 use kodo_sys::confine::{Confinement, Files, Identity};
 use kodo_sys::process::{Child, Spawn};
-use kodo_sys::root::{Home, Root};
+use kodo_sys::root::{ChildRoot, Root};
 use kodo_sys::{Result, clock};
 
 use crate::helpers::tools::TOOLS;
 
 /// Above those of services.
 const USER: u32 = kodo_settings::service::ID_MAX + 1;
-/// These paths are the same in its root. It may write only to `OWN`.
+/// These paths are the same in its root. It may write only to `WRITABLE_DIRECTORY`.
 const HOME: &str = "/run/bird";
 const FILE: &str = "/run/bird/bird.conf";
-const OWN: &str = "/run/bird/own";
+const WRITABLE_DIRECTORY: &str = "/run/bird/own";
 const SOCKET: &str = "/run/bird/own/control";
 /// Time for its start, and for an answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes of an answer.
-const ANSWER: u64 = 16 * 1024;
+const MAX_REPLY: u64 = 16 * 1024;
 
 /// Dropping it kills the process. `None` stands for that of an earlier helper.
-struct Process(Option<Child>);
+struct BirdProcess(Option<Child>);
 
-impl Drop for Process {
+impl Drop for BirdProcess {
     fn drop(&mut self) {
         match self.0.take() {
             Some(child) => child.end(),
@@ -45,7 +45,7 @@ impl Drop for Process {
 }
 
 pub(super) struct Bird {
-    _process: Process,
+    _process: BirdProcess,
     control: BufReader<UnixStream>,
 }
 
@@ -83,7 +83,7 @@ fn spawn() -> Result<Child> {
     let log = File::options().write(true).open("/dev/kmsg")?;
     Spawn {
         program: Path::new("/usr/sbin/bird"),
-        home: Home::Own(&root),
+        home: ChildRoot::Own(&root),
         confinement: Some(confinement),
         oom_score: -500,
         die_with_parent: false,
@@ -96,20 +96,20 @@ impl Bird {
     /// Connects to the BIRD of an earlier helper and reconfigures it, or else starts a new BIRD
     /// with this configuration.
     pub(super) fn start(configuration: &str) -> Result<Bird> {
-        let earlier = Process(None);
+        let earlier = BirdProcess(None);
         if let Ok(control) = UnixStream::connect(SOCKET) {
-            let mut bird = Bird::greet(earlier, control)?;
+            let mut bird = Bird::read_greeting(earlier, control)?;
             return bird.configure(configuration).map(|()| bird);
         }
         // This kills an earlier BIRD that no longer accepts connections.
         drop(earlier);
-        fs::create_dir_all(OWN).and_then(|()| write_configuration(""))?;
-        for (path, mode) in [(HOME, 0o750), (FILE, 0o640), (OWN, 0o770)] {
+        fs::create_dir_all(WRITABLE_DIRECTORY).and_then(|()| write_configuration(""))?;
+        for (path, mode) in [(HOME, 0o750), (FILE, 0o640), (WRITABLE_DIRECTORY, 0o770)] {
             chown(path, None, Some(USER))
                 .and_then(|()| fs::set_permissions(path, PermissionsExt::from_mode(mode)))?;
         }
         write_configuration(configuration)?;
-        let process = Process(Some(spawn()?));
+        let process = BirdProcess(Some(spawn()?));
         let until = clock::boottime() + TIMEOUT;
         let control = loop {
             match UnixStream::connect(SOCKET) {
@@ -118,11 +118,11 @@ impl Bird {
                 Err(_) => return Err(Error::other("it did not start: see `kodo log --kernel`")),
             }
         };
-        Bird::greet(process, control)
+        Bird::read_greeting(process, control)
     }
 
     /// Takes over a new connection to the control socket, and reads BIRD's greeting.
-    fn greet(process: Process, control: UnixStream) -> Result<Bird> {
+    fn read_greeting(process: BirdProcess, control: UnixStream) -> Result<Bird> {
         control.set_read_timeout(Some(TIMEOUT))?;
         let mut bird = Bird { _process: process, control: BufReader::new(control) };
         bird.read_reply().map(|_greeting| bird)
@@ -130,11 +130,11 @@ impl Bird {
 
     /// Writes the configuration file, and makes BIRD load it.
     pub(super) fn configure(&mut self, configuration: &str) -> Result<()> {
-        write_configuration(configuration).and_then(|()| self.ask("configure")).map(drop)
+        write_configuration(configuration).and_then(|()| self.command("configure")).map(drop)
     }
 
     /// Sends a command to BIRD, and returns the text of its reply.
-    pub(super) fn ask(&mut self, command: &str) -> Result<String> {
+    pub(super) fn command(&mut self, command: &str) -> Result<String> {
         self.control
             .get_mut()
             .write_all(format!("{command}\n").as_bytes())
@@ -148,7 +148,7 @@ impl Bird {
     /// reply. Codes 8xxx and 9xxx are errors.
     fn read_reply(&mut self) -> Result<String> {
         let mut text = String::new();
-        for line in self.control.by_ref().take(ANSWER).split(b'\n') {
+        for line in self.control.by_ref().take(MAX_REPLY).split(b'\n') {
             let line = line.map_err(|_| Error::other("it does not answer"))?;
             match &line[..] {
                 [b'8' | b'9', why @ ..] => {

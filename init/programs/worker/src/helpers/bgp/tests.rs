@@ -24,15 +24,15 @@ fn speaker(peers: Vec<Peer>) -> Speaker {
     Speaker { id: [10, 0, 0, 1].into(), asn: 65001, bfd: Duration::from_millis(300), peers, vips }
 }
 
-struct Daemon(Child, tempfile::TempDir);
+struct TestBird(Child, tempfile::TempDir);
 
-impl Daemon {
-    fn start(host: &Namespace, text: &str) -> Daemon {
+impl TestBird {
+    fn start(host: &Namespace, text: &str) -> TestBird {
         let home = tempfile::tempdir().unwrap();
         std::fs::write(home.path().join("conf"), text).unwrap();
         let mut bird = Command::new(BIRD);
         bird.args(["-f", "-c", "conf", "-s", "control"]).current_dir(&home).stdout(Stdio::null());
-        Daemon(host.enter(|| bird.spawn()).unwrap(), home)
+        TestBird(host.enter(|| bird.spawn()).unwrap(), home)
     }
 
     fn ask(&self, command: &str) -> String {
@@ -44,7 +44,7 @@ impl Daemon {
     }
 }
 
-impl Drop for Daemon {
+impl Drop for TestBird {
     fn drop(&mut self) {
         self.0.kill().and_then(|()| self.0.wait()).unwrap();
     }
@@ -77,7 +77,7 @@ fn bird_as_the_router_gets_the_chosen_routes_with_each_kind_of_session() {
         node.ip("route add default via 10.0.0.2");
         far.ip("address add 10.7.7.7/32 dev lo");
         let Peer { address, asn, .. } = peer;
-        let router = Daemon::start(
+        let router = TestBird::start(
             &far,
             &format!(
                 "router id 10.0.0.2; protocol device {{ }} protocol bfd {{ }} protocol bgp {{ local {address} as {asn}; \
@@ -93,7 +93,7 @@ fn bird_as_the_router_gets_the_chosen_routes_with_each_kind_of_session() {
         ));
         let routes =
             [(INTERNAL.into(), Preference::Tenure(1)), (PUBLIC.into(), Preference::Leaving)];
-        let own = Daemon::start(&node, &configuration(&speaker, &routes));
+        let own = TestBird::start(&node, &configuration(&speaker, &routes));
         let began = Instant::now();
         let table = loop {
             let peerings =
@@ -141,7 +141,11 @@ fn peers_on_trial_are_worse_only_if_something_that_worked_fails() {
         for peering in &mut peerings {
             peering.established = during.iter().any(|last| address(last) == peering.peer);
         }
-        assert_eq!(established(&peerings).len(), during.len(), "removed peers stay meanwhile");
-        assert_eq!(trial.judge(&active, &peerings).0, state, "{staged:?}");
+        assert_eq!(
+            established_peers(&peerings).len(),
+            during.len(),
+            "removed peers stay meanwhile"
+        );
+        assert_eq!(trial.evaluate(&active, &peerings).0, state, "{staged:?}");
     }
 }

@@ -29,14 +29,18 @@ impl Trial {
     /// Compares the sessions with those before the trial. They are worse if a router has lost its
     /// session, or if the routers no longer get all VIPs. Also returns the staged ones that are
     /// down.
-    pub(super) fn judge(&self, active: &Speaker, peerings: &[Peering]) -> (Evidence, Vec<Peering>) {
+    pub(super) fn evaluate(
+        &self,
+        active: &Speaker,
+        peerings: &[Peering],
+    ) -> (Evidence, Vec<Peering>) {
         let staged = peerings
             .iter()
             .filter(|peering| self.staged.peers.iter().any(|peer| peer.address == peering.peer));
         let (up, down): (Vec<_>, Vec<_>) = staged.cloned().partition(|peering| peering.established);
         let is_worse = down.iter().any(|peering| self.had_session.contains(&peering.peer))
-            || (active.is_heard_by(&self.had_session)
-                && !self.staged.is_heard_by(&super::established(&up)));
+            || (active.is_fully_announced_to(&self.had_session)
+                && !self.staged.is_fully_announced_to(&super::established_peers(&up)));
         let evidence = match (is_worse, down.is_empty()) {
             (true, _) => Evidence::Worse,
             (false, true) => Evidence::Good,

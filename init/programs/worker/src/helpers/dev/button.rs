@@ -8,6 +8,11 @@ use std::path::Path;
 
 /// `struct input_event`: two longs of time, type, code, value.
 const EVENT: usize = 24;
+/// Offsets in an event.
+const TYPE_AT: usize = 16;
+const CODE_AT: usize = 18;
+const VALUE_AT: usize = 20;
+const PRESSED: u16 = 1;
 const EV_KEY: u16 = 1;
 const KEY_POWER: u16 = 116;
 const O_NONBLOCK: i32 = 0o4000;
@@ -34,13 +39,13 @@ impl Buttons {
         self.0.get_mut(usize::try_from(number).ok()?)
     }
 
-    /// A button was unplugged.
-    pub(super) fn take(&mut self, number: u64) -> Option<File> {
+    /// Removes a button that was unplugged, and returns its device.
+    pub(super) fn remove(&mut self, number: u64) -> Option<File> {
         self.slot(number)?.take()
     }
 
     /// Reads a button's events. Returns whether it was pressed.
-    pub(super) fn pressed(&mut self, number: u64) -> bool {
+    pub(super) fn was_pressed(&mut self, number: u64) -> bool {
         let Some(file) = self.slot(number).and_then(Option::as_mut) else {
             return false;
         };
@@ -52,7 +57,7 @@ impl Buttons {
 
 fn is_press(event: &[u8]) -> bool {
     let field = |at: usize| u16::from_ne_bytes([event[at], event[at + 1]]);
-    field(16) == EV_KEY && field(18) == KEY_POWER && field(20) == 1
+    field(TYPE_AT) == EV_KEY && field(CODE_AT) == KEY_POWER && field(VALUE_AT) == PRESSED
 }
 
 #[cfg(test)]
@@ -60,14 +65,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_press_is_not_a_release() {
+    fn only_a_press_of_the_power_key_counts() {
         let mut event = [0; EVENT];
-        event[16] = 1;
-        event[18] = 116;
+        event[TYPE_AT] = 1;
+        event[CODE_AT] = 116;
         assert!(!is_press(&event));
-        event[20] = 1;
+        event[VALUE_AT] = 1;
         assert!(is_press(&event));
-        event[18] = 30;
+        event[CODE_AT] = 30; // KEY_A
         assert!(!is_press(&event));
     }
 }

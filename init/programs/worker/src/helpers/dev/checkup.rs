@@ -11,21 +11,21 @@ use kodo_engine::surface::Health;
 use super::{heat, pressure};
 
 /// Interval of the checks, several times shorter than the validity of a reading.
-const EVERY: Duration = Duration::from_secs(5);
+const INTERVAL: Duration = Duration::from_secs(5);
 
 /// A problem of this machine: its severity, and the reading with its limit.
 pub(super) type Finding = (Health, String);
 
 /// The time of the next check, and the health that was reported last.
 #[derive(Debug)]
-pub(super) struct Checkup {
+pub(super) struct HealthMonitor {
     next: Duration,
-    told: Health,
+    reported: Health,
 }
 
-impl Checkup {
-    pub(super) fn new(now: Duration) -> Checkup {
-        Checkup { next: now + EVERY, told: Health::Green }
+impl HealthMonitor {
+    pub(super) fn new(now: Duration) -> HealthMonitor {
+        HealthMonitor { next: now + INTERVAL, reported: Health::Green }
     }
 
     pub(super) fn wake_in(&self, now: Duration) -> Duration {
@@ -34,20 +34,20 @@ impl Checkup {
 
     /// Checks the machine if that is due. Returns a finding to report. There is none while the
     /// machine is healthy.
-    pub(super) fn look(&mut self, now: Duration) -> Option<Finding> {
+    pub(super) fn check_if_due(&mut self, now: Duration) -> Option<Finding> {
         if now < self.next {
             return None;
         }
-        self.next = now + EVERY;
-        let found = [pressure::look(), heat::look()].into_iter().flatten();
-        self.news(found.max_by_key(|(health, _)| *health))
+        self.next = now + INTERVAL;
+        let found = [pressure::check(), heat::check()].into_iter().flatten();
+        self.select_report(found.max_by_key(|(health, _)| *health))
     }
 
     /// Selects the findings to report: all problems, and the return to green once.
-    fn news(&mut self, worst: Option<Finding>) -> Option<Finding> {
+    fn select_report(&mut self, worst: Option<Finding>) -> Option<Finding> {
         let (health, why) = worst.unwrap_or_default();
-        let news = health != Health::Green || self.told != Health::Green;
-        self.told = health;
+        let news = health != Health::Green || self.reported != Health::Green;
+        self.reported = health;
         news.then_some((health, why))
     }
 }
@@ -57,13 +57,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_well_machine_says_nothing() {
-        let mut checkup = Checkup::new(Duration::ZERO);
-        assert_eq!(checkup.look(Duration::from_secs(1)), None);
+    fn healthy_machine_is_reported_only_after_a_problem() {
+        let mut checkup = HealthMonitor::new(Duration::ZERO);
+        assert_eq!(checkup.check_if_due(Duration::from_secs(1)), None);
         assert_eq!(checkup.wake_in(Duration::from_secs(1)), Duration::from_secs(4));
         let red = || Some((Health::Red, "hot".to_owned()));
         let well = Some((Health::Green, String::new()));
-        let told = [None, red(), red(), None, None].map(|worst| checkup.news(worst));
-        assert_eq!(told, [None, red(), red(), well, None]);
+        let reported = [None, red(), red(), None, None].map(|worst| checkup.select_report(worst));
+        assert_eq!(reported, [None, red(), red(), well, None]);
     }
 }

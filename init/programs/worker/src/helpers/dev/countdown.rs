@@ -27,15 +27,15 @@ pub(super) fn latest_reset(driver: &str, timeout: Duration) -> Duration {
 /// Sets the longest timeout whose reset comes within `bound` after the last feeding. If the device
 /// has none, sets its shortest one. Returns the time of the latest reset, or `None` if the driver
 /// accepts no timeout at all.
-pub(super) fn set(
+pub(super) fn choose_timeout(
     bound: Duration,
     latest: impl Fn(Duration) -> Duration,
-    ask: impl Fn(u32) -> Result<Duration>,
+    set_timeout: impl Fn(u32) -> Result<Duration>,
 ) -> Option<Duration> {
     let whole = u32::try_from(bound.as_secs()).map_or(LONGEST, |whole| whole.clamp(1, LONGEST));
     let mut shortest = None;
     for seconds in (1..=whole).rev() {
-        let Ok(timeout) = ask(seconds) else {
+        let Ok(timeout) = set_timeout(seconds) else {
             continue;
         };
         if latest(timeout) <= bound {
@@ -44,7 +44,7 @@ pub(super) fn set(
         shortest = Some(seconds);
     }
     let mut left = shortest.into_iter().chain(whole + 1..=LONGEST);
-    left.find_map(|seconds| ask(seconds).ok()).map(latest)
+    left.find_map(|seconds| set_timeout(seconds).ok()).map(latest)
 }
 
 #[cfg(test)]
@@ -58,40 +58,43 @@ mod tests {
     }
 
     /// The timeout that is set in the end, and its latest reset, for a driver that accepts `range`.
-    fn settled(
+    fn chosen_timeout(
         driver: &str,
         range: std::ops::RangeInclusive<u32>,
         bound: Duration,
     ) -> (u32, Option<Duration>) {
         let now = Cell::new(30);
-        let ask = |seconds| {
+        let set_timeout = |seconds| {
             if !range.contains(&seconds) {
                 return Err(std::io::ErrorKind::InvalidInput.into());
             }
             now.set(seconds);
             Ok(Duration::from_secs(seconds.into()))
         };
-        let reset = set(bound, |timeout| latest_reset(driver, timeout), ask);
+        let reset = choose_timeout(bound, |timeout| latest_reset(driver, timeout), set_timeout);
         (now.get(), reset)
     }
 
     #[test]
     fn the_longest_timeout_that_keeps_the_bound_is_set() {
-        let tco = |bound| settled("iTCO_wdt", 3..=614, bound);
+        let tco = |bound| chosen_timeout("iTCO_wdt", 3..=614, bound);
         assert_eq!(tco(ms(10_100)), (5, Some(ms(10_000))));
         assert_eq!(tco(ms(6_100)), (3, Some(ms(6_000))));
-        let esb = |bound| settled("i6300ESB timer", 1..=2046, bound);
+        let esb = |bound| chosen_timeout("i6300ESB timer", 1..=2046, bound);
         assert_eq!(esb(ms(2_100)), (2, Some(ms(2_034))));
         assert_eq!(esb(ms(10_100)), (9, Some(ms(9_153))));
-        assert_eq!(settled("Software Watchdog", 1..=65_535, ms(2_100)), (2, Some(ms(2_000))));
+        assert_eq!(
+            chosen_timeout("Software Watchdog", 1..=65_535, ms(2_100)),
+            (2, Some(ms(2_000)))
+        );
     }
 
     #[test]
-    fn a_device_that_cannot_keep_it_tells_its_shortest() {
+    fn device_that_cannot_meet_the_bound_gets_its_shortest_timeout() {
         for bound in [ms(1_100), ms(2_100), ms(5_100)] {
-            let tco = settled("iTCO_wdt", 3..=614, bound);
+            let tco = chosen_timeout("iTCO_wdt", 3..=614, bound);
             assert_eq!(tco, (3, Some(ms(6_000))), "{bound:?}");
         }
-        assert_eq!(settled("iTCO_wdt", 100..=614, ms(2_100)), (30, None));
+        assert_eq!(chosen_timeout("iTCO_wdt", 100..=614, ms(2_100)), (30, None));
     }
 }

@@ -6,30 +6,30 @@ use std::path::Path;
 /// Begins the line with the reason of a panic.
 pub(super) const PANIC: &str = "Kernel panic";
 /// Parts of lines that explain why a machine stopped.
-const TELLING: [&str; 4] = ["kodo: ", PANIC, "watchdog: ", "BUG: "];
+const CRASH_MARKERS: [&str; 4] = ["kodo: ", PANIC, "watchdog: ", "BUG: "];
 /// Number of lines passed on. The newest ones matter most.
 const LINES: usize = 6;
 
 /// The lines that explain a stop, from all records, oldest first. Deletes the records, so that the
 /// store has room for the next ones.
-pub(super) fn last_words(store: &Path) -> Vec<String> {
+pub(super) fn take_crash_lines(store: &Path) -> Vec<String> {
     let mut names: Vec<_> = super::children(store);
     // Within one kind, names like `dmesg-efi-16…` sort by age.
     names.sort();
-    let mut words = Vec::<String>::new();
+    let mut lines = Vec::<String>::new();
     for path in names {
         let text = fs::read(&path).unwrap_or_default();
         for line in String::from_utf8_lossy(&text).lines() {
-            if TELLING.iter().any(|telling| line.contains(telling)) {
-                words.push(line.chars().filter(|c| !c.is_control()).take(160).collect());
+            if CRASH_MARKERS.iter().any(|marker| line.contains(marker)) {
+                lines.push(line.chars().filter(|c| !c.is_control()).take(160).collect());
             }
         }
         // If this fails, the next record may find no room. There is no other consequence.
         let _ = fs::remove_file(&path);
     }
     // The parts of one record sort newest first, so older lines could displace the panic.
-    words.sort_by_key(|line| line.contains(PANIC));
-    words.split_off(words.len().saturating_sub(LINES))
+    lines.sort_by_key(|line| line.contains(PANIC));
+    lines.split_off(lines.len().saturating_sub(LINES))
 }
 
 #[cfg(test)]
@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_newest_telling_lines_are_read_once() {
+    fn crash_lines_are_read_once() {
         let store = std::env::temp_dir().join(format!("kodo-pstore-{}", std::process::id()));
         fs::create_dir_all(&store).unwrap();
         fs::write(store.join("dmesg-efi-1"), "<6>eth0: up\n<2>kodo: reset: reason 3\n").unwrap();
@@ -46,8 +46,11 @@ mod tests {
             [b"Kernel panic - not syncing\n".as_slice(), &[0xff; 9]].concat(),
         )
         .unwrap();
-        assert_eq!(last_words(&store), ["<2>kodo: reset: reason 3", "Kernel panic - not syncing"]);
-        assert_eq!(last_words(&store), Vec::<String>::new());
+        assert_eq!(
+            take_crash_lines(&store),
+            ["<2>kodo: reset: reason 3", "Kernel panic - not syncing"]
+        );
+        assert_eq!(take_crash_lines(&store), Vec::<String>::new());
         fs::remove_dir(&store).unwrap();
     }
 }

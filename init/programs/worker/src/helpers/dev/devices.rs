@@ -9,13 +9,13 @@ use kodo_api::DeviceKind;
 use crate::helpers::children;
 
 /// Longest list, which is more than a server has slots for.
-const MOST: usize = 64;
+const MAX_DEVICES: usize = 64;
 
 /// The devices of a PCI bus in sysfs, sorted by their addresses.
-pub(super) fn of(bus: &Path) -> Vec<Device> {
+pub(super) fn list(bus: &Path) -> Vec<Device> {
     let mut devices: Vec<Device> = children(bus).iter().filter_map(|path| describe(path)).collect();
     devices.sort_by(|a, b| a.place.cmp(&b.place));
-    devices.truncate(MOST);
+    devices.truncate(MAX_DEVICES);
     devices
 }
 
@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bus_is_read() {
+    fn nics_and_disk_controllers_are_listed_by_address() {
         let bus = tempfile::tempdir().unwrap();
         for (place, class, driver) in [
             ("0000:05:00.0", "0x020000", None),
@@ -62,7 +62,7 @@ mod tests {
                 std::os::unix::fs::symlink(driver, device.join("driver")).unwrap();
             }
         }
-        let seen = of(bus.path());
+        let seen = list(bus.path());
         let seen: Vec<_> = seen
             .iter()
             .map(|device| (device.kind, device.place.as_str(), device.driver.as_deref()))
@@ -75,6 +75,6 @@ mod tests {
                 (DeviceKind::Network, "0000:05:00.0", None),
             ]
         );
-        assert_eq!(of(bus.path())[0].id, "8086:10d3");
+        assert_eq!(list(bus.path())[0].id, "8086:10d3");
     }
 }

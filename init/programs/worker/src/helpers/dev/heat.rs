@@ -35,33 +35,39 @@ const DISKS: [&str; 2] = ["nvme", "drivetemp"];
 
 /// A limit: its name in the kernel, the resulting health, and the distance at which it takes
 /// effect.
-struct Limit(&'static str, Health, i32);
+struct Limit {
+    name: &'static str,
+    health: Health,
+    margin: i32,
+}
 
 /// Limits of hwmon sensors, by the ends of their files' names.
-const OF_SENSORS: [Limit; 2] =
-    [Limit("crit", Health::Red, MARGIN), Limit("max", Health::Yellow, 0)];
+const SENSOR_LIMITS: [Limit; 2] = [
+    Limit { name: "crit", health: Health::Red, margin: MARGIN },
+    Limit { name: "max", health: Health::Yellow, margin: 0 },
+];
 /// Limits of thermal zones, by the types of their trip points. Active ones only start a fan.
-const OF_ZONES: [Limit; 3] = [
-    Limit("critical", Health::Red, MARGIN),
-    Limit("hot", Health::Red, 0),
-    Limit("passive", Health::Yellow, 0),
+const ZONE_LIMITS: [Limit; 3] = [
+    Limit { name: "critical", health: Health::Red, margin: MARGIN },
+    Limit { name: "hot", health: Health::Red, margin: 0 },
+    Limit { name: "passive", health: Health::Yellow, margin: 0 },
 ];
 
-pub(super) fn look() -> Option<Finding> {
-    worst(Path::new("/sys/class"))
+pub(super) fn check() -> Option<Finding> {
+    worst_finding(Path::new("/sys/class"))
 }
 
 /// The worst finding of all sensors below `class`.
-fn worst(class: &Path) -> Option<Finding> {
+fn worst_finding(class: &Path) -> Option<Finding> {
     let sensors = children(&class.join("hwmon"));
     let zones = children(&class.join("thermal"));
-    let found = sensors.iter().flat_map(|chip| sensors_of(chip));
-    let found = found.chain(zones.iter().filter_map(|directory| zone(directory)));
+    let found = sensors.iter().flat_map(|chip| sensor_findings(chip));
+    let found = found.chain(zones.iter().filter_map(|directory| zone_finding(directory)));
     found.max_by_key(|(health, _)| *health)
 }
 
 /// The findings of a chip's sensors.
-fn sensors_of(chip: &Path) -> Vec<Finding> {
+fn sensor_findings(chip: &Path) -> Vec<Finding> {
     let name: String = read(chip, "name").unwrap_or_default();
     if DISKS.contains(&name.as_str()) {
         return Vec::new();
@@ -73,18 +79,18 @@ fn sensors_of(chip: &Path) -> Vec<Finding> {
         }
         let reading = read(chip, &format!("{sensor}_input"))?;
         let label = read(chip, &format!("{sensor}_label")).unwrap_or_else(|| sensor.to_owned());
-        let limits = OF_SENSORS.iter();
+        let limits = SENSOR_LIMITS.iter();
         let limits = limits.filter_map(|limit| {
-            let at = read(chip, &format!("{sensor}_{}", limit.0))?;
+            let at = read(chip, &format!("{sensor}_{}", limit.name))?;
             Some((limit, at))
         });
-        judge(&format!("{name} {label}"), reading, limits)
+        compare_with_limits(&format!("{name} {label}"), reading, limits)
     });
     found.collect()
 }
 
 /// The finding of a thermal zone.
-fn zone(directory: &Path) -> Option<Finding> {
+fn zone_finding(directory: &Path) -> Option<Finding> {
     let name: String = read(directory, "type")?;
     let reading = read(directory, "temp")?;
     let trips = (0..).map_while(|n| {
@@ -92,24 +98,25 @@ fn zone(directory: &Path) -> Option<Finding> {
         Some((kind, read(directory, &format!("trip_point_{n}_temp"))?))
     });
     let limits = trips.filter_map(|(kind, at)| {
-        let known = OF_ZONES.iter().find(|limit| limit.0 == kind)?;
+        let known = ZONE_LIMITS.iter().find(|limit| limit.name == kind)?;
         Some((known, at))
     });
-    judge(&name, reading, limits)
+    compare_with_limits(&name, reading, limits)
 }
 
 /// The worst limit that a reading has reached.
-fn judge<'a>(
+fn compare_with_limits<'a>(
     name: &str,
     reading: i32,
     limits: impl Iterator<Item = (&'a Limit, i32)>,
 ) -> Option<Finding> {
     let reached = limits.filter(|(limit, at)| {
-        READINGS.contains(&reading) && LIMITS.contains(at) && reading >= at - limit.2
+        READINGS.contains(&reading) && LIMITS.contains(at) && reading >= at - limit.margin
     });
-    let (Limit(word, health, margin), at) = reached.max_by_key(|(limit, _)| limit.1)?;
+    let (Limit { name: kind, health, margin }, at) =
+        reached.max_by_key(|(limit, _)| limit.health)?;
     let [reading, limit, at] = [reading, at - margin, at].map(|temperature| temperature / 1000);
-    let why = format!("{name} has {reading} C, its limit is {limit} C ({word} {at} C)");
+    let why = format!("{name} has {reading} C, its limit is {limit} C ({kind} {at} C)");
     Some((*health, why))
 }
 
@@ -124,20 +131,20 @@ mod tests {
     use super::*;
 
     /// The finding in a `/sys/class` that contains these files.
-    fn found(name: &str, files: &[(&str, &str)]) -> Option<Finding> {
+    fn finding_in(name: &str, files: &[(&str, &str)]) -> Option<Finding> {
         let class = std::env::temp_dir().join(format!("kodo-heat-{}-{name}", std::process::id()));
         for (file, text) in files {
             let path = class.join(file);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, format!("{text}\n")).unwrap();
         }
-        let found = worst(&class);
+        let found = worst_finding(&class);
         fs::remove_dir_all(class).unwrap();
         found
     }
 
     /// The finding of one processor sensor.
-    fn sensor(name: &str, reading: &str, max: &str, critical: &str) -> Option<Finding> {
+    fn sensor_finding(name: &str, reading: &str, max: &str, critical: &str) -> Option<Finding> {
         let files = [
             ("hwmon/hwmon3/name", "coretemp"),
             ("hwmon/hwmon3/temp1_label", "Package id 0"),
@@ -145,27 +152,27 @@ mod tests {
             ("hwmon/hwmon3/temp1_max", max),
             ("hwmon/hwmon3/temp1_crit", critical),
         ];
-        found(name, &files)
+        finding_in(name, &files)
     }
 
-    fn says(health: Health, why: &str) -> Option<Finding> {
+    fn finding(health: Health, why: &str) -> Option<Finding> {
         Some((health, why.to_owned()))
     }
 
     #[test]
-    fn a_sensor_s_own_limits_make_the_colour() {
-        let of = |reading| sensor("limits", reading, "85000", "100000");
+    fn sensor_limits_decide_between_yellow_and_red() {
+        let of = |reading| sensor_finding("limits", reading, "85000", "100000");
         assert_eq!(of("84999"), None);
         let yellow =
-            says(Health::Yellow, "coretemp Package id 0 has 94 C, its limit is 85 C (max 85 C)");
+            finding(Health::Yellow, "coretemp Package id 0 has 94 C, its limit is 85 C (max 85 C)");
         assert_eq!(of("94999"), yellow);
         let red =
-            says(Health::Red, "coretemp Package id 0 has 95 C, its limit is 95 C (crit 100 C)");
+            finding(Health::Red, "coretemp Package id 0 has 95 C, its limit is 95 C (crit 100 C)");
         assert_eq!(of("95000"), red);
     }
 
     #[test]
-    fn nonsense_is_no_opinion() {
+    fn implausible_readings_and_limits_are_ignored() {
         for (reading, max, critical) in [
             ("127500", "85000", "100000"),
             ("-128000", "85000", "100000"),
@@ -174,33 +181,33 @@ mod tests {
             ("60000", "255000", "nothing"),
             ("", "40000", "40000"),
         ] {
-            let found = sensor("nonsense", reading, max, critical);
+            let found = sensor_finding("nonsense", reading, max, critical);
             assert_eq!(found, None, "{reading} {max} {critical}");
         }
         let fan = [("hwmon/hwmon0/fan1_input", "90000"), ("hwmon/hwmon0/fan1_max", "50000")];
-        assert_eq!(found("fan", &fan), None);
-        assert_eq!(worst(Path::new("/nowhere")), None);
+        assert_eq!(finding_in("fan", &fan), None);
+        assert_eq!(worst_finding(Path::new("/nowhere")), None);
     }
 
     #[test]
-    fn a_disk_is_not_asked() {
+    fn disk_sensors_are_not_read() {
         let hot = |chip| {
             let files = [
                 ("hwmon/hwmon0/name", chip),
                 ("hwmon/hwmon0/temp1_input", "90000"),
                 ("hwmon/hwmon0/temp1_crit", "85000"),
             ];
-            found("disk", &files)
+            finding_in("disk", &files)
         };
         assert_eq!(hot("nvme"), None);
         assert_eq!(
             hot("tg3"),
-            says(Health::Red, "tg3 temp1 has 90 C, its limit is 80 C (crit 85 C)")
+            finding(Health::Red, "tg3 temp1 has 90 C, its limit is 80 C (crit 85 C)")
         );
     }
 
     #[test]
-    fn a_zone_s_trip_points_do_so_too_and_the_worst_counts() {
+    fn zone_trip_points_count_and_the_worst_finding_wins() {
         let zone = |reading| {
             let files = [
                 ("hwmon/hwmon0/name", "igb"),
@@ -216,11 +223,11 @@ mod tests {
                 ("thermal/thermal_zone0/trip_point_2_type", "active"),
                 ("thermal/thermal_zone0/trip_point_2_temp", "50000"),
             ];
-            found("zone", &files)
+            finding_in("zone", &files)
         };
-        let other = says(Health::Yellow, "igb temp1 has 90 C, its limit is 85 C (max 85 C)");
+        let other = finding(Health::Yellow, "igb temp1 has 90 C, its limit is 85 C (max 85 C)");
         assert_eq!(zone("94000"), other);
-        let hot = says(Health::Red, "acpitz has 97 C, its limit is 95 C (hot 95 C)");
+        let hot = finding(Health::Red, "acpitz has 97 C, its limit is 95 C (hot 95 C)");
         assert_eq!(zone("97000"), hot);
     }
 }

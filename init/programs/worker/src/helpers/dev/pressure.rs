@@ -17,11 +17,12 @@ const RED: f32 = 30.0;
 /// Percent of ten seconds in which some task waited for memory.
 const YELLOW: f32 = 20.0;
 
-pub(super) fn look() -> Option<Finding> {
-    judge(&fs::read_to_string(FILE).ok()?)
+pub(super) fn check() -> Option<Finding> {
+    evaluate(&fs::read_to_string(FILE).ok()?)
 }
 
-fn judge(text: &str) -> Option<Finding> {
+/// Compares the content of the kernel's pressure file with the thresholds.
+fn evaluate(text: &str) -> Option<Finding> {
     let share = |of: &str| {
         let line = text.lines().find_map(|line| line.strip_prefix(of))?;
         let mut words = line.split_whitespace();
@@ -48,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_kernel_says_becomes_a_colour_and_a_reason() {
+    fn memory_pressure_thresholds_give_yellow_and_red() {
         let yellow = |share| {
             let why = format!("something waits for memory {share}% of the time, the limit is 20%");
             Some((Health::Yellow, why))
@@ -61,14 +62,14 @@ mod tests {
             ("95.10", "29.99", yellow(95)),
             ("95.10", "30.00", Some((Health::Red, red.to_owned()))),
         ] {
-            assert_eq!(judge(&text(some, full)), found, "{some} {full}");
+            assert_eq!(evaluate(&text(some, full)), found, "{some} {full}");
         }
     }
 
     #[test]
-    fn what_is_not_understood_is_no_illness() {
+    fn unparsable_pressure_file_counts_as_healthy() {
         for text in ["", "full\n", "full avg10=much\n", "some avg60=99.0\n"] {
-            assert_eq!(judge(text), None, "{text}");
+            assert_eq!(evaluate(text), None, "{text}");
         }
     }
 }

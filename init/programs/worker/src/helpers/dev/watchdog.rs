@@ -17,30 +17,36 @@ use kodo_sys::watchdog::Watchdog;
 use kodo_sys::{AsFd as _, Result, clock, seqpacket};
 
 use super::countdown;
-use crate::helpers::module_index::Index;
+use crate::helpers::module_index::ModuleIndex;
 
 /// Interval of the search while nothing is found.
-const LOOK_AGAIN: Duration = Duration::from_millis(250);
+const SEARCH_INTERVAL: Duration = Duration::from_millis(250);
 /// How long feeding the watchdog is assumed to take, if the BMC does not answer at boot.
 const SLOW_FEEDING: Duration = Duration::from_millis(250);
 
 /// The result of a search, as PID 1 gets it, with the descriptor that is attached.
-pub(super) type Found = (FromDev, Option<OwnedFd>);
+pub(super) type SearchResult = (FromDev, Option<OwnedFd>);
 
 /// The state of the search.
-pub(super) struct Search {
+pub(super) struct WatchdogSearch {
     /// The longest time from the last feeding to the reset that other nodes count on.
     bound: Duration,
     softdog: bool,
     next: Duration,
     /// Errors of the watchdogs that were found.
-    troubles: Vec<String>,
+    errors: Vec<String>,
     refused: Vec<PathBuf>,
 }
 
-impl Search {
-    pub(super) fn new(bound: Duration, softdog: bool) -> Search {
-        Search { bound, softdog, next: Duration::ZERO, troubles: Vec::new(), refused: Vec::new() }
+impl WatchdogSearch {
+    pub(super) fn new(bound: Duration, softdog: bool) -> WatchdogSearch {
+        WatchdogSearch {
+            bound,
+            softdog,
+            next: Duration::ZERO,
+            errors: Vec::new(),
+            refused: Vec::new(),
+        }
     }
 
     /// Time until the next search.
@@ -50,8 +56,13 @@ impl Search {
 
     /// Searches once. `late`: all drivers were loaded some time ago. `None` if nothing was found
     /// yet.
-    pub(super) fn look(&mut self, now: Duration, late: bool, index: &mut Index) -> Option<Found> {
-        self.next = now + LOOK_AGAIN;
+    pub(super) fn search_once(
+        &mut self,
+        now: Duration,
+        late: bool,
+        index: &mut ModuleIndex,
+    ) -> Option<SearchResult> {
+        self.next = now + SEARCH_INTERVAL;
         let software = late && self.softdog;
         for path in devices() {
             if self.refused.contains(&path) || !software && is_software(&path) {
@@ -60,7 +71,7 @@ impl Search {
             match self.open(&path) {
                 Ok(found) => return Some(found),
                 Err(error) => {
-                    self.troubles.push(format!("{}: {error}", path.display()));
+                    self.errors.push(format!("{}: {error}", path.display()));
                     self.refused.push(path);
                 }
             }
@@ -72,33 +83,35 @@ impl Search {
             match index.load_with_dependencies("softdog") {
                 Ok(true) => return None,
                 Ok(false) => {}
-                Err(error) => self.troubles.push(format!("softdog: {error}")),
+                Err(error) => self.errors.push(format!("softdog: {error}")),
             }
         }
-        let why = if self.troubles.is_empty() {
+        let why = if self.errors.is_empty() {
             index.watchdog.as_ref().map_or("no device".into(), |driver| {
                 format!("the driver {driver} of `[watchdog]` finds no device")
             })
         } else {
-            self.troubles.join("; ")
+            self.errors.join("; ")
         };
         Some((FromDev::NoWatchdog { why, is_named: index.watchdog.is_some() }, None))
     }
 
-    fn open(&self, path: &Path) -> Result<Found> {
+    /// Opens a watchdog, sets its timeout, and feeds it once.
+    fn open(&self, path: &Path) -> Result<SearchResult> {
         let watchdog = Watchdog::open(path)?;
         let name = watchdog.identity().unwrap_or_else(|_| "unnamed".into());
         // Not every driver has a pretimeout.
-        let _ = watchdog.no_pretimeout();
+        let _ = watchdog.disable_pretimeout();
         let through_helper = name == "IPMI";
         // When PID 1 stops, one feeding may be in progress and another one waiting.
         let delay = if through_helper {
-            2 * feeding(&watchdog).unwrap_or(SLOW_FEEDING)
+            2 * measure_feeding(&watchdog).unwrap_or(SLOW_FEEDING)
         } else {
             Duration::ZERO
         };
         let latest = |timeout| countdown::latest_reset(&name, timeout) + delay;
-        let set = countdown::set(self.bound, latest, |seconds| watchdog.set_timeout(seconds));
+        let set =
+            countdown::choose_timeout(self.bound, latest, |seconds| watchdog.set_timeout(seconds));
         let granted = match set {
             Some(granted) => granted,
             None => latest(watchdog.timeout()?),
@@ -107,7 +120,7 @@ impl Search {
         // running unfed. PID 1 reports persistent errors.
         let _ = watchdog.feed();
         let caused_last_reset = watchdog.caused_last_reset().unwrap_or(false);
-        let descriptor = if through_helper { helper(watchdog)? } else { watchdog.into_fd() };
+        let descriptor = if through_helper { start_feeder(watchdog)? } else { watchdog.into_fd() };
         let found =
             FromDev::Watchdog(FoundWatchdog { name, granted, caused_last_reset, through_helper });
         Ok((found, Some(descriptor)))
@@ -115,7 +128,7 @@ impl Search {
 }
 
 /// The time that a management controller takes for one feeding. The first feeding also sets it up.
-fn feeding(watchdog: &Watchdog) -> Result<Duration> {
+fn measure_feeding(watchdog: &Watchdog) -> Result<Duration> {
     watchdog.feed()?;
     let began = clock::boottime();
     watchdog.feed()?;
@@ -140,11 +153,11 @@ pub(super) fn devices() -> Vec<PathBuf> {
 fn is_software(device: &Path) -> bool {
     let name = device.file_name().unwrap_or_default();
     let identity = Path::new("/sys/class/watchdog").join(name).join("identity");
-    std::fs::read_to_string(identity).is_ok_and(|said| said.trim() == "Software Watchdog")
+    std::fs::read_to_string(identity).is_ok_and(|name| name.trim() == "Software Watchdog")
 }
 
 /// Starts a process that feeds a slow watchdog each time PID 1 asks for it.
-fn helper(watchdog: Watchdog) -> Result<OwnedFd> {
+fn start_feeder(watchdog: Watchdog) -> Result<OwnedFd> {
     let (ours, theirs) = seqpacket::pair()?;
     let device = watchdog.into_fd();
 

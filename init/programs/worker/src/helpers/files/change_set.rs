@@ -18,7 +18,7 @@ pub(super) struct ChangeSet {
     pub(super) plan: Arc<Plan>,
     pub(super) wanted: Wanted,
     /// The content of the previous versions. Nothing waits for it.
-    pub(super) spare: Wanted,
+    pub(super) previous_content: Wanted,
     /// The ids of content that the image has, and that therefore need not be stored on disk.
     in_image: HashSet<Id>,
     /// The indexes that have not been read, each with its service.
@@ -37,7 +37,7 @@ impl ChangeSet {
         let files =
             services().flat_map(|own| &own.spare_listing).flat_map(|listing| &listing.entries);
         let entries = files.chain(services().flat_map(|service| &service.spare_index));
-        let spare = entries.map(|entry| (entry.id, entry.clone())).collect();
+        let previous_content = entries.map(|entry| (entry.id, entry.clone())).collect();
         let unread = services()
             .flat_map(|own| {
                 own.index
@@ -46,23 +46,30 @@ impl ChangeSet {
                     .map(|index| (index.id, own.service.clone()))
             })
             .collect();
-        ChangeSet { plan: Arc::new(plan), wanted, spare, in_image, unread, has_grown: true }
+        ChangeSet {
+            plan: Arc::new(plan),
+            wanted,
+            previous_content,
+            in_image,
+            unread,
+            has_grown: true,
+        }
     }
 
     /// Whether all indexes have been read, so that `wanted` lists every file of the change.
-    pub(super) fn is_known(&self) -> bool {
+    pub(super) fn has_all_indexes(&self) -> bool {
         self.unread.iter().all(|(index, _)| !self.wanted.contains_key(index))
     }
 
     /// The file with this id, in this change or among the previous versions.
     pub(super) fn entry(&self, id: &Id) -> Option<&Entry> {
-        self.wanted.get(id).or(self.spare.get(id))
+        self.wanted.get(id).or(self.previous_content.get(id))
     }
 
     /// Gives the previous versions up. Returns whether there were any.
-    pub(super) fn drop_spare(&mut self) -> bool {
+    pub(super) fn drop_previous_versions(&mut self) -> bool {
         self.unread.retain(|(index, _)| self.wanted.contains_key(index));
-        !std::mem::take(&mut self.spare).is_empty()
+        !std::mem::take(&mut self.previous_content).is_empty()
     }
 
     /// Builds the request for the next piece of content that the store lacks.
@@ -93,7 +100,7 @@ impl ChangeSet {
             let (index, service) = self.unread.swap_remove(at);
             self.has_grown = true;
             let is_wanted = self.wanted.contains_key(&index);
-            let files = if is_wanted { &mut self.wanted } else { &mut self.spare };
+            let files = if is_wanted { &mut self.wanted } else { &mut self.previous_content };
             for Item { path, kind, .. } in root::read_index(&store.path(&index))? {
                 if let ItemKind::File(id, size) = kind {
                     files.insert(id, Entry { path, mode: CONTENT, size, id });
@@ -107,7 +114,7 @@ impl ChangeSet {
                     let path = host.roots.join(&service).join(item.path);
                     // One of the service's `files` may have replaced the image's file at this path.
                     store.adopt(id, |to| {
-                        if root::has(&path, item.attributes) {
+                        if root::has_attributes(&path, item.attributes) {
                             fs::hard_link(&path, to).map(|()| true)
                         } else {
                             Ok(false)
@@ -121,16 +128,17 @@ impl ChangeSet {
 
     /// Lists the content to write to the state partition, indexes first. The list is empty for an
     /// inline change, which already contains its files.
-    pub(super) fn to_store(&self) -> Vec<Range> {
+    pub(super) fn ranges_to_store(&self) -> Vec<Range> {
         self.ranges(self.wanted.values())
     }
 
-    /// The same for the content of the previous versions that the `store` has.
-    pub(super) fn spare_to_store(&self, store: &Store) -> Vec<Range> {
+    /// Like [`Self::ranges_to_store`], for the content of the previous versions that `store` has.
+    pub(super) fn previous_ranges_to_store(&self, store: &Store) -> Vec<Range> {
         let is_extra = |file: &&Entry| !self.wanted.contains_key(&file.id) && store.has(&file.id);
-        self.ranges(self.spare.values().filter(is_extra))
+        self.ranges(self.previous_content.values().filter(is_extra))
     }
 
+    /// Lists these files as whole ranges, indexes first, without those that the image has.
     fn ranges<'a>(&self, files: impl Iterator<Item = &'a Entry>) -> Vec<Range> {
         let files = files.filter(|file| self.plan.listed && !self.in_image.contains(&file.id));
         let mut ranges: Vec<_> =

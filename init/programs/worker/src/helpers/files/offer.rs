@@ -21,7 +21,7 @@ use crate::helpers::files::plan::{Delivery, Plan};
 
 /// Time without a request after which the content is dropped. Until then the change can still
 /// become active, which may have to wait for services to stop.
-const EXPIRED: Duration = Duration::from_secs(30 * 60);
+const OFFER_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// The directory of the root in which a check command runs.
 const STAGED: &str = "staged";
 
@@ -43,8 +43,8 @@ impl Offer {
         Offer { update, refusal, asked_at, tried: BTreeMap::new(), failure: None }
     }
 
-    /// Whether its command is still at work, and began after that of `other`.
-    pub(super) fn outranks(&self, other: &Plan) -> bool {
+    /// Whether this offer's `kodo apply` is still running, and began after that of `other`.
+    pub(super) fn is_newer_than(&self, other: &Plan) -> bool {
         (1..self.update.plan.began_at).contains(&other.began_at)
             && clock::boottime() < self.asked_at + kodo_node::trial::SILENCE
     }
@@ -78,7 +78,7 @@ impl Helper {
         }
         let is_short = |offer: &Offer| has_grown && self.check_memory(&offer.update).is_err();
         if self.offer.as_ref().is_some_and(is_short)
-            && self.active.as_mut().is_some_and(ChangeSet::drop_spare)
+            && self.active.as_mut().is_some_and(ChangeSet::drop_previous_versions)
         {
             self.collect_garbage();
         }
@@ -158,6 +158,7 @@ impl Helper {
         Ok(())
     }
 
+    /// Records that a service has passed its trial in the offer `number`.
     pub(super) fn handle_passed(&mut self, number: u64, id: ServiceId, passed: Passed) {
         if let Some(offer) = self.offer.as_mut().filter(|_| number == self.offers) {
             offer.tried.entry(id).and_modify(|result| *result = Some(passed));
@@ -181,8 +182,12 @@ impl Helper {
 
     /// Drops the offer if its operator has been silent for long.
     pub(super) fn expire_offer(&mut self) {
-        if self.offer.as_ref().is_some_and(|offer| clock::boottime() >= offer.asked_at + EXPIRED) {
-            self.withdraw();
+        if self
+            .offer
+            .as_ref()
+            .is_some_and(|offer| clock::boottime() >= offer.asked_at + OFFER_TIMEOUT)
+        {
+            self.withdraw_offer();
             self.collect_garbage();
         }
     }
@@ -207,7 +212,7 @@ impl Helper {
     }
 
     /// Drops the offer, and ends its trial.
-    pub(super) fn withdraw(&mut self) {
+    pub(super) fn withdraw_offer(&mut self) {
         if self.offer.take().is_some() {
             self.restore_all();
             // This fails only if PID 1 is gone, which the next report notices.

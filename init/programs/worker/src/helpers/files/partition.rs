@@ -12,12 +12,12 @@ use super::Helper;
 use crate::helpers::files::plan::{Delivery, Plan};
 
 impl Helper {
-    /// Has the files of the change that was found on this device read.
-    pub(super) fn load(&mut self, device: String, plan: &Arc<Plan>) {
+    /// Starts reading the files of the change that was found on this device.
+    pub(super) fn start_loading(&mut self, device: String, plan: &Arc<Plan>) {
         self.persistence.load(self.host.devices.join(&device), plan);
         self.partition = Some(device);
         self.loading = true;
-        self.disk_answered(0);
+        self.note_disk_progress(0);
         if plan.services.iter().any(|service| {
             service.index.is_some()
                 || service.listing.as_ref().is_some_and(|listing| !listing.entries.is_empty())
@@ -31,14 +31,14 @@ impl Helper {
         self.loading || self.applied.storage == Storage::Writing
     }
 
-    /// Counts progress, and gives the disk new time.
-    pub(super) fn disk_answered(&mut self, bytes: u64) {
+    /// Counts progress, and extends the deadline for the disk's next answer.
+    pub(super) fn note_disk_progress(&mut self, bytes: u64) {
         self.progress += bytes;
         self.disk_due_at = clock::boottime() + self.host.disk_timeout;
     }
 
     /// Stops waiting for a disk that hangs. What it delivers later is still used.
-    pub(super) fn watch_disk(&mut self) {
+    pub(super) fn check_disk_timeout(&mut self) {
         if self.awaits_disk() && clock::boottime() >= self.disk_due_at {
             self.loading = false;
             let seconds = self.host.disk_timeout.as_secs();
@@ -46,8 +46,8 @@ impl Helper {
         }
     }
 
-    /// Has the active change written to the state partition, if that is due.
-    pub(super) fn keep(&mut self, plan: &Arc<Plan>) {
+    /// Starts writing the active change to the state partition, if that is due.
+    pub(super) fn store_if_due(&mut self, plan: &Arc<Plan>) {
         let (Some(device), Some(active), false) = (&self.partition, &self.active, self.written)
         else {
             return;
@@ -55,15 +55,16 @@ impl Helper {
         if self.applied.install == Install::Missing || plan.sealed.is_empty() {
             return;
         }
-        let files = [active.to_store(), active.spare_to_store(&self.store)];
-        self.persistence.keep(self.host.devices.join(device), plan, files);
+        let files = [active.ranges_to_store(), active.previous_ranges_to_store(&self.store)];
+        self.persistence.store(self.host.devices.join(device), plan, files);
         self.written = true;
         self.set_storage(Storage::Writing);
-        self.disk_answered(0);
+        self.note_disk_progress(0);
     }
 
-    /// The active change is on the state partition.
-    pub(super) fn stored(&mut self) {
+    /// Reports that the active change is on the state partition, or a failure if it lacks a
+    /// service's files.
+    pub(super) fn handle_stored(&mut self) {
         let is_left_out = |delivery: &&Delivery| {
             let sites = self.sites.get(&delivery.directory).zip(self.sites.get(&delivery.service));
             delivery.listing.is_none()

@@ -44,7 +44,9 @@ impl Persistence {
             for (job, device, plan) in queue {
                 let disk = open(&device);
                 let event = match job {
-                    Job::Load => Event::Loaded(disk.and_then(|disk| load(&disk, &plan, &events))),
+                    Job::Load => {
+                        Event::Loaded(disk.and_then(|disk| read_change(&disk, &plan, &events)))
+                    }
                     Job::Keep { number, files } => {
                         let read = |ranges: &[Range]| {
                             if wanted.load(Ordering::Relaxed) != number {
@@ -54,7 +56,10 @@ impl Persistence {
                             let _ = events.send(Event::Writing(number, bytes));
                             seal(&Message::Content(store::read(&store, ranges)?), &plan.key)
                         };
-                        Event::Kept(number, disk.and_then(|disk| keep(&disk, &plan, files, read)))
+                        Event::Kept(
+                            number,
+                            disk.and_then(|disk| write_change(&disk, &plan, files, read)),
+                        )
                     }
                 };
                 if events.send(event).is_err() {
@@ -73,7 +78,7 @@ impl Persistence {
 
     /// Stores a change with the first files, and with the second if they fit. Answered by
     /// `Event::Writing` for each piece, and `Event::Kept`.
-    pub(super) fn keep(&self, device: PathBuf, plan: &Arc<Plan>, files: [Vec<Range>; 2]) {
+    pub(super) fn store(&self, device: PathBuf, plan: &Arc<Plan>, files: [Vec<Range>; 2]) {
         let _ =
             self.jobs.send((Job::Keep { number: self.cancel(), files }, device, Arc::clone(plan)));
     }
@@ -88,7 +93,8 @@ impl Persistence {
     }
 }
 
-fn load(disk: &Disk, plan: &Plan, events: &SyncSender<Event>) -> Result<()> {
+/// Reads the newest record, and sends each piece of its content to `events`.
+fn read_change(disk: &Disk, plan: &Plan, events: &SyncSender<Event>) -> Result<()> {
     let record = Record::newest(disk)?.ok_or(ErrorKind::NotFound)?;
     record.pieces(disk, |sealed| match Message::open(sealed, &plan.key) {
         Some(Message::Content(extents)) => {
@@ -98,14 +104,16 @@ fn load(disk: &Disk, plan: &Plan, events: &SyncSender<Event>) -> Result<()> {
     })
 }
 
-fn keep(
+/// Writes a change with its files, and with the `previous_content` if they fit. If the files do not
+/// fit, writes the change without them and fails.
+fn write_change(
     disk: &Disk,
     plan: &Plan,
-    [files, spare]: [Vec<Range>; 2],
+    [files, previous_content]: [Vec<Range>; 2],
     read: impl Fn(&[Range]) -> Result<Vec<u8>>,
 ) -> Result<()> {
     let capacity = record::capacity(disk.size()?);
-    let all = [&files[..], &spare].concat();
+    let all = [&files[..], &previous_content].concat();
     let files = if pages(plan, &all) <= capacity.into() { all } else { files };
     let needed = pages(plan, &files);
     let fits = |pages: u64| u32::try_from(pages).ok().filter(|pages| *pages <= capacity);

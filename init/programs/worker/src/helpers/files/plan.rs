@@ -53,7 +53,7 @@ pub(crate) struct Delivery {
     /// `None` if the service keeps the files that it has.
     pub(crate) listing: Option<Listing>,
     pub(crate) check: Option<CheckSetup>,
-    /// Whether the running service can try new files: it has a health check, and the change changes
+    /// Whether the running service can try new files: it has a health check, and the change alters
     /// neither that nor how it is started.
     pub(crate) can_reload: bool,
 }

@@ -5,7 +5,7 @@ use std::io::{Error, ErrorKind};
 use std::path::Path;
 
 use kodo_sys::Result;
-use kodo_sys::beneath::Beneath;
+use kodo_sys::beneath::ConfinedDir;
 use kodo_sys::disk::PAGE;
 
 use super::{Helper, persistence};
@@ -33,7 +33,7 @@ impl Helper {
         let sectors = fs::read_to_string(self.host.blocks.join(device).join("size"))?;
         let sectors: u64 = sectors.trim().parse().map_err(Error::other)?;
         let [needed, room] = [
-            persistence::pages(&update.plan, &update.to_store()),
+            persistence::pages(&update.plan, &update.ranges_to_store()),
             record::capacity(sectors * 512).into(),
         ]
         .map(|pages| pages * (PAGE as u64 >> 10));
@@ -59,7 +59,7 @@ pub(super) fn free_memory(directory: &Path) -> Result<u64> {
     let kilobytes = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
     let available = kilobytes.ok_or(ErrorKind::InvalidData)? << 10;
     let free = available - RESERVE.min(available / 2);
-    Ok(Beneath::open(directory)?.free()?.map_or(free, |limit| limit.min(free)))
+    Ok(ConfinedDir::open(directory)?.free()?.map_or(free, |limit| limit.min(free)))
 }
 
 pub(super) fn require_memory(needed: u64, free: u64) -> Result<()> {

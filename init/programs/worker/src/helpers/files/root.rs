@@ -10,7 +10,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use kodo_sealed::files::Id;
 use kodo_sealed::root::{Attributes, Item, ItemKind};
 use kodo_sys::Result;
-use kodo_sys::beneath::Beneath;
+use kodo_sys::beneath::ConfinedDir;
 
 use super::room;
 use super::store::Store;
@@ -21,7 +21,7 @@ pub(super) fn read_index(path: &Path) -> Result<Vec<Item>> {
 }
 
 /// Whether a regular file has these attributes.
-pub(super) fn has(path: &Path, wanted: Attributes) -> bool {
+pub(super) fn has_attributes(path: &Path, wanted: Attributes) -> bool {
     fs::symlink_metadata(path).is_ok_and(|file| {
         file.is_file()
             && file.mode() & 0o7777 == wanted.mode
@@ -34,7 +34,7 @@ pub(super) fn has(path: &Path, wanted: Attributes) -> bool {
 /// exist yet, and its parent must be a directory that this call has created.
 pub(super) fn create(directory: &Path, items: &[Item], store: &Store) -> Result<()> {
     fs::create_dir(directory)?;
-    let mut builder = Builder {
+    let mut builder = RootBuilder {
         directory,
         store,
         copies: HashMap::new(),
@@ -54,7 +54,7 @@ pub(super) fn create(directory: &Path, items: &[Item], store: &Store) -> Result<
     Ok(())
 }
 
-struct Builder<'a> {
+struct RootBuilder<'a> {
     directory: &'a Path,
     store: &'a Store,
     /// Files that had to be copied instead of hard-linked, because the file in the store is in use
@@ -65,7 +65,7 @@ struct Builder<'a> {
     free: u64,
 }
 
-impl Builder<'_> {
+impl RootBuilder<'_> {
     /// Creates one item. A regular file becomes a hard link into the store if possible, else a
     /// copy.
     fn add(&mut self, Item { path, attributes, kind }: &Item) -> Result<()> {
@@ -73,14 +73,14 @@ impl Builder<'_> {
         match kind {
             ItemKind::Directory => fs::create_dir(&place)?,
             ItemKind::Symlink(target) => return symlink(target, place),
-            ItemKind::Fifo => Beneath::open(self.directory)?.fifo(Path::new(path))?,
+            ItemKind::Fifo => ConfinedDir::open(self.directory)?.fifo(Path::new(path))?,
             ItemKind::File(id, size) => {
                 let source = self
                     .copies
                     .get(&(*id, *attributes))
                     .cloned()
                     .unwrap_or_else(|| self.store.path(id));
-                if has(&source, *attributes) {
+                if has_attributes(&source, *attributes) {
                     return fs::hard_link(source, place);
                 }
                 let mut file = File::open(&source)?;

@@ -15,7 +15,7 @@ use kodo_node::io::ServiceId;
 use kodo_sealed::cipher::{hex, sha256};
 use kodo_sealed::files::{Id, Listing};
 use kodo_sys::Result;
-use kodo_sys::beneath::Beneath;
+use kodo_sys::beneath::ConfinedDir;
 use serde::{Deserialize, Serialize};
 
 use super::Host;
@@ -25,6 +25,7 @@ use super::store::Store;
 /// Stands for a file that is being changed.
 const UNCERTAIN: Id = [0; 32];
 
+/// One service's files in one root, and the state that is needed to replace or restore them.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Site {
     pub(super) id: ServiceId,
@@ -67,7 +68,7 @@ impl Site {
         let image = fs::read(host.listings.join(&delivery.service)).ok();
         let image = image.and_then(|bytes| Listing::from_bytes(&bytes)).unwrap_or_default();
         let site = Site::new(host, delivery.id, &delivery.service, &delivery.image_at)?;
-        let root = Beneath::open(&site.root)?;
+        let root = ConfinedDir::open(&site.root)?;
         for entry in &image.entries {
             store.adopt(entry.id, |to| root.link_out(&site.at.join(&entry.path), to))?;
         }
@@ -79,8 +80,8 @@ impl Site {
     pub(super) fn copy(&mut self, other: &Site) -> Result<()> {
         self.installed.clone_from(&other.installed);
         discard(&self.originals)?;
-        mirror(&other.originals, &self.originals)?;
-        mirror(&other.root, &self.root)
+        link_tree(&other.originals, &self.originals)?;
+        link_tree(&other.root, &self.root)
     }
 
     /// Installs the first files of a new site, and saves the site so that a restarted helper finds
@@ -135,7 +136,7 @@ impl Site {
     /// Makes the files in the root match `listing`, without saving the site's state. Returns
     /// whether anything changed.
     fn replace_files(&mut self, listing: &Listing, store: &Store) -> Result<bool> {
-        let root = Beneath::open(&self.root)?;
+        let root = ConfinedDir::open(&self.root)?;
         let new: BTreeMap<&str, Id> =
             listing.entries.iter().map(|entry| (&*entry.path, entry.id)).collect();
         // Old files go last, because old pages may refer to them, unless they are in the way.
@@ -150,27 +151,35 @@ impl Site {
         let mut changed = !first.is_empty() || !last.is_empty();
         let named = |path: &str, error: Error| Error::new(error.kind(), format!("{path}: {error}"));
         for path in &first {
-            self.remove(&root, path).map_err(|error| named(path, error))?;
+            self.uninstall_file(&root, path).map_err(|error| named(path, error))?;
         }
         for (path, id) in &new {
             if self.installed.get(*path) != Some(id) {
-                self.put(&root, path, *id, store).map_err(|error| named(path, error))?;
+                self.install_file(&root, path, *id, store).map_err(|error| named(path, error))?;
                 changed = true;
             }
         }
         for path in &last {
-            self.remove(&root, path).map_err(|error| named(path, error))?;
+            self.uninstall_file(&root, path).map_err(|error| named(path, error))?;
         }
         Ok(changed)
     }
 
-    fn original(&self, path: &str) -> PathBuf {
+    /// The place where a package's or recipe's file at `path` is saved while it is replaced.
+    fn backup_path(&self, path: &str) -> PathBuf {
         self.originals.join(hex(&sha256(path)))
     }
 
-    fn put(&mut self, root: &Beneath, path: &str, id: Id, store: &Store) -> Result<()> {
+    /// Installs one file from the store, after saving any file of a package that it replaces.
+    fn install_file(
+        &mut self,
+        root: &ConfinedDir,
+        path: &str,
+        id: Id,
+        store: &Store,
+    ) -> Result<()> {
         let place = self.at.join(path);
-        let original = self.original(path);
+        let original = self.backup_path(path);
         if !self.installed.contains_key(path) && !original.is_symlink() && !original.exists() {
             root.link_out(&place, &original)?;
         }
@@ -179,9 +188,10 @@ impl Site {
         Ok(())
     }
 
-    fn remove(&mut self, root: &Beneath, path: &str) -> Result<()> {
+    /// Removes one file, or restores the package's file that it had replaced.
+    fn uninstall_file(&mut self, root: &ConfinedDir, path: &str) -> Result<()> {
         let place = self.at.join(path);
-        let original = self.original(path);
+        let original = self.backup_path(path);
         if original.is_symlink() || original.exists() {
             root.link(&place, &original)?;
         } else {
@@ -195,7 +205,7 @@ impl Site {
     /// affected.
     pub(super) fn stage(&self, directory: &Path, listing: &Listing, store: &Store) -> Result<()> {
         discard(directory)?;
-        mirror(&self.root, directory)?;
+        link_tree(&self.root, directory)?;
         Site { root: directory.to_owned(), ..self.clone() }.replace_files(listing, store).map(drop)
     }
 }
@@ -209,7 +219,7 @@ pub(super) fn discard(directory: &Path) -> Result<()> {
 }
 
 /// Copies a tree of directories, with hard links to everything in them.
-fn mirror(from: &Path, to: &Path) -> Result<()> {
+fn link_tree(from: &Path, to: &Path) -> Result<()> {
     let metadata = fs::symlink_metadata(from)?;
     if !metadata.is_dir() {
         return fs::hard_link(from, to);
@@ -219,6 +229,6 @@ fn mirror(from: &Path, to: &Path) -> Result<()> {
     std::os::unix::fs::chown(to, Some(metadata.uid()), Some(metadata.gid()))?;
     fs::read_dir(from)?.try_for_each(|entry| {
         let name = entry?.file_name();
-        mirror(&from.join(&name), &to.join(&name))
+        link_tree(&from.join(&name), &to.join(&name))
     })
 }

@@ -37,7 +37,7 @@ fn image() -> Vec<Content> {
 }
 
 /// The files of the image, with these added or replaced.
-fn changed(all: &[(&str, &[u8])]) -> Vec<Content> {
+fn image_with(all: &[(&str, &[u8])]) -> Vec<Content> {
     let image = image();
     let kept = image.iter().filter(|file| all.iter().all(|(path, _)| *path != file.path));
     files(
@@ -162,10 +162,14 @@ impl Node {
     fn activate(&mut self, plan: &Plan, stored_on: Option<&str>) {
         let serial = self.report.serial + 1;
         self.send(&ToFiles::Activate { serial, stored_on: stored_on.map(str::to_owned) }, plan);
-        self.until(|report| report.serial == serial && report.applied.install != Install::Working);
+        self.wait_for_report(|report| {
+            report.serial == serial && report.applied.install != Install::Working
+        });
     }
 
-    fn next(&mut self) -> Option<std::result::Result<(), String>> {
+    /// Handles the helper's next message as PID 1 would. Returns the result if the message ends a
+    /// transfer.
+    fn handle_next_message(&mut self) -> Option<std::result::Result<(), String>> {
         let poller = kodo_sys::poll::Poller::new().unwrap();
         poller.add(&self.helper, 0, kodo_sys::poll::Interest::Read).unwrap();
         let mut ready = kodo_sys::poll::Ready::new();
@@ -203,20 +207,21 @@ impl Node {
         None
     }
 
-    fn until(&mut self, reached: impl Fn(&Report) -> bool) {
+    fn wait_for_report(&mut self, reached: impl Fn(&Report) -> bool) {
         while !reached(&self.report) {
-            self.next();
+            self.handle_next_message();
         }
     }
 
     fn transfer(&mut self, sealed: &[u8]) -> std::result::Result<Vec<u8>, String> {
         let memory = share(sealed).unwrap();
         self.helper.send_with(&ToFiles::Transfer(Token(1)), Some(memory.as_fd())).unwrap();
-        core::iter::repeat_with(|| self.next()).flatten().next().unwrap()?;
+        core::iter::repeat_with(|| self.handle_next_message()).flatten().next().unwrap()?;
         Ok(content(memory, transfer::LARGEST).unwrap())
     }
 
-    fn ask(&mut self, plan: &Plan, message: &Message) -> std::result::Result<Message, String> {
+    /// Sends a sealed message as `kodo apply` does, and returns the answer.
+    fn exchange(&mut self, plan: &Plan, message: &Message) -> std::result::Result<Message, String> {
         let answer = self.transfer(&seal(message, &plan.key).unwrap())?;
         Ok(Message::open(answer, &plan.key).unwrap())
     }
@@ -244,7 +249,9 @@ impl Node {
         let mut message = Message::Ask;
         let mut sent = 0;
         loop {
-            let Message::Want(ranges) = self.ask(&plan, &message)? else { panic!("no answer") };
+            let Message::Want(ranges) = self.exchange(&plan, &message)? else {
+                panic!("no answer")
+            };
             if ranges.is_empty() {
                 return Ok((plan, sent));
             }
@@ -256,7 +263,7 @@ impl Node {
     /// Runs a trial. The health check of the service fails while its page is "500".
     fn trial(&mut self, plan: &Plan) -> Trial {
         loop {
-            match self.ask(plan, &Message::Try("web".into())) {
+            match self.exchange(plan, &Message::Try("web".into())) {
                 Ok(Message::Trial(Trial::Running)) => {}
                 Ok(Message::Trial(result)) => return result,
                 other => panic!("{other:?}"),
@@ -265,9 +272,12 @@ impl Node {
         }
     }
 
-    fn stored(&mut self) -> Storage {
+    /// Gives the helper a state partition, and waits until storing has succeeded or failed.
+    fn store_and_wait(&mut self) -> Storage {
         self.helper.send(&ToFiles::Partition(Some("state".into()))).unwrap();
-        self.until(|report| matches!(report.applied.storage, Storage::Stored | Storage::Failed));
+        self.wait_for_report(|report| {
+            matches!(report.applied.storage, Storage::Stored | Storage::Failed)
+        });
         self.report.applied.storage
     }
 }
@@ -275,7 +285,7 @@ impl Node {
 #[test]
 fn failed_check_refuses_files_before_the_service_sees_them() {
     let mut node = Node::boot(Path::new(""));
-    let (plan, _) = node.upload(1, &changed(&[("web.conf", b"lisen")]));
+    let (plan, _) = node.upload(1, &image_with(&[("web.conf", b"lisen")]));
     assert_eq!(node.trial(&plan), Trial::Failed("unknown directive lisen".into()));
     assert_eq!(
         (node.file("web.conf").unwrap(), node.reloads),
@@ -300,12 +310,12 @@ fn failed_health_check_restores_the_previous_files_and_those_of_the_recipe() {
 #[test]
 fn tasks_of_an_earlier_trial_do_not_concern_a_later_one() {
     let mut node = Node::boot(Path::new(""));
-    let (first, _) = node.upload(1, &changed(&[("html/index.html", b"second")]));
+    let (first, _) = node.upload(1, &image_with(&[("html/index.html", b"second")]));
     node.trial(&first);
-    let (second, _) = node.upload(2, &changed(&[("html/index.html", b"third")]));
+    let (second, _) = node.upload(2, &image_with(&[("html/index.html", b"third")]));
     node.helper.send(&ToFiles::Undo(Token(3), 1, Some("late".into()))).unwrap();
     node.helper.send(&ToFiles::Apply(Token(2), WEB)).unwrap();
-    node.ask(&second, &Message::Ask).unwrap();
+    node.exchange(&second, &Message::Ask).unwrap();
     assert_eq!(node.file("html/index.html").unwrap(), b"first");
     assert_eq!(node.trial(&second), Trial::Passed { checked: true, probed: true });
 }
@@ -313,9 +323,11 @@ fn tasks_of_an_earlier_trial_do_not_concern_a_later_one() {
 #[test]
 fn offer_of_an_older_command_does_not_replace_that_of_a_newer_one() {
     let mut node = Node::boot(Path::new(""));
-    let (newer, _) = node.upload(2, &changed(&[("html/index.html", b"third")]));
+    let (newer, _) = node.upload(2, &image_with(&[("html/index.html", b"third")]));
     let refusal = node.offer(plan(1, &image()), &BTreeMap::new()).unwrap_err();
-    assert!(refusal.contains("another `kodo apply`") && node.ask(&newer, &Message::Ask).is_ok());
+    assert!(
+        refusal.contains("another `kodo apply`") && node.exchange(&newer, &Message::Ask).is_ok()
+    );
 }
 
 #[test]
@@ -323,14 +335,14 @@ fn previous_files_survive_a_power_loss_if_they_fit() {
     for (megabytes, is_kept) in [(6, true), (1, false)] {
         let devices = tempfile::tempdir().unwrap();
         let Some(_disk) = partition(&devices.path().join("state"), megabytes) else { return };
-        let [old, new] = [1, 2].map(|byte| changed(&[("picture", &vec![byte; 200 << 10])]));
+        let [old, new] = [1, 2].map(|byte| image_with(&[("picture", &vec![byte; 200 << 10])]));
         let mut node = Node::boot(devices.path());
         let (first, _) = node.upload(1, &old);
         node.activate(&first, None);
         let (mut second, _) = node.upload(2, &new);
         second.services[0].spare_listing = Some(Listing::of(&old));
         node.activate(&second, None);
-        assert_eq!(node.stored(), Storage::Stored);
+        assert_eq!(node.store_and_wait(), Storage::Stored);
         let mut node = Node::boot(devices.path());
         node.activate(&second, Some("state"));
         assert_eq!(node.upload(3, &old).1 == 0, is_kept);
@@ -340,10 +352,10 @@ fn previous_files_survive_a_power_loss_if_they_fit() {
 #[test]
 fn passed_trial_is_undone_by_a_cancellation() {
     let mut node = Node::boot(Path::new(""));
-    let (plan, _) = node.upload(1, &changed(&[("html/index.html", b"second")]));
+    let (plan, _) = node.upload(1, &image_with(&[("html/index.html", b"second")]));
     assert_eq!(node.trial(&plan), Trial::Passed { checked: true, probed: true });
     assert_eq!(node.file("html/index.html").unwrap(), b"second");
-    assert_eq!(node.ask(&plan, &Message::Cancel), Ok(Message::Cancel));
+    assert_eq!(node.exchange(&plan, &Message::Cancel), Ok(Message::Cancel));
     assert_eq!(node.file("html/index.html").unwrap(), b"first");
 }
 
@@ -353,15 +365,15 @@ fn only_changes_are_sent_and_all_files_survive_a_power_loss() {
     let Some(_disk) = partition(&devices.path().join("state"), 6) else { return };
     let large: Vec<u8> = (0..=250).cycle().take(3 << 19).collect();
     let mut node = Node::boot(devices.path());
-    let (first, sent) = node.upload(1, &changed(&[("large", &large), ("certificate", b"old")]));
+    let (first, sent) = node.upload(1, &image_with(&[("large", &large), ("certificate", b"old")]));
     assert_eq!(sent, large.len() as u64 + 3);
     node.activate(&first, None);
-    assert_eq!(node.stored(), Storage::Stored);
-    let site = changed(&[("moved", &large), ("certificate", b"renewed")]);
+    assert_eq!(node.store_and_wait(), Storage::Stored);
+    let site = image_with(&[("moved", &large), ("certificate", b"renewed")]);
     let (second, sent) = node.upload(2, &site);
     assert_eq!(sent, 7);
     node.activate(&second, None);
-    assert_eq!((node.stored(), node.file("large")), (Storage::Stored, None));
+    assert_eq!((node.store_and_wait(), node.file("large")), (Storage::Stored, None));
 
     let mut node = Node::boot(devices.path());
     node.activate(&second, Some("state"));
@@ -377,12 +389,12 @@ fn small_partition_is_reported_and_a_peer_supplies_what_it_could_not_keep() {
     let devices = tempfile::tempdir().unwrap();
     let Some(disk) = partition(&devices.path().join("state"), 1) else { return };
     let mut peer = Node::boot(devices.path());
-    let (plan, _) = peer.upload(1, &changed(&[("certificate", b"renewed")]));
+    let (plan, _) = peer.upload(1, &image_with(&[("certificate", b"renewed")]));
     peer.activate(&plan, None);
-    assert_eq!(peer.stored(), Storage::Stored, "the files of the image need no room");
-    let (plan, _) = peer.upload(2, &changed(&[("picture", &vec![1; 300 << 10])]));
+    assert_eq!(peer.store_and_wait(), Storage::Stored, "the files of the image need no room");
+    let (plan, _) = peer.upload(2, &image_with(&[("picture", &vec![1; 300 << 10])]));
     peer.activate(&plan, None);
-    assert_eq!(peer.stored(), Storage::Failed);
+    assert_eq!(peer.store_and_wait(), Storage::Failed);
     assert!(peer.report.applied.storage_error.contains("has room for 252 kB"));
     assert_eq!(Record::newest(&disk).unwrap().unwrap().update(&disk).unwrap(), plan.sealed);
 
@@ -398,7 +410,7 @@ fn small_partition_is_reported_and_a_peer_supplies_what_it_could_not_keep() {
 #[test]
 fn hanging_disk_is_reported_and_a_peer_supplies_the_files() {
     let mut peer = Node::boot(Path::new(""));
-    let (plan, _) = peer.upload(1, &changed(&[("certificate", b"renewed")]));
+    let (plan, _) = peer.upload(1, &image_with(&[("certificate", b"renewed")]));
     peer.activate(&plan, None);
 
     let hang = |_: &Path| loop {
@@ -413,7 +425,7 @@ fn hanging_disk_is_reported_and_a_peer_supplies_the_files() {
     node.transfer(&peer.transfer(&wanted).unwrap()).unwrap();
     assert_eq!(node.file("certificate").unwrap(), b"renewed");
     assert_eq!(node.report.applied.storage, Storage::Writing);
-    node.until(|node| node.applied.storage == Storage::Failed);
+    node.wait_for_report(|node| node.applied.storage == Storage::Failed);
 }
 
 #[test]
@@ -423,12 +435,14 @@ fn wrong_content_a_wrong_key_and_too_much_content_are_refused() {
     let mut offered = plan(1, &site);
     node.send(&ToFiles::Offer, &offered);
     let wrong = Extent { id: Entry::of(&site[0]).id, offset: 0, bytes: b"wrong".to_vec() };
-    assert!(node.ask(&offered, &Message::Content(vec![wrong])).unwrap_err().contains("hash"));
-    assert!(node.ask(&offered, &Message::Try("web".into())).unwrap_err().contains("not arrived"));
-    assert!(node.ask(&plan(2, &site), &Message::Ask).unwrap_err().contains("does not know"));
+    assert!(node.exchange(&offered, &Message::Content(vec![wrong])).unwrap_err().contains("hash"));
+    assert!(
+        node.exchange(&offered, &Message::Try("web".into())).unwrap_err().contains("not arrived")
+    );
+    assert!(node.exchange(&plan(2, &site), &Message::Ask).unwrap_err().contains("does not know"));
     offered.services[0].listing.as_mut().unwrap().entries[0].size = 1 << 50;
     node.send(&ToFiles::Offer, &offered);
-    assert!(node.ask(&offered, &Message::Ask).unwrap_err().contains("MB of memory"));
+    assert!(node.exchange(&offered, &Message::Ask).unwrap_err().contains("MB of memory"));
 }
 
 #[test]
@@ -447,10 +461,10 @@ fn inline_update_swaps_files_and_directories_and_stays_inside_the_root() {
 #[test]
 fn restarted_helper_keeps_the_applied_files_and_undoes_a_trial() {
     let mut node = Node::boot(Path::new(""));
-    let (applied, _) = node.upload(1, &changed(&[("html/index.html", b"second")]));
+    let (applied, _) = node.upload(1, &image_with(&[("html/index.html", b"second")]));
     node.activate(&applied, None);
     let digests = node.report.digests.clone();
-    let (tried, _) = node.upload(2, &changed(&[("html/index.html", b"third"), ("new", b"")]));
+    let (tried, _) = node.upload(2, &image_with(&[("html/index.html", b"third"), ("new", b"")]));
     assert_eq!(node.trial(&tried), Trial::Passed { checked: true, probed: true });
     // A trial costs a reload, and a restart without one does not.
     for reloads in [1, 0] {

@@ -10,11 +10,11 @@ use rustix::net::{AddressFamily, SocketType, ipproto};
 use super::*;
 use crate::namespaces::{self, Namespace};
 
-const SOON: Duration = Duration::from_secs(20);
+const WAIT_LIMIT: Duration = Duration::from_secs(20);
 const FORWARD: &str = "[filter]\n[[filter.allow]]\nforward = true\nfrom = ['10.0.0.0/8']\n";
 const SOURCE_NAT: &str = "[[nat]]\nvip = 'outside'\nfrom = '10.1.0.0/24'\n";
 
-struct Site {
+struct Topology {
     node: Namespace,
     /// 192.168.0.2, and 10.1.0.2 with the real servers.
     outside: Namespace,
@@ -23,25 +23,25 @@ struct Site {
 
 fn socket(host: &Namespace, address: &str) -> UdpSocket {
     let socket = host.enter(|| UdpSocket::bind(address)).unwrap();
-    socket.set_read_timeout(Some(SOON)).map(|()| socket).unwrap()
+    socket.set_read_timeout(Some(WAIT_LIMIT)).map(|()| socket).unwrap()
 }
 
-fn raw(host: &Namespace, protocol: rustix::net::Protocol) -> UdpSocket {
+fn raw_socket(host: &Namespace, protocol: rustix::net::Protocol) -> UdpSocket {
     let socket = UdpSocket::from(
         host.enter(|| rustix::net::socket(AddressFamily::INET, SocketType::RAW, Some(protocol)))
             .unwrap(),
     );
-    socket.set_read_timeout(Some(SOON)).map(|()| socket).unwrap()
+    socket.set_read_timeout(Some(WAIT_LIMIT)).map(|()| socket).unwrap()
 }
 
 /// Sends a datagram, and returns the source with which it arrives.
-fn arrives(sender: &UdpSocket, to: &str, receiver: &UdpSocket) -> String {
+fn source_on_arrival(sender: &UdpSocket, to: &str, receiver: &UdpSocket) -> String {
     sender.send_to(&[0; 8], to).unwrap();
     receiver.recv_from(&mut [0; 64]).expect(to).1.to_string()
 }
 
-impl Site {
-    fn new(tables: &str) -> Option<Site> {
+impl Topology {
+    fn new(tables: &str) -> Option<Topology> {
         let [node, outside, inside] = namespaces::several()?;
         for (host, name, network, group) in
             [(&outside, "out", "192.168.0", 1), (&inside, "in", "10.1.0", 2)]
@@ -61,7 +61,7 @@ impl Site {
             node.sysctl(&format!("ipv4/conf/{link}/send_redirects"), 0);
             node.sysctl(&format!("ipv4/conf/{link}/rp_filter"), 0);
         }
-        let site = Site { node, outside, inside };
+        let site = Topology { node, outside, inside };
         site.load(tables);
         Some(site)
     }
@@ -74,7 +74,7 @@ impl Site {
     }
 
     /// Asserts that a rule with this reason drops what `send` sends.
-    fn drops(&self, tables: &str, reason: &str, send: impl FnOnce()) {
+    fn assert_drops(&self, tables: &str, reason: &str, send: impl FnOnce()) {
         let rules = self.load(tables).rules;
         let began = std::time::Instant::now();
         send();
@@ -88,24 +88,26 @@ impl Site {
             {
                 return;
             }
-            assert!(began.elapsed() < SOON, "nothing is dropped as `{reason}`");
+            assert!(began.elapsed() < WAIT_LIMIT, "nothing is dropped as `{reason}`");
         }
     }
 }
 
+/// Opens a TCP connection, checks that data passes in both directions, and returns both ends.
 fn connect(client: &Namespace, server: &Namespace, to: &str) -> [TcpStream; 2] {
     let listener = server.enter(|| TcpListener::bind(to)).unwrap();
-    let near = client.enter(|| TcpStream::connect_timeout(&to.parse().unwrap(), SOON)).unwrap();
+    let near =
+        client.enter(|| TcpStream::connect_timeout(&to.parse().unwrap(), WAIT_LIMIT)).unwrap();
     rustix::net::sockopt::set_socket_timeout(
         &listener,
         rustix::net::sockopt::Timeout::Recv,
-        Some(SOON),
+        Some(WAIT_LIMIT),
     )
     .unwrap();
     let ends = [near, listener.accept().expect(to).0];
     for (sender, receiver) in [(0, 1), (1, 0)] {
         (&ends[sender]).write_all(b"?").unwrap();
-        ends[receiver].set_read_timeout(Some(SOON)).unwrap();
+        ends[receiver].set_read_timeout(Some(WAIT_LIMIT)).unwrap();
         (&ends[receiver]).read_exact(&mut [0]).expect(to);
     }
     ends
@@ -136,14 +138,18 @@ fn nftables_accepts_the_rules() {
 #[test]
 #[ignore = "needs root and nftables"]
 fn deny_rule_follows_the_files_order_and_cuts_open_connections() {
-    let Some(site @ Site { inside, outside, .. }) = &Site::new(FORWARD) else { return };
+    let Some(site @ Topology { inside, outside, .. }) = &Topology::new(FORWARD) else { return };
     let [mut infected, _server] = connect(inside, outside, "192.168.0.2:25");
     let tables = "[filter]\n[[filter.allow]]\nforward = true\ntcp = [443]\n[[filter.deny]]\nforward = true\nfrom = '10.1.0.2'\n\
         [[filter.deny]]\nfrom = '192.168.0.2'\n[[filter.allow]]\nforward = true\nfrom_lan = 2\n";
-    site.drops(tables, "denied", || infected.write_all(b"spam").unwrap());
+    site.assert_drops(tables, "denied", || infected.write_all(b"spam").unwrap());
     connect(inside, outside, "192.168.0.2:443");
     assert_eq!(
-        arrives(&socket(inside, "10.1.0.21:9"), "192.168.0.2:9", &socket(outside, "0.0.0.0:9")),
+        source_on_arrival(
+            &socket(inside, "10.1.0.21:9"),
+            "192.168.0.2:9",
+            &socket(outside, "0.0.0.0:9")
+        ),
         "10.1.0.21:9"
     );
     let to_balancer = || {
@@ -152,13 +158,14 @@ fn deny_rule_follows_the_files_order_and_cuts_open_connections() {
         }));
     };
     drop(infected);
-    site.drops(&tables.replace("10.1.0.2'", "10.1.0.66'"), "denied", to_balancer);
+    site.assert_drops(&tables.replace("10.1.0.2'", "10.1.0.66'"), "denied", to_balancer);
 }
 
 #[test]
 #[ignore = "needs root and nftables"]
 fn tcp_passes_between_a_host_and_a_router_on_one_lan() {
-    let Some(Site { inside, node, .. }) = &Site::new(&format!("{FORWARD}{SOURCE_NAT}")) else {
+    let Some(Topology { inside, node, .. }) = &Topology::new(&format!("{FORWARD}{SOURCE_NAT}"))
+    else {
         return;
     };
     // The router delivers directly, and the host sends by way of the node.
@@ -185,9 +192,9 @@ fn tcp_passes_between_a_host_and_a_router_on_one_lan() {
 #[test]
 #[ignore = "needs root and nftables"]
 fn source_from_behind_an_inside_router_is_forged_on_the_outside() {
-    let Some(site) = Site::new(FORWARD) else { return };
+    let Some(site) = Topology::new(FORWARD) else { return };
     site.outside.ip("address add 10.8.0.77/32 dev lo");
-    site.drops(FORWARD, "forged source", || {
+    site.assert_drops(FORWARD, "forged source", || {
         _ = socket(&site.outside, "10.8.0.77:9").send_to(&[], "10.1.0.2:9").unwrap();
     });
 }
@@ -196,10 +203,14 @@ fn source_from_behind_an_inside_router_is_forged_on_the_outside() {
 #[ignore = "needs root and nftables"]
 fn source_nat_keeps_low_ports_that_no_listener_has() {
     let udp = "[[balancer]]\nname = 'time'\nvip = 'outside'\naddress = '192.168.0.33'\nprotocol = 'udp'\nport = 123\nserver = [{ address = '10.1.0.21' }]\n";
-    let Some(site) = Site::new(&format!("{udp}{FORWARD}{SOURCE_NAT}")) else { return };
+    let Some(site) = Topology::new(&format!("{udp}{FORWARD}{SOURCE_NAT}")) else { return };
     let server = socket(&site.outside, "0.0.0.0:9");
     let source = |port| {
-        arrives(&socket(&site.inside, &format!("10.1.0.21:{port}")), "192.168.0.2:9", &server)
+        source_on_arrival(
+            &socket(&site.inside, &format!("10.1.0.21:{port}")),
+            "192.168.0.2:9",
+            &server,
+        )
     };
     for port in [500, 800, 4500, 5060, 40000] {
         assert_eq!(source(port), format!("192.168.0.33:{port}"));
@@ -219,16 +230,23 @@ fn whole_address_and_other_protocols_are_translated() {
     let tables = format!(
         "{FORWARD}[[filter.allow]]\nforward = true\nto = '10.1.0.22'\nudp = [5580]\n{SOURCE_NAT}{nat}"
     );
-    let Some(site @ Site { inside, outside, .. }) = &Site::new(&tables) else { return };
+    let Some(site @ Topology { inside, outside, .. }) = &Topology::new(&tables) else { return };
     let far = socket(outside, "0.0.0.0:9");
     let host = socket(inside, "10.1.0.22:5580");
-    assert_eq!(arrives(&socket(outside, "0.0.0.0:8"), "192.168.0.34:5580", &host), "192.168.0.2:8");
-    assert_eq!(arrives(&host, "192.168.0.2:9", &far), "192.168.0.34:5580");
     assert_eq!(
-        arrives(&raw(outside, ipproto::ESP), "192.168.0.33:0", &raw(inside, ipproto::ESP)),
+        source_on_arrival(&socket(outside, "0.0.0.0:8"), "192.168.0.34:5580", &host),
+        "192.168.0.2:8"
+    );
+    assert_eq!(source_on_arrival(&host, "192.168.0.2:9", &far), "192.168.0.34:5580");
+    assert_eq!(
+        source_on_arrival(
+            &raw_socket(outside, ipproto::ESP),
+            "192.168.0.33:0",
+            &raw_socket(inside, ipproto::ESP)
+        ),
         "192.168.0.2:0"
     );
-    site.drops(&tables, "all else", || _ = far.send_to(&[], "192.168.0.34:22").unwrap());
+    site.assert_drops(&tables, "all else", || _ = far.send_to(&[], "192.168.0.34:22").unwrap());
 }
 
 #[test]
@@ -236,7 +254,7 @@ fn whole_address_and_other_protocols_are_translated() {
 fn changed_nat_ends_its_udp_flows_and_no_others() {
     let forward =
         |port, host| format!("[[nat]]\nvip = 'outside'\nudp = [{port}]\nto = '10.1.0.{host}'\n");
-    let Some(site @ Site { inside, outside, node }) = &Site::new(FORWARD) else { return };
+    let Some(site @ Topology { inside, outside, node }) = &Topology::new(FORWARD) else { return };
     let old = site
         .load(&format!("{FORWARD}{SOURCE_NAT}{}{}", forward(7, 21), forward(8, 21)))
         .translations;
@@ -244,21 +262,21 @@ fn changed_nat_ends_its_udp_flows_and_no_others() {
     let server = socket(outside, "0.0.0.0:10");
     let [first, second, moved] =
         ["10.1.0.21:7", "10.1.0.21:8", "10.1.0.22:7"].map(|address| socket(inside, address));
-    arrives(&client, "192.168.0.33:7", &first);
-    arrives(&client, "192.168.0.33:8", &second);
-    assert_eq!(arrives(&moved, "192.168.0.2:10", &server), "192.168.0.33:7");
+    source_on_arrival(&client, "192.168.0.33:7", &first);
+    source_on_arrival(&client, "192.168.0.33:8", &second);
+    assert_eq!(source_on_arrival(&moved, "192.168.0.2:10", &server), "192.168.0.33:7");
     let other_source = SOURCE_NAT.replace("from", "address = '192.168.0.34'\nfrom");
     let new = site
         .load(&format!("{FORWARD}{other_source}{}{}", forward(7, 22), forward(8, 21)))
         .translations;
     node.enter(|| stale::remove(&old, &new)).unwrap();
     assert_eq!(
-        arrives(&second, "192.168.0.2:9", &client),
+        source_on_arrival(&second, "192.168.0.2:9", &client),
         "192.168.0.33:8",
         "its entry has stayed"
     );
-    assert_eq!(arrives(&moved, "192.168.0.2:10", &server), "192.168.0.34:7");
-    arrives(&client, "192.168.0.33:7", &moved);
+    assert_eq!(source_on_arrival(&moved, "192.168.0.2:10", &server), "192.168.0.34:7");
+    source_on_arrival(&client, "192.168.0.33:7", &moved);
 }
 
 #[test]
@@ -266,7 +284,7 @@ fn changed_nat_ends_its_udp_flows_and_no_others() {
 fn mss_is_clamped_in_both_directions() {
     for (value, largest, balanced) in [("1200", 1200, 1200), ("'mtu'", 1360, 1460)] {
         let Some(site) =
-            Site::new(&FORWARD.replace("[filter]", &format!("[filter]\nclamp_mss = {value}")))
+            Topology::new(&FORWARD.replace("[filter]", &format!("[filter]\nclamp_mss = {value}")))
         else {
             return;
         };
@@ -289,12 +307,16 @@ fn mss_is_clamped_in_both_directions() {
 #[test]
 #[ignore = "needs root and nftables"]
 fn answers_of_name_servers_reach_any_port_and_errors_of_real_servers_their_clients() {
-    let Some(Site { inside, outside, node }) = &Site::new(FORWARD) else { return };
+    let Some(Topology { inside, outside, node }) = &Topology::new(FORWARD) else { return };
     inside.ip("address add 10.1.0.9/24 dev in");
     let name_server = socket(inside, "10.1.0.9:53");
     for port in [20000, 40000, 63000] {
         let resolver = socket(node, &format!("0.0.0.0:{port}"));
-        arrives(&name_server, &arrives(&resolver, "10.1.0.9:53", &name_server), &resolver);
+        source_on_arrival(
+            &name_server,
+            &source_on_arrival(&resolver, "10.1.0.9:53", &name_server),
+            &resolver,
+        );
     }
     // "Fragmentation needed" for a segment from 192.168.0.2:9 to 10.1.0.21:80. Its checksum is left
     // out.
@@ -305,15 +327,15 @@ fn answers_of_name_servers_reach_any_port_and_errors_of_real_servers_their_clien
         [10, 1, 0, 21, 0, 9, 0, 80],
         [0; 8],
     ];
-    let client = raw(outside, ipproto::ICMP);
-    raw(inside, ipproto::ICMP).send_to(error.as_flattened(), "192.168.0.2:0").unwrap();
+    let client = raw_socket(outside, ipproto::ICMP);
+    raw_socket(inside, ipproto::ICMP).send_to(error.as_flattened(), "192.168.0.2:0").unwrap();
     client.recv(&mut [0; 128]).unwrap();
 }
 
 #[test]
 #[ignore = "needs root and nftables"]
 fn drops_are_sampled_and_their_counters_survive_other_rules() {
-    let Some(site @ Site { node, outside, .. }) = &Site::new(FORWARD) else { return };
+    let Some(site @ Topology { node, outside, .. }) = &Topology::new(FORWARD) else { return };
     let rules = site.load(FORWARD).rules;
     let group = node.enter(|| nflog::Group::bind(nftables::LOG_GROUP, TICK)).unwrap();
     let deciding = rules.iter().position(|rule| rule.reason == "all else").unwrap();
@@ -322,7 +344,7 @@ fn drops_are_sampled_and_their_counters_survive_other_rules() {
     let began = std::time::Instant::now();
     let mut logged = Vec::new();
     while node.enter(read_counters).unwrap()[name][0] < 1000 || logged.is_empty() {
-        assert!(began.elapsed() < SOON);
+        assert!(began.elapsed() < WAIT_LIMIT);
         client.send_to(&[0; 1000], "192.168.0.1:8008").unwrap();
         logged.extend(group.take(DROPS));
     }

@@ -11,20 +11,21 @@ use kodo_processes::net::FromNet;
 use kodo_sys::{clock, sockets};
 
 use super::TIMEOUT;
-use crate::helpers::Index;
+use crate::helpers::ModuleIndex;
 
-/// The pause before each look. The first one lets the last SYNs arrive.
-const LOOK: Duration = Duration::from_millis(50);
+/// The pause before each check of the sockets. The first one lets the last SYNs arrive.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 fn spawn(task: impl FnOnce() + Send + 'static) {
     let _ = std::thread::Builder::new().spawn(move || {
         // Another helper loads it too, but only some seconds after the boot.
-        let _ = Index::of_this_kernel().load_with_dependencies("tcp_diag");
+        let _ = ModuleIndex::of_this_kernel().load_with_dependencies("tcp_diag");
         task();
     });
 }
 
-/// After a failure, the connections last until their programs' timeouts.
+/// Resets the TCP connections of these addresses in the background. After a failure, the
+/// connections last until their programs' timeouts.
 pub(super) fn reset(addresses: Vec<IpAddr>) {
     spawn(move || _ = sockets::reset(&addresses, TIMEOUT));
 }
@@ -35,13 +36,13 @@ pub(super) fn drain(mut pid1: Link, token: Token, addresses: Vec<IpAddr>, ports:
     spawn(move || {
         let selected =
             |local: SocketAddr| addresses.contains(&local.ip()) || ports.contains(&local.port());
-        // Two looks, because a request may be between a proxy and its server.
+        // Two checks, because a request may be between a proxy and its server.
         let mut quiet = 0;
         while quiet < 2 {
             if clock::boottime() >= until {
                 return;
             }
-            clock::sleep(LOOK);
+            clock::sleep(POLL_INTERVAL);
             let is_busy = sockets::has_requests(TIMEOUT, selected).unwrap_or(true);
             quiet = if is_busy { 0 } else { quiet + 1 };
         }

@@ -7,7 +7,7 @@
 use kodo_node::io::Port;
 use kodo_processes::channel::Link;
 use kodo_processes::net::{FromNet, PortSetup};
-use kodo_sys::gate::{Addresses, Attached, Deferral, Deferred, Gate};
+use kodo_sys::gate::{Addresses, AttachedGate, Deferral, DeferredPort, Gate};
 use kodo_sys::{Result, errno};
 
 use super::ENODEV;
@@ -20,7 +20,7 @@ pub(super) struct Gates {
     /// Whether loading was tried. After a failure PID 1 counts on no gate any more.
     tried: bool,
     gate: Option<Gate>,
-    attached: Vec<(Port, Attached)>,
+    attached: Vec<(Port, AttachedGate)>,
     deferral: Option<Deferral>,
 }
 
@@ -29,29 +29,34 @@ impl Gates {
     /// already, changes their VIPs.
     pub(super) fn load(&mut self, vips: Addresses, pid1: &mut Link) -> Result<()> {
         if std::mem::replace(&mut self.tried, true) {
-            return self.renew(vips, pid1);
+            return self.set_addresses(vips, pid1);
         }
         match Gate::load(vips) {
             Ok(gate) => pid1.send_with(&FromNet::Gate, Some(self.gate.insert(gate).slots())),
-            Err(error) => self.report(Err(error), pid1),
+            Err(error) => self.disable_on_error(Err(error), pid1),
         }
     }
 
     /// Changes the addresses, if there is a gate.
-    pub(super) fn renew(&mut self, vips: Addresses, pid1: &mut Link) -> Result<()> {
+    pub(super) fn set_addresses(&mut self, vips: Addresses, pid1: &mut Link) -> Result<()> {
         let result = self.gate.as_mut().map_or(Ok(()), |gate| gate.renew(vips));
-        self.report(result, pid1)
+        self.disable_on_error(result, pid1)
     }
 
     /// Extends the gate, if there is one, to BGP and BFD. Affects only ports to which it is
     /// attached later.
     pub(super) fn guard_peerings(&mut self, pid1: &mut Link) -> Result<()> {
         let result = self.gate.as_mut().map_or(Ok(()), Gate::guard_peerings);
-        self.report(result, pid1)
+        self.disable_on_error(result, pid1)
     }
 
     /// Attaches the gate to a port, if there is a gate and the port is public.
-    pub(super) fn guard(&mut self, setup: &PortSetup, index: u32, pid1: &mut Link) -> Result<()> {
+    pub(super) fn attach_to_port(
+        &mut self,
+        setup: &PortSetup,
+        index: u32,
+        pid1: &mut Link,
+    ) -> Result<()> {
         let Some(gate) = self.gate.as_ref().filter(|_| setup.public) else {
             return Ok(());
         };
@@ -65,11 +70,11 @@ impl Gates {
             Err(error) if matches!(errno(&error), EEXIST | ENODEV) => Ok(()),
             Err(error) => Err(error),
         };
-        self.report(result, pid1)
+        self.disable_on_error(result, pid1)
     }
 
     /// Lets new clients of these ports wait, and no others. After an error, none waits.
-    pub(super) fn defer(&mut self, ports: &[Deferred], nics: &[u32]) -> Result<()> {
+    pub(super) fn defer(&mut self, ports: &[DeferredPort], nics: &[u32]) -> Result<()> {
         // The previous programs stay until the new ones are attached.
         let _previous = self.deferral.take();
         if let Some(gate) = self.gate.as_ref().filter(|_| !ports.is_empty()) {
@@ -78,17 +83,17 @@ impl Gates {
         Ok(())
     }
 
-    /// If a step failed, there is no gate any more, and PID 1 is told why.
-    fn report(&mut self, result: Result<()>, pid1: &mut Link) -> Result<()> {
+    /// If `result` is an error, detaches the gate and reports the reason to PID 1.
+    fn disable_on_error(&mut self, result: Result<()>, pid1: &mut Link) -> Result<()> {
         let Err(error) = result else {
             return Ok(());
         };
-        self.take_off();
+        self.detach_all();
         pid1.send(&FromNet::NoGate(error.to_string()))
     }
 
     /// Detaches the gate from all ports.
-    pub(super) fn take_off(&mut self) {
+    pub(super) fn detach_all(&mut self) {
         self.gate = None;
         self.attached = Vec::new();
     }

@@ -6,7 +6,7 @@
 
 use std::net::IpAddr;
 
-use kodo_processes::net::Prefixed;
+use kodo_processes::net::PrefixedAddress;
 use kodo_settings::network::Cidr;
 use kodo_sys::netlink::{CREATE, REPLACE, Request, Route};
 use kodo_sys::{Result, neighbour};
@@ -45,7 +45,7 @@ fn encoded(request: &impl NetlinkRequest) -> Request {
     Request { kind, flags: request.flags(), payload: request.payload().to_vec() }
 }
 
-fn header(index: u32, (address, prefix): Prefixed) -> rt_addr::Ifaddrmsg {
+fn header(index: u32, (address, prefix): PrefixedAddress) -> rt_addr::Ifaddrmsg {
     rt_addr::Ifaddrmsg {
         ifa_family: family(address),
         ifa_prefixlen: prefix,
@@ -64,7 +64,7 @@ pub(super) enum AddressKind {
 /// Binds an address without duplicate address detection, which kodo does itself. A VIP is
 /// deprecated (RFC 4862, 5.5.4), so that the node's own connections do not use it. It gets a route
 /// only if it brings a network of its own. Succeeds if the address exists already.
-pub(super) fn add_address(index: u32, prefixed: Prefixed, kind: AddressKind) -> Request {
+pub(super) fn add_address(index: u32, prefixed: PrefixedAddress, kind: AddressKind) -> Request {
     let (address, prefix) = prefixed;
     let mut flags = rt_addr::IfaFlags::Nodad as u32;
     if kind == AddressKind::Vip && prefix == host_prefix(address) {
@@ -84,7 +84,7 @@ pub(super) fn add_address(index: u32, prefixed: Prefixed, kind: AddressKind) -> 
     encoded(&request)
 }
 
-pub(super) fn remove_address(index: u32, prefixed: Prefixed) -> Request {
+pub(super) fn remove_address(index: u32, prefixed: PrefixedAddress) -> Request {
     let header = header(index, prefixed);
     let mut request = rt_addr::Request::new().op_deladdr_do(&header);
     request.encode().push_local(prefixed.0).push_address(prefixed.0);
@@ -94,9 +94,9 @@ pub(super) fn remove_address(index: u32, prefixed: Prefixed) -> Request {
 /// Removes the neighbours of a link, and with them the packets that wait for one to be resolved.
 pub(super) fn forget_neighbours(route: &mut Route, index: u32) -> Result<()> {
     let mut found = Vec::new();
-    route.dump(neighbour::GET, &neighbour::ALL, |told| {
+    route.dump(neighbour::GET, &neighbour::ALL, |message| {
         let request = |payload| Request { kind: neighbour::DEL, flags: 0, payload };
-        found.extend(neighbour::forget(told, index).map(request));
+        found.extend(neighbour::forget(message, index).map(request));
     })?;
     // Some may have expired meanwhile.
     route.request_all(&found, &[ENOENT])
@@ -114,8 +114,12 @@ fn static_route(address: IpAddr, prefix: u8) -> rt_route::Rtmsg {
     }
 }
 
-/// Adds or removes a route to one address.
-pub(super) fn detour(route: &mut Route, address: IpAddr, through: Option<IpAddr>) -> Result<()> {
+/// Adds a route to one address through a gateway, or with `None` removes it.
+pub(super) fn set_host_route(
+    route: &mut Route,
+    address: IpAddr,
+    through: Option<IpAddr>,
+) -> Result<()> {
     let header = static_route(address, host_prefix(address));
     let Some(gateway) = through else {
         let mut request = rt_route::Request::new().op_delroute_do(&header);
@@ -131,8 +135,8 @@ pub(super) fn detour(route: &mut Route, address: IpAddr, through: Option<IpAddr>
 /// their networks is in that of a VIP, which is not always bound.
 pub(super) fn add_route(
     route: &mut Route,
-    (index, own): (u32, &[Prefixed]),
-    to: Option<Prefixed>,
+    (index, own): (u32, &[PrefixedAddress]),
+    to: Option<PrefixedAddress>,
     via: IpAddr,
     metric: u32,
 ) -> Result<()> {

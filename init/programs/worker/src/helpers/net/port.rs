@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use kodo_node::{ETHERTYPE, GROUP_MAC, WITNESS_PORT};
-use kodo_processes::net::{Lease, PortSetup, Prefixed, Socket};
+use kodo_processes::net::{Lease, PortSetup, PrefixedAddress, Socket};
 use kodo_sys::filter::Traffic;
 use kodo_sys::netlink::Route;
 use kodo_sys::packet::PacketSocket;
@@ -29,16 +29,16 @@ const SETTINGS: [(&str, &str, &str); 10] = [
 ];
 
 /// The metric of a default route by DHCP: after those of all ports in the file.
-const LEASED: u32 = 100;
+const DHCP_METRIC: u32 = 100;
 
 /// Writes a setting of a link, or of `all`. A kernel without IPv6 has none of its settings.
-pub(super) fn set(family: &str, link: &str, name: &str, value: &str) -> Result<()> {
+pub(super) fn set_link_sysctl(family: &str, link: &str, name: &str, value: &str) -> Result<()> {
     let path = Path::new("/proc/sys/net").join(family).join("conf").join(link).join(name);
     if path.exists() { std::fs::write(path, value) } else { Ok(()) }
 }
 
-/// The settings of a port whose link has this name.
-fn settings<'a>(setup: &PortSetup, link: &'a str) -> Vec<(&'a str, &'a str, &'a str, &'a str)> {
+/// Lists the sysctls of a port whose link has this name, as (family, link, name, value).
+fn link_sysctls<'a>(setup: &PortSetup, link: &'a str) -> Vec<(&'a str, &'a str, &'a str, &'a str)> {
     let mut all = SETTINGS.map(|(family, name, value)| (family, link, name, value)).to_vec();
     all.push(("ipv4", "all", "accept_redirects", "0"));
     if setup.addresses.is_empty() {
@@ -78,12 +78,12 @@ pub(super) fn set_up(
     setup: &PortSetup,
 ) -> Result<(Vec<PacketSocket>, Option<String>)> {
     let name = wire::link(route, &link::of(index))?.name;
-    let mut troubles = Vec::new();
+    let mut errors = Vec::new();
     let mut note = |what: &str, result: Result<()>| {
-        troubles.extend(result.err().map(|error| format!("{what}: {error}")));
+        errors.extend(result.err().map(|error| format!("{what}: {error}")));
     };
-    for (family, link, name, value) in settings(setup, &name) {
-        note(name, set(family, link, name, value));
+    for (family, link, name, value) in link_sysctls(setup, &name) {
+        note(name, set_link_sysctl(family, link, name, value));
     }
     // Opened before the link comes up, so that no heartbeat is missed.
     let sockets = setup.sockets.iter().map(|kind| PacketSocket::open(index, traffic(setup, *kind)));
@@ -101,9 +101,9 @@ pub(super) fn set_up(
         note(&format!("default route through {gateway}"), result);
     }
     if !setup.addresses.is_empty() {
-        note("static routes", static_routes(route, index, setup, &setup.addresses));
+        note("static routes", add_static_routes(route, index, setup, &setup.addresses));
     }
-    Ok((sockets, (!troubles.is_empty()).then(|| troubles.join("; "))))
+    Ok((sockets, (!errors.is_empty()).then(|| errors.join("; "))))
 }
 
 fn traffic(setup: &PortSetup, socket: Socket) -> Traffic {
@@ -119,13 +119,19 @@ fn traffic(setup: &PortSetup, socket: Socket) -> Traffic {
 }
 
 /// Adds all routes that the kernel takes, and returns the first error.
-fn static_routes(route: &mut Route, index: u32, setup: &PortSetup, own: &[Prefixed]) -> Result<()> {
-    let add = |(to, via): &(Prefixed, _)| ip::add_route(route, (index, own), Some(*to), *via, 0);
+fn add_static_routes(
+    route: &mut Route,
+    index: u32,
+    setup: &PortSetup,
+    own: &[PrefixedAddress],
+) -> Result<()> {
+    let add =
+        |(to, via): &(PrefixedAddress, _)| ip::add_route(route, (index, own), Some(*to), *via, 0);
     setup.routes.iter().map(add).fold(Ok(()), Result::and)
 }
 
 /// Replaces a port's lease. The kernel removes the routes together with the old address.
-pub(super) fn lease(
+pub(super) fn replace_lease(
     route: &mut Route,
     index: u32,
     setup: &PortSetup,
@@ -138,7 +144,7 @@ pub(super) fn lease(
     let Some(Lease { address, router }) = new else { return Ok(()) };
     route.request_all(&[ip::add_address(index, address, AddressKind::Own)], &[])?;
     if let Some(router) = router {
-        ip::add_route(route, (index, &[address]), None, router, LEASED)?;
+        ip::add_route(route, (index, &[address]), None, router, DHCP_METRIC)?;
     }
-    static_routes(route, index, setup, &[address])
+    add_static_routes(route, index, setup, &[address])
 }

@@ -69,7 +69,7 @@ fn interrupts(nic: &str) -> Vec<PathBuf> {
 /// Sets the number of queues and the ring sizes of a NIC that is still down. `wanted` has the
 /// cluster file's `rx_ring` and `tx_ring`; every pair here is in that order. Fails only if the
 /// cluster file sets a size.
-pub(super) fn size(nic: &str, wanted: [Option<u32>; 2]) -> Result<()> {
+pub(super) fn set_sizes(nic: &str, wanted: [Option<u32>; 2]) -> Result<()> {
     let unreserved = u32::try_from(processors::online().len())
         .ok()
         .filter(|count| *count > 3)
@@ -110,7 +110,7 @@ struct Steering {
 /// Chooses the processors for a LAN NIC with this number of receive queues. `near` has the
 /// processors of its NUMA node, and `turn` lets NICs with one queue take different processors.
 /// Returns `None` if the packets are better handled in kernel threads.
-fn plan(
+fn plan_steering(
     online: &Processors,
     near: Option<&Processors>,
     queues: usize,
@@ -148,7 +148,7 @@ fn plan(
 ///
 /// An interrupt stays within its affinity if it can, because drivers choose well. `turn` lets NICs
 /// begin at different processors.
-fn place(old: &[Processors], allowed: &Processors, turn: usize) -> Vec<Processors> {
+fn assign_interrupts(old: &[Processors], allowed: &Processors, turn: usize) -> Vec<Processors> {
     let is_placed = |own: &Processors| own.len() == 1 && own.is_subset(allowed);
     let mut used: Vec<_> = old.iter().filter(|own| is_placed(own)).flatten().copied().collect();
     let choose = |own: &Processors| {
@@ -164,9 +164,9 @@ fn place(old: &[Processors], allowed: &Processors, turn: usize) -> Vec<Processor
 }
 
 /// Restricts interrupts, given by their affinity files, to the `allowed` processors.
-fn confine(interrupts: &[PathBuf], allowed: &Processors, turn: usize) -> Result<()> {
+fn restrict_interrupts(interrupts: &[PathBuf], allowed: &Processors, turn: usize) -> Result<()> {
     let old: Vec<_> = interrupts.iter().map(processors::listed).collect();
-    interrupts.iter().zip(&old).zip(place(&old, allowed, turn)).try_for_each(
+    interrupts.iter().zip(&old).zip(assign_interrupts(&old, allowed, turn)).try_for_each(
         |((path, old), new)| {
             if new == *old { Ok(()) } else { fs::write(path, processors::list(&new)) }
         },
@@ -191,8 +191,9 @@ fn write_if_changed(path: PathBuf, value: &str) -> Result<()> {
 }
 
 /// Sets the interrupt affinities, RPS and threading of a NIC that is up, and returns the resulting
-/// state. `turn` is passed to [`plan`]. A driver may undo the settings when it resets the NIC.
-pub(super) fn steer(nic: &str, wire: &WireSetup, turn: usize) -> NetQueues {
+/// state. `turn` is passed to [`plan_steering`]. A driver may undo the settings when it resets the
+/// NIC.
+pub(super) fn apply_packet_steering(nic: &str, wire: &WireSetup, turn: usize) -> NetQueues {
     let online = processors::online();
     let queues = receive_queues(nic);
     let interrupts = interrupts(nic);
@@ -200,9 +201,10 @@ pub(super) fn steer(nic: &str, wire: &WireSetup, turn: usize) -> NetQueues {
     let mut threads = false;
     let reserved = Processors::from([RESERVED]);
     if wire.ports.iter().any(|port| port.public || port.forward) {
-        let steering = plan(&online, processors::near(nic).as_ref(), queues.len(), turn);
+        let steering = plan_steering(&online, processors::near(nic).as_ref(), queues.len(), turn);
         let steering = steering.filter(|steering| {
-            !interrupts.is_empty() && confine(&interrupts, &steering.interrupts, turn).is_ok()
+            !interrupts.is_empty()
+                && restrict_interrupts(&interrupts, &steering.interrupts, turn).is_ok()
         });
         // Not every driver supports threads.
         let threaded = if steering.is_none() { "1" } else { "0" };
@@ -222,8 +224,11 @@ pub(super) fn steer(nic: &str, wire: &WireSetup, turn: usize) -> NetQueues {
         }
     } else if online.len() > 1 {
         // If this fails, the returned affinities show it.
-        let _ =
-            confine(&interrupts, &if wire.is_quiet { reserved } else { &online - &reserved }, turn);
+        let _ = restrict_interrupts(
+            &interrupts,
+            &if wire.is_quiet { reserved } else { &online - &reserved },
+            turn,
+        );
     }
     NetQueues {
         count: queues.len().try_into().unwrap_or(u32::MAX),
@@ -253,7 +258,8 @@ mod tests {
             ("0-3", Some("0-1"), 4, 0, Some(["1-3", "1-3"])),
             ("0-1", Some("0"), 1, 0, Some(["1", ""])),
         ] {
-            let steering = super::plan(&parse(online), near.map(parse).as_ref(), queues, turn);
+            let steering =
+                super::plan_steering(&parse(online), near.map(parse).as_ref(), queues, turn);
             let lists =
                 steering.map(|steering| [list(&steering.interrupts), list(&steering.spread)]);
             assert_eq!(
@@ -274,8 +280,11 @@ mod tests {
             ("2-3 2-3 2-3", 0, "2 3 2"),
             ("1 2 3 1", 1, "1 2 3 1"),
         ] {
-            let new =
-                super::place(&old.split(' ').map(parse).collect::<Vec<_>>(), &parse("1-3"), turn);
+            let new = super::assign_interrupts(
+                &old.split(' ').map(parse).collect::<Vec<_>>(),
+                &parse("1-3"),
+                turn,
+            );
             assert_eq!(new.iter().map(list).collect::<Vec<_>>().join(" "), expected);
         }
     }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use kodo_node::io::VipIndex;
-use kodo_processes::net::Prefixed;
+use kodo_processes::net::PrefixedAddress;
 use kodo_sys::Result;
 use kodo_sys::gate::Addresses;
 use kodo_sys::netlink::Route;
@@ -17,23 +17,23 @@ use crate::helpers::net::ip::AddressKind;
 
 /// Where an address is bound.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Place {
+struct Binding {
     vip: VipIndex,
     link: u32,
     prefix: u8,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Bound {
+pub(super) struct BoundVips {
     /// The VIP of each address in the cluster file.
     listed: Addresses,
     /// An address is entered before it is bound, and leaves after it was removed.
-    bound: BTreeMap<IpAddr, Place>,
+    bound: BTreeMap<IpAddr, Binding>,
 }
 
-impl Bound {
-    /// Takes the VIPs of a cluster file.
-    pub(super) fn list(&mut self, vips: &[Vec<Prefixed>]) {
+impl BoundVips {
+    /// Records the VIP of each address in a new cluster file.
+    pub(super) fn set_configured(&mut self, vips: &[Vec<PrefixedAddress>]) {
         let each = (0..)
             .zip(vips)
             .flat_map(|(vip, list)| list.iter().map(move |prefixed| (prefixed.0, vip)));
@@ -41,7 +41,7 @@ impl Bound {
     }
 
     /// The addresses that the gate must know.
-    pub(super) fn gated(&self) -> Addresses {
+    pub(super) fn gate_addresses(&self) -> Addresses {
         let mut all = self.listed.clone();
         all.extend(self.bound.iter().map(|(address, place)| (*address, place.vip.0)));
         all
@@ -52,13 +52,13 @@ impl Bound {
         &mut self,
         route: &mut Route,
         (vip, link): (VipIndex, u32),
-        addresses: &[Prefixed],
+        addresses: &[PrefixedAddress],
         renew: &mut impl FnMut(Addresses) -> Result<()>,
     ) -> Result<()> {
-        let place = |prefix: &u8| Place { vip, link, prefix: *prefix };
+        let place = |prefix: &u8| Binding { vip, link, prefix: *prefix };
         let wanted: BTreeMap<_, _> =
             addresses.iter().map(|(at, prefixed)| (*at, place(prefixed))).collect();
-        let is_stale = |(address, place): &(&IpAddr, &Place)| match wanted.get(address) {
+        let is_stale = |(address, place): &(&IpAddr, &Binding)| match wanted.get(address) {
             Some(new) => new != *place,
             None => place.vip == vip,
         };
@@ -68,7 +68,7 @@ impl Bound {
         self.bound.extend(&wanted);
         let mut changed = stale.iter().copied().chain(wanted);
         if changed.any(|(address, place)| self.listed.get(&address) != Some(&place.vip.0)) {
-            renew(self.gated())?;
+            renew(self.gate_addresses())?;
         }
         let requests =
             addresses.iter().map(|address| ip::add_address(link, *address, AddressKind::Vip));
@@ -77,9 +77,9 @@ impl Bound {
 
     /// Removes addresses. Packets from them that wait for a neighbour are dropped too: after a
     /// network partition, they would be sent with an address that belongs to another node by then.
-    fn remove(&mut self, route: &mut Route, stale: &[(IpAddr, Place)]) -> Result<()> {
+    fn remove(&mut self, route: &mut Route, stale: &[(IpAddr, Binding)]) -> Result<()> {
         let request =
-            |(at, place): &(_, Place)| ip::remove_address(place.link, (*at, place.prefix));
+            |(at, place): &(_, Binding)| ip::remove_address(place.link, (*at, place.prefix));
         route.request_all(&stale.iter().map(request).collect::<Vec<_>>(), &ip::ABSENT)?;
         for link in stale.iter().map(|(_, place)| place.link).collect::<BTreeSet<_>>() {
             ip::forget_neighbours(route, link)?;

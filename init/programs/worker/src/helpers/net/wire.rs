@@ -8,8 +8,8 @@ use kodo_sys::inventory::Link;
 use kodo_sys::netlink::{CREATE, Route};
 use kodo_sys::{Result, link};
 
-use super::port::set;
-use crate::helpers::Index;
+use super::port::set_link_sysctl;
+use crate::helpers::ModuleIndex;
 
 /// Asks the kernel for one link.
 pub(super) fn link(route: &mut Route, question: &[u8]) -> Result<Link> {
@@ -26,14 +26,14 @@ pub(super) fn attach(route: &mut Route, nic: u32, wire: &WireSetup) -> Result<Op
         Some(setup) => {
             let known = link(route, &link::named(&setup.name)).ok();
             if known.is_none() {
-                load("bonding")?;
+                load_module("bonding")?;
                 let mac = setup.mac.unwrap_or(nic.mac);
                 let bond =
                     link::bond(&setup.name, mac, setup.lacp, setup.hashes_ports, BOND_MONITOR);
                 route.request(link::SET, CREATE, &bond)?;
             }
             let bond = link(route, &link::named(&setup.name))?;
-            without_ipv6(&nic.name)?;
+            disable_ipv6(&nic.name)?;
             route.request(link::SET, 0, &link::join(nic.state.index, bond.state.index))?;
             // A bond is brought up last, so an earlier attempt that failed left it down.
             if known.is_some_and(|bond| bond.is_up) {
@@ -49,18 +49,18 @@ pub(super) fn attach(route: &mut Route, nic: u32, wire: &WireSetup) -> Result<Op
         route.request(link::SET, 0, &link::mtu(index, mtu)).map_err(named)?;
     }
     if wire.ports.iter().all(|port| port.vlan.is_some()) {
-        without_ipv6(&lower.name)?;
+        disable_ipv6(&lower.name)?;
         // It has no address, and must not answer for those of its VLANs.
-        set("ipv4", &lower.name, "arp_ignore", "1")?;
+        set_link_sysctl("ipv4", &lower.name, "arp_ignore", "1")?;
         route.request(link::SET, 0, &link::up(index))?;
     }
     Ok(Some(index))
 }
 
-/// The index of a port's topmost link. Makes it if it is a VLAN.
-pub(super) fn top(route: &mut Route, lower: u32, port: &PortSetup) -> Result<u32> {
+/// Returns the index of a port's topmost link, and creates that link if it is a VLAN.
+pub(super) fn ensure_top_link(route: &mut Route, lower: u32, port: &PortSetup) -> Result<u32> {
     let Some(id) = port.vlan else { return Ok(lower) };
-    load("8021q")?;
+    load_module("8021q")?;
     let name = format!("vlan{}", port.port.0);
     route.request(link::SET, CREATE, &link::vlan(&name, lower, id))?;
     let index = link(route, &link::named(&name))?.state.index;
@@ -68,14 +68,14 @@ pub(super) fn top(route: &mut Route, lower: u32, port: &PortSetup) -> Result<u32
     Ok(index)
 }
 
-fn without_ipv6(name: &str) -> Result<()> {
-    set("ipv6", name, "disable_ipv6", "1")
+fn disable_ipv6(name: &str) -> Result<()> {
+    set_link_sysctl("ipv6", name, "disable_ipv6", "1")
 }
 
 /// Loads a module, unless the kernel has it.
-fn load(module: &str) -> Result<()> {
+fn load_module(module: &str) -> Result<()> {
     if !std::path::Path::new("/sys/module").join(module).exists() {
-        Index::of_this_kernel().load_with_dependencies(module)?;
+        ModuleIndex::of_this_kernel().load_with_dependencies(module)?;
     }
     Ok(())
 }

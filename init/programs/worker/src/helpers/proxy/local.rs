@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
 
-use kodo_processes::proxy::{Desired, Instance};
+use kodo_processes::proxy::{DesiredState, Instance};
 use kodo_sealed::cipher::{hex, sha256};
 use kodo_settings::haproxy::{LIVE, LOCAL_CONFIGURATION, LocalState, STATISTICS};
 use kodo_sys::Result;
@@ -21,7 +21,7 @@ const RELOAD: Duration = Duration::from_secs(4);
 const ATTEMPTS: u32 = 4;
 
 #[derive(Debug, Default)]
-pub(super) struct Local {
+pub(super) struct LocalFiles {
     written: Option<LocalState>,
     /// The last server of each route that stays on its server.
     pub(super) chosen: BTreeMap<String, String>,
@@ -34,7 +34,7 @@ pub(super) struct Local {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Progress {
+pub(super) enum ReloadProgress {
     Loaded,
     /// HAProxy does not answer. It reads the files when it starts.
     Absent,
@@ -46,23 +46,23 @@ pub(super) enum Progress {
 /// Queries HAProxy's statistics port to learn whether its newest worker has loaded the files with
 /// this digest.
 fn has_loaded(port: u16, digest: &str) -> Result<bool> {
-    let patience = Duration::from_secs(1);
-    let mut stream = TcpStream::connect_timeout(&(STATISTICS, port).into(), patience)?;
+    let timeout = Duration::from_secs(1);
+    let mut stream = TcpStream::connect_timeout(&(STATISTICS, port).into(), timeout)?;
     let mut text = String::new();
-    stream.set_read_timeout(Some(patience))?;
+    stream.set_read_timeout(Some(timeout))?;
     stream.write_all(b"show info\n")?;
     stream.take(8192).read_to_string(&mut text)?;
     Ok(text.contains(digest))
 }
 
-impl Local {
+impl LocalFiles {
     /// Writes the files into their directory, if they have changed.
     pub(super) fn write(
         &mut self,
         directory: &Path,
         instance: &Instance,
         marks: &[u32],
-        desired: &Desired,
+        desired: &DesiredState,
     ) -> Result<()> {
         let mut new = LocalState::default();
         let drained = instance.servers.iter().filter(|server| server.is_drained(marks));
@@ -113,20 +113,22 @@ impl Local {
 
     /// Checks whether the HAProxy with this statistics port has loaded the written files. The
     /// result `NeedsReload` counts as an attempt, so the caller must then request the reload.
-    pub(super) fn progress(&mut self, now: Duration, port: u16) -> Progress {
+    pub(super) fn progress(&mut self, now: Duration, port: u16) -> ReloadProgress {
         match if self.is_unconfirmed { has_loaded(port, &self.digest) } else { Ok(true) } {
             Ok(true) => {
                 self.is_unconfirmed = false;
-                Progress::Loaded
+                ReloadProgress::Loaded
             }
-            _ if now < self.retry_at => Progress::Reloading,
-            Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => Progress::Absent,
-            Err(_) => Progress::Reloading,
-            Ok(false) if self.attempts == ATTEMPTS => Progress::Refused,
+            _ if now < self.retry_at => ReloadProgress::Reloading,
+            Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
+                ReloadProgress::Absent
+            }
+            Err(_) => ReloadProgress::Reloading,
+            Ok(false) if self.attempts == ATTEMPTS => ReloadProgress::Refused,
             Ok(false) => {
                 self.retry_at = now + RELOAD * (1 << self.attempts);
                 self.attempts += 1;
-                Progress::NeedsReload
+                ReloadProgress::NeedsReload
             }
         }
     }

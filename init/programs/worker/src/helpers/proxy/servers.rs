@@ -22,22 +22,23 @@ use kodo_sys::Result;
 use crate::helpers::replace;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// The time between two looks, and the same while only this process could end some connections.
-const USUAL: Duration = Duration::from_secs(1);
-const CLOSE: Duration = Duration::from_millis(100);
+/// The time between two polls. The shorter one applies while only this process could end some
+/// connections.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const FAST_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The prefix of a command for the newest worker.
 const NEWEST: &str = "@1";
 /// The columns of `show servers state` that are saved. Later ones would override a changed health
 /// check.
-const SAVED: usize = 20;
+const SAVED_COLUMNS: usize = 20;
 /// The column of the last health check, and its value before the first one.
-const CHECK: usize = 10;
+const CHECK_COLUMN: usize = 10;
 const UNCHECKED: &str = "1";
 /// The column of the administrative state, and its bit for a drain.
-const ADMINISTRATIVE: usize = 6;
+const ADMINISTRATIVE_COLUMN: usize = 6;
 const MAINTENANCE: u8 = 1;
 /// The column of the health check's state, and its bits for a check that exists and one that runs.
-const CHECK_STATE: usize = 13;
+const CHECK_STATE_COLUMN: usize = 13;
 const CONFIGURED: u8 = 2;
 const ENABLED: u8 = 4;
 
@@ -56,7 +57,7 @@ impl Master {
     }
 
     /// Sends a command to the master over a new connection, and returns its answer.
-    fn ask(&self, command: &str) -> Result<String> {
+    fn command(&self, command: &str) -> Result<String> {
         let mut stream = UnixStream::connect(&self.0)?;
         let mut answer = String::new();
         stream.set_read_timeout(Some(TIMEOUT))?;
@@ -69,7 +70,7 @@ impl Master {
     /// Queries the table of servers of one worker. `worker` is a command prefix, such as
     /// [`NEWEST`].
     fn servers(&self, worker: &str) -> Result<Servers> {
-        self.ask(&format!("{worker} {SERVERS}")).map(Servers::from)
+        self.command(&format!("{worker} {SERVERS}")).map(Servers::from)
     }
 
     /// Returns the current server of each route that stays on its server, by route name. A route is
@@ -77,7 +78,7 @@ impl Master {
     pub(super) fn chosen(&self, instance: &Instance) -> Result<BTreeMap<String, String>> {
         let mut chosen = BTreeMap::new();
         for (route, _) in instance.exclusive.iter().filter(|(_, stays)| **stays) {
-            let table = self.ask(&format!("{NEWEST} show table {route}"))?;
+            let table = self.command(&format!("{NEWEST} show table {route}"))?;
             let servers = self.servers(NEWEST)?;
             let id = table.split_whitespace().find_map(|word| word.strip_prefix("server_id="));
             let mut rows =
@@ -117,11 +118,11 @@ impl Master {
     /// not drained.
     fn apply_drains(&self, instance: &Instance, situation: &Situation) -> Result<String> {
         let Situation { marks, deferred, .. } = situation;
-        let answer = self.ask(&format!("{NEWEST} show servers state"))?;
+        let answer = self.command(&format!("{NEWEST} show servers state"))?;
         let lines = answer.strip_prefix(NO_STATES).ok_or(std::io::ErrorKind::InvalidData)?.lines();
         let mut states = NO_STATES.to_owned();
         for line in lines.clone().filter(|line| !line.starts_with('#')) {
-            let mut columns: Vec<_> = line.split(' ').take(SAVED).collect();
+            let mut columns: Vec<_> = line.split(' ').take(SAVED_COLUMNS).collect();
             let [_, route, _, name, _, _, administrative, ..] = columns[..] else { continue };
             let is_drained = administrative.parse::<u8>().is_ok_and(|bits| bits & MAINTENANCE != 0);
             // A backend with a colon in its name checks an emergency server.
@@ -134,20 +135,21 @@ impl Master {
             let restarts = address(name).is_some_and(|server| {
                 server.ip().is_loopback() && deferred.contains(&server.port())
             }) && lines.clone().filter(is_of_route).count() == 1;
-            let check = columns.get(CHECK_STATE).and_then(|bits| bits.parse().ok()).unwrap_or(0_u8);
+            let check =
+                columns.get(CHECK_STATE_COLUMN).and_then(|bits| bits.parse().ok()).unwrap_or(0_u8);
             if check & CONFIGURED != 0 && (check & ENABLED != 0) == restarts {
                 let verb = if restarts { "disable" } else { "enable" };
-                self.ask(&format!("{NEWEST} {verb} health {route}/{name}"))?;
+                self.command(&format!("{NEWEST} {verb} health {route}/{name}"))?;
             }
             if is_wanted != is_drained {
                 let state = if is_wanted { "maint" } else { "ready" };
-                self.ask(&format!("{NEWEST} set server {route}/{name} state {state}"))?;
+                self.command(&format!("{NEWEST} set server {route}/{name} state {state}"))?;
             } else if !is_drained
-                && columns.get(CHECK) != Some(&UNCHECKED)
+                && columns.get(CHECK_COLUMN) != Some(&UNCHECKED)
                 && (route.contains(':') || endpoint(name).as_ref().is_some_and(is_regular))
             {
                 // Only the configuration decides which servers a new worker drains.
-                columns[ADMINISTRATIVE] = "0";
+                columns[ADMINISTRATIVE_COLUMN] = "0";
                 states.extend([&columns.join(" "), "\n"]);
             }
         }
@@ -157,7 +159,7 @@ impl Master {
     /// Ends the connections to former servers on routes that use one server at a time, in all
     /// workers. Returns whether an old worker or a backup server has connections, which HAProxy
     /// would not end by itself.
-    fn disconnect(&self, instance: &Instance) -> Result<bool> {
+    fn disconnect_former_servers(&self, instance: &Instance) -> Result<bool> {
         let newest = self.servers(NEWEST)?;
         let mut is_needed = false;
         let mut former = BTreeSet::new();
@@ -178,7 +180,7 @@ impl Master {
             }
         }
         let old: Vec<_> =
-            old_workers(&self.ask("show proc")?).map(|pid| format!("@!{pid}")).collect();
+            old_workers(&self.command("show proc")?).map(|pid| format!("@!{pid}")).collect();
         for worker in old.iter().map(String::as_str).chain([NEWEST]) {
             let servers = if worker == NEWEST { newest.clone() } else { self.servers(worker)? };
             let used = servers.rows().filter(|((route, _), row)| {
@@ -198,18 +200,18 @@ impl Master {
     fn end_sessions(&self, worker: &str, route: &str, server: &str) -> Result<()> {
         if worker == NEWEST {
             return self
-                .ask(&format!("{NEWEST} shutdown sessions server {route}/{server}"))
+                .command(&format!("{NEWEST} shutdown sessions server {route}/{server}"))
                 .map(drop);
         }
         // An old worker refuses that command, because its proxies are stopped.
-        let sessions = self.ask(&format!("{worker} show sess"))?;
+        let sessions = self.command(&format!("{worker} show sess"))?;
         let words = format!(" be={route} srv={server} ");
         for (id, _) in sessions
             .lines()
             .filter(|line| line.contains(&words))
             .filter_map(|line| line.split_once(':'))
         {
-            self.ask(&format!("{worker} shutdown session {id}"))?;
+            self.command(&format!("{worker} shutdown session {id}"))?;
         }
         Ok(())
     }
@@ -234,7 +236,7 @@ fn endpoint(name: &str) -> Option<Endpoint> {
 /// Polls one HAProxy: applies the drains, saves the servers' states in `directory`, and ends the
 /// connections to former servers. `master` is `None` if HAProxy does not run. Returns the time
 /// until the next poll.
-pub(super) fn follow(
+pub(super) fn poll(
     master: Option<&Master>,
     directory: &Path,
     instance: &Instance,
@@ -252,10 +254,10 @@ pub(super) fn follow(
     }
     match master
         .filter(|_| !instance.exclusive.is_empty())
-        .map(|master| master.disconnect(instance))
+        .map(|master| master.disconnect_former_servers(instance))
     {
-        Some(Ok(true) | Err(_)) => CLOSE,
-        Some(Ok(false)) | None => USUAL,
+        Some(Ok(true) | Err(_)) => FAST_POLL_INTERVAL,
+        Some(Ok(false)) | None => POLL_INTERVAL,
     }
 }
 

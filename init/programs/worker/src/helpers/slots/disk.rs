@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use kodo_api::Trial;
 use kodo_processes::slots::{Failed, State};
-use kodo_sealed::slot::{self, Incoming, Label, PART, Uploads};
+use kodo_sealed::slot::{self, IncomingImage, Label, PART, Uploads};
 use kodo_sys::Result;
 use kodo_sys::disk::{Disk, PAGE, Page};
 
-use super::settings::Block;
+use super::settings::EnvironmentBlock;
 use crate::Outcome;
 
 const _: () = assert!(slot::PAGE == PAGE, "a part that operators may send can be written");
@@ -26,7 +26,7 @@ pub(super) const ABANDONED: Duration = Duration::from_secs(15);
 
 const OUT_OF_ORDER: &str =
     "the upload was restarted or cancelled, perhaps by another `kodo update`";
-const NEVER_UP: &str = "it could not be loaded, or it crashed or hung while on trial";
+const NEVER_BOOTED: &str = "it could not be loaded, or it crashed or hung while on trial";
 
 /// The disk that the node booted from.
 pub(super) struct BootDisk {
@@ -36,15 +36,15 @@ pub(super) struct BootDisk {
     /// Whether the other slot has a release that works only with few groups.
     old_fallback: bool,
     running: usize,
-    block: Block,
+    block: EnvironmentBlock,
     upload: Option<Upload>,
 }
 
 struct Upload {
-    incoming: Incoming,
+    incoming: IncomingImage,
     /// The first page, which is written last.
     first: Page,
-    heard_at: Duration,
+    last_part_at: Duration,
 }
 
 impl BootDisk {
@@ -52,9 +52,10 @@ impl BootDisk {
     pub(super) fn open(devices: [&str; 3], image: &str) -> Result<Option<BootDisk>> {
         let [a, b, settings] = devices.map(|device| Disk::open(&Path::new("/dev").join(device)));
         let slots = [a?, b?];
-        let block = Block::open(settings?)?;
+        let block = EnvironmentBlock::open(settings?)?;
         let name = |slot: &Disk| slot.read(0).map(|page| Some(Label::read(&page.0)?.image));
         let images = [name(&slots[0])?, name(&slots[1])?];
+        // If both slots have the running image, GRUB has booted the good one.
         let running = match images.each_ref().map(|name| name.as_deref() == Some(image)) {
             [false, false] => return Ok(None),
             [true, true] => block.settings().good,
@@ -70,13 +71,13 @@ impl BootDisk {
         if self.trial() != Trial::Next || self.block.settings().left == TRIES {
             return Ok(());
         }
-        let image = self.images[self.other()].clone().unwrap_or_else(|| "unknown".to_owned());
+        let image = self.images[self.other_slot()].clone().unwrap_or_else(|| "unknown".to_owned());
         self.block.change(|settings| {
             settings.next = None;
             let known = settings.failed.take().filter(|failed| failed.image == image);
             settings.failed = known.or(Some(Failed {
                 image,
-                reason: NEVER_UP.to_owned(),
+                reason: NEVER_BOOTED.to_owned(),
                 output: String::new(),
             }));
         })
@@ -88,7 +89,7 @@ impl BootDisk {
             slot: NAMES[self.running].to_owned(),
             trial,
             old_fallback: self.old_fallback,
-            next: self.images[self.other()].clone().filter(|_| trial == Trial::Next),
+            next: self.images[self.other_slot()].clone().filter(|_| trial == Trial::Next),
             failed: self.block.settings().failed.clone().filter(|_| trial == Trial::Returned),
         }
     }
@@ -103,7 +104,7 @@ impl BootDisk {
         }
     }
 
-    fn other(&self) -> usize {
+    fn other_slot(&self) -> usize {
         1 - self.running
     }
 
@@ -121,19 +122,22 @@ impl BootDisk {
         }
         let mut pages: Vec<Page> = part.chunks(PAGE).map(Page::of).collect();
         if at == 0 {
-            let incoming =
-                Incoming::begin(part, self.slots[self.other()].size()?, &accepted.signers)?;
+            let incoming = IncomingImage::begin(
+                part,
+                self.slots[self.other_slot()].size()?,
+                &accepted.signers,
+            )?;
             self.begin(now, &incoming.label)?;
             let first = core::mem::take(&mut pages[0]);
-            self.upload = Some(Upload { incoming, first, heard_at: now });
+            self.upload = Some(Upload { incoming, first, last_part_at: now });
         } else {
             let upload = self.upload.as_mut().filter(|upload| upload.incoming.at == at);
             let upload = upload.ok_or(OUT_OF_ORDER)?;
             upload.incoming.take(part)?;
-            upload.heard_at = now;
+            upload.last_part_at = now;
         }
         // The signature covers what was received, so a part that was not written ends the upload.
-        self.put(at, &pages).inspect_err(|_| self.upload = None)
+        self.write_and_verify(at, &pages).inspect_err(|_| self.upload = None)
     }
 
     /// Frees the other slot for this image.
@@ -146,15 +150,15 @@ impl BootDisk {
         if self.images[self.running].as_ref() == Some(&label.image) {
             return Err("this node runs that image already".into());
         }
-        if let Some(Upload { incoming, heard_at, .. }) = &self.upload
+        if let Some(Upload { incoming, last_part_at, .. }) = &self.upload
             && incoming.label != *label
-            && now < *heard_at + ABANDONED
+            && now < *last_part_at + ABANDONED
         {
             let image = &incoming.label.image;
             return Err(format!("another update is uploading image {image} to this node").into());
         }
         let running = self.running;
-        let other = self.other();
+        let other = self.other_slot();
         self.block.change(|settings| {
             settings.good = running;
             settings.next = None;
@@ -165,9 +169,9 @@ impl BootDisk {
     }
 
     /// Writes pages of the other slot, and reads them back.
-    fn put(&self, at: u64, pages: &[Page]) -> Outcome {
-        let slot = &self.slots[self.other()];
-        let name = NAMES[self.other()];
+    fn write_and_verify(&self, at: u64, pages: &[Page]) -> Outcome {
+        let slot = &self.slots[self.other_slot()];
+        let name = NAMES[self.other_slot()];
         let first = u32::try_from(at / PAGE as u64).unwrap_or(u32::MAX);
         let wrong = |error: std::io::Error| format!("cannot write to {name}: {error}");
         slot.write_all(first, pages).map_err(wrong)?;
@@ -186,8 +190,8 @@ impl BootDisk {
         let Upload { incoming, first, .. } =
             self.upload.take().ok_or("no upload is in progress")?;
         let label = incoming.end()?;
-        self.put(0, &[first])?;
-        let other = self.other();
+        self.write_and_verify(0, &[first])?;
+        let other = self.other_slot();
         self.images[other] = Some(label.image);
         self.old_fallback = !label.many_groups;
         Ok(self.block.change(|settings| {
@@ -224,7 +228,7 @@ impl BootDisk {
     /// Makes GRUB boot the previous image. False if the other slot no longer has it.
     pub(super) fn roll_back(&mut self, reason: String, output: String) -> Result<bool> {
         let running = self.running;
-        let other = self.other();
+        let other = self.other_slot();
         let (Some(image), Some(_)) = (self.images[running].clone(), &self.images[other]) else {
             return Ok(false);
         };

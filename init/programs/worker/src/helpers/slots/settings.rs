@@ -12,7 +12,7 @@ const BLOCK: usize = 1024;
 /// Pages in the partition of the block.
 const PAGES: u32 = 256;
 /// Bytes of the reason for a rollback: a defect and a few lines of a service.
-const REASON: usize = 700;
+const MAX_REASON: usize = 700;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Settings {
@@ -26,19 +26,19 @@ pub(super) struct Settings {
 }
 
 /// The place of the block, and its content there.
-pub(super) struct Block {
+pub(super) struct EnvironmentBlock {
     disk: Disk,
     page: u32,
     settings: Settings,
 }
 
-impl Block {
-    pub(super) fn open(disk: Disk) -> Result<Block> {
+impl EnvironmentBlock {
+    pub(super) fn open(disk: Disk) -> Result<EnvironmentBlock> {
         for page in 0..PAGES {
             let content = disk.read(page)?.0;
             if content.starts_with(HEAD) {
                 let text = String::from_utf8_lossy(&content[HEAD.len()..BLOCK]);
-                return Ok(Block { disk, page, settings: Settings::parse(&text) });
+                return Ok(EnvironmentBlock { disk, page, settings: Settings::parse(&text) });
             }
         }
         Err(std::io::Error::other("GRUB's environment block is missing"))
@@ -89,7 +89,7 @@ impl Settings {
                 if output.is_empty() { reason.clone() } else { format!("{reason} ({output})") };
             // The reason quotes a service. For GRUB a line ends a value, and a backslash escapes.
             let plain = |c: char| if matches!(c, ' '..='[' | ']'..='~') { c } else { '?' };
-            let reason: String = reason.chars().map(plain).take(REASON).collect();
+            let reason: String = reason.chars().map(plain).take(MAX_REASON).collect();
             text.push_str(&format!("failed={image}\nreason={reason}\n"));
         }
         text

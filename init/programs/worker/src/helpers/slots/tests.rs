@@ -23,15 +23,15 @@ fn image(name: &str, key: &Key) -> Vec<u8> {
     bytes
 }
 
-struct Files(tempfile::TempDir);
+struct FileDisk(tempfile::TempDir);
 
-impl Files {
+impl FileDisk {
     /// A fresh disk and its first boot. `None` if the file system has no direct access.
-    fn new() -> Option<(Files, BootDisk)> {
-        let files = Files(tempfile::tempdir().unwrap());
+    fn new() -> Option<(FileDisk, BootDisk)> {
+        let files = FileDisk(tempfile::tempdir().unwrap());
         fs::write(files.path("a"), [image(OLD, &KEY), vec![0; 4 * PAGE]].concat()).unwrap();
         fs::write(files.path("b"), vec![0; 7 * PAGE]).unwrap();
-        files.set("good=a\nnext=\nleft=0\n");
+        files.write_settings("good=a\nnext=\nleft=0\n");
         match files.open(OLD) {
             Err(error) if error.kind() == std::io::ErrorKind::InvalidInput => {
                 kodo_tests_support::skip::skip("no direct access to files here");
@@ -45,7 +45,7 @@ impl Files {
         self.0.path().join(name).display().to_string()
     }
 
-    fn set(&self, text: &str) {
+    fn write_settings(&self, text: &str) {
         let mut settings = [&[0; 2 * PAGE][..], HEAD, text.as_bytes()].concat();
         settings.resize(4 * PAGE, b'#');
         fs::write(self.path("boot"), settings).unwrap();
@@ -96,8 +96,8 @@ fn send(disk: &mut BootDisk, name: &str, key: &Key) -> Outcome {
 }
 
 /// A disk that has booted [`NEW`] for the first time.
-fn on_trial() -> Option<(Files, BootDisk)> {
-    let (files, mut disk) = Files::new()?;
+fn on_trial() -> Option<(FileDisk, BootDisk)> {
+    let (files, mut disk) = FileDisk::new()?;
     send(&mut disk, NEW, &KEY).unwrap();
     assert_eq!((disk.state().trial, disk.state().next), (Trial::Next, Some(NEW.to_owned())));
     let (name, disk) = files.boot();
@@ -174,7 +174,7 @@ fn the_rollback_slot_is_kept_during_the_trial() {
 #[test]
 #[ignore = "needs direct I/O"]
 fn a_second_upload_waits_for_the_first_one() {
-    let Some((files, mut disk)) = Files::new() else { return };
+    let Some((files, mut disk)) = FileDisk::new() else { return };
     send_page(&mut disk, NOW, NEW, &KEY, 0).unwrap();
     assert!(send(&mut disk, THIRD, &KEY).unwrap_err().to_string().contains("another update"));
     send_page(&mut disk, NOW, NEW, &KEY, 1).unwrap();
@@ -187,7 +187,7 @@ fn a_second_upload_waits_for_the_first_one() {
 #[test]
 #[ignore = "needs direct I/O"]
 fn a_cleared_upload_is_not_booted() {
-    let Some((files, mut disk)) = Files::new() else { return };
+    let Some((files, mut disk)) = FileDisk::new() else { return };
     send(&mut disk, NEW, &KEY).unwrap();
     disk.clear().unwrap();
     assert_eq!(files.boot().0, OLD);
@@ -200,7 +200,7 @@ fn disk_of_an_earlier_release_takes_a_new_image() {
     releases.retain(|release| release.disk.contains_key("kodo-a"));
     assert!(!releases.is_empty());
     for release in releases {
-        let Some((files, _)) = Files::new() else { return };
+        let Some((files, _)) = FileDisk::new() else { return };
         for name in ["a", "b", "boot"] {
             release.disk[&format!("kodo-{name}")].write(files.path(name).as_ref()).unwrap();
         }
@@ -220,9 +220,9 @@ fn disk_of_an_earlier_release_takes_a_new_image() {
 #[test]
 #[ignore = "needs direct I/O"]
 fn an_upload_by_the_previous_release_is_tried_and_confirmed() {
-    let Some((files, _)) = Files::new() else { return };
+    let Some((files, _)) = FileDisk::new() else { return };
     fs::write(files.path("b"), image(NEW, &KEY)).unwrap();
-    files.set("good=a\nnext=b\nleft=3\nproved=0\n");
+    files.write_settings("good=a\nnext=b\nleft=3\nproved=0\n");
     let (name, mut disk) = files.boot();
     assert_eq!((&*name, disk.state().trial), (NEW, Trial::Running));
     disk.confirm().unwrap();
@@ -232,6 +232,6 @@ fn an_upload_by_the_previous_release_is_tried_and_confirmed() {
 #[test]
 #[ignore = "needs direct I/O"]
 fn another_disk_is_left_alone() {
-    let Some((files, _)) = Files::new() else { return };
+    let Some((files, _)) = FileDisk::new() else { return };
     assert!(files.open(NEW).unwrap().is_none());
 }

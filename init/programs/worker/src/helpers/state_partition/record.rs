@@ -47,11 +47,11 @@ pub(crate) fn pages(bytes: u64) -> u64 {
 
 /// The most pages that a record can have on a partition of so many bytes.
 pub(crate) fn capacity(size: u64) -> u32 {
-    (end(size).saturating_sub(LARGE) / 2).max(SMALL)
+    (page_count(size).saturating_sub(LARGE) / 2).max(SMALL)
 }
 
 /// The number of whole pages in a partition of `size` bytes.
-fn end(size: u64) -> u32 {
+fn page_count(size: u64) -> u32 {
     u32::try_from(size / PAGE as u64).unwrap_or(u32::MAX)
 }
 
@@ -123,7 +123,9 @@ impl Record {
         let start = if most <= SMALL {
             Some(HEADERS[header] + 1)
         } else {
-            [LARGE, end(disk.size()?).saturating_sub(most).max(LARGE)].into_iter().find(is_free)
+            [LARGE, page_count(disk.size()?).saturating_sub(most).max(LARGE)]
+                .into_iter()
+                .find(is_free)
         };
         let start = start.ok_or(ErrorKind::StorageFull)?;
         disk.write(HEADERS[header], &Page::new())?;

@@ -16,7 +16,7 @@ use kodo_settings::disks::Refusal;
 use kodo_settings::volume::BootDisk;
 
 use super::withdraw::{VolumePartition, withdraw};
-use super::{Helper, Outcome, erase, retired};
+use super::{Helper, Outcome, erase, retired_name};
 use crate::helpers::whole_disk::WholeDisk;
 
 /// No partition is made that is smaller than this.
@@ -44,9 +44,9 @@ impl Assignment {
         let name = volume.partition().map(|partition| partition.name.clone()).unwrap_or_default();
         let is_boot_disk = table.is_some();
         let mut table = table.map_or_else(|| Table::new(disk.geometry), Ok)?;
-        remove_own(&mut table, &name)?;
+        remove_volume_partitions(&mut table, &name)?;
         let mut range = table.largest_gap();
-        let least = least(volume, size);
+        let least = minimum_size(volume, size);
         let wanted = match &volume.store {
             StoreSetup::Mirrored(MirrorSetup {
                 boot_disk: Some(BootDisk::Bytes(bytes)), ..
@@ -77,17 +77,19 @@ impl Assignment {
         device: &str,
         report: impl Fn(u64),
     ) -> Outcome {
-        let (here, elsewhere): (Vec<_>, Vec<_>) =
-            partitions_at_risk.iter().cloned().partition(|stake| stake.partition.disk == device);
+        let (here, elsewhere): (Vec<_>, Vec<_>) = partitions_at_risk
+            .iter()
+            .cloned()
+            .partition(|at_risk| at_risk.partition.disk == device);
         withdraw(helper, disk, kept, &here)?;
         if self.is_boot_disk {
             // Two new replicas are not synchronised, so both must be zero throughout.
             erase::erase(&disk.disk, &self.range, report)?;
         }
-        elsewhere.iter().try_for_each(|stake| retire(helper, stake, &self.name))?;
+        elsewhere.iter().try_for_each(|at_risk| retire(helper, at_risk, &self.name))?;
         if self.is_boot_disk {
             disk.edit(|table| {
-                remove_own(table, &self.name)?;
+                remove_volume_partitions(table, &self.name)?;
                 table.add(&self.name, &self.range)
             })?;
         } else {
@@ -100,17 +102,17 @@ impl Assignment {
 }
 
 /// Takes a volume's partition out of use, and renames it. Its disk may have failed.
-pub(super) fn retire(helper: &Helper, stake: &VolumePartition, name: &str) -> Outcome {
-    stake.give_up(helper)?;
-    stake.known().iter().try_for_each(|known| known.show(&retired(name)))?;
-    let drive = stake.drive.clone();
-    let start = stake.partition.start;
-    let new = retired(name);
+pub(super) fn retire(helper: &Helper, at_risk: &VolumePartition, name: &str) -> Outcome {
+    at_risk.give_up(helper)?;
+    at_risk.kernel_partition().iter().try_for_each(|known| known.show(&retired_name(name)))?;
+    let drive = at_risk.drive.clone();
+    let start = at_risk.partition.start;
+    let new = retired_name(name);
     let rename = move || drive.open()?.edit(|table| table.rename(start, &new));
     let (done, renamed) = mpsc::channel();
     thread::spawn(move || done.send(rename().is_ok()));
     if renamed.recv_timeout(RENAMING) != Ok(true) {
-        let device = &stake.partition.disk;
+        let device = &at_risk.partition.disk;
         helper.log(
             Class::WARN,
             format!("{name} on {device} cannot be renamed: remove that disk before the next boot"),
@@ -119,18 +121,22 @@ pub(super) fn retire(helper: &Helper, stake: &VolumePartition, name: &str) -> Ou
     Ok(())
 }
 
-fn remove_own(table: &mut Table, name: &str) -> std::io::Result<()> {
-    let old: Vec<_> =
-        table.partitions().filter(|it| it.name == name || it.name == retired(name)).collect();
+/// Removes the partition with this name, and its retired one, from the table.
+fn remove_volume_partitions(table: &mut Table, name: &str) -> std::io::Result<()> {
+    let old: Vec<_> = table
+        .partitions()
+        .filter(|partition| partition.name == name || partition.name == retired_name(name))
+        .collect();
     old.iter().try_for_each(|partition| table.remove(partition.range.start))
 }
 
 /// The smallest partition for a volume of this size.
-pub(super) fn least(volume: &VolumeSetup, size: u64) -> u64 {
+pub(super) fn minimum_size(volume: &VolumeSetup, size: u64) -> u64 {
     if matches!(volume.store, StoreSetup::Mirrored(_)) { with_metadata(size) } else { size }
 }
 
-/// DRBD 8.4 takes 36 KiB of a partition, and a bit for each page, in whole pages.
+/// Returns the size of the partition for a replica of `size` bytes. DRBD 8.4 takes 36 KiB of a
+/// partition, and a bit for each page, in whole pages.
 fn with_metadata(size: u64) -> u64 {
     let fixed = size + (36 << 10);
     let bitmap = |partition: u64| partition.div_ceil(8 * 4096).next_multiple_of(4096);

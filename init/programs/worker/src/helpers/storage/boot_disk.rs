@@ -17,7 +17,7 @@ use kodo_sealed::disks::{Action, Command};
 use kodo_sys::clock;
 
 use super::inventory::Drive;
-use super::{Helper, Outcome, lock, retired, volumes};
+use super::{Helper, Outcome, lock, retired_name, volumes};
 use crate::helpers::whole_disk::WholeDisk;
 
 /// Time for a slower disk to appear, which may have the partition.
@@ -34,10 +34,13 @@ impl BootDiskWatcher {
         BootDiskWatcher { may_create_at: clock::boottime() + DISKS_APPEAR, tried: BTreeSet::new() }
     }
 
-    /// Acts on the newest list of disks. Returns the time after which it wants to see another one.
-    pub(super) fn tend(&mut self, helper: &Arc<Helper>) -> Option<Duration> {
+    /// Creates the partitions that the boot disk lacks, by the newest list of disks. Returns the
+    /// time after which it should be called again.
+    pub(super) fn create_missing_partitions(&mut self, helper: &Arc<Helper>) -> Option<Duration> {
         let all = lock(&helper.survey).list();
-        let has = |disk: &NodeDisk, name: &str| disk.partitions.iter().any(|it| it.name == name);
+        let has = |disk: &NodeDisk, name: &str| {
+            disk.partitions.iter().any(|partition| partition.name == name)
+        };
         // A USB drive is usually an installation medium.
         let boots = |disk: &NodeDisk| disk.has_running_image && !disk.usb && disk.error.is_none();
         let boot_disks: Vec<_> = all.iter().filter(|(_, disk)| boots(disk)).collect();
@@ -45,14 +48,15 @@ impl BootDiskWatcher {
         for (VolumeId(id), volume, name) in volumes(&helper.setup) {
             let is_shared = matches!(volume.store, StoreSetup::Shared(_));
             let holders = all.iter().filter(|(_, disk)| has(disk, name));
-            holders.filter(|_| is_shared).for_each(|(drive, _)| helper.adopt(drive));
-            if !matches!(&volume.store, StoreSetup::Mirrored(it) if it.boot_disk.is_some()) {
+            holders.filter(|_| is_shared).for_each(|(drive, _)| helper.add_new_partitions(drive));
+            if !matches!(&volume.store, StoreSetup::Mirrored(mirror) if mirror.boot_disk.is_some())
+            {
                 continue;
             }
             let is_elsewhere = all.iter().any(|(_, disk)| has(disk, name));
-            let is_sure = boot_disks.len() == 1 && all.iter().all(|(_, it)| it.error.is_none());
+            let is_sure = boot_disks.len() == 1 && all.iter().all(|(_, disk)| disk.error.is_none());
             for (drive, disk) in &boot_disks {
-                if has(disk, name) || has(disk, &retired(name)) || !(is_elsewhere || is_sure) {
+                if has(disk, name) || has(disk, &retired_name(name)) || !(is_elsewhere || is_sure) {
                     continue;
                 }
                 let left =
@@ -61,12 +65,14 @@ impl BootDiskWatcher {
                     wait = left.or(Some(DISKS_APPEAR));
                 } else if self.tried.insert((drive.sequence, id)) {
                     let action = Action::Use { volume: volume.name.clone(), size: 0 };
-                    let done = match require_no_former(helper, drive, disk) {
+                    let done = match require_no_lost_partition(helper, drive, disk) {
                         // That backup keeps the partition from being made, too.
                         Err(_) if is_elsewhere => Ok(()),
                         Err(refusal) => Err(refusal),
                         Ok(()) if is_elsewhere => add_retired(drive, name),
-                        Ok(()) => helper.start_unasked(&Command::Disk(disk.serial.clone(), action)),
+                        Ok(()) => {
+                            helper.start_automatic(&Command::Disk(disk.serial.clone(), action))
+                        }
                     };
                     if let Err(refusal) = done {
                         let volume = &volume.name;
@@ -85,7 +91,7 @@ impl BootDiskWatcher {
 
 impl Helper {
     /// Tells the kernel of partitions that another node has made on a shared disk.
-    fn adopt(&self, drive: &Drive) {
+    fn add_new_partitions(&self, drive: &Drive) {
         if !lock(&self.commands).is_busy() {
             // If this fails, the volume reports that its partition is missing.
             let _ = WholeDisk::open_read_only(&drive.directory).and_then(|disk| disk.add_missing());
@@ -93,13 +99,14 @@ impl Helper {
     }
 }
 
-/// `dd` of an image removes partitions from the primary table, but leaves the backup and the data.
-/// Any change of the table would overwrite that backup.
-fn require_no_former(helper: &Helper, drive: &Drive, disk: &NodeDisk) -> Outcome {
+/// Fails if only the backup GPT lists a volume's partition. `dd` of an image removes partitions
+/// from the primary table, but leaves the backup and the data. Any change of the table would
+/// overwrite that backup.
+fn require_no_lost_partition(helper: &Helper, drive: &Drive, disk: &NodeDisk) -> Outcome {
     let backup = WholeDisk::open_read_only(&drive.directory)?.backup_table()?;
     let is_former = |old: &Partition| {
-        volumes(&helper.setup).any(|(.., name)| old.name == name || old.name == retired(name))
-            && disk.partitions.iter().all(|it| it.start != old.range.start)
+        volumes(&helper.setup).any(|(.., name)| old.name == name || old.name == retired_name(name))
+            && disk.partitions.iter().all(|partition| partition.start != old.range.start)
     };
     let former = backup.iter().flat_map(Table::partitions).find(is_former);
     former.map_or(Ok(()), |Partition { name, .. }| {
@@ -110,7 +117,8 @@ fn require_no_former(helper: &Helper, drive: &Drive, disk: &NodeDisk) -> Outcome
     })
 }
 
-/// A disk without free space needs none.
+/// Adds a small retired partition, which records that the volume has had a replica. A disk without
+/// free space needs none.
 fn add_retired(drive: &Drive, name: &str) -> Outcome {
     let disk = drive.open()?;
     disk.edit(|table| {
@@ -118,7 +126,7 @@ fn add_retired(drive: &Drive, name: &str) -> Outcome {
         if gap.is_empty() {
             Ok(())
         } else {
-            table.add(&retired(name), &(gap.end - ALIGNMENT..gap.end))
+            table.add(&retired_name(name), &(gap.end - ALIGNMENT..gap.end))
         }
     })?;
     Ok(disk.add_missing()?)

@@ -17,7 +17,7 @@ use kodo_engine::Key;
 use kodo_engine::surface::Level;
 use kodo_node::fact::Class;
 use kodo_node::io::VolumeId;
-use kodo_partitions::install::Tables;
+use kodo_partitions::install::InstallTables;
 use kodo_processes::channel::memory;
 use kodo_processes::storage::Question;
 use kodo_sealed::disks::{
@@ -28,59 +28,59 @@ use kodo_sys::{clock, machine};
 use super::assign::{self, Assignment};
 use super::install::{self, Installation};
 use super::inventory::Drive;
-use super::plan::{Target, not_blank};
+use super::plan::{TargetDisk, not_blank};
 use super::withdraw::{VolumePartition, withdraw};
 use super::{Helper, Outcome, erase, lock, volumes};
 use crate::helpers::volume::is_blank;
 use crate::helpers::whole_disk::WholeDisk;
 
 /// The most plans and ended commands that are remembered.
-const REMEMBERED: usize = 16;
+const MAX_REMEMBERED: usize = 16;
 /// An installation that gets no piece for this long is abandoned.
-const IDLE: Duration = Duration::from_secs(45);
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(45);
 
 #[derive(Default)]
 pub(super) struct Commands {
     /// Plans that have not started, oldest first, each with its ticket.
-    plans: Vec<(u64, Command, Option<Seen>)>,
+    plans: Vec<(u64, Command, Option<PlannedDisk>)>,
     /// Started commands, oldest first.
     jobs: Vec<Job>,
 }
 
 /// A disk as it was when its command was planned.
-type Seen = (Drive, NodeDisk);
+type PlannedDisk = (Drive, NodeDisk);
 
 struct Job {
     ticket: u64,
-    subject: Subject,
+    subject: JobSubject,
     step: Step,
     /// While it waits for the next piece of an image: since when.
     installation: Option<(Installation, Duration)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Subject {
+enum JobSubject {
     /// The disk with this sequence number.
     Disk(u64),
     Volume(VolumeId),
 }
 
 /// A command for a disk that may be carried out.
-struct Checked {
+struct CheckedCommand {
     drive: Drive,
     listed: NodeDisk,
     disk: WholeDisk,
     kept: Vec<u64>,
     partitions_at_risk: Vec<VolumePartition>,
-    work: Work,
+    work: DiskWork,
 }
 
-enum Work {
+enum DiskWork {
     Erase(Range<u64>),
     Assign(Assignment),
     /// The disk has the partition with this name, but others have one too.
     Retire(String),
-    Install(Tables),
+    Install(InstallTables),
 }
 
 impl Commands {
@@ -88,11 +88,11 @@ impl Commands {
     pub(super) fn progress(&self) -> BTreeMap<u64, u8> {
         let percent = |job: &Job| match (job.subject, &job.step) {
             _ if job.is_abandoned() => None,
-            (Subject::Volume(_), _) | (_, Step::Ended(_)) => None,
-            (Subject::Disk(disk), Step::Writing(done, total)) => {
+            (JobSubject::Volume(_), _) | (_, Step::Ended(_)) => None,
+            (JobSubject::Disk(disk), Step::Writing(done, total)) => {
                 Some((disk, u8::try_from(done / total.div_ceil(100).max(1)).unwrap_or(100)))
             }
-            (Subject::Disk(disk), _) => Some((disk, 0)),
+            (JobSubject::Disk(disk), _) => Some((disk, 0)),
         };
         self.jobs.iter().filter_map(percent).collect()
     }
@@ -102,13 +102,14 @@ impl Commands {
     }
 
     fn job(&mut self, ticket: u64) -> Outcome<&mut Job> {
-        self.jobs.iter_mut().find(|job| job.ticket == ticket).ok_or_else(forgotten)
+        self.jobs.iter_mut().find(|job| job.ticket == ticket).ok_or_else(unknown_ticket)
     }
 
     /// Fails if a disk is being written. An installation that waits for its next piece gives way.
     fn require_idle(&self, drive: &Drive) -> Outcome {
-        let is_waiting =
-            |job: &Job| job.subject == Subject::Disk(drive.sequence) && job.installation.is_some();
+        let is_waiting = |job: &Job| {
+            job.subject == JobSubject::Disk(drive.sequence) && job.installation.is_some()
+        };
         match self.progress().get(&drive.sequence).filter(|_| !self.jobs.iter().any(is_waiting)) {
             Some(percent) => Err(Refusal::new(
                 format!("the disk is being written, and {percent} % is done"),
@@ -118,9 +119,9 @@ impl Commands {
         }
     }
 
-    fn add(&mut self, ticket: u64, subject: Subject) {
+    fn add(&mut self, ticket: u64, subject: JobSubject) {
         self.jobs.retain(|job| job.subject != subject);
-        if self.jobs.len() >= REMEMBERED
+        if self.jobs.len() >= MAX_REMEMBERED
             && let Some(ended) = self.jobs.iter().position(|job| matches!(job.step, Step::Ended(_)))
         {
             self.jobs.remove(ended);
@@ -131,11 +132,13 @@ impl Commands {
 
 impl Job {
     fn is_abandoned(&self) -> bool {
-        self.installation.as_ref().is_some_and(|(_, since)| clock::boottime() >= *since + IDLE)
+        self.installation
+            .as_ref()
+            .is_some_and(|(_, since)| clock::boottime() >= *since + INSTALL_TIMEOUT)
     }
 }
 
-fn forgotten() -> Refusal {
+fn unknown_ticket() -> Refusal {
     Refusal::new(
         "the node has rebooted, or another command has replaced this one",
         "repeat the command",
@@ -177,29 +180,30 @@ impl Helper {
             Request::Start(ticket) => {
                 let plan =
                     lock(&self.commands).plans.extract_if(.., |(own, ..)| *own == ticket).next();
-                let (_, command, seen) = plan.ok_or_else(forgotten)?;
+                let (_, command, seen) = plan.ok_or_else(unknown_ticket)?;
                 self.start(ticket, &command, seen.as_ref(), &format!("operator {operator}"))?;
             }
             Request::Write(ticket, at, bytes) => {
                 let mut installation = self.take_installation(ticket)?;
                 let written = installation.write(at, &bytes);
-                written.inspect_err(|why| self.end(ticket, "install", Err(why.clone())))?;
+                written.inspect_err(|why| self.finish_job(ticket, "install", Err(why.clone())))?;
                 self.await_piece(ticket, installation);
             }
             Request::Finish(ticket) => {
                 let finished = self.take_installation(ticket)?.finish();
-                self.end(ticket, "install", finished.clone());
+                self.finish_job(ticket, "install", finished.clone());
                 finished?;
             }
         }
         Ok(Answer::Accepted)
     }
 
+    /// Checks a command, and stores it under a new ticket for the operator's confirmation.
     fn plan(self: &Arc<Helper>, command: Command) -> Outcome<Answer> {
         let mut plan = Plan { ticket: random_ticket()?, ..Plan::default() };
         let seen = match &command {
             Command::Repair(volume) => {
-                self.ask(self.volume(volume)?, Question::CheckRepair).map(|_| None)?
+                self.ask_volume(self.volume(volume)?, Question::CheckRepair).map(|_| None)?
             }
             Command::Disk(serial, action) => {
                 let Some(checked) = self.check(serial, action)? else {
@@ -207,17 +211,17 @@ impl Helper {
                 };
                 plan.kept = checked.kept;
                 plan.length = match checked.work {
-                    Work::Erase(range) | Work::Assign(Assignment { range, .. }) => {
+                    DiskWork::Erase(range) | DiskWork::Assign(Assignment { range, .. }) => {
                         range.end - range.start
                     }
-                    Work::Retire(_) => 0,
-                    Work::Install(tables) => tables.length,
+                    DiskWork::Retire(_) => 0,
+                    DiskWork::Install(tables) => tables.length,
                 };
                 Some((checked.drive, checked.listed))
             }
         };
         let plans = &mut lock(&self.commands).plans;
-        plans.drain(..plans.len().saturating_sub(REMEMBERED));
+        plans.drain(..plans.len().saturating_sub(MAX_REMEMBERED));
         plans.push((plan.ticket, command, seen));
         Ok(Answer::Planned(plan))
     }
@@ -234,13 +238,13 @@ impl Helper {
     }
 
     /// Reads the disks, and checks a command against them. `None` if there is nothing to do.
-    fn check(self: &Arc<Helper>, serial: &str, action: &Action) -> Outcome<Option<Checked>> {
+    fn check(self: &Arc<Helper>, serial: &str, action: &Action) -> Outcome<Option<CheckedCommand>> {
         self.scan(Duration::from_secs(3600));
         let (drives, all): (Vec<Drive>, Vec<NodeDisk>) =
             lock(&self.survey).list().into_iter().unzip();
-        let target = Target::find(&self.setup, &all, serial)?;
+        let target = TargetDisk::find(&self.setup, &all, serial)?;
         let drive_of = |device: &str| {
-            drives.iter().find(|it| it.device() == device).cloned().ok_or_else(forgotten)
+            drives.iter().find(|drive| drive.device() == device).cloned().ok_or_else(unknown_ticket)
         };
         let drive = drive_of(&target.disk.device)?;
         lock(&self.commands).require_idle(&drive)?;
@@ -256,46 +260,47 @@ impl Helper {
         let disk = drive.open()?;
         let (work, planned) = match action {
             Action::Erase { partition: None, .. } => {
-                (Work::Erase(0..drive.size), target.erase_disk()?)
+                (DiskWork::Erase(0..drive.size), target.erase_disk()?)
             }
             Action::Erase { partition: Some(name), .. } => {
                 let (partition, planned) = target.erase_partition(name)?;
-                (Work::Erase(partition.start..partition.start + partition.size), planned)
+                (DiskWork::Erase(partition.start..partition.start + partition.size), planned)
             }
             Action::Use { volume, size } => {
                 let id = self.volume(volume)?;
                 let (_, volume, name) =
-                    volumes(&self.setup).find(|(own, ..)| *own == id).ok_or_else(forgotten)?;
-                let is_enough =
-                    |it: &DiskPartition| it.name == name && it.size >= assign::least(volume, *size);
+                    volumes(&self.setup).find(|(own, ..)| *own == id).ok_or_else(unknown_ticket)?;
+                let is_enough = |partition: &DiskPartition| {
+                    partition.name == name && partition.size >= assign::minimum_size(volume, *size)
+                };
                 if target.disk.partitions.iter().any(is_enough) {
-                    (Work::Retire(name.to_owned()), target.retire_others(name))
+                    (DiskWork::Retire(name.to_owned()), target.retire_others(name))
                 } else {
                     let planned = target.assign(volume, name, *size)?;
                     let table = if target.disk.has_running_image { disk.table()? } else { None };
                     if table.is_none() && !is_blank(&disk.disk)? {
                         return Err(not_blank(serial));
                     }
-                    (Work::Assign(Assignment::new(&disk, table, volume, *size)?), planned)
+                    (DiskWork::Assign(Assignment::new(&disk, table, volume, *size)?), planned)
                 }
             }
             Action::Install(head) => {
                 let (tables, kept) = install::plan(&disk, head, &target.data_partitions())?;
-                (Work::Install(tables), target.install(&kept)?)
+                (DiskWork::Install(tables), target.install(&kept)?)
             }
         };
-        if matches!(work, Work::Retire(_)) && planned.losses.is_empty() {
+        if matches!(work, DiskWork::Retire(_)) && planned.losses.is_empty() {
             return Ok(None);
         }
         let may_be_last = matches!(action, Action::Erase { may_be_last: true, .. });
         let mut partitions_at_risk = Vec::new();
         for partition in planned.losses {
-            let stake =
+            let at_risk =
                 VolumePartition { drive: drive_of(&partition.disk)?, partition, may_be_last };
-            stake.ask(self, Question::CheckLoss)?;
-            partitions_at_risk.push(stake);
+            at_risk.ask(self, Question::CheckLoss)?;
+            partitions_at_risk.push(at_risk);
         }
-        Ok(Some(Checked {
+        Ok(Some(CheckedCommand {
             drive,
             listed: target.disk.clone(),
             disk,
@@ -306,7 +311,7 @@ impl Helper {
     }
 
     /// Starts a command that the cluster file asks for.
-    pub(super) fn start_unasked(self: &Arc<Helper>, command: &Command) -> Outcome {
+    pub(super) fn start_automatic(self: &Arc<Helper>, command: &Command) -> Outcome {
         self.start(random_ticket()?, command, None, "`boot_disk`")
     }
 
@@ -315,7 +320,7 @@ impl Helper {
         self: &Arc<Helper>,
         ticket: u64,
         command: &Command,
-        seen: Option<&Seen>,
+        seen: Option<&PlannedDisk>,
         who: &str,
     ) -> Outcome {
         let log = |what: String| {
@@ -325,13 +330,13 @@ impl Helper {
             Command::Disk(serial, action) => (serial, action),
             Command::Repair(volume) => {
                 let id = self.volume(volume)?;
-                self.ask(id, Question::Repair)?;
-                lock(&self.commands).add(ticket, Subject::Volume(id));
+                self.ask_volume(id, Question::Repair)?;
+                lock(&self.commands).add(ticket, JobSubject::Volume(id));
                 log(format!("repair volume {volume}"));
                 return Ok(());
             }
         };
-        let is_as_seen = |now: &Checked| {
+        let is_as_seen = |now: &CheckedCommand| {
             seen.is_none_or(|(drive, disk)| now.drive == *drive && now.listed == *disk)
         };
         let checked = self.check(serial, action)?.filter(is_as_seen).ok_or_else(|| {
@@ -351,7 +356,7 @@ impl Helper {
                 "wait until `kodo disk` shows no progress",
             ));
         }
-        commands.add(ticket, Subject::Disk(checked.drive.sequence));
+        commands.add(ticket, JobSubject::Disk(checked.drive.sequence));
         drop(commands);
         let what = match action {
             Action::Erase { partition: Some(name), .. } => {
@@ -367,25 +372,26 @@ impl Helper {
         let own = Arc::clone(self);
         thread::spawn(move || match own.carry_out(ticket, checked) {
             Ok(Some(installation)) => own.await_piece(ticket, installation),
-            result => own.end(ticket, &what, result.map(drop)),
+            result => own.finish_job(ticket, &what, result.map(drop)),
         });
         self.survey_soon();
         Ok(())
     }
 
-    fn carry_out(&self, ticket: u64, checked: Checked) -> Outcome<Option<Installation>> {
-        let Checked { drive, disk, kept, partitions_at_risk, work, .. } = checked;
+    /// Does the work of a command. For an installation, only begins it and returns it.
+    fn carry_out(&self, ticket: u64, checked: CheckedCommand) -> Outcome<Option<Installation>> {
+        let CheckedCommand { drive, disk, kept, partitions_at_risk, work, .. } = checked;
         let report = |range: &Range<u64>| {
             let total = range.end - range.start;
             move |done| self.update_job(ticket, |job| job.step = Step::Writing(done, total))
         };
         match work {
-            Work::Erase(range) => {
+            DiskWork::Erase(range) => {
                 withdraw(self, &disk, &kept, &partitions_at_risk)?;
                 erase::erase(&disk.disk, &range, report(&range))?;
                 disk.add_missing()?;
             }
-            Work::Assign(assignment) => {
+            DiskWork::Assign(assignment) => {
                 assignment.carry_out(
                     self,
                     &disk,
@@ -394,12 +400,12 @@ impl Helper {
                     report(&assignment.range),
                 )?;
             }
-            Work::Retire(name) => {
+            DiskWork::Retire(name) => {
                 partitions_at_risk
                     .iter()
-                    .try_for_each(|stake| assign::retire(self, stake, &name))?;
+                    .try_for_each(|at_risk| assign::retire(self, at_risk, &name))?;
             }
-            Work::Install(tables) => {
+            DiskWork::Install(tables) => {
                 withdraw(self, &disk, &kept, &partitions_at_risk)?;
                 return Installation::begin(disk, tables).map(Some);
             }
@@ -410,7 +416,7 @@ impl Helper {
     /// Takes an installation for its next step. Meanwhile it does not give way to another command.
     fn take_installation(&self, ticket: u64) -> Outcome<Installation> {
         let waiting = lock(&self.commands).job(ticket)?.installation.take();
-        waiting.map(|(installation, _)| installation).ok_or_else(forgotten)
+        waiting.map(|(installation, _)| installation).ok_or_else(unknown_ticket)
     }
 
     fn await_piece(&self, ticket: u64, installation: Installation) {
@@ -420,7 +426,8 @@ impl Helper {
         });
     }
 
-    fn end(&self, ticket: u64, what: &str, result: Outcome) {
+    /// Logs the result of a command, and records it for the operator.
+    fn finish_job(&self, ticket: u64, what: &str, result: Outcome) {
         match &result {
             Ok(()) => self.log(Class::INFO, format!("{what}: done")),
             Err(refusal) => self.log(Class::WARN, format!("{what}: {}", refusal.why)),
@@ -439,8 +446,8 @@ impl Helper {
         let (subject, step) =
             lock(&self.commands).job(ticket).map(|job| (job.subject, job.step.clone()))?;
         match subject {
-            Subject::Disk(_) => Ok(Progress { step, ..Progress::default() }),
-            Subject::Volume(id) => self.ask(id, Question::RepairProgress(line)),
+            JobSubject::Disk(_) => Ok(Progress { step, ..Progress::default() }),
+            JobSubject::Volume(id) => self.ask_volume(id, Question::RepairProgress(line)),
         }
     }
 }

@@ -12,10 +12,10 @@ use kodo_sys::disk::{Disk, PAGE};
 use super::inventory::Drive;
 use super::{erase, volumes};
 use crate::helpers::volume::has_replica;
-use crate::helpers::whole_disk::{Known, WholeDisk};
+use crate::helpers::whole_disk::{KernelPartition, WholeDisk};
 
 /// So many bytes are read at the start. They contain all of [`SIGNATURES`].
-const START: u64 = 68 << 10;
+const HEAD_BYTES: u64 = 68 << 10;
 /// Containers come before the file systems that they may contain.
 const SIGNATURES: [(usize, &[u8], DiskContent); 13] = [
     (0, erase::MARK, DiskContent::PartlyErased),
@@ -59,10 +59,12 @@ pub(super) fn examine(drive: &Drive, setup: &StorageSetup) -> Result<NodeDisk> {
     if content == DiskContent::Blank && !usual.is_empty() && read(&usual).0 != DiskContent::Blank {
         content = DiskContent::Unknown;
     }
-    let known = whole.known();
+    let known = whole.kernel_partitions();
     let mut named: Vec<(String, Range<u64>)> = match whole.table() {
-        Ok(Some(table)) => table.partitions().map(|it| (it.name, it.range)).collect(),
-        _ => known.iter().map(|it| (it.name.clone(), it.range.clone())).collect(),
+        Ok(Some(table)) => {
+            table.partitions().map(|partition| (partition.name, partition.range)).collect()
+        }
+        _ => known.iter().map(|known| (known.name.clone(), known.range.clone())).collect(),
     };
     named.sort_by_key(|(_, range)| range.start);
     let mut disk = NodeDisk { content, ..identify(drive) };
@@ -73,7 +75,7 @@ pub(super) fn examine(drive: &Drive, setup: &StorageSetup) -> Result<NodeDisk> {
         disk.has_running_image |=
             image.is_some() && image == setup.image && name.starts_with("kodo-");
         let volume = volumes(setup).find(|(.., partition)| *partition == name);
-        let is_held = |it: &Known| it.range.start == range.start && it.is_held();
+        let is_held = |known: &KernelPartition| known.range.start == range.start && known.is_held();
         disk.partitions.push(DiskPartition {
             attached: volume.is_some() && known.iter().any(is_held),
             volume: volume.map(|(_, volume, _)| volume.name.clone()),
@@ -90,7 +92,7 @@ pub(super) fn examine(drive: &Drive, setup: &StorageSetup) -> Result<NodeDisk> {
 fn classify(disk: &Disk, range: &Range<u64>) -> Result<(DiskContent, Option<String>)> {
     let size = range.end - range.start;
     let page = PAGE as u64;
-    let start = disk.read_bytes(range.start, size.min(START))?;
+    let start = disk.read_bytes(range.start, size.min(HEAD_BYTES))?;
     let last = match size.checked_sub(page) {
         Some(offset) => disk.read_bytes(range.start + offset / page * page, page)?,
         None => Vec::new(),

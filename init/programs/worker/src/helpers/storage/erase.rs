@@ -51,8 +51,8 @@ mod tests {
         let disk = Disk::open(file.path()).unwrap();
         let steps = std::cell::Cell::new(0);
         erase(&disk, &(ALIGNMENT..39 * ALIGNMENT), |_| {
-            assert!(disk.read_around(ALIGNMENT).unwrap().0.starts_with(MARK));
-            assert_eq!(disk.read_around(39 * ALIGNMENT - 1).unwrap().0, [0; PAGE]);
+            assert!(disk.read_page_containing(ALIGNMENT).unwrap().0.starts_with(MARK));
+            assert_eq!(disk.read_page_containing(39 * ALIGNMENT - 1).unwrap().0, [0; PAGE]);
             steps.set(steps.get() + 1);
         })
         .unwrap();

@@ -6,7 +6,7 @@
 use std::io::ErrorKind;
 
 use kodo_api::Bytes;
-use kodo_partitions::install::{Kept, Tables};
+use kodo_partitions::install::{InstallTables, KeptPartitions};
 use kodo_partitions::{ALIGNMENT, Geometry, Table};
 use kodo_sealed::disks::GAP;
 use kodo_settings::disks::{Refusal, Step};
@@ -16,7 +16,11 @@ use crate::helpers::whole_disk::WholeDisk;
 
 /// The tables for the image that begins with `head`, and the starts of the partitions that are
 /// kept. These are the `data` partitions, and those that were added to an earlier image.
-pub(super) fn plan(disk: &WholeDisk, head: &[u8], data: &[String]) -> Outcome<(Tables, Vec<u64>)> {
+pub(super) fn plan(
+    disk: &WholeDisk,
+    head: &[u8],
+    data: &[String],
+) -> Outcome<(InstallTables, Vec<u64>)> {
     let read_at = |offset: u64, length: u64| {
         let range = usize::try_from(offset).ok().zip(usize::try_from(length).ok());
         let bytes = range.and_then(|(offset, length)| head.get(offset..)?.get(..length));
@@ -31,8 +35,8 @@ pub(super) fn plan(disk: &WholeDisk, head: &[u8], data: &[String]) -> Outcome<(T
     let [data, own] =
         [data, &own].map(|names| names.iter().map(String::as_str).collect::<Vec<_>>());
     let kept = match disk.table() {
-        Ok(Some(table)) => Kept::of(table, &data, &own),
-        Ok(None) => Kept::nothing(disk.geometry)?,
+        Ok(Some(table)) => KeptPartitions::of(table, &data, &own),
+        Ok(None) => KeptPartitions::nothing(disk.geometry)?,
         Err(error) => {
             return Err(Refusal::new(error.to_string(), "`kodo disk erase` the disk first"));
         }
@@ -59,16 +63,16 @@ pub(super) fn plan(disk: &WholeDisk, head: &[u8], data: &[String]) -> Outcome<(T
 /// An installation that has begun.
 pub(super) struct Installation {
     disk: WholeDisk,
-    tables: Tables,
+    tables: InstallTables,
     /// The disk is written up to this offset.
     at: u64,
 }
 
 impl Installation {
     /// Begins on a disk whose other partitions have been withdrawn.
-    pub(super) fn begin(disk: WholeDisk, tables: Tables) -> Outcome<Installation> {
+    pub(super) fn begin(disk: WholeDisk, tables: InstallTables) -> Outcome<Installation> {
         disk.disk.locked(|| disk.write(&tables.interim))?;
-        Ok(Installation { disk, tables, at: Tables::START })
+        Ok(Installation { disk, tables, at: InstallTables::START })
     }
 
     /// Writes a piece, and zeros before it.

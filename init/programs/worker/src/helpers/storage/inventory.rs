@@ -49,7 +49,8 @@ impl Drive {
         if self.is_present() { Ok(disk) } else { Err(io::Error::other("the disk is gone")) }
     }
 
-    /// Only these two forms of a world-wide name are certainly unique.
+    /// Whether `other` is the same disk by another path. Only the `naa.` and `eui.` forms of a
+    /// world-wide name are certainly unique.
     pub(super) fn is_other_path_of(&self, other: &Drive) -> bool {
         let name = |drive: &Drive| drive.text("device/wwid").or_else(|| drive.text("wwid"));
         let own = name(self).filter(|name| name.starts_with("naa.") || name.starts_with("eui."));
@@ -72,10 +73,12 @@ impl Drive {
     /// Empty if it has none. For virtio, this asks the device.
     pub(super) fn serial(&self) -> String {
         // The page "Unit Serial Number" of SCSI has a header of four bytes.
-        let page = || clean(fs::read(self.directory.join("device/vpd_pg80")).ok()?.get(4..)?);
+        let page =
+            || printable_text(fs::read(self.directory.join("device/vpd_pg80")).ok()?.get(4..)?);
         let of_usb_device = || {
-            let device = self.directory.ancestors().find(|it| it.join("idVendor").exists())?;
-            clean(&fs::read(device.join("serial")).ok()?)
+            let device =
+                self.directory.ancestors().find(|parent| parent.join("idVendor").exists())?;
+            printable_text(&fs::read(device.join("serial")).ok()?)
         };
         let own = self.text("serial").or_else(|| self.text("device/serial"));
         own.or_else(page).or_else(of_usb_device).unwrap_or_default().replace(' ', "_")
@@ -94,12 +97,12 @@ impl Drive {
     }
 
     fn text(&self, name: &str) -> Option<String> {
-        clean(&fs::read(self.directory.join(name)).ok()?)
+        printable_text(&fs::read(self.directory.join(name)).ok()?)
     }
 }
 
 /// The printable words of a text from a disk's firmware.
-fn clean(bytes: &[u8]) -> Option<String> {
+fn printable_text(bytes: &[u8]) -> Option<String> {
     let words = bytes.split(|byte| !byte.is_ascii_graphic()).filter(|word| !word.is_empty());
     let words: Vec<_> = words.map(String::from_utf8_lossy).collect();
     (!words.is_empty()).then(|| words.join(" "))
@@ -148,7 +151,8 @@ mod tests {
             }
             std::os::unix::fs::symlink(&path, block.join(path.file_name().unwrap())).unwrap();
         }
-        let describe = |it: &Drive| format!("{}|{}|{}", it.model(), it.serial(), it.address());
+        let describe =
+            |drive: &Drive| format!("{}|{}|{}", drive.model(), drive.serial(), drive.address());
         let found: Vec<String> = drives(&block).iter().map(describe).collect();
         assert_eq!(
             found,

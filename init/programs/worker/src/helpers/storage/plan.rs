@@ -1,5 +1,5 @@
 //! Decides from the list of disks what a command would destroy, or why it must not. The volumes
-//! then judge their own partitions: see `losses` in [`Planned`].
+//! then judge their own partitions: see `losses` in [`Impact`].
 
 use kodo_api::{DiskContent, DiskPartition, NodeDisk};
 use kodo_node::io::VolumeId;
@@ -7,10 +7,10 @@ use kodo_processes::storage::StorageSetup;
 use kodo_processes::volume::{StoreSetup, VolumeSetup};
 use kodo_settings::disks::Refusal;
 
-use super::{Outcome, retired, volumes};
+use super::{Outcome, retired_name, volumes};
 
 /// The disk that a command names, among all disks of the node.
-pub(super) struct Target<'a> {
+pub(super) struct TargetDisk<'a> {
     pub(super) setup: &'a StorageSetup,
     pub(super) all: &'a [NodeDisk],
     pub(super) disk: &'a NodeDisk,
@@ -26,14 +26,15 @@ pub(super) struct AffectedPartition {
     pub(super) has_data: bool,
 }
 
+/// The partitions that a command keeps, and those of volumes that it destroys or retires.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Planned {
+pub(super) struct Impact {
     /// The starts of the disk's partitions that are not written.
     pub(super) kept: Vec<u64>,
     pub(super) losses: Vec<AffectedPartition>,
 }
 
-impl<'a> Target<'a> {
+impl<'a> TargetDisk<'a> {
     pub(super) fn find(
         setup: &'a StorageSetup,
         all: &'a [NodeDisk],
@@ -44,17 +45,18 @@ impl<'a> Target<'a> {
             let why = format!("it has no disk with the serial number {serial}");
             return Err(Refusal::new(why, format!("one of: {}", serials.join(", "))));
         };
-        Ok(Target { setup, all, disk })
+        Ok(TargetDisk { setup, all, disk })
     }
 
-    /// Only an erase of the whole disk does not depend on what it contains.
+    /// Fails if the disk cannot be read. Only an erase of the whole disk does not depend on what it
+    /// contains.
     pub(super) fn require_readable(&self) -> Outcome {
         let Some(error) = &self.disk.error else { return Ok(()) };
         let why = format!("disk {} cannot be read: {error}", self.disk.serial);
         Err(Refusal::new(why, "`kodo log --kernel` shows the errors of disks"))
     }
 
-    pub(super) fn erase_disk(&self) -> Outcome<Planned> {
+    pub(super) fn erase_disk(&self) -> Outcome<Impact> {
         let serial = &self.disk.serial;
         // It may have booted from either of two disks with the image. A USB drive does not count,
         // because it will be removed.
@@ -76,12 +78,13 @@ impl<'a> Target<'a> {
                 ));
             }
         }
-        Ok(self.keeping(|_| false))
+        Ok(self.impact_if_kept(|_| false))
     }
 
-    pub(super) fn erase_partition(&self, name: &str) -> Outcome<(&'a DiskPartition, Planned)> {
+    pub(super) fn erase_partition(&self, name: &str) -> Outcome<(&'a DiskPartition, Impact)> {
         let serial = &self.disk.serial;
-        let named: Vec<_> = self.disk.partitions.iter().filter(|it| it.name == name).collect();
+        let named: Vec<_> =
+            self.disk.partitions.iter().filter(|partition| partition.name == name).collect();
         let [partition] = named[..] else {
             let why = format!("{serial} has {} partitions named {name:?}", named.len());
             return Err(Refusal::new(why, "`kodo disk` lists them"));
@@ -90,12 +93,12 @@ impl<'a> Target<'a> {
             return Err(format!("the node needs {name} to boot").into());
         }
         self.require_no_heartbeats(partition)?;
-        Ok((partition, self.keeping(|other| other != partition)))
+        Ok((partition, self.impact_if_kept(|other| other != partition)))
     }
 
-    /// For making the partition with this name here the volume's only one.
-    pub(super) fn retire_others(&self, name: &str) -> Planned {
-        let mut planned = self.keeping(|_| true);
+    /// The impact of making this disk's partition with this name the volume's only one.
+    pub(super) fn retire_others(&self, name: &str) -> Impact {
+        let mut planned = self.impact_if_kept(|_| true);
         for other in self.others() {
             let present = other.partitions.iter().filter(|partition| partition.name == name);
             planned.losses.extend(present.filter_map(|partition| self.affected(other, partition)));
@@ -103,11 +106,13 @@ impl<'a> Target<'a> {
         planned
     }
 
-    /// For a new partition of this volume. Its others are retired, and those on this disk are
-    /// dropped. `size` is the largest that any node reports for it.
-    pub(super) fn assign(&self, volume: &VolumeSetup, name: &str, size: u64) -> Outcome<Planned> {
+    /// The impact of a new partition for this volume: its partitions on other disks are retired,
+    /// and those on this disk are dropped. `size` is the largest that any node reports for it.
+    pub(super) fn assign(&self, volume: &VolumeSetup, name: &str, size: u64) -> Outcome<Impact> {
         let serial = &self.disk.serial;
-        let mut planned = self.keeping(|it| it.name != name && it.name != retired(name));
+        let mut planned = self.impact_if_kept(|partition| {
+            partition.name != name && partition.name != retired_name(name)
+        });
         planned.losses.extend(self.retire_others(name).losses);
         let has_disk = size > 0 || !planned.losses.is_empty();
         if is_shared(volume) && (self.disk.has_running_image || has_disk) {
@@ -127,12 +132,13 @@ impl<'a> Target<'a> {
 
     /// The partitions that an installation keeps on any disk.
     pub(super) fn data_partitions(&self) -> Vec<String> {
-        let names = volumes(self.setup).flat_map(|(.., name)| [name.to_owned(), retired(name)]);
+        let names =
+            volumes(self.setup).flat_map(|(.., name)| [name.to_owned(), retired_name(name)]);
         names.chain(self.setup.heartbeat_partition.clone()).collect()
     }
 
-    /// For an installation that keeps the partitions with these starts.
-    pub(super) fn install(&self, kept: &[u64]) -> Outcome<Planned> {
+    /// The impact of an installation that keeps the partitions with these starts.
+    pub(super) fn install(&self, kept: &[u64]) -> Outcome<Impact> {
         let serial = &self.disk.serial;
         if self.disk.has_running_image && self.other_boot_disks().next().is_none() {
             return Err(Refusal::new(
@@ -147,7 +153,7 @@ impl<'a> Target<'a> {
             }
             self.require_no_heartbeats(partition)?;
         }
-        Ok(self.keeping(|partition| kept.contains(&partition.start)))
+        Ok(self.impact_if_kept(|partition| kept.contains(&partition.start)))
     }
 
     fn others(&self) -> impl Iterator<Item = &'a NodeDisk> {
@@ -158,10 +164,10 @@ impl<'a> Target<'a> {
         self.others().filter(|other| other.has_running_image && other.error.is_none())
     }
 
-    fn keeping(&self, is_kept: impl Fn(&DiskPartition) -> bool) -> Planned {
+    fn impact_if_kept(&self, is_kept: impl Fn(&DiskPartition) -> bool) -> Impact {
         let (kept, lost): (Vec<_>, Vec<_>) =
-            self.disk.partitions.iter().partition(|it| is_kept(it));
-        Planned {
+            self.disk.partitions.iter().partition(|partition| is_kept(partition));
+        Impact {
             kept: kept.iter().map(|partition| partition.start).collect(),
             losses: lost
                 .iter()
@@ -186,7 +192,7 @@ impl<'a> Target<'a> {
 
     /// The volume that has this partition, or has had it.
     fn owner(&self, partition: &DiskPartition) -> Option<(VolumeId, &'a VolumeSetup)> {
-        let is_named = |name: &str| partition.name == name || partition.name == retired(name);
+        let is_named = |name: &str| partition.name == name || partition.name == retired_name(name);
         volumes(self.setup).find(|(.., name)| is_named(name)).map(|(id, volume, _)| (id, volume))
     }
 

@@ -34,13 +34,13 @@ const SMART_BYTES: u64 = 32 << 10;
 #[derive(Default)]
 pub(super) struct Survey {
     /// By their sequence numbers.
-    disks: BTreeMap<u64, Entry>,
+    disks: BTreeMap<u64, DiskEntry>,
     /// Disks or partitions have come or gone.
     is_stale: bool,
 }
 
 #[derive(Default)]
-struct Entry {
+struct DiskEntry {
     drive: Drive,
     /// Its serial number is as the disk reports it.
     disk: NodeDisk,
@@ -50,7 +50,7 @@ struct Entry {
     is_reading_smart: bool,
 }
 
-impl Entry {
+impl DiskEntry {
     fn is_stalled(&self) -> bool {
         let is_late = self.smart_at.is_some_and(|at| clock::boottime() >= at + TIMEOUT);
         (self.is_reading && self.disk.error.is_some()) || (self.is_reading_smart && is_late)
@@ -60,10 +60,10 @@ impl Entry {
 impl Survey {
     /// All disks, with serial numbers that differ.
     pub(super) fn list(&self) -> Vec<(Drive, NodeDisk)> {
-        let one = |Entry { drive, disk, .. }: &Entry| {
-            let twins = self.disks.values().filter(|other| other.disk.serial == disk.serial);
+        let one = |DiskEntry { drive, disk, .. }: &DiskEntry| {
+            let same_serial = self.disks.values().filter(|other| other.disk.serial == disk.serial);
             let mut disk = disk.clone();
-            if disk.serial.is_empty() || twins.count() > 1 {
+            if disk.serial.is_empty() || same_serial.count() > 1 {
                 disk.serial = format!("{}@{}", disk.serial, drive.address());
             }
             (drive.clone(), disk)
@@ -78,12 +78,14 @@ impl Helper {
         let mut boot_disk = boot_disk::BootDiskWatcher::new();
         loop {
             self.scan(INTERVAL / 2);
-            let due = clock::boottime() + boot_disk.tend(self).unwrap_or(INTERVAL);
+            let due =
+                clock::boottime() + boot_disk.create_missing_partitions(self).unwrap_or(INTERVAL);
             while let Some(left) = due.checked_sub(clock::boottime()) {
                 let is_busy = lock(&self.commands).is_busy();
                 let wait = if is_busy { left.min(PROGRESS) } else { left };
-                let waited =
-                    self.changed.wait_timeout_while(lock(&self.survey), wait, |it| !it.is_stale);
+                let waited = self
+                    .changed
+                    .wait_timeout_while(lock(&self.survey), wait, |survey| !survey.is_stale);
                 let (survey, timeout) = waited.unwrap_or_else(PoisonError::into_inner);
                 drop(survey);
                 if !timeout.timed_out() {
@@ -107,9 +109,9 @@ impl Helper {
         let now = clock::boottime();
         let has_smartctl = Path::new(tools::TOOLS).join(SMARTCTL).exists();
         let mut survey = lock(&self.survey);
-        survey.disks.retain(|sequence, _| drives.iter().any(|it| it.sequence == *sequence));
+        survey.disks.retain(|sequence, _| drives.iter().any(|drive| drive.sequence == *sequence));
         for drive in drives {
-            let new = || Entry { disk: content::identify(&drive), ..Entry::default() };
+            let new = || DiskEntry { disk: content::identify(&drive), ..DiskEntry::default() };
             let entry = survey.disks.entry(drive.sequence).or_insert_with(new);
             entry.drive.clone_from(&drive);
             let is_due = entry.smart_at.is_none_or(|at| now >= at + smart_age);
@@ -137,6 +139,7 @@ impl Helper {
         self.publish();
     }
 
+    /// Reads a disk's serial number and content into its entry. This may block for ever.
     fn read(&self, drive: &Drive) {
         let serial = drive.serial();
         self.update(drive, |entry| entry.disk.serial.clone_from(&serial));
@@ -168,7 +171,7 @@ impl Helper {
         let mut smart = Vec::new();
         // Without output the disk's health is unknown. The exit status repeats what the output
         // says.
-        if let Ok((mut child, output)) = tools::follow(SMARTCTL, &arguments) {
+        if let Ok((mut child, output)) = tools::spawn_piped(SMARTCTL, &arguments) {
             let _ = output.take(SMART_BYTES).read_to_end(&mut smart);
             let _ = child.wait();
         }
@@ -180,12 +183,13 @@ impl Helper {
     }
 
     /// Changes the entry of a disk, unless that is gone.
-    fn update<T>(&self, drive: &Drive, change: impl FnOnce(&mut Entry) -> T) -> Option<T> {
+    fn update<T>(&self, drive: &Drive, change: impl FnOnce(&mut DiskEntry) -> T) -> Option<T> {
         let result = lock(&self.survey).disks.get_mut(&drive.sequence).map(change);
         self.changed.notify_all();
         result
     }
 
+    /// Sends PID 1 the list of disks, with their SMART data and the progress of commands.
     fn publish(&self) {
         let progress = lock(&self.commands).progress();
         // The lock keeps the lists in their order.
@@ -196,7 +200,7 @@ impl Helper {
             (NodeDisk { progress, ..disk }, entry.smart.clone())
         });
         if let Ok(memory) = memory::encode(&examined.collect::<Examined>()) {
-            let is_stalled = survey.disks.values().any(Entry::is_stalled);
+            let is_stalled = survey.disks.values().any(DiskEntry::is_stalled);
             self.send(&FromStorage::Disks { is_stalled }, Some(memory.as_fd()));
         }
     }

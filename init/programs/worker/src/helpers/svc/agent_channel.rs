@@ -27,19 +27,19 @@ pub(super) struct AgentChannel {
     channel: Channel,
     probe: Option<Token>,
     /// Number of replaced probes that may still be answered. Those answers are dropped.
-    overtaken: u32,
+    replaced_probes: u32,
     /// The pending change of its role.
-    turn: Option<Token>,
+    role_change: Option<Token>,
 }
 
 impl AgentChannel {
     pub(super) fn new(channel: Channel) -> AgentChannel {
-        AgentChannel { channel, probe: None, overtaken: 0, turn: None }
+        AgentChannel { channel, probe: None, replaced_probes: 0, role_change: None }
     }
 
     pub(super) fn probe(&mut self, token: Token) -> Result<(), ProbeError> {
         if self.probe.replace(token).is_some() {
-            self.overtaken = self.overtaken.saturating_add(1);
+            self.replaced_probes = self.replaced_probes.saturating_add(1);
         }
         self.send(ToAgent::Probe(token)).map_err(|_| ProbeError::Refused)
     }
@@ -47,10 +47,10 @@ impl AgentChannel {
     /// Asks the agent to promote or demote the service. Its answer will carry `token`. Fails with
     /// `EBUSY` while an earlier change of role is unanswered.
     pub(super) fn send_role(&mut self, token: Token, promoted: bool) -> Result<(), ActError> {
-        if self.turn.is_some() {
+        if self.role_change.is_some() {
             return Err(ActError::Errno(EBUSY));
         }
-        self.turn = Some(token);
+        self.role_change = Some(token);
         let request = if promoted { ToAgent::Promote(token) } else { ToAgent::Demote(token) };
         self.send(request).map_err(|error| ActError::Errno(kodo_sys::errno(&error)))
     }
@@ -72,16 +72,16 @@ impl AgentChannel {
         let received = self.channel.receive(&mut buffer).map_err(|_| Closed)?;
         match kodo_processes::channel::decode(&buffer[..received.len]).map_err(|_| Closed)? {
             FromAgent::Probed(token, _) if self.probe != Some(token) => {
-                self.overtaken = self.overtaken.checked_sub(1).ok_or(Closed)?;
+                self.replaced_probes = self.replaced_probes.checked_sub(1).ok_or(Closed)?;
                 Ok(None)
             }
             FromAgent::Probed(token, result) => {
                 self.probe = None;
                 Ok(Some(FromSvc::Probed(token, result)))
             }
-            FromAgent::Told(token, _) if self.turn != Some(token) => Err(Closed),
+            FromAgent::Told(token, _) if self.role_change != Some(token) => Err(Closed),
             FromAgent::Told(token, result) => {
-                self.turn = None;
+                self.role_change = None;
                 Ok(Some(FromSvc::Done(token, result.map_err(ActError::Ended))))
             }
         }
@@ -89,8 +89,8 @@ impl AgentChannel {
 
     /// The pending change of the role, which must be answered. A probe without an answer fails by
     /// itself.
-    pub(super) fn waiting(&mut self) -> Option<Token> {
-        self.turn.take()
+    pub(super) fn take_pending_role_change(&mut self) -> Option<Token> {
+        self.role_change.take()
     }
 }
 

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use kodo_processes::Process;
 use kodo_processes::spec::Share;
-use kodo_settings::service::Bounds;
+use kodo_settings::service::ResourceLimits;
 use kodo_sys::{Result, processors};
 
 use super::share::Supply;
@@ -25,23 +25,23 @@ const PROCESSORS: usize = 32;
 
 /// The branches below the root of the hierarchy.
 #[derive(Clone, Debug)]
-pub(super) struct Tree {
+pub(super) struct CgroupTree {
     root: PathBuf,
 }
 
 /// The period of `cpu.max` in microseconds, the kernel's own default.
 const CPU_PERIOD: u64 = 100_000;
 
-impl Tree {
+impl CgroupTree {
     /// The hierarchy that PID 1 mounts.
-    pub(super) fn standard() -> Tree {
-        Tree { root: "/sys/fs/cgroup".into() }
+    pub(super) fn standard() -> CgroupTree {
+        CgroupTree { root: "/sys/fs/cgroup".into() }
     }
 
     /// A hierarchy at another place.
     #[cfg(test)]
-    pub(super) fn at(root: PathBuf) -> Tree {
-        Tree { root }
+    pub(super) fn at(root: PathBuf) -> CgroupTree {
+        CgroupTree { root }
     }
 
     /// The parent cgroup of all services.
@@ -84,19 +84,19 @@ impl Tree {
         }
         // The kernel would update these figures at each task switch. Only the leaves' are read.
         for branch in [self.services(), self.children(), self.listeners()] {
-            limit(&branch, "cgroup.pressure", 0)?;
+            write_setting(&branch, "cgroup.pressure", 0)?;
         }
-        limit(&self.services(), "memory.max", memory_limit())?;
+        write_setting(&self.services(), "memory.max", memory_limit())?;
         // On a busy processor, services get the smaller share: else the log would lag by seconds.
         // `nice` has no effect between cgroups.
-        limit(&self.children(), "cpu.weight", 400)?;
+        write_setting(&self.children(), "cpu.weight", 400)?;
         // A flood of requests must not make a service miss its health checks. Services have 100.
-        limit(&self.listeners(), "cpu.weight", 25)?;
+        write_setting(&self.listeners(), "cpu.weight", 25)?;
         missing.map_or(Ok(()), Err)
     }
 
     /// What services can use beside the image's files and the deployed ones, which stay in memory.
-    pub(super) fn supply(&self) -> Supply {
+    pub(super) fn available_resources(&self) -> Supply {
         let meminfo = fs::read_to_string("/proc/meminfo").unwrap_or_default();
         let line = meminfo.lines().find_map(|line| line.strip_prefix("Shmem:"));
         let kilobytes = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
@@ -109,25 +109,26 @@ impl Tree {
     }
 
     /// Makes the cgroup of a service.
-    pub(super) fn make(&self, name: &str, bounds: Bounds) -> Result<Cgroup> {
+    pub(super) fn make(&self, name: &str, bounds: ResourceLimits) -> Result<Cgroup> {
         Cgroup::make(self.services().join(name), bounds)
     }
 
     /// Creates the cgroup for a service's commands and jobs. In this cgroup, the OOM killer kills
     /// single processes instead of all of them.
-    pub(super) fn make_for_runs(&self, service: &str, bounds: Bounds) -> Result<Cgroup> {
+    pub(super) fn make_for_runs(&self, service: &str, bounds: ResourceLimits) -> Result<Cgroup> {
         let cgroup = self.make(&format!("{service}.run"), bounds)?;
-        limit(&cgroup.path, "memory.oom.group", 0).map(|()| cgroup)
+        write_setting(&cgroup.path, "memory.oom.group", 0).map(|()| cgroup)
     }
 
     /// Makes the cgroup of one of the node's own processes. Returns `None` if the table of
     /// processes sets no limits for it.
-    pub(super) fn make_own(&self, process: Process) -> Option<Result<Cgroup>> {
+    pub(super) fn make_for_child(&self, process: Process) -> Option<Result<Cgroup>> {
         let spec = process.spec();
         let limits = process.spec().limits()?;
         let listens = matches!(spec.share, Share::Restrained(_));
         let branch = if listens { self.listeners() } else { self.children() };
-        let bounds = Bounds { memory: Some(limits.memory), pids: limits.threads, cpu: None };
+        let bounds =
+            ResourceLimits { memory: Some(limits.memory), pids: limits.threads, cpu: None };
         Some(Cgroup::make(branch.join(spec.name), bounds))
     }
 }
@@ -138,8 +139,9 @@ fn memory_limit() -> u64 {
     (total / 2).max(total.saturating_sub(RESERVE.max(total / RESERVED_PART)))
 }
 
-/// Sets a limit. If its controller is missing, `prepare` has already reported that.
-fn limit(directory: &Path, file: &str, value: impl Display) -> Result<()> {
+/// Writes a cgroup's file, if it exists. If its controller is missing, `prepare` has already
+/// reported that.
+fn write_setting(directory: &Path, file: &str, value: impl Display) -> Result<()> {
     let path = directory.join(file);
     if path.exists() { fs::write(path, value.to_string()) } else { Ok(()) }
 }
@@ -163,27 +165,27 @@ pub(super) struct Cgroup {
 
 impl Cgroup {
     /// Creates or reopens the cgroup at `path`, and sets its limits.
-    fn make(path: PathBuf, bounds: Bounds) -> Result<Cgroup> {
+    fn make(path: PathBuf, bounds: ResourceLimits) -> Result<Cgroup> {
         fs::create_dir_all(&path)?;
         // Half a service is worse than none, so the kernel kills all of it, and the supervisor
         // restarts it.
-        limit(&path, "memory.oom.group", 1)?;
+        write_setting(&path, "memory.oom.group", 1)?;
         let directory = File::open(&path)?;
         let events = File::open(path.join("cgroup.events"))?;
         let cgroup = Cgroup { directory, events, path };
-        cgroup.bound(bounds)?;
+        cgroup.set_limits(bounds)?;
         Ok(cgroup)
     }
 
     /// Sets the limits. If it uses more memory than that, its processes are killed.
-    pub(super) fn bound(&self, bounds: Bounds) -> Result<()> {
+    pub(super) fn set_limits(&self, bounds: ResourceLimits) -> Result<()> {
         let most =
             |value: Option<u64>| value.map_or_else(|| "max".into(), |value| value.to_string());
         let shares = processors::online().len().div_ceil(PROCESSORS).max(1);
-        limit(&self.path, "pids.max", bounds.pids as usize * shares)?;
-        limit(&self.path, "memory.max", most(bounds.memory))?;
+        write_setting(&self.path, "pids.max", bounds.pids as usize * shares)?;
+        write_setting(&self.path, "memory.max", most(bounds.memory))?;
         let quota = bounds.cpu.map(|cpu| u64::from(cpu) * CPU_PERIOD / 100);
-        limit(&self.path, "cpu.max", format_args!("{} {CPU_PERIOD}", most(quota)))
+        write_setting(&self.path, "cpu.max", format_args!("{} {CPU_PERIOD}", most(quota)))
     }
 
     /// With `near_nic`, restricts the cgroup to the processors of the NUMA node of the first LAN's
@@ -192,12 +194,12 @@ impl Cgroup {
         let near = near_nic
             .then(|| processors::near(&first_lan_nic(Path::new("/sys/class/net"))?))
             .flatten();
-        limit(&self.path, "cpuset.cpus", processors::list(&near.unwrap_or_default()) + "\n")
+        write_setting(&self.path, "cpuset.cpus", processors::list(&near.unwrap_or_default()) + "\n")
     }
 
     /// Gives it a fifth of a service's share of a busy processor.
     pub(super) fn yield_to_services(&self) -> Result<()> {
-        limit(&self.path, "cpu.weight", 20)
+        write_setting(&self.path, "cpu.weight", 20)
     }
 
     /// Kills every process in it, including those that are being forked.
@@ -234,7 +236,7 @@ mod tests {
     /// Uses plain files instead of the kernel's. So the test can read what was written, and needs
     /// no kernel with all controllers.
     #[test]
-    fn bounds_are_set_and_taken_back() {
+    fn limits_are_set_and_removed() {
         let root = std::env::temp_dir().join(format!("kodo-bounds-{}", std::process::id()));
         let service = root.join("services/web");
         fs::create_dir_all(&service).unwrap();
@@ -243,13 +245,13 @@ mod tests {
             fs::write(service.join(file), "").unwrap();
         }
         let written = || files.map(|file| fs::read_to_string(service.join(file)).unwrap());
-        let mut bounds = Bounds { memory: Some(64 << 20), pids: 100, cpu: Some(150) };
-        let tree = Tree::at(root.clone());
+        let mut bounds = ResourceLimits { memory: Some(64 << 20), pids: 100, cpu: Some(150) };
+        let tree = CgroupTree::at(root.clone());
         let cgroup = tree.make("web", bounds).unwrap();
         assert_eq!(written(), ["100", "67108864", "150000 100000", "1"]);
         bounds.memory = None;
         bounds.cpu = None;
-        cgroup.bound(bounds).unwrap();
+        cgroup.set_limits(bounds).unwrap();
         assert_eq!(written(), ["100", "max", "max 100000", "1"]);
         fs::remove_dir_all(root).unwrap();
     }

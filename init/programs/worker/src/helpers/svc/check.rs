@@ -21,7 +21,7 @@ const LINES: usize = 8;
 const NOTE: &str = "note: ";
 
 /// A check command that runs.
-pub(super) struct Checking {
+pub(super) struct RunningCheck {
     token: Token,
     command: String,
     is_partial: bool,
@@ -32,8 +32,8 @@ pub(super) struct Checking {
     last: VecDeque<String>,
 }
 
-impl Checking {
-    pub(super) fn keep(&mut self, lines: Vec<String>) {
+impl RunningCheck {
+    pub(super) fn keep_last_lines(&mut self, lines: Vec<String>) {
         self.last.extend(lines);
         self.last.drain(..self.last.len().saturating_sub(LINES));
     }
@@ -87,7 +87,7 @@ impl Helper {
         let absent_volume = absent.map(|(_, mount)| mount);
         root.writable.extend(absent_volume.clone());
         let has_volume = root.volume.is_some();
-        let mut checking = Checking {
+        let mut checking = RunningCheck {
             token,
             command: shortened(&setup.arguments),
             is_partial,
@@ -100,7 +100,7 @@ impl Helper {
             let variables = ["KODO_EVENT=START".to_owned()];
             let given = descriptors(writer.as_fd(), None);
             let child = self.spawn_run(id, &setup, &setup.arguments, &variables, &given)?;
-            checking.output = self.read_run(reader)?;
+            checking.output = self.watch_run_output(reader)?;
             Ok(child)
         });
         match started {

@@ -4,10 +4,10 @@ use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::time::Duration;
 
 use kodo_processes::{Process, spawn};
-use kodo_sys::threads::{self, Activity};
+use kodo_sys::threads::{self, ThreadActivity};
 use kodo_sys::{Result, process};
 
-use super::cgroup::{Cgroup, Tree, read_number};
+use super::cgroup::{Cgroup, CgroupTree, read_number};
 
 /// Processor time in which any child answers, unless it spins.
 const ANSWER: Duration = Duration::from_secs(2);
@@ -36,7 +36,8 @@ impl OwnChild {
         if first {
             self.used_when_late = used;
         }
-        used < self.used_when_late + ANSWER && threads::of(&cgroup.path).contains(&Activity::Runs)
+        used < self.used_when_late + ANSWER
+            && threads::of(&cgroup.path).contains(&ThreadActivity::Runs)
     }
 
     pub(super) fn is_main(&self, pid: i32) -> bool {
@@ -64,8 +65,8 @@ impl OwnChild {
         }
     }
 
-    pub(super) fn start(&mut self, tree: &Tree, channel: &OwnedFd) -> Result<()> {
-        self.cgroup = tree.make_own(self.which).transpose()?;
+    pub(super) fn start(&mut self, tree: &CgroupTree, channel: &OwnedFd) -> Result<()> {
+        self.cgroup = tree.make_for_child(self.which).transpose()?;
         let cgroup = self.cgroup.as_ref().map(|cgroup| cgroup.directory.as_fd());
         let place = spawn::Place { cgroup, ..spawn::Place::default() };
         self.main = Some(spawn::start(self.which, channel, place)?);

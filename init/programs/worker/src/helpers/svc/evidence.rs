@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use kodo_node::io::{Finding, Symptom};
 use kodo_sys::sockets::{self, Socket, State};
-use kodo_sys::threads::{self, Activity};
+use kodo_sys::threads::{self, ThreadActivity};
 use kodo_sys::{Result, clock};
 
 use super::cgroup::read_number;
@@ -18,16 +18,16 @@ use super::cgroup::read_number;
 /// Limit for an answer of the kernel.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// With fewer connections, a service that turns a client away is not full.
-const CROWD: u32 = 8;
+const MANY_CONNECTIONS: u32 = 8;
 /// If the service reads this many bytes from one client between two samples, they count as an
 /// upload, and not just as request headers.
 const UPLOAD: u64 = 64 * 1024;
 /// Datagrams a second that show a busy UDP service, unless another process sends them.
 const DATAGRAMS: u64 = 100;
 /// Processor time without a byte for any client, after which even a starved service spins.
-const SPIN: Duration = Duration::from_secs(2);
-/// The same for a crowd of threads that share the processor, so that none is done soon.
-const CROWD_SPIN: Duration = Duration::from_secs(10);
+const SPIN_TIME: Duration = Duration::from_secs(2);
+/// The same for many threads that share the processor, so that none is done soon.
+const MANY_THREADS_SPIN_TIME: Duration = Duration::from_secs(10);
 
 /// The counters of a service at one moment.
 #[derive(Debug, Default)]
@@ -40,7 +40,7 @@ pub(super) struct Sample {
     stalled: Duration,
     /// How long the process that runs the health checks has waited for a processor.
     checks_starved: Duration,
-    pub(super) threads: Vec<Activity>,
+    pub(super) threads: Vec<ThreadActivity>,
     /// Its clients' connections, by their cookies.
     connections: Vec<Socket>,
     /// The node's count of sent datagrams, if the service has a UDP port. The kernel has none for a
@@ -84,7 +84,7 @@ impl Sample {
     }
 
     /// The number of connections that it has accepted, and not closed.
-    pub(super) fn held(&self) -> u32 {
+    pub(super) fn accepted_count(&self) -> u32 {
         self.connections.iter().map(|socket| u32::from(socket.user.is_some())).sum()
     }
 
@@ -182,7 +182,7 @@ fn traffic(before: &Sample, after: &Sample) -> Traffic {
 /// Whether a service whose workers were all taken has since let clients go, and accepted others in
 /// their place. That may be the only trace of its answers, because a proxy resets each connection
 /// that it has finished with.
-pub(super) fn has_moved_on(before: &Sample, after: &Sample) -> bool {
+pub(super) fn has_replaced_clients(before: &Sample, after: &Sample) -> bool {
     let is_held = |socket: &&Socket| socket.user.is_some();
     let has_queue = |sample: &Sample| {
         sample
@@ -193,58 +193,67 @@ pub(super) fn has_moved_on(before: &Sample, after: &Sample) -> bool {
     let is_new = |socket: &Socket| before.find(socket.cookie).filter(is_held).is_none();
     has_queue(before)
         && has_queue(after)
-        && after.held() <= before.held()
+        && after.accepted_count() <= before.accepted_count()
         && after.connections.iter().filter(is_held).any(is_new)
 }
 
 /// Decides from two samples why a service has failed its health check with this symptom.
-/// `fruitless` is the processor time that it has used since it last served a client. The first
-/// matching rule decides.
-pub(super) fn judge(
+/// `cpu_since_served` is the processor time that it has used since it last served a client. The
+/// first matching rule decides.
+pub(super) fn diagnose(
     symptom: Symptom,
     before: &Sample,
     after: &Sample,
-    fruitless: Duration,
+    cpu_since_served: Duration,
 ) -> Finding {
     let count = traffic(before, after);
     let window = after.at.saturating_sub(before.at);
     let grown = |time: fn(&Sample) -> Duration| time(after).saturating_sub(time(before));
-    let any = |doing| after.threads.contains(&doing);
-    let running = after.threads.iter().filter(|doing| **doing == Activity::Runs).count();
+    let any = |activity| after.threads.contains(&activity);
+    let running =
+        after.threads.iter().filter(|activity| **activity == ThreadActivity::Runs).count();
     let started = after.threads.len().saturating_sub(before.threads.len());
-    let is_busy = grown(|sample| sample.used) * 10 >= window * 3 || fruitless >= SPIN;
+    let is_busy = grown(|sample| sample.used) * 10 >= window * 3 || cpu_since_served >= SPIN_TIME;
     let sent =
         after.datagrams.zip(before.datagrams).map_or(0, |(new, old)| new.saturating_sub(old));
     let answers_udp = !grown(|sample| sample.used).is_zero()
         && u128::from(sent) * 1000 > u128::from(DATAGRAMS) * window.as_millis();
-    let connections = after.held();
+    let connections = after.accepted_count();
     let serving = Finding::Serving { connections };
     let full = Finding::Full { connections };
     match symptom {
-        Symptom::Closed | Symptom::Unavailable if connections < CROWD => Finding::Stuck,
+        Symptom::Closed | Symptom::Unavailable if connections < MANY_CONNECTIONS => Finding::Stuck,
         Symptom::Closed if count.written > 0 => serving,
         // A broken server writes its error pages too, so data proves nothing here.
         Symptom::Closed | Symptom::Unavailable => full,
         Symptom::Silent if count.written + count.passed > 0 => serving,
-        _ if any(Activity::Stopped) => Finding::Stopped,
+        _ if any(ThreadActivity::Stopped) => Finding::Stopped,
         _ if count.uploads > 0 && count.abandoned == 0 => serving,
         // The service may read uploads without ever answering, so `busy_timeout` must apply.
         _ if count.uploads > 0 => full,
         // Other processes may have sent these datagrams, so `busy_timeout` must apply.
         _ if answers_udp => full,
         // Closing thousands of connections takes seconds.
-        _ if count.closed >= CROWD => full,
-        _ if running.max(started) >= CROWD as usize && fruitless < CROWD_SPIN => Finding::Starved,
+        _ if count.closed >= MANY_CONNECTIONS => full,
+        _ if running.max(started) >= MANY_CONNECTIONS as usize
+            && cpu_since_served < MANY_THREADS_SPIN_TIME =>
+        {
+            Finding::Starved
+        }
         // What it writes to a client that has given up leaves no trace, but the end of the
         // connection does.
         _ if is_busy && count.closed > 0 => full,
-        _ if is_busy && has_moved_on(before, after) => serving,
+        _ if is_busy && has_replaced_clients(before, after) => serving,
         _ if is_busy => Finding::Spinning,
         _ if grown(|sample| sample.starved) * 2 >= window => Finding::Starved,
         _ if grown(|sample| sample.stalled) * 2 >= window => Finding::Stalled,
-        _ if after.threads.iter().all(|doing| *doing == Activity::Locked) => Finding::Stuck,
+        _ if after.threads.iter().all(|activity| *activity == ThreadActivity::Locked) => {
+            Finding::Stuck
+        }
         _ if count.slow > 0 => full,
-        _ if count.abandoned > 0 || (count.ignored > 0 && !any(Activity::Polls)) => Finding::Stuck,
+        _ if count.abandoned > 0 || (count.ignored > 0 && !any(ThreadActivity::Polls)) => {
+            Finding::Stuck
+        }
         _ if count.idle > 0 && count.queued + count.ignored > 0 => full,
         _ if grown(|sample| sample.checks_starved) * 2 >= window => Finding::Starved,
         _ => Finding::Stuck,
@@ -277,18 +286,18 @@ mod tests {
             Server { listener, clients, accepted }
         }
 
-        fn sample(&self, thread: Activity) -> Sample {
+        fn sample(&self, thread: ThreadActivity) -> Sample {
             let own = self.listener.local_addr().unwrap();
             let connections = clients(|socket| socket.local == own).unwrap();
             Sample { connections, threads: vec![thread], ..Sample::default() }
         }
 
         /// The finding for a silent health check, if the server does this between two samples.
-        fn finding(&mut self, thread: Activity, act: impl FnOnce(&mut Server)) -> Finding {
+        fn finding(&mut self, thread: ThreadActivity, act: impl FnOnce(&mut Server)) -> Finding {
             let before = self.sample(thread);
             act(self);
             let after = Sample { at: SECOND, ..self.sample(thread) };
-            judge(Symptom::Silent, &before, &after, Duration::ZERO)
+            diagnose(Symptom::Silent, &before, &after, Duration::ZERO)
         }
 
         fn exchange(&mut self) {
@@ -300,9 +309,9 @@ mod tests {
     #[test]
     fn idle_server_counts_as_full_and_a_writing_one_as_serving() {
         let mut server = Server::new();
-        assert_eq!(server.finding(Activity::Polls, |_| {}), FULL);
+        assert_eq!(server.finding(ThreadActivity::Polls, |_| {}), FULL);
         let serving = Finding::Serving { connections: 10 };
-        assert_eq!(server.finding(Activity::Polls, Server::exchange), serving);
+        assert_eq!(server.finding(ThreadActivity::Polls, Server::exchange), serving);
     }
 
     #[test]
@@ -319,13 +328,13 @@ mod tests {
     #[test]
     fn clients_do_not_protect_a_stopped_or_deadlocked_server() {
         let mut server = Server::new();
-        assert_eq!(server.finding(Activity::Stopped, |_| {}), Finding::Stopped);
-        assert_eq!(server.finding(Activity::Locked, |_| {}), Finding::Stuck);
+        assert_eq!(server.finding(ThreadActivity::Stopped, |_| {}), Finding::Stopped);
+        assert_eq!(server.finding(ThreadActivity::Locked, |_| {}), Finding::Stuck);
         server.exchange();
         server.clients[0].write_all(b"?").unwrap();
         server.accepted[0].peek(&mut [0]).unwrap();
         assert_eq!(
-            server.finding(Activity::Sleeps, |_| {}),
+            server.finding(ThreadActivity::Sleeps, |_| {}),
             Finding::Stuck,
             "a request is ignored"
         );
@@ -336,16 +345,22 @@ mod tests {
         let mut server = Server::new();
         server.clients.remove(0).write_all(b"?").unwrap();
         server.accepted[0].read_to_end(&mut Vec::new()).unwrap();
-        assert_eq!(server.finding(Activity::Polls, |_| {}), Finding::Stuck);
+        assert_eq!(server.finding(ThreadActivity::Polls, |_| {}), Finding::Stuck);
     }
 
     #[test]
     fn processor_time_tells_spinning_from_starving() {
         let server = Server::new();
-        let finding = |used, starved, fruitless| {
-            let [used, starved, fruitless] = [used, starved, fruitless].map(Duration::from_millis);
-            let after = Sample { at: SECOND, used, starved, ..server.sample(Activity::Runs) };
-            judge(Symptom::Silent, &server.sample(Activity::Runs), &after, fruitless)
+        let finding = |used, starved, cpu_since_served| {
+            let [used, starved, cpu_since_served] =
+                [used, starved, cpu_since_served].map(Duration::from_millis);
+            let after = Sample { at: SECOND, used, starved, ..server.sample(ThreadActivity::Runs) };
+            diagnose(
+                Symptom::Silent,
+                &server.sample(ThreadActivity::Runs),
+                &after,
+                cpu_since_served,
+            )
         };
         assert_eq!(finding(990, 10, 990), Finding::Spinning);
         assert_eq!(finding(500, 500, 500), Finding::Spinning, "with `cpu = 50`");
@@ -358,10 +373,10 @@ mod tests {
         let mut server = Server::new();
         server.clients.remove(0);
         server.accepted[0].read_to_end(&mut Vec::new()).unwrap();
-        let before = server.sample(Activity::Runs);
+        let before = server.sample(ThreadActivity::Runs);
         server.accepted.remove(0);
-        let after = Sample { at: SECOND, used: SECOND, ..server.sample(Activity::Runs) };
-        let finding = judge(Symptom::Silent, &before, &after, SPIN);
+        let after = Sample { at: SECOND, used: SECOND, ..server.sample(ThreadActivity::Runs) };
+        let finding = diagnose(Symptom::Silent, &before, &after, SPIN_TIME);
         assert_eq!(finding, Finding::Full { connections: 9 });
     }
 
@@ -372,7 +387,7 @@ mod tests {
         {
             let mut server = Server::new();
             server.clients.push(TcpStream::connect(server.listener.local_addr().unwrap()).unwrap());
-            let before = server.sample(Activity::Runs);
+            let before = server.sample(ThreadActivity::Runs);
             if lets_go {
                 // A client that closes with unread data sends a reset.
                 server.accepted[0].write_all(b"!").unwrap();
@@ -380,8 +395,8 @@ mod tests {
                 server.accepted.remove(0).read(&mut [0]).unwrap_err();
             }
             server.accepted.push(server.listener.accept().unwrap().0);
-            let after = Sample { at: SECOND, used: SECOND, ..server.sample(Activity::Runs) };
-            assert_eq!(judge(Symptom::Silent, &before, &after, SPIN), expected);
+            let after = Sample { at: SECOND, used: SECOND, ..server.sample(ThreadActivity::Runs) };
+            assert_eq!(diagnose(Symptom::Silent, &before, &after, SPIN_TIME), expected);
         }
     }
 
@@ -391,39 +406,39 @@ mod tests {
             [(1, Finding::Spinning), (16, Finding::Serving { connections: 10 })]
         {
             let mut server = Server::new();
-            let before = server.sample(Activity::Runs);
+            let before = server.sample(ThreadActivity::Runs);
             for _ in 0..blocks {
                 server.clients[0].write_all(&[0; 4096]).unwrap();
                 server.accepted[0].read_exact(&mut [0; 4096]).unwrap();
             }
-            let after = Sample { at: SECOND, used: SECOND, ..server.sample(Activity::Runs) };
-            assert_eq!(judge(Symptom::Silent, &before, &after, SPIN), expected);
+            let after = Sample { at: SECOND, used: SECOND, ..server.sample(ThreadActivity::Runs) };
+            assert_eq!(diagnose(Symptom::Silent, &before, &after, SPIN_TIME), expected);
         }
     }
 
     #[test]
     fn crowd_of_workers_gets_longer_for_its_first_answer() {
         let server = Server::new();
-        let finding = |worker, fruitless| {
+        let finding = |worker, cpu_since_served| {
             let threads = vec![worker; 25];
-            let before = server.sample(Activity::Runs);
+            let before = server.sample(ThreadActivity::Runs);
             let after =
-                Sample { at: SECOND, used: SECOND, threads, ..server.sample(Activity::Runs) };
-            judge(Symptom::Silent, &before, &after, fruitless * SECOND)
+                Sample { at: SECOND, used: SECOND, threads, ..server.sample(ThreadActivity::Runs) };
+            diagnose(Symptom::Silent, &before, &after, cpu_since_served * SECOND)
         };
         assert_eq!(
-            [finding(Activity::Runs, 3), finding(Activity::Locked, 3)],
+            [finding(ThreadActivity::Runs, 3), finding(ThreadActivity::Locked, 3)],
             [Finding::Starved; 2]
         );
-        assert_eq!(finding(Activity::Runs, 10), Finding::Spinning);
+        assert_eq!(finding(ThreadActivity::Runs, 10), Finding::Spinning);
     }
 
     #[test]
     fn only_a_crowded_server_may_turn_the_health_check_away() {
         let mut server = Server::new();
         let finding = |server: &Server, symptom| {
-            let before = server.sample(Activity::Polls);
-            judge(symptom, &before, &server.sample(Activity::Polls), Duration::ZERO)
+            let before = server.sample(ThreadActivity::Polls);
+            diagnose(symptom, &before, &server.sample(ThreadActivity::Polls), Duration::ZERO)
         };
         assert_eq!(finding(&server, Symptom::Closed), FULL);
         server.accepted.truncate(2);

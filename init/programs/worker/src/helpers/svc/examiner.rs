@@ -13,30 +13,30 @@ use kodo_node::fact::{Class, EventKind};
 use kodo_node::io::{Finding, ServiceId, Symptom};
 use kodo_processes::channel::Link;
 use kodo_processes::svc::FromSvc;
-use kodo_sys::threads::{self, Activity};
+use kodo_sys::threads::{self, ThreadActivity};
 use kodo_sys::{Result, clock};
 
-use super::cgroup::{Tree, read_number};
-use super::evidence::{Sample, has_moved_on, judge};
-use crate::helpers::Index;
+use super::cgroup::{CgroupTree, read_number};
+use super::evidence::{Sample, diagnose, has_replaced_clients};
+use crate::helpers::ModuleIndex;
 
 /// The shortest time between the two samples of an examination.
 const WINDOW: Duration = Duration::from_millis(250);
 /// An older sample is from before the present trouble, if the health check runs as often as usual.
 const RECENT: Duration = Duration::from_secs(4);
 /// A sample is kept for this long, because slow requests may not end within [`WINDOW`].
-const KEPT: Duration = Duration::from_secs(120);
+const SAMPLE_LIFETIME: Duration = Duration::from_secs(120);
 /// A `Serving` finding is cached for this long per socket of the service, up to `VALID_AT_MOST`.
 /// Listing the sockets after each failed check would take processor time from a busy service, and
 /// so make further checks fail.
 const VALID_PER_SOCKET: Duration = Duration::from_millis(1);
 const VALID_AT_MOST: Duration = Duration::from_secs(3);
 /// Interval of the measurements.
-const MEASURE: Duration = Duration::from_secs(5);
+const MEASURE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What the thread knows of a service.
 #[derive(Clone, Debug)]
-pub(super) struct Subject {
+pub(super) struct ExaminedService {
     pub(super) name: String,
     pub(super) cgroup: PathBuf,
     pub(super) user: u32,
@@ -49,12 +49,12 @@ pub(super) enum Task {
     /// Where the measurements go from now on.
     Admin(Option<Link>),
     /// All services, by their ids.
-    Setup(Vec<Subject>),
+    Setup(Vec<ExaminedService>),
     Examine(ServiceId, Symptom),
 }
 
 /// Starts the thread, which sends its results to PID 1.
-pub(super) fn start(pid1: Link, tree: Tree) -> Result<Sender<Task>> {
+pub(super) fn start(pid1: Link, tree: CgroupTree) -> Result<Sender<Task>> {
     let (sender, tasks) = mpsc::channel();
     let mut examiner = Examiner { pid1, tree, subjects: Vec::new(), last: Vec::new() };
     std::thread::Builder::new().spawn(move || examiner.serve(&tasks))?;
@@ -63,17 +63,25 @@ pub(super) fn start(pid1: Link, tree: Tree) -> Result<Sender<Task>> {
 
 struct Examiner {
     pid1: Link,
-    tree: Tree,
-    subjects: Vec<Subject>,
-    /// The newest sample of each service, its processor time when it last served, and the finding.
-    last: Vec<(ServiceId, Sample, Duration, Finding)>,
+    tree: CgroupTree,
+    subjects: Vec<ExaminedService>,
+    /// The newest examination of each service.
+    last: Vec<Examination>,
+}
+
+struct Examination {
+    id: ServiceId,
+    sample: Sample,
+    /// The service's processor time when it last served a client.
+    served: Duration,
+    finding: Finding,
 }
 
 impl Examiner {
     /// Handles tasks until their channel is closed. Sends the result of each examination to PID 1,
-    /// and the use of limits to the admin process every [`MEASURE`].
+    /// and the use of limits to the admin process every [`MEASURE_INTERVAL`].
     fn serve(&mut self, tasks: &Receiver<Task>) -> Result<()> {
-        let mut due = clock::boottime() + MEASURE;
+        let mut due = clock::boottime() + MEASURE_INTERVAL;
         let mut is_loaded = false;
         let mut admin = None;
         loop {
@@ -98,12 +106,12 @@ impl Examiner {
             // examination.
             if !is_loaded && (now >= due || !wanted.is_empty()) {
                 is_loaded = true;
-                let _ = Index::of_this_kernel().load_with_dependencies("tcp_diag");
+                let _ = ModuleIndex::of_this_kernel().load_with_dependencies("tcp_diag");
             }
-            self.last.retain(|(_, sample, ..)| now < sample.at + KEPT);
+            self.last.retain(|last| now < last.sample.at + SAMPLE_LIFETIME);
             // If the process that runs the checks is stopped, their failures prove nothing about
             // the services. PID 1 restarts that process.
-            wanted.retain(|_| !threads::of(&self.tree.checks()).contains(&Activity::Stopped));
+            wanted.retain(|_| !threads::of(&self.tree.checks()).contains(&ThreadActivity::Stopped));
             for (id, symptom) in wanted {
                 let message = match self.examine(id, symptom) {
                     Ok(finding) => FromSvc::Examined(id, finding),
@@ -115,7 +123,7 @@ impl Examiner {
                 self.pid1.send(&message)?;
             }
             if now >= due {
-                due = now + MEASURE;
+                due = now + MEASURE_INTERVAL;
                 if let Some(admin) = &mut admin {
                     admin.offer(&kodo_processes::admin::FromNode::Limits(self.limits()), None);
                 }
@@ -128,8 +136,8 @@ impl Examiner {
     fn examine(&mut self, id: ServiceId, symptom: Symptom) -> Result<Finding> {
         let subject = self.subjects.get(usize::from(id.0)).ok_or(std::io::ErrorKind::NotFound)?;
         let sample = || Sample::take(&subject.cgroup, &self.tree.checks(), subject.user);
-        let last = self.last.iter().position(|(other, ..)| *other == id);
-        if let Some((_, sample, _, finding @ Finding::Serving { .. })) =
+        let last = self.last.iter().position(|last| last.id == id);
+        if let Some(Examination { sample, finding: finding @ Finding::Serving { .. }, .. }) =
             last.map(|at| &self.last[at])
             && clock::boottime()
                 < sample.at + (VALID_PER_SOCKET * sample.sockets()).min(VALID_AT_MOST)
@@ -138,26 +146,28 @@ impl Examiner {
         }
         let last = last.map(|at| self.last.swap_remove(at));
         let (before, served, earlier) = match last {
-            Some((_, sample, served, _)) if clock::boottime() < sample.at + RECENT => {
+            Some(Examination { sample, served, .. }) if clock::boottime() < sample.at + RECENT => {
                 (sample, served, None)
             }
             earlier => {
                 let first = sample()?;
                 let used = first.used;
-                (first, used, earlier.map(|(_, sample, ..)| sample))
+                (first, used, earlier.map(|earlier| earlier.sample))
             }
         };
         clock::sleep((before.at + WINDOW).saturating_sub(clock::boottime()));
         let after = sample()?;
-        let finding = match judge(symptom, &before, &after, after.used.saturating_sub(served)) {
-            Finding::Spinning if earlier.is_some_and(|earlier| has_moved_on(&earlier, &after)) => {
-                Finding::Serving { connections: after.held() }
+        let finding = match diagnose(symptom, &before, &after, after.used.saturating_sub(served)) {
+            Finding::Spinning
+                if earlier.is_some_and(|earlier| has_replaced_clients(&earlier, &after)) =>
+            {
+                Finding::Serving { connections: after.accepted_count() }
             }
             finding => finding,
         };
         let is_fruitless = matches!(finding, Finding::Starved | Finding::Spinning);
         let served = if is_fruitless { served } else { after.used };
-        self.last.push((id, after, served, finding));
+        self.last.push(Examination { id, sample: after, served, finding });
         Ok(finding)
     }
 
@@ -165,7 +175,7 @@ impl Examiner {
     /// uses, and the memory of all services together.
     fn limits(&self) -> Vec<Limit> {
         let mut all: Vec<_> = memory_use(&self.tree.services(), "").into_iter().collect();
-        for Subject { name, cgroup, open_files, user, is_built_in } in &self.subjects {
+        for ExaminedService { name, cgroup, open_files, user, is_built_in } in &self.subjects {
             let processes = fs::read_to_string(cgroup.join("cgroup.procs")).unwrap_or_default();
             // The size of that directory is the number of open files.
             let open = |pid| Some(fs::metadata(format!("/proc/{pid}/fd")).ok()?.len());
@@ -174,7 +184,7 @@ impl Examiner {
             let most = kodo_web_server::CONNECTIONS as u64;
             // Listing the sockets is not worth its cost below half of the connection limit.
             if *is_built_in && open >= most / 2 {
-                let _ = Index::of_this_kernel().load_with_dependencies("tcp_diag");
+                let _ = ModuleIndex::of_this_kernel().load_with_dependencies("tcp_diag");
                 let used =
                     super::evidence::open_requests(|listener| listener.user == Some(*user)).ok();
                 all.extend(used.map(|used| Limit::new(LimitKind::Requests, name, used, most)));

@@ -20,7 +20,7 @@ use kodo_processes::admin::FromNode;
 use kodo_processes::svc::{FromSvc, JobRecord, JobRecords, ServiceSetup, failure_mark};
 use kodo_settings::schedule::Schedule;
 use kodo_settings::service::Job;
-use kodo_settings::time::Show;
+use kodo_settings::time::ExactDuration;
 use kodo_sys::{Result, clock, time_of_day};
 
 use super::{Helper, job_history};
@@ -29,15 +29,15 @@ use super::{Helper, job_history};
 const SKEW: Duration = Duration::from_secs(30);
 /// As in cron(8), a clock step of more than this many minutes is a correction: the schedule
 /// continues from the new time, without catching up or waiting.
-const CORRECTION: u64 = 180;
+const CLOCK_CORRECTION_MINUTES: u64 = 180;
 /// The pause before a failed job is made up. It doubles with each failure, up to an hour, or to
 /// this part of a long `max_age`.
 const RETRY: Duration = Duration::from_secs(60);
-const PART: u32 = 24;
+const MAX_AGE_DIVISOR: u32 = 24;
 
 #[derive(Default)]
 pub(super) struct Jobs {
-    all: Vec<Scheduled>,
+    all: Vec<ScheduledJob>,
     /// Since when this node has had each service, by its id.
     arrivals: BTreeMap<u8, Duration>,
     /// The first minute whose jobs have not been due yet.
@@ -48,7 +48,7 @@ pub(super) struct Jobs {
     pub(super) published: Option<Vec<kodo_api::Job>>,
 }
 
-struct Scheduled {
+struct ScheduledJob {
     service: ServiceId,
     /// `SERVICE/JOB`
     title: String,
@@ -56,11 +56,11 @@ struct Scheduled {
     volume: Option<String>,
     job: Job,
     schedule: Schedule,
-    state: State,
+    state: JobState,
 }
 
 #[derive(Default)]
-struct State {
+struct JobState {
     /// Whether the job is waiting to start, which it does as soon as its service is ready.
     is_due: bool,
     record: Option<JobRecord>,
@@ -76,7 +76,7 @@ struct State {
     is_reported_overdue: bool,
 }
 
-impl Scheduled {
+impl ScheduledJob {
     fn set_record(&mut self, record: Option<JobRecord>) {
         let missed_at = |record| job_history::missed_at(&self.job, &self.schedule, record);
         self.state.missed_at = record.as_ref().and_then(missed_at);
@@ -100,8 +100,9 @@ impl Scheduled {
         self.state.record.as_ref()?.succeeded_at
     }
 
-    /// The changes of its problems. Only the node with its service reports any.
-    fn news(&mut self, is_here: bool, time: u64) -> Vec<FromSvc> {
+    /// Returns the messages that raise or clear this job's faults. Only the node with its service
+    /// reports any.
+    fn changed_faults(&mut self, is_here: bool, time: u64) -> Vec<FromSvc> {
         let record = self.state.record.as_ref().filter(|_| is_here);
         let fault = |reason, cause| FromSvc::Fault(reason, self.title.clone(), cause);
         let mut news = Vec::new();
@@ -114,7 +115,7 @@ impl Scheduled {
             record.is_some_and(|record| job_history::is_overdue(&self.job, record, time));
         if is_overdue != std::mem::replace(&mut self.state.is_reported_overdue, is_overdue) {
             let max_age = self.job.max_age.filter(|_| is_overdue);
-            news.push(fault(Reason::JobOverdue, max_age.map(|age| Show(age).to_string())));
+            news.push(fault(Reason::JobOverdue, max_age.map(|age| ExactDuration(age).to_string())));
         }
         news
     }
@@ -138,8 +139,11 @@ impl Jobs {
     /// The minutes that have begun since the last call.
     fn new_minutes(&mut self, time: Duration) -> Range<u64> {
         let next = time.as_secs() / 60 + 1;
-        let first =
-            if next.abs_diff(self.next_minute) > CORRECTION { next } else { self.next_minute };
+        let first = if next.abs_diff(self.next_minute) > CLOCK_CORRECTION_MINUTES {
+            next
+        } else {
+            self.next_minute
+        };
         self.next_minute = first.max(next);
         first..next
     }
@@ -176,14 +180,14 @@ impl Helper {
             for job in &setup.jobs {
                 let title = format!("{}/{}", setup.name, job.name);
                 let known = old.extract_if(.., |entry| entry.title == title).next();
-                let mut entry = Scheduled {
+                let mut entry = ScheduledJob {
                     service: ServiceId(id),
                     title,
                     volume: volume.map(|(name, _)| name.clone()),
                     job: job.clone(),
                     schedule: schedule(job).map_err(std::io::Error::other)?,
                     // The new file may have removed the cause of a failure.
-                    state: State {
+                    state: JobState {
                         retry_at: Duration::ZERO,
                         next: None,
                         ..known.map(|entry| entry.state).unwrap_or_default()
@@ -193,12 +197,14 @@ impl Helper {
                 self.jobs.all.push(entry);
             }
         }
-        old.iter_mut().flat_map(|entry| entry.news(false, 0)).try_for_each(|it| self.pid1.send(&it))
+        old.iter_mut()
+            .flat_map(|entry| entry.changed_faults(false, 0))
+            .try_for_each(|fault| self.pid1.send(&fault))
     }
 
     /// Records whether this node runs the jobs of `service`. If not, cancels the service's due
     /// jobs.
-    pub(super) fn move_jobs(&mut self, service: ServiceId, is_here: bool) {
+    pub(super) fn set_jobs_here(&mut self, service: ServiceId, is_here: bool) {
         if is_here {
             self.jobs.arrivals.entry(service.0).or_insert_with(clock::boottime);
             return;
@@ -230,14 +236,14 @@ impl Helper {
                 .is_some_and(|service| service.presence == Presence::Active)
         };
         // The group's start goes first.
-        let is_missed = |entry: &Scheduled| {
+        let is_missed = |entry: &ScheduledJob| {
             entry.state.missed_at.is_some_and(|at| at <= time.as_secs())
                 && self.jobs.arrivals.get(&entry.service.0).is_some_and(|at| *at + SKEW <= now)
                 && entry.state.retry_at <= now
                 && !self.runs.has_run(entry.service, &entry.job)
         };
         // Start only one job per turn of the event loop, so that many jobs cannot delay a stop.
-        let is_next = |entry: &&mut Scheduled| {
+        let is_next = |entry: &&mut ScheduledJob| {
             (entry.state.is_due || is_missed(entry)) && is_active(entry.service)
         };
         let Some(entry) = self.jobs.all.iter_mut().find(is_next) else { return Ok(()) };
@@ -283,7 +289,8 @@ impl Helper {
                     continue;
                 }
                 Err(_) => {
-                    let longest = (entry.job.max_age.unwrap_or_default() / PART).max(60 * RETRY);
+                    let longest =
+                        (entry.job.max_age.unwrap_or_default() / MAX_AGE_DIVISOR).max(60 * RETRY);
                     let pause = (RETRY * 2_u32.saturating_pow(entry.state.failures)).min(longest);
                     entry.state.retry_at = clock::boottime() + pause;
                     entry.state.failures += 1;
@@ -317,7 +324,10 @@ impl Helper {
                 let store = entry.change_record(new_record());
                 entry.volume.iter().try_for_each(|_| self.pid1.send(&store))?;
             }
-            entry.news(is_here, time).iter().try_for_each(|fault| self.pid1.send(fault))?;
+            entry
+                .changed_faults(is_here, time)
+                .iter()
+                .try_for_each(|fault| self.pid1.send(fault))?;
             let service = self.services.get(usize::from(entry.service.0)).filter(|_| is_here);
             list.extend(service.map(|service| kodo_api::Job {
                 service: service.setup.name.clone(),
@@ -356,7 +366,7 @@ mod tests {
     const MIDNIGHT: u64 = 1_799_020_800;
 
     /// The seconds of uptime at which a job is due, on a node that has its service during `held`.
-    fn runs(schedule: &str, held: Range<u64>, clock: impl Fn(u64) -> u64) -> Vec<u64> {
+    fn due_times(schedule: &str, held: Range<u64>, clock: impl Fn(u64) -> u64) -> Vec<u64> {
         let job = Job {
             name: String::new(),
             schedule: String::new(),
@@ -367,13 +377,13 @@ mod tests {
             begins_at_once: false,
         };
         let schedule = Schedule::parse(schedule).unwrap();
-        let all = vec![Scheduled {
+        let all = vec![ScheduledJob {
             service: ServiceId(0),
             title: String::new(),
             job,
             schedule,
             volume: None,
-            state: State::default(),
+            state: JobState::default(),
         }];
         let mut jobs = Jobs {
             all,
@@ -392,8 +402,8 @@ mod tests {
         for (failover, behind) in
             (100..160).flat_map(|at| [0, 1, 15, 30].map(|behind| (at, behind)))
         {
-            let old = runs("* * * * *", 0..failover, |now| MIDNIGHT + now);
-            let new = runs("* * * * *", failover..400, |now| MIDNIGHT + now - behind);
+            let old = due_times("* * * * *", 0..failover, |now| MIDNIGHT + now);
+            let new = due_times("* * * * *", failover..400, |now| MIDNIGHT + now - behind);
             let gap = (new[0] - behind) / 60 - old.last().unwrap() / 60;
             assert!((1..=2).contains(&gap), "{failover} s, {behind} s: {old:?}, {new:?}");
         }
@@ -402,7 +412,7 @@ mod tests {
     #[test]
     fn clock_step_repeats_nothing_unless_it_is_a_correction() {
         let stepped = |schedule, step| {
-            runs(schedule, 0..1300, |now| {
+            due_times(schedule, 0..1300, |now| {
                 (MIDNIGHT + now).saturating_add_signed(if now >= 1000 { step } else { 0 })
             })
         };

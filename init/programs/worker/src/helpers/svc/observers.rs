@@ -12,7 +12,7 @@ use kodo_processes::channel::Link;
 use kodo_processes::console::ToConsole;
 use kodo_sys::poll::Poller;
 
-use super::output::{Output, Rate};
+use super::output::{Output, RateLimit};
 
 /// Lines that the reason of a rollback quotes.
 const QUOTED: usize = 3;
@@ -26,7 +26,7 @@ pub(super) struct Observers {
     pub(super) admin: Option<Link>,
     /// The link to the notify process, which receives the request logs.
     pub(super) notify: Option<Link>,
-    shown: BTreeMap<String, Rate>,
+    shown: BTreeMap<String, RateLimit>,
     /// The last distinct lines.
     pub(super) last: Vec<String>,
 }

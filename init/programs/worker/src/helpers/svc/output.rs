@@ -7,29 +7,30 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 /// Bytes of one line. The rest of a longer one is replaced by [`CUT`].
-const LINE: usize = 1024;
+const MAX_LINE: usize = 1024;
 const CUT: &str = " [cut]";
 /// The burst size of the rate limit, in lines: enough for several tracebacks.
 const BURST: u32 = 500;
 /// Time after which one more line may pass.
 const REFILL: Duration = Duration::from_millis(100);
 /// Bytes of one read.
-const READ: usize = 16 << 10;
+const READ_BYTES: usize = 16 << 10;
 /// The number of reads needed to drain a pipe of the default size and reach end of file.
 pub(super) const DRAIN: usize = 5;
-/// Limits for the last lines that a failure message quotes: the number of lines, and total bytes.
-const TAIL: (usize, usize) = (10, 500);
+/// Limits for the last lines that a failure message quotes.
+const TAIL_LINES: usize = 10;
+const TAIL_BYTES: usize = 500;
 /// Bytes of last lines that an alert has room for. It would cut off the very last one.
-const ALERT: usize = 130;
+const ALERT_BYTES: usize = 130;
 
 /// A rate limit for lines.
 #[derive(Debug, Default)]
-pub(super) struct Rate {
+pub(super) struct RateLimit {
     /// When the whole burst is allowed again.
     full_at: Duration,
 }
 
-impl Rate {
+impl RateLimit {
     /// Takes a token from a bucket that holds `burst` tokens. Returns whether a line may pass.
     pub(super) fn take_token(&mut self, now: Duration, burst: u32) -> bool {
         let is_allowed = self.full_at + REFILL <= now + REFILL * burst;
@@ -45,7 +46,7 @@ pub(super) struct Output {
     /// `None` once no process can write.
     pub(super) pipe: Option<OwnedFd>,
     line: Vec<u8>,
-    rate: Rate,
+    rate: RateLimit,
     /// Lines that were lost since the last one that passed.
     pub(super) dropped: usize,
     /// The last distinct unindented lines, including dropped lines and lines of earlier runs.
@@ -61,23 +62,23 @@ impl Output {
 
     /// Reads once, without waiting. Returns the lines that may pass, and the pipe if it has ended.
     pub(super) fn read(&mut self, now: Duration) -> (Vec<String>, Option<OwnedFd>) {
-        let mut buffer = [0; READ];
+        let mut buffer = [0; READ_BYTES];
         match self.pipe.as_ref().map(|pipe| kodo_sys::tty::read(pipe, &mut buffer)) {
-            Some(Ok(length @ 1..)) => (self.take(now, &buffer[..length]), None),
+            Some(Ok(length @ 1..)) => (self.split_lines(now, &buffer[..length]), None),
             Some(Err(error)) if kodo_sys::would_block(&error) => (Vec::new(), None),
-            _ => (self.take(now, b"\n"), self.pipe.take()),
+            _ => (self.split_lines(now, b"\n"), self.pipe.take()),
         }
     }
 
     /// Splits `bytes` into lines, and returns the complete lines that the rate limit lets pass.
-    fn take(&mut self, now: Duration, bytes: &[u8]) -> Vec<String> {
+    fn split_lines(&mut self, now: Duration, bytes: &[u8]) -> Vec<String> {
         let mut lines = Vec::new();
         for byte in bytes {
             if *byte == b'\n' {
                 lines.extend(self.end_line(now));
-            } else if self.line.len() < LINE {
+            } else if self.line.len() < MAX_LINE {
                 self.line.push(*byte);
-            } else if self.line.len() == LINE {
+            } else if self.line.len() == MAX_LINE {
                 self.line.extend(CUT.bytes());
             }
         }
@@ -101,7 +102,7 @@ impl Output {
         if !text.starts_with([' ', '\t']) {
             self.tail.retain(|known| *known != text);
             self.tail.push_back(text);
-            self.tail.drain(..self.tail.len().saturating_sub(TAIL.0));
+            self.tail.drain(..self.tail.len().saturating_sub(TAIL_LINES));
         }
         passing
     }
@@ -110,11 +111,11 @@ impl Output {
     pub(super) fn tail(&self) -> Vec<&str> {
         let mut bytes = 0;
         let lines =
-            self.tail.iter().rev().map(|line| &line[..line.floor_char_boundary(TAIL.1 / 2)]);
+            self.tail.iter().rev().map(|line| &line[..line.floor_char_boundary(TAIL_BYTES / 2)]);
         let mut lines: Vec<_> = lines
             .take_while(|line| {
                 bytes += line.len() + 3;
-                bytes <= TAIL.1
+                bytes <= TAIL_BYTES
             })
             .collect();
         lines.reverse();
@@ -122,9 +123,9 @@ impl Output {
     }
 
     /// Forgets the last lines that do not fit into an alert, except the very last.
-    pub(super) fn shorten(&mut self) {
+    pub(super) fn shorten_tail(&mut self) {
         let bytes = |tail: &VecDeque<String>| tail.iter().map(|line| line.len() + 3).sum::<usize>();
-        while self.tail.len() > 1 && bytes(&self.tail) > ALERT {
+        while self.tail.len() > 1 && bytes(&self.tail) > ALERT_BYTES {
             self.tail.pop_front();
         }
     }
@@ -153,31 +154,31 @@ mod tests {
     #[test]
     fn lines_come_whole_cut_and_without_control_characters() {
         let mut output = Output::default();
-        assert!(output.take(Duration::ZERO, b"half").is_empty());
+        assert!(output.split_lines(Duration::ZERO, b"half").is_empty());
         assert_eq!(
-            output.take(Duration::ZERO, b" done\n\n\x1b[1;31mred\x1b[0m\r\n"),
+            output.split_lines(Duration::ZERO, b" done\n\n\x1b[1;31mred\x1b[0m\r\n"),
             ["half done", "red"]
         );
         let long = [vec![b'x'; 10_000], vec![b'\n']].concat();
-        assert_eq!(output.take(Duration::ZERO, &long), ["x".repeat(1024) + " [cut]"]);
+        assert_eq!(output.split_lines(Duration::ZERO, &long), ["x".repeat(1024) + " [cut]"]);
     }
 
     #[test]
     fn alert_has_room_for_the_last_line() {
         let mut output = Output::default();
-        output.take(Duration::ZERO, ("x".repeat(120) + "\nwriting\ndisk full\n").as_bytes());
-        output.shorten();
+        output.split_lines(Duration::ZERO, ("x".repeat(120) + "\nwriting\ndisk full\n").as_bytes());
+        output.shorten_tail();
         assert_eq!(output.tail(), ["writing", "disk full"]);
     }
 
     #[test]
-    fn a_flood_is_counted_and_its_last_line_still_explains() {
+    fn flood_is_rate_limited_and_its_last_line_is_quoted() {
         let mut output = Output::default();
         let flood = "Traceback\n  frame\n".repeat(500) + "KeyError\n";
-        assert_eq!(output.take(Duration::ZERO, flood.as_bytes()).len(), 500);
+        assert_eq!(output.split_lines(Duration::ZERO, flood.as_bytes()).len(), 500);
         assert_eq!(output.explain("it exited"), "it exited; last output: Traceback | KeyError");
         assert_eq!(
-            output.take(Duration::from_secs(1), b"calm\n"),
+            output.split_lines(Duration::from_secs(1), b"calm\n"),
             ["calm (501 earlier lines dropped)"]
         );
     }

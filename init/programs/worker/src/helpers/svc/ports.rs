@@ -18,7 +18,7 @@ pub(super) struct Ports {
 
 impl Ports {
     /// Sets the restrictions that the next [`Ports::enforce`] applies.
-    pub(super) fn want(&mut self, restrictions: Restrictions) {
+    pub(super) fn set_wanted(&mut self, restrictions: Restrictions) {
         self.wanted = restrictions;
         self.is_current = false;
     }

@@ -46,7 +46,7 @@ impl RequestLog {
         let mut buffer = [0; BATCH];
         match kodo_sys::tty::read(self.pipe.as_ref()?, &mut buffer) {
             Ok(length @ 1..) => {
-                self.take(now, &buffer[..length]);
+                self.split_lines(now, &buffer[..length]);
                 Some(length)
             }
             Err(error) if kodo_sys::would_block(&error) => Some(0),
@@ -54,7 +54,7 @@ impl RequestLog {
         }
     }
 
-    fn take(&mut self, now: Duration, bytes: &[u8]) {
+    fn split_lines(&mut self, now: Duration, bytes: &[u8]) {
         for part in bytes.split_inclusive(|byte| *byte == b'\n') {
             self.line.extend_from_slice(&part[..part.len().min(LINE - self.line.len())]);
             if part.ends_with(b"\n") {
@@ -108,7 +108,7 @@ mod tests {
     fn each_line_is_passed_on_whole_or_counted() {
         let mut log = RequestLog::default();
         for part in "GET / 200\n".repeat(200_000).as_bytes().chunks(4093) {
-            log.take(Duration::ZERO, part);
+            log.split_lines(Duration::ZERO, part);
             log.send(Duration::ZERO, "web", |_| false);
         }
         let mut whole = 0;

@@ -11,27 +11,27 @@ use std::time::Duration;
 use super::service::Service;
 
 /// Interval of the checks. If a directory fills faster, its service notices first.
-const EVERY: Duration = Duration::from_secs(10);
+const INTERVAL: Duration = Duration::from_secs(10);
 /// Percent from which it counts as full, because the next file may need more than the rest.
 const FULL: u8 = 95;
 /// Percent below which it counts as emptied. This avoids repeated alerts near the limit.
 const EMPTIED: u8 = 80;
 
 #[derive(Debug, Default)]
-pub(super) struct Rooms {
+pub(super) struct FullDirectories {
     next: Duration,
     /// The services that have a full directory.
     full: BTreeSet<String>,
 }
 
-impl Rooms {
+impl FullDirectories {
     pub(super) fn wake_in(&self, now: Duration) -> Duration {
         self.next.saturating_sub(now)
     }
 
     /// Checks the directories if a check is due. Returns service names, each with the cause of its
     /// fault, or with `None` if its fault has ended.
-    pub(super) fn look(
+    pub(super) fn check_if_due(
         &mut self,
         now: Duration,
         services: &[Service],
@@ -39,8 +39,8 @@ impl Rooms {
         if now < self.next {
             return Vec::new();
         }
-        self.next = now + EVERY;
-        self.judge(services.iter().filter_map(Service::writes).filter_map(
+        self.next = now + INTERVAL;
+        self.update_faults(services.iter().filter_map(Service::writable_directories).filter_map(
             |(name, pid, directories)| {
                 let measured = directories.iter().filter_map(|directory| {
                     let seen = Path::new("/proc").join(format!("{pid}/root{directory}"));
@@ -52,9 +52,10 @@ impl Rooms {
         ))
     }
 
-    /// Updates the set of services with a full directory, and returns the faults as `look` does.
-    /// `fullest` has each running service's fullest directory, as (percent used, path, service).
-    fn judge<'a>(
+    /// Updates the set of services with a full directory, and returns the faults as `check_if_due`
+    /// does. `fullest` has each running service's fullest directory, as (percent used, path,
+    /// service).
+    fn update_faults<'a>(
         &mut self,
         fullest: impl Iterator<Item = (u8, &'a str, &'a str)>,
     ) -> Vec<(String, Option<String>)> {
@@ -77,11 +78,14 @@ mod tests {
 
     #[test]
     fn fault_lasts_until_the_directory_is_emptied_or_its_service_stops() {
-        let mut rooms = Rooms::default();
+        let mut full_directories = FullDirectories::default();
         let is_full = [94, 95, 80, 79, 90, 100].map(|used| {
-            rooms.judge([(used, "/tmp", "web")].into_iter()).pop().map(|(_, cause)| cause.is_some())
+            full_directories
+                .update_faults([(used, "/tmp", "web")].into_iter())
+                .pop()
+                .map(|(_, cause)| cause.is_some())
         });
         assert_eq!(is_full, [None, Some(true), Some(true), Some(false), None, Some(true)]);
-        assert_eq!(rooms.judge([].into_iter()), [("web".to_owned(), None)]);
+        assert_eq!(full_directories.update_faults([].into_iter()), [("web".to_owned(), None)]);
     }
 }

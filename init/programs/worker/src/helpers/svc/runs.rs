@@ -17,10 +17,10 @@ use kodo_processes::spawn::give;
 use kodo_processes::svc::{FromSvc, RunEvent, RunOrder, ServiceSetup};
 use kodo_settings::service::{Job, LAST_SUCCESS};
 use kodo_sys::poll::Interest;
-use kodo_sys::process::{self, Child, Give, Send};
+use kodo_sys::process::{self, Child, InheritedFd, Send};
 use kodo_sys::{Result, clock, time_of_day};
 
-use super::check::Checking;
+use super::check::RunningCheck;
 use super::output::{DRAIN, Output};
 use super::service::{Service, descriptors};
 use super::{Helper, KEY_ENDED, KEY_RUN};
@@ -54,7 +54,7 @@ struct Run {
 pub(super) enum Owner {
     Operator(Link),
     Job(String, Output),
-    Check(Checking),
+    Check(RunningCheck),
 }
 
 impl Runs {
@@ -129,7 +129,7 @@ impl Helper {
 
     /// Registers a run for an operator's command, which arrives later on `channel`. Sends `Ready`
     /// if the service is already on this node.
-    pub(super) fn reserve(&mut self, id: ServiceId, channel: Option<OwnedFd>) -> Result<()> {
+    pub(super) fn reserve_run(&mut self, id: ServiceId, channel: Option<OwnedFd>) -> Result<()> {
         let is_usable = |channel: &OwnedFd| {
             usize::from(id.0) < self.services.len()
                 && self.poller.add(channel, KEY_RUN + self.runs.count, Interest::Read).is_ok()
@@ -169,7 +169,7 @@ impl Helper {
                 _ => {}
             }
         }
-        self.move_jobs(id, presence == Presence::Paused || presence >= Presence::Down);
+        self.set_jobs_here(id, presence == Presence::Paused || presence >= Presence::Down);
     }
 
     /// The settings for a job or an operator's command.
@@ -189,7 +189,7 @@ impl Helper {
         setup: &ServiceSetup,
         command: &[String],
         variables: &[String],
-        descriptors: &[Give<'_>],
+        descriptors: &[InheritedFd<'_>],
     ) -> Result<Child> {
         if !self.are_ports_restricted()? {
             return Err(std::io::Error::other("the node cannot restrict the service's ports"));
@@ -205,6 +205,7 @@ impl Helper {
         Ok(child)
     }
 
+    /// Starts a scheduled job in the service's root, and watches its output.
     pub(super) fn start_job(
         &mut self,
         id: ServiceId,
@@ -217,13 +218,13 @@ impl Helper {
         let (reader, writer) = process::pipe(setup.identity.user)?;
         let given = descriptors(writer.as_fd(), None);
         let child = self.spawn_run(id, &setup, &job.command, &variables, &given)?;
-        let output = self.read_run(reader)?;
+        let output = self.watch_run_output(reader)?;
         self.runs.add(id, Owner::Job(job.name.clone(), output), child, job.timeout);
         Ok(())
     }
 
     /// Begins to read the output of the run that is added next.
-    pub(super) fn read_run(&self, reader: OwnedFd) -> Result<Output> {
+    pub(super) fn watch_run_output(&self, reader: OwnedFd) -> Result<Output> {
         self.poller.add(&reader, KEY_RUN + self.runs.count, Interest::Read)?;
         let mut output = Output::default();
         output.open(reader);
@@ -247,7 +248,7 @@ impl Helper {
     }
 
     /// Handles a job's output, or an operator's message.
-    pub(super) fn run_event(&mut self, number: u64) -> Result<()> {
+    pub(super) fn handle_run_event(&mut self, number: u64) -> Result<()> {
         let Some(run) = self.runs.all.get_mut(&number) else { return Ok(()) };
         let id = run.service;
         let name = &self.services[usize::from(run.service.0)].setup.name;
@@ -257,7 +258,7 @@ impl Helper {
             }
             Owner::Check(check) => {
                 let (lines, ended) = check.output.read(clock::boottime());
-                check.keep(lines);
+                check.keep_last_lines(lines);
                 return ended.map_or(Ok(()), |pipe| self.poller.remove(&pipe));
             }
             Owner::Operator(link) => link,
@@ -296,6 +297,7 @@ impl Helper {
         }
     }
 
+    /// Sends SIGTERM to the runs that are past their timeout, and SIGKILL after the grace period.
     pub(super) fn stop_overdue_runs(&mut self, now: Duration) {
         for run in self.runs.all.values_mut().filter(|run| now >= run.deadline) {
             match &mut run.child {
@@ -318,7 +320,7 @@ impl Helper {
         let Some((&number, run)) = found else { return Ok(()) };
         let result = run.stopped.map_or(Ok(exit), |why| Err(why.to_owned()));
         if !matches!(run.owner, Owner::Operator(_)) {
-            (0..DRAIN).try_for_each(|_| self.run_event(number))?;
+            (0..DRAIN).try_for_each(|_| self.handle_run_event(number))?;
         }
         self.end_run(number, result)
     }
@@ -333,7 +335,7 @@ impl Helper {
         let how = result.as_ref().map_or_else(Clone::clone, Exit::to_string);
         match owner {
             Owner::Job(name, mut output) => {
-                output.shorten();
+                output.shorten_tail();
                 let result = if has_succeeded {
                     Ok(began_at)
                 } else {

@@ -21,14 +21,14 @@ use kodo_settings::backup::{MOUNT, PROGRAM};
 use kodo_settings::service::{AGENT_RUNNER, STARTER, Signal};
 use kodo_sys::Result;
 use kodo_sys::confine::{Confinement, Files, Identity};
-use kodo_sys::process::{self, Give, Send, Spawn};
+use kodo_sys::process::{self, InheritedFd, Send, Spawn};
 use kodo_sys::ready::{self, Listener};
-use kodo_sys::root::{Home, Root};
+use kodo_sys::root::{ChildRoot, Root};
 use kodo_sys::seqpacket::{self, Channel};
-use kodo_sys::threads::{self, Activity};
+use kodo_sys::threads::{self, ThreadActivity};
 
 use super::agent_channel::AgentChannel;
-use super::cgroup::{Cgroup, Tree, read_number};
+use super::cgroup::{Cgroup, CgroupTree, read_number};
 use super::output::Output;
 use super::requests::RequestLog;
 use super::share::{Demand, Share};
@@ -39,13 +39,13 @@ const EAGAIN: i32 = 11;
 const ENOMEM: i32 = 12;
 const EBUSY: i32 = 16;
 /// Default bytes of each writable directory. They also count as the service's memory.
-const ROOM: u64 = 16 << 20;
+const WRITABLE_BYTES: u64 = 16 << 20;
 /// The same for a container, whose image was made for a `/tmp` on a disk.
-const CONTAINER_ROOM: u64 = 256 << 20;
+const CONTAINER_WRITABLE_BYTES: u64 = 256 << 20;
 /// The least default bytes of its `/dev/shm`, the same as in container engines.
-const SHARED: u64 = 64 << 20;
+const MIN_SHARED_MEMORY: u64 = 64 << 20;
 /// Time after a kill in which a service of ordinary size is gone.
-pub(super) const EXIT: Duration = Duration::from_millis(400);
+pub(super) const KILL_TIME: Duration = Duration::from_millis(400);
 
 pub(super) struct Service {
     pub(super) setup: ServiceSetup,
@@ -53,7 +53,7 @@ pub(super) struct Service {
     pub(super) share: Share,
     /// Its main process, while it runs.
     pub(super) main: Option<process::Child>,
-    /// The kill that is answered when no process can run again, and when to look for that next.
+    /// The kill that is answered when no process can run again, and when to check that next.
     pub(super) killed: Option<(Token, Duration)>,
     /// Its kill was answered, and the kernel is still freeing what its processes had.
     pub(super) is_exiting: bool,
@@ -67,11 +67,11 @@ pub(super) struct Service {
     /// Channel to the main process, if it runs an agent.
     pub(super) agent_channel: Option<AgentChannel>,
     /// The start that is answered when the main process reports that it is ready.
-    pub(super) awaited: Option<(Token, Listener)>,
+    pub(super) awaiting_ready: Option<(Token, Listener)>,
     /// Output of programs that run beside the main process.
-    words: Option<OwnedFd>,
+    companion_output: Option<OwnedFd>,
     /// The programs that run beside the main process.
-    companions: Vec<(Purpose, process::Child)>,
+    companions: Vec<(CompanionKind, process::Child)>,
     /// How often its processes were killed for lack of memory, and how often it reached its own
     /// limit.
     memory_events: [u64; 2],
@@ -79,7 +79,7 @@ pub(super) struct Service {
 
 /// What a program beside the main process does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub(super) enum CompanionKind {
     /// Tells the main process that it is promoted, for this reason, or demoted. Its end is the
     /// answer.
     Role(Token, Option<Reason>),
@@ -90,7 +90,7 @@ pub(super) enum Purpose {
 }
 
 /// The name of a reason in the service's environment.
-fn word(reason: Reason) -> &'static str {
+fn reason_name(reason: Reason) -> &'static str {
     match reason {
         Reason::Start => "START",
         Reason::Failover => "FAILOVER",
@@ -104,7 +104,7 @@ fn word(reason: Reason) -> &'static str {
 }
 
 /// The system's signal for a configured one.
-fn ask(signal: Signal) -> Send {
+fn to_system_signal(signal: Signal) -> Send {
     match signal {
         Signal::Term => Send::Terminate,
         Signal::Int => Send::Interrupt,
@@ -120,10 +120,10 @@ fn ask(signal: Signal) -> Send {
 pub(super) fn descriptors<'fd>(
     output: BorrowedFd<'fd>,
     channel: Option<BorrowedFd<'fd>>,
-) -> Vec<Give<'fd>> {
+) -> Vec<InheritedFd<'fd>> {
     let all =
         [(1, output), (2, output)].into_iter().chain(channel.map(|channel| (CHANNEL, channel)));
-    all.map(|(number, descriptor)| Give { number, descriptor }).collect()
+    all.map(|(number, descriptor)| InheritedFd { number, descriptor }).collect()
 }
 
 /// What a service asks of the node's memory and processors.
@@ -133,7 +133,7 @@ pub(super) fn demand(setup: &ServiceSetup) -> Demand {
 
 /// The default size of `/dev/shm` for a service that may use this much memory.
 fn shared_memory(memory: u64) -> u64 {
-    (memory / 2).max(SHARED.min(memory))
+    (memory / 2).max(MIN_SHARED_MEMORY.min(memory))
 }
 
 /// Makes a container's `/tmp` writable, unless that would hide files or the volume.
@@ -148,7 +148,7 @@ pub(super) fn add_temporary_directory(root: &mut RootSetup) {
 }
 
 impl Service {
-    pub(super) fn new(mut setup: ServiceSetup, tree: &Tree) -> Result<Service> {
+    pub(super) fn new(mut setup: ServiceSetup, tree: &CgroupTree) -> Result<Service> {
         setup.root.iter_mut().for_each(add_temporary_directory);
         let cgroup = tree.make(&setup.name, setup.bounds)?;
         Ok(Service {
@@ -164,25 +164,25 @@ impl Service {
             presence: Presence::Absent,
             roles: None,
             agent_channel: None,
-            awaited: None,
-            words: None,
+            awaiting_ready: None,
+            companion_output: None,
             companions: Vec::new(),
             memory_events: [0; 2],
         })
     }
 
     /// Changes the settings. Limits take effect at once, the rest at the next start.
-    pub(super) fn renew(&mut self, mut setup: ServiceSetup) -> Result<()> {
+    pub(super) fn update_setup(&mut self, mut setup: ServiceSetup) -> Result<()> {
         setup.root.iter_mut().for_each(add_temporary_directory);
         if setup.directory() != self.setup.directory() {
             self.output.tail.clear();
         }
         self.setup = setup;
-        self.cgroup.bound(self.setup.bounds)
+        self.cgroup.set_limits(self.setup.bounds)
     }
 
     /// If it runs in a root of its own: its name, its main process and its writable directories.
-    pub(super) fn writes(&self) -> Option<(&str, i32, &[String])> {
+    pub(super) fn writable_directories(&self) -> Option<(&str, i32, &[String])> {
         let root = self.setup.root.as_ref()?;
         let main = self.main.as_ref()?;
         Some((&self.setup.name, main.pid, &root.writable))
@@ -192,9 +192,9 @@ impl Service {
         self.main.as_ref().is_some_and(|main| main.pid == pid)
     }
 
-    /// Starts the service. Returns true if it was started now; `token` may then be in `awaited`.
-    /// Returns false if it runs already. Fails with `EBUSY` if processes of an earlier run are
-    /// left.
+    /// Starts the service. Returns true if it was started now; `token` may then be in
+    /// `awaiting_ready`. Returns false if it runs already. Fails with `EBUSY` if processes of an
+    /// earlier run are left.
     pub(super) fn spawn(&mut self, token: Token, reason: Reason) -> Result<bool> {
         if self.main.is_some() {
             return Ok(false);
@@ -206,16 +206,16 @@ impl Service {
             return Err(std::io::Error::from_raw_os_error(EBUSY));
         }
         let (reader, writer) = process::pipe(self.setup.identity.user)?;
-        let mut why = vec![format!("KODO_EVENT={}", word(reason))];
+        let mut variables = vec![format!("KODO_EVENT={}", reason_name(reason))];
         let listener = if self.setup.notifies {
             let (listener, name) = Listener::bind()?;
-            why.push(format!("{}=@{name}", ready::VARIABLE));
+            variables.push(format!("{}=@{name}", ready::VARIABLE));
             Some(listener)
         } else {
             None
         };
-        let wanted = !self.setup.promote.is_empty() || self.setup.agent;
-        let channel = wanted.then(seqpacket::pair);
+        let needs_channel = !self.setup.promote.is_empty() || self.setup.agent;
+        let channel = needs_channel.then(seqpacket::pair);
         let (ours, own) = channel.transpose()?.unzip();
         let requests = self
             .setup
@@ -225,18 +225,18 @@ impl Service {
         let mut given = descriptors(writer.as_fd(), own.as_ref().map(Channel::as_fd));
         if let Some((number, pipe)) = self.setup.request_log.zip(requests.as_ref()) {
             given.retain(|give| give.number != number);
-            given.push(Give { number, descriptor: pipe.as_fd() });
+            given.push(InheritedFd { number, descriptor: pipe.as_fd() });
         }
         let child = self.run(
             &self.setup,
             (&self.setup.program, &self.setup.arguments),
-            &why,
+            &variables,
             &given,
             &self.cgroup,
             None,
         )?;
-        self.awaited = listener.map(|listener| (token, listener));
-        self.words = Some(writer);
+        self.awaiting_ready = listener.map(|listener| (token, listener));
+        self.companion_output = Some(writer);
         self.main = Some(child);
         self.output.open(reader);
         match ours {
@@ -256,7 +256,7 @@ impl Service {
         command: &[String],
         variables: &[String],
         cgroup: &Cgroup,
-        descriptors: &[Give<'_>],
+        descriptors: &[InheritedFd<'_>],
     ) -> Result<process::Child> {
         let started = crate::start::arguments(false, &[], command);
         let program = match command.first() {
@@ -273,7 +273,7 @@ impl Service {
         setup: &ServiceSetup,
         (program, arguments): (&str, &[String]),
         why: &[String],
-        descriptors: &[Give<'_>],
+        descriptors: &[InheritedFd<'_>],
         cgroup: &Cgroup,
         beside: Option<&process::Child>,
     ) -> Result<process::Child> {
@@ -302,9 +302,9 @@ impl Service {
             directory: PathBuf::from(&root.directory),
             writable: root.writable.iter().map(PathBuf::from).collect(),
             room: root.writable_size.unwrap_or(if root.is_container {
-                CONTAINER_ROOM
+                CONTAINER_WRITABLE_BYTES
             } else {
-                ROOM
+                WRITABLE_BYTES
             }),
             executes_writable: root.is_container,
             shared: root.shared_memory.unwrap_or_else(|| {
@@ -328,9 +328,9 @@ impl Service {
             environment: &environment,
             directory: Path::new(directory),
             home: match (&home, beside) {
-                (None, _) => Home::Ours,
-                (Some(_), Some(main)) => Home::With(main.pidfd.as_fd()),
-                (Some(root), None) => Home::Own(root),
+                (None, _) => ChildRoot::Ours,
+                (Some(_), Some(main)) => ChildRoot::With(main.pidfd.as_fd()),
+                (Some(root), None) => ChildRoot::Own(root),
             },
             cgroup: Some(cgroup.directory.as_fd()),
             confinement: Some(Confinement {
@@ -372,63 +372,63 @@ impl Service {
         if let Some(agent_channel) = &mut self.agent_channel {
             return agent_channel.send_role(token, promoted.is_some()).map(|()| None);
         }
-        let is_role_hook = |purpose: Purpose| matches!(purpose, Purpose::Role(..));
+        let is_role_hook = |purpose: CompanionKind| matches!(purpose, CompanionKind::Role(..));
         if self.companions.iter().any(|(purpose, _)| is_role_hook(*purpose)) {
             return Err(ActError::Errno(EBUSY));
         }
-        self.accompany(Purpose::Role(token, promoted))?;
-        Ok(self.newest())
+        self.spawn_companion(CompanionKind::Role(token, promoted))?;
+        Ok(self.newest_companion_pidfd())
     }
 
-    /// Asks the main process for its health, or runs the health check. Then returns the descriptor
-    /// that signals its end, and `token` is answered. A check that still runs is killed, because
-    /// nobody waits for it.
-    pub(super) fn ask(
+    /// Asks the agent for the service's health, or runs the health check and returns the descriptor
+    /// that signals its exit. `token` is answered with the result. A check that still runs is
+    /// killed, because nobody waits for it.
+    pub(super) fn probe(
         &mut self,
         token: Token,
     ) -> std::result::Result<Option<BorrowedFd<'_>>, ProbeError> {
         if let Some(agent_channel) = &mut self.agent_channel {
             return agent_channel.probe(token).map(|()| None);
         }
-        let checks = |purpose: Purpose| matches!(purpose, Purpose::Probe(_));
+        let checks = |purpose: CompanionKind| matches!(purpose, CompanionKind::Probe(_));
         let old = self.companions.iter().position(|(purpose, _)| checks(*purpose));
         if let Some(at) = old {
             // This fails only if the process is gone.
             let _ = process::kill_session(&self.companions.swap_remove(at).1);
         }
-        let asked = self.accompany(Purpose::Probe(token));
+        let asked = self.spawn_companion(CompanionKind::Probe(token));
         asked.map_err(|error| match error {
             ActError::Errno(EAGAIN | ENOMEM) => ProbeError::NotRun,
             _ => ProbeError::Refused,
         })?;
-        Ok(self.newest())
+        Ok(self.newest_companion_pidfd())
     }
 
     /// Runs a program beside the main process. Fails if either is missing, or if the kernel allows
     /// the service no further process.
-    fn accompany(&mut self, purpose: Purpose) -> std::result::Result<(), ActError> {
-        let main = self.main.as_ref().zip(self.words.as_ref());
-        let (main, words) = main.ok_or(ActError::Absent)?;
+    fn spawn_companion(&mut self, purpose: CompanionKind) -> std::result::Result<(), ActError> {
+        let main = self.main.as_ref().zip(self.companion_output.as_ref());
+        let (main, companion_output) = main.ok_or(ActError::Absent)?;
         let setup = &self.setup;
         let (program, why) = match purpose {
-            Purpose::Role(_, Some(reason)) => {
-                let reason = format!("KODO_REASON={}", word(reason));
+            CompanionKind::Role(_, Some(reason)) => {
+                let reason = format!("KODO_REASON={}", reason_name(reason));
                 (&setup.promote, vec!["KODO_EVENT=PROMOTE".to_owned(), reason])
             }
-            Purpose::Role(_, None) => (&setup.demote, vec!["KODO_EVENT=DEMOTE".to_owned()]),
-            Purpose::Probe(_) => (&setup.probe, Vec::new()),
-            Purpose::BeforeStop => (&setup.before_stop, vec!["KODO_EVENT=STOP".to_owned()]),
+            CompanionKind::Role(_, None) => (&setup.demote, vec!["KODO_EVENT=DEMOTE".to_owned()]),
+            CompanionKind::Probe(_) => (&setup.probe, Vec::new()),
+            CompanionKind::BeforeStop => (&setup.before_stop, vec!["KODO_EVENT=STOP".to_owned()]),
         };
         let path = program.first().ok_or(ActError::Absent)?;
         let channel = match purpose {
-            Purpose::Role(..) => Some(self.roles.as_ref().ok_or(ActError::Absent)?.as_fd()),
-            Purpose::Probe(_) | Purpose::BeforeStop => None,
+            CompanionKind::Role(..) => Some(self.roles.as_ref().ok_or(ActError::Absent)?.as_fd()),
+            CompanionKind::Probe(_) | CompanionKind::BeforeStop => None,
         };
         let run = self.run(
             setup,
             (path, program),
             &why,
-            &descriptors(words.as_fd(), channel),
+            &descriptors(companion_output.as_fd(), channel),
             &self.cgroup,
             Some(main),
         );
@@ -438,12 +438,13 @@ impl Service {
     }
 
     /// Signals the end of the program that was started last beside the main process.
-    fn newest(&self) -> Option<BorrowedFd<'_>> {
+    fn newest_companion_pidfd(&self) -> Option<BorrowedFd<'_>> {
         self.companions.last().map(|(_, child)| child.pidfd.as_fd())
     }
 
-    /// What this process did beside the main process, if it did.
-    pub(super) fn companion_ended(&mut self, pid: i32) -> Option<Purpose> {
+    /// Removes the companion with this pid, and returns its kind. Returns `None` for any other
+    /// process.
+    pub(super) fn companion_ended(&mut self, pid: i32) -> Option<CompanionKind> {
         let mut companions = self.companions.iter();
         let at = companions.position(|(_, child)| child.pid == pid)?;
         Some(self.companions.swap_remove(at).0)
@@ -452,7 +453,7 @@ impl Service {
     /// The main process has ended. If a hook still runs, its request is answered when it ends.
     pub(super) fn main_ended(&mut self) {
         self.main = None;
-        self.words = None;
+        self.companion_output = None;
         self.roles = None;
     }
 
@@ -480,28 +481,29 @@ impl Service {
         if let Some(agent_channel) = &mut self.agent_channel {
             return agent_channel.stop().map(|()| None);
         }
-        let stops = |(purpose, _): &(Purpose, _)| *purpose == Purpose::BeforeStop;
+        let stops = |(purpose, _): &(CompanionKind, _)| *purpose == CompanionKind::BeforeStop;
         if self.companions.iter().any(stops) {
             return Ok(None);
         }
-        match self.accompany(Purpose::BeforeStop) {
-            Ok(()) => Ok(self.newest()),
-            Err(_) => self.signal().map(|()| None),
+        match self.spawn_companion(CompanionKind::BeforeStop) {
+            Ok(()) => Ok(self.newest_companion_pidfd()),
+            Err(_) => self.send_stop_signal().map(|()| None),
         }
     }
 
     /// Sends the main process its stop signal.
-    pub(super) fn signal(&self) -> Result<()> {
-        self.main
-            .as_ref()
-            .map_or(Ok(()), |main| process::signal(&main.pidfd, ask(self.setup.stop_signal)))
+    pub(super) fn send_stop_signal(&self) -> Result<()> {
+        self.main.as_ref().map_or(Ok(()), |main| {
+            process::signal(&main.pidfd, to_system_signal(self.setup.stop_signal))
+        })
     }
 
     /// Checks whether the main process handles its reload signal, and sends the signal if that
     /// readiness is at least `needed`. Returns the readiness, or `None` if there is no process or
     /// no reload signal, or if sending fails.
     pub(super) fn reload(&self, needed: Readiness) -> Option<Readiness> {
-        let (main, signal) = self.main.as_ref().zip(self.setup.reload_signal.map(ask))?;
+        let (main, signal) =
+            self.main.as_ref().zip(self.setup.reload_signal.map(to_system_signal))?;
         let found = match process::disposition(main, signal) {
             process::Disposition::Ignored => Readiness::Ignores,
             process::Disposition::Default => Readiness::NoHandler,
@@ -516,14 +518,14 @@ impl Service {
     /// Kills all its processes. `token` is answered when none can run again.
     pub(super) fn kill(&mut self, token: Token) -> Result<()> {
         self.cgroup.kill()?;
-        self.killed = Some((token, kodo_sys::clock::boottime() + EXIT));
+        self.killed = Some((token, kodo_sys::clock::boottime() + KILL_TIME));
         Ok(())
     }
 
     /// Whether a killed process is inside a system call that no signal ends. All others never run
     /// their program again, however long it takes to close their sockets and free their memory.
-    pub(super) fn resists_kill(&self) -> bool {
-        threads::of(&self.cgroup.path).contains(&Activity::Blocked)
+    pub(super) fn is_uninterruptible(&self) -> bool {
+        threads::of(&self.cgroup.path).contains(&ThreadActivity::Blocked)
     }
 
     /// Kills the main process only.

@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use kodo_settings::service::Bounds;
+use kodo_settings::service::ResourceLimits;
 
 const MB: u64 = 1 << 20;
 /// The least share. A node with less memory is too small, and a smaller share would not help.
@@ -29,7 +29,7 @@ pub(super) struct Supply {
 /// is zero if the service never runs on this node.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Demand {
-    pub(super) bounds: Bounds,
+    pub(super) bounds: ResourceLimits,
     pub(super) weight: u64,
 }
 
@@ -106,7 +106,7 @@ mod tests {
 
     fn demand(weight: u64, megabytes: Option<u64>) -> Demand {
         let memory = megabytes.map(|megabytes| megabytes * MB);
-        Demand { bounds: Bounds { memory, pids: 512, cpu: None }, weight }
+        Demand { bounds: ResourceLimits { memory, pids: 512, cpu: None }, weight }
     }
 
     fn megabytes<const N: usize>(supply: u64, all: [Demand; N]) -> [u64; N] {

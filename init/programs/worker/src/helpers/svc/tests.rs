@@ -10,18 +10,19 @@ use kodo_engine::surface::Reason;
 use kodo_node::io::{ActError, Action, Exit, ProbeError, ServiceId, Token};
 use kodo_processes::channel::Link;
 use kodo_processes::svc::{FromSvc, Readiness, ServiceSetup, ToSvc};
-use kodo_settings::service::{Bounds, Signal};
+use kodo_settings::service::{ResourceLimits, Signal};
 use kodo_sys::port_guard::{Port, Restrictions, Use};
 use kodo_sys::seqpacket;
 
 use super::Helper;
-use super::cgroup::Tree;
+use super::cgroup::CgroupTree;
 use crate::helpers::has_run_in_own_process;
 
+const EBUSY: i32 = 16;
 const WEB: ServiceId = ServiceId(0);
 const REASON: Reason = Reason::Failover;
 /// The longest wait for a message.
-const SILENCE: Duration = Duration::from_secs(60);
+const WAIT_LIMIT: Duration = Duration::from_secs(60);
 
 /// The mount point of cgroup v2 on this machine, which is not always the standard one.
 fn hierarchy() -> PathBuf {
@@ -37,33 +38,44 @@ fn hook(script: &str) -> Vec<String> {
 }
 
 /// PID 1's side of a helper whose service is a shell script.
-struct Bench {
+struct Fixture {
     link: Link,
     /// What the admin process would get.
     admin: Link,
-    /// All lines of the service, and how many of them were heard.
+    /// All lines of the service, and how many of them were returned.
     lines: Vec<String>,
     heard: usize,
     tree: PathBuf,
 }
 
-fn bench(script: &str, test: impl FnOnce(&mut Bench)) {
-    bench_of(script, |_| (), test);
+/// Runs `test` against a helper whose only service is this shell script.
+fn with_service(script: &str, test: impl FnOnce(&mut Fixture)) {
+    with_edited_service(script, |_| (), test);
 }
 
 /// The same with further settings of the service.
-fn bench_of(script: &str, edit: impl FnOnce(&mut ServiceSetup), test: impl FnOnce(&mut Bench)) {
+fn with_edited_service(
+    script: &str,
+    edit: impl FnOnce(&mut ServiceSetup),
+    test: impl FnOnce(&mut Fixture),
+) {
     if !kodo_tests_support::skip::require_root() {
         return;
     }
     let tree = hierarchy().join(format!("kodo-test-{}", std::process::id()));
     let (ours, theirs) = seqpacket::pair().unwrap();
     let at = tree.clone();
-    let helper =
-        std::thread::spawn(move || Helper::new(Link::new(theirs), Tree::at(at)).unwrap().serve());
+    let helper = std::thread::spawn(move || {
+        Helper::new(Link::new(theirs), CgroupTree::at(at)).unwrap().serve()
+    });
     let (admin, output) = seqpacket::pair().unwrap();
-    let mut bench =
-        Bench { admin: Link::new(admin), link: Link::new(ours), lines: Vec::new(), heard: 0, tree };
+    let mut fixture = Fixture {
+        admin: Link::new(admin),
+        link: Link::new(ours),
+        lines: Vec::new(),
+        heard: 0,
+        tree,
+    };
     let mut setup = ServiceSetup {
         weight: 1,
         open_files: 4096,
@@ -81,7 +93,7 @@ fn bench_of(script: &str, edit: impl FnOnce(&mut ServiceSetup), test: impl FnOnc
         low_port: false,
         ports: Default::default(),
         node: "node1".into(),
-        bounds: Bounds { memory: Some(32 << 20), pids: 64, cpu: Some(50) },
+        bounds: ResourceLimits { memory: Some(32 << 20), pids: 64, cpu: Some(50) },
         stop_signal: Signal::Usr1,
         reload_signal: Some(Signal::Hup),
         promotable: true,
@@ -93,15 +105,15 @@ fn bench_of(script: &str, edit: impl FnOnce(&mut ServiceSetup), test: impl FnOnc
     };
     edit(&mut setup);
     let observer = ToSvc::Observer(kodo_processes::Process::Admin);
-    bench.link.send_with(&observer, Some(kodo_sys::AsFd::as_fd(&output))).unwrap();
+    fixture.link.send_with(&observer, Some(kodo_sys::AsFd::as_fd(&output))).unwrap();
     let services =
         kodo_processes::channel::memory::encode(&(vec![Some(setup)], Restrictions::default()))
             .unwrap();
-    bench.link.send_with(&ToSvc::Setup, Some(kodo_sys::AsFd::as_fd(&services))).unwrap();
-    test(&mut bench);
-    bench.send_request(&ToSvc::Act(Token(999), Action::Kill(WEB)));
-    bench.until(|heard| matches!(heard, FromSvc::Done(Token(999), Ok(()))));
-    let Bench { link, tree, .. } = bench;
+    fixture.link.send_with(&ToSvc::Setup, Some(kodo_sys::AsFd::as_fd(&services))).unwrap();
+    test(&mut fixture);
+    fixture.send_request(&ToSvc::Act(Token(999), Action::Kill(WEB)));
+    fixture.receive_until(|heard| matches!(heard, FromSvc::Done(Token(999), Ok(()))));
+    let Fixture { link, tree, .. } = fixture;
     drop(link);
     // The helper may have failed to send a last message.
     if let Err(error) = helper.join().unwrap() {
@@ -112,16 +124,19 @@ fn bench_of(script: &str, edit: impl FnOnce(&mut ServiceSetup), test: impl FnOnc
     }
 }
 
-impl Bench {
+impl Fixture {
     fn send_request(&mut self, request: &ToSvc) {
         self.link.send(request).unwrap();
     }
 
     /// The next message. A line of the service is returned as a `LastOutput` of its own.
-    fn hear(&mut self) -> FromSvc {
+    fn receive(&mut self) -> FromSvc {
         let begun = Instant::now();
         loop {
-            assert!(begun.elapsed() < SILENCE, "neither the helper nor the service says anything");
+            assert!(
+                begun.elapsed() < WAIT_LIMIT,
+                "neither the helper nor the service says anything"
+            );
             let has_message = self.link.is_readable_within(Some(Duration::from_millis(5))).unwrap();
             if let Ok(Some(kodo_processes::admin::FromNode::Output { lines, .. })) =
                 self.admin.take()
@@ -142,10 +157,11 @@ impl Bench {
         }
     }
 
-    fn until(&mut self, mut wanted: impl FnMut(&FromSvc) -> bool) -> Vec<FromSvc> {
+    /// Receives messages until one is `wanted`, and returns those before it.
+    fn receive_until(&mut self, mut wanted: impl FnMut(&FromSvc) -> bool) -> Vec<FromSvc> {
         let mut before = Vec::new();
         loop {
-            let heard = self.hear();
+            let heard = self.receive();
             if wanted(&heard) {
                 return before;
             }
@@ -154,22 +170,23 @@ impl Bench {
     }
 
     /// Waits for a line, which may have overtaken an earlier message.
-    fn has_said(&mut self, line: &str) {
+    fn wait_for_line(&mut self, line: &str) {
         if !self.lines.iter().any(|said| said == line) {
-            self.until(says(line));
+            self.receive_until(is_line(line));
         }
     }
 
     /// Checks that the channel is closed after this number of messages.
-    fn is_deaf_to(&mut self, spoken: usize) {
-        self.has_said(&format!("said {spoken}"));
+    fn assert_channel_closes_after(&mut self, spoken: usize) {
+        self.wait_for_line(&format!("said {spoken}"));
         // Output and messages arrive independently, so ask until the channel is closed.
         for token in (100..).step_by(2) {
             let probe = Token(token);
             let done = Token(token + 1);
             self.send_request(&ToSvc::Probe(probe, WEB));
             self.send_request(&ToSvc::Act(done, Action::Terminate(WEB)));
-            let heard = self.until(|heard| matches!(heard, FromSvc::Done(t, _) if *t == done));
+            let heard =
+                self.receive_until(|heard| matches!(heard, FromSvc::Done(t, _) if *t == done));
             let refused = |heard: &FromSvc| matches!(heard, FromSvc::Probed(t, Err(ProbeError::Refused)) if *t == probe);
             if heard.iter().any(refused) {
                 break;
@@ -177,7 +194,7 @@ impl Bench {
         }
         self.send_request(&ToSvc::Act(Token(99), Action::Demote(WEB)));
         let mut answer = None;
-        self.until(|heard| match heard {
+        self.receive_until(|heard| match heard {
             FromSvc::Done(Token(99), result) => {
                 answer = Some(*result);
                 true
@@ -195,7 +212,7 @@ impl Bench {
     }
 }
 
-fn said(heard: &[FromSvc]) -> Vec<&str> {
+fn output_lines(heard: &[FromSvc]) -> Vec<&str> {
     let lines = heard.iter().filter_map(|heard| match heard {
         FromSvc::LastOutput(line) => Some(line[0].as_str()),
         _ => None,
@@ -203,16 +220,19 @@ fn said(heard: &[FromSvc]) -> Vec<&str> {
     lines.collect()
 }
 
+/// A service gets the reason of its start and its identity; its output and exit status are
+/// reported.
 #[test]
 #[ignore = "needs root"]
 fn a_service_knows_why_it_runs_and_its_words_and_end_are_told() {
     if has_run_in_own_process() {
         return;
     }
-    bench("echo $KODO_EVENT on $KODO_NODE as $(id -u) in $(id -G) >&2; exit 3", |bench| {
-        bench.spawn(1);
-        let before = bench.until(|heard| matches!(heard, FromSvc::Exited(WEB, Exit::Code(3))));
-        assert_eq!(said(&before), ["FAILOVER on node1 as 4711 in 33 44"]);
+    with_service("echo $KODO_EVENT on $KODO_NODE as $(id -u) in $(id -G) >&2; exit 3", |fixture| {
+        fixture.spawn(1);
+        let before =
+            fixture.receive_until(|heard| matches!(heard, FromSvc::Exited(WEB, Exit::Code(3))));
+        assert_eq!(output_lines(&before), ["FAILOVER on node1 as 4711 in 33 44"]);
     });
 }
 
@@ -228,9 +248,9 @@ fn failed_update_of_port_restrictions_keeps_the_old_ones_and_starts_nothing() {
         "connect() {{ why=$(bash -c ': < /dev/tcp/127.0.0.1/{port}' 2>&1) && echo open || echo closed; }}
         trap connect USR1; echo ready; while :; do sleep 0.01; done"
     );
-    bench(&script, |bench| {
+    with_service(&script, |fixture| {
         // The kernel refuses a prefix that is longer than the key.
-        let restrict = |bench: &mut Bench, prefix| {
+        let restrict = |fixture: &mut Fixture, prefix| {
             let uses = vec![Use::Reach(Port::Tcp(port))];
             let networks = vec![([127, 0, 0, 1].into(), 32), ("::1".parse().unwrap(), prefix)];
             let restrictions = Restrictions { uses, networks };
@@ -239,49 +259,50 @@ fn failed_update_of_port_restrictions_keeps_the_old_ones_and_starts_nothing() {
                 restrictions,
             ));
             let setup = setup.unwrap();
-            bench.link.send_with(&ToSvc::Setup, Some(kodo_sys::AsFd::as_fd(&setup))).unwrap();
+            fixture.link.send_with(&ToSvc::Setup, Some(kodo_sys::AsFd::as_fd(&setup))).unwrap();
         };
-        let connects = |bench: &mut Bench, token, result: &str| {
-            bench.send_request(&ToSvc::Act(Token(token), Action::Terminate(WEB)));
-            bench.until(|heard| {
+        let connects = |fixture: &mut Fixture, token, result: &str| {
+            fixture.send_request(&ToSvc::Act(Token(token), Action::Terminate(WEB)));
+            fixture.receive_until(|heard| {
                 let FromSvc::LastOutput(lines) = heard else { return false };
                 assert_eq!(lines[0], result);
                 true
             });
         };
-        bench.spawn(1);
-        bench.until(says("ready"));
-        connects(bench, 2, "open");
-        restrict(bench, 128);
-        connects(bench, 3, "closed");
-        restrict(bench, 200);
-        connects(bench, 4, "closed");
+        fixture.spawn(1);
+        fixture.receive_until(is_line("ready"));
+        connects(fixture, 2, "open");
+        restrict(fixture, 128);
+        connects(fixture, 3, "closed");
+        restrict(fixture, 200);
+        connects(fixture, 4, "closed");
 
-        bench.send_request(&ToSvc::Act(Token(5), Action::Kill(WEB)));
-        bench.until(|heard| matches!(heard, FromSvc::Done(Token(5), _)));
-        bench.send_request(&ToSvc::Act(Token(6), Action::Spawn(WEB, REASON)));
-        bench.until(|heard| {
+        fixture.send_request(&ToSvc::Act(Token(5), Action::Kill(WEB)));
+        fixture.receive_until(|heard| matches!(heard, FromSvc::Done(Token(5), _)));
+        fixture.send_request(&ToSvc::Act(Token(6), Action::Spawn(WEB, REASON)));
+        fixture.receive_until(|heard| {
             let FromSvc::Done(Token(6), result) = heard else { return false };
             assert_eq!(*result, Err(ActError::Errno(super::EPERM)));
             true
         });
-        restrict(bench, 128);
-        bench.spawn(7);
+        restrict(fixture, 128);
+        fixture.spawn(7);
     });
 }
 
+/// `Terminate` sends the configured stop signal.
 #[test]
 #[ignore = "needs root"]
 fn a_service_is_asked_to_end_by_the_signal_that_it_knows() {
     if has_run_in_own_process() {
         return;
     }
-    bench("trap 'exit 0' USR1; echo ready; while :; do sleep 0.01; done", |bench| {
-        bench.spawn(1);
-        bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
-        bench.send_request(&ToSvc::Act(Token(2), Action::Terminate(WEB)));
+    with_service("trap 'exit 0' USR1; echo ready; while :; do sleep 0.01; done", |fixture| {
+        fixture.spawn(1);
+        fixture.receive_until(|heard| matches!(heard, FromSvc::LastOutput(_)));
+        fixture.send_request(&ToSvc::Act(Token(2), Action::Terminate(WEB)));
         let mut end = None;
-        bench.until(|heard| {
+        fixture.receive_until(|heard| {
             if let FromSvc::Exited(WEB, exit) = heard {
                 end = Some(*exit);
             }
@@ -298,15 +319,15 @@ fn a_service_reads_its_files_again_when_it_is_asked_to() {
         return;
     }
     let script = "trap 'echo again' HUP; echo ready; while :; do sleep 0.01; done";
-    bench(script, |bench| {
-        bench.spawn(1);
-        bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
-        bench.send_request(&ToSvc::Reload(WEB, Readiness::Handles));
-        bench.until(says("again"));
+    with_service(script, |fixture| {
+        fixture.spawn(1);
+        fixture.receive_until(|heard| matches!(heard, FromSvc::LastOutput(_)));
+        fixture.send_request(&ToSvc::Reload(WEB, Readiness::Handles));
+        fixture.receive_until(is_line("again"));
     });
 }
 
-fn says(word: &str) -> impl Fn(&FromSvc) -> bool {
+fn is_line(word: &str) -> impl Fn(&FromSvc) -> bool {
     move |heard| matches!(heard, FromSvc::LastOutput(line) if line[0] == word)
 }
 
@@ -321,19 +342,20 @@ fn service_that_is_not_ready_gets_no_reload_signal() {
         let script = format!(
             "trap {trap} HUP; trap 'echo alive' USR1; echo ready; while :; do sleep 0.01; done"
         );
-        bench(&script, |bench| {
-            bench.spawn(1);
-            bench.until(says("ready"));
-            bench.send_request(&ToSvc::Reload(WEB, Readiness::Handles));
+        with_service(&script, |fixture| {
+            fixture.spawn(1);
+            fixture.receive_until(is_line("ready"));
+            fixture.send_request(&ToSvc::Reload(WEB, Readiness::Handles));
             assert!(
-                matches!(bench.hear(), FromSvc::Reloaded(WEB, Some(found)) if found == expected)
+                matches!(fixture.receive(), FromSvc::Reloaded(WEB, Some(found)) if found == expected)
             );
-            bench.send_request(&ToSvc::Act(Token(2), Action::Terminate(WEB)));
-            bench.until(says("alive"));
+            fixture.send_request(&ToSvc::Act(Token(2), Action::Terminate(WEB)));
+            fixture.receive_until(is_line("alive"));
         });
     }
 }
 
+/// `Kill` ends all of a service's processes, also those that ignore SIGTERM.
 #[test]
 #[ignore = "needs root"]
 fn kill_takes_a_whole_family_that_does_not_listen() {
@@ -343,32 +365,36 @@ fn kill_takes_a_whole_family_that_does_not_listen() {
     // Two generations ignore TERM. One of them has left its parent's session.
     let script =
         "trap '' TERM; (trap '' TERM; setsid sleep 1000 & sleep 1000) & echo ready; sleep 1000";
-    bench(script, |bench| {
-        bench.spawn(1);
-        bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
-        bench.send_request(&ToSvc::Act(Token(2), Action::Kill(WEB)));
-        let before = bench.until(|heard| matches!(heard, FromSvc::Done(Token(2), Ok(()))));
-        let text = std::fs::read_to_string(bench.tree.join("services/web/cgroup.procs")).unwrap();
+    with_service(script, |fixture| {
+        fixture.spawn(1);
+        fixture.receive_until(|heard| matches!(heard, FromSvc::LastOutput(_)));
+        fixture.send_request(&ToSvc::Act(Token(2), Action::Kill(WEB)));
+        let before =
+            fixture.receive_until(|heard| matches!(heard, FromSvc::Done(Token(2), Ok(()))));
+        let text = std::fs::read_to_string(fixture.tree.join("services/web/cgroup.procs")).unwrap();
         assert_eq!(text, "", "{before:?}");
         // It can run again.
         if !before.iter().any(|heard| matches!(heard, FromSvc::Exited(..))) {
-            bench.until(|heard| matches!(heard, FromSvc::Exited(WEB, Exit::Signal(9))));
+            fixture.receive_until(|heard| matches!(heard, FromSvc::Exited(WEB, Exit::Signal(9))));
         }
-        bench.spawn(3);
+        fixture.spawn(3);
     });
 }
 
+/// A start fails with `EBUSY` while a process of the previous run is alive.
 #[test]
 #[ignore = "needs root"]
 fn a_service_that_left_something_behind_does_not_start_beside_it() {
     if has_run_in_own_process() {
         return;
     }
-    bench("(sleep 1000 >&0 2>&0 &) ; exit 0", |bench| {
-        bench.spawn(1);
-        bench.until(|heard| matches!(heard, FromSvc::Exited(WEB, Exit::Code(0))));
-        bench.send_request(&ToSvc::Act(Token(2), Action::Spawn(WEB, REASON)));
-        bench.until(|heard| matches!(heard, FromSvc::Done(Token(2), Err(ActError::Errno(16)))));
+    with_service("(sleep 1000 >&0 2>&0 &) ; exit 0", |fixture| {
+        fixture.spawn(1);
+        fixture.receive_until(|heard| matches!(heard, FromSvc::Exited(WEB, Exit::Code(0))));
+        fixture.send_request(&ToSvc::Act(Token(2), Action::Spawn(WEB, REASON)));
+        fixture.receive_until(|heard| {
+            matches!(heard, FromSvc::Done(Token(2), Err(ActError::Errno(EBUSY))))
+        });
     });
 }
 
@@ -382,9 +408,9 @@ fn slow_exit_does_not_delay_the_end_of_a_kill_and_the_next_start_waits_for_it() 
     // ptrace(PTRACE_SEIZE, pid, 0, PTRACE_O_TRACEEXIT)
     const TRACER: &str =
         "syscall(101, 0x4206, 0 + shift, 0, 0x40) and die $!; close STDOUT; <STDIN>";
-    bench("echo $$; exec sleep 1000", |bench| {
-        bench.spawn(1);
-        let FromSvc::LastOutput(pid) = bench.hear() else { panic!("no process id") };
+    with_service("echo $$; exec sleep 1000", |fixture| {
+        fixture.spawn(1);
+        let FromSvc::LastOutput(pid) = fixture.receive() else { panic!("no process id") };
         let pid = &pid[0];
         let (input, release) = std::io::pipe().unwrap();
         let mut perl = std::process::Command::new("perl");
@@ -392,17 +418,21 @@ fn slow_exit_does_not_delay_the_end_of_a_kill_and_the_next_start_waits_for_it() 
         // The helper reaps it.
         std::io::read_to_string(perl.spawn().map(|child| child.stdout).unwrap().unwrap()).unwrap();
 
-        bench.send_request(&ToSvc::Act(Token(2), Action::Kill(WEB)));
-        let before = bench.until(|heard| matches!(heard, FromSvc::Done(Token(2), Ok(()))));
+        fixture.send_request(&ToSvc::Act(Token(2), Action::Kill(WEB)));
+        let before =
+            fixture.receive_until(|heard| matches!(heard, FromSvc::Done(Token(2), Ok(()))));
         assert!(matches!(before[..], [FromSvc::Exited(WEB, Exit::Signal(9))]), "{before:?}");
-        let left = std::fs::read_to_string(bench.tree.join("services/web/cgroup.procs")).unwrap();
+        let left = std::fs::read_to_string(fixture.tree.join("services/web/cgroup.procs")).unwrap();
         assert_eq!(left.trim(), pid);
 
-        bench.send_request(&ToSvc::Act(Token(3), Action::Spawn(WEB, REASON)));
-        bench.send_request(&ToSvc::Probe(Token(998), ServiceId(9)));
-        assert!(matches!(bench.hear(), FromSvc::Probed(..)), "it started beside the old process");
+        fixture.send_request(&ToSvc::Act(Token(3), Action::Spawn(WEB, REASON)));
+        fixture.send_request(&ToSvc::Probe(Token(998), ServiceId(9)));
+        assert!(
+            matches!(fixture.receive(), FromSvc::Probed(..)),
+            "it started beside the old process"
+        );
         drop(release);
-        bench.until(|heard| matches!(heard, FromSvc::Done(Token(3), Ok(()))));
+        fixture.receive_until(|heard| matches!(heard, FromSvc::Done(Token(3), Ok(()))));
     });
 }
 
@@ -412,17 +442,20 @@ fn every_action_may_be_asked_twice() {
     if has_run_in_own_process() {
         return;
     }
-    bench("exec sleep 1000", |bench| {
-        bench.spawn(1);
-        bench.spawn(2);
+    with_service("exec sleep 1000", |fixture| {
+        fixture.spawn(1);
+        fixture.spawn(2);
         for token in [3, 4] {
-            bench.send_request(&ToSvc::Act(Token(token), Action::Kill(WEB)));
-            bench.until(|heard| matches!(heard, FromSvc::Done(t, Ok(())) if *t == Token(token)));
+            fixture.send_request(&ToSvc::Act(Token(token), Action::Kill(WEB)));
+            fixture.receive_until(
+                |heard| matches!(heard, FromSvc::Done(t, Ok(())) if *t == Token(token)),
+            );
         }
-        bench.send_request(&ToSvc::Act(Token(5), Action::Terminate(WEB)));
-        bench.until(|heard| matches!(heard, FromSvc::Done(Token(5), Ok(()))));
-        bench.send_request(&ToSvc::Act(Token(6), Action::Kill(ServiceId(7))));
-        bench.until(|heard| matches!(heard, FromSvc::Done(Token(6), Err(ActError::Absent))));
+        fixture.send_request(&ToSvc::Act(Token(5), Action::Terminate(WEB)));
+        fixture.receive_until(|heard| matches!(heard, FromSvc::Done(Token(5), Ok(()))));
+        fixture.send_request(&ToSvc::Act(Token(6), Action::Kill(ServiceId(7))));
+        fixture
+            .receive_until(|heard| matches!(heard, FromSvc::Done(Token(6), Err(ActError::Absent))));
     });
 }
 
@@ -432,12 +465,12 @@ fn a_drill_kills_the_main_process_only() {
     if has_run_in_own_process() {
         return;
     }
-    bench("(sleep 1000 >&0 2>&0 &); echo ready; exec sleep 1000", |bench| {
-        bench.spawn(1);
-        bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
-        bench.send_request(&ToSvc::Drill);
-        bench.until(|heard| matches!(heard, FromSvc::Exited(WEB, Exit::Signal(9))));
-        let left = std::fs::read_to_string(bench.tree.join("services/web/cgroup.procs")).unwrap();
+    with_service("(sleep 1000 >&0 2>&0 &); echo ready; exec sleep 1000", |fixture| {
+        fixture.spawn(1);
+        fixture.receive_until(|heard| matches!(heard, FromSvc::LastOutput(_)));
+        fixture.send_request(&ToSvc::Drill);
+        fixture.receive_until(|heard| matches!(heard, FromSvc::Exited(WEB, Exit::Signal(9))));
+        let left = std::fs::read_to_string(fixture.tree.join("services/web/cgroup.procs")).unwrap();
         assert_eq!(left.lines().count(), 1);
     });
 }
@@ -449,17 +482,18 @@ fn a_hook_runs_as_the_service_and_its_end_is_the_answer() {
         return;
     }
     let promote = |token| ToSvc::Act(Token(token), Action::Promote(WEB, REASON));
-    bench("echo ready; exec sleep 1000", |bench| {
-        bench.send_request(&promote(1));
-        bench.until(|heard| matches!(heard, FromSvc::Done(Token(1), Err(ActError::Absent))));
-        bench.spawn(2);
-        bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
-        bench.send_request(&promote(3));
+    with_service("echo ready; exec sleep 1000", |fixture| {
+        fixture.send_request(&promote(1));
+        fixture
+            .receive_until(|heard| matches!(heard, FromSvc::Done(Token(1), Err(ActError::Absent))));
+        fixture.spawn(2);
+        fixture.receive_until(|heard| matches!(heard, FromSvc::LastOutput(_)));
+        fixture.send_request(&promote(3));
         // its output and its end arrive independently
         let mut words = Vec::new();
         let mut ended = false;
         while words.is_empty() || !ended {
-            match bench.hear() {
+            match fixture.receive() {
                 FromSvc::LastOutput(line) => words.extend(line),
                 FromSvc::Done(Token(3), Ok(())) => ended = true,
                 other => panic!("{other:?}"),
@@ -476,13 +510,16 @@ fn a_hook_that_hangs_dies_with_its_service_and_has_failed() {
         return;
     }
     let demote = |token| ToSvc::Act(Token(token), Action::Demote(WEB));
-    bench("exec sleep 1000", |bench| {
-        bench.spawn(1);
-        bench.send_request(&demote(2));
-        bench.send_request(&demote(3));
-        bench.until(|heard| matches!(heard, FromSvc::Done(Token(3), Err(ActError::Errno(16)))));
-        bench.send_request(&ToSvc::Act(Token(4), Action::Kill(WEB)));
-        let before = bench.until(|heard| matches!(heard, FromSvc::Done(Token(4), Ok(()))));
+    with_service("exec sleep 1000", |fixture| {
+        fixture.spawn(1);
+        fixture.send_request(&demote(2));
+        fixture.send_request(&demote(3));
+        fixture.receive_until(|heard| {
+            matches!(heard, FromSvc::Done(Token(3), Err(ActError::Errno(EBUSY))))
+        });
+        fixture.send_request(&ToSvc::Act(Token(4), Action::Kill(WEB)));
+        let before =
+            fixture.receive_until(|heard| matches!(heard, FromSvc::Done(Token(4), Ok(()))));
         let killed = Err(ActError::Ended(Exit::Signal(9)));
         let told =
             |heard: &FromSvc| matches!(heard, FromSvc::Done(Token(2), result) if *result == killed);
@@ -490,18 +527,21 @@ fn a_hook_that_hangs_dies_with_its_service_and_has_failed() {
     });
 }
 
-fn has_agent(setup: &mut ServiceSetup) {
+fn enable_agent(setup: &mut ServiceSetup) {
     setup.agent = true;
 }
 
 /// Shell condition that takes one message from the channel. False when the other end is closed.
-const HEARS: &str = "[ $(dd bs=64 count=1 <&3 2>&- | wc -c) -gt 0 ]";
+const RECEIVE_MESSAGE: &str = "[ $(dd bs=64 count=1 <&3 2>&- | wc -c) -gt 0 ]";
 
 /// Script that sends these bytes for every message, and prints how often it did.
-fn speaker(bytes: &str) -> String {
-    format!("while {HEARS}; do printf '{bytes}' >&3; n=$((n + 1)); echo said $n; done; sleep 1000")
+fn answering_agent(bytes: &str) -> String {
+    format!(
+        "while {RECEIVE_MESSAGE}; do printf '{bytes}' >&3; n=$((n + 1)); echo said $n; done; sleep 1000"
+    )
 }
 
+/// Probes and stops go to an agent's runner over its channel.
 #[test]
 #[ignore = "needs root"]
 fn what_runs_an_agent_is_asked_on_its_channel() {
@@ -509,20 +549,21 @@ fn what_runs_an_agent_is_asked_on_its_channel() {
         return;
     }
     // The encoded form of Probed(Token(2), Ok(5)).
-    bench_of(&speaker("\\000\\002\\000\\012"), has_agent, |bench| {
-        bench.send_request(&ToSvc::Probe(Token(1), WEB));
+    with_edited_service(&answering_agent("\\000\\002\\000\\012"), enable_agent, |fixture| {
+        fixture.send_request(&ToSvc::Probe(Token(1), WEB));
         let nobody = FromSvc::Probed(Token(1), Err(ProbeError::Refused));
-        bench.until(|heard| format!("{heard:?}") == format!("{nobody:?}"));
-        bench.spawn(9);
-        bench.send_request(&ToSvc::Probe(Token(2), WEB));
-        bench.until(|heard| matches!(heard, FromSvc::Probed(Token(2), Ok(5))));
-        bench.send_request(&ToSvc::Act(Token(3), Action::Terminate(WEB)));
-        bench.until(|heard| matches!(heard, FromSvc::Done(Token(3), Ok(()))));
+        fixture.receive_until(|heard| format!("{heard:?}") == format!("{nobody:?}"));
+        fixture.spawn(9);
+        fixture.send_request(&ToSvc::Probe(Token(2), WEB));
+        fixture.receive_until(|heard| matches!(heard, FromSvc::Probed(Token(2), Ok(5))));
+        fixture.send_request(&ToSvc::Act(Token(3), Action::Terminate(WEB)));
+        fixture.receive_until(|heard| matches!(heard, FromSvc::Done(Token(3), Ok(()))));
         // The stop request uses this channel too, and gets another answer that nobody asked for.
-        bench.is_deaf_to(2);
+        fixture.assert_channel_closes_after(2);
     });
 }
 
+/// An unrequested or malformed answer closes the channel to an agent's runner.
 #[test]
 #[ignore = "needs root"]
 fn what_speaks_out_of_turn_is_not_heard_any_more() {
@@ -531,29 +572,34 @@ fn what_speaks_out_of_turn_is_not_heard_any_more() {
     }
     // An answer without a request, and answers that do not decode.
     for bytes in ["\\000\\143\\000\\012", "\\377", "\\001\\002\\000"] {
-        bench_of(&speaker(bytes), has_agent, |bench| {
-            bench.spawn(1);
-            bench.send_request(&ToSvc::Probe(Token(2), WEB));
-            bench.is_deaf_to(1);
+        with_edited_service(&answering_agent(bytes), enable_agent, |fixture| {
+            fixture.spawn(1);
+            fixture.send_request(&ToSvc::Probe(Token(2), WEB));
+            fixture.assert_channel_closes_after(1);
         });
     }
 }
 
+/// A promotion fails if the agent's runner exits without answering it.
 #[test]
 #[ignore = "needs root"]
 fn a_role_that_is_not_told_when_it_ends_has_failed() {
     if has_run_in_own_process() {
         return;
     }
-    bench_of(&format!("{HEARS}; {HEARS}; exit 0"), has_agent, |bench| {
-        bench.spawn(1);
-        bench.send_request(&ToSvc::Act(Token(2), Action::Promote(WEB, REASON)));
-        bench.send_request(&ToSvc::Act(Token(3), Action::Demote(WEB)));
-        let done = |token, error| move |heard: &FromSvc| matches!(heard, FromSvc::Done(t, Err(e)) if *t == Token(token) && *e == error);
-        bench.until(done(3, ActError::Errno(16)));
-        bench.send_request(&ToSvc::Probe(Token(4), WEB));
-        bench.until(done(2, ActError::Absent));
-    });
+    with_edited_service(
+        &format!("{RECEIVE_MESSAGE}; {RECEIVE_MESSAGE}; exit 0"),
+        enable_agent,
+        |fixture| {
+            fixture.spawn(1);
+            fixture.send_request(&ToSvc::Act(Token(2), Action::Promote(WEB, REASON)));
+            fixture.send_request(&ToSvc::Act(Token(3), Action::Demote(WEB)));
+            let done = |token, error| move |heard: &FromSvc| matches!(heard, FromSvc::Done(t, Err(e)) if *t == Token(token) && *e == error);
+            fixture.receive_until(done(3, ActError::Errno(EBUSY)));
+            fixture.send_request(&ToSvc::Probe(Token(4), WEB));
+            fixture.receive_until(done(2, ActError::Absent));
+        },
+    );
 }
 
 /// Sends the readiness notification of `sd_notify(3)` from the main process.
@@ -561,6 +607,7 @@ const READY: &str = r#"perl -MSocket -e 'socket(S, AF_UNIX, SOCK_DGRAM, 0);
     send(S, "STATUS=up\nREADY=1", 0, pack_sockaddr_un("\0" . substr($ENV{NOTIFY_SOCKET}, 1))) or die $!;
     sleep 1000'"#;
 
+/// Only the main process's readiness notification completes a start.
 #[test]
 #[ignore = "needs root"]
 fn a_start_is_over_when_the_main_process_itself_says_so() {
@@ -569,57 +616,64 @@ fn a_start_is_over_when_the_main_process_itself_says_so() {
     }
     let notifies = |setup: &mut ServiceSetup| setup.notifies = true;
     let started = |heard: &FromSvc| matches!(heard, FromSvc::Done(Token(1), Ok(())));
-    bench_of(
+    with_edited_service(
         &format!(
             "up() {{ exec {READY}; }}; trap up USR1; echo begun; while :; do sleep 0.01; done"
         ),
         notifies,
-        |bench| {
-            bench.send_request(&ToSvc::Act(Token(1), Action::Spawn(WEB, REASON)));
-            let before = bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
+        |fixture| {
+            fixture.send_request(&ToSvc::Act(Token(1), Action::Spawn(WEB, REASON)));
+            let before = fixture.receive_until(|heard| matches!(heard, FromSvc::LastOutput(_)));
             assert!(!before.iter().any(started), "it has not said so yet");
-            bench.send_request(&ToSvc::Act(Token(2), Action::Terminate(WEB)));
-            bench.until(started);
+            fixture.send_request(&ToSvc::Act(Token(2), Action::Terminate(WEB)));
+            fixture.receive_until(started);
         },
     );
     // A notification of another process is ignored.
-    bench_of(&format!("{READY} & sleep 0.5; exit 7"), notifies, |bench| {
-        bench.send_request(&ToSvc::Act(Token(1), Action::Spawn(WEB, REASON)));
-        let before = bench.until(|heard| matches!(heard, FromSvc::Exited(WEB, Exit::Code(7))));
+    with_edited_service(&format!("{READY} & sleep 0.5; exit 7"), notifies, |fixture| {
+        fixture.send_request(&ToSvc::Act(Token(1), Action::Spawn(WEB, REASON)));
+        let before =
+            fixture.receive_until(|heard| matches!(heard, FromSvc::Exited(WEB, Exit::Code(7))));
         assert!(!before.iter().any(started), "{before:?}");
         let failed = Err(ActError::Ended(Exit::Code(7)));
-        bench.until(|heard| matches!(heard, FromSvc::Done(Token(1), result) if *result == failed));
+        fixture.receive_until(
+            |heard| matches!(heard, FromSvc::Done(Token(1), result) if *result == failed),
+        );
     });
 }
 
 /// The command of a program that runs beside the service.
-fn beside(script: &str) -> Vec<String> {
+fn companion_command(script: &str) -> Vec<String> {
     let mut words = hook(script);
     words[0] = "/bin/sh".into();
     words
 }
 
-fn answers(token: u32, wanted: Result<i16, ProbeError>) -> impl Fn(&FromSvc) -> bool {
+fn is_probe_result(token: u32, wanted: Result<i16, ProbeError>) -> impl Fn(&FromSvc) -> bool {
     move |heard| matches!(heard, FromSvc::Probed(t, answer) if (*t, *answer) == (Token(token), wanted))
 }
 
+/// A health check command runs as the service's user, and its exit status is the result.
 #[test]
 #[ignore = "needs root"]
 fn a_program_beside_a_service_says_whether_it_is_well() {
     if has_run_in_own_process() {
         return;
     }
-    let asks = |setup: &mut ServiceSetup| setup.probe = beside("echo asked as $(id -u); exit 3");
-    bench_of("sleep 1000", asks, |bench| {
-        bench.send_request(&ToSvc::Probe(Token(1), WEB));
-        bench.until(answers(1, Err(ProbeError::Refused)));
-        bench.spawn(2);
-        bench.send_request(&ToSvc::Probe(Token(3), WEB));
-        bench.until(answers(3, Err(ProbeError::Program(Exit::Code(3)))));
-        bench.has_said("asked as 4711");
+    let asks = |setup: &mut ServiceSetup| {
+        setup.probe = companion_command("echo asked as $(id -u); exit 3");
+    };
+    with_edited_service("sleep 1000", asks, |fixture| {
+        fixture.send_request(&ToSvc::Probe(Token(1), WEB));
+        fixture.receive_until(is_probe_result(1, Err(ProbeError::Refused)));
+        fixture.spawn(2);
+        fixture.send_request(&ToSvc::Probe(Token(3), WEB));
+        fixture.receive_until(is_probe_result(3, Err(ProbeError::Program(Exit::Code(3)))));
+        fixture.wait_for_line("asked as 4711");
     });
 }
 
+/// A new probe kills a health check command that still runs.
 #[test]
 #[ignore = "needs root"]
 fn a_program_that_hangs_gives_way_to_the_next_one() {
@@ -627,15 +681,15 @@ fn a_program_that_hangs_gives_way_to_the_next_one() {
         return;
     }
     let asks = |setup: &mut ServiceSetup| {
-        setup.probe = beside("echo asked; exec sleep 1000");
+        setup.probe = companion_command("echo asked; exec sleep 1000");
     };
-    bench_of("exec sleep 1000", asks, |bench| {
-        bench.spawn(1);
+    with_edited_service("exec sleep 1000", asks, |fixture| {
+        fixture.spawn(1);
         for token in [2, 3] {
-            bench.send_request(&ToSvc::Probe(Token(token), WEB));
-            bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
+            fixture.send_request(&ToSvc::Probe(Token(token), WEB));
+            fixture.receive_until(|heard| matches!(heard, FromSvc::LastOutput(_)));
         }
-        let processes = bench.tree.join("services/web/cgroup.procs");
+        let processes = fixture.tree.join("services/web/cgroup.procs");
         let left = || std::fs::read_to_string(&processes).unwrap().lines().count();
         while left() > 2 {
             std::thread::yield_now();
@@ -643,19 +697,21 @@ fn a_program_that_hangs_gives_way_to_the_next_one() {
     });
 }
 
+/// `before_stop` ends before the service gets its stop signal.
 #[test]
 #[ignore = "needs root"]
 fn what_runs_before_a_service_is_asked_to_end_has_its_time() {
     if has_run_in_own_process() {
         return;
     }
-    let asks = |setup: &mut ServiceSetup| setup.before_stop = beside("echo $KODO_EVENT");
+    let asks = |setup: &mut ServiceSetup| setup.before_stop = companion_command("echo $KODO_EVENT");
     let script = "trap 'echo asked; exit 0' USR1; echo up; while :; do sleep 0.01; done";
-    bench_of(script, asks, |bench| {
-        bench.spawn(1);
-        bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
-        bench.send_request(&ToSvc::Act(Token(2), Action::Terminate(WEB)));
-        let before = bench.until(|heard| matches!(heard, FromSvc::Exited(WEB, Exit::Code(0))));
-        assert_eq!(said(&before), ["STOP", "asked"]);
+    with_edited_service(script, asks, |fixture| {
+        fixture.spawn(1);
+        fixture.receive_until(|heard| matches!(heard, FromSvc::LastOutput(_)));
+        fixture.send_request(&ToSvc::Act(Token(2), Action::Terminate(WEB)));
+        let before =
+            fixture.receive_until(|heard| matches!(heard, FromSvc::Exited(WEB, Exit::Code(0))));
+        assert_eq!(output_lines(&before), ["STOP", "asked"]);
     });
 }

@@ -26,7 +26,7 @@ use std::time::Duration;
 use kodo_api::{Direction, Reason};
 use kodo_node::fact::Class;
 use kodo_processes::svc::JobRecord;
-use kodo_processes::volume::Relayed;
+use kodo_processes::volume::RelayedArchiveStep;
 use kodo_sys::clock;
 use kodo_sys::process::Child;
 
@@ -38,14 +38,14 @@ use super::{Outcome, Volume, durable, file_system, job_records};
 use crate::backup::lease::{Reply, Request};
 
 /// Without a request for this long, a transfer ends, and the services start again.
-const IDLE: Duration = Duration::from_secs(30);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval at which snapshots are checked, and the age of a transfer's last request.
-const CHECK: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Events that wait for their turn. More requests are dropped, and `kodo` repeats them.
 const QUEUE: usize = 16;
 
 pub(super) enum Event {
-    Request(Relayed, OwnedFd),
+    Request(RelayedArchiveStep, OwnedFd),
     Lease(Request, Sender<Reply>),
     LeaseEnded,
     Job(String, JobRecord),
@@ -54,7 +54,7 @@ pub(super) enum Event {
     Unmounting(Sender<()>),
 }
 
-/// The way to a volume's thread for archives.
+/// The sender of events to a volume's thread for archives.
 #[derive(Clone)]
 pub(super) struct Archives(SyncSender<Event>);
 
@@ -64,7 +64,7 @@ impl Archives {
         (Archives(sender), events)
     }
 
-    pub(super) fn relay(&self, relayed: Relayed, memory: OwnedFd) {
+    pub(super) fn relay(&self, relayed: RelayedArchiveStep, memory: OwnedFd) {
         let _ = self.0.try_send(Event::Request(relayed, memory));
     }
 
@@ -76,7 +76,7 @@ impl Archives {
     /// Finishes an import that a failure interrupted, and sets the durable directories up.
     /// The services must not start before that.
     pub(super) fn mounted(&self, volume: &Volume, deadline: Duration) -> Outcome {
-        if let Some(staging) = Staging::find(&file_system::place(&volume.name))
+        if let Some(staging) = Staging::find(&file_system::mount_point(&volume.name))
             && staging.finish().map_err(|error| format!("an import cannot be finished: {error}"))?
         {
             volume.log(
@@ -102,14 +102,14 @@ impl Archives {
 
 /// Keeps the services down while files are erased and not yet replaced. Returns whether that is so.
 fn hold_while_erased(volume: &Volume) -> bool {
-    let staging = Staging::find(&file_system::place(&volume.name));
+    let staging = Staging::find(&file_system::mount_point(&volume.name));
     let erased = match staging.map_or(Ok(None), |staging| staging.erased()) {
         Ok(paths) => paths.map(|paths| paths.to_string()),
         Err(error) => Some(format!("unknown files ({error})")),
     };
     let is_erased = erased.is_some();
-    volume.hold(Hold::Incomplete, is_erased);
-    volume.fault(Reason::VolumeIncomplete, erased);
+    volume.set_hold(Hold::Incomplete, is_erased);
+    volume.set_fault(Reason::VolumeIncomplete, erased);
     is_erased
 }
 
@@ -121,13 +121,13 @@ pub(super) fn serve(volume: &Volume, events: &Receiver<Event>) {
         process: None,
         transfer: None,
         lease: None,
-        torn: false,
+        is_mixed: false,
         is_erased: false,
     };
     loop {
         let is_busy = server.transfer.is_some() || server.lease.is_some();
-        match events.recv_timeout(if is_busy { CHECK } else { Duration::MAX }) {
-            Ok(Event::Request(relayed, memory)) => server.request(&relayed, &memory),
+        match events.recv_timeout(if is_busy { CHECK_INTERVAL } else { Duration::MAX }) {
+            Ok(Event::Request(relayed, memory)) => server.handle_request(&relayed, &memory),
             Ok(Event::Lease(request, reply)) => drop(reply.send(server.answer_backup(request))),
             Ok(Event::LeaseEnded) => server.lease = None,
             Ok(Event::Job(title, record)) => server.store_job(title, record),
@@ -136,7 +136,7 @@ pub(super) fn serve(volume: &Volume, events: &Receiver<Event>) {
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return,
         }
-        server.watch();
+        server.check_timeouts();
     }
 }
 
@@ -148,7 +148,7 @@ struct Server<'a> {
     transfer: Option<Transfer>,
     lease: Option<Lease>,
     /// The volume may have a mixture of old and new files, until its next mount.
-    torn: bool,
+    is_mixed: bool,
     /// Files were erased for an import, and have not been replaced.
     is_erased: bool,
 }
@@ -158,7 +158,7 @@ impl Server<'_> {
         self.mounted = true;
         self.is_erased = hold_while_erased(self.volume);
         // A child without a link removes what an interrupted import has left.
-        if Staging::find(&file_system::place(&self.volume.name))
+        if Staging::find(&file_system::mount_point(&self.volume.name))
             .is_some_and(|place| place.has_leftovers())
             && let Err(error) = self.start(Direction::Import)
         {
@@ -171,20 +171,21 @@ impl Server<'_> {
         self.revoke_lease(WHY);
         self.end(WHY);
         self.process.take().into_iter().for_each(Child::end);
-        self.volume.hold(Hold::Incomplete, false);
-        self.volume.fault(Reason::VolumeIncomplete, None);
+        self.volume.set_hold(Hold::Incomplete, false);
+        self.volume.set_fault(Reason::VolumeIncomplete, None);
         self.mounted = false;
-        self.torn = false;
+        self.is_mixed = false;
     }
 
-    fn watch(&mut self) {
+    /// Checks the snapshots, and ends a transfer whose operator is silent.
+    fn check_timeouts(&mut self) {
         if let Some(lease) = &mut self.lease {
             // The run learns of a failure with its next request.
             let _ = lease.check();
         }
         if let Some(transfer) = &mut self.transfer {
             transfer.check();
-            if clock::boottime() >= transfer.asked_at + IDLE {
+            if clock::boottime() >= transfer.asked_at + TRANSFER_TIMEOUT {
                 self.end("`kodo` sent no more requests");
             }
         }
@@ -197,7 +198,7 @@ impl Server<'_> {
     }
 
     fn store_job(&self, title: String, record: JobRecord) {
-        let top = file_system::place(&self.volume.name);
+        let top = file_system::mount_point(&self.volume.name);
         if self.mounted
             && let Err(error) = job_records::store(&top, title, record)
         {

@@ -18,7 +18,7 @@ const MAGIC_9: u32 = 0x8374_026d;
 const CONSISTENT: u32 = 1;
 const PEER_OUTDATED: u32 = 1 << 5;
 /// The generation of a replica that was never in sync with another one.
-const NEW: u64 = 4;
+const NEW_GENERATION: u64 = 4;
 
 /// What is in the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,21 +46,23 @@ pub(super) enum Content {
 }
 
 impl Metadata {
+    /// Parses `struct meta_data_on_disk`: the size in sectors at offset 0, the current generation
+    /// at 8, that of the bitmap at 16, the flags at 56, and the magic number at 60.
     fn parse(page: &Page) -> Option<Metadata> {
-        let word = |at: usize| Some(u32::from_be_bytes(*page.0.get(at..)?.first_chunk()?));
+        let u32_at = |at: usize| Some(u32::from_be_bytes(*page.0.get(at..)?.first_chunk()?));
         let generation = u64::from_be_bytes(*page.0.get(8..)?.first_chunk()?);
         // The generation against which the bitmap marks blocks.
         let common = u64::from_be_bytes(*page.0.get(16..)?.first_chunk()?);
-        let flags = word(56)?;
+        let flags = u32_at(56)?;
         // The lowest bit of a generation only says that the replica is a primary.
-        let new = generation & !1 == NEW;
-        MAGIC.contains(&word(60)?).then_some(Metadata {
+        let new = generation & !1 == NEW_GENERATION;
+        MAGIC.contains(&u32_at(60)?).then_some(Metadata {
             alone: flags & PEER_OUTDATED != 0,
             new,
             consistent: flags & CONSISTENT != 0,
             size: u64::from_be_bytes(*page.0.first_chunk()?).saturating_mul(512),
-            data_id: word(8)?,
-            earlier_id: word(16).filter(|_| common != 0),
+            data_id: u32_at(8)?,
+            earlier_id: u32_at(16).filter(|_| common != 0),
         })
     }
 }
@@ -92,7 +94,7 @@ pub(in crate::helpers) fn has_replica(last_page: &[u8]) -> bool {
 }
 
 fn last_page(disk: &Disk) -> Result<Page> {
-    disk.read_around(disk.size()?.saturating_sub(PAGE as u64))
+    disk.read_page_containing(disk.size()?.saturating_sub(PAGE as u64))
 }
 
 #[cfg(test)]
@@ -106,13 +108,13 @@ pub(super) mod tests {
 
     pub(in crate::helpers::volume) fn add_metadata(image: &Image, flags: u8) {
         let size = image.disk.size().unwrap();
-        let mut page = written(flags, 0x44d8_6f2b_5fdd_db77);
+        let mut page = metadata_page(flags, 0x44d8_6f2b_5fdd_db77);
         page.0[..8].copy_from_slice(&(size / 512).to_be_bytes());
-        image.disk.write_around(size - 1, &page).unwrap();
+        image.disk.write_page_containing(size - 1, &page).unwrap();
     }
 
     /// The last page of a replica whose peer is outdated, as the kernel wrote it.
-    fn written(flags: u8, generation: u64) -> Page {
+    fn metadata_page(flags: u8, generation: u64) -> Page {
         let mut page = Page::new();
         page.0[..8].copy_from_slice(&130_992_u64.to_be_bytes());
         page.0[8..16].copy_from_slice(&generation.to_be_bytes());
@@ -124,8 +126,8 @@ pub(super) mod tests {
     #[test]
     fn the_flag_and_the_generation_are_read() {
         let parse = |page: &Page| Metadata::parse(page).map(|found| (found.alone, found.new));
-        assert_eq!(parse(&written(0x33, 0x44d8_6f2b_5fdd_db77)), Some((true, false)));
-        assert_eq!(parse(&written(0x13, 4)), Some((false, true)));
+        assert_eq!(parse(&metadata_page(0x33, 0x44d8_6f2b_5fdd_db77)), Some((true, false)));
+        assert_eq!(parse(&metadata_page(0x13, 4)), Some((false, true)));
         assert_eq!(parse(&Page::new()), None);
     }
 

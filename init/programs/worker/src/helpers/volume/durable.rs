@@ -17,7 +17,7 @@ use std::time::Duration;
 use kodo_api::Reason;
 use kodo_sys::{clock, durable, mount};
 
-use super::file_system::{MODE, place};
+use super::file_system::{MODE, mount_point};
 use super::{Outcome, Volume};
 
 /// The time limit for clearing the flags in a directory that is no longer durable. Each file takes
@@ -26,7 +26,7 @@ const CLEARING: Duration = Duration::from_secs(5);
 
 /// Makes exactly the configured directories durable, or fails at the deadline.
 pub(super) fn attach(volume: &Volume, deadline: Duration) -> Outcome {
-    let top = place(&volume.name);
+    let top = mount_point(&volume.name);
     let attached = || {
         let recorded = durable::recorded(&top)?;
         if recorded != volume.durable {
@@ -61,11 +61,11 @@ pub(super) fn attach(volume: &Volume, deadline: Duration) -> Outcome {
 
 /// Undoes the mounts of [`attach`].
 pub(super) fn detach(volume: &Volume) -> Result<()> {
-    volume.fault(Reason::VolumeUsage, None);
+    volume.set_fault(Reason::VolumeUsage, None);
     // The kernel's list needs no access to the disk, and is right after a service has renamed a
     // parent.
     let mounts = fs::read("/proc/self/mounts")?;
-    let top = place(&volume.name);
+    let top = mount_point(&volume.name);
     let mut inner = mount_points(&mounts).filter(|point| point.starts_with(&top) && *point != top);
     inner.try_for_each(|point| mount::unmount(&point))
 }
@@ -87,7 +87,8 @@ fn mount_points(table: &[u8]) -> impl Iterator<Item = PathBuf> {
 
 /// The file or link that is in the place of a directory below `top`, or of one of its parents.
 pub(super) fn obstacle<'a>(top: &Path, directory: &'a Path) -> Option<&'a Path> {
-    let is_obstacle = |path: &&Path| top.join(path).symlink_metadata().is_ok_and(|it| !it.is_dir());
+    let is_obstacle =
+        |path: &&Path| top.join(path).symlink_metadata().is_ok_and(|found| !found.is_dir());
     directory.ancestors().filter(|path| *path != "").filter(is_obstacle).last()
 }
 
@@ -101,7 +102,7 @@ fn move_aside(volume: &Volume, top: &Path, obstacle: &Path) -> Result<()> {
     let name = &volume.name;
     let obstacle = obstacle.display();
     let aside = aside.display();
-    volume.fault(Reason::VolumeUsage, Some(format!(
+    volume.set_fault(Reason::VolumeUsage, Some(format!(
         "{obstacle} on {name} was a link or a file, and is now {aside}: `durable` needs a directory there. Move its data in with `kodo run`"
     )));
     Ok(())
@@ -135,7 +136,8 @@ mod tests {
     #[test]
     fn mount_points_may_have_any_name() {
         let table = b"a /plain ext4 rw 0 0\nb /a\\040b\\011c\\012d\\134040\xff ext4 rw 0 0\n";
-        let points: Vec<_> = mount_points(table).map(|it| it.into_os_string().into_vec()).collect();
+        let points: Vec<_> =
+            mount_points(table).map(|point| point.into_os_string().into_vec()).collect();
         assert_eq!(points, [&b"/a b\tc\nd\\040\xff"[..], b"/plain"]);
     }
 
@@ -147,7 +149,7 @@ mod tests {
         fs::write(top.join("real/file"), "").unwrap();
         std::os::unix::fs::symlink("real", top.join("link")).unwrap();
         let found = ["", "real/media/new", "real/file/new", "link/file"]
-            .map(|it| obstacle(top, Path::new(it)));
+            .map(|path| obstacle(top, Path::new(path)));
         assert_eq!(found, [None, None, Some(Path::new("real/file")), Some(Path::new("link"))]);
     }
 }

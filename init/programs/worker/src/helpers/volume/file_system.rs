@@ -9,13 +9,13 @@ use kodo_settings::volume::FileSystem;
 use kodo_sys::clock;
 use kodo_sys::mount::{self, Guard};
 
-use super::tools::{end, run};
+use super::tools::{run, run_with_timeout};
 use super::{MOUNTED, Outcome, Volume, durable, format, partition};
 
 /// Everybody may create files in the volume's first directory, and remove their own.
 pub(super) const MODE: u32 = 0o1777;
 /// Time for the last users of a volume to end. The kernel may end them after their processes.
-const RELEASED: Duration = Duration::from_secs(10);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The part of `start_timeout` that a check leaves, for a node that cannot undo a start resets
 /// itself.
 const AFTER_CHECK: Duration = Duration::from_secs(10);
@@ -23,7 +23,7 @@ const AFTER_CHECK: Duration = Duration::from_secs(10);
 const SLACK: u64 = 32 << 20;
 /// Bytes that services may have written and the disks have yet to receive. An unmount waits for
 /// them. The kernel's default is a fifth of the memory.
-const DIRTY: u64 = 256 << 20;
+const MAX_DIRTY: u64 = 256 << 20;
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Makes the mount point below which volumes are mounted.
@@ -37,9 +37,9 @@ pub(super) fn prepare() -> kodo_sys::Result<()> {
 pub(super) fn limit_dirty_memory() -> kodo_sys::Result<()> {
     std::fs::write("/proc/sys/vm/dirty_expire_centisecs", "200")?;
     std::fs::write("/proc/sys/vm/dirty_writeback_centisecs", "100")?;
-    if default_dirty_limit(&std::fs::read_to_string("/proc/meminfo")?) > Some(DIRTY) {
-        std::fs::write("/proc/sys/vm/dirty_background_bytes", (DIRTY / 4).to_string())?;
-        std::fs::write("/proc/sys/vm/dirty_bytes", DIRTY.to_string())?;
+    if default_dirty_limit(&std::fs::read_to_string("/proc/meminfo")?) > Some(MAX_DIRTY) {
+        std::fs::write("/proc/sys/vm/dirty_background_bytes", (MAX_DIRTY / 4).to_string())?;
+        std::fs::write("/proc/sys/vm/dirty_bytes", MAX_DIRTY.to_string())?;
     }
     Ok(())
 }
@@ -50,26 +50,26 @@ fn default_dirty_limit(meminfo: &str) -> Option<u64> {
 }
 
 /// The directory where a volume is mounted.
-pub(crate) fn place(volume: &str) -> PathBuf {
+pub(crate) fn mount_point(volume: &str) -> PathBuf {
     Path::new(MOUNTED).join(volume)
 }
 
 /// Checks and mounts a volume that this node alone may write to. Returns whether it should
 /// [`grow`].
 pub(super) fn mount(device: &Path, kind: FileSystem, volume: &Volume) -> Outcome<bool> {
-    let patience = volume.start_timeout.saturating_sub(AFTER_CHECK);
-    let deadline = clock::boottime() + patience;
+    let timeout = volume.start_timeout.saturating_sub(AFTER_CHECK);
+    let deadline = clock::boottime() + timeout;
     let with_remedy = |why| format!("{why}. Try `kodo volume {} repair`", volume.name);
     let found = format::ensure(device, kind, |text| volume.log(Class::INFO, text))?;
     if found.sector < partition::sector_size(device) {
         return Err(kodo_node::io::Problem::SectorSize.text().to_owned());
     }
     if kind == FileSystem::Ext4
-        && let Some(repair) = check(device, patience).map_err(with_remedy)?
+        && let Some(repair) = run_e2fsck(device, timeout).map_err(with_remedy)?
     {
         volume.log(Class::INFO, &format!("e2fsck repaired the file system: {repair}"));
     }
-    let place = place(&volume.name);
+    let place = mount_point(&volume.name);
     let mounted = || {
         std::fs::create_dir_all(&place)?;
         volume.mapping.map(device)?;
@@ -96,10 +96,10 @@ pub(super) fn mount(device: &Path, kind: FileSystem, volume: &Volume) -> Outcome
 /// Unmounts a volume. `release` gives its device up, and fails while that is in use.
 pub(super) fn unmount(volume: &Volume, release: impl Fn() -> Outcome) -> Outcome {
     volume.archives.unmounting();
-    let end = clock::boottime() + RELEASED;
+    let end = clock::boottime() + RELEASE_TIMEOUT;
     loop {
         let unmounted = durable::detach(volume)
-            .and_then(|()| mount::unmount(&place(&volume.name)))
+            .and_then(|()| mount::unmount(&mount_point(&volume.name)))
             .and_then(|()| volume.mapping.remove())
             .map_err(|error| error.to_string());
         match unmounted.and_then(|()| release()) {
@@ -113,7 +113,7 @@ pub(super) fn unmount(volume: &Volume, release: impl Fn() -> Outcome) -> Outcome
 pub(super) fn grow(device: &Path, kind: FileSystem, volume: &Volume) {
     let (program, path) = match kind {
         FileSystem::Ext4 => ("usr/sbin/resize2fs", volume.mapping.path()),
-        FileSystem::Xfs => ("usr/sbin/xfs_growfs", place(&volume.name)),
+        FileSystem::Xfs => ("usr/sbin/xfs_growfs", mount_point(&volume.name)),
     };
     let mapped = volume.mapping.map(device).map_err(|error| error.to_string());
     let grown = mapped.and_then(|()| run(program, &[&path.to_string_lossy()]));
@@ -126,11 +126,11 @@ pub(super) fn grow(device: &Path, kind: FileSystem, volume: &Volume) {
 
 /// Repairs what a loss of power leaves behind, and returns the first repair. XFS does that by
 /// itself.
-fn check(device: &Path, patience: Duration) -> Outcome<Option<String>> {
+fn run_e2fsck(device: &Path, timeout: Duration) -> Outcome<Option<String>> {
     /// e2fsck has left errors, or could not work.
     const FAILED: i32 = !3;
     let device = &*device.to_string_lossy();
-    let ended = end("usr/sbin/e2fsck", &["-p", device], patience)?;
+    let ended = run_with_timeout("usr/sbin/e2fsck", &["-p", device], timeout)?;
     // The findings come first; the last lines are general advice.
     let lines = ended
         .lines
@@ -145,7 +145,7 @@ fn check(device: &Path, patience: Duration) -> Outcome<Option<String>> {
         Some(_) => Err(format!("e2fsck failed: {findings}")),
         None => Err(format!(
             "e2fsck did not finish in {} s: raise the volume's `start_timeout`",
-            patience.as_secs()
+            timeout.as_secs()
         )),
     }
 }
@@ -159,12 +159,12 @@ mod tests {
     #[ignore = "needs e2fsprogs and xfsprogs"]
     fn failed_check_reports_the_finding_and_not_the_advice() {
         let Some(image) = Image::formatted(FileSystem::Ext4) else { return };
-        assert_eq!(check(image.path(), Duration::MAX), Ok(None));
+        assert_eq!(run_e2fsck(image.path(), Duration::MAX), Ok(None));
         for request in ["clri <2>", "ssv state 2"] {
             run("usr/sbin/debugfs", &["-w", "-R", request, &image.path().to_string_lossy()])
                 .unwrap();
         }
-        let why = check(image.path(), Duration::MAX).unwrap_err();
+        let why = run_e2fsck(image.path(), Duration::MAX).unwrap_err();
         assert!(
             why.contains("Root inode is not a directory") && !why.contains("-p options"),
             "{why}"
@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn dirty_memory_is_only_ever_lowered() {
-        assert!(default_dirty_limit("MemTotal:       65536000 kB\n") > Some(DIRTY));
-        assert!(default_dirty_limit("MemTotal:         512000 kB\n") < Some(DIRTY));
+        assert!(default_dirty_limit("MemTotal:       65536000 kB\n") > Some(MAX_DIRTY));
+        assert!(default_dirty_limit("MemTotal:         512000 kB\n") < Some(MAX_DIRTY));
     }
 }

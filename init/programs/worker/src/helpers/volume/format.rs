@@ -25,15 +25,15 @@ const UNFINISHED: &[u8] = b"kodo: this volume's file system is not complete";
 /// Bytes at both ends that are zero in a blank partition: every file system, RAID and volume
 /// manager has its signature there. A new file system leaves so many free, because `mkfs` wipes
 /// only the last 128 KiB of its device.
-const END: u64 = 1 << 20;
+const END_BYTES: u64 = 1 << 20;
 /// Pages in between that are also read, at equal distances.
 const SAMPLES: u64 = 64;
 /// Bytes of the smallest partition.
-pub(super) const SMALLEST: u64 = 4 * END;
+pub(super) const SMALLEST: u64 = 4 * END_BYTES;
 
 /// What a volume contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum VolumeContent {
     FileSystem(Superblock),
     /// Proof that it has never had a complete file system.
     Unformatted,
@@ -45,23 +45,24 @@ pub(super) enum Found {
 
 /// The offset of [`UNFINISHED`] in a volume of this size, and the size of its new file system.
 fn mark_offset(size: u64) -> u64 {
-    (size - size % PAGE as u64).saturating_sub(END)
+    (size - size % PAGE as u64).saturating_sub(END_BYTES)
 }
 
-fn has(disk: &Disk, offset: u64, mark: &[u8]) -> Result<bool> {
-    Ok(disk.read_around(offset)?.0 == Page::of(mark).0)
+/// Whether the page at `offset` consists of `mark` and zeros.
+fn page_equals(disk: &Disk, offset: u64, mark: &[u8]) -> Result<bool> {
+    Ok(disk.read_page_containing(offset)?.0 == Page::of(mark).0)
 }
 
 /// Whether a partition shows no sign of data. Not all of it is read.
 pub(in crate::helpers) fn is_blank(disk: &Disk) -> Result<bool> {
     let size = disk.size()?;
-    if size < SMALLEST || !(has(disk, 0, &[])? || has(disk, 0, NEW)?) {
+    if size < SMALLEST || !(page_equals(disk, 0, &[])? || page_equals(disk, 0, NEW)?) {
         return Ok(false);
     }
     let tail = mark_offset(size);
-    let ends = (PAGE as u64..END).step_by(PAGE).chain((tail..tail + END).step_by(PAGE));
+    let ends = (PAGE as u64..END_BYTES).step_by(PAGE).chain((tail..tail + END_BYTES).step_by(PAGE));
     for offset in ends.chain((1..SAMPLES).map(|sample| size / SAMPLES * sample)) {
-        if !has(disk, offset, &[])? {
+        if !page_equals(disk, offset, &[])? {
             return Ok(false);
         }
     }
@@ -70,59 +71,59 @@ pub(in crate::helpers) fn is_blank(disk: &Disk) -> Result<bool> {
 
 /// Records that a [blank](is_blank) partition may get a file system.
 pub(super) fn mark_new(disk: &Disk) -> Result<()> {
-    disk.write_around(0, &Page::of(NEW))
+    disk.write_page_containing(0, &Page::of(NEW))
 }
 
 /// Examines the volume in the first `size` bytes of a disk. Another node may be formatting it.
-pub(super) fn examine(disk: &Disk, size: u64) -> Result<Found> {
+pub(super) fn examine(disk: &Disk, size: u64) -> Result<VolumeContent> {
     let first = disk.read(0)?;
     let found = examine_start(disk, &first, size)?;
-    if let Found::FileSystem(_) | Found::Unformatted = found {
+    if let VolumeContent::FileSystem(_) | VolumeContent::Unformatted = found {
         return Ok(found);
     }
     // Within a file system that has grown, the page may belong to a file.
     let outside =
         Superblock::parse(&first).is_none_or(|superblock| superblock.size <= mark_offset(size));
-    if outside && has(disk, mark_offset(size), UNFINISHED)? {
-        return Ok(Found::Unformatted);
+    if outside && page_equals(disk, mark_offset(size), UNFINISHED)? {
+        return Ok(VolumeContent::Unformatted);
     }
     // `mkfs` may have finished between the two reads.
     examine_start(disk, &disk.read(0)?, size)
 }
 
-fn examine_start(disk: &Disk, first: &Page, size: u64) -> Result<Found> {
+fn examine_start(disk: &Disk, first: &Page, size: u64) -> Result<VolumeContent> {
     Ok(match Superblock::parse(first) {
-        Some(found) if found.has_root(disk)? => Found::FileSystem(found),
-        Some(_) => Found::Damaged,
-        None if first.0 == Page::of(NEW).0 => Found::Unformatted,
+        Some(found) if found.has_root(disk)? => VolumeContent::FileSystem(found),
+        Some(_) => VolumeContent::Damaged,
+        None if first.0 == Page::of(NEW).0 => VolumeContent::Unformatted,
         None if first.0 == [0; PAGE] || has_backup(disk, &[size, mark_offset(size)])? => {
-            Found::Damaged
+            VolumeContent::Damaged
         }
-        None => Found::Unknown,
+        None => VolumeContent::Unknown,
     })
 }
 
 /// The file system on a device that this node alone may write to. It is created if the volume is
-/// [`Found::Unformatted`].
+/// [`VolumeContent::Unformatted`].
 pub(super) fn ensure(device: &Path, kind: FileSystem, log: impl Fn(&str)) -> Outcome<Superblock> {
     let failed = |error| format!("I/O error on {}: {error}", device.display());
     let disk = Disk::open(device).map_err(failed)?;
     let size = disk.size().map_err(failed)?;
     let mark = mark_offset(size);
     let name = kind.name();
-    if examine(&disk, size).map_err(failed)? == Found::Unformatted {
+    if examine(&disk, size).map_err(failed)? == VolumeContent::Unformatted {
         log(&format!("creating an {name} file system: the volume has never had one"));
-        disk.write_around(mark, &Page::of(UNFINISHED)).map_err(failed)?;
+        disk.write_page_containing(mark, &Page::of(UNFINISHED)).map_err(failed)?;
         mkfs(device, kind, mark)?;
     }
     match examine(&disk, size).map_err(failed)? {
-        Found::FileSystem(found) if found.kind == kind => {
-            if found.size <= mark && has(&disk, mark, UNFINISHED).map_err(failed)? {
-                disk.write_around(mark, &Page::new()).map_err(failed)?;
+        VolumeContent::FileSystem(found) if found.kind == kind => {
+            if found.size <= mark && page_equals(&disk, mark, UNFINISHED).map_err(failed)? {
+                disk.write_page_containing(mark, &Page::new()).map_err(failed)?;
             }
             Ok(found)
         }
-        Found::FileSystem(found) => {
+        VolumeContent::FileSystem(found) => {
             Err(format!("it contains {}, but its `file_system` is {name}", found.kind.name()))
         }
         _ => Err(format!(

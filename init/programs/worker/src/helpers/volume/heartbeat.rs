@@ -16,7 +16,7 @@ use kodo_sys::disk::{Disk, PAGE, Page};
 use kodo_sys::{Result, clock};
 
 use super::Node;
-use super::partition::{self, APPEARS};
+use super::partition::{self, APPEAR_TIMEOUT};
 use super::superblock::has_backup;
 
 const MAGIC: &[u8] = b"kodo heartbeat\0";
@@ -25,10 +25,10 @@ const PAGES: u32 = 64;
 /// The others' pages are read so often in each keepalive.
 const READS: u32 = 4;
 /// Time until a disk that is missing or has failed is tried again.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 pub(super) fn run(setup: &HeartbeatSetup, node: &Node) {
-    let patience = clock::boottime() + APPEARS;
+    let alert_from = clock::boottime() + APPEAR_TIMEOUT;
     let mut alerted = String::new();
     let mut announced = false;
     loop {
@@ -38,23 +38,23 @@ pub(super) fn run(setup: &HeartbeatSetup, node: &Node) {
                     format!("writing heartbeats to {}, which holds no other data", setup.partition);
                 node.report(&FromVolume::Log(Class::INFO, text));
             }
-            carry(&disk, setup, node)
+            relay_heartbeats(&disk, setup, node)
         });
         let text = format!("no heartbeats over the disk: {why}");
-        if text != alerted && clock::boottime() >= patience {
+        if text != alerted && clock::boottime() >= alert_from {
             node.report(&FromVolume::Log(
                 Class::alert(EventKind::DiskError, &setup.partition),
                 text.clone(),
             ));
             alerted = text;
         }
-        clock::sleep(AGAIN);
+        clock::sleep(RETRY_PAUSE);
     }
 }
 
 fn open(name: &str) -> Result<Disk> {
-    let found =
-        partition::named(name).and_then(|found| found.ok_or_else(|| partition::absent(name)));
+    let found = partition::named(name)
+        .and_then(|found| found.ok_or_else(|| partition::absent_message(name)));
     let disk = Disk::open(&found.map_err(Error::other)?.path())?;
     if holds_only_heartbeats(&disk)? {
         Ok(disk)
@@ -78,7 +78,7 @@ fn holds_only_heartbeats(disk: &Disk) -> Result<bool> {
 }
 
 /// Carries heartbeats until the disk fails. PID 1 then sees its line hang up.
-fn carry(disk: &Disk, setup: &HeartbeatSetup, node: &Node) -> Result<Infallible> {
+fn relay_heartbeats(disk: &Disk, setup: &HeartbeatSetup, node: &Node) -> Result<Infallible> {
     // Heartbeats that are there already are old.
     let pages = setup.others.iter().map(|other| Ok((other, disk.read(other.0.into())?)));
     let mut known = pages.collect::<Result<Vec<_>>>()?;
@@ -93,7 +93,7 @@ fn carry(disk: &Disk, setup: &HeartbeatSetup, node: &Node) -> Result<Infallible>
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}
             length => unsent.extend_from_slice(&buffer[..length?]),
         }
-        if let Some(frame) = newest(&mut unsent) {
+        if let Some(frame) = take_newest_frame(&mut unsent) {
             disk.write(setup.own.0.into(), &Page::of(&[MAGIC, &frame].concat()))?;
         }
         for (other, before) in &mut known {
@@ -108,7 +108,7 @@ fn carry(disk: &Disk, setup: &HeartbeatSetup, node: &Node) -> Result<Infallible>
 }
 
 /// Takes all complete frames from the bytes of a line, and returns the last one.
-fn newest(bytes: &mut Vec<u8>) -> Option<Vec<u8>> {
+fn take_newest_frame(bytes: &mut Vec<u8>) -> Option<Vec<u8>> {
     let end = bytes.iter().rposition(|byte| *byte == 0)?;
     let complete: Vec<u8> = bytes.drain(..=end).collect();
     complete.rsplit(|byte| *byte == 0).find(|frame| !frame.is_empty()).map(<[u8]>::to_vec)
@@ -134,9 +134,9 @@ mod tests {
     #[test]
     fn a_slow_disk_gets_only_the_newest_whole_frame() {
         let mut bytes = b"\0one\0\0two\0\0th".to_vec();
-        assert_eq!(newest(&mut bytes).unwrap(), b"two");
-        assert_eq!(newest(&mut bytes), None);
+        assert_eq!(take_newest_frame(&mut bytes).unwrap(), b"two");
+        assert_eq!(take_newest_frame(&mut bytes), None);
         bytes.extend(b"ree\0");
-        assert_eq!(newest(&mut bytes).unwrap(), b"three");
+        assert_eq!(take_newest_frame(&mut bytes).unwrap(), b"three");
     }
 }

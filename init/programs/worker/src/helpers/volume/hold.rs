@@ -20,8 +20,8 @@ pub(super) enum Hold {
 pub(super) type Holds = Arc<Mutex<BTreeSet<Hold>>>;
 
 impl Volume {
-    /// Adds or removes a reason.
-    pub(super) fn hold(&self, reason: Hold, applies: bool) {
+    /// Adds or removes a reason to keep the services down, and reports a change to PID 1.
+    pub(super) fn set_hold(&self, reason: Hold, applies: bool) {
         let mut reasons = self.holds.lock().unwrap_or_else(PoisonError::into_inner);
         let was_wanted = !reasons.is_empty();
         if applies {

@@ -16,7 +16,7 @@ const FILE: &str = "jobs-1";
 
 /// Sends the volume's records to the svc helper.
 pub(super) fn announce(volume: &Volume) {
-    let records = read(&file_system::place(&volume.name));
+    let records = read(&file_system::mount_point(&volume.name));
     match kodo_processes::channel::memory::encode(&records) {
         Ok(memory) => volume.node.report_with(&FromVolume::Jobs(volume.id), Some(memory.as_fd())),
         Err(error) => volume.alert(&format!("the results of its jobs cannot be read: {error}")),

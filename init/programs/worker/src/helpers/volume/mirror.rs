@@ -4,7 +4,7 @@
 //! [`watch`] follows the kernel's events and reports the state of the replica. [`question`] takes
 //! the kernel's questions, which wait for the engine's answer. [`operator`] carries out operators'
 //! commands. [`attachment`] gives DRBD its partition, and [`requests`] judges the storage helper's
-//! wishes for it. [`damage`] examines the replica's data. [`stall`] notices a disk that does not
+//! requests for it. [`damage`] examines the replica's data. [`stall`] notices a disk that does not
 //! answer.
 
 mod attachment;
@@ -36,16 +36,16 @@ use self::question::Question;
 use self::replica::Replica;
 use super::disk::Metadata;
 use super::trim::Trim;
-use super::usage::Monitor;
+use super::usage::UsageMonitor;
 use super::{FAILED, Outcome, Task, Volume, file_system, partition, repair};
-use crate::helpers::volume::mirror::question::Verdict;
+use crate::helpers::volume::mirror::question::FenceAnswer;
 
-/// Time for the news that the other replica is no longer the primary, after its node has unmounted
-/// it.
-const HANDED_OVER: Duration = Duration::from_secs(1);
+/// The time for DRBD to learn that the other replica is no longer the primary, after its node has
+/// unmounted it.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(50);
 /// Interval at which the replica is examined, and the file system measured.
-const PATROL: Duration = Duration::from_secs(3);
+const EXAMINE_INTERVAL: Duration = Duration::from_secs(3);
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 pub(super) struct Mirror {
@@ -82,11 +82,11 @@ struct State {
     went_alone: bool,
     /// The engine is not asked whether this replica may become the primary: a command to unmount
     /// waits, or an operator vouches for it.
-    declines: bool,
+    refuses_promotion: bool,
     /// The replicas have diverged, and an operator chose the other one. The command lasts until
     /// then.
     discards: Option<Duration>,
-    told: Option<(ReplicaStatus, u32)>,
+    last_sent: Option<(ReplicaStatus, u32)>,
     facts: VolumeFacts,
 }
 
@@ -142,21 +142,21 @@ impl Mirror {
     /// frozen writes stays as it is.
     pub(super) fn interrupt(&self) {
         let mut state = self.state();
-        state.declines = true;
+        state.refuses_promotion = true;
         if !state.replica.is_primary() {
-            state.questions.drain(..).for_each(|question| question.answer(Verdict::Stay));
+            state.questions.drain(..).for_each(|question| question.answer(FenceAnswer::Stay));
             self.publish(&mut state);
         }
     }
 
     /// Sets the replica up as soon as its partition exists, and carries out commands.
-    pub(super) fn serve(self: &Arc<Mirror>, orders: &Receiver<Task>) {
+    pub(super) fn serve(self: &Arc<Mirror>, tasks: &Receiver<Task>) {
         let kind = self.setup.partition.file_system;
         let interval = self.setup.compare.map_or(Duration::MAX, |days| days * DAY);
         let mut compare_at = clock::boottime().saturating_add(interval);
         let mut attachment = Attachment::new(self);
         let mut mounted = false;
-        let mut monitor = Monitor::default();
+        let mut monitor = UsageMonitor::default();
         let mut trim = Trim::new(kind);
         loop {
             self.watch_comparison();
@@ -167,14 +167,16 @@ impl Mirror {
             }
             let usage = mounted.then(|| monitor.measure(&self.volume));
             self.state().facts.usage = usage.flatten();
-            let wait = if self.volume.repair.step().is_some() { PAUSE } else { PATROL };
-            match orders.recv_timeout(wait) {
-                Ok(Task::Look) => attachment.look(),
-                Ok(Task::Mount(token, why)) => mounted = self.start(token, why, attachment.path()),
+            let wait = if self.volume.repair.step().is_some() { PAUSE } else { EXAMINE_INTERVAL };
+            match tasks.recv_timeout(wait) {
+                Ok(Task::DisksChanged) => attachment.handle_disk_change(),
+                Ok(Task::Mount(token, why)) => {
+                    mounted = self.handle_mount(token, why, attachment.path());
+                }
                 Ok(Task::Unmount(token)) => {
                     let unmount = |_| file_system::unmount(&self.volume, || self.drbd.demote());
                     let done = attachment.path().map_or(Ok(()), unmount);
-                    self.state().declines = false;
+                    self.state().refuses_promotion = false;
                     mounted &= done.is_err();
                     self.volume.done(token, done);
                 }
@@ -182,8 +184,8 @@ impl Mirror {
                 Ok(Task::Ask(question, asker)) => asker.reply(|| {
                     self.reply(&question, &mut attachment, mounted).map(|()| Progress::default())
                 }),
-                Err(RecvTimeoutError::Timeout) if wait == PATROL => {
-                    attachment.tend();
+                Err(RecvTimeoutError::Timeout) if wait == EXAMINE_INTERVAL => {
+                    attachment.examine_or_reattach();
                     let is_synced = self.state().usability == ReplicaState::Synced;
                     if clock::boottime() >= compare_at {
                         compare_at = clock::boottime().saturating_add(interval);
@@ -204,10 +206,10 @@ impl Mirror {
     }
 
     /// Answers a command to mount. Returns whether the volume is mounted.
-    fn start(&self, token: Token, reason: Reason, partition: Option<PathBuf>) -> bool {
+    fn handle_mount(&self, token: Token, reason: Reason, partition: Option<PathBuf>) -> bool {
         let partition = partition.ok_or_else(|| "this node has no replica".to_owned());
         let mounted = partition.and_then(|path| self.mount(reason, &path));
-        if mounted.is_err() && self.state().declines {
+        if mounted.is_err() && self.state().refuses_promotion {
             // It was interrupted, which is not an alert.
             self.volume.node.report(&FromVolume::Done(token, Err(FAILED)));
         } else {
@@ -241,8 +243,12 @@ impl Mirror {
         // Before the promotion, which may mark the other replica as outdated.
         self.require_sound(partition)?;
         self.state().went_alone = false;
-        // After a failover that news rarely comes.
-        self.free_from_peer(if reason == Reason::Failover { PAUSE } else { HANDED_OVER });
+        // After a failover, the other replica rarely gives up that role by itself.
+        self.disconnect_if_peer_is_primary(if reason == Reason::Failover {
+            PAUSE
+        } else {
+            HANDOVER_TIMEOUT
+        });
         self.drbd.promote().or_else(|why| {
             // The kernel may look at the other replica just before the answer takes effect.
             if self.state().went_alone { self.drbd.promote() } else { Err(why) }
@@ -256,8 +262,8 @@ impl Mirror {
 
     /// Ends the connection to a primary. This node takes over, so the other one hangs: without the
     /// connection its kernel freezes the writes there.
-    fn free_from_peer(&self, patience: Duration) {
-        let end = clock::boottime() + patience;
+    fn disconnect_if_peer_is_primary(&self, timeout: Duration) {
+        let end = clock::boottime() + timeout;
         while status::read(self.volume.id.0).peer_is_primary {
             if clock::boottime() >= end {
                 if let Err(why) = self.drbd.disconnect(&self.setup) {
@@ -269,12 +275,12 @@ impl Mirror {
         }
     }
 
-    /// Takes a message of the kernel.
-    fn hear(&self, command: &str, question: Question) {
+    /// Handles a call of DRBD's usermode helper: `fence-peer` or `split-brain`.
+    fn handle_kernel_call(&self, command: &str, question: Question) {
         let mut state = self.state();
         match command {
-            "fence-peer" if state.declines && !state.replica.is_primary() => {
-                question.answer(Verdict::Stay);
+            "fence-peer" if state.refuses_promotion && !state.replica.is_primary() => {
+                question.answer(FenceAnswer::Stay);
             }
             "fence-peer" => {
                 state.questions.push(question);
@@ -299,7 +305,7 @@ impl Mirror {
         let mut state = self.state();
         if number == state.number {
             state.went_alone = true;
-            state.questions.drain(..).for_each(|question| question.answer(Verdict::GoAlone));
+            state.questions.drain(..).for_each(|question| question.answer(FenceAnswer::GoAlone));
             self.publish(&mut state);
         }
     }
@@ -324,9 +330,9 @@ impl Mirror {
             data_id: state.metadata.map_or(0, |found| found.data_id),
             earlier_id,
         };
-        let news = Some((status, state.number));
-        if state.told != news {
-            state.told = news;
+        let current = Some((status, state.number));
+        if state.last_sent != current {
+            state.last_sent = current;
             self.volume.node.report(&FromVolume::Copy(self.volume.id, status, state.number));
         }
     }

@@ -15,7 +15,7 @@ use crate::helpers::children;
 use crate::helpers::whole_disk::WholeDisk;
 
 /// Time for a partition to appear before its absence is reported.
-pub(super) const APPEARS: Duration = Duration::from_secs(20);
+pub(super) const APPEAR_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The partition with this name, if it exists.
 pub(super) fn named(name: &str) -> Outcome<Option<Partition>> {
@@ -30,7 +30,7 @@ pub(super) fn named(name: &str) -> Outcome<Option<Partition>> {
     ))
 }
 
-pub(super) fn absent(name: &str) -> String {
+pub(super) fn absent_message(name: &str) -> String {
     format!("no disk has a partition named {name}: see `kodo disk`")
 }
 
@@ -83,7 +83,8 @@ impl Partition {
         let _ = fs::write(self.disk.join("device/rescan"), "1");
         let resize = || {
             let disk = WholeDisk::open(&self.disk)?;
-            let known = disk.known().into_iter().find(|known| known.device == self.device);
+            let known =
+                disk.kernel_partitions().into_iter().find(|known| known.device == self.device);
             let start = known.ok_or(ErrorKind::NotFound)?.range.start;
             let table = disk.edit(|table| {
                 let own = table.partitions().find(|partition| partition.range.start == start);

@@ -17,14 +17,14 @@ use kodo_settings::volume::FileSystem;
 use kodo_sys::disk::{self, Disk};
 use kodo_sys::{clock, mount};
 
-use super::format::{self, Found};
+use super::format::{self, VolumeContent};
 use super::hold::Hold;
 use super::{Outcome, Volume, file_system, tools};
 
 /// Time for the group to start on this node.
-const GROUP_STARTS: Duration = Duration::from_secs(180);
+const GROUP_START_TIMEOUT: Duration = Duration::from_secs(180);
 /// Time for the last users of the volume to end.
-const RELEASED: Duration = Duration::from_secs(60);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
 /// e2fsck is repeated until it finds nothing, at most so often.
 const PASSES: usize = 4;
 /// The newest lines of the output that are kept, those of one reply, and the bytes of each.
@@ -51,7 +51,7 @@ impl Repair {
     fn state(&self) -> MutexGuard<'_, State> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if state.step == Some(Step::AwaitingGroup)
-            && clock::boottime() >= state.since + GROUP_STARTS
+            && clock::boottime() >= state.since + GROUP_START_TIMEOUT
         {
             let why = "the volume's group has not started on this node, so nothing was repaired";
             state.step = Some(Step::Ended(Err(Refusal::new(why, "`kodo status` shows why"))));
@@ -112,7 +112,7 @@ pub(super) fn mount_unless_due(device: &Path, kind: FileSystem, volume: &Volume)
         return file_system::mount(device, kind, volume);
     }
     volume.repair.set_step(Step::Stopping);
-    volume.hold(Hold::Repair, true);
+    volume.set_hold(Hold::Repair, true);
     Ok(false)
 }
 
@@ -124,7 +124,7 @@ pub(super) fn run_if_due(
     verify: impl FnOnce() -> Result<(), Refusal>,
 ) {
     match volume.repair.step() {
-        Some(Step::AwaitingGroup) => volume.hold(Hold::Repair, true),
+        Some(Step::AwaitingGroup) => volume.set_hold(Hold::Repair, true),
         Some(Step::Stopping) => {}
         _ => return,
     }
@@ -144,7 +144,7 @@ pub(super) fn run_if_due(
         let _ = file_system::unmount(volume, || Ok(()));
         remove_mount_point(volume);
     }
-    volume.hold(Hold::Repair, false);
+    volume.set_hold(Hold::Repair, false);
     let result = result.and_then(|_| verify());
     match &result {
         Ok(()) => volume.log(Class::INFO, "its file system is repaired"),
@@ -154,7 +154,7 @@ pub(super) fn run_if_due(
 }
 
 /// Waits a moment. Fails if the group is to stop on this node.
-fn pause(volume: &Volume) -> Outcome {
+fn pause_unless_stopped(volume: &Volume) -> Outcome {
     if !volume.wanted.load(Ordering::Relaxed) {
         return Err("its group was stopped on this node before the repair had finished".to_owned());
     }
@@ -165,16 +165,16 @@ fn pause(volume: &Volume) -> Outcome {
 fn unmount(volume: &Volume, device: &Path) -> Result<(), Refusal> {
     // Each service has a time limit for its stop.
     while !volume.situation().is_held {
-        pause(volume)?;
+        pause_unless_stopped(volume)?;
     }
     // Jobs and commands may still be ending.
-    let deadline = clock::boottime() + RELEASED;
+    let deadline = clock::boottime() + RELEASE_TIMEOUT;
     let release = || disk::unused(device).map_err(|error| error.to_string());
     while let Err(why) = file_system::unmount(volume, release) {
         if clock::boottime() >= deadline {
             return Err(Refusal::new(why, "nothing was repaired; repeat the command"));
         }
-        pause(volume)?;
+        pause_unless_stopped(volume)?;
     }
     remove_mount_point(volume);
     Ok(())
@@ -183,7 +183,7 @@ fn unmount(volume: &Volume, device: &Path) -> Result<(), Refusal> {
 /// Without it a service fails to start, and its group stops as after any failure. A mount makes it
 /// again.
 fn remove_mount_point(volume: &Volume) {
-    let _ = std::fs::remove_dir(file_system::place(&volume.name));
+    let _ = std::fs::remove_dir(file_system::mount_point(&volume.name));
 }
 
 /// Both programs search for backup superblocks, and would write to other data on the strength of an
@@ -191,8 +191,8 @@ fn remove_mount_point(volume: &Volume) {
 fn require_kind(device: &Path, kind: FileSystem) -> Result<(), Refusal> {
     let disk = Disk::open(device)?;
     match format::examine(&disk, disk.size()?)? {
-        Found::FileSystem(found) if found.kind == kind => Ok(()),
-        Found::Damaged => Ok(()),
+        VolumeContent::FileSystem(found) if found.kind == kind => Ok(()),
+        VolumeContent::Damaged => Ok(()),
         _ => Err(format!("it does not contain {}, so nothing was repaired", kind.name()).into()),
     }
 }
@@ -216,7 +216,7 @@ fn repair_xfs(volume: &Volume, device: &Path) -> Outcome {
     const CORRUPT: [i32; 2] = [74, 117];
     let mut status = run(volume, PROGRAM, &[], device)?;
     if status == HAS_LOG {
-        let place = file_system::place(&volume.name);
+        let place = file_system::mount_point(&volume.name);
         let replayed = std::fs::create_dir_all(&place)
             .and_then(|()| mount::mount_device(device, "xfs", &place, c"", false))
             .and_then(|()| mount::unmount(&place));
@@ -249,7 +249,7 @@ fn run(volume: &Volume, program: &str, options: &[&str], device: &Path) -> Outco
     });
     let mut waited = Ok(());
     while !reader.is_finished() && waited.is_ok() {
-        waited = pause(volume).inspect_err(|_| drop(child.kill()));
+        waited = pause_unless_stopped(volume).inspect_err(|_| drop(child.kill()));
     }
     let status = child.wait().map_err(failed)?;
     waited?;

@@ -20,29 +20,31 @@ use kodo_sys::clock;
 use kodo_sys::disk::{self, Disk};
 use kodo_sys::reservation::Reservations;
 
-use super::partition::{self, APPEARS, Partition};
+use super::partition::{self, APPEAR_TIMEOUT, Partition};
 use super::trim::Trim;
-use super::usage::Monitor;
+use super::usage::UsageMonitor;
 use super::{Outcome, Task, Volume, file_system, format, repair};
 
 /// Interval at which the disk is checked, and on the holder its reservation.
-const CHECK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A disk refuses one command for each change that it has to report, a "unit attention".
 const TRIES: usize = 4;
 
 /// The disk, from the first attempt to reserve it until its release.
-struct Held {
+struct ReservedDisk {
     partition: Partition,
     disk: Reservations,
 }
 
-pub(super) fn serve(volume: &Volume, setup: &SharedSetup, orders: &Receiver<Task>) {
+/// Runs the thread of a shared volume: checks the disk every second, reports its state, and carries
+/// out tasks.
+pub(super) fn serve(volume: &Volume, setup: &SharedSetup, tasks: &Receiver<Task>) {
     let kind = setup.partition.file_system;
-    let patience = clock::boottime() + APPEARS;
-    let mut held = None::<Held>;
+    let alert_from = clock::boottime() + APPEAR_TIMEOUT;
+    let mut held = None::<ReservedDisk>;
     let mut mounted = false;
     let mut alerted = None;
-    let mut monitor = Monitor::default();
+    let mut monitor = UsageMonitor::default();
     let mut trim = Trim::new(kind);
     loop {
         if let Some(held) = held.as_ref().filter(|_| mounted) {
@@ -53,24 +55,26 @@ pub(super) fn serve(volume: &Volume, setup: &SharedSetup, orders: &Receiver<Task
             _ => find(setup),
         };
         let trouble = found.as_ref().err().cloned();
-        if trouble != alerted && (mounted || clock::boottime() >= patience) {
+        if trouble != alerted && (mounted || clock::boottime() >= alert_from) {
             alerted = trouble.inspect(|why| volume.alert(why));
         }
         let size = found.as_ref().map_or(0, |found| partition::size(&found.path()));
         let in_use = found.as_ref().ok().filter(|_| mounted);
         let usage = in_use.and_then(|_| monitor.measure(volume));
-        volume.facts(VolumeFacts {
+        volume.report_facts(VolumeFacts {
             kind: VolumeKind::Shared,
             size,
             usage,
             ..VolumeFacts::default()
         });
-        volume.usable(found.is_ok());
-        match orders.recv_timeout(CHECK) {
+        volume.report_usable(found.is_ok());
+        match tasks.recv_timeout(CHECK_INTERVAL) {
             Ok(Task::Mount(token, _)) => {
-                let done = find(setup).and_then(Held::open).and_then(|new| {
+                let done = find(setup).and_then(ReservedDisk::open).and_then(|new| {
                     let held = held.insert(new);
-                    seize(&held.disk, setup, &volume.wanted, |text| volume.log(Class::INFO, text))?;
+                    take_reservation(&held.disk, setup, &volume.wanted, |text| {
+                        volume.log(Class::INFO, text);
+                    })?;
                     // It may have grown on another node.
                     held.partition.reread()?;
                     adopt_if_blank(&held.partition, volume)?;
@@ -95,20 +99,23 @@ pub(super) fn serve(volume: &Volume, setup: &SharedSetup, orders: &Receiver<Task
             Ok(Task::Operator(token, VolumeAction::Grow)) => {
                 // The disk refuses this while another node has it reserved.
                 let grown = found.and_then(|found| found.enlarge().map(|()| found));
-                if volume.obeyed(token, grown.clone().map(drop))
+                if volume.answer_operator(token, grown.clone().map(drop))
                     && let (true, Ok(found)) = (mounted, grown)
                 {
                     file_system::grow(&found.path(), kind, volume);
                 }
             }
             Ok(Task::Operator(token, _)) => {
-                volume.obeyed(token, Err("the only action for a shared volume is grow".to_owned()));
+                volume.answer_operator(
+                    token,
+                    Err("the only action for a shared volume is grow".to_owned()),
+                );
             }
             Ok(Task::Ask(question, asker)) => asker.reply(|| {
                 reply(volume, &question, mounted, found.err()).map(|()| Progress::default())
             }),
             Err(RecvTimeoutError::Timeout) => trim.advance(volume, mounted.then_some(size)),
-            Ok(Task::Look) => {}
+            Ok(Task::DisksChanged) => {}
             Err(RecvTimeoutError::Disconnected) => return,
         }
     }
@@ -122,14 +129,16 @@ fn reply(
     trouble: Option<String>,
 ) -> Result<(), Refusal> {
     match question {
-        Question::CheckLoss(_) | Question::GiveUp(_) if mounted => Err(volume.in_use("this node")),
+        Question::CheckLoss(_) | Question::GiveUp(_) if mounted => {
+            Err(volume.in_use_refusal("this node"))
+        }
         Question::CheckLoss(_) | Question::GiveUp(_) if volume.situation().is_elsewhere => {
-            Err(volume.in_use("another node"))
+            Err(volume.in_use_refusal("another node"))
         }
         Question::CheckLoss(loss) | Question::GiveUp(loss)
             if loss.has_data && !loss.may_be_last =>
         {
-            Err(volume.may_be_last())
+            Err(volume.last_replica_refusal())
         }
         Question::CheckRepair | Question::Repair => {
             trouble.map_or(Ok(()), Err)?;
@@ -147,7 +156,7 @@ fn reply(
 fn find(setup: &SharedSetup) -> Outcome<Partition> {
     let name = &setup.partition.name;
     let found = partition::named(name)?
-        .ok_or_else(|| format!("{}; `kodo disk use` makes it", partition::absent(name)))?;
+        .ok_or_else(|| format!("{}; `kodo disk use` makes it", partition::absent_message(name)))?;
     if !found.is_alone_on_its_disk() {
         return Err(format!(
             "{name} must be the only partition of its disk, which is reserved as a whole"
@@ -175,7 +184,8 @@ fn key(setup: &SharedSetup, node: NodeId) -> u64 {
     (u64::from(setup.cluster) << 32) | (u64::from(node.0) + 1)
 }
 
-fn insist(call: impl Fn() -> kodo_sys::Result<bool>) -> Outcome<bool> {
+/// Repeats a reservation command that fails, up to [`TRIES`] times.
+fn with_retries(call: impl Fn() -> kodo_sys::Result<bool>) -> Outcome<bool> {
     let last = (1..TRIES).fold(call(), |result, _| result.or_else(|_| call()));
     last.map_err(|error| format!("its disk has failed, or lacks persistent reservations with APTPL and PREEMPT AND ABORT: {error}"))
 }
@@ -206,7 +216,7 @@ impl Reservable for Reservations {
 fn register(disk: &impl Reservable, setup: &SharedSetup) -> Outcome {
     let ours = NodeSet::first(limits::NODES).iter().map(|node| key(setup, node));
     for old in [0].into_iter().chain(ours) {
-        if insist(|| disk.register(old, key(setup, setup.own)))? {
+        if with_retries(|| disk.register(old, key(setup, setup.own)))? {
             return Ok(());
         }
     }
@@ -214,7 +224,7 @@ fn register(disk: &impl Reservable, setup: &SharedSetup) -> Outcome {
 }
 
 /// Makes this node the only one that can write.
-fn seize(
+fn take_reservation(
     disk: &impl Reservable,
     setup: &SharedSetup,
     wanted: &AtomicBool,
@@ -222,22 +232,23 @@ fn seize(
 ) -> Outcome {
     let own = key(setup, setup.own);
     // The lease may end while the disk is slow.
-    let goes_on = || wanted.load(Ordering::Relaxed).then_some(()).ok_or("its start was cancelled");
-    goes_on()?;
+    let require_wanted =
+        || wanted.load(Ordering::Relaxed).then_some(()).ok_or("its start was cancelled");
+    require_wanted()?;
     register(disk, setup)?;
     // If none of the others had it, then a node of an older cluster file, or this one before its
     // boot.
     let former = NodeSet::first(limits::NODES).minus(setup.others).without(setup.own);
     for nodes in [setup.others, former, NodeSet::only(setup.own)] {
         for node in nodes.iter() {
-            goes_on()?;
+            require_wanted()?;
             // A conflict says that the key is not registered.
             let other = key(setup, node);
-            if insist(|| disk.preempt(own, other))? {
+            if with_retries(|| disk.preempt(own, other))? {
                 log(&format!("preempted the reservation key {other:#x} of this cluster"));
             }
         }
-        if insist(|| disk.reserve(own))? {
+        if with_retries(|| disk.reserve(own))? {
             return Ok(());
         }
     }
@@ -245,15 +256,18 @@ fn seize(
         .to_owned())
 }
 
-impl Held {
-    fn open(partition: Partition) -> Outcome<Held> {
+impl ReservedDisk {
+    fn open(partition: Partition) -> Outcome<ReservedDisk> {
         let disk = Reservations::open(&partition.whole());
-        Ok(Held { partition, disk: disk.map_err(|error| format!("its disk is gone: {error}"))? })
+        Ok(ReservedDisk {
+            partition,
+            disk: disk.map_err(|error| format!("its disk is gone: {error}"))?,
+        })
     }
 
     /// The partition, if the reservation is still this node's.
     fn check(&self, setup: &SharedSetup) -> Outcome<Partition> {
-        if insist(|| self.disk.reserve(key(setup, setup.own)))? {
+        if with_retries(|| self.disk.reserve(key(setup, setup.own)))? {
             Ok(self.partition.clone())
         } else {
             Err("another machine has taken its disk".to_owned())
@@ -263,7 +277,7 @@ impl Held {
     fn release(&self, setup: &SharedSetup) -> Outcome {
         disk::unused(&self.partition.path()).map_err(|error| error.to_string())?;
         // If this fails, the next holder removes the key.
-        let _ = insist(|| self.disk.unregister(key(setup, setup.own)));
+        let _ = with_retries(|| self.disk.unregister(key(setup, setup.own)));
         Ok(())
     }
 }

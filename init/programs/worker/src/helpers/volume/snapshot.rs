@@ -13,7 +13,7 @@ use std::time::Duration;
 use kodo_api::Bytes;
 use kodo_node::fact::Class;
 use kodo_settings::volume::FileSystem;
-use kodo_sys::extents::{self, Borrowed};
+use kodo_sys::extents::{self, BorrowedBlocks};
 use kodo_sys::mapper::{self, Device, SECTOR, Target};
 use kodo_sys::{clock, disk, memory, mount};
 
@@ -24,7 +24,7 @@ use super::{Outcome, Volume, file_system};
 const CHUNK: u64 = 64 << 10;
 /// The store takes this part of the free space. New data fills the store as fast as the rest, so
 /// the snapshot ends before the services run out of space.
-const PART: u64 = 3;
+const FREE_SPACE_DIVISOR: u64 = 3;
 /// The limits of the store. The kernel's index of a full one takes a thousandth of its size.
 const LARGEST: u64 = 128 << 30;
 const TIMES_THE_MEMORY: u64 = 16;
@@ -41,7 +41,7 @@ pub(super) struct Snapshot {
     store: Device,
     origin: Origin,
     /// `None` on a full volume. The snapshot then lasts until the first write.
-    borrowed: Option<Borrowed>,
+    borrowed: Option<BorrowedBlocks>,
     has_begun: bool,
 }
 
@@ -59,7 +59,7 @@ impl Snapshot {
             device,
             store,
             origin: volume.mapping.origin().map_err(failed)?,
-            borrowed: borrow(volume).ok(),
+            borrowed: borrow_free_space(volume).ok(),
             has_begun: false,
         };
         snapshot.begin().map_err(failed)?;
@@ -71,7 +71,8 @@ impl Snapshot {
     pub(super) fn check(&self) -> Outcome {
         let size = self.size();
         let status = self.device.status().unwrap_or_default();
-        let free = disk::space(&file_system::place(&self.volume.name), 0).map(|(free, _)| free);
+        let free =
+            disk::space(&file_system::mount_point(&self.volume.name), 0).map(|(free, _)| free);
         // A valid snapshot reports its use in numbers.
         let is_valid = status.starts_with(|first: char| first.is_ascii_digit());
         if is_valid && free.is_ok_and(|free| free >= size / 2) {
@@ -107,7 +108,7 @@ impl Snapshot {
         }])?;
         for _ in 0..FLUSHES {
             let began = clock::boottime();
-            mount::sync(&file_system::place(&self.volume.name))?;
+            mount::sync(&file_system::mount_point(&self.volume.name))?;
             if clock::boottime() < began + QUICK {
                 break;
             }
@@ -157,10 +158,10 @@ impl Drop for Snapshot {
     }
 }
 
-fn borrow(volume: &Volume) -> Result<Borrowed> {
-    let top = file_system::place(&volume.name);
+fn borrow_free_space(volume: &Volume) -> Result<BorrowedBlocks> {
+    let top = file_system::mount_point(&volume.name);
     let (free, _) = disk::space(&top, 0)?;
-    let bytes = (free / PART).min(LARGEST).min(TIMES_THE_MEMORY * memory::total());
+    let bytes = (free / FREE_SPACE_DIVISOR).min(LARGEST).min(TIMES_THE_MEMORY * memory::total());
     extents::borrow(&top, bytes / CHUNK * CHUNK, EXTENTS)
 }
 

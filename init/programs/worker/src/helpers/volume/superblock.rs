@@ -50,7 +50,7 @@ fn field<const N: usize>(page: &Page, offset: u64) -> [u8; N] {
 
 /// The bytes at an offset of a disk.
 fn read<const N: usize>(disk: &Disk, offset: u64) -> Result<[u8; N]> {
-    Ok(field(&disk.read_around(offset)?, offset))
+    Ok(field(&disk.read_page_containing(offset)?, offset))
 }
 
 impl Superblock {
@@ -59,29 +59,34 @@ impl Superblock {
         Superblock::xfs(page).or_else(|| Superblock::ext4(page))
     }
 
+    /// The offsets are those of `s_blocks_count_lo` (0x04), `s_log_block_size` (0x18), `s_magic`
+    /// (0x38), `s_inode_size` (0x58), `s_feature_incompat` (0x60) and `s_blocks_count_hi` (0x150).
     fn ext4(page: &Page) -> Option<Superblock> {
-        let short = |at| u16::from_le_bytes(field(page, EXT4_AT + at));
-        let long = |at| u32::from_le_bytes(field(page, EXT4_AT + at));
-        let block = *EXT4_BLOCKS.get(usize::try_from(long(0x18)).ok()?)?;
-        let wide = long(0x60) & EXT4_64BIT != 0;
-        let blocks = u64::from(long(0x04)) | if wide { u64::from(long(0x150)) << 32 } else { 0 };
-        (short(0x38) == EXT4_MAGIC).then_some(Superblock {
+        let u16_at = |at| u16::from_le_bytes(field(page, EXT4_AT + at));
+        let u32_at = |at| u32::from_le_bytes(field(page, EXT4_AT + at));
+        let block = *EXT4_BLOCKS.get(usize::try_from(u32_at(0x18)).ok()?)?;
+        let wide = u32_at(0x60) & EXT4_64BIT != 0;
+        let blocks =
+            u64::from(u32_at(0x04)) | if wide { u64::from(u32_at(0x150)) << 32 } else { 0 };
+        (u16_at(0x38) == EXT4_MAGIC).then_some(Superblock {
             kind: FileSystem::Ext4,
             size: blocks.checked_mul(block)?,
             sector: block,
-            root: Root::Ext4 { inode_size: short(0x58).into(), wide },
+            root: Root::Ext4 { inode_size: u16_at(0x58).into(), wide },
         })
     }
 
+    /// The offsets are those of `sb_blocksize` (4), `sb_dblocks` (8), `sb_rootino` (56),
+    /// `sb_sectsize` (102), `sb_inodesize` (104) and `sb_inprogress` (126).
     fn xfs(page: &Page) -> Option<Superblock> {
-        let short = |at| u64::from(u16::from_be_bytes(field(page, at)));
-        let long = |at| u64::from_be_bytes(field(page, at));
+        let u16_at = |at| u64::from(u16::from_be_bytes(field(page, at)));
+        let u64_at = |at| u64::from_be_bytes(field(page, at));
         let in_progress = field(page, 126) != [0];
         (field(page, 0) == *b"XFSB" && !in_progress).then_some(Superblock {
             kind: FileSystem::Xfs,
-            size: long(8).checked_mul(u32::from_be_bytes(field(page, 4)).into())?,
-            sector: short(102),
-            root: Root::Xfs { offset: long(56).checked_mul(short(104))? },
+            size: u64_at(8).checked_mul(u32::from_be_bytes(field(page, 4)).into())?,
+            sector: u16_at(102),
+            root: Root::Xfs { offset: u64_at(56).checked_mul(u16_at(104))? },
         })
     }
 
@@ -103,6 +108,7 @@ impl Superblock {
         if offset >= disk.size()? {
             return Ok(false);
         }
+        // An inode begins with its mode in ext4 (0x4000 is a directory), and with "IN" in XFS.
         let start = read(disk, offset)?;
         Ok(match self.kind {
             FileSystem::Ext4 => u16::from_le_bytes(start) & 0xf000 == 0x4000,

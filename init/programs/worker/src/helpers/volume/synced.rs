@@ -63,21 +63,23 @@ pub(crate) fn child(mut parent: Link) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn serve(volume: &Volume, setup: &SyncSetup, orders: &Receiver<Task>) {
+/// Runs the thread of a synced directory: carries out tasks, and runs a round every second.
+pub(super) fn serve(volume: &Volume, setup: &SyncSetup, tasks: &Receiver<Task>) {
     let apart_since = Some(Duration::ZERO);
     let facts = VolumeFacts { kind: VolumeKind::Synced, apart_since, ..VolumeFacts::default() };
-    volume.facts(facts);
+    volume.report_facts(facts);
     let home = match prepare(&volume.name, setup) {
         Ok(home) => home,
         Err(error) => return volume.alert(&format!("it cannot be created: {error}")),
     };
-    volume.usable(true);
-    let mut synced = Synced { volume, setup, home, child: None, facts, failures: 0, logged: None };
+    volume.report_usable(true);
+    let mut synced =
+        SyncedDirectory { volume, setup, home, child: None, facts, failures: 0, logged: None };
     let mut regular = Round::Follow;
     loop {
-        match orders.recv_timeout(ROUND) {
+        match tasks.recv_timeout(ROUND) {
             Ok(Task::Mount(token, why)) => {
-                let taken = synced.take(why);
+                let taken = synced.take_over(why);
                 regular = if taken.is_ok() { Round::Own } else { Round::Follow };
                 volume.done(token, taken);
             }
@@ -90,11 +92,16 @@ pub(super) fn serve(volume: &Volume, setup: &SyncSetup, orders: &Receiver<Task>)
                 volume.done(token, Ok(()));
             }
             Ok(Task::Operator(token, _)) => {
-                volume.obeyed(token, Err("a synced directory has no such action".to_owned()));
+                volume.answer_operator(
+                    token,
+                    Err("a synced directory has no such action".to_owned()),
+                );
             }
             Ok(Task::Ask(..)) => {}
             // The round has counted its failure.
-            Ok(Task::Look) | Err(RecvTimeoutError::Timeout) => drop(synced.round(regular)),
+            Ok(Task::DisksChanged) | Err(RecvTimeoutError::Timeout) => {
+                drop(synced.run_round(regular));
+            }
             Err(RecvTimeoutError::Disconnected) => return,
         }
     }
@@ -106,18 +113,18 @@ fn prepare(name: &str, setup: &SyncSetup) -> Result<PathBuf> {
         fs::create_dir_all(format!("{ROOT}{directory}"))?;
     }
     fs::write(format!("{ROOT}{PROGRAM}"), "")?;
-    let home = file_system::place(&format!("{name}.versions"));
+    let home = file_system::mount_point(&format!("{name}.versions"));
     fs::create_dir_all(&home)?;
     // Room for the present version, the next one, and their number.
     let (user, group) = setup.owner;
     let size = 2 * setup.size + (64 << 10);
     let options = format!("mode=0700,uid={user},gid={group},size={size}");
     mount("tmpfs", &home, &options, Guard::Strict)?;
-    std::os::unix::fs::symlink(home.join(CURRENT), file_system::place(name))?;
+    std::os::unix::fs::symlink(home.join(CURRENT), file_system::mount_point(name))?;
     Ok(home)
 }
 
-struct Synced<'a> {
+struct SyncedDirectory<'a> {
     volume: &'a Volume,
     setup: &'a SyncSetup,
     home: PathBuf,
@@ -129,30 +136,33 @@ struct Synced<'a> {
     logged: Option<(IpAddr, Duration)>,
 }
 
-impl Synced<'_> {
-    fn take(&mut self, why: Reason) -> Outcome {
+impl SyncedDirectory<'_> {
+    /// Makes this node the owner of the directory, after fetching the last files for a planned
+    /// move.
+    fn take_over(&mut self, why: Reason) -> Outcome {
         if matches!(why, Reason::Move | Reason::Failback) && self.facts.apart_since.is_some() {
             // The last holder lives, and would lose its files to the ones here.
-            self.round(Round::Follow)?;
+            self.run_round(Round::Follow)?;
         }
-        self.round(Round::Take).or_else(|_| self.round(Round::Take))
+        self.run_round(Round::Take).or_else(|_| self.run_round(Round::Take))
     }
 
+    /// Stops owning the directory, and waits for the other nodes to fetch the last changes.
     fn release(&mut self) -> Outcome {
         self.logged = None;
-        self.round(Round::Release)?;
+        self.run_round(Round::Release)?;
         let end = clock::boottime() + HAND_OVER;
         loop {
-            match self.ask(Round::Confirm).map_err(|error| error.to_string())? {
+            match self.request_round(Round::Confirm).map_err(|error| error.to_string())? {
                 Err(_) if clock::boottime() < end => clock::sleep(ROUND / 10),
                 done => return done.map(drop),
             }
         }
     }
 
-    /// Has a round done, and reports the state after it.
-    fn round(&mut self, round: Round) -> Outcome {
-        let done = self.ask(round).unwrap_or_else(|error| {
+    /// Runs a round in the child, and reports the state after it.
+    fn run_round(&mut self, round: Round) -> Outcome {
+        let done = self.request_round(round).unwrap_or_else(|error| {
             self.child.take().into_iter().for_each(|(process, _)| process.end());
             let why = format!("its process failed: {error}");
             if self.failures == 0 {
@@ -177,11 +187,11 @@ impl Synced<'_> {
                 }
             }
         }
-        self.volume.facts(self.facts);
+        self.volume.report_facts(self.facts);
         done.map(drop)
     }
 
-    fn ask(&mut self, round: Round) -> Result<Outcome<u64>> {
+    fn request_round(&mut self, round: Round) -> Result<Outcome<u64>> {
         let child = self.child.take().map_or_else(|| self.start(), Ok)?;
         let (_, link) = self.child.insert(child);
         let secrets = self.volume.node.secrets().replication.clone();

@@ -15,13 +15,13 @@ use crate::helpers::block_devices::number;
 use crate::helpers::whole_disk::WholeDisk;
 
 /// The time from a mount to the first pass, and between two passes.
-const FIRST: Duration = Duration::from_secs(5 * 60);
+const FIRST_DELAY: Duration = Duration::from_secs(5 * 60);
 const INTERVAL: Duration = Duration::from_secs(7 * 24 * 3600);
 /// Bytes of the volume for each step. An unmount waits for at most one.
 const STEP: u64 = 256 << 20;
 /// A longer step halves the next one, this often at most. Writes wait for a standby that writes
 /// zeros.
-const SLOW: Duration = Duration::from_millis(250);
+const SLOW_STEP: Duration = Duration::from_millis(250);
 const HALVINGS: u32 = 5;
 /// Unused space on a disk with a GPT, before a first partition at 1 MiB.
 const PROBE: Range<u64> = 512 << 10..1 << 20;
@@ -49,19 +49,19 @@ impl Trim {
         let now = clock::boottime();
         // The device takes no discards during a snapshot.
         let Some(size) = size.filter(|_| volume.mapping.borrowed() == 0) else {
-            self.due = self.due.map(|due| due.max(now + FIRST));
+            self.due = self.due.map(|due| due.max(now + FIRST_DELAY));
             return;
         };
-        if now < *self.due.get_or_insert(now + FIRST) {
+        if now < *self.due.get_or_insert(now + FIRST_DELAY) {
             return;
         }
         let range = self.offset..self.offset + (STEP >> self.halvings);
-        let step = kodo_sys::disk::trim(&file_system::place(&volume.name), &range);
+        let step = kodo_sys::disk::trim(&file_system::mount_point(&volume.name), &range);
         if let Ok(bytes) = step {
             self.offset = range.end;
             self.trimmed += bytes;
         }
-        if clock::boottime() > now + SLOW {
+        if clock::boottime() > now + SLOW_STEP {
             self.halvings = HALVINGS.min(self.halvings + 1);
         }
         // It fails on a disk without discards, and behind the end of the file system.
@@ -81,7 +81,8 @@ pub(super) fn discards_to_zero(directory: &Path) -> bool {
         let whole = WholeDisk::open(directory)?;
         let disk = &whole.disk;
         let mut bytes = disk.read_bytes(PROBE.start, PROBE.end - PROBE.start)?;
-        let is_free = whole.known().iter().all(|partition| partition.range.start >= PROBE.end);
+        let is_free =
+            whole.kernel_partitions().iter().all(|partition| partition.range.start >= PROBE.end);
         if !is_free || bytes.iter().any(|byte| ![0, PATTERN].contains(byte)) {
             return Ok(false);
         }

@@ -12,15 +12,15 @@ use super::{Volume, file_system};
 const HYSTERESIS: u8 = 5;
 
 #[derive(Debug, Default)]
-pub(super) struct Monitor {
+pub(super) struct UsageMonitor {
     full: bool,
     errors: u32,
 }
 
-impl Monitor {
+impl UsageMonitor {
     /// Measures the mounted file system, and logs what has become worse.
     pub(super) fn measure(&mut self, volume: &Volume) -> Option<Usage> {
-        let top = file_system::place(&volume.name);
+        let top = file_system::mount_point(&volume.name);
         let (free, used) = kodo_sys::disk::space(&top, volume.mapping.borrowed()).ok()?;
         let device = volume.mapping.path();
         let counter = Path::new("/sys/fs/ext4").join(device.file_name()?).join("errors_count");
@@ -51,7 +51,7 @@ mod tests {
 
     #[test]
     fn each_problem_is_logged_once() {
-        let mut monitor = Monitor::default();
+        let mut monitor = UsageMonitor::default();
         let mut alerts = |(used, errors)| monitor.alerts(Usage { free: 0, used, errors }).len();
         let steps = [(89, 0), (90, 0), (88, 0), (91, 0), (80, 0), (95, 0), (95, 1), (95, 2)];
         assert_eq!(steps.map(&mut alerts), [0, 1, 0, 0, 0, 1, 1, 0]);

@@ -2,54 +2,56 @@
 //! meanwhile.
 
 use super::{
-    ADDRESS, ADDRESS_IPV4, DROP, Ends, FIELD, HEADER, PASS, TCP, TCP_IPV4, TCP_IPV6, Tables, field,
-    find, find_ipv4, go_if_syn, in_order, read,
+    ADDRESS, ADDRESS_IPV4, DROP, Exits, FIELD, HEADER, IPV4, IPV4_WITHOUT_OPTIONS, IPV6, PASS, TCP,
+    TCP_IPV4, TCP_IPV6, Tables, find_ipv4_vip, find_vip, jump_if_syn, network_order, read,
+    read_field,
 };
 use crate::bpf::Hook;
 use crate::bpf::code::Register::{R0, R1, R2, R6, R7, R8, R10};
-use crate::bpf::code::{Code, Function, Instruction, Size, When};
-use crate::gate::Deferred;
+use crate::bpf::code::{Assembler, Condition, Function, Instruction, Size};
+use crate::gate::DeferredPort;
 
 /// The offset of the EtherType in `struct __sk_buff`.
 const PROTOCOL: i16 = 16;
 
-/// Assembles it for frames that arrive for a VIP, or for those that leave through the loopback
-/// interface.
+/// Assembles the program for frames that arrive for a VIP, or for those that leave through the
+/// loopback interface.
 pub(in crate::gate) fn deferral(
     hook: Hook,
     tables: Tables<'_>,
-    all: &[Deferred],
+    all: &[DeferredPort],
 ) -> Vec<Instruction> {
-    let mut code = Code::default();
+    let mut code = Assembler::default();
     let [pass, drop, ipv6, ports] = std::array::from_fn(|_| code.label());
     code.copy(R6, R1);
     code.set(R7, HEADER.into());
     code.load(R8, Size::Word, R6, PROTOCOL);
-    code.go_if(R8, When::Equal, in_order(0x86dd), ipv6);
-    code.go_if(R8, When::NotEqual, in_order(0x0800), pass);
-    field(&mut code, 0, Size::Byte, pass);
+    code.jump_if(R8, Condition::Equal, network_order(IPV6), ipv6);
+    code.jump_if(R8, Condition::NotEqual, network_order(IPV4), pass);
+    read_field(&mut code, 0, Size::Byte, pass);
     code.load(R1, Size::Byte, R10, FIELD);
-    code.go_if(R1, When::NotEqual, 0x45, pass);
+    code.jump_if(R1, Condition::NotEqual, IPV4_WITHOUT_OPTIONS, pass);
     for (tcp, is_ipv6) in [(&TCP_IPV4, false), (&TCP_IPV6, true)] {
         let syn = code.label();
         if is_ipv6 {
             code.place(ipv6);
         }
-        field(&mut code, tcp.protocol, Size::Byte, pass);
+        read_field(&mut code, tcp.protocol, Size::Byte, pass);
         code.load(R1, Size::Byte, R10, FIELD);
-        code.go_if(R1, When::NotEqual, TCP, pass);
-        go_if_syn(&mut code, tcp, syn, Ends { pass, drop });
-        code.go(pass);
+        code.jump_if(R1, Condition::NotEqual, TCP, pass);
+        jump_if_syn(&mut code, tcp, syn, Exits { pass, drop });
+        code.jump(pass);
         code.place(syn);
+        // The destination address is at offset 24 in IPv6, and 16 in IPv4.
         if hook == Hook::Ingress && is_ipv6 {
             read(&mut code, 24, 16, ADDRESS, pass);
-            find(&mut code, tables, pass);
+            find_vip(&mut code, tables, pass);
         } else if hook == Hook::Ingress {
             read(&mut code, 16, 4, ADDRESS_IPV4, pass);
-            find_ipv4(&mut code, tables, pass);
+            find_ipv4_vip(&mut code, tables, pass);
         }
-        field(&mut code, tcp.tuple + tcp.len - 2, Size::Half, pass);
-        code.go(ports);
+        read_field(&mut code, tcp.tuple + tcp.len - 2, Size::Half, pass);
+        code.jump(ports);
     }
 
     // R8 = the destination port, R0 = the sender's user.
@@ -57,26 +59,26 @@ pub(in crate::gate) fn deferral(
     code.load(R8, Size::Half, R10, FIELD);
     code.copy(R1, R6);
     code.call(Function::SocketUser);
-    for Deferred { port, users } in all {
+    for DeferredPort { port, users } in all {
         let next = code.label();
-        code.go_if(R8, When::NotEqual, in_order(*port), next);
+        code.jump_if(R8, Condition::NotEqual, network_order(*port), next);
         for user in users.iter().filter(|_| hook == Hook::Egress) {
-            code.go_if(R0, When::Equal, user.cast_signed(), next);
+            code.jump_if(R0, Condition::Equal, user.cast_signed(), next);
         }
-        code.go(drop);
+        code.jump(drop);
         code.place(next);
     }
     code.place(pass);
-    code.answer(PASS);
+    code.exit_with(PASS);
     code.place(drop);
     if hook == Hook::Ingress {
-        code.answer(DROP);
+        code.exit_with(DROP);
     } else {
         // A sender takes a drop for congestion, and gives up within seconds. This goes to no NIC.
         code.set(R1, 0);
         code.set(R2, 0);
         code.call(Function::Redirect);
-        code.leave();
+        code.exit();
     }
     code.finish()
 }

@@ -4,14 +4,14 @@
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-use super::frames::{CLIENT4, STATIC4, STATIC6, VIP4, VIP6, arp, speaks_for};
+use super::frames::{CLIENT4, STATIC4, STATIC6, VIP4, VIP6, arp, claims_address};
 use crate::packet::PacketSocket;
 use crate::veth::VethPair;
 
 /// Time limit for an answer that must come.
-const PATIENCE: Duration = Duration::from_secs(5);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time limit for frames that another one may have overtaken.
-const STRAGGLERS: Duration = Duration::from_millis(30);
+const REORDER_TIMEOUT: Duration = Duration::from_millis(30);
 
 #[derive(Debug)]
 pub(super) struct Cable(VethPair);
@@ -30,13 +30,13 @@ impl Cable {
             Err(error) => panic!("{error}"),
         };
         // The kernel detects the carrier with a delay, and sends nothing before.
-        let end = Instant::now() + PATIENCE;
-        while cable.0.listen(STRAGGLERS, |_| true).is_empty() {
+        let end = Instant::now() + ANSWER_TIMEOUT;
+        while cable.0.listen(REORDER_TIMEOUT, |_| true).is_empty() {
             assert!(Instant::now() < end, "the port's kernel does not answer");
             cable.send(&arp(true, CLIENT4, STATIC4));
         }
         // Drops the answers to repeated questions.
-        cable.all();
+        cable.take_frames();
         Some(cable)
     }
 
@@ -52,7 +52,7 @@ impl Cable {
     }
 
     /// A packet socket like PID 1's for ARP and NDP.
-    pub(super) fn pid1(&self) -> PacketSocket {
+    pub(super) fn pid1_socket(&self) -> PacketSocket {
         PacketSocket::open(self.nic(), crate::filter::Traffic::Arp).unwrap()
     }
 
@@ -67,7 +67,7 @@ impl Cable {
 
     /// All frames that have left the port so far. As a marker, the port must answer one more
     /// question about its static address. Frames that the answer has overtaken are included.
-    pub(super) fn all(&self) -> Vec<Vec<u8>> {
+    pub(super) fn take_frames(&self) -> Vec<Vec<u8>> {
         self.collect(|_| false)
     }
 
@@ -79,14 +79,14 @@ impl Cable {
     fn collect(&self, enough: impl Fn(&[u8]) -> bool) -> Vec<Vec<u8>> {
         self.send(&arp(true, CLIENT4, STATIC4));
         let answer =
-            |frame: &[u8]| frame[12..14] == [0x08, 0x06] && speaks_for(frame, STATIC4.into());
-        let mut seen = self.0.listen(PATIENCE, answer);
+            |frame: &[u8]| frame[12..14] == [0x08, 0x06] && claims_address(frame, STATIC4.into());
+        let mut seen = self.0.listen(ANSWER_TIMEOUT, answer);
         assert!(
             seen.last().is_some_and(|frame| answer(frame)),
             "the static address answers whatever the gate does"
         );
         if !seen.iter().any(|frame| enough(frame)) {
-            seen.extend(self.0.listen(STRAGGLERS, enough));
+            seen.extend(self.0.listen(REORDER_TIMEOUT, enough));
         }
         seen
     }

@@ -41,6 +41,7 @@ pub(super) fn tagged(frame: &[u8], tags: &[u16]) -> Vec<u8> {
 }
 
 pub(super) fn arp(request: bool, sender: Ipv4Addr, target: Ipv4Addr) -> Vec<u8> {
+    // Ethernet, IPv4, the lengths of their addresses, and the operation.
     let mut packet = vec![0, 1, 8, 0, 6, 4, 0, if request { 1 } else { 2 }];
     packet.extend(MAC);
     packet.extend(sender.octets());
@@ -61,11 +62,11 @@ fn checksum(parts: &[&[u8]]) -> [u8; 2] {
 }
 
 /// The pseudo-header for the checksums of upper layers.
-fn envelope(source: &[u8], destination: &[u8], protocol: u8, len: usize) -> Vec<u8> {
-    let mut envelope = [source, destination].concat();
-    envelope.extend([0, protocol]);
-    envelope.extend(u16::try_from(len).unwrap().to_be_bytes());
-    envelope
+fn pseudo_header(source: &[u8], destination: &[u8], protocol: u8, len: usize) -> Vec<u8> {
+    let mut pseudo_header = [source, destination].concat();
+    pseudo_header.extend([0, protocol]);
+    pseudo_header.extend(u16::try_from(len).unwrap().to_be_bytes());
+    pseudo_header
 }
 
 pub(super) fn ipv4(from: Ipv4Addr, to: Ipv4Addr, protocol: u8, payload: &[u8]) -> Vec<u8> {
@@ -93,8 +94,8 @@ pub(super) fn ipv6(from: Ipv6Addr, to: Ipv6Addr, protocol: u8, payload: &[u8]) -
 }
 
 fn icmp6(from: Ipv6Addr, to: Ipv6Addr, mut message: Vec<u8>) -> Vec<u8> {
-    let envelope = envelope(&from.octets(), &to.octets(), ICMP6, message.len());
-    let sum = checksum(&[&envelope, &message]);
+    let pseudo_header = pseudo_header(&from.octets(), &to.octets(), ICMP6, message.len());
+    let sum = checksum(&[&pseudo_header, &message]);
     message[2..4].copy_from_slice(&sum);
     ipv6(from, to, ICMP6, &message)
 }
@@ -105,6 +106,7 @@ pub(super) fn solicitation(from: Ipv6Addr, target: Ipv6Addr) -> Vec<u8> {
     let [.., a, b, c] = target.octets();
     let group =
         Ipv6Addr::new(0xff02, 0, 0, 0, 0, 1, 0xff00 | u16::from(a), u16::from_be_bytes([b, c]));
+    // ICMPv6 type 135, the target, and the option with the source hardware address.
     let mut message = vec![135, 0, 0, 0, 0, 0, 0, 0];
     message.extend(target.octets());
     if !from.is_unspecified() {
@@ -116,6 +118,7 @@ pub(super) fn solicitation(from: Ipv6Addr, target: Ipv6Addr) -> Vec<u8> {
 
 pub(super) fn advertisement(from: Ipv6Addr, target: Ipv6Addr) -> Vec<u8> {
     let everybody = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
+    // ICMPv6 type 136 with the Override flag, and the target.
     let mut message = vec![136, 0, 0, 0, 0x20, 0, 0, 0];
     message.extend(target.octets());
     to([0x33, 0x33, 0, 0, 0, 1], icmp6(from, everybody, message))
@@ -131,10 +134,11 @@ const CLIENT_PORT6: usize = 57;
 /// A TCP segment from a port of the client to port 80: the first one of a connection, or an
 /// acknowledgement.
 fn segment(source: &[u8], destination: &[u8], port: u8, flags: u8) -> Vec<u8> {
+    // Ports, sequence number 1, no acknowledgement, a header of 20 bytes, flags, window.
     let mut segment =
         vec![0xc0, port, 0, 80, 0, 0, 0, 1, 0, 0, 0, 0, 0x50, flags, 0xff, 0xff, 0, 0, 0, 0];
-    let envelope = envelope(source, destination, TCP, segment.len());
-    let sum = checksum(&[&envelope, &segment]);
+    let pseudo_header = pseudo_header(source, destination, TCP, segment.len());
+    let sum = checksum(&[&pseudo_header, &segment]);
     segment[16..18].copy_from_slice(&sum);
     segment
 }
@@ -165,8 +169,9 @@ pub(super) fn for_another_port(frame: &[u8], port: u8) -> bool {
 }
 
 /// Whether a frame claims an address.
-pub(super) fn speaks_for(frame: &[u8], address: IpAddr) -> bool {
+pub(super) fn claims_address(frame: &[u8], address: IpAddr) -> bool {
     let at = |offset: usize, octets: &[u8]| frame[offset.min(frame.len())..].starts_with(octets);
+    // By EtherType: ARP's sender, the IP source, or the target of a neighbour advertisement.
     match (address, [frame[12], frame[13]]) {
         (IpAddr::V4(address), [0x08, 0x06]) => at(28, &address.octets()),
         (IpAddr::V4(address), [0x08, 0x00]) => at(26, &address.octets()),
@@ -179,19 +184,20 @@ pub(super) fn speaks_for(frame: &[u8], address: IpAddr) -> bool {
 }
 
 /// Tests whether a frame is the expected answer.
-type Answer = Box<dyn Fn(&[u8]) -> bool>;
+type AnswerMatcher = Box<dyn Fn(&[u8]) -> bool>;
 
 /// All questions about a machine's addresses: name, frame, and test for the answer.
 pub(super) fn questions(
     mac: [u8; 6],
     v4: Ipv4Addr,
     v6: Ipv6Addr,
-) -> Vec<(&'static str, Vec<u8>, Answer)> {
-    // Compares the protocol at an offset.
+) -> Vec<(&'static str, Vec<u8>, AnswerMatcher)> {
+    // An answer claims `address`, and has `value` at the offset `protocol`. `kind` is the offset
+    // and the value of one more byte that must match.
     let answer =
-        |address: IpAddr, protocol: usize, kind: Option<(usize, u8)>, value: u8| -> Answer {
+        |address: IpAddr, protocol: usize, kind: Option<(usize, u8)>, value: u8| -> AnswerMatcher {
             Box::new(move |frame| {
-                speaks_for(frame, address)
+                claims_address(frame, address)
                     && frame.get(protocol) == Some(&value)
                     && kind.is_none_or(|(offset, kind)| frame.get(offset) == Some(&kind))
             })

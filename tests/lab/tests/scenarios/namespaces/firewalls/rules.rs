@@ -67,7 +67,8 @@ fn condition(field: Field, values: &[&'static str]) -> Condition {
     Condition { field, is_negated: false, values: values.to_vec() }
 }
 
-fn range(value: &str) -> (u32, u32) {
+/// The first and last number of a port, an address, a network or a range.
+fn parse_range(value: &str) -> (u32, u32) {
     let number = |text: &str| match text {
         "ssh" => 22,
         "https" => 443,
@@ -88,7 +89,7 @@ impl Condition {
         let is_in = |number: u32| {
             self.values
                 .iter()
-                .map(|value| range(value))
+                .map(|value| parse_range(value))
                 .any(|(first, last)| (first..=last).contains(&number))
         };
         let protocol = [(TCP, "tcp"), (UDP, "udp"), (ICMP, "icmp")]
@@ -112,14 +113,14 @@ impl Condition {
     }
 }
 
-pub(crate) struct Generator {
+pub(crate) struct RuleGenerator {
     pub(crate) random: Rng,
     /// iptables has no sets, and one chain for each hook.
     pub(crate) is_nft: bool,
     pub(crate) has_unknown: bool,
 }
 
-impl Generator {
+impl RuleGenerator {
     fn one_in(&mut self, count: u8) -> bool {
         self.random.u8(..count) == 0
     }
@@ -128,15 +129,16 @@ impl Generator {
         choices[self.random.usize(..choices.len())]
     }
 
-    fn some(&mut self, field: Field, choices: &[&'static str]) -> Condition {
+    /// A condition with one or two of these values, which may be negated.
+    fn random_condition(&mut self, field: Field, choices: &[&'static str]) -> Condition {
         let mut values = vec![self.pick(choices)];
         if (self.is_nft || field == Field::Port) && self.one_in(3) {
             // nftables refuses elements that overlap.
             let other = self.pick(choices);
             let is_number = !matches!(field, Field::In | Field::Out | Field::Protocol);
             let is_apart = !is_number
-                || range(other).1 < range(values[0]).0
-                || range(values[0]).1 < range(other).0;
+                || parse_range(other).1 < parse_range(values[0]).0
+                || parse_range(values[0]).1 < parse_range(other).0;
             values.extend(
                 (is_apart && other != values[0] && ![other, values[0]].contains(&"eth*"))
                     .then_some(other),
@@ -151,15 +153,20 @@ impl Generator {
         for field in fields.iter().copied() {
             match field {
                 Field::In | Field::Out if self.one_in(3) => {
-                    all.push(self.some(field, &["eth0", "eth1", "eth2", "eth0", "eth1", "eth*"]));
+                    all.push(self.random_condition(
+                        field,
+                        &["eth0", "eth1", "eth2", "eth0", "eth1", "eth*"],
+                    ));
                 }
-                Field::From | Field::To if self.one_in(3) => all.push(self.some(field, &NETWORKS)),
+                Field::From | Field::To if self.one_in(3) => {
+                    all.push(self.random_condition(field, &NETWORKS));
+                }
                 Field::Port if self.one_in(2) => all.extend([
                     condition(Field::Protocol, &[self.pick(&["tcp", "udp"])]),
-                    self.some(field, &PORT_CHOICES),
+                    self.random_condition(field, &PORT_CHOICES),
                 ]),
                 Field::Port if self.one_in(4) => {
-                    all.push(self.some(Field::Protocol, &["tcp", "udp", "icmp"]));
+                    all.push(self.random_condition(Field::Protocol, &["tcp", "udp", "icmp"]));
                 }
                 Field::State if self.one_in(6) => all.push(condition(
                     field,

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use super::node::{Node, root_of, wait_for};
+use super::node::{RootShell, service_root, wait_for};
 
 const PHP: &str = "<?php foreach (['REMOTE_ADDR', 'HTTPS', 'REQUEST_SCHEME', 'SERVER_PORT', 'argc'] as $name) echo $_SERVER[$name] ?? '-', ' ';";
 const PYTHON: &str = "def application(environ, start_response):
@@ -10,15 +10,15 @@ const PYTHON: &str = "def application(environ, start_response):
     return [' '.join(environ[name] for name in ('REMOTE_ADDR', 'wsgi.url_scheme', 'PATH_INFO')).encode()]";
 
 /// Starts the recipe as a proxy's `service`, after writing these files to its root.
-fn start(recipe: &str, files: &[(&str, &str)]) -> Option<Node> {
+fn start(recipe: &str, files: &[(&str, &str)]) -> Option<RootShell> {
     let text = include_str!("../../../../../../image/examples/web.toml")
         .replace("kind = \"builtin\"", &format!("recipe = \"{recipe}\""))
         .replace("port = 80\n", "")
         + "[[proxy]]\nservice = \"web\"\n";
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, text).expect("a file");
-    let root = root_of(file.path(), "curl")?;
-    let mut node = Node::start(&root, &["KODO_NODE=node1".to_owned()], |root| {
+    let root = service_root(file.path(), "curl")?;
+    let mut node = RootShell::start(&root, &["KODO_NODE=node1".to_owned()], |root| {
         for (path, content) in files {
             std::fs::create_dir_all(root.join(path).with_file_name("")).expect("a directory");
             std::fs::write(root.join(path), content).expect("a file");

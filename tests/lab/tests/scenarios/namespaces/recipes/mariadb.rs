@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 use kodo_image::root::Built;
 
 use super::PASSWORD;
-use super::node::{Node, example, wait_for};
+use super::node::{RootShell, example_root, wait_for};
 
 const PREPARE: &str = "/usr/bin/prepare-database";
 const CHECK: &str = "/usr/bin/check-database";
@@ -24,21 +24,21 @@ fn sql(password: &str, statements: &str) -> Result<String, String> {
 }
 
 /// Starts the server after these assignments, and waits until it passes its health check.
-fn serve(node: &mut Node, built: &Built, variables: &str) {
+fn serve(node: &mut RootShell, built: &Built, variables: &str) {
     assert_eq!(node.run(&format!("{variables} {PREPARE}")).0, "0");
     node.run(&format!("{} & server=$!", built.launch.arguments.join(" ")));
     wait_for("the server", || node.run(&format!("{CHECK} > /dev/null")).0 == "0");
 }
 
-fn stop(node: &mut Node) {
+fn stop(node: &mut RootShell) {
     assert_eq!(node.run("kill $server; wait $server").0, "0");
 }
 
 #[test]
 #[ignore = "needs root and apt"]
 fn mariadb_recovers_and_counts_as_alive_under_overload() {
-    let Some(root) = example("mariadb.toml", "mariadb") else { return };
-    let mut node = Node::start(&root, &[], |_| {});
+    let Some(root) = example_root("mariadb.toml", "mariadb") else { return };
+    let mut node = RootShell::start(&root, &[], |_| {});
     serve(&mut node, &root.1, "");
     assert!(sql("", "do 1").is_err_and(|why| why.contains("Access denied")));
     let table = "create table shop.t (word text character set sjis) select '表示' as word";
@@ -62,8 +62,8 @@ fn mariadb_recovers_and_counts_as_alive_under_overload() {
 #[test]
 #[ignore = "needs root and apt"]
 fn mariadb_changes_the_password_and_never_replaces_a_database() {
-    let Some(root) = example("mariadb.toml", "mariadb") else { return };
-    let mut node = Node::start(&root, &[], |_| {});
+    let Some(root) = example_root("mariadb.toml", "mariadb") else { return };
+    let mut node = RootShell::start(&root, &[], |_| {});
     let accepts = |password| sql(password, "select * from mysql.user").is_ok();
     serve(&mut node, &root.1, "");
     sql(PASSWORD, "alter user root identified by 'by a client'").unwrap();

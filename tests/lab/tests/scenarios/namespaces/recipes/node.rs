@@ -10,21 +10,25 @@ use std::time::{Duration, Instant};
 
 use kodo_image::root::{Built, Wanted};
 use kodo_sys::confine::{Confinement, Files, Identity};
-use kodo_sys::process::{self, Child, Give, Send, Spawn};
-use kodo_sys::root::{Home, Root};
+use kodo_sys::process::{self, Child, InheritedFd, Send, Spawn};
+use kodo_sys::root::{ChildRoot, Root};
 use kodo_tests_lab::brought;
 use tempfile::TempDir;
 
-const WITHIN: Duration = Duration::from_secs(120);
-const ROUND: Duration = Duration::from_millis(100);
+const TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Builds the root of an example's service, and enters a new network namespace.
-pub(crate) fn example(name: &str, client: &str) -> Option<(Wanted, Built)> {
-    root_of(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../image/examples").join(name), client)
+pub(crate) fn example_root(name: &str, client: &str) -> Option<(Wanted, Built)> {
+    service_root(
+        &Path::new(env!("CARGO_MANIFEST_DIR")).join("../../image/examples").join(name),
+        client,
+    )
 }
 
-/// The same for any cluster file.
-pub(crate) fn root_of(file: &Path, client: &str) -> Option<(Wanted, Built)> {
+/// Builds the root of a cluster file's first service, and enters a new network namespace. `None` if
+/// the test must be skipped: it needs root and the program `client`.
+pub(crate) fn service_root(file: &Path, client: &str) -> Option<(Wanted, Built)> {
     if !kodo_tests_support::skip::require_root() {
         return None;
     }
@@ -32,28 +36,28 @@ pub(crate) fn root_of(file: &Path, client: &str) -> Option<(Wanted, Built)> {
         kodo_tests_support::skip::skip(&format!("this needs {client}"));
         return None;
     }
-    let built = brought::build(file);
+    let built = brought::build_root(file);
     println!("{}: {}", built.1.name, kodo_image::report::size(built.1.tree.size()));
-    process::new_network().expect("a network of its own");
+    process::unshare_network().expect("a network of its own");
     let up = Command::new("ip").args(["link", "set", "lo", "up"]).status();
     assert!(up.expect("ip, of iproute2").success());
     Some(built)
 }
 
 /// A shell in a service's root. It is PID 1 there, so everything that it started exits with it.
-pub(crate) struct Node {
+pub(crate) struct RootShell {
     pub(crate) home: TempDir,
     shell: Child,
     stream: BufReader<UnixStream>,
 }
 
-impl Node {
+impl RootShell {
     /// `prepare` may change the root's files.
     pub(crate) fn start(
         (wanted, built): &(Wanted, Built),
         variables: &[String],
         prepare: impl Fn(&Path),
-    ) -> Node {
+    ) -> RootShell {
         let home = tempfile::tempdir().expect("a directory");
         let directory = home.path().join("root");
         let volume = home.path().join("volume");
@@ -62,10 +66,10 @@ impl Node {
             std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))
                 .expect("its mode");
         }
-        brought::lay_out(&built.tree, &directory);
+        brought::write_root(&built.tree, &directory);
         prepare(&directory);
         let (ours, theirs) = UnixStream::pair().expect("a socket pair");
-        ours.set_read_timeout(Some(WITHIN)).expect("a socket");
+        ours.set_read_timeout(Some(TIMEOUT)).expect("a socket");
         let root = Root {
             directory,
             writable: wanted.root.writable.iter().map(PathBuf::from).collect(),
@@ -83,8 +87,8 @@ impl Node {
             arguments: &["sh".to_owned()],
             environment: &[&built.launch.environment, variables].concat(),
             directory: Path::new("/"),
-            home: Home::Own(&root),
-            give: &[0, 1, 2].map(|number| Give { number, descriptor: theirs.as_fd() }),
+            home: ChildRoot::Own(&root),
+            give: &[0, 1, 2].map(|number| InheritedFd { number, descriptor: theirs.as_fd() }),
             cgroup: None,
             confinement: Some(Confinement {
                 identity: Identity::alone(built.launch.identity.as_ref().expect("a user").user),
@@ -100,7 +104,7 @@ impl Node {
             oom_score: 0,
             die_with_parent: true,
         };
-        Node { shell: shell.start().expect("it starts"), home, stream: BufReader::new(ours) }
+        RootShell { shell: shell.start().expect("it starts"), home, stream: BufReader::new(ours) }
     }
 
     /// Runs a command. Returns its exit status, and all output of the root since the last command.
@@ -121,16 +125,16 @@ impl Node {
     }
 }
 
-impl Drop for Node {
+impl Drop for RootShell {
     fn drop(&mut self) {
         process::signal(&self.shell.pidfd, Send::Kill).expect("a child");
     }
 }
 
 pub(crate) fn wait_for(what: &str, mut reached: impl FnMut() -> bool) {
-    let end = Instant::now() + WITHIN;
+    let end = Instant::now() + TIMEOUT;
     while !reached() {
         assert!(Instant::now() < end, "timed out: {what}");
-        std::thread::park_timeout(ROUND);
+        std::thread::park_timeout(POLL_INTERVAL);
     }
 }

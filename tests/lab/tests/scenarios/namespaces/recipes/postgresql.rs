@@ -6,7 +6,7 @@ use kodo_image::root::Built;
 use kodo_settings::service::AGENT_RUNNER;
 
 use super::PASSWORD;
-use super::node::{Node, example, wait_for};
+use super::node::{RootShell, example_root, wait_for};
 
 /// Exit statuses of an OCF monitor.
 const RUNNING: &str = "0";
@@ -35,15 +35,15 @@ fn sql(host: &str, statement: &str) -> Result<String, String> {
 }
 
 /// Clients that have used up all connections of a server. They disconnect when dropped.
-struct Crowd(Vec<std::process::Child>);
+struct IdleClients(Vec<std::process::Child>);
 
-impl Crowd {
-    fn at(host: &str) -> Crowd {
+impl IdleClients {
+    fn connect(host: &str) -> IdleClients {
         let idle = |_| {
             let mut psql = client("psql", host);
             psql.arg("-X").stdin(Stdio::piped()).stderr(Stdio::null()).spawn().expect("psql")
         };
-        let mut crowd = Crowd((0..200).map(idle).collect());
+        let mut crowd = IdleClients((0..200).map(idle).collect());
         wait_for("no free connection", || {
             crowd.0.push(idle(0));
             sql(host, "select 1").is_err_and(|why| why.contains("too many clients"))
@@ -52,7 +52,7 @@ impl Crowd {
     }
 }
 
-impl Drop for Crowd {
+impl Drop for IdleClients {
     fn drop(&mut self) {
         self.0.iter_mut().for_each(|psql| drop(psql.stdin.take()));
         self.0.iter_mut().for_each(|psql| drop(psql.wait()));
@@ -62,19 +62,19 @@ impl Drop for Crowd {
 const HOSTS: [&str; 2] = ["127.0.0.1", "127.0.0.2"];
 
 /// The instances of the recipe `postgresql`: the primary, then its standby.
-struct Pair([Node; 2]);
+struct ReplicatedPair([RootShell; 2]);
 
-impl Pair {
-    fn start() -> Option<Pair> {
-        let root = example("postgresql.toml", "psql")?;
-        let mut pair = Pair(HOSTS.map(|host| {
+impl ReplicatedPair {
+    fn start() -> Option<ReplicatedPair> {
+        let root = example_root("postgresql.toml", "psql")?;
+        let mut pair = ReplicatedPair(HOSTS.map(|host| {
             let variables = [
                 format!("KODO_NODE=node-{host}"),
                 format!("OCF_RESKEY_nodes={}", HOSTS.join(",")),
                 format!("OCF_RESKEY_password={PASSWORD}"),
                 "OCF_RESKEY_lease=4".to_owned(),
             ];
-            Node::start(&root, &variables, |root| {
+            RootShell::start(&root, &variables, |root| {
                 let settings = root.join("etc/postgresql/postgresql.conf");
                 let text = std::fs::read_to_string(&settings).expect("the settings");
                 std::fs::write(settings, text.replace("'*'", &format!("'{host}'")))
@@ -83,14 +83,15 @@ impl Pair {
                 std::fs::write(root.join(&AGENT_RUNNER[1..]), crm_master).expect("a file");
             })
         }));
-        assert_eq!(pair.agent(0, "promote"), "0");
-        pair.confirmed();
+        assert_eq!(pair.run_agent(0, "promote"), "0");
+        pair.wait_confirmed();
         let table = ["create table kept as select 1 as n", "create table bulk (filler text)"];
         run_sql(client("psql", HOSTS[0]), &table).expect("tables");
         Some(pair)
     }
 
-    fn agent(&mut self, node: usize, action: &str) -> String {
+    /// Runs an action of the OCF agent on a node. Returns its exit status.
+    fn run_agent(&mut self, node: usize, action: &str) -> String {
         let role = ["Promoted", "Unpromoted"][node];
         let agent = "/usr/lib/ocf/resource.d/kodo/postgresql";
         self.0[node].run(&format!("OCF_RESKEY_CRM_meta_role={role} {agent} {action}")).0
@@ -98,11 +99,11 @@ impl Pair {
 
     /// One round of monitors. A node would kill an instance that fails one, and lose its data.
     fn monitor(&mut self) {
-        assert_eq!([0, 1].map(|node| self.agent(node, "monitor")), [PROMOTED, RUNNING]);
+        assert_eq!([0, 1].map(|node| self.run_agent(node, "monitor")), [PROMOTED, RUNNING]);
     }
 
     /// Monitors until the standby may be promoted, by a confirmation from now on.
-    fn confirmed(&mut self) {
+    fn wait_confirmed(&mut self) {
         self.0[1].run("/bin/rm -f /run/postgresql/confirmed");
         wait_for("a confirmed standby", || {
             self.monitor();
@@ -111,7 +112,7 @@ impl Pair {
     }
 
     /// Runs a statement on the primary, with monitors meanwhile.
-    fn monitored(&mut self, statement: &str) -> Result<String, String> {
+    fn sql_while_monitoring(&mut self, statement: &str) -> Result<String, String> {
         std::thread::scope(|scope| {
             let client = scope.spawn(|| sql(HOSTS[0], statement));
             wait_for(statement, || {
@@ -122,8 +123,8 @@ impl Pair {
         })
     }
 
-    fn has_lost_nothing(&mut self) {
-        self.confirmed();
+    fn assert_nothing_lost(&mut self) {
+        self.wait_confirmed();
         for host in HOSTS {
             wait_for("the row", || {
                 self.monitor();
@@ -136,45 +137,45 @@ impl Pair {
 #[test]
 #[ignore = "needs root and apt"]
 fn diskless_database_survives_too_many_clients() {
-    let Some(mut pair) = Pair::start() else { return };
-    let crowd = Crowd::at(HOSTS[0]);
-    pair.confirmed();
+    let Some(mut pair) = ReplicatedPair::start() else { return };
+    let crowd = IdleClients::connect(HOSTS[0]);
+    pair.wait_confirmed();
     drop(crowd);
-    pair.has_lost_nothing();
+    pair.assert_nothing_lost();
 }
 
 #[test]
 #[ignore = "needs root and apt"]
 fn diskless_database_survives_running_out_of_memory() {
-    let Some(mut pair) = Pair::start() else { return };
+    let Some(mut pair) = ReplicatedPair::start() else { return };
     let insert = "insert into bulk select repeat('x', 1000) from generate_series(1, 100000)";
     for _ in 0..3 {
-        pair.monitored(insert).expect_err("100 MB do not fit");
+        pair.sql_while_monitoring(insert).expect_err("100 MB do not fit");
         // A checkpoint without any free space stops the server.
-        let _ = pair.monitored("checkpoint");
-        pair.has_lost_nothing();
+        let _ = pair.sql_while_monitoring("checkpoint");
+        pair.assert_nothing_lost();
     }
-    wait_for("space", || pair.monitored("drop table if exists bulk").is_ok());
-    pair.has_lost_nothing();
+    wait_for("space", || pair.sql_while_monitoring("drop table if exists bulk").is_ok());
+    pair.assert_nothing_lost();
 
     // Both servers exit at once.
     for node in &mut pair.0 {
         let stop = "/usr/lib/postgresql/*/bin/pg_ctl stop -s -m immediate -D /dev/shm/postgresql";
         assert_eq!(node.run(stop).0, "0");
     }
-    pair.has_lost_nothing();
+    pair.assert_nothing_lost();
 }
 
 /// A primary that does not list the standby is misleading evidence if it has another database.
 #[test]
 #[ignore = "needs root and apt"]
 fn standby_keeps_its_data_from_an_unrelated_primary() {
-    let Some(mut pair) = Pair::start() else { return };
+    let Some(mut pair) = ReplicatedPair::start() else { return };
     let hide = "/usr/lib/postgresql/*/bin/pg_ctl stop -s -m fast -D /dev/shm/postgresql";
-    assert_eq!(pair.agent(0, "stop"), "0");
-    assert_eq!(pair.agent(0, "promote"), "1", "the standby has data");
+    assert_eq!(pair.run_agent(0, "stop"), "0");
+    assert_eq!(pair.run_agent(0, "promote"), "1", "the standby has data");
     assert_eq!(pair.0[1].run(hide).0, "0");
-    assert_eq!(pair.agent(0, "promote"), "0");
+    assert_eq!(pair.run_agent(0, "promote"), "0");
     wait_for("the standby's decision", || {
         pair.monitor();
         pair.0[1].run("[ -e /run/postgresql/unrelated ]").0 == "0"
@@ -186,7 +187,7 @@ const PREPARE: &str = "/usr/bin/prepare-database";
 
 /// Starts the recipe `postgresql-volume` after these assignments, and waits until it accepts
 /// clients.
-fn serve(node: &mut Node, built: &Built, variables: &str) {
+fn serve(node: &mut RootShell, built: &Built, variables: &str) {
     assert_eq!(node.run(&format!("{variables} {PREPARE}")).0, "0");
     node.run(&format!("{} & server=$!", built.launch.arguments.join(" ")));
     wait_for("the server", || {
@@ -194,15 +195,15 @@ fn serve(node: &mut Node, built: &Built, variables: &str) {
     });
 }
 
-fn stop(node: &mut Node) {
+fn stop(node: &mut RootShell) {
     assert_eq!(node.run("kill -INT $server; wait $server").0, "0");
 }
 
 #[test]
 #[ignore = "needs root and apt"]
 fn volume_recipe_takes_an_ordinary_database() {
-    let Some(root) = example("database.toml", "psql") else { return };
-    let mut node = Node::start(&root, &[], |root| {
+    let Some(root) = example_root("database.toml", "psql") else { return };
+    let mut node = RootShell::start(&root, &[], |root| {
         let made =
             rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
         std::fs::write(root.join("etc/postgresql/server.crt"), made.cert.pem()).expect("a file");
@@ -232,7 +233,7 @@ fn volume_recipe_takes_an_ordinary_database() {
     replica.arg("-dreplication=true");
     run_sql(replica, &["IDENTIFY_SYSTEM"]).unwrap();
 
-    let crowd = Crowd::at(host);
+    let crowd = IdleClients::connect(host);
     assert_eq!(node.run("/usr/bin/check-database").0, "0", "overloaded is not dead");
     drop(crowd);
     stop(&mut node);
@@ -250,14 +251,14 @@ fn volume_recipe_restores_a_real_dump() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let text = include_str!("../../../../../../image/examples/database.toml");
     std::fs::write(&file, text.replace("debian = [\"postgresql-17\"]", "")).unwrap();
-    let former = kodo_tests_lab::brought::build(file.path());
-    let Some(root) = example("database.toml", "psql") else { return };
+    let former = kodo_tests_lab::brought::build_root(file.path());
+    let Some(root) = example_root("database.toml", "psql") else { return };
     let in_shop = |statements: &[&str]| {
         let mut psql = client("psql", HOSTS[0]);
         psql.arg("-dshop").env("PGCLIENTENCODING", "UTF8");
         run_sql(psql, statements).unwrap()
     };
-    let mut old = Node::start(&former, &[], |_| {});
+    let mut old = RootShell::start(&former, &[], |_| {});
     serve(&mut old, &former.1, "");
     sql(HOSTS[0], "create database shop template template0 locale 'en_US.UTF-8'").unwrap();
     in_shop(&[
@@ -276,7 +277,7 @@ fn volume_recipe_restores_a_real_dump() {
     assert!(backup.status().expect("pg_basebackup").success());
     stop(&mut old);
 
-    let mut new = Node::start(&root, &[], |_| {});
+    let mut new = RootShell::start(&root, &[], |_| {});
     serve(&mut new, &root.1, "");
     let mut psql = client("psql", HOSTS[0]);
     psql.env("PGCLIENTENCODING", "SJIS").arg("-f").arg(&dump);
@@ -289,8 +290,8 @@ fn volume_recipe_restores_a_real_dump() {
 #[test]
 #[ignore = "needs root and apt"]
 fn volume_recipe_changes_the_password_and_never_replaces_a_database() {
-    let Some(root) = example("database.toml", "psql") else { return };
-    let mut node = Node::start(&root, &[], |_| {});
+    let Some(root) = example_root("database.toml", "psql") else { return };
+    let mut node = RootShell::start(&root, &[], |_| {});
     let accepts = |password| {
         let mut psql = client("psql", HOSTS[0]);
         psql.env("PGPASSWORD", password);
@@ -321,8 +322,8 @@ fn volume_recipe_changes_the_password_and_never_replaces_a_database() {
 #[test]
 #[ignore = "needs root and apt"]
 fn user_with_its_own_password_owns_its_database_and_is_no_superuser() {
-    let Some(root) = example("database.toml", "psql") else { return };
-    let mut node = Node::start(&root, &["POSTGRES_USER=shop".to_owned()], |_| {});
+    let Some(root) = example_root("database.toml", "psql") else { return };
+    let mut node = RootShell::start(&root, &["POSTGRES_USER=shop".to_owned()], |_| {});
     let as_user = |user: &str, password: &str, statement: &str| {
         let mut psql = client("psql", HOSTS[0]);
         psql.args(["-dshop", "-U", user])

@@ -10,27 +10,27 @@ use kodo_engine::limits;
 use kodo_engine::operator::tag;
 use toml::Spanned;
 
-use super::Promotes;
+use super::Promotions;
 use crate::cluster::{Group, Member};
 use crate::diagnostic::Sink;
-use crate::features::group::{Groups, Places, clones};
-use crate::shared::lists::too_many;
+use crate::features::group::{GroupSpans, Groups, clones};
+use crate::shared::lists::refuse_too_many;
 use crate::shared::resources::Resources;
 use crate::shared::value::Clones;
 
 /// Moves the services that run everywhere from each group to a new clone.
-pub(crate) fn split(
+pub(crate) fn split_into_clones(
     sink: &mut Sink<'_>,
     resources: &Resources,
     groups: &mut Groups,
-    promotes: &mut Promotes,
+    promotes: &mut Promotions,
 ) {
     let everywhere = |member: &Member| {
         let service = member.service();
         service.filter(|at| resources.services[*at].everywhere)
     };
-    let written = groups.list.len();
-    for at in 0..written {
+    let written_groups = groups.list.len();
+    for at in 0..written_groups {
         let services: Vec<usize> = groups.list[at].members.iter().filter_map(everywhere).collect();
         refuse_required_service(sink, resources, groups, at);
         let Some(first) = services.first() else {
@@ -39,23 +39,23 @@ pub(crate) fn split(
         let name = resources.name(Member::Service(*first));
         let place = name.span();
         let name = name.get_ref();
-        if refused(sink, resources, groups, at, &services) {
+        if refuse_if_impossible(sink, resources, groups, at, &services) {
             continue;
         }
-        let own = groups.list.len();
+        let clone_index = groups.list.len();
         let group = &mut groups.list[at];
         let members = group.members.iter().copied();
-        let (all, one) = members.partition(|member| everywhere(member).is_some());
-        group.members = one;
+        let (on_all_nodes, on_one_node) = members.partition(|member| everywhere(member).is_some());
+        group.members = on_one_node;
         // A volume's group cannot promote: it must be free to run where the newest replica is.
         let has_volume = group.members.iter().any(|member| member.volume().is_some());
         let is_required = group.requires_services && !has_volume;
-        group.promotes = is_required.then_some(own);
-        group.optional_clone = (!is_required).then_some(own);
+        group.promotes = is_required.then_some(clone_index);
+        group.optional_clone = (!is_required).then_some(clone_index);
         let clone = Group {
             name: name.clone(),
-            members: all,
-            clones: Some(clones::wanted(Clones::All)),
+            members: on_all_nodes,
+            clones: Some(clones::requested_instances(Clones::All)),
             promotes: None,
             requires_services: true,
             optional_clone: None,
@@ -68,7 +68,7 @@ pub(crate) fn split(
         };
         groups.list.push(clone);
         let of = &groups.places[at];
-        let places = Places {
+        let places = GroupSpans {
             name: place.clone(),
             prefer: of.prefer.clone(),
             weight: None,
@@ -78,12 +78,14 @@ pub(crate) fn split(
             never: of.never.clone(),
         };
         groups.places.push(places);
-        promotes.extend(is_required.then(|| (at, Spanned::new(place, own))));
+        if is_required {
+            promotes.push((at, Spanned::new(place, clone_index)));
+        }
     }
-    if groups.list.len() > written {
+    if groups.list.len() > written_groups {
         let spans: Vec<_> = groups.places.iter().map(|of| of.name.clone()).collect();
         let what = "groups, including those of services that run everywhere";
-        too_many(sink, what, &spans, limits::GROUPS);
+        refuse_too_many(sink, what, &spans, limits::GROUPS);
     }
 }
 
@@ -107,7 +109,7 @@ fn refuse_required_service(sink: &mut Sink<'_>, resources: &Resources, groups: &
 }
 
 /// Reports why services of a group cannot run everywhere. Returns whether there was a reason.
-fn refused(
+fn refuse_if_impossible(
     sink: &mut Sink<'_>,
     resources: &Resources,
     groups: &Groups,
@@ -115,12 +117,12 @@ fn refused(
     services: &[usize],
 ) -> bool {
     let group = &groups.list[at];
-    let of = &groups.places[at];
-    let own = &group.name;
+    let spans = &groups.places[at];
+    let group_name = &group.name;
     let first = services[0];
     let place = resources.name(Member::Service(first));
     let name = place.get_ref();
-    if let Some(clones) = &of.clones {
+    if let Some(clones) = &spans.clones {
         sink.error(place, format!("`{name}` already runs on several nodes"))
             .see(clones, "its group is a clone")
             .help("remove `mode`");
@@ -128,7 +130,7 @@ fn refused(
     }
     if group.guarded {
         sink.error(place, format!("`{name}` cannot run everywhere"))
-            .see(&of.name, "its group is guarded")
+            .see(&spans.name, "its group is guarded")
             .because(
                 "`guarded` guarantees that the whole group, with its data, is on one node at a \
                  time",
@@ -152,7 +154,7 @@ fn refused(
     }
     if group.promotes.is_some() {
         sink.error(place, format!("`{name}` cannot run everywhere"))
-            .see(&of.name, "its group promotes an instance of a clone")
+            .see(&spans.name, "its group promotes an instance of a clone")
             .because("a group can follow only one clone")
             .help(format!("move `{name}` to its own group with `clones = \"all\"`"));
         return true;
@@ -163,7 +165,7 @@ fn refused(
     if let (Some(early), Some(late)) = (early, late) {
         let place = resources.name(Member::Service(late));
         let name = place.get_ref();
-        sink.error(place, format!("`{name}` cannot wait for earlier members of `{own}`"))
+        sink.error(place, format!("`{name}` cannot wait for earlier members of `{group_name}`"))
             .see(resources.name(Member::Service(early)), "this runs on one node only")
             .because(
                 "a service that runs everywhere starts on all nodes before the rest of its \
@@ -176,8 +178,8 @@ fn refused(
         if !groups.has_all_members {
             return true;
         }
-        sink.error(place, format!("`{own}` has no member that runs on a single node"))
-            .see(&of.name, "all its members run everywhere")
+        sink.error(place, format!("`{group_name}` has no member that runs on a single node"))
+            .see(&spans.name, "all its members run everywhere")
             .help(
                 "add the VIP that clients use, or write `clones = \"all\"` in the group \
                  instead of `mode`",
@@ -185,17 +187,17 @@ fn refused(
         return true;
     }
     let known = groups.list.iter().zip(&groups.places);
-    let twin = known
+    let namesake = known
         .into_iter()
         .find(|(other, _)| other.name.eq_ignore_ascii_case(name) || tag(&other.name) == tag(name));
-    if let Some((other, of)) = twin {
+    if let Some((other, spans)) = namesake {
         sink.error(
             place,
             format!("`{name}` runs everywhere as its own group, and a group of that name exists"),
         )
-        .see(&of.name, format!("by `{}`", other.name))
+        .see(&spans.name, format!("by `{}`", other.name))
         .because("the status shows its instances and failures under that name")
         .help("rename the group or the service");
     }
-    twin.is_some()
+    namesake.is_some()
 }

@@ -3,18 +3,18 @@
 
 use kodo_settings::network::NicId;
 
-use super::wires::repeats;
+use super::wires::is_further_vlan;
 use crate::cluster::NicRole;
 use crate::diagnostic::Sink;
 use crate::features::node::Node;
-use crate::shared::lists::Unique;
+use crate::shared::lists::UniqueValues;
 
 /// Refuses names, hardware addresses and IP addresses that are used twice.
-pub(crate) fn distinct(sink: &mut Sink<'_>, nodes: &[Node]) {
-    let mut names = Unique::new();
-    let mut macs = Unique::new();
-    let mut addresses = Unique::new();
-    let mut machines = Unique::new();
+pub(crate) fn refuse_duplicates(sink: &mut Sink<'_>, nodes: &[Node]) {
+    let mut names = UniqueValues::new();
+    let mut macs = UniqueValues::new();
+    let mut addresses = UniqueValues::new();
+    let mut serial_numbers = UniqueValues::new();
     for node in nodes {
         if let Some(name) = &node.name
             && let Some(first) = names.insert(name.get_ref().to_lowercase(), name.span())
@@ -24,7 +24,7 @@ pub(crate) fn distinct(sink: &mut Sink<'_>, nodes: &[Node]) {
                 .help("give every node a unique name; letter case is ignored");
         }
         if let Some(number) = &node.serial_number
-            && let Some(first) = machines.insert(number.get_ref().0.clone(), number.span())
+            && let Some(first) = serial_numbers.insert(number.get_ref().0.clone(), number.span())
         {
             sink.error(
                 number,
@@ -34,14 +34,14 @@ pub(crate) fn distinct(sink: &mut Sink<'_>, nodes: &[Node]) {
             .because("a machine identifies itself by its serial number")
             .help("read the correct one from the machine's label");
         }
-        let mut here = Unique::new();
-        let mut devices = Unique::new();
+        let mut local_ids = UniqueValues::new();
+        let mut devices = UniqueValues::new();
         for (at, nic) in node.nics.iter().enumerate() {
-            let repeated = repeats(&node.nics[..at], nic);
+            let repeated = is_further_vlan(&node.nics[..at], nic);
             for id in nic.ids.iter().filter(|_| !repeated) {
                 let first = match id.get_ref() {
                     NicId::Mac(mac) => macs.insert(*mac, id.span()),
-                    other => here.insert(other.clone(), id.span()),
+                    other => local_ids.insert(other.clone(), id.span()),
                 };
                 if let Some(first) = first {
                     sink.error(id, format!("two NICs are identified by {}", id.get_ref()))
@@ -78,7 +78,7 @@ pub(crate) fn distinct(sink: &mut Sink<'_>, nodes: &[Node]) {
 }
 
 /// Refuses two ports of one node in the same network: the kernel would answer on either.
-pub(crate) fn own_networks(sink: &mut Sink<'_>, node: &Node) {
+pub(crate) fn refuse_overlapping_networks(sink: &mut Sink<'_>, node: &Node) {
     for (position, nic) in node.nics.iter().enumerate() {
         for address in &nic.addresses {
             let clash =
@@ -100,7 +100,7 @@ pub(crate) fn own_networks(sink: &mut Sink<'_>, node: &Node) {
 }
 
 /// Checks that the n-th LAN is one network: its prefix length must be the same on all nodes.
-pub(crate) fn same_networks(sink: &mut Sink<'_>, nodes: &[Node]) {
+pub(crate) fn check_prefix_lengths(sink: &mut Sink<'_>, nodes: &[Node]) {
     let [first, others @ ..] = nodes else { return };
     for other in others {
         for role in [NicRole::Lan, NicRole::Crossover] {
@@ -119,7 +119,7 @@ pub(crate) fn same_networks(sink: &mut Sink<'_>, nodes: &[Node]) {
                                 unequal.get_ref()
                             ),
                         )
-                        .see(unequal, format!("on {}", first.title()))
+                        .see(unequal, format!("on {}", first.display_name()))
                         .because(
                             "one of the two nodes would send traffic for its neighbours to \
                                  the gateway",

@@ -4,100 +4,102 @@ use core::time::Duration;
 
 use kodo_engine::timing::is_too_slow;
 use kodo_engine::{codec, limits};
-use kodo_settings::time::Show;
+use kodo_settings::time::ExactDuration;
 use toml::Spanned;
 
-use super::paths::{no_other_end, numbered};
+use super::paths::{numbered_name, report_missing_end};
 use super::serial::Serial;
 use crate::cluster::node::serial_bits;
 use crate::cluster::{End, Path, PathKind};
 use crate::diagnostic::Sink;
 use crate::features::node::Node;
 use crate::features::timing;
-use crate::shared::value::nearest;
+use crate::shared::value::closest_match;
 
 /// How many incarnations a heartbeat on a serial line echoes: the peer's, and a new one that is not
 /// confirmed yet.
 const ECHOES: usize = 2;
 /// Bytes for the operators' registers, which are sent one at a time in turn.
-const GOSSIP: usize = 24;
+const GOSSIP_BYTES: usize = 24;
 /// Heartbeats may use at most one part in `SHARE` of a line's rate.
 const SHARE: u64 = 2;
 
 /// The largest heartbeat on a serial line, for a file with this many groups.
 fn serial_budget(groups: usize) -> usize {
-    (codec::floor(groups.min(limits::GROUPS), ECHOES) + GOSSIP).min(limits::FRAME)
+    (codec::floor(groups.min(limits::GROUPS), ECHOES) + GOSSIP_BYTES).min(limits::FRAME)
 }
 
 /// The most groups whose heartbeat fits on a line.
-pub(crate) const MOST_GROUPS: usize = 32;
+pub(crate) const MAX_GROUPS: usize = 32;
 
-const _: () = assert!(codec::floor(MOST_GROUPS, ECHOES) + GOSSIP <= limits::FRAME, "they fit");
+const _: () = assert!(codec::floor(MAX_GROUPS, ECHOES) + GOSSIP_BYTES <= limits::FRAME, "they fit");
 
-/// Refuses serial links and heartbeat disks in a file with too many groups for them.
-pub(super) fn have_room(sink: &mut Sink<'_>, nodes: &[Node], groups: usize) -> bool {
+/// Refuses serial links and heartbeat disks in a file with too many groups for them. Returns
+/// whether the groups fit.
+pub(super) fn check_group_count(sink: &mut Sink<'_>, nodes: &[Node], groups: usize) -> bool {
     let mut places = nodes.iter().flat_map(|node| {
         let links = node.serial.iter().map(|line| line.span.clone());
         links.chain(node.heartbeat_partition.iter().map(Spanned::span))
     });
-    let Some(place) = places.next().filter(|_| groups > MOST_GROUPS) else { return true };
+    let Some(place) = places.next().filter(|_| groups > MAX_GROUPS) else { return true };
     sink.error(place, format!("this path cannot carry the heartbeats of {groups} groups"))
-        .because(format!("a serial link or heartbeat disk has room for {MOST_GROUPS}"))
+        .because(format!("a serial link or heartbeat disk has room for {MAX_GROUPS}"))
         .help("use a second network instead, or join VIPs into fewer groups");
     false
 }
 
 /// The shortest keepalive of a line, rounded up to a millisecond.
-fn shortest(budget: usize, baud: u32) -> Duration {
+fn min_keepalive(budget: usize, baud: u32) -> Duration {
     let bits = serial_bits(budget) * SHARE;
     Duration::from_millis((bits * 1_000).div_ceil(u64::from(baud.max(1))))
 }
 
 /// One end of a line: its node, its position on that node, and the node at the other end.
-struct Line<'a> {
+struct LineEnd<'a> {
     end: End,
     peer: usize,
     table: &'a Serial,
 }
 
-/// Pairs the two ends of every line.
-pub(crate) fn derive(
+/// Pairs the two ends of every serial link into a path. Clears `is_complete` if an end is missing.
+pub(crate) fn serial_paths(
     sink: &mut Sink<'_>,
     nodes: &[Node],
-    timing: &timing::Checked,
+    timing: &timing::CheckedTiming,
     groups: usize,
-    whole: &mut bool,
+    is_complete: &mut bool,
 ) -> Vec<Path> {
     let budget = serial_budget(groups);
     let mut all = Vec::new();
-    let mut lost = false;
+    let mut has_unknown_peer = false;
     for (node, table) in nodes.iter().enumerate() {
         for (port, line) in table.serial.iter().enumerate() {
-            match other_end(sink, nodes, node, line) {
-                Some(peer) => all.push(Line { end: End { node, port }, peer, table: line }),
-                None => lost = true,
+            match find_peer(sink, nodes, node, line) {
+                Some(peer) => all.push(LineEnd { end: End { node, port }, peer, table: line }),
+                None => has_unknown_peer = true,
             }
         }
     }
     // The other end of an unreadable line would be reported as missing.
-    if lost {
-        *whole = false;
+    if has_unknown_peer {
+        *is_complete = false;
         return Vec::new();
     }
+    // Between each two nodes, the n-th link of one belongs to the n-th link of the other.
     let mut paths = Vec::new();
     for one in 0..nodes.len() {
         for other in one + 1..nodes.len() {
             let from = |node, peer| {
                 let ends = all.iter();
-                ends.filter(move |line: &&Line<'_>| line.end.node == node && line.peer == peer)
+                ends.filter(move |line: &&LineEnd<'_>| line.end.node == node && line.peer == peer)
                     .collect::<Vec<_>>()
             };
             let here = from(one, other);
             let there = from(other, one);
             let paired = here.len().min(there.len());
-            let odd = here.get(paired).map(|line| (line, one, other));
-            let odd = odd.or_else(|| there.get(paired).map(|line| (line, other, one)));
-            if let Some((line, has, lacks)) = odd {
+            let unpaired = here.get(paired).map(|line| (line, one, other));
+            let unpaired = unpaired.or_else(|| there.get(paired).map(|line| (line, other, one)));
+            if let Some((line, has, lacks)) = unpaired {
                 let place = (&line.table.span, &nodes[has]);
                 let why = match nodes.len() {
                     2 => {
@@ -109,16 +111,20 @@ pub(crate) fn derive(
                          ones another, and so on"
                     }
                 };
-                no_other_end(sink, place, &[&nodes[lacks]], ("serial link", why), paired);
-                *whole = false;
+                report_missing_end(sink, place, &[&nodes[lacks]], ("serial link", why), paired);
+                *is_complete = false;
             }
             for (index, (a, b)) in here.iter().zip(&there).enumerate() {
-                let keepalive = pace(sink, [a.table, b.table], timing, budget);
-                let name = numbered("serial", index);
+                let keepalive = choose_keepalive(sink, [a.table, b.table], timing, budget);
+                let name = numbered_name("serial", index);
                 paths.push(Path {
                     name: match nodes.len() {
                         2 => name,
-                        _ => format!("{name}-{}-{}", nodes[one].title(), nodes[other].title()),
+                        _ => format!(
+                            "{name}-{}-{}",
+                            nodes[one].display_name(),
+                            nodes[other].display_name()
+                        ),
                     },
                     kind: PathKind::Serial,
                     index,
@@ -134,9 +140,9 @@ pub(crate) fn derive(
 }
 
 /// The node at the other end of a line.
-fn other_end(sink: &mut Sink<'_>, nodes: &[Node], node: usize, line: &Serial) -> Option<usize> {
+fn find_peer(sink: &mut Sink<'_>, nodes: &[Node], node: usize, line: &Serial) -> Option<usize> {
     let others: Vec<_> = (0..nodes.len()).filter(|other| *other != node).collect();
-    let titles: Vec<_> = others.iter().map(|other| nodes[*other].title()).collect();
+    let titles: Vec<_> = others.iter().map(|other| nodes[*other].display_name()).collect();
     let Some(peer) = &line.peer else {
         match others[..] {
             [only] => return Some(only),
@@ -155,19 +161,19 @@ fn other_end(sink: &mut Sink<'_>, nodes: &[Node], node: usize, line: &Serial) ->
         return None;
     };
     let name = peer.get_ref().as_str();
-    let found = others.iter().find(|other| nodes[**other].title() == name);
+    let found = others.iter().find(|other| nodes[**other].display_name() == name);
     if let Some(found) = found {
         return Some(*found);
     }
     let others = format!("the other nodes are: {}", titles.join(", "));
-    if nodes[node].title() == name {
+    if nodes[node].display_name() == name {
         sink.error(peer, format!("{name} is this node itself"))
             .because("`peer` names the node at the other end of the cable")
             .help(others);
         return None;
     }
     let item = sink.error(peer, format!("there is no node `{name}`"));
-    match nearest(name, titles.iter().copied()) {
+    match closest_match(name, titles.iter().copied()) {
         Some(near) => item.help(format!("did you mean `{near}`?")).fix(format!("\"{near}\"")),
         None => item.help(others),
     };
@@ -175,10 +181,10 @@ fn other_end(sink: &mut Sink<'_>, nodes: &[Node], node: usize, line: &Serial) ->
 }
 
 /// The keepalive of one serial line: as written, or as long as the line needs.
-fn pace(
+fn choose_keepalive(
     sink: &mut Sink<'_>,
     ends: [&Serial; 2],
-    timing: &timing::Checked,
+    timing: &timing::CheckedTiming,
     budget: usize,
 ) -> Duration {
     let [a, b] = ends;
@@ -201,7 +207,7 @@ fn pace(
             .help("write it at one end only, or the same value at both");
     }
     let baud = (*a.baud.get_ref()).min(*b.baud.get_ref());
-    let fits = shortest(budget, baud);
+    let shortest_allowed = min_keepalive(budget, baud);
     let keepalive = timing.value.keepalive;
     let why = format!(
         "a heartbeat takes up to {} bits, and heartbeats may use half of the link's rate, so \
@@ -212,36 +218,42 @@ fn pace(
         Some(written) if *written.get_ref() < keepalive => {
             sink.error(
                 written,
-                format!("this keepalive is shorter than the cluster's {}", Show(keepalive)),
+                format!(
+                    "this keepalive is shorter than the cluster's {}",
+                    ExactDuration(keepalive)
+                ),
             )
             .see(&timing.keepalive, "the cluster's")
             .help("omit it, or write a longer one");
             return keepalive;
         }
-        Some(written) if *written.get_ref() < fits => {
+        Some(written) if *written.get_ref() < shortest_allowed => {
             sink.error(
                 written,
                 format!(
                     "{} needs more than half of the link's {baud} baud",
-                    Show(*written.get_ref())
+                    ExactDuration(*written.get_ref())
                 ),
             )
             .because(why)
-            .help(format!("write {} or more, omit it, or raise `baud`", Show(fits)));
-            return fits;
+            .help(format!(
+                "write {} or more, omit it, or raise `baud`",
+                ExactDuration(shortest_allowed)
+            ));
+            return shortest_allowed;
         }
         Some(written) => *written.get_ref(),
-        None => keepalive.max(fits),
+        None => keepalive.max(shortest_allowed),
     };
-    let sound = timing.value.deadtime > keepalive * 2;
-    if sound && timing.value.deadtime <= chosen * 2 {
+    let is_deadtime_valid = timing.value.deadtime > keepalive * 2;
+    if is_deadtime_valid && timing.value.deadtime <= chosen * 2 {
         sink.error(
             &a.baud,
             format!(
                 "this serial link is too slow: it carries a heartbeat every {}, and `deadtime` \
                  is {}",
-                Show(chosen),
-                Show(timing.value.deadtime)
+                ExactDuration(chosen),
+                ExactDuration(timing.value.deadtime)
             ),
         )
         .see(&timing.deadtime, "deadtime is derived from this")
@@ -255,8 +267,8 @@ fn pace(
         .because(format!(
             "it carries a heartbeat only every {}, and the active node's lease lasts {}. This does \
                  not concern `split_brain = \"accept\"` or `\"fence\"`",
-            Show(chosen),
-            Show(timing.value.lease)
+            ExactDuration(chosen),
+            ExactDuration(timing.value.lease)
         ))
         .help("write a longer `deadtime`, or raise `baud` and omit the link's `keepalive`");
     } else if chosen > keepalive && written.is_empty() {
@@ -264,8 +276,8 @@ fn pace(
             &a.span,
             format!(
                 "heartbeats on this serial link are sent every {}, not every {}",
-                Show(chosen),
-                Show(keepalive)
+                ExactDuration(chosen),
+                ExactDuration(keepalive)
             ),
         )
         .because(why)
@@ -279,11 +291,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn half_of_a_line() {
+    fn heartbeats_use_at_most_half_of_a_serial_link() {
         for (groups, baud) in [(1, 9_600), (8, 115_200)] {
             let budget = serial_budget(groups);
             let bits = serial_bits(budget) * 1_000 * SHARE;
-            let keepalive = u64::try_from(shortest(budget, baud).as_millis()).unwrap();
+            let keepalive = u64::try_from(min_keepalive(budget, baud).as_millis()).unwrap();
             assert!(bits <= keepalive * u64::from(baud));
             assert!(bits > (keepalive - 1) * u64::from(baud));
         }

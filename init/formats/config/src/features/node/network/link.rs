@@ -8,13 +8,14 @@ use toml::Spanned;
 
 use super::nic::Table;
 use crate::diagnostic::Sink;
-use crate::shared::changes::each;
+use crate::shared::changes::comma_list;
 
 /// In Mbit/s.
 const SPEEDS: RangeInclusive<u32> = 10..=1_600_000;
 const FEC_MODES: [&str; 4] = ["auto", "off", "rs", "baser"];
 const OFFLOADS: [&str; 9] = ["rx", "tx", "sg", "tso", "gso", "gro", "lro", "rxvlan", "txvlan"];
 
+/// Removes the link settings from a port's table, and checks them.
 pub(super) fn read(sink: &mut Sink<'_>, raw: &mut Table) -> LinkSettings {
     if let Some(speed) = raw.speed.as_ref().filter(|speed| !SPEEDS.contains(speed.get_ref())) {
         sink.error(speed, format!("{} is not a speed in Mbit/s", speed.get_ref()))
@@ -55,6 +56,6 @@ pub(crate) fn describe(link: &LinkSettings) -> [Option<String>; 5] {
         fec.as_ref().map(|mode| format!("fec {mode}")),
         pause.map(|on| format!("pause {on}")),
         (!disabled_offloads.is_empty())
-            .then(|| format!("disable_offloads {}", each(disabled_offloads))),
+            .then(|| format!("disable_offloads {}", comma_list(disabled_offloads))),
     ]
 }

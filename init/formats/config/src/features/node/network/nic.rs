@@ -11,9 +11,9 @@ use toml::Spanned;
 
 use crate::cluster::{self, Bond, BondMode, NicRole, Route, Transport, Tuning};
 use crate::diagnostic::Sink;
-use crate::shared::check::{plain, take, take_all};
+use crate::shared::check::{take_all, take_parsed, without_spans};
 use crate::shared::entry::Entry;
-use crate::shared::lists::too_many;
+use crate::shared::lists::refuse_too_many;
 use crate::shared::spelling::{Dhcp, OneOrList};
 use crate::shared::value::{Choice, Text};
 
@@ -108,6 +108,7 @@ pub(crate) struct Table {
     pub(crate) forward: Option<Spanned<bool>>,
 }
 
+/// One port, with the places of its values.
 #[derive(Debug)]
 pub(crate) struct Nic {
     pub(crate) span: Range<usize>,
@@ -127,12 +128,12 @@ pub(crate) struct Nic {
     tuning: Tuning,
     pub(super) link: LinkSettings,
     /// Whether it has addresses, and a host may have all of them.
-    pub(crate) sound: bool,
+    pub(crate) has_valid_addresses: bool,
 }
 
 impl Nic {
     /// The address of this port that is in the same network as `address`.
-    pub(crate) fn toward(&self, address: IpAddr) -> Option<&Spanned<Cidr>> {
+    pub(crate) fn address_in_network_of(&self, address: IpAddr) -> Option<&Spanned<Cidr>> {
         let mut own = self.addresses.iter();
         own.find(|own| own.get_ref().contains(address))
     }
@@ -148,21 +149,21 @@ impl Nic {
 
     /// Whether the netstack reaches an address through this port.
     pub(crate) fn reaches(&self, address: IpAddr) -> bool {
-        self.plain().is_some_and(|nic| nic.config().next_hop(address).is_some())
+        self.without_spans().is_some_and(|nic| nic.config().next_hop(address).is_some())
     }
 
     /// The port without the places of its values.
-    pub(crate) fn plain(&self) -> Option<cluster::Nic> {
+    pub(crate) fn without_spans(&self) -> Option<cluster::Nic> {
         let value = |number: &Spanned<u16>| *number.get_ref();
         Some(cluster::Nic {
             role: *self.role.get_ref(),
             id: self.ids.first()?.get_ref().clone(),
-            addresses: plain(self.addresses.clone()),
-            gateways: plain(self.gateways.clone()),
-            bond: self.bond.map(|mode| Bond { members: plain(self.ids.clone()), mode }),
+            addresses: without_spans(self.addresses.clone()),
+            gateways: without_spans(self.gateways.clone()),
+            bond: self.bond.map(|mode| Bond { members: without_spans(self.ids.clone()), mode }),
             vlan: self.vlan.as_ref().map(value),
             mtu: self.mtu.as_ref().map(value),
-            routes: plain(self.routes.clone()),
+            routes: without_spans(self.routes.clone()),
             heartbeat: self.transport(),
             forward: self.forward.is_some(),
             dhcp: self.dhcp.is_some(),
@@ -174,39 +175,45 @@ impl Nic {
 
 /// Checks one `[[node.nic]]` table; `None` if its role is invalid. Clears `complete` if a value is
 /// invalid or a LAN port has no static address, so that later checks do not rely on this port.
-pub(crate) fn port(sink: &mut Sink<'_>, entry: Entry<Table>, complete: &mut bool) -> Option<Nic> {
+pub(crate) fn read_port(
+    sink: &mut Sink<'_>,
+    entry: Entry<Table>,
+    complete: &mut bool,
+) -> Option<Nic> {
     let span = entry.span;
     let mut raw = entry.value;
-    let addressed = raw.address.is_some();
+    let has_address = raw.address.is_some();
     let (addresses, dhcp) =
         match raw.address.take().map(|address| (address.span(), address.into_inner())) {
             Some((_, OneOrList::List(list))) => (Some(list), None),
             Some((place, OneOrList::One(Dhcp))) => (None, Some(place)),
             None => (None, None),
         };
-    let wanted = addresses.as_ref().map_or(0, Vec::len)
+    let written_count = addresses.as_ref().map_or(0, Vec::len)
         + raw.gateway.as_ref().map_or(0, Vec::len)
         + raw.routes.as_ref().map_or(0, Vec::len);
     let addresses = take_all(sink, addresses);
     let gateways = take_all(sink, raw.gateway.take());
     let routes = take_all(sink, raw.routes.take());
-    *complete &= addresses.len() + gateways.len() + routes.len() == wanted;
+    *complete &= addresses.len() + gateways.len() + routes.len() == written_count;
 
-    let (ids, bond) = identify(sink, &span, &mut raw);
-    in_range(sink, raw.vlan.as_ref(), "a VLAN id", VLANS);
-    in_range(sink, raw.mtu.as_ref(), "a supported MTU", MTUS);
-    let tuning = tuning(sink, &mut raw, bond);
+    let (ids, bond) = read_nic_ids(sink, &span, &mut raw);
+    check_range(sink, raw.vlan.as_ref(), "a VLAN id", VLANS);
+    check_range(sink, raw.mtu.as_ref(), "a supported MTU", MTUS);
+    let tuning = read_tuning(sink, &mut raw, bond);
     let link = super::link::read(sink, &mut raw);
-    let written = raw.heartbeat.is_some();
-    let heartbeat = raw.heartbeat.and_then(|text| take(sink, text));
-    let role = take(sink, raw.role);
+    let has_heartbeat_key = raw.heartbeat.is_some();
+    let heartbeat = raw.heartbeat.and_then(|text| take_parsed(sink, text));
+    let role = take_parsed(sink, raw.role);
     let is_lan = role.as_ref().is_some_and(|role| *role.get_ref() == NicRole::Lan);
-    let lacks_address = is_lan && (!addressed || dhcp.is_some());
-    *complete &=
-        role.is_some() && !ids.is_empty() && !lacks_address && written == heartbeat.is_some();
+    let lacks_address = is_lan && (!has_address || dhcp.is_some());
+    *complete &= role.is_some()
+        && !ids.is_empty()
+        && !lacks_address
+        && has_heartbeat_key == heartbeat.is_some();
     let role = role?;
-    too_many(sink, "addresses on one NIC", &addresses, kodo_netstack::limits::ADDRESSES);
-    let unusable = addresses.iter().filter(|address| !usable(sink, address)).count();
+    refuse_too_many(sink, "addresses on one NIC", &addresses, kodo_netstack::limits::ADDRESSES);
+    let unusable = addresses.iter().filter(|address| !check_host_address(sink, address)).count();
     let nic = Nic {
         span,
         role,
@@ -216,7 +223,7 @@ pub(crate) fn port(sink: &mut Sink<'_>, entry: Entry<Table>, complete: &mut bool
         mtu: raw.mtu,
         tuning,
         link,
-        sound: unusable == 0 && !addresses.is_empty(),
+        has_valid_addresses: unusable == 0 && !addresses.is_empty(),
         addresses,
         dhcp,
         gateways,
@@ -224,17 +231,17 @@ pub(crate) fn port(sink: &mut Sink<'_>, entry: Entry<Table>, complete: &mut bool
         heartbeat,
         forward: raw.forward.filter(|forward| *forward.get_ref()).map(|forward| forward.span()),
     };
-    suits_role(sink, &nic, addressed);
+    check_keys_for_role(sink, &nic, has_address);
     Some(nic)
 }
 
 /// Checks a port's `rx_ring`, `tx_ring` and `bond_hash`.
-fn tuning(sink: &mut Sink<'_>, raw: &mut Table, bond: Option<BondMode>) -> Tuning {
+fn read_tuning(sink: &mut Sink<'_>, raw: &mut Table, bond: Option<BondMode>) -> Tuning {
     let rings = [&raw.rx_ring, &raw.tx_ring].map(|entries| {
-        in_range(sink, entries.as_ref(), "the size of a ring", RINGS);
+        check_range(sink, entries.as_ref(), "the size of a ring", RINGS);
         entries.as_ref().map(|entries| *entries.get_ref())
     });
-    let hash = raw.bond_hash.take().and_then(|hash| take(sink, hash));
+    let hash = raw.bond_hash.take().and_then(|hash| take_parsed(sink, hash));
     if let Some(hash) = hash.as_ref().filter(|_| bond != Some(BondMode::Lacp)) {
         sink.error(hash, "only a bond with LACP has a hash")
             .help("write `bond_mode = \"802.3ad\"`, or remove this line");
@@ -243,15 +250,16 @@ fn tuning(sink: &mut Sink<'_>, raw: &mut Table, bond: Option<BondMode>) -> Tunin
 }
 
 /// Reads the one way in which the port's NICs are identified.
-fn identify(
+fn read_nic_ids(
     sink: &mut Sink<'_>,
     span: &Range<usize>,
     raw: &mut Table,
 ) -> (Vec<Spanned<NicId>>, Option<BondMode>) {
+    // Which of the four identifying keys are written.
     let ways = [raw.mac.is_some(), raw.pci.is_some(), raw.order.is_some(), raw.bond.is_some()];
-    let mac = raw.mac.take().and_then(|mac| take(sink, mac));
+    let mac = raw.mac.take().and_then(|mac| take_parsed(sink, mac));
     let mac = mac.map(|mac| Spanned::new(mac.span(), NicId::Mac(mac.into_inner())));
-    let pci = raw.pci.take().and_then(|pci| take(sink, pci));
+    let pci = raw.pci.take().and_then(|pci| take_parsed(sink, pci));
     let pci = pci.map(|pci| Spanned::new(pci.span(), NicId::Pci(pci.into_inner())));
     let mut ids: Vec<_> = mac.into_iter().chain(pci).collect();
     if let Some(order) = &raw.order {
@@ -269,7 +277,7 @@ fn identify(
                 .help("write 1 for the first NIC");
         }
     }
-    let mode = raw.bond_mode.take().and_then(|mode| take(sink, mode));
+    let mode = raw.bond_mode.take().and_then(|mode| take_parsed(sink, mode));
     let bond = raw.bond.take().map(|members| {
         if members.get_ref().len() < 2 {
             sink.error(&members, "a bond needs at least two NICs")
@@ -285,7 +293,7 @@ fn identify(
     let ways = ways.into_iter().filter(|way| *way).count();
     if ways != 1 {
         let place = ids.last().map_or(span.clone(), Spanned::span);
-        let wrong = match ways {
+        let message = match ways {
             0 => "this NIC has neither `mac` nor `pci`",
             _ => "this NIC is identified in more than one way",
         };
@@ -293,13 +301,14 @@ fn identify(
             Some(_) => "`bond` lists all NICs of the port: remove `mac`, `pci` and `order`",
             None => "write either `mac = \"52:54:00:00:01:01\"` or `pci = \"0000:03:00.0\"`",
         };
-        sink.error(place, wrong).because("every NIC is identified in exactly one way").help(help);
+        sink.error(place, message).because("every NIC is identified in exactly one way").help(help);
         ids.truncate(1);
     }
     (ids, bond)
 }
 
-fn in_range(
+/// Reports an error if `value` is outside `range`. `what` names the kind of value.
+fn check_range(
     sink: &mut Sink<'_>,
     value: Option<&Spanned<u16>>,
     what: &str,
@@ -315,15 +324,15 @@ fn in_range(
 }
 
 /// Checks that a port has the keys that its role needs, and none that contradict it.
-fn suits_role(sink: &mut Sink<'_>, nic: &Nic, addressed: bool) {
+fn check_keys_for_role(sink: &mut Sink<'_>, nic: &Nic, has_address: bool) {
     let role = *nic.role.get_ref();
     match role {
-        NicRole::Lan if !addressed => {
+        NicRole::Lan if !has_address => {
             sink.error(&nic.span, "this LAN NIC has no `address`")
                 .because("pings and the admin API use the node's own address, not the VIP")
                 .help("write `address = [\"192.168.0.18/24\"]` with an address that no other machine has");
         }
-        NicRole::Management if !addressed => {
+        NicRole::Management if !has_address => {
             sink.error(&nic.span, "this management NIC has no `address`")
                 .help("write `address = \"dhcp\"`, or `address = [\"10.0.0.18/24\"]`");
         }
@@ -348,17 +357,18 @@ fn suits_role(sink: &mut Sink<'_>, nic: &Nic, addressed: bool) {
     if let Some(forward) = nic.forward.as_ref().filter(|_| role != NicRole::Lan) {
         sink.error(forward, "only LAN ports forward packets").help("remove this line");
     }
-    let beats = nic.heartbeat.as_ref().filter(|transport| *transport.get_ref() != Transport::None);
-    if let Some(beats) = beats.filter(|_| role == NicRole::Management) {
-        sink.error(beats, "a management port carries no heartbeats")
+    let heartbeat =
+        nic.heartbeat.as_ref().filter(|transport| *transport.get_ref() != Transport::None);
+    if let Some(heartbeat) = heartbeat.filter(|_| role == NicRole::Management) {
+        sink.error(heartbeat, "a management port carries no heartbeats")
             .help("remove this line, or give the port static addresses and `role = \"lan\"`");
     }
 }
 
 /// Refuses an address that no host may have. Returns whether a host may have it.
-pub(crate) fn usable(sink: &mut Sink<'_>, address: &Spanned<Cidr>) -> bool {
+pub(crate) fn check_host_address(sink: &mut Sink<'_>, address: &Spanned<Cidr>) -> bool {
     let Cidr { address: ip, prefix } = *address.get_ref();
-    let odd = match ip {
+    let problem = match ip {
         _ if ip.is_unspecified() => Some("is the unspecified address"),
         _ if ip.is_loopback() => Some("is a loopback address"),
         _ if ip.is_multicast() => Some("is a multicast address"),
@@ -374,8 +384,8 @@ pub(crate) fn usable(sink: &mut Sink<'_>, address: &Spanned<Cidr>) -> bool {
         }
         _ => None,
     };
-    let Some(odd) = odd else { return true };
-    sink.error(address, format!("{ip}/{prefix} {odd}"))
+    let Some(problem) = problem else { return true };
+    sink.error(address, format!("{ip}/{prefix} {problem}"))
         .help("write the address that is assigned to this host");
     false
 }

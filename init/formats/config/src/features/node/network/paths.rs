@@ -13,10 +13,10 @@ use crate::features::timing;
 use crate::shared::words::and;
 
 /// Finds the ends of every path; `None` if something about them could not be read.
-pub(crate) fn derive(
+pub(crate) fn derive_paths(
     sink: &mut Sink<'_>,
     nodes: &Nodes,
-    timing: Option<&timing::Checked>,
+    timing: Option<&timing::CheckedTiming>,
     groups: usize,
 ) -> Option<Vec<Path>> {
     let timing = timing?;
@@ -25,14 +25,14 @@ pub(crate) fn derive(
     }
     let list = &nodes.list;
     let mut paths = Vec::new();
-    let mut whole = true;
+    let mut is_complete = true;
     for (role, kind) in [(NicRole::Crossover, PathKind::Crossover), (NicRole::Lan, PathKind::Lan)] {
-        let networks = networks(sink, list, role, &mut whole);
+        let networks = pair_ports(sink, list, role, &mut is_complete);
         for (index, ends) in networks.into_iter().enumerate() {
-            if transport::of(sink, list, &ends) == Transport::None {
+            if transport::common_transport(sink, list, &ends) == Transport::None {
                 continue;
             }
-            let name = numbered(role.word(), index);
+            let name = numbered_name(role.word(), index);
             paths.push(Path {
                 name,
                 kind,
@@ -44,21 +44,26 @@ pub(crate) fn derive(
             });
         }
     }
-    whole &= lines::have_room(sink, list, groups);
-    paths.extend(lines::derive(sink, list, timing, groups, &mut whole));
-    paths.extend(disks::path(sink, list, timing.value.keepalive));
-    if !whole {
+    is_complete &= lines::check_group_count(sink, list, groups);
+    paths.extend(lines::serial_paths(sink, list, timing, groups, &mut is_complete));
+    paths.extend(disks::heartbeat_disk_path(sink, list, timing.value.keepalive));
+    if !is_complete {
         return None;
     }
-    distinguishable(sink, &paths, list);
-    enough(sink, &paths, list, timing.value.deadtime);
-    transport::arrives(sink, list, &paths);
+    check_path_names(sink, &paths, list);
+    check_path_count(sink, &paths, list, timing.value.deadtime);
+    transport::warn_of_unroutable_heartbeats(sink, list, &paths);
     Some(paths)
 }
 
 /// Marks the paths whose carrier tells whether clients reach the VIPs. Refuses a VIP on a LAN that
 /// has none. `places` are those of the VIPs.
-pub(crate) fn publish(sink: &mut Sink<'_>, cluster: &mut Cluster, places: &[Range<usize>]) {
+pub(crate) fn mark_public_paths(
+    sink: &mut Sink<'_>,
+    cluster: &mut Cluster,
+    places: &[Range<usize>],
+) {
+    // Without any VIP, the first LAN counts as public.
     let lans: Vec<usize> = cluster.vips.iter().map(|vip| vip.lan).collect();
     for (at, lan) in lans.iter().chain(lans.is_empty().then_some(&0)).enumerate() {
         match (cluster.path_of_lan(*lan), places.get(at)) {
@@ -78,30 +83,33 @@ impl Cluster {
     /// The position of the path that stands for the n-th LAN: its own, or else one that is on the
     /// same NIC or bond on every node.
     pub(crate) fn path_of_lan(&self, lan: usize) -> Option<usize> {
-        let own = |path: &Path| path.kind == PathKind::Lan && path.index == lan;
+        let is_own_path = |path: &Path| path.kind == PathKind::Lan && path.index == lan;
         let shares = |path: &Path, at: usize| {
             let node = &self.nodes[at];
             let end = path.ends.iter().find(|end| end.node == at);
             let both = end.zip(Cluster::ports(node, NicRole::Lan).nth(lan));
             node.voter || both.is_some_and(|(end, (_, nic))| node.nics[end.port].id == nic.id)
         };
-        let beside = |path: &Path| {
+        let is_on_same_wire = |path: &Path| {
             matches!(path.kind, PathKind::Lan | PathKind::Crossover)
                 && (0..self.nodes.len()).all(|at| shares(path, at))
         };
-        self.paths.iter().position(own).or_else(|| self.paths.iter().position(beside))
+        self.paths
+            .iter()
+            .position(is_own_path)
+            .or_else(|| self.paths.iter().position(is_on_same_wire))
     }
 
     /// The name of a node's port for operators: `lan`, `lan2`, `crossover`, `management`.
     #[must_use]
     pub fn port_name(node: &cluster::Node, port: usize) -> String {
         let role = node.nics[port].role;
-        numbered(role.word(), node.nics[..port].iter().filter(|nic| nic.role == role).count())
+        numbered_name(role.word(), node.nics[..port].iter().filter(|nic| nic.role == role).count())
     }
 }
 
 /// `lan`, `lan2`, `lan3`, ….
-pub(crate) fn numbered(word: &str, index: usize) -> String {
+pub(crate) fn numbered_name(word: &str, index: usize) -> String {
     match index {
         0 => word.to_owned(),
         _ => format!("{word}{}", index + 1),
@@ -110,7 +118,12 @@ pub(crate) fn numbered(word: &str, index: usize) -> String {
 
 /// The networks of one role: the first ports of all nodes, the second ports, and so on. Every node
 /// must be on every LAN; a crossover needs two ends or more.
-fn networks(sink: &mut Sink<'_>, nodes: &[Node], role: NicRole, whole: &mut bool) -> Vec<Vec<End>> {
+fn pair_ports(
+    sink: &mut Sink<'_>,
+    nodes: &[Node],
+    role: NicRole,
+    is_complete: &mut bool,
+) -> Vec<Vec<End>> {
     let mut networks = Vec::new();
     for index in 0.. {
         let ends: Vec<(End, Range<usize>)> = nodes
@@ -126,19 +139,20 @@ fn networks(sink: &mut Sink<'_>, nodes: &[Node], role: NicRole, whole: &mut bool
         let Some((end, place)) = ends.first() else {
             break;
         };
-        let short = ends.len() < if role == NicRole::Lan { nodes.len() } else { 2 };
-        if short {
+        let lacks_an_end = ends.len() < if role == NicRole::Lan { nodes.len() } else { 2 };
+        if lacks_an_end {
             // With more than two nodes, any of them could be the other end of a crossover.
-            let named = role == NicRole::Lan || nodes.len() == 2;
-            let lacking = |at: &usize| named && ends.iter().all(|(end, _)| end.node != *at);
+            let is_lacking_node_known = role == NicRole::Lan || nodes.len() == 2;
+            let lacking =
+                |at: &usize| is_lacking_node_known && ends.iter().all(|(end, _)| end.node != *at);
             let without: Vec<_> = (0..nodes.len()).filter(lacking).map(|at| &nodes[at]).collect();
             let noun = if role == NicRole::Lan { "LAN NIC" } else { "crossover NIC" };
             let why = format!(
                 "the first {noun}s of all nodes form one path, the second ones another, and so \
                  on"
             );
-            no_other_end(sink, (place, &nodes[end.node]), &without, (noun, &why), index);
-            *whole = false;
+            report_missing_end(sink, (place, &nodes[end.node]), &without, (noun, &why), index);
+            *is_complete = false;
             // One message for each role: the following ports are paired wrongly because of this
             // one.
             break;
@@ -149,14 +163,14 @@ fn networks(sink: &mut Sink<'_>, nodes: &[Node], role: NicRole, whole: &mut bool
 }
 
 /// Reports a port or line that has no other end.
-pub(crate) fn no_other_end(
+pub(crate) fn report_missing_end(
     sink: &mut Sink<'_>,
     (place, here): (&Range<usize>, &Node),
     without: &[&Node],
     (noun, why): (&str, &str),
     index: usize,
 ) {
-    let names: Vec<_> = without.iter().map(|node| node.title()).collect();
+    let names: Vec<_> = without.iter().map(|node| node.display_name()).collect();
     let (who, verb, to) = match names.len() {
         0 => ("no other node".to_owned(), "has a", "another node".to_owned()),
         1 => (and(&names), "has no", and(&names)),
@@ -166,23 +180,26 @@ pub(crate) fn no_other_end(
     let item = sink
         .error(place.clone(), format!("{who} {verb} {noun} at the other end of this one"))
         .because(why)
-        .help(format!("add the missing {short} to {to}, or remove this one from {}", here.title()));
+        .help(format!(
+            "add the missing {short} to {to}, or remove this one from {}",
+            here.display_name()
+        ));
     for node in without {
-        let has = format!("{} has {index} of {}", node.title(), index + 1);
+        let has = format!("{} has {index} of {}", node.display_name(), index + 1);
         item.see(&node.span, has);
     }
 }
 
 /// Refuses two paths with the same hash: heartbeats name a path by a short hash of its name.
-fn distinguishable(sink: &mut Sink<'_>, paths: &[Path], nodes: &[Node]) {
+fn check_path_names(sink: &mut Sink<'_>, paths: &[Path], nodes: &[Node]) {
     for (at, path) in paths.iter().enumerate() {
-        let twin = paths[..at]
+        let same_tag = paths[..at]
             .iter()
             .find(|other| operator::tag(&other.name) == operator::tag(&path.name));
         let end = path.ends.last().and_then(|end| nodes.get(end.node));
         let place = end.map_or(0..0, |node| node.span.clone());
-        if let Some(twin) = twin {
-            if twin.name == path.name {
+        if let Some(same_tag) = same_tag {
+            if same_tag.name == path.name {
                 sink.error(place, format!("two paths are named `{}`", path.name))
                     .because("a serial link is named after its two nodes")
             } else {
@@ -190,7 +207,7 @@ fn distinguishable(sink: &mut Sink<'_>, paths: &[Path], nodes: &[Node]) {
                     place,
                     format!(
                         "the path names `{}` and `{}` have a hash collision",
-                        path.name, twin.name
+                        path.name, same_tag.name
                     ),
                 )
                 .because(
@@ -214,7 +231,7 @@ fn distinguishable(sink: &mut Sink<'_>, paths: &[Path], nodes: &[Node]) {
 }
 
 /// Refuses too many paths, and warns of nodes that have only one.
-fn enough(sink: &mut Sink<'_>, paths: &[Path], nodes: &[Node], deadtime: Duration) {
+fn check_path_count(sink: &mut Sink<'_>, paths: &[Path], nodes: &[Node], deadtime: Duration) {
     let Some(first) = nodes.first() else { return };
     if paths.len() > limits::PATHS {
         sink.error(&first.span, format!("there are {} heartbeat paths", paths.len()))
@@ -225,12 +242,15 @@ fn enough(sink: &mut Sink<'_>, paths: &[Path], nodes: &[Node], deadtime: Duratio
             .help("write `heartbeat = \"none\"` on some ports, or remove serial links");
         return;
     }
-    let of =
+    let paths_of =
         |node: usize| paths.iter().filter(move |path| path.ends.iter().any(|end| end.node == node));
-    if let Some(mute) = (0..nodes.len()).find(|node| of(*node).next().is_none()) {
+    if let Some(isolated) = (0..nodes.len()).find(|node| paths_of(*node).next().is_none()) {
         if nodes.len() > 1 {
-            sink.error(&nodes[mute].span, format!("{} has no heartbeat path", nodes[mute].title()))
-                .help("remove `heartbeat = \"none\"` from one port of every node");
+            sink.error(
+                &nodes[isolated].span,
+                format!("{} has no heartbeat path", nodes[isolated].display_name()),
+            )
+            .help("remove `heartbeat = \"none\"` from one port of every node");
         }
         return;
     }
@@ -241,14 +261,16 @@ fn enough(sink: &mut Sink<'_>, paths: &[Path], nodes: &[Node], deadtime: Duratio
             let is_network = matches!(path.kind, PathKind::Lan | PathKind::Crossover);
             is_network.then(|| &nodes[node].nics[end.port])
         };
-        let first = of(node).next().and_then(port);
-        of(node).skip(1).all(|path| port(path).zip(first).is_some_and(|(a, b)| a.shares_wire(b)))
+        let first = paths_of(node).next().and_then(port);
+        paths_of(node)
+            .skip(1)
+            .all(|path| port(path).zip(first).is_some_and(|(a, b)| a.shares_wire(b)))
     };
     // A voter may have a single path: its loss is no worse than that of any voter.
-    let thin: Vec<usize> =
-        (0..nodes.len()).filter(|node| nodes[*node].runs() && has_one_wire(*node)).collect();
-    let [at, ..] = thin[..] else { return };
-    let Some(only) = of(at).next() else { return };
+    let single_wire_nodes: Vec<usize> =
+        (0..nodes.len()).filter(|node| nodes[*node].runs_groups() && has_one_wire(*node)).collect();
+    let [at, ..] = single_wire_nodes[..] else { return };
+    let Some(only) = paths_of(at).next() else { return };
     let carries_heartbeats = |nic: &&super::nic::Nic| nic.transport() != Transport::None;
     if let Some(bond) =
         nodes[at].nics.iter().find(carries_heartbeats).filter(|nic| nic.bond.is_some())
@@ -261,10 +283,10 @@ fn enough(sink: &mut Sink<'_>, paths: &[Path], nodes: &[Node], deadtime: Duratio
     }
     match nodes.len() {
         1 => return,
-        _ if of(at).count() > 1 => sink
+        _ if paths_of(at).count() > 1 => sink
             .warning(
                 &nodes[at].span,
-                format!("all heartbeat paths of {} use one NIC or bond", nodes[at].title()),
+                format!("all heartbeat paths of {} use one NIC or bond", nodes[at].display_name()),
             )
             .because("its VLANs fail together")
             .help("add a crossover cable or a serial link"),
@@ -273,7 +295,8 @@ fn enough(sink: &mut Sink<'_>, paths: &[Path], nodes: &[Node], deadtime: Duratio
             .because("if it fails, both nodes are up and each considers the other dead")
             .help("add a crossover cable or a serial link, to avoid split brain"),
         _ => {
-            let names: Vec<_> = thin.iter().map(|node| nodes[*node].title()).collect();
+            let names: Vec<_> =
+                single_wire_nodes.iter().map(|node| nodes[*node].display_name()).collect();
             sink.warning(
                 &nodes[at].span,
                 format!("`{}` is the only heartbeat path of {}", only.name, and(&names)),
@@ -293,7 +316,7 @@ mod tests {
         let mut tags = Vec::new();
         for name in ["crossover", "lan", "serial", "disk"]
             .into_iter()
-            .flat_map(|word| (0..limits::PATHS).map(move |n| numbered(word, n)))
+            .flat_map(|word| (0..limits::PATHS).map(move |n| numbered_name(word, n)))
         {
             let tag = operator::tag(&name);
             assert!(!tags.contains(&tag));

@@ -11,23 +11,25 @@ use super::nic::Nic;
 use crate::cluster::{NicRole, Vip};
 use crate::diagnostic::Sink;
 use crate::features::node::{Node, Nodes};
-use crate::shared::lists::{Unique, too_many};
+use crate::shared::lists::{UniqueValues, refuse_too_many};
 
+/// Checks the gateways and static routes of every node.
 pub(crate) fn validate(sink: &mut Sink<'_>, nodes: &Nodes, vips: &[Vip]) {
     for node in &nodes.list {
+        // Counts the LAN ports.
         let mut lans = 0..;
         for nic in &node.nics {
             let lan = (*nic.role.get_ref() == NicRole::Lan).then(|| lans.next()).flatten();
             let vips = vips.iter().filter(|vip| Some(vip.lan) == lan);
-            of_port(sink, nic, &vips.flat_map(|vip| &vip.addresses).collect::<Vec<_>>());
+            check_port_routers(sink, nic, &vips.flat_map(|vip| &vip.addresses).collect::<Vec<_>>());
         }
-        of_node(sink, node);
+        check_competing_routes(sink, node);
     }
 }
 
 /// Checks that the routers of a port are its neighbours, or those of its VIPs.
-fn of_port(sink: &mut Sink<'_>, nic: &Nic, vips: &[&Cidr]) {
-    too_many(sink, "routes on one port", &nic.routes, limits::ROUTES);
+fn check_port_routers(sink: &mut Sink<'_>, nic: &Nic, vips: &[&Cidr]) {
+    refuse_too_many(sink, "routes on one port", &nic.routes, limits::ROUTES);
     let gateways = match nic.role.get_ref() {
         // Its gateways are refused anyway.
         NicRole::Crossover => &[][..],
@@ -37,7 +39,7 @@ fn of_port(sink: &mut Sink<'_>, nic: &Nic, vips: &[&Cidr]) {
         sink.error(gateway, "this port gets its gateway by DHCP")
             .help("remove this line, or write a static `address`");
     }
-    let mut families = Unique::new();
+    let mut families = UniqueValues::new();
     for gateway in gateways {
         if let Some(first) = families.insert(gateway.get_ref().is_ipv4(), gateway.span()) {
             sink.error(gateway, "a second default gateway of the same address family")
@@ -50,17 +52,24 @@ fn of_port(sink: &mut Sink<'_>, nic: &Nic, vips: &[&Cidr]) {
     for (place, address) in
         gateways.chain(nic.routes.iter().map(|route| (route.span(), route.get_ref().via)))
     {
-        router(sink, nic, vips, place, address);
+        check_router(sink, nic, vips, place, address);
     }
 }
 
-fn router(sink: &mut Sink<'_>, nic: &Nic, vips: &[&Cidr], place: Range<usize>, address: IpAddr) {
+/// Refuses a router that is the port's own address, or is not in a network of the port or its VIPs.
+fn check_router(
+    sink: &mut Sink<'_>,
+    nic: &Nic,
+    vips: &[&Cidr],
+    place: Range<usize>,
+    address: IpAddr,
+) {
     let own = || nic.addresses.iter().map(Spanned::get_ref);
     let near = |net: &Cidr| net.contains(address) || is_link_local(net, address);
     if own().any(|own| own.address == address) {
         sink.error(place, format!("the gateway {address} is this NIC's own address"))
             .help("write the router's address");
-    } else if nic.sound && !own().chain(vips.iter().copied()).any(near) {
+    } else if nic.has_valid_addresses && !own().chain(vips.iter().copied()).any(near) {
         let networks: Vec<_> = own().map(Cidr::to_string).collect();
         sink.error(place, format!("the gateway {address} is not in any network of this NIC"))
             .because(format!(
@@ -80,22 +89,25 @@ fn is_link_local(own: &Cidr, router: IpAddr) -> bool {
 }
 
 /// Reports routes of one node that compete.
-fn of_node(sink: &mut Sink<'_>, node: &Node) {
-    let mut families = Unique::new();
-    let mut networks = Unique::new();
+fn check_competing_routes(sink: &mut Sink<'_>, node: &Node) {
+    let mut families = UniqueValues::new();
+    let mut networks = UniqueValues::new();
     for nic in &node.nics {
         for ipv4 in [true, false] {
             let gateway = nic.gateways.iter().find(|gateway| gateway.get_ref().is_ipv4() == ipv4);
             if let Some(gateway) = gateway.filter(|_| *nic.role.get_ref() != NicRole::Crossover)
                 && let Some(first) = families.insert(ipv4, gateway.span())
             {
-                sink.warning(gateway, format!("{} has a second default gateway", node.title()))
-                    .see(first, "this one is used while its port has carrier")
-                    .because(
-                        "replies leave by the first gateway, on whichever port the request \
+                sink.warning(
+                    gateway,
+                    format!("{} has a second default gateway", node.display_name()),
+                )
+                .see(first, "this one is used while its port has carrier")
+                .because(
+                    "replies leave by the first gateway, on whichever port the request \
                          arrived, and a firewall may drop them",
-                    )
-                    .help("keep one `gateway`, and list the networks behind the other as `routes`");
+                )
+                .help("keep one `gateway`, and list the networks behind the other as `routes`");
             }
         }
         for route in nic.routes.iter().take(limits::ROUTES) {
@@ -104,7 +116,7 @@ fn of_node(sink: &mut Sink<'_>, node: &Node) {
             let same =
                 own.find(|own| own.get_ref().prefix == to.prefix && to.overlaps(own.get_ref()));
             if let Some(first) = networks.insert(to, route.span()).or(same.map(Spanned::span)) {
-                sink.error(route, format!("{} already has a route to {to}", node.title()))
+                sink.error(route, format!("{} already has a route to {to}", node.display_name()))
                     .see(first, "by this")
                     .help("remove this route");
             }

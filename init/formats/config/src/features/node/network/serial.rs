@@ -8,13 +8,13 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use crate::diagnostic::Sink;
-use crate::features::node::string;
-use crate::shared::check::take;
+use crate::features::node::spanned_string;
+use crate::shared::check::take_parsed;
 use crate::shared::entry::Entry;
 use crate::shared::value::{Name, Text};
 
 /// The rates that the kernel's serial drivers set exactly.
-const BAUDS: [u32; 10] =
+const BAUD_RATES: [u32; 10] =
     [9_600, 19_200, 38_400, 57_600, 115_200, 230_400, 460_800, 921_600, 1_000_000, 1_500_000];
 
 /// A serial link (null-modem cable) to another node. `kodo cable DEVICE` on a laptop tests the
@@ -39,6 +39,7 @@ pub(crate) struct Table {
     pub(crate) keepalive: Option<Text<Duration>>,
 }
 
+/// One end of a serial link, with the places of its values.
 #[derive(Debug)]
 pub(crate) struct Serial {
     pub(crate) span: Range<usize>,
@@ -49,7 +50,8 @@ pub(crate) struct Serial {
     pub(crate) keepalive: Option<Spanned<Duration>>,
 }
 
-pub(crate) fn line(
+/// Checks one `[[node.serial]]`. Clears `complete` if its device, peer or keepalive is invalid.
+pub(crate) fn read_serial_link(
     sink: &mut Sink<'_>,
     entry: Entry<Table>,
     complete: &mut bool,
@@ -57,25 +59,25 @@ pub(crate) fn line(
     let span = entry.span;
     let raw = entry.value;
     let written = (raw.keepalive.is_some(), raw.peer.is_some());
-    let keepalive = raw.keepalive.and_then(|text| take(sink, text));
-    let peer = raw.peer.and_then(|text| take(sink, text)).map(string);
+    let keepalive = raw.keepalive.and_then(|text| take_parsed(sink, text));
+    let peer = raw.peer.and_then(|text| take_parsed(sink, text)).map(spanned_string);
     *complete &= written == (keepalive.is_some(), peer.is_some());
     let baud = raw.baud.unwrap_or_else(|| Spanned::new(span.clone(), 115_200));
-    if !BAUDS.contains(baud.get_ref()) {
-        let rates: Vec<_> = BAUDS.iter().map(u32::to_string).collect();
+    if !BAUD_RATES.contains(baud.get_ref()) {
+        let rates: Vec<_> = BAUD_RATES.iter().map(u32::to_string).collect();
         sink.error(&baud, format!("{} is not a standard baud rate", baud.get_ref()))
             .help(format!("write one of {}", rates.join(", ")));
     }
     let device = raw.device.get_ref();
     let name = device.strip_prefix("/dev/").unwrap_or(device);
-    let shaped = name.strip_prefix("tty").is_some_and(|rest| {
+    let is_tty_name = name.strip_prefix("tty").is_some_and(|rest| {
         let digits = rest.trim_start_matches(|c: char| c.is_ascii_uppercase());
         digits.len() < rest.len()
             && !digits.is_empty()
             && digits.bytes().all(|c| c.is_ascii_digit())
     });
     let place = raw.device.span();
-    if !shaped || name.len() > 16 {
+    if !is_tty_name || name.len() > 16 {
         sink.error(place, format!("\"{device}\" is not a serial port"))
             .help("write its name under /dev, such as \"ttyS1\" or \"ttyUSB0\"");
     } else if name != device {

@@ -7,21 +7,21 @@ use toml::Spanned;
 use super::nic::Nic;
 use crate::cluster::{NicRole, Transport};
 use crate::diagnostic::Sink;
-use crate::shared::lists::too_many;
+use crate::shared::lists::refuse_too_many;
 
 /// Checks the ports against each other, and decides which of them carry heartbeats by default: a
 /// second path on the same cable would add little.
-pub(crate) fn settle(sink: &mut Sink<'_>, nics: &mut [Nic]) {
+pub(crate) fn check_shared_nics(sink: &mut Sink<'_>, nics: &mut [Nic]) {
     for at in 0..nics.len() {
         let earlier = &nics[..at];
         let nic = &nics[at];
-        let mut fellows = earlier.iter().filter(|other| other.shares_wire(nic));
-        if let Some(first) = fellows.clone().find(|other| other.bond != nic.bond) {
+        let mut on_same_wire = earlier.iter().filter(|other| other.shares_wire(nic));
+        if let Some(first) = on_same_wire.clone().find(|other| other.bond != nic.bond) {
             sink.error(&nic.span, "two ports on one bond have different `bond_mode`s")
                 .see(&first.span, "the other port")
                 .help("repeat `bond_mode` in every port on the bond");
         }
-        if let Some(first) = fellows
+        if let Some(first) = on_same_wire
             .clone()
             .next()
             .filter(|first| nic.link != first.link && nic.link != Default::default())
@@ -30,12 +30,12 @@ pub(crate) fn settle(sink: &mut Sink<'_>, nics: &mut [Nic]) {
 .see(&first.span, "the first port")
 .help("write `speed`, `autoneg`, `fec`, `pause` and `disable_offloads` in the first port");
         }
-        let silent = match nic.role.get_ref() {
-            NicRole::Lan => fellows.any(|other| other.transport() != Transport::None),
+        let has_no_heartbeats = match nic.role.get_ref() {
+            NicRole::Lan => on_same_wire.any(|other| other.transport() != Transport::None),
             NicRole::Crossover => false,
             NicRole::Management => true,
         };
-        let default = if silent { Transport::None } else { Transport::Ethernet };
+        let default = if has_no_heartbeats { Transport::None } else { Transport::Ethernet };
         let span = nic.span.clone();
         nics[at].heartbeat.get_or_insert(Spanned::new(span, default));
     }
@@ -48,15 +48,15 @@ pub(crate) fn settle(sink: &mut Sink<'_>, nics: &mut [Nic]) {
                 .help(format!("write `mtu = {}` there too", mtu(larger)));
         }
     }
-    let leased: Vec<_> = nics.iter().filter_map(|nic| nic.dhcp.clone()).collect();
-    too_many(sink, "ports with DHCP on one node", &leased, 1);
-    let firsts = nics.iter().enumerate().filter(|(at, nic)| !repeats(&nics[..*at], nic));
+    let dhcp_ports: Vec<_> = nics.iter().filter_map(|nic| nic.dhcp.clone()).collect();
+    refuse_too_many(sink, "ports with DHCP on one node", &dhcp_ports, 1);
+    let firsts = nics.iter().enumerate().filter(|(at, nic)| !is_further_vlan(&nics[..*at], nic));
     let ids: Vec<_> = firsts.flat_map(|(_, nic)| &nic.ids).map(Spanned::span).collect();
-    too_many(sink, "NICs on one node", &ids, limits::NICS);
+    refuse_too_many(sink, "NICs on one node", &ids, limits::NICS);
 }
 
 /// Whether a port is one more VLAN on the NIC or bond of earlier ports.
-pub(crate) fn repeats(earlier: &[Nic], nic: &Nic) -> bool {
-    let mut fellows = earlier.iter().filter(|other| other.shares_wire(nic)).peekable();
-    fellows.peek().is_some() && fellows.all(|other| other.vlan != nic.vlan)
+pub(crate) fn is_further_vlan(earlier: &[Nic], nic: &Nic) -> bool {
+    let mut on_same_wire = earlier.iter().filter(|other| other.shares_wire(nic)).peekable();
+    on_same_wire.peek().is_some() && on_same_wire.all(|other| other.vlan != nic.vlan)
 }

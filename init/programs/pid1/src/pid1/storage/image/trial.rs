@@ -38,8 +38,9 @@ pub(super) enum Verdict {
     Keep,
 }
 
+/// Decides from regular samples whether to confirm an image or to roll it back.
 #[derive(Debug)]
-pub(super) struct Judge {
+pub(super) struct ImageJudge {
     /// The node must be healthy by then.
     deadline: Duration,
     healthy_since: Option<Duration>,
@@ -49,10 +50,10 @@ pub(super) struct Judge {
     proven: BTreeSet<String>,
 }
 
-impl Judge {
+impl ImageJudge {
     /// `joined` is the time by which a healthy node is a member.
-    pub(super) fn new(joined: Duration) -> Judge {
-        Judge {
+    pub(super) fn new(joined: Duration) -> ImageJudge {
+        ImageJudge {
             deadline: joined + TIMEOUT,
             healthy_since: None,
             barred_since: None,
@@ -74,6 +75,7 @@ impl Judge {
             self.deadline = self.deadline.max(now + TIMEOUT);
         }
         let barred = matches!(&sample.defect, Some(Defect::Failed(failure)) if !self.proven.contains(failure));
+        // Tracks since when a condition holds, and returns whether it has held for `time`.
         let lasts = |since: &mut Option<Duration>, holds: bool, time: Duration| {
             *since = holds.then(|| since.unwrap_or(now));
             since.is_some_and(|since| now >= since + time)
@@ -99,9 +101,9 @@ impl Judge {
 mod tests {
     use crate::pid1::storage::image::trial::*;
 
-    /// The verdicts of two hours with the second of each.
+    /// Simulates two hours, and returns each verdict with its second.
     fn verdicts(sample: impl Fn(u64) -> Sample) -> Vec<(u64, Verdict)> {
-        let mut judge = Judge::new(Duration::from_secs(20));
+        let mut judge = ImageJudge::new(Duration::from_secs(20));
         let mut all: Vec<(u64, Verdict)> = Vec::new();
         for second in 0..7200 {
             if all.iter().all(|(_, verdict)| *verdict == Verdict::Confirm) {

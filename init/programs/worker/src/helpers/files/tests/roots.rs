@@ -66,7 +66,7 @@ fn root_takes_only_new_content_and_returns_from_the_disk_or_a_peer() {
     let [mut node, mut rebooted, mut returned] = [(); 3].map(|()| boot(devices.path()));
     let (plan, sent) = deploy(&mut node, 1, &items, b"new").unwrap();
     node.activate(&plan, None);
-    assert_eq!((sent, node.stored()), (3, Storage::Stored));
+    assert_eq!((sent, node.store_and_wait()), (3, Storage::Stored));
     rebooted.activate(&plan, Some("state"));
     returned.activate(&plan, None);
     for _ in ["index", "content"] {
@@ -102,7 +102,7 @@ fn old_root_stays_while_it_is_used() {
         ["web", "web@1", "web@2"].map(|name| node.directory.path().join("roots").join(name));
     for used in [1, 2] {
         node.helper.send(&ToFiles::Settled(vec![roots[used].display().to_string()])).unwrap();
-        node.ask(&plan, &Message::Ask).unwrap();
+        node.exchange(&plan, &Message::Ask).unwrap();
         assert_eq!(roots.each_ref().map(|root| root.exists()), [true, used == 1, true]);
     }
 }

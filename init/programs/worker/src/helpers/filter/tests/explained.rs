@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
-use kodo_config::filter::packet::{Fate, Packet, follow};
+use kodo_config::filter::packet::{Outcome, Packet, follow};
 use kodo_settings::filter::Chain;
 
 use super::*;
@@ -20,6 +20,7 @@ const TABLES: &str = "[filter]\nadmin_from = '10.1.0.0/24'\nclamp_mss = 1300\n\
 /// The first packet of a connection, without checksums.
 fn encode(protocol: u8, from: SocketAddrV4, to: SocketAddrV4, identifier: u16) -> Vec<u8> {
     let ports = [from.port().to_be_bytes(), to.port().to_be_bytes()].concat();
+    // An ICMP echo request, a TCP SYN, or else an empty UDP datagram.
     let payload = match protocol {
         1 => [&[8, 0, 0, 0][..], &identifier.to_be_bytes(), &[0, 0]].concat(),
         6 => [&ports[..], &[0; 8], &[0x50, 2, 0xff, 0xff, 0, 0, 0, 0]].concat(),
@@ -37,7 +38,7 @@ fn encode(protocol: u8, from: SocketAddrV4, to: SocketAddrV4, identifier: u16) -
 #[test]
 #[ignore = "needs root and nftables"]
 fn explanations_agree_with_nftables() {
-    let Some(site @ Site { node, outside, inside }) = &Site::new(TABLES) else { return };
+    let Some(site @ Topology { node, outside, inside }) = &Topology::new(TABLES) else { return };
     for command in [
         "address add 192.168.0.18/24 dev out",
         "route add default via 192.168.0.2",
@@ -64,7 +65,7 @@ fn explanations_agree_with_nftables() {
             .collect::<Vec<_>>()
     };
     let mut expected = measure();
-    let mut fates = Vec::new();
+    let mut outcomes = Vec::new();
     let mut identifier = 4000;
     let sources =
         ["192.168.0.50", "198.51.100.7", "10.1.0.30", "10.1.0.22", "10.1.0.66", "10.8.0.77"];
@@ -79,7 +80,7 @@ fn explanations_agree_with_nftables() {
     ];
     for (host, router, port) in [(outside, "192.168.0.1:0", "lan"), (inside, "10.1.0.1:0", "lan2")]
     {
-        let sender = raw(host, ipproto::RAW);
+        let sender = raw_socket(host, ipproto::RAW);
         for (from, to) in sources.iter().flat_map(|from| destinations.map(|to| (*from, to))) {
             for (protocol, to_port) in
                 [(6, 80), (6, 2222), (6, 5580), (17, 53), (17, 2222), (1, 0), (50, 0)]
@@ -93,8 +94,8 @@ fn explanations_agree_with_nftables() {
                 node.enter(|| kodo_sys::conntrack::Table::open(TICK)?.flush(0, 0)).unwrap();
                 let packet = Packet { protocol, from: from.into(), to: to.into() };
                 let journey = follow(&cluster, &cluster.nodes[0], packet, Some(port)).unwrap();
-                for met in &journey.rules {
-                    expected[rules.iter().position(|rule| rule == met).unwrap()] += 1;
+                for matched in &journey.rules {
+                    expected[rules.iter().position(|rule| rule == matched).unwrap()] += 1;
                 }
                 sender.send_to(&encode(protocol, from, to, identifier), router).unwrap();
                 let began = std::time::Instant::now();
@@ -104,20 +105,20 @@ fn explanations_agree_with_nftables() {
                     .find(|(_, (real, expected))| real != expected)
                 {
                     assert!(
-                        began.elapsed() < SOON,
+                        began.elapsed() < WAIT_LIMIT,
                         "{packet:?} on {port}: {journey:#?} is wrong about {rule:?}"
                     );
                 }
-                fates.push(journey.fate);
+                outcomes.push(journey.fate);
             }
         }
     }
     assert!(
-        [Fate::Dropped, Fate::Forwarded, Fate::Delivered, Fate::Unclaimed]
+        [Outcome::Dropped, Outcome::Forwarded, Outcome::Delivered, Outcome::Unclaimed]
             .iter()
-            .all(|fate| fates.contains(fate))
+            .all(|fate| outcomes.contains(fate))
     );
-    let met: BTreeSet<_> = rules
+    let matched: BTreeSet<_> = rules
         .iter()
         .zip(expected)
         .filter(|(_, count)| *count > 0)
@@ -133,6 +134,6 @@ fn explanations_agree_with_nftables() {
         "the API",
         "real servers",
     ] {
-        assert!(met.contains(reason), "no packet has met `{reason}`");
+        assert!(matched.contains(reason), "no packet has met `{reason}`");
     }
 }

@@ -30,6 +30,7 @@ fn frame(to: [u8; 6], kind: [u8; 2], payload: &[u8]) -> Vec<u8> {
     [&to[..], &OTHER, &kind, payload].concat()
 }
 
+/// An IPv4 packet with this ICMP message.
 fn ipv4(from: Ipv4Addr, to: Ipv4Addr, payload: &[u8]) -> Vec<u8> {
     let len = u8::try_from(20 + payload.len()).unwrap();
     let mut packet = vec![0x45, 0, 0, len, 0, 0, 0, 0, 64, 1, 0, 0];
@@ -41,12 +42,17 @@ fn ipv4(from: Ipv4Addr, to: Ipv4Addr, payload: &[u8]) -> Vec<u8> {
     packet
 }
 
+/// Whether a frame is an ARP request (operation 1) or reply (2).
 fn is_arp(frame: &[u8], operation: u8) -> bool {
     frame[12..14] == ARP && frame[21] == operation
 }
 
 /// Repeats a question until the port answers. Returns the frames that it sent meanwhile.
-fn ask(wire: &VethPair, question: &[u8], answer: fn(&[u8]) -> bool) -> Vec<Vec<u8>> {
+fn send_until_answered(
+    wire: &VethPair,
+    question: &[u8],
+    answer: fn(&[u8]) -> bool,
+) -> Vec<Vec<u8>> {
     let mut seen: Vec<Vec<u8>> = Vec::new();
     for _ in 0..200 {
         wire.send(question).unwrap();
@@ -61,18 +67,20 @@ fn ask(wire: &VethPair, question: &[u8], answer: fn(&[u8]) -> bool) -> Vec<Vec<u
 #[test]
 #[ignore = "needs root"]
 fn ipv4_redirects_change_nothing() {
-    in_new_network(|bench| {
+    in_new_network(|fixture| {
         let wire = VethPair::new(&[]).unwrap();
         let setup = port(&["192.168.0.18/24"], &["192.168.0.1"]);
-        let (mac, detail) = bench.set_up(wire.nic(), setup);
+        let (mac, detail) = fixture.set_up(wire.nic(), setup);
         assert_eq!(detail, None);
         let other = [192, 168, 0, 77];
+        // ICMP type 5 (redirect), code 1 (for a host).
         let mut message = vec![5, 1, 0, 0];
         message.extend(other);
         message.extend(ipv4(OWN, Ipv4Addr::new(10, 1, 1, 1), &[0; 8]));
         let sum = checksum(&message);
         message[2..4].copy_from_slice(&sum);
         let packet = ipv4(GATEWAY, OWN, &message);
+        // An ARP request of the gateway for the node's address.
         let mut question = vec![0, 1, 8, 0, 6, 4, 0, 1];
         question.extend(OTHER);
         question.extend(GATEWAY.octets());
@@ -81,9 +89,9 @@ fn ipv4_redirects_change_nothing() {
         let question = frame([0xff; 6], ARP, &question);
         let answer = |frame: &[u8]| is_arp(frame, 2);
         // A new cable needs a moment before it carries frames.
-        ask(&wire, &question, answer);
+        send_until_answered(&wire, &question, answer);
         wire.send(&frame(mac, [0x08, 0], &packet)).unwrap();
-        let seen = ask(&wire, &question, answer);
+        let seen = send_until_answered(&wire, &question, answer);
         // A node that accepts the redirect would look for the other router at once.
         let asked = |frame: &Vec<u8>| is_arp(frame, 1) && frame[38..42] == other;
         assert!(!seen.iter().any(asked), "the redirect was taken");
@@ -103,23 +111,24 @@ fn ipv6(from: Ipv6Addr, to: Ipv6Addr, head: &[u8], option: u8, hardware: [u8; 6]
 #[test]
 #[ignore = "needs root"]
 fn ipv6_redirects_change_nothing() {
-    in_new_network(|bench| {
+    in_new_network(|fixture| {
         let wire = VethPair::new(&[]).unwrap();
         let setup = port(&["fd00::18/64"], &["fe80::1"]);
-        let (mac, detail) = bench.set_up(wire.nic(), setup);
+        let (mac, detail) = fixture.set_up(wire.nic(), setup);
         assert_eq!(detail, None);
         let [own, gateway, other, far] = ["fd00::18", "fe80::1", "fe80::77", "2001:db8::1"]
             .map(|text| text.parse::<Ipv6Addr>().unwrap());
         // The gateway asks for the node's address, and the node learns the gateway's from that.
         let router = [2, 0, 0, 0, 0, 1];
+        // ICMPv6 (protocol 58) types: 135 is a solicitation, 136 an advertisement, 137 a redirect.
         let solicitation = [&[135, 0, 0, 0, 0, 0, 0, 0], &own.octets()[..]].concat();
         let question = frame(mac, IPV6, &ipv6(gateway, own, &solicitation, 1, router));
         let answer = |frame: &[u8]| frame[12..14] == IPV6 && frame[20] == 58 && frame[54] == 136;
-        ask(&wire, &question, answer);
+        send_until_answered(&wire, &question, answer);
         let message = [&[137, 0, 0, 0, 0, 0, 0, 0], &other.octets()[..], &far.octets()].concat();
-        let turn = ipv6(gateway, own, &message, 2, OTHER);
-        wire.send(&frame(mac, IPV6, &turn)).unwrap();
-        ask(&wire, &question, answer);
+        let redirect = ipv6(gateway, own, &message, 2, OTHER);
+        wire.send(&frame(mac, IPV6, &redirect)).unwrap();
+        send_until_answered(&wire, &question, answer);
         let socket = UdpSocket::bind("[::]:0").unwrap();
         socket.send_to(b"hello", (far, 9)).unwrap();
         let is_udp = |frame: &[u8]| frame[12..14] == IPV6 && frame[20] == 17;

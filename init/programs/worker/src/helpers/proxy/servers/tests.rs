@@ -8,24 +8,25 @@ use std::time::Instant;
 
 use kodo_config::Cluster;
 use kodo_generators::haproxy;
-use kodo_processes::proxy::Desired;
+use kodo_processes::proxy::DesiredState;
 use kodo_settings::haproxy::{LOCAL, LOCAL_CONFIGURATION};
 
-use super::super::local::{Local, Progress};
+use super::super::local::{LocalFiles, ReloadProgress};
 use super::*;
 
 /// A TCP proxy before the servers 1, 2 and 3. The last two are backup servers.
-struct Site {
+struct Fixture {
     home: tempfile::TempDir,
     instance: Instance,
     /// A bit for each server that fails its health check.
     failing: Arc<AtomicU8>,
     marks: Vec<u32>,
-    local: Local,
+    local: LocalFiles,
     haproxy: Child,
 }
 
-fn serve(number: u8, failing: Arc<AtomicU8>) {
+/// Starts a real server that greets each client with its number, and answers health checks.
+fn start_server(number: u8, failing: Arc<AtomicU8>) {
     let listen = |port| TcpListener::bind(SocketAddr::from(([127, 0, 1, number], port))).unwrap();
     let clients = listen(3306);
     let checks = listen(9200);
@@ -46,9 +47,10 @@ fn serve(number: u8, failing: Arc<AtomicU8>) {
     });
 }
 
-impl Site {
-    fn start(keys: &str) -> Option<Site> {
-        if !Path::new("/usr/sbin/haproxy").exists() || kodo_sys::process::new_network().is_err() {
+impl Fixture {
+    fn start(keys: &str) -> Option<Fixture> {
+        if !Path::new("/usr/sbin/haproxy").exists() || kodo_sys::process::unshare_network().is_err()
+        {
             kodo_tests_support::skip::skip("needs root and HAProxy");
             return None;
         }
@@ -76,7 +78,7 @@ server = [{{ address = "10.9.9.1:3306" }}, {{ address = "10.9.9.2:3306", backup 
             (1..=3).map(|number| endpoint(&format!("127.0.1.{number}:3306")).unwrap()).collect();
         let home = tempfile::tempdir().unwrap();
         let failing = Arc::<AtomicU8>::default();
-        (1..=3).for_each(|number| serve(number, Arc::clone(&failing)));
+        (1..=3).for_each(|number| start_server(number, Arc::clone(&failing)));
         let mut generated = haproxy::configuration(
             &cluster.proxies_of(service).collect::<Vec<_>>(),
             service.port,
@@ -105,28 +107,35 @@ server = [{{ address = "10.9.9.1:3306" }}, {{ address = "10.9.9.2:3306", backup 
             .stdout(Stdio::null())
             .spawn()
             .unwrap();
-        Some(Site { home, instance, failing, marks: Vec::new(), local: Local::default(), haproxy })
+        Some(Fixture {
+            home,
+            instance,
+            failing,
+            marks: Vec::new(),
+            local: LocalFiles::default(),
+            haproxy,
+        })
     }
 
     fn master(&self) -> Master {
         Master(self.home.path().join("master"))
     }
 
-    /// Does the helper's work until something is seen.
-    fn until<T>(&mut self, mut seen: impl FnMut(&Site) -> Option<T>) -> T {
+    /// Does the helper's work until `seen` returns a value.
+    fn poll_until<T>(&mut self, mut seen: impl FnMut(&Fixture) -> Option<T>) -> T {
         let begun = Instant::now();
         loop {
             self.local.chosen.extend(self.master().chosen(&self.instance).unwrap_or_default());
             self.local
-                .write(self.home.path(), &self.instance, &self.marks, &Desired::default())
+                .write(self.home.path(), &self.instance, &self.marks, &DesiredState::default())
                 .unwrap();
             assert_eq!(
                 self.local.progress(Duration::ZERO, self.instance.port),
-                Progress::Loaded,
+                ReloadProgress::Loaded,
                 "no reload"
             );
             let situation = Situation { marks: self.marks.clone(), ..Situation::default() };
-            follow(Some(&self.master()), self.home.path(), &self.instance, &situation);
+            poll(Some(&self.master()), self.home.path(), &self.instance, &situation);
             if let Some(seen) = seen(self) {
                 return seen;
             }
@@ -146,43 +155,48 @@ server = [{{ address = "10.9.9.1:3306" }}, {{ address = "10.9.9.2:3306", backup 
             .filter(|all: &String| !all.is_empty())
     }
 
-    fn fail(&mut self, servers: &[u8], states: &str) {
+    /// Makes exactly these servers fail their checks, and waits until HAProxy shows `states`.
+    fn set_failing(&mut self, servers: &[u8], states: &str) {
         self.failing.store(servers.iter().map(|number| 1 << number).sum(), Ordering::Relaxed);
-        // The second look saves what the first one has seen.
+        // The second poll saves what the first one has seen.
         for _ in 0..2 {
-            self.until(|site| site.states().filter(|now| now == states));
+            self.poll_until(|fixture| fixture.states().filter(|now| now == states));
         }
     }
 
     /// Returns the states with which the new worker begins.
     fn reload(&mut self) -> String {
-        let newest = |site: &Site| {
-            site.master()
-                .ask("@1 show info")
+        let newest = |fixture: &Fixture| {
+            fixture
+                .master()
+                .command("@1 show info")
                 .ok()?
                 .lines()
                 .find(|line| line.starts_with("Pid: "))
                 .map(str::to_owned)
         };
-        let before = self.until(newest);
+        let before = self.poll_until(newest);
         // The master may execute itself before it answers.
-        let _ = self.master().ask("reload");
-        self.until(|site| newest(site).filter(|pid| *pid != before).and_then(|_| site.states()))
+        let _ = self.master().command("reload");
+        self.poll_until(|fixture| {
+            newest(fixture).filter(|pid| *pid != before).and_then(|_| fixture.states())
+        })
     }
 
-    fn client(&mut self, server: u8) -> TcpStream {
-        let client = self.until(|_| TcpStream::connect("127.0.2.33:3306").ok());
+    /// Connects to the proxy, and asserts that the connection reaches this server.
+    fn connect_expecting(&mut self, server: u8) -> TcpStream {
+        let client = self.poll_until(|_| TcpStream::connect("127.0.2.33:3306").ok());
         assert_eq!(greeting(&client), server);
         client.set_nonblocking(true).unwrap();
         client
     }
 
-    fn closes(&mut self, client: &TcpStream) {
-        self.until(|_| (!is_open(client)).then_some(()));
+    fn wait_for_close(&mut self, client: &TcpStream) {
+        self.poll_until(|_| (!is_open(client)).then_some(()));
     }
 }
 
-impl Drop for Site {
+impl Drop for Fixture {
     fn drop(&mut self) {
         // SIGTERM also ends the workers.
         let _ = Command::new("sh")
@@ -205,68 +219,69 @@ fn is_open(mut client: &TcpStream) -> bool {
 #[test]
 #[ignore = "needs root and HAProxy"]
 fn former_server_loses_its_clients_in_old_workers_and_among_backup_servers() {
-    let Some(mut site) = Site::start("") else { return };
-    let old = site.client(1);
-    assert_eq!(site.reload(), "UUU");
+    let Some(mut fixture) = Fixture::start("") else { return };
+    let old = fixture.connect_expecting(1);
+    assert_eq!(fixture.reload(), "UUU");
     assert!(is_open(&old));
-    site.fail(&[1, 2], "DDU");
-    site.closes(&old);
-    let last = site.client(3);
-    site.fail(&[1], "DUU");
-    site.closes(&last);
-    site.client(2);
+    fixture.set_failing(&[1, 2], "DDU");
+    fixture.wait_for_close(&old);
+    let last = fixture.connect_expecting(3);
+    fixture.set_failing(&[1], "DUU");
+    fixture.wait_for_close(&last);
+    fixture.connect_expecting(2);
 }
 
 #[test]
 #[ignore = "needs root and HAProxy"]
 fn reload_keeps_states_and_drains_and_a_drain_needs_none() {
-    let Some(mut site) = Site::start("failover = \"keep\"") else { return };
-    let kept = site.client(1);
-    site.marks = site.instance.servers.iter().take(1).map(|server| server.mark()).collect();
-    site.fail(&[2], "MDU");
+    let Some(mut fixture) = Fixture::start("failover = \"keep\"") else { return };
+    let kept = fixture.connect_expecting(1);
+    fixture.marks = fixture.instance.servers.iter().take(1).map(|server| server.mark()).collect();
+    fixture.set_failing(&[2], "MDU");
     // The new worker spreads its first checks over an hour, so only the saved state can say that
     // the server is down.
-    let path = site.home.path().join("haproxy.cfg");
+    let path = fixture.home.path().join("haproxy.cfg");
     fs::write(&path, fs::read_to_string(&path).unwrap().replace("inter 100ms", "inter 1h"))
         .unwrap();
-    assert_eq!(site.reload(), "MDU");
-    site.client(3);
+    assert_eq!(fixture.reload(), "MDU");
+    fixture.connect_expecting(3);
     assert!(is_open(&kept));
-    site.marks.clear();
-    site.until(|site| site.states().filter(|states| !states.starts_with('M')));
-    assert!(!site.reload().starts_with('M'));
+    fixture.marks.clear();
+    fixture.poll_until(|fixture| fixture.states().filter(|states| !states.starts_with('M')));
+    assert!(!fixture.reload().starts_with('M'));
 }
 
 #[test]
 #[ignore = "needs root and HAProxy"]
 fn clients_stay_on_the_backup_server_until_that_fails() {
-    let Some(mut site) = Site::start("failover = \"stay\"") else { return };
-    let first = site.client(1);
-    site.fail(&[1], "DUU");
-    site.closes(&first);
-    let second = site.client(2);
-    site.fail(&[], "UUU");
+    let Some(mut fixture) = Fixture::start("failover = \"stay\"") else { return };
+    let first = fixture.connect_expecting(1);
+    fixture.set_failing(&[1], "DUU");
+    fixture.wait_for_close(&first);
+    let second = fixture.connect_expecting(2);
+    fixture.set_failing(&[], "UUU");
     let crowd: Vec<_> = (0..20).map(|_| TcpStream::connect("127.0.2.33:3306").unwrap()).collect();
     assert!(crowd.iter().all(|client| greeting(client) == 2));
-    site.reload();
-    site.client(2);
-    site.fail(&[], "UUU");
-    site.client(2);
+    fixture.reload();
+    fixture.connect_expecting(2);
+    fixture.set_failing(&[], "UUU");
+    fixture.connect_expecting(2);
     assert!(is_open(&second));
-    site.fail(&[2], "UDU");
-    site.closes(&second);
-    site.client(1);
+    fixture.set_failing(&[2], "UDU");
+    fixture.wait_for_close(&second);
+    fixture.connect_expecting(1);
 }
 
 #[test]
 #[ignore = "needs root and HAProxy"]
 fn route_is_unserved_only_when_all_its_servers_fail() {
-    let Some(mut site) = Site::start("") else { return };
+    let Some(mut fixture) = Fixture::start("") else { return };
     for (failing, count) in [(0, 0), (0b1110, 1), (0b0110, 0)] {
-        site.failing.store(failing, Ordering::Relaxed);
-        site.until(|site| {
-            site.master()
-                .unserved(&site.instance)
+        fixture.failing.store(failing, Ordering::Relaxed);
+        fixture.poll_until(|fixture| {
+            fixture
+                .master()
+                .unserved(&fixture.instance)
                 .ok()
                 .filter(|all| [all.certainly, all.possibly] == [count; 2])
         });

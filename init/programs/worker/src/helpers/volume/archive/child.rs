@@ -29,7 +29,7 @@ pub(super) const FILES: &str = "files";
 /// Time that a request waits for the disk before it is answered with `Wait`.
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// Characters of a reason for a failure, which may quote an archive.
-const REASON: usize = 240;
+const MAX_REASON: usize = 240;
 
 /// The first message to the child.
 #[derive(Serialize, Deserialize)]
@@ -44,12 +44,12 @@ pub(super) struct Setup {
 #[derive(Serialize, Deserialize)]
 pub(super) struct Step {
     pub(super) number: u64,
-    pub(super) stage: Stage,
+    pub(super) stage: HelperStage,
 }
 
 /// What the helper has done for the transfer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Stage {
+pub(super) struct HelperStage {
     /// The services are down.
     pub(super) is_held: bool,
     /// The files of an export can be read, or those that an import replaces in place are erased.
@@ -59,7 +59,7 @@ pub(super) struct Stage {
 
 /// What the transfer needs of the helper.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Need {
+pub(super) enum ChildNeed {
     /// Nothing: there was only a `Hello`, which may be a replay.
     Unproven,
     Nothing,
@@ -78,7 +78,7 @@ pub(super) enum Need {
 }
 
 /// The reply to a [`Step`]. The error says why its request has no answer.
-pub(super) type Reply = Outcome<Need>;
+pub(super) type Reply = Outcome<ChildNeed>;
 
 pub(crate) fn run(mut parent: Link) -> Result<()> {
     let Some((setup, _)) = parent.receive::<Setup>()? else { return Ok(()) };
@@ -110,16 +110,16 @@ pub(super) struct Session {
     plan: Plan,
     worker: Option<Worker>,
     /// The worker's result. The transfer's result also depends on the helper.
-    worked: Option<Outcome<Summary>>,
+    worker_result: Option<Outcome<Summary>>,
     /// Removes what an import has left.
     cleaner: Option<JoinHandle<()>>,
-    pub(super) need: Need,
+    pub(super) need: ChildNeed,
 }
 
 /// The thread that works on the disk.
 struct Worker {
     thread: JoinHandle<()>,
-    news: Receiver<WorkerEvent>,
+    events: Receiver<WorkerEvent>,
     /// The way for the pieces of an import, until the last one.
     pieces: Option<Sender<Vec<u8>>>,
 }
@@ -135,7 +135,7 @@ enum WorkerEvent {
     /// A piece of an export, and the size of the archive.
     Piece(Vec<u8>, u64),
     /// An import needs its next piece.
-    Hungry,
+    NeedsPiece,
     Ended(Result<Summary>),
 }
 
@@ -148,22 +148,22 @@ impl Session {
             last: (0, Vec::new()),
             plan: Plan::default(),
             worker: None,
-            worked: None,
+            worker_result: None,
             cleaner: None,
-            need: Need::Unproven,
+            need: ChildNeed::Unproven,
         }
     }
 
     /// Returns the sealed answer to a sealed request.
     pub(super) fn exchange(&mut self, step: &Step, sealed: Vec<u8>) -> Outcome<Vec<u8>> {
-        let Some((key, first)) = self.agreed.clone() else { return self.greet(&sealed) };
+        let Some((key, first)) = self.agreed.clone() else { return self.handle_hello(&sealed) };
         let serial = first.wrapping_add(step.number);
         let foreign = || "the request is damaged, or belongs to another transfer".to_owned();
         let request = Request::open(sealed, &key, serial).ok_or_else(foreign)?;
-        if step.number == self.last.0 + 1 && !matches!(self.need, Need::End(_)) {
+        if step.number == self.last.0 + 1 && !matches!(self.need, ChildNeed::End(_)) {
             let answer = self.answer(request, &step.stage).unwrap_or_else(|why| {
                 let printable = why.chars().map(|c| if c.is_control() { '?' } else { c });
-                Answer::Failed(printable.take(REASON).collect())
+                Answer::Failed(printable.take(MAX_REASON).collect())
             });
             match &answer {
                 Answer::Done(_) => self.end(Ok(())),
@@ -175,7 +175,8 @@ impl Session {
         (step.number == self.last.0).then(|| self.last.1.clone()).ok_or_else(foreign)
     }
 
-    fn greet(&mut self, sealed: &[u8]) -> Outcome<Vec<u8>> {
+    /// Opens the operator's first request, and agrees on a key and the first serial number.
+    fn handle_hello(&mut self, sealed: &[u8]) -> Outcome<Vec<u8>> {
         let open = |key: &Key| Some((key.clone(), Request::open(sealed.to_vec(), key, 0)?));
         match self.setup.keys.iter().find_map(open) {
             Some((key, Request::Hello { answer, volume })) if volume == self.setup.volume => {
@@ -188,19 +189,21 @@ impl Session {
         }
     }
 
-    fn answer(&mut self, request: Request, stage: &Stage) -> Outcome<Answer> {
+    /// Carries out one request as far as the helper's `stage` allows, and records what the helper
+    /// must do next.
+    fn answer(&mut self, request: Request, stage: &HelperStage) -> Outcome<Answer> {
         stage.prepared.clone().transpose()?;
         let is_prepared = stage.prepared.is_some();
         match (self.setup.direction, request) {
             (direction, Request::Prepare(plan)) if self.worker.is_none() => {
                 let plan =
                     Plan { in_place: plan.in_place && direction == Direction::Import, ..plan };
-                self.need = Need::Prepare(plan.clone());
+                self.need = ChildNeed::Prepare(plan.clone());
                 self.plan = plan;
                 Ok(if self.plan.in_place && !is_prepared { Answer::Wait } else { Answer::Written })
             }
             (Direction::Export, Request::Read { stop }) => {
-                self.need = if stop { Need::Hold } else { Need::Snapshot };
+                self.need = if stop { ChildNeed::Hold } else { ChildNeed::Snapshot };
                 if is_prepared && (stage.is_held || !stop) {
                     self.next_piece(Work::Export)
                 } else if self.worker.is_none() {
@@ -210,21 +213,27 @@ impl Session {
                 }
             }
             (Direction::Export, Request::List) => {
-                self.need = Need::List;
+                self.need = ChildNeed::List;
                 if is_prepared { self.next_piece(Work::List) } else { Ok(Answer::Wait) }
             }
             (Direction::Import, Request::Write(bytes)) => {
-                self.need = Need::Nothing;
-                Ok(if self.feed(Some(bytes))? { Answer::Written } else { Answer::Wait })
+                self.need = ChildNeed::Nothing;
+                Ok(if self.feed_import(Some(bytes))? { Answer::Written } else { Answer::Wait })
             }
             (Direction::Import, Request::Replace) => {
-                if let Some((worked, replaced)) = self.worked.clone().zip(stage.replaced.clone()) {
-                    return replaced.and(worked).map(Answer::Done);
+                if let Some((worker_result, replaced)) =
+                    self.worker_result.clone().zip(stage.replaced.clone())
+                {
+                    return replaced.and(worker_result).map(Answer::Done);
                 }
-                if self.worked.is_none() {
-                    self.feed(None)?;
+                if self.worker_result.is_none() {
+                    self.feed_import(None)?;
                 }
-                self.need = if self.worked.is_some() { Need::Replace } else { Need::Nothing };
+                self.need = if self.worker_result.is_some() {
+                    ChildNeed::Replace
+                } else {
+                    ChildNeed::Nothing
+                };
                 Ok(Answer::Wait)
             }
             (_, Request::Cancel) => Err("`kodo` cancelled it".to_owned()),
@@ -233,32 +242,32 @@ impl Session {
     }
 
     fn next_piece(&mut self, work: Work) -> Outcome<Answer> {
-        if let Some(result) = self.worked.clone() {
+        if let Some(result) = self.worker_result.clone() {
             return result.map(Answer::Done);
         }
-        match self.news(work)? {
+        match self.next_worker_event(work)? {
             Some(WorkerEvent::Piece(bytes, total)) => return Ok(Answer::Piece { bytes, total }),
             // The helper checks the snapshot once more before the next request.
             Some(WorkerEvent::Ended(result)) => {
-                self.worked = Some(result.map_err(|why| why.to_string()));
+                self.worker_result = Some(result.map_err(|why| why.to_string()));
             }
-            Some(WorkerEvent::Hungry) | None => {}
+            Some(WorkerEvent::NeedsPiece) | None => {}
         }
         Ok(Answer::Wait)
     }
 
     /// Gives an import its next piece, or the end of its input. False if it does not need that yet.
-    fn feed(&mut self, piece: Option<Vec<u8>>) -> Outcome<bool> {
-        match (self.news(Work::Import)?, self.worker.as_mut()) {
-            (Some(WorkerEvent::Hungry), Some(worker)) => {
+    fn feed_import(&mut self, piece: Option<Vec<u8>>) -> Outcome<bool> {
+        match (self.next_worker_event(Work::Import)?, self.worker.as_mut()) {
+            (Some(WorkerEvent::NeedsPiece), Some(worker)) => {
                 match piece.zip(worker.pieces.as_ref()) {
-                    // If the worker has failed meanwhile, its next news is the reason.
+                    // If the worker has failed meanwhile, its next event is the reason.
                     Some((piece, pieces)) => drop(pieces.send(piece)),
                     None => worker.pieces = None,
                 }
                 return Ok(true);
             }
-            (Some(WorkerEvent::Ended(Ok(summary))), _) => self.worked = Some(Ok(summary)),
+            (Some(WorkerEvent::Ended(Ok(summary))), _) => self.worker_result = Some(Ok(summary)),
             (Some(WorkerEvent::Ended(Err(error))), _) if self.plan.in_place => {
                 return Err(error.to_string());
             }
@@ -270,12 +279,12 @@ impl Session {
         Ok(false)
     }
 
-    /// The worker's next news, if it comes soon. Starts the worker first.
-    fn news(&mut self, work: Work) -> Outcome<Option<WorkerEvent>> {
+    /// Returns the worker's next event, if it comes soon. Starts the worker first.
+    fn next_worker_event(&mut self, work: Work) -> Outcome<Option<WorkerEvent>> {
         let Session { root, plan, setup, .. } = self;
         let start = || Worker::start(work, root.clone(), plan.clone(), setup.durable.clone());
-        match self.worker.get_or_insert_with(start).news.recv_timeout(TIMEOUT) {
-            Ok(news) => Ok(Some(news)),
+        match self.worker.get_or_insert_with(start).events.recv_timeout(TIMEOUT) {
+            Ok(events) => Ok(Some(events)),
             Err(RecvTimeoutError::Timeout) => Ok(None),
             Err(RecvTimeoutError::Disconnected) => Err("the transfer has ended".to_owned()),
         }
@@ -283,14 +292,14 @@ impl Session {
 
     /// Stops the worker, and then removes what an import has left: its own files, or the old ones.
     fn end(&mut self, result: Outcome) {
-        self.need = Need::End(result);
+        self.need = ChildNeed::End(result);
         let worker = self.worker.take().map(|worker| worker.thread);
         let root = self.root.clone();
         if self.setup.direction == Direction::Import && self.cleaner.is_none() {
             self.cleaner = Some(thread::spawn(move || {
                 worker.into_iter().for_each(|thread| drop(thread.join()));
                 // The next import or mount tries again.
-                let _ = empty(&root);
+                let _ = clear_directory(&root);
             }));
         }
     }
@@ -306,34 +315,34 @@ fn seal(answer: &Answer, key: &Key, serial: u64) -> Outcome<Vec<u8>> {
     answer.seal(key, serial, nonce).map_err(|_| "the answer is too long".to_owned())
 }
 
-fn empty(directory: &Path) -> Result<()> {
+fn clear_directory(directory: &Path) -> Result<()> {
     fs::read_dir(directory)?.try_for_each(|entry| fs::remove_dir_all(entry?.path()))
 }
 
 impl Worker {
     fn start(work: Work, root: PathBuf, plan: Plan, durable: Vec<String>) -> Worker {
-        let (sender, news) = sync_channel(1);
+        let (sender, events) = sync_channel(1);
         let (pieces, input) = channel();
         let thread = thread::spawn(move || {
             let report =
-                |news| sender.send(news).map_err(|_| io::Error::from(ErrorKind::BrokenPipe));
+                |events| sender.send(events).map_err(|_| io::Error::from(ErrorKind::BrokenPipe));
             let result = match work {
                 Work::Export => export(&root.join(FILES), &plan.paths, report),
                 Work::List => {
-                    let pieces = Outgoing(|piece| report(WorkerEvent::Piece(piece, 0)));
+                    let pieces = PieceWriter(|piece| report(WorkerEvent::Piece(piece, 0)));
                     let out = BufWriter::with_capacity(PIECE, pieces);
                     pack::list(&root.join(FILES), &plan.paths, out)
                 }
                 Work::Import => {
-                    let next = || report(WorkerEvent::Hungry).map(|()| input.recv().ok());
-                    let input = Incoming { next: Some(next), piece: Cursor::default() };
+                    let next = || report(WorkerEvent::NeedsPiece).map(|()| input.recv().ok());
+                    let input = PieceReader { next: Some(next), piece: Cursor::default() };
                     import(&root, &plan, &durable, input)
                 }
             };
             // Nobody waits for the result of a cancelled transfer.
             let _ = report(WorkerEvent::Ended(result));
         });
-        Worker { thread, news, pieces: Some(pieces) }
+        Worker { thread, events, pieces: Some(pieces) }
     }
 }
 
@@ -345,12 +354,14 @@ fn export(
     report: impl Fn(WorkerEvent) -> Result<()>,
 ) -> Result<Summary> {
     let total = pack::size(root, paths)?;
-    let pieces = Outgoing(|piece| report(WorkerEvent::Piece(piece, total)));
+    let pieces = PieceWriter(|piece| report(WorkerEvent::Piece(piece, total)));
     pack::pack(root, paths, BufWriter::with_capacity(PIECE, pieces))
 }
 
+/// Fills a new directory below `root` with the archive's files, or waits for the backup program to
+/// do so, and syncs it.
 fn import(root: &Path, plan: &Plan, durable: &[String], mut input: impl Read) -> Result<Summary> {
-    empty(root)?;
+    clear_directory(root)?;
     let new = root.join(NEW);
     fs::create_dir(&new)?;
     // Only this frees the blocks of the removed files.
@@ -373,9 +384,9 @@ fn import(root: &Path, plan: &Plan, durable: &[String], mut input: impl Read) ->
 }
 
 /// Cuts a stream into pieces.
-struct Outgoing<F>(F);
+struct PieceWriter<F>(F);
 
-impl<F: FnMut(Vec<u8>) -> Result<()>> Write for Outgoing<F> {
+impl<F: FnMut(Vec<u8>) -> Result<()>> Write for PieceWriter<F> {
     fn write(&mut self, bytes: &[u8]) -> Result<usize> {
         let piece = &bytes[..bytes.len().min(PIECE)];
         (self.0)(piece.to_vec()).map(|()| piece.len())
@@ -387,13 +398,13 @@ impl<F: FnMut(Vec<u8>) -> Result<()>> Write for Outgoing<F> {
 }
 
 /// Joins pieces to a stream.
-struct Incoming<F> {
+struct PieceReader<F> {
     /// Returns the next piece; `None` after the last one.
     next: Option<F>,
     piece: Cursor<Vec<u8>>,
 }
 
-impl<F: FnMut() -> Result<Option<Vec<u8>>>> Read for Incoming<F> {
+impl<F: FnMut() -> Result<Option<Vec<u8>>>> Read for PieceReader<F> {
     fn read(&mut self, buffer: &mut [u8]) -> Result<usize> {
         while self.piece.position() == self.piece.get_ref().len() as u64
             && let Some(next) = &mut self.next

@@ -49,13 +49,13 @@ impl Lease {
     }
 }
 
-fn place(volume: &Volume) -> PathBuf {
-    file_system::place(&directory(&volume.name))
+fn backup_directory(volume: &Volume) -> PathBuf {
+    file_system::mount_point(&directory(&volume.name))
 }
 
 /// Makes the directory that the volume's backup services see, and serves its socket.
 pub(in crate::helpers::volume) fn listen(volume: &Volume) -> Result<()> {
-    let place = place(volume);
+    let place = backup_directory(volume);
     std::fs::create_dir(&place)?;
     mount::mount("tmpfs", &place, "mode=0755,size=4k", Guard::Strict)?;
     [FILES, LIVE].iter().try_for_each(|name| std::fs::create_dir(place.join(name)))?;
@@ -81,14 +81,14 @@ pub(in crate::helpers::volume) fn listen(volume: &Volume) -> Result<()> {
 }
 
 impl Server<'_> {
+    /// Handles a request of the backup program.
     pub(super) fn answer_backup(&mut self, request: Request) -> Reply {
         let volume = self.volume;
         let is_first = matches!(request, Request::Begin | Request::BeginRestore);
         if is_first != self.lease.is_none() {
             return Err("the request is out of order".to_owned().into());
         }
-        if let Some(why) = self.obstacle_to_backups().filter(|_| matches!(request, Request::Begin))
-        {
+        if let Some(why) = self.reason_to_wait().filter(|_| matches!(request, Request::Begin)) {
             return Err(Denial::Later(why.to_owned()));
         }
         let lease = self.lease.get_or_insert_default();
@@ -102,16 +102,16 @@ impl Server<'_> {
             Request::Check => return Ok(Vec::new()),
             Request::Snapshot => {
                 lease.view = None;
-                if series(volume)?.is_empty() {
+                if read_series(volume)?.is_empty() {
                     let id = machine::random::<8>().map_err(|error| error.to_string())?;
                     add_series(volume, kodo_sealed::cipher::hex(&id))?;
                 }
-                let snapshot = Snapshot::take(volume, &place(volume).join(FILES))?;
+                let snapshot = Snapshot::take(volume, &backup_directory(volume).join(FILES))?;
                 lease.view = Some(View::Snapshot(Box::new(snapshot)));
             }
             Request::Live => {
-                let top = file_system::place(&volume.name);
-                lease.view = Some(View::read_only(&top, place(volume).join(LIVE))?);
+                let top = file_system::mount_point(&volume.name);
+                lease.view = Some(View::read_only(&top, backup_directory(volume).join(LIVE))?);
             }
             Request::Release => lease.view = None,
             Request::Adopt(id) => {
@@ -121,35 +121,36 @@ impl Server<'_> {
                 job_records::announce(volume);
             }
         }
-        Ok(series(volume)?)
+        Ok(read_series(volume)?)
     }
 
-    fn obstacle_to_backups(&self) -> Option<&'static str> {
+    fn reason_to_wait(&self) -> Option<&'static str> {
         if !self.mounted || self.volume.repair.step().is_some() {
             Some("the volume is not mounted, or is being repaired")
         } else if self.is_importing() {
             Some("an import or a restore is in progress")
         } else if self.transfer.as_ref().is_some_and(super::Transfer::has_snapshot) {
             Some("an export is in progress")
-        } else if self.torn || self.is_erased {
+        } else if self.is_mixed || self.is_erased {
             Some("an import or a restore is incomplete")
         } else {
             None
         }
     }
 
+    /// Shows the backup program the directory into which it restores.
     fn show_workplace(&mut self) -> Outcome {
         let is_expected = self.transfer.as_ref().is_some_and(super::Transfer::awaits_backup);
-        let staging = Staging::find(&file_system::place(&self.volume.name));
+        let staging = Staging::find(&file_system::mount_point(&self.volume.name));
         let staging = staging.filter(|_| is_expected).ok_or("use `kodo backup restore`")?;
-        let view = View::bind(&staging.workplace(), place(self.volume).join(FILES))?;
+        let view = View::bind(&staging.workplace(), backup_directory(self.volume).join(FILES))?;
         self.lease = Some(Lease { view: Some(view), ..Lease::default() });
         Ok(())
     }
 }
 
-fn series(volume: &Volume) -> Outcome<Vec<String>> {
-    let own = OwnFiles::find(&file_system::place(&volume.name));
+fn read_series(volume: &Volume) -> Outcome<Vec<String>> {
+    let own = OwnFiles::find(&file_system::mount_point(&volume.name));
     let text = own.map_or(Ok(None), |own| own.read(SERIES));
     let text =
         text.map_err(|error| format!("the id of the volume's backups cannot be read: {error}"))?;
@@ -157,10 +158,10 @@ fn series(volume: &Volume) -> Outcome<Vec<String>> {
 }
 
 fn add_series(volume: &Volume, id: String) -> Outcome {
-    let mut all = series(volume)?;
+    let mut all = read_series(volume)?;
     all.retain(|known| *known != id);
     all.push(id);
-    OwnFiles::create(&file_system::place(&volume.name))
+    OwnFiles::create(&file_system::mount_point(&volume.name))
         .and_then(|own| own.write(SERIES, &all.join("\n")))
         .map_err(|error| format!("the id of the volume's backups cannot be stored: {error}"))
 }

@@ -76,7 +76,7 @@ impl Staging {
     }
 
     /// Why the new files cannot replace `paths`, with these `durable` directories.
-    pub(super) fn objection(&self, paths: &Paths, durable: &[String]) -> Option<String> {
+    pub(super) fn reason_to_refuse(&self, paths: &Paths, durable: &[String]) -> Option<String> {
         let new = self.workplace().join(NEW);
         for path in paths.iter().filter(|_| !paths.is_all()) {
             if is_behind_link(&new, path) || new.join(path).symlink_metadata().is_err() {

@@ -10,19 +10,19 @@ use kodo_engine::Key;
 use kodo_sealed::archive::{Answer, PIECE, Paths, Plan, Request, read_list};
 use tempfile::TempDir;
 
-use super::child::{FILES, Need, Session, Setup, Stage, Step};
+use super::child::{ChildNeed, FILES, HelperStage, Session, Setup, Step};
 use super::staging::Staging;
 
 const KEY: Key = Key([7; 32]);
-const RUNNING: Stage = Stage { is_held: false, prepared: None, replaced: None };
-const SHOWN: Stage = Stage { is_held: true, prepared: Some(Ok(())), replaced: None };
+const RUNNING: HelperStage = HelperStage { is_held: false, prepared: None, replaced: None };
+const SHOWN: HelperStage = HelperStage { is_held: true, prepared: Some(Ok(())), replaced: None };
 
 fn paths(names: &[&str]) -> Paths {
     Paths::try_from(names.iter().map(Into::into).collect::<Vec<_>>()).unwrap()
 }
 
 /// The root of an export, in which the helper shows a volume.
-fn showing(volume: &Path) -> TempDir {
+fn export_root(volume: &Path) -> TempDir {
     let home = tempfile::tempdir().unwrap();
     symlink(volume, home.path().join(FILES)).unwrap();
     home
@@ -83,12 +83,12 @@ impl Operator {
         let Some(Answer::Session(first)) = Answer::open(answer, &KEY, 9) else {
             panic!("no session")
         };
-        assert_eq!(session.need, Need::Unproven);
+        assert_eq!(session.need, ChildNeed::Unproven);
         Operator { session, first, number: 0 }
     }
 
     /// Sends each request twice, as after a lost answer.
-    fn ask(&mut self, request: &Request, stage: &Stage) -> Answer {
+    fn ask(&mut self, request: &Request, stage: &HelperStage) -> Answer {
         self.number += 1;
         let serial = self.first.wrapping_add(self.number);
         let step = Step { number: self.number, stage: stage.clone() };
@@ -106,13 +106,13 @@ impl Operator {
 }
 
 fn export(root: &Path, paths: Paths) -> Vec<u8> {
-    let home = showing(root);
+    let home = export_root(root);
     let mut operator = Operator::greet(Direction::Export, home.path());
     let plan = Plan { paths, ..Plan::default() };
     assert_eq!(operator.ask(&Request::Prepare(plan), &RUNNING), Answer::Written);
     let read = Request::Read { stop: true };
     assert_eq!(operator.ask(&read, &RUNNING), Answer::Wait);
-    assert_eq!(operator.session.need, Need::Hold);
+    assert_eq!(operator.session.need, ChildNeed::Hold);
     let mut archive = Vec::new();
     loop {
         match operator.ask(&read, &SHOWN) {
@@ -139,8 +139,8 @@ fn import(root: &Path, archive: &[u8], paths: &Paths) -> Result<(), String> {
             Answer::Written => drop(pieces.next()),
             Answer::Done(_) => break Ok(()),
             Answer::Failed(why) => break Err(why),
-            _ if operator.session.need == Need::Replace => {
-                stage.replaced = Some(staging.objection(paths, &[]).map_or(Ok(()), Err));
+            _ if operator.session.need == ChildNeed::Replace => {
+                stage.replaced = Some(staging.reason_to_refuse(paths, &[]).map_or(Ok(()), Err));
                 if stage.replaced == Some(Ok(())) {
                     staging.commit(paths).unwrap();
                     assert!(staging.finish().unwrap());
@@ -179,13 +179,13 @@ fn files_modes_and_owners_survive_in_both_directions() {
 fn list_has_the_files_that_an_import_deletes() {
     let root = tempfile::tempdir().unwrap();
     shell(root.path(), "mkdir -p db/empty lost+found; echo 1234 > db/table; touch lost+found/1");
-    let home = showing(root.path());
+    let home = export_root(root.path());
     let mut operator = Operator::greet(Direction::Export, home.path());
     let mut list = Vec::new();
     loop {
         match operator.ask(&Request::List, &SHOWN) {
             Answer::Piece { bytes, .. } => list.extend(bytes),
-            Answer::Wait => assert_eq!(operator.session.need, Need::List),
+            Answer::Wait => assert_eq!(operator.session.need, ChildNeed::List),
             Answer::Done(_) => break,
             other => panic!("{other:?}"),
         }
@@ -237,18 +237,18 @@ fn replayed_request_has_no_effect() {
         let sealed = Request::Read { stop: true }.seal(&KEY, serial, [0; 12]).unwrap();
         assert!(new.session.exchange(&step, sealed).is_err());
     }
-    assert_eq!(new.session.need, Need::Unproven);
+    assert_eq!(new.session.need, ChildNeed::Unproven);
 }
 
 #[test]
 fn export_fails_if_its_snapshot_overflows_after_the_last_piece() {
     let root = tempfile::tempdir().unwrap();
-    let home = showing(root.path());
+    let home = export_root(root.path());
     let mut operator = Operator::greet(Direction::Export, home.path());
     let read = Request::Read { stop: false };
     while operator.ask(&read, &SHOWN) == Answer::Wait {}
     assert_eq!(operator.ask(&read, &SHOWN), Answer::Wait);
-    let overflowed = Stage { prepared: Some(Err("overflowed".into())), ..SHOWN };
+    let overflowed = HelperStage { prepared: Some(Err("overflowed".into())), ..SHOWN };
     assert_eq!(operator.ask(&read, &overflowed), Answer::Failed("overflowed".into()));
 }
 

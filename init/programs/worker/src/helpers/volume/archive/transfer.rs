@@ -1,4 +1,4 @@
-//! The helper's side of one export or import: it does what the child wishes.
+//! The helper's side of one export or import: it does what the child requests.
 
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::path::PathBuf;
@@ -9,15 +9,15 @@ use kodo_node::fact::Class;
 use kodo_processes::Process;
 use kodo_processes::channel::Link;
 use kodo_processes::spawn::{self, Place};
-use kodo_processes::volume::Relayed;
+use kodo_processes::volume::RelayedArchiveStep;
 use kodo_sealed::archive::Plan;
 use kodo_sys::process::Child;
 use kodo_sys::{Result, clock, seqpacket};
 
-use super::child::{FILES, Need, Reply, Setup, Stage, Step};
+use super::child::{ChildNeed, FILES, HelperStage, Reply, Setup, Step};
 use super::staging::Staging;
 use super::view::View;
-use super::{IDLE, Server, hold_while_erased};
+use super::{Server, TRANSFER_TIMEOUT, hold_while_erased};
 use crate::helpers::volume::hold::Hold;
 use crate::helpers::volume::snapshot::Snapshot;
 use crate::helpers::volume::{Outcome, Volume, durable, file_system, job_records};
@@ -26,10 +26,10 @@ pub(super) struct Transfer {
     link: Link,
     direction: Direction,
     pub(super) asked_at: Duration,
-    /// The child's latest wish.
-    need: Need,
+    /// What the child has last requested.
+    need: ChildNeed,
     plan: Plan,
-    stage: Stage,
+    stage: HelperStage,
     /// The files of an export.
     view: Option<View>,
     /// It lists the files before an import, so its end is not logged as that of an export.
@@ -40,12 +40,14 @@ pub(super) struct Transfer {
 
 impl Transfer {
     fn is_active(&self) -> bool {
-        !matches!(self.need, Need::Unproven | Need::End(_))
+        !matches!(self.need, ChildNeed::Unproven | ChildNeed::End(_))
     }
 
     /// Whether the backup program may write the new files now.
     pub(super) fn awaits_backup(&self) -> bool {
-        self.direction == Direction::Import && self.plan.from_backup && self.need == Need::Nothing
+        self.direction == Direction::Import
+            && self.plan.from_backup
+            && self.need == ChildNeed::Nothing
     }
 
     pub(super) fn has_snapshot(&self) -> bool {
@@ -59,7 +61,12 @@ impl Transfer {
         }
     }
 
-    fn ask(&mut self, relayed: &Relayed, memory: &OwnedFd) -> Result<Reply> {
+    /// Passes an operator's request to the child, and returns the child's reply.
+    fn forward_to_child(
+        &mut self,
+        relayed: &RelayedArchiveStep,
+        memory: &OwnedFd,
+    ) -> Result<Reply> {
         self.check();
         self.stage.is_held = relayed.held && self.holds;
         let step = Step { number: relayed.step.number, stage: self.stage.clone() };
@@ -74,39 +81,42 @@ impl Transfer {
 
 /// The directory to which the child of an export is confined.
 fn export_home(volume: &Volume) -> PathBuf {
-    file_system::place(&format!("{}.export", volume.name))
+    file_system::mount_point(&format!("{}.export", volume.name))
 }
 
 impl Server<'_> {
     pub(super) fn is_importing(&self) -> bool {
         let transfer = self.transfer.as_ref();
-        transfer.is_some_and(|it| it.direction == Direction::Import && it.is_active())
+        transfer
+            .is_some_and(|transfer| transfer.direction == Direction::Import && transfer.is_active())
     }
 
-    pub(super) fn request(&mut self, relayed: &Relayed, memory: &OwnedFd) {
+    pub(super) fn handle_request(&mut self, relayed: &RelayedArchiveStep, memory: &OwnedFd) {
         let was_importing = self.is_importing();
         let result = self.relay(relayed, memory);
         let is_answered = result.is_ok();
-        self.volume.obeyed(relayed.token, result);
+        self.volume.answer_operator(relayed.token, result);
         if self.is_importing() != was_importing {
             self.revoke_lease("an import or a restore has begun or ended");
         }
         if is_answered && let Some(mut transfer) = self.transfer.take() {
-            self.fulfil(&mut transfer);
+            self.fulfil_need(&mut transfer);
             // The time for that is not the operator's silence.
             transfer.asked_at = clock::boottime();
             self.transfer = Some(transfer);
         }
     }
 
-    fn relay(&mut self, relayed: &Relayed, memory: &OwnedFd) -> Outcome {
+    /// Passes a request to the child, and records what the child needs next. The first request
+    /// begins a transfer.
+    fn relay(&mut self, relayed: &RelayedArchiveStep, memory: &OwnedFd) -> Outcome {
         let direction = relayed.step.direction;
         if relayed.step.number == 0 {
             self.begin(direction)?;
         }
         let transfer = self.transfer.as_mut().filter(|transfer| transfer.direction == direction);
         let transfer = transfer.ok_or_else(|| format!("the {direction} has ended on this node"))?;
-        let need = match transfer.ask(relayed, memory) {
+        let need = match transfer.forward_to_child(relayed, memory) {
             Ok(reply) => reply?,
             Err(error) => {
                 let why = format!("the process of the {direction} failed: {error}");
@@ -115,52 +125,53 @@ impl Server<'_> {
             }
         };
         let before = std::mem::replace(&mut transfer.need, need.clone());
-        if let Need::Prepare(plan) = &need {
+        if let ChildNeed::Prepare(plan) = &need {
             transfer.plan = plan.clone();
         }
-        transfer.is_list |= need == Need::List;
+        transfer.is_list |= need == ChildNeed::List;
         transfer.holds = match &need {
-            Need::Hold => true,
-            Need::Prepare(plan) => plan.in_place,
-            Need::Replace => transfer.stage.replaced.is_none(),
+            ChildNeed::Hold => true,
+            ChildNeed::Prepare(plan) => plan.in_place,
+            ChildNeed::Replace => transfer.stage.replaced.is_none(),
             _ => false,
         };
-        self.volume.hold(Hold::Transfer, transfer.holds);
+        self.volume.set_hold(Hold::Transfer, transfer.holds);
         let title = transfer.title();
-        if before == Need::Unproven && need != before {
+        if before == ChildNeed::Unproven && need != before {
             let what = if transfer.is_list { "files listed" } else { &title };
             self.volume.log(Class::INFO, &format!("{what} by operator {}", relayed.operator));
         }
         match &need {
-            Need::End(_) if need == before || transfer.is_list => {}
-            Need::End(result) => self.log_end(&title, result),
+            ChildNeed::End(_) if need == before || transfer.is_list => {}
+            ChildNeed::End(result) => self.log_end(&title, result),
             _ => {}
         }
         Ok(())
     }
 
-    /// Files are erased or replaced only while nothing else can write to the volume.
-    fn fulfil(&mut self, transfer: &mut Transfer) {
+    /// Does what the child needs next. Files are erased or replaced only while nothing else can
+    /// write to the volume.
+    fn fulfil_need(&mut self, transfer: &mut Transfer) {
         let is_quiet = transfer.holds && transfer.stage.is_held;
         let is_new = transfer.stage.prepared.is_none();
         let files = export_home(self.volume).join(FILES);
         let mut show = |view: Outcome<View>| Some(view.map(|view| transfer.view = Some(view)));
         match (transfer.direction, &transfer.need) {
-            (Direction::Export, Need::Snapshot) if is_new => {
+            (Direction::Export, ChildNeed::Snapshot) if is_new => {
                 let snapshot = Snapshot::take(self.volume, &files);
                 transfer.stage.prepared = show(snapshot.map(Box::new).map(View::Snapshot));
             }
-            (Direction::Export, Need::Hold | Need::List) if is_new => {
+            (Direction::Export, ChildNeed::Hold | ChildNeed::List) if is_new => {
                 transfer.stage.prepared =
-                    show(View::bind(&file_system::place(&self.volume.name), files));
+                    show(View::bind(&file_system::mount_point(&self.volume.name), files));
             }
-            (Direction::Import, Need::Prepare(_)) if is_new && is_quiet => {
+            (Direction::Import, ChildNeed::Prepare(_)) if is_new && is_quiet => {
                 transfer.stage.prepared = Some(self.erase(&transfer.plan));
             }
-            (Direction::Import, Need::Replace) if is_quiet => {
+            (Direction::Import, ChildNeed::Replace) if is_quiet => {
                 transfer.stage.replaced = Some(self.replace(&transfer.plan));
             }
-            (_, Need::End(_)) => transfer.view = None,
+            (_, ChildNeed::End(_)) => transfer.view = None,
             _ => {}
         }
     }
@@ -169,14 +180,14 @@ impl Server<'_> {
         if self.volume.repair.step().is_some() {
             return Err("the volume is being repaired".to_owned());
         }
-        if !self.mounted || self.torn {
+        if !self.mounted || self.is_mixed {
             return Err("the volume is not in use on this node".to_owned());
         }
         if let Some(other) = self.transfer.as_ref().filter(|transfer| transfer.is_active()) {
             return Err(format!(
                 "another {} is in progress; an abandoned one ends after {} s",
                 other.title(),
-                IDLE.as_secs()
+                TRANSFER_TIMEOUT.as_secs()
             ));
         }
         let link = self.start(direction);
@@ -185,9 +196,9 @@ impl Server<'_> {
             link,
             direction,
             asked_at: clock::boottime(),
-            need: Need::Unproven,
+            need: ChildNeed::Unproven,
             plan: Plan::default(),
-            stage: Stage::default(),
+            stage: HelperStage::default(),
             view: None,
             is_list: false,
             holds: false,
@@ -195,9 +206,11 @@ impl Server<'_> {
         Ok(())
     }
 
+    /// Starts a new child for this direction, in place of any earlier one, and returns the link to
+    /// it.
     pub(super) fn start(&mut self, direction: Direction) -> Result<Link> {
         self.process.take().into_iter().for_each(Child::end);
-        let place = file_system::place(&self.volume.name);
+        let place = file_system::mount_point(&self.volume.name);
         let staging =
             (direction == Direction::Import).then(|| Staging::create(&place)).transpose()?;
         std::fs::create_dir_all(export_home(self.volume).join(FILES))?;
@@ -219,7 +232,7 @@ impl Server<'_> {
     fn erase(&mut self, plan: &Plan) -> Outcome {
         self.volume.log(Class::INFO, &format!("erasing {}, to make room", plan.paths));
         let erased = durable::detach(self.volume)
-            .and_then(|()| Staging::create(&file_system::place(&self.volume.name)))
+            .and_then(|()| Staging::create(&file_system::mount_point(&self.volume.name)))
             .and_then(|staging| staging.erase(&plan.paths));
         self.is_erased = hold_while_erased(self.volume);
         if !self.is_erased {
@@ -231,9 +244,9 @@ impl Server<'_> {
     /// Puts the new files in the place of the old ones.
     fn replace(&mut self, Plan { paths, .. }: &Plan) -> Outcome {
         self.revoke_lease("the restore has ended");
-        let staging = Staging::create(&file_system::place(&self.volume.name));
+        let staging = Staging::create(&file_system::mount_point(&self.volume.name));
         let staging = staging.map_err(|error| error.to_string())?;
-        if let Some(why) = staging.objection(paths, &self.volume.durable) {
+        if let Some(why) = staging.reason_to_refuse(paths, &self.volume.durable) {
             return Err(format!("{why}, so nothing was replaced"));
         }
         self.volume.log(Class::INFO, &format!("replacing {paths}"));
@@ -241,7 +254,7 @@ impl Server<'_> {
             .and_then(|()| staging.commit(paths))
             .and_then(|()| staging.finish());
         if let Err(error) = done {
-            return Err(self.tear(&format!("the files cannot be replaced: {error}")));
+            return Err(self.mark_mixed(&format!("the files cannot be replaced: {error}")));
         }
         self.attach_durable()?;
         self.is_erased = hold_while_erased(self.volume);
@@ -257,13 +270,13 @@ impl Server<'_> {
 
     fn attach_durable(&mut self) -> Outcome {
         let deadline = clock::boottime() + self.volume.start_timeout;
-        durable::attach(self.volume, deadline).map_err(|why| self.tear(&why))
+        durable::attach(self.volume, deadline).map_err(|why| self.mark_mixed(&why))
     }
 
     /// Keeps the services down until the next mount. Returns the whole message.
-    fn tear(&mut self, why: &str) -> String {
-        self.torn = true;
-        self.volume.hold(Hold::Incomplete, true);
+    fn mark_mixed(&mut self, why: &str) -> String {
+        self.is_mixed = true;
+        self.volume.set_hold(Hold::Incomplete, true);
         format!("{why}. The services stay down; the next mount tries again: `kodo move` the group")
     }
 
@@ -277,13 +290,13 @@ impl Server<'_> {
             let result = transfer.stage.replaced.clone().unwrap_or_else(|| Err(why.to_owned()));
             self.log_end(&transfer.title(), &result);
         }
-        self.volume.hold(Hold::Transfer, false);
+        self.volume.set_hold(Hold::Transfer, false);
     }
 
     fn log_end(&self, title: &str, result: &Outcome) {
         match result {
             Ok(()) => self.volume.log(Class::INFO, &format!("{title} complete")),
-            Err(why) if self.torn || self.is_erased => {
+            Err(why) if self.is_mixed || self.is_erased => {
                 self.volume.alert(&format!("{title} failed: {why}"));
             }
             Err(why) => self.volume.log(Class::WARN, &format!("{title} failed: {why}")),

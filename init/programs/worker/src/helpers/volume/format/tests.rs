@@ -47,7 +47,7 @@ impl Image {
         self.file.as_file().write_all_at(bytes, offset).unwrap();
     }
 
-    fn found(&self) -> Found {
+    fn found(&self) -> VolumeContent {
         examine(&self.disk, self.disk.size().unwrap()).unwrap()
     }
 
@@ -63,8 +63,8 @@ impl Image {
 fn file_system_is_created_once_with_4k_sectors() {
     for kind in KINDS {
         let Some(image) = Image::formatted(kind) else { return };
-        let Found::FileSystem(found) = image.found() else { panic!("no {kind:?}") };
-        assert_eq!((found.kind, found.size, found.sector), (kind, SIZE - END, 4096));
+        let VolumeContent::FileSystem(found) = image.found() else { panic!("no {kind:?}") };
+        assert_eq!((found.kind, found.size, found.sector), (kind, SIZE - END_BYTES, 4096));
         let before = image.disk.read(0).unwrap();
         assert_eq!(image.ensure(kind), (true, false));
         assert_eq!(image.disk.read(0).unwrap().0, before.0);
@@ -85,7 +85,7 @@ fn overwritten_start_is_damage_and_never_formatted() {
         for (byte, length) in [(0, 5120), (0, 1 << 20), (0, 10 << 20), (0x5a, 1 << 20)] {
             let Some(image) = Image::formatted(kind) else { return };
             image.write(0, &vec![byte; length]);
-            assert_eq!(image.found(), Found::Damaged, "{kind:?}, {length} times {byte}");
+            assert_eq!(image.found(), VolumeContent::Damaged, "{kind:?}, {length} times {byte}");
             assert_eq!(image.ensure(kind), (false, false));
             assert!(!is_blank(&image.disk).unwrap());
         }
@@ -105,7 +105,7 @@ fn volume_of_an_older_release_opens_and_is_protected() {
         run(program, &[options, &[&*image.path().to_string_lossy()]].concat()).unwrap();
         assert_eq!(image.ensure(kind), (true, false));
         image.write(0, &vec![0; 10 << 20]);
-        image.write(SIZE - END, &vec![0; 1 << 20]);
+        image.write(SIZE - END_BYTES, &vec![0; 1 << 20]);
         assert_eq!(image.ensure(kind), (false, false));
         assert!(has_backup(&image.disk, &[SIZE]).unwrap());
         assert!(!is_blank(&image.disk).unwrap());
@@ -118,7 +118,7 @@ fn rewritten_superblock_does_not_hide_damage() {
     for kind in KINDS {
         let Some(image) = Image::formatted(kind) else { return };
         image.write(PAGE as u64, &vec![0; 1 << 20]);
-        assert_eq!(image.found(), Found::Damaged, "{kind:?}");
+        assert_eq!(image.found(), VolumeContent::Damaged, "{kind:?}");
     }
 }
 
@@ -127,12 +127,12 @@ fn rewritten_superblock_does_not_hide_damage() {
 fn interrupted_mkfs_is_repeated() {
     for kind in KINDS {
         let Some(image) = Image::new(SIZE) else { return };
-        image.disk.write_around(mark_offset(SIZE), &Page::of(UNFINISHED)).unwrap();
+        image.disk.write_page_containing(mark_offset(SIZE), &Page::of(UNFINISHED)).unwrap();
         mkfs(image.path(), kind, mark_offset(SIZE)).unwrap();
         // All but the superblock, which comes last.
         image.write(0, &[0; PAGE]);
         assert_eq!(image.ensure(kind), (true, true), "{kind:?}");
-        assert!(has(&image.disk, mark_offset(SIZE), &[]).unwrap(), "the mark is removed");
+        assert!(page_equals(&image.disk, mark_offset(SIZE), &[]).unwrap(), "the mark is removed");
     }
 }
 
@@ -140,7 +140,7 @@ fn interrupted_mkfs_is_repeated() {
 #[ignore = "needs e2fsprogs and xfsprogs"]
 fn stale_mark_does_not_format_a_complete_file_system() {
     let Some(image) = Image::formatted(FileSystem::Ext4) else { return };
-    image.disk.write_around(mark_offset(SIZE), &Page::of(UNFINISHED)).unwrap();
+    image.disk.write_page_containing(mark_offset(SIZE), &Page::of(UNFINISHED)).unwrap();
     assert_eq!(image.ensure(FileSystem::Ext4), (true, false));
     image.write(0, &[0; PAGE]);
     assert_eq!(image.ensure(FileSystem::Ext4), (false, false));
@@ -152,10 +152,10 @@ fn file_that_looks_like_the_mark_is_left_alone() {
     let Some(image) = Image::new(SIZE) else { return };
     mkfs(image.path(), FileSystem::Ext4, SIZE).unwrap();
     for offset in [mark_offset(SIZE), SIZE - PAGE as u64] {
-        image.disk.write_around(offset, &Page::of(UNFINISHED)).unwrap();
+        image.disk.write_page_containing(offset, &Page::of(UNFINISHED)).unwrap();
     }
     assert_eq!(image.ensure(FileSystem::Ext4), (true, false));
-    assert!(has(&image.disk, mark_offset(SIZE), UNFINISHED).unwrap());
+    assert!(page_equals(&image.disk, mark_offset(SIZE), UNFINISHED).unwrap());
 }
 
 #[test]
@@ -166,7 +166,7 @@ fn other_contents_are_refused() {
     assert!(refused.contains("it contains xfs"), "{refused}");
     let Some(image) = Image::new(SIZE) else { return };
     image.write(512, b"LABELONE");
-    assert_eq!(image.found(), Found::Unknown);
+    assert_eq!(image.found(), VolumeContent::Unknown);
 }
 
 /// A sparse file of 17 TiB needs a file system that allows it.
@@ -181,7 +181,7 @@ fn volume_beyond_16_tib_is_examined() {
         return kodo_tests_support::skip::skip("needs direct I/O on tmpfs");
     };
     assert!(is_blank(&disk).unwrap());
-    disk.write_around(mark_offset(LARGE), &Page::of(UNFINISHED)).unwrap();
+    disk.write_page_containing(mark_offset(LARGE), &Page::of(UNFINISHED)).unwrap();
     assert!(!is_blank(&disk).unwrap());
-    assert_eq!(examine(&disk, LARGE).unwrap(), Found::Unformatted);
+    assert_eq!(examine(&disk, LARGE).unwrap(), VolumeContent::Unformatted);
 }

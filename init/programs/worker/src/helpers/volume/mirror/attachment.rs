@@ -9,12 +9,12 @@ use kodo_node::io::{Problem, ReplicaState, VolumeFacts};
 use kodo_sys::clock;
 use kodo_sys::disk::Disk;
 
-use super::damage::{self, Verdict};
-use super::stall::Requests;
+use super::damage::{self, ReplicaVerdict};
+use super::stall::IoCounters;
 use super::{DAY, Mirror, State, status};
 use crate::helpers::block_devices::find;
 use crate::helpers::volume::disk::{Content, content, metadata};
-use crate::helpers::volume::partition::{self, APPEARS, Partition};
+use crate::helpers::volume::partition::{self, APPEAR_TIMEOUT, Partition};
 use crate::helpers::volume::{Outcome, format, trim};
 
 /// The time until a failed disk is first attached again. It doubles up to the second one, because
@@ -25,7 +25,7 @@ pub(super) struct Attachment<'m> {
     mirror: &'m Arc<Mirror>,
     /// The partition that DRBD has, or had until its disk failed.
     used: Option<Partition>,
-    /// The identities of the partitions that had the name at the last look.
+    /// The identities of the partitions that had the name at the last scan.
     seen: Vec<Option<u64>>,
     has_device: bool,
     is_watched: bool,
@@ -46,12 +46,12 @@ impl<'m> Attachment<'m> {
             has_device: false,
             is_watched: false,
             discards_to_zero: false,
-            expected_by: Some(clock::boottime() + APPEARS),
+            expected_by: Some(clock::boottime() + APPEAR_TIMEOUT),
             retry_at: Duration::ZERO,
             pause: REATTACH[0],
         };
         mirror.set_problem(Some(Problem::NoPartition));
-        attachment.look();
+        attachment.handle_disk_change();
         attachment
     }
 
@@ -59,7 +59,7 @@ impl<'m> Attachment<'m> {
         self.used.as_ref().map(Partition::path)
     }
 
-    pub(super) fn is(&self, device: Option<&str>) -> bool {
+    pub(super) fn uses_device(&self, device: Option<&str>) -> bool {
         self.used.as_ref().is_some_and(|used| Some(&*used.device) == device)
     }
 
@@ -69,7 +69,7 @@ impl<'m> Attachment<'m> {
     }
 
     /// Follows a change of the disks.
-    pub(super) fn look(&mut self) {
+    pub(super) fn handle_disk_change(&mut self) {
         let mirror = self.mirror;
         if let Some(used) = &self.used {
             if self.seen.contains(&used.identity()) {
@@ -89,7 +89,7 @@ impl<'m> Attachment<'m> {
             return;
         }
         if found.len() > 1 {
-            pass_over_other_data(&mut found);
+            skip_foreign_partitions(&mut found);
         }
         match (found.pop(), found.is_empty()) {
             (None, _) => mirror.set_problem(Some(Problem::NoPartition)),
@@ -99,17 +99,17 @@ impl<'m> Attachment<'m> {
     }
 
     /// The regular work: examines the replica, or attaches a disk again that has failed.
-    pub(super) fn tend(&mut self) {
-        self.look();
+    pub(super) fn examine_or_reattach(&mut self) {
+        self.handle_disk_change();
         let mirror = self.mirror;
         let now = clock::boottime();
         let Some(used) = self.used.clone() else {
             if mirror.state().facts.problem == Some(Problem::Unattached) && self.may_retry(now) {
-                // The next look tries again. The kernel may still have been releasing the old disk.
+                // The next scan tries again. The kernel may still have been releasing the old disk.
                 self.seen.clear();
             }
             if self.expected_by.take_if(|by| now >= *by).is_some() && self.seen.is_empty() {
-                let text = partition::absent(&mirror.setup.partition.name);
+                let text = partition::absent_message(&mirror.setup.partition.name);
                 // The storage helper may be making it.
                 match mirror.setup.boot_disk {
                     Some(_) => mirror.volume.log(Class::WARN, &text),
@@ -121,7 +121,7 @@ impl<'m> Attachment<'m> {
         let path = used.path();
         if !mirror.has_lost_disk() {
             mirror.state().reads_since = Some(now);
-            mirror.patrol(&path);
+            mirror.examine_regularly(&path);
             mirror.state().reads_since = None;
             if now >= self.retry_at + DAY {
                 self.pause = REATTACH[0];
@@ -173,6 +173,8 @@ impl<'m> Attachment<'m> {
         mirror.set_problem(Some(Problem::NoPartition));
     }
 
+    /// Creates the DRBD device if necessary, attaches this partition, and starts the threads that
+    /// watch the replica.
     fn set_up(&mut self, partition: Partition) {
         let mirror = self.mirror;
         self.expected_by = None;
@@ -200,6 +202,8 @@ impl<'m> Attachment<'m> {
         }
     }
 
+    /// Examines the partition, creates a replica on it if it is blank, attaches it, and connects to
+    /// the other replica.
     fn attach(&mut self, partition: &Partition) -> Outcome {
         let mirror = self.mirror;
         let path = &partition.path();
@@ -221,14 +225,14 @@ impl<'m> Attachment<'m> {
             }
         }
         let verdict = damage::examine(path)?;
-        if let Verdict::Refuse(problem) = verdict {
+        if let ReplicaVerdict::Refuse(problem) = verdict {
             mirror.refuse(problem);
             return Err("nothing was written to it".to_owned());
         }
         self.discards_to_zero = trim::discards_to_zero(&partition.disk);
         mirror.drbd.attach_disk(path, self.discards_to_zero)?;
         mirror.state().is_released = false;
-        if verdict == Verdict::Rebuild {
+        if verdict == ReplicaVerdict::Rebuild {
             mirror.rebuild()?;
         }
         mirror.connect(0)
@@ -236,8 +240,9 @@ impl<'m> Attachment<'m> {
 }
 
 /// Beside a replica, a partition with other data only happens to have the same name.
-fn pass_over_other_data(found: &mut Vec<Partition>) {
-    let read = |partition: &Partition| Disk::open(&partition.path()).and_then(|it| content(&it));
+fn skip_foreign_partitions(found: &mut Vec<Partition>) {
+    let read =
+        |partition: &Partition| Disk::open(&partition.path()).and_then(|disk| content(&disk));
     if found.iter().any(|partition| matches!(read(partition), Ok(Content::Copy(_)))) {
         found.retain(|partition| !matches!(read(partition), Ok(Content::Foreign(_))));
     }
@@ -246,19 +251,19 @@ fn pass_over_other_data(found: &mut Vec<Partition>) {
 /// Whether a partition can be read again. No write from before its failure may be on its way,
 /// because that could land after the resync.
 fn has_returned(partition: &Path) -> bool {
-    Requests::of(partition).in_flight == 0 && metadata(partition).is_ok()
+    IoCounters::of(partition).in_flight == 0 && metadata(partition).is_ok()
 }
 
 impl Mirror {
     /// Whether DRBD has detached the disk of a standby, and the connection has ended since.
     fn has_lost_disk(&self) -> bool {
         let State { replica, reattaches, .. } = &*self.state();
-        replica.is_diskless() && replica.has_given_up() && !replica.is_primary() && !reattaches
+        replica.is_diskless() && replica.is_standalone() && !replica.is_primary() && !reattaches
     }
 
     fn set_problem(&self, problem: Option<Problem>) {
         let mut state = self.state();
         state.facts.problem = problem;
-        self.volume.facts(state.facts);
+        self.volume.report_facts(state.facts);
     }
 }

@@ -10,11 +10,11 @@ use kodo_sys::disk::Disk;
 
 use super::Mirror;
 use crate::helpers::volume::disk::{Metadata, metadata};
-use crate::helpers::volume::format::{self, Found};
+use crate::helpers::volume::format::{self, VolumeContent};
 use crate::helpers::volume::{Outcome, partition};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum ReplicaVerdict {
     Sound,
     /// It is damaged, and the other replica has every acknowledged write.
     Rebuild,
@@ -22,25 +22,26 @@ pub(super) enum Verdict {
     Refuse(Problem),
 }
 
-/// `sector` is the logical sector size of the disk.
-fn verdict(metadata: Metadata, found: Found, sector: u64) -> Verdict {
+/// Decides what to do with a replica that has this content. `sector` is the logical sector size of
+/// the disk.
+fn verdict(metadata: Metadata, found: VolumeContent, sector: u64) -> ReplicaVerdict {
     match found {
-        Found::FileSystem(superblock) if superblock.sector < sector => {
-            Verdict::Refuse(Problem::SectorSize)
+        VolumeContent::FileSystem(superblock) if superblock.sector < sector => {
+            ReplicaVerdict::Refuse(Problem::SectorSize)
         }
-        Found::FileSystem(_) | Found::Unformatted => Verdict::Sound,
+        VolumeContent::FileSystem(_) | VolumeContent::Unformatted => ReplicaVerdict::Sound,
         // Only this replica has the writes since it began to run degraded.
-        Found::Damaged if !metadata.alone => Verdict::Rebuild,
-        Found::Unknown if !metadata.consistent => Verdict::Rebuild,
-        Found::Damaged | Found::Unknown => Verdict::Refuse(Problem::Damaged),
+        VolumeContent::Damaged if !metadata.alone => ReplicaVerdict::Rebuild,
+        VolumeContent::Unknown if !metadata.consistent => ReplicaVerdict::Rebuild,
+        VolumeContent::Damaged | VolumeContent::Unknown => ReplicaVerdict::Refuse(Problem::Damaged),
     }
 }
 
 /// Examines the replica on a partition.
-pub(super) fn examine(partition: &Path) -> Outcome<Verdict> {
+pub(super) fn examine(partition: &Path) -> Outcome<ReplicaVerdict> {
     let examined = || {
         let Some(metadata) = metadata(partition)?.filter(|metadata| !metadata.new) else {
-            return Ok(Verdict::Sound);
+            return Ok(ReplicaVerdict::Sound);
         };
         let found = format::examine(&Disk::open(partition)?, metadata.size)?;
         Ok(verdict(metadata, found, partition::sector_size(partition)))
@@ -52,25 +53,25 @@ impl Mirror {
     /// Fails unless this secondary may be promoted. If it is damaged, it is taken out of service.
     pub(super) fn require_sound(&self, partition: &Path) -> Outcome {
         let verdict = examine(partition)?;
-        if verdict == Verdict::Sound {
+        if verdict == ReplicaVerdict::Sound {
             return Ok(());
         }
         let _exclusive = self.connecting();
-        self.refuse(if let Verdict::Refuse(problem) = verdict {
+        self.refuse(if let ReplicaVerdict::Refuse(problem) = verdict {
             problem
         } else {
             Problem::Damaged
         });
         // This fails only if there is no connection.
         let _ = self.drbd.disconnect(&self.setup);
-        if verdict == Verdict::Rebuild {
+        if verdict == ReplicaVerdict::Rebuild {
             self.rebuild()?;
         }
         Err("the replica on this node is not promoted".to_owned())
     }
 
     /// The regular examination. A read error is left to DRBD, which detaches a failed disk.
-    pub(super) fn patrol(&self, partition: &Path) {
+    pub(super) fn examine_regularly(&self, partition: &Path) {
         let state = self.state();
         let usability = state.usability;
         let primary = state.replica.is_primary();
@@ -84,7 +85,7 @@ impl Mirror {
             state.metadata = Some(found);
             self.publish(&mut state);
         }
-        if examine(partition).ok().is_none_or(|verdict| verdict == Verdict::Sound) {
+        if examine(partition).ok().is_none_or(|verdict| verdict == ReplicaVerdict::Sound) {
             return;
         }
         if !primary {
@@ -104,7 +105,7 @@ impl Mirror {
         state.facts.problem = Some(problem);
         state.usability = ReplicaState::Unusable;
         self.volume.alert(problem.text());
-        self.volume.facts(state.facts);
+        self.volume.report_facts(state.facts);
         self.publish(&mut state);
     }
 
@@ -114,7 +115,7 @@ impl Mirror {
         self.drbd.invalidate().inspect_err(|why| self.volume.alert(why))?;
         self.volume.alert("the damaged replica on this node will be rebuilt from the other node");
         let mut state = self.state();
-        state.replica.invalidated();
+        state.replica.mark_invalidated();
         state.facts.problem = None;
         Ok(())
     }
@@ -138,9 +139,9 @@ mod tests {
                 examine(image.path()).unwrap()
             })
         };
-        assert_eq!(verdicts(), [Verdict::Sound; 2]);
+        assert_eq!(verdicts(), [ReplicaVerdict::Sound; 2]);
         image.write(0, &vec![0; 1 << 20]);
-        assert_eq!(verdicts(), [Verdict::Rebuild, Verdict::Refuse(Problem::Damaged)]);
+        assert_eq!(verdicts(), [ReplicaVerdict::Rebuild, ReplicaVerdict::Refuse(Problem::Damaged)]);
     }
 
     #[test]
@@ -149,7 +150,7 @@ mod tests {
         let Some(image) = Image::new(8 << 20) else { return };
         image.write(512, b"LABELONE");
         add_metadata(&image, IN_SYNC);
-        assert_eq!(examine(image.path()), Ok(Verdict::Refuse(Problem::Damaged)));
+        assert_eq!(examine(image.path()), Ok(ReplicaVerdict::Refuse(Problem::Damaged)));
     }
 
     #[test]
@@ -166,9 +167,9 @@ mod tests {
         };
         let on_4kn =
             || verdict(metadata, format::examine(&image.disk, metadata.size).unwrap(), 4096);
-        assert_eq!(on_4kn(), Verdict::Sound);
+        assert_eq!(on_4kn(), ReplicaVerdict::Sound);
         // `sb_sectsize`, as `mkfs.xfs` sets it by default on a disk with small sectors.
         image.write(102, &512_u16.to_be_bytes());
-        assert_eq!(on_4kn(), Verdict::Refuse(Problem::SectorSize));
+        assert_eq!(on_4kn(), ReplicaVerdict::Refuse(Problem::SectorSize));
     }
 }

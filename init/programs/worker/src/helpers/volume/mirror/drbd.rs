@@ -32,8 +32,8 @@ const CONNECTION: [&str; 8] = [
     "--verify-alg=crc32c",
 ];
 
-/// An address in the words of the tools.
-fn end(address: SocketAddr) -> String {
+/// Formats an address for DRBD's tools.
+fn format_endpoint(address: SocketAddr) -> String {
     match address {
         SocketAddr::V4(address) => format!("ipv4:{address}"),
         SocketAddr::V6(address) => format!("ipv6:{address}"),
@@ -116,7 +116,7 @@ impl Drbd {
         secret: &str,
         discards: bool,
     ) -> Result<(), String> {
-        let [own, peer] = [setup.own, setup.peer].map(end);
+        let [own, peer] = [setup.own, setup.peer].map(format_endpoint);
         let secret = format!("--shared-secret={secret}");
         let mut arguments = vec!["connect", &self.name, &own, &peer, &secret];
         arguments.extend(CONNECTION);
@@ -126,7 +126,7 @@ impl Drbd {
 
     /// Ends the connection to a primary. Without force the replica here would become outdated.
     pub(super) fn disconnect(&self, setup: &MirrorSetup) -> Result<(), String> {
-        let [own, peer] = [setup.own, setup.peer].map(end);
+        let [own, peer] = [setup.own, setup.peer].map(format_endpoint);
         run(SETUP, &["disconnect", &own, &peer, "--force"])
     }
 
@@ -147,7 +147,7 @@ impl Drbd {
     }
 
     /// Marks the other replica as outdated, whatever is known of it.
-    pub(super) fn force(&self) -> Result<(), String> {
+    pub(super) fn force_up_to_date(&self) -> Result<(), String> {
         run(SETUP, &["primary", &self.minor, "--force"]).and_then(|()| self.demote())
     }
 

@@ -11,11 +11,11 @@ use super::{Mirror, status};
 use crate::helpers::volume::{Outcome, disk, file_system, partition};
 
 /// A command to discard ends if the replicas do not connect within this time.
-const DISCARDS: Duration = Duration::from_secs(30);
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Mirror {
     pub(super) fn execute_command(&self, token: Token, action: VolumeAction, mounted: bool) {
-        let begun = self.volume.obeyed(token, self.begin(action, mounted));
+        let begun = self.volume.answer_operator(token, self.begin_command(action, mounted));
         if begun && action == VolumeAction::Grow && mounted {
             file_system::grow(&self.drbd.device(), self.setup.partition.file_system, &self.volume);
         }
@@ -29,11 +29,12 @@ impl Mirror {
         drop(state);
         question.is_some_and(|number| {
             self.go_alone(number);
-            self.volume.obeyed(token, Ok(()))
+            self.volume.answer_operator(token, Ok(()))
         })
     }
 
-    fn begin(&self, action: VolumeAction, in_use: bool) -> Outcome {
+    /// Begins an operator's command, or returns the reason for refusing it.
+    fn begin_command(&self, action: VolumeAction, in_use: bool) -> Outcome {
         let state = self.state();
         let usability = state.usability;
         let facts = state.facts;
@@ -51,9 +52,9 @@ impl Mirror {
             {
                 self.state().facts =
                     VolumeFacts { apart_since: Some(clock::boottime()), ..VolumeFacts::default() };
-                self.state().declines = true;
-                let forced = self.drbd.force();
-                self.state().declines = false;
+                self.state().refuses_promotion = true;
+                let forced = self.drbd.force_up_to_date();
+                self.state().refuses_promotion = false;
                 forced
             }
             VolumeAction::Vouch => {
@@ -76,7 +77,7 @@ impl Mirror {
             }
             VolumeAction::Discard if facts.diverged => {
                 // The next attempt to connect says so.
-                self.state().discards = Some(clock::boottime() + DISCARDS);
+                self.state().discards = Some(clock::boottime() + DISCARD_TIMEOUT);
                 Ok(())
             }
             _ if link.resync.is_some() => refuse("a resync is in progress: repeat this after it"),
@@ -97,18 +98,18 @@ impl Mirror {
     /// DRBD resizes only while one replica is the primary. Nothing is mounted, so nothing is
     /// written; the file system grows at its next mount.
     fn grow_unused(&self) -> Outcome {
-        self.state().declines = true;
+        self.state().refuses_promotion = true;
         let grown = self.drbd.promote().and_then(|()| {
             let grown = self.grow();
             self.drbd.demote().and(grown)
         });
-        self.state().declines = false;
+        self.state().refuses_promotion = false;
         grown
     }
 
     fn grow(&self) -> Outcome {
         let name = &self.setup.partition.name;
-        let found = partition::named(name)?.ok_or_else(|| partition::absent(name))?;
+        let found = partition::named(name)?.ok_or_else(|| partition::absent_message(name))?;
         let before = partition::size(&found.path());
         let grown = found.enlarge().and_then(|()| self.drbd.resize());
         // The next boot looks for the metadata at the end of the partition.

@@ -50,15 +50,15 @@ pub(super) struct Question(UnixStream);
 
 /// The answer to DRBD's question.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum FenceAnswer {
     GoAlone,
     Stay,
 }
 
 impl Question {
-    pub(super) fn answer(mut self, verdict: Verdict) {
+    pub(super) fn answer(mut self, verdict: FenceAnswer) {
         // If this fails, the program was killed, and the kernel changes nothing.
-        let _ = self.0.write_all(&[if verdict == Verdict::GoAlone { GO_ALONE } else { STAY }]);
+        let _ = self.0.write_all(&[if verdict == FenceAnswer::GoAlone { GO_ALONE } else { STAY }]);
     }
 }
 
@@ -79,7 +79,7 @@ pub(in crate::helpers::volume) fn listen(mirrors: Vec<Arc<Mirror>>) -> Result<()
                 object == mirror.drbd.name || object == format!("minor-{}", mirror.volume.id.0)
             };
             if let Some(mirror) = mirrors.iter().find(is) {
-                mirror.hear(command, Question(stream));
+                mirror.handle_kernel_call(command, Question(stream));
             }
         }
     });

@@ -24,7 +24,8 @@ pub(super) struct Replica {
 }
 
 impl Replica {
-    pub(super) fn take(&mut self, line: &str) {
+    /// Applies one line of `drbdsetup events2`.
+    pub(super) fn apply_event(&mut self, line: &str) {
         let mut words = line.split_ascii_whitespace();
         let event = words.next();
         let object = words.next();
@@ -95,7 +96,7 @@ impl Replica {
     }
 
     /// Anticipates the event of a successful `invalidate`, so the replica never counts as usable.
-    pub(super) fn invalidated(&mut self) {
+    pub(super) fn mark_invalidated(&mut self) {
         "Inconsistent".clone_into(&mut self.disk);
     }
 
@@ -108,12 +109,12 @@ impl Replica {
     }
 
     /// Whether the kernel has given up the connection.
-    pub(super) fn has_given_up(&self) -> bool {
+    pub(super) fn is_standalone(&self) -> bool {
         self.connection == "StandAlone"
     }
 
     /// Whether one replica gets the writes that it lacks.
-    pub(super) fn resyncs(&self) -> bool {
+    pub(super) fn is_resyncing(&self) -> bool {
         ["SyncSource", "SyncTarget"].contains(&self.replication.as_str())
     }
 
@@ -132,7 +133,7 @@ mod tests {
     fn states(lines: &[(&str, bool)]) -> Vec<Option<ReplicaState>> {
         let mut replica = Replica::default();
         let step = |(line, alone): &(&str, bool)| {
-            replica.take(line);
+            replica.apply_event(line);
             replica.state(*alone)
         };
         lines.iter().map(step).collect()
@@ -177,46 +178,47 @@ mod tests {
     }
 
     #[test]
-    fn the_role_is_that_of_the_copy_here() {
+    fn role_of_the_peer_is_not_taken_for_the_local_one() {
         let mut replica = Replica::default();
-        replica.take("exists resource name:r0 role:Secondary suspended:no");
-        replica.take("change connection name:r0 conn-name:peer role:Primary");
+        replica.apply_event("exists resource name:r0 role:Secondary suspended:no");
+        replica.apply_event("change connection name:r0 conn-name:peer role:Primary");
         assert!(!replica.is_primary());
-        replica.take("change resource name:r0 role:Primary");
+        replica.apply_event("change resource name:r0 role:Primary");
         assert!(replica.is_primary());
     }
 
     #[test]
-    fn the_end_of_a_connection_leaves_the_copy_as_it_is() {
+    fn end_of_a_connection_keeps_the_local_disk_state() {
         let mut replica = Replica::default();
-        replica.take("exists device name:r0 disk:UpToDate");
-        replica.take("exists connection name:r0 connection:Connected");
-        replica.take("exists peer-device name:r0 replication:Established peer-disk:UpToDate");
+        replica.apply_event("exists device name:r0 disk:UpToDate");
+        replica.apply_event("exists connection name:r0 connection:Connected");
+        replica
+            .apply_event("exists peer-device name:r0 replication:Established peer-disk:UpToDate");
         assert_eq!(replica.state(false), Some(ReplicaState::Synced));
-        replica.take("destroy peer-device name:r0");
-        replica.take("destroy connection name:r0");
+        replica.apply_event("destroy peer-device name:r0");
+        replica.apply_event("destroy connection name:r0");
         assert_eq!(replica.state(false), Some(ReplicaState::Unsure));
-        assert!(replica.has_given_up());
+        assert!(replica.is_standalone());
     }
 
     #[test]
     fn source_of_an_aborted_resync_is_remembered() {
         let mut replica = Replica::default();
-        replica.take("change peer-device replication:SyncSource peer-disk:Inconsistent");
-        replica.take("change device disk:Failed");
-        replica.take("change peer-device replication:Established");
+        replica.apply_event("change peer-device replication:SyncSource peer-disk:Inconsistent");
+        replica.apply_event("change device disk:Failed");
+        replica.apply_event("change peer-device replication:Established");
         assert!(replica.is_diskless() && replica.is_source());
-        replica.take("change peer-device peer-disk:UpToDate");
+        replica.apply_event("change peer-device peer-disk:UpToDate");
         assert!(!replica.is_source());
     }
 
     #[test]
-    fn two_new_copies_are_known() {
+    fn two_inconsistent_replicas_count_as_new() {
         let mut replica = Replica::default();
-        replica.take("create device name:r0 disk:Inconsistent");
-        replica.take("change peer-device replication:Established peer-disk:Inconsistent");
+        replica.apply_event("create device name:r0 disk:Inconsistent");
+        replica.apply_event("change peer-device replication:Established peer-disk:Inconsistent");
         assert!(replica.both_new() && replica.peer_is_old());
-        replica.take("change device disk:UpToDate");
+        replica.apply_event("change device disk:UpToDate");
         assert!(!replica.both_new());
     }
 }

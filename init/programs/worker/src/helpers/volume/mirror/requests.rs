@@ -2,7 +2,7 @@
 //! begin.
 
 use kodo_node::io::ReplicaState;
-use kodo_processes::storage::{Loss, Question};
+use kodo_processes::storage::{PartitionToErase, Question};
 use kodo_settings::disks::{Refusal, Step};
 
 use super::attachment::Attachment;
@@ -17,15 +17,15 @@ impl Mirror {
     ) -> Result<(), Refusal> {
         match question {
             Question::CheckLoss(loss) | Question::GiveUp(loss) => {
-                let is_attached = attachment.is(loss.device.as_deref());
+                let is_attached = attachment.uses_device(loss.device.as_deref());
                 if is_attached && (mounted || self.state().replica.is_primary()) {
-                    return Err(self.volume.in_use("this node"));
+                    return Err(self.volume.in_use_refusal("this node"));
                 }
                 let is_served_elsewhere = self.volume.situation().is_served_elsewhere;
                 if !loss.may_be_last
-                    && !self.state().can_spare(loss, is_attached, is_served_elsewhere)
+                    && !self.state().may_destroy(loss, is_attached, is_served_elsewhere)
                 {
-                    return Err(self.volume.may_be_last());
+                    return Err(self.volume.last_replica_refusal());
                 }
                 if is_attached && !loss.may_be_last {
                     self.require_primary_peer()?;
@@ -129,7 +129,12 @@ impl Mirror {
 
 impl State {
     /// Whether all acknowledged writes on a partition are known to exist elsewhere.
-    fn can_spare(&self, loss: &Loss, is_attached: bool, is_served_elsewhere: bool) -> bool {
+    fn may_destroy(
+        &self,
+        loss: &PartitionToErase,
+        is_attached: bool,
+        is_served_elsewhere: bool,
+    ) -> bool {
         if !is_attached {
             let has_current = matches!(self.usability, ReplicaState::Synced | ReplicaState::Alone);
             return !loss.has_data || has_current || is_served_elsewhere;

@@ -14,33 +14,34 @@ use super::{Mirror, State, status};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Readings in a row without progress that make a stall.
-const READINGS: u32 = 2;
+const STALL_READINGS: u32 = 2;
 /// After so many it is logged.
-const LOGGED: u32 = 10;
+const LOG_READINGS: u32 = 10;
 /// A few reads that take this long make one too, even on a busy disk.
-const READ: Duration = Duration::from_secs(10);
+const SLOW_READ: Duration = Duration::from_secs(10);
 
 /// The counters of a block device: see `Documentation/block/stat.rst` of Linux.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Requests {
+pub(super) struct IoCounters {
     completed: u64,
     pub(super) in_flight: u64,
 }
 
-impl Requests {
-    pub(super) fn of(device: &Path) -> Requests {
+impl IoCounters {
+    pub(super) fn of(device: &Path) -> IoCounters {
         let file = Path::new("/sys/class/block").join(device.file_name().unwrap_or_default());
-        Requests::parse(&std::fs::read_to_string(file.join("stat")).unwrap_or_default())
+        IoCounters::parse(&std::fs::read_to_string(file.join("stat")).unwrap_or_default())
     }
 
-    fn parse(text: &str) -> Requests {
-        let field = |n| text.split_ascii_whitespace().nth(n).and_then(|it| it.parse::<u64>().ok());
+    fn parse(text: &str) -> IoCounters {
+        let field =
+            |n| text.split_ascii_whitespace().nth(n).and_then(|text| text.parse::<u64>().ok());
         // Reads, writes, discards and flushes.
         let completed = [0, 4, 11, 15].into_iter().filter_map(field).sum();
-        Requests { completed, in_flight: field(8).unwrap_or(0) }
+        IoCounters { completed, in_flight: field(8).unwrap_or(0) }
     }
 
-    fn waits_since(self, before: Requests) -> bool {
+    fn is_stalled_since(self, before: IoCounters) -> bool {
         before.in_flight > 0 && self.completed == before.completed && self.in_flight > 0
     }
 }
@@ -48,15 +49,15 @@ impl Requests {
 impl Mirror {
     /// Reports stalls for ever. It reads nothing from a disk.
     pub(super) fn watch_stalls(self: &Arc<Mirror>) {
-        let mut before = [Requests::default(); 2];
+        let mut before = [IoCounters::default(); 2];
         let mut readings = 0_u32;
         let mut is_logged = false;
         let mut detach = None;
         loop {
             clock::sleep(INTERVAL);
             let partition = self.state().partition.clone();
-            let now = [Requests::of(&self.drbd.device()), Requests::of(&partition)];
-            let waits = now.iter().zip(before).any(|(now, before)| now.waits_since(before));
+            let now = [IoCounters::of(&self.drbd.device()), IoCounters::of(&partition)];
+            let waits = now.iter().zip(before).any(|(now, before)| now.is_stalled_since(before));
             readings = if waits { readings.saturating_add(1) } else { 0 };
             let [_, disk] = now;
             let mut state = self.state();
@@ -73,16 +74,17 @@ impl Mirror {
                 detach = Some(thread::spawn(move || own.give_up_disk()));
             }
             // Writes that wait for permission have their own messages.
-            if readings == LOGGED && state.questions.is_empty() {
+            if readings == LOG_READINGS && state.questions.is_empty() {
                 is_logged = true;
                 self.volume.log(Class::WARN, "requests wait for a disk, here or on the other node");
             } else if !waits && std::mem::take(&mut is_logged) {
                 self.volume.log(Class::INFO, "requests no longer wait for a disk");
             }
             // A request that a blocked SAN path holds back is not yet in flight.
-            let read_waits = state.reads_since.is_some_and(|at| clock::boottime() >= at + READ);
+            let read_waits =
+                state.reads_since.is_some_and(|at| clock::boottime() >= at + SLOW_READ);
             let was_stalled = state.is_stalled;
-            state.is_stalled = readings >= READINGS || read_waits;
+            state.is_stalled = readings >= STALL_READINGS || read_waits;
             // The thread that follows the kernel's events may wait for this disk too.
             if state.is_stalled && !state.reattaches && status::read(self.volume.id.0).is_diskless {
                 state.usability = ReplicaState::Unusable;
@@ -120,11 +122,16 @@ mod tests {
     #[test]
     fn requests_wait_while_none_completes() {
         let read = |writes, in_flight| {
-            Requests::parse(&format!(" 12 0 96 4 {writes} 0 80 9 {in_flight} 20 13 0 0 0 0 2 0\n"))
+            IoCounters::parse(&format!(
+                " 12 0 96 4 {writes} 0 80 9 {in_flight} 20 13 0 0 0 0 2 0\n"
+            ))
         };
-        assert!(read(5, 3).waits_since(read(5, 1)));
-        assert!(!read(6, 3).waits_since(read(5, 1)), "a slow disk");
-        assert!(!read(5, 1).waits_since(read(5, 0)), "a new request");
-        assert!(!Requests::parse("").waits_since(Requests::parse("")), "a device that is gone");
+        assert!(read(5, 3).is_stalled_since(read(5, 1)));
+        assert!(!read(6, 3).is_stalled_since(read(5, 1)), "a slow disk");
+        assert!(!read(5, 1).is_stalled_since(read(5, 0)), "a new request");
+        assert!(
+            !IoCounters::parse("").is_stalled_since(IoCounters::parse("")),
+            "a device that is gone"
+        );
     }
 }

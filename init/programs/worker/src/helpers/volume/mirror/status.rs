@@ -61,7 +61,7 @@ fn parse(text: &str, minor: u8) -> Status {
     };
     let progress = |word| {
         let done = after(word)?.split(['.', '%']).next()?.parse().ok()?;
-        Some(Resync { done, left: after("finish:").and_then(time) })
+        Some(Resync { done, left: after("finish:").and_then(parse_time) })
     };
     Status {
         connected: CONNECTED.contains(&state),
@@ -80,7 +80,7 @@ fn parse(text: &str, minor: u8) -> Status {
 }
 
 /// A time as `hours:minutes:seconds`.
-fn time(text: &str) -> Option<Duration> {
+fn parse_time(text: &str) -> Option<Duration> {
     let mut seconds: u64 = 0;
     for part in text.split(':') {
         seconds = seconds.checked_mul(60)?.checked_add(part.parse().ok()?)?;

@@ -14,32 +14,32 @@ use kodo_sys::poll::{Interest, Poller, Ready};
 use super::replica::Replica;
 use super::{Mirror, State, refusal, status};
 use crate::helpers::volume::disk::metadata;
-use crate::helpers::volume::mirror::question::Verdict;
+use crate::helpers::volume::mirror::question::FenceAnswer;
 use crate::helpers::volume::partition;
-use crate::helpers::volume::tools::{SETUP, follow};
+use crate::helpers::volume::tools::{SETUP, spawn_piped};
 
 /// Interval at which the disk is read again, until it says what the kernel announced.
-const SETTLES: Duration = Duration::from_millis(100);
+const SETTLE_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval at which figures are reported, and a refused connection is tried again.
-const AGAIN: Duration = Duration::from_secs(2);
+const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 /// The kernel takes a moment to release a disk that has failed: so often it is attached again.
-const ATTACHES: usize = 20;
+const ATTACH_ATTEMPTS: usize = 20;
 /// The log has the progress of a resync in steps of so many percent.
-const STEP: u8 = 10;
+const LOG_STEP_PERCENT: u8 = 10;
 
 impl Mirror {
     /// Follows the kernel's events for ever.
     pub(super) fn watch(&self) {
         loop {
-            if let Err(error) = self.follow() {
+            if let Err(error) = self.follow_events() {
                 self.volume.alert(&format!("the kernel's events cannot be read: {error}"));
             }
-            clock::sleep(AGAIN);
+            clock::sleep(REPORT_INTERVAL);
         }
     }
 
-    fn follow(&self) -> kodo_sys::Result<()> {
-        let (mut child, mut output) = follow(SETUP, &["events2", &self.drbd.name])?;
+    fn follow_events(&self) -> kodo_sys::Result<()> {
+        let (mut child, mut output) = spawn_piped(SETUP, &["events2", &self.drbd.name])?;
         let poller = Poller::new()?;
         poller.add(&output, 0, Interest::Read)?;
         let mut ready = Ready::new();
@@ -60,8 +60,10 @@ impl Mirror {
                 let lines = text.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
                 let lines: Vec<u8> = text.drain(..lines).collect();
                 let mut state = self.state();
-                String::from_utf8_lossy(&lines).lines().for_each(|line| state.replica.take(line));
-            } else if wait == Some(AGAIN) {
+                String::from_utf8_lossy(&lines)
+                    .lines()
+                    .for_each(|line| state.replica.apply_event(line));
+            } else if wait == Some(REPORT_INTERVAL) {
                 // Nothing has changed on the disk. If that hung now, a read would hide its failure.
                 self.report(&mut self.state());
                 let late = self.state().discards.take_if(|until| clock::boottime() >= *until);
@@ -71,7 +73,7 @@ impl Mirror {
                     // This fails only if no attempt to connect is under way.
                     let _ = self.drbd.disconnect(&self.setup);
                 }
-                if !self.state().replica.has_given_up() {
+                if !self.state().replica.is_standalone() {
                     continue;
                 }
                 self.explain_refusal(records.iter_mut().flatten());
@@ -83,13 +85,13 @@ impl Mirror {
                 }
             }
             let partition = self.state().partition.clone();
-            wait = self.judge(&partition);
+            wait = self.update_state(&partition);
         }
     }
 
-    /// Works out the state of the replica here from the kernel's events and the disk. Returns when
-    /// to look again, if nothing happens.
-    fn judge(&self, partition: &Path) -> Option<Duration> {
+    /// Derives the replica's state from the kernel's events and the disk, and reacts to a failed
+    /// disk or to new replicas. Returns the time until the next update, if no event comes first.
+    fn update_state(&self, partition: &Path) -> Option<Duration> {
         let diskless = self.state().replica.is_diskless();
         // Without a lock: the disk may hang.
         let found = if diskless { None } else { metadata(partition).ok().flatten() };
@@ -97,7 +99,8 @@ impl Mirror {
         let alone = found.is_some_and(|found| found.alone);
         state.metadata = found.or(state.metadata);
         let was_alone = state.metadata.is_some_and(|last| last.alone);
-        if state.replica.resyncs() || state.replica.state(alone) == Some(ReplicaState::Synced) {
+        if state.replica.is_resyncing() || state.replica.state(alone) == Some(ReplicaState::Synced)
+        {
             state.facts.diverged = false;
             state.discards = None;
             state
@@ -106,9 +109,9 @@ impl Mirror {
                 .take_if(|problem| matches!(problem, Problem::PeerTooSmall | Problem::Unrelated));
         }
         let is_first = state.facts.problem != Some(Problem::Unreadable) && !state.is_released;
-        let rescues =
+        let must_stop_resync =
             diskless && is_first && state.replica.is_source() && !self.has_timed_out(&state);
-        state.reattaches = diskless && (rescues || state.reattaches);
+        state.reattaches = diskless && (must_stop_resync || state.reattaches);
         if state.is_barred() {
             state.usability = ReplicaState::Unusable;
         } else if let Some(usability) = state.replica.state(alone).filter(|_| !state.reattaches) {
@@ -116,21 +119,23 @@ impl Mirror {
         }
         self.publish(&mut state);
         self.report(&mut state);
-        let leaves = diskless
-            && !state.replica.has_given_up()
+        // Decide what to do while the lock is held, and do it afterwards.
+        let must_disconnect = diskless
+            && !state.replica.is_standalone()
             && !state.replica.is_primary()
             && !state.is_released;
         let new = state.replica.both_new() && found.is_some_and(|found| found.new);
         // DRBD reports the failure of the other disk before it begins a new generation.
-        let gets_ahead =
-            state.replica.is_peer_diskless() && found.is_some_and(|it| it.earlier_id.is_none());
+        let gets_ahead = state.replica.is_peer_diskless()
+            && found.is_some_and(|metadata| metadata.earlier_id.is_none());
         let settled = found.is_none()
-            || (state.replica.has_given_up() && alone)
+            || (state.replica.is_standalone() && alone)
             || (alone == state.replica.peer_is_old() && !gets_ahead);
-        let waits = state.replica.is_connected() && !state.questions.is_empty();
-        let holds =
-            state.awaits_choice() && !state.replica.is_connected() && !state.replica.has_given_up();
-        let only = state.replica.is_source();
+        let has_old_questions = state.replica.is_connected() && !state.questions.is_empty();
+        let must_hold_resync = state.awaits_choice()
+            && !state.replica.is_connected()
+            && !state.replica.is_standalone();
+        let is_resync_source = state.replica.is_source();
         drop(state);
         if new && self.setup.first {
             match self.drbd.skip_first_sync() {
@@ -141,24 +146,24 @@ impl Mirror {
             }
         }
         // If this fails, the next event repeats it.
-        if holds && self.drbd.disconnect(&self.setup).is_ok() {
+        if must_hold_resync && self.drbd.disconnect(&self.setup).is_ok() {
             self.volume.alert(&format!(
                 "no resync, because the replicas differed: `kodo volume {} discard NODE` starts it",
                 self.volume.name
             ));
         }
-        if waits {
+        if has_old_questions {
             self.drop_old_questions();
         }
-        if rescues {
+        if must_stop_resync {
             self.stop_resync(partition);
-        } else if leaves && !only {
+        } else if must_disconnect && !is_resync_source {
             self.volume.alert(if was_alone {"the disk with the ONLY current replica has failed: keep it, and see Repairs in docs/configure/volumes.md"} else {"the disk on this node has failed, and is attached again when it answers. If it does not, `kodo disk use` another one"});
             // Only without the connection does the other disk note that this replica is outdated.
             // If this fails, the next event repeats it.
             let _ = self.drbd.disconnect(&self.setup);
         }
-        (!diskless).then_some(if settled { AGAIN } else { SETTLES })
+        (!diskless).then_some(if settled { REPORT_INTERVAL } else { SETTLE_INTERVAL })
     }
 
     /// One failed read of a resync makes DRBD detach the disk, even if no file uses that sector.
@@ -168,11 +173,13 @@ impl Mirror {
         let _exclusive = self.connecting();
         self.state().facts.problem = Some(Problem::Unreadable);
         self.volume.alert(Problem::Unreadable.text());
-        let attach =
-            || self.drbd.attach_disk(partition, false).inspect_err(|_| clock::sleep(SETTLES));
+        let attach = || {
+            self.drbd.attach_disk(partition, false).inspect_err(|_| clock::sleep(SETTLE_INTERVAL))
+        };
         let attached = self.drbd.disconnect(&self.setup);
-        let attached = attached
-            .and_then(|()| (1..ATTACHES).fold(attach(), |result, _| result.or_else(|_| attach())));
+        let attached = attached.and_then(|()| {
+            (1..ATTACH_ATTEMPTS).fold(attach(), |result, _| result.or_else(|_| attach()))
+        });
         if let Err(why) = attached {
             self.volume.alert(&format!("its disk cannot be attached again: {why}"));
             let mut state = self.state();
@@ -203,7 +210,7 @@ impl Mirror {
         let size = partition::size(&self.drbd.device());
         // Blocks also differ for a moment when the volume grows or the connection fails.
         let compared = comparison.or(old.comparison).is_some() || old.apart_since.is_some();
-        let contested = if state.replica.resyncs() {
+        let contested = if state.replica.is_resyncing() {
             false
         } else if in_sync && connected {
             differing > 0 && (old.contested || compared)
@@ -212,13 +219,16 @@ impl Mirror {
         };
         state.facts =
             VolumeFacts { size, resync, comparison, differing, apart_since, contested, ..old };
-        self.volume.facts(state.facts);
-        let news =
-            resync.filter(|new| old.resync.is_none_or(|old| old.done / STEP < new.done / STEP));
-        if let Some(progress) = news.map(Resync::from) {
-            let way = if state.usability == ReplicaState::Unusable { "from" } else { "to" };
-            let text =
-                format!("resync {way} the other node: {} to copy, {progress}", Bytes(differing));
+        self.volume.report_facts(state.facts);
+        let new_progress = resync.filter(|new| {
+            old.resync.is_none_or(|old| old.done / LOG_STEP_PERCENT < new.done / LOG_STEP_PERCENT)
+        });
+        if let Some(progress) = new_progress.map(Resync::from) {
+            let direction = if state.usability == ReplicaState::Unusable { "from" } else { "to" };
+            let text = format!(
+                "resync {direction} the other node: {} to copy, {progress}",
+                Bytes(differing)
+            );
             self.volume.log(Class::INFO, &text);
         } else if in_sync && old.apart_since.is_some() {
             self.volume.log(Class::INFO, "both replicas are in sync");
@@ -237,10 +247,10 @@ impl Mirror {
     fn drop_old_questions(&self) {
         let mut state = self.state();
         let old = core::mem::take(&mut state.questions);
-        // All of them came before this look. So if the replicas are connected now, none is a
+        // All of them came before this check. So if the replicas are connected now, none is a
         // question about the present connection.
         if status::read(self.volume.id.0).connected {
-            old.into_iter().for_each(|question| question.answer(Verdict::Stay));
+            old.into_iter().for_each(|question| question.answer(FenceAnswer::Stay));
             self.publish(&mut state);
         } else {
             state.questions = old;

@@ -48,7 +48,7 @@ fn setup() -> SharedSetup {
 /// The reservation after a successful start.
 fn start(keys: [u64; 2], holder: Option<(usize, bool)>) -> Outcome<Option<(usize, bool)>> {
     let lun = Lun { keys: keys.into(), holder: holder.into() };
-    seize(&lun, &setup(), &AtomicBool::new(true), |_| {}).map(|()| lun.holder.take())
+    take_reservation(&lun, &setup(), &AtomicBool::new(true), |_| {}).map(|()| lun.holder.take())
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn only_a_key_that_was_registered_is_logged_as_preempted() {
     for (keys, holder, expected) in [([0, other], Some((1, false)), 1), ([0, 0], None, 0)] {
         let lun = Lun { keys: keys.into(), holder: holder.into() };
         let mut lines = 0;
-        seize(&lun, &setup(), &AtomicBool::new(true), |_| lines += 1).unwrap();
+        take_reservation(&lun, &setup(), &AtomicBool::new(true), |_| lines += 1).unwrap();
         assert_eq!(lines, expected);
     }
 }

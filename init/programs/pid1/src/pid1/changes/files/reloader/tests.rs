@@ -5,7 +5,7 @@ use crate::pid1::changes::files::reloader::*;
 
 const TICK: Duration = Duration::from_millis(50);
 /// New files and restarts happen only before this time.
-const CALM: Duration = Duration::from_secs(60);
+const LAST_DISTURBANCE: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 struct Service {
@@ -20,7 +20,7 @@ struct Service {
 }
 
 #[derive(Default)]
-struct World {
+struct Simulation {
     rng: fastrand::Rng,
     now: Duration,
     reloader: Reloader,
@@ -32,14 +32,15 @@ struct World {
     /// The files that have answered the check under way, and when its result arrives.
     check: Option<(Option<u64>, Duration)>,
     /// The good results that were those of the present files.
-    proofs: u32,
+    valid_checks: u32,
 }
 
-impl World {
+impl Simulation {
     fn one_in(&mut self, ticks: u32) -> bool {
         self.rng.u32(..ticks) == 0
     }
 
+    /// A random time within the next `seconds`.
     fn within(&mut self, seconds: u32) -> Duration {
         self.now + TICK * self.rng.u32(..seconds * 20)
     }
@@ -56,6 +57,7 @@ impl World {
         self.reloader.handle_start(self.now);
     }
 
+    /// Plays the svc helper: delivers the requested signal if the service is ready for it.
     fn signal(&mut self) {
         let Some(needs) = self.to_svc.take() else { return };
         let found = match self.now {
@@ -72,11 +74,12 @@ impl World {
         }
     }
 
+    /// Finishes the health check under way if it is due, or starts the next one.
     fn check(&mut self) {
         if let Some((answered, _)) = self.check.take_if(|(_, at)| self.now >= *at) {
             if self.reloader.handle_check(self.now, answered.is_some()) && answered.is_some() {
                 assert_eq!(answered, Some(self.installed), "other files count as the present ones");
-                self.proofs += 1;
+                self.valid_checks += 1;
             }
         } else if self.check.is_none() {
             self.reloader.handle_check_start(self.now);
@@ -90,11 +93,11 @@ impl World {
         if let Some((files, _)) = self.service.loading.take_if(|(_, at)| self.now >= *at) {
             self.service.loaded = files;
         }
-        if self.now < CALM && self.one_in(150) {
+        if self.now < LAST_DISTURBANCE && self.one_in(150) {
             self.installed = tick;
             self.reloader.handle_request(self.now);
         }
-        if restarts && self.now < CALM && self.one_in(300) {
+        if restarts && self.now < LAST_DISTURBANCE && self.one_in(300) {
             self.restart();
         }
         if self.one_in(3)
@@ -115,10 +118,11 @@ impl World {
 fn only_checks_of_the_installed_files_count_and_the_service_ends_with_those() {
     for seed in 0..2000 {
         println!("seed {seed}");
-        let mut world = World { rng: fastrand::Rng::with_seed(seed), ..World::default() };
-        (1..3000).for_each(|tick| world.tick(tick, seed % 2 == 1));
-        assert_eq!(world.reloader.deadline(), Duration::MAX);
-        assert!(world.service.loaded == world.installed && world.proofs > 0);
+        let mut simulation =
+            Simulation { rng: fastrand::Rng::with_seed(seed), ..Simulation::default() };
+        (1..3000).for_each(|tick| simulation.tick(tick, seed % 2 == 1));
+        assert_eq!(simulation.reloader.deadline(), Duration::MAX);
+        assert!(simulation.service.loaded == simulation.installed && simulation.valid_checks > 0);
     }
 }
 
