@@ -131,7 +131,7 @@ fn read_group(
             let get = |at: usize| parameters.get(at).copied().unwrap_or("");
             let mount = Mount { device: get(0), directory: get(1), kind: get(2), options: get(3) };
             let id = mount.directory.rsplit('/').find(|part| !part.is_empty()).unwrap_or("data");
-            let volume = mount.to_volume(draft, &format!("{id}-volume"), place);
+            let volume = mount.convert(draft, &format!("{id}-volume"), place);
             let timeouts = timeouts(DATABASE_START_TIMEOUT);
             members.extend(volume.map(|volume| Member::Volume(Volume { timeouts, ..volume })));
         } else if let Some(service) = scripts.service(draft, agent, ("", agent), &parameters, place)

@@ -324,7 +324,7 @@ fn deadtime_is_token_plus_consensus() {
         ("", 2, "6.6s"),
         ("token: 10000", 2, "22s"),
         ("token: 10000\n consensus: 15000", 2, "25s"),
-        ("token: 10000\n token_coefficient: 1000", 4, "26400ms"),
+        ("token: 10000\n token_coefficient: 1000", 4, "26.4s"),
         ("# token: 10000", 2, "6.6s"),
     ] {
         let line = format!("deadtime = \"{deadtime}\"");

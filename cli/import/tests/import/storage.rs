@@ -254,7 +254,7 @@ fn a_volume_keeps_its_timeouts_within_its_limits() {
     );
     assert_contains(
         &with_volume("op start timeout=30s", ""),
-        &["disk: the timeout of 30s", "it stays 60s"],
+        &["disk: the timeout of 30s", "it stays 1min"],
     );
     assert_lacks(&with_volume("", ""), &["start_timeout", "stop_timeout"]);
 }

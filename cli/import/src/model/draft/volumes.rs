@@ -40,7 +40,7 @@ impl Mount<'_> {
     }
 
     /// Converts the resource to a volume, or reports why that is not possible.
-    pub(crate) fn to_volume(&self, draft: &mut Draft, id: &str, place: &Place) -> Option<Volume> {
+    pub(crate) fn convert(&self, draft: &mut Draft, id: &str, place: &Place) -> Option<Volume> {
         let what = self.title();
         let kind = self.kind.to_ascii_lowercase();
         let is_bind = self.options.split(',').any(|option| option == "bind");

@@ -54,7 +54,7 @@ impl<'a> CibReader<'a> {
             self.draft.note_lost(&node.place, &mount.title(), why);
             None
         } else {
-            mount.to_volume(self.draft, id, &node.place)
+            mount.convert(self.draft, id, &node.place)
         };
         let Some(volume) = volume else {
             node.take_all();
