@@ -6,7 +6,7 @@ mod embed;
 
 use std::path::{Path, PathBuf};
 
-use kodo_program::{Effort, NODE, NODE_PROGRAM, compile, compiled};
+use kodo_program::{NODE, NODE_PROGRAM, OptimisationLevel, compile, compiled};
 
 fn main() {
     let variable = |name| PathBuf::from(std::env::var_os(name).expect("cargo sets it"));
@@ -29,8 +29,10 @@ fn main() {
             Some(init) if !init.is_empty() => {
                 read_prebuilt(&Path::new(&init).with_file_name(program.file_name()))
             }
-            _ if must_compile => std::fs::read(compiled(&program, Effort::Release, &target))
-                .expect("what was compiled"),
+            _ if must_compile => {
+                std::fs::read(compiled(&program, OptimisationLevel::Release, &target))
+                    .expect("what was compiled")
+            }
             _ => Vec::new(),
         };
         std::fs::write(out.join(program.file_name()), bytes).expect("room for it");
@@ -46,7 +48,8 @@ fn read_prebuilt(path: &Path) -> Vec<u8> {
 
 /// Compiles the node's programs for a release, into the directory `target`. Panics on failure.
 fn build(workspace: &Path, target: &Path) {
-    let status = compile(workspace, &NODE, Effort::Release, target).arg("--quiet").status();
+    let status =
+        compile(workspace, &NODE, OptimisationLevel::Release, target).arg("--quiet").status();
     assert!(
         status.expect("cargo runs").success(),
         "the node's programs do not compile: see above. They need the static C library (Debian: libc6-dev); with \

@@ -10,7 +10,7 @@ use clap::{Args, FromArgMatches as _, Parser, Subcommand};
 use kodo_host_tools::{DEFAULT_FILE, image, lab};
 
 pub(crate) use self::help::command;
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::commands::*;
 
 /// Builds, tests and operates kodo clusters.
@@ -18,7 +18,7 @@ use crate::commands::*;
 #[command(name = "kodo", version = env!("KODO_RELEASE"),  max_term_width = 100, propagate_version = true)]
 pub(crate) struct Cli {
     #[command(flatten)]
-    pub(crate) access: Access,
+    pub(crate) access: NodeAccess,
     #[command(subcommand)]
     pub(crate) command: Command,
 }

@@ -3,14 +3,14 @@
 use kodo_host_tools::{image, lab};
 
 use crate::cli::{self, Cli, Command};
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::commands::*;
 use crate::error::{DONE, Error};
 use crate::interrupt;
 use crate::local::tools::tools;
 
 /// What a command changes. The text is printed if the command is interrupted.
-enum Effect {
+enum CommandEffect {
     Nothing,
     OnThisHost(&'static str),
     OnTheCluster(&'static str),
@@ -18,21 +18,23 @@ enum Effect {
     Serves,
 }
 
-fn effect_of(command: &Command) -> Effect {
+fn effect_of(command: &Command) -> CommandEffect {
     use Command::*;
     match command {
-        Lab(_) | Witness(_) | BootServer(_) => Effect::Serves,
-        Balancer(args) if args.action.is_none() => Effect::Nothing,
-        Certificate(args) if args.action.is_none() => Effect::Nothing,
-        Volume(args) if args.action.is_none() => Effect::Nothing,
-        Disk(args) if args.action.is_none() => Effect::Nothing,
-        Backup(args) if matches!(args.action, None | Some(backup::Action::List)) => Effect::Nothing,
+        Lab(_) | Witness(_) | BootServer(_) => CommandEffect::Serves,
+        Balancer(args) if args.action.is_none() => CommandEffect::Nothing,
+        Certificate(args) if args.action.is_none() => CommandEffect::Nothing,
+        Volume(args) if args.action.is_none() => CommandEffect::Nothing,
+        Disk(args) if args.action.is_none() => CommandEffect::Nothing,
+        Backup(args) if matches!(args.action, None | Some(backup::Action::List)) => {
+            CommandEffect::Nothing
+        }
         Backup(args) if matches!(args.action, Some(backup::Action::Drill(_))) => {
-            Effect::OnThisHost(
+            CommandEffect::OnThisHost(
                 "No real node was changed. .lab/drill may contain the backup's data.",
             )
         }
-        Connections(args) if !args.delete => Effect::Nothing,
+        Connections(args) if !args.delete => CommandEffect::Nothing,
         Status(_)
         | Log(_)
         | Timeline(_)
@@ -52,7 +54,7 @@ fn effect_of(command: &Command) -> Effect {
         | Processes { .. }
         | Jobs { .. }
         | Cable(_)
-        | Completions { .. } => Effect::Nothing,
+        | Completions { .. } => CommandEffect::Nothing,
         Image(_)
         | Init(_)
         | Import(_)
@@ -61,34 +63,36 @@ fn effect_of(command: &Command) -> Effect {
         | Support(_)
         | Capture(_)
         | Man { .. } => {
-            Effect::OnThisHost("Its output files may be incomplete. No node was changed.")
+            CommandEffect::OnThisHost("Its output files may be incomplete. No node was changed.")
         }
-        Apply(_) | Rollback(_) | Disk(_) => Effect::OnTheCluster("No node was changed."),
-        Drain { .. } => {
-            Effect::OnTheCluster("The node may be on standby now. `kodo online NODE` undoes that.")
-        }
-        Update(args) if !args.clear => Effect::OnTheCluster(
+        Apply(_) | Rollback(_) | Disk(_) => CommandEffect::OnTheCluster("No node was changed."),
+        Drain { .. } => CommandEffect::OnTheCluster(
+            "The node may be on standby now. `kodo online NODE` undoes that.",
+        ),
+        Update(args) if !args.clear => CommandEffect::OnTheCluster(
             "The nodes may run different images, and a reboot that has begun goes on. Run the same command again to finish.",
         ),
-        Rotate(_) | Resize(_) | Enrol | Connections(_) => Effect::OnTheCluster(
+        Rotate(_) | Resize(_) | Enrol | Connections(_) => CommandEffect::OnTheCluster(
             "If the change has begun, it is NOT finished: run the same command again.",
         ),
-        Run(_) => Effect::OnTheCluster("The node stops the program."),
+        Run(_) => CommandEffect::OnTheCluster("The node stops the program."),
         Volume(args) if matches!(args.action, Some(volume::Action::Transfer(_))) => {
-            Effect::OnTheCluster(
+            CommandEffect::OnTheCluster(
                 "No file of the volume was changed. An export is incomplete. Stopped services restart after 30 s.",
             )
         }
-        Backup(_) => Effect::OnTheCluster(
+        Backup(_) => CommandEffect::OnTheCluster(
             "No file of the volume was changed. An unfinished backup does not count.",
         ),
         Volume(args) if matches!(args.action, Some(volume::Action::Repair)) => {
-            Effect::OnTheCluster("A repair that has begun goes on: `kodo log` shows its end.")
+            CommandEffect::OnTheCluster(
+                "A repair that has begun goes on: `kodo log` shows its end.",
+            )
         }
-        Fence(_) => Effect::OnTheCluster(
+        Fence(_) => CommandEffect::OnTheCluster(
             "If a BMC has received a command, it is carried out: see `kodo fence NODE status`.",
         ),
-        Drill(_) => Effect::OnTheCluster(
+        Drill(_) => CommandEffect::OnTheCluster(
             "A node may be rebooting, and groups may have moved: see `kodo status`.",
         ),
         Standby { .. }
@@ -105,7 +109,7 @@ fn effect_of(command: &Command) -> Effect {
         | Update(_)
         | Halt(_)
         | Balancer(_)
-        | Certificate(_) => Effect::OnTheCluster(
+        | Certificate(_) => CommandEffect::OnTheCluster(
             "Commands that the nodes have already received are carried out: see `kodo status`.",
         ),
     }
@@ -113,17 +117,17 @@ fn effect_of(command: &Command) -> Effect {
 
 pub(crate) fn run(Cli { mut access, command }: Cli) -> u8 {
     let effect = effect_of(&command);
-    access.is_changing = matches!(effect, Effect::OnTheCluster(_));
-    if let Effect::OnThisHost(state) | Effect::OnTheCluster(state) = effect {
+    access.is_changing = matches!(effect, CommandEffect::OnTheCluster(_));
+    if let CommandEffect::OnThisHost(state) | CommandEffect::OnTheCluster(state) = effect {
         interrupt::set_message(state);
     }
-    if !matches!(effect, Effect::Serves) {
+    if !matches!(effect, CommandEffect::Serves) {
         interrupt::listen();
     }
     run_command(command, &access).unwrap_or_else(Error::report)
 }
 
-fn run_command(command: Command, access: &Access) -> Result<u8, Error> {
+fn run_command(command: Command, access: &NodeAccess) -> Result<u8, Error> {
     let done = match command {
         Command::Status(args) => return status::run(&args, access),
         Command::Diff(args) => return diff::run(&args, access),

@@ -6,9 +6,9 @@ use std::os::unix::fs::{FileExt as _, symlink};
 use std::process::Command;
 
 use kodo_image::apt::Repository;
-use kodo_image::archive::Node;
+use kodo_image::archive::EntryContent;
 use kodo_image::cache::Cache;
-use kodo_image::progress::Silent;
+use kodo_image::progress::NoProgress;
 use tempfile::TempDir;
 
 use crate::common::{run_with_limits, shell, write_container_image};
@@ -126,9 +126,9 @@ impl Fixture {
         let pages = plan.roots.iter().find(|root| root.name == "pages").unwrap();
         let repository =
             Repository::new(&Cache::at(self.home.path().join(".cache/kodo")), None, None);
-        let tree = kodo_image::root::build(pages, &repository, &mut Silent)?.tree;
+        let tree = kodo_image::root::build(pages, &repository, &mut NoProgress)?.tree;
         for (path, entry) in tree.entries() {
-            if let Node::File(content) = &entry.node {
+            if let EntryContent::File(content) = &entry.node {
                 let text = String::from_utf8_lossy(content);
                 assert!(self.markers.iter().all(|marker| !text.contains(marker)), "{path}");
             }

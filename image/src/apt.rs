@@ -38,7 +38,8 @@ fn run(command: &mut Command) -> Result<Output> {
 fn cannot_run_apt(client: &Command, error: &std::io::Error) -> Error {
     let program = client.get_program().display();
     Error::new(format!("cannot run {program}")).because(error).next(
-        "install apt, or build in a Debian container; --kernel-deb FILE builds without apt, but without kodo.img and recipes",
+        "install apt, or build in a Debian container. With --kernel-deb FILE you need no apt, \
+         but the build cannot produce kodo.img or use recipes",
     )
 }
 

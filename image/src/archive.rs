@@ -19,7 +19,7 @@ const ENTRY_MEMORY: u64 = 1400;
 
 /// The kind and content of an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Node {
+pub enum EntryContent {
     /// A directory.
     Directory,
     /// A regular file with its content. Entries that share the content are hard links.
@@ -47,14 +47,14 @@ pub struct Entry {
     /// Modification time in seconds since 1970.
     pub modified: u32,
     /// Kind and content.
-    pub node: Node,
+    pub node: EntryContent,
     /// The source, for `manifest.json`.
     pub origin: String,
 }
 
 impl Entry {
     /// An entry that belongs to root.
-    fn new(mode: u32, node: Node, origin: &str) -> Self {
+    fn new(mode: u32, node: EntryContent, origin: &str) -> Self {
         Self { mode, owner: (0, 0), modified: 0, node, origin: origin.to_owned() }
     }
 }
@@ -85,22 +85,22 @@ pub(crate) fn join(directory: &str, name: &str) -> String {
 impl Tree {
     /// Adds a file and the directories above it.
     pub fn file(&mut self, path: &str, mode: u32, content: Vec<u8>, origin: &str) {
-        self.put(path, mode, Node::File(Arc::new(content)), origin);
+        self.put(path, mode, EntryContent::File(Arc::new(content)), origin);
     }
 
     /// Adds a symbolic link and the directories above it.
     pub fn symlink(&mut self, path: &str, target: &str, origin: &str) {
-        self.put(path, 0o777, Node::Symlink(target.to_owned()), origin);
+        self.put(path, 0o777, EntryContent::Symlink(target.to_owned()), origin);
     }
 
     /// Adds a directory and those above it.
     pub fn directory(&mut self, path: &str, mode: u32) {
-        self.put(path, mode, Node::Directory, "layout");
+        self.put(path, mode, EntryContent::Directory, "layout");
     }
 
     /// Adds a character device.
     pub fn char_device(&mut self, path: &str, mode: u32, major: u32, minor: u32) {
-        self.put(path, mode, Node::CharDevice { major, minor }, "layout");
+        self.put(path, mode, EntryContent::CharDevice { major, minor }, "layout");
     }
 
     /// Adds an entry, and the directories above it.
@@ -110,8 +110,9 @@ impl Tree {
     pub fn insert(&mut self, path: &str, entry: Entry) {
         for (at, _) in path.match_indices('/') {
             let above = self.entries.entry(path[..at].to_owned());
-            let above = above.or_insert_with(|| Entry::new(0o755, Node::Directory, "layout"));
-            let is_directory = above.node == Node::Directory;
+            let above =
+                above.or_insert_with(|| Entry::new(0o755, EntryContent::Directory, "layout"));
+            let is_directory = above.node == EntryContent::Directory;
             assert!(is_directory, "/{path} is below a directory");
         }
         self.entries.insert(path.to_owned(), entry);
@@ -131,13 +132,13 @@ impl Tree {
 
     pub(crate) fn is_directory(&self, path: &str) -> bool {
         let found = self.find(path);
-        found.is_some_and(|(_, entry)| entry.node == Node::Directory)
+        found.is_some_and(|(_, entry)| entry.node == EntryContent::Directory)
     }
 
     /// Content of the file that a path leads to, links followed.
     pub fn content(&self, path: &str) -> Option<&Arc<Vec<u8>>> {
         match &self.find(path)?.1.node {
-            Node::File(content) => Some(content),
+            EntryContent::File(content) => Some(content),
             _ => None,
         }
     }
@@ -175,7 +176,7 @@ impl Tree {
             }
             let here = at.join("/");
             match &self.get(&here)?.node {
-                Node::Symlink(target) => {
+                EntryContent::Symlink(target) => {
                     at.pop();
                     if target.starts_with('/') {
                         at.clear();
@@ -189,7 +190,9 @@ impl Tree {
                     }
                 }
                 // Only a directory can have entries below it.
-                Node::File(_) | Node::Fifo | Node::CharDevice { .. } if !todo.is_empty() => {
+                EntryContent::File(_) | EntryContent::Fifo | EntryContent::CharDevice { .. }
+                    if !todo.is_empty() =>
+                {
                     return None;
                 }
                 _ => {}
@@ -208,12 +211,12 @@ impl Tree {
             let next = join(&at, part);
             at = match self.get(&next) {
                 None => next,
-                Some(entry) if entry.node == Node::Directory => next,
+                Some(entry) if entry.node == EntryContent::Directory => next,
                 // A link with a missing target: there is no directory to insert into.
                 Some(_) => self.resolve(&next)?.path,
             };
             let there = self.get(&at);
-            if there.is_some_and(|entry| entry.node != Node::Directory) {
+            if there.is_some_and(|entry| entry.node != EntryContent::Directory) {
                 return None;
             }
         }
@@ -253,7 +256,7 @@ impl Tree {
         let names = self.hard_links();
         let shared = |content: &Arc<Vec<u8>>| names[&Arc::as_ptr(content)].1;
         let file = |(at, entry): (usize, &Entry)| match &entry.node {
-            Node::File(content) if shared(content) == at => {
+            EntryContent::File(content) if shared(content) == at => {
                 (content.len() as u64).next_multiple_of(block)
             }
             _ => 0,
@@ -265,14 +268,14 @@ impl Tree {
     fn hard_links(&self) -> BTreeMap<*const Vec<u8>, (u32, usize)> {
         let mut names = BTreeMap::new();
         for (at, entry) in self.entries.values().enumerate() {
-            if let Node::File(content) = &entry.node {
+            if let EntryContent::File(content) = &entry.node {
                 names.entry(Arc::as_ptr(content)).or_insert((0, at)).0 += 1;
             }
         }
         names
     }
 
-    fn put(&mut self, path: &str, mode: u32, node: Node, origin: &str) {
+    fn put(&mut self, path: &str, mode: u32, node: EntryContent, origin: &str) {
         self.insert(path, Entry::new(mode, node, origin));
     }
 
@@ -286,7 +289,7 @@ impl Tree {
                 Error::new(format!("cannot put /{path} into the initramfs")).because(why)
             };
             let shared = match &entry.node {
-                Node::File(content) => names.get(&Arc::as_ptr(content)).copied(),
+                EntryContent::File(content) => names.get(&Arc::as_ptr(content)).copied(),
                 _ => None,
             };
             let (count, first) = shared.unwrap_or((1, position));
@@ -299,13 +302,15 @@ impl Tree {
                 .gid(entry.owner.1)
                 .mode(entry.mode);
             let (kind, content, device) = match &entry.node {
-                Node::Directory => (ModeFileType::Directory, &[][..], (0, 0)),
+                EntryContent::Directory => (ModeFileType::Directory, &[][..], (0, 0)),
                 // The first name holds the content. The kernel links later names to it.
-                Node::File(_) if first != position => (ModeFileType::Regular, &[][..], (0, 0)),
-                Node::File(content) => (ModeFileType::Regular, &content[..], (0, 0)),
-                Node::Symlink(target) => (ModeFileType::Symlink, target.as_bytes(), (0, 0)),
-                Node::Fifo => (ModeFileType::Fifo, &[][..], (0, 0)),
-                Node::CharDevice { major, minor } => {
+                EntryContent::File(_) if first != position => {
+                    (ModeFileType::Regular, &[][..], (0, 0))
+                }
+                EntryContent::File(content) => (ModeFileType::Regular, &content[..], (0, 0)),
+                EntryContent::Symlink(target) => (ModeFileType::Symlink, target.as_bytes(), (0, 0)),
+                EntryContent::Fifo => (ModeFileType::Fifo, &[][..], (0, 0)),
+                EntryContent::CharDevice { major, minor } => {
                     (ModeFileType::Char, &[][..], (*major, *minor))
                 }
             };

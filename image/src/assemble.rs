@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use kodo_config::cluster::Image;
 use kodo_config::start::{BOOT, DIRECTORY};
-use kodo_program::{ACME, Effort, INIT, NOTIFY, WORKER};
+use kodo_program::{ACME, INIT, NOTIFY, OptimisationLevel, WORKER};
 use kodo_settings::image;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
@@ -17,8 +17,8 @@ use crate::apt::{Lock, Repository};
 use crate::archive::{Tree, pack};
 use crate::artefact::{self, BootFile, BootForm, BootNode, name};
 use crate::cache::{Cache, make_directory, read, write};
-use crate::deploy::Deploy;
-use crate::disk::{self, Disk};
+use crate::deploy::DeployableRoot;
+use crate::disk::{self, DiskImageOptions};
 use crate::error::{Error, Result};
 use crate::file::File;
 use crate::hex::hex;
@@ -31,7 +31,7 @@ use crate::private::{remove, write_private};
 use crate::program::Programs;
 use crate::progress::Progress;
 use crate::report::Line;
-use crate::userland::Userland;
+use crate::userland::UserlandFiles;
 use crate::{firmware, microcode, root, sbom};
 
 /// Compression level. Modules and kodo's programs are packed once for each version, so they get the
@@ -50,13 +50,13 @@ const UNPACKED_LABEL: &str = "  unpacked, in the node's RAM";
 
 /// A build request.
 #[derive(Clone, Debug)]
-pub struct Request {
+pub struct BuildRequest {
     /// The source of the node's program.
     pub programs: Programs,
     /// The source of the kernel.
     pub kernel: kernel::Source,
     /// Set to build `kodo.img` as well.
-    pub disk: Option<Disk>,
+    pub disk: Option<DiskImageOptions>,
     /// Set to use exactly the packages of an earlier build.
     pub lock: Option<Lock>,
     /// Whether each configuration is tested with its program.
@@ -69,7 +69,7 @@ pub struct Request {
     pub plan: Plan,
 }
 
-impl Request {
+impl BuildRequest {
     /// A request for a plan's image, with Debian's kernel and without `kodo.img`.
     #[must_use]
     pub fn new(programs: Programs, plan: Plan, out: &Path) -> Self {
@@ -88,7 +88,7 @@ impl Request {
 
 /// The result of a build.
 #[derive(Clone, Debug)]
-pub struct Built {
+pub struct BuildResult {
     /// Path of `boot.json`.
     pub boot: PathBuf,
     /// The size report.
@@ -113,7 +113,11 @@ pub struct DiskRequirements {
 }
 
 /// Builds the image into `request.out`.
-pub fn build(request: &Request, cache: &Cache, progress: &mut dyn Progress) -> Result<Built> {
+pub fn build(
+    request: &BuildRequest,
+    cache: &Cache,
+    progress: &mut dyn Progress,
+) -> Result<BuildResult> {
     let repository = Repository::new(cache, request.plan.image.suite, request.lock.clone());
     match assemble(request, &repository, progress) {
         Err(error) if error.has_stale_lists() => {
@@ -125,10 +129,10 @@ pub fn build(request: &Request, cache: &Cache, progress: &mut dyn Progress) -> R
 
 /// Does one attempt at a build, with the package lists that `repository` has.
 fn assemble(
-    request: &Request,
+    request: &BuildRequest,
     repository: &Repository,
     progress: &mut dyn Progress,
-) -> Result<Built> {
+) -> Result<BuildResult> {
     let cache = repository.cache();
     // They are compiled while packages are downloaded.
     let notify = request.plan.notifies.then_some((image::NOTIFY, NOTIFY));
@@ -136,7 +140,8 @@ fn assemble(
     let (paths, programs): (Vec<_>, Vec<_>) =
         [("/init", INIT), (image::WORKER, WORKER)].into_iter().chain(notify).chain(acme).unzip();
     let compiled = request.programs.node(&programs);
-    let Userland { roots, tools, untested } = Userland::build(request, repository, progress)?;
+    let UserlandFiles { roots, tools, untested } =
+        UserlandFiles::build(request, repository, progress)?;
     make_directory(&request.out)?;
     remove_old_boot_files(&request.out)?;
     // Choose the modules, and gather them with their firmware.
@@ -209,7 +214,7 @@ fn assemble(
 
     // Write the initramfs, compressed and uncompressed, and the kernel.
     progress.begin("pack the initramfs", None);
-    let is_quick = matches!(request.programs, Programs::Checkout(_, Effort::Quick));
+    let is_quick = matches!(request.programs, Programs::Checkout(_, OptimisationLevel::Quick));
     let level = if is_quick { QUICK_LEVEL } else { CACHED_LEVEL };
     let on_disk_packed = match &on_disk {
         Some(tree) => Some(packed_in_cache(&tree.to_cpio()?, level, cache)?),
@@ -249,7 +254,7 @@ fn assemble(
     warn_of_missing_parts(request, &lacks, progress);
     let bytes = |part: &Vec<u8>| part.len() as u64;
     // `kodo.img` has the larger set of modules in place of the first archive.
-    let write = |disk: &Disk| {
+    let write = |disk: &DiskImageOptions| {
         let first = on_disk_packed.as_ref().unwrap_or(&packed[0]);
         let size = size - bytes(&packed[0]) + bytes(first);
         let memory = MinimumMemory::of(&request.kernel, &kernel, size, &listed);
@@ -313,7 +318,7 @@ fn assemble(
     report.push(Line::new("minimum memory, booted from boot.json", memory));
     let plain_size = plain.iter().map(bytes).sum();
     let lab_memory = MinimumMemory::of(&request.kernel, &kernel, plain_size, &trees).bios;
-    Ok(Built { boot: out(name::BOOT), report, memory, lab_memory, disk, untested })
+    Ok(BuildResult { boot: out(name::BOOT), report, memory, lab_memory, disk, untested })
 }
 
 /// Checks the watchdog's driver and the module parameters of the cluster file against the kernel.
@@ -340,7 +345,11 @@ struct MissingParts {
 
 /// Warns of what would keep a machine from booting or working with this image: a node that cannot
 /// identify itself, missing firmware, and missing drivers.
-fn warn_of_missing_parts(request: &Request, lacks: &MissingParts, progress: &mut dyn Progress) {
+fn warn_of_missing_parts(
+    request: &BuildRequest,
+    lacks: &MissingParts,
+    progress: &mut dyn Progress,
+) {
     if request.disk.is_some() {
         let found = |node: &&Machine| {
             node.has_serial_number || node.nics.iter().any(|nic| nic.mac.is_some())
@@ -406,7 +415,7 @@ fn modules_tree(
 }
 
 /// The archive that depends on the cluster, before its programs are added.
-fn node_tree(plan: &Plan, roots: &[root::Built]) -> Tree {
+fn node_tree(plan: &Plan, roots: &[root::BuiltRoot]) -> Tree {
     let mut tree = Tree::default();
     for mount_point in ["dev", "etc", "proc", "run", "srv", "sys"] {
         tree.directory(mount_point, 0o755);
@@ -442,12 +451,12 @@ fn keys_tree(plan: &Plan) -> Tree {
 
 /// Places a service's root below `/srv`. For a deployable service, also adds the root's description
 /// and index.
-fn service_tree(plan: &Plan, wanted: &root::Wanted, root: &root::Built) -> Tree {
+fn service_tree(plan: &Plan, wanted: &root::RootRequest, root: &root::BuiltRoot) -> Tree {
     let mut tree = Tree::default();
     tree.graft(&format!("srv/{}", root.name), root.tree.clone());
     let service = plan.source.services.iter().find(|service| service.name == root.name);
     if let Some(service) = service.filter(|service| service.is_deployable()) {
-        Deploy::of(service, wanted, root).add_to(&mut tree, &root.name);
+        DeployableRoot::of(service, wanted, root).add_to(&mut tree, &root.name);
     }
     tree
 }

@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use kodo_config::cluster::Origin;
-use kodo_config::start::Launch;
-use kodo_sys::process::Ended;
+use kodo_config::cluster::RootOrigin;
+use kodo_config::start::ResolvedStart;
+use kodo_sys::process::ProcessExit;
 
-use crate::archive::Node;
+use crate::archive::EntryContent;
 use crate::check::sandbox::Command;
 use crate::error::Result;
 use crate::progress::Progress;
-use crate::root::{self, Built, Wanted};
+use crate::root::{self, BuiltRoot, RootRequest};
 
 const SOURCE_LIST: &str = "/.sources";
 const TIME_LIMIT: Duration = Duration::from_secs(600);
@@ -23,14 +23,14 @@ const OUTPUT_LIMIT: usize = 1 << 30;
 /// Compiles the sources of Debian's packages and of `files`. A container image stays as it was
 /// built.
 pub(crate) fn compile(
-    built: &mut Built,
-    wanted: &Wanted,
+    built: &mut BuiltRoot,
+    wanted: &RootRequest,
     progress: &mut dyn Progress,
 ) -> Result<()> {
     let Some(python) = root::find_program(&built.tree, &built.launch, "python3") else {
         return Ok(());
     };
-    let is_container = matches!(wanted.root.origin.get_ref(), Origin::Oci(_));
+    let is_container = matches!(wanted.root.origin.get_ref(), RootOrigin::Oci(_));
     let own: BTreeSet<_> = wanted.files.iter().map(|file| &file.origin).collect();
     let targets =
         built.tree.entries().filter_map(|(path, _)| Some((path, built.tree.find(path)?.1)));
@@ -39,7 +39,7 @@ pub(crate) fn compile(
             .rsplit_once('.')
             .is_some_and(|(name, ending)| ending == "py" && !name.contains(char::is_control));
         is_source
-            && matches!(entry.node, Node::File(_))
+            && matches!(entry.node, EntryContent::File(_))
             && (!is_container || own.contains(&entry.origin))
     });
     let list: String =
@@ -51,7 +51,7 @@ pub(crate) fn compile(
         .begin(&format!("compile {} Python files of {}", list.lines().count(), built.name), None);
     let mut tree = built.tree.clone();
     root::put(&mut tree, SOURCE_LIST, 0o644, list.into_bytes(), "the build")?;
-    let launch = &Launch {
+    let launch = &ResolvedStart {
         arguments: [
             &python,
             "-S",
@@ -72,7 +72,7 @@ pub(crate) fn compile(
         Command { launch, node: "build", writable: &[], low_ports: false, network_admin: false };
     let output =
         command.capture(&tree, TIME_LIMIT, OUTPUT_LIMIT).and_then(|outcome| match outcome.ended {
-            Some(Ended::Code(0)) => Ok(outcome.output),
+            Some(ProcessExit::Code(0)) => Ok(outcome.output),
             _ => Err(format!(
                 "Python has failed: {:.200}",
                 outcome.output.lines().last().unwrap_or_default()

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use kodo_config::cluster::{Cluster, NicRole, Node, Tls, TlsMode};
-use kodo_transport::tls::{Authority, Identity, Validity};
+use kodo_transport::tls::{Identity, TrustAnchors, Validity};
 use rustls::CertificateError::{NotValidForNameContext, UnknownIssuer};
 
 use crate::error::{Error, Result};
@@ -95,7 +95,7 @@ fn check_api_certificates(cluster: &Cluster, tls: &Tls, base: &Path) -> Result<V
         let Some(own) = own else { continue };
         let identity = Identity::read(own.expose()).map_err(|why| unusable(tls, node, &why))?;
         // Without the issuer, the addresses can still be verified.
-        let authority = Authority::read(&pem).or_else(|| Authority::read(own.expose()));
+        let authority = TrustAnchors::read(&pem).or_else(|| TrustAnchors::read(own.expose()));
         match authority.and_then(|authority| find_rejection(&authority, &identity, node)) {
             Some(Rejection { why, locks_out: true }) if tls.mode == TlsMode::Required => {
                 return Err(unusable(tls, node, &format!("{why}, so `kodo` would be locked out")));
@@ -119,7 +119,7 @@ struct Rejection {
 
 /// Finds why a client that trusts `authority` would refuse a node's certificate. `None` if the
 /// client accepts it at all addresses outside crossovers.
-fn find_rejection(authority: &Authority, identity: &Identity, node: &Node) -> Option<Rejection> {
+fn find_rejection(authority: &TrustAnchors, identity: &Identity, node: &Node) -> Option<Rejection> {
     // At a loopback address only the issuer counts.
     if let Err(error) = authority.accepts(identity, "127.0.0.1") {
         let why = match error {

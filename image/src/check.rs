@@ -34,7 +34,7 @@ type Verdict = Result<Option<String>, Failure>;
 /// Returns a sentence for each thing that is untested.
 pub(crate) fn run(
     plan: &Plan,
-    roots: &[root::Built],
+    roots: &[root::BuiltRoot],
     tools: Option<&Tree>,
     progress: &mut dyn Progress,
 ) -> Result<Vec<String>> {

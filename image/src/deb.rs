@@ -138,7 +138,7 @@ impl<R: Read> Read for CountingReader<R> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::progress::Silent;
+    use crate::progress::NoProgress;
 
     fn package(member: &str, data: &[u8]) -> tempfile::NamedTempFile {
         let file = tempfile::NamedTempFile::new().expect("temporary file");
@@ -164,7 +164,7 @@ mod tests {
 
     fn files(deb: &Path) -> Result<Vec<(String, String)>> {
         let mut seen = Vec::new();
-        for_each_file(deb, &mut Silent, |path, content| {
+        for_each_file(deb, &mut NoProgress, |path, content| {
             let mut text = String::new();
             content.read_to_string(&mut text).map_err(|e| Error::new("read").because(e))?;
             seen.push((path.display().to_string(), text));
@@ -209,7 +209,8 @@ mod tests {
         let deb =
             package("data.tar", &[builder.get_ref().clone(), tarball("ddp/ice-1.pkg")].concat());
         let root = tempfile::tempdir().expect("a directory");
-        extract(deb.path(), root.path(), &mut Silent, |path| Some(path.into())).expect("extracts");
+        extract(deb.path(), root.path(), &mut NoProgress, |path| Some(path.into()))
+            .expect("extracts");
         assert_eq!(std::fs::read(root.path().join("ice/ice.pkg")).expect("a file"), b"hello");
         assert!(!root.path().join("host").exists());
     }

@@ -4,22 +4,22 @@ use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 use std::sync::Arc;
 
-use kodo_config::cluster::{self, Cluster, Origin, Recipe, Service};
+use kodo_config::cluster::{self, Cluster, Recipe, RootOrigin, Service};
 use kodo_sealed::bundle::encoded;
 use kodo_sealed::files::{Id, Listing, digest};
 use kodo_sealed::root::{self as format, Attributes, Item, ItemKind, Root};
 
 use crate::apt::{Lock, Repository};
-use crate::archive::{Entry, Node, Tree};
+use crate::archive::{Entry, EntryContent, Tree};
 use crate::cache::Cache;
 use crate::error::{Error, Result};
 use crate::progress::Progress;
-use crate::root::{Built, Wanted};
+use crate::root::{BuiltRoot, RootRequest};
 use crate::{bytecode, root};
 
 /// A service's root file system, in the form in which `kodo apply` sends it to running nodes.
 #[derive(Debug)]
-pub struct Deploy {
+pub struct DeployableRoot {
     /// Its description.
     pub root: Root,
     /// The content of the root's index and of each of its files, by content id.
@@ -30,12 +30,12 @@ pub struct Deploy {
 /// a custom recipe. `base` is the cluster file's directory.
 pub fn source(root: &cluster::Root, base: &Path) -> Result<u64> {
     let origin = match root.origin.get_ref() {
-        Origin::Oci(path) | Origin::Program(path) => {
+        RootOrigin::Oci(path) | RootOrigin::Program(path) => {
             let path = base.join(path);
             let id = std::fs::File::open(&path).and_then(format::content_id);
             Some(id.map_err(|why| Error::file("read", &path, &why))?)
         }
-        Origin::Debian(_) => None,
+        RootOrigin::Debian(_) => None,
     };
     let overlay = match &root.recipe {
         Some(Recipe::Directory(path)) => root::recipes::own_overlay(path, base)?,
@@ -44,7 +44,7 @@ pub fn source(root: &cluster::Root, base: &Path) -> Result<u64> {
     Ok(digest(&(origin, overlay.map(|files| Listing::of(&files).digest))))
 }
 
-impl Deploy {
+impl DeployableRoot {
     /// Builds the root of one service, as an image would have it.
     pub fn build(
         cluster: &Cluster,
@@ -52,7 +52,7 @@ impl Deploy {
         base: &Path,
         lock: Option<Lock>,
         progress: &mut dyn Progress,
-    ) -> Result<Deploy> {
+    ) -> Result<DeployableRoot> {
         let wanted =
             root::wanted(cluster, base)?.into_iter().find(|root| root.name == service.name);
         let wanted = wanted
@@ -65,11 +65,11 @@ impl Deploy {
             done => done,
         }?;
         bytecode::compile(&mut built, &wanted, progress)?;
-        Ok(Deploy::of(service, &wanted, &built))
+        Ok(DeployableRoot::of(service, &wanted, &built))
     }
 
     /// Indexes a root that has been built, and collects the content of its files.
-    pub(crate) fn of(service: &Service, wanted: &Wanted, built: &Built) -> Deploy {
+    pub(crate) fn of(service: &Service, wanted: &RootRequest, built: &BuiltRoot) -> DeployableRoot {
         // The service's `files` are left out, because they are updated independently of the root.
         let own = wanted
             .files
@@ -80,11 +80,11 @@ impl Deploy {
         let mut contents = HashMap::new();
         for (path, entry) in built.tree.entries().filter(|(path, _)| !own.contains(*path)) {
             let kind = match &entry.node {
-                Node::Directory => ItemKind::Directory,
-                Node::Symlink(target) => ItemKind::Symlink(target.clone()),
-                Node::Fifo => ItemKind::Fifo,
-                Node::CharDevice { .. } => continue,
-                Node::File(bytes) => {
+                EntryContent::Directory => ItemKind::Directory,
+                EntryContent::Symlink(target) => ItemKind::Symlink(target.clone()),
+                EntryContent::Fifo => ItemKind::Fifo,
+                EntryContent::CharDevice { .. } => continue,
+                EntryContent::File(bytes) => {
                     let content = format::content(path, bytes);
                     contents.insert(content.id, Arc::clone(bytes));
                     ItemKind::File(content.id, content.size)
@@ -106,7 +106,7 @@ impl Deploy {
             replaces: None,
         };
         contents.insert(root.index.id, index.into());
-        Deploy { root, contents }
+        DeployableRoot { root, contents }
     }
 
     /// Adds the description and the index to an image.

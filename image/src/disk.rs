@@ -30,7 +30,7 @@ use fat::{Entry, Volume};
 use kodo_config::cluster::Console;
 use kodo_sealed::slot::{Label, PARAMETER, PLACE};
 use sha2::{Digest, Sha256};
-use tables::{Kind, Partition};
+use tables::{Partition, PartitionType};
 
 use crate::apt::Repository;
 use crate::archive::{Tree, pack};
@@ -43,7 +43,7 @@ use crate::plan::Plan;
 use crate::private::{create_private, remove, write_private};
 use crate::progress::Progress;
 
-pub use install::Target;
+pub use install::InstallTarget;
 pub use layout::Sizes;
 use loaders::Loaders;
 pub use sign::Keys;
@@ -61,14 +61,14 @@ const ENV_BLOCK_SIZE: usize = 1024;
 
 /// Options of `kodo.img`.
 #[derive(Clone, Debug, Default)]
-pub struct Disk {
+pub struct DiskImageOptions {
     /// The keys that sign it for Secure Boot, if any.
     pub keys: Option<Keys>,
     /// The sizes of its partitions.
     pub sizes: Sizes,
 }
 
-impl Disk {
+impl DiskImageOptions {
     /// Writes `kodo.img` beside the other files of the build, with the first initramfs. The second
     /// one is for machines that boot over the network. Returns the image's size.
     pub fn write(
@@ -115,13 +115,15 @@ impl Disk {
 
         // Lay out the partitions, and write the file.
         let mut parts = vec![
-            Partition::new("kodo-bios", Kind::Bios, BIOS_SIZE),
-            Partition::new("kodo-esp", Kind::Efi, ESP_SIZE),
-            Partition::new("kodo-boot", Kind::Data, ENV_SIZE),
-            Partition::new("kodo-a", Kind::Data, slot),
-            Partition::new("kodo-b", Kind::Data, slot),
+            Partition::new("kodo-bios", PartitionType::Bios, BIOS_SIZE),
+            Partition::new("kodo-esp", PartitionType::Efi, ESP_SIZE),
+            Partition::new("kodo-boot", PartitionType::Data, ENV_SIZE),
+            Partition::new("kodo-a", PartitionType::Data, slot),
+            Partition::new("kodo-b", PartitionType::Data, slot),
         ];
-        parts.extend(states.into_iter().map(|name| Partition::new(name, Kind::Data, state)));
+        parts.extend(
+            states.into_iter().map(|name| Partition::new(name, PartitionType::Data, state)),
+        );
         let end = tables::place(&mut parts, MARGIN);
         let bios = parts[0].start;
         let esp = parts[1].start;

@@ -96,7 +96,7 @@ mod tests {
     use crate::cache::{Cache, make_directory, write};
     use crate::modinfo::ModInfo;
     use crate::modules::Module;
-    use crate::progress::Silent;
+    use crate::progress::NoProgress;
 
     fn selection() -> Selection {
         let module = |files: &[&str]| Module {
@@ -146,7 +146,7 @@ mod tests {
             &rules,
             &offers,
             &Repository::new(&cache, None, None),
-            &mut Silent,
+            &mut NoProgress,
         );
         let (files, absent) = gathered.expect("gathers");
         let seen: Vec<_> =

@@ -6,12 +6,11 @@
 //! Debian 12 it comes from the security archive; in Debian 13 it is the default.
 
 use crate::apt::{Package, Packages, Repository};
-use crate::bzimage;
 use crate::cache::{read, write};
-use crate::deb;
 use crate::error::{Error, Result};
 use crate::hex::hex;
-use crate::progress::{Progress, Total};
+use crate::progress::{Progress, StepSize};
+use crate::{bzimage, deb};
 use kodo_config::Cluster;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -172,7 +171,7 @@ fn unpack(
     progress: &mut dyn Progress,
 ) -> Result<PathBuf> {
     let root = scratch.join("kernel");
-    let size = std::fs::metadata(deb).map(|meta| Total::Bytes(meta.len()));
+    let size = std::fs::metadata(deb).map(|meta| StepSize::Bytes(meta.len()));
     progress.begin("unpack the kernel package", size.ok());
     let mut release = None;
     deb::extract(deb, &root, progress, |path| cache_path(path, &mut release))?;

@@ -48,9 +48,9 @@ mod userland;
 mod volumes;
 mod watched;
 
-pub use assemble::{Built, DiskRequirements, Request, build};
+pub use assemble::{BuildRequest, BuildResult, DiskRequirements, build};
 pub use error::{Error, Result};
-pub use userland::Userland;
+pub use userland::UserlandFiles;
 
 /// The example cluster file: a pair of web servers, ready for the lab.
 pub const EXAMPLE: &str = include_str!("../examples/web.toml");

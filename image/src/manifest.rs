@@ -1,7 +1,7 @@
 //! `manifest.json`: every file of the image with its origin, and how each service with a root is
 //! started. It names secrets but never contains them.
 
-use crate::archive::{Node, Tree};
+use crate::archive::{EntryContent, Tree};
 use crate::hex::hex;
 use crate::kernel::{self, Kernel};
 use crate::root;
@@ -48,14 +48,16 @@ struct FileEntry<'a> {
 }
 
 impl<'a> ImageManifest<'a> {
-    pub(crate) fn of(kernel: &'a Kernel, trees: &[&'a Tree], roots: &'a [root::Built]) -> Self {
+    pub(crate) fn of(kernel: &'a Kernel, trees: &[&'a Tree], roots: &'a [root::BuiltRoot]) -> Self {
         let mut files = Vec::new();
         let mut release = None;
         for (path, entry) in trees.iter().flat_map(|tree| tree.entries()) {
             let (link, content) = match &entry.node {
-                Node::File(content) => (None, Some(content)),
-                Node::Symlink(target) => (Some(target.as_str()), None),
-                Node::Directory | Node::Fifo | Node::CharDevice { .. } => continue,
+                EntryContent::File(content) => (None, Some(content)),
+                EntryContent::Symlink(target) => (Some(target.as_str()), None),
+                EntryContent::Directory | EntryContent::Fifo | EntryContent::CharDevice { .. } => {
+                    continue;
+                }
             };
             if let (Some(program), true) = (content, path == "init") {
                 release = kodo_program::release::of_program(program);
@@ -81,7 +83,7 @@ impl<'a> ImageManifest<'a> {
     }
 }
 
-fn service_entry(root: &root::Built) -> ServiceEntry<'_> {
+fn service_entry(root: &root::BuiltRoot) -> ServiceEntry<'_> {
     let pairs = root.launch.environment.iter();
     let names = pairs.filter_map(|pair| pair.split('=').next());
     let source = |source: &Source| match &source.version {

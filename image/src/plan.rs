@@ -23,7 +23,9 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use kodo_config::cluster::{Cluster, Console, End, Firmware, Image, PathKind, ServiceKind, Volume};
+use kodo_config::cluster::{
+    Cluster, Console, Firmware, Image, PathEnd, PathKind, ServiceKind, Volume,
+};
 use kodo_config::files::{DIRECTORY, Listing};
 use kodo_config::start::{COMMON_FILTER, FILTERS};
 use kodo_config::{Diagnostic, FileKind, Severity, seccomp};
@@ -52,7 +54,7 @@ pub struct Plan {
     pub(crate) nodes: Vec<Machine>,
     pub(crate) files: Vec<File>,
     /// Services with a root of their own.
-    pub roots: Vec<root::Wanted>,
+    pub roots: Vec<root::RootRequest>,
     /// Kernel modules beside those of the manifest.
     pub modules: Vec<String>,
     pub(crate) volumes: Vec<Volume>,
@@ -257,11 +259,11 @@ fn machine(cluster: &Cluster, node: usize) -> Machine {
     let lines = own.serial.iter().enumerate().map(|(port, line)| SerialLine {
         device: &line.device,
         baud: line.baud,
-        peer: other_end(cluster, End { node, port }),
+        peer: other_end(cluster, PathEnd { node, port }),
     });
     let volumes = cluster.volumes.iter().enumerate();
     let copies = volumes.filter(|(at, volume)| {
-        volume.is_mirrored() && cluster.copies(*at).any(|replica| replica == node)
+        volume.is_mirrored() && cluster.replica_nodes(*at).any(|replica| replica == node)
     });
     Machine {
         name: own.name.clone(),
@@ -285,7 +287,7 @@ struct SerialLine<'a> {
 }
 
 /// The node at the other end of a serial line.
-fn other_end(cluster: &Cluster, end: End) -> Option<&str> {
+fn other_end(cluster: &Cluster, end: PathEnd) -> Option<&str> {
     let lines = cluster.paths.iter();
     let mut lines = lines.filter(|path| path.kind == PathKind::Serial);
     let line = lines.find(|path| path.ends.contains(&end))?;

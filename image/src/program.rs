@@ -6,7 +6,7 @@ use std::process::ExitStatus;
 use std::sync::mpsc::{self, Receiver};
 use std::thread::JoinHandle;
 
-use kodo_program::{COMMAND, Effort, NODE, Program, compile, compiled};
+use kodo_program::{COMMAND, NODE, OptimisationLevel, Program, compile, compiled};
 use serde::Deserialize;
 
 use crate::cache::read;
@@ -18,17 +18,18 @@ use crate::watched::run_watched;
 #[derive(Clone, Debug)]
 pub enum Programs {
     /// Compile them from the checkout at this path; the node's program with this effort.
-    Checkout(PathBuf, Effort),
+    Checkout(PathBuf, OptimisationLevel),
     /// The programs of [`NODE`] are embedded, and this process is the command. A missing one is
     /// empty.
     Carried([&'static [u8]; NODE.len()]),
 }
 
 impl Programs {
-    /// The programs of the checkout at `workspace`, as [`Effort::from_environment`] says.
+    /// The programs of the checkout at `workspace`, as [`OptimisationLevel::from_environment`]
+    /// says.
     #[must_use]
     pub fn checkout(workspace: PathBuf) -> Programs {
-        Programs::Checkout(workspace, Effort::from_environment())
+        Programs::Checkout(workspace, OptimisationLevel::from_environment())
     }
 
     /// Starts to compile programs for a node in the background, unless they are embedded. The
@@ -53,7 +54,7 @@ impl Programs {
     pub fn command(&self, progress: &mut dyn Progress) -> Result<PathBuf> {
         match self {
             Self::Checkout(workspace, _) => {
-                Ok(CargoBuild::start(workspace, &[COMMAND], Effort::Quick)?
+                Ok(CargoBuild::start(workspace, &[COMMAND], OptimisationLevel::Quick)?
                     .finish(progress)?
                     .remove(0))
             }
@@ -94,7 +95,11 @@ struct CargoBuild {
 }
 
 impl CargoBuild {
-    fn start(workspace: &Path, programs: &[Program], effort: Effort) -> Result<CargoBuild> {
+    fn start(
+        workspace: &Path,
+        programs: &[Program],
+        effort: OptimisationLevel,
+    ) -> Result<CargoBuild> {
         let target = target_directory(workspace)?;
         let mut cargo = compile(workspace, programs, effort, &target);
         cargo.args(["--quiet", "--message-format", "json-render-diagnostics"]);

@@ -2,7 +2,7 @@
 
 /// The size of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Total {
+pub enum StepSize {
     /// Bytes.
     Bytes(u64),
     /// Files, approximately.
@@ -12,10 +12,10 @@ pub enum Total {
 /// Receives the steps of a build in order. At most one step is open at a time.
 pub trait Progress {
     /// A step begins.
-    fn begin(&mut self, step: &str, total: Option<Total>);
+    fn begin(&mut self, step: &str, total: Option<StepSize>);
     /// Like `begin`, for one of the many steps that download or unpack packages.
     fn begin_packages(&mut self, step: &str, bytes: u64) {
-        self.begin(step, Some(Total::Bytes(bytes)));
+        self.begin(step, Some(StepSize::Bytes(bytes)));
     }
     /// This much of the open step's total is done.
     fn advance(&mut self, done: u64);
@@ -28,10 +28,10 @@ pub trait Progress {
 }
 
 /// Discards everything, for tests.
-pub struct Silent;
+pub struct NoProgress;
 
-impl Progress for Silent {
-    fn begin(&mut self, _: &str, _: Option<Total>) {}
+impl Progress for NoProgress {
+    fn begin(&mut self, _: &str, _: Option<StepSize>) {}
     fn advance(&mut self, _: u64) {}
     fn item(&mut self, _: &str) {}
     fn end(&mut self, _: &str) {}

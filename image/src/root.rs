@@ -26,18 +26,18 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use kodo_config::cluster::{
-    Agent, Cluster, Job, Member, Origin, ProbeKind, Provider, Recipe, Root, Service, Signal, Suite,
-    Volume,
+    Agent, Cluster, Job, Member, ProbeKind, Provider, Recipe, Root, RootOrigin, Service, Signal,
+    Suite, Volume,
 };
 use kodo_config::files::{IdHasher, modified};
-use kodo_config::start::{Launch, Start, default_users};
+use kodo_config::start::{ImageStartSettings, ResolvedStart, default_users};
 use kodo_settings::backup;
 use kodo_settings::service::{AGENT_RUNNER, STARTER};
 
 use self::patterns::Matches;
 pub use self::patterns::Patterns;
 use crate::apt::Repository;
-use crate::archive::{Entry, Node, Tree};
+use crate::archive::{Entry, EntryContent, Tree};
 use crate::error::{Error, Result};
 use crate::file::{File, place_files};
 use crate::progress::Progress;
@@ -48,7 +48,7 @@ use crate::source::{Source, SourceKind};
 
 /// A service with a root, as requested.
 #[derive(Clone, Debug)]
-pub struct Wanted {
+pub struct RootRequest {
     /// Its name.
     pub name: String,
     /// Its TCP port, which overlays refer to.
@@ -83,15 +83,15 @@ pub struct Wanted {
 
 /// A complete root.
 #[derive(Clone, Debug)]
-pub struct Built {
+pub struct BuiltRoot {
     /// The service's name.
     pub name: String,
     /// Its files.
     pub tree: Tree,
     /// Start settings that the image must store.
-    pub start: Start,
+    pub start: ImageStartSettings,
     /// How it is started.
-    pub launch: Launch,
+    pub launch: ResolvedStart,
     /// The sources of its files, except the operator's own files.
     pub sources: Vec<Source>,
     /// The result of [`crate::deploy::source`].
@@ -99,7 +99,7 @@ pub struct Built {
 }
 
 /// The services of a cluster that have a root. `base` is the cluster file's directory.
-pub fn wanted(cluster: &Cluster, base: &Path) -> Result<Vec<Wanted>> {
+pub fn wanted(cluster: &Cluster, base: &Path) -> Result<Vec<RootRequest>> {
     let mut all = Vec::new();
     for service in &cluster.services {
         let Some(wanted) = wanted_without_files(cluster, service, base) else { continue };
@@ -110,19 +110,19 @@ pub fn wanted(cluster: &Cluster, base: &Path) -> Result<Vec<Wanted>> {
             wanted.root.files_at.as_deref().unwrap_or_default(),
         )
         .collect();
-        all.push(Wanted { files, ..wanted });
+        all.push(RootRequest { files, ..wanted });
     }
     Ok(all)
 }
 
 /// One of them, without its `files`. `None` if it has no root.
-fn wanted_without_files(cluster: &Cluster, service: &Service, base: &Path) -> Option<Wanted> {
+fn wanted_without_files(cluster: &Cluster, service: &Service, base: &Path) -> Option<RootRequest> {
     let at = cluster.services.iter().position(|other| other.name == service.name)?;
     let mut generated: Vec<_> = served::resolver(cluster).into_iter().collect();
     if service.proxies_of.is_some() {
         generated.extend(served::local());
     }
-    Some(Wanted {
+    Some(RootRequest {
         root: service.kind.root()?.clone(),
         volume: match service.backup {
             Some(_) => Some(backup::MOUNT.to_owned()),
@@ -156,20 +156,20 @@ fn volume(cluster: &Cluster, service: usize) -> Option<&Volume> {
 
 /// Builds a service's root.
 pub fn build(
-    wanted: &Wanted,
+    wanted: &RootRequest,
     repository: &Repository,
     progress: &mut dyn Progress,
-) -> Result<Built> {
+) -> Result<BuiltRoot> {
     let of_service = |error: Error| error.within(&format!("service {}", wanted.name));
     build_root(wanted, repository, progress).map_err(of_service)
 }
 
 /// Builds the root; errors do not name the service.
 fn build_root(
-    wanted: &Wanted,
+    wanted: &RootRequest,
     repository: &Repository,
     progress: &mut dyn Progress,
-) -> Result<Built> {
+) -> Result<BuiltRoot> {
     let root = &wanted.root;
     // Hash the inputs before the build, so that a file that is replaced meanwhile counts as changed
     // next time. An error is returned only at the end, because the build's own errors are clearer.
@@ -180,13 +180,13 @@ fn build_root(
     let from_origin = beside.iter().filter(|(_, path)| overlay_tree.find(path).is_none());
     keep.extend(from_origin.map(|(_, path)| (*path).to_owned()));
     // The files of the origin.
-    let mut start = Start::default();
+    let mut start = ImageStartSettings::default();
     let (mut tree, sources) = match root.origin.get_ref() {
-        Origin::Debian(packages) => {
+        RootOrigin::Debian(packages) => {
             let mut packages = packages.clone();
             recipes::fit_to_lock(root.recipe.as_ref(), &mut packages, &mut keep, repository);
             let keep = Patterns::new(&keep)?;
-            let request = debian::Wanted {
+            let request = debian::DebianRootRequest {
                 packages: &packages,
                 whole: &root.layout.whole_packages,
                 keep: &keep,
@@ -197,7 +197,7 @@ fn build_root(
             };
             debian::root(&request, repository, progress)?
         }
-        Origin::Program(program) => {
+        RootOrigin::Program(program) => {
             progress.begin(&format!("gather what {program} needs"), None);
             let (tree, command, mut sources) =
                 inputs::gather_program(&wanted.base, program, &keep, &wanted.secrets)?;
@@ -211,7 +211,7 @@ fn build_root(
             });
             (tree, sources)
         }
-        Origin::Oci(file) => {
+        RootOrigin::Oci(file) => {
             let mut image = inputs::read_container(&wanted.base, file, &wanted.secrets, progress)?;
             for note in image.adapt_to(wanted)? {
                 progress.note(&format!("{file}: {note}"));
@@ -281,13 +281,13 @@ fn build_root(
         })?;
         hooks.insert(program);
     }
-    if matches!(root.origin.get_ref(), Origin::Debian(_)) {
+    if matches!(root.origin.get_ref(), RootOrigin::Debian(_)) {
         check_references(&tree, wanted, &hooks, progress)?;
     }
-    Ok(Built { name: wanted.name.clone(), tree, start, launch, sources, source: source? })
+    Ok(BuiltRoot { name: wanted.name.clone(), tree, start, launch, sources, source: source? })
 }
 
-impl Wanted {
+impl RootRequest {
     /// Whether `path` is in a directory that gets its content at run time: a writable or persistent
     /// directory, the volume, `/dev` or `/proc`.
     fn is_mounted(&self, path: &str) -> bool {
@@ -300,7 +300,7 @@ impl Wanted {
 }
 
 /// The absolute path of a program in the service's `PATH`.
-pub(crate) fn find_program(tree: &Tree, launch: &Launch, name: &str) -> Option<String> {
+pub(crate) fn find_program(tree: &Tree, launch: &ResolvedStart, name: &str) -> Option<String> {
     let path = launch.environment.iter().find_map(|pair| pair.strip_prefix("PATH="))?;
     container::find_in_path(tree, name, path, &launch.directory)
 }
@@ -308,7 +308,7 @@ pub(crate) fn find_program(tree: &Tree, launch: &Launch, name: &str) -> Option<S
 /// Refuses hooks that lack their interpreter or a library, and lists the links without a target.
 fn check_references(
     tree: &Tree,
-    wanted: &Wanted,
+    wanted: &RootRequest,
     hooks: &BTreeSet<String>,
     progress: &mut dyn Progress,
 ) -> Result<()> {
@@ -319,7 +319,9 @@ fn check_references(
             .next("add the packages that have these to `debian`; /bin/sh is in dash"));
     }
     let dangling = tree.entries().filter_map(|(path, entry)| match &entry.node {
-        Node::Symlink(target) if tree.resolve(path).is_none() && !wanted.is_mounted(target) => {
+        EntryContent::Symlink(target)
+            if tree.resolve(path).is_none() && !wanted.is_mounted(target) =>
+        {
             Some(format!("/{path} -> {target}"))
         }
         _ => None,
@@ -343,7 +345,7 @@ fn note_list(progress: &mut dyn Progress, title: &str, items: &BTreeSet<String>)
 }
 
 /// The files on top of the origin: links, the recipe's overlay, the service's own files.
-fn overlay(wanted: &Wanted) -> Result<Tree> {
+fn overlay(wanted: &RootRequest) -> Result<Tree> {
     let root = &wanted.root;
     let mut overlay_tree = Tree::default();
     for file in &wanted.generated {
@@ -378,7 +380,7 @@ fn overlay(wanted: &Wanted) -> Result<Tree> {
 /// Copies a tree's files over those of another.
 pub(crate) fn lay_over(tree: &mut Tree, overlay_tree: &Tree) {
     for (path, entry) in overlay_tree.entries() {
-        if entry.node == Node::Directory {
+        if entry.node == EntryContent::Directory {
             continue;
         }
         // If a file is in the place of a directory that the overlay needs, the overlay replaces it.
@@ -413,7 +415,7 @@ pub(crate) fn put(
     let mut id = IdHasher::new(mode);
     id.update(&content);
     let modified = modified(&id.finish());
-    let node = Node::File(content.into());
+    let node = EntryContent::File(content.into());
     tree.remove(&at);
     tree.insert(&at, Entry { mode, owner: (0, 0), modified, node, origin: origin.to_owned() });
     Ok(())
@@ -511,14 +513,14 @@ fn check_executable(tree: &Tree, path: &str) -> Result<(), &'static str> {
         return Err("it is not in the root");
     };
     match entry.node {
-        Node::File(_) if entry.mode & 0o111 != 0 => Ok(()),
-        Node::File(_) => Err("it is not executable"),
+        EntryContent::File(_) if entry.mode & 0o111 != 0 => Ok(()),
+        EntryContent::File(_) => Err("it is not executable"),
         _ => Err("it is not a file"),
     }
 }
 
 /// Checks the started program and its working directory. The node creates one below `on_volume`.
-fn check_startable(tree: &Tree, launch: &Launch, on_volume: &[&String]) -> Result<()> {
+fn check_startable(tree: &Tree, launch: &ResolvedStart, on_volume: &[&String]) -> Result<()> {
     let command = &launch.command;
     let is = |kind: &Provider| command.starts_with(&format!("{}/", kind.directory()));
     let next = if command.starts_with(Agent::ROOT) {

@@ -7,7 +7,7 @@
 //! licence files are not read.
 
 use crate::apt::Package;
-use crate::archive::{Node, Tree};
+use crate::archive::{EntryContent, Tree};
 use crate::hex::hex;
 use crate::kernel::Kernel;
 use crate::root;
@@ -62,7 +62,7 @@ pub(crate) fn of(
     cluster: &str,
     kernel: &Kernel,
     trees: &[&Tree],
-    roots: &[root::Built],
+    roots: &[root::BuiltRoot],
     others: &[Source],
     used: &[Package],
 ) -> Value {
@@ -195,9 +195,9 @@ fn content_hash(trees: &[&Tree]) -> String {
     for (path, entry) in trees.iter().flat_map(|tree| tree.entries()) {
         hash.update(format!("{path}\0{:o}\0{:?}\0", entry.mode, entry.owner));
         match &entry.node {
-            Node::File(content) => hash.update(Sha256::digest(content.as_slice())),
-            Node::Symlink(target) => hash.update(target),
-            Node::Directory | Node::Fifo | Node::CharDevice { .. } => {}
+            EntryContent::File(content) => hash.update(Sha256::digest(content.as_slice())),
+            EntryContent::Symlink(target) => hash.update(target),
+            EntryContent::Directory | EntryContent::Fifo | EntryContent::CharDevice { .. } => {}
         }
     }
     hex(&hash.finalize())

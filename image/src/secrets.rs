@@ -59,22 +59,22 @@ pub(crate) struct Secrets {
 
 /// A secret in a file.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Finding {
+pub(crate) enum ExposedSecret {
     /// The service would get it.
     Given(String),
     /// Its clients would.
     Published(String),
 }
 
-impl Finding {
+impl ExposedSecret {
     /// The refusal of the file `shown`. `remedy` says how to keep that file from the service.
     pub(crate) fn refusal(self, shown: &str, remedy: &str) -> Error {
         match self {
-            Finding::Given(secret) => {
+            ExposedSecret::Given(secret) => {
                 Error::new(format!("{shown} contains {secret}, and the service could read it"))
                     .next(remedy)
             }
-            Finding::Published(secret) => {
+            ExposedSecret::Published(secret) => {
                 Error::new(format!("{shown} contains {secret}, and every client could download it"))
                     .next(
                         "move it out of the pages, or name it in .kodoignore. For HTTPS, use \
@@ -143,14 +143,14 @@ impl Secrets {
     }
 
     /// Searches a file that clients cannot download.
-    pub(crate) fn find(&self, content: &[u8]) -> Option<Finding> {
-        self.find_forbidden(content).map(Finding::Given)
+    pub(crate) fn find(&self, content: &[u8]) -> Option<ExposedSecret> {
+        self.find_forbidden(content).map(ExposedSecret::Given)
     }
 
     /// Searches the file `path`, which clients can download.
-    pub(crate) fn find_published(&self, path: &str, content: &[u8]) -> Option<Finding> {
+    pub(crate) fn find_published(&self, path: &str, content: &[u8]) -> Option<ExposedSecret> {
         let in_page = || self.find_in_page(path, &small_text(content)?);
-        self.find_forbidden(content).or_else(in_page).map(Finding::Published)
+        self.find_forbidden(content).or_else(in_page).map(ExposedSecret::Published)
     }
 
     /// The name of a secret in `content` that no file of the service may have.
@@ -313,7 +313,7 @@ fn private_key_data(text: &str) -> Option<&str> {
 mod tests {
     use super::*;
 
-    fn search(settings: &str, path: &str, content: &str) -> Option<Finding> {
+    fn search(settings: &str, path: &str, content: &str) -> Option<ExposedSecret> {
         let text =
             crate::EXAMPLE.replace("kind = \"builtin\"", &format!("files = \"site\"\n{settings}"));
         let cluster = Cluster::parse("web.toml", &text, &kodo_config::no_files).unwrap();
@@ -340,7 +340,7 @@ mod tests {
             ("recipe = \"apache-tls\"", "html-keys/key.pem", false),
             ("recipe = \"haproxy\"", "site.pem", false),
         ] {
-            let expected = is_refused.then(|| Finding::Published("a private key".into()));
+            let expected = is_refused.then(|| ExposedSecret::Published("a private key".into()));
             assert_eq!(search(settings, path, &key), expected, "{settings}: {path}");
         }
         let page = "It looks like this:\n-----BEGIN PRIVATE KEY-----\nMIIE...\n";
@@ -353,7 +353,7 @@ mod tests {
             for padding in ["x", "0"] {
                 let content = padding.repeat(offset) + "CLUSTER";
                 let found = search("recipe = \"haproxy\"", "notes", &content);
-                assert_eq!(found, Some(Finding::Given("the cluster key".into())), "{offset}");
+                assert_eq!(found, Some(ExposedSecret::Given("the cluster key".into())), "{offset}");
             }
         }
     }

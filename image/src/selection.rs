@@ -41,7 +41,7 @@ impl HostFile {
 
 /// The files of one service.
 #[derive(Debug, Default)]
-pub(crate) struct Selection {
+pub(crate) struct SelectedFiles {
     /// In the order in which they were added.
     pub(crate) found: Vec<HostFile>,
     /// The files and directories that were left out.
@@ -59,7 +59,7 @@ pub(crate) struct Selection {
 
 /// The state of the walk through one source.
 struct Walk<'a> {
-    selection: &'a mut Selection,
+    selection: &'a mut SelectedFiles,
     /// The source, without links.
     top: PathBuf,
     /// `None` if nothing is left out.
@@ -70,12 +70,12 @@ struct Walk<'a> {
 
 /// Reads all files below a directory, in the order of their paths.
 pub fn read_all(directory: &Path) -> Result<Vec<File>> {
-    let mut selection = Selection::default();
+    let mut selection = SelectedFiles::default();
     Walk::new(&mut selection, directory)?.start(directory, "")?;
     selection.read(|_, _| Ok(()))
 }
 
-impl Selection {
+impl SelectedFiles {
     /// Adds the file or directory `source` as `path`, without what a service must not get. `base`
     /// is the cluster file's directory.
     pub(crate) fn add(
@@ -145,7 +145,7 @@ impl Selection {
 }
 
 impl<'a> Walk<'a> {
-    fn new(selection: &'a mut Selection, source: &Path) -> Result<Walk<'a>> {
+    fn new(selection: &'a mut SelectedFiles, source: &Path) -> Result<Walk<'a>> {
         Ok(Walk { selection, top: canonical(source)?, own: None, ignores: Vec::new() })
     }
 

@@ -11,7 +11,7 @@ use kodo_transport::tls::Identity;
 
 use crate::error::{Error, Result};
 use crate::secrets::{Secrets, is_published};
-use crate::selection::{self, HostFile, Selection};
+use crate::selection::{self, HostFile, SelectedFiles};
 
 /// The files of a service, in the order of their paths; `None` if it has none. `base` is the
 /// cluster file's directory. Fails if a file has a secret that the service must not get or publish.
@@ -106,11 +106,11 @@ pub(crate) fn select(
     cluster: &Cluster,
     service: &Service,
     base: &Path,
-) -> Result<Option<Selection>> {
+) -> Result<Option<SelectedFiles>> {
     let Some(directory) = service.files.as_ref().filter(|_| service.proxies_of.is_none()) else {
         return Ok(None);
     };
-    let mut selection = Selection::default();
+    let mut selection = SelectedFiles::default();
     match service.layout().filter(|layout| !layout.places.is_empty()) {
         None => selection.add(cluster, service, base, directory.get_ref(), "")?,
         Some(layout) => {

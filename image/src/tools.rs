@@ -51,7 +51,7 @@ pub(crate) fn tree(
         keep.push("/usr/sbin/bird".into());
     }
     let Some(command) = keep.first() else { return Ok(None) };
-    let wanted = debian::Wanted {
+    let wanted = debian::DebianRootRequest {
         suite: None,
         whole: &[],
         packages: &packages,

@@ -3,7 +3,7 @@
 
 use crate::apt::Repository;
 use crate::archive::Tree;
-use crate::assemble::Request;
+use crate::assemble::BuildRequest;
 use crate::error::Result;
 use crate::progress::Progress;
 use crate::source::Source;
@@ -11,20 +11,20 @@ use crate::{bytecode, check, kernel, root, tools};
 
 /// The part of an image that is neither the kernel nor kodo.
 #[derive(Debug)]
-pub struct Userland {
-    pub(crate) roots: Vec<root::Built>,
+pub struct UserlandFiles {
+    pub(crate) roots: Vec<root::BuiltRoot>,
     pub(crate) tools: Option<(Tree, Vec<Source>)>,
     /// A sentence for each configuration, or part of one, that this host could not test.
     pub untested: Vec<String>,
 }
 
-impl Userland {
+impl UserlandFiles {
     /// Builds it, and refuses a request whose nodes could not start what the cluster file names.
     pub fn build(
-        request: &Request,
+        request: &BuildRequest,
         repository: &Repository,
         progress: &mut dyn Progress,
-    ) -> Result<Userland> {
+    ) -> Result<UserlandFiles> {
         let plan = &request.plan;
         kernel::require_features(&request.kernel, &plan.source)?;
         let roots = plan.roots.iter().map(|wanted| root::build(wanted, repository, progress));
@@ -38,6 +38,6 @@ impl Userland {
         } else {
             vec!["no configuration was tested".to_owned()]
         };
-        Ok(Userland { roots, tools, untested })
+        Ok(UserlandFiles { roots, tools, untested })
     }
 }

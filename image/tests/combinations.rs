@@ -11,8 +11,8 @@ use kodo_image::apt::Repository;
 use kodo_image::cache::Cache;
 use kodo_image::kernel::Source;
 use kodo_image::program::Programs;
-use kodo_image::progress::Silent;
-use kodo_image::{Request, Userland, plan};
+use kodo_image::progress::NoProgress;
+use kodo_image::{BuildRequest, UserlandFiles, plan};
 
 use self::Feature::*;
 
@@ -296,9 +296,9 @@ fn verdict(home: &Path, text: &str, is_tuned: bool) -> Result<Vec<String>, Strin
     let test = || {
         let (plan, _) = plan::load_text(&home.join("cluster.toml"), text.to_owned())?;
         let repository = Repository::new(&Cache::user()?, plan.image.suite, None);
-        let request = Request::new(Programs::Carried([b""; _]), plan, home);
+        let request = BuildRequest::new(Programs::Carried([b""; _]), plan, home);
         let kernel = if is_tuned { Source::Tuned } else { Source::Apt };
-        Userland::build(&Request { kernel, ..request }, &repository, &mut Silent)
+        UserlandFiles::build(&BuildRequest { kernel, ..request }, &repository, &mut NoProgress)
     };
     test().map(|userland| userland.untested).map_err(|error| error.to_string())
 }

@@ -21,15 +21,15 @@ use core::net::{IpAddr, Ipv6Addr};
 use crate::jitter::Jitter;
 use crate::limits;
 use crate::packet::{self, Frame};
-use crate::selection::Selection;
+use crate::selection::AddressSubset;
 use crate::types::{Mac, Now};
 
-use search::Search;
-pub(crate) use search::Verdict;
+use search::AddressProbe;
+pub(crate) use search::ProbeVerdict;
 
 /// The sender of a claim on an address, or of a query for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Claimant {
+pub(crate) enum ArpSender {
     /// Another node of the cluster.
     Member(Mac),
     /// A machine outside the cluster.
@@ -47,8 +47,8 @@ enum Phase {
 /// Announcements to send, in both forms.
 #[derive(Clone, Copy, Debug, Default)]
 struct PendingAnnouncements {
-    requests: Selection,
-    replies: Selection,
+    requests: AddressSubset,
+    replies: AddressSubset,
     queued_at: Now,
 }
 
@@ -70,9 +70,9 @@ pub(crate) struct PortIdentity {
 /// One VIP on its port: its announcement schedule, and its search for conflicts.
 #[derive(Debug)]
 pub(crate) struct Vip {
-    search: Search,
+    search: AddressProbe,
     /// The addresses that the kernel was last told to bind.
-    held: Selection,
+    held: AddressSubset,
     /// The kernel may have addresses that are not in `held` any more.
     shrunk: bool,
     /// The position in the schedule, while it is bound here.
@@ -93,9 +93,9 @@ impl Vip {
     /// A VIP of `count` addresses about which nothing is known. `standing` is as in the
     /// configuration.
     pub(crate) fn new(count: usize, standing: bool) -> Vip {
-        let all = Selection::first(count);
+        let all = AddressSubset::first(count);
         Vip {
-            search: Search::new(all, standing),
+            search: AddressProbe::new(all, standing),
             held: all,
             shrunk: false,
             bound: None,
@@ -141,8 +141,8 @@ impl Vip {
     }
 
     /// Returns the addresses to bind now, and records them as the ones to announce.
-    pub(crate) fn hold(&mut self) -> Selection {
-        let kept = if self.is_bound() { self.held } else { Selection::NONE };
+    pub(crate) fn hold(&mut self) -> AddressSubset {
+        let kept = if self.is_bound() { self.held } else { AddressSubset::NONE };
         self.held = self.search.usable(kept);
         self.shrunk = false;
         self.held
@@ -203,7 +203,7 @@ impl Vip {
     /// machines, and gives way to frames that still wait.
     pub(crate) fn announce_unbound(&mut self, now: Now) {
         if self.link && !self.is_bound() && !self.has_frames() {
-            self.queue_announcement(now, self.search.usable(Selection::NONE));
+            self.queue_announcement(now, self.search.usable(AddressSubset::NONE));
         }
     }
 
@@ -247,7 +247,7 @@ impl Vip {
     }
 
     /// Handles a packet from another machine that claims the address at this position.
-    pub(crate) fn handle_claim(&mut self, now: Now, at: usize, by: Claimant, jitter: &mut Jitter) {
+    pub(crate) fn handle_claim(&mut self, now: Now, at: usize, by: ArpSender, jitter: &mut Jitter) {
         if !self.holds(at) {
             return self.handle_query(now, at, by, jitter);
         }
@@ -260,22 +260,22 @@ impl Vip {
             }
         }
         match by {
-            Claimant::Foreign(mac) => {
+            ArpSender::Foreign(mac) => {
                 self.search.handle_foreign_claim(now, at, mac, jitter);
                 // The other machine had the address first. The rest of the list stays.
                 if self.is_recently_bound(now) && !self.is_blocked() {
                     self.give_up(at);
                 }
             }
-            Claimant::Member(mac) if is_interval_over => self.conflict = Some((at, mac)),
-            Claimant::Member(_) => {}
+            ArpSender::Member(mac) if is_interval_over => self.conflict = Some((at, mac)),
+            ArpSender::Member(_) => {}
         }
     }
 
     /// Handles a packet from another machine that asks whether the address at this position is
     /// free. While it is bound, the kernel answers.
-    pub(crate) fn handle_query(&mut self, now: Now, at: usize, by: Claimant, jitter: &mut Jitter) {
-        if let Claimant::Foreign(mac) = by
+    pub(crate) fn handle_query(&mut self, now: Now, at: usize, by: ArpSender, jitter: &mut Jitter) {
+        if let ArpSender::Foreign(mac) = by
             && !self.holds(at)
             && !self.search.is_idle()
         {
@@ -378,7 +378,7 @@ impl Vip {
     }
 
     /// The newest result of the search. Returned once.
-    pub(crate) fn poll_verdict(&mut self) -> Option<Verdict> {
+    pub(crate) fn poll_verdict(&mut self) -> Option<ProbeVerdict> {
         self.search.poll_verdict()
     }
 
@@ -401,7 +401,7 @@ impl Vip {
     }
 
     /// Queues one announcement of these addresses.
-    fn queue_announcement(&mut self, now: Now, mut addresses: Selection) {
+    fn queue_announcement(&mut self, now: Now, mut addresses: AddressSubset) {
         if self.pending.is_empty() {
             self.pending.queued_at = now;
         }

@@ -33,7 +33,7 @@ mod witness;
 
 pub use config::Config;
 pub use ethernet::{ETHERTYPE, GROUP_MAC};
-pub use selection::Selection;
+pub use selection::AddressSubset;
 pub use stack::Stack;
 pub use surface::{Counters, Event, Ingress, Transmit};
-pub use types::{Line, Mac, Now, Port, Prefix, VipIndex, Wire};
+pub use types::{Line, Mac, Now, PathEndpoint, Port, Prefix, VipIndex};

@@ -8,14 +8,14 @@ const WORDS: usize = limits::LIST / 64;
 
 /// Some addresses of a VIP, by their positions in its list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Selection([u64; WORDS]);
+pub struct AddressSubset([u64; WORDS]);
 
-impl Selection {
+impl AddressSubset {
     /// No address.
-    pub const NONE: Selection = Selection([0; WORDS]);
+    pub const NONE: AddressSubset = AddressSubset([0; WORDS]);
 
     /// The first `count` addresses.
-    pub fn first(count: usize) -> Selection {
+    pub fn first(count: usize) -> AddressSubset {
         (0..count).collect()
     }
 
@@ -30,7 +30,7 @@ impl Selection {
     }
 
     pub(crate) fn is_empty(self) -> bool {
-        self == Selection::NONE
+        self == AddressSubset::NONE
     }
 
     pub(crate) fn len(self) -> usize {
@@ -45,8 +45,8 @@ impl Selection {
         self.0[at / 64] &= !(1 << (at % 64));
     }
 
-    pub(crate) fn minus(self, other: Selection) -> Selection {
-        Selection(core::array::from_fn(|n| self.0[n] & !other.0[n]))
+    pub(crate) fn minus(self, other: AddressSubset) -> AddressSubset {
+        AddressSubset(core::array::from_fn(|n| self.0[n] & !other.0[n]))
     }
 
     /// Removes the lowest position and returns it.
@@ -58,14 +58,14 @@ impl Selection {
     }
 
     /// The same addresses in another list. `moved` gives the new position of each, if it has one.
-    pub(crate) fn moved(mut self, moved: &impl Fn(usize) -> Option<usize>) -> Selection {
+    pub(crate) fn moved(mut self, moved: &impl Fn(usize) -> Option<usize>) -> AddressSubset {
         core::iter::from_fn(|| self.pop()).filter_map(moved).collect()
     }
 }
 
-impl FromIterator<usize> for Selection {
-    fn from_iter<I: IntoIterator<Item = usize>>(positions: I) -> Selection {
-        let mut selection = Selection::NONE;
+impl FromIterator<usize> for AddressSubset {
+    fn from_iter<I: IntoIterator<Item = usize>>(positions: I) -> AddressSubset {
+        let mut selection = AddressSubset::NONE;
         positions.into_iter().for_each(|at| selection.insert(at));
         selection
     }

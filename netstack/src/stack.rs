@@ -9,16 +9,16 @@ use core::net::IpAddr;
 
 use heapless::{Deque, Vec};
 
-use crate::announce::{Claimant, PortIdentity, Vip};
+use crate::announce::{ArpSender, PortIdentity, Vip};
 use crate::config::{Config, PortConfig};
 use crate::jitter::Jitter;
 use crate::packet::{self, Datagram, Packet};
 use crate::parts::{self, Reassembler};
 use crate::ping::PingTarget;
-use crate::selection::Selection;
+use crate::selection::AddressSubset;
 use crate::serial::{self, Decoder};
 use crate::surface::{Counters, Event, Ingress, Transmit};
-use crate::types::{Line, Mac, Now, Port, VipIndex, Wire};
+use crate::types::{Line, Mac, Now, PathEndpoint, Port, VipIndex};
 use crate::udp::Peer;
 use crate::vips::VipTable;
 use crate::witness::Witness;
@@ -59,7 +59,7 @@ struct PortState {
 
 #[derive(Debug)]
 struct Heartbeat {
-    wire: Wire,
+    wire: PathEndpoint,
     payload: Vec<u8, { limits::HEARTBEAT }>,
     /// Number of its frames that were built: one for each part and destination.
     built: usize,
@@ -248,11 +248,11 @@ impl Stack {
 
     /// Queues a heartbeat. Returns false if it is empty or too long, or if its port has no link. It
     /// is not kept for later then, and counted.
-    pub fn send(&mut self, now: Now, wire: Wire, payload: &[u8]) -> bool {
+    pub fn send(&mut self, now: Now, wire: PathEndpoint, payload: &[u8]) -> bool {
         self.now = now;
         let sendable = match wire {
-            Wire::Port(port) => self.is_usable(port),
-            Wire::Line(line) => {
+            PathEndpoint::Port(port) => self.is_usable(port),
+            PathEndpoint::Line(line) => {
                 let known = usize::from(line.0) < self.lines.len();
                 assert!(known, "the node has no such serial line");
                 payload.len() <= limits::FRAME
@@ -269,7 +269,7 @@ impl Stack {
             self.heartbeats.pop_front();
             increment(&mut self.counters.unsent);
         }
-        if let Wire::Port(port) = wire {
+        if let PathEndpoint::Port(port) = wire {
             self.peers_on(port).for_each(|peer| peer.resolve_before_heartbeat(now));
         }
         let kept = self.heartbeats.push_back(Heartbeat { wire, payload, built: 0 });
@@ -299,7 +299,7 @@ impl Stack {
 
     /// Returns the addresses of a VIP to bind now: those that were searched for and have no other
     /// owner. From then on [`Stack::announce`] announces exactly these.
-    pub fn hold(&mut self, vip: VipIndex) -> Selection {
+    pub fn hold(&mut self, vip: VipIndex) -> AddressSubset {
         self.vips.get_mut(vip).hold()
     }
 
@@ -435,10 +435,10 @@ impl Stack {
         loop {
             let Heartbeat { wire, payload, built } = self.heartbeats.front_mut()?;
             let (frames, transmit) = match *wire {
-                Wire::Line(line) => {
+                PathEndpoint::Line(line) => {
                     (1, serial::encode(payload).map(|frame| Transmit::Line(line, frame)))
                 }
-                Wire::Port(port) => {
+                PathEndpoint::Port(port) => {
                     let mut peers = self.peers.iter().filter(|peer| peer.hop.port == port);
                     // Without UDP peers, the heartbeat goes out once, as Ethernet multicast.
                     let peer_count = peers.clone().count();
@@ -523,13 +523,13 @@ impl Stack {
         port: Port,
         address: IpAddr,
         mac: Mac,
-        handle: impl Fn(&mut Vip, Now, usize, Claimant, &mut Jitter),
+        handle: impl Fn(&mut Vip, Now, usize, ArpSender, &mut Jitter),
     ) {
         let by = || {
             if self.members.iter().any(|member| *member == mac) {
-                Claimant::Member(mac)
+                ArpSender::Member(mac)
             } else {
-                Claimant::Foreign(mac)
+                ArpSender::Foreign(mac)
             }
         };
         let now = self.now;

@@ -22,7 +22,7 @@ pub struct VipIndex(pub u8);
 
 /// A node's end of a heartbeat path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Wire {
+pub enum PathEndpoint {
     /// A network port.
     Port(Port),
     /// A serial line.

@@ -4,7 +4,7 @@ use core::net::IpAddr;
 
 use heapless::Vec;
 
-use crate::announce::{Claimant, PortIdentity, Verdict, Vip};
+use crate::announce::{ArpSender, PortIdentity, ProbeVerdict, Vip};
 use crate::config::{Config, Vips};
 use crate::jitter::Jitter;
 use crate::limits;
@@ -109,8 +109,8 @@ impl VipTable {
     pub(crate) fn route_claim(
         &mut self,
         (port, address): (Port, IpAddr),
-        by: impl FnOnce() -> Claimant,
-        handle: impl FnOnce(&mut Vip, usize, Claimant),
+        by: impl FnOnce() -> ArpSender,
+        handle: impl FnOnce(&mut Vip, usize, ArpSender),
     ) {
         let mut vips = (0..).map(VipIndex).zip(&mut self.vips).filter(|(_, (at, _))| *at == port);
         let found = vips.find_map(|(index, (_, vip))| {
@@ -162,8 +162,8 @@ impl VipTable {
                 return Some(Event::Conflict(index, address(at), mac));
             }
             Some(match vip.poll_verdict()? {
-                Verdict::Free => Event::AddressFree(index),
-                Verdict::Taken(at, mac) => Event::AddressTaken(index, address(at), mac),
+                ProbeVerdict::Free => Event::AddressFree(index),
+                ProbeVerdict::Taken(at, mac) => Event::AddressTaken(index, address(at), mac),
             })
         })
     }

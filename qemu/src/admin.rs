@@ -17,14 +17,14 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The admin API of one node.
 #[derive(Clone, Debug)]
-pub struct Admin {
+pub struct AdminClient {
     node: Arc<str>,
     port: u16,
     token: Option<String>,
     timeout: Duration,
 }
 
-impl Admin {
+impl AdminClient {
     pub(crate) fn new(node: Arc<str>, port: u16, token: Option<String>) -> Self {
         Self { node, port, token, timeout: TIMEOUT }
     }
@@ -135,10 +135,10 @@ mod tests {
     use super::*;
 
     /// Answers one request and returns it.
-    fn serve(answer: &'static str) -> (Admin, std::thread::JoinHandle<String>) {
+    fn serve(answer: &'static str) -> (AdminClient, std::thread::JoinHandle<String>) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
-        let admin = Admin::new("node1".into(), port, Some("t0ken".into()));
+        let admin = AdminClient::new("node1".into(), port, Some("t0ken".into()));
         let server = std::thread::spawn(move || {
             let (mut stream, _) = listener.accept().unwrap();
             let mut reader = std::io::BufReader::new(stream.try_clone().unwrap());

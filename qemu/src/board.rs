@@ -19,7 +19,7 @@ use crate::host::census::CLOSELY_WATCHED_VIPS;
 use crate::lab::Lab;
 use crate::machine::Power;
 use crate::network::fabric::{CableState, FlowState, OneWaySplit};
-use crate::network::record::Ownership;
+use crate::network::record::OwnerChange;
 use crate::time::{LabTime, seconds};
 
 /// Interval between two status requests to a node.
@@ -158,8 +158,8 @@ fn summary_lines(lab: &Lab) -> Vec<(Condition, String)> {
 }
 
 /// One line for each VIP. Of many, those with the same owners share a line.
-fn owners(vips: &[Ownership]) -> Vec<(Condition, String)> {
-    let mut groups: Vec<(&Ownership, usize)> = Vec::new();
+fn owners(vips: &[OwnerChange]) -> Vec<(Condition, String)> {
+    let mut groups: Vec<(&OwnerChange, usize)> = Vec::new();
     for vip in vips {
         match groups
             .iter_mut()
@@ -169,7 +169,7 @@ fn owners(vips: &[Ownership]) -> Vec<(Condition, String)> {
             None => groups.push((vip, 0)),
         }
     }
-    let line = |(first, more): (&Ownership, usize)| {
+    let line = |(first, more): (&OwnerChange, usize)| {
         let owners = match first.owners.as_slice() {
             [] => "nobody".to_owned(),
             [one] => one.to_string(),
@@ -320,9 +320,9 @@ mod tests {
     fn many_addresses_share_a_line_but_two_owners_stand_out() {
         let owned = |n: u8| {
             let owners = if n == 77 { vec!["a".into(), "b".into()] } else { vec!["a".into()] };
-            Ownership { vip: [10, 0, 0, n].into(), owners, at: LabTime::ZERO }
+            OwnerChange { vip: [10, 0, 0, n].into(), owners, at: LabTime::ZERO }
         };
-        let vips: Vec<Ownership> = (1..=200).map(owned).collect();
+        let vips: Vec<OwnerChange> = (1..=200).map(owned).collect();
         let owners = |vips| owners(vips).into_iter().map(|(_, line)| line).collect::<Vec<_>>();
         assert_eq!(owners(&vips[..2]), ["VIP 10.0.0.1: a", "VIP 10.0.0.2: a"]);
         assert_eq!(

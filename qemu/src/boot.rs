@@ -192,7 +192,7 @@ pub struct BootForm {
     pub initrd: PathBuf,
 }
 
-/// One machine. [`Boot::read`] makes the paths absolute.
+/// One machine. [`BootDescription::read`] makes the paths absolute.
 #[derive(Clone, Debug, Deserialize)]
 pub struct BootNode {
     pub kernel: PathBuf,
@@ -257,7 +257,7 @@ pub struct BootWitness {
 
 /// A whole cluster.
 #[derive(Clone, Debug, Deserialize)]
-pub struct Boot {
+pub struct BootDescription {
     /// Version of the format.
     pub schema: u32,
     /// The cluster's name.
@@ -275,7 +275,7 @@ pub struct Boot {
     pub nodes: BTreeMap<String, BootNode>,
 }
 
-impl Boot {
+impl BootDescription {
     /// The version that this reader understands.
     pub const SCHEMA: u32 = 1;
 
@@ -330,7 +330,7 @@ mod tests {
 
     #[test]
     fn example_boot_json_is_parsed() {
-        let boot: Boot = serde_json::from_str(EXAMPLE).unwrap();
+        let boot: BootDescription = serde_json::from_str(EXAMPLE).unwrap();
         let node = &boot.nodes["node1"];
         let addr = "192.168.0.18".parse().unwrap();
         let prefix = 24;
@@ -347,7 +347,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("boot.json");
         std::fs::write(&path, EXAMPLE).unwrap();
-        let message = Boot::read(&path).unwrap_err().to_string();
+        let message = BootDescription::read(&path).unwrap_err().to_string();
         assert!(message.contains("/k is missing"), "{message}");
     }
 

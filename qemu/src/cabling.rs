@@ -11,10 +11,10 @@ use std::sync::Arc;
 
 pub(crate) use hosts::{LoopbackPorts, NodePorts};
 
-use crate::boot::{Boot, BootNode, NicRole, Serial, SerialRole};
+use crate::boot::{BootDescription, BootNode, NicRole, Serial, SerialRole};
 use crate::error::{Context, Result};
-use crate::network::fabric::{Plug, Socket, SwitchId};
-use crate::network::flow::Medium;
+use crate::network::fabric::{Socket, StationPlug, SwitchId};
+use crate::network::flow::CableKind;
 use crate::network::mac::Mac;
 use crate::options::Options;
 use crate::place::LabDirs;
@@ -30,7 +30,7 @@ pub(crate) struct MachineEnds {
     /// By serial port; `None` if nothing is connected.
     pub(crate) serial: Vec<Option<PathBuf>>,
     /// The plugs of the heartbeat lines.
-    pub(crate) lines: Vec<Plug>,
+    pub(crate) lines: Vec<StationPlug>,
     pub(crate) ports: Vec<PortId>,
     pub(crate) console: Option<PortId>,
     /// The file of the disk, if the machine has one.
@@ -42,19 +42,19 @@ pub(crate) struct NicEnd {
     pub(crate) mac: Mac,
     pub(crate) path: PathBuf,
     /// `None` until the cable exists.
-    pub(crate) plug: Option<Plug>,
+    pub(crate) plug: Option<StationPlug>,
 }
 
 impl MachineEnds {
-    pub(crate) fn plugs(&self) -> impl Iterator<Item = Plug> {
+    pub(crate) fn plugs(&self) -> impl Iterator<Item = StationPlug> {
         let nics = self.nics.iter().filter_map(|nic| nic.plug);
         nics.chain(self.lines.iter().copied())
     }
 }
 
 /// Adds cables, machines' ports and hosts to a world.
-pub(crate) struct Installer<'a> {
-    pub(crate) boot: &'a Boot,
+pub(crate) struct WorldBuilder<'a> {
+    pub(crate) boot: &'a BootDescription,
     pub(crate) options: &'a Options,
     pub(crate) place: &'a LabDirs,
     pub(crate) world: &'a mut World,
@@ -74,7 +74,7 @@ impl Network {
     }
 }
 
-impl Installer<'_> {
+impl WorldBuilder<'_> {
     /// Connects all machines. Returns them sorted by name, and their network.
     pub(crate) fn connect_machines(&mut self) -> Result<(Vec<MachineEnds>, Network)> {
         let named = self.boot.nodes.iter().enumerate();
@@ -85,7 +85,7 @@ impl Installer<'_> {
             let [(one, line), (other, _)] = ends;
             let baud = machines[one].boot.serial[line].baud;
             let plugs =
-                self.add_direct_cable(&name, Medium::Serial { baud }, [one, other], &machines)?;
+                self.add_direct_cable(&name, CableKind::Serial { baud }, [one, other], &machines)?;
             for ((machine, line), plug) in ends.into_iter().zip(plugs) {
                 let (path, port) = self.listen(machine, &format!("tty{line}"), PortKind::Bytes)?;
                 let machine = &mut machines[machine];
@@ -108,7 +108,7 @@ impl Installer<'_> {
             match peer {
                 Peer::Nic(other) => {
                     let plugs =
-                        self.add_direct_cable(&name, Medium::Ethernet, [nic.0, other.0], all)?;
+                        self.add_direct_cable(&name, CableKind::Ethernet, [nic.0, other.0], all)?;
                     self.plug_nic(nic, plugs[0], all)?;
                     self.plug_nic(other, plugs[1], all)?;
                 }
@@ -119,7 +119,7 @@ impl Installer<'_> {
                     let trunk: Vec<_> = vlans.iter().map(switch).collect();
                     let ends =
                         [(&*all[nic.0].node, Socket::Outside), ("switch", Socket::Trunk(&trunk))];
-                    let plug = self.add_cable(&name, Medium::Ethernet, ends)?[0];
+                    let plug = self.add_cable(&name, CableKind::Ethernet, ends)?[0];
                     self.plug_nic(nic, plug, all)?;
                     if vlans.iter().any(|(_, at)| segments[*at].role == NicRole::Lan) {
                         self.world.fabric.watch(plug);
@@ -163,10 +163,10 @@ impl Installer<'_> {
     fn add_direct_cable(
         &mut self,
         name: &str,
-        medium: Medium,
+        medium: CableKind,
         members: [usize; 2],
         all: &[MachineEnds],
-    ) -> Result<Vec<Plug>> {
+    ) -> Result<Vec<StationPlug>> {
         let ends = members.map(|machine| (&*all[machine].node, Socket::Outside));
         self.add_cable(name, medium, ends)
     }
@@ -175,9 +175,9 @@ impl Installer<'_> {
     fn add_cable(
         &mut self,
         name: &str,
-        medium: Medium,
+        medium: CableKind,
         ends: [(&str, Socket<'_>); 2],
-    ) -> Result<Vec<Plug>> {
+    ) -> Result<Vec<StationPlug>> {
         let capture = self.place.dir().join(format!("{name}.pcap"));
         let fabric = &mut self.world.fabric;
         let plugs =
@@ -186,7 +186,12 @@ impl Installer<'_> {
     }
 
     /// Creates the socket of a NIC, and connects it to a cable's plug.
-    fn plug_nic(&mut self, spot: MachinePort, plug: Plug, all: &mut [MachineEnds]) -> Result<()> {
+    fn plug_nic(
+        &mut self,
+        spot: MachinePort,
+        plug: StationPlug,
+        all: &mut [MachineEnds],
+    ) -> Result<()> {
         let (machine, nic) = spot;
         let (path, port) = self.listen(machine, &format!("nic{nic}"), PortKind::Frames)?;
         let machine = &mut all[machine];
@@ -224,7 +229,7 @@ impl Installer<'_> {
 
 /// The null-modem cables, each as two ports. With two machines, a line need not name its peer. A
 /// line without a counterpart stays unconnected.
-fn null_modems(boot: &Boot) -> Vec<(String, [MachinePort; 2])> {
+fn null_modems(boot: &BootDescription) -> Vec<(String, [MachinePort; 2])> {
     let nodes: Vec<(&String, &BootNode)> = boot.nodes.iter().collect();
     let lines = |machine: usize, other: usize| -> Vec<MachinePort> {
         let leads = |line: &Serial| match &line.peer {

@@ -3,19 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::core::Core;
+use crate::core::LabState;
 use crate::host::probe::{Outage, Prober, Sample};
 use crate::host::transit::Transit;
 use crate::time::LabTime;
 
 pub struct Client<'a> {
-    core: &'a Core,
+    core: &'a LabState,
     port: Option<u16>,
     service: usize,
 }
 
 impl<'a> Client<'a> {
-    pub(crate) fn new(core: &'a Core, port: Option<u16>) -> Self {
+    pub(crate) fn new(core: &'a LabState, port: Option<u16>) -> Self {
         Self { core, port, service: 0 }
     }
 

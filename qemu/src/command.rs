@@ -15,7 +15,7 @@ use clap::{Args, CommandFactory as _, Parser, ValueEnum};
 pub(crate) use self::exec::{Outcome, Session};
 use self::expr::Expr;
 use crate::error::{Error, Result};
-use crate::lab::{FtpMode, Parting};
+use crate::lab::{FtpMode, StationPartition};
 use crate::network::fabric::Direction;
 use crate::network::mac::EtherType;
 use crate::time::parse_duration;
@@ -239,9 +239,9 @@ pub(crate) struct Hosts {
 
 impl Hosts {
     /// The partition between two hosts; `None` if only one is named.
-    fn partition(&self) -> Option<Parting> {
-        let both_ways = self.b.as_ref().map(|b| Parting::between(&self.a, b));
-        both_ways.or(self.to.as_ref().map(|to| Parting::one_way(&self.a, to)))
+    fn partition(&self) -> Option<StationPartition> {
+        let both_ways = self.b.as_ref().map(|b| StationPartition::between(&self.a, b));
+        both_ways.or(self.to.as_ref().map(|to| StationPartition::one_way(&self.a, to)))
     }
 }
 
@@ -363,9 +363,9 @@ mod tests {
 
     #[test]
     fn partition_has_one_direction_or_both() {
-        let one_way = Some(Parting::one_way("node1", "node3"));
+        let one_way = Some(StationPartition::one_way("node1", "node3"));
         for (line, partition, switch) in [
-            ("part node1 node3", Some(Parting::between("node1", "node3")), None),
+            ("part node1 node3", Some(StationPartition::between("node1", "node3")), None),
             ("part node1 to node3", one_way.clone(), None),
             ("part node1 -> node3 on lan", one_way, Some("lan")),
         ] {

@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use crate::journal::{Event, Journal};
 use crate::machine::{Machine, Message};
-use crate::network::fabric::{Fabric, Plug};
+use crate::network::fabric::{Fabric, StationPlug};
 use crate::options::Options;
 use crate::pump::WireThread;
 use crate::time::Clock;
 
-pub(crate) struct Core {
+pub(crate) struct LabState {
     pub(crate) clock: Clock,
     pub(crate) journal: Arc<Journal>,
     pub(crate) pump: WireThread,
@@ -21,7 +21,7 @@ pub(crate) struct Core {
     pub(crate) machines: Vec<Machine>,
 }
 
-impl Core {
+impl LabState {
     pub(crate) fn note(&self, event: Event) {
         self.journal.add(self.clock.now(), event);
     }
@@ -52,7 +52,7 @@ impl Core {
     }
 
     /// The machine and the index of its NIC at this plug.
-    fn nic_behind(&self, plug: Plug) -> Option<(&Machine, usize)> {
+    fn nic_behind(&self, plug: StationPlug) -> Option<(&Machine, usize)> {
         self.machines.iter().find_map(|machine| {
             let mut nics = machine.ends.nics.iter();
             Some((machine, nics.position(|nic| nic.plug == Some(plug))?))

@@ -25,10 +25,10 @@ use smoltcp::time::Instant;
 use smoltcp::wire::{EthernetAddress, IpCidr, IpListenEndpoint};
 
 use crate::boot::Cidr;
-use crate::network::fabric::Plug;
+use crate::network::fabric::StationPlug;
 use crate::network::frames;
 use crate::network::mac::{EtherType, Mac};
-use crate::network::sighting::{Kind, claimed_address, probed_address};
+use crate::network::sighting::{ClaimKind, claimed_address, probed_address};
 use crate::time::LabTime;
 use device::Queues;
 
@@ -42,7 +42,7 @@ const FIRST_PORT: u16 = 20_000;
 /// A host on the LAN.
 pub(crate) struct Host {
     pub(crate) mac: Mac,
-    pub(crate) plug: Plug,
+    pub(crate) plug: StationPlug,
     device: Queues,
     iface: Interface,
     sockets: SocketSet<'static>,
@@ -59,7 +59,7 @@ pub(crate) struct Host {
 
 /// When a host asks for a MAC address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Resolve {
+pub(crate) enum ArpPolicy {
     /// Also for a known neighbour, which has stopped answering.
     Again,
     IfUnknown,
@@ -67,7 +67,13 @@ pub(crate) enum Resolve {
 
 impl Host {
     /// Connects a host with these addresses (at most eight) to a plug.
-    pub(crate) fn new(mac: Mac, plug: Plug, addresses: &[Cidr], seed: u64, now: LabTime) -> Self {
+    pub(crate) fn new(
+        mac: Mac,
+        plug: StationPlug,
+        addresses: &[Cidr],
+        seed: u64,
+        now: LabTime,
+    ) -> Self {
         let mut device = Queues::default();
         let mut config = Config::new(EthernetAddress(mac.0).into());
         config.random_seed = seed;
@@ -127,16 +133,16 @@ impl Host {
             self.device.incoming.push_back(frame);
             return;
         };
-        let is_new = kind != Kind::Ip && self.neighbours.insert(ip, mac).is_none();
-        if kind == Kind::Ip {
+        let is_new = kind != ClaimKind::Ip && self.neighbours.insert(ip, mac).is_none();
+        if kind == ClaimKind::Ip {
             self.peers.insert(ip);
         }
-        if kind != Kind::Announcement {
+        if kind != ClaimKind::Announcement {
             self.device.incoming.push_back(frame);
         }
         // A long list of addresses must not push the neighbours in use out of smoltcp's small
         // cache.
-        if (is_new || kind == Kind::Announcement) && self.peers.contains(&ip) {
+        if (is_new || kind == ClaimKind::Announcement) && self.peers.contains(&ip) {
             self.share_neighbour(ip);
         }
     }
@@ -188,8 +194,8 @@ impl Host {
     }
 
     /// Asks the LAN who has an address, at most every [`RESOLVE_INTERVAL`].
-    pub(crate) fn resolve(&mut self, now: LabTime, ip: IpAddr, when: Resolve) {
-        if self.neighbours.contains_key(&ip) && when == Resolve::IfUnknown {
+    pub(crate) fn resolve(&mut self, now: LabTime, ip: IpAddr, when: ArpPolicy) {
+        if self.neighbours.contains_key(&ip) && when == ArpPolicy::IfUnknown {
             return;
         }
         let last = self.last_requested.get(&ip);
@@ -203,7 +209,7 @@ impl Host {
     pub(crate) fn send_via(&mut self, now: LabTime, hop: IpAddr, kind: EtherType, packet: &[u8]) {
         match self.neighbours.get(&hop) {
             Some(&mac) => self.send_raw(frames::ethernet(self.mac, mac, kind, packet)),
-            None => self.resolve(now, hop, Resolve::IfUnknown),
+            None => self.resolve(now, hop, ArpPolicy::IfUnknown),
         }
     }
 

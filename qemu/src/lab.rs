@@ -12,7 +12,7 @@ mod waiting;
 mod witness;
 
 pub use ftp::FtpMode;
-pub use parting::Parting;
+pub use parting::StationPartition;
 pub(crate) use waiting::STATUS_INTERVAL;
 pub use witness::WitnessProgram;
 
@@ -22,11 +22,11 @@ use std::thread::JoinHandle;
 
 use parking_lot::Mutex;
 
-use crate::admin::Admin;
-use crate::boot::Boot;
-use crate::cabling::{Installer, LoopbackPorts, NodePorts};
+use crate::admin::AdminClient;
+use crate::boot::BootDescription;
+use crate::cabling::{LoopbackPorts, NodePorts, WorldBuilder};
 use crate::client::Client;
-use crate::core::Core;
+use crate::core::LabState;
 use crate::error::{Context, Error, Result, thread};
 use crate::journal::{Event, Journal};
 use crate::machine::{Machine, Message, accel, disk, serve, thermometer};
@@ -44,10 +44,10 @@ use crate::timeline::Timeline;
 /// A method that takes a name fails if the cluster has none such, and lists the existing ones. A
 /// method that needs a machine's QEMU or API fails while that machine is off.
 pub struct Lab {
-    core: Arc<Core>,
+    core: Arc<LabState>,
     /// One thread per machine.
     threads: Vec<JoinHandle<()>>,
-    boot: Boot,
+    boot: BootDescription,
     ports: LoopbackPorts,
     lan: Option<SwitchId>,
     witness: Mutex<Option<witness::WitnessProcess>>,
@@ -56,7 +56,7 @@ pub struct Lab {
 
 /// A moment in the lab, from which later events can be searched.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Mark {
+pub struct JournalMark {
     /// The time.
     pub at: LabTime,
     /// The number of events until then.
@@ -66,12 +66,12 @@ pub struct Mark {
 impl Lab {
     /// Sets up the cluster of a `boot.json`. All machines are off.
     pub fn start(boot_json: &Path, options: Options) -> Result<Self> {
-        Self::with(Boot::read(boot_json)?, options)
+        Self::with(BootDescription::read(boot_json)?, options)
     }
 
     /// Sets up a cluster that was changed after it was read, for example with another image for one
     /// node, or with a machine that has another node's identity. A port goes with its NICs.
-    pub fn with(mut boot: Boot, mut options: Options) -> Result<Self> {
+    pub fn with(mut boot: BootDescription, mut options: Options) -> Result<Self> {
         for node in boot.nodes.values_mut() {
             node.ports.retain(|port| port.nics.iter().all(|nic| *nic < node.nics.len()));
         }
@@ -89,7 +89,7 @@ impl Lab {
         let fabric = Fabric::new(clock, options.seed, boot.vips.iter().map(|vip| vip.addr));
         let mut world = World::new(clock, fabric, Arc::clone(&journal));
         let mut installer =
-            Installer { boot: &boot, options: &options, place: &place, world: &mut world };
+            WorldBuilder { boot: &boot, options: &options, place: &place, world: &mut world };
         let (ends, network) = installer.connect_machines()?;
         let ports = installer.add_hosts(&network, &ends)?;
         // Carriers of the lab's own hosts cause no events.
@@ -115,7 +115,7 @@ impl Lab {
             inboxes.push(messages);
         }
         let mut lab = Self {
-            core: Arc::new(Core {
+            core: Arc::new(LabState {
                 clock,
                 journal,
                 pump: WireThread::start(world)?,
@@ -138,7 +138,7 @@ impl Lab {
     }
 
     /// The cluster as it was set up.
-    pub fn boot(&self) -> &Boot {
+    pub fn boot(&self) -> &BootDescription {
         &self.boot
     }
 
@@ -168,8 +168,8 @@ impl Lab {
     }
 
     /// The present moment.
-    pub fn mark(&self) -> Mark {
-        Mark { at: self.now(), events: self.core.journal.len() }
+    pub fn mark(&self) -> JournalMark {
+        JournalMark { at: self.now(), events: self.core.journal.len() }
     }
 
     /// All events.
@@ -204,16 +204,16 @@ impl Lab {
     }
 
     /// A node's admin API.
-    pub fn admin(&self, node: &str) -> Result<Admin> {
+    pub fn admin(&self, node: &str) -> Result<AdminClient> {
         let token = self.core.options.token.clone();
-        Ok(Admin::new(node.into(), self.ports_of(node)?.admin, token))
+        Ok(AdminClient::new(node.into(), self.ports_of(node)?.admin, token))
     }
 
     /// A node's admin API on its first management port.
-    pub fn management(&self, node: &str) -> Result<Admin> {
+    pub fn management(&self, node: &str) -> Result<AdminClient> {
         let port = self.ports.management.get(&self.machine_of(node)?.ends.node);
         let port = port.ok_or_else(|| Error::node(node, "has no management port"))?;
-        Ok(Admin::new(node.into(), *port, self.core.options.token.clone()))
+        Ok(AdminClient::new(node.into(), *port, self.core.options.token.clone()))
     }
 
     fn ports_of(&self, node: &str) -> Result<&NodePorts> {

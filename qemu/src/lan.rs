@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::net::{IpAddr, Ipv4Addr};
 
-use crate::boot::{Boot, BootNode, Cidr, NicRole};
+use crate::boot::{BootDescription, BootNode, Cidr, NicRole};
 use crate::network::mac::Mac;
 use crate::topology::{MachinePort, Segment};
 
@@ -35,7 +35,7 @@ pub(crate) fn mac(n: u8) -> Mac {
 /// nodes' routers, and the `requested_gateways`. A requested address outside all networks goes to
 /// the first. No host gets an address of the `servers`.
 pub(crate) fn plans(
-    boot: &Boot,
+    boot: &BootDescription,
     segments: &[Segment],
     requested_gateways: &[IpAddr],
     servers: &[IpAddr],
@@ -92,7 +92,7 @@ pub(crate) fn plans(
 }
 
 /// Adds the prefix length of the network on the nodes' first LAN that contains the address.
-pub(crate) fn in_first_lan(boot: &Boot, addr: IpAddr) -> Option<Cidr> {
+pub(crate) fn in_first_lan(boot: &BootDescription, addr: IpAddr) -> Option<Cidr> {
     let lans = boot.nodes.values().filter_map(BootNode::first_lan);
     with_prefix_from(&lans.flat_map(|port| port.addresses).collect::<Vec<_>>(), addr)
 }
@@ -155,7 +155,7 @@ mod tests {
         let boot = json!({
             "schema": 1, "cluster": "c", "vips": vips, "vip_lans": lans, "nodes": {"a": node}
         });
-        let boot: Boot = serde_json::from_value(boot).unwrap();
+        let boot: BootDescription = serde_json::from_value(boot).unwrap();
         let requested_gateways: Vec<IpAddr> =
             requested_gateways.iter().map(|addr| addr.parse().unwrap()).collect();
         plans(&boot, &segments(&boot), &requested_gateways, &[])

@@ -2,19 +2,19 @@
 
 use std::net::IpAddr;
 
-use crate::core::Core;
+use crate::core::LabState;
 use crate::network::fabric::{CableState, OneWaySplit};
-use crate::network::judge::{Overlap, Tenure, overlaps, tenures};
-use crate::network::record::{Ownership, RecordedFrame};
+use crate::network::judge::{OwnerOverlap, VipTenure, overlaps, tenures};
+use crate::network::record::{OwnerChange, RecordedFrame};
 use crate::network::sighting::VipClaim;
 use crate::time::LabTime;
 
 pub struct Wire<'a> {
-    core: &'a Core,
+    core: &'a LabState,
 }
 
 impl<'a> Wire<'a> {
-    pub(crate) fn new(core: &'a Core) -> Self {
+    pub(crate) fn new(core: &'a LabState) -> Self {
         Self { core }
     }
 
@@ -50,18 +50,18 @@ impl<'a> Wire<'a> {
     }
 
     /// The nodes that answer for each VIP now.
-    pub(crate) fn owners(&self) -> Vec<Ownership> {
+    pub(crate) fn owners(&self) -> Vec<OwnerChange> {
         let now = self.core.clock.now();
         self.core.pump.with(|world| world.fabric.owners(now))
     }
 
     /// The owners of a VIP and their times, as frames show them.
-    pub fn tenures(&self, vip: IpAddr) -> Vec<Tenure> {
+    pub fn tenures(&self, vip: IpAddr) -> Vec<VipTenure> {
         tenures(&self.vip_answers(vip))
     }
 
     /// All times at or after `from` at which two nodes answered for a VIP.
-    pub fn overlaps(&self, vip: IpAddr, from: LabTime) -> Vec<Overlap> {
+    pub fn overlaps(&self, vip: IpAddr, from: LabTime) -> Vec<OwnerOverlap> {
         // Earlier frames are needed too, because they show the owner at that time.
         let mut found = overlaps(&self.vip_answers(vip));
         found.retain(|overlap| overlap.until >= from);

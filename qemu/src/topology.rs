@@ -8,7 +8,7 @@
 //! Each NIC has one cable, named after the first network on it. Further members of a bond add a
 //! letter: `lan-node1`, `lan-node1-b`.
 
-use crate::boot::{Boot, BootNode, Heartbeat, NicRole, Port};
+use crate::boot::{BootDescription, BootNode, Heartbeat, NicRole, Port};
 
 /// A machine and one of its NICs or serial ports, as indices.
 pub(crate) type MachinePort = (usize, usize);
@@ -53,7 +53,7 @@ pub(crate) struct Cable {
 }
 
 /// All segments: those of the LANs first.
-pub(crate) fn segments(boot: &Boot) -> Vec<Segment> {
+pub(crate) fn segments(boot: &BootDescription) -> Vec<Segment> {
     let machines: Vec<Vec<Port>> = boot.nodes.values().map(BootNode::ports).collect();
     let mut all = Vec::new();
     for role in [NicRole::Lan, NicRole::Crossover, NicRole::Management] {
@@ -93,7 +93,7 @@ fn split_by_router(ports: impl Iterator<Item = (usize, Port)>) -> Vec<Vec<(usize
 }
 
 /// One cable for each NIC that a port uses.
-pub(crate) fn cables(boot: &Boot, segments: &[Segment]) -> Vec<Cable> {
+pub(crate) fn cables(boot: &BootDescription, segments: &[Segment]) -> Vec<Cable> {
     let nodes: Vec<&String> = boot.nodes.keys().collect();
     let mut all: Vec<Cable> = Vec::new();
     for segment in segments {
@@ -169,7 +169,7 @@ mod tests {
         let node =
             |n| json!({"kernel": "", "initrd": "", "append": "", "nics": [], "ports": ports(n)});
         let boot = json!({"schema": 1, "cluster": "c", "nodes": {"a": node(1), "b": node(2)}});
-        let boot: Boot = serde_json::from_value(boot).unwrap();
+        let boot: BootDescription = serde_json::from_value(boot).unwrap();
         let segments = segments(&boot);
         let switch = |&(vlan, at): &(Option<u16>, usize)| match vlan {
             Some(vlan) => format!("{}@{vlan}", segments[at].name),

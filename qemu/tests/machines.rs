@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use kodo_qemu::{Accel, Entry, Event, Lab, Mark, Options, Power};
+use kodo_qemu::{Accel, Entry, Event, JournalMark, Lab, Options, Power};
 use tempfile::TempDir;
 
 const SOON: Duration = Duration::from_secs(30);
@@ -25,7 +25,7 @@ fn carrier(lab: &Lab, cable: &str) -> [bool; 2] {
 }
 
 /// Waits for an event of this kind.
-fn sees(lab: &Lab, since: Mark, is_it: impl Fn(&Event) -> bool) {
+fn sees(lab: &Lab, since: JournalMark, is_it: impl Fn(&Event) -> bool) {
     let look = |entry: &Entry| is_it(&entry.event).then_some(());
     lab.wait_event("an event", since, SOON, look).unwrap();
 }

@@ -9,7 +9,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use kodo_program::{COMMAND, Effort, INIT, NODE, NODE_PROGRAM, compiled};
+use kodo_program::{COMMAND, INIT, NODE, NODE_PROGRAM, OptimisationLevel, compiled};
 
 use crate::{ANALYSIS, Common, Result, cargo_run, target, workspace};
 
@@ -86,10 +86,14 @@ fn pack(directory: &Path, archive: &Path) -> Result {
 /// Compiles the command with the node's programs embedded, for hosts without a checkout.
 fn compile() -> Result<PathBuf> {
     let target = target();
-    let cargo = |programs| kodo_program::compile(&workspace(), programs, Effort::Release, &target);
+    let cargo = |programs| {
+        kodo_program::compile(&workspace(), programs, OptimisationLevel::Release, &target)
+    };
     xtask::run(&mut cargo(&NODE))?;
-    xtask::run(cargo(&[COMMAND]).env(NODE_PROGRAM, compiled(&INIT, Effort::Release, &target)))?;
-    Ok(compiled(&COMMAND, Effort::Release, &target))
+    xtask::run(
+        cargo(&[COMMAND]).env(NODE_PROGRAM, compiled(&INIT, OptimisationLevel::Release, &target)),
+    )?;
+    Ok(compiled(&COMMAND, OptimisationLevel::Release, &target))
 }
 
 /// `cargo xtask package`: only the Debian package.

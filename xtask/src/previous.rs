@@ -5,7 +5,9 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use kodo_program::{COMMAND, Effort, INIT, NODE, NODE_PROGRAM, cargo, compile, compiled};
+use kodo_program::{
+    COMMAND, INIT, NODE, NODE_PROGRAM, OptimisationLevel, cargo, compile, compiled,
+};
 use xtask::{Result, run, workspace};
 
 /// 0.5.0.
@@ -34,12 +36,12 @@ pub(crate) fn build() -> Result {
         |_| format!("this needs Git, and the commit {COMMIT}\n  next: git fetch --unshallow"),
     )?;
     run(Command::new("tar").arg("-xf").arg(&archive).current_dir(&tree))?;
-    run(compile(&tree, &NODE, Effort::Release, &target).arg("--quiet"))?;
+    run(compile(&tree, &NODE, OptimisationLevel::Release, &target).arg("--quiet"))?;
     run(cargo()
         .args(["build", "--quiet", "--locked", "--package", "kodo", "--target-dir", "target"])
-        .env(NODE_PROGRAM, compiled(&INIT, Effort::Release, &target))
+        .env(NODE_PROGRAM, compiled(&INIT, OptimisationLevel::Release, &target))
         .envs([("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false")])
         .current_dir(&tree))?;
-    fs::rename(compiled(&COMMAND, Effort::Quick, &target), program)?;
+    fs::rename(compiled(&COMMAND, OptimisationLevel::Quick, &target), program)?;
     Ok(fs::remove_dir_all(tree)?)
 }

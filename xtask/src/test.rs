@@ -11,7 +11,7 @@ pub(crate) use self::parts::LONG;
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use kodo_program::{Effort, NODE, compile};
+use kodo_program::{NODE, OptimisationLevel, compile};
 
 use self::parts::{HELPER, PARTS, Part, Tier, Work};
 use self::record::PassRecord;
@@ -201,10 +201,14 @@ fn at_lowest_priority<T>(work: impl FnOnce() -> T) -> T {
 
 /// Builds the programs that the chosen scenarios need, besides those of `cargo build`.
 fn build_programs(chosen: &[ChosenPart]) -> Vec<StepOutcome> {
-    let optimise =
-        || xtask::run(compile(&workspace(), &NODE, Effort::Release, &target()).arg("--quiet"));
+    let optimise = || {
+        xtask::run(
+            compile(&workspace(), &NODE, OptimisationLevel::Release, &target()).arg("--quiet"),
+        )
+    };
     let with_images = || chosen.iter().filter(|chosen| chosen.part.has_images());
-    let is_optimised = with_images().count() > 0 && Effort::from_environment() == Effort::Release;
+    let is_optimised = with_images().count() > 0
+        && OptimisationLevel::from_environment() == OptimisationLevel::Release;
     let needs_previous =
         with_images().flat_map(|chosen| &chosen.tests).any(|test| test.contains("release"));
     // Each build ends with minutes on one processor.

@@ -2,12 +2,12 @@
 
 use crate::kernel_choice::KernelChoice;
 use crate::target_disk::TargetDisk;
-use crate::{BuildProgress, DEFAULT_FILE, Host, Requirement, Result, Tools};
+use crate::{BuildProgress, DEFAULT_FILE, Host, HostSettings, Requirement, Result};
 use kodo_config::Severity;
 use kodo_image::cache::Cache;
-use kodo_image::disk::{Disk, Keys, Sizes};
+use kodo_image::disk::{DiskImageOptions, Keys, Sizes};
 use kodo_image::progress::Progress;
-use kodo_image::{Built, Request, apt, artefact, plan, report};
+use kodo_image::{BuildRequest, BuildResult, apt, artefact, plan, report};
 use std::path::{Path, PathBuf};
 
 /// Build the boot image of a cluster
@@ -80,7 +80,7 @@ fn parse_size(text: &str) -> std::result::Result<u64, String> {
 }
 
 /// Runs the command.
-pub fn run(args: &Args, tools: &Tools) -> Result {
+pub fn run(args: &Args, tools: &HostSettings) -> Result {
     if let Some(image) = &args.outdated {
         return crate::outdated::run(image);
     }
@@ -160,7 +160,7 @@ pub fn run(args: &Args, tools: &Tools) -> Result {
 }
 
 /// The memory and the disk that a node needs.
-fn requirements(built: &Built) -> String {
+fn requirements(built: &BuildResult) -> String {
     let memory = |sizes| format!("Minimum memory: {sizes}, plus what the services use");
     let Some(disk) = &built.disk else { return memory(report::size(built.memory)) };
     let [bios, uefi, size] = [disk.memory.bios, disk.memory.uefi, disk.size].map(report::size);
@@ -172,7 +172,7 @@ pub fn for_update(
     cluster: &Path,
     out: &Path,
     content: &ContentOptions,
-    tools: &Tools,
+    tools: &HostSettings,
 ) -> Result<PathBuf> {
     let source = content.kernel.source(&tools.host)?;
     let disk =
@@ -188,12 +188,16 @@ pub fn for_update(
 }
 
 /// Builds an image as [`for_update`] does and discards it, to check that this host can build it.
-pub fn try_build(cluster: &Path, content: &ContentOptions, tools: &Tools) -> Result {
+pub fn try_build(cluster: &Path, content: &ContentOptions, tools: &HostSettings) -> Result {
     for_update(cluster, Cache::user()?.scratch()?.path(), content, tools).map(drop)
 }
 
 /// The settings for `kodo.img`. If the host cannot build it, the rest is built all the same.
-fn disk_settings(args: &Args, target: Option<&TargetDisk>, host: &Host) -> Result<Option<Disk>> {
+fn disk_settings(
+    args: &Args,
+    target: Option<&TargetDisk>,
+    host: &Host,
+) -> Result<Option<DiskImageOptions>> {
     if args.no_disk {
         return Ok(None);
     }
@@ -207,11 +211,11 @@ fn disk_settings(args: &Args, target: Option<&TargetDisk>, host: &Host) -> Resul
         total: args.disk_size.into_iter().chain(target.map(TargetDisk::room)).min(),
     };
     let Some(directory) = &args.content.secure_boot else {
-        return Ok(Some(Disk { keys: None, sizes }));
+        return Ok(Some(DiskImageOptions { keys: None, sizes }));
     };
     host.require(&[Requirement::Openssl, Requirement::Sbsign])?;
     let keys = Some(Keys::of(directory)?);
-    Ok(Some(Disk { keys, sizes }))
+    Ok(Some(DiskImageOptions { keys, sizes }))
 }
 
 /// Builds an image, with progress on standard error. Other commands use this too. A `text` takes
@@ -220,9 +224,9 @@ pub fn build(
     cluster: &Path,
     text: Option<String>,
     out: &Path,
-    tools: &Tools,
-    options: impl FnOnce(&mut Request),
-) -> Result<Built> {
+    tools: &HostSettings,
+    options: impl FnOnce(&mut BuildRequest),
+) -> Result<BuildResult> {
     let mut steps = BuildProgress::new();
     let (plan, notes) = match text {
         Some(text) => plan::load_text(cluster, text)?,
@@ -230,7 +234,7 @@ pub fn build(
     };
     plan.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
     plan.remarks.iter().for_each(|line| eprintln!("{line}"));
-    let mut request = Request::new(tools.programs.clone(), plan, out);
+    let mut request = BuildRequest::new(tools.programs.clone(), plan, out);
     options(&mut request);
     let (warnings, notes): (Vec<_>, Vec<_>) =
         notes.iter().partition(|message| message.severity == Severity::Warning);

@@ -6,17 +6,17 @@ use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use kodo_config::cluster::{Cluster, Member, Origin, ProbeKind, Service};
+use kodo_config::cluster::{Cluster, Member, ProbeKind, RootOrigin, Service};
 use kodo_image::cache::Cache;
 use kodo_image::program::Programs;
 use kodo_image::{EXAMPLE, certificates};
-use kodo_program::Effort;
+use kodo_program::OptimisationLevel;
 use kodo_qemu::front::{self, FrontOptions, control};
-use kodo_qemu::{Accel, Boot, Lab, NicModel, Options, Script, WitnessProgram};
+use kodo_qemu::{Accel, BootDescription, Lab, NicModel, Options, Script, WitnessProgram};
 
 use crate::kernel_choice::KernelChoice;
 use crate::lab_token::{self, Registration};
-use crate::{BuildProgress, DEFAULT_FILE, Requirement, Result, Tools, image, lab_servers};
+use crate::{BuildProgress, DEFAULT_FILE, HostSettings, Requirement, Result, image, lab_servers};
 
 /// The operator's token in the example cluster file, which is public.
 const EXAMPLE_TOKEN: &str = "kodo-example-token";
@@ -92,7 +92,7 @@ pub struct MachineOptions {
 }
 
 /// Runs the command. A new lab runs until the user ends it.
-pub fn run(args: &Args, tools: &Tools) -> Result {
+pub fn run(args: &Args, tools: &HostSettings) -> Result {
     let home = args.dir.clone().unwrap_or_else(|| tools.lab.clone());
     match args.command.as_slice() {
         [] => {
@@ -140,7 +140,7 @@ impl UnattendedLab {
         cluster: &Path,
         text: &str,
         machines: &MachineOptions,
-        tools: &Tools,
+        tools: &HostSettings,
         home: &Path,
     ) -> Result<Self> {
         let args = Args {
@@ -178,7 +178,7 @@ impl UnattendedLab {
 fn start(
     args: &Args,
     drill: Option<&str>,
-    tools: &Tools,
+    tools: &HostSettings,
     home: &Path,
     log: &Path,
 ) -> Result<(Lab, Registration)> {
@@ -210,7 +210,7 @@ fn start(
                 );
             }
             let text = text.or(original).map(|text| with_access(&cluster, &text, &token));
-            let tools = &Tools { programs: programs(args, tools), ..tools.clone() };
+            let tools = &HostSettings { programs: programs(args, tools), ..tools.clone() };
             let built = image::build(&cluster, text, &home.join("image"), tools, |request| {
                 request.kernel = source;
                 request.packs_quickly = true;
@@ -243,7 +243,7 @@ fn start(
         captures: drill.is_none(),
         ..Options::default()
     };
-    let boot = Boot::read(&boot)?;
+    let boot = BootDescription::read(&boot)?;
     if let Some(cluster) = &cluster {
         adapt_to_cluster(&mut options, cluster, &boot);
     }
@@ -279,13 +279,13 @@ fn create_example_certificate(file: &Path) -> Result {
 
 /// The programs for the lab. A checkout compiles the node's program quickly, unless the nodes
 /// must keep the times of real machines.
-fn programs(args: &Args, tools: &Tools) -> Programs {
+fn programs(args: &Args, tools: &HostSettings) -> Programs {
     match &tools.programs {
         Programs::Checkout(workspace, _) if !args.machines.real_times => {
             eprintln!(
                 "  note: the lab runs a quick build; `image` and --real-times optimise fully"
             );
-            Programs::Checkout(workspace.clone(), Effort::Quick)
+            Programs::Checkout(workspace.clone(), OptimisationLevel::Quick)
         }
         programs => programs.clone(),
     }
@@ -293,7 +293,7 @@ fn programs(args: &Args, tools: &Tools) -> Programs {
 
 /// Runs the cluster's witness on this machine, with the cluster's own file. Its cable is
 /// `lan-witness`.
-fn start_witness(cluster: &Path, tools: &Tools, lab: &Lab) -> Result {
+fn start_witness(cluster: &Path, tools: &HostSettings, lab: &Lab) -> Result {
     let program = tools.programs.command(&mut BuildProgress::new())?;
     let file = cluster.display().to_string();
     let hold_off = ["witness", "--hold-off", WITNESS_HOLD_OFF];
@@ -346,7 +346,7 @@ fn parse(path: &Path, text: &str) -> Option<Cluster> {
 
 /// Fits the lab's gateway, servers and client to a cluster file. The build has already refused one
 /// that cannot be read.
-fn adapt_to_cluster(options: &mut Options, path: &Path, boot: &Boot) {
+fn adapt_to_cluster(options: &mut Options, path: &Path, boot: &BootDescription) {
     let text = kodo_config::text::read(path).unwrap_or_default();
     let Some(cluster) = parse(path, &text) else { return };
     if let Some(service) = service_behind_first_vip(&cluster).filter(|service| service.port != 80) {
@@ -372,7 +372,10 @@ fn adapt_to_cluster(options: &mut Options, path: &Path, boot: &Boot) {
 /// Whether a service probably generates its pages dynamically, which makes requests expensive.
 fn is_application(service: &Service) -> bool {
     service.layout().is_some()
-        || service.kind.root().is_some_and(|root| matches!(root.origin.get_ref(), Origin::Oci(_)))
+        || service
+            .kind
+            .root()
+            .is_some_and(|root| matches!(root.origin.get_ref(), RootOrigin::Oci(_)))
 }
 
 /// Notes on what the cluster file needs and the lab lacks, which will look like a fault.

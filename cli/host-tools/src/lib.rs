@@ -26,7 +26,7 @@ pub type Result<T = (), E = Box<dyn std::error::Error>> = std::result::Result<T,
 
 /// Settings from the program that offers the commands.
 #[derive(Clone, Debug)]
-pub struct Tools {
+pub struct HostSettings {
     /// This host.
     pub host: Host,
     /// The source of the product's programs.

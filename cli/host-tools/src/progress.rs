@@ -1,7 +1,7 @@
 //! Shows the steps of a build: a progress bar on a terminal, plain lines otherwise.
 
 use indicatif::{ProgressBar, ProgressStyle};
-use kodo_image::progress::{Progress, Total};
+use kodo_image::progress::{Progress, StepSize};
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
@@ -38,7 +38,7 @@ impl BuildProgress {
 }
 
 impl Progress for BuildProgress {
-    fn begin(&mut self, step: &str, total: Option<Total>) {
+    fn begin(&mut self, step: &str, total: Option<StepSize>) {
         self.is_packages_step = false;
         step.clone_into(&mut self.step);
         self.since = Instant::now();
@@ -46,10 +46,10 @@ impl Progress for BuildProgress {
             return;
         }
         let (bar, template) = match total {
-            Some(Total::Files(total)) => {
+            Some(StepSize::Files(total)) => {
                 (ProgressBar::new(total), "  {prefix} [{bar:30}] {percent} %, {eta} left")
             }
-            Some(Total::Bytes(total)) => (
+            Some(StepSize::Bytes(total)) => (
                 ProgressBar::new(total),
                 "  {prefix} [{bar:30}] {decimal_bytes} of {decimal_total_bytes}, {eta} left",
             ),
@@ -67,7 +67,7 @@ impl Progress for BuildProgress {
         if !std::mem::replace(&mut self.has_packages_line, true) {
             eprintln!("  download and unpack Debian's packages");
         }
-        self.begin(step, Some(Total::Bytes(bytes)));
+        self.begin(step, Some(StepSize::Bytes(bytes)));
         self.is_packages_step = true;
     }
 

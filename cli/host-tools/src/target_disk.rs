@@ -1,7 +1,7 @@
 //! Writes `kodo.img` to a disk or USB drive, after showing the device to the user.
 
 use crate::Result;
-use kodo_image::disk::Target;
+use kodo_image::disk::InstallTarget;
 use kodo_image::plan::Plan;
 use kodo_image::progress::Progress;
 use rustix::fs::{OFlags, major, minor};
@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 /// write.
 #[derive(Debug)]
 pub(crate) struct TargetDisk {
-    target: Target,
+    target: InstallTarget,
     path: PathBuf,
     model: String,
     size: u64,
@@ -57,7 +57,7 @@ impl TargetDisk {
         let disk = disk.map_err(|error| describe_open_error(path, &error))?;
         let sector = attribute("queue/logical_block_size").parse();
         let sector = sector.map_err(|_| refuse("a disk of unknown sector size".into()))?;
-        let mut target = Target::new(disk, path, sector)?;
+        let mut target = InstallTarget::new(disk, path, sector)?;
         if !erase {
             target.keep_data(plan)?;
         }

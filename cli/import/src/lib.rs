@@ -13,18 +13,18 @@ mod model;
 mod read;
 mod write;
 
-use crate::model::note::{Importance, Place};
+use crate::model::note::{Importance, SourceLocation};
 use model::draft::Draft;
 use read::format::Format;
 use read::tree::HostFiles;
 use read::{ClassifiedFile, File, hacf, read, text};
 
-pub use crate::model::note::{Fault, Note};
-pub use model::Source;
+pub use crate::model::note::{ImportFault, Note};
+pub use model::SourceFile;
 pub use read::TEXT_MAX;
 pub use read::site::haproxy::unfit_haproxy_lines;
-pub use read::tree::{Find, Found};
-pub use write::{Known, NodeOption};
+pub use read::tree::{Find, PathKind};
+pub use write::{NodeOption, OperatorAdditions};
 
 /// The result of an import.
 #[derive(Clone, Debug)]
@@ -35,7 +35,7 @@ pub struct Imported {
     /// first.
     pub notes: Vec<Note>,
     /// The files of its services, with paths relative to the cluster file.
-    pub files: Vec<Source>,
+    pub files: Vec<SourceFile>,
 }
 
 /// Makes a cluster file from the files of all nodes.
@@ -43,7 +43,7 @@ pub struct Imported {
 /// # Errors
 /// If a file cannot be understood, or files contradict each other. The error names the problem, its
 /// place and the remedy.
-pub fn import(files: &[Source], known: &Known) -> Result<Imported, Fault> {
+pub fn import(files: &[SourceFile], known: &OperatorAdditions) -> Result<Imported, ImportFault> {
     import_with(files, known, &|_| Ok(Vec::new()))
 }
 
@@ -53,14 +53,18 @@ pub fn import(files: &[Source], known: &Known) -> Result<Imported, Fault> {
 ///
 /// # Errors
 /// As [`import`].
-pub fn import_with(files: &[Source], known: &Known, find: Find<'_>) -> Result<Imported, Fault> {
+pub fn import_with(
+    files: &[SourceFile],
+    known: &OperatorAdditions,
+    find: Find<'_>,
+) -> Result<Imported, ImportFault> {
     let disk = HostFiles::around(files, find);
     let mut texts: Vec<(&str, String)> = Vec::new();
-    for Source { path, bytes } in files {
+    for SourceFile { path, bytes } in files {
         let path = disk.name(path);
         if bytes.len() > TEXT_MAX {
-            return Err(Fault::new(
-                &Place::new(path, 1),
+            return Err(ImportFault::new(
+                &SourceLocation::new(path, 1),
                 "this is too large to be a configuration file",
                 "pass the file itself, not an archive or a log",
             ));
@@ -74,7 +78,7 @@ pub fn import_with(files: &[Source], known: &Known, find: Find<'_>) -> Result<Im
     let files = texts.iter().map(|(path, text)| (*path, text.as_str()));
     let is_hacf = |(path, text): &File<'_>| matches!(Format::of(path, text, &[]), Ok(Format::HaCf));
     let nodes: Vec<&str> = files.clone().filter(is_hacf).flat_map(hacf::nodes).collect();
-    let files: Vec<(File<'_>, Result<Format, Fault>)> =
+    let files: Vec<(File<'_>, Result<Format, ImportFault>)> =
         files.map(|(path, text)| ((path, text), Format::of(path, text, &nodes))).collect();
     let (text, mut draft) = write::write(read(&files, disk)?, known)?;
     write::check(&mut draft, &text);
@@ -93,7 +97,7 @@ fn report_ineffective_files(
     draft: &mut Draft,
     text: &str,
     files: &[ClassifiedFile<'_>],
-    known: &Known,
+    known: &OperatorAdditions,
     disk: HostFiles<'_>,
 ) {
     let mut tried = Vec::new();
@@ -115,7 +119,7 @@ fn report_ineffective_files(
                 .any(|note| note.weight <= Importance::Lost && note.place.file == path)
             {
                 let why = "nothing of it is in the cluster file: pass the file that was in use, with the files that it includes or that refer to it";
-                draft.note_lost(&Place::new(path, 1), "this file", why);
+                draft.note_lost(&SourceLocation::new(path, 1), "this file", why);
             }
         }
     }
@@ -135,7 +139,8 @@ mod tests {
         let files = [("keepalived.conf", KEEPALIVED), ("rules.v4", RULES)]
             .map(|(path, text)| ((path, text), Format::of(path, text, &[])));
         let draft = read(&files, HostFiles::around(&[], &|_| Ok(Vec::new()))).expect("a draft");
-        let (text, mut draft) = write::write(draft, &Known::default()).expect("a cluster file");
+        let (text, mut draft) =
+            write::write(draft, &OperatorAdditions::default()).expect("a cluster file");
         draft.notes.clear();
         write::check(
             &mut draft,

@@ -20,7 +20,7 @@ pub(crate) mod time;
 
 /// An old file, with the path for messages.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Source {
+pub struct SourceFile {
     /// Messages leave out the directory that all files share.
     pub path: String,
     /// Its whole content. For a file larger than [`TEXT_MAX`](crate::TEXT_MAX), anything beyond

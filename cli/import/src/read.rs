@@ -29,7 +29,7 @@ use self::scripts::Scripts;
 use self::tree::HostFiles;
 use crate::model::draft::Draft;
 use crate::model::names::shorten;
-use crate::model::note::{Fault, Place};
+use crate::model::note::{ImportFault, SourceLocation};
 
 /// Largest file that is read: far larger than any real one, and small enough to be harmless.
 pub const TEXT_MAX: usize = 1 << 20;
@@ -38,11 +38,14 @@ pub const TEXT_MAX: usize = 1 << 20;
 pub(crate) type File<'a> = (&'a str, &'a str);
 
 /// A file with its format, or with the reason why it has none.
-pub(crate) type ClassifiedFile<'a> = (File<'a>, Result<Format, Fault>);
+pub(crate) type ClassifiedFile<'a> = (File<'a>, Result<Format, ImportFault>);
 
 /// Passes each file to the reader of its format, and returns the combined draft. A file without a
 /// format is a fault, unless another file includes it.
-pub(crate) fn read(files: &[ClassifiedFile<'_>], disk: HostFiles<'_>) -> Result<Draft, Fault> {
+pub(crate) fn read(
+    files: &[ClassifiedFile<'_>],
+    disk: HostFiles<'_>,
+) -> Result<Draft, ImportFault> {
     // The files of one format; with `None`, those that were not recognised.
     let files_of = |wanted: Option<Format>| -> Vec<File<'_>> {
         let files = files.iter();
@@ -56,7 +59,7 @@ pub(crate) fn read(files: &[ClassifiedFile<'_>], disk: HostFiles<'_>) -> Result<
         if let Some(why) =
             format.as_ref().ok().filter(is_first).and_then(|own| own.changed_defaults())
         {
-            draft.note(&Place::new(path, 1), "defaults", why);
+            draft.note(&SourceLocation::new(path, 1), "defaults", why);
         }
     }
     // These come first: whether they were given decides what becomes of the resources that ran
@@ -76,8 +79,9 @@ pub(crate) fn read(files: &[ClassifiedFile<'_>], disk: HostFiles<'_>) -> Result<
     )?);
     let keepalived = files_of(Some(Format::Keepalived));
     // A pattern such as `*.conf` also matches a server's includes.
-    let is_foreign =
-        |(_, line): (Place, &str)| line.ends_with([';', ':']) || line.starts_with("nameserver");
+    let is_foreign = |(_, line): (SourceLocation, &str)| {
+        line.ends_with([';', ':']) || line.starts_with("nameserver")
+    };
     let parts: Vec<_> = files_of(None)
         .into_iter()
         .filter(|&(_, content)| {
@@ -118,7 +122,7 @@ fn read_heartbeat_and_pacemaker<'a>(
     draft: &mut Draft,
     scripts: &mut Scripts,
     files_of: impl Fn(Format) -> Vec<File<'a>>,
-) -> Result<(), Fault> {
+) -> Result<(), ImportFault> {
     let hacf = files_of(Format::HaCf);
     let haresources = files_of(Format::HaResources);
     let settings = if hacf.is_empty() && haresources.is_empty() {
@@ -129,8 +133,8 @@ fn read_heartbeat_and_pacemaker<'a>(
     let cibs = [files_of(Format::Cib), files_of(Format::Crm)];
     let corosync = files_of(Format::Corosync);
     if let ([(path, _), ..], true) = (&corosync[..], cibs.concat().is_empty()) {
-        return Err(Fault::new(
-            &Place::new(path, 1),
+        return Err(ImportFault::new(
+            &SourceLocation::new(path, 1),
             "this is corosync.conf, which lists nodes but no resources",
             "run `cibadmin -Q > cib.xml` on a node, and pass that file too",
         ));
@@ -142,7 +146,7 @@ fn read_heartbeat_and_pacemaker<'a>(
     for name in unknown_nodes {
         let why = "the CIB has no such node: check that both files are of one cluster";
         draft.note_guessed(
-            &Place::new(corosync[0].0, 1),
+            &SourceLocation::new(corosync[0].0, 1),
             &format!("the node {}", shorten(name)),
             why,
         );
@@ -158,19 +162,19 @@ fn read_heartbeat_and_pacemaker<'a>(
             match (&hacf[..], &haresources[..]) {
                 ([(path, _), ..], []) if no_cib => {
                     let why = "this file was not given, and it defines the resources: pass it too";
-                    draft.note_lost(&Place::new(path, 1), "haresources", why);
+                    draft.note_lost(&SourceLocation::new(path, 1), "haresources", why);
                 }
                 ([], [(path, _), ..]) => {
                     let why = "this file was not given, so nodes, timing and auto_failback are \
                          guessed: pass it too";
-                    draft.note_guessed(&Place::new(path, 1), "ha.cf", why);
+                    draft.note_guessed(&SourceLocation::new(path, 1), "ha.cf", why);
                 }
                 _ => {}
             }
             haresources::read(draft, scripts, &haresources, settings.failback)?;
         }
         (Some(place), true) => {
-            return Err(Fault::new(
+            return Err(ImportFault::new(
                 &place,
                 "with this line Heartbeat ignores haresources and takes its resources from the \
                  CIB",
@@ -180,7 +184,7 @@ fn read_heartbeat_and_pacemaker<'a>(
         (Some(crm), false) => {
             for (path, _) in haresources {
                 let why = format!("Heartbeat ignores this file, because {crm} enables the CIB");
-                draft.note(&Place::new(path, 1), "haresources", &why);
+                draft.note(&SourceLocation::new(path, 1), "haresources", &why);
             }
         }
     }

@@ -34,7 +34,7 @@ use refused::validate;
 use crate::model::agents::database;
 use crate::model::draft::Draft;
 use crate::model::group::{Group, Member};
-use crate::model::note::{Fault, Importance, Note, Place};
+use crate::model::note::{ImportFault, Importance, Note, SourceLocation};
 
 /// The source port of the sample connections that are traced through the new cluster file.
 const CLIENT_PORT: u16 = 50_000;
@@ -72,7 +72,7 @@ impl FromStr for NodeOption {
 
 /// The operator's additions to the files.
 #[derive(Clone, Debug, Default)]
-pub struct Known {
+pub struct OperatorAdditions {
     /// Each node's own address and NICs.
     pub nodes: Vec<NodeOption>,
     /// The default gateway.
@@ -80,12 +80,15 @@ pub struct Known {
 }
 
 /// The cluster file without its notes, and the draft with them.
-pub(crate) fn write(mut draft: Draft, known: &Known) -> Result<(String, Draft), Fault> {
+pub(crate) fn write(
+    mut draft: Draft,
+    known: &OperatorAdditions,
+) -> Result<(String, Draft), ImportFault> {
     // Complete the nodes and the VIPs.
     volumes::add_drbd_peer(&mut draft);
     let known = &resolve_node_names(&mut draft, known)?;
     if draft.nodes.len() > limits::NODES {
-        return Err(Fault::without_place(
+        return Err(ImportFault::without_place(
             format!("more than {} nodes", limits::NODES),
             "split the cluster into smaller ones",
         ));
@@ -99,13 +102,13 @@ pub(crate) fn write(mut draft: Draft, known: &Known) -> Result<(String, Draft), 
             draft.notes.iter().find(|note| note.weight == Importance::Lost)
         {
             let what = format!("nothing can be imported: {what}: {why}");
-            return Err(Fault::new(
+            return Err(ImportFault::new(
                 place,
                 what,
                 "correct the old files, or pass the cluster's other files too",
             ));
         }
-        return Err(Fault::without_place(
+        return Err(ImportFault::without_place(
             "the files define no node and no resource",
             "pass ha.cf with haresources, or cib.xml, or every node's keepalived.conf",
         ));
@@ -146,7 +149,7 @@ pub(crate) fn write(mut draft: Draft, known: &Known) -> Result<(String, Draft), 
     refused::fit_timing(&mut draft, network);
     timing::report_changes(&mut draft);
     if let Err(why) = validate(&draft, network) {
-        return Err(Fault::without_place(
+        return Err(ImportFault::without_place(
             format!("the result would not be a valid cluster file: {why}"),
             "correct the old files, or start from an example with `kodo init`",
         ));
@@ -162,10 +165,13 @@ pub(crate) fn write(mut draft: Draft, known: &Known) -> Result<(String, Draft), 
 }
 
 /// The operator's additions for each node, under the node's name in the cluster file.
-fn resolve_node_names(draft: &mut Draft, known: &Known) -> Result<Known, Fault> {
+fn resolve_node_names(
+    draft: &mut Draft,
+    known: &OperatorAdditions,
+) -> Result<OperatorAdditions, ImportFault> {
     let mut known = known.clone();
     for node in &mut known.nodes {
-        let place = Place::new("--machine", 1);
+        let place = SourceLocation::new("--machine", 1);
         node.name = match &draft.listed {
             // If the files name only one machine, the operator may name the other one.
             Some(_) if draft.nodes.len() > 1 => draft.resolve_node(&node.name, &place)?,
@@ -177,7 +183,7 @@ fn resolve_node_names(draft: &mut Draft, known: &Known) -> Result<Known, Fault> 
 
 /// Keeps only the first of equal VIPs.
 fn drop_duplicates(draft: &mut Draft) {
-    let mut copies: BTreeMap<IpAddr, Vec<Place>> = BTreeMap::new();
+    let mut copies: BTreeMap<IpAddr, Vec<SourceLocation>> = BTreeMap::new();
     for group in &mut draft.groups {
         group.members.retain(|member| {
             member.vip().is_none_or(|vip| {

@@ -12,7 +12,7 @@ use std::sync::{Arc, Once, OnceLock};
 use clap::Args;
 use itertools::Itertools as _;
 use kodo_config::cluster::{Cluster, NicRole, Node};
-use kodo_config::report::Needed;
+use kodo_config::report::RequiredInputs;
 use kodo_config::secrets::OPERATOR_TOKEN;
 use kodo_host_tools::lab_token;
 
@@ -32,7 +32,7 @@ const WITHOUT_THE_FILE: &str = "correct the file. Until then, pass only --node A
 
 /// How to reach a node.
 #[derive(Clone, Debug, Args)]
-pub(crate) struct Access {
+pub(crate) struct NodeAccess {
     /// The cluster file [default: cluster.toml]
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) cluster: Option<PathBuf>,
@@ -53,21 +53,21 @@ pub(crate) struct Access {
     #[arg(skip)]
     loaded: OnceLock<Result<Cluster, String>>,
     #[arg(skip)]
-    targets: OnceLock<Vec<Target>>,
+    targets: OnceLock<Vec<TargetNode>>,
     #[arg(skip)]
     is_verified: OnceLock<()>,
 }
 
 /// A node to which the command is sent.
 #[derive(Clone, Debug)]
-pub(crate) struct Target {
+pub(crate) struct TargetNode {
     /// Its name, or the address that the operator has typed.
     label: String,
     /// The addresses of the node's API, in the order in which they are tried.
     pub(crate) addresses: Vec<ApiAddress>,
 }
 
-impl Access {
+impl NodeAccess {
     /// The path of the cluster file, which may not exist.
     pub(crate) fn file(&self) -> &Path {
         self.cluster.as_deref().unwrap_or(Path::new(DEFAULT_FILE))
@@ -75,8 +75,8 @@ impl Access {
 
     /// Returns a copy that uses `file` as the cluster file, for commands that take it as an
     /// argument.
-    pub(crate) fn with_file(&self, file: &Path) -> Access {
-        Access {
+    pub(crate) fn with_file(&self, file: &Path) -> NodeAccess {
+        NodeAccess {
             cluster: Some(file.to_owned()),
             loaded: OnceLock::new(),
             targets: OnceLock::new(),
@@ -87,7 +87,7 @@ impl Access {
     /// Loads the cluster file without its secrets, on first use. The error is the parser's report.
     fn loaded(&self) -> Result<&Cluster, &String> {
         let load = || {
-            load_without_secrets(self.file(), Needed::Nothing)
+            load_without_secrets(self.file(), RequiredInputs::Nothing)
                 .map(|(cluster, ..)| cluster)
                 .map_err(|error| error.cause)
         };
@@ -123,7 +123,7 @@ impl Access {
     }
 
     /// The nodes to query: at least one, each with at least one address.
-    pub(crate) fn targets(&self) -> Result<&[Target], Error> {
+    pub(crate) fn targets(&self) -> Result<&[TargetNode], Error> {
         if let Some(targets) = self.targets.get() {
             return Ok(targets);
         }
@@ -143,7 +143,7 @@ impl Access {
                 .hint(WITHOUT_THE_FILE));
             }
         };
-        if let Some(Target { label, .. }) =
+        if let Some(TargetNode { label, .. }) =
             targets.iter().find(|target| target.addresses.is_empty())
         {
             let why = format!(
@@ -172,7 +172,7 @@ impl Access {
 
     /// Selects the nodes of `--node`, or else all nodes of `cluster`. If a command changes nodes
     /// found in the cluster file, also prints the cluster's name once.
-    fn targets_in(&self, cluster: &Cluster) -> Result<Vec<Target>, Error> {
+    fn targets_in(&self, cluster: &Cluster) -> Result<Vec<TargetNode>, Error> {
         if self.is_changing && self.finds_nodes_in(cluster) {
             static NAMED: Once = Once::new();
             let lab = if self.node.is_empty() && Path::new(LAB).exists() {
@@ -187,7 +187,7 @@ impl Access {
         if !self.node.is_empty() {
             return self.targets_of_node_option(Some(cluster));
         }
-        let target = |node: &Node| Target {
+        let target = |node: &Node| TargetNode {
             label: node.name.clone(),
             addresses: api_addresses(cluster, node),
         };
@@ -196,7 +196,7 @@ impl Access {
 
     /// The nodes of `--node`. With an explicit token, a node's name is also tried as a host name,
     /// after its addresses.
-    fn targets_of_node_option(&self, cluster: Option<&Cluster>) -> Result<Vec<Target>, Error> {
+    fn targets_of_node_option(&self, cluster: Option<&Cluster>) -> Result<Vec<TargetNode>, Error> {
         let target = |label: &String| {
             let name = label.trim();
             let known = cluster.and_then(|cluster| {
@@ -214,7 +214,7 @@ impl Access {
                 }
                 _ => {}
             }
-            Ok(Target { label: label.clone(), addresses })
+            Ok(TargetNode { label: label.clone(), addresses })
         };
         self.node.iter().map(target).collect()
     }
@@ -297,7 +297,7 @@ impl Access {
                 )
             };
             let pem = kodo_config::text::read(file).map_err(|why| refused(&why))?;
-            let authority = kodo_transport::tls::Authority::read(&pem);
+            let authority = kodo_transport::tls::TrustAnchors::read(&pem);
             let authority =
                 authority.ok_or_else(|| refused(&"it has no certificate in PEM format"))?;
             authority.client().map(Arc::new).map_err(|why| refused(&why))

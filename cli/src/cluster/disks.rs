@@ -19,17 +19,17 @@ const POLL: Duration = Duration::from_millis(500);
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One node, and the key for its disks.
-pub(crate) struct Session<'a> {
+pub(crate) struct DiskSession<'a> {
     client: &'a Client,
     node: &'a str,
     key: Key,
 }
 
-impl<'a> Session<'a> {
+impl<'a> DiskSession<'a> {
     /// Takes the key from this cluster file.
     pub(crate) fn new(client: &'a Client, node: &'a str, file: &Path) -> Result<Self, Error> {
         let cluster = load_cluster(file).map_err(Error::invalid_file)?;
-        Ok(Session { client, node, key: disks::key(&cluster.keys[0]) })
+        Ok(DiskSession { client, node, key: disks::key(&cluster.keys[0]) })
     }
 
     /// Has the node check a command. `None` if there is nothing to do.

@@ -2,7 +2,7 @@
 
 use std::thread::scope;
 
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::cluster::client::{Client, RequestError};
 use crate::error::{Error, Kind};
 
@@ -47,7 +47,7 @@ pub(crate) fn split_answers<T>(
 /// Calls `run` for each node, even after a failure. Returns the first error, with the messages of
 /// the later ones appended.
 pub(crate) fn on_each(
-    access: &Access,
+    access: &NodeAccess,
     mut run: impl FnMut(&Client, &str) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let mut errors = Vec::new();

@@ -8,7 +8,7 @@ use kodo_config::Cluster;
 use crate::cluster::client::{ApiAddress, Client, Login, RequestError};
 
 /// A node that answers.
-pub(crate) struct Node {
+pub(crate) struct ReachableNode {
     /// Its name in the file.
     pub(crate) name: String,
     /// Where it answered.
@@ -20,7 +20,7 @@ pub(crate) struct Node {
 
 /// The nodes of a file, in its order.
 pub(crate) struct Nodes {
-    pub(crate) found: Vec<Node>,
+    pub(crate) found: Vec<ReachableNode>,
     /// Names of the nodes that do not answer.
     pub(crate) missing: Vec<String>,
     /// Each address that did not answer, with the reason.
@@ -36,7 +36,7 @@ pub(crate) fn find(
     node_addresses: Vec<Vec<ApiAddress>>,
     login: &Login,
 ) -> Result<Nodes, RequestError> {
-    let mut found: Vec<Node> = Vec::new();
+    let mut found: Vec<ReachableNode> = Vec::new();
     let mut silent = Vec::new();
     for addresses in node_addresses {
         let client = Client::new(addresses, login);
@@ -46,7 +46,7 @@ pub(crate) fn find(
                 return Err(RequestError::Foreign(address, what));
             }
             Ok((address, status)) if found.iter().all(|node| node.name != status.node) => {
-                found.push(Node { name: status.node.clone(), address, client, status });
+                found.push(ReachableNode { name: status.node.clone(), address, client, status });
             }
             Ok(_) => {}
             Err(RequestError::Unreachable(tried)) => {
@@ -55,7 +55,7 @@ pub(crate) fn find(
             Err(failure) => return Err(failure),
         }
     }
-    let place = |node: &Node| cluster.node_by_name(&node.name).unwrap_or(usize::MAX);
+    let place = |node: &ReachableNode| cluster.node_by_name(&node.name).unwrap_or(usize::MAX);
     found.sort_by_key(place);
     let missing = cluster.nodes.iter().map(|node| node.name.clone());
     let missing = missing.filter(|name| found.iter().all(|node| node.name != *name));

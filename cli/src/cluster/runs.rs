@@ -13,7 +13,7 @@ use kodo_engine::Key;
 use kodo_sealed::run::{self, Event, Request};
 
 use self::session::{EventReceiver, RequestSender};
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::cluster::client::Client;
 use crate::cluster::groups::group_of;
 use crate::error::{Error, Kind};
@@ -24,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A node on which a program may run. While it is reserved, the service and the later ones of its
 /// group stay down there if they cannot start, and the group keeps its node.
-pub(crate) struct Reservation {
+pub(crate) struct ReservedNode {
     pub(crate) node: String,
     requests: RequestSender,
     events: EventReceiver,
@@ -42,9 +42,13 @@ impl Drop for ReservationGuard {
     }
 }
 
-impl Reservation {
+impl ReservedNode {
     /// Waits for the node that has the members before `service`. Starts a group that has failed.
-    pub(crate) fn new(service: &str, cluster: &Cluster, access: &Access) -> Result<Self, Error> {
+    pub(crate) fn new(
+        service: &str,
+        cluster: &Cluster,
+        access: &NodeAccess,
+    ) -> Result<Self, Error> {
         first_ready(service, reserve(service, &run::key(&cluster.keys[0]), access)?)
     }
 
@@ -69,7 +73,7 @@ impl Reservation {
         input: Option<Stdin>,
         output: &mut impl Write,
     ) -> Result<u8, Error> {
-        let Reservation { node, mut requests, mut events } = self;
+        let ReservedNode { node, mut requests, mut events } = self;
         requests.send(&Request::Start(command))?;
         let (input_wanted_sender, input_wanted) = channel();
         let (input_error_sender, input_errors) = channel();
@@ -128,7 +132,7 @@ fn query_group(client: &Client, service: &str) -> Result<(String, Group), Error>
 
 /// Opens a session with the node that runs the service. If no node runs it, opens a session with
 /// every node that answers, because any of them may start it next.
-fn reserve(service: &str, key: &Key, access: &Access) -> Result<Vec<Reservation>, Error> {
+fn reserve(service: &str, key: &Key, access: &NodeAccess) -> Result<Vec<ReservedNode>, Error> {
     let mut nodes = Vec::new();
     let mut failure = None;
     for (client, _) in access.client_for_each_node()? {
@@ -149,21 +153,21 @@ fn reserve(service: &str, key: &Key, access: &Access) -> Result<Vec<Reservation>
     let open = |(node, client)| {
         let (mut requests, events) = session::open(client, key)?;
         requests.send(&Request::Reserve(service.to_owned()))?;
-        Ok(Reservation { node, requests, events })
+        Ok(ReservedNode { node, requests, events })
     };
     nodes.into_iter().map(open).collect()
 }
 
 /// Waits until a node has started the group members that precede the service, and returns that
 /// node. If the group is down after failures, clears them once so that it starts again.
-fn first_ready(service: &str, mut candidates: Vec<Reservation>) -> Result<Reservation, Error> {
+fn first_ready(service: &str, mut candidates: Vec<ReservedNode>) -> Result<ReservedNode, Error> {
     let began = Instant::now();
     let mut progress = Progress::new();
     let mut seen_at = began;
     let mut is_cleaned_up = false;
     for turn in 0.. {
         let at = turn % candidates.len();
-        let Reservation { node, requests, events } = &mut candidates[at];
+        let ReservedNode { node, requests, events } = &mut candidates[at];
         match events.receive().map_err(|why| {
             Error::unknown(format!("nothing was run: the connection to {node} is lost: {why}"))
         })? {

@@ -12,7 +12,7 @@ use kodo_config::words::and;
 use kodo_generators::haproxy;
 use kodo_image::served;
 
-use crate::cluster::nodes::{Node, Nodes};
+use crate::cluster::nodes::{Nodes, ReachableNode};
 use crate::error::Error;
 use crate::local::api_certificates;
 
@@ -157,7 +157,10 @@ impl ServiceFiles {
     ///
     /// # Errors
     /// When they are too large for these nodes.
-    pub(crate) fn inline(&self, nodes: &[Node]) -> Result<BTreeMap<String, Vec<File>>, String> {
+    pub(crate) fn inline(
+        &self,
+        nodes: &[ReachableNode],
+    ) -> Result<BTreeMap<String, Vec<File>>, String> {
         let bytes = |files: &[File]| -> usize {
             let each = files.iter();
             each.map(|file| file.path.len() + file.content.len() + 16).sum()

@@ -11,10 +11,10 @@ use kodo_sealed::archive::{Paths, Plan, Summary, read_list};
 
 pub(crate) use self::deletions::IncomingFiles;
 pub(crate) use self::session::Session;
-use super::access::Access;
+use super::access::NodeAccess;
 use super::client::Client;
 use super::groups;
-use super::runs::{Reservation, ReservationGuard};
+use super::runs::{ReservationGuard, ReservedNode};
 use crate::error::Error;
 use crate::interrupt;
 
@@ -51,7 +51,7 @@ impl MountedVolume {
         cluster: &Cluster,
         name: &str,
         mounted: Option<&Client>,
-        access: &Access,
+        access: &NodeAccess,
     ) -> Result<MountedVolume, Error> {
         let absent = || {
             Error::refused(format!("{name} is not mounted on any of the named nodes"))
@@ -60,7 +60,7 @@ impl MountedVolume {
         let running = access.client_for_any_node()?.status()?;
         let reserved = first_service(cluster, &running, name)
             .ok_or_else(absent)
-            .and_then(|service| Reservation::new(service, cluster, access));
+            .and_then(|service| ReservedNode::new(service, cluster, access));
         let (client, reservation) = match (reserved, mounted) {
             (Ok(reservation), _) => (reservation.client(), Some(reservation.keep())),
             // Nodes before 0.5.0 have no reservations.
@@ -98,12 +98,12 @@ fn first_service<'c>(cluster: &'c Cluster, running: &Status, volume: &str) -> Op
 }
 
 /// An import or a restore that an operator has yet to confirm.
-pub(crate) struct Replacement<'a> {
+pub(crate) struct PendingReplacement<'a> {
     session: Session<'a>,
     is_in_place: bool,
 }
 
-impl<'a> Replacement<'a> {
+impl<'a> PendingReplacement<'a> {
     /// Prints what will be deleted, and chooses to work in place if the `new` files do not fit
     /// beside the old ones. Fails if they lack a path, or do not fit at all.
     pub(crate) fn describe(
@@ -111,7 +111,7 @@ impl<'a> Replacement<'a> {
         cluster: &Cluster,
         mut plan: Plan,
         new: Option<&IncomingFiles>,
-    ) -> Result<Replacement<'a>, Error> {
+    ) -> Result<PendingReplacement<'a>, Error> {
         let name = &target.volume.name;
         let client = &target.client;
         let source = if plan.from_backup { "backup" } else { "archive" };
@@ -159,7 +159,7 @@ impl<'a> Replacement<'a> {
             );
         }
         let is_in_place = plan.in_place;
-        Ok(Replacement {
+        Ok(PendingReplacement {
             session: Session::new(client, cluster, name, Direction::Import, plan),
             is_in_place,
         })

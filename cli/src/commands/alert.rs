@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kodo_api::{self as api, EventKind};
 
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::cluster::client::{Client, RequestError};
 use crate::error::Error;
 use crate::output::terminal::print;
@@ -21,7 +21,7 @@ pub(crate) enum Alert {
     Test,
 }
 
-pub(crate) fn test(access: &Access) -> Result<(), Error> {
+pub(crate) fn test(access: &NodeAccess) -> Result<(), Error> {
     // Any node may have to send the next alert, so one failure does not end the test.
     let results: Vec<_> =
         access.client_for_each_node()?.map(|(node, label)| test_node(&node, label)).collect();

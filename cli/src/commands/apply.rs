@@ -31,7 +31,7 @@ use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 
 use itertools::Itertools as _;
-use kodo_config::report::Needed;
+use kodo_config::report::RequiredInputs;
 use kodo_config::words::and;
 use kodo_config::{Bundle, Cluster, secrets};
 
@@ -41,7 +41,7 @@ use self::lab::LabSettings;
 pub(crate) use self::rollback::Rollback;
 use self::roots::Deploys;
 use self::storage::StorageReport;
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::cluster::client::{Login, NOBODY_ANSWERS};
 use crate::cluster::nodes::{self, Nodes};
 use crate::cluster::service_files::ServiceFiles;
@@ -93,7 +93,7 @@ impl Apply {
 ///
 /// # Errors
 /// When this host or a node refuses the file, or no node could answer.
-pub(crate) fn run(args: &Apply, mode: Mode, access: &Access) -> Result<bool, Error> {
+pub(crate) fn run(args: &Apply, mode: Mode, access: &NodeAccess) -> Result<bool, Error> {
     if mode == Mode::Apply && !args.yes && !std::io::stdin().is_terminal() {
         return Err(Error::usage("apply needs --yes when there is no terminal")
             .hint("`kodo diff` shows the changes without applying them"));
@@ -286,7 +286,7 @@ fn load_cluster_and_bundle(
     lab: Option<&LabSettings>,
 ) -> Result<(Cluster, Bundle), Error> {
     // Prints errors with their lines, and makes the checks that only this host can make.
-    let cluster = load_cluster_with(path, Needed::Files)?;
+    let cluster = load_cluster_with(path, RequiredInputs::Files)?;
     if let Some(certificates) =
         Certificates::of(&cluster, path).filter(|_| mode == Mode::Apply && lab.is_none())
     {

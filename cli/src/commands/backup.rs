@@ -11,8 +11,8 @@ use kodo_config::Cluster;
 use kodo_config::cluster::Service;
 use kodo_settings::backup::{ListedBackup, Source, Task};
 
-use crate::cluster::access::Access;
-use crate::cluster::runs::Reservation;
+use crate::cluster::access::NodeAccess;
+use crate::cluster::runs::ReservedNode;
 use crate::error::{DONE, Error};
 use crate::local::cluster_file::load_cluster;
 use crate::output::table::table;
@@ -64,10 +64,10 @@ struct Backup<'a> {
     cluster: &'a Cluster,
     service: &'a Service,
     source: &'a Source,
-    access: &'a Access,
+    access: &'a NodeAccess,
 }
 
-pub(crate) fn run(args: &Arguments, access: &Access) -> Result<u8, Error> {
+pub(crate) fn run(args: &Arguments, access: &NodeAccess) -> Result<u8, Error> {
     let cluster = load_cluster(access.file()).map_err(Error::invalid_file)?;
     let backup = Backup::find(&cluster, args.name.as_deref(), access)?;
     match &args.action {
@@ -86,7 +86,11 @@ pub(crate) fn run(args: &Arguments, access: &Access) -> Result<u8, Error> {
 }
 
 impl<'a> Backup<'a> {
-    fn find(cluster: &'a Cluster, name: Option<&str>, access: &'a Access) -> Result<Self, Error> {
+    fn find(
+        cluster: &'a Cluster,
+        name: Option<&str>,
+        access: &'a NodeAccess,
+    ) -> Result<Self, Error> {
         let all = cluster.services.iter().filter_map(|service| {
             Some(Backup { cluster, service, source: service.backup.as_ref()?, access })
         });
@@ -102,8 +106,8 @@ impl<'a> Backup<'a> {
         })
     }
 
-    fn reserve(self) -> Result<Reservation, Error> {
-        Reservation::new(&self.service.name, self.cluster, self.access)
+    fn reserve(self) -> Result<ReservedNode, Error> {
+        ReservedNode::new(&self.service.name, self.cluster, self.access)
     }
 
     /// Runs a task on the volume's node, and returns its output.
@@ -123,7 +127,7 @@ impl<'a> Backup<'a> {
 }
 
 /// Runs a task, and returns its output. The program itself prints why it fails.
-fn run_task(reservation: Reservation, task: Task, arguments: &[String]) -> Result<Vec<u8>, Error> {
+fn run_task(reservation: ReservedNode, task: Task, arguments: &[String]) -> Result<Vec<u8>, Error> {
     let node = reservation.node.clone();
     let mut output = Vec::new();
     match reservation.run(task.command(arguments), None, &mut output)? {

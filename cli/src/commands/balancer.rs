@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use kodo_api::{Balancer, OperatorCommand, Server, ServerState, Status};
 use kodo_config::cluster::Endpoint;
 
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::cluster::client::Client;
 use crate::cluster::order;
 use crate::error::Error;
@@ -41,7 +41,7 @@ pub(crate) enum Action {
     },
 }
 
-pub(crate) fn run(action: Option<Action>, access: &Access) -> Result<(), Error> {
+pub(crate) fn run(action: Option<Action>, access: &NodeAccess) -> Result<(), Error> {
     let client = access.client_for_any_node()?;
     let (server, on) = match action {
         Some(Action::Drain { server }) => (server, true),

@@ -13,10 +13,10 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use kodo_netstack::serial::Link;
-use kodo_sys::poll::{Interest, Poller, Ready};
+use kodo_sys::poll::{EventBuffer, Interest, Poller};
 use kodo_sys::tty::{self, SerialLine};
 
-use self::trial::{Peer, Trial};
+use self::trial::{CableTest, Peer};
 use self::verdict::Report;
 use crate::error::{Error, Kind};
 use crate::local::cluster_file::load_cluster;
@@ -86,11 +86,11 @@ fn device_error(kind: Kind, args: &Cable, cause: &io::Error) -> Error {
 }
 
 /// Sends and receives until the result is clear. Returns the counts and the time that it took.
-fn measure(args: &Cable, link: &mut Link<SerialLine>) -> kodo_sys::Result<(Trial, Duration)> {
+fn measure(args: &Cable, link: &mut Link<SerialLine>) -> kodo_sys::Result<(CableTest, Duration)> {
     let mut progress = Progress::new();
-    let mut trial = Trial::new(kodo_sys::machine::unique()?, args.baud, args.time);
+    let mut trial = CableTest::new(kodo_sys::machine::unique()?, args.baud, args.time);
     let poller = Poller::new()?;
-    let mut ready = Ready::new();
+    let mut ready = EventBuffer::new();
     poller.add(link.device(), 0, Interest::Read)?;
     let begun = Instant::now();
     let mut last_shown = None;
@@ -136,7 +136,7 @@ fn measure(args: &Cable, link: &mut Link<SerialLine>) -> kodo_sys::Result<(Trial
 /// Waits for bytes, and for room if a frame waits to be sent.
 fn await_line(
     poller: &Poller,
-    ready: &mut Ready,
+    ready: &mut EventBuffer,
     link: &Link<SerialLine>,
     pause: Duration,
 ) -> kodo_sys::Result<()> {
@@ -146,7 +146,7 @@ fn await_line(
 }
 
 /// The current step, for the line of progress.
-fn progress_text(trial: &Trial) -> String {
+fn progress_text(trial: &CableTest) -> String {
     let tally = trial.tally();
     match trial.peer() {
         Peer::Silence => {

@@ -12,7 +12,7 @@ use clap::Args;
 use kodo_api::{self as api, Capture};
 use serde::Serialize;
 
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::error::Error;
 use crate::interrupt::catch_interrupt;
 use crate::local::file::SECRET_MODE;
@@ -171,7 +171,7 @@ fn open_output(args: &Arguments) -> Result<Box<dyn Write>, Error> {
     }
 }
 
-pub(crate) fn run(args: &Arguments, access: &Access) -> Result<(), Error> {
+pub(crate) fn run(args: &Arguments, access: &NodeAccess) -> Result<(), Error> {
     let client = access.client_for_single_node()?;
     let expression = args.filter.join(" ");
     let request = Capture {

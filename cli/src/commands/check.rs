@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use itertools::Itertools as _;
-use kodo_config::cluster::Origin;
-use kodo_config::report::Needed;
+use kodo_config::cluster::RootOrigin;
+use kodo_config::report::RequiredInputs;
 use kodo_config::{Cluster, text, words};
 
 use crate::cluster::service_files;
@@ -29,7 +29,7 @@ pub(crate) fn run(path: &Path) -> Result<(), Error> {
 
 /// `kodo check --without-secrets FILE`: as [`run`], and lists the files that it did not read.
 pub(crate) fn run_without_secrets(path: &Path) -> Result<(), Error> {
-    let (cluster, remarks, mut unread) = load_without_secrets(path, Needed::All)?;
+    let (cluster, remarks, mut unread) = load_without_secrets(path, RequiredInputs::All)?;
     say(&remarks);
     say(&warnings_of_haproxy_files(path, &cluster));
     say(&warning_of_placeholders(path));
@@ -78,7 +78,9 @@ fn warning_of_placeholders(path: &Path) -> String {
 fn end_of_support_notes(cluster: &Cluster) -> String {
     let suite = cluster.image.suite.unwrap_or_default().end_of_support().map(str::to_owned);
     let databases = cluster.services.iter().filter_map(|service| {
-        let Origin::Debian(packages) = service.kind.root()?.origin.get_ref() else { return None };
+        let RootOrigin::Debian(packages) = service.kind.root()?.origin.get_ref() else {
+            return None;
+        };
         let note = kodo_image::root::postgresql::end_of_support(packages)?;
         Some(format!("service {}: {note}", service.name))
     });

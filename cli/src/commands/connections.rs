@@ -14,7 +14,7 @@ use kodo_api::{
 use kodo_config::cluster::Network;
 use kodo_config::filter::protocol_number;
 
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::cluster::client::Client;
 use crate::cluster::each::{ask_all, partial_answer_error, split_answers};
 use crate::error::{Error, Kind};
@@ -141,7 +141,7 @@ impl MergedConnections {
 
 /// Queries the status of all named nodes. Returns those that answer, active nodes first, and an
 /// error that names the others, if any.
-fn query_nodes(access: &Access) -> Result<(Vec<Node>, Option<Error>), Error> {
+fn query_nodes(access: &NodeAccess) -> Result<(Vec<Node>, Option<Error>), Error> {
     let clients: Vec<_> = access.client_for_each_node()?.map(|(client, _)| client).collect();
     let (nodes, silent) = split_answers(ask_all(&clients, |client| {
         Ok(Node { client: client.clone(), status: client.status()? })
@@ -309,7 +309,7 @@ fn delete(args: &Arguments, nodes: &[Node], selection: &Selection) -> Result<(),
     Ok(())
 }
 
-pub(crate) fn run(args: &Arguments, access: &Access) -> Result<(), Error> {
+pub(crate) fn run(args: &Arguments, access: &NodeAccess) -> Result<(), Error> {
     if args.delete && args.address.is_none() && args.port.is_none() {
         return Err(Error::usage("--delete needs --address or --port"));
     } else if args.delete && !args.yes && !io::stdin().is_terminal() {

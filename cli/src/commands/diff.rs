@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use kodo_config::report::Needed;
+use kodo_config::report::RequiredInputs;
 use kodo_config::{Change, ChangeCost};
 
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::cluster::service_files;
 use crate::commands::apply::report::{Difference, Report};
 use crate::commands::apply::{self, Apply, Mode};
@@ -33,7 +33,7 @@ pub(crate) struct Diff {
     without_secrets: bool,
 }
 
-pub(crate) fn run(args: &Diff, access: &Access) -> Result<u8, Error> {
+pub(crate) fn run(args: &Diff, access: &NodeAccess) -> Result<u8, Error> {
     let differs = match &args.new {
         Some(new) => compare_files(&args.file, new, args)?,
         None => {
@@ -49,9 +49,9 @@ pub(crate) fn run(args: &Diff, access: &Access) -> Result<u8, Error> {
 fn compare_files(old_path: &Path, new_path: &Path, args: &Diff) -> Result<bool, Error> {
     let load = |path| {
         if args.without_secrets {
-            load_without_secrets(path, Needed::Files).map(|(cluster, ..)| cluster)
+            load_without_secrets(path, RequiredInputs::Files).map(|(cluster, ..)| cluster)
         } else {
-            load_cluster_with(path, Needed::Files).map_err(Error::invalid_file)
+            load_cluster_with(path, RequiredInputs::Files).map_err(Error::invalid_file)
         }
     };
     let old = load(old_path)?;

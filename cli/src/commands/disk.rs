@@ -10,9 +10,9 @@ use std::time::Duration;
 use kodo_api::{Bytes, CopyState, DISKS, DiskPartition, NodeDisk, Status, Volume, VolumeKind};
 use kodo_sealed::disks::{self, Command, Plan, Request};
 
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::cluster::client::Client;
-use crate::cluster::disks::Session;
+use crate::cluster::disks::DiskSession;
 use crate::cluster::each::{ask_all, on_each};
 use crate::error::Error;
 use crate::interrupt;
@@ -94,10 +94,10 @@ struct DiskCommand<'a> {
     client: &'a Client,
     status: &'a Status,
     all: &'a [(Client, Status)],
-    session: Session<'a>,
+    session: DiskSession<'a>,
 }
 
-pub(crate) fn run(args: &Arguments, access: &Access) -> Result<(), Error> {
+pub(crate) fn run(args: &Arguments, access: &NodeAccess) -> Result<(), Error> {
     let Some(action) = &args.action else {
         return on_each(access, |client, _| list(client, args.json));
     };
@@ -123,7 +123,7 @@ pub(crate) fn run(args: &Arguments, access: &Access) -> Result<(), Error> {
         });
     };
     disks_of(client, status)?;
-    let session = Session::new(client, &target.node, access.file())?;
+    let session = DiskSession::new(client, &target.node, access.file())?;
     let found = DiskCommand { target, client, status, all: &all, session };
     match action {
         Action::Install { image, .. } => image::install(&found, image, access.file()),

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use itertools::Itertools as _;
 use kodo_api::{ClusterRole, Group, Status};
 
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::cluster::client::Client;
 use crate::error::Error;
 use crate::output::terminal::print;
@@ -26,7 +26,7 @@ enum DrainState {
     Silent,
 }
 
-pub(crate) fn run(node: &str, timeout: Duration, access: &Access) -> Result<(), Error> {
+pub(crate) fn run(node: &str, timeout: Duration, access: &NodeAccess) -> Result<(), Error> {
     super::standby::run(node.to_owned(), true, access)?;
     wait(&access.client_for_any_node()?, node, timeout)
 }

@@ -21,8 +21,8 @@ use kodo_config::explain::Outages;
 use self::bench::{DrillRun, ProbeClient};
 use self::probe::{Probe, Target};
 use self::report::{Hardware, Report, milliseconds};
-use crate::cluster::access::Access;
-use crate::cluster::nodes::{self, Node};
+use crate::cluster::access::NodeAccess;
+use crate::cluster::nodes::{self, ReachableNode};
 use crate::cluster::order;
 use crate::error::Error;
 use crate::interrupt::catch_interrupt;
@@ -41,11 +41,11 @@ pub(crate) struct Arguments {
     #[arg(required = true)]
     pub(crate) kind: Option<DrillKind>,
     #[command(subcommand)]
-    pub(crate) all: Option<All>,
+    pub(crate) all: Option<AllDrillsArguments>,
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum All {
+pub(crate) enum AllDrillsArguments {
     /// The acceptance test: a planned move and every drill on each node in turn.
     ///
     /// This host probes the VIPs meanwhile, so run it in the clients' network. Each outage is
@@ -87,8 +87,8 @@ pub(crate) struct Options {
 fn find_ready_nodes(
     args: &Options,
     cluster: &Cluster,
-    access: &Access,
-) -> Result<Vec<Node>, Error> {
+    access: &NodeAccess,
+) -> Result<Vec<ReachableNode>, Error> {
     let refused = |why: String| Error::refused(format!("nothing was tested: {why}"));
     let file = args.file.display();
     if cluster.runners().count() < 2 {
@@ -107,7 +107,7 @@ fn find_ready_nodes(
         ))
         .hint("name all nodes in --node, or none"));
     }
-    for Node { name, status, client, .. } in &nodes.found {
+    for ReachableNode { name, status, client, .. } in &nodes.found {
         if !client.get::<api::Overview>(api::OVERVIEW)?.operator {
             return Err(refused("the token is a viewer's".to_owned()).hint("an operator's token"));
         } else if status.file != api::hash(cluster.file_hash()) {
@@ -210,19 +210,21 @@ fn confirm(args: &Options, cluster: &Cluster) -> Result<(), Error> {
     if args.yes { Ok(()) } else { ask_to_begin("drill all", &question, "nothing was tested") }
 }
 
-pub(crate) fn run(args: &Arguments, access: &Access) -> Result<(), Error> {
+pub(crate) fn run(args: &Arguments, access: &NodeAccess) -> Result<(), Error> {
     match (args.kind, &args.all) {
         (Some(kind), None) => order::send(
             &access.client_for_single_node()?,
             &api::OperatorCommand::Drill { kind },
             "the drill begins",
         ),
-        (None, Some(All::All(options))) => run_all(options, &access.with_file(&options.file)),
+        (None, Some(AllDrillsArguments::All(options))) => {
+            run_all(options, &access.with_file(&options.file))
+        }
         _ => Err(Error::usage("name either one drill, or `all`")),
     }
 }
 
-fn run_all(args: &Options, access: &Access) -> Result<(), Error> {
+fn run_all(args: &Options, access: &NodeAccess) -> Result<(), Error> {
     let cluster = load_cluster(&args.file).map_err(Error::invalid_file)?;
     let nodes = find_ready_nodes(args, &cluster, access)?;
     let mut report = Report {

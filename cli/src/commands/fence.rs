@@ -7,7 +7,7 @@ use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use kodo_fence::levels::{self, PowerCommand, Step};
+use kodo_fence::levels::{self, DeviceResult, PowerCommand};
 use kodo_fence::{Device, Error as FenceError, Permission, Power};
 use serde_json::{Value, json};
 
@@ -162,8 +162,8 @@ fn print_json(node: &str, steps: &[Value], power: Option<Power>, done: bool) -> 
     print(&format!("{whole:#}\n"))
 }
 
-fn step_line(step: &Step<'_>) -> String {
-    let Step { device, result } = step;
+fn step_line(step: &DeviceResult<'_>) -> String {
+    let DeviceResult { device, result } = step;
     let outcome = match result {
         Ok(power) => power.to_string(),
         Err(error) => format!("failed: {error}"),
@@ -171,8 +171,8 @@ fn step_line(step: &Step<'_>) -> String {
     format!("level {}, {device}: {outcome}\n", device.level)
 }
 
-fn step_json(step: &Step<'_>) -> Value {
-    let Step { device, result } = step;
+fn step_json(step: &DeviceResult<'_>) -> Value {
+    let DeviceResult { device, result } = step;
     json!({
         "level": device.level,
         "device": device.to_string(),

@@ -3,7 +3,7 @@
 
 use kodo_api::{Filter, FilterDrop, FilterRule};
 
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::cluster::each::on_each;
 use crate::error::Error;
 use crate::output::table::table;
@@ -13,7 +13,7 @@ use crate::output::text::{endpoint, format_timestamp};
 /// Drops that are shown below the rules.
 const RECENT: usize = 15;
 
-pub(crate) fn run(drops: bool, json: bool, access: &Access) -> Result<(), Error> {
+pub(crate) fn run(drops: bool, json: bool, access: &NodeAccess) -> Result<(), Error> {
     on_each(access, |node, named| {
         if json {
             print(&format!("{:#}\n", node.get::<serde_json::Value>(kodo_api::FILTER)?))

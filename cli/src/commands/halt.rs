@@ -2,7 +2,7 @@
 
 use kodo_api::{HaltKind, OperatorCommand};
 
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::cluster::order;
 use crate::error::Error;
 
@@ -18,7 +18,7 @@ pub(crate) struct Halt {
     pub(crate) reboot: bool,
 }
 
-pub(crate) fn run(args: Halt, access: &Access) -> Result<(), Error> {
+pub(crate) fn run(args: Halt, access: &NodeAccess) -> Result<(), Error> {
     let kind = if args.reboot { HaltKind::Reboot } else { HaltKind::PowerOff };
     order::send(
         &access.client_for_single_node()?,

@@ -5,11 +5,11 @@ use std::fmt::Write as _;
 use kodo_api::{DeviceKind, Status};
 use kodo_image::modules::{MANIFEST, described};
 
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::error::Error;
 use crate::output::terminal::print;
 
-pub(crate) fn run(access: &Access) -> Result<(), Error> {
+pub(crate) fn run(access: &NodeAccess) -> Result<(), Error> {
     if access.node.is_empty() && access.cluster.is_none() {
         return print(&supported_devices());
     }

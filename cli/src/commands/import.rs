@@ -5,7 +5,7 @@ use std::io::{self, Read as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use kodo_import::{Found, Imported, Known, Source, TEXT_MAX};
+use kodo_import::{Imported, OperatorAdditions, PathKind, SourceFile, TEXT_MAX};
 
 use crate::local::file::create;
 use crate::local::secret_files;
@@ -62,7 +62,7 @@ pub(crate) struct Import {
 
 pub(crate) fn run(args: &Import) -> Result<(), String> {
     let given = args.files.iter().map(|file| read_source(file)).collect::<Result<Vec<_>, _>>()?;
-    let known = Known { nodes: args.nodes.clone(), gateway: args.gateway };
+    let known = OperatorAdditions { nodes: args.nodes.clone(), gateway: args.gateway };
     let imported = kodo_import::import_with(&given, &known, &|path| {
         read_matching(path).map_err(|why| why.to_string())
     });
@@ -105,7 +105,7 @@ pub(crate) fn run(args: &Import) -> Result<(), String> {
 
 /// Reads a file to import. It reads up to one byte more than the size limit, so that the importer
 /// can detect and refuse a larger file.
-fn read_source(path: &Path) -> Result<Source, String> {
+fn read_source(path: &Path) -> Result<SourceFile, String> {
     let name = path.display().to_string();
     let mut bytes = Vec::new();
     let read =
@@ -116,12 +116,12 @@ fn read_source(path: &Path) -> Result<Source, String> {
     let directory = path.parent().filter(|parent| *parent != "").unwrap_or(Path::new("."));
     let directory = fs::canonicalize(directory).map_err(|error| format!("{name}: {error}"))?;
     let path = directory.join(path.file_name().unwrap_or_default());
-    Ok(Source { path: path.display().to_string(), bytes })
+    Ok(SourceFile { path: path.display().to_string(), bytes })
 }
 
 /// Reads all files and symbolic links that match a glob pattern, including those in matching
 /// directories. Returns them sorted by path. Fails if they are too many or too large.
-fn read_matching(pattern: &str) -> io::Result<Vec<(String, Found)>> {
+fn read_matching(pattern: &str) -> io::Result<Vec<(String, PathKind)>> {
     let options =
         glob::MatchOptions { require_literal_leading_dot: true, ..glob::MatchOptions::new() };
     let paths = glob::glob_with(pattern, options).map_err(io::Error::other)?;
@@ -142,9 +142,9 @@ fn read_matching(pattern: &str) -> io::Result<Vec<(String, Found)>> {
                 pending.push(entry?.path());
             }
         } else if found.is_symlink() {
-            all.push((name, Found::Link(fs::read_link(&path)?.display().to_string())));
+            all.push((name, PathKind::Link(fs::read_link(&path)?.display().to_string())));
         } else if found.is_file() {
-            all.push((name, Found::File(fs::read(&path)?)));
+            all.push((name, PathKind::File(fs::read(&path)?)));
         }
     }
     all.sort_by(|(one, _), (other, _)| one.cmp(other));
@@ -153,8 +153,8 @@ fn read_matching(pattern: &str) -> io::Result<Vec<(String, Found)>> {
 
 /// Writes the services' files below `base`, in directories that only this user can read, because
 /// they may contain private keys. Writes nothing if one exists with other content.
-fn write_service_files(base: &Path, files: &[Source]) -> Result<(), String> {
-    let top = |file: &Source| base.join(file.path.split('/').next().unwrap_or_default());
+fn write_service_files(base: &Path, files: &[SourceFile]) -> Result<(), String> {
+    let top = |file: &SourceFile| base.join(file.path.split('/').next().unwrap_or_default());
     if let Some(file) =
         files.iter().find(|file| fs::read(base.join(&file.path)).is_ok_and(|old| old != file.bytes))
     {
@@ -165,7 +165,7 @@ fn write_service_files(base: &Path, files: &[Source]) -> Result<(), String> {
         ));
     }
     for files in files.chunk_by(|one, other| top(one) == top(other)) {
-        for Source { path, bytes } in files {
+        for SourceFile { path, bytes } in files {
             let path = base.join(path);
             let made =
                 DirBuilder::new().recursive(true).mode(0o700).create(path.parent().unwrap_or(base));

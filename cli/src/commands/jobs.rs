@@ -2,13 +2,13 @@
 
 use kodo_api::Job;
 
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::error::Error;
 use crate::output::table::table;
 use crate::output::terminal::print;
 use crate::output::text::{format_minute, printable};
 
-pub(crate) fn run(json: bool, access: &Access) -> Result<(), Error> {
+pub(crate) fn run(json: bool, access: &NodeAccess) -> Result<(), Error> {
     let mut jobs = Vec::new();
     let mut silent = None;
     for (client, _) in access.client_for_each_node()? {

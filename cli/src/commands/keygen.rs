@@ -44,7 +44,7 @@ pub(crate) fn run(args: &Keygen, cluster_file: &Path) -> Result<(), Error> {
 }
 
 fn create_certificates(file: &Path) -> Result<(), Error> {
-    let (cluster, _) = kodo_config::report::load(file, kodo_config::report::Style::Plain)?;
+    let (cluster, _) = kodo_config::report::load(file, kodo_config::report::RenderStyle::Plain)?;
     let no_api = || format!("{} has no [admin], so the nodes have no API", file.display());
     let certificates = Certificates::of(&cluster, file).ok_or_else(no_api)?;
     let written = certificates.create()?;

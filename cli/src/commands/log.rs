@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use kodo_api::{self as api, Level};
 
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::cluster::client::{Client, RequestError};
 use crate::cluster::each::{ask_all, split_answers};
 use crate::cluster::events::events;
@@ -66,7 +66,7 @@ struct Reader<'a> {
     next: HashMap<(String, String), u64>,
 }
 
-pub(crate) fn run(args: &Log, access: &Access) -> Result<(), Error> {
+pub(crate) fn run(args: &Log, access: &NodeAccess) -> Result<(), Error> {
     let nodes = access.client_for_each_node()?.map(|(node, _)| node).collect();
     if let Some(name) = &args.from {
         let all: Vec<_> = access

@@ -3,7 +3,7 @@
 use clap::ValueEnum;
 use kodo_api::OperatorCommand;
 
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::cluster::order;
 use crate::error::Error;
 
@@ -15,7 +15,7 @@ pub(crate) enum Switch {
     Off,
 }
 
-pub(crate) fn run(switch: Switch, node: Option<&str>, access: &Access) -> Result<(), Error> {
+pub(crate) fn run(switch: Switch, node: Option<&str>, access: &NodeAccess) -> Result<(), Error> {
     if let Some(node) = node {
         return Err(Error::usage("maintenance is for the whole cluster").hint(format!("to work on {node} alone: `kodo drain {node}`, and `kodo online {node}` when you are done")));
     }

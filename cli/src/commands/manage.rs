@@ -2,12 +2,12 @@
 
 use kodo_api::OperatorCommand;
 
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::cluster::order;
 use crate::error::Error;
 
 /// Runs `kodo manage` if `on` is set, and otherwise `kodo unmanage`.
-pub(crate) fn run(group: String, on: bool, access: &Access) -> Result<(), Error> {
+pub(crate) fn run(group: String, on: bool, access: &NodeAccess) -> Result<(), Error> {
     let message = if on {
         format!("{group} is managed again")
     } else {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kodo_api::{ClusterRole, OperatorCommand};
 
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::cluster::client::Client;
 use crate::cluster::order;
 use crate::error::Error;
@@ -13,7 +13,12 @@ use crate::output::terminal::print;
 /// Time for a large connection table to reach another node.
 const TABLE_SYNC_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(crate) fn run(group: String, node: String, once: bool, access: &Access) -> Result<(), Error> {
+pub(crate) fn run(
+    group: String,
+    node: String,
+    once: bool,
+    access: &NodeAccess,
+) -> Result<(), Error> {
     let message = format!("{group} moves to {node}{}", if once { ", this once" } else { "" });
     let client = access.client_for_any_node()?;
     await_connection_sync(&client, &group, &node)?;

@@ -2,7 +2,7 @@
 
 use kodo_api::{Net, NetLink, NicSettings};
 
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::cluster::each::on_each;
 use crate::error::Error;
 use crate::output::status::peerings;
@@ -13,7 +13,7 @@ use crate::output::terminal::print;
 const ADDRESSES: usize = 8;
 const NEIGHBOURS: usize = 40;
 
-pub(crate) fn run(json: bool, access: &Access) -> Result<(), Error> {
+pub(crate) fn run(json: bool, access: &NodeAccess) -> Result<(), Error> {
     on_each(access, |node, named| {
         if json {
             print(&format!("{:#}\n", node.get::<serde_json::Value>(kodo_api::NET)?))

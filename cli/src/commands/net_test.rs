@@ -6,7 +6,7 @@ use clap::Args;
 use itertools::Itertools as _;
 use kodo_api::{self as api, Attempt, Line, NetTest};
 
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::cluster::each::on_each;
 use crate::error::Error;
 use crate::output::terminal::print;
@@ -68,14 +68,14 @@ fn host_and_port(text: &str) -> Result<(String, u16), &'static str> {
 
 pub(crate) fn ping(
     Ping { host, count, size, source, json }: Ping,
-    access: &Access,
+    access: &NodeAccess,
 ) -> Result<(), Error> {
     run(&NetTest::Ping { host, source, count, size }, "replies", json, access)
 }
 
 pub(crate) fn connect(
     Connect { to: (host, port), source, json }: Connect,
-    access: &Access,
+    access: &NodeAccess,
 ) -> Result<(), Error> {
     run(
         &NetTest::Connect { host, source, port },
@@ -85,13 +85,13 @@ pub(crate) fn connect(
     )
 }
 
-pub(crate) fn lookup(Lookup { name, json }: Lookup, access: &Access) -> Result<(), Error> {
+pub(crate) fn lookup(Lookup { name, json }: Lookup, access: &NodeAccess) -> Result<(), Error> {
     let success = format!("found for {name}");
     run(&NetTest::Lookup { host: name }, &success, json, access)
 }
 
 /// Fails unless every attempt on every node succeeds.
-fn run(test: &NetTest, success: &str, json: bool, access: &Access) -> Result<(), Error> {
+fn run(test: &NetTest, success: &str, json: bool, access: &NodeAccess) -> Result<(), Error> {
     on_each(access, |client, named| {
         let node = client.status().map_or_else(|_| named.to_owned(), |status| status.node);
         let mut has_failed = false;

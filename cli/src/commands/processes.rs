@@ -6,7 +6,7 @@ use std::time::Duration;
 use itertools::Itertools as _;
 use kodo_api::{self as api, Bytes, LimitKind, Machine, Process, Processes, Status};
 
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::cluster::each::on_each;
 use crate::error::Error;
 use crate::output::table::table;
@@ -17,7 +17,7 @@ use kodo_settings::time::span;
 /// The time over which the use of the processors is measured.
 const SAMPLE: Duration = Duration::from_secs(1);
 
-pub(crate) fn run(json: bool, access: &Access) -> Result<(), Error> {
+pub(crate) fn run(json: bool, access: &NodeAccess) -> Result<(), Error> {
     on_each(access, |client, _| {
         if json {
             return print(&format!("{:#}\n", client.get::<serde_json::Value>(api::PROCESSES)?));

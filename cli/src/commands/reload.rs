@@ -2,13 +2,13 @@
 
 use kodo_api::OperatorCommand;
 
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::cluster::client::RequestError;
 use crate::error::Error;
 use crate::output::terminal::print;
 
 /// Sends the command to every node, because only those that run the group can carry it out.
-pub(crate) fn run(group: &str, access: &Access) -> Result<(), Error> {
+pub(crate) fn run(group: &str, access: &NodeAccess) -> Result<(), Error> {
     let order = OperatorCommand::Reload { group: group.to_owned() };
     let mut has_reloaded = false;
     let mut refused = None;

@@ -7,16 +7,16 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use kodo_api::{self as api, Defect, Disk, HaltKind, NETWORK, OperatorCommand};
+use kodo_api::{self as api, Disk, HaltKind, ImageDefect, NETWORK, OperatorCommand};
 use kodo_config::Cluster;
 use kodo_config::cluster::TlsMode;
-use kodo_config::report::Needed;
+use kodo_config::report::RequiredInputs;
 use kodo_config::words::and;
-use kodo_host_tools::{Tools, image};
+use kodo_host_tools::{HostSettings, image};
 
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::cluster::client::Login;
-use crate::cluster::nodes::{self, Node, Nodes};
+use crate::cluster::nodes::{self, Nodes, ReachableNode};
 use crate::cluster::service_files::ServiceFiles;
 use crate::commands::apply;
 use crate::commands::apply::Consent;
@@ -60,7 +60,7 @@ impl ClusterFile {
     fn read(path: &Path) -> Result<ClusterFile, Error> {
         Ok(ClusterFile {
             path: path.into(),
-            cluster: load_cluster_with(path, Needed::All).map_err(Error::invalid_file)?,
+            cluster: load_cluster_with(path, RequiredInputs::All).map_err(Error::invalid_file)?,
         })
     }
 
@@ -83,7 +83,7 @@ impl ClusterFile {
     }
 
     /// Whether `node` runs this cluster file.
-    fn is_on(&self, node: &Node) -> bool {
+    fn is_on(&self, node: &ReachableNode) -> bool {
         node.status.file == api::hash(self.cluster.file_hash())
     }
 }
@@ -105,8 +105,8 @@ fn with_resizing_rule(text: &str, rule: &str) -> Option<String> {
 
 struct ResizeRun<'a> {
     args: &'a Resize,
-    access: &'a Access,
-    tools: &'a Tools,
+    access: &'a NodeAccess,
+    tools: &'a HostSettings,
     login: Login,
     small: ClusterFile,
     transitional: ClusterFile,
@@ -119,7 +119,7 @@ fn refusal(why: &str, remedy: &str) -> Error {
     Error::refused(format!("{why}; nothing was changed")).hint(remedy)
 }
 
-pub(crate) fn run(args: &Resize, access: &Access, tools: &Tools) -> Result<(), Error> {
+pub(crate) fn run(args: &Resize, access: &NodeAccess, tools: &HostSettings) -> Result<(), Error> {
     let old = ClusterFile::read(&args.old)?;
     let new = ClusterFile::read(&args.new)?;
     let grows = new.cluster.nodes.len() > old.cluster.nodes.len();
@@ -159,7 +159,7 @@ fn wait(within: Duration, mut poll: impl FnMut() -> Option<String>) -> Result<()
 impl ResizeRun<'_> {
     /// Returns the nodes that stay, which must all answer, and the node that is being added or
     /// removed, if it answers.
-    fn find(&self) -> Result<(Nodes, Option<Node>), Error> {
+    fn find(&self) -> Result<(Nodes, Option<ReachableNode>), Error> {
         let places = self.access.node_addresses(&self.large.cluster)?;
         let mut nodes = nodes::find(&self.large.cluster, places, &self.login)?;
         let last = nodes.found.pop_if(|node| node.name == self.last);
@@ -186,7 +186,7 @@ impl ResizeRun<'_> {
                 "add its address, or unset both",
             ));
         }
-        for node @ Node { name, status, .. } in &nodes.found {
+        for node @ ReachableNode { name, status, .. } in &nodes.found {
             let file = [&self.small, &self.transitional, &self.large]
                 .into_iter()
                 .find(|file| file.is_on(node));
@@ -266,7 +266,7 @@ impl ResizeRun<'_> {
     fn await_last(
         &self,
         within: Duration,
-        not_ready: impl Fn(&Node) -> Option<String>,
+        not_ready: impl Fn(&ReachableNode) -> Option<String>,
     ) -> Result<(), Error> {
         wait(within, || match self.find() {
             Ok((_, Some(last))) => not_ready(&last).map(|what| format!("{}: {what}", self.last)),
@@ -288,7 +288,7 @@ impl ResizeRun<'_> {
             self.install(&image)?;
             self.await_last(INSTALL_TIMEOUT, |last| {
                 if self.transitional.is_on(last) {
-                    (!last.status.reachable).then(|| Defect::NoNetwork.to_string())
+                    (!last.status.reachable).then(|| ImageDefect::NoNetwork.to_string())
                 } else {
                     Some(format!("it did not boot from {}", image.display()))
                 }
@@ -297,7 +297,7 @@ impl ResizeRun<'_> {
         // The new node fetches it from the others.
         apply::store(&self.large.path, Consent::Given, &self.find()?.0, &self.login)?;
         self.await_last(MEMBERSHIP_TIMEOUT, |last| {
-            Defect::of(&last.status).map(|defect| defect.to_string())
+            ImageDefect::of(&last.status).map(|defect| defect.to_string())
         })?;
         say(&format!(
             "\n{} is a member. The cluster file is now {}.\n",
@@ -318,7 +318,7 @@ impl ResizeRun<'_> {
                 members.found.push(last);
             }
             // An image with that file needs no stored copy of it.
-            let has_image = |node: &Node| {
+            let has_image = |node: &ReachableNode| {
                 self.transitional.is_on(node)
                     && node.status.active.as_ref().is_some_and(|active| active.number == 0)
             };

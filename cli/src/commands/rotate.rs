@@ -16,15 +16,15 @@ use clap::Args;
 use kodo_api::{self as api, ClusterRole, Disk, NETWORK};
 use kodo_config::Cluster;
 use kodo_config::cluster::TlsMode;
-use kodo_config::report::Needed;
+use kodo_config::report::RequiredInputs;
 use kodo_config::words::and;
-use kodo_host_tools::{Tools, image};
+use kodo_host_tools::{HostSettings, image};
 use serde::{Deserialize, Serialize};
 
 use self::secrets::{KeyFilePaths, Secrets};
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::cluster::client::Login;
-use crate::cluster::nodes::{self, Node, Nodes};
+use crate::cluster::nodes::{self, Nodes, ReachableNode};
 use crate::cluster::service_files::ServiceFiles;
 use crate::commands::apply::Consent;
 use crate::commands::update::{self, Update};
@@ -85,16 +85,17 @@ const STEPS: [(Step, &str); 6] = [
 
 struct Rotation<'a> {
     args: &'a Rotate,
-    access: &'a Access,
-    tools: &'a Tools,
+    access: &'a NodeAccess,
+    tools: &'a HostSettings,
     /// As it was when this command started.
     cluster: &'a Cluster,
     /// `None` without TLS.
     certificates: Option<Certificates<'a>>,
 }
 
-pub(crate) fn run(args: &Rotate, access: &Access, tools: &Tools) -> Result<(), Error> {
-    let cluster = load_cluster_with(&args.file, Needed::All).map_err(Error::invalid_file)?;
+pub(crate) fn run(args: &Rotate, access: &NodeAccess, tools: &HostSettings) -> Result<(), Error> {
+    let cluster =
+        load_cluster_with(&args.file, RequiredInputs::All).map_err(Error::invalid_file)?;
     let lock = File::open(&args.file).map_err(Error::refused)?;
     if let Err(std::fs::TryLockError::WouldBlock) = lock.try_lock() {
         return Err(Error::refused("another `kodo rotate` is running for this file"));
@@ -182,7 +183,7 @@ impl Rotation<'_> {
         if self.cluster.acme.is_none() {
             return Ok(());
         }
-        for Node { status, client, .. } in &self.members(&self.login()?)?.found {
+        for ReachableNode { status, client, .. } in &self.members(&self.login()?)?.found {
             certificate::wait(client, &status.acme.iter().collect::<Vec<_>>(), |now| {
                 now.serial.is_some()
             })?;
@@ -216,19 +217,19 @@ impl Rotation<'_> {
                  that boots, and replace a dead one first; --node or KODO_NODE must name all nodes",
             ));
         }
-        let boot = |seen_by: &Node, name: &str| {
+        let boot = |seen_by: &ReachableNode, name: &str| {
             let node = seen_by.status.nodes.iter().find(|node| node.name == name)?;
             node.boot
                 .clone()
                 .filter(|_| matches!(node.role, ClusterRole::Active | ClusterRole::Standby))
         };
-        let is_member = |node: &Node| {
+        let is_member = |node: &ReachableNode| {
             let own = boot(node, &node.name);
             own.is_some() && nodes.found.iter().all(|other| boot(other, &node.name) == own)
         };
         match nodes.found.iter().find(|node| !is_member(node)) {
             None => Ok(nodes),
-            Some(Node { name, address, .. }) => Err(Error::refused(format!(
+            Some(ReachableNode { name, address, .. }) => Err(Error::refused(format!(
                 "not all nodes have the machine at {address} as their member {name}"
             ))
             .hint(
@@ -263,7 +264,7 @@ impl Rotation<'_> {
             );
         }
         let served = ServiceFiles::read(&self.args.file, self.cluster).map_err(Error::refused)?;
-        for Node { name, status, client, .. } in self.members(&self.login()?)?.found {
+        for ReachableNode { name, status, client, .. } in self.members(&self.login()?)?.found {
             let disk = status.nodes.iter().find(|node| node.name == name).map(|node| node.disk);
             let Some(slots) = status.image.as_ref().filter(|image| image.slot != NETWORK) else {
                 return refuse(&format!("{name} did not boot from a disk with kodo.img"), BY_HAND);
@@ -356,8 +357,9 @@ impl Rotation<'_> {
                 let nodes = self.members(&login)?.found.into_iter().map(|node| node.address);
                 update::update_in_order(&update, nodes.collect(), &login)?;
                 // A rollback would bring the old keys back.
-                let erase =
-                    |node: &Node| update::erase_inactive_slot(&node.client, secrets.new_key());
+                let erase = |node: &ReachableNode| {
+                    update::erase_inactive_slot(&node.client, secrets.new_key())
+                };
                 self.members(&login)?.found.iter().try_for_each(erase)
             }
         }

@@ -7,8 +7,8 @@ use itertools::Itertools as _;
 use kodo_config::Cluster;
 use kodo_sealed::run::COMMAND_BYTES;
 
-use crate::cluster::access::Access;
-use crate::cluster::runs::Reservation;
+use crate::cluster::access::NodeAccess;
+use crate::cluster::runs::ReservedNode;
 use crate::error::Error;
 use crate::local::cluster_file::load_cluster;
 
@@ -27,11 +27,11 @@ pub(crate) struct Arguments {
 }
 
 /// Runs the program on a node. Returns the program's exit status, or `FAILED` if kodo itself fails.
-pub(crate) fn run(args: &Arguments, access: &Access) -> u8 {
+pub(crate) fn run(args: &Arguments, access: &NodeAccess) -> u8 {
     let attempt = || {
         let cluster = load_cluster(access.file()).map_err(Error::invalid_file)?;
         check(args, access.file(), &cluster)?;
-        let reservation = Reservation::new(&args.service, &cluster, access)?;
+        let reservation = ReservedNode::new(&args.service, &cluster, access)?;
         reservation.run(args.command.clone(), Some(io::stdin()), &mut io::stdout())
     };
     attempt().unwrap_or_else(|error| {

@@ -1,7 +1,7 @@
 //! `kodo schema`: the JSON Schema of the cluster file. The parser gives the keys, their types and
 //! their descriptions.
 
-use kodo_config::keys::{self, Form, Key};
+use kodo_config::keys::{self, Key, ValueForm};
 use serde_json::{Value, json};
 
 use crate::error::Error;
@@ -51,14 +51,16 @@ fn table<'s>(root: &'s mut Value, header: &str) -> &'s mut Value {
 
 /// Adds a key to a table's schema.
 fn add_key(table: &mut Value, key: &Key) {
-    let form = |form: &Form| match form {
-        Form::String if !key.choices.is_empty() => json!({"type": "string", "enum": key.choices}),
-        Form::String => json!({"type": "string"}),
-        Form::Integer => json!({"type": "integer"}),
-        Form::Boolean => json!({"type": "boolean"}),
-        Form::Strings => json!({"type": "array", "items": {"type": "string"}}),
-        Form::Integers => json!({"type": "array", "items": {"type": ["integer", "string"]}}),
-        Form::Map => json!({"type": "object"}),
+    let form = |form: &ValueForm| match form {
+        ValueForm::String if !key.choices.is_empty() => {
+            json!({"type": "string", "enum": key.choices})
+        }
+        ValueForm::String => json!({"type": "string"}),
+        ValueForm::Integer => json!({"type": "integer"}),
+        ValueForm::Boolean => json!({"type": "boolean"}),
+        ValueForm::Strings => json!({"type": "array", "items": {"type": "string"}}),
+        ValueForm::Integers => json!({"type": "array", "items": {"type": ["integer", "string"]}}),
+        ValueForm::Map => json!({"type": "object"}),
     };
     let mut entry = match &key.forms[..] {
         [only] => form(only),

@@ -14,9 +14,9 @@ use kodo_config::words::and;
 use kodo_engine::config::Config;
 use kodo_engine::types::{GroupId, NodeId, NodeSet};
 
-use kodo_simulation::{self as simulation, Event, Future, action, judged};
+use kodo_simulation::{self as simulation, Event, PredictedState, action, judged};
 
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::error::Error;
 use crate::local::cluster_file::{DEFAULT_FILE, load_cluster};
 use crate::output::terminal::print;
@@ -127,7 +127,7 @@ What does the changed file do to the running cluster?
 For each node, `--why` prints why the group cannot run there, or else the node's score from
 locations, colocations and stickiness.";
 
-pub(crate) fn run(args: &Simulate, access: &Access) -> Result<(), Error> {
+pub(crate) fn run(args: &Simulate, access: &NodeAccess) -> Result<(), Error> {
     let status = if args.is_of_running() {
         Some(access.with_file(&args.file).client_for_any_node()?.status()?)
     } else {
@@ -213,22 +213,22 @@ fn initial_state(
     config: Config,
     status: Option<&Status>,
     start: &StartOptions,
-) -> Result<Future, String> {
+) -> Result<PredictedState, String> {
     if let Some(status) = status {
-        return Future::running(config, status);
+        return PredictedState::running(config, status);
     }
     let down = start.down.iter().map(|name| simulation::node(&config, name));
     let down: NodeSet = down.collect::<Result<Vec<_>, _>>()?.into_iter().collect();
     let runs = start.runs.iter().map(|pair| simulation::pair(&config, pair));
     let runs: Vec<_> = runs.collect::<Result<_, _>>()?;
-    let mut future = Future::new(config, down);
+    let mut future = PredictedState::new(config, down);
     future.settle();
     future.put(&runs);
     Ok(future)
 }
 
 /// The nodes that run a group.
-fn place(future: &Future, group: GroupId) -> String {
+fn place(future: &PredictedState, group: GroupId) -> String {
     let config = future.config();
     let name = |node: NodeId| &config.nodes[node.index()];
     let nodes: Vec<_> = future.runs(group).iter().map(name).collect();
@@ -241,7 +241,11 @@ fn place(future: &Future, group: GroupId) -> String {
 }
 
 /// Appends, for each of the groups, why each node can or cannot run it.
-fn append_reasons(text: &mut String, future: &Future, groups: &[String]) -> Result<(), String> {
+fn append_reasons(
+    text: &mut String,
+    future: &PredictedState,
+    groups: &[String],
+) -> Result<(), String> {
     for name in groups {
         let _ = writeln!(text, "  why {name}:");
         for (node, verdict) in future.why(simulation::group(future.config(), name)?) {
@@ -254,7 +258,7 @@ fn append_reasons(text: &mut String, future: &Future, groups: &[String]) -> Resu
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kodo_config::report::{Style, load};
+    use kodo_config::report::{RenderStyle, load};
 
     #[derive(clap::Parser)]
     struct CommandLine {
@@ -271,7 +275,7 @@ mod tests {
         let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../image/examples/web.toml");
         let line = ["simulate", file].into_iter().chain(events.iter().copied());
         let line = CommandLine::try_parse_from(line).map_err(|error| error.to_string())?;
-        let load = |path: &Path| Ok(load(path, Style::Plain)?.0);
+        let load = |path: &Path| Ok(load(path, RenderStyle::Plain)?.0);
         render_prediction(&load(&line.simulate.file)?, status, &line.simulate, &load)
     }
 
@@ -352,7 +356,7 @@ mod tests {
                 "silent_ms": null, "same_file": true, "placement": facts, "paths": []})
         };
         let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../image/examples/web.toml");
-        let cluster = load(Path::new(file), Style::Plain).unwrap().0;
+        let cluster = load(Path::new(file), RenderStyle::Plain).unwrap().0;
         let config = simulation::config(&cluster).unwrap();
         let mut status = serde_json::json!({
             "schema": 1, "cluster": "web", "node": "node2", "uptime_ms": 1, "role": "active",
@@ -402,7 +406,7 @@ mod tests {
             <CommandLine as clap::Parser>::try_parse_from(["simulate", file, "--apply", "other"]);
         let load = |path: &Path| match path.to_str() {
             Some("other") => Ok(other.clone()),
-            _ => Ok(load(path, Style::Plain)?.0),
+            _ => Ok(load(path, RenderStyle::Plain)?.0),
         };
         let simulate = line.unwrap().simulate;
         let output =

@@ -7,10 +7,10 @@ use std::time::Duration;
 use clap::Args;
 use kodo_api::{Health, OVERVIEW, Overview, Status, nagios};
 
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::cluster::client::{Client, RequestError};
 use crate::error::{DONE, Error, Kind, REFUSED};
-use crate::output::status::{Detail, render_status};
+use crate::output::status::{DetailLevel, render_status};
 use crate::output::terminal::{print, say};
 
 /// Pause between two pictures of `--watch`.
@@ -37,7 +37,7 @@ pub(crate) struct Arguments {
     verbose: bool,
 }
 
-pub(crate) fn run(args: &Arguments, access: &Access) -> Result<u8, Error> {
+pub(crate) fn run(args: &Arguments, access: &NodeAccess) -> Result<u8, Error> {
     if args.nagios {
         let (code, line) = nagios(read(access));
         say(&format!(
@@ -68,7 +68,7 @@ type Answer = Result<(Client, Status), RequestError>;
 
 /// Fetches the status from the first node that answers, and checks it against the other nodes. The
 /// outer error means that the options or local files are unusable.
-fn read(access: &Access) -> Result<Answer, Error> {
+fn read(access: &NodeAccess) -> Result<Answer, Error> {
     let client = access.client_for_any_node()?;
     let others = access.client_for_each_node()?.filter_map(|(client, _)| client.status().ok());
     Ok(client.locate().map(|(address, status)| {
@@ -81,10 +81,14 @@ fn render(status: &Status, client: &Client, args: &Arguments) -> String {
     let overview =
         (!status.groups.is_empty()).then(|| client.get::<Overview>(OVERVIEW).ok()).flatten();
     let members = overview.map(|overview| overview.members).unwrap_or_default();
-    render_status(status, &members, if args.verbose { Detail::Verbose } else { Detail::Brief })
+    render_status(
+        status,
+        &members,
+        if args.verbose { DetailLevel::Verbose } else { DetailLevel::Brief },
+    )
 }
 
-fn watch(args: &Arguments, access: &Access) -> Result<u8, Error> {
+fn watch(args: &Arguments, access: &NodeAccess) -> Result<u8, Error> {
     let clear = if io::stdout().is_terminal() { "\x1b[H\x1b[2J" } else { "\n" };
     loop {
         let screen = match read(access)? {

@@ -14,12 +14,12 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use kodo_api as api;
 
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::cluster::client::{Client, RequestError};
 use crate::cluster::each::{ask_all, split_answers};
 use crate::error::Error;
 use crate::local::file::SECRET_MODE;
-use crate::output::status::{Detail, render_status};
+use crate::output::status::{DetailLevel, render_status};
 use crate::output::terminal::print;
 
 const PARTS: [(&str, &str); 9] = [
@@ -50,7 +50,7 @@ pub(crate) struct Support {
 /// A path in the archive, and its content.
 type Entry = (String, Vec<u8>);
 
-pub(crate) fn run(args: &Support, access: &Access) -> Result<(), Error> {
+pub(crate) fn run(args: &Support, access: &NodeAccess) -> Result<(), Error> {
     let nodes: Vec<_> = access.client_for_each_node()?.map(|(node, _)| node).collect();
     let (all, silent) = split_answers(ask_all(&nodes, |node| collect(node, args.with_output)))?;
     let mut missing: Vec<String> = all.iter().flat_map(|(_, missing)| missing.clone()).collect();
@@ -77,7 +77,7 @@ fn collect(node: &Client, with_output: bool) -> Result<(Vec<Entry>, Vec<String>)
     let directory = status.node.replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "_");
     let mut entries = vec![(
         format!("{directory}/status.txt"),
-        render_status(&status, &Default::default(), Detail::Verbose).into(),
+        render_status(&status, &Default::default(), DetailLevel::Verbose).into(),
     )];
     let mut missing = Vec::new();
     for (name, path) in PARTS.into_iter().chain(with_output.then_some(("output.json", api::OUTPUT)))

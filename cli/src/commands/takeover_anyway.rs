@@ -4,12 +4,12 @@ use std::io::{self, IsTerminal as _};
 
 use kodo_api::OperatorCommand;
 
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::cluster::order;
 use crate::error::Error;
 use crate::output::terminal::ask_yes_no;
 
-pub(crate) fn run(yes: bool, access: &Access) -> Result<(), Error> {
+pub(crate) fn run(yes: bool, access: &NodeAccess) -> Result<(), Error> {
     // In a partition, the first node that answers may be on the wrong side.
     if access.node.is_empty() {
         return Err(Error::usage("takeover-anyway needs the node that is to take over")

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use clap::Args;
 use kodo_api::{Event, EventKind, Failover};
 
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::cluster::events::events;
 use crate::error::Error;
 use crate::output::terminal::print;
@@ -25,7 +25,7 @@ pub(crate) struct Timeline {
     back: usize,
 }
 
-pub(crate) fn run(args: &Timeline, access: &Access) -> Result<(), Error> {
+pub(crate) fn run(args: &Timeline, access: &NodeAccess) -> Result<(), Error> {
     let nodes: Vec<_> = access.client_for_each_node()?.map(|(node, _)| node).collect();
     let no_events = || Error::refused("the nodes' release keeps no events").hint("kodo log");
     let events = events(&nodes, "")?.ok_or_else(no_events)?;

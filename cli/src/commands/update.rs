@@ -24,10 +24,10 @@ use kodo_sealed::slot::{Label, PAGE, PART, Signer, bind, seal, signer};
 use kodo_sys::machine::random;
 
 use self::image::Image;
-use self::machine::{Action, Goal, Outcome, Request, UpdateMachine};
+use self::machine::{Action, Outcome, Request, UpdateGoal, UpdateMachine};
 use self::report::Report;
 use self::served::ServedDirectory;
-use crate::cluster::access::{Access, Target};
+use crate::cluster::access::{NodeAccess, TargetNode};
 use crate::cluster::client::{ApiAddress, Client, Login, RequestError};
 use crate::cluster::many_groups;
 use crate::cluster::many_groups::OtherSlots;
@@ -65,13 +65,13 @@ pub(crate) struct Update {
 }
 
 /// Updates the named nodes in their order, or else those of the cluster file, standbys first.
-pub(crate) fn run(args: &Update, access: &Access) -> Result<(), Error> {
+pub(crate) fn run(args: &Update, access: &NodeAccess) -> Result<(), Error> {
     let targets = access.targets()?;
     let login = access.login()?;
     let is_ordered = !access.node.is_empty();
     let mut nodes: Vec<_> = targets
         .iter()
-        .map(|Target { addresses, .. }| {
+        .map(|TargetNode { addresses, .. }| {
             let is_settled = is_ordered && addresses.len() == 1;
             match (!is_settled).then(|| Client::new(addresses.clone(), &login).locate()) {
                 Some(Ok((address, status))) => (address, report::held(&status).count()),
@@ -115,7 +115,7 @@ pub(crate) fn update_in_order(
         )
         .hint(format!("add {own} to `admin_from`, and build the image again")));
     }
-    let mut machine = UpdateMachine::new(Goal {
+    let mut machine = UpdateMachine::new(UpdateGoal {
         image: upgrade.image.name.clone(),
         nodes: peers.iter().map(|peer| peer.address.to_string()).collect(),
         served: upgrade.server.is_some(),

@@ -7,7 +7,7 @@ use clap::{Args, ValueEnum};
 use itertools::Itertools as _;
 use kodo_config::Cluster;
 use kodo_config::cluster::{Mac, Nic, NicId, PathKind};
-use kodo_config::report::Needed;
+use kodo_config::report::RequiredInputs;
 
 use crate::error::Error;
 use crate::local::cluster_file::load_without_secrets;
@@ -69,7 +69,7 @@ pub(crate) fn run(args: &Vm, cluster_file: &Path) -> Result<(), Error> {
     if !args.disk.starts_with('/') {
         return Err(Error::usage("--disk needs an absolute path on the hypervisor"));
     }
-    let (cluster, ..) = load_without_secrets(file, Needed::Nothing)?;
+    let (cluster, ..) = load_without_secrets(file, RequiredInputs::Nothing)?;
     let machine = describe_machine(&cluster, name, args)?;
     for volume in &cluster.volumes {
         eprintln!("note: the definition has no disk for the volume {}; add one", volume.name);

@@ -10,7 +10,7 @@ use clap::ValueEnum;
 use clap::builder::PossibleValue;
 use kodo_api::{CopyState, Direction, VOLUME, Volume, VolumeAction, VolumeKind};
 
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::cluster::client::Client;
 use crate::error::Error;
 use crate::output::table::table;
@@ -99,7 +99,7 @@ struct NodeVolume {
     volume: Volume,
 }
 
-pub(crate) fn run(args: &Arguments, access: &Access) -> Result<(), Error> {
+pub(crate) fn run(args: &Arguments, access: &NodeAccess) -> Result<(), Error> {
     let name = &args.volume;
     let mut found = find(name, access.client_for_each_node()?)?;
     let action = match args.action {

@@ -1,6 +1,6 @@
 //! `kodo witness`: when a cluster splits, grants one part at a time the right to go on.
 //!
-//! Owns the socket and the clock. [`kodo_engine::witness::Granter`] decides on grants, one
+//! Owns the socket and the clock. [`kodo_engine::witness::VoteGranter`] decides on grants, one
 //! for each cluster. One thread handles one datagram at a time. Grants are not stored, and a
 //! restart is safe because of the hold-off. A question without the signature of a known cluster
 //! gets no answer.
@@ -22,7 +22,7 @@ use kodo_engine::limits;
 use kodo_sys::{clock, confine, machine};
 
 use self::server::{LogLine, Server};
-use self::state::{Directory, Writer};
+use self::state::{LockedDirectory, Writer};
 use crate::error::REFUSED;
 
 /// User id of nobody, on every Linux.
@@ -84,7 +84,7 @@ fn serve(options: &Witness) -> Result<Infallible, String> {
     let start = clock::boottime();
     let mut new_run_id = || machine::unique().map_err(|error| format!("no random number: {error}"));
     // Votes matter more than records, and other clusters need none.
-    let opened = entered.map(|shown| Directory::open(Path::new("."), shown?)).transpose();
+    let opened = entered.map(|shown| LockedDirectory::open(Path::new("."), shown?)).transpose();
     let state_error = opened.as_ref().err().cloned();
     let (directory, stored) = opened.unwrap_or_default().unzip();
     let mut server =

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use kodo_config::cluster::{Cidr, Node, Tls, TlsMode};
 use kodo_config::{Cluster, secrets};
 use kodo_sys::machine::random;
-use kodo_transport::tls::{Authority, Identity, PermittedName};
+use kodo_transport::tls::{Identity, PermittedName, TrustAnchors};
 use rcgen::{
     BasicConstraints, CertificateParams, CidrSubnet, DnType, ExtendedKeyUsagePurpose,
     GeneralSubtree, IsCa, Issuer, KeyPair, KeyUsagePurpose, NameConstraints,
@@ -43,7 +43,7 @@ pub(crate) struct Certificates<'a> {
 
 /// Which node certificates are issued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Scope {
+enum IssueScope {
     /// Also those of new nodes and addresses.
     Complete,
     /// Only those that expire soon.
@@ -80,7 +80,7 @@ impl<'a> Certificates<'a> {
     pub(crate) fn can_issue(&self) -> bool {
         let text = |path: PathBuf| read(&path).ok().flatten().unwrap_or_default();
         let key = KeyPair::from_pem(&text(self.directory.join(Tls::AUTHORITY_KEY))).ok();
-        let both = Authority::read(&text(self.authority())).zip(key);
+        let both = TrustAnchors::read(&text(self.authority())).zip(key);
         both.is_some_and(|(authority, key)| authority.has_key(key.public_key_raw()))
     }
 
@@ -130,13 +130,13 @@ impl<'a> Certificates<'a> {
             )?;
             report += &format!("Wrote {}. Keep it secret, like the cluster key.\n", path.display());
         }
-        self.issue(Scope::Complete).map(|issued| report + &issued)
+        self.issue(IssueScope::Complete).map(|issued| report + &issued)
     }
 
     /// Renews the certificates of kodo's own authority that end soon.
     pub(crate) fn renew(&self) -> Result<String, Error> {
         if self.mode() != TlsMode::Off && self.can_issue() {
-            self.issue(Scope::Due)
+            self.issue(IssueScope::Due)
         } else {
             Ok(String::new())
         }
@@ -147,13 +147,13 @@ impl<'a> Certificates<'a> {
     }
 
     /// Issues the node certificates of a scope.
-    fn issue(&self, scope: Scope) -> Result<String, Error> {
+    fn issue(&self, scope: IssueScope) -> Result<String, Error> {
         let path = self.directory.join(Tls::AUTHORITY_KEY);
         let key = KeyPair::from_pem(&read(&path)?.unwrap_or_default())
             .map_err(|why| format!("{} is not a private key: {why}", path.display()))?;
         let mut trusted = read(&self.authority())?.unwrap_or_default();
         let is_ours = |pem: &&str| {
-            Authority::read(pem).is_some_and(|authority| authority.has_key(key.public_key_raw()))
+            TrustAnchors::read(pem).is_some_and(|authority| authority.has_key(key.public_key_raw()))
         };
         let (ours, others): (String, String) =
             trusted.split_inclusive("-----END CERTIFICATE-----").partition(is_ours);
@@ -167,10 +167,10 @@ impl<'a> Certificates<'a> {
                 Error::refused(format!("{}: {why}", path.display())).hint("delete it")
             })?;
             let is_due = match &old {
-                None => scope == Scope::Complete,
+                None => scope == IssueScope::Complete,
                 // A loopback address stands for any name.
                 Some(old) if !is_valid(old, &trusted, &["127.0.0.1".to_owned()]) => {
-                    if scope == Scope::Complete {
+                    if scope == IssueScope::Complete {
                         let cause = format!(
                             "{} was not issued by {}",
                             path.display(),
@@ -182,7 +182,7 @@ impl<'a> Certificates<'a> {
                 }
                 Some(old) => {
                     old.validity().due().is_some()
-                        || (scope == Scope::Complete && !is_valid(old, &trusted, &names(node)))
+                        || (scope == IssueScope::Complete && !is_valid(old, &trusted, &names(node)))
                 }
             };
             if !is_due {
@@ -221,7 +221,7 @@ impl<'a> Certificates<'a> {
         // By default it follows from the key, and browsers refuse a second certificate with it.
         params.serial_number = Some(random::<16>().map_err(creation_error)?.to_vec().into());
         let earlier =
-            Authority::read(earlier).into_iter().flat_map(|authority| authority.permitted());
+            TrustAnchors::read(earlier).into_iter().flat_map(|authority| authority.permitted());
         let nodes = &self.cluster.nodes;
         let networks = nodes.iter().flat_map(|node| &node.nics).flat_map(|nic| &nic.addresses);
         let names = nodes.iter().map(|node| GeneralSubtree::DnsName(node.name.clone()));
@@ -288,7 +288,7 @@ fn names(node: &Node) -> Vec<String> {
 /// Whether an authority in `trusted` (PEM) accepts the certificate for all of `names`.
 fn is_valid(identity: &Identity, trusted: &str, names: &[String]) -> bool {
     let mut names = names.iter().filter(|name| ServerName::try_from(name.as_str()).is_ok());
-    Authority::read(trusted)
+    TrustAnchors::read(trusted)
         .is_some_and(|authority| names.all(|name| authority.accepts(identity, name).is_ok()))
 }
 

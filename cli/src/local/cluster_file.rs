@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::io::{self, IsTerminal as _};
 use std::path::Path;
 
-use kodo_config::report::{Needed, Style, load, load_with};
+use kodo_config::report::{RenderStyle, RequiredInputs, load, load_with};
 use kodo_config::{Cluster, FileKind, Severity, secrets};
 pub(crate) use kodo_host_tools::DEFAULT_FILE;
 
@@ -15,7 +15,7 @@ use crate::error::Error;
 /// the secret files.
 pub(crate) fn load_without_secrets(
     path: &Path,
-    needed: Needed,
+    needed: RequiredInputs,
 ) -> Result<(Cluster, String, BTreeSet<String>), Error> {
     let unread = RefCell::new(BTreeSet::new());
     let loader = |secret, name: &str| {
@@ -32,11 +32,11 @@ pub(crate) fn load_without_secrets(
 
 /// Reads a cluster file with its secrets. The error shows the wrong lines.
 pub(crate) fn load_cluster(path: &Path) -> Result<Cluster, String> {
-    load_cluster_with(path, Needed::Nothing)
+    load_cluster_with(path, RequiredInputs::Nothing)
 }
 
 /// As [`load_cluster`], for a command that also needs the services' inputs.
-pub(crate) fn load_cluster_with(path: &Path, needed: Needed) -> Result<Cluster, String> {
+pub(crate) fn load_cluster_with(path: &Path, needed: RequiredInputs) -> Result<Cluster, String> {
     let style = style(io::stderr().is_terminal());
     load_with(path, style, &secrets::beside(path), needed).map(|(cluster, _)| cluster)
 }
@@ -57,7 +57,7 @@ pub(crate) fn load_with_remarks(path: &Path) -> Result<(Cluster, String), Error>
     load(path, style(io::stdout().is_terminal())).map_err(Error::invalid_file)
 }
 
-fn style(terminal: bool) -> Style {
+fn style(terminal: bool) -> RenderStyle {
     let colours = terminal && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-    if colours { Style::Terminal } else { Style::Plain }
+    if colours { RenderStyle::Terminal } else { RenderStyle::Plain }
 }

@@ -2,14 +2,14 @@
 
 use std::path::Path;
 
-use kodo_host_tools::{Host, Tools};
+use kodo_host_tools::{Host, HostSettings};
 use kodo_image::program::Programs;
 
 /// The directory in which `kodo lab` keeps its files.
 pub(crate) const LAB: &str = ".lab";
 
 /// The resources that `kodo` provides to build images and run labs.
-pub(crate) fn tools(no_install: bool) -> Tools {
+pub(crate) fn tools(no_install: bool) -> HostSettings {
     const NODE: [&[u8]; 4] = [
         include_bytes!(concat!(env!("OUT_DIR"), "/init")),
         include_bytes!(concat!(env!("OUT_DIR"), "/worker")),
@@ -24,5 +24,5 @@ pub(crate) fn tools(no_install: bool) -> Tools {
         }
         all => Programs::Carried(all),
     };
-    Tools { host: Host::new(!no_install), programs, lab: LAB.into() }
+    HostSettings { host: Host::new(!no_install), programs, lab: LAB.into() }
 }

@@ -23,7 +23,7 @@ const ADDRESSES: usize = 3;
 
 /// How much of a status is shown.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Detail {
+pub(crate) enum DetailLevel {
     Brief,
     /// With release, time, view number and counters.
     Verbose,
@@ -34,7 +34,7 @@ pub(crate) enum Detail {
 pub(crate) fn render_status(
     status: &Status,
     members: &BTreeMap<String, MemberInfo>,
-    detail: Detail,
+    detail: DetailLevel,
 ) -> String {
     let mut out = String::new();
     let health = match status.health {
@@ -83,7 +83,7 @@ pub(crate) fn render_status(
 
 /// One row for each version of a service, with the nodes that have it. A brief status leaves out
 /// the services that have their image's version everywhere.
-fn version_rows(status: &Status, detail: Detail) -> Vec<Vec<String>> {
+fn version_rows(status: &Status, detail: DetailLevel) -> Vec<Vec<String>> {
     let mut services = BTreeMap::<_, BTreeMap<_, Vec<&str>>>::new();
     for node in &status.nodes {
         for (service, version) in node.versions.iter().filter(|(_, version)| !version.id.is_empty())
@@ -99,7 +99,7 @@ fn version_rows(status: &Status, detail: Detail) -> Vec<Vec<String>> {
         }
     }
     services.retain(|_, versions| {
-        detail == Detail::Verbose
+        detail == DetailLevel::Verbose
             || versions.len() > 1
             || versions.keys().any(|(_, origin)| origin.is_some())
     });
@@ -119,8 +119,9 @@ fn version_rows(status: &Status, detail: Detail) -> Vec<Vec<String>> {
 }
 
 /// The lines below the tables: staged file, BGP, witness, last alert and notes.
-fn footer(status: &Status, detail: Detail) -> String {
-    let mut out = if detail == Detail::Verbose { verbose_lines(status) } else { String::new() };
+fn footer(status: &Status, detail: DetailLevel) -> String {
+    let mut out =
+        if detail == DetailLevel::Verbose { verbose_lines(status) } else { String::new() };
     if let Some(staged) = &status.staged {
         let _ = write!(out, "cluster file: {}, staged {staged}", status.file);
         if !status.waits_for.is_empty() {
@@ -134,7 +135,7 @@ fn footer(status: &Status, detail: Detail) -> String {
     if let Some(witness) = &status.witness {
         let _ = writeln!(out, "witness: {}", self::witness(witness));
     }
-    if detail == Detail::Verbose || status.health == Health::Degraded {
+    if detail == DetailLevel::Verbose || status.health == Health::Degraded {
         if let Some(alert) = &status.last_alert {
             let _ = writeln!(out, "last alert: {} ago, {}", span(alert.ago_ms), alert.text);
         }
@@ -409,7 +410,7 @@ pub(crate) mod tests {
     }
 
     fn status(status: &Status) -> String {
-        render_status(status, &BTreeMap::new(), Detail::Verbose)
+        render_status(status, &BTreeMap::new(), DetailLevel::Verbose)
     }
 
     #[test]
@@ -418,7 +419,7 @@ pub(crate) mod tests {
         let shown = render_status(
             &serde_json::from_value(healthy()).unwrap(),
             &[("vip".into(), vip)].into(),
-            Detail::Brief,
+            DetailLevel::Brief,
         );
         assert!(
             shown.contains("www   on node1   192.168.0.33") && shown.contains("PATHS"),

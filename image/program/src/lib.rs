@@ -28,7 +28,7 @@ const GETRANDOM_FLAG: &str = "--cfg=getrandom_backend=\"linux_getrandom\"";
 /// `kodo` embeds no program. The others of [`NODE`] are taken from the same directory.
 pub const NODE_PROGRAM: &str = "KODO_NODE_PROGRAM";
 
-/// Variable that chooses [`Effort::Quick`] for images of a checkout.
+/// Variable that chooses [`OptimisationLevel::Quick`] for images of a checkout.
 pub const QUICK: &str = "KODO_QUICK";
 
 /// Variable with the path of `kodo` of the previous release, for the lab's scenarios.
@@ -36,7 +36,7 @@ pub const PREVIOUS: &str = "KODO_PREVIOUS";
 
 /// How far the compiler optimises a program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Effort {
+pub enum OptimisationLevel {
     /// What `cargo build` and `cargo test` compile anyway.
     Quick,
     /// Full optimisation, for users.
@@ -75,7 +75,12 @@ pub const COMMAND: Program = Program { package: "kodo", bin: "kodo", what: "the 
 /// The command line that compiles programs of the checkout at `workspace`, whose build results are
 /// in `target`.
 #[must_use]
-pub fn compile(workspace: &Path, programs: &[Program], effort: Effort, target: &Path) -> Command {
+pub fn compile(
+    workspace: &Path,
+    programs: &[Program],
+    effort: OptimisationLevel,
+    target: &Path,
+) -> Command {
     let mut command = cargo();
     command
         .current_dir(workspace)
@@ -86,8 +91,8 @@ pub fn compile(workspace: &Path, programs: &[Program], effort: Effort, target: &
     // are compiled once.
     let packages = if programs.contains(&COMMAND) { programs } else { &NODE };
     match effort {
-        Effort::Quick => command.arg(target).arg("--workspace"),
-        Effort::Release => command
+        OptimisationLevel::Quick => command.arg(target).arg("--workspace"),
+        OptimisationLevel::Release => command
             .arg(target.join(OPTIMISED_DIRECTORY))
             .args(packages.iter().flat_map(|package| ["--package", package.package]))
             .args(["--profile", PROFILE, "--target", TARGET])
@@ -99,10 +104,10 @@ pub fn compile(workspace: &Path, programs: &[Program], effort: Effort, target: &
 
 /// The path of the compiled program.
 #[must_use]
-pub fn compiled(program: &Program, effort: Effort, target: &Path) -> PathBuf {
+pub fn compiled(program: &Program, effort: OptimisationLevel, target: &Path) -> PathBuf {
     let directory = match effort {
-        Effort::Quick => target.join("debug"),
-        Effort::Release => target.join(OPTIMISED_DIRECTORY).join(TARGET).join(PROFILE),
+        OptimisationLevel::Quick => target.join("debug"),
+        OptimisationLevel::Release => target.join(OPTIMISED_DIRECTORY).join(TARGET).join(PROFILE),
     };
     directory.join(program.bin)
 }
@@ -115,11 +120,11 @@ impl Program {
     }
 }
 
-impl Effort {
+impl OptimisationLevel {
     /// Full optimisation, unless the environment variable [`QUICK`] is set.
     #[must_use]
-    pub fn from_environment() -> Effort {
-        std::env::var_os(QUICK).map_or(Effort::Release, |_| Effort::Quick)
+    pub fn from_environment() -> OptimisationLevel {
+        std::env::var_os(QUICK).map_or(OptimisationLevel::Release, |_| OptimisationLevel::Quick)
     }
 }
 

@@ -5,7 +5,7 @@ use super::mirrors::Mirrors;
 use super::*;
 use crate::cache::{Cache, make_directory, read, write};
 use crate::hex::hex;
-use crate::progress::Silent;
+use crate::progress::NoProgress;
 use kodo_config::cluster::Suite;
 use sha2::{Digest, Sha256};
 use std::path::PathBuf;
@@ -71,11 +71,11 @@ impl Mirror {
 
 /// Downloads `web` with its dependencies. Returns the contents of the files.
 fn fetch(repository: &Repository) -> Result<Vec<String>> {
-    let packages = repository.with_dependencies(&["web".into()], None, &mut Silent)?;
+    let packages = repository.with_dependencies(&["web".into()], None, &mut NoProgress)?;
     let download = |package| {
         repository.record(package);
         let scratch = repository.cache().scratch()?;
-        let file = repository.download(package, scratch.path(), &mut Silent)?;
+        let file = repository.download(package, scratch.path(), &mut NoProgress)?;
         Ok(String::from_utf8(read(&file)?).unwrap())
     };
     packages.values().map(download).collect()
@@ -111,7 +111,7 @@ fn lock_keeps_the_versions_and_outdated_lists_the_security_update() {
     fetch(&first).unwrap();
     write(&mirror.path("kodo.lock"), &serde_json::to_vec(&first.used_packages()).unwrap()).unwrap();
     let lock = Lock::read(&mirror.path("kodo.lock")).unwrap();
-    let outdated = || mirror.trusted(Suite::Trixie, None).outdated(&lock, &mut Silent);
+    let outdated = || mirror.trusted(Suite::Trixie, None).outdated(&lock, &mut NoProgress);
     assert_eq!(outdated().unwrap(), []);
 
     mirror.publish("trixie-security", &[("library", "13+u1")]);

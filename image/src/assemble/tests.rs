@@ -6,7 +6,7 @@ use super::*;
 use crate::artefact::{BootNic, BootSerial};
 use crate::file::File;
 use crate::plan::Machine;
-use crate::progress::Silent;
+use crate::progress::NoProgress;
 
 const KEY: &[u8] = b"0011223344556677001122334455667700112233445566770011223344556677";
 
@@ -58,14 +58,14 @@ fn machine(name: &str) -> Machine {
     }
 }
 
-fn request(dir: &Path, out: &str, nodes: &[&str]) -> Request {
+fn request(dir: &Path, out: &str, nodes: &[&str]) -> BuildRequest {
     let key = File {
         path: "etc/kodo/key".into(),
         mode: 0o600,
         content: KEY.to_vec(),
         origin: "cluster.key".into(),
     };
-    Request {
+    BuildRequest {
         programs: Programs::Carried([b"elf", b"worker", b"second", b"third"]),
         kernel: kernel::Source::Deb(fake_kernel_package(dir)),
         disk: None,
@@ -101,7 +101,7 @@ fn request(dir: &Path, out: &str, nodes: &[&str]) -> Request {
 }
 
 /// A service that is the operator's own program, with a secret in its environment.
-fn service(dir: &Path) -> root::Wanted {
+fn service(dir: &Path) -> root::RootRequest {
     let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/web.toml");
     let text = std::fs::read_to_string(example).expect("example");
     let words = "program = \"run\"\nenvironment = { PASSWORD = \"hidden\" }";
@@ -119,7 +119,7 @@ fn a_build_is_complete_repeatable_and_keeps_its_secrets() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let cache = Cache::at(dir.path().join("cache"));
     let build =
-        |out: &str| build(&request(dir.path(), out, &["node1", "node2"]), &cache, &mut Silent);
+        |out: &str| build(&request(dir.path(), out, &["node1", "node2"]), &cache, &mut NoProgress);
     let one = build("one").expect("first");
     let two = build("two").expect("second");
     assert_eq!(one.report, two.report);
@@ -180,9 +180,10 @@ fn a_node_that_left_the_cluster_leaves_no_loader_behind() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let cache = Cache::at(dir.path().join("cache"));
     let out = dir.path().join("out");
-    build(&request(dir.path(), "out", &["node1", "node2"]), &cache, &mut Silent).expect("first");
+    build(&request(dir.path(), "out", &["node1", "node2"]), &cache, &mut NoProgress)
+        .expect("first");
     assert!(out.join("node2.ipxe").exists());
-    build(&request(dir.path(), "out", &["node1"]), &cache, &mut Silent).expect("second");
+    build(&request(dir.path(), "out", &["node1"]), &cache, &mut NoProgress).expect("second");
     assert!(out.join("node1.grub").exists() && !out.join("node2.ipxe").exists());
 }
 
@@ -191,7 +192,7 @@ fn a_node_that_left_the_cluster_leaves_no_loader_behind() {
 fn bill_of_materials_is_valid_spdx() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let cache = Cache::at(dir.path().join("cache"));
-    build(&request(dir.path(), "out", &["node1"]), &cache, &mut Silent).expect("builds");
+    build(&request(dir.path(), "out", &["node1"]), &cache, &mut NoProgress).expect("builds");
     let bill = read(&dir.path().join("out").join(name::SBOM)).expect("bill");
     let bill: serde_json::Value = serde_json::from_slice(&bill).expect("reads");
     let text = |value: &serde_json::Value, key: &str| value[key].as_str().expect(key).to_owned();
@@ -242,7 +243,7 @@ fn notify_program_is_only_in_images_that_use_it() {
     for notifies in [false, true] {
         let mut request = request(dir.path(), "out", &["node1"]);
         request.plan.notifies = notifies;
-        build(&request, &cache, &mut Silent).expect("an image");
+        build(&request, &cache, &mut NoProgress).expect("an image");
         let manifest = std::fs::read_to_string(request.out.join(name::MANIFEST)).expect("manifest");
         assert_eq!(manifest.contains("\"/lib/notify\""), notifies);
     }

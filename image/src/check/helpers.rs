@@ -1,6 +1,6 @@
 //! Tests each node's generated files for nftables and BIRD.
 
-use kodo_config::start::Launch;
+use kodo_config::start::ResolvedStart;
 use kodo_generators::{bird, nftables};
 use kodo_settings::filter::Ruleset;
 
@@ -38,7 +38,7 @@ fn run_on_file(
 ) -> Result<Option<String>, Failure> {
     let mut root = root.clone();
     root.file(&TESTED_FILE[1..], 0o644, text.into(), "kodo");
-    let launch = Launch {
+    let launch = ResolvedStart {
         command: command[0].to_owned(),
         arguments: command.into_iter().chain([TESTED_FILE]).map(str::to_owned).collect(),
         environment: Vec::new(),
@@ -97,7 +97,8 @@ pub(super) fn check_ruleset(plan: &Plan, root: &Tree, node: &str, ruleset: &Rule
 pub(super) fn check_bgp(plan: &Plan, root: &Tree) -> Verdict {
     let cluster = &plan.source;
     let routed = cluster.vips.iter().filter(|vip| vip.routed).flat_map(|vip| &vip.addresses);
-    let routes: Vec<_> = routed.map(|cidr| (cidr.address, bird::Preference::Leaving)).collect();
+    let routes: Vec<_> =
+        routed.map(|cidr| (cidr.address, bird::RoutePreference::Leaving)).collect();
     for (position, node) in cluster.nodes.iter().enumerate() {
         let Some(speaker) = cluster.speaker(node) else { continue };
         for announced in [&[][..], &routes] {

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use kodo_config::seccomp;
-use kodo_config::start::{FIRST_USER, Identity, Launch};
+use kodo_config::start::{FIRST_USER, Identity, ResolvedStart};
 use kodo_sys::isolated::{Content, Entry, IsolatedCommand, Outcome};
-use kodo_sys::process::Ended;
+use kodo_sys::process::ProcessExit;
 use kodo_sys::seccomp::Filter;
 
 use super::Failure;
-use crate::archive::{self, Node, Tree};
+use crate::archive::{self, EntryContent, Tree};
 
 /// The same as for `kodo apply` on a node.
 const TIME_LIMIT: Duration = Duration::from_secs(30);
@@ -19,7 +19,7 @@ const OUTPUT_LIMIT: usize = 64 << 10;
 /// A command, and what it has on a node beside its root.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Command<'a> {
-    pub(crate) launch: &'a Launch,
+    pub(crate) launch: &'a ResolvedStart,
     pub(crate) node: &'a str,
     pub(crate) writable: &'a [String],
     pub(crate) low_ports: bool,
@@ -82,13 +82,13 @@ impl Command<'_> {
         let program = &self.launch.command;
         let outcome = self.run(root, TIME_LIMIT)?;
         match outcome.ended {
-            Some(Ended::Code(0)) => Ok(None),
-            Some(Ended::Code(code)) if outcome.output.trim().is_empty() => {
+            Some(ProcessExit::Code(0)) => Ok(None),
+            Some(ProcessExit::Code(code)) if outcome.output.trim().is_empty() => {
                 Ok(Some(format!("{program} exited with status {code}")))
             }
-            Some(Ended::Code(_)) => Ok(Some(outcome.output)),
+            Some(ProcessExit::Code(_)) => Ok(Some(outcome.output)),
             // This host may lack the memory, or be of another architecture.
-            Some(Ended::Signal(signal)) => {
+            Some(ProcessExit::Signal(signal)) => {
                 Err(Failure::Untested(format!("{program} was killed by signal {signal}")))
             }
             None => Err(Failure::Untested(format!(
@@ -115,10 +115,10 @@ fn sandbox_entry<'a>(
         entry.mode
     };
     let content = match &entry.node {
-        Node::Directory => Content::Directory,
-        Node::File(bytes) => Content::File(bytes),
-        Node::Symlink(target) => Content::Link(target),
-        Node::Fifo | Node::CharDevice { .. } => return None,
+        EntryContent::Directory => Content::Directory,
+        EntryContent::File(bytes) => Content::File(bytes),
+        EntryContent::Symlink(target) => Content::Link(target),
+        EntryContent::Fifo | EntryContent::CharDevice { .. } => return None,
     };
     Some(Entry { path, mode: (permissions & 0o7) << 6 | entry.mode & 0o077, content })
 }
@@ -136,7 +136,7 @@ mod tests {
         }
         root.file("secret", 0o600, b"root's\n".into(), "test");
         root.file("public", 0o644, b"text\n".into(), "test");
-        let launch = Launch {
+        let launch = ResolvedStart {
             arguments: vec![command.clone(), "-c".into(), script.into()],
             command,
             environment: Vec::new(),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use kodo_config::cluster::Service;
 use kodo_config::words::and;
 use kodo_sys::isolated::Outcome;
-use kodo_sys::process::Ended;
+use kodo_sys::process::ProcessExit;
 use regex_lite::Regex;
 
 use super::sandbox::Command;
@@ -16,7 +16,7 @@ use super::{Failure, SKIP_HINT, Verdict, generator_fault, places, proxy};
 use crate::archive::Tree;
 use crate::error::Error;
 use crate::plan::Plan;
-use crate::root::{self, Built};
+use crate::root::{self, BuiltRoot};
 
 const HAPROXY: &str = "/usr/sbin/haproxy";
 /// The programs whose messages are understood here, by their paths in a root.
@@ -46,19 +46,19 @@ const FATAL_START_ERRORS: [&str; 9] = [
 ];
 
 /// The name of the first of the known `PROGRAMS` that the root contains.
-fn known_program(root: &Built) -> Option<&'static str> {
+fn known_program(root: &BuiltRoot) -> Option<&'static str> {
     let found = PROGRAMS.iter().find(|(path, _)| root.tree.content(path).is_some());
     found.map(|(_, name)| *name)
 }
 
 /// Whether there is something to test, or to report as untested.
-pub(super) fn has_configuration(service: &Service, root: &Built) -> bool {
+pub(super) fn has_configuration(service: &Service, root: &BuiltRoot) -> bool {
     service.has_check() || known_program(root).is_some()
 }
 
 /// Runs a service's check command for each node, and for each later state of its proxies. A known
 /// program is also started briefly.
-pub(super) fn check(plan: &Plan, service: &Service, root: &Built) -> Verdict {
+pub(super) fn check(plan: &Plan, service: &Service, root: &BuiltRoot) -> Verdict {
     let check = service.check_command(&root.start).map_err(Failure::Untested)?;
     let Some((mut check, settings)) = check.zip(service.kind.root()) else {
         return Err(Failure::Untested("it has no `check_arguments`".into()));
@@ -107,7 +107,7 @@ pub(super) fn check(plan: &Plan, service: &Service, root: &Built) -> Verdict {
 struct TestedService<'a> {
     plan: &'a Plan,
     service: &'a Service,
-    root: &'a Built,
+    root: &'a BuiltRoot,
     /// The mount point of its volume.
     volume: Option<&'a String>,
 }
@@ -120,7 +120,7 @@ impl TestedService<'_> {
         let Outcome { ended: Some(ended), mut output } = command.run(tree, START_TIME)? else {
             return Ok(None);
         };
-        if ended == Ended::Code(0) {
+        if ended == ProcessExit::Code(0) {
             output += "\nIt has gone into the background, which a node takes for its end. For nginx, write `daemon off;`";
         } else if !FATAL_START_ERRORS.iter().any(|words| output.contains(words)) {
             return Ok(Some(format!(

@@ -5,7 +5,7 @@ use std::path::Path;
 use super::*;
 use crate::apt::Repository;
 use crate::cache::{Cache, make_directory, write};
-use crate::progress::Silent;
+use crate::progress::NoProgress;
 use crate::{plan, tools};
 
 const GATEWAY: &str = include_str!("../../examples/gateway.toml");
@@ -36,8 +36,8 @@ fn load(home: &Path, text: String) -> Plan {
 }
 
 /// Tests the roots of a plan. `None`, and a skipped test, if this host forbids that.
-fn verdict(plan: &Plan, roots: &[root::Built]) -> Option<Result<Vec<String>, String>> {
-    let verdict = run(plan, roots, None, &mut Silent).map_err(|error| error.to_string());
+fn verdict(plan: &Plan, roots: &[root::BuiltRoot]) -> Option<Result<Vec<String>, String>> {
+    let verdict = run(plan, roots, None, &mut NoProgress).map_err(|error| error.to_string());
     if verdict.iter().flatten().any(|untested| untested.contains("user namespace")) {
         kodo_tests_support::skip::skip("needs user namespaces");
         return None;
@@ -62,7 +62,7 @@ fn check_own_file(
     );
     let text = if dns { GATEWAY.replace(ADD_DNS.0, ADD_DNS.1) } else { GATEWAY.to_owned() };
     let plan = load(home.path(), text + &service);
-    let root = root::build(&plan.roots[0], &repository(&plan), &mut Silent).expect("a root");
+    let root = root::build(&plan.roots[0], &repository(&plan), &mut NoProgress).expect("a root");
     verdict(&plan, &[root])
 }
 
@@ -178,7 +178,7 @@ fn generated_file_is_tested_in_each_state() {
     let text = GATEWAY.replace(ADD_DNS.0, ADD_DNS.1) + SHOP;
     let line = text.lines().position(|line| line.contains("# the shop")).expect("its table") + 1;
     let plan = load(Path::new(""), text);
-    let sound = root::build(&plan.roots[0], &repository(&plan), &mut Silent).expect("a root");
+    let sound = root::build(&plan.roots[0], &repository(&plan), &mut NoProgress).expect("a root");
     let Some(verdict_of_sound) = verdict(&plan, std::slice::from_ref(&sound)) else { return };
     assert_eq!(verdict_of_sound, Ok(Vec::new()));
     for (old, new, state) in [
@@ -203,7 +203,7 @@ fn generated_file_is_tested_in_each_state() {
 fn wrong_rule_for_nft_is_refused_with_its_line() {
     let plan = load(Path::new(""), GATEWAY.to_owned());
     let (tools, _) =
-        tools::tree(&plan, &repository(&plan), &mut Silent).expect("built").expect("nft");
+        tools::tree(&plan, &repository(&plan), &mut NoProgress).expect("built").expect("nft");
     let mut rules = plan.source.ruleset(&plan.source.nodes[0]).expect("rules");
     let allowed = rules.rules.iter_mut().find(|rule| rule.reason == "allowed").expect("a rule");
     allowed.matches += " ip sadr 10.0.0.1";

@@ -3,7 +3,7 @@
 use super::MIB;
 use crate::error::{Error, Result};
 use crate::plan::Plan;
-use crate::progress::{Progress, Total};
+use crate::progress::{Progress, StepSize};
 use crate::report::size;
 use kodo_partitions::install::{InstallTables, KeptPartitions};
 use kodo_partitions::{ALIGNMENT, Geometry, Partition, Table};
@@ -17,14 +17,14 @@ const CHUNK_SIZE: u64 = 4 * MIB;
 
 /// A disk that is to get `kodo.img`.
 #[derive(Debug)]
-pub struct Target {
+pub struct InstallTarget {
     disk: File,
     path: PathBuf,
     geometry: Geometry,
     kept: KeptPartitions,
 }
 
-impl Target {
+impl InstallTarget {
     /// Takes a disk that is open for reading and writing. Nothing on it will be kept.
     pub fn new(mut disk: File, path: &Path, sector: u64) -> Result<Self> {
         let read_error = |error| Error::file("read", path, &error);
@@ -83,7 +83,7 @@ impl Target {
                 .next("use another disk; --erase makes room by destroying every partition"));
         };
         progress
-            .begin(&format!("write {}", self.path.display()), Some(Total::Bytes(tables.length)));
+            .begin(&format!("write {}", self.path.display()), Some(StepSize::Bytes(tables.length)));
         self.copy(&source, &tables, progress)
             .map_err(|error| Error::file("write", &self.path, &error))?;
         progress.end(&match self.kept().as_str() {

@@ -16,13 +16,13 @@ const BACKUP_SIZE: u64 = 2 * SMALL_SECTOR_LIST_OFFSET;
 
 /// Partition type.
 #[derive(Clone, Copy)]
-pub(super) enum Kind {
+pub(super) enum PartitionType {
     Bios,
     Efi,
     Data,
 }
 
-impl Kind {
+impl PartitionType {
     /// The type as stored in a table: the first three groups are little-endian.
     fn guid(self) -> [u8; 16] {
         match self {
@@ -36,13 +36,13 @@ impl Kind {
 /// A partition, in bytes.
 pub(super) struct Partition {
     name: String,
-    kind: Kind,
+    kind: PartitionType,
     pub(super) start: u64,
     size: u64,
 }
 
 impl Partition {
-    pub(super) fn new(name: &str, kind: Kind, size: u64) -> Self {
+    pub(super) fn new(name: &str, kind: PartitionType, size: u64) -> Self {
         Self { name: name.to_owned(), kind, start: 0, size }
     }
 }

@@ -8,7 +8,7 @@ use crate::cache::{make_directory, read, write};
 use crate::deb;
 use crate::error::{Error, Result};
 use crate::hex::hex;
-use crate::progress::{Progress, Total};
+use crate::progress::{Progress, StepSize};
 use crate::watched::run_watched;
 use kodo_packing::Compression;
 use sha2::{Digest, Sha256};
@@ -130,7 +130,7 @@ fn first_ignored_option<'a>(wanted: &'a str, got: &str) -> Option<&'a str> {
 
 fn compile(source: &Path, progress: &mut dyn Progress) -> Result<()> {
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
-    progress.begin("compile the kernel", Some(Total::Files(FILES)));
+    progress.begin("compile the kernel", Some(StepSize::Files(FILES)));
     let mut done = 0;
     let jobs = format!("--jobs={processors}");
     run(make(source).args([&jobs, "bzImage"]), |_| {

@@ -87,7 +87,7 @@ fn elf_dependencies(
     files: &dyn Files,
     dependency: &Dependency,
     real: &str,
-    mut needs: elf::Needs,
+    mut needs: elf::ElfDependencies,
     more: &[String],
     missing: &mut BTreeMap<String, BTreeSet<String>>,
 ) -> Vec<Dependency> {

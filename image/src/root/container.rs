@@ -3,10 +3,10 @@
 
 use std::path::Path;
 
-use kodo_config::start::Start;
+use kodo_config::start::ImageStartSettings;
 
 use super::oci::{self, RunConfig};
-use super::{Wanted, identity};
+use super::{RootRequest, identity};
 use crate::archive::Tree;
 use crate::error::{Error, Result};
 use crate::progress::Progress;
@@ -15,7 +15,7 @@ use crate::source::{Source, SourceKind};
 /// An unpacked container image.
 pub(super) struct Container {
     pub(super) tree: Tree,
-    pub(super) start: Start,
+    pub(super) start: ImageStartSettings,
     /// Its name and digest, for the manifest.
     pub(super) source: Source,
     run: RunConfig,
@@ -40,7 +40,7 @@ pub(super) fn read(path: &Path, shown: &str, progress: &mut dyn Progress) -> Res
         command.push(arguments.remove(0));
     }
     let pairs = run.env.iter().flatten().filter_map(|pair| pair.split_once('='));
-    let mut start = Start {
+    let mut start = ImageStartSettings {
         entrypoint: command,
         arguments,
         environment: pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
@@ -68,7 +68,7 @@ pub(super) fn read(path: &Path, shown: &str, progress: &mut dyn Progress) -> Res
 impl Container {
     /// Takes the image's user, unless the service names its own. Returns a note for each setting of
     /// the image that the service does not get, with its remedy.
-    pub(super) fn adapt_to(&mut self, wanted: &Wanted) -> Result<Vec<String>> {
+    pub(super) fn adapt_to(&mut self, wanted: &RootRequest) -> Result<Vec<String>> {
         let run = &self.run;
         let mut notes = Vec::new();
         if wanted.root.user.is_none() {
@@ -163,7 +163,7 @@ mod tests {
         let source =
             Source { name: String::new(), version: None, sha256: None, kind: SourceKind::Oci };
         let run = serde_json::from_value(run).unwrap();
-        let mut image = Container { tree, start: Start::default(), source, run };
+        let mut image = Container { tree, start: ImageStartSettings::default(), source, run };
         let notes =
             image.adapt_to(&super::super::wanted(&cluster, Path::new("")).unwrap()[0]).unwrap();
         (notes, image.start.identity.map(|identity| identity.user))

@@ -6,17 +6,17 @@
 //! maintainer script runs; `configure` makes the files that applications miss most.
 
 use super::closure::{self, Closure, Files};
-use super::unpack::{Room, Rules, Unpacker};
+use super::unpack::{MergeRules, RemainingSpace, Unpacker};
 use kodo_config::cluster::Suite;
 
 use super::{Matches, Patterns, configure, merged_usr_root, postgresql, whole};
 use crate::apt::{Package, Packages, Repository};
-use crate::archive::{Node, Tree};
+use crate::archive::{EntryContent, Tree};
 use crate::cache::read;
 use crate::deb;
 use crate::error::{Error, Result};
 use crate::hex::hex;
-use crate::progress::{Progress, Silent};
+use crate::progress::{NoProgress, Progress};
 use crate::source::Source;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
@@ -25,7 +25,7 @@ use std::sync::Arc;
 
 /// Request for a root from packages.
 #[derive(Debug)]
-pub struct Wanted<'a> {
+pub struct DebianRootRequest<'a> {
     /// Names of the packages.
     pub packages: &'a [String],
     /// The subset of `packages` that is kept whole, with dependencies.
@@ -44,7 +44,7 @@ const OLD_ZONES: &str = "tzdata-legacy";
 
 /// Builds the root. Also returns the packages whose files it contains.
 pub fn root(
-    wanted: &Wanted<'_>,
+    wanted: &DebianRootRequest<'_>,
     repository: &Repository,
     progress: &mut dyn Progress,
 ) -> Result<(Tree, Vec<Source>)> {
@@ -63,12 +63,17 @@ pub fn root(
             offers = found;
         }
     }
-    from_offers(&Wanted { packages: &packages, ..*wanted }, &offers, repository, progress)
+    from_offers(
+        &DebianRootRequest { packages: &packages, ..*wanted },
+        &offers,
+        repository,
+        progress,
+    )
 }
 
 /// Unpacks packages of `offers` in rounds, until no further one could supply a missing file.
 fn from_offers(
-    wanted: &Wanted<'_>,
+    wanted: &DebianRootRequest<'_>,
     offers: &Packages,
     repository: &Repository,
     progress: &mut dyn Progress,
@@ -77,7 +82,7 @@ fn from_offers(
     let mut next: BTreeSet<String> = wanted.packages.iter().chain(&whole).cloned().collect();
     let mut pool = UnpackedPackages {
         tree: merged_usr_root(),
-        room: Room::default(),
+        room: RemainingSpace::default(),
         have: BTreeSet::new(),
         whole,
         offers,
@@ -107,7 +112,7 @@ fn from_offers(
 /// Packages unpacked so far.
 struct UnpackedPackages<'a> {
     tree: Tree,
-    room: Room,
+    room: RemainingSpace,
     have: BTreeSet<String>,
     /// The packages that are kept whole.
     whole: BTreeSet<String>,
@@ -131,7 +136,7 @@ impl Files for Tree {
     fn open(&self, path: &str) -> Option<(String, Arc<Vec<u8>>)> {
         let (found, entry) = self.find(path)?;
         match &entry.node {
-            Node::File(content) => Some((format!("/{}", found.path), Arc::clone(content))),
+            EntryContent::File(content) => Some((format!("/{}", found.path), Arc::clone(content))),
             _ => None,
         }
     }
@@ -167,11 +172,13 @@ impl UnpackedPackages<'_> {
             let origin = package.origin();
             let tree = &mut self.tree;
             let room = &mut self.room;
-            let mut unpacker = Unpacker::new(tree, room, Rules::Package, &origin);
+            let mut unpacker = Unpacker::new(tree, room, MergeRules::Package, &origin);
             let refuse = |why: super::unpack::UnpackError| {
                 Error::file("unpack", &deb, &why).next("report it: Debian ships no such package")
             };
-            deb::for_each_entry(&deb, &mut Silent, |entry| unpacker.entry(entry).map_err(refuse))?;
+            deb::for_each_entry(&deb, &mut NoProgress, |entry| {
+                unpacker.entry(entry).map_err(refuse)
+            })?;
             configure::add_generated_files(&mut self.tree, package)?;
             done += package.size;
             progress.advance(done);
@@ -181,7 +188,7 @@ impl UnpackedPackages<'_> {
     }
 
     /// Finds which of the unpacked files the root needs, and which files are still missing.
-    fn requirements(&self, wanted: &Wanted<'_>) -> Requirements {
+    fn requirements(&self, wanted: &DebianRootRequest<'_>) -> Requirements {
         let mut tree = self.tree.clone();
         super::lay_over(&mut tree, wanted.overlay);
         let Matches { mut kept, on_the_way, unmatched } = wanted.keep.matches(&tree);
@@ -196,7 +203,9 @@ impl UnpackedPackages<'_> {
             kept.iter().map(String::as_str).filter(is_elf).map(absolute).collect();
         from.insert(wanted.command.to_owned());
         from.extend(wanted.overlay.entries().filter_map(|(path, entry)| match &entry.node {
-            Node::Symlink(target) if tree.find(path).is_none() || tree.content(path).is_some() => {
+            EntryContent::Symlink(target)
+                if tree.find(path).is_none() || tree.content(path).is_some() =>
+            {
                 Some(target.clone())
             }
             _ => None,
@@ -248,7 +257,7 @@ impl UnpackedPackages<'_> {
     fn into_reduced_root(
         self,
         state: &Requirements,
-        wanted: &Wanted<'_>,
+        wanted: &DebianRootRequest<'_>,
     ) -> Result<(Tree, Vec<Source>)> {
         let refuse = |why: String| {
             let packages = wanted.packages.join(", ");
@@ -284,7 +293,7 @@ impl UnpackedPackages<'_> {
             }
         }
         let entries = root.entries().map(|(_, entry)| entry);
-        let entries = entries.filter(|entry| entry.node != Node::Directory);
+        let entries = entries.filter(|entry| entry.node != EntryContent::Directory);
         let used: BTreeSet<&str> = entries.map(|entry| package_of(&entry.origin)).collect();
         let packages = self.offers.values();
         let packages = packages.filter(|package| used.contains(package.name.as_str()));
@@ -335,7 +344,7 @@ fn fetch_deb(
 mod tests {
     use super::*;
     use crate::cache::{Cache, make_directory, write};
-    use crate::progress::Silent;
+    use crate::progress::NoProgress;
     use crate::root::unpack::tests::{archive, file};
 
     /// Puts a package into the cache, as if it had been fetched.
@@ -391,7 +400,7 @@ mod tests {
     ) -> Result<(Tree, Vec<Source>)> {
         let keep: Vec<String> = keep.iter().map(|pattern| (*pattern).to_owned()).collect();
         let keep = Patterns::new(&keep)?;
-        let wanted = Wanted {
+        let wanted = DebianRootRequest {
             suite: None,
             whole: &[],
             packages: &["app".to_owned()],
@@ -403,7 +412,7 @@ mod tests {
             &wanted,
             offers,
             &Repository::new(&Cache::at(cache.to_owned()), None, None),
-            &mut Silent,
+            &mut NoProgress,
         )
     }
 
@@ -415,7 +424,7 @@ mod tests {
             .unwrap_or_else(|error| panic!("{error}"));
         let files: Vec<&str> = tree
             .entries()
-            .filter(|(_, entry)| matches!(entry.node, Node::File(_)))
+            .filter(|(_, entry)| matches!(entry.node, EntryContent::File(_)))
             .map(|(path, _)| path)
             .collect();
         assert_eq!(files, ["etc/app/a.conf", "usr/bin/app", "usr/bin/base", "usr/bin/shell"]);

@@ -7,7 +7,7 @@ use object::read::elf::{Dyn, FileHeader, ProgramHeader};
 
 /// The dependencies of an object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Needs {
+pub struct ElfDependencies {
     /// The dynamic loader.
     pub interpreter: Option<String>,
     /// Names of libraries, in the object's order.
@@ -19,14 +19,14 @@ pub struct Needs {
 }
 
 /// Reads an object; `None` if the file is not an ELF object.
-pub fn needs(bytes: &[u8]) -> Result<Option<Needs>, String> {
+pub fn needs(bytes: &[u8]) -> Result<Option<ElfDependencies>, String> {
     if !bytes.starts_with(&elf::ELFMAG) {
         return Ok(None);
     }
     read(bytes).map(Some)
 }
 
-fn read(bytes: &[u8]) -> Result<Needs, String> {
+fn read(bytes: &[u8]) -> Result<ElfDependencies, String> {
     const OTHER: &str = "it is for another kind of machine; nodes are x86-64";
     let damaged = |error: object::Error| format!("it is damaged: {error}");
     let header = FileHeader64::<LittleEndian>::parse(bytes).map_err(|_| OTHER.to_owned())?;
@@ -34,7 +34,7 @@ fn read(bytes: &[u8]) -> Result<Needs, String> {
     if header.e_machine(endian) != elf::EM_X86_64 {
         return Err(OTHER.into());
     }
-    let mut needs = Needs::default();
+    let mut needs = ElfDependencies::default();
     let segments = header.program_headers(endian, bytes).map_err(damaged)?;
     let mut entries = &[][..];
     for segment in segments {

@@ -3,14 +3,14 @@
 
 use std::path::Path;
 
-use kodo_config::cluster::{Cluster, Origin, Recipe, Service};
+use kodo_config::cluster::{Cluster, Recipe, RootOrigin, Service};
 
 use super::container::{self, Container};
 use super::{host, recipes};
-use crate::archive::{Node, Tree};
+use crate::archive::{EntryContent, Tree};
 use crate::error::{Error, Result};
 use crate::limits;
-use crate::progress::{Progress, Silent};
+use crate::progress::{NoProgress, Progress};
 use crate::root::recipes::RequestLog;
 use crate::secrets::Secrets;
 use crate::source::Source;
@@ -30,15 +30,16 @@ pub fn check(cluster: &Cluster, service: &Service, base: &Path) -> Result<Vec<St
             refuse_secrets_in_overlay(&overlay, secrets)?;
         }
         match root.origin.get_ref() {
-            Origin::Oci(file) => {
-                let notes = read_container(base, file, secrets, &mut Silent)?.adapt_to(&wanted)?;
+            RootOrigin::Oci(file) => {
+                let notes =
+                    read_container(base, file, secrets, &mut NoProgress)?.adapt_to(&wanted)?;
                 Ok(notes.iter().map(|note| format!("{file}: {note}")).collect())
             }
             // Its libraries may be only on the host that builds the image.
-            Origin::Program(file) => {
+            RootOrigin::Program(file) => {
                 refuse_secrets_in_program(base, file, secrets).map(|()| Vec::new())
             }
-            Origin::Debian(_) => Ok(Vec::new()),
+            RootOrigin::Debian(_) => Ok(Vec::new()),
         }
     };
     check().map_err(|error| error.within(&format!("service {}", service.name)))
@@ -107,7 +108,7 @@ fn refuse_secrets(
     remedy: &str,
 ) -> Result<()> {
     for (path, entry) in tree.entries() {
-        if let Node::File(content) = &entry.node
+        if let EntryContent::File(content) = &entry.node
             && let Some(finding) = secrets.find(content)
         {
             return Err(

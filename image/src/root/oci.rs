@@ -10,7 +10,7 @@ mod survey;
 
 pub use self::survey::Size;
 use self::survey::SizeSurvey;
-use super::unpack::{Room, Rules, UnpackError, Unpacker};
+use super::unpack::{MergeRules, RemainingSpace, UnpackError, Unpacker};
 use crate::archive::Tree;
 use crate::hex::hex;
 use crate::limits;
@@ -258,7 +258,7 @@ fn read_image(
     }
     survey.size().check().map_err(Fault::Root)?;
     let mut tree = Tree::default();
-    let mut room = Room::of_layers();
+    let mut room = RemainingSpace::of_layers();
     let total = layers.len();
     for (position, (layer, expected)) in layers.iter().zip(&expected).enumerate() {
         step(position + 1, total);
@@ -434,7 +434,7 @@ impl<'a, R: Read + Seek> Archive<'a, R> {
         layer: &Blob,
         expected: &str,
         tree: &mut Tree,
-        room: &mut Room,
+        room: &mut RemainingSpace,
     ) -> Result<(), Fault> {
         if let Some(digest) = &layer.digest {
             let mut file = HashingReader::new(self.open_file(&layer.file)?, u64::MAX);
@@ -448,7 +448,7 @@ impl<'a, R: Read + Seek> Archive<'a, R> {
         let mut unpacked = HashingReader::new(compression.open(file)?, layer_size_limit(room));
         let refuse = |why: UnpackError| Fault::Layer(short_digest(expected), why);
         let origin = format!("layer {expected}");
-        Unpacker::new(tree, room, Rules::Layer, &origin)
+        Unpacker::new(tree, room, MergeRules::Layer, &origin)
             .archive((&mut unpacked).chain(io::repeat(0).take(END_PADDING)))
             .map_err(refuse)?;
         io::copy(&mut unpacked, &mut io::sink())
@@ -462,7 +462,7 @@ impl<'a, R: Read + Seek> Archive<'a, R> {
 
 /// The size limit of a decompressed layer. Headers and padding add to the size that the root may
 /// have.
-fn layer_size_limit(room: &Room) -> u64 {
+fn layer_size_limit(room: &RemainingSpace) -> u64 {
     room.bytes().saturating_add(limits::ROOT_BYTES)
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::archive::{Node, Tree};
+use crate::archive::{EntryContent, Tree};
 use crate::error::{Error, Result};
 
 /// Patterns of kept files.
@@ -43,8 +43,9 @@ impl Patterns {
         };
         let mut all = Matches::default();
         let node = |path: &String| tree.get(path).map(|entry| &entry.node);
-        let is_leaf = |path: &String| node(path).is_some_and(|node| *node != Node::Directory);
-        let is_file = |path: &String| matches!(node(path), Some(Node::File(_)));
+        let is_leaf =
+            |path: &String| node(path).is_some_and(|node| *node != EntryContent::Directory);
+        let is_file = |path: &String| matches!(node(path), Some(EntryContent::File(_)));
         for (text, pattern) in &self.0 {
             let mut found: Vec<String> = match tree.resolve(text) {
                 Some(found) => {

@@ -1,15 +1,15 @@
 //! `persistent`: replaces directories of a root by links to the volume, and keeps their content for
 //! the first start.
 
-use kodo_config::cluster::Layout;
+use kodo_config::cluster::ApplicationLayout;
 
 use super::{add_link, put};
-use crate::archive::{Node, Tree};
+use crate::archive::{EntryContent, Tree};
 use crate::error::{Error, Result};
 
-/// Moves the content of each persistent directory below [`Layout::SEEDS`], and replaces the
-/// directory with a link to the volume.
-pub(super) fn relocate(tree: &mut Tree, layout: &Layout) -> Result<()> {
+/// Moves the content of each persistent directory below [`ApplicationLayout::SEEDS`], and replaces
+/// the directory with a link to the volume.
+pub(super) fn relocate(tree: &mut Tree, layout: &ApplicationLayout) -> Result<()> {
     for (from, to) in &layout.persistent {
         let refused = |why: &str, next: &str| {
             Err(Error::new(format!("cannot make {from} persistent")).because(why).next(next))
@@ -27,7 +27,7 @@ pub(super) fn relocate(tree: &mut Tree, layout: &Layout) -> Result<()> {
             add_link(tree, from, to)?;
             continue;
         };
-        if entry.node != Node::Directory {
+        if entry.node != EntryContent::Directory {
             return refused(
                 "it is a file",
                 "name its directory, or point to the volume with `links`",
@@ -35,17 +35,19 @@ pub(super) fn relocate(tree: &mut Tree, layout: &Layout) -> Result<()> {
         }
         for path in tree.below(&found.path) {
             let Some(mut entry) = tree.get(&path).cloned() else { continue };
-            if let Node::Symlink(target) = &mut entry.node
+            if let EntryContent::Symlink(target) = &mut entry.node
                 && target.starts_with("..")
                 && let Some(real) = tree.resolve(&path)
             {
                 *target = format!("/{}", real.path);
             }
             // The service's user copies this entry to the volume, and so must be able to read it.
-            entry.mode |= if entry.node == Node::Directory { 0o555 } else { 0o444 };
-            if let Some(at) =
-                tree.insertion_path(&format!("{}{to}{}", Layout::SEEDS, &path[found.path.len()..]))
-            {
+            entry.mode |= if entry.node == EntryContent::Directory { 0o555 } else { 0o444 };
+            if let Some(at) = tree.insertion_path(&format!(
+                "{}{to}{}",
+                ApplicationLayout::SEEDS,
+                &path[found.path.len()..]
+            )) {
                 tree.insert(&at, entry);
             }
         }
@@ -56,5 +58,5 @@ pub(super) fn relocate(tree: &mut Tree, layout: &Layout) -> Result<()> {
         return Ok(());
     }
     let list: String = layout.persistent.values().map(|to| format!("{to}\n")).collect();
-    put(tree, Layout::SEED_LIST, 0o644, list.into_bytes(), "persistent")
+    put(tree, ApplicationLayout::SEED_LIST, 0o644, list.into_bytes(), "persistent")
 }

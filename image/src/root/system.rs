@@ -3,12 +3,12 @@
 
 use kodo_config::start::{Identity, default_users};
 
-use super::{Wanted, identity, put};
-use crate::archive::{Node, Tree};
+use super::{RootRequest, identity, put};
+use crate::archive::{EntryContent, Tree};
 use crate::error::Result;
 
 /// The home directory of a service whose image names none. It is always writable.
-pub(super) fn home(wanted: &Wanted) -> &'static str {
+pub(super) fn home(wanted: &RootRequest) -> &'static str {
     if wanted.root.writable.iter().any(|path| path == "/tmp") { "/tmp" } else { "/dev/shm" }
 }
 
@@ -17,7 +17,7 @@ pub(super) fn home(wanted: &Wanted) -> &'static str {
 pub(super) fn complete(
     tree: &mut Tree,
     own: &Tree,
-    wanted: &Wanted,
+    wanted: &RootRequest,
     user: Option<&Identity>,
 ) -> Result<()> {
     let mut accounts =
@@ -55,7 +55,7 @@ pub(super) fn complete(
             continue;
         }
         let old = match tree.get(path).map(|entry| &entry.node) {
-            Some(Node::File(old)) => old.trim_ascii_end(),
+            Some(EntryContent::File(old)) => old.trim_ascii_end(),
             // A link may lead to a file that is written at the start.
             Some(_) => continue,
             None => &[],

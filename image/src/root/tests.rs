@@ -3,7 +3,7 @@
 use kodo_config::start::Identity;
 
 use super::*;
-use crate::progress::Silent;
+use crate::progress::NoProgress;
 
 fn tree() -> Tree {
     let mut tree = merged_usr_root();
@@ -45,11 +45,11 @@ fn overlay_replaces_files_and_follows_links() {
     lay_over(&mut root, &over);
     assert_eq!(root.content("usr/lib/a/mod_x.so").expect("x").as_slice(), b"mine");
     assert_eq!(root.content("usr/lib/a/mod_y.so/below").expect("y").as_slice(), b"mine");
-    assert!(matches!(root.get("lib").expect("lib").node, Node::Symlink(_)));
+    assert!(matches!(root.get("lib").expect("lib").node, EntryContent::Symlink(_)));
 }
 
 /// A service with these settings, in a group with a volume at `/data`.
-fn service(settings: &str, base: &Path) -> Wanted {
+fn service(settings: &str, base: &Path) -> RootRequest {
     let text = include_str!("../../examples/mariadb.toml")
         .replace("recipe = \"mariadb-volume\"", &format!("program = \"run\"\n{settings}"));
     let cluster = Cluster::parse("a.toml", &text, &kodo_config::no_files)
@@ -98,7 +98,7 @@ fn hosts_and_accounts_are_completed_unless_the_operator_has_written_them() {
     root.symlink("etc/hosts", "/run/hosts", "p 1");
     assert!(matches!(
         completed(root, &Tree::default()).get("etc/hosts").expect("a link").node,
-        Node::Symlink(_)
+        EntryContent::Symlink(_)
     ));
 }
 
@@ -120,7 +120,7 @@ fn files_reach_their_places_with_times_that_follow_their_content() {
         }
         let settings = "files = { \"/www\" = \"site\", \"/etc/b.ini\" = \"a.ini\" }\npersistent = { \"/www/data\" = \"/data/www\" }";
         let repository = Repository::new(&crate::cache::Cache::at(home.path().into()), None, None);
-        build(&service(settings, home.path()), &repository, &mut Silent)
+        build(&service(settings, home.path()), &repository, &mut NoProgress)
             .unwrap_or_else(|error| panic!("{error}"))
             .tree
     };
@@ -130,7 +130,10 @@ fn files_reach_their_places_with_times_that_follow_their_content() {
         ["etc/b.ini", "usr/lib/kodo/seeds/data/www/first"].map(|path| text(&tree, path)),
         ["ini", "seed"]
     );
-    assert_eq!(tree.get("www/data").expect("a link").node, Node::Symlink("/data/www".into()));
+    assert_eq!(
+        tree.get("www/data").expect("a link").node,
+        EntryContent::Symlink("/data/www".into())
+    );
     let [first, same, other] = [tree, built("one"), built("two")]
         .map(|tree| tree.get("www/page").expect("a page").modified);
     assert!(first == same && first != other && first > 0);
@@ -155,7 +158,7 @@ fn mount_point_through_a_link_is_refused() {
 }
 
 /// The example cluster with other settings for its service.
-fn wanted(dir: &Path, service: &str) -> Wanted {
+fn wanted(dir: &Path, service: &str) -> RootRequest {
     let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/web.toml");
     let text = std::fs::read_to_string(example).expect("example");
     let file = dir.join("cluster.toml");
@@ -184,7 +187,7 @@ fn a_program_a_recipe_and_files_become_a_root() {
         "recipe = \"./mine\"\nfiles = \"content\"\nuser = \"who\"\nenvironment = { B = \"2\" }";
     let wanted = wanted(dir.path(), service);
     let cache = Repository::new(&crate::cache::Cache::at(dir.path().join("cache")), None, None);
-    let built = build(&wanted, &cache, &mut Silent).unwrap_or_else(|error| panic!("{error}"));
+    let built = build(&wanted, &cache, &mut NoProgress).unwrap_or_else(|error| panic!("{error}"));
     let text =
         |path: &str| String::from_utf8_lossy(built.tree.content(path).expect(path)).into_owned();
     assert_eq!(text("/etc/conf"), "port 80 of web\n");
@@ -199,9 +202,9 @@ fn a_program_a_recipe_and_files_become_a_root() {
             && built.launch.environment.contains(&"B=2".into())
     );
     assert_eq!(built.launch.identity.as_ref().map(|who| (who.user, who.group)), Some((4000, 4001)));
-    assert_eq!(Start::from_bytes(&built.start.to_bytes()), Ok(built.start.clone()));
-    assert!(Start::from_bytes(b"\xff\xff").is_err());
-    let again = build(&wanted, &cache, &mut Silent).unwrap_or_else(|error| panic!("{error}"));
+    assert_eq!(ImageStartSettings::from_bytes(&built.start.to_bytes()), Ok(built.start.clone()));
+    assert!(ImageStartSettings::from_bytes(b"\xff\xff").is_err());
+    let again = build(&wanted, &cache, &mut NoProgress).unwrap_or_else(|error| panic!("{error}"));
     assert_eq!(
         again.tree.to_cpio().expect("one"),
         built.tree.to_cpio().expect("two"),
@@ -211,7 +214,7 @@ fn a_program_a_recipe_and_files_become_a_root() {
 
 #[test]
 fn missing_program_or_directory_is_refused() {
-    let launch = |command: &str, directory: &str| Launch {
+    let launch = |command: &str, directory: &str| ResolvedStart {
         command: command.into(),
         arguments: vec![],
         environment: vec![],

@@ -4,7 +4,7 @@
 //! say. Names that are not UTF-8 are refused. Devices are left out, and set-user and set-group bits
 //! are dropped, so a service gains no rights.
 
-use crate::archive::{Entry, Node, Tree, join};
+use crate::archive::{Entry, EntryContent, Tree, join};
 use crate::limits;
 use kodo_sealed::tar::Tar;
 use std::collections::BTreeSet;
@@ -47,21 +47,21 @@ impl From<std::io::Error> for UnpackError {
 
 /// Space that is left in a root.
 #[derive(Clone, Debug)]
-pub struct Room {
+pub struct RemainingSpace {
     bytes: u64,
     entries: usize,
 }
 
-impl Default for Room {
+impl Default for RemainingSpace {
     fn default() -> Self {
         Self { bytes: limits::ROOT_BYTES, entries: limits::ROOT_ENTRIES }
     }
 }
 
-impl Room {
+impl RemainingSpace {
     /// The space for all layers of a container image, which may replace each other's files.
-    pub(super) fn of_layers() -> Room {
-        Room { bytes: limits::ARCHIVE_BYTES, entries: limits::LAYER_ENTRIES }
+    pub(super) fn of_layers() -> RemainingSpace {
+        RemainingSpace { bytes: limits::ARCHIVE_BYTES, entries: limits::LAYER_ENTRIES }
     }
 
     /// Counts an entry of this size against the space that is left.
@@ -85,7 +85,7 @@ pub(super) fn is_file(kind: tar::EntryType) -> bool {
 
 /// How an archive's entries combine with existing ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rules {
+pub enum MergeRules {
     /// Like dpkg: a directory does not replace a link to a directory.
     Package,
     /// Like a layer of a container image: names that begin with `.wh.` remove entries.
@@ -96,8 +96,8 @@ pub enum Rules {
 #[derive(Debug)]
 pub struct Unpacker<'a> {
     tree: &'a mut Tree,
-    room: &'a mut Room,
-    rules: Rules,
+    room: &'a mut RemainingSpace,
+    rules: MergeRules,
     origin: &'a str,
     /// Paths that this archive has added. Its own whiteouts do not remove them.
     own: BTreeSet<String>,
@@ -107,7 +107,12 @@ pub struct Unpacker<'a> {
 
 impl<'a> Unpacker<'a> {
     /// Starts an archive whose files come from `origin`.
-    pub fn new(tree: &'a mut Tree, room: &'a mut Room, rules: Rules, origin: &'a str) -> Self {
+    pub fn new(
+        tree: &'a mut Tree,
+        room: &'a mut RemainingSpace,
+        rules: MergeRules,
+        origin: &'a str,
+    ) -> Self {
         Self { tree, room, rules, origin, own: BTreeSet::new(), devices: BTreeSet::new() }
     }
 
@@ -127,7 +132,7 @@ impl<'a> Unpacker<'a> {
         }
         let path = normalize_path(&entry.path_bytes())?;
         // An empty name stands for the root itself, which exists.
-        if path.is_empty() || self.rules == Rules::Layer && self.apply_whiteout(&path)? {
+        if path.is_empty() || self.rules == MergeRules::Layer && self.apply_whiteout(&path)? {
             return Ok(());
         }
         let mode = entry.header().mode().unwrap_or(0o644) & 0o1777;
@@ -147,13 +152,13 @@ impl<'a> Unpacker<'a> {
             if entry.take(size).read_to_end(&mut content)? as u64 != size {
                 return Err(UnpackError::Damaged(format!("{path:?} ends early")));
             }
-            Node::File(Arc::new(content))
+            EntryContent::File(Arc::new(content))
         } else if kind.is_dir() {
-            Node::Directory
+            EntryContent::Directory
         } else if kind.is_symlink() {
-            Node::Symlink(target(entry)?)
+            EntryContent::Symlink(target(entry)?)
         } else if kind.is_fifo() {
-            Node::Fifo
+            EntryContent::Fifo
         } else if kind.is_hard_link() {
             let target = normalize_path(target(entry)?.as_bytes())?;
             return if self.devices.contains(&target) {
@@ -179,7 +184,7 @@ impl<'a> Unpacker<'a> {
     /// The entry for a hard link: the content of the file that it names.
     fn hard_link(&self, target: String) -> Result<Entry, UnpackError> {
         let at = self.tree.insertion_path(&target).and_then(|at| self.tree.get(&at));
-        let entry = at.filter(|entry| entry.node != Node::Directory);
+        let entry = at.filter(|entry| entry.node != EntryContent::Directory);
         entry.cloned().ok_or(UnpackError::NoTarget(target))
     }
 
@@ -201,13 +206,13 @@ impl<'a> Unpacker<'a> {
                 self.room.take(&at[..end], 0)?;
             }
         }
-        if entry.node == Node::Directory {
+        if entry.node == EntryContent::Directory {
             let existing = self.tree.find(&at);
-            let existing = existing.filter(|(_, entry)| entry.node == Node::Directory);
+            let existing = existing.filter(|(_, entry)| entry.node == EntryContent::Directory);
             match existing.map(|(found, _)| found.path == at) {
                 // The directory exists. Only mode and owner change.
                 Some(true) => {}
-                Some(false) if self.rules == Rules::Package => return Ok(()),
+                Some(false) if self.rules == MergeRules::Package => return Ok(()),
                 _ => self.tree.remove(&at),
             }
         } else {

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use kodo_config::FileKind;
-use kodo_config::cluster::{Cluster, Origin, Service, Tls};
+use kodo_config::cluster::{Cluster, RootOrigin, Service, Tls};
 use kodo_config::secrets::{self, OPERATOR_TOKEN};
 
 use crate::artefact::name;
@@ -173,8 +173,8 @@ impl ExcludedPaths {
     fn add_all(&mut self, cluster: &Cluster, base: &Path) {
         let containers = cluster.services.iter().filter_map(|service| {
             match service.kind.root()?.origin.get_ref() {
-                Origin::Oci(path) => Some(path),
-                Origin::Debian(_) | Origin::Program(_) => None,
+                RootOrigin::Oci(path) => Some(path),
+                RootOrigin::Debian(_) | RootOrigin::Program(_) => None,
             }
         });
         for path in cluster.secret_paths().chain(containers).chain(&private_keys(cluster)) {

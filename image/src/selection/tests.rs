@@ -15,7 +15,7 @@ fn shell(directory: &Path, script: &str) -> String {
 /// The paths of the files that the example's service gets from `source`.
 fn selected(base: &Path, source: &str) -> Result<Vec<String>> {
     let cluster = Cluster::parse("", crate::EXAMPLE, &kodo_config::no_files).unwrap();
-    let mut selection = Selection::default();
+    let mut selection = SelectedFiles::default();
     selection.add(&cluster, &cluster.services[0], base, source, "")?;
     Ok(selection.read(|_, _| Ok(()))?.into_iter().map(|file| file.path).collect())
 }

@@ -17,12 +17,12 @@
 
 use crate::jitter::Jitter;
 use crate::limits;
-use crate::selection::Selection;
+use crate::selection::AddressSubset;
 use crate::types::{Mac, Now};
 
 /// The result of a search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum ProbeVerdict {
     /// There are addresses for which no machine outside the cluster answered.
     Free,
     /// This machine answered for the address at this position.
@@ -45,22 +45,22 @@ enum State {
 
 /// The search for the addresses of one VIP.
 #[derive(Debug)]
-pub(super) struct Search {
-    all: Selection,
+pub(super) struct AddressProbe {
+    all: AddressSubset,
     link: bool,
     state: State,
     due: Option<Now>,
     /// Addresses whose question has not left yet, and since when.
-    questions: Selection,
+    questions: AddressSubset,
     queued_at: Now,
     /// Addresses that other machines have, and those of them without an answer in this search.
-    taken: Selection,
-    silent: Selection,
+    taken: AddressSubset,
+    silent: AddressSubset,
     /// The latest answer.
     foreign_host: Option<(usize, Mac)>,
     /// Addresses that were added to the VIP and not searched for yet.
-    added: Selection,
-    verdict: Option<Verdict>,
+    added: AddressSubset,
+    verdict: Option<ProbeVerdict>,
     /// Whether to search regularly, without a request.
     standing: bool,
     /// Whether the result was requested.
@@ -71,19 +71,19 @@ pub(super) struct Search {
     confirm_at: Option<Now>,
 }
 
-impl Search {
-    pub(super) fn new(all: Selection, standing: bool) -> Search {
-        Search {
+impl AddressProbe {
+    pub(super) fn new(all: AddressSubset, standing: bool) -> AddressProbe {
+        AddressProbe {
             all,
             link: false,
             state: State::Unknown,
             due: None,
-            questions: Selection::NONE,
+            questions: AddressSubset::NONE,
             queued_at: Now::ZERO,
-            taken: Selection::NONE,
-            silent: Selection::NONE,
+            taken: AddressSubset::NONE,
+            silent: AddressSubset::NONE,
             foreign_host: None,
-            added: Selection::NONE,
+            added: AddressSubset::NONE,
             verdict: None,
             standing,
             awaited: false,
@@ -113,19 +113,19 @@ impl Search {
     ) {
         self.awaited |= self.is_blocked();
         let known = self.all.minus(self.added).moved(moved);
-        self.all = Selection::first(count);
+        self.all = AddressSubset::first(count);
         self.added = self.all.minus(known);
         self.taken = self.taken.moved(moved);
         self.foreign_host = self.foreign_host.and_then(|(at, mac)| Some((moved(at)?, mac)));
-        self.questions = Selection::NONE;
-        self.silent = Selection::NONE;
-        self.awaited |= self.verdict.take() == Some(Verdict::Free);
+        self.questions = AddressSubset::NONE;
+        self.silent = AddressSubset::NONE;
+        self.awaited |= self.verdict.take() == Some(ProbeVerdict::Free);
         self.restart(now, in_use, jitter);
     }
 
     /// Treats the newly added addresses as free of conflicts, without searching.
     pub(super) fn trust_added(&mut self) {
-        self.added = Selection::NONE;
+        self.added = AddressSubset::NONE;
     }
 
     /// When the timer must run next. `None` while questions wait to be sent.
@@ -154,7 +154,7 @@ impl Search {
     }
 
     /// The addresses that may be bound. Those that are `held` here stay, even after a conflict.
-    pub(super) fn usable(&self, held: Selection) -> Selection {
+    pub(super) fn usable(&self, held: AddressSubset) -> AddressSubset {
         self.all.minus(self.added).minus(self.taken.minus(held))
     }
 
@@ -162,14 +162,14 @@ impl Search {
     pub(super) fn begin(&mut self, now: Now, jitter: &mut Jitter) {
         let clock = if self.has_questions() { self.queued_at } else { now };
         if let Some((at, mac)) = self.foreign_host.filter(|_| self.is_blocked()) {
-            self.verdict = Some(Verdict::Taken(at, mac));
+            self.verdict = Some(ProbeVerdict::Taken(at, mac));
         } else if clock >= self.free_until {
             self.awaited = true;
             if !self.is_asking() {
                 self.start_search(now, jitter);
             }
         } else if self.all.len() > limits::LAST_QUESTIONS {
-            self.verdict = Some(Verdict::Free);
+            self.verdict = Some(ProbeVerdict::Free);
         } else {
             self.confirm_at = Some(clock.saturating_add(limits::LAST_QUESTION));
             self.queue_questions(now);
@@ -199,7 +199,7 @@ impl Search {
             .foreign_host
             .is_some_and(|(known_at, known_mac)| known_at == at && known_mac != mac);
         if is_new_conflict || (is_other_host && self.is_asking()) {
-            self.verdict = Some(Verdict::Taken(at, mac));
+            self.verdict = Some(ProbeVerdict::Taken(at, mac));
         }
         self.taken.insert(at);
         self.silent.remove(at);
@@ -219,8 +219,8 @@ impl Search {
             return;
         }
         if self.is_blocked() {
-            self.questions = Selection::NONE;
-            self.added = Selection::NONE;
+            self.questions = AddressSubset::NONE;
+            self.added = AddressSubset::NONE;
             self.awaited = false;
         }
         self.state = State::Done;
@@ -231,7 +231,7 @@ impl Search {
     /// Ends the search and forgets its result, unless an address is in conflict or was just added.
     pub(super) fn end_unless_needed(&mut self) {
         if self.taken.is_empty() && self.added.is_empty() {
-            *self = Search { link: self.link, ..Search::new(self.all, self.standing) };
+            *self = AddressProbe { link: self.link, ..AddressProbe::new(self.all, self.standing) };
         }
     }
 
@@ -250,7 +250,7 @@ impl Search {
         if !self.standing {
             self.end_unless_needed();
         } else if bound && self.taken.is_empty() && self.added.is_empty() {
-            self.questions = Selection::NONE;
+            self.questions = AddressSubset::NONE;
             self.finish(now);
         }
     }
@@ -258,8 +258,8 @@ impl Search {
     /// Handles the loss of the link. Nothing can be asked then, and no machine counts as gone.
     pub(super) fn link_down(&mut self) {
         self.link = false;
-        self.questions = Selection::NONE;
-        self.silent = Selection::NONE;
+        self.questions = AddressSubset::NONE;
+        self.silent = AddressSubset::NONE;
         self.free_until = Now::ZERO;
         if !self.awaited {
             self.state = if self.taken.is_empty() { State::Unknown } else { State::Done };
@@ -279,7 +279,7 @@ impl Search {
             return;
         }
         if self.confirm_at.take_if(|at| *at <= now).is_some() {
-            self.verdict = Some(Verdict::Free);
+            self.verdict = Some(ProbeVerdict::Free);
         }
         if self.due.is_none_or(|due| due > now) {
             return;
@@ -290,9 +290,9 @@ impl Search {
                 self.taken = self.taken.minus(gone);
                 self.foreign_host = self.foreign_host.filter(|(at, _)| self.taken.contains(*at));
                 if (self.awaited || !gone.is_empty()) && !self.is_blocked() {
-                    self.verdict = Some(Verdict::Free);
+                    self.verdict = Some(ProbeVerdict::Free);
                 }
-                self.added = Selection::NONE;
+                self.added = AddressSubset::NONE;
                 self.awaited = false;
                 self.finish(now);
             }
@@ -334,7 +334,7 @@ impl Search {
     }
 
     /// The newest result. Returned once.
-    pub(super) fn poll_verdict(&mut self) -> Option<Verdict> {
+    pub(super) fn poll_verdict(&mut self) -> Option<ProbeVerdict> {
         self.verdict.take()
     }
 
@@ -371,10 +371,10 @@ impl Search {
     /// Starts a search for all addresses. It is a slow one if it must confirm that a foreign host
     /// is gone.
     fn start_search(&mut self, now: Now, jitter: &mut Jitter) {
-        self.silent = if self.link { self.taken } else { Selection::NONE };
+        self.silent = if self.link { self.taken } else { AddressSubset::NONE };
         let slow = !self.silent.is_empty();
         let time = if slow { limits::GONE_TIME } else { limits::PROBE_TIME };
-        self.questions = Selection::NONE;
+        self.questions = AddressSubset::NONE;
         self.queue_probes(now, 0, now.saturating_add(time), slow, jitter);
     }
 

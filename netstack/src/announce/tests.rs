@@ -5,7 +5,7 @@ use crate::packet::{Packet, parse};
 use std::vec::Vec;
 
 const OWN: Mac = Mac([0x52, 0x54, 0, 0, 1, 1]);
-const PEER: Claimant = Claimant::Member(Mac([0x52, 0x54, 0, 0, 2, 1]));
+const PEER: ArpSender = ArpSender::Member(Mac([0x52, 0x54, 0, 0, 2, 1]));
 const FOREIGN: Mac = Mac([0x52, 0x54, 0, 0, 9, 9]);
 const OTHER_FOREIGN: Mac = Mac([0x52, 0x54, 0, 0, 9, 8]);
 
@@ -27,7 +27,7 @@ struct Fixture {
     jitter: Jitter,
     now: u64,
     sent: Vec<(u64, SentFrame)>,
-    verdicts: Vec<(u64, Verdict)>,
+    verdicts: Vec<(u64, ProbeVerdict)>,
     conflicts: Vec<u64>,
 }
 
@@ -109,12 +109,12 @@ impl Fixture {
         self.drain();
     }
 
-    fn handle_claim(&mut self, by: Claimant) {
+    fn handle_claim(&mut self, by: ArpSender) {
         self.vip.handle_claim(Now::from_millis(self.now), 0, by, &mut self.jitter);
         self.drain();
     }
 
-    fn handle_query(&mut self, by: Claimant) {
+    fn handle_query(&mut self, by: ArpSender) {
         self.vip.handle_query(Now::from_millis(self.now), 0, by, &mut self.jitter);
         self.drain();
     }
@@ -148,7 +148,7 @@ fn a_search_asks_three_times_and_ends_within_its_bound() {
             assert_eq!(fixture.count(SentFrame::Probe), 3);
             assert_eq!(fixture.sent.len(), 3, "nothing else is sent");
             assert_eq!(fixture.sent[0].0, 0, "the first at once");
-            let [(at, Verdict::Free)] = fixture.verdicts[..] else {
+            let [(at, ProbeVerdict::Free)] = fixture.verdicts[..] else {
                 panic!("{:?}", fixture.verdicts)
             };
             assert!(at <= 100);
@@ -164,7 +164,7 @@ fn early_search_makes_a_takeover_immediate_until_its_result_expires() {
     fixture.run(10_000);
     fixture.probe();
     fixture.run(12_000);
-    assert_eq!(fixture.verdicts.last(), Some(&(10_001, Verdict::Free)));
+    assert_eq!(fixture.verdicts.last(), Some(&(10_001, ProbeVerdict::Free)));
     assert_eq!(fixture.sent.len(), 4, "one last question");
     fixture.probe();
     assert_eq!(fixture.sent.len(), 5, "lapsed: asked again");
@@ -180,7 +180,7 @@ fn standing_search_always_has_a_valid_result() {
             fixture.run(at);
             fixture.probe();
             fixture.run(at + 1);
-            assert_eq!(fixture.verdicts.last(), Some(&(at + 1, Verdict::Free)), "{address}");
+            assert_eq!(fixture.verdicts.last(), Some(&(at + 1, ProbeVerdict::Free)), "{address}");
         }
         assert_eq!(fixture.verdicts.len(), 4, "only requested results are reported");
         let searches = (fixture.sent.len() - fixture.verdicts.len()) / 3;
@@ -205,9 +205,9 @@ fn conflict_at_the_last_question_prevents_the_takeover() {
         let mut fixture = Fixture::standing(address, 1);
         fixture.run(2_000);
         fixture.probe();
-        fixture.handle_claim(Claimant::Foreign(FOREIGN));
+        fixture.handle_claim(ArpSender::Foreign(FOREIGN));
         fixture.run(3_000);
-        assert_eq!(fixture.verdicts, [(2_000, Verdict::Taken(0, FOREIGN))]);
+        assert_eq!(fixture.verdicts, [(2_000, ProbeVerdict::Taken(0, FOREIGN))]);
     }
 }
 
@@ -221,7 +221,7 @@ fn a_link_that_changes_during_the_last_question_is_searched_anew() {
         fixture.handle_link(false);
         fixture.handle_link(true);
         fixture.run(3_000);
-        assert_eq!(fixture.verdicts, [(90, Verdict::Free), (2_090, Verdict::Free)]);
+        assert_eq!(fixture.verdicts, [(90, ProbeVerdict::Free), (2_090, ProbeVerdict::Free)]);
     }
 }
 
@@ -229,12 +229,12 @@ fn a_link_that_changes_during_the_last_question_is_searched_anew() {
 fn conflict_is_reported_without_a_probe_and_invalidates_the_result() {
     let mut fixture = Fixture::standing(FAMILIES[0], 1);
     fixture.run(2_000);
-    fixture.handle_claim(Claimant::Foreign(FOREIGN));
-    assert_eq!(fixture.verdicts, [(2_000, Verdict::Taken(0, FOREIGN))]);
+    fixture.handle_claim(ArpSender::Foreign(FOREIGN));
+    assert_eq!(fixture.verdicts, [(2_000, ProbeVerdict::Taken(0, FOREIGN))]);
     fixture.probe();
     assert_eq!(fixture.verdicts.len(), 2, "a probe reports the conflict again");
     fixture.run(8_000);
-    assert_eq!(fixture.verdicts.last().map(|(_, verdict)| *verdict), Some(Verdict::Free));
+    assert_eq!(fixture.verdicts.last().map(|(_, verdict)| *verdict), Some(ProbeVerdict::Free));
 }
 
 #[test]
@@ -258,7 +258,7 @@ fn withdrawn_vip_can_return_without_a_full_search() {
     fixture.vip.withdraw(fixture.at());
     fixture.probe();
     fixture.run(30_001);
-    assert_eq!(fixture.verdicts, [(30_001, Verdict::Free)]);
+    assert_eq!(fixture.verdicts, [(30_001, ProbeVerdict::Free)]);
     assert_eq!(fixture.count(SentFrame::Probe), asked + 1);
     fixture.run(41_000);
     assert!(fixture.count(SentFrame::Probe) > asked + 1, "the search goes on");
@@ -279,19 +279,19 @@ fn foreign_host_blocks_the_vip_until_it_is_gone() {
     let mut fixture = Fixture::new(FAMILIES[0], 1);
     fixture.probe();
     fixture.run(1);
-    fixture.handle_claim(Claimant::Foreign(FOREIGN));
-    assert_eq!(fixture.verdicts, [(1, Verdict::Taken(0, FOREIGN))]);
+    fixture.handle_claim(ArpSender::Foreign(FOREIGN));
+    assert_eq!(fixture.verdicts, [(1, ProbeVerdict::Taken(0, FOREIGN))]);
     // The machine answers the next search too, which is not reported again.
     fixture.run(3000);
     assert_eq!(fixture.sent.len(), 1, "quiet between searches");
     fixture.run(3101);
     assert!(fixture.sent.len() > 1, "asked again after about three seconds");
-    fixture.handle_claim(Claimant::Foreign(FOREIGN));
+    fixture.handle_claim(ArpSender::Foreign(FOREIGN));
     assert_eq!(fixture.verdicts.len(), 1);
     // It is gone at the search after that.
     fixture.run(8000);
     let (at, verdict) = fixture.verdicts[1];
-    assert_eq!(verdict, Verdict::Free);
+    assert_eq!(verdict, ProbeVerdict::Free);
     assert!((7000..7400).contains(&at), "{at}");
     assert_eq!(fixture.verdicts.len(), 2);
 }
@@ -300,12 +300,12 @@ fn foreign_host_blocks_the_vip_until_it_is_gone() {
 fn probe_repeats_a_known_conflict_without_sending() {
     let mut fixture = Fixture::new(FAMILIES[0], 1);
     fixture.probe();
-    fixture.handle_claim(Claimant::Foreign(FOREIGN));
+    fixture.handle_claim(ArpSender::Foreign(FOREIGN));
     fixture.run(500);
     fixture.probe();
     assert_eq!(
         fixture.verdicts,
-        [(0, Verdict::Taken(0, FOREIGN)), (500, Verdict::Taken(0, FOREIGN))]
+        [(0, ProbeVerdict::Taken(0, FOREIGN)), (500, ProbeVerdict::Taken(0, FOREIGN))]
     );
     assert_eq!(fixture.sent.len(), 1, "without asking the LAN");
 }
@@ -314,18 +314,18 @@ fn probe_repeats_a_known_conflict_without_sending() {
 fn second_foreign_host_is_reported_too() {
     let mut fixture = Fixture::new(FAMILIES[0], 1);
     fixture.probe();
-    fixture.handle_claim(Claimant::Foreign(FOREIGN));
+    fixture.handle_claim(ArpSender::Foreign(FOREIGN));
     fixture.run(3101);
-    fixture.handle_claim(Claimant::Foreign(OTHER_FOREIGN));
-    assert_eq!(fixture.verdicts.last(), Some(&(3101, Verdict::Taken(0, OTHER_FOREIGN))));
+    fixture.handle_claim(ArpSender::Foreign(OTHER_FOREIGN));
+    assert_eq!(fixture.verdicts.last(), Some(&(3101, ProbeVerdict::Taken(0, OTHER_FOREIGN))));
 }
 
 #[test]
 fn probe_of_a_foreign_host_counts_as_a_conflict() {
     let mut fixture = Fixture::new(FAMILIES[1], 1);
     fixture.probe();
-    fixture.handle_query(Claimant::Foreign(FOREIGN));
-    assert_eq!(fixture.verdicts, [(0, Verdict::Taken(0, FOREIGN))]);
+    fixture.handle_query(ArpSender::Foreign(FOREIGN));
+    assert_eq!(fixture.verdicts, [(0, ProbeVerdict::Taken(0, FOREIGN))]);
 }
 
 #[test]
@@ -333,11 +333,11 @@ fn conflict_after_the_search_revokes_its_result() {
     let mut fixture = Fixture::new(FAMILIES[0], 1);
     fixture.probe();
     fixture.run(1000);
-    fixture.handle_claim(Claimant::Foreign(FOREIGN));
-    assert_eq!(fixture.verdicts.last(), Some(&(1000, Verdict::Taken(0, FOREIGN))));
+    fixture.handle_claim(ArpSender::Foreign(FOREIGN));
+    assert_eq!(fixture.verdicts.last(), Some(&(1000, ProbeVerdict::Taken(0, FOREIGN))));
     fixture.run(2000);
     fixture.probe();
-    assert_eq!(fixture.verdicts.last(), Some(&(2000, Verdict::Taken(0, FOREIGN))));
+    assert_eq!(fixture.verdicts.last(), Some(&(2000, ProbeVerdict::Taken(0, FOREIGN))));
 }
 
 #[test]
@@ -348,7 +348,7 @@ fn claim_of_a_member_is_not_a_conflict_during_a_search() {
     fixture.handle_query(PEER);
     fixture.run(1000);
     assert_eq!(fixture.verdicts.len(), 1);
-    assert_eq!(fixture.verdicts[0].1, Verdict::Free);
+    assert_eq!(fixture.verdicts[0].1, ProbeVerdict::Free);
 }
 
 #[test]
@@ -439,7 +439,7 @@ fn withdrawal_turns_defence_off() {
     fixture.announce();
     fixture.run(10_000);
     let before = fixture.sent.len();
-    fixture.handle_claim(Claimant::Foreign(FOREIGN));
+    fixture.handle_claim(ArpSender::Foreign(FOREIGN));
     assert_eq!(fixture.sent.len(), before);
 }
 
@@ -450,7 +450,7 @@ fn conflict_on_a_bound_vip_is_reported_at_its_start_and_end() {
         fixture.announce();
         fixture.vip.defend(true);
         fixture.run(6_000);
-        fixture.handle_claim(Claimant::Foreign(FOREIGN));
+        fixture.handle_claim(ArpSender::Foreign(FOREIGN));
         let before = fixture.announcement_times().len();
         let questions =
             |fixture: &Fixture| fixture.sent.len() - fixture.count(SentFrame::Announcement);
@@ -458,16 +458,16 @@ fn conflict_on_a_bound_vip_is_reported_at_its_start_and_end() {
         for at in (6_000..12_500).step_by(10) {
             fixture.run(at);
             if questions(&fixture) > asked {
-                fixture.handle_claim(Claimant::Foreign(FOREIGN));
+                fixture.handle_claim(ArpSender::Foreign(FOREIGN));
                 asked = questions(&fixture);
             }
             assert_eq!(fixture.vip.foreign_host(), Some((0, FOREIGN)));
         }
-        assert_eq!(fixture.verdicts, [(6_000, Verdict::Taken(0, FOREIGN))], "once");
+        assert_eq!(fixture.verdicts, [(6_000, ProbeVerdict::Taken(0, FOREIGN))], "once");
         assert_eq!(fixture.announcement_times().len() - before, 2, "each answer is countered");
         fixture.run(17_000);
         let (at, verdict) = fixture.verdicts[1];
-        assert_eq!(verdict, Verdict::Free);
+        assert_eq!(verdict, ProbeVerdict::Free);
         assert!((16_000..16_600).contains(&at), "{at}");
         assert_eq!((fixture.vip.foreign_host(), fixture.verdicts.len()), (None, 2));
     }
@@ -482,13 +482,13 @@ fn end_of_a_conflict_is_reported_after_the_withdrawal() {
         } else {
             fixture.probe();
         }
-        fixture.handle_claim(Claimant::Foreign(FOREIGN));
+        fixture.handle_claim(ArpSender::Foreign(FOREIGN));
         fixture.vip.withdraw(fixture.at());
         fixture.sent.clear();
         assert_eq!(fixture.vip.foreign_host(), Some((0, FOREIGN)));
         fixture.run(7_000);
         assert_eq!(fixture.verdicts.len(), 2);
-        assert_eq!(fixture.verdicts[1].1, Verdict::Free);
+        assert_eq!(fixture.verdicts[1].1, ProbeVerdict::Free);
         assert_eq!(fixture.sent.len(), 3, "{:?}", fixture.sent);
         // The node that serves it would answer a question without a source address to all nodes.
         assert_eq!(fixture.count(SentFrame::Solicitation), 3);
@@ -503,7 +503,7 @@ fn query_for_a_bound_address_is_left_to_the_kernel() {
     fixture.announce();
     fixture.run(10_000);
     let before = fixture.sent.len();
-    fixture.handle_query(Claimant::Foreign(FOREIGN));
+    fixture.handle_query(ArpSender::Foreign(FOREIGN));
     assert_eq!((fixture.sent.len(), fixture.conflicts.len()), (before, 0));
 }
 
@@ -514,7 +514,7 @@ fn search_without_a_link_sends_nothing_and_reports_free() {
     fixture.probe();
     fixture.run(1000);
     assert_eq!(fixture.sent, []);
-    assert_eq!(fixture.verdicts, [(90, Verdict::Free)]);
+    assert_eq!(fixture.verdicts, [(90, ProbeVerdict::Free)]);
     // The result on a dead link is dropped when the link comes up.
     fixture.handle_link(true);
     fixture.probe();
@@ -531,14 +531,14 @@ fn carrier_that_comes_during_a_search_starts_it_over() {
     fixture.handle_link(true);
     fixture.run(1000);
     assert_eq!(fixture.sent.len(), 3);
-    assert_eq!(fixture.verdicts, [(140, Verdict::Free)]);
+    assert_eq!(fixture.verdicts, [(140, ProbeVerdict::Free)]);
 }
 
 #[test]
 fn conflict_survives_the_loss_of_carrier() {
     let mut fixture = Fixture::new(FAMILIES[0], 3);
     fixture.probe();
-    fixture.handle_claim(Claimant::Foreign(FOREIGN));
+    fixture.handle_claim(ArpSender::Foreign(FOREIGN));
     fixture.handle_link(false);
     fixture.run(20_000);
     assert_eq!(fixture.verdicts.len(), 1);
@@ -550,7 +550,7 @@ fn conflict_survives_the_loss_of_carrier() {
     assert_eq!(fixture.verdicts.len(), 1);
     fixture.handle_link(true);
     fixture.run(41_000);
-    assert_eq!(fixture.verdicts.last(), Some(&(41_000, Verdict::Free)));
+    assert_eq!(fixture.verdicts.last(), Some(&(41_000, ProbeVerdict::Free)));
 }
 
 #[test]
@@ -590,7 +590,7 @@ fn unbound_vip_is_announced_once_unless_it_is_in_conflict() {
         fixture.run(60_000);
         assert_eq!(fixture.sent, [(0, SentFrame::Announcement)].repeat(frames));
         fixture.probe();
-        fixture.handle_claim(Claimant::Foreign(FOREIGN));
+        fixture.handle_claim(ArpSender::Foreign(FOREIGN));
         fixture.sent.clear();
         fixture.vip.announce_unbound(fixture.at());
         fixture.drain();

@@ -4,7 +4,7 @@ use core::net::IpAddr;
 use core::time::Duration;
 
 use kodo_netstack::packet::{Packet, parse};
-use kodo_netstack::{Config, Event, Selection, VipIndex, limits};
+use kodo_netstack::{AddressSubset, Config, Event, VipIndex, limits};
 
 use crate::lan::{Lan, config, mac, ms};
 use crate::{VIP, ip};
@@ -76,5 +76,5 @@ fn an_address_that_another_host_has_is_left_out_until_it_is_free() {
     assert!(!lan.stack(node).is_stale(VIP));
     lan.run(ms(5_000));
     assert!(lan.stack(node).is_stale(VIP));
-    assert_eq!(lan.stack(node).hold(VIP), Selection::first(256));
+    assert_eq!(lan.stack(node).hold(VIP), AddressSubset::first(256));
 }

@@ -8,7 +8,7 @@ mod lists;
 #[cfg(test)]
 mod udp;
 
-use kodo_netstack::{Event, Line, Mac, Transmit, VipIndex, Wire, limits};
+use kodo_netstack::{Event, Line, Mac, PathEndpoint, Transmit, VipIndex, limits};
 use lan::{ECHO, LAN, Lan, config, mac, ms, with_witness};
 
 const VIP: VipIndex = VipIndex(0);
@@ -210,9 +210,9 @@ fn new_device_is_unusable_until_it_reports_carrier() {
     let now = lan.now;
     lan.stack(a).handle_port(now, LAN, None);
     lan.stack(a).handle_port(now, LAN, Some(mac(77)));
-    assert!(!lan.stack(a).send(ms(0), Wire::Port(LAN), b"beat"));
+    assert!(!lan.stack(a).send(ms(0), PathEndpoint::Port(LAN), b"beat"));
     lan.stack(a).handle_carrier(now, LAN, true);
-    assert!(lan.stack(a).send(ms(0), Wire::Port(LAN), b"beat"));
+    assert!(lan.stack(a).send(ms(0), PathEndpoint::Port(LAN), b"beat"));
 }
 
 #[test]
@@ -222,7 +222,7 @@ fn heartbeats_cross_the_lan_whatever_their_length() {
     let b = lan.node(19, pair_node());
     for len in [1, 41, 42, 43, limits::FRAME, limits::FRAME + 1, limits::HEARTBEAT] {
         let payload = vec![0xab; len];
-        assert!(lan.stack(a).send(ms(0), Wire::Port(LAN), &payload));
+        assert!(lan.stack(a).send(ms(0), PathEndpoint::Port(LAN), &payload));
         lan.settle();
         assert_eq!(lan.heartbeats.pop(), Some((b, Some(mac(18)), payload)));
     }
@@ -235,15 +235,15 @@ fn a_heartbeat_that_cannot_leave_is_refused_and_counted() {
     let a = lan.node(18, pair_node());
     let now = lan.now;
     let stack = lan.stack(a);
-    assert!(!stack.send(ms(0), Wire::Port(LAN), &[]));
-    assert!(!stack.send(ms(0), Wire::Port(LAN), &[0; limits::HEARTBEAT + 1]));
-    assert!(stack.send(ms(0), Wire::Port(LAN), b"the link goes before it leaves"));
+    assert!(!stack.send(ms(0), PathEndpoint::Port(LAN), &[]));
+    assert!(!stack.send(ms(0), PathEndpoint::Port(LAN), &[0; limits::HEARTBEAT + 1]));
+    assert!(stack.send(ms(0), PathEndpoint::Port(LAN), b"the link goes before it leaves"));
     stack.handle_carrier(now, LAN, false);
     assert_eq!(stack.poll_transmit(), None);
-    assert!(!stack.send(ms(0), Wire::Port(LAN), b"beat"));
+    assert!(!stack.send(ms(0), PathEndpoint::Port(LAN), b"beat"));
     stack.handle_port(now, LAN, None);
     stack.handle_carrier(now, LAN, true);
-    assert!(!stack.send(ms(0), Wire::Port(LAN), b"beat"));
+    assert!(!stack.send(ms(0), PathEndpoint::Port(LAN), b"beat"));
     assert_eq!(stack.counters().unsent, 5);
 }
 
@@ -253,7 +253,7 @@ fn full_heartbeat_queue_drops_the_oldest() {
     let a = lan.node(18, pair_node());
     let count = u8::try_from(limits::HEARTBEATS).unwrap() + 3;
     for beat in 0..count {
-        assert!(lan.stack(a).send(ms(0), Wire::Line(Line(0)), &[beat]));
+        assert!(lan.stack(a).send(ms(0), PathEndpoint::Line(Line(0)), &[beat]));
     }
     assert_eq!(lan.stack(a).counters().unsent, 3);
     for beat in 3..count {
@@ -374,11 +374,11 @@ fn own_reflected_frames_are_not_claims() {
 }
 
 #[test]
-fn addresses_of_other_vips_and_ports_do_not_concern_a_search() {
+fn address_probe_ignores_claims_for_other_vips_and_on_other_ports() {
     let mut lan = Lan::new();
-    let mut two = pair_node();
-    two.ports.push(two.ports[0].clone()).unwrap();
-    let a = lan.node(18, two);
+    let mut with_two_ports = pair_node();
+    with_two_ports.ports.push(with_two_ports.ports[0].clone()).unwrap();
+    let a = lan.node(18, with_two_ports);
     let other = kodo_netstack::Port(1);
     let claim = kodo_netstack::packet::announce_request(mac(9), "192.168.0.33".parse().unwrap());
     let now = lan.now;

@@ -1,7 +1,7 @@
 //! Heartbeats over UDP.
 
 use kodo_netstack::packet::{Packet, parse};
-use kodo_netstack::{Config, Wire, limits};
+use kodo_netstack::{Config, PathEndpoint, limits};
 use smoltcp::wire::{Ipv4Packet, Ipv6Packet};
 
 use crate::ip;
@@ -13,7 +13,7 @@ fn node(own: &str, gateways: &[&str], peer: &str) -> Config {
 
 fn send_heartbeat(lan: &mut Lan, node: usize, payload: &[u8]) {
     let now = lan.now;
-    assert!(lan.stack(node).send(now, Wire::Port(LAN), payload));
+    assert!(lan.stack(node).send(now, PathEndpoint::Port(LAN), payload));
     lan.run(ms(100));
 }
 

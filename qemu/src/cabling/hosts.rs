@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::{Installer, MachineEnds, Network};
+use super::{MachineEnds, Network, WorldBuilder};
 use crate::boot::{Cidr, NicRole};
 use crate::error::{Error, Result};
 use crate::host::Host;
@@ -18,8 +18,8 @@ use crate::host::probe::Prober;
 use crate::host::server::{RealServer, Server};
 use crate::host::transit::Transit;
 use crate::lan::{self, AddressPlan};
-use crate::network::fabric::{Plug, Socket, SwitchId};
-use crate::network::flow::Medium;
+use crate::network::fabric::{Socket, StationPlug, SwitchId};
+use crate::network::flow::CableKind;
 use crate::network::mac::Mac;
 use crate::pump::{Port, PortKind};
 use crate::topology::Segment;
@@ -52,7 +52,7 @@ struct PopulatedSegment<'a> {
     client: usize,
 }
 
-impl Installer<'_> {
+impl WorldBuilder<'_> {
     /// Adds the lab's own hosts, and opens the loopback ports.
     pub(crate) fn add_hosts(
         &mut self,
@@ -125,14 +125,14 @@ impl Installer<'_> {
 
     /// Adds a cable from a switch to a host, and returns the host's plug. Fails if the name is in
     /// use.
-    fn add_host_cable(&mut self, name: &str, switch: SwitchId) -> Result<Plug> {
+    fn add_host_cable(&mut self, name: &str, switch: SwitchId) -> Result<StationPlug> {
         let cable = format!("{}-{name}", self.world.fabric.switch_name(switch));
         if self.world.fabric.ends(&cable).is_some() {
             let why = format!("there is a `{cable}` already; choose another name");
             return Err(Error::Command(why));
         }
         let ends = [(name, Socket::Outside), ("switch", Socket::Switch(switch))];
-        Ok(self.add_cable(&cable, Medium::Ethernet, ends)?[0])
+        Ok(self.add_cable(&cable, CableKind::Ethernet, ends)?[0])
     }
 
     /// Adds a gateway and a client to a switch, and an observer if it is a LAN.

@@ -17,7 +17,7 @@ use crate::board::StatusBoard;
 use crate::boot::Cidr;
 use crate::error::{Error, Result};
 use crate::host::census::CLOSELY_WATCHED_VIPS;
-use crate::lab::{Lab, Mark, STATUS_INTERVAL};
+use crate::lab::{JournalMark, Lab, STATUS_INTERVAL};
 use crate::network::fabric::{CableState, Direction, OneWaySplit};
 use crate::network::flow::Faults;
 use crate::time::seconds;
@@ -38,7 +38,7 @@ pub(crate) struct Session {
     board: OnceLock<StatusBoard>,
     lab: Lab,
     /// Measurements in expressions count from this mark.
-    since: Mutex<Mark>,
+    since: Mutex<JournalMark>,
     /// The prompt shows new lines of this node's console.
     watched: Mutex<Option<String>>,
     over: AtomicBool,
@@ -230,7 +230,7 @@ impl Session {
             }
             Command::Console { node, lines: count } => {
                 lab.machine(node)?;
-                let lines = lab.console(node, Mark::default());
+                let lines = lab.console(node, JournalMark::default());
                 for (at, line) in &lines[lines.len().saturating_sub(*count)..] {
                     let _ = writeln!(output, "{:>10}  {line}", seconds(*at));
                 }
@@ -278,7 +278,7 @@ impl Session {
         Ok(Outcome::Output(output))
     }
 
-    fn since(&self) -> Mark {
+    fn since(&self) -> JournalMark {
         *self.since.lock()
     }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde_json::Value as Json;
 
 use crate::error::{Error, Result};
-use crate::lab::{Lab, Mark};
+use crate::lab::{JournalMark, Lab};
 use crate::time::parse_duration;
 
 /// A node that does not answer within this time is silent. Short, because expressions are evaluated
@@ -94,7 +94,7 @@ impl Expr {
     }
 
     /// Whether the expression holds now, and if not, the reason.
-    pub(crate) fn holds(&self, lab: &Lab, since: Mark) -> Result<Result<(), String>> {
+    pub(crate) fn holds(&self, lab: &Lab, since: JournalMark) -> Result<Result<(), String>> {
         let mut statuses = StatusCache { lab, answers: Vec::new() };
         for term in &self.terms {
             if let Err(why) = term.holds(&mut statuses, since)? {
@@ -156,7 +156,11 @@ fn parse_term(words: &[String]) -> Result<Term> {
 }
 
 impl Term {
-    fn holds(&self, statuses: &mut StatusCache<'_>, since: Mark) -> Result<Result<(), String>> {
+    fn holds(
+        &self,
+        statuses: &mut StatusCache<'_>,
+        since: JournalMark,
+    ) -> Result<Result<(), String>> {
         match self {
             Self::Log { node, text, present } => {
                 let lab = statuses.lab;
@@ -222,7 +226,7 @@ struct StatusCache<'a> {
 
 impl StatusCache<'_> {
     /// The present value of a subject, such as `node1.role` split at its dots.
-    fn look_up(&mut self, subject: &[String], since: Mark) -> Result<Value> {
+    fn look_up(&mut self, subject: &[String], since: JournalMark) -> Result<Value> {
         let lab = self.lab;
         let names: Vec<&str> = subject.iter().map(String::as_str).collect();
         let word = |text: &str| Value::Word(text.to_owned());

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use super::Host;
 use crate::network::mac::Mac;
-use crate::network::sighting::{Kind, claimed_address};
+use crate::network::sighting::{ClaimKind, claimed_address};
 use crate::time::LabTime;
 
 /// Number of addresses that the lab follows closely, and reports one by one.
@@ -68,7 +68,7 @@ impl VipPoller {
 
     /// Handles a frame that arrived at the observer.
     pub(crate) fn handle_frame(&mut self, frame: &[u8], observer: &mut Host) {
-        if let Some((vip, Kind::Announcement, mac)) = claimed_address(frame)
+        if let Some((vip, ClaimKind::Announcement, mac)) = claimed_address(frame)
             && let Some(owner) = self.announced.get_mut(&vip)
             && owner.replace(mac) != Some(mac)
             && self.is_active()

@@ -13,7 +13,7 @@ use smoltcp::socket::tcp::State;
 
 use super::Host;
 use crate::error::{Context, Result};
-use crate::host::Resolve;
+use crate::host::ArpPolicy;
 use crate::time::LabTime;
 
 /// Buffer sizes of a forwarded connection.
@@ -77,7 +77,7 @@ impl PortForward {
         let target = self.target.ip();
         self.conns.retain_mut(|conn| {
             if client.socket(conn.handle).state() == State::SynSent {
-                client.resolve(now, target, Resolve::IfUnknown);
+                client.resolve(now, target, ArpPolicy::IfUnknown);
             }
             conn.copy_both_ways(client)
         });

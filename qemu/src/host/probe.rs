@@ -13,7 +13,7 @@ use smoltcp::iface::SocketHandle;
 use smoltcp::socket::tcp::State;
 
 use super::Host;
-use crate::host::Resolve;
+use crate::host::ArpPolicy;
 use crate::journal::Event;
 use crate::network::mac::Mac;
 use crate::time::LabTime;
@@ -223,7 +223,7 @@ impl Prober {
             client.resolve(
                 now,
                 self.target.ip(),
-                if silent > NEIGHBOUR_TIMEOUT { Resolve::Again } else { Resolve::IfUnknown },
+                if silent > NEIGHBOUR_TIMEOUT { ArpPolicy::Again } else { ArpPolicy::IfUnknown },
             );
             if let Some(handle) =
                 client.connect(self.target, BUFFER_SIZES, self.options.timeout * 2)

@@ -105,13 +105,13 @@ mod tests {
 
     use super::*;
     use crate::boot::Cidr;
-    use crate::network::fabric::Plug;
+    use crate::network::fabric::StationPlug;
     use crate::network::mac::Mac;
 
     fn host(last: u8) -> Host {
         let at = Cidr { addr: [192, 168, 0, last].into(), prefix: 24 };
         let mac = Mac([2, 0, 0, 0, 0, last]);
-        Host::new(mac, Plug(0), &[at], 1, Duration::ZERO)
+        Host::new(mac, StationPlug(0), &[at], 1, Duration::ZERO)
     }
 
     #[test]

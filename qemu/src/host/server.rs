@@ -202,7 +202,7 @@ mod tests {
 
     use super::*;
     use crate::boot::Cidr;
-    use crate::network::fabric::Plug;
+    use crate::network::fabric::StationPlug;
     use crate::network::mac::Mac;
     use crate::time::LabTime;
 
@@ -211,7 +211,7 @@ mod tests {
         let [own, vip, client] = [21, 33, 50].map(|last| Ipv4Addr::new(10, 1, 0, last));
         let [own_mac, client_mac] = [1, 2].map(|last| Mac([2, 0, 0, 0, 0, last]));
         let addresses = [Cidr { addr: own.into(), prefix: 24 }, Cidr::single_address(vip.into())];
-        let mut host = Host::new(own_mac, Plug(0), &addresses, 1, LabTime::ZERO);
+        let mut host = Host::new(own_mac, StationPlug(0), &addresses, 1, LabTime::ZERO);
         let vips = [vip.into()].into();
         let ports = [(53, Protocol::Udp)].into();
         let mut server =

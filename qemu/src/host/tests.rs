@@ -7,7 +7,7 @@ use super::probe::{Outcome, ProbeOptions, Prober};
 use super::*;
 use crate::journal::Event;
 use crate::network::fabric::{self, Fabric};
-use crate::network::flow::Medium;
+use crate::network::flow::CableKind;
 
 const VIP: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 168, 0, 33));
 const VIP6: IpAddr = IpAddr::V6(Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 0, 0x33));
@@ -87,7 +87,7 @@ impl Lan {
             let ends =
                 [(name, fabric::Socket::Outside), ("switch", fabric::Socket::Switch(switch))];
             let plugs =
-                fabric.add_cable(&format!("lan-{name}"), Medium::Ethernet, ends, None).unwrap();
+                fabric.add_cable(&format!("lan-{name}"), CableKind::Ethernet, ends, None).unwrap();
             let plug = plugs[0].unwrap();
             fabric.set_powered(plug, true);
             Host::new(Mac([2, 0, 0, 0, 0, n]), plug, addresses, 1, LabTime::ZERO)

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::Lab;
 use crate::boot::Cidr;
-use crate::cabling::Installer;
+use crate::cabling::WorldBuilder;
 use crate::error::{Context, Error, Result};
 use crate::lan;
 use crate::network::fabric::{Direction, Fabric, FlowState};
@@ -116,11 +116,11 @@ impl Lab {
         UnixStream::connect(&path).context(format!("cannot connect to {}", path.display()))
     }
 
-    fn with_installer<T>(&self, work: impl FnOnce(&mut Installer<'_>) -> T) -> T {
+    fn with_installer<T>(&self, work: impl FnOnce(&mut WorldBuilder<'_>) -> T) -> T {
         let boot = &self.boot;
         let options = &self.core.options;
         let place = &self.place;
-        self.core.pump.with(|world| work(&mut Installer { boot, options, place, world }))
+        self.core.pump.with(|world| work(&mut WorldBuilder { boot, options, place, world }))
     }
 
     /// A free MAC address for the n-th host outside the cluster.

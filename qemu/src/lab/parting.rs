@@ -14,14 +14,14 @@ use crate::network::fabric::{Fabric, OneWaySplit};
 /// Two stations that are kept apart. A station is a machine or a host, such as `gateway` and
 /// `client`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Parting {
+pub struct StationPartition {
     from: Arc<str>,
     to: Arc<str>,
     one_way: bool,
     on: Option<Arc<str>>,
 }
 
-impl Parting {
+impl StationPartition {
     /// Drops everything between the two, in both directions.
     pub fn between(one: &str, other: &str) -> Self {
         Self { from: one.into(), to: other.into(), one_way: false, on: None }
@@ -54,7 +54,7 @@ impl Parting {
 }
 
 /// In the syntax of the commands: `node1 node3`, `node1 -> node3 on lan`.
-impl fmt::Display for Parting {
+impl fmt::Display for StationPartition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let arrow = if self.one_way { " -> " } else { " " };
         write!(f, "{}{arrow}{}", self.from, self.to)?;
@@ -67,7 +67,7 @@ impl fmt::Display for Parting {
 
 impl Lab {
     /// Keeps two stations apart.
-    pub fn part(&self, parting: &Parting) -> Result<()> {
+    pub fn part(&self, parting: &StationPartition) -> Result<()> {
         self.validate_parting(parting)?;
         self.note(format!("part {parting}"));
         self.core.change_fabric(|fabric| {
@@ -76,9 +76,9 @@ impl Lab {
         Ok(())
     }
 
-    /// Ends the split between two stations on all ways; with [`Parting::one_way`], only in that
-    /// direction. Cuts and faults of cables stay.
-    pub(crate) fn join(&self, parting: &Parting) -> Result<()> {
+    /// Ends the split between two stations on all ways; with [`StationPartition::one_way`], only in
+    /// that direction. Cuts and faults of cables stay.
+    pub(crate) fn join(&self, parting: &StationPartition) -> Result<()> {
         self.validate_parting(parting)?;
         self.note(format!("heal {parting}"));
         self.core.change_fabric(|fabric| {
@@ -96,7 +96,7 @@ impl Lab {
     }
 
     /// Fails unless the stations exist and differ, and the switch or cable exists.
-    fn validate_parting(&self, parting: &Parting) -> Result<()> {
+    fn validate_parting(&self, parting: &StationPartition) -> Result<()> {
         let (stations, ways) =
             self.core.pump.with(|world| (world.fabric.stations(), world.fabric.split_locations()));
         let ends = [&parting.from, &parting.to];

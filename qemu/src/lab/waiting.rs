@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use super::{Lab, Mark};
+use super::{JournalMark, Lab};
 use crate::error::{Error, Result};
 use crate::journal::Entry;
 use crate::time::LabTime;
@@ -24,7 +24,7 @@ impl Lab {
     }
 
     /// The lines that a machine printed since a mark, with their times of arrival.
-    pub fn console(&self, node: &str, since: Mark) -> Vec<(LabTime, String)> {
+    pub fn console(&self, node: &str, since: JournalMark) -> Vec<(LabTime, String)> {
         let line = |entry: Entry| Some((entry.at, entry.event.console_line(node)?));
         let entries = self.core.journal.from(since.events);
         entries.into_iter().filter_map(line).collect()
@@ -47,7 +47,7 @@ impl Lab {
     pub fn wait_event<T>(
         &self,
         what: &str,
-        since: Mark,
+        since: JournalMark,
         within: Duration,
         mut check: impl FnMut(&Entry) -> Option<T>,
     ) -> Result<T> {
@@ -64,7 +64,7 @@ impl Lab {
         &self,
         node: &str,
         text: &str,
-        since: Mark,
+        since: JournalMark,
         within: Duration,
     ) -> Result<(LabTime, String)> {
         let what = format!("`{text}` on the console of {node}");

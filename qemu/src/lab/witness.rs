@@ -12,7 +12,7 @@ use std::sync::Arc;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::Lab;
-use crate::core::Core;
+use crate::core::LabState;
 use crate::error::{Context as _, Error, Result, thread};
 use crate::journal::Event;
 
@@ -102,7 +102,7 @@ fn launch(
     program: &WitnessProgram,
     listen: SocketAddr,
     state: &Path,
-    core: &Arc<Core>,
+    core: &Arc<LabState>,
 ) -> Result<(Child, SocketAddr)> {
     let mut child = Command::new(&program.program)
         .args(&program.arguments)
@@ -113,8 +113,9 @@ fn launch(
         .stdout(Stdio::piped())
         .spawn()
         .context(format!("cannot run {}", program.program.display()))?;
-    let log_output =
-        |core: &Core, line: &str| core.note(Event::from_console_line(NAME.into(), line.trim_end()));
+    let log_output = |core: &LabState, line: &str| {
+        core.note(Event::from_console_line(NAME.into(), line.trim_end()));
+    };
     let output = child.stdout.take().map(BufReader::new);
     let first = output.and_then(|mut output| {
         let mut line = String::new();

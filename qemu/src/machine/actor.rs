@@ -17,7 +17,7 @@ use super::argv::nic_id;
 use super::qmp::{self, Output};
 use super::reset::ResetTime;
 use super::{Machine, MachineState, Message};
-use crate::core::Core;
+use crate::core::LabState;
 use crate::error::{Context, Result, thread};
 use crate::journal::Event;
 
@@ -28,7 +28,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A running QEMU.
-struct Running {
+struct QemuProcess {
     child: Child,
     control: UnixStream,
     generation: u64,
@@ -40,16 +40,16 @@ struct Running {
 }
 
 struct MachineThread<'a> {
-    core: &'a Core,
+    core: &'a LabState,
     machine: &'a Machine,
     messages: &'a Receiver<Message>,
-    running: Option<Running>,
+    running: Option<QemuProcess>,
     generations: u64,
     last_reset: Option<ResetTime>,
 }
 
 /// Serves one machine until [`Message::Quit`].
-pub(crate) fn serve(core: &Core, machine: &Machine, messages: &Receiver<Message>) {
+pub(crate) fn serve(core: &LabState, machine: &Machine, messages: &Receiver<Message>) {
     let mut actor =
         MachineThread { core, machine, messages, running: None, generations: 0, last_reset: None };
     while let Ok(message) = messages.recv() {
@@ -93,7 +93,7 @@ impl MachineThread<'_> {
         let generation = self.generations;
         let inbox = machine.inbox.clone();
         let pid = child.id();
-        self.running = Some(Running {
+        self.running = Some(QemuProcess {
             child,
             control,
             generation,
@@ -156,7 +156,7 @@ impl MachineThread<'_> {
     }
 
     /// The running QEMU, if it is of this generation.
-    fn running(&mut self, generation: u64) -> Option<&mut Running> {
+    fn running(&mut self, generation: u64) -> Option<&mut QemuProcess> {
         let running = self.running.as_mut();
         running.filter(|running| running.generation == generation)
     }

@@ -19,9 +19,9 @@ pub(crate) use state::{CableState, CarrierChange, FlowState, OneWaySplit};
 pub(crate) use switching::SwitchId;
 use switching::{SwitchNode, SwitchPort};
 
-use super::flow::{Faults, Flow, FrameOutcome, Medium};
+use super::flow::{CableDirection, CableKind, Faults, FrameOutcome};
 use super::pcap::Pcap;
-use super::record::{Ownership, RecordedFrame, TrafficLog, VipRecord};
+use super::record::{OwnerChange, RecordedFrame, TrafficLog, VipRecord};
 use super::sighting::{VipClaim, claimed_address, syn_destination};
 use super::vlan;
 use crate::error::Result;
@@ -29,12 +29,12 @@ use crate::time::{Clock, LabTime};
 
 /// The end of a cable at which a machine or host is connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(crate) struct Plug(pub usize);
+pub(crate) struct StationPlug(pub usize);
 
 /// The connection of a cable's end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Socket<'a> {
-    /// A machine or host, which gets the next free [`Plug`].
+    /// A machine or host, which gets the next free [`StationPlug`].
     Outside,
     /// The next free port of a switch.
     Switch(SwitchId),
@@ -44,7 +44,7 @@ pub(crate) enum Socket<'a> {
 
 #[derive(Debug)]
 enum FarEnd {
-    Plug(Plug),
+    Plug(StationPlug),
     Switches(Vec<SwitchPort>),
 }
 
@@ -60,11 +60,11 @@ struct CableEnd {
 #[derive(Debug)]
 struct Cable {
     name: Arc<str>,
-    medium: Medium,
+    medium: CableKind,
     ends: [CableEnd; 2],
     cut: bool,
     /// Indexed by the sending end.
-    flows: [Flow; 2],
+    flows: [CableDirection; 2],
     traffic: TrafficLog,
     pcap: Option<Pcap>,
     /// The end whose frames are searched for VIPs.
@@ -88,8 +88,8 @@ pub(crate) struct Fabric {
     positions: HashMap<IpAddr, usize>,
     /// No owner falls silent before this time. It saves a check of every VIP in each step.
     expiry: Option<LabTime>,
-    arrived: VecDeque<(Plug, Vec<u8>)>,
-    ownership: Vec<Ownership>,
+    arrived: VecDeque<(StationPlug, Vec<u8>)>,
+    ownership: Vec<OwnerChange>,
 }
 
 impl Fabric {
@@ -119,10 +119,10 @@ impl Fabric {
     pub(crate) fn add_cable(
         &mut self,
         name: &str,
-        medium: Medium,
+        medium: CableKind,
         ends: [(&str, Socket<'_>); 2],
         capture: Option<&Path>,
-    ) -> Result<[Option<Plug>; 2]> {
+    ) -> Result<[Option<StationPlug>; 2]> {
         let pcap = capture.map(|path| Pcap::create(path, medium)).transpose()?;
         let cable = self.cables.len();
         let mut plugs = [None; 2];
@@ -130,7 +130,7 @@ impl Fabric {
             let (end, into) = ends[at];
             let (far, powered) = match into {
                 Socket::Outside => {
-                    let plug = Plug(self.plugs.len());
+                    let plug = StationPlug(self.plugs.len());
                     self.plugs.push((cable, at));
                     plugs[at] = Some(plug);
                     (FarEnd::Plug(plug), false)
@@ -141,7 +141,9 @@ impl Fabric {
             let name = end.into();
             CableEnd { name, far, powered, reported_carrier: false }
         });
-        let flow = |end: &str| Flow::new(medium, seeded_rng(self.seed, &format!("{name}/{end}")));
+        let flow = |end: &str| {
+            CableDirection::new(medium, seeded_rng(self.seed, &format!("{name}/{end}")))
+        };
         let flows = [flow(ends[0].0), flow(ends[1].0)];
         self.cables.push(Cable {
             name: name.into(),
@@ -157,13 +159,13 @@ impl Fabric {
     }
 
     /// Searches the frames from this plug for VIPs.
-    pub(crate) fn watch(&mut self, plug: Plug) {
+    pub(crate) fn watch(&mut self, plug: StationPlug) {
         let (cable, end) = self.plugs[plug.0];
         self.cables[cable].watched = Some(end);
     }
 
     /// Switches the device at a plug on or off.
-    pub(crate) fn set_powered(&mut self, plug: Plug, on: bool) {
+    pub(crate) fn set_powered(&mut self, plug: StationPlug, on: bool) {
         let (cable, end) = self.plugs[plug.0];
         self.cables[cable].ends[end].powered = on;
         self.clear_if_no_carrier(cable);
@@ -251,7 +253,7 @@ impl Fabric {
     }
 
     /// Sends a frame, or serial bytes, from a plug.
-    pub(crate) fn send(&mut self, now: LabTime, plug: Plug, data: Vec<u8>) {
+    pub(crate) fn send(&mut self, now: LabTime, plug: StationPlug, data: Vec<u8>) {
         let (cable, end) = self.plugs[plug.0];
         self.count_stray(cable, end, &data);
         self.transmit(now, cable, end, data);
@@ -269,7 +271,7 @@ impl Fabric {
         };
         let up = self.cables[at].carrier();
         let outcome = if up { FrameOutcome::Passed } else { FrameOutcome::Cut };
-        self.cables[at].record(now, end, &data, outcome, Origin::Injected);
+        self.cables[at].record(now, end, &data, outcome, FrameSource::Injected);
         if up {
             self.deliver(now, at, 1 - end, data);
         }
@@ -293,16 +295,16 @@ impl Fabric {
     /// When [`Fabric::poll`] must run next.
     pub(crate) fn deadline(&self) -> Option<LabTime> {
         let flows = self.cables.iter().flat_map(|cable| &cable.flows);
-        flows.filter_map(Flow::deadline).chain(self.expiry).min()
+        flows.filter_map(CableDirection::deadline).chain(self.expiry).min()
     }
 
     /// The next frame that arrived at a plug.
-    pub(crate) fn take(&mut self) -> Option<(Plug, Vec<u8>)> {
+    pub(crate) fn take(&mut self) -> Option<(StationPlug, Vec<u8>)> {
         self.arrived.pop_front()
     }
 
     /// Counts a frame that the receiver at this plug did not take.
-    pub(crate) fn count_overrun(&mut self, plug: Plug) {
+    pub(crate) fn count_overrun(&mut self, plug: StationPlug) {
         let (cable, end) = self.plugs[plug.0];
         self.cables[cable].flows[1 - end].counters.overrun += 1;
     }
@@ -331,11 +333,11 @@ impl Fabric {
     }
 
     /// Changes of the nodes that answer for a VIP, since the last call.
-    pub(crate) fn take_ownership_changes(&mut self) -> Vec<Ownership> {
+    pub(crate) fn take_ownership_changes(&mut self) -> Vec<OwnerChange> {
         std::mem::take(&mut self.ownership)
     }
 
-    pub(crate) fn carrier(&self, plug: Plug) -> bool {
+    pub(crate) fn carrier(&self, plug: StationPlug) -> bool {
         self.cables[self.plugs[plug.0].0].carrier()
     }
 
@@ -365,7 +367,7 @@ impl Fabric {
     }
 
     /// The nodes that answer for each VIP now.
-    pub(crate) fn owners(&self, now: LabTime) -> Vec<Ownership> {
+    pub(crate) fn owners(&self, now: LabTime) -> Vec<OwnerChange> {
         self.vips.iter().map(|vip| vip.ownership(now)).collect()
     }
 
@@ -385,7 +387,7 @@ impl Fabric {
         if cable.carrier() {
             return;
         }
-        cable.flows.iter_mut().for_each(Flow::clear);
+        cable.flows.iter_mut().for_each(CableDirection::clear);
         self.forget_stations(at);
     }
 
@@ -398,7 +400,7 @@ impl Fabric {
             if cable.ends[end].powered {
                 cable.flows[end].counters.sent += 1;
                 cable.flows[end].counters.cut += 1;
-                cable.record(now, end, &data, FrameOutcome::Cut, Origin::Sent);
+                cable.record(now, end, &data, FrameOutcome::Cut, FrameSource::Sent);
             }
             return;
         }
@@ -411,7 +413,7 @@ impl Fabric {
         }
         let kept = data.clone();
         let outcome = cable.flows[end].enter(now, data);
-        cable.record(now, end, &kept, outcome, Origin::Sent);
+        cable.record(now, end, &kept, outcome, FrameSource::Sent);
         self.deliver_due(now, at, end);
     }
 
@@ -449,7 +451,7 @@ impl Fabric {
 
 /// Whether a frame is from a station, or the lab has made it up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Origin {
+enum FrameSource {
     Injected,
     Sent,
 }
@@ -474,7 +476,7 @@ impl Cable {
         let counters = &mut self.flows[from].counters;
         counters.sent += 1;
         counters.parted += 1;
-        self.record(now, from, data, FrameOutcome::Parted, Origin::Sent);
+        self.record(now, from, data, FrameOutcome::Parted, FrameSource::Sent);
     }
 
     /// Adds a frame from the end `from` to the cable's recorded traffic.
@@ -484,16 +486,16 @@ impl Cable {
         from: usize,
         data: &[u8],
         outcome: FrameOutcome,
-        origin: Origin,
+        origin: FrameSource,
     ) {
         let recorded = RecordedFrame {
             at,
             from: Arc::clone(&self.ends[from].name),
             data: data.into(),
             outcome,
-            injected: origin == Origin::Injected,
+            injected: origin == FrameSource::Injected,
         };
-        self.traffic.add(self.medium == Medium::Ethernet, recorded);
+        self.traffic.add(self.medium == CableKind::Ethernet, recorded);
     }
 
     fn state(&self) -> CableState {

@@ -115,7 +115,7 @@ pub enum FrameOutcome {
 
 /// The kind of a cable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Medium {
+pub(crate) enum CableKind {
     Ethernet,
     /// Bytes at this baud rate, ten bits each.
     Serial {
@@ -125,10 +125,10 @@ pub(crate) enum Medium {
 
 /// One direction of a cable.
 #[derive(Debug)]
-pub(crate) struct Flow {
+pub(crate) struct CableDirection {
     pub(super) faults: Faults,
     pub(super) counters: Counters,
-    medium: Medium,
+    medium: CableKind,
     rng: Rng,
     /// Sorted by time of arrival, then by order of entry.
     in_flight: BinaryHeap<Reverse<(LabTime, u64, Vec<u8>)>>,
@@ -138,8 +138,8 @@ pub(crate) struct Flow {
     next_noise: Option<LabTime>,
 }
 
-impl Flow {
-    pub(super) fn new(medium: Medium, rng: Rng) -> Self {
+impl CableDirection {
+    pub(super) fn new(medium: CableKind, rng: Rng) -> Self {
         Self {
             faults: Faults { hold: Duration::from_millis(300), ..Faults::default() },
             counters: Counters::default(),
@@ -164,7 +164,8 @@ impl Flow {
         self.last = LabTime::ZERO;
     }
 
-    /// Adds a frame or chunk. [`Flow::release`] returns it once it is due, which may be at once.
+    /// Adds a frame or chunk. [`CableDirection::release`] returns it once it is due, which may be
+    /// at once.
     pub(super) fn enter(&mut self, now: LabTime, mut data: Vec<u8>) -> FrameOutcome {
         self.counters.sent += 1;
         let outcome = self.apply_faults(&mut data);
@@ -174,7 +175,7 @@ impl Flow {
         let mut due = now + self.faults.delay;
         due += Duration::from_nanos(self.rng.u64(0..=nanos(self.faults.jitter)));
         due = due.max(self.last);
-        if let Medium::Serial { baud } = self.medium {
+        if let CableKind::Serial { baud } = self.medium {
             due += byte_time(baud, data.len());
             if due > now + self.faults.delay + LINE_BACKLOG {
                 self.counters.overrun += 1;
@@ -182,7 +183,7 @@ impl Flow {
             }
         }
         self.last = due;
-        if self.medium == Medium::Ethernet {
+        if self.medium == CableKind::Ethernet {
             if self.rng.f64() < self.faults.duplicate {
                 self.counters.duplicated += 1;
                 self.enqueue(due, data.clone());
@@ -226,7 +227,7 @@ impl Flow {
             return FrameOutcome::Lost;
         }
         match self.medium {
-            Medium::Ethernet => {
+            CableKind::Ethernet => {
                 if EtherType::of(data).is_some_and(|kind| faults.filter.contains(&kind)) {
                     self.counters.filtered += 1;
                     return FrameOutcome::Filtered;
@@ -245,7 +246,7 @@ impl Flow {
                     }
                 }
             }
-            Medium::Serial { .. } => {
+            CableKind::Serial { .. } => {
                 let before = data.len();
                 data.retain(|_| self.rng.f64() >= faults.loss);
                 self.counters.lost += u64::from(data.len() != before);
@@ -297,14 +298,14 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    fn flow(change: impl FnOnce(&mut Faults)) -> Flow {
-        let mut flow = Flow::new(Medium::Ethernet, Rng::with_seed(3));
+    fn flow(change: impl FnOnce(&mut Faults)) -> CableDirection {
+        let mut flow = CableDirection::new(CableKind::Ethernet, Rng::with_seed(3));
         set(&mut flow, change);
         flow
     }
 
     /// Replaces all faults by these.
-    fn set(flow: &mut Flow, change: impl FnOnce(&mut Faults)) {
+    fn set(flow: &mut CableDirection, change: impl FnOnce(&mut Faults)) {
         let mut faults = Faults::default();
         change(&mut faults);
         flow.set_faults(LabTime::ZERO, faults);
@@ -317,7 +318,7 @@ mod tests {
     }
 
     /// The numbers of the frames that have arrived by `now`.
-    fn released(flow: &mut Flow, now: LabTime) -> Vec<u8> {
+    fn released(flow: &mut CableDirection, now: LabTime) -> Vec<u8> {
         std::iter::from_fn(|| flow.release(now)).map(|frame| frame[0]).collect()
     }
 
@@ -403,7 +404,7 @@ mod tests {
 
     #[test]
     fn a_serial_line_keeps_its_rate_and_overruns() {
-        let mut flow = Flow::new(Medium::Serial { baud: 1000 }, Rng::with_seed(1));
+        let mut flow = CableDirection::new(CableKind::Serial { baud: 1000 }, Rng::with_seed(1));
         assert_eq!(flow.enter(LabTime::ZERO, vec![0; 10]), FrameOutcome::Passed);
         assert_eq!(flow.enter(LabTime::ZERO, vec![0; 10]), FrameOutcome::Passed);
         assert!(flow.release(99 * MS).is_none());
@@ -414,7 +415,7 @@ mod tests {
 
     #[test]
     fn noise_has_its_rate() {
-        let mut flow = Flow::new(Medium::Serial { baud: 115_200 }, Rng::with_seed(1));
+        let mut flow = CableDirection::new(CableKind::Serial { baud: 115_200 }, Rng::with_seed(1));
         set(&mut flow, |f| f.noise = 330);
         let mut bytes = 0;
         for ms in 0..1000 {

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::sighting::{Kind, VipClaim};
+use super::sighting::{ClaimKind, VipClaim};
 use crate::time::{LabTime, seconds};
 
 /// An owner that was silent for this long while another node answered had given the VIP up.
@@ -37,7 +37,7 @@ const EVIDENCE_MAX: usize = 16;
 
 /// The time of one node as the owner of a VIP, by its frames.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Tenure {
+pub struct VipTenure {
     pub vip: IpAddr,
     pub node: Arc<str>,
     /// Time of its first frame.
@@ -48,7 +48,7 @@ pub struct Tenure {
 
 /// A time at which two nodes answered for one VIP.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Overlap {
+pub struct OwnerOverlap {
     pub vip: IpAddr,
     /// The node whose tenure began first.
     pub old: Arc<str>,
@@ -62,14 +62,14 @@ pub struct Overlap {
     pub evidence: Vec<VipClaim>,
 }
 
-impl Overlap {
+impl OwnerOverlap {
     /// How long the overlap lasted.
     pub fn duration(&self) -> Duration {
         self.until.saturating_sub(self.from)
     }
 }
 
-impl fmt::Display for Overlap {
+impl fmt::Display for OwnerOverlap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { vip, old, new, from, .. } = self;
         let ms = self.duration().as_millis();
@@ -89,20 +89,20 @@ impl fmt::Display for Overlap {
 }
 
 /// The tenures of one VIP, by their start. `frames` are all frames for that VIP, oldest first.
-pub(crate) fn tenures<'a>(frames: impl IntoIterator<Item = &'a VipClaim>) -> Vec<Tenure> {
+pub(crate) fn tenures<'a>(frames: impl IntoIterator<Item = &'a VipClaim>) -> Vec<VipTenure> {
     let frames: Vec<&VipClaim> = frames.into_iter().collect();
     let announces = |at: usize| {
         let first = frames[at];
         let soon = frames[at..].iter().take_while(|frame| frame.at <= first.at + BINDING);
         let mut own = soon.filter(|frame| frame.node == first.node);
-        own.any(|frame| frame.kind == Kind::Announcement)
+        own.any(|frame| frame.kind == ClaimKind::Announcement)
     };
     // Otherwise this frame may accept the last connection of the previous tenure.
     let claims_next = |at: usize| {
-        let next = frames[at..].iter().find(|frame| frame.kind != Kind::Ip);
+        let next = frames[at..].iter().find(|frame| frame.kind != ClaimKind::Ip);
         next.is_some_and(|next| next.node == frames[at].node)
     };
-    let mut tenures: Vec<Tenure> = Vec::new();
+    let mut tenures: Vec<VipTenure> = Vec::new();
     let mut last_sender: Option<Arc<str>> = None;
     for (at, frame) in frames.iter().enumerate() {
         let other_sent_last = last_sender.as_ref().is_some_and(|last| *last != frame.node);
@@ -115,7 +115,7 @@ pub(crate) fn tenures<'a>(frames: impl IntoIterator<Item = &'a VipClaim>) -> Vec
                 .is_some_and(|silent| silent >= SILENCE || (silent >= HANDOVER && announces(at)));
         match open {
             Some(tenure) if !came_back && !reversed => tenure.until = frame.at,
-            _ => tenures.push(Tenure {
+            _ => tenures.push(VipTenure {
                 vip: frame.vip,
                 node: Arc::clone(&frame.node),
                 from: frame.at,
@@ -128,7 +128,7 @@ pub(crate) fn tenures<'a>(frames: impl IntoIterator<Item = &'a VipClaim>) -> Vec
 }
 
 /// All overlaps of one VIP. `frames` are all frames for that VIP, oldest first.
-pub(crate) fn overlaps(frames: &[VipClaim]) -> Vec<Overlap> {
+pub(crate) fn overlaps(frames: &[VipClaim]) -> Vec<OwnerOverlap> {
     let tenures = tenures(frames);
     let mut found = Vec::new();
     for (at, new) in tenures.iter().enumerate() {
@@ -137,7 +137,7 @@ pub(crate) fn overlaps(frames: &[VipClaim]) -> Vec<Overlap> {
                 frame.node == old.node && frame.at >= new.from && frame.at <= old.until
             });
             let claims =
-                |frame: &VipClaim| frame.kind != Kind::Ip || frame.at >= new.from + ON_ITS_WAY;
+                |frame: &VipClaim| frame.kind != ClaimKind::Ip || frame.at >= new.from + ON_ITS_WAY;
             if old.node != new.node && late.any(claims) {
                 add_overlaps(frames, old, new, &mut found);
             }
@@ -148,7 +148,12 @@ pub(crate) fn overlaps(frames: &[VipClaim]) -> Vec<Overlap> {
 }
 
 /// Adds the times at which frames of both tenures interleave, without a long silence.
-fn add_overlaps(frames: &[VipClaim], old: &Tenure, new: &Tenure, found: &mut Vec<Overlap>) {
+fn add_overlaps(
+    frames: &[VipClaim],
+    old: &VipTenure,
+    new: &VipTenure,
+    found: &mut Vec<OwnerOverlap>,
+) {
     let theirs = spans(frames, new);
     for (old_from, old_until) in spans(frames, old) {
         for &(new_from, new_until) in &theirs {
@@ -158,14 +163,14 @@ fn add_overlaps(frames: &[VipClaim], old: &Tenure, new: &Tenure, found: &mut Vec
                 let evidence = evidence(frames, old, new, from, until);
                 let old = Arc::clone(&old.node);
                 let new = Arc::clone(&new.node);
-                found.push(Overlap { vip: frames[0].vip, old, new, from, until, evidence });
+                found.push(OwnerOverlap { vip: frames[0].vip, old, new, from, until, evidence });
             }
         }
     }
 }
 
 /// Splits a tenure where its node was silent for [`SILENCE`].
-fn spans(frames: &[VipClaim], tenure: &Tenure) -> Vec<(LabTime, LabTime)> {
+fn spans(frames: &[VipClaim], tenure: &VipTenure) -> Vec<(LabTime, LabTime)> {
     let mut spans: Vec<(LabTime, LabTime)> = Vec::new();
     for at in frames.iter().filter(|frame| frame.node == tenure.node).map(|frame| frame.at) {
         if at < tenure.from || at > tenure.until {
@@ -182,8 +187,8 @@ fn spans(frames: &[VipClaim], tenure: &Tenure) -> Vec<(LabTime, LabTime)> {
 /// Each node's last frame before the overlap, the frames within it, and each node's next one.
 fn evidence(
     frames: &[VipClaim],
-    old: &Tenure,
-    new: &Tenure,
+    old: &VipTenure,
+    new: &VipTenure,
     from: LabTime,
     until: LabTime,
 ) -> Vec<VipClaim> {

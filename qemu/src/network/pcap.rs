@@ -8,7 +8,7 @@ use std::io::{BufWriter, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use super::flow::Medium;
+use super::flow::CableKind;
 use crate::error::{Context, Result};
 
 /// pcap with nanoseconds, in host byte order.
@@ -30,8 +30,8 @@ pub(super) struct Pcap {
 }
 
 impl Pcap {
-    pub(super) fn create(path: &Path, medium: Medium) -> Result<Self> {
-        let serial = medium != Medium::Ethernet;
+    pub(super) fn create(path: &Path, medium: CableKind) -> Result<Self> {
+        let serial = medium != CableKind::Ethernet;
         let file = File::create(path).context(format!("cannot create {}", path.display()))?;
         let mut out = BufWriter::with_capacity(64 * 1024, file);
         let link = if serial { USER0 } else { ETHERNET };
@@ -80,7 +80,7 @@ mod tests {
     fn the_format_is_the_documented_one() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a.pcap");
-        let mut pcap = Pcap::create(&path, Medium::Serial { baud: 9600 }).unwrap();
+        let mut pcap = Pcap::create(&path, CableKind::Serial { baud: 9600 }).unwrap();
         pcap.add(Duration::new(5, 7), 1, b"abc");
         pcap.flush();
         let bytes = std::fs::read(&path).unwrap();

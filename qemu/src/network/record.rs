@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use super::flow::FrameOutcome;
 use super::mac::EtherType;
-use super::sighting::{Kind, VipClaim, claimed_address, syn_destination};
+use super::sighting::{ClaimKind, VipClaim, claimed_address, syn_destination};
 use crate::time::LabTime;
 
 /// Number of frames of common protocols kept per cable.
@@ -96,7 +96,7 @@ struct Claimant {
 
 /// A change of the nodes that answer for a VIP.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Ownership {
+pub(crate) struct OwnerChange {
     pub vip: IpAddr,
     /// The nodes that answer for it now. More than one is an error.
     pub owners: Vec<Arc<str>>,
@@ -128,21 +128,21 @@ impl VipRecord {
         at: LabTime,
         node: &Arc<str>,
         frame: &[u8],
-    ) -> Option<Ownership> {
+    ) -> Option<OwnerChange> {
         if syn_destination(frame) == Some(self.vip) {
             self.released.insert(Arc::clone(node));
         }
         let (vip, kind, mac) = claimed_address(frame).filter(|(vip, ..)| *vip == self.vip)?;
         let released = match kind {
-            Kind::Ip => self.released.contains(node),
+            ClaimKind::Ip => self.released.contains(node),
             _ => self.released.remove(node),
         };
         self.add(VipClaim { at, vip, node: Arc::clone(node), kind, mac, released })
     }
 
-    fn add(&mut self, sighting: VipClaim) -> Option<Ownership> {
+    fn add(&mut self, sighting: VipClaim) -> Option<OwnerChange> {
         let at = sighting.at;
-        if sighting.released && sighting.kind == Kind::Announcement {
+        if sighting.released && sighting.kind == ClaimKind::Announcement {
             // It has come back, and is the newest owner.
             self.recent.retain(|claimant| claimant.node != sighting.node);
         }
@@ -168,10 +168,11 @@ impl VipRecord {
 
     /// Whether the last sighting is within a sequence of packets that this one continues.
     fn continues_run(&self, new: &VipClaim) -> bool {
-        let alike =
-            |old: &VipClaim| old.node == new.node && old.kind == Kind::Ip && old.mac == new.mac;
+        let alike = |old: &VipClaim| {
+            old.node == new.node && old.kind == ClaimKind::Ip && old.mac == new.mac
+        };
         let mut back = self.sightings.iter().rev();
-        new.kind == Kind::Ip
+        new.kind == ClaimKind::Ip
             && back.next().is_some_and(alike)
             && back
                 .next()
@@ -180,7 +181,7 @@ impl VipRecord {
 
     /// Removes owners that fell silent. Returns a change, if any, with the time of their last
     /// frame.
-    pub(super) fn expire(&mut self, now: LabTime) -> Option<Ownership> {
+    pub(super) fn expire(&mut self, now: LabTime) -> Option<OwnerChange> {
         let gone = |claimant: &Claimant| now.saturating_sub(claimant.last) > RECENT;
         let lasts = self.recent.iter().filter(|claimant| gone(claimant));
         let at = lasts.map(|claimant| claimant.last).max()?;
@@ -189,7 +190,7 @@ impl VipRecord {
     }
 
     /// Returns the ownership at `at` if it differs from the one that was reported last.
-    fn report_change(&mut self, at: LabTime) -> Option<Ownership> {
+    fn report_change(&mut self, at: LabTime) -> Option<OwnerChange> {
         let now = self.ownership(at);
         (now.owners != self.reported_owners).then(|| {
             self.reported_owners.clone_from(&now.owners);
@@ -204,11 +205,11 @@ impl VipRecord {
     }
 
     /// The owners: the nodes that have claimed the VIP since the newest claimant began.
-    pub(super) fn ownership(&self, at: LabTime) -> Ownership {
+    pub(super) fn ownership(&self, at: LabTime) -> OwnerChange {
         let begun = self.recent.iter().map(|claimant| claimant.first).max();
         let still_claims = |claimant: &&Claimant| Some(claimant.last) >= begun;
         let owners = self.recent.iter().filter(still_claims);
-        Ownership {
+        OwnerChange {
             vip: self.vip,
             owners: owners.map(|claimant| Arc::clone(&claimant.node)).collect(),
             at,
@@ -229,13 +230,20 @@ mod tests {
     fn seen(at: u64, node: &str) -> VipClaim {
         let at = Duration::from_millis(at);
         let vip = [192, 168, 0, 33].into();
-        VipClaim { at, vip, node: node.into(), kind: Kind::Ip, mac: Mac([0; 6]), released: false }
+        VipClaim {
+            at,
+            vip,
+            node: node.into(),
+            kind: ClaimKind::Ip,
+            mac: Mac([0; 6]),
+            released: false,
+        }
     }
 
     #[test]
     fn ownership_follows_claims_and_silence() {
         let mut record = VipRecord::new([192, 168, 0, 33].into());
-        let names = |change: Option<Ownership>| {
+        let names = |change: Option<OwnerChange>| {
             change.map(|c| {
                 (
                     c.at.as_millis(),

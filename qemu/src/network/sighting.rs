@@ -18,7 +18,7 @@ use crate::time::LabTime;
 /// How a frame claims a VIP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Kind {
+pub enum ClaimKind {
     /// Unasked, to all stations: gratuitous ARP, or an unsolicited neighbour advertisement.
     Announcement,
     /// An answer to an ARP request.
@@ -31,7 +31,7 @@ pub enum Kind {
     Ip,
 }
 
-impl fmt::Display for Kind {
+impl fmt::Display for ClaimKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Announcement => "announcement",
@@ -52,7 +52,7 @@ pub struct VipClaim {
     /// The node at that cable.
     pub node: Arc<str>,
     /// How the frame claimed the VIP.
-    pub kind: Kind,
+    pub kind: ClaimKind,
     /// The MAC address that the frame gives for the VIP, or else its source address.
     pub mac: Mac,
     /// Whether the node has passed a new connection on since its last ARP or ND frame for the VIP.
@@ -116,7 +116,7 @@ pub(crate) fn probed_address(frame: &[u8]) -> Option<(IpAddr, Mac)> {
 /// the caller checks that. ARP probes (RFC 5227, no sender address) and duplicate address detection
 /// claim nothing. Nor do packets of an established connection, which may end on the node on which
 /// it began.
-pub fn claimed_address(frame: &[u8]) -> Option<(IpAddr, Kind, Mac)> {
+pub fn claimed_address(frame: &[u8]) -> Option<(IpAddr, ClaimKind, Mac)> {
     let eth = EthernetFrame::new_checked(frame).ok()?;
     let source = Mac(eth.src_addr().0);
     match EtherType::of(frame)? {
@@ -135,10 +135,10 @@ pub fn claimed_address(frame: &[u8]) -> Option<(IpAddr, Kind, Mac)> {
                 return None;
             }
             let kind = match operation {
-                _ if source_protocol_addr == target_protocol_addr => Kind::Announcement,
-                ArpOperation::Reply if eth.dst_addr().is_multicast() => Kind::Announcement,
-                ArpOperation::Reply => Kind::ArpReply,
-                ArpOperation::Request => Kind::ArpRequest,
+                _ if source_protocol_addr == target_protocol_addr => ClaimKind::Announcement,
+                ArpOperation::Reply if eth.dst_addr().is_multicast() => ClaimKind::Announcement,
+                ArpOperation::Reply => ClaimKind::ArpReply,
+                ArpOperation::Request => ClaimKind::ArpRequest,
                 ArpOperation::Unknown(_) => return None,
             };
             Some((source_protocol_addr.into(), kind, Mac(source_hardware_addr.0)))
@@ -146,7 +146,7 @@ pub fn claimed_address(frame: &[u8]) -> Option<(IpAddr, Kind, Mac)> {
         EtherType::IPV4 => {
             let ip = Ipv4Packet::new_checked(eth.payload()).ok()?;
             let accepts = is_outside_connection(ip.next_header(), ip.payload());
-            accepts.then(|| (ip.src_addr().into(), Kind::Ip, source))
+            accepts.then(|| (ip.src_addr().into(), ClaimKind::Ip, source))
         }
         EtherType::IPV6 => {
             let ip = Ipv6Packet::new_checked(eth.payload()).ok()?;
@@ -154,12 +154,12 @@ pub fn claimed_address(frame: &[u8]) -> Option<(IpAddr, Kind, Mac)> {
                 let icmp = Icmpv6Packet::new_checked(ip.payload()).ok()?;
                 if icmp.msg_type() == Icmpv6Message::NeighborAdvert {
                     let asked = icmp.neighbor_flags().contains(NdiscNeighborFlags::SOLICITED);
-                    let kind = if asked { Kind::Nd } else { Kind::Announcement };
+                    let kind = if asked { ClaimKind::Nd } else { ClaimKind::Announcement };
                     return Some((icmp.target_addr().into(), kind, source));
                 }
             }
             let accepts = is_outside_connection(ip.next_header(), ip.payload());
-            accepts.then(|| (ip.src_addr().into(), Kind::Ip, source))
+            accepts.then(|| (ip.src_addr().into(), ClaimKind::Ip, source))
         }
         _ => None,
     }
@@ -189,9 +189,9 @@ mod tests {
             claimed_address(&frame).map(|(ip, kind, mac)| (ip.to_string(), kind, mac))
         };
         let claim = |kind| Some(("192.168.0.33".to_owned(), kind, NODE));
-        assert_eq!(of(frames::arp_announcement(NODE, vip)), claim(Kind::Announcement));
-        assert_eq!(of(frames::arp_reply(NODE, vip, ASKER, asker)), claim(Kind::ArpReply));
-        assert_eq!(of(frames::arp_request(NODE, vip, asker)), claim(Kind::ArpRequest));
+        assert_eq!(of(frames::arp_announcement(NODE, vip)), claim(ClaimKind::Announcement));
+        assert_eq!(of(frames::arp_reply(NODE, vip, ASKER, asker)), claim(ClaimKind::ArpReply));
+        assert_eq!(of(frames::arp_request(NODE, vip, asker)), claim(ClaimKind::ArpRequest));
         assert_eq!(
             of(frames::arp_request(NODE, [0; 4].into(), vip)),
             None,
@@ -220,13 +220,16 @@ mod tests {
         let of = |frame: Vec<u8>| claimed_address(&frame).map(|(ip, kind, _)| (ip, kind));
         assert_eq!(
             of(frames::advertisement(NODE, vip, None)),
-            Some((vip.into(), Kind::Announcement))
+            Some((vip.into(), ClaimKind::Announcement))
         );
         assert_eq!(
             of(frames::advertisement(NODE, vip, Some((ASKER, asker)))),
-            Some((vip.into(), Kind::Nd))
+            Some((vip.into(), ClaimKind::Nd))
         );
-        assert_eq!(of(frames::solicitation(ASKER, asker, vip)), Some((asker.into(), Kind::Ip)));
+        assert_eq!(
+            of(frames::solicitation(ASKER, asker, vip)),
+            Some((asker.into(), ClaimKind::Ip))
+        );
     }
 
     #[test]

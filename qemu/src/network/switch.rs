@@ -13,7 +13,7 @@ const AGEING_TIME: Duration = Duration::from_secs(300);
 
 /// The destination of a frame.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Forward {
+pub(super) enum FrameDestination {
     To(usize),
     /// Every port except the one where it came in.
     Flood,
@@ -31,25 +31,27 @@ pub(super) struct Switch {
 
 impl Switch {
     /// Learns the sender's port from a frame, and returns the frame's destination.
-    pub(super) fn forward(&mut self, now: LabTime, port: usize, frame: &[u8]) -> Forward {
+    pub(super) fn forward(&mut self, now: LabTime, port: usize, frame: &[u8]) -> FrameDestination {
         let (Some(from), Some(to)) = (mac::source(frame), mac::destination(frame)) else {
-            return Forward::Nowhere;
+            return FrameDestination::Nowhere;
         };
         if to.is_link_local()
             || (self.ip_only && !EtherType::of(frame).is_some_and(EtherType::is_ip))
         {
-            return Forward::Nowhere;
+            return FrameDestination::Nowhere;
         }
         if !from.is_group() {
             self.table.insert(from, (port, now));
         }
         if to.is_group() {
-            return Forward::Flood;
+            return FrameDestination::Flood;
         }
         match self.table.get(&to) {
-            Some(&(there, _)) if there == port => Forward::Nowhere,
-            Some(&(there, seen)) if now.saturating_sub(seen) < AGEING_TIME => Forward::To(there),
-            _ => Forward::Flood,
+            Some(&(there, _)) if there == port => FrameDestination::Nowhere,
+            Some(&(there, seen)) if now.saturating_sub(seen) < AGEING_TIME => {
+                FrameDestination::To(there)
+            }
+            _ => FrameDestination::Flood,
         }
     }
 
@@ -74,16 +76,16 @@ mod tests {
     fn switch_learns_moves_ages_and_forgets_addresses() {
         let mut switch = Switch::default();
         let t = Duration::from_secs;
-        assert_eq!(switch.forward(t(0), 0, &frame(2, 1)), Forward::Flood);
-        assert_eq!(switch.forward(t(1), 1, &frame(1, 2)), Forward::To(0));
-        assert_eq!(switch.forward(t(1), 0, &frame(1, 9)), Forward::Nowhere);
+        assert_eq!(switch.forward(t(0), 0, &frame(2, 1)), FrameDestination::Flood);
+        assert_eq!(switch.forward(t(1), 1, &frame(1, 2)), FrameDestination::To(0));
+        assert_eq!(switch.forward(t(1), 0, &frame(1, 9)), FrameDestination::Nowhere);
         // Station 1 moves to port 2.
-        assert_eq!(switch.forward(t(2), 2, &frame(2, 1)), Forward::To(1));
-        assert_eq!(switch.forward(t(2), 1, &frame(1, 2)), Forward::To(2));
+        assert_eq!(switch.forward(t(2), 2, &frame(2, 1)), FrameDestination::To(1));
+        assert_eq!(switch.forward(t(2), 1, &frame(1, 2)), FrameDestination::To(2));
         switch.forget(2);
-        assert_eq!(switch.forward(t(3), 1, &frame(1, 2)), Forward::Flood);
+        assert_eq!(switch.forward(t(3), 1, &frame(1, 2)), FrameDestination::Flood);
         switch.forward(t(4), 0, &frame(2, 1));
-        assert_eq!(switch.forward(t(400), 1, &frame(1, 2)), Forward::Flood);
+        assert_eq!(switch.forward(t(400), 1, &frame(1, 2)), FrameDestination::Flood);
     }
 
     #[test]
@@ -91,7 +93,7 @@ mod tests {
         let mut switch = Switch::default();
         let passes = |switch: &mut Switch, to, kind| {
             let frame = crate::network::frames::ethernet(Mac([2; 6]), to, kind, &[0; 46]);
-            switch.forward(LabTime::ZERO, 0, &frame) == Forward::Flood
+            switch.forward(LabTime::ZERO, 0, &frame) == FrameDestination::Flood
         };
         assert!(!passes(&mut switch, Mac([0x01, 0x80, 0xc2, 0, 0, 2]), EtherType(0x8809)));
         assert!(passes(&mut switch, Mac::BROADCAST, EtherType::KODO));
@@ -105,7 +107,7 @@ mod tests {
         let mut switch = Switch::default();
         let mut group = frame(1, 2);
         group[0] = 3;
-        assert_eq!(switch.forward(LabTime::ZERO, 0, &group), Forward::Flood);
-        assert_eq!(switch.forward(LabTime::ZERO, 0, &[0; 5]), Forward::Nowhere);
+        assert_eq!(switch.forward(LabTime::ZERO, 0, &group), FrameDestination::Flood);
+        assert_eq!(switch.forward(LabTime::ZERO, 0, &[0; 5]), FrameDestination::Nowhere);
     }
 }

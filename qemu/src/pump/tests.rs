@@ -10,11 +10,11 @@ use std::time::Instant;
 use smoltcp::socket::tcp;
 
 use super::*;
-use crate::boot::{Boot, Cidr};
-use crate::cabling::{Installer, LoopbackPorts, MachineEnds};
+use crate::boot::{BootDescription, Cidr};
+use crate::cabling::{LoopbackPorts, MachineEnds, WorldBuilder};
 use crate::host::Host;
 use crate::journal::Journal;
-use crate::network::fabric::{Fabric, Plug};
+use crate::network::fabric::{Fabric, StationPlug};
 use crate::network::judge::overlaps;
 use crate::network::mac::Mac;
 use crate::network::vlan;
@@ -39,7 +39,7 @@ impl FakeMachine {
         stream.set_read_timeout(Some(Duration::from_millis(1))).unwrap();
         let addresses: Vec<Cidr> =
             addresses.iter().map(|addr| Cidr { addr: *addr, prefix: 24 }).collect();
-        let host = Host::new(mac, Plug(0), &addresses, 7, Duration::ZERO);
+        let host = Host::new(mac, StationPlug(0), &addresses, 7, Duration::ZERO);
         let stop = Arc::new(AtomicBool::new(false));
         let thread = std::thread::spawn({
             let stop = Arc::clone(&stop);
@@ -131,7 +131,7 @@ fn fixture(vlan: Option<u16>) -> Fixture {
     };
     let boot = serde_json::json!({"schema": 1, "cluster": "fake", "vips": ["192.168.0.33/24"],
         "nodes": {"node1": node(18), "node2": node(19)}});
-    let boot: Boot = serde_json::from_value(boot).unwrap();
+    let boot: BootDescription = serde_json::from_value(boot).unwrap();
     let clock = Clock::start();
     let fabric = Fabric::new(clock, 1, [VIP.into()]);
     let mut world = World::new(clock, fabric, Arc::new(Journal::default()));
@@ -139,7 +139,7 @@ fn fixture(vlan: Option<u16>) -> Fixture {
     // The fake service serves one client at a time, so the client's probes are off.
     options.probe.every = Duration::ZERO;
     let mut installer =
-        Installer { boot: &boot, options: &options, place: &place, world: &mut world };
+        WorldBuilder { boot: &boot, options: &options, place: &place, world: &mut world };
     let (machines, network) = installer.connect_machines().unwrap();
     let ports = installer.add_hosts(&network, &machines).unwrap();
     for machine in &machines {

@@ -23,7 +23,7 @@ use crate::host::router::Router;
 use crate::host::server::Server;
 use crate::host::transit::Transit;
 use crate::journal::{Event, Journal};
-use crate::network::fabric::{Fabric, Plug};
+use crate::network::fabric::{Fabric, StationPlug};
 use crate::time::{Clock, LabTime};
 
 /// A port of a machine, as an index.
@@ -39,7 +39,7 @@ enum PluggedDevice {
 
 /// The use of a port's data.
 enum PortUse {
-    Wire(Plug),
+    Wire(StationPlug),
     Console { node: Arc<str>, lines: LineSplitter, file: File },
 }
 
@@ -50,7 +50,7 @@ pub(crate) struct World {
     journal: Arc<Journal>,
     ports: Vec<(Port, PortUse)>,
     hosts: Vec<Host>,
-    devices: HashMap<Plug, PluggedDevice>,
+    devices: HashMap<StationPlug, PluggedDevice>,
     pub(crate) router: Router,
     pub(crate) transits: Vec<Transit>,
     /// The tasks from here on are each paired with the index of their host.
@@ -82,7 +82,7 @@ impl World {
     }
 
     /// Adds a machine's port at the end of a cable.
-    pub(crate) fn add_wire(&mut self, port: Port, plug: Plug) -> PortId {
+    pub(crate) fn add_wire(&mut self, port: Port, plug: StationPlug) -> PortId {
         let id = PortId(self.ports.len());
         self.ports.push((port, PortUse::Wire(plug)));
         self.devices.insert(plug, PluggedDevice::Port(id));

@@ -22,7 +22,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use kodo_qemu::{Boot, EtherType, Lab, Options};
+use kodo_qemu::{BootDescription, EtherType, Lab, Options};
 use kodo_tests_lab::hosts::Host;
 use kodo_tests_lab::load::RequestLoad;
 use kodo_tests_lab::{FileEdits, Scenario, boot_json, command};
@@ -114,7 +114,7 @@ pub fn run(plan: ComparisonPlan<'_>, mut report: impl FnMut(&str)) -> Result<imp
         // A scenario raises this thread's priority. It comes first, so that both pairs inherit it.
         let scenario = Scenario::powered_off_from(
             cluster,
-            setup.adapt_wiring(Boot::read(&boot_json(cluster))?),
+            setup.adapt_wiring(BootDescription::read(&boot_json(cluster))?),
             hardware,
         );
         measure(&mut ours, &scenario, setup, plan, &mut report);
@@ -147,7 +147,7 @@ pub fn run(plan: ComparisonPlan<'_>, mut report: impl FnMut(&str)) -> Result<imp
 }
 
 /// Builds the image of a cluster file with another `kodo` command.
-fn build_other_image(command: &Path, file: &Path) -> Result<Boot> {
+fn build_other_image(command: &Path, file: &Path) -> Result<BootDescription> {
     let out = file.with_file_name("other");
     let mut build = Command::new(command);
     let built = build.args(["image", "--cluster"]).arg(file).arg("--out").arg(&out).output();
@@ -156,7 +156,7 @@ fn build_other_image(command: &Path, file: &Path) -> Result<Boot> {
         let why = String::from_utf8_lossy(&built.stderr);
         return Err(format!("{} built no image: {why}", command.display()).into());
     }
-    Ok(Boot::read(&out.join("boot.json"))?)
+    Ok(BootDescription::read(&out.join("boot.json"))?)
 }
 
 /// Asks the real command how long clients wait after a fault.

@@ -8,7 +8,9 @@ use std::fmt;
 use std::time::Instant;
 
 use kodo_engine::config::{Affinity, Colocation, Group, ranked};
-use kodo_engine::placement::{Nodes, Placed, PlacementInput, State, Step, place};
+use kodo_engine::placement::{
+    GroupInput, NodeStates, PlacementChange, PlacementInput, PlacementResult, place,
+};
 use kodo_engine::types::{GroupId, NodeId, NodeSet};
 use kodo_sys::counting::CountingAllocator;
 use serde::Serialize;
@@ -50,7 +52,7 @@ struct SceneData {
     pairs: Vec<Colocation>,
     capacity: Vec<u16>,
     members: NodeSet,
-    states: Vec<State>,
+    states: Vec<GroupInput>,
 }
 
 impl SceneData {
@@ -66,11 +68,11 @@ impl SceneData {
             group.priority = i16::try_from(n % 4).unwrap_or(0);
             group
         };
-        let state = |n: usize| State {
+        let state = |n: usize| GroupInput {
             known: all,
             holders: NodeSet::only(home(n)),
             planned: NodeSet::only(home(n)),
-            ..State::default()
+            ..GroupInput::default()
         };
         SceneData {
             groups: (0..GROUPS).map(group).collect(),
@@ -106,7 +108,7 @@ impl SceneData {
     /// No node runs a group yet.
     fn with_cold_start(mut self) -> SceneData {
         for state in &mut self.states {
-            *state = State { known: state.known, first: true, ..State::default() };
+            *state = GroupInput { known: state.known, first: true, ..GroupInput::default() };
         }
         self
     }
@@ -135,11 +137,11 @@ impl SceneData {
             groups: &self.groups,
             colocations: &self.pairs,
             capacity: &self.capacity,
-            nodes: Nodes {
+            nodes: NodeStates {
                 members: self.members,
                 reachable: self.members,
                 found: self.members,
-                ..Nodes::default()
+                ..NodeStates::default()
             },
             states: &self.states,
         }
@@ -158,13 +160,14 @@ impl SceneData {
             })
             .collect();
         micros.sort_unstable_by(f64::total_cmp);
-        let count = |which: fn(&Placed) -> bool| placed.iter().filter(|one| which(one)).count();
+        let count =
+            |which: fn(&PlacementResult) -> bool| placed.iter().filter(|one| which(one)).count();
         SceneFigures {
             scene: name,
             micros: micros[times / 2],
             most: micros[times * 9 / 10],
-            go: count(|placed| matches!(placed.step, Step::Go(_))),
-            nowhere: count(|placed| placed.step == Step::Nowhere),
+            go: count(|placed| matches!(placed.step, PlacementChange::Go(_))),
+            nowhere: count(|placed| placed.step == PlacementChange::Nowhere),
             allocations,
         }
     }

@@ -4,7 +4,7 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use kodo_qemu::{Event, Level, Mark, Options};
+use kodo_qemu::{Event, JournalMark, Level, Options};
 use kodo_tests_lab::{FileEdits, PAIR, Scenario};
 use serde::Serialize;
 
@@ -99,7 +99,7 @@ pub fn run(plan: WatchPlan<'_>, mut report: impl FnMut(&str)) -> impl Report {
 
 /// Waits for the first alarm of any pair, for so many seconds at most.
 fn wait_for_alarm(scenarios: &[Scenario], seconds: u64) -> Option<(u64, String)> {
-    let marks: Vec<Mark> = scenarios.iter().map(Scenario::now).collect();
+    let marks: Vec<JournalMark> = scenarios.iter().map(Scenario::now).collect();
     let start = Instant::now();
     while start.elapsed().as_secs() < seconds {
         scenarios[0].run_for(POLL_INTERVAL);
@@ -126,7 +126,7 @@ fn boot(edits: FileEdits) -> Scenario {
 }
 
 /// The first alert since a mark: a node that was declared dead, or a lease that ended. Else a move.
-fn first_alarm(scenario: &Scenario, since: Mark) -> Option<String> {
+fn first_alarm(scenario: &Scenario, since: JournalMark) -> Option<String> {
     let entries = scenario.lab.journal().from(since.events);
     let mut events = entries.iter().map(|entry| &entry.event);
     let alert = events.find(|event| matches!(event, Event::Log { level: Level::Alert, .. }));

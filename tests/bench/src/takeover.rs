@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kodo_qemu::{Event, Level, Mark};
+use kodo_qemu::{Event, JournalMark, Level};
 use kodo_tests_lab::{FileEdits, GROUP, PAIR, Scenario};
 
 use crate::figures::{Outages, ProfileFigures, Report, millis};
@@ -116,14 +116,14 @@ fn measure_profile(
 }
 
 /// The number of log lines of this level or a higher one, on any node since a mark.
-fn count_alarms(scenario: &Scenario, since: Mark, bad: Level) -> usize {
+fn count_alarms(scenario: &Scenario, since: JournalMark, bad: Level) -> usize {
     let entries = scenario.lab.journal().from(since.events);
     let alarm = |event: &Event| matches!(event, Event::Log { level, .. } if *level >= bad);
     entries.iter().filter(|entry| alarm(&entry.event)).count()
 }
 
 /// The resident memory of PID 1 in kB, from its own log line.
-fn pid1_resident_kb(scenario: &Scenario, node: &str, since: Mark) -> Option<u64> {
+fn pid1_resident_kb(scenario: &Scenario, node: &str, since: JournalMark) -> Option<u64> {
     let lines = scenario.lab.console(node, since);
     let (_, after) = lines.iter().rev().find_map(|(_, line)| line.split_once("PID 1 has "))?;
     after.split(' ').next()?.parse().ok()

@@ -8,9 +8,11 @@ use std::process::Command;
 use std::sync::mpsc::{self, Sender};
 use std::time::Duration;
 
-use kodo_qemu::{Boot, EtherType};
+use kodo_qemu::{BootDescription, EtherType};
 use kodo_tests_lab::{Cluster, OperatorDir, Scenario, TOKEN, send};
-use kodo_tests_released::{self as released, Area, Bytes, CHANGE, CLUSTER, Exchange, Release};
+use kodo_tests_released::{
+    self as released, Bytes, CHANGE, CLUSTER, Exchange, Release, SparseDiskArea,
+};
 use kodo_tests_support::mock::Response;
 
 const COMMANDS: [&str; 7] = [
@@ -34,11 +36,14 @@ fn main() {
     };
     let cluster = Cluster::from_text(CLUSTER.to_owned());
     let image = Path::new(boot).with_file_name("kodo.img");
-    let scenario =
-        Scenario::powered_off_from(cluster, Boot::read(Path::new(boot)).expect(boot), |options| {
+    let scenario = Scenario::powered_off_from(
+        cluster,
+        BootDescription::read(Path::new(boot)).expect(boot),
+        |options| {
             options.memory_mb = 256;
             options.disk_image = Some(image).filter(|image| image.exists());
-        });
+        },
+    );
     let scenario = scenario.boot_and_settle();
     let mut release = Release { commit: commit.clone(), ..Release::default() };
 
@@ -95,7 +100,7 @@ fn start_recording_proxy(scenario: &Scenario, node: String, recorded: Sender<Exc
 }
 
 /// Reads the parts of a disk that a recording keeps, by name.
-fn read_disk_areas(disk: &Path) -> BTreeMap<String, Area> {
+fn read_disk_areas(disk: &Path) -> BTreeMap<String, SparseDiskArea> {
     let mut disk = File::open(disk).expect("a disk");
     let table = gptman::GPT::read_from(&mut disk, SECTOR).expect("a partition table");
     let area = |start: u64, size: u64, kept: std::ops::Range<u64>| {
@@ -106,7 +111,7 @@ fn read_disk_areas(disk: &Path) -> BTreeMap<String, Area> {
         let data = pages.filter_map(|(page, offset)| {
             Some((offset, Bytes::new(&page[..=page.iter().rposition(|byte| *byte != 0)?])))
         });
-        Area { size, data: data.collect() }
+        SparseDiskArea { size, data: data.collect() }
     };
     let size = disk.metadata().expect("a file").len();
     let entries = u64::from(table.header.number_of_partition_entries) * 128;

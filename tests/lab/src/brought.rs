@@ -7,9 +7,9 @@ use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use kodo_image::apt::Repository;
-use kodo_image::archive::{Node, Tree};
+use kodo_image::archive::{EntryContent, Tree};
 use kodo_image::cache::Cache;
-use kodo_image::progress::Silent;
+use kodo_image::progress::NoProgress;
 use kodo_image::{plan, root};
 use rcgen::{CertificateParams, KeyPair};
 
@@ -39,12 +39,12 @@ pub fn write_cluster_file(dir: &Path, cluster: Cluster) -> PathBuf {
 }
 
 /// Builds the root of a cluster file's first service.
-pub fn build_root(file: &Path) -> (root::Wanted, root::Built) {
+pub fn build_root(file: &Path) -> (root::RootRequest, root::BuiltRoot) {
     let (plan, _) = plan::load(file).unwrap_or_else(|error| panic!("{error}"));
     let wanted = plan.roots.first().expect("a service with a root");
     let repository = Repository::new(&Cache::user().expect("a cache"), plan.image.suite, None);
     let built =
-        root::build(wanted, &repository, &mut Silent).unwrap_or_else(|error| panic!("{error}"));
+        root::build(wanted, &repository, &mut NoProgress).unwrap_or_else(|error| panic!("{error}"));
     (wanted.clone(), built)
 }
 
@@ -53,14 +53,16 @@ pub fn write_root(tree: &Tree, at: &Path) {
     for (path, entry) in tree.entries() {
         let path = at.join(path);
         match &entry.node {
-            Node::Directory => std::fs::create_dir_all(&path).expect("a directory"),
-            Node::File(content) => {
+            EntryContent::Directory => std::fs::create_dir_all(&path).expect("a directory"),
+            EntryContent::File(content) => {
                 std::fs::write(&path, content.as_slice()).expect("a file");
                 let mode = std::fs::Permissions::from_mode(entry.mode);
                 std::fs::set_permissions(&path, mode).expect("its mode");
             }
-            Node::Symlink(target) => symlink(target, &path).expect("a link"),
-            Node::Fifo | Node::CharDevice { .. } => unreachable!("no root here has these"),
+            EntryContent::Symlink(target) => symlink(target, &path).expect("a link"),
+            EntryContent::Fifo | EntryContent::CharDevice { .. } => {
+                unreachable!("no root here has these")
+            }
         }
     }
 }

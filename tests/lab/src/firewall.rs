@@ -169,7 +169,8 @@ impl RouterFixture {
     ) -> BTreeMap<usize, Arrival> {
         self.router.run_with_input("nft -f -", "flush ruleset\n");
         self.router.run_with_input(command, rules);
-        let flush = || kodo_sys::conntrack::Table::open(Duration::from_secs(5))?.flush(0, 0);
+        let flush =
+            || kodo_sys::conntrack::ConntrackSocket::open(Duration::from_secs(5))?.flush(0, 0);
         self.router.enter(flush).expect("an empty table");
         let mut recorders: Vec<_> = self.hosts.iter().map(|(host, _)| host).collect();
         recorders.iter().for_each(|host| start_recording(host, "prerouting"));

@@ -10,11 +10,11 @@ use std::process::Command;
 use std::sync::{LazyLock, Mutex, PoisonError};
 
 use kodo_image::cache::Cache;
-use kodo_image::disk::{Disk, Keys, Sizes};
+use kodo_image::disk::{DiskImageOptions, Keys, Sizes};
 use kodo_image::kernel::Source;
 use kodo_image::program::Programs;
-use kodo_image::progress::Silent;
-use kodo_image::{Request, build, certificates, plan};
+use kodo_image::progress::NoProgress;
+use kodo_image::{BuildRequest, build, certificates, plan};
 use kodo_qemu::WitnessProgram;
 
 /// Replacements in a cluster file, as `(old, new)` pairs.
@@ -297,7 +297,7 @@ fn build_disk_with(
         let keys = Some(keys.unwrap_or_else(|error| panic!("{error}")));
         let text = format!("# {name}\n{}", cluster_text(cluster));
         let boot = build_image(programs(), name, &text, |request| {
-            request.disk = Some(Disk { keys, sizes });
+            request.disk = Some(DiskImageOptions { keys, sizes });
         });
         boot.with_file_name("kodo.img")
     };
@@ -309,16 +309,16 @@ pub(crate) fn build_image(
     programs: Programs,
     name: &str,
     text: &str,
-    change: impl FnOnce(&mut Request),
+    change: impl FnOnce(&mut BuildRequest),
 ) -> PathBuf {
     let out = workspace().join("target/lab").join(name);
     std::fs::create_dir_all(&out).expect("a directory for the image");
     let file = out.join("cluster.toml");
     std::fs::write(&file, text).expect("its cluster file");
     let done = || -> kodo_image::Result<PathBuf> {
-        let mut request = Request::new(programs, plan::load(&file)?.0, &out);
+        let mut request = BuildRequest::new(programs, plan::load(&file)?.0, &out);
         change(&mut request);
-        Ok(build(&request, &Cache::user()?, &mut Silent)?.boot)
+        Ok(build(&request, &Cache::user()?, &mut NoProgress)?.boot)
     };
     done().unwrap_or_else(|error| panic!("{error}"))
 }
@@ -337,7 +337,7 @@ pub(crate) fn cluster_file(cluster: Cluster) -> PathBuf {
 /// The real `kodo` command. Cargo builds it on first use, unless it is up to date.
 pub fn command() -> PathBuf {
     static BUILT: LazyLock<PathBuf> = LazyLock::new(|| {
-        let program = programs().command(&mut Silent);
+        let program = programs().command(&mut NoProgress);
         program.unwrap_or_else(|error| panic!("{error}"))
     });
     BUILT.clone()

@@ -8,7 +8,7 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
-use kodo_qemu::Mark;
+use kodo_qemu::JournalMark;
 
 use crate::Scenario;
 
@@ -54,7 +54,7 @@ impl HostPauses {
         scenario: &Scenario,
         node: &str,
         texts: &[&str],
-        since: Mark,
+        since: JournalMark,
     ) {
         let lines = scenario.lab.console(node, since);
         self.seen.extend(self.samples.try_iter().flatten());

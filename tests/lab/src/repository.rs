@@ -12,7 +12,7 @@ use kodo_config::cluster::Suite;
 use kodo_image::apt;
 use kodo_image::archive::Tree;
 use kodo_image::cache::Cache;
-use kodo_image::progress::Silent;
+use kodo_image::progress::NoProgress;
 use kodo_image::root::{Patterns, debian};
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -58,7 +58,7 @@ static FILES: LazyLock<PathBuf> = LazyLock::new(|| {
 /// Takes a program from the package of its name, in the suite that the nodes' restic is from.
 fn fetch_program(program: &str, to: &Path) -> kodo_image::Result<()> {
     let command = format!("/usr/bin/{program}");
-    let wanted = debian::Wanted {
+    let wanted = debian::DebianRootRequest {
         suite: None,
         whole: &[],
         packages: &[program.to_owned()],
@@ -67,7 +67,7 @@ fn fetch_program(program: &str, to: &Path) -> kodo_image::Result<()> {
         overlay: &Tree::default(),
     };
     let source = apt::Repository::new(&Cache::user()?, Some(Suite::NEWEST), None);
-    let root = debian::root(&wanted, &source, &mut Silent)?.0;
+    let root = debian::root(&wanted, &source, &mut NoProgress)?.0;
     fs::write(to, &**root.content(&command[1..]).expect("the program")).expect("written");
     fs::set_permissions(to, PermissionsExt::from_mode(0o755)).expect("a mode");
     Ok(())

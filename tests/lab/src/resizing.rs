@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::Duration;
 
-use kodo_qemu::{Boot, Options};
+use kodo_qemu::{BootDescription, Options};
 
 use crate::hosts::Daemon;
 use crate::image::{Cluster, boot_json, cluster_file, command, disk};
@@ -25,10 +25,10 @@ impl ResizableCluster {
     pub fn start(
         [small, large]: [Cluster; 2],
         name: &'static str,
-        wiring: fn(Boot) -> Boot,
+        wiring: fn(BootDescription) -> BootDescription,
         hardware: fn(&mut Options),
     ) -> ResizableCluster {
-        let boot = wiring(Boot::read(&boot_json(large)).expect("a boot.json"));
+        let boot = wiring(BootDescription::read(&boot_json(large)).expect("a boot.json"));
         let image = disk(small, name);
         let scenario = Scenario::powered_off_from(large, boot, |options| {
             options.disk_image = Some(image);

@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use kodo_qemu::{Boot, Lab};
+use kodo_qemu::{BootDescription, Lab};
 
 use crate::FileEdits;
 use crate::hosts::{self, Daemon, Host};
@@ -33,7 +33,7 @@ pub fn skip_reason() -> Option<&'static str> {
 }
 
 /// Leaves the gateways' addresses to the router, and puts the lab's client on the second LAN.
-pub fn behind_router(mut boot: Boot) -> Boot {
+pub fn behind_router(mut boot: BootDescription) -> BootDescription {
     boot.nodes.values_mut().flat_map(|node| &mut node.ports).for_each(|port| port.routers.clear());
     boot.vip_lans = vec![2; boot.vips.len()];
     boot

@@ -4,7 +4,7 @@
 use std::process::Command;
 
 use kodo_image::archive::Tree;
-use kodo_qemu::Boot;
+use kodo_qemu::BootDescription;
 
 use crate::image::{Cluster, boot_json, workspace};
 
@@ -14,7 +14,7 @@ pub const STOP_TRIGGER: &str = "192.168.0.66";
 pub const SPIN_TRIGGER: &str = "192.168.0.67";
 
 /// The cluster's image, with the library added to the root of one service.
-pub fn with_library(cluster: Cluster, service: &str) -> Boot {
+pub fn with_library(cluster: Cluster, service: &str) -> BootDescription {
     let mut tree = Tree::default();
     let library = compile_c("tests/lab/src/sabotage.c", &["-shared"]);
     tree.file(&format!("srv/{service}/sabotage.so"), 0o755, library, "the lab");
@@ -24,14 +24,15 @@ pub fn with_library(cluster: Cluster, service: &str) -> Boot {
         b"/sabotage.so\n".into(),
         "the lab",
     );
-    with_files(Boot::read(&boot_json(cluster)).expect("a boot.json"), &tree)
+    with_files(BootDescription::read(&boot_json(cluster)).expect("a boot.json"), &tree)
 }
 
 /// The cluster's image, with the signaller beside PID 1.
-pub fn with_signaller(cluster: Cluster) -> Boot {
+pub fn with_signaller(cluster: Cluster) -> BootDescription {
     let mut tree = Tree::default();
     tree.file("signaller", 0o755, compile_c("tests/lab/src/signaller.c", &["-static"]), "the lab");
-    let mut boot = with_files(Boot::read(&boot_json(cluster)).expect("a boot.json"), &tree);
+    let mut boot =
+        with_files(BootDescription::read(&boot_json(cluster)).expect("a boot.json"), &tree);
     boot.nodes.values_mut().for_each(|node| node.append += " rdinit=/signaller");
     boot
 }
@@ -46,7 +47,7 @@ pub fn compile_c(source: &str, options: &[&str]) -> Vec<u8> {
 }
 
 /// The same machines with further files in their initramfs.
-pub fn with_files(mut boot: Boot, tree: &Tree) -> Boot {
+pub fn with_files(mut boot: BootDescription, tree: &Tree) -> BootDescription {
     let added = tree.to_cpio().unwrap_or_else(|error| panic!("{error}"));
     for (name, node) in &mut boot.nodes {
         let initrd = &mut node.pvh.as_mut().expect("a plain form").initrd;

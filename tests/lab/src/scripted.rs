@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use kodo_image::apt::Repository;
 use kodo_image::archive::Tree;
-use kodo_image::progress::Silent;
+use kodo_image::progress::NoProgress;
 use kodo_image::root::{Patterns, debian};
-use kodo_qemu::{Boot, Lab, Mark, Options};
+use kodo_qemu::{BootDescription, JournalMark, Lab, Options};
 
 use crate::Cluster;
 use crate::image::{build_image, cluster_text, programs};
@@ -39,11 +39,11 @@ impl ScriptedMachines {
     }
 
     /// The cluster's machines with a script as their PID 1.
-    pub fn image(cluster: Cluster, modules: &str, script: &str) -> Boot {
+    pub fn image(cluster: Cluster, modules: &str, script: &str) -> BootDescription {
         let image = build_image(programs(), NAME, &cluster_text(cluster), |request| {
             request.plan.modules.extend(modules.split(' ').map(str::to_owned));
         });
-        let mut boot = Boot::read(&image).expect("a boot.json");
+        let mut boot = BootDescription::read(&image).expect("a boot.json");
         let init =
             include_str!("scripted.sh").replace("@MODULES@", modules).replace("@SCRIPT@", script);
         let mut own = Tree::default();
@@ -51,7 +51,7 @@ impl ScriptedMachines {
         let shell = || -> kodo_image::Result<Vec<u8>> {
             let packages = &["busybox-static".to_owned()];
             let keep = &Patterns::new(&[])?;
-            let wanted = debian::Wanted {
+            let wanted = debian::DebianRootRequest {
                 suite: None,
                 whole: &[],
                 packages,
@@ -59,7 +59,7 @@ impl ScriptedMachines {
                 command: "/usr/bin/busybox",
                 overlay: &own,
             };
-            let (root, _) = debian::root(&wanted, &Repository::user()?, &mut Silent)?;
+            let (root, _) = debian::root(&wanted, &Repository::user()?, &mut NoProgress)?;
             Ok([root.to_cpio()?, own.to_cpio()?].concat())
         };
         let shell = shell().expect("busybox");
@@ -75,11 +75,14 @@ impl ScriptedMachines {
         boot
     }
 
-    fn boot(boot: Boot, qemu_args: Vec<String>) -> ScriptedMachines {
+    fn boot(boot: BootDescription, qemu_args: Vec<String>) -> ScriptedMachines {
         let lab = Lab::with(boot, Options { memory_mb: 256, qemu_args, ..Options::default() });
         let machines = ScriptedMachines(lab.expect("a lab"));
         machines.0.power_on_all().expect("power");
-        machines.0.nodes().for_each(|node| drop(machines.wait_answer(node, Mark::default())));
+        machines
+            .0
+            .nodes()
+            .for_each(|node| drop(machines.wait_answer(node, JournalMark::default())));
         machines
     }
 
@@ -92,7 +95,7 @@ impl ScriptedMachines {
     }
 
     /// Waits for the console line with which a script or a command ends.
-    fn wait_answer(&self, node: &str, since: Mark) -> String {
+    fn wait_answer(&self, node: &str, since: JournalMark) -> String {
         let line = self.0.wait_line(node, "answer:", since, SOON);
         line.unwrap_or_else(|error| panic!("{error}")).1
     }

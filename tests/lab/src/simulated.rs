@@ -19,7 +19,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use kodo_qemu::Mark;
+use kodo_qemu::JournalMark;
 use serde_json::Value;
 
 use crate::image;
@@ -44,7 +44,7 @@ pub enum ExpectedOutcome<'a> {
 
 /// The starts and stops that are expected since a mark.
 pub(crate) struct Expectation {
-    since: Mark,
+    since: JournalMark,
     about: String,
     outcomes: Vec<Actions>,
 }
@@ -99,7 +99,7 @@ impl Scenario {
 
     /// Waits until the cluster has done all that was simulated. Fails if something is missing, or
     /// if it did more. Returns the mark up to which it compared.
-    pub fn check_simulation(&self) -> Mark {
+    pub fn check_simulation(&self) -> JournalMark {
         let Some(expectation) = self.expectation.borrow_mut().take() else {
             return self.now();
         };
@@ -118,7 +118,7 @@ impl Scenario {
     }
 
     /// The starts and stops that nodes began between two marks.
-    fn logged_actions(&self, since: Mark, until: Mark) -> Actions {
+    fn logged_actions(&self, since: JournalMark, until: JournalMark) -> Actions {
         let mut actions = Actions::new();
         for node in self.nodes() {
             let lines = self.lab.console(&node, since);

@@ -5,10 +5,10 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kodo_program::Effort;
+use kodo_program::OptimisationLevel;
 use kodo_qemu::{
-    Admin, Boot, Direction, Entry, Event, Faults, HANDOVER, Lab, Mark, NicRole, ON_ITS_WAY,
-    Options, Parting, SerialRole,
+    AdminClient, BootDescription, Direction, Entry, Event, Faults, HANDOVER, JournalMark, Lab,
+    NicRole, ON_ITS_WAY, Options, SerialRole, StationPartition,
 };
 use serde_json::Value;
 
@@ -47,7 +47,7 @@ const FILTER_MB: u32 = 32;
 pub struct Scenario {
     /// The lab in which the cluster runs.
     pub lab: Lab,
-    began: Mark,
+    began: JournalMark,
     voter: Option<&'static str>,
     /// The cluster file, and then the files of nodes that have another one.
     pub(crate) file: PathBuf,
@@ -81,7 +81,10 @@ impl Scenario {
     }
 
     /// The pair with all machines off and with changes to its machines.
-    pub fn powered_off_pair_with(variant: FileEdits, change: impl FnOnce(&mut Boot)) -> Scenario {
+    pub fn powered_off_pair_with(
+        variant: FileEdits,
+        change: impl FnOnce(&mut BootDescription),
+    ) -> Scenario {
         let pair = PAIR.with(variant);
         let mut boot = read_boot(pair);
         change(&mut boot);
@@ -102,7 +105,7 @@ impl Scenario {
     /// Like [`Scenario::powered_off`], with an image of the cluster that was built elsewhere.
     pub fn powered_off_from(
         cluster: Cluster,
-        boot: Boot,
+        boot: BootDescription,
         hardware: impl FnOnce(&mut Options),
     ) -> Scenario {
         let mut options = Options {
@@ -131,7 +134,7 @@ impl Scenario {
     pub fn start_with_other_image(cluster: Cluster, other: &Path, memory_mb: u32) -> Scenario {
         Scenario::start_with_last_node_from(
             cluster,
-            Boot::read(other).expect("a boot.json"),
+            BootDescription::read(other).expect("a boot.json"),
             Options { memory_mb, service_ports: cluster.ports.to_vec(), ..Options::default() },
         )
         .0
@@ -140,7 +143,7 @@ impl Scenario {
     /// Replaces a cluster's last node by that of another cluster. Returns the node's name too.
     fn start_with_last_node_from(
         cluster: Cluster,
-        mut other: Boot,
+        mut other: BootDescription,
         options: Options,
     ) -> (Scenario, String) {
         let mut boot = read_boot(cluster);
@@ -153,7 +156,7 @@ impl Scenario {
     }
 
     /// A cluster's machines, and `twin` on its LAN, which has this node's identity.
-    pub fn machines_with_twin(cluster: Cluster, node: &str) -> Boot {
+    pub fn machines_with_twin(cluster: Cluster, node: &str) -> BootDescription {
         let mut boot = read_boot(cluster);
         let mut twin = boot.nodes[node].clone();
         // The third machine is not connected to the pair's direct cables.
@@ -168,14 +171,14 @@ impl Scenario {
     }
 
     /// Creates the lab with all machines off, and starts the cluster's witness if it has one.
-    fn new(cluster: Cluster, boot: Boot, mut options: Options) -> Scenario {
+    fn new(cluster: Cluster, boot: BootDescription, mut options: Options) -> Scenario {
         // No compiler may run beside the machines.
         crate::command();
         // Scenarios assert on time: leases, and how long a client waits. Emulated machines miss
         // those limits if other programs of the host take their processors. The lab's threads and
         // QEMU inherit this priority. Only root may raise it.
         let _ = rustix::process::setpriority_process(None, PRIORITY);
-        if Effort::from_environment() == Effort::Quick {
+        if OptimisationLevel::from_environment() == OptimisationLevel::Quick {
             options.memory_mb += QUICK_MB;
         }
         if crate::image::cluster_text(cluster).contains("\n[filter]") {
@@ -212,7 +215,7 @@ impl Scenario {
     }
 
     /// The mark at the start of the scenario.
-    pub fn start_mark(&self) -> Mark {
+    pub fn start_mark(&self) -> JournalMark {
         self.began
     }
 
@@ -353,7 +356,7 @@ impl Scenario {
     /// its own decision keeps it from answering.
     pub fn isolate(&self, node: &str) {
         for other in self.nodes().iter().filter(|other| *other != node) {
-            let parting = Parting::between(node, other);
+            let parting = StationPartition::between(node, other);
             self.lab.part(&parting).expect("nodes");
         }
     }
@@ -391,7 +394,7 @@ impl Scenario {
 
     /// Waits until a node has answered for the VIP long enough to distinguish its tenure from the
     /// ones before and after. Until it announces the VIP, its frames extend its previous tenure.
-    fn wait_owner(&self, node: &str, since: Mark) {
+    fn wait_owner(&self, node: &str, since: JournalMark) {
         let long = HANDOVER + ON_ITS_WAY;
         let owner = |lab: &Lab| {
             let tenures = lab.wire().tenures(self.vip());
@@ -409,7 +412,7 @@ impl Scenario {
     }
 
     /// A node's admin API.
-    pub fn admin(&self, node: &str) -> Admin {
+    pub fn admin(&self, node: &str) -> AdminClient {
         self.lab.admin(node).expect("a node of the cluster")
     }
 
@@ -437,13 +440,13 @@ impl Scenario {
     }
 
     /// Waits for a line with `text` on a node's console.
-    pub fn wait_log(&self, node: &str, text: &str, since: Mark, within: Duration) -> String {
+    pub fn wait_log(&self, node: &str, text: &str, since: JournalMark, within: Duration) -> String {
         let line = self.lab.wait_line(node, text, since, within);
         line.unwrap_or_else(|error| panic!("{error}")).1
     }
 
     /// Waits until a machine has restarted by itself.
-    pub fn wait_reset(&self, machine: &str, since: Mark, within: Duration) {
+    pub fn wait_reset(&self, machine: &str, since: JournalMark, within: Duration) {
         self.wait_event("its reset", since, within, |event| match event {
             Event::Reset { node, .. } => (**node == *machine).then_some(()),
             _ => None,
@@ -454,7 +457,7 @@ impl Scenario {
     pub fn wait_event<T>(
         &self,
         what: &str,
-        since: Mark,
+        since: JournalMark,
         within: Duration,
         mut check: impl FnMut(&Event) -> Option<T>,
     ) -> T {
@@ -485,28 +488,28 @@ impl Scenario {
     }
 
     /// The present moment.
-    pub fn now(&self) -> Mark {
+    pub fn now(&self) -> JournalMark {
         self.lab.mark()
     }
 
     /// The longest time without an answer for the client since a mark.
-    pub fn outage(&self, since: Mark) -> Duration {
+    pub fn outage(&self, since: JournalMark) -> Duration {
         self.outage_at(0, since)
     }
 
     /// The longest time without an answer at a VIP, by its position in the file.
-    pub fn outage_at(&self, vip: usize, since: Mark) -> Duration {
+    pub fn outage_at(&self, vip: usize, since: JournalMark) -> Duration {
         self.lab.client().of_vip(vip).longest_gap(since.at)
     }
 
     /// Whether a node logged a line with `text` since a mark.
-    pub fn has_logged(&self, node: &str, text: &str, since: Mark) -> bool {
+    pub fn has_logged(&self, node: &str, text: &str, since: JournalMark) -> bool {
         let lines = self.lab.console(node, since);
         lines.iter().any(|(_, line)| line.contains(text))
     }
 
     /// Whether a frame on any cable contained these bytes since a mark.
-    pub fn is_on_the_wire(&self, since: Mark, bytes: impl AsRef<[u8]>) -> bool {
+    pub fn is_on_the_wire(&self, since: JournalMark, bytes: impl AsRef<[u8]>) -> bool {
         let bytes = bytes.as_ref();
         let cables = self.lab.wire().cables().into_iter();
         let mut frames = cables.flat_map(|cable| self.lab.wire().frames(&cable.name, since.at));
@@ -526,7 +529,7 @@ impl Scenario {
     }
 
     /// How long after a mark a node still answered for the VIP, by recorded frames.
-    pub fn answered_for(&self, node: &str, since: Mark) -> Duration {
+    pub fn answered_for(&self, node: &str, since: JournalMark) -> Duration {
         let tenures = self.lab.wire().tenures(self.vip());
         let mut ends = tenures.iter().filter(|tenure| *tenure.node == *node);
         let last = ends.next_back().map_or(since.at, |tenure| tenure.until);
@@ -534,7 +537,7 @@ impl Scenario {
     }
 
     /// Fails if the client got no answer for a while, or if another node answered, since a mark.
-    pub fn assert_undisturbed(&self, active: &str, since: Mark) {
+    pub fn assert_undisturbed(&self, active: &str, since: JournalMark) {
         assert_eq!(self.wait_active(DRAIN_TIMEOUT), active, "no failover");
         assert_eq!(self.takeovers(since), [""; 0]);
         let failures = self.lab.client().failures(since.at);
@@ -543,7 +546,7 @@ impl Scenario {
 
     /// Fails unless this node still serves after a heal, almost without an outage, and no other
     /// node took over.
-    pub fn assert_clean_heal(&self, owner: &str, healed: Mark) {
+    pub fn assert_clean_heal(&self, owner: &str, healed: JournalMark) {
         assert_eq!(
             self.wait_active(DRAIN_TIMEOUT),
             owner,
@@ -556,7 +559,7 @@ impl Scenario {
     }
 
     /// The nodes that began to answer for the VIP since a mark, by recorded frames.
-    pub fn takeovers(&self, since: Mark) -> Vec<String> {
+    pub fn takeovers(&self, since: JournalMark) -> Vec<String> {
         let mut tenures = self.lab.wire().tenures(self.vip());
         tenures.retain(|tenure| tenure.from >= since.at);
         tenures.iter().map(|one| one.node.to_string()).collect()
@@ -589,8 +592,8 @@ impl Scenario {
 }
 
 /// The machines of a cluster, whose image is built if necessary.
-pub fn read_boot(cluster: Cluster) -> Boot {
-    Boot::read(&boot_json(cluster)).expect("a boot.json")
+pub fn read_boot(cluster: Cluster) -> BootDescription {
+    BootDescription::read(&boot_json(cluster)).expect("a boot.json")
 }
 
 /// The entry with this name in a list of a status.

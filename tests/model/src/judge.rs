@@ -136,7 +136,7 @@ struct NodeHistory {
 
 /// The history of all nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Judge {
+pub(crate) struct SafetyChecker {
     pub(crate) broken: Option<BrokenPromise>,
     records: [NodeHistory; NODES],
     /// Nodes did not hear each other lately. With `accept`, both may act until then.
@@ -154,8 +154,8 @@ pub(crate) const SETTLE_TICKS: u64 = 40;
 /// More stable ticks than this make no difference.
 pub(crate) const STABLE_TICKS: u8 = 4;
 
-impl Judge {
-    pub(crate) fn new() -> Judge {
+impl SafetyChecker {
+    pub(crate) fn new() -> SafetyChecker {
         let record = NodeHistory {
             tenure: Tenure::Over,
             epoch: 0,
@@ -166,7 +166,7 @@ impl Judge {
             stops_by: None,
             heard: [None; NODES],
         };
-        Judge {
+        SafetyChecker {
             broken: None,
             records: [record; NODES],
             partitioned_until: 0,

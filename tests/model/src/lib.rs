@@ -19,10 +19,10 @@
 //! | `story` | a counterexample, shrunk and told |
 //! | `suite` | the models, quick and deep |
 
-mod copies;
 mod fence;
 mod judge;
 mod moves;
+mod replicas;
 mod resize;
 mod search;
 mod service;
@@ -33,11 +33,11 @@ mod suite;
 mod world;
 
 pub use judge::{BrokenPromise, CoverageMark};
-pub use moves::Move;
+pub use moves::Transition;
 pub use resize::Resize;
 pub use search::{Outcome, Violation, search};
 pub use setting::{
-    Budget, Clocks, InitialState, LeaseLength, LinkSet, ModelConfig, Policy, shapes,
+    Clocks, FaultBudget, InitialState, LeaseLength, LinkSet, ModelConfig, Policy, shapes,
 };
 pub use state::State;
 pub use story::{narrate, shrink};

@@ -15,7 +15,7 @@ const MIN_PING_OUTAGE: u64 = 3 * TICK;
 
 /// One step of a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Move {
+pub enum Transition {
     /// No further move: one keepalive passes.
     Tick,
     /// A set of links works again.
@@ -63,13 +63,14 @@ impl ModelConfig {
     }
 
     /// Adds the possible next moves to `moves`. There are none after a broken promise.
-    pub(crate) fn add_possible_moves(&self, state: &State, moves: &mut Vec<Move>) {
+    pub(crate) fn add_possible_moves(&self, state: &State, moves: &mut Vec<Transition>) {
         if state.judge.broken.is_some() {
             return;
         }
         let next = usize::from(state.environment.next);
-        let allowed =
-            |(n, step): (usize, Move)| (n >= next && self.allows(state, step)).then_some(step);
+        let allowed = |(n, step): (usize, Transition)| {
+            (n >= next && self.allows(state, step)).then_some(step)
+        };
         moves.extend(self.all_moves().enumerate().filter_map(allowed));
         // Without faults, more calm ticks show nothing new. Or the fault has lasted long enough.
         let settled = state.judge.stable_ticks >= STABLE_TICKS;
@@ -77,21 +78,21 @@ impl ModelConfig {
             state.environment.idle >= self.max_idle_ticks && !self.is_fault_free(state);
         let can_repair = moves.iter().any(|step| step.is_repair());
         if !(settled || (has_lasted_too_long && can_repair)) {
-            moves.push(Move::Tick);
+            moves.push(Transition::Tick);
         }
     }
 
-    /// All moves but [`Move::Tick`], in their order.
-    fn all_moves(&self) -> impl Iterator<Item = Move> + '_ {
+    /// All moves but [`Transition::Tick`], in their order.
+    fn all_moves(&self) -> impl Iterator<Item = Transition> + '_ {
         let nodes = 0..self.nodes;
-        let mend = (0..self.shapes.len()).map(Move::Repair);
-        let boot = nodes.clone().map(Move::Boot);
-        let resume = nodes.clone().map(Move::Resume);
-        let answer = (0..=self.all_nodes()).map(Move::SetArbiterReach);
-        let cut = (0..self.shapes.len()).map(Move::Cut);
-        let crash = nodes.clone().map(Move::Crash);
-        let pause = nodes.clone().map(Move::Pause);
-        let stall = nodes.map(Move::Stall);
+        let mend = (0..self.shapes.len()).map(Transition::Repair);
+        let boot = nodes.clone().map(Transition::Boot);
+        let resume = nodes.clone().map(Transition::Resume);
+        let answer = (0..=self.all_nodes()).map(Transition::SetArbiterReach);
+        let cut = (0..self.shapes.len()).map(Transition::Cut);
+        let crash = nodes.clone().map(Transition::Crash);
+        let pause = nodes.clone().map(Transition::Pause);
+        let stall = nodes.map(Transition::Stall);
         mend.chain(boot)
             .chain(resume)
             .chain(answer)
@@ -99,26 +100,26 @@ impl ModelConfig {
             .chain(crash)
             .chain(pause)
             .chain(stall)
-            .chain([true, false].map(|keeps_records| Move::RestartWitness { keeps_records }))
-            .chain((0..self.nodes).map(Move::Switchover))
+            .chain([true, false].map(|keeps_records| Transition::RestartWitness { keeps_records }))
+            .chain((0..self.nodes).map(Transition::Switchover))
     }
 
     /// Whether the budget and the state allow this move.
-    fn allows(&self, state: &State, step: Move) -> bool {
+    fn allows(&self, state: &State, step: Transition) -> bool {
         let environment = &state.environment;
         let nodes = &state.nodes;
         let left = environment.left;
         let has_fault_left = left.faults > 0;
         match step {
-            Move::Tick => true,
-            Move::Repair(shape) => environment.cut & (1 << shape) != 0,
-            Move::Boot(n) => !nodes[n].is_on(),
-            Move::Resume(n) => nodes[n].is_halted(),
-            Move::SetArbiterReach(reach) => {
+            Transition::Tick => true,
+            Transition::Repair(shape) => environment.cut & (1 << shape) != 0,
+            Transition::Boot(n) => !nodes[n].is_on(),
+            Transition::Resume(n) => nodes[n].is_halted(),
+            Transition::SetArbiterReach(reach) => {
                 let has_arbiter = matches!(self.policy, Policy::Ping | Policy::Witness);
                 has_arbiter && self.may_answer(state, reach)
             }
-            Move::Cut(shape) => {
+            Transition::Cut(shape) => {
                 // The assumption about a ping group: at most one part reaches it.
                 let at_most_one_reaches = self.policy != Policy::Ping
                     || self.resize.is_some()
@@ -127,11 +128,15 @@ impl ModelConfig {
                     self.shapes[shape].links & !self.cut_links(environment.cut) != 0;
                 has_fault_left && left.cuts > 0 && at_most_one_reaches && cuts_new_link
             }
-            Move::Crash(n) => has_fault_left && left.crashes > 0 && nodes[n].instance.is_some(),
-            Move::Pause(n) => has_fault_left && left.pauses > 0 && nodes[n].is_running(),
-            Move::Stall(n) => has_fault_left && left.stalls > 0 && nodes[n].is_running(),
-            Move::Switchover(n) => left.moves > 0 && nodes[n].is_running() && !nodes[n].is_active,
-            Move::RestartWitness { keeps_records } => {
+            Transition::Crash(n) => {
+                has_fault_left && left.crashes > 0 && nodes[n].instance.is_some()
+            }
+            Transition::Pause(n) => has_fault_left && left.pauses > 0 && nodes[n].is_running(),
+            Transition::Stall(n) => has_fault_left && left.stalls > 0 && nodes[n].is_running(),
+            Transition::Switchover(n) => {
+                left.moves > 0 && nodes[n].is_running() && !nodes[n].is_active
+            }
+            Transition::RestartWitness { keeps_records } => {
                 let differs = keeps_records || self.mirrored;
                 has_fault_left && left.arbiter > 0 && state.witness.is_some() && differs
             }
@@ -155,7 +160,7 @@ impl ModelConfig {
     }
 
     /// The state after a move that takes no time.
-    pub(crate) fn apply_move(&self, state: &State, step: Move) -> State {
+    pub(crate) fn apply_move(&self, state: &State, step: Transition) -> State {
         let mut state = state.clone();
         let number = self.all_moves().position(|other| other == step).map_or(0, |n| n + 1);
         state.environment.next = u8::try_from(number).unwrap_or(u8::MAX);
@@ -165,10 +170,10 @@ impl ModelConfig {
         let now = state.now;
         let left = &mut state.environment.left;
         match step {
-            Move::Tick => {}
-            Move::Repair(shape) => state.environment.cut &= !(1 << shape),
-            Move::Boot(n) => state.nodes[n].boots_at = Some(now + state.nodes[n].phase),
-            Move::Resume(n) => {
+            Transition::Tick => {}
+            Transition::Repair(shape) => state.environment.cut &= !(1 << shape),
+            Transition::Boot(n) => state.nodes[n].boots_at = Some(now + state.nodes[n].phase),
+            Transition::Resume(n) => {
                 let since = state.nodes[n].paused.take();
                 let paused_for = now - since.unwrap_or(now);
                 let node = &mut state.nodes[n];
@@ -177,7 +182,7 @@ impl ModelConfig {
                 node.next_ping = (node.next_ping + paused_for).max(now);
                 state.judge.handle_resume(n, since.is_some(), now, self);
             }
-            Move::SetArbiterReach(reach) => {
+            Transition::SetArbiterReach(reach) => {
                 let lost = state.environment.reach & !reach;
                 if lost != 0 {
                     left.faults -= 1;
@@ -188,22 +193,22 @@ impl ModelConfig {
                 }
                 state.environment.reach = reach;
             }
-            Move::Cut(shape) => {
+            Transition::Cut(shape) => {
                 left.faults -= 1;
                 left.cuts -= 1;
                 state.environment.cut |= 1 << shape;
                 state.judge.record_partition(now);
             }
-            Move::Crash(n) => {
+            Transition::Crash(n) => {
                 left.faults -= 1;
                 left.crashes -= 1;
                 state.switch_off(n);
             }
-            Move::Switchover(to) => {
+            Transition::Switchover(to) => {
                 left.moves -= 1;
                 state.messages.insert(0, Message { at: now, to, payload: Payload::Switchover });
             }
-            Move::RestartWitness { keeps_records } => {
+            Transition::RestartWitness { keeps_records } => {
                 left.faults -= 1;
                 left.arbiter -= 1;
                 let again = |old: &Witness| {
@@ -212,12 +217,12 @@ impl ModelConfig {
                 };
                 state.witness = state.witness.as_ref().map(again);
             }
-            Move::Pause(n) => {
+            Transition::Pause(n) => {
                 left.faults -= 1;
                 left.pauses -= 1;
                 state.nodes[n].paused = Some(now);
             }
-            Move::Stall(n) => {
+            Transition::Stall(n) => {
                 left.faults -= 1;
                 left.stalls -= 1;
                 state.nodes[n].stalled = true;
@@ -228,10 +233,10 @@ impl ModelConfig {
     }
 
     /// The text of a move in a story.
-    pub(crate) fn describe_move(&self, step: Move) -> String {
+    pub(crate) fn describe_move(&self, step: Transition) -> String {
         match step {
-            Move::Repair(shape) => format!("mended: {}", self.shapes[shape].name),
-            Move::Cut(shape) => format!("cut: {}", self.shapes[shape].name),
+            Transition::Repair(shape) => format!("mended: {}", self.shapes[shape].name),
+            Transition::Cut(shape) => format!("cut: {}", self.shapes[shape].name),
             other => other.to_string(),
         }
     }
@@ -242,33 +247,41 @@ impl ModelConfig {
     }
 }
 
-impl Move {
+impl Transition {
     /// Whether the move repairs something, which costs nothing.
     fn is_repair(self) -> bool {
-        matches!(self, Move::Repair(_) | Move::Boot(_) | Move::Resume(_) | Move::SetArbiterReach(_))
+        matches!(
+            self,
+            Transition::Repair(_)
+                | Transition::Boot(_)
+                | Transition::Resume(_)
+                | Transition::SetArbiterReach(_)
+        )
     }
 }
 
-impl fmt::Display for Move {
+impl fmt::Display for Transition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Move::Tick => write!(f, "a tick"),
-            Move::Repair(shape) => write!(f, "mended: {shape}"),
-            Move::Boot(n) => write!(f, "node{} is switched on", n + 1),
-            Move::Resume(n) => write!(f, "node{} goes on", n + 1),
-            Move::SetArbiterReach(0) => write!(f, "the arbiter answers nobody"),
-            Move::SetArbiterReach(reach) => {
+            Transition::Tick => write!(f, "a tick"),
+            Transition::Repair(shape) => write!(f, "mended: {shape}"),
+            Transition::Boot(n) => write!(f, "node{} is switched on", n + 1),
+            Transition::Resume(n) => write!(f, "node{} goes on", n + 1),
+            Transition::SetArbiterReach(0) => write!(f, "the arbiter answers nobody"),
+            Transition::SetArbiterReach(reach) => {
                 let named = (0..NODES).filter(|n| reach & (1 << n) != 0);
                 let named: Vec<String> = named.map(|n| format!("node{}", n + 1)).collect();
                 write!(f, "the arbiter answers {}", named.join(" and "))
             }
-            Move::Cut(shape) => write!(f, "cut: {shape}"),
-            Move::Crash(n) => write!(f, "node{} loses power", n + 1),
-            Move::Pause(n) => write!(f, "node{} stands still, its clock too", n + 1),
-            Move::Stall(n) => write!(f, "the loop of node{} stands still", n + 1),
-            Move::Switchover(n) => write!(f, "the group is moved to node{}", n + 1),
-            Move::RestartWitness { keeps_records: true } => write!(f, "the witness is restarted"),
-            Move::RestartWitness { keeps_records: false } => {
+            Transition::Cut(shape) => write!(f, "cut: {shape}"),
+            Transition::Crash(n) => write!(f, "node{} loses power", n + 1),
+            Transition::Pause(n) => write!(f, "node{} stands still, its clock too", n + 1),
+            Transition::Stall(n) => write!(f, "the loop of node{} stands still", n + 1),
+            Transition::Switchover(n) => write!(f, "the group is moved to node{}", n + 1),
+            Transition::RestartWitness { keeps_records: true } => {
+                write!(f, "the witness is restarted")
+            }
+            Transition::RestartWitness { keeps_records: false } => {
                 write!(f, "the witness is reinstalled")
             }
         }

@@ -28,7 +28,7 @@ pub enum Resize {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum ClusterFile {
     Small = 1,
-    Between,
+    Transitional,
     Large,
 }
 
@@ -41,7 +41,8 @@ impl ClusterFile {
         }
         .config(me);
         config.file_hash = self as u64;
-        config.smaller = (self == ClusterFile::Between).then_some(config.split_brain);
+        config.split_brain_without_last =
+            (self == ClusterFile::Transitional).then_some(config.split_brain);
         if self != ClusterFile::Small {
             config.split_brain = SplitBrain::QUORUM;
         }
@@ -63,7 +64,7 @@ pub(crate) struct Resizing {
 impl Resizing {
     pub(crate) fn new(direction: Resize, favoured: usize) -> Resizing {
         let stored = match direction {
-            Resize::Grow => [ClusterFile::Small, ClusterFile::Small, ClusterFile::Between],
+            Resize::Grow => [ClusterFile::Small, ClusterFile::Small, ClusterFile::Transitional],
             Resize::Shrink => [ClusterFile::Large; NODES],
         };
         Resizing { direction, has_begun: false, stored, favoured }
@@ -141,8 +142,8 @@ impl World<'_> {
             return;
         };
         let (old, new) = match direction {
-            Resize::Grow => (ClusterFile::Between, ClusterFile::Large),
-            Resize::Shrink => (ClusterFile::Large, ClusterFile::Between),
+            Resize::Grow => (ClusterFile::Transitional, ClusterFile::Large),
+            Resize::Shrink => (ClusterFile::Large, ClusterFile::Transitional),
         };
         self.distribute_file(old, new);
         let [Some(view), Some(other)] =
@@ -155,13 +156,13 @@ impl World<'_> {
         }
         let with = |file| PAIR.into_iter().find(|n| stored[*n] == file);
         if let (Resize::Grow, Some(n)) = (direction, with(ClusterFile::Small)) {
-            self.reboot(n, ClusterFile::Between);
+            self.reboot(n, ClusterFile::Transitional);
         } else if with(old).is_some() {
             if view.members.iter().all(|member| self.state.nodes[member.index()].is_running()) {
                 view.members.iter().for_each(|member| self.stage(member.index(), new));
                 self.send_command(view.coordinator.index(), Command::Adopt(new as u64));
             }
-        } else if let (Resize::Shrink, Some(n)) = (direction, with(ClusterFile::Between)) {
+        } else if let (Resize::Shrink, Some(n)) = (direction, with(ClusterFile::Transitional)) {
             if self.state.nodes[LAST].is_running() && self.engine(LAST).view() == Some(view) {
                 self.reboot(LAST, stored[LAST]);
             } else if let Some(full) =

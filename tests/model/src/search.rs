@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
-use crate::copies::ReplicaPair;
-use crate::judge::{BrokenPromise, CoverageMark, Judge, STABLE_TICKS};
-use crate::moves::Move;
+use crate::judge::{BrokenPromise, CoverageMark, STABLE_TICKS, SafetyChecker};
+use crate::moves::Transition;
+use crate::replicas::ReplicaPair;
 use crate::resize::Resizing;
 use crate::setting::{Clocks, ModelConfig, NODES, Policy, TICK};
 use crate::state::{Environment, Node, State, Witness};
@@ -53,14 +53,14 @@ impl SearchModel {
 
     /// Makes a move, and adds it to a history. After a tick, it goes on while the environment has
     /// no choice, so that the engines are neither copied nor hashed in between.
-    fn advance(&self, mut state: State, step: Move, history: &mut Vec<Move>) -> State {
-        if step != Move::Tick {
+    fn advance(&self, mut state: State, step: Transition, history: &mut Vec<Transition>) -> State {
+        if step != Transition::Tick {
             history.push(step);
             return self.setting.apply_move(&state, step);
         }
         let mut moves = vec![step];
         let mut marks = 0;
-        while moves == [Move::Tick] {
+        while moves == [Transition::Tick] {
             history.append(&mut moves);
             state = world::tick(&self.setting, state, None);
             marks |= state.judge.marks;
@@ -90,7 +90,7 @@ fn start_state(setting: &ModelConfig, clock_set: &Clocks, resizing: Option<Resiz
         nodes: nodes.collect(),
         witness: (setting.policy == Policy::Witness)
             .then(|| Witness::start(1, clock_set.witness, 0, Default::default())),
-        copies: setting.mirrored.then(ReplicaPair::new),
+        replicas: setting.mirrored.then(ReplicaPair::new),
         resizing,
         messages: Vec::new(),
         environment: Environment {
@@ -101,11 +101,11 @@ fn start_state(setting: &ModelConfig, clock_set: &Clocks, resizing: Option<Resiz
             next: 0,
             idle: 0,
         },
-        judge: Judge::new(),
+        judge: SafetyChecker::new(),
     };
     if setting.starts_settled() {
         for n in 0..setting.nodes {
-            state = setting.apply_move(&state, Move::Boot(n));
+            state = setting.apply_move(&state, Transition::Boot(n));
         }
         while state.judge.stable_ticks < STABLE_TICKS {
             assert!(state.judge.broken.is_none(), "a boot in peace: {:?}", state.judge.broken);
@@ -122,17 +122,17 @@ fn start_state(setting: &ModelConfig, clock_set: &Clocks, resizing: Option<Resiz
 
 impl Model for SearchModel {
     type State = State;
-    type Action = Move;
+    type Action = Transition;
 
     fn init_states(&self) -> Vec<State> {
         self.start_states.clone()
     }
 
-    fn actions(&self, state: &State, actions: &mut Vec<Move>) {
+    fn actions(&self, state: &State, actions: &mut Vec<Transition>) {
         self.setting.add_possible_moves(state, actions);
     }
 
-    fn next_state(&self, state: &State, step: Move) -> Option<State> {
+    fn next_state(&self, state: &State, step: Transition) -> Option<State> {
         Some(self.advance(state.clone(), step, &mut Vec::new()))
     }
 
@@ -184,7 +184,7 @@ pub struct Violation {
     pub promise: &'static str,
     /// The index of the start state, and the moves.
     pub(crate) begin: usize,
-    pub(crate) history: Vec<Move>,
+    pub(crate) history: Vec<Transition>,
 }
 
 /// The result of a search.
@@ -233,7 +233,7 @@ fn random_walk(model: &SearchModel, seed: u64, marks: &AtomicU16) -> Option<Viol
         model.setting.add_possible_moves(&state, &mut moves);
         let step = match moves.last() {
             None => break,
-            Some(Move::Tick) if roll(!history.len(), odds) != 0 => Move::Tick,
+            Some(Transition::Tick) if roll(!history.len(), odds) != 0 => Transition::Tick,
             Some(_) => moves[roll(history.len(), moves.len())],
         };
         state = model.advance(state, step, &mut history);

@@ -1,7 +1,7 @@
 //! A service that stays for its last clients after a planned move, and is kept if its group
 //! returns.
 
-use kodo_engine::surface::Reason;
+use kodo_engine::surface::ActionReason;
 
 use crate::judge::CoverageMark;
 use crate::setting::{LATENCY, SERVICE, TICK};
@@ -17,8 +17,8 @@ fn is_stop(message: &Message, n: usize) -> bool {
 
 impl World<'_> {
     /// Stops a node's service. In a planned move, the service lingers first.
-    pub(crate) fn stop_service(&mut self, n: usize, reason: Reason) {
-        let is_planned = matches!(reason, Reason::Move | Reason::Failback);
+    pub(crate) fn stop_service(&mut self, n: usize, reason: ActionReason) {
+        let is_planned = matches!(reason, ActionReason::Move | ActionReason::Failback);
         self.deliver_later(
             n,
             if is_planned { LINGER } else { LATENCY },

@@ -108,7 +108,7 @@ pub struct LinkSet {
 
 /// How many faults the environment may cause. Repairs cost nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Budget {
+pub struct FaultBudget {
     /// Faults of all kinds.
     pub faults: u8,
     /// Cuts of some links, until mended.
@@ -125,7 +125,7 @@ pub struct Budget {
     pub moves: u8,
 }
 
-impl fmt::Display for Budget {
+impl fmt::Display for FaultBudget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} faults", self.faults)?;
         let kinds = [self.cuts, self.crashes, self.pauses, self.stalls, self.arbiter, self.moves];
@@ -161,7 +161,7 @@ pub struct ModelConfig {
     /// The sets of links that may fail together.
     pub shapes: Vec<LinkSet>,
     /// How many faults the environment may cause.
-    pub budget: Budget,
+    pub budget: FaultBudget,
     /// Ticks until the environment must repair something or cause another fault.
     pub max_idle_ticks: u8,
     /// Follow this many random histories, because there are too many to search all.
@@ -265,7 +265,7 @@ impl ModelConfig {
             orders: Default::default(),
             quarantine: None,
             keeps_state: self.mirrored,
-            smaller: None,
+            split_brain_without_last: None,
         }
     }
 

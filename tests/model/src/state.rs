@@ -8,13 +8,13 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kodo_engine::record::Table;
-use kodo_engine::surface::{ReplicaStatus, Report};
-use kodo_engine::witness::Granter;
+use kodo_engine::surface::{ReplicaStatus, ResourceReport};
+use kodo_engine::witness::VoteGranter;
 use kodo_engine::{BootId, Engine};
 
-use crate::copies::ReplicaPair;
-use crate::judge::Judge;
-use crate::setting::{Budget, HOLD_OFF, NODES};
+use crate::judge::SafetyChecker;
+use crate::replicas::ReplicaPair;
+use crate::setting::{FaultBudget, HOLD_OFF, NODES};
 
 /// An engine between two ticks. `kodo_engine` defines what its hash covers.
 #[derive(Clone, Debug)]
@@ -150,7 +150,7 @@ fn scale(time: u64, by: i64, of: i64) -> u64 {
 /// The witness: its incarnation, and its own clock.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Witness {
-    pub(crate) granter: Granter,
+    pub(crate) granter: VoteGranter,
     pub(crate) incarnation: u8,
     pub(crate) drift: i64,
 }
@@ -161,7 +161,7 @@ impl Witness {
         let hold_off = Duration::from_nanos(HOLD_OFF);
         let now = drifted_time(drift, now);
         Witness {
-            granter: Granter::new(incarnation.into(), hold_off, now, Some(records)),
+            granter: VoteGranter::new(incarnation.into(), hold_off, now, Some(records)),
             incarnation,
             drift,
         }
@@ -239,7 +239,7 @@ pub(crate) enum Payload {
     },
 }
 
-/// A [`Report`] that can be hashed.
+/// A [`ResourceReport`] that can be hashed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum ResourceOutcome {
     Started,
@@ -248,11 +248,11 @@ pub(crate) enum ResourceOutcome {
 }
 
 impl ResourceOutcome {
-    pub(crate) fn to_report(self) -> Report {
+    pub(crate) fn to_report(self) -> ResourceReport {
         match self {
-            ResourceOutcome::Started => Report::Started,
-            ResourceOutcome::StartFailed => Report::StartFailed,
-            ResourceOutcome::Stopped => Report::Stopped,
+            ResourceOutcome::Started => ResourceReport::Started,
+            ResourceOutcome::StartFailed => ResourceReport::StartFailed,
+            ResourceOutcome::Stopped => ResourceReport::Stopped,
         }
     }
 }
@@ -265,7 +265,7 @@ pub(crate) struct Environment {
     /// Nodes that the arbiter answers, one bit each; and when it last stopped answering each.
     pub(crate) reach: u8,
     pub(crate) lost_at: [u64; NODES],
-    pub(crate) left: Budget,
+    pub(crate) left: FaultBudget,
     /// Ticks since its last move.
     pub(crate) idle: u8,
     /// The moves of one tick come in a fixed order. Only those from here on may follow.
@@ -278,11 +278,11 @@ pub struct State {
     pub(crate) now: u64,
     pub(crate) nodes: Vec<Node>,
     pub(crate) witness: Option<Witness>,
-    pub(crate) copies: Option<ReplicaPair>,
+    pub(crate) replicas: Option<ReplicaPair>,
     pub(crate) resizing: Option<crate::resize::Resizing>,
     pub(crate) messages: Vec<Message>,
     pub(crate) environment: Environment,
-    pub(crate) judge: Judge,
+    pub(crate) judge: SafetyChecker,
 }
 
 impl State {
@@ -297,8 +297,8 @@ impl State {
         self.messages.retain(|message| {
             message.to != n || matches!(message.payload, Payload::PowerOff { .. })
         });
-        if let Some(copies) = &mut self.copies {
-            copies.lose_memory(n);
+        if let Some(replicas) = &mut self.replicas {
+            replicas.lose_memory(n);
         }
     }
 }

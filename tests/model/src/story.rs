@@ -4,7 +4,7 @@
 //! promise. Moves that are no longer possible are left out.
 
 use crate::judge::BrokenPromise;
-use crate::moves::Move;
+use crate::moves::Transition;
 use crate::search::{SearchModel, Violation};
 use crate::setting::ModelConfig;
 use crate::state::State;
@@ -18,7 +18,7 @@ const EXTRA_TICKS: usize = 100;
 pub fn shrink(setting: &ModelConfig, violation: &Violation) -> Violation {
     let model = SearchModel::new(setting);
     let start = &model.start_states()[violation.begin];
-    let breaks = |history: &[Move]| {
+    let breaks = |history: &[Transition]| {
         let end = replay(setting, start, history, &mut None);
         end.judge.broken.is_some_and(|broken| promise_name(broken) == violation.promise)
     };
@@ -39,11 +39,11 @@ pub fn shrink(setting: &ModelConfig, violation: &Violation) -> Violation {
 
 /// The history without `span` moves of one kind from `at` on: either ticks, or moves of the
 /// environment.
-fn without_moves(history: &[Move], at: usize, span: usize) -> Vec<Move> {
-    let tick = history[at] == Move::Tick;
+fn without_moves(history: &[Transition], at: usize, span: usize) -> Vec<Transition> {
+    let tick = history[at] == Transition::Tick;
     let mut left = span;
-    let mut keep = |(n, step): (usize, &Move)| {
-        let is_removed = n >= at && left > 0 && (*step == Move::Tick) == tick;
+    let mut keep = |(n, step): (usize, &Transition)| {
+        let is_removed = n >= at && left > 0 && (*step == Transition::Tick) == tick;
         left -= usize::from(is_removed);
         !is_removed
     };
@@ -69,13 +69,13 @@ pub fn narrate(setting: &ModelConfig, violation: &Violation) -> Vec<String> {
 fn replay(
     setting: &ModelConfig,
     start: &State,
-    history: &[Move],
+    history: &[Transition],
     lines: &mut Option<Vec<String>>,
 ) -> State {
     let mut state = start.clone();
     let mut ticks = 0;
     let mut moves = Vec::new();
-    let after = std::iter::repeat_n(&Move::Tick, EXTRA_TICKS);
+    let after = std::iter::repeat_n(&Transition::Tick, EXTRA_TICKS);
     for step in history.iter().chain(after) {
         if state.judge.broken.is_some() {
             break;
@@ -85,7 +85,7 @@ fn replay(
         if !moves.contains(step) {
             continue;
         }
-        state = if *step == Move::Tick {
+        state = if *step == Transition::Tick {
             ticks += 1;
             let next = world::tick(setting, state.clone(), lines.as_mut());
             if let Some(lines) = lines {

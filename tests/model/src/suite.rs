@@ -6,7 +6,8 @@
 use crate::judge::CoverageMark;
 use crate::resize::Resize;
 use crate::setting::{
-    Budget, Clocks, InitialState, LeaseLength, ModelConfig, Policy, mirror_cuts, pair_cuts, shapes,
+    Clocks, FaultBudget, InitialState, LeaseLength, ModelConfig, Policy, mirror_cuts, pair_cuts,
+    shapes,
 };
 
 /// The models of `cargo xtask model`: ten minutes on two processors.
@@ -35,7 +36,11 @@ pub fn quick() -> Vec<ModelConfig> {
         volume("pair-volume-cut", budget(2, [1, 1, 0, 0, 0])),
         volume("pair-volume-crashes", budget(2, [0, 2, 0, 0, 1])),
         settled("pair-fence", Policy::Fence, budget(1, [1, 1, 0, 0, 0])),
-        settled("pair-move", Policy::Witness, Budget { moves: 1, ..budget(1, [1, 1, 0, 1, 0]) }),
+        settled(
+            "pair-move",
+            Policy::Witness,
+            FaultBudget { moves: 1, ..budget(1, [1, 1, 0, 1, 0]) },
+        ),
         resizing("grow", Resize::Grow, false),
         resizing("shrink", Resize::Shrink, false),
         settled("three-quorum", Policy::Quorum, budget(1, [1, 1, 1, 1, 0])),
@@ -61,7 +66,8 @@ pub fn deep() -> Vec<ModelConfig> {
     let cold = |name, policy| ModelConfig { start: InitialState::Cold, ..model(name, policy) };
     let mirrored =
         |name, policy| ModelConfig { mirrored: true, shapes: mirror_cuts(), ..model(name, policy) };
-    let moved = |moves, setting| ModelConfig { budget: Budget { moves, ..NO_FAULTS }, ..setting };
+    let moved =
+        |moves, setting| ModelConfig { budget: FaultBudget { moves, ..NO_FAULTS }, ..setting };
     let clusters = [
         model("pair-accept", Policy::Accept),
         model("pair-ping", Policy::Ping),
@@ -87,7 +93,7 @@ pub fn deep() -> Vec<ModelConfig> {
             // A paused node refuses a peer that has rebooted, while the third node is kept out.
             let pauses = if cluster.resize.is_some() && faults > 1 { 0 } else { faults };
             let arbiter = if cluster.resize.is_some() { 0 } else { faults };
-            let budget = Budget {
+            let budget = FaultBudget {
                 moves: cluster.budget.moves,
                 ..budget(faults, [faults, faults, pauses, faults, arbiter])
             };
@@ -118,12 +124,12 @@ fn resizing(name: &'static str, direction: Resize, is_deep: bool) -> ModelConfig
 }
 
 /// A budget without faults: the environment only switches machines on.
-const NO_FAULTS: Budget = budget(0, [0; 5]);
+const NO_FAULTS: FaultBudget = budget(0, [0; 5]);
 
 /// A budget with a total of faults, and limits for cuts, crashes, pauses, stalls and losses of the
 /// arbiter, in this order.
-const fn budget(faults: u8, [cuts, crashes, pauses, stalls, arbiter]: [u8; 5]) -> Budget {
-    Budget { faults, cuts, crashes, pauses, stalls, arbiter, moves: 0 }
+const fn budget(faults: u8, [cuts, crashes, pauses, stalls, arbiter]: [u8; 5]) -> FaultBudget {
+    FaultBudget { faults, cuts, crashes, pauses, stalls, arbiter, moves: 0 }
 }
 
 /// A settled cluster with equal clocks and no faults.

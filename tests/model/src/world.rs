@@ -12,7 +12,7 @@ use kodo_engine::surface::{Command, Effect, Event};
 use kodo_engine::witness::{Codec, WitnessVerdict};
 use kodo_engine::{Engine, NodeId, PathId, ResourceId};
 
-use crate::judge::{BrokenPromise, CoverageMark, Judge, LastHeartbeat};
+use crate::judge::{BrokenPromise, CoverageMark, LastHeartbeat, SafetyChecker};
 use crate::setting::{
     CLUSTER, GROUP, LATENCY, LINK, ModelConfig, NODES, Policy, SERVICE, TICK, VIP, VOLUME,
     WITNESS_KEY, nanos,
@@ -362,8 +362,8 @@ impl World<'_> {
                 }
                 Effect::ResetSelf(fatal) => {
                     self.log(n, || format!("resets itself: {fatal:?}"));
-                    let is_overtaken = fatal == kodo_engine::surface::Fatal::VolumeFrozen
-                        && self.state.copies.is_some_and(|copies| copies.is_overtaken(n));
+                    let is_overtaken = fatal == kodo_engine::surface::ResetReason::VolumeFrozen
+                        && self.state.replicas.is_some_and(|replicas| replicas.is_overtaken(n));
                     if !is_overtaken {
                         self.state.judge.check_self_reset(n, self.state.now);
                     }
@@ -506,6 +506,6 @@ impl World<'_> {
             self.state.judge.record_partition(self.state.now);
         }
         let is_fault_free = self.setting.is_fault_free(&self.state);
-        Judge::end_tick(&mut self.state, is_fault_free, self.setting);
+        SafetyChecker::end_tick(&mut self.state, is_fault_free, self.setting);
     }
 }

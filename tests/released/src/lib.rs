@@ -24,7 +24,7 @@ pub struct Release {
     /// Ethernet frames from the crossover.
     pub heartbeats: Vec<Bytes>,
     /// Parts of node1's disk at the end, by the names of their partitions.
-    pub disk: BTreeMap<String, Area>,
+    pub disk: BTreeMap<String, SparseDiskArea>,
     /// The runs of its `kodo`, in order.
     pub commands: Vec<Command>,
 }
@@ -35,7 +35,7 @@ pub struct Bytes(String);
 
 /// A part of a disk, without its zeros.
 #[derive(Debug, Deserialize, Serialize)]
-pub struct Area {
+pub struct SparseDiskArea {
     /// Its size in bytes.
     pub size: u64,
     /// The data, by its offset.
@@ -109,7 +109,7 @@ impl Bytes {
     }
 }
 
-impl Area {
+impl SparseDiskArea {
     /// Writes it to a new sparse file.
     pub fn write(&self, path: &Path) -> std::io::Result<()> {
         let file = File::create(path)?;

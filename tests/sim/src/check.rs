@@ -21,10 +21,10 @@ use core::time::Duration;
 
 use kodo_engine::Engine;
 use kodo_engine::config::Timing;
-use kodo_engine::surface::Fatal;
+use kodo_engine::surface::ResetReason;
 
 use crate::clock::At;
-use crate::facts::Facts;
+use crate::facts::RunResults;
 use crate::machine::{Machine, MachineFaults};
 use crate::origin::Origin;
 use crate::packet::Mac;
@@ -272,7 +272,13 @@ impl Checks {
     }
 
     /// Checks that a fault explains why a node resets itself.
-    pub(crate) fn check_self_reset(&mut self, now: At, id: usize, fatal: Fatal, machine: &Machine) {
+    pub(crate) fn check_self_reset(
+        &mut self,
+        now: At,
+        id: usize,
+        fatal: ResetReason,
+        machine: &Machine,
+    ) {
         self.record_finding(now, self.causes.check_self_reset(now, id, fatal, machine));
     }
 
@@ -394,7 +400,7 @@ impl Checks {
     }
 
     /// Records when and where the healed cluster settled, and how long that took.
-    pub(crate) fn record_convergence(&self, facts: &mut Facts) {
+    pub(crate) fn record_convergence(&self, facts: &mut RunResults) {
         facts.converged = self.liveness.converged_at();
         facts.bound = self.liveness.bound();
     }

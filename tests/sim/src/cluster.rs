@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 
 use kodo_config::Cluster;
 
-use crate::plan::{ClusterPlan, File, Plan, Policy, Rule};
+use crate::plan::{ClusterPlan, ClusterVariant, Plan, Policy, Rule};
 
 /// The largest number of groups in a scenario.
 pub const GROUPS: usize = 64;
@@ -65,7 +65,7 @@ pub fn mac(machine: usize, port: u8) -> [u8; 6] {
 /// # Panics
 /// If the shipped parser refuses it: the plan is wrong.
 #[must_use]
-pub fn cluster(plan: &ClusterPlan, file: File) -> Cluster {
+pub fn cluster(plan: &ClusterPlan, file: ClusterVariant) -> Cluster {
     parse(&file_text(plan, file, KEY))
 }
 
@@ -75,18 +75,18 @@ pub fn cluster(plan: &ClusterPlan, file: File) -> Cluster {
 /// As [`cluster`].
 #[must_use]
 pub fn forged(plan: &ClusterPlan) -> Cluster {
-    parse(&file_text(plan, File::Same, WRONG_KEY))
+    parse(&file_text(plan, ClusterVariant::Same, WRONG_KEY))
 }
 
 /// The cluster files of a run, each read once.
 #[derive(Debug)]
-pub struct ClusterFiles(Vec<(File, Cluster)>);
+pub struct ClusterFiles(Vec<(ClusterVariant, Cluster)>);
 
 impl ClusterFiles {
     /// Reads the files of this plan.
     #[must_use]
     pub fn new(plan: &Plan) -> ClusterFiles {
-        let mut all: Vec<(File, Cluster)> = Vec::new();
+        let mut all: Vec<(ClusterVariant, Cluster)> = Vec::new();
         for file in plan.files() {
             if all.iter().all(|(known, _)| *known != file) {
                 all.push((file, cluster(&plan.cluster, file)));
@@ -100,7 +100,7 @@ impl ClusterFiles {
     /// # Panics
     /// If the plan does not name it: a bug.
     #[must_use]
-    pub fn of(&self, file: File) -> &Cluster {
+    pub fn of(&self, file: ClusterVariant) -> &Cluster {
         let mut all = self.0.iter();
         let found = all.find(|(known, _)| *known == file);
         &found.expect("a file of the plan").1
@@ -124,7 +124,7 @@ fn parse(text: &str) -> Cluster {
 }
 
 /// The TOML text of this variant of the cluster file.
-fn file_text(plan: &ClusterPlan, file: File, key: &str) -> String {
+fn file_text(plan: &ClusterPlan, file: ClusterVariant, key: &str) -> String {
     let mut text = String::new();
     let policy = match plan.policy {
         Policy::Accept => "accept",
@@ -134,10 +134,14 @@ fn file_text(plan: &ClusterPlan, file: File, key: &str) -> String {
         Policy::Fence => "fence",
     };
     let key = match file {
-        File::BothKeys => "key_file = \"both\"".into(),
-        File::Turned => "key_file = \"turned\"".into(),
-        File::NewKey => "key_file = \"new\"".into(),
-        File::Same | File::Changed | File::Slower | File::Remade | File::Grown => {
+        ClusterVariant::BothKeys => "key_file = \"both\"".into(),
+        ClusterVariant::Turned => "key_file = \"turned\"".into(),
+        ClusterVariant::NewKey => "key_file = \"new\"".into(),
+        ClusterVariant::Same
+        | ClusterVariant::Changed
+        | ClusterVariant::Slower
+        | ClusterVariant::Remade
+        | ClusterVariant::Grown => {
             format!("key = \"{key}\"")
         }
     };
@@ -168,7 +172,7 @@ fn file_text(plan: &ClusterPlan, file: File, key: &str) -> String {
         let keepalive = keepalive.as_millis();
         let deadtime = deadtime.as_millis();
         write(format_args!("keepalive = \"{keepalive}ms\"\ndeadtime = \"{deadtime}ms\"\n"));
-    } else if file == File::Slower {
+    } else if file == ClusterVariant::Slower {
         // Three times the profile's deadtime.
         let deadtime = match plan.profile.as_str() {
             "lab" => "6s",
@@ -299,7 +303,7 @@ impl std::fmt::Display for NodeTable<'_> {
 struct GroupTables<'a> {
     plan: &'a ClusterPlan,
     group: usize,
-    file: File,
+    file: ClusterVariant,
 }
 
 impl std::fmt::Display for GroupTables<'_> {
@@ -310,11 +314,11 @@ impl std::fmt::Display for GroupTables<'_> {
             more => (more + 1).to_string(),
         };
         let backoff = match file {
-            File::Changed => "6s",
+            ClusterVariant::Changed => "6s",
             _ => "5s",
         };
         let port = match file {
-            File::Remade if group == 0 => 8080,
+            ClusterVariant::Remade if group == 0 => 8080,
             _ => 80 + group,
         };
         let prefer: Vec<_> =
@@ -328,7 +332,9 @@ impl std::fmt::Display for GroupTables<'_> {
         // The simulated kernels know a VIP by its number, so the client's packets keep the usual
         // address.
         let address = match (plan.router.filter(|_| group == 0), file) {
-            (Some(_), File::Grown) => "\"203.0.113.1-203.0.113.2/32\"\nrouted = true".to_owned(),
+            (Some(_), ClusterVariant::Grown) => {
+                "\"203.0.113.1-203.0.113.2/32\"\nrouted = true".to_owned()
+            }
             (Some(_), _) => "\"203.0.113.1/32\"\nrouted = true".to_owned(),
             (None, _) => format!("\"{}/24\"", vip(group)),
         };
@@ -467,8 +473,8 @@ mod tests {
     #[test]
     fn the_file_is_accepted_and_its_variants_differ() {
         let plan = fault_free_plan(1).cluster;
-        let same = cluster(&plan, File::Same);
-        assert_ne!(same.file_hash(), cluster(&plan, File::Changed).file_hash());
+        let same = cluster(&plan, ClusterVariant::Same);
+        assert_ne!(same.file_hash(), cluster(&plan, ClusterVariant::Changed).file_hash());
         assert_ne!(same.file_hash(), forged(&plan).file_hash());
         assert_eq!(node(&same, 1).engine.me.index(), 1);
     }
@@ -489,7 +495,7 @@ mod tests {
             plan.baud = (nodes <= 5).then_some(115_200);
             plan.lines = nodes;
             plan.groups = vec![crate::plan::GroupPlan::default(); 3];
-            let file = cluster(&plan, File::Same);
+            let file = cluster(&plan, ClusterVariant::Same);
             let last = node(&file, nodes - 1);
             assert_eq!(last.engine.nodes.len(), nodes);
             assert_eq!(last.engine.groups.len(), 3);

@@ -4,7 +4,7 @@
 //! compared: run `cargo xtask sim --digest` on both.
 
 use kodo_node::Now;
-use kodo_node::io::{Action, Drill, Halt, Output};
+use kodo_node::io::{Action, Drill, HaltAction, Output};
 
 /// An output as bytes. `None` if it is not a decision.
 pub(crate) fn of(output: &Output) -> Option<Vec<u8>> {
@@ -20,7 +20,7 @@ pub(crate) fn of(output: &Output) -> Option<Vec<u8>> {
         Output::Persist(serial, table) => (7, join(&[&serial.to_le_bytes(), table])),
         Output::FeedWatchdog => (8, Vec::new()),
         Output::Reset(fatal) => (9, vec![*fatal as u8]),
-        Output::Halt(halt) => (10, vec![u8::from(*halt == Halt::Reboot)]),
+        Output::Halt(halt) => (10, vec![u8::from(*halt == HaltAction::Reboot)]),
         Output::Log(line) => (11, vec![line.level as u8]),
         Output::Reload(service) => (12, vec![service.0]),
         Output::GoAlone(volume) => (14, vec![volume.0]),

@@ -8,10 +8,12 @@ use core::time::Duration;
 
 use kodo_node::Node;
 use kodo_node::io::{Exit, Input, ServiceId, Token};
-use kodo_node::trial::{Check, Evidence, Run, Subject, Task, TrialInput};
+use kodo_node::trial::{
+    CheckResult, DeliveryMethod, TrialEvidence, TrialInput, TrialSubject, TrialTask,
+};
 
 use crate::clock::At;
-use crate::plan::{Cut, DeployPlan, FOREVER, Flaw, Plan};
+use crate::plan::{DeployInterruption, DeployPlan, FOREVER, Plan, VersionDefect};
 use crate::queue::MachineEvent;
 use crate::world::World;
 
@@ -26,12 +28,12 @@ const fn ms(ms: u64) -> Duration {
 /// A message for PID 1.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Step {
-    Try(Subject),
+    Try(TrialSubject),
     Reminder,
     Cancel,
     Activate,
     Checked(Token),
-    Applied(Token, Subject),
+    Applied(Token, TrialSubject),
     Undone(Token),
     /// A process of this generation exits, unless it has reloaded the old version since.
     LateCrash(u32),
@@ -65,9 +67,14 @@ impl Deploy {
     pub(crate) fn new(whole: &Plan) -> Option<Deploy> {
         let plan = whole.deploy?;
         let nodes = 0..whole.cluster.nodes;
-        let run = if plan.restarts { Run::Version { restarts: true } } else { Run::Reload };
-        let settings = [Subject::Peers, Subject::Filter].into_iter().filter(|_| plan.has_settings);
-        let steps = [Subject::Service(WEB, run)].into_iter().chain(settings).map(Step::Try);
+        let run = if plan.restarts {
+            DeliveryMethod::Version { restarts: true }
+        } else {
+            DeliveryMethod::Reload
+        };
+        let settings =
+            [TrialSubject::Peers, TrialSubject::Filter].into_iter().filter(|_| plan.has_settings);
+        let steps = [TrialSubject::Service(WEB, run)].into_iter().chain(settings).map(Step::Try);
         let steps = steps.chain([Step::Activate]);
         let mut due: Vec<_> =
             steps.flat_map(|step| nodes.clone().map(move |id| (id, step))).collect();
@@ -83,7 +90,7 @@ impl World {
     }
 
     /// What is wrong with the new version, if anything.
-    fn flaw(&self) -> Option<Flaw> {
+    fn flaw(&self) -> Option<VersionDefect> {
         self.deploy.as_ref()?.plan.flaw
     }
 
@@ -93,9 +100,11 @@ impl World {
         deploy.steps += 1;
         match deploy.plan.cut.filter(|(step, _)| *step == deploy.steps) {
             None => {}
-            Some((_, Cut::Command)) => deploy.due.clear(),
-            Some((_, Cut::Node)) => self.schedule_event(id, Duration::ZERO, MachineEvent::Reset),
-            Some((_, Cut::Power)) => {
+            Some((_, DeployInterruption::Command)) => deploy.due.clear(),
+            Some((_, DeployInterruption::Node)) => {
+                self.schedule_event(id, Duration::ZERO, MachineEvent::Reset);
+            }
+            Some((_, DeployInterruption::Power)) => {
                 for id in 0..deploy.versions.len() {
                     self.schedule_event(id, Duration::ZERO, MachineEvent::Reset);
                 }
@@ -177,16 +186,18 @@ impl World {
             Step::Checked(token) => TrialInput::Checked(
                 token,
                 match self.flaw() {
-                    Some(Flaw::Check) => Check::Failed,
-                    Some(Flaw::Start) => Check::Doubtful,
-                    _ => Check::Passed,
+                    Some(VersionDefect::Check) => CheckResult::Failed,
+                    Some(VersionDefect::Start) => CheckResult::Doubtful,
+                    _ => CheckResult::Passed,
                 },
             ),
             Step::Applied(token, subject) => {
                 match subject {
-                    Subject::Service(_, Run::Reload) => self.install_version(id, true),
-                    Subject::Service(..) => self.node_versions(id).installed = true,
-                    Subject::Peers | Subject::Filter => {
+                    TrialSubject::Service(_, DeliveryMethod::Reload) => {
+                        self.install_version(id, true);
+                    }
+                    TrialSubject::Service(..) => self.node_versions(id).installed = true,
+                    TrialSubject::Peers | TrialSubject::Filter => {
                         self.node_versions(id).has_new_settings = true;
                     }
                 }
@@ -200,9 +211,9 @@ impl World {
             }
         };
         self.step(id, Input::Trial(trial_input));
-        if matches!(step, Step::Applied(_, Subject::Peers)) {
-            let are_refused = self.flaw() == Some(Flaw::Peers);
-            let evidence = if are_refused { Evidence::Worse } else { Evidence::Good };
+        if matches!(step, Step::Applied(_, TrialSubject::Peers)) {
+            let are_refused = self.flaw() == Some(VersionDefect::Peers);
+            let evidence = if are_refused { TrialEvidence::Worse } else { TrialEvidence::Good };
             self.step(id, Input::Trial(TrialInput::Peers(evidence)));
         }
         self.count_step(id);
@@ -215,7 +226,7 @@ impl World {
         if self.node_versions(id).loaded == version {
             return;
         }
-        if !restarts && !matches!(self.flaw(), Some(Flaw::Check | Flaw::Start)) {
+        if !restarts && !matches!(self.flaw(), Some(VersionDefect::Check | VersionDefect::Start)) {
             self.load_version(id);
         } else if self.node_versions(id).active
             && let Some(node) = &mut self.machines[id].node
@@ -239,38 +250,42 @@ impl World {
         let late = MachineEvent::Deploy(Step::LateCrash(process.generation));
         let soon = machine.rng.time(ms(1), ms(2000));
         match flaw.filter(|_| site.loaded) {
-            Some(Flaw::Check | Flaw::Start | Flaw::Crash) => self.schedule_event(id, soon, crash),
-            Some(Flaw::Late) => self.schedule_event(id, soon + ms(10_000), late),
-            Some(Flaw::Unhealthy) => process.ready = FOREVER,
+            Some(VersionDefect::Check | VersionDefect::Start | VersionDefect::Crash) => {
+                self.schedule_event(id, soon, crash);
+            }
+            Some(VersionDefect::Late) => self.schedule_event(id, soon + ms(10_000), late),
+            Some(VersionDefect::Unhealthy) => process.ready = FOREVER,
             // A reload takes its time.
-            Some(Flaw::Peers) | None if process.ready == FOREVER => process.ready = now + soon * 3,
-            Some(Flaw::Peers) | None => {}
+            Some(VersionDefect::Peers) | None if process.ready == FOREVER => {
+                process.ready = now + soon * 3;
+            }
+            Some(VersionDefect::Peers) | None => {}
         }
         self.count_step(id);
     }
 
     /// Does what the helpers would do for a task of the node's trial.
-    pub(crate) fn perform_trial(&mut self, id: usize, task: Task) {
+    pub(crate) fn perform_trial(&mut self, id: usize, task: TrialTask) {
         let now = self.now();
         self.story.log_machine(now, id, format_args!("{task:?}"));
         let wait = self.machines[id].rng.time(ms(1), ms(900));
         match task {
-            Task::Check(token, _) => {
+            TrialTask::Check(token, _) => {
                 self.schedule_event(id, wait, MachineEvent::Deploy(Step::Checked(token)));
             }
             // The files helper takes its requests in order.
-            Task::Apply(token, subject) => {
+            TrialTask::Apply(token, subject) => {
                 if self.plan.cluster.promotable(0) {
                     self.checks.handle_deploy_move(id);
                 }
                 self.schedule_event(id, ms(1), MachineEvent::Deploy(Step::Applied(token, subject)));
             }
-            Task::Pass(subject, was_in_effect) => {
+            TrialTask::Pass(subject, was_in_effect) => {
                 self.node_versions(id).has_passed |=
-                    was_in_effect && matches!(subject, Subject::Service(..));
+                    was_in_effect && matches!(subject, TrialSubject::Service(..));
                 self.continue_deploy();
             }
-            Task::Undo(token, _) => {
+            TrialTask::Undo(token, _) => {
                 self.schedule_event(id, wait + ms(1), MachineEvent::Deploy(Step::Undone(token)));
                 self.fail_deploy();
             }
@@ -285,8 +300,8 @@ impl World {
         }
     }
 
-    /// A node's life ends, and with it a command that is at work.
-    pub(crate) fn forget_trial(&mut self, id: usize) {
+    /// If a deploy is in progress, fails it, and returns the node to its active version.
+    pub(crate) fn abort_deploy_on_node_down(&mut self, id: usize) {
         if self.deploy.as_ref().is_some_and(|deploy| deploy.steps > 0) {
             let active = self.node_versions(id).active;
             *self.node_versions(id) = NodeVersions {
@@ -301,7 +316,7 @@ impl World {
 
     /// Checks that new clients wait while a service restarts.
     pub(crate) fn check_planned_stop(&mut self, id: usize, node: &Node) {
-        let is_restart = node.presence(WEB) == kodo_node::Presence::Paused;
+        let is_restart = node.presence(WEB) == kodo_node::RunPermission::Paused;
         let is_serving =
             self.machines[id].serves(0, self.now()) && !self.plan.cluster.promotable(0);
         if self.deploy.is_some() && is_restart && is_serving && !self.node_versions(id).is_deferring

@@ -17,7 +17,7 @@ pub const NOTICEABLE_OUTAGE: Duration = Duration::from_millis(350);
 
 /// The results of a run.
 #[derive(Debug, Default)]
-pub struct Facts {
+pub struct RunResults {
     /// When a machine bound the VIP of a group on the second LAN.
     pub(crate) inside: Vec<(At, usize, usize)>,
     /// When the router gained or lost a machine's route: to the first group's VIP (0), or the
@@ -171,7 +171,7 @@ pub struct OperatorRequest {
     pub agreed: Option<bool>,
 }
 
-impl Facts {
+impl RunResults {
     pub(crate) fn begin_tenure(&mut self, now: At, machine: usize, group: usize) {
         self.interrupted.remove(&group);
         let started = self.starting.remove(&(group, machine)).unwrap_or(now);

@@ -4,14 +4,14 @@ use core::time::Duration;
 
 use kodo_engine::surface::{Command, RunState};
 use kodo_engine::{GroupId, NodeId};
-use kodo_node::io::{Drill, Halt, Input, Reply, Request, Token};
+use kodo_node::io::{Drill, HaltAction, Input, Reply, Request, Token};
 use kodo_node::status::{Name as Text, NodeStatus};
-use kodo_node::{Answer, Node, Unfit};
+use kodo_node::{Node, NodeStagingError, RequestResult};
 
 use crate::cluster::{self, LAN_PORT};
 use crate::inject::Injector;
 use crate::machine::Machine;
-use crate::plan::{Fault, File, Machine as Name, OperatorCommand};
+use crate::plan::{ClusterVariant, Fault, Machine as Name, OperatorCommand};
 use crate::queue::{Event, MachineEvent};
 use crate::story::{Timestamp, VipName};
 use crate::world::World;
@@ -95,8 +95,8 @@ impl World {
                 command(Command::Manage(GroupId::from_index(group), yes))
             }
             OperatorCommand::Cleanup => command(Command::Cleanup(GROUP)),
-            OperatorCommand::PowerOff => Request::Halt { halt: Halt::PowerOff, operator },
-            OperatorCommand::Reboot => Request::Halt { halt: Halt::Reboot, operator },
+            OperatorCommand::PowerOff => Request::Halt { halt: HaltAction::PowerOff, operator },
+            OperatorCommand::Reboot => Request::Halt { halt: HaltAction::Reboot, operator },
             OperatorCommand::Ask => Request::Status,
             OperatorCommand::Restart => {
                 Request::Restart { service: kodo_node::status::name("web"), operator }
@@ -132,7 +132,7 @@ impl World {
     /// Gives a new cluster file to a node. Its resources get the slots of the active file first, as
     /// in PID 1.
     #[inline(never)]
-    pub(crate) fn stage(&mut self, id: usize, token: Token, file: File) {
+    pub(crate) fn stage(&mut self, id: usize, token: Token, file: ClusterVariant) {
         let now = self.now();
         let machine = &mut self.machines[id];
         let mut next = cluster::node(self.files.of(file), machine.plan.node);
@@ -148,7 +148,7 @@ impl World {
 
     /// Activates the stored file after a boot, and lets the node join.
     #[inline(never)]
-    pub(crate) fn load_stored(&mut self, id: usize, file: File) {
+    pub(crate) fn load_stored(&mut self, id: usize, file: ClusterVariant) {
         let now = self.now();
         let machine = &mut self.machines[id];
         let Some(node) = &mut machine.node else { return };
@@ -172,7 +172,12 @@ impl World {
     }
 
     /// Records whether a node accepts a file.
-    pub(crate) fn handle_staged(&mut self, id: usize, token: Token, verdict: Result<u64, Unfit>) {
+    pub(crate) fn handle_staged(
+        &mut self,
+        id: usize,
+        token: Token,
+        verdict: Result<u64, NodeStagingError>,
+    ) {
         let now = self.now();
         let machine = &mut self.machines[id];
         let offered = machine.offered.take();
@@ -203,7 +208,13 @@ impl World {
 
     /// Records the answer to an operator.
     #[inline(never)]
-    pub(crate) fn handle_reply(&mut self, id: usize, token: Token, node: &Node, answer: Answer) {
+    pub(crate) fn handle_reply(
+        &mut self,
+        id: usize,
+        token: Token,
+        node: &Node,
+        answer: RequestResult,
+    ) {
         let reply = &node.reply(answer);
         let now = self.now();
         let Some(wish) = self.facts.record_reply(token, reply) else {

@@ -5,7 +5,7 @@
 
 use core::time::Duration;
 
-use kodo_engine::surface::Reason;
+use kodo_engine::surface::ActionReason;
 use kodo_node::io::{ActError, Action, Exit, ServiceId, Token, VipIndex};
 
 use crate::kernel::Process;
@@ -35,7 +35,7 @@ impl World {
         let now = self.now();
         self.story.log_machine(now, id, format_args!("{action:?}"));
         if let Action::Spawn(service, reason) | Action::Promote(service, reason) = action
-            && reason != Reason::Recover
+            && reason != ActionReason::Recover
             && group_of(service) < self.plan.cluster.group_count()
         {
             let group = group_of(service);

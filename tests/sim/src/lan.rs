@@ -12,7 +12,7 @@ use crate::origin::{Frame, Origin, WitnessQuestion};
 use crate::packet::{self, Mac, Packet};
 use crate::plan::{self, Fault, Wire};
 use crate::queue::{Event, MachineEvent};
-use crate::wires::{Arrival, HEARTBEAT, INWARD, Network, OUTWARD};
+use crate::wires::{DeliveredFrame, HEARTBEAT, INWARD, Network, OUTWARD};
 use crate::world::World;
 
 /// Bits on a serial line for each byte: start, eight data bits, stop.
@@ -202,7 +202,7 @@ impl World {
         &mut self,
         wire: Wire,
         out: bool,
-        copy: Arrival,
+        copy: DeliveredFrame,
         frame: &Rc<Frame>,
     ) -> Option<Rc<Frame>> {
         if !copy.is_corrupted {

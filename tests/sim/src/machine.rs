@@ -12,7 +12,7 @@ use crate::cluster;
 use crate::disk::Disk;
 use crate::kernel::Kernel;
 use crate::origin::ReceivedHeartbeat;
-use crate::plan::{ClusterPlan, Fault, File, MachinePlan, Plan};
+use crate::plan::{ClusterPlan, ClusterVariant, Fault, MachinePlan, Plan};
 use crate::queue::MachineEvent;
 use crate::rng::Rng;
 
@@ -29,10 +29,10 @@ pub(crate) struct Machine {
     /// The active cluster file, if it is not the image's. The file that is being given to it. The
     /// staged file.
     pub(crate) adopted: Option<Box<kodo_node::Config>>,
-    pub(crate) offered: Option<(File, Box<kodo_node::Config>)>,
-    pub(crate) staged: Option<(File, Box<kodo_node::Config>)>,
+    pub(crate) offered: Option<(ClusterVariant, Box<kodo_node::Config>)>,
+    pub(crate) staged: Option<(ClusterVariant, Box<kodo_node::Config>)>,
     /// The applied file on its state partition.
-    pub(crate) stored: Option<File>,
+    pub(crate) stored: Option<ClusterVariant>,
     pub(crate) power: bool,
     /// Changes with every change of power, and so invalidates events that are still to come.
     pub(crate) power_turn: u32,
@@ -46,7 +46,7 @@ pub(crate) struct Machine {
     /// The serial lines are open.
     pub(crate) line: bool,
     /// The serial lines that end here, in the order of its ports.
-    pub(crate) lines: Vec<LineEnd>,
+    pub(crate) lines: Vec<SerialEndpoint>,
     /// By machine: the newest heartbeat heard in this incarnation.
     pub(crate) heard: Vec<Option<ReceivedHeartbeat>>,
     pub(crate) watchdog: Option<Watchdog>,
@@ -101,7 +101,7 @@ pub(crate) struct Port {
 
 /// One end of a serial line.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct LineEnd {
+pub(crate) struct SerialEndpoint {
     /// The number of the line.
     pub(crate) line: usize,
     /// Whether this is its first end.
@@ -347,12 +347,12 @@ impl Machine {
 }
 
 /// The serial lines of a machine. Second machines with the same identity have none.
-fn line_ends(plan: &ClusterPlan, id: usize) -> Vec<LineEnd> {
+fn line_ends(plan: &ClusterPlan, id: usize) -> Vec<SerialEndpoint> {
     let at = |node| cluster::lines_of(plan, node);
     let ends = plan.line_ends();
     let own = at(id).into_iter().map(|(line, peer)| {
         let there = at(peer).iter().position(|(other, _)| *other == line);
-        LineEnd {
+        SerialEndpoint {
             line,
             out: ends[line].0 == id,
             peer,

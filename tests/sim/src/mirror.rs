@@ -15,7 +15,7 @@ use core::time::Duration;
 use kodo_node::io::{ActError, Action, Input, ReplicaState, ReplicaStatus, Token, VolumeId};
 
 use crate::clock::At;
-use crate::plan::{File, Machine as Name, Wire};
+use crate::plan::{ClusterVariant, Machine as Name, Wire};
 use crate::queue::MachineEvent;
 use crate::wires::{INWARD, Network, OTHER_FRAME, OUTWARD};
 use crate::world::World;
@@ -71,7 +71,7 @@ enum DrbdRole {
 
 /// One machine's replica of the volume.
 #[derive(Clone, Copy, Debug, Default)]
-struct Copy {
+struct Replica {
     /// On disk: the mark, the newest acknowledged write that it has, and the generation of its
     /// data.
     mark: DiskFlag,
@@ -121,7 +121,7 @@ struct Copy {
 /// Both replicas, and the count of acknowledged writes.
 #[derive(Debug, Default)]
 pub(crate) struct Mirror {
-    copies: [Copy; 2],
+    replicas: [Replica; 2],
     sessions: u32,
     acknowledged: u64,
 }
@@ -147,7 +147,7 @@ pub(crate) enum Step {
     Reported(ReplicaStatus),
 }
 
-impl Copy {
+impl Replica {
     fn status(&self) -> ReplicaStatus {
         let state = match (self.attached, self.mark, self.link) {
             (false, ..) | (_, DiskFlag::Partial, _) | (.., ReplicationLink::Target) => {
@@ -190,9 +190,9 @@ impl Copy {
 }
 
 impl World {
-    fn replica_mut(&mut self, id: usize) -> &mut Copy {
+    fn replica_mut(&mut self, id: usize) -> &mut Replica {
         let mirror = self.mirror.as_mut();
-        &mut mirror.expect("only machines with a mirrored disk have such events").copies[id]
+        &mut mirror.expect("only machines with a mirrored disk have such events").replicas[id]
     }
 
     /// The machine starts to look for its disk.
@@ -206,17 +206,17 @@ impl World {
     /// The machine's memory is lost.
     pub(crate) fn reset_replica(&mut self, id: usize) {
         let Some(mirror) = &mut self.mirror else { return };
-        if let Some(copy) = mirror.copies.get_mut(id) {
-            let Copy { mark, newest, data_id, is_ahead, is_named, stalled_since, .. } = *copy;
-            *copy = Copy {
+        if let Some(replica) = mirror.replicas.get_mut(id) {
+            let Replica { mark, newest, data_id, is_ahead, is_named, stalled_since, .. } = *replica;
+            *replica = Replica {
                 mark,
                 newest,
                 data_id,
                 is_ahead,
                 // Row: a state partition hangs. It has no right for the new generation yet.
-                is_named: is_named && !copy.awaits_disk,
+                is_named: is_named && !replica.awaits_disk,
                 stalled_since,
-                ..Copy::default()
+                ..Replica::default()
             };
         }
         self.forget_record(id);
@@ -253,17 +253,17 @@ impl World {
             }
             Step::Synced(session) => self.finish_resync(id, session),
             Step::Cleared(session) => {
-                let copy = self.replica_mut(id);
-                if copy.session == session && copy.link == ReplicationLink::Synced {
-                    copy.mark = DiskFlag::Pair;
+                let replica = self.replica_mut(id);
+                if replica.session == session && replica.link == ReplicationLink::Synced {
+                    replica.mark = DiskFlag::Pair;
                 }
             }
             Step::Flagged => {
-                let copy = self.replica_mut(id);
-                if core::mem::take(&mut copy.flagging) {
-                    copy.mark = DiskFlag::Alone;
-                    copy.is_ahead = true;
-                    if let DrbdRole::Waiting(token) = copy.role {
+                let replica = self.replica_mut(id);
+                if core::mem::take(&mut replica.flagging) {
+                    replica.mark = DiskFlag::Alone;
+                    replica.is_ahead = true;
+                    if let DrbdRole::Waiting(token) = replica.role {
                         self.schedule_mount(id, token);
                     }
                     self.replica_mut(id).role = DrbdRole::Primary;
@@ -283,18 +283,19 @@ impl World {
 
     /// Whether a machine's status shows its replica as MAY BE OLD.
     pub(crate) fn is_shown_as_unsure(&self, id: usize) -> bool {
-        let copy = self.mirror.as_ref().and_then(|mirror| mirror.copies.get(id));
-        copy.and_then(|copy| copy.last_reported)
+        let replica = self.mirror.as_ref().and_then(|mirror| mirror.replicas.get(id));
+        replica
+            .and_then(|replica| replica.last_reported)
             .is_some_and(|last_reported| last_reported.state == ReplicaState::Unsure)
     }
 
     /// Whether the requests of a machine's volume wait, so that its service can neither answer nor
     /// end.
     pub(crate) fn is_volume_blocked(&self, id: usize) -> bool {
-        let copy = self.mirror.as_ref().and_then(|mirror| mirror.copies.get(id));
-        copy.is_some_and(|copy| {
-            matches!(copy.role, DrbdRole::Primary | DrbdRole::Frozen)
-                && copy.attached
+        let replica = self.mirror.as_ref().and_then(|mirror| mirror.replicas.get(id));
+        replica.is_some_and(|replica| {
+            matches!(replica.role, DrbdRole::Primary | DrbdRole::Frozen)
+                && replica.attached
                 && !self.accepts_writes(id, self.can_replicate())
         })
     }
@@ -304,28 +305,29 @@ impl World {
         let now = self.now();
         let faults = self.machines[id].faults;
         let is_blocked = self.is_volume_blocked(id);
-        let timeout = self.files.of(File::Same).volumes[0].disk_timeout;
+        let timeout = self.files.of(ClusterVariant::Same).volumes[0].disk_timeout;
         let other = *self.replica_mut(1 - id);
-        let copy = self.replica_mut(id);
-        copy.stalled_since = faults.stalled_volume.then(|| copy.stalled_since.unwrap_or(now));
-        copy.blocked_since = is_blocked.then(|| copy.blocked_since.unwrap_or(now));
-        copy.blocked_until = if is_blocked { now } else { copy.blocked_until };
-        let waits_since = copy.blocked_since.or(copy.stalled_since);
-        copy.is_stalled = waits_since.is_some_and(|since| now >= since + STALL_REPORT_DELAY);
-        copy.is_overtaken |= other.role != DrbdRole::Secondary || other.mark == DiskFlag::Alone;
-        let timed_out = copy.stalled_since.filter(|since| now >= *since + timeout);
+        let replica = self.replica_mut(id);
+        replica.stalled_since = faults.stalled_volume.then(|| replica.stalled_since.unwrap_or(now));
+        replica.blocked_since = is_blocked.then(|| replica.blocked_since.unwrap_or(now));
+        replica.blocked_until = if is_blocked { now } else { replica.blocked_until };
+        let waits_since = replica.blocked_since.or(replica.stalled_since);
+        replica.is_stalled = waits_since.is_some_and(|since| now >= since + STALL_REPORT_DELAY);
+        replica.is_overtaken |= other.role != DrbdRole::Secondary || other.mark == DiskFlag::Alone;
+        let timed_out = replica.stalled_since.filter(|since| now >= *since + timeout);
         if !faults.failed_volume && timed_out.is_none() {
             return true;
         }
         // Real replication has a moment here in which one replica takes writes alone, without
         // asking.
-        let was_connected = copy.link == ReplicationLink::Synced && other.session == copy.session;
-        let was_written = copy.role == DrbdRole::Primary || other.role == DrbdRole::Primary;
-        copy.disconnect();
-        copy.attached = false;
-        copy.flagging = false;
-        copy.is_named = false;
-        copy.is_stalled = false;
+        let was_connected =
+            replica.link == ReplicationLink::Synced && other.session == replica.session;
+        let was_written = replica.role == DrbdRole::Primary || other.role == DrbdRole::Primary;
+        replica.disconnect();
+        replica.attached = false;
+        replica.flagging = false;
+        replica.is_named = false;
+        replica.is_stalled = false;
         self.replica_mut(id).has_failed = faults.failed_volume
             || timed_out.is_some_and(|since| self.is_beyond_path_failover(since));
         self.replica_mut(1 - id).is_ahead |= was_connected && was_written && self.can_replicate();
@@ -338,11 +340,11 @@ impl World {
     fn report_replica(&mut self, id: usize) {
         let now = self.now();
         let wait = self.machines[id].rng.time(Duration::from_micros(100), ms(8));
-        let copy = self.replica_mut(id);
-        let status = copy.status();
-        if copy.last_reported.replace(status) != Some(status) {
-            copy.reported = copy.reported.max(now + wait);
-            let at = copy.reported;
+        let replica = self.replica_mut(id);
+        let status = replica.status();
+        if replica.last_reported.replace(status) != Some(status) {
+            replica.reported = replica.reported.max(now + wait);
+            let at = replica.reported;
             self.schedule_event(id, at - now, MachineEvent::Mirror(Step::Reported(status)));
             self.story.log_machine(now, id, format_args!("its copy: {status:?}"));
         }
@@ -378,24 +380,24 @@ impl World {
         let can_replicate = self.can_replicate();
         let link_timeout = self.machines[id].rng.time(ms(100), ms(1500));
         let other = *self.replica_mut(1 - id);
-        let copy = self.replica_mut(id);
-        if copy.link == ReplicationLink::Down {
-            let stalls = copy.stalled_since.or(other.stalled_since).is_some();
+        let replica = self.replica_mut(id);
+        if replica.link == ReplicationLink::Down {
+            let stalls = replica.stalled_since.or(other.stalled_since).is_some();
             if can_replicate && other.attached && other.link == ReplicationLink::Down && !stalls {
                 self.connect(id);
             }
             return;
         }
-        let is_knocked_out = copy.role == DrbdRole::Primary
+        let is_knocked_out = replica.role == DrbdRole::Primary
             && other.stalled_since.is_some_and(|since| now >= since + KO_TIMEOUT);
         let broken = is_knocked_out
             || !can_replicate
-            || other.session != copy.session
+            || other.session != replica.session
             || other.link == ReplicationLink::Down;
-        match (broken, copy.silent) {
-            (false, _) => copy.silent = None,
-            (true, None) => copy.silent = Some(now + link_timeout),
-            (true, Some(until)) if now >= until => copy.disconnect(),
+        match (broken, replica.silent) {
+            (false, _) => replica.silent = None,
+            (true, None) => replica.silent = Some(now + link_timeout),
+            (true, Some(until)) if now >= until => replica.disconnect(),
             (true, Some(_)) => {}
         }
     }
@@ -404,11 +406,11 @@ impl World {
     /// which replica is newer.
     fn connect(&mut self, id: usize) {
         let both = [*self.replica_mut(0), *self.replica_mut(1)];
-        let marks = both.map(|copy| copy.mark);
-        let primary = both.map(|copy| !matches!(copy.role, DrbdRole::Secondary));
+        let marks = both.map(|replica| replica.mark);
+        let primary = both.map(|replica| !matches!(replica.role, DrbdRole::Secondary));
         let equal = both[0].newest == both[1].newest
             && marks == [DiskFlag::Pair; 2]
-            && both.iter().all(|copy| !copy.is_ahead);
+            && both.iter().all(|replica| !replica.is_ahead);
         let source = match marks {
             // Both went on alone. Nobody may choose one of them but an operator.
             [DiskFlag::Alone, DiskFlag::Alone] | [DiskFlag::Partial, DiskFlag::Partial] => return,
@@ -426,23 +428,23 @@ impl World {
         let Some(mirror) = &mut self.mirror else { return };
         mirror.sessions += 1;
         let session = mirror.sessions;
-        for (at, copy) in mirror.copies.iter_mut().enumerate() {
-            copy.session = session;
-            copy.silent = None;
-            copy.flagging = false;
-            copy.link = if equal {
+        for (at, replica) in mirror.replicas.iter_mut().enumerate() {
+            replica.session = session;
+            replica.silent = None;
+            replica.flagging = false;
+            replica.link = if equal {
                 ReplicationLink::Synced
             } else if at == source {
                 ReplicationLink::Source
             } else {
                 ReplicationLink::Target
             };
-            copy.is_named &= equal || at == source;
+            replica.is_named &= equal || at == source;
             if !equal {
-                copy.mark = if at == source { DiskFlag::Alone } else { DiskFlag::Partial };
+                replica.mark = if at == source { DiskFlag::Alone } else { DiskFlag::Partial };
             }
-            if copy.role == DrbdRole::Frozen {
-                copy.role = DrbdRole::Primary;
+            if replica.role == DrbdRole::Frozen {
+                replica.role = DrbdRole::Primary;
             }
         }
         for at in 0..2 {
@@ -465,7 +467,7 @@ impl World {
         let can_replicate = self.can_replicate();
         let source = *self.replica_mut(id);
         let target = *self.replica_mut(1 - id);
-        let whole = [source, target].iter().all(|copy| copy.session == session);
+        let whole = [source, target].iter().all(|replica| replica.session == session);
         if !whole
             || source.link != ReplicationLink::Source
             || target.link != ReplicationLink::Target
@@ -473,18 +475,18 @@ impl World {
         {
             return;
         }
-        let copy = self.replica_mut(1 - id);
-        copy.mark = DiskFlag::Pair;
-        copy.newest = source.newest;
-        copy.link = ReplicationLink::Synced;
-        copy.data_id = source.current_id();
-        copy.is_ahead = false;
+        let replica = self.replica_mut(1 - id);
+        replica.mark = DiskFlag::Pair;
+        replica.newest = source.newest;
+        replica.link = ReplicationLink::Synced;
+        replica.data_id = source.current_id();
+        replica.is_ahead = false;
         let is_writing = self.machines[id].disk.is_busy();
-        let copy = self.replica_mut(id);
-        copy.link = ReplicationLink::Synced;
-        copy.data_id = source.current_id();
-        copy.is_ahead = false;
-        copy.awaits_disk = is_writing;
+        let replica = self.replica_mut(id);
+        replica.link = ReplicationLink::Synced;
+        replica.data_id = source.current_id();
+        replica.is_ahead = false;
+        replica.awaits_disk = is_writing;
         let wait = self.machines[id].rng.time(ms(1), ms(500));
         self.schedule_event(id, wait, MachineEvent::Mirror(Step::Cleared(session)));
         self.report_replica(1 - id);
@@ -493,9 +495,9 @@ impl World {
     /// The engine lets the replica go on alone. The flag is on the disk some time later.
     pub(crate) fn let_replica_go_alone(&mut self, id: usize) {
         let wait = self.machines[id].rng.time(ms(1), ms(60));
-        let copy = self.replica_mut(id);
-        if copy.link == ReplicationLink::Down && copy.status().asks {
-            copy.flagging = true;
+        let replica = self.replica_mut(id);
+        if replica.link == ReplicationLink::Down && replica.status().asks {
+            replica.flagging = true;
             self.schedule_event(id, wait, MachineEvent::Mirror(Step::Flagged));
         }
     }
@@ -509,11 +511,11 @@ impl World {
 
     /// An operator vouches for a machine's replica.
     pub(crate) fn vouch(&mut self, id: usize) {
-        let copy = self.replica_mut(id);
-        if copy.status().asks {
+        let replica = self.replica_mut(id);
+        if replica.status().asks {
             return self.let_replica_go_alone(id);
         }
-        copy.mark = DiskFlag::Alone;
+        replica.mark = DiskFlag::Alone;
         self.report_replica(id);
     }
 
@@ -528,15 +530,15 @@ impl World {
         let refused = MachineEvent::Done(token, Err(ActError::Errno(EIO)));
         if matches!(action, Action::Unmount(_)) {
             let wait = self.machines[id].rng.time(ms(2), ms(80));
-            let Copy { role, attached, .. } = *self.replica_mut(id);
+            let Replica { role, attached, .. } = *self.replica_mut(id);
             match role {
                 DrbdRole::Secondary | DrbdRole::Primary => {
                     self.schedule_event(id, wait, MachineEvent::Mirror(Step::Unmounted(token)));
                 }
                 DrbdRole::Waiting(mount) => {
-                    let copy = self.replica_mut(id);
-                    copy.role = DrbdRole::Secondary;
-                    copy.flagging = false;
+                    let replica = self.replica_mut(id);
+                    replica.role = DrbdRole::Secondary;
+                    replica.flagging = false;
                     let given_up = MachineEvent::Done(mount, Err(ActError::Errno(EINTR)));
                     self.schedule_event(id, ms(0), given_up);
                     self.schedule_event(id, wait, MachineEvent::Mirror(Step::Unmounted(token)));
@@ -550,24 +552,24 @@ impl World {
             return self.report_replica(id);
         }
         let other = *self.replica_mut(1 - id);
-        let copy = self.replica_mut(id);
-        copy.was_refused = copy.status().state == ReplicaState::Unusable;
-        copy.is_overtaken = false;
-        let copy = *copy;
-        if copy.was_refused {
+        let replica = self.replica_mut(id);
+        replica.was_refused = replica.status().state == ReplicaState::Unusable;
+        replica.is_overtaken = false;
+        let replica = *replica;
+        if replica.was_refused {
             return self.schedule_event(id, ms(1), refused);
         }
-        if copy.link == ReplicationLink::Synced && other.role != DrbdRole::Secondary {
+        if replica.link == ReplicationLink::Synced && other.role != DrbdRole::Secondary {
             // The other node's engine is gone, but its kernel still replicates. This freezes it.
             self.replica_mut(id).disconnect();
             self.replica_mut(1 - id).disconnect();
             self.report_replica(1 - id);
         }
-        let copy = self.replica_mut(id);
-        if copy.link == ReplicationLink::Down && copy.mark == DiskFlag::Pair {
-            copy.role = DrbdRole::Waiting(token);
+        let replica = self.replica_mut(id);
+        if replica.link == ReplicationLink::Down && replica.mark == DiskFlag::Pair {
+            replica.role = DrbdRole::Waiting(token);
         } else {
-            copy.role = DrbdRole::Primary;
+            replica.role = DrbdRole::Primary;
             self.schedule_mount(id, token);
         }
         self.report_replica(id);
@@ -589,17 +591,17 @@ impl World {
         }
         let Some(mirror) = &mut self.mirror else { return };
         for id in (0..2).filter(|id| writes[*id]) {
-            let own = mirror.copies[id];
-            let other = mirror.copies[1 - id];
+            let own = mirror.replicas[id];
+            let other = mirror.replicas[1 - id];
             if own.newest != mirror.acknowledged {
                 let text = format!("{} writes to an old copy", Name(id));
                 self.checks.record_violation("9", now, &text);
             }
             mirror.acknowledged += 1;
             self.facts.record_write(now);
-            mirror.copies[id].newest = mirror.acknowledged;
+            mirror.replicas[id].newest = mirror.acknowledged;
             if own.link == ReplicationLink::Synced && other.session == own.session {
-                mirror.copies[1 - id].newest = mirror.acknowledged;
+                mirror.replicas[1 - id].newest = mirror.acknowledged;
             }
         }
     }
@@ -607,11 +609,11 @@ impl World {
     /// Whether a write to a machine's replica is acknowledged now.
     fn accepts_writes(&self, id: usize, can_replicate: bool) -> bool {
         let Some(mirror) = &self.mirror else { return false };
-        let own = &mirror.copies[id];
-        let other = &mirror.copies[1 - id];
+        let own = &mirror.replicas[id];
+        let other = &mirror.replicas[1 - id];
         let works = |id: usize| {
             let faults = self.machines[id].faults;
-            mirror.copies[id].attached && !faults.stalled_volume && !faults.failed_volume
+            mirror.replicas[id].attached && !faults.stalled_volume && !faults.failed_volume
         };
         let replicated = can_replicate
             && other.session == own.session

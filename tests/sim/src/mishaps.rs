@@ -3,11 +3,11 @@
 use core::time::Duration;
 
 use kodo_engine::surface::{Health, Level};
-use kodo_node::fact::{Class, EventKind};
-use kodo_node::io::{Input, Port, ServiceId, Speaker, VolumeFacts, VolumeId};
+use kodo_node::fact::{EventKind, LogClass};
+use kodo_node::io::{Input, Port, ServiceId, SpeakerEvent, VolumeFacts, VolumeId};
 
 use crate::cluster::LAN_PORT;
-use crate::plan::Mishap;
+use crate::plan::TransientFault;
 use crate::queue::MachineEvent;
 use crate::world::World;
 
@@ -16,37 +16,37 @@ const RECOVERY: Duration = Duration::from_secs(2);
 
 impl World {
     /// Reports a mishap to PID 1, and schedules the recovery.
-    pub(crate) fn begin_mishap(&mut self, id: usize, mishap: Mishap) {
+    pub(crate) fn begin_mishap(&mut self, id: usize, mishap: TransientFault) {
         let now = self.now();
         let machine = &mut self.machines[id];
         let wait = machine.rng.time(Duration::from_millis(50), RECOVERY);
         match mishap {
-            Mishap::HelperDies => self.step(id, Input::HelperLost("net")),
-            Mishap::SpeakerDies => {
+            TransientFault::HelperDies => self.step(id, Input::HelperLost("net")),
+            TransientFault::SpeakerDies => {
                 machine.kernel.speaker.die();
-                let class = Class::new(Level::Warn, EventKind::ProcessDown, "bgp");
+                let class = LogClass::new(Level::Warn, EventKind::ProcessDown, "bgp");
                 self.step(id, Input::Note(&class, "the bgp helper died"));
-                self.step(id, Input::Speaker(Speaker::Ended));
+                self.step(id, Input::Speaker(SpeakerEvent::Ended));
             }
-            Mishap::DiskVanishes => {
+            TransientFault::DiskVanishes => {
                 machine.disk.interrupt_write(&mut machine.rng);
                 self.step(id, Input::StateGone);
             }
-            Mishap::PortVanishes => {
+            TransientFault::PortVanishes => {
                 machine.ports[usize::from(LAN_PORT)] = Default::default();
-                self.step(id, Input::Note(&Class::WARN, "the LAN port is gone"));
+                self.step(id, Input::Note(&LogClass::WARN, "the LAN port is gone"));
                 self.step(id, Input::Carrier(Port(LAN_PORT), false));
                 self.step(id, Input::PortGone(Port(LAN_PORT)));
             }
-            Mishap::Heat => self.step(id, Input::Health(Health::Red, "too hot")),
-            Mishap::Export => {
+            TransientFault::Heat => self.step(id, Input::Health(Health::Red, "too hot")),
+            TransientFault::Export => {
                 self.step(id, Input::Volume(VolumeId(0), VolumeFacts::default()));
                 self.step(id, Input::Hold(VolumeId(0), true));
                 // An operator's command waits for the end of the export.
                 self.step(id, Input::Run(ServiceId(0), true));
             }
-            Mishap::PowerButton => self.step(id, Input::PowerButton),
-            Mishap::Update => {
+            TransientFault::PowerButton => self.step(id, Input::PowerButton),
+            TransientFault::Update => {
                 let local = machine.clock.local(now);
                 let answer = machine.node.as_mut().map(|node| node.reboot_guarded(local, "sim"));
                 self.story.log_machine(now, id, format_args!("update: {answer:?}"));
@@ -57,19 +57,24 @@ impl World {
     }
 
     /// Repairs what a mishap has broken.
-    pub(crate) fn end_mishap(&mut self, id: usize, mishap: Mishap) {
+    pub(crate) fn end_mishap(&mut self, id: usize, mishap: TransientFault) {
         match mishap {
-            Mishap::SpeakerDies => {
+            TransientFault::SpeakerDies => {
                 self.machines[id].kernel.speaker.is_dead = false;
-                self.step(id, Input::Speaker(Speaker::Started));
+                self.step(id, Input::Speaker(SpeakerEvent::Started));
             }
-            Mishap::DiskVanishes => self.start_disk(id),
-            Mishap::PortVanishes => self.handle_in_pid1(id, MachineEvent::PortReady(LAN_PORT)),
-            Mishap::Export => {
+            TransientFault::DiskVanishes => self.start_disk(id),
+            TransientFault::PortVanishes => {
+                self.handle_in_pid1(id, MachineEvent::PortReady(LAN_PORT));
+            }
+            TransientFault::Export => {
                 self.step(id, Input::Hold(VolumeId(0), false));
                 self.step(id, Input::Run(ServiceId(0), false));
             }
-            Mishap::HelperDies | Mishap::Heat | Mishap::PowerButton | Mishap::Update => {}
+            TransientFault::HelperDies
+            | TransientFault::Heat
+            | TransientFault::PowerButton
+            | TransientFault::Update => {}
         }
     }
 }

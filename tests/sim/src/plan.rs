@@ -31,7 +31,7 @@ pub struct Plan {
     /// The quality of wires without faults. Other wires are clean.
     pub wires: Vec<(Wire, WireQuality)>,
     /// The faults.
-    pub episodes: Vec<Episode>,
+    pub episodes: Vec<ScheduledFault>,
     /// The end of all faults that pass. From then on the cluster must settle.
     pub healed: At,
     /// If set, operators' settings and the faults that last until [`FOREVER`] stay until the
@@ -58,14 +58,14 @@ pub struct DeployPlan {
     /// Whether it also has new BGP peers and a new packet filter.
     pub has_settings: bool,
     /// What is wrong with it.
-    pub flaw: Option<Flaw>,
+    pub flaw: Option<VersionDefect>,
     /// This happens after so many steps of the command and the nodes.
-    pub cut: Option<(u32, Cut)>,
+    pub cut: Option<(u32, DeployInterruption)>,
 }
 
 /// What is wrong with a new version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Flaw {
+pub enum VersionDefect {
     /// It does not start, which its check command shows. A running process ignores it.
     Check,
     /// The same, but the check command's failure proves nothing.
@@ -82,7 +82,7 @@ pub enum Flaw {
 
 /// What interrupts a deploy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Cut {
+pub enum DeployInterruption {
     /// The command is killed.
     Command,
     /// The node of that step resets.
@@ -389,14 +389,14 @@ pub struct MachinePlan {
     /// Whether its ports lose carrier while it resets.
     pub drops_link_on_reset: bool,
     /// Its cluster file.
-    pub file: File,
+    pub file: ClusterVariant,
     /// Time from exec to a service that answers.
     pub startup: Duration,
 }
 
 /// A variant of the cluster file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum File {
+pub enum ClusterVariant {
     /// The normal file.
     Same,
     /// It differs in a detail.
@@ -525,7 +525,7 @@ pub struct WireQuality {
 
 /// A fault with its time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Episode {
+pub struct ScheduledFault {
     /// The beginning.
     pub from: At,
     /// The end. Faults of a single instant ignore it.
@@ -629,7 +629,7 @@ pub enum Fault {
     /// the answers to pings are lost, and the others are this late.
     Flood(u32, Duration),
     /// Something happens inside a machine, once.
-    Mishap(usize, Mishap),
+    Mishap(usize, TransientFault),
     /// Recorded frames are sent to a node again.
     Replay {
         /// The receiving machine.
@@ -659,7 +659,7 @@ pub enum Fault {
 
 /// An event inside a machine, from which it recovers by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Mishap {
+pub enum TransientFault {
     /// A helper dies without which nothing can be stopped.
     HelperDies,
     /// The helper of the BGP speaker dies, and is restarted.
@@ -715,9 +715,9 @@ pub enum OperatorCommand {
     /// Request the status many times. Requests must do no harm.
     Ask,
     /// Stage this cluster file.
-    Stage(File),
+    Stage(ClusterVariant),
     /// Use this cluster file.
-    Adopt(File),
+    Adopt(ClusterVariant),
     /// Restart the first group's service.
     Restart,
     /// Send the first group's service its reload signal.
@@ -730,7 +730,7 @@ pub enum OperatorCommand {
 
 impl Plan {
     /// The cluster files of this run.
-    pub(crate) fn files(&self) -> impl Iterator<Item = File> + '_ {
+    pub(crate) fn files(&self) -> impl Iterator<Item = ClusterVariant> + '_ {
         let machines = self.machines.iter().map(|machine| machine.file);
         let commanded = self.episodes.iter().filter_map(|episode| match episode.fault {
             Fault::Operator(_, OperatorCommand::Stage(file) | OperatorCommand::Adopt(file)) => {
@@ -738,12 +738,12 @@ impl Plan {
             }
             _ => None,
         });
-        [File::Same].into_iter().chain(machines).chain(commanded)
+        [ClusterVariant::Same].into_iter().chain(machines).chain(commanded)
     }
 
     /// Whether operators order another cluster file.
     pub(crate) fn changes_file(&self) -> bool {
-        let commanded = |episode: &Episode| {
+        let commanded = |episode: &ScheduledFault| {
             matches!(episode.fault, Fault::Operator(_, OperatorCommand::Adopt(_)))
         };
         self.episodes.iter().any(commanded)

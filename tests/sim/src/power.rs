@@ -75,7 +75,7 @@ impl World {
         self.tape.handle_shutdown();
         self.machines[id].end_incarnation(lit);
         self.reset_replica(id);
-        self.forget_trial(id);
+        self.abort_deploy_on_node_down(id);
     }
 
     /// Starts PID 1. Inlined, the node on its stack would be probed page by page for every event.

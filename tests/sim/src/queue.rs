@@ -12,7 +12,7 @@ use crate::clock::At;
 use crate::fence::FenceRequest;
 use crate::mirror::Step;
 use crate::origin::Frame;
-use crate::plan::{File, Mishap};
+use crate::plan::{ClusterVariant, TransientFault};
 
 #[derive(Debug)]
 pub(crate) enum Event {
@@ -75,7 +75,7 @@ pub(crate) enum MachineEvent {
     /// A health check of the real servers begins, or ends with this result.
     ServerCheck(Option<bool>),
     /// PID 1 gets news of its BGP speaker.
-    Speaker(kodo_node::io::Speaker),
+    Speaker(kodo_node::io::SpeakerEvent),
     /// PID 1 gets the present state of the real servers.
     Servers,
     /// A helper's answer reaches PID 1.
@@ -91,7 +91,7 @@ pub(crate) enum MachineEvent {
     /// A step of a deploy reaches PID 1.
     Deploy(crate::deploy::Step),
     /// A new cluster file reaches PID 1.
-    Staged(Token, File),
+    Staged(Token, ClusterVariant),
     /// The hook of a group's service ends. True if it promoted the instance, false if it demoted
     /// it.
     HookEnds(usize, Token, bool),
@@ -120,9 +120,9 @@ pub(crate) enum MachineEvent {
     /// PID 1 reads how many frames a port has received.
     Counted(kodo_node::io::Port),
     /// The applied file was read from the state partition.
-    Loaded(File),
-    Mishap(Mishap),
-    MishapEnds(Mishap),
+    Loaded(ClusterVariant),
+    Mishap(TransientFault),
+    MishapEnds(TransientFault),
     /// The fence process powers this machine on again.
     RestorePower(usize),
     Reset,

@@ -6,7 +6,7 @@
 use core::time::Duration;
 
 use kodo_node::Node;
-use kodo_node::io::{self, Preference};
+use kodo_node::io::{self, RoutePreference};
 
 use crate::clock::At;
 use crate::cluster::LAN_PORT;
@@ -22,7 +22,7 @@ const HANDSHAKE: Duration = Duration::from_millis(200);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// To the first group's VIP, and to the active-active one.
-pub(crate) type Routes = [Option<Preference>; 2];
+pub(crate) type Routes = [Option<RoutePreference>; 2];
 
 /// A machine's BIRD, and the gate in front of it.
 #[derive(Debug, Default)]
@@ -79,7 +79,7 @@ impl Router {
             let preference = if self.plan.compares_med {
                 preference
             } else {
-                preference.min(Preference::Tenure(0))
+                preference.min(RoutePreference::Tenure(0))
             };
             Some((preference, core::cmp::Reverse(session.routed_at), machine))
         };
@@ -154,7 +154,7 @@ impl World {
                 self.schedule_event(
                     id,
                     POLL_INTERVAL,
-                    MachineEvent::Speaker(io::Speaker::Heard(is_up)),
+                    MachineEvent::Speaker(io::SpeakerEvent::Heard(is_up)),
                 );
             }
         }
@@ -183,6 +183,6 @@ impl World {
         let now = self.now();
         self.story.log_machine(now, id, format_args!("announces {routes:?}"));
         self.machines[id].kernel.speaker.routes = routes;
-        self.deliver_to_pid1(id, MachineEvent::Speaker(io::Speaker::Done));
+        self.deliver_to_pid1(id, MachineEvent::Speaker(io::SpeakerEvent::Done));
     }
 }

@@ -8,10 +8,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use crate::check::Violation;
 use crate::clock::At;
 use crate::coverage::Coverage;
-use crate::facts::Facts;
+use crate::facts::RunResults;
 use crate::plan::Plan;
 use crate::scenario;
-use crate::story::Story;
+use crate::story::RunLog;
 use crate::world::World;
 
 /// The outcome of a run.
@@ -26,7 +26,7 @@ pub struct Outcome {
     /// The simulated time.
     pub simulated: At,
     /// The results for judges.
-    pub facts: Facts,
+    pub facts: RunResults,
     /// What has occurred in it.
     pub coverage: Coverage,
     /// The story for people, if it was requested.
@@ -58,7 +58,7 @@ pub fn run(plan: &Plan, keep_story: bool) -> Outcome {
 }
 
 /// Runs the judge of the plan's scenario.
-fn judge_scenario(plan: &Plan, facts: &Facts, story: &Story) -> Option<Violation> {
+fn judge_scenario(plan: &Plan, facts: &RunResults, story: &RunLog) -> Option<Violation> {
     let scenario = scenario::named(&plan.scenario)?;
     let text = (scenario.judge)(plan, facts, story).err()?;
     Some(Violation { promise: "scenario", at: plan.healed, text })

@@ -29,13 +29,13 @@ mod witness;
 
 use core::time::Duration;
 
-use draft::Draft;
+use draft::PlanBuilder;
 
 use crate::clock::At;
-use crate::facts::Facts;
+use crate::facts::RunResults;
 use crate::plan::{ClusterPlan, MachineSet, Plan, Policy};
 use crate::rng::Rng;
-use crate::story::Story;
+use crate::story::RunLog;
 
 pub use draft::fault_free_plan;
 
@@ -47,8 +47,8 @@ pub type Verdict = Result<(), String>;
 pub struct Scenario {
     /// Its name on the command line.
     pub name: &'static str,
-    make: fn(&mut Draft),
-    pub(crate) judge: fn(&Plan, &Facts, &Story) -> Verdict,
+    make: fn(&mut PlanBuilder),
+    pub(crate) judge: fn(&Plan, &RunResults, &RunLog) -> Verdict,
 }
 
 impl Scenario {
@@ -60,7 +60,7 @@ impl Scenario {
     #[must_use]
     pub fn plan(&self, seed: u64) -> Plan {
         let rng = Rng::stream(seed, self.name, 0);
-        let mut draft = Draft::new(self.name, seed, rng);
+        let mut draft = PlanBuilder::new(self.name, seed, rng);
         (self.make)(&mut draft);
         draft.finish()
     }
@@ -236,7 +236,7 @@ pub fn named(name: &str) -> Option<&'static Scenario> {
 }
 
 /// A judge without further conditions.
-fn no_extra_checks(_: &Plan, _: &Facts, _: &Story) -> Verdict {
+fn no_extra_checks(_: &Plan, _: &RunResults, _: &RunLog) -> Verdict {
     Ok(())
 }
 
@@ -246,7 +246,7 @@ fn expect(condition: bool, what: impl FnOnce() -> String) -> Verdict {
 }
 
 /// Checks that the group did not move during the faults, and that the client noticed nothing.
-fn expect_undisturbed(plan: &Plan, facts: &Facts, _: &Story) -> Verdict {
+fn expect_undisturbed(plan: &Plan, facts: &RunResults, _: &RunLog) -> Verdict {
     let from = plan.episodes.first().map_or(plan.healed, |first| first.from);
     let begun = facts.tenures_begun(0, from, Duration::MAX).count();
     expect(begun == 0, || format!("{begun} tenures began, none was due"))?;
@@ -255,7 +255,7 @@ fn expect_undisturbed(plan: &Plan, facts: &Facts, _: &Story) -> Verdict {
 }
 
 /// Checks that the group was on the first node when the fault began, and moved to the second.
-fn expect_takeover(plan: &Plan, facts: &Facts, within: Duration) -> Verdict {
+fn expect_takeover(plan: &Plan, facts: &RunResults, within: Duration) -> Verdict {
     let from = plan.episodes[0].from;
     let before = from.saturating_sub(Duration::from_millis(1));
     expect(facts.holder(0, before) == Some(0), || {

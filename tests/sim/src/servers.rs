@@ -4,7 +4,7 @@
 
 use core::time::Duration;
 
-use kodo_node::io::{Input, Unserved};
+use kodo_node::io::{Input, UnservedCounts};
 use kodo_node::status::name;
 
 use crate::queue::MachineEvent;
@@ -59,7 +59,7 @@ impl World {
     /// Passes the state of the real servers to PID 1.
     pub(crate) fn report_servers(&mut self, id: usize) {
         let ServerChecker { is_up, failures } = self.machines[id].kernel.checker;
-        let unserved = Unserved {
+        let unserved = UnservedCounts {
             certainly: u16::from(is_up == Some(false)),
             possibly: u16::from(is_up != Some(true) || failures > 0),
             round: INTERVAL + TIMEOUT,

@@ -2,11 +2,12 @@
 
 use core::time::Duration;
 
-use kodo_engine::surface::Fatal;
+use kodo_engine::surface::ResetReason;
 use kodo_node::Node;
 use kodo_node::fact::EventKind;
 use kodo_node::io::{
-    Action, Drill, Finding, Halt, Input, Line, Output, Port, ProbeError, ServiceId, Token,
+    Action, Drill, HaltAction, Input, Line, Output, Port, ProbeError, ServiceDiagnosis, ServiceId,
+    Token,
 };
 
 use crate::decisions;
@@ -168,7 +169,8 @@ impl World {
             }
             MachineEvent::Examined(service) => {
                 let waits = group_of(service) == 0 && self.is_volume_blocked(id);
-                let finding = if waits { Finding::Stalled } else { Finding::Stuck };
+                let finding =
+                    if waits { ServiceDiagnosis::Stalled } else { ServiceDiagnosis::Stuck };
                 self.step(id, Input::Examined(service, finding));
             }
             MachineEvent::Probed(token, result) => self.step(id, Input::Probed(token, result)),
@@ -367,8 +369,8 @@ impl World {
             Output::Halt(halt) => {
                 let wait = self.machines[id].rng.time(ms(5), ms(50));
                 let happening = match halt {
-                    Halt::PowerOff => MachineEvent::PowerOff,
-                    Halt::Reboot => MachineEvent::Reset,
+                    HaltAction::PowerOff => MachineEvent::PowerOff,
+                    HaltAction::Reboot => MachineEvent::Reset,
                 };
                 self.story.log_machine(now, id, format_args!("PID 1 ends: {halt}"));
                 self.schedule_event(id, wait, happening);
@@ -418,7 +420,7 @@ impl World {
             return;
         }
         // With a slow clock, the watchdog comes just before the node's own reset.
-        if !self.explains_reset(id, Fatal::ReleaseOverdue) {
+        if !self.explains_reset(id, ResetReason::ReleaseOverdue) {
             self.checks.check_watchdog_reset(now, id);
         }
         self.reset(id, "its watchdog was not fed");

@@ -13,7 +13,7 @@ use crate::plan::Machine;
 
 /// The record of a run.
 #[derive(Debug)]
-pub struct Story {
+pub struct RunLog {
     hash: u64,
     decisions: u64,
     kept: Option<Vec<String>>,
@@ -33,9 +33,9 @@ pub struct Alert {
     pub text: String,
 }
 
-impl Story {
-    pub(crate) fn new(keep: bool) -> Story {
-        Story { hash: 0x6b6f_646f, decisions: 0, kept: keep.then(Vec::new), alerts: Vec::new() }
+impl RunLog {
+    pub(crate) fn new(keep: bool) -> RunLog {
+        RunLog { hash: 0x6b6f_646f, decisions: 0, kept: keep.then(Vec::new), alerts: Vec::new() }
     }
 
     /// The hash of all events so far.

@@ -28,7 +28,7 @@ pub(crate) struct WireState {
 
 /// One copy of a frame that arrives.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Arrival {
+pub(crate) struct DeliveredFrame {
     /// Its delay.
     pub(crate) after: Duration,
     /// Whether bits were changed.
@@ -181,7 +181,7 @@ impl Wires {
     }
 
     /// Draws the copies of one frame that arrive: none, one, or two if it is duplicated.
-    pub(crate) fn draw_arrivals(&mut self, wire: Wire, out: bool) -> [Option<Arrival>; 2] {
+    pub(crate) fn draw_arrivals(&mut self, wire: Wire, out: bool) -> [Option<DeliveredFrame>; 2] {
         let condition = self.condition(wire, out);
         if !condition.plugged || !condition.passes {
             return [None; 2];
@@ -197,7 +197,7 @@ impl Wires {
             };
             let after = quality.delay + rng.time(Duration::ZERO, quality.jitter) + late;
             let is_corrupted = rng.chance(quality.corrupt);
-            (!rng.chance(quality.loss)).then_some(Arrival { after, is_corrupted })
+            (!rng.chance(quality.loss)).then_some(DeliveredFrame { after, is_corrupted })
         };
         let first = copy();
         let twice = copy();
@@ -207,10 +207,10 @@ impl Wires {
 
     /// Draws the arrival of one burst on a serial line, unless it is lost. It cannot be duplicated
     /// or overtaken.
-    pub(crate) fn draw_serial_arrival(&mut self, wire: Wire, out: bool) -> Option<Arrival> {
+    pub(crate) fn draw_serial_arrival(&mut self, wire: Wire, out: bool) -> Option<DeliveredFrame> {
         let [first, _] = self.draw_arrivals(wire, out);
         let quality = self.condition(wire, out).quality;
-        first.map(|copy| Arrival { after: quality.delay, ..copy })
+        first.map(|copy| DeliveredFrame { after: quality.delay, ..copy })
     }
 
     /// Changes one to four bits.

@@ -8,7 +8,7 @@ use core::time::Duration;
 use std::rc::Rc;
 
 use kodo_engine::record::Table;
-use kodo_engine::witness::{Answer, Codec, Granter, WitnessVerdict};
+use kodo_engine::witness::{Answer, Codec, VoteGranter, WitnessVerdict};
 
 use crate::clock::{At, Clock};
 use crate::cluster::{WITNESS, WITNESS_PORT};
@@ -30,7 +30,7 @@ pub(crate) struct Witness {
     hold_off: Duration,
     clock: Clock,
     /// `None` while it has no power.
-    granter: Option<Granter>,
+    granter: Option<VoteGranter>,
     /// The records on its disk, if it has one.
     disk: Option<Table>,
     /// It was started without that disk.
@@ -61,7 +61,7 @@ impl Witness {
             ppm: plan.cluster.witness_ppm,
             hold_off,
             clock: Clock::new(plan.cluster.witness_ppm, uptime, Duration::ZERO),
-            granter: Some(Granter::new(rng.bits(), hold_off, uptime - hold_off, disk)),
+            granter: Some(VoteGranter::new(rng.bits(), hold_off, uptime - hold_off, disk)),
             disk,
             lacks_disk: false,
             writing: None,
@@ -78,7 +78,7 @@ impl Witness {
         let uptime = self.rng.time(Duration::ZERO, Duration::from_secs(60));
         self.clock = Clock::new(self.ppm, uptime, now);
         let disk = self.disk.filter(|_| !self.lacks_disk);
-        self.granter = Some(Granter::new(self.rng.bits(), self.hold_off, uptime, disk));
+        self.granter = Some(VoteGranter::new(self.rng.bits(), self.hold_off, uptime, disk));
     }
 
     /// Stops the witness. A write that is not confirmed may have reached the disk.
@@ -159,7 +159,7 @@ impl World {
         else {
             return;
         };
-        witness.writing = witness.granter.as_ref().and_then(Granter::unstored);
+        witness.writing = witness.granter.as_ref().and_then(VoteGranter::unstored);
         if witness.writing.is_some() {
             witness.turn += 1;
             let wait = witness.rng.time(Duration::from_millis(1), Duration::from_millis(30));

@@ -11,7 +11,7 @@ use crate::clock::At;
 use crate::cluster;
 use crate::coverage::Coverage;
 use crate::deploy::Deploy;
-use crate::facts::Facts;
+use crate::facts::RunResults;
 use crate::host::Host;
 use crate::inject::Injector;
 use crate::lan::Switch;
@@ -20,7 +20,7 @@ use crate::mirror::Mirror;
 use crate::plan::{Fault, Plan, Wire};
 use crate::queue::{Event, MachineEvent, Queue};
 use crate::router::Router;
-use crate::story::Story;
+use crate::story::RunLog;
 use crate::wires::Wires;
 use crate::witness::Witness;
 
@@ -52,8 +52,8 @@ pub(crate) struct World {
     pub(crate) injectors: Vec<Option<Injector>>,
     pub(crate) tape: crate::inject::Recordings,
     pub(crate) checks: Checks,
-    pub(crate) story: Story,
-    pub(crate) facts: Facts,
+    pub(crate) story: RunLog,
+    pub(crate) facts: RunResults,
     pub(crate) coverage: Coverage,
     pub(crate) endurance: EnduranceChecker,
     pub(crate) healed: bool,
@@ -89,8 +89,8 @@ impl World {
             injectors: plan.episodes.iter().map(|_| None).collect(),
             tape: crate::inject::Recordings::new(plan.seed),
             checks: Checks::new(plan, &timings),
-            story: Story::new(keep_story),
-            facts: Facts::default(),
+            story: RunLog::new(keep_story),
+            facts: RunResults::default(),
             coverage: Coverage::default(),
             endurance: EnduranceChecker::new(plan, &timings[0]),
             queue: Queue::default(),

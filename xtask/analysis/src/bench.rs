@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::builder::PossibleValuesParser;
-use kodo_host_tools::{BuildProgress, Host, Requirement, Tools};
+use kodo_host_tools::{BuildProgress, Host, HostSettings, Requirement};
 use kodo_image::program::Programs;
 use kodo_image::progress::Progress;
 use kodo_program::cargo;
@@ -180,7 +180,7 @@ fn prepare(common: Common, needs: &[Requirement]) -> Result {
     let out = workspace().join("target/lab/example");
     let host = Host::new(!common.no_install);
     host.require(needs)?;
-    let tools = Tools { host, programs: Programs::checkout(workspace()), lab: out.clone() };
+    let tools = HostSettings { host, programs: Programs::checkout(workspace()), lab: out.clone() };
     let example = workspace().join("image/examples/web.toml");
     kodo_host_tools::image::build(&example, None, &out, &tools, |_| {})?;
     kodo_tests_lab::command();

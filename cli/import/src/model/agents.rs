@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 
 use super::reasons::reason;
-use super::time::Time;
+use super::time::NonZeroMillis;
 use crate::model::names::{is_in, is_made_of};
 
 /// A recipe for a database on a volume.
@@ -21,7 +21,7 @@ const MARIADB: Database =
     Database { recipe: "mariadb-volume", port: 3306, password: "MARIADB_ROOT_PASSWORD" };
 
 /// The start timeout of a database, unless the old files set one. A start may include a recovery.
-pub(crate) const DATABASE_START_TIMEOUT: Time = Time(180_000);
+pub(crate) const DATABASE_START_TIMEOUT: NonZeroMillis = NonZeroMillis(180_000);
 
 /// The database that this recipe runs, if it runs one.
 pub(crate) fn database(recipe: &str) -> Option<Database> {
@@ -116,7 +116,7 @@ pub(crate) fn is_plain(value: &str) -> bool {
     value.starts_with('/') && is_made_of(value, "/._-")
         || value.parse::<i64>().is_ok()
         || address.parse::<IpAddr>().is_ok()
-        || Time::parse(value).is_some()
+        || NonZeroMillis::parse(value).is_some()
         || is_in(KNOWN, &value.to_ascii_lowercase())
 }
 

@@ -6,9 +6,9 @@ mod probe;
 use std::net::IpAddr;
 
 use super::section::Section;
-use super::time::Time;
+use super::time::NonZeroMillis;
 use crate::model::names::{is_in, quoted};
-use crate::model::note::Place;
+use crate::model::note::SourceLocation;
 pub(crate) use endpoint::{Endpoint, parse_port};
 pub(crate) use probe::Probe;
 
@@ -52,7 +52,7 @@ impl ForwardingMethod {
 /// A real server.
 #[derive(Clone, Debug)]
 pub(crate) struct Server {
-    pub(crate) place: Place,
+    pub(crate) place: SourceLocation,
     pub(crate) at: Endpoint,
     pub(crate) forward: ForwardingMethod,
     pub(crate) weight: u32,
@@ -62,21 +62,24 @@ pub(crate) struct Server {
 /// A virtual service with its real servers.
 #[derive(Clone, Debug)]
 pub(crate) struct Balancer {
-    pub(crate) place: Place,
+    pub(crate) place: SourceLocation,
     /// Its name in the old file, if it had one.
     pub(crate) name: Option<String>,
     pub(crate) address: IpAddr,
     pub(crate) port: u16,
     pub(crate) udp: bool,
     pub(crate) schedule: String,
-    pub(crate) sticky: Option<Time>,
-    pub(crate) emergency: Option<(Endpoint, Place)>,
+    pub(crate) sticky: Option<NonZeroMillis>,
+    pub(crate) emergency: Option<(Endpoint, SourceLocation)>,
     pub(crate) servers: Vec<Server>,
 }
 
 impl Balancer {
     /// A TCP service without servers. If `at` lacks an address or a port, the result is the reason.
-    pub(crate) fn new(place: &Place, at: Result<Endpoint, &'static str>) -> Result<Self, String> {
+    pub(crate) fn new(
+        place: &SourceLocation,
+        at: Result<Endpoint, &'static str>,
+    ) -> Result<Self, String> {
         let Endpoint { address, port } = at?;
         let port = port.ok_or("a balancer needs its ports: write it by hand, with `port`")?;
         Ok(Self {

@@ -6,24 +6,24 @@ use std::net::IpAddr;
 use kodo_config::filter::packet::Packet;
 
 use super::network::Interface;
-use crate::model::note::Place;
+use crate::model::note::SourceLocation;
 use crate::model::section::TomlKeys;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SiteBehaviour {
     pub(crate) listeners: Vec<Listener>,
     pub(crate) servers: Vec<Server>,
-    pub(crate) flows: Vec<Flow>,
+    pub(crate) flows: Vec<RoutedConnection>,
     /// keepalived's checks that no service has taken over.
     pub(crate) local_checks: Vec<LocalCheck>,
     /// The tracked interfaces: the VIPs moved when one of them lost its carrier.
-    pub(crate) tracked: Vec<(Interface, Place)>,
+    pub(crate) tracked: Vec<(Interface, SourceLocation)>,
 }
 
 /// An address and a range of ports on which the old machines listened.
 #[derive(Clone, Debug)]
 pub(crate) struct Listener {
-    pub(crate) place: Place,
+    pub(crate) place: SourceLocation,
     /// As notes name it.
     pub(crate) label: String,
     /// `None` for all addresses.
@@ -51,10 +51,10 @@ impl Listener {
 /// A server that the old site relied on.
 #[derive(Clone, Debug)]
 pub(crate) struct Server {
-    pub(crate) place: Place,
+    pub(crate) place: SourceLocation,
     /// The server's address as written in the old file.
     pub(crate) written: String,
-    pub(crate) host: Host,
+    pub(crate) host: OldHost,
     pub(crate) port: Option<u16>,
     /// The index in `listeners` of the balancer or proxy in front of this server. `None` if the
     /// server is named in a service's own configuration files.
@@ -62,7 +62,7 @@ pub(crate) struct Server {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum Host {
+pub(crate) enum OldHost {
     Address(IpAddr),
     Name(String),
     UnixSocket,
@@ -70,19 +70,19 @@ pub(crate) enum Host {
 
 /// A connection that the old machines routed from one LAN to another.
 #[derive(Clone, Debug)]
-pub(crate) struct Flow {
+pub(crate) struct RoutedConnection {
     /// The rule that allowed it.
-    pub(crate) place: Place,
+    pub(crate) place: SourceLocation,
     pub(crate) label: String,
     pub(crate) packet: Packet,
     /// The place and the text of the rule that translated the connection's source address.
-    pub(crate) translation: Option<(Place, String)>,
+    pub(crate) translation: Option<(SourceLocation, String)>,
 }
 
 /// keepalived's check of a program on its own machine.
 #[derive(Clone, Debug)]
 pub(crate) struct LocalCheck {
-    pub(crate) place: Place,
+    pub(crate) place: SourceLocation,
     /// As notes name it.
     pub(crate) label: String,
     /// Its name and command, which may hold a secret.

@@ -8,15 +8,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use super::balancer::Balancer;
-use super::behaviour::{Host, SiteBehaviour};
+use super::behaviour::{OldHost, SiteBehaviour};
 use super::fence::Fence;
-use super::network::{Interface, Medium, Route, Vip};
+use super::network::{Interface, NodeNetwork, Route, Vip};
 use super::proxy::Proxy;
 use super::reasons::{NO_EQUIVALENT, reason};
 use super::storage::{Mirror, Resource};
-use super::time::Time;
+use super::time::NonZeroMillis;
 use crate::model::names::is_host_name;
-use crate::model::note::{Fault, Importance, Note, Place};
+use crate::model::note::{ImportFault, Importance, Note, SourceLocation};
 use crate::model::section::TomlKeys;
 
 use crate::model::group::{Group, Member};
@@ -38,7 +38,7 @@ const TABLES_MAX: usize = 2_048;
 
 /// A node of the old cluster.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Machine {
+pub(crate) struct OldNode {
     pub(crate) name: String,
     /// Its name in the old files, in lower case.
     pub(crate) written: String,
@@ -50,8 +50,8 @@ pub(crate) struct Machine {
 
 /// A table about groups and nodes. The checker may refuse it as a whole.
 #[derive(Clone, Debug)]
-pub(crate) struct Table {
-    pub(crate) place: Place,
+pub(crate) struct PlacementTable {
+    pub(crate) place: SourceLocation,
     /// The rule in the old files, as notes name it.
     pub(crate) label: String,
     pub(crate) header: &'static str,
@@ -61,7 +61,7 @@ pub(crate) struct Table {
     pub(crate) groups: Vec<String>,
 }
 
-impl Table {
+impl PlacementTable {
     /// Whether a key has this string as its value.
     pub(crate) fn has(&self, key: &str, value: &str) -> bool {
         self.keys.iter().any(|(known, written)| *known == key && *written == quoted(value))
@@ -71,25 +71,25 @@ impl Table {
 /// The old cluster's time until it declared a node dead, and related times.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Timing {
-    pub(crate) keepalive: Time,
-    pub(crate) deadtime: Time,
-    pub(crate) warntime: Option<Time>,
-    pub(crate) initdead: Option<Time>,
+    pub(crate) keepalive: NonZeroMillis,
+    pub(crate) deadtime: NonZeroMillis,
+    pub(crate) warntime: Option<NonZeroMillis>,
+    pub(crate) initdead: Option<NonZeroMillis>,
     /// The source of these times.
     pub(crate) source: String,
     /// The line that sets the deadtime, if there is one.
-    pub(crate) place: Option<Place>,
+    pub(crate) place: Option<SourceLocation>,
 }
 
 /// The combined content of the files.
 #[derive(Debug, Default)]
 pub(crate) struct Draft {
     pub(crate) cluster: Option<String>,
-    pub(crate) nodes: Vec<Machine>,
+    pub(crate) nodes: Vec<OldNode>,
     /// The file with the list of all nodes. Other files cannot add nodes to it.
     pub(crate) listed: Option<String>,
     pub(crate) groups: Vec<Group>,
-    pub(crate) tables: Vec<Table>,
+    pub(crate) tables: Vec<PlacementTable>,
     pub(crate) balancers: Vec<Balancer>,
     /// The virtual services whose only server was each machine itself.
     pub(crate) local_services: Vec<Balancer>,
@@ -99,17 +99,17 @@ pub(crate) struct Draft {
     pub(crate) virtual_macs: Vec<(String, Interface)>,
     pub(crate) behaviour: SiteBehaviour,
     /// The files of services, relative to the cluster file.
-    pub(crate) files: Vec<super::Source>,
+    pub(crate) files: Vec<super::SourceFile>,
     pub(crate) dns: Vec<IpAddr>,
     pub(crate) timing: Option<Timing>,
-    pub(crate) ping: Vec<(IpAddr, Place)>,
-    pub(crate) media: Vec<Medium>,
+    pub(crate) ping: Vec<(IpAddr, SourceLocation)>,
+    pub(crate) media: Vec<NodeNetwork>,
     /// The UDP port of the old heartbeats.
     pub(crate) udp_port: Option<u16>,
     pub(crate) routes: Vec<Route>,
     /// A line that shows that the nodes forwarded packets.
-    pub(crate) forwards: Option<Place>,
-    pub(crate) serial: BTreeMap<String, Place>,
+    pub(crate) forwards: Option<SourceLocation>,
+    pub(crate) serial: BTreeMap<String, SourceLocation>,
     pub(crate) baud: Option<u32>,
     pub(crate) watchdog: bool,
     pub(crate) mirrors: Vec<Mirror>,
@@ -117,7 +117,7 @@ pub(crate) struct Draft {
     pub(crate) drbd: Vec<Resource>,
     pub(crate) fences: Vec<Fence>,
     /// A line of a product whose last machine serves without a quorum.
-    pub(crate) needs_no_quorum: Option<Place>,
+    pub(crate) needs_no_quorum: Option<SourceLocation>,
     /// `stonith-enabled=false`: the old cluster did not use its fence devices.
     pub(crate) unfenced: bool,
     pub(crate) notes: Vec<Note>,
@@ -135,8 +135,8 @@ impl Draft {
     /// The addresses of all servers and name servers.
     pub(crate) fn servers(&self) -> impl Iterator<Item = IpAddr> {
         let servers = self.behaviour.servers.iter().filter_map(|server| match server.host {
-            Host::Address(address) => Some(address),
-            Host::Name(_) | Host::UnixSocket => None,
+            OldHost::Address(address) => Some(address),
+            OldHost::Name(_) | OldHost::UnixSocket => None,
         });
         servers.chain(self.dns.iter().copied())
     }
@@ -166,27 +166,27 @@ impl Draft {
     }
 
     /// Reports an address or service that is missing in the new file, or will not work as before.
-    pub(crate) fn note_lost(&mut self, place: &Place, what: &str, why: &str) {
+    pub(crate) fn note_lost(&mut self, place: &SourceLocation, what: &str, why: &str) {
         self.add_note(Importance::Lost, place, what, why);
     }
 
     /// Reports a rule between resources or nodes that does not apply in the new file.
-    pub(crate) fn note_dropped(&mut self, place: &Place, what: &str, why: &str) {
+    pub(crate) fn note_dropped(&mut self, place: &SourceLocation, what: &str, why: &str) {
         self.add_note(Importance::Dropped, place, what, why);
     }
 
     /// Reports a guess about something that the files lack.
-    pub(crate) fn note_guessed(&mut self, place: &Place, what: &str, why: &str) {
+    pub(crate) fn note_guessed(&mut self, place: &SourceLocation, what: &str, why: &str) {
         self.add_note(Importance::Guessed, place, what, why);
     }
 
     /// Reports a setting that was not carried over, or has another meaning.
-    pub(crate) fn note(&mut self, place: &Place, what: &str, why: &str) {
+    pub(crate) fn note(&mut self, place: &SourceLocation, what: &str, why: &str) {
         self.add_note(Importance::Different, place, what, why);
     }
 
     /// Reports a setting that was not carried over, because nothing changes without it.
-    pub(crate) fn note_unneeded(&mut self, place: &Place, what: &str, why: &str) {
+    pub(crate) fn note_unneeded(&mut self, place: &SourceLocation, what: &str, why: &str) {
         self.add_note(Importance::Unneeded, place, what, why);
     }
 
@@ -194,7 +194,7 @@ impl Draft {
     /// keyword. `sections` are those around it, the innermost last.
     pub(crate) fn note_unused(
         &mut self,
-        place: &Place,
+        place: &SourceLocation,
         what: &str,
         sections: &[&str],
         keyword: &str,
@@ -205,12 +205,18 @@ impl Draft {
     }
 
     /// Adds a note that request logs need a `[[syslog]]` server, because nodes have no log files.
-    pub(crate) fn note_request_log(&mut self, place: &Place) {
+    pub(crate) fn note_request_log(&mut self, place: &SourceLocation) {
         self.note_dropped(place, "the file with the log of requests", "a node has no log files, so `request_log` sends the lines to syslog servers: add a `[[syslog]]`");
     }
 
     /// Adds a note as one line without control characters, unless the same note exists already.
-    pub(crate) fn add_note(&mut self, weight: Importance, place: &Place, what: &str, why: &str) {
+    pub(crate) fn add_note(
+        &mut self,
+        weight: Importance,
+        place: &SourceLocation,
+        what: &str,
+        why: &str,
+    ) {
         let clean = |text: &str| -> String {
             let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
             let plain = text.chars().filter(|c| !c.is_control());
@@ -231,9 +237,9 @@ impl Draft {
 
     /// The node for a name in an old file. Case is ignored, and a name without its domain is the
     /// same machine.
-    pub(crate) fn find_node(&self, written: &str) -> Option<&Machine> {
+    pub(crate) fn find_node(&self, written: &str) -> Option<&OldNode> {
         let lower = written.to_lowercase();
-        let exact = |node: &&Machine| node.written == lower || node.name == lower;
+        let exact = |node: &&OldNode| node.written == lower || node.name == lower;
         let host = |name: &str| name.split('.').next().map(str::to_owned);
         self.nodes.iter().find(exact).or_else(|| {
             let mut same = self.nodes.iter().filter(|node| {
@@ -249,13 +255,13 @@ impl Draft {
     pub(crate) fn find_or_add_node(
         &mut self,
         written: &str,
-        place: &Place,
-    ) -> Result<String, Fault> {
+        place: &SourceLocation,
+    ) -> Result<String, ImportFault> {
         if let Some(known) = self.find_node(written) {
             return Ok(known.name.clone());
         }
         if !is_host_name(written) {
-            return Err(Fault::new(
+            return Err(ImportFault::new(
                 place,
                 format!("`{}` is not a host name", shorten(written)),
                 "write the name that `uname -n` prints on that machine",
@@ -270,7 +276,7 @@ impl Draft {
             self.note(place, &format!("node {}", shorten(written)), &why);
         }
         if self.nodes.len() < NODES_MAX {
-            self.nodes.push(Machine { name: name.clone(), written: lower, ..Machine::default() });
+            self.nodes.push(OldNode { name: name.clone(), written: lower, ..OldNode::default() });
         }
         Ok(name)
     }
@@ -280,7 +286,7 @@ impl Draft {
         let mut names = (from + 1..).map(|number| format!("node{number}"));
         let free = names.find(|name| self.find_node(name).is_none());
         let name = free.unwrap_or_default();
-        self.nodes.push(Machine {
+        self.nodes.push(OldNode {
             name: name.clone(),
             written: name.clone(),
             remark: Some(remark.to_owned()),
@@ -306,7 +312,11 @@ impl Draft {
     }
 
     /// The node that a file of resources names. If there is a list of nodes, it must be on it.
-    pub(crate) fn resolve_node(&mut self, written: &str, place: &Place) -> Result<String, Fault> {
+    pub(crate) fn resolve_node(
+        &mut self,
+        written: &str,
+        place: &SourceLocation,
+    ) -> Result<String, ImportFault> {
         match (self.find_node(written), &self.listed) {
             (Some(known), _) => Ok(known.name.clone()),
             (None, None) => self.find_or_add_node(written, place),
@@ -314,7 +324,7 @@ impl Draft {
                 let names: Vec<_> = self.nodes.iter().map(|node| node.name.as_str()).collect();
                 let word = shorten(written);
                 let names = names.join(", ");
-                Err(Fault::new(
+                Err(ImportFault::new(
                     place,
                     format!("`{word}` is not among the nodes of {list}: {names}"),
                     "write the name that `uname -n` prints on that machine into both files",
@@ -354,7 +364,7 @@ impl Draft {
     }
 
     /// Adds a table, or reports it as lost if there are too many.
-    pub(crate) fn add_table(&mut self, table: Table) {
+    pub(crate) fn add_table(&mut self, table: PlacementTable) {
         if self.tables.len() < TABLES_MAX {
             self.tables.push(table);
         } else {
@@ -364,7 +374,7 @@ impl Draft {
 
     /// Reports a table that is missing in the new file. The note's weight depends on the kind of
     /// table: a missing deny rule is the most serious.
-    pub(crate) fn note_lost_table(&mut self, table: &Table, why: &str) {
+    pub(crate) fn note_lost_table(&mut self, table: &PlacementTable, why: &str) {
         let weight = match table.header {
             "[[filter.deny]]" => Importance::Opened,
             "[filter]" | "[[filter.allow]]" | "[[nat]]" => Importance::Lost,
@@ -383,7 +393,7 @@ impl Draft {
     }
 
     /// Adds a ping target unless it is known. Reports a host name, or one target too many.
-    pub(crate) fn add_ping_target(&mut self, target: &str, place: &Place) {
+    pub(crate) fn add_ping_target(&mut self, target: &str, place: &SourceLocation) {
         let what = format!("ping {}", shorten(target));
         match target.parse() {
             Ok(address) if self.ping.iter().any(|(known, _)| *known == address) => {}
@@ -397,7 +407,7 @@ impl Draft {
 #[cfg(test)]
 mod tests {
     use super::Draft;
-    use crate::model::note::Place;
+    use crate::model::note::SourceLocation;
 
     #[test]
     fn reserved_names_are_unique_and_within_the_limit() {
@@ -413,7 +423,7 @@ mod tests {
 
     #[test]
     fn a_machine_has_one_name_with_and_without_its_domain() {
-        let place = Place::new("ha.cf", 1);
+        let place = SourceLocation::new("ha.cf", 1);
         let mut draft = Draft::default();
         for name in ["Mill", "barn.farm.example", "x.north.example", "x.south.example"] {
             draft.find_or_add_node(name, &place).expect("a name");
@@ -436,7 +446,7 @@ mod tests {
     fn last_note_reports_that_the_limit_was_reached() {
         let mut draft = Draft::default();
         for line in 0..2 * super::NOTES_MAX {
-            draft.note(&Place::new("ha.cf", line), "word", "reason");
+            draft.note(&SourceLocation::new("ha.cf", line), "word", "reason");
         }
         assert_eq!(draft.notes.len(), super::NOTES_MAX);
         let last = draft.notes.last().map(|last| last.why.as_str());

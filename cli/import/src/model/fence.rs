@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use crate::model::note::Place;
+use crate::model::note::SourceLocation;
 
 /// The BMC of a node.
 #[derive(Clone, Debug)]
@@ -17,5 +17,5 @@ pub(crate) struct Fence {
     pub(crate) user: Option<String>,
     /// The id of the system in a Redfish service.
     pub(crate) system: Option<String>,
-    pub(crate) place: Place,
+    pub(crate) place: SourceLocation,
 }

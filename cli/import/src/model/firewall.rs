@@ -6,7 +6,7 @@ pub(crate) mod ranges;
 pub(crate) mod rule;
 
 pub(crate) use self::rule::{InterfaceCondition, Rule, Verdict};
-use crate::model::note::Place;
+use crate::model::note::SourceLocation;
 
 /// The netfilter hook of a base chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub(crate) enum Hook {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Chain {
-    pub(crate) place: Place,
+    pub(crate) place: SourceLocation,
     /// With its format and family.
     pub(crate) table: String,
     pub(crate) name: String,

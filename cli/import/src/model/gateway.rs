@@ -3,7 +3,7 @@
 use kodo_config::cluster::Cidr;
 
 use super::draft::Draft;
-use super::firewall::packets::Field;
+use super::firewall::packets::PacketField;
 use super::firewall::{Hook, Rule, Verdict};
 use super::network::Interface;
 use crate::model::group::{Group, Member};
@@ -14,7 +14,7 @@ const VIRTUAL: &str = "docker br- veth virbr vnet lxc lxd cni cali flannel podma
 impl Rule {
     /// The IPv4 network or address that this rule matches as source or destination (`side`). `None`
     /// unless the rule names exactly one.
-    pub(crate) fn network(&self, side: Field) -> Option<Cidr> {
+    pub(crate) fn network(&self, side: PacketField) -> Option<Cidr> {
         let [only] = &self.packets[side].networks(true)[..] else { return None };
         let (address, prefix) =
             super::network::parse_address(only).filter(|(address, _)| !address.is_unspecified())?;
@@ -22,7 +22,7 @@ impl Rule {
     }
 
     /// The Ethernet interfaces that this rule matches as input or output interface (`side`).
-    pub(crate) fn named_interfaces(&self, side: Field) -> impl Iterator<Item = Interface> {
+    pub(crate) fn named_interfaces(&self, side: PacketField) -> impl Iterator<Item = Interface> {
         let names = self
             .interfaces
             .iter()
@@ -78,8 +78,8 @@ impl Draft {
             .filter(|rule| matches!(rule.verdict, Verdict::Source(_)))
             // A rule for a single destination is hairpin NAT, from inside clients to an inside
             // server.
-            .filter(|rule| rule.network(Field::To).is_none())
-            .find_map(|rule| rule.named_interfaces(Field::Out).next())
+            .filter(|rule| rule.network(PacketField::To).is_none())
+            .find_map(|rule| rule.named_interfaces(PacketField::Out).next())
     }
 
     /// Merges the groups that hold a router's VIPs, unless one group already has a VIP on each

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use crate::model::network::Vip;
-use crate::model::note::Place;
+use crate::model::note::SourceLocation;
 use crate::model::section::TomlKeys;
 use crate::model::storage::Volume;
-use crate::model::time::Time;
+use crate::model::time::NonZeroMillis;
 
 /// A service and its settings.
 #[derive(Clone, Debug, Default)]
@@ -23,7 +23,7 @@ pub(crate) struct Service {
     pub(crate) probe: TomlKeys,
     /// Keys of `[service.parameters]`. Names and values need no escapes.
     pub(crate) parameters: BTreeMap<String, String>,
-    pub(crate) place: Place,
+    pub(crate) place: SourceLocation,
 }
 
 #[derive(Clone, Debug)]
@@ -60,7 +60,7 @@ impl Member {
         self.vip().zip(other.vip()).is_some_and(|(one, two)| one.name == two.name)
     }
 
-    pub(crate) fn place(&self) -> &Place {
+    pub(crate) fn place(&self) -> &SourceLocation {
         match self {
             Self::Vip(Vip { place, .. })
             | Self::Service(Service { place, .. })
@@ -83,13 +83,13 @@ pub(crate) enum Failback {
     #[default]
     Auto,
     Manual,
-    Delayed(Time),
+    Delayed(NonZeroMillis),
 }
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Group {
     pub(crate) name: String,
-    pub(crate) place: Place,
+    pub(crate) place: SourceLocation,
     pub(crate) members: Vec<Member>,
     /// The preferred nodes, best first. Other nodes come after them, or may not run the group if
     /// `only` is set.

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use kodo_config::cluster::Cidr;
 
 use crate::model::names::shorten;
-use crate::model::note::{Importance, Note, Place};
+use crate::model::note::{Importance, Note, SourceLocation};
 
 /// A virtual IP address.
 #[derive(Clone, Debug)]
@@ -17,7 +17,7 @@ pub(crate) struct Vip {
     /// Prefix length of its network, if known.
     pub(crate) prefix: Option<u8>,
     pub(crate) interface: Option<Interface>,
-    pub(crate) place: Place,
+    pub(crate) place: SourceLocation,
     /// Its LAN in the cluster file, from 0.
     pub(crate) lan: usize,
     /// It lies outside the networks of the nodes' own addresses.
@@ -31,7 +31,7 @@ pub(crate) struct Vip {
 impl Vip {
     /// A VIP that the operator must replace, for a server that listened on all addresses. Its
     /// address is in a network for documentation (RFC 5737).
-    pub(crate) fn placeholder(place: &Place) -> Self {
+    pub(crate) fn placeholder(place: &SourceLocation) -> Self {
         let review_hint =
             Some("a placeholder; the old listener used all of its machine's addresses");
         Self { review_hint, ..Self::new(([192, 0, 2, 100].into(), Some(24)), None, place) }
@@ -40,7 +40,7 @@ impl Vip {
     pub(crate) fn new(
         (address, prefix): (IpAddr, Option<u8>),
         interface: Option<Interface>,
-        place: &Place,
+        place: &SourceLocation,
     ) -> Self {
         let name = "vip".to_owned();
         let place = place.clone();
@@ -58,7 +58,7 @@ impl Vip {
     }
 
     /// Adds a note that is reported only if this VIP ends up in the cluster file.
-    pub(crate) fn add_remark(&mut self, weight: Importance, place: &Place, why: String) {
+    pub(crate) fn add_remark(&mut self, weight: Importance, place: &SourceLocation, why: String) {
         let what = self.address.to_string();
         self.remarks.push(Note { weight, place: place.clone(), what, why });
     }
@@ -125,7 +125,7 @@ impl Interface {
 
 /// What the old cluster used a network for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Traffic {
+pub(crate) enum NetworkUse {
     /// Heartbeats that may need IP: those of Heartbeat and Corosync, and unicast VRRP.
     Udp,
     /// Multicast VRRP, which never leaves its Ethernet.
@@ -136,11 +136,11 @@ pub(crate) enum Traffic {
 
 /// A network between the nodes.
 #[derive(Clone, Debug)]
-pub(crate) struct Medium {
-    pub(crate) traffic: Traffic,
+pub(crate) struct NodeNetwork {
+    pub(crate) traffic: NetworkUse,
     pub(crate) interface: Option<Interface>,
     pub(crate) addresses: Vec<NodeAddress>,
-    pub(crate) place: Place,
+    pub(crate) place: SourceLocation,
 }
 
 /// A node's own address.
@@ -161,7 +161,7 @@ pub(crate) struct Route {
     pub(crate) floating: bool,
     /// The route as notes name it.
     pub(crate) label: String,
-    pub(crate) place: Place,
+    pub(crate) place: SourceLocation,
 }
 
 /// Whether a resource agent adds an IP address.

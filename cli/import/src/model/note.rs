@@ -4,18 +4,18 @@ use std::fmt;
 
 /// The place of a directive in a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Place {
+pub(crate) struct SourceLocation {
     pub(crate) file: String,
     pub(crate) line: usize,
 }
 
-impl Place {
+impl SourceLocation {
     pub(crate) fn new(file: &str, line: usize) -> Self {
         Self { file: file.to_owned(), line }
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for SourceLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.file, self.line)
     }
@@ -44,7 +44,7 @@ pub(crate) enum Importance {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Note {
     pub(crate) weight: Importance,
-    pub(crate) place: Place,
+    pub(crate) place: SourceLocation,
     pub(crate) what: String,
     pub(crate) why: String,
 }
@@ -73,14 +73,18 @@ impl fmt::Display for Note {
 
 /// Why the files cannot become a cluster file.
 #[derive(Clone, Debug)]
-pub struct Fault {
-    place: Option<Place>,
+pub struct ImportFault {
+    place: Option<SourceLocation>,
     what: String,
     remedy: String,
 }
 
-impl Fault {
-    pub(crate) fn new(place: &Place, what: impl Into<String>, remedy: impl Into<String>) -> Self {
+impl ImportFault {
+    pub(crate) fn new(
+        place: &SourceLocation,
+        what: impl Into<String>,
+        remedy: impl Into<String>,
+    ) -> Self {
         Self { place: Some(place.clone()), ..Self::without_place(what, remedy) }
     }
 
@@ -90,7 +94,7 @@ impl Fault {
     }
 }
 
-impl fmt::Display for Fault {
+impl fmt::Display for ImportFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(place) = &self.place {
             write!(f, "{place}: ")?;

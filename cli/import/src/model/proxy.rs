@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use super::balancer::Endpoint;
 use super::section::Section;
-use crate::model::note::Place;
+use crate::model::note::SourceLocation;
 
 /// A listener.
 #[derive(Clone, Debug)]
@@ -18,7 +18,7 @@ pub(crate) struct Proxy {
 
 impl Proxy {
     /// Its servers, with the emergency servers.
-    pub(crate) fn servers(&self) -> impl Iterator<Item = (Endpoint, &Place)> {
+    pub(crate) fn servers(&self) -> impl Iterator<Item = (Endpoint, &SourceLocation)> {
         let tables = self.section.inner.iter().flat_map(|route| route.inner.iter().chain([route]));
         tables.flat_map(|table| {
             let values =

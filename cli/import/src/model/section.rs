@@ -1,12 +1,12 @@
 //! Nested tables of the cluster file, each with its origin in the old files.
 
-use crate::model::note::Place;
+use crate::model::note::SourceLocation;
 
 /// A table and the tables below it, such as a `[[proxy]]` with its routes and their servers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Section {
     pub(crate) header: &'static str,
-    pub(crate) place: Place,
+    pub(crate) place: SourceLocation,
     /// Its origin, as notes name it.
     pub(crate) label: String,
     pub(crate) keys: TomlKeys,
@@ -14,7 +14,11 @@ pub(crate) struct Section {
 }
 
 impl Section {
-    pub(crate) fn new(header: &'static str, place: &Place, label: impl Into<String>) -> Self {
+    pub(crate) fn new(
+        header: &'static str,
+        place: &SourceLocation,
+        label: impl Into<String>,
+    ) -> Self {
         Self { header, place: place.clone(), label: label.into(), ..Self::default() }
     }
 

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use super::agents::program_name;
 use crate::model::names::{is_in, is_made_of};
-use crate::model::note::Place;
+use crate::model::note::SourceLocation;
 use crate::model::section::TomlKeys;
 
 /// Limit of characters of a path that is copied into the cluster file.
@@ -24,7 +24,7 @@ pub(crate) struct Volume {
     pub(crate) disks: Vec<String>,
     /// `start_timeout` and `stop_timeout`.
     pub(crate) timeouts: TomlKeys,
-    pub(crate) place: Place,
+    pub(crate) place: SourceLocation,
 }
 
 /// A resource that promotes DRBD: `drbddisk` or `ocf:linbit:drbd`.
@@ -36,7 +36,7 @@ pub(crate) struct Mirror {
     pub(crate) resource: Option<String>,
     /// The group that runs where it is primary.
     pub(crate) group: Option<String>,
-    pub(crate) place: Place,
+    pub(crate) place: SourceLocation,
 }
 
 pub(crate) fn is_drbd(agent: &str) -> bool {
@@ -62,7 +62,7 @@ pub(crate) struct Resource {
     pub(crate) disks: Vec<String>,
     /// The hosts with a replica, and their replication addresses.
     pub(crate) hosts: Vec<(String, Option<IpAddr>)>,
-    pub(crate) place: Place,
+    pub(crate) place: SourceLocation,
 }
 
 impl Resource {

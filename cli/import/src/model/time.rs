@@ -4,9 +4,9 @@ use std::fmt;
 
 /// A duration in milliseconds, never zero.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Time(pub(crate) u64);
+pub(crate) struct NonZeroMillis(pub(crate) u64);
 
-impl Time {
+impl NonZeroMillis {
     /// Parses `10`, `0.5`, `1500ms`, `2min`; a plain number is in seconds. `None` if it is not a
     /// duration, or zero.
     pub(crate) fn parse(written: &str) -> Option<Self> {
@@ -46,7 +46,7 @@ impl Time {
     }
 }
 
-impl fmt::Display for Time {
+impl fmt::Display for NonZeroMillis {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         kodo_config::time::ExactDuration(std::time::Duration::from_millis(self.0)).fmt(f)
     }
@@ -54,7 +54,7 @@ impl fmt::Display for Time {
 
 #[cfg(test)]
 mod tests {
-    use super::Time;
+    use super::NonZeroMillis;
 
     #[test]
     fn durations_get_a_unit() {
@@ -77,7 +77,7 @@ mod tests {
             ("9999999999999999h", None),
         ];
         for (written, expected) in known {
-            let read = Time::parse(written).map(|time| time.to_string());
+            let read = NonZeroMillis::parse(written).map(|time| time.to_string());
             assert_eq!(read.as_deref(), expected, "{written}");
         }
     }

@@ -6,13 +6,13 @@ use crate::model::agents::redacted_setting;
 
 use crate::model::draft::Draft;
 use crate::model::names::{is_made_of, shorten};
-use crate::model::note::Place;
+use crate::model::note::SourceLocation;
 
-use crate::model::time::Time;
+use crate::model::time::NonZeroMillis;
 
 #[derive(Debug)]
 pub(crate) struct Assignment {
-    pub(crate) place: Place,
+    pub(crate) place: SourceLocation,
     pub(crate) name: String,
     /// The text after `=`, with its quotes.
     pub(crate) written: Value,
@@ -20,7 +20,7 @@ pub(crate) struct Assignment {
 
 impl Assignment {
     /// Parses `name = value`; `None` for any other line.
-    pub(crate) fn parse(place: &Place, line: &str) -> Option<Self> {
+    pub(crate) fn parse(place: &SourceLocation, line: &str) -> Option<Self> {
         let (name, value) = text::uncommented(line).split_once('=')?;
         let name = name.trim().to_ascii_lowercase();
         let is_name = !name.is_empty() && is_made_of(&name, "_");
@@ -69,8 +69,8 @@ impl Assignments {
     }
 
     /// A duration in seconds; 0 turns a feature off.
-    pub(crate) fn time(&self, name: &str) -> Option<Time> {
-        self.parsed(name, Time::parse_or_off)?
+    pub(crate) fn time(&self, name: &str) -> Option<NonZeroMillis> {
+        self.parsed(name, NonZeroMillis::parse_or_off)?
     }
 
     /// Reports the assignments that no reader has taken.

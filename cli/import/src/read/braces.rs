@@ -4,19 +4,19 @@ use super::statement::Statement;
 use super::text::numbered;
 use super::value::Value;
 use crate::model::names::shorten;
-use crate::model::note::{Fault, Place};
+use crate::model::note::{ImportFault, SourceLocation};
 
 /// Limit of nesting. Real files have four levels.
 const DEPTH_MAX: usize = 16;
 
-pub(crate) fn parse(file: &str, text: &str) -> Result<Vec<Statement>, Fault> {
+pub(crate) fn parse(file: &str, text: &str) -> Result<Vec<Statement>, ImportFault> {
     parse_lines(numbered(file, text))
 }
 
 /// Parses lines that may come from several files.
 pub(crate) fn parse_lines<'a>(
-    lines: impl Iterator<Item = (Place, &'a str)>,
-) -> Result<Vec<Statement>, Fault> {
+    lines: impl Iterator<Item = (SourceLocation, &'a str)>,
+) -> Result<Vec<Statement>, ImportFault> {
     let mut tokens = lines.flat_map(|(place, line)| {
         tokenize(line).into_iter().chain([Token::End]).map(move |token| (place.clone(), token))
     });
@@ -25,10 +25,10 @@ pub(crate) fn parse_lines<'a>(
 
 /// Combines tokens into statements, up to the brace that closes the block of `head`.
 fn parse_statements(
-    tokens: &mut impl Iterator<Item = (Place, Token)>,
+    tokens: &mut impl Iterator<Item = (SourceLocation, Token)>,
     head: Option<&Statement>,
     depth: usize,
-) -> Result<Vec<Statement>, Fault> {
+) -> Result<Vec<Statement>, ImportFault> {
     let mut all: Vec<Statement> = Vec::new();
     let mut words = Vec::new();
     while let Some((place, token)) = tokens.next() {
@@ -45,7 +45,7 @@ fn parse_statements(
             }
             if depth >= DEPTH_MAX {
                 let what = "blocks are nested too deeply";
-                return Err(Fault::new(&place, what, "close the braces"));
+                return Err(ImportFault::new(&place, what, "close the braces"));
             }
             statement.block = Some(parse_statements(tokens, Some(&statement), depth + 1)?);
             all.push(statement);
@@ -58,14 +58,14 @@ fn parse_statements(
             (Token::Close, Some(_)) => return Ok(all),
             (Token::Close, None) => {
                 let next = "remove it, or add the opening brace";
-                return Err(Fault::new(&place, "unmatched closing brace", next));
+                return Err(ImportFault::new(&place, "unmatched closing brace", next));
             }
             _ => {}
         }
     }
     let Some(open) = head else { return Ok(all) };
     let what = format!("the block `{}` is not closed", shorten(open.keyword()));
-    Err(Fault::new(&open.place, what, "close it with `}`"))
+    Err(ImportFault::new(&open.place, what, "close it with `}`"))
 }
 
 #[derive(Debug, PartialEq, Eq)]

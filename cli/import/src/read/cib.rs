@@ -24,10 +24,10 @@ use crate::model::note::Importance;
 
 use crate::model::draft::{Draft, Timing};
 use crate::model::names::{quoted, valid_name};
-use crate::model::note::{Fault, Place};
+use crate::model::note::{ImportFault, SourceLocation};
 use crate::model::reasons::reason;
 use crate::model::section::TomlKeys;
-use crate::model::time::Time;
+use crate::model::time::NonZeroMillis;
 pub(crate) use crm::is_statement;
 use element::Element;
 
@@ -68,7 +68,7 @@ pub(crate) fn read(
     scripts: &mut Scripts,
     xml: &[(&str, &str)],
     crm: &[(&str, &str)],
-) -> Result<(), Fault> {
+) -> Result<(), ImportFault> {
     let mut first: Option<(&str, Element)> = None;
     for (at, (file, text)) in xml.iter().chain(crm).enumerate() {
         let mut root = if at < xml.len() {
@@ -81,8 +81,8 @@ pub(crate) fn read(
         let (known, other) = first.get_or_insert_with(|| (*file, root.clone()));
         if !other.has_same_content(&root) {
             let what = "this is a second CIB, and";
-            return Err(Fault::new(
-                &Place::new(file, 1),
+            return Err(ImportFault::new(
+                &SourceLocation::new(file, 1),
                 format!("{what} {known} differs"),
                 "pass only one of them: the newer one, or the XML",
             ));
@@ -107,7 +107,7 @@ pub(crate) fn read(
         )
     };
     draft.timing.get_or_insert_with(|| Timing {
-        keepalive: Time(1_000),
+        keepalive: NonZeroMillis(1_000),
         deadtime,
         source: source.to_owned(),
         ..Timing::default()
@@ -153,7 +153,7 @@ fn has_cib_content(root: &Element) -> bool {
 }
 
 /// The element that holds the cluster's configuration.
-fn find_configuration(root: Element) -> Result<Element, Fault> {
+fn find_configuration(root: Element) -> Result<Element, ImportFault> {
     let what = match root.name.as_str() {
         "cib" => return Ok(root),
         "configuration" | "resources" | "constraints" | "nodes" if has_cib_content(&root) => {
@@ -166,7 +166,7 @@ fn find_configuration(root: Element) -> Result<Element, Fault> {
         _ => "this XML is not a CIB",
     };
     let next = "run `cibadmin -Q > cib.xml` on a node of the old cluster, and pass that file";
-    Err(Fault::new(&root.place, what, next))
+    Err(ImportFault::new(&root.place, what, next))
 }
 
 /// The name and value of an `nvpair`. Heartbeat 2 wrote some names with underscores; they become
@@ -248,7 +248,7 @@ impl<'a> CibReader<'a> {
     }
 
     /// Reads nodes, options, resources and constraints, in this order.
-    fn read_cib(&mut self, root: &'a Element) -> Result<(), Fault> {
+    fn read_cib(&mut self, root: &'a Element) -> Result<(), ImportFault> {
         let children = |name| root.all(name).into_iter().flat_map(|list| &list.children);
         let options = |name| root.all(name).into_iter().flat_map(|set| set.all("nvpair"));
         for node in children("nodes").filter(|node| node.is("node")) {
@@ -282,7 +282,7 @@ impl<'a> CibReader<'a> {
     }
 
     /// Adds a node to the draft, or reports one that is not a full member.
-    fn read_node(&mut self, node: &'a Element) -> Result<(), Fault> {
+    fn read_node(&mut self, node: &'a Element) -> Result<(), ImportFault> {
         let place = &node.place;
         let Some(name) = node.first_attribute(&["uname", "id"]) else {
             return Ok(());

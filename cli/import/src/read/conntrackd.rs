@@ -4,8 +4,8 @@ use super::statement::{Statement, find_nested, report_unused};
 use super::{File, braces, text};
 use crate::model::draft::Draft;
 use crate::model::names::is_in;
-use crate::model::network::{Interface, Medium, NodeAddress, Traffic};
-use crate::model::note::{Fault, Place};
+use crate::model::network::{Interface, NetworkUse, NodeAddress, NodeNetwork};
+use crate::model::note::{ImportFault, SourceLocation};
 
 /// Whether the line is the name of this block, in any letter case and with or without its brace.
 fn opens_block(line: &str, block: &str) -> bool {
@@ -18,14 +18,14 @@ pub(crate) fn is_conntrackd(text: &str) -> bool {
 }
 
 /// Adds the replication links of one file to the draft as media, or reports that it has none.
-pub(crate) fn read(draft: &mut Draft, (path, text): File<'_>) -> Result<(), Fault> {
+pub(crate) fn read(draft: &mut Draft, (path, text): File<'_>) -> Result<(), ImportFault> {
     let top = braces::parse(path, text)?;
     let mut links = ["udp", "tcp", "multicast"].map(|kind| find_nested(&top, kind)).concat();
     // Without a block, `UDP` and `TCP` are entries in a list of protocols.
     links.retain(|link| link.block.is_some());
     if links.is_empty() {
         let why = "it has no link to another node, and conntrackd's statistics have no equivalent: see `kodo connections`";
-        draft.note_lost(&Place::new(path, 1), "this file", why);
+        draft.note_lost(&SourceLocation::new(path, 1), "this file", why);
         return Ok(());
     }
     draft.media.extend(links.into_iter().map(parse_link));
@@ -34,7 +34,7 @@ pub(crate) fn read(draft: &mut Draft, (path, text): File<'_>) -> Result<(), Faul
 }
 
 /// Converts a `UDP`, `TCP` or `Multicast` block to a medium, with its interface and addresses.
-fn parse_link(link: &Statement) -> Medium {
+fn parse_link(link: &Statement) -> NodeNetwork {
     link.parsed(1, |word| word.eq_ignore_ascii_case("default").then_some(()));
     // With multicast, `IPv4_address` is the group.
     let keywords = match link.take(0).to_ascii_lowercase().as_str() {
@@ -45,8 +45,8 @@ fn parse_link(link: &Statement) -> Medium {
     let lines = lines.filter(|line| is_in(keywords, &line.keyword().to_ascii_lowercase()));
     let addresses = lines.filter_map(|line| line.parsed(1, |word| word.parse().ok()));
     let interface = find_nested(link.inside(), "interface").pop();
-    Medium {
-        traffic: Traffic::Other,
+    NodeNetwork {
+        traffic: NetworkUse::Other,
         interface: interface.and_then(|line| line.parsed(1, Interface::parse)),
         addresses: addresses.map(|address| NodeAddress { node: None, address }).collect(),
         place: link.place.clone(),

@@ -9,9 +9,9 @@ use super::statement::{Statement, find_nested, have_same_content, named, report_
 use super::{File, braces};
 use crate::model::draft::{Draft, Timing};
 use crate::model::names::{is_in, valid_name};
-use crate::model::network::{Medium, NodeAddress, Traffic};
-use crate::model::note::{Fault, Place};
-use crate::model::time::Time;
+use crate::model::network::{NetworkUse, NodeAddress, NodeNetwork};
+use crate::model::note::{ImportFault, SourceLocation};
+use crate::model::time::NonZeroMillis;
 
 /// Default token timeout in milliseconds, since Corosync 3.1. It was shorter before.
 const TOKEN: u64 = 3_000;
@@ -20,16 +20,16 @@ const COEFFICIENT: u64 = 650;
 const UDP_PORT: u16 = 5405;
 
 /// The default time until a cluster of this size declares a node dead.
-pub(crate) fn default_deadtime(nodes: usize) -> Time {
+pub(crate) fn default_deadtime(nodes: usize) -> NonZeroMillis {
     let nodes = u64::try_from(nodes).unwrap_or(u64::MAX);
     deadtime(TOKEN, COEFFICIENT, None, nodes)
 }
 
 /// The sum of the token timeout and the consensus timeout.
-fn deadtime(token: u64, coefficient: u64, consensus: Option<u64>, nodes: u64) -> Time {
+fn deadtime(token: u64, coefficient: u64, consensus: Option<u64>, nodes: u64) -> NonZeroMillis {
     let token = token.saturating_add(coefficient.saturating_mul(nodes.saturating_sub(2)));
     let consensus = consensus.unwrap_or(token.saturating_mul(6) / 5);
-    Time(token.saturating_add(consensus).max(1))
+    NonZeroMillis(token.saturating_add(consensus).max(1))
 }
 
 /// Whether this is Corosync's configuration. Other programs have `service` blocks too.
@@ -48,7 +48,7 @@ fn opened_block(line: &str) -> Option<&str> {
 }
 
 /// Reads the files of all nodes, which should be equal. Returns the names in the list of nodes.
-pub(crate) fn read(draft: &mut Draft, files: &[File<'_>]) -> Result<Vec<String>, Fault> {
+pub(crate) fn read(draft: &mut Draft, files: &[File<'_>]) -> Result<Vec<String>, ImportFault> {
     let mut first: Option<(&str, Vec<Statement>)> = None;
     for (file, text) in files {
         let words: String = text.lines().map(|line| line.replacen(':', " ", 1) + "\n").collect();
@@ -58,7 +58,11 @@ pub(crate) fn read(draft: &mut Draft, files: &[File<'_>]) -> Result<Vec<String>,
             Some((_, known)) if have_same_content(known, &top) => {}
             Some((other, _)) => {
                 let why = format!("{other} differs, and is the one imported");
-                draft.note_dropped(&Place::new(file, 1), "its rings and other settings", &why);
+                draft.note_dropped(
+                    &SourceLocation::new(file, 1),
+                    "its rings and other settings",
+                    &why,
+                );
             }
             None => {
                 let name = find_nested(&top, "cluster_name").pop();
@@ -87,7 +91,7 @@ fn node_name(node: &Statement) -> Option<String> {
 fn read_timing(draft: &mut Draft, file: &str, top: &[Statement]) {
     let last = |keyword| find_nested(top, keyword).pop();
     let number = |keyword| last(keyword)?.parsed(1, |word| word.parse().ok());
-    let place = last("token").map_or(Place::new(file, 1), |line| line.place.clone());
+    let place = last("token").map_or(SourceLocation::new(file, 1), |line| line.place.clone());
     let deadtime = deadtime(
         number("token").unwrap_or(TOKEN),
         number("token_coefficient").unwrap_or(COEFFICIENT),
@@ -95,7 +99,7 @@ fn read_timing(draft: &mut Draft, file: &str, top: &[Statement]) {
         find_nested(top, "node").len() as u64,
     );
     draft.keep_slower_timing(Timing {
-        keepalive: Time(1_000),
+        keepalive: NonZeroMillis(1_000),
         deadtime,
         source: format!("{place}: `token` plus `consensus`"),
         place: Some(place),
@@ -105,13 +109,13 @@ fn read_timing(draft: &mut Draft, file: &str, top: &[Statement]) {
 
 /// Adds a medium for each ring, with the nodes' addresses if they are numeric.
 fn read_rings(draft: &mut Draft, file: &str, top: &[Statement]) {
-    let new = |place: &Place| Medium {
-        traffic: Traffic::Udp,
+    let new = |place: &SourceLocation| NodeNetwork {
+        traffic: NetworkUse::Udp,
         interface: None,
         addresses: Vec::new(),
         place: place.clone(),
     };
-    let mut rings: BTreeMap<u8, Medium> = BTreeMap::new();
+    let mut rings: BTreeMap<u8, NodeNetwork> = BTreeMap::new();
     for interface in find_nested(top, "interface") {
         let mut numbers =
             interface.inside().iter().filter(|line| is_in("ringnumber linknumber", line.keyword()));
@@ -130,7 +134,7 @@ fn read_rings(draft: &mut Draft, file: &str, top: &[Statement]) {
             rings.entry(ring).or_insert_with(|| new(&line.place)).addresses.extend(own);
         }
     }
-    rings.entry(0).or_insert_with(|| new(&Place::new(file, 1)));
+    rings.entry(0).or_insert_with(|| new(&SourceLocation::new(file, 1)));
     draft.media.extend(rings.into_values());
 
     let mut first = None;

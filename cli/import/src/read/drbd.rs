@@ -9,7 +9,7 @@ use super::text::numbered;
 use super::value::Value;
 use crate::model::draft::Draft;
 use crate::model::names::{is_in, shorten, valid_name};
-use crate::model::note::{Fault, Place};
+use crate::model::note::{ImportFault, SourceLocation};
 use crate::model::storage::{Resource, is_path};
 
 /// The statements that may be at the top of a file.
@@ -42,7 +42,7 @@ enum Token {
     Mark(char),
 }
 
-fn tokenize(file: &str, text: &str) -> Vec<(Place, Token)> {
+fn tokenize(file: &str, text: &str) -> Vec<(SourceLocation, Token)> {
     let mut tokens = Vec::new();
     for (place, line) in numbered(file, text) {
         let mut push =
@@ -71,11 +71,12 @@ fn tokenize(file: &str, text: &str) -> Vec<(Place, Token)> {
 
 /// Parses statements up to the end of the section that was opened at `open`.
 fn parse_statements(
-    tokens: &mut impl Iterator<Item = (Place, Token)>,
-    open: Option<&Place>,
+    tokens: &mut impl Iterator<Item = (SourceLocation, Token)>,
+    open: Option<&SourceLocation>,
     depth: usize,
-) -> Result<Vec<Statement>, Fault> {
-    let refuse = |place, what| Err(Fault::new(place, what, "check the file with `drbdadm dump`"));
+) -> Result<Vec<Statement>, ImportFault> {
+    let refuse =
+        |place, what| Err(ImportFault::new(place, what, "check the file with `drbdadm dump`"));
     let mut all = Vec::new();
     let mut begun: Option<Statement> = None;
     while let Some((place, token)) = tokens.next() {
@@ -101,11 +102,11 @@ fn parse_statements(
     }
 }
 
-fn unbalanced(place: &Place) -> Fault {
-    Fault::new(place, "unmatched brace", "check the file with `drbdadm dump`")
+fn unbalanced(place: &SourceLocation) -> ImportFault {
+    ImportFault::new(place, "unmatched brace", "check the file with `drbdadm dump`")
 }
 
-fn parse(file: &str, text: &str) -> Result<Vec<Statement>, Fault> {
+fn parse(file: &str, text: &str) -> Result<Vec<Statement>, ImportFault> {
     parse_statements(&mut tokenize(file, text).into_iter(), None, 0)
 }
 
@@ -113,7 +114,8 @@ fn parse(file: &str, text: &str) -> Result<Vec<Statement>, Fault> {
 pub(crate) fn is_drbd(path: &str, text: &str) -> bool {
     let is_named = |path: &str| path.ends_with(".res") || path.ends_with("drbd.conf");
     let Ok(top) = parse(path, text) else {
-        let opens = |(_, line): (Place, &str)| line.split_whitespace().next() == Some("resource");
+        let opens =
+            |(_, line): (SourceLocation, &str)| line.split_whitespace().next() == Some("resource");
         return is_named(path) && numbered(path, text).any(opens);
     };
     let is_evidence = |statement: &Statement| match statement.keyword() {
@@ -130,7 +132,7 @@ pub(crate) fn is_drbd(path: &str, text: &str) -> bool {
 }
 
 /// Reads the files of all nodes. The first definition of a resource is used.
-pub(crate) fn read(draft: &mut Draft, files: &[File<'_>]) -> Result<(), Fault> {
+pub(crate) fn read(draft: &mut Draft, files: &[File<'_>]) -> Result<(), ImportFault> {
     let mut read: Vec<Vec<Statement>> = Vec::new();
     for (file, text) in files {
         let top = parse(file, text)?;
@@ -154,7 +156,7 @@ pub(crate) fn read(draft: &mut Draft, files: &[File<'_>]) -> Result<(), Fault> {
     }
     if let ([(file, _), ..], true) = (files, draft.drbd.is_empty()) {
         let why = "the given DRBD files define no resource: pass /etc/drbd.d/*.res too";
-        draft.note_guessed(&Place::new(file, 1), "disks and replication addresses", why);
+        draft.note_guessed(&SourceLocation::new(file, 1), "disks and replication addresses", why);
     }
     Ok(())
 }

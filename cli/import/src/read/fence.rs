@@ -7,7 +7,7 @@ use super::value::Value;
 use crate::model::draft::Draft;
 use crate::model::fence::Fence;
 use crate::model::names::{is_host_name, is_in, is_made_of, shorten};
-use crate::model::note::Place;
+use crate::model::note::SourceLocation;
 
 /// Agents for IPMI. All `fence_` agents in this list are the same program.
 const IPMI: &str = "external/ipmi ipmilan fence_ipmilan fence_ipmilanplus fence_idrac fence_imm \
@@ -22,7 +22,7 @@ const PASSWORD: &str = "password passwd";
 const DEVICES_MAX: usize = 128;
 
 /// Reads `stonith_host FROM TYPE PARAMETER...`, without its first word.
-pub(crate) fn read_stonith_host(draft: &mut Draft, words: &[&str], place: &Place) {
+pub(crate) fn read_stonith_host(draft: &mut Draft, words: &[&str], place: &SourceLocation) {
     let (agent, values) = match words {
         [_, agent, values @ ..] => (*agent, values),
         _ => ("", &[][..]),
@@ -67,7 +67,7 @@ pub(crate) fn add_device<'a>(
     what: &str,
     agent: &str,
     parameter: &dyn Fn(&'static str) -> Option<&'a str>,
-    place: &Place,
+    place: &SourceLocation,
 ) -> Result<(), &'static str> {
     let get = |names: &'static str| names.split(' ').find_map(parameter);
     let kind = fence_kind(agent)

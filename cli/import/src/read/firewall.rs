@@ -9,7 +9,7 @@ use super::tree::{FileTree, HostFiles};
 use super::{File, text};
 use crate::model::draft::Draft;
 use crate::model::firewall::{Chain, Hook, Rule, Verdict};
-use crate::model::note::{Fault, Place};
+use crate::model::note::{ImportFault, SourceLocation};
 
 /// Limit of the rules in one file.
 const RULES_MAX: usize = 10_000;
@@ -50,8 +50,8 @@ pub(crate) fn advice_for_script(text: &str) -> Option<&'static str> {
 }
 
 /// The fault for a ruleset that cannot be parsed at `place`.
-fn incomplete(place: &Place) -> Fault {
-    Fault::new(
+fn incomplete(place: &SourceLocation) -> ImportFault {
+    ImportFault::new(
         place,
         "the ruleset is incomplete or damaged here",
         "pass the whole output of `iptables-save` or `nft list ruleset`",
@@ -64,7 +64,7 @@ pub(crate) fn read(
     files: &[File<'_>],
     others: &[File<'_>],
     disk: HostFiles<'_>,
-) -> Result<BTreeSet<String>, Fault> {
+) -> Result<BTreeSet<String>, ImportFault> {
     let given = [files, others].concat();
     let mut included = BTreeSet::new();
     let mut rulesets = Vec::new();
@@ -90,17 +90,21 @@ pub(crate) fn read(
         for note in notes {
             draft.add_note(note.weight, &note.place, &note.what, &note.why);
         }
-        add_chains(draft, &Place::new(path, 1), chains?)?;
+        add_chains(draft, &SourceLocation::new(path, 1), chains?)?;
     }
     Ok(included)
 }
 
 /// Adds the chains of one file to the draft. A chain that an earlier file has already added is
 /// skipped, and reported if the two differ. Fails if the file has too many rules.
-fn add_chains(draft: &mut Draft, file: &Place, chains: Vec<Chain>) -> Result<(), Fault> {
+fn add_chains(
+    draft: &mut Draft,
+    file: &SourceLocation,
+    chains: Vec<Chain>,
+) -> Result<(), ImportFault> {
     if chains.iter().map(|chain| chain.rules.len()).sum::<usize>() > RULES_MAX {
         let what = format!("there are more than {RULES_MAX} rules");
-        return Err(Fault::new(file, what, "remove generated chains, such as fail2ban's"));
+        return Err(ImportFault::new(file, what, "remove generated chains, such as fail2ban's"));
     }
     if chains.iter().all(|chain| chain.hook.is_none()) {
         let why = "it has no chain that packets pass: pass the whole output of `iptables-save` or `nft list ruleset`";

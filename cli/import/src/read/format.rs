@@ -5,7 +5,7 @@
 use super::text::numbered;
 use super::{cib, corosync, drbd, hacf, haresources, ipvsadm, ldirectord, piranha, pound, scripts};
 use crate::model::names::{is_host_name, is_in};
-use crate::model::note::{Fault, Place};
+use crate::model::note::{ImportFault, SourceLocation};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Format {
@@ -109,7 +109,7 @@ const UNSUPPORTED: [(&[&str], &str, &str); 6] = [
 
 impl Format {
     /// The format of a file. `nodes` are the names in the given `ha.cf` files.
-    pub(crate) fn of(path: &str, text: &str, nodes: &[&str]) -> Result<Self, Fault> {
+    pub(crate) fn of(path: &str, text: &str, nodes: &[&str]) -> Result<Self, ImportFault> {
         let has_interpreter = text.starts_with("#!");
         match Self::by_content(path, text, nodes) {
             _ if scripts::is_script(text) => Ok(Self::Script),
@@ -128,8 +128,8 @@ impl Format {
 
     /// Detects the format from the content, and from the file's name where the content is not
     /// enough. Fails with advice if the file is empty, unsupported or not recognised.
-    fn by_content(path: &str, text: &str, nodes: &[&str]) -> Result<Self, Fault> {
-        let refuse = |what, next| Err(Fault::new(&Place::new(path, 1), what, next));
+    fn by_content(path: &str, text: &str, nodes: &[&str]) -> Result<Self, ImportFault> {
+        let refuse = |what, next| Err(ImportFault::new(&SourceLocation::new(path, 1), what, next));
         if text.trim_start().starts_with('<') {
             return Ok(Self::Cib);
         }
@@ -140,7 +140,7 @@ impl Format {
             let lower = line.to_ascii_lowercase();
             for (begins, what, next) in UNSUPPORTED {
                 if begins.iter().any(|begin| line.starts_with(begin) || lower.starts_with(begin)) {
-                    return Err(Fault::new(&place, what, next));
+                    return Err(ImportFault::new(&place, what, next));
                 }
             }
         }

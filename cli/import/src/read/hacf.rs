@@ -7,14 +7,14 @@ use super::text::lines;
 use crate::model::draft::{Draft, Timing};
 use crate::model::group::Failback;
 use crate::model::names::is_in;
-use crate::model::network::{Interface, Medium, NodeAddress, Traffic};
-use crate::model::note::{Fault, Place};
+use crate::model::network::{Interface, NetworkUse, NodeAddress, NodeNetwork};
+use crate::model::note::{ImportFault, SourceLocation};
 use crate::model::reasons::reason;
-use crate::model::time::Time;
+use crate::model::time::NonZeroMillis;
 
 /// Heartbeat's defaults.
-const KEEPALIVE: Time = Time(1_000);
-pub(crate) const DEADTIME: Time = Time(30_000);
+const KEEPALIVE: NonZeroMillis = NonZeroMillis(1_000);
+pub(crate) const DEADTIME: NonZeroMillis = NonZeroMillis(30_000);
 const UDP_PORT: u16 = 694;
 
 /// Source of the times if there is no `ha.cf`.
@@ -26,7 +26,7 @@ pub(crate) const NOT_GIVEN: &str =
 pub(crate) struct Settings {
     pub(crate) failback: Failback,
     /// The line that enables the CIB. Then `haresources` is not read.
-    pub(crate) crm: Option<Place>,
+    pub(crate) crm: Option<SourceLocation>,
 }
 
 /// Parses yes or no in any of their spellings; case is ignored.
@@ -37,13 +37,13 @@ pub(crate) fn parse_bool(word: &str) -> Option<bool> {
 }
 
 /// Reads the files of all nodes. They should be equal, except for each node's interfaces.
-pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings, Fault> {
+pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings, ImportFault> {
     let mut settings = Settings::default();
-    let mut times: [Option<(Time, Place)>; 4] = [const { None }; 4];
-    let mut failback: Option<(Failback, Place)> = None;
+    let mut times: [Option<(NonZeroMillis, SourceLocation)>; 4] = [const { None }; 4];
+    let mut failback: Option<(Failback, SourceLocation)> = None;
     // The nodes of the first file with such a list.
     let mut list: Option<(BTreeSet<String>, &str)> = None;
-    let mut devices: Vec<(Vec<&str>, Place)> = Vec::new();
+    let mut devices: Vec<(Vec<&str>, SourceLocation)> = Vec::new();
     let mut all_media = Vec::new();
     for (file, text) in files {
         let mut media = Media::new();
@@ -56,7 +56,7 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
             let first = rest.first().copied().unwrap_or("");
             if let Some(at) = TIMES.iter().position(|key| *key == word) {
                 // The comma of `0,5` must not leave a time that is shorter than the intended one.
-                match Time::parse(first).filter(|_| !line.contains(',')) {
+                match NonZeroMillis::parse(first).filter(|_| !line.contains(',')) {
                     Some(time) => keep_longer_time(draft, &mut times[at], time, place, &word),
                     None => draft.note(&place, line, "not a positive duration"),
                 }
@@ -187,7 +187,7 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
                 let why = format!(
                     "{other_place} lists different nodes: the cluster file has all of them"
                 );
-                draft.note_guessed(&Place::new(file, 1), "its nodes", &why);
+                draft.note_guessed(&SourceLocation::new(file, 1), "its nodes", &why);
             }
         }
         all_media.push(media);
@@ -207,12 +207,16 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
 }
 
 /// The media of one file, by the names of their interfaces.
-type Media = BTreeMap<String, Medium>;
+type Media = BTreeMap<String, NodeNetwork>;
 
 /// The medium on an interface, added if it is new.
-fn find_or_add_medium<'a>(media: &'a mut Media, interface: &str, place: &Place) -> &'a mut Medium {
-    media.entry(interface.to_owned()).or_insert_with(|| Medium {
-        traffic: Traffic::Udp,
+fn find_or_add_medium<'a>(
+    media: &'a mut Media,
+    interface: &str,
+    place: &SourceLocation,
+) -> &'a mut NodeNetwork {
+    media.entry(interface.to_owned()).or_insert_with(|| NodeNetwork {
+        traffic: NetworkUse::Udp,
         interface: Interface::parse(interface),
         addresses: Vec::new(),
         place: place.clone(),
@@ -257,9 +261,9 @@ const TIMES: [&str; 4] = ["keepalive", "deadtime", "warntime", "initdead"];
 /// Keeps the longer one of two nodes' times, and notes the difference.
 fn keep_longer_time(
     draft: &mut Draft,
-    known: &mut Option<(Time, Place)>,
-    time: Time,
-    place: Place,
+    known: &mut Option<(NonZeroMillis, SourceLocation)>,
+    time: NonZeroMillis,
+    place: SourceLocation,
     word: &str,
 ) {
     if let Some((other, there)) = known
@@ -276,7 +280,11 @@ fn keep_longer_time(
 
 /// Sets the draft's timing. `times` holds `keepalive`, `deadtime`, `warntime` and `initdead`.
 /// `missing` means that no `ha.cf` was given.
-fn set_timing(draft: &mut Draft, times: [Option<(Time, Place)>; 4], missing: bool) {
+fn set_timing(
+    draft: &mut Draft,
+    times: [Option<(NonZeroMillis, SourceLocation)>; 4],
+    missing: bool,
+) {
     let [_, deadtime, ..] = &times;
     let place = deadtime.as_ref().map(|(_, place)| place.clone());
     let source = match &place {

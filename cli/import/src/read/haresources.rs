@@ -12,14 +12,14 @@ use crate::model::draft::{Draft, balancers};
 use crate::model::group::{Failback, Group, Member, Service};
 use crate::model::names::{is_host_name, is_in, shorten};
 use crate::model::network::{Interface, Vip, is_vip, parse_address};
-use crate::model::note::{Fault, Place};
+use crate::model::note::{ImportFault, SourceLocation};
 use crate::model::section::TomlKeys;
 use crate::model::storage;
 use crate::model::storage::{Mirror, Volume};
-use crate::model::time::Time;
+use crate::model::time::NonZeroMillis;
 
 /// The timeout that a start or stop gets.
-const TIMEOUT: Time = Time(60_000);
+const TIMEOUT: NonZeroMillis = NonZeroMillis(60_000);
 
 /// Why a host name cannot be a VIP.
 pub(crate) const NO_ADDRESS: &str =
@@ -31,16 +31,16 @@ pub(crate) fn read(
     scripts: &mut Scripts,
     files: &[(&str, &str)],
     failback: Failback,
-) -> Result<(), Fault> {
+) -> Result<(), ImportFault> {
     // From the words of a line to its first place.
-    let mut known: BTreeMap<Vec<String>, Place> = BTreeMap::new();
+    let mut known: BTreeMap<Vec<String>, SourceLocation> = BTreeMap::new();
     for (file, text) in files {
         for (place, words) in lines(file, text) {
             let Some((node, members)) = words.split_first() else {
                 continue;
             };
             if !is_host_name(node) || members.is_empty() && draft.find_node(node).is_none() {
-                return Err(Fault::new(
+                return Err(ImportFault::new(
                     &place,
                     "a line of haresources must be a node name followed by resources",
                     "pass the file that is in use, /etc/ha.d/haresources",
@@ -70,14 +70,14 @@ pub(crate) fn read(
     }
     if let ([(file, _), ..], true) = (files, known.is_empty()) {
         let why = "the file defines no resource, so nothing runs: pass the file that is in use";
-        draft.note_lost(&Place::new(file, 1), "haresources", why);
+        draft.note_lost(&SourceLocation::new(file, 1), "haresources", why);
     }
     Ok(())
 }
 
 /// The lines with content, split into words.
-pub(crate) fn lines<'a>(file: &str, text: &'a str) -> Vec<(Place, Vec<&'a str>)> {
-    let words = |line: &'a str, _: &Place| line.split_whitespace().collect();
+pub(crate) fn lines<'a>(file: &str, text: &'a str) -> Vec<(SourceLocation, Vec<&'a str>)> {
+    let words = |line: &'a str, _: &SourceLocation| line.split_whitespace().collect();
     let mut lines = text::statements(text::lines(file, text), words);
     lines.retain(|(_, words)| !words.is_empty());
     lines
@@ -87,7 +87,7 @@ pub(crate) fn lines<'a>(file: &str, text: &'a str) -> Vec<(Place, Vec<&'a str>)>
 fn read_group(
     draft: &mut Draft,
     scripts: &mut Scripts,
-    place: &Place,
+    place: &SourceLocation,
     (node, words): (&str, &[&str]),
     failback: Failback,
 ) -> Group {
@@ -172,7 +172,7 @@ fn with_timeouts(mut service: Service) -> Member {
     Member::Service(service)
 }
 
-fn timeouts(start: Time) -> TomlKeys {
+fn timeouts(start: NonZeroMillis) -> TomlKeys {
     let word = |(key, time)| (key, format!("\"{time}\"   # Heartbeat had no timeout"));
     [("start_timeout", start), ("stop_timeout", TIMEOUT)].map(word).into()
 }

@@ -5,9 +5,9 @@ use crate::model::balancer::{Balancer, Endpoint, FIREWALL_MARK, ForwardingMethod
 use crate::model::draft::Draft;
 use crate::model::draft::balancers::parse_weight;
 use crate::model::names::{is_in, shorten};
-use crate::model::note::Place;
+use crate::model::note::SourceLocation;
 
-use crate::model::time::Time;
+use crate::model::time::NonZeroMillis;
 
 /// The long options, with their short forms.
 const LONG: [(&str, &str); 16] = [
@@ -31,7 +31,7 @@ const LONG: [(&str, &str); 16] = [
 /// The options that name a service.
 const SERVICES: &str = "-t -u -f --sctp-service";
 /// The persistence of `-p` without a value.
-const PERSISTENCE: Time = Time(360_000);
+const PERSISTENCE: NonZeroMillis = NonZeroMillis(360_000);
 
 /// An option in its short form, and its value or an empty text.
 type Options<'a> = Vec<(&'a str, &'a str)>;
@@ -103,7 +103,7 @@ fn endpoint(written: &str) -> Result<Endpoint, &'static str> {
 /// Converts the options of an `-A` line to a balancer without servers.
 fn read_service(
     draft: &mut Draft,
-    place: &Place,
+    place: &SourceLocation,
     (kind, at): (&str, &str),
     options: &[(&str, &str)],
 ) -> Result<Balancer, String> {
@@ -118,8 +118,8 @@ fn read_service(
         match *option {
             ("-s", name) => balancer.set_scheduler(draft, place, name),
             ("-p", "") => balancer.sticky = Some(PERSISTENCE),
-            ("-p", time) if time == "0" || Time::parse(time).is_some() => {
-                balancer.sticky = Time::parse(time);
+            ("-p", time) if time == "0" || NonZeroMillis::parse(time).is_some() => {
+                balancer.sticky = NonZeroMillis::parse(time);
             }
             (other, _) => note_unknown_option(draft, place, other),
         }
@@ -130,7 +130,7 @@ fn read_service(
 /// Adds the real server of an `-a` line to its balancer.
 fn add_server(
     draft: &mut Draft,
-    place: &Place,
+    place: &SourceLocation,
     options: &[(&str, &str)],
     balancer: &mut Balancer,
 ) -> Result<(), &'static str> {
@@ -158,6 +158,6 @@ fn add_server(
     Ok(())
 }
 
-fn note_unknown_option(draft: &mut Draft, place: &Place, option: &str) {
+fn note_unknown_option(draft: &mut Draft, place: &SourceLocation, option: &str) {
     draft.note_unused(place, &shorten(option), &["ipvsadm"], option);
 }

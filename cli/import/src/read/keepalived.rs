@@ -18,10 +18,10 @@ use language::ExpandedFile;
 
 use super::File;
 use super::statement::{self, Statement, named, report_unused};
-use crate::model::draft::{Draft, NODES_MAX, Table, Timing};
+use crate::model::draft::{Draft, NODES_MAX, PlacementTable, Timing};
 use crate::model::names::is_host_name;
-use crate::model::note::{Fault, Importance, Place};
-use crate::model::time::Time;
+use crate::model::note::{ImportFault, Importance, SourceLocation};
+use crate::model::time::NonZeroMillis;
 
 /// The configuration as one node sees it.
 struct NodeConfig {
@@ -43,12 +43,12 @@ pub(crate) fn read(
     draft: &mut Draft,
     files: &[File<'_>],
     others: &[File<'_>],
-) -> Result<BTreeSet<String>, Fault> {
+) -> Result<BTreeSet<String>, ImportFault> {
     let all: Vec<File<'_>> = files.iter().chain(others).copied().collect();
     let sources = files
         .iter()
         .map(|file| Ok((file.0, ExpandedFile::read(*file, &all)?)))
-        .collect::<Result<Vec<_>, Fault>>()?;
+        .collect::<Result<Vec<_>, ImportFault>>()?;
     let parts = sources.iter().flat_map(|(_, source)| &source.parts);
     let parts: BTreeSet<String> = parts.cloned().collect();
     let mut configs: Vec<NodeConfig> = Vec::new();
@@ -75,7 +75,7 @@ pub(crate) fn read(
                 if !statement::have_same_content(&known.blocks, &blocks) {
                     let what = format!("its lines for {}", host.unwrap_or_default());
                     let why = format!("{} differs, and is the one imported", known.file);
-                    draft.note_lost(&Place::new(file, 1), &what, &why);
+                    draft.note_lost(&SourceLocation::new(file, 1), &what, &why);
                 }
                 continue;
             }
@@ -110,17 +110,18 @@ pub(crate) fn read(
     for (advert, place) in
         configs.iter().flat_map(|config| &config.instances).map(|own| &own.advert)
     {
-        let source = place.as_ref().map_or("keepalived's default".to_owned(), Place::to_string);
+        let source =
+            place.as_ref().map_or("keepalived's default".to_owned(), SourceLocation::to_string);
         // A backup waits for three missed adverts, and up to one more interval.
         draft.keep_slower_timing(Timing {
             keepalive: *advert,
-            deadtime: Time(advert.0.saturating_mul(4)),
+            deadtime: NonZeroMillis(advert.0.saturating_mul(4)),
             source: format!("from {source}: three missed advertisements, plus up to one interval"),
             place: place.clone(),
             ..Timing::default()
         });
     }
-    draft.needs_no_quorum = Some(Place::new(&configs[0].file, 1));
+    draft.needs_no_quorum = Some(SourceLocation::new(&configs[0].file, 1));
     shared::add_groups(draft, &configs);
     for NodeConfig { blocks, .. } in &configs {
         tracking::report_undefined(draft, blocks);
@@ -138,7 +139,7 @@ fn router_id(blocks: &[Statement]) -> Option<String> {
 }
 
 /// Names every node, and adds nodes whose file is missing.
-fn name_nodes(draft: &mut Draft, configs: &mut [NodeConfig]) -> Result<(), Fault> {
+fn name_nodes(draft: &mut Draft, configs: &mut [NodeConfig]) -> Result<(), ImportFault> {
     let from = draft.nodes.len();
     let names: Vec<_> = configs.iter().map(|config| config.named.clone()).collect();
     for config in configs.iter_mut() {
@@ -150,7 +151,7 @@ fn name_nodes(draft: &mut Draft, configs: &mut [NodeConfig]) -> Result<(), Fault
             continue;
         };
         let is_new = draft.find_node(named).is_none();
-        config.node = draft.find_or_add_node(named, &Place::new(&config.file, 1))?;
+        config.node = draft.find_or_add_node(named, &SourceLocation::new(&config.file, 1))?;
         let mut machines = draft.nodes.iter_mut();
         if is_new && let Some(machine) = machines.find(|machine| machine.name == config.node) {
             let remark = format!("the machine of {}, by its router_id", config.file);
@@ -170,7 +171,7 @@ fn name_nodes(draft: &mut Draft, configs: &mut [NodeConfig]) -> Result<(), Fault
         draft.mark_as_guessed(&what);
         let why = "the keepalived.conf of this machine was not given: pass that file too, or check \
              the node's position in `prefer`";
-        draft.note_guessed(&Place::new(&configs[0].file, 1), &what, why);
+        draft.note_guessed(&SourceLocation::new(&configs[0].file, 1), &what, why);
     }
     if let ([config], 3..) = (&*configs, draft.nodes.len() - from)
         && config.instances.iter().all(|instance| instance.own.is_none())
@@ -178,7 +179,7 @@ fn name_nodes(draft: &mut Draft, configs: &mut [NodeConfig]) -> Result<(), Fault
         let why = "if `unicast_peer` lists this machine too, there is one node too many, and a pair would not fail over: pass the other machine's file too";
         draft.add_note(
             Importance::NoFailover,
-            &Place::new(&config.file, 1),
+            &SourceLocation::new(&config.file, 1),
             "the number of nodes",
             why,
         );
@@ -208,7 +209,7 @@ fn convert_lvs_timeouts(draft: &mut Draft, line: &Statement) {
         Some(_) => draft.note_dropped(&place, &label, "another file has other timeouts"),
         None if keys.is_empty() => {}
         None => {
-            draft.add_table(Table { place, label, header, keys, groups: Vec::new() });
+            draft.add_table(PlacementTable { place, label, header, keys, groups: Vec::new() });
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::model::balancer::{
 use crate::model::draft::Draft;
 use crate::model::draft::balancers::parse_weight;
 use crate::model::names::{is_in, shorten};
-use crate::model::note::Place;
+use crate::model::note::SourceLocation;
 
 /// Settings that are global if they are not indented, even after a virtual service.
 const GLOBAL: &str = "checktimeout connecttimeout negotiatetimeout checkinterval checkcount \
@@ -21,7 +21,7 @@ const GLOBAL: &str = "checktimeout connecttimeout negotiatetimeout checkinterval
                       emailalertstatus emailalertfrom smtp cleanstop maintenancedir";
 
 /// An assignment. The names for IPv6, such as `real6`, lose their 6.
-fn assignment(place: &Place, line: &str) -> Option<Assignment> {
+fn assignment(place: &SourceLocation, line: &str) -> Option<Assignment> {
     let mut line = Assignment::parse(place, line)?;
     if is_in("virtual6 real6 fallback6", &line.name) {
         line.name.pop();

@@ -10,15 +10,15 @@ use crate::model::draft::balancers::parse_weight;
 use crate::model::draft::{Draft, Timing};
 use crate::model::group::{Failback, Group, Member};
 use crate::model::names::shorten;
-use crate::model::network::{Interface, Medium, NodeAddress, Traffic, Vip, parse_prefix};
-use crate::model::note::{Fault, Place};
+use crate::model::network::{Interface, NetworkUse, NodeAddress, NodeNetwork, Vip, parse_prefix};
+use crate::model::note::{ImportFault, SourceLocation};
 
 const FORMAT: &str = "lvs.cf";
 
 /// `KIND NAME { ... }`, or the whole file.
 #[derive(Debug, Default)]
 struct Block<'a> {
-    place: Place,
+    place: SourceLocation,
     kind: &'a str,
     name: &'a str,
     lines: Assignments,
@@ -42,7 +42,7 @@ pub(crate) fn is_piranha(text: &str) -> bool {
     let lines =
         text::numbered("", text).filter_map(|(place, line)| Assignment::parse(&place, line));
     let lines = Assignments(lines.collect());
-    let is_virtual = |(_, line): (Place, &str)| {
+    let is_virtual = |(_, line): (SourceLocation, &str)| {
         line.split_whitespace().next() == Some("virtual") && line.ends_with('{')
     };
     lines.get("primary").is_some()
@@ -50,8 +50,8 @@ pub(crate) fn is_piranha(text: &str) -> bool {
             || text::lines("", text).any(is_virtual))
 }
 
-fn parse<'a>((file, text): File<'a>) -> Result<Block<'a>, Fault> {
-    let mut whole = Block { place: Place::new(file, 1), ..Block::default() };
+fn parse<'a>((file, text): File<'a>) -> Result<Block<'a>, ImportFault> {
+    let mut whole = Block { place: SourceLocation::new(file, 1), ..Block::default() };
     let mut open: Vec<Block<'a>> = Vec::new();
     for (place, line) in text::numbered(file, text) {
         let line = text::uncommented(line);
@@ -64,20 +64,24 @@ fn parse<'a>((file, text): File<'a>) -> Result<Block<'a>, Fault> {
             open.last_mut().unwrap_or(&mut whole).inner.push(part);
         } else if !line.is_empty() {
             let next = "write `name = value`, or check the braces of `virtual` and `server`";
-            return Err(Fault::new(&place, "this line is not valid in Piranha's lvs.cf", next));
+            return Err(ImportFault::new(
+                &place,
+                "this line is not valid in Piranha's lvs.cf",
+                next,
+            ));
         }
     }
     let Some(part) = open.pop() else { return Ok(whole) };
     let what = format!("the block `{}` is not closed", part.label());
-    Err(Fault::new(&part.place, what, "close it with `}`"))
+    Err(ImportFault::new(&part.place, what, "close it with `}`"))
 }
 
 /// Reads the first file. The other director has a copy of it.
-pub(crate) fn read(draft: &mut Draft, files: &[File<'_>]) -> Result<(), Fault> {
+pub(crate) fn read(draft: &mut Draft, files: &[File<'_>]) -> Result<(), ImportFault> {
     let Some((first, others)) = files.split_first() else { return Ok(()) };
     for (file, _) in others.iter().filter(|(_, text)| *text != first.1) {
         let why = format!("{} differs, and is the one imported", first.0);
-        draft.note_lost(&Place::new(file, 1), FORMAT, &why);
+        draft.note_lost(&SourceLocation::new(file, 1), FORMAT, &why);
     }
     let whole = parse(*first)?;
     let global = &whole.lines;
@@ -131,9 +135,9 @@ fn add_directors(draft: &mut Draft, whole: &Block<'_>) {
         if let Some(line) = global.0.iter().find(|line| line.name == names[0])
             && !addresses.is_empty()
         {
-            let traffic = Traffic::Udp;
+            let traffic = NetworkUse::Udp;
             let place = line.place.clone();
-            draft.media.push(Medium { traffic, interface: None, addresses, place });
+            draft.media.push(NodeNetwork { traffic, interface: None, addresses, place });
         }
     }
     draft.udp_port =

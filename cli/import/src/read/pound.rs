@@ -17,11 +17,11 @@ use super::File;
 use crate::model::balancer::{Endpoint, parse_port};
 use crate::model::draft::Draft;
 use crate::model::names::{quoted, quoted_list};
-use crate::model::note::{Fault, Place};
+use crate::model::note::{ImportFault, SourceLocation};
 use crate::model::proxy::Proxy;
 use crate::model::reasons::reason;
 use crate::model::section::{Section, set_key};
-use crate::model::time::Time;
+use crate::model::time::NonZeroMillis;
 
 pub(crate) use language::is_pound;
 
@@ -44,8 +44,8 @@ const METHODS: [&str; 5] = [
 struct Defaults<'a> {
     /// All directives of the file, for backends that are used by name.
     top: &'a [Directive],
-    timeout: Option<Time>,
-    client: Option<Time>,
+    timeout: Option<NonZeroMillis>,
+    client: Option<NonZeroMillis>,
     ignore_case: bool,
 }
 
@@ -54,7 +54,7 @@ pub(crate) fn read(
     draft: &mut Draft,
     files: &[File<'_>],
     others: &[File<'_>],
-) -> Result<BTreeSet<String>, Fault> {
+) -> Result<BTreeSet<String>, ImportFault> {
     let all = [files, others].concat();
     let parts = language::included_paths(files, &all);
     for file in files.iter().filter(|(path, _)| !parts.contains(*path)) {
@@ -68,14 +68,14 @@ pub(crate) fn read(
 fn read_configuration(draft: &mut Draft, top: &[Directive]) {
     let mut defaults = Defaults {
         top,
-        timeout: Some(Time(15_000)),
-        client: Some(Time(10_000)),
+        timeout: Some(NonZeroMillis(15_000)),
+        client: Some(NonZeroMillis(10_000)),
         ignore_case: false,
     };
     let mut listeners = Vec::new();
     let mut shared = Vec::new();
     for line in top {
-        match (line.name.as_str(), Time::parse(line.value())) {
+        match (line.name.as_str(), NonZeroMillis::parse(line.value())) {
             ("listenhttp" | "listenhttps", _) => listeners.push((line, defaults)),
             ("service", _) => shared.extend(route::read(draft, line, defaults)),
             ("timeout", Some(time)) => defaults.timeout = Some(time),
@@ -94,7 +94,7 @@ fn read_configuration(draft: &mut Draft, top: &[Directive]) {
 }
 
 /// Why a block is left out, and the line that causes it.
-type Refusal = (Place, String);
+type Refusal = (SourceLocation, String);
 
 fn refuse<T>(line: &Directive, why: &str) -> Result<T, Refusal> {
     Err((line.place.clone(), format!("{}: {why}", line.shown())))
@@ -139,7 +139,7 @@ fn add_listener(
             }
             "cert" => certificates.push(value),
             "xhttp" if let Ok(listen_port @ 0..=4) = value.parse() => level = listen_port,
-            "client" if let Some(time) = Time::parse(value) => {
+            "client" if let Some(time) = NonZeroMillis::parse(value) => {
                 set_key(keys, "client_timeout", quoted(time));
             }
             "maxrequest" | "maxuri" if value == "0" => {}

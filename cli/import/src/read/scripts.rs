@@ -7,7 +7,7 @@ use crate::model::agents::{is_plain, is_safe_word, needs_root};
 use crate::model::draft::Draft;
 use crate::model::group::Service;
 use crate::model::names::{is_in, quoted, quoted_list, shorten};
-use crate::model::note::{Importance, Place};
+use crate::model::note::{Importance, SourceLocation};
 use crate::model::section::TomlKeys;
 
 /// The kind of a script.
@@ -62,7 +62,12 @@ impl Scripts {
                 let why = format!(
                     "a script's rules are not imported, so its filter and its NAT are missing: {advice}"
                 );
-                draft.add_note(Importance::Opened, &Place::new(path, 1), &shorten(name), &why);
+                draft.add_note(
+                    Importance::Opened,
+                    &SourceLocation::new(path, 1),
+                    &shorten(name),
+                    &why,
+                );
             }
             let kind = if text.contains("### BEGIN INIT INFO") || path.contains("init.d/") {
                 Some(ScriptKind::Lsb)
@@ -74,7 +79,7 @@ impl Scripts {
                 if other.text != *text {
                     let why =
                         format!("{} differs: in kodo all nodes run the same script", other.path);
-                    draft.note(&Place::new(path, 1), &shorten(name), &why);
+                    draft.note(&SourceLocation::new(path, 1), &shorten(name), &why);
                 }
                 continue;
             }
@@ -101,7 +106,7 @@ impl Scripts {
         id: &str,
         (class, name): (&str, &str),
         parameters: &[&str],
-        place: &Place,
+        place: &SourceLocation,
     ) -> Option<Service> {
         let kinds = match class {
             "lsb" | "service" => &[ScriptKind::Lsb][..],
@@ -159,7 +164,7 @@ impl Scripts {
     pub(crate) fn report_unused(self, draft: &mut Draft) {
         for (name, scripts) in self.0 {
             for script in scripts.into_iter().filter(|script| !script.used) {
-                let place = Place::new(&script.path, 1);
+                let place = SourceLocation::new(&script.path, 1);
                 let name = shorten(&name);
                 if script.text.contains("conntrackd") {
                     draft.note_unneeded(

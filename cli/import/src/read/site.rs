@@ -13,10 +13,10 @@ use std::net::IpAddr;
 
 use super::tree::{FileTree, HostFiles};
 use super::{File, text};
-use crate::model::behaviour::{Host, Listener, Server};
+use crate::model::behaviour::{Listener, OldHost, Server};
 use crate::model::draft::Draft;
 use crate::model::names::shorten;
-use crate::model::note::Place;
+use crate::model::note::SourceLocation;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Program {
@@ -71,7 +71,7 @@ impl Program {
 }
 
 /// What was found in one program's files.
-struct Site<'a> {
+struct SiteFindings<'a> {
     draft: &'a mut Draft,
     program: Program,
     tree: FileTree<'a>,
@@ -88,7 +88,7 @@ struct Site<'a> {
     keep: BTreeSet<String>,
     writable: BTreeSet<String>,
     /// A line that names a server by its host name.
-    resolves: Option<Place>,
+    resolves: Option<SourceLocation>,
     /// Whether it refers to a file that was not found.
     is_incomplete: bool,
     logs_requests: bool,
@@ -135,10 +135,10 @@ pub(crate) enum Protocol {
     Tcp,
 }
 
-impl Site<'_> {
+impl SiteFindings<'_> {
     /// Carries over the files that match `pattern`, or reports at `place` that they are missing.
     /// Returns the old paths of those that were not carried over before.
-    fn carry_over(&mut self, place: &Place, pattern: &str) -> Vec<String> {
+    fn carry_over(&mut self, place: &SourceLocation, pattern: &str) -> Vec<String> {
         self.tree.add(pattern).unwrap_or_else(|why| {
             // An include's directory is often empty.
             self.is_incomplete |= !pattern.contains('*') || why.contains("link");
@@ -153,7 +153,7 @@ impl Site<'_> {
 
     /// Carries over a certificate. If its path shows that an ACME client renewed it, reports that
     /// renewal ends.
-    fn carry_certificate(&mut self, place: &Place, path: &str) {
+    fn carry_certificate(&mut self, place: &SourceLocation, path: &str) {
         self.carry_over(place, path);
         if RENEWED.iter().any(|part| path.contains(part)) {
             self.note_lost_renewal(place, path);
@@ -161,7 +161,7 @@ impl Site<'_> {
     }
 
     /// Reports that a certificate is no longer renewed.
-    fn note_lost_renewal(&mut self, place: &Place, what: &str) {
+    fn note_lost_renewal(&mut self, place: &SourceLocation, what: &str) {
         let why = "nothing renews the certificate any more, because no ACME client runs beside a service: renew it on your host and run `kodo apply`, or let a `[[proxy]]` with `acme` serve HTTPS (docs/operate/certificates.md)";
         self.draft.note_lost(place, what, why);
     }
@@ -170,7 +170,7 @@ impl Site<'_> {
     /// counts as all addresses.
     fn add_listener(
         &mut self,
-        place: &Place,
+        place: &SourceLocation,
         host: &str,
         ports @ (first, last): (u16, u16),
         protocol: Protocol,
@@ -201,19 +201,19 @@ impl Site<'_> {
     }
 
     /// Records a server to which the program connects.
-    fn add_server(&mut self, place: &Place, written: &str) {
+    fn add_server(&mut self, place: &SourceLocation, written: &str) {
         let (host, ports) = host_and_ports(written);
         let host = match host {
             // Without an address, HAProxy connects to the address that the client connected to.
-            "" | "*" | "0.0.0.0" if ports.is_some() => Host::Address([127, 0, 0, 1].into()),
+            "" | "*" | "0.0.0.0" if ports.is_some() => OldHost::Address([127, 0, 0, 1].into()),
             _ if host.is_empty() || host.contains('$') => return,
             _ if self.sockets.iter().any(|own| host.split(':').any(|part| part == own)) => return,
-            _ if host.starts_with('/') || host.starts_with("unix:") => Host::UnixSocket,
-            _ if let Ok(address) = host.parse() => Host::Address(address),
-            "localhost" => Host::Address([127, 0, 0, 1].into()),
+            _ if host.starts_with('/') || host.starts_with("unix:") => OldHost::UnixSocket,
+            _ if let Ok(address) = host.parse() => OldHost::Address(address),
+            "localhost" => OldHost::Address([127, 0, 0, 1].into()),
             name => {
                 self.resolves = Some(place.clone());
-                Host::Name(name.to_owned())
+                OldHost::Name(name.to_owned())
             }
         };
         let port = ports.map(|(port, _)| port);
@@ -227,7 +227,7 @@ impl Site<'_> {
     }
 
     /// Turns on `request_log`, which sends the program's standard output to the syslog servers.
-    fn enable_request_log(&mut self, place: &Place) {
+    fn enable_request_log(&mut self, place: &SourceLocation) {
         if !std::mem::replace(&mut self.logs_requests, true) {
             self.draft.note_request_log(place);
         }
@@ -260,7 +260,7 @@ pub(crate) fn read<'a>(
         let given = [others, &files].concat();
         let path = format!("/etc/{}/{}", program.name(), program.file());
         let (addresses, ports, packages, keep, writable) = Default::default();
-        let mut site = Site {
+        let mut site = SiteFindings {
             draft,
             program,
             tree: FileTree::new(&path, *main, &given, disk),
@@ -295,9 +295,9 @@ pub(crate) fn read<'a>(
             } else {
                 format!("no `include` of {main_path} names it: pass a copy of the whole /etc/nginx")
             };
-            site.draft.note_lost(&Place::new(file.0, 1), "this file", &why);
+            site.draft.note_lost(&SourceLocation::new(file.0, 1), "this file", &why);
         }
-        service::add(site, program, Place::new(main_path, 1));
+        service::add(site, program, SourceLocation::new(main_path, 1));
     }
 
     used
@@ -305,7 +305,7 @@ pub(crate) fn read<'a>(
 
 /// If the program resolves host names, carries over the old machine's `/etc/hosts` and takes the
 /// name servers from its `resolv.conf`. Reports if there are none.
-fn import_name_servers(site: &mut Site<'_>) {
+fn import_name_servers(site: &mut SiteFindings<'_>) {
     let Some(place) = site.resolves.clone() else { return };
     let has_hosts = site.tree.add("/etc/hosts").is_ok();
     resolve_servers(site.draft, &site.tree.read("/etc/hosts").1);
@@ -343,13 +343,13 @@ fn resolve_servers(draft: &mut Draft, hosts: &str) {
             continue;
         };
         let node = names.iter().find_map(|name| draft.find_node(name));
-        let host = node.map_or(Host::Address(address), |node| Host::Name(node.name.clone()));
+        let host = node.map_or(OldHost::Address(address), |node| OldHost::Name(node.name.clone()));
         for name in names {
             addresses.entry(name.to_lowercase()).or_insert_with(|| host.clone());
         }
     }
     for server in &mut draft.behaviour.servers {
-        if let Host::Name(name) = &server.host
+        if let OldHost::Name(name) = &server.host
             && let Some(host) = addresses.get(&name.to_lowercase())
         {
             server.host = host.clone();

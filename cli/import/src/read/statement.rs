@@ -4,7 +4,7 @@ use super::value::Value;
 use crate::model::agents::is_secret;
 use crate::model::draft::Draft;
 use crate::model::names::shorten;
-use crate::model::note::Place;
+use crate::model::note::SourceLocation;
 
 /// Limit of characters of a block in its note.
 const BLOCK_MAX: usize = 4_000;
@@ -13,13 +13,13 @@ const COMMANDS: [&str; 6] = ["script", "notify", "quorum_", "misc_", "_cmd", "pr
 
 #[derive(Clone, Debug)]
 pub(crate) struct Statement {
-    pub(crate) place: Place,
+    pub(crate) place: SourceLocation,
     pub(crate) words: Vec<Value>,
     pub(crate) block: Option<Vec<Statement>>,
 }
 
 impl Statement {
-    pub(crate) fn new(place: &Place, words: Vec<Value>) -> Self {
+    pub(crate) fn new(place: &SourceLocation, words: Vec<Value>) -> Self {
         Self { place: place.clone(), words, block: None }
     }
 

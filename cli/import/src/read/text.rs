@@ -1,6 +1,6 @@
 //! Decodes files in any common encoding, and splits text into statements.
 
-use crate::model::note::Place;
+use crate::model::note::SourceLocation;
 
 /// Text with plain line ends, from UTF-8, UTF-16 or Latin-1, with or without a byte-order mark.
 pub(crate) fn decode(bytes: &[u8]) -> String {
@@ -39,7 +39,10 @@ fn strip_control_characters(text: &str) -> String {
 }
 
 /// Each line without its comment, with its place.
-pub(crate) fn lines<'a>(file: &str, text: &'a str) -> impl Iterator<Item = (Place, &'a str)> {
+pub(crate) fn lines<'a>(
+    file: &str,
+    text: &'a str,
+) -> impl Iterator<Item = (SourceLocation, &'a str)> {
     let bare = |line: &'a str| line.split('#').next().unwrap_or("").trim();
     numbered(file, text).map(move |(place, line)| (place, bare(line)))
 }
@@ -57,17 +60,20 @@ pub(crate) fn uncommented(line: &str) -> &str {
 }
 
 /// Each line with its place.
-pub(crate) fn numbered<'a>(file: &str, text: &'a str) -> impl Iterator<Item = (Place, &'a str)> {
-    let place = move |number| Place::new(file, number);
+pub(crate) fn numbered<'a>(
+    file: &str,
+    text: &'a str,
+) -> impl Iterator<Item = (SourceLocation, &'a str)> {
+    let place = move |number| SourceLocation::new(file, number);
     (1..).map(place).zip(text.lines().map(str::trim))
 }
 
 /// The words of each statement. A backslash at the end of a line continues it.
 pub(crate) fn statements<'a, Word>(
-    lines: impl Iterator<Item = (Place, &'a str)>,
-    split: impl Fn(&'a str, &Place) -> Vec<Word>,
-) -> Vec<(Place, Vec<Word>)> {
-    let mut statements: Vec<(Place, Vec<Word>)> = Vec::new();
+    lines: impl Iterator<Item = (SourceLocation, &'a str)>,
+    split: impl Fn(&'a str, &SourceLocation) -> Vec<Word>,
+) -> Vec<(SourceLocation, Vec<Word>)> {
+    let mut statements: Vec<(SourceLocation, Vec<Word>)> = Vec::new();
     let mut joins = false;
     for (place, line) in lines {
         if line.starts_with('#') && !joins {

@@ -7,11 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{File, text};
-use crate::model::Source;
-use crate::model::note::Place;
+use crate::model::SourceFile;
+use crate::model::note::SourceLocation;
 
 /// Lists what matches a pattern on this host, and all below each directory. It follows no link.
-pub type Find<'a> = &'a dyn Fn(&str) -> Result<Vec<(String, Found)>, String>;
+pub type Find<'a> = &'a dyn Fn(&str) -> Result<Vec<(String, PathKind)>, String>;
 
 /// This host's files.
 #[derive(Clone, Copy)]
@@ -23,7 +23,7 @@ pub(crate) struct HostFiles<'a> {
 
 impl<'a> HostFiles<'a> {
     /// Finds the directory that all given `files` share.
-    pub(crate) fn around(files: &'a [Source], find: Find<'a>) -> Self {
+    pub(crate) fn around(files: &'a [SourceFile], find: Find<'a>) -> Self {
         let first = files.first().map_or("", |file| &file.path);
         let mut above = first.rmatch_indices('/').map(|(at, _)| &first[..=at]);
         let is_shared = |own: &&str| files.iter().all(|file| file.path.starts_with(own));
@@ -38,7 +38,7 @@ impl<'a> HostFiles<'a> {
 
 /// What is at a path.
 #[derive(Clone, Debug)]
-pub enum Found {
+pub enum PathKind {
     /// A file, with its content.
     File(Vec<u8>),
     /// A symbolic link, with its target.
@@ -60,9 +60,9 @@ pub(crate) struct FileTree<'a> {
     /// The base directory of relative paths: its path on a node, and its path on this host.
     prefix: Option<(&'static str, String)>,
     /// By their old paths.
-    files: BTreeMap<String, Source>,
+    files: BTreeMap<String, SourceFile>,
     /// Given files whose old paths are known.
-    placed: BTreeMap<String, Source>,
+    placed: BTreeMap<String, SourceFile>,
     /// The given files that are among them.
     used: BTreeSet<&'a str>,
 }
@@ -130,7 +130,7 @@ impl<'a> FileTree<'a> {
         };
         tree.mark_used(text.as_bytes());
         tree.files
-            .insert(old_path.to_owned(), Source { path: path.to_owned(), bytes: text.into() });
+            .insert(old_path.to_owned(), SourceFile { path: path.to_owned(), bytes: text.into() });
         tree
     }
 
@@ -160,7 +160,7 @@ impl<'a> FileTree<'a> {
         pattern: &str,
         depth: usize,
         links: &mut usize,
-    ) -> Result<Vec<(String, Source)>, String> {
+    ) -> Result<Vec<(String, SourceFile)>, String> {
         if let Some(file) = self.placed.get(pattern) {
             return Ok(vec![(pattern.to_owned(), file.clone())]);
         }
@@ -182,13 +182,16 @@ impl<'a> FileTree<'a> {
             for (path, found) in (self.disk.find)(&(glob::Pattern::escape(here) + rest))? {
                 let at = absolute(old, path.strip_prefix(here).unwrap_or(&path));
                 match found {
-                    Found::File(bytes) => {
-                        all.push((at, Source { path: self.disk.name(&path).to_owned(), bytes }));
+                    PathKind::File(bytes) => {
+                        all.push((
+                            at,
+                            SourceFile { path: self.disk.name(&path).to_owned(), bytes },
+                        ));
                     }
-                    Found::Link(_) if depth == DEPTH || *links == LINKS => {
+                    PathKind::Link(_) if depth == DEPTH || *links == LINKS => {
                         return Err("it has too many symbolic links".into());
                     }
-                    Found::Link(to) => {
+                    PathKind::Link(to) => {
                         *links += 1;
                         let to = absolute(split(&at).0, &to);
                         let found = self.look_up(&to, depth + 1, links)?;
@@ -225,7 +228,7 @@ impl<'a> FileTree<'a> {
             .map(|(path, text)| {
                 (
                     absolute(directory, split(path).1),
-                    Source { path: (*path).to_owned(), bytes: (*text).into() },
+                    SourceFile { path: (*path).to_owned(), bytes: (*text).into() },
                 )
             })
             .collect())
@@ -259,14 +262,14 @@ impl<'a> FileTree<'a> {
 
     /// Makes later lookups of `old_path` find this given file.
     pub(crate) fn place(&mut self, old_path: String, (path, text): File<'_>) {
-        self.placed.insert(old_path, Source { path: path.to_owned(), bytes: text.into() });
+        self.placed.insert(old_path, SourceFile { path: path.to_owned(), bytes: text.into() });
     }
 
     /// The place of the first line, and the text, of the added file with this old path. Both are
     /// empty if there is no such file.
-    pub(crate) fn read(&self, path: &str) -> (Place, String) {
+    pub(crate) fn read(&self, path: &str) -> (SourceLocation, String) {
         self.files.get(path).map_or_else(Default::default, |file| {
-            (Place::new(&file.path, 1), text::decode(&file.bytes))
+            (SourceLocation::new(&file.path, 1), text::decode(&file.bytes))
         })
     }
 
@@ -276,9 +279,9 @@ impl<'a> FileTree<'a> {
     }
 
     /// All added files, each with `directory` put before its old path.
-    pub(crate) fn into_files_below(self, directory: &str) -> impl Iterator<Item = Source> {
+    pub(crate) fn into_files_below(self, directory: &str) -> impl Iterator<Item = SourceFile> {
         self.files
             .into_iter()
-            .map(move |(path, file)| Source { path: format!("{directory}{path}"), ..file })
+            .map(move |(path, file)| SourceFile { path: format!("{directory}{path}"), ..file })
     }
 }

@@ -9,7 +9,7 @@ use crate::model::draft::Draft;
 use crate::model::group::{Group, Member};
 use crate::model::names::quoted;
 use crate::model::network::Vip;
-use crate::model::note::Place;
+use crate::model::note::SourceLocation;
 use crate::model::section::Section;
 
 /// Makes a group of the services' addresses, unless other files define the VIPs. In that case, a
@@ -83,7 +83,7 @@ fn add_gateways(draft: &mut Draft) {
     }
 }
 
-fn gateway_vip(address: IpAddr, net: Subnet, place: &Place) -> Member {
+fn gateway_vip(address: IpAddr, net: Subnet, place: &SourceLocation) -> Member {
     let vip = Vip::new((address, Some(net.of.prefix)), None, place);
     let review_hint = Some("the real servers' default gateway, and its prefix length");
     Member::Vip(Vip { name: "gateway".to_owned(), review_hint, ..vip })

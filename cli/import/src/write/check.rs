@@ -9,10 +9,12 @@ use kodo_config::cluster::{Cluster, Recipe, Service};
 use kodo_config::filter::packet::{Outcome, Packet, Trace, follow};
 
 use super::CLIENT_PORT;
-use crate::model::behaviour::{Flow, Host, Listener, LocalCheck, Server, SiteBehaviour};
+use crate::model::behaviour::{
+    Listener, LocalCheck, OldHost, RoutedConnection, Server, SiteBehaviour,
+};
 use crate::model::draft::Draft;
 use crate::model::group::Member;
-use crate::model::note::{Importance, Place};
+use crate::model::note::{Importance, SourceLocation};
 
 const TCP: u8 = 6;
 const UDP: u8 = 17;
@@ -23,7 +25,7 @@ struct TrafficCheck<'a> {
     old: &'a SiteBehaviour,
     cluster: Cluster,
     /// The source lines that the conversion has already reported as lost, with a more exact cause.
-    explained: BTreeSet<Place>,
+    explained: BTreeSet<SourceLocation>,
 }
 
 /// Adds a note for each difference between the draft's behaviour and the cluster file `text`.
@@ -87,14 +89,17 @@ impl TrafficCheck<'_> {
     }
 
     /// Reports a loss, unless the conversion has already reported one for this line.
-    fn note_lost(&mut self, place: &Place, what: &str, why: &str) {
+    fn note_lost(&mut self, place: &SourceLocation, what: &str, why: &str) {
         if !self.explained.contains(place) {
             self.draft.note_lost(place, what, why);
         }
     }
 
     /// Reports a routed connection that is no longer forwarded, or has lost its source NAT.
-    fn check_flow(&mut self, Flow { place, label, packet, translation }: &Flow) {
+    fn check_flow(
+        &mut self,
+        RoutedConnection { place, label, packet, translation }: &RoutedConnection,
+    ) {
         let example = format!("a connection from {} to {}", packet.from.ip(), packet.to);
         match (self.follow(*packet, None), translation) {
             (
@@ -166,7 +171,7 @@ impl TrafficCheck<'_> {
     /// its balancer or proxy.
     fn check_server(&mut self, server @ Server { place, written, host, port, behind }: &Server) {
         let what = format!("the server {written}");
-        let address = if let Host::Address(address) = host { Some(*address) } else { None };
+        let address = if let OldHost::Address(address) = host { Some(*address) } else { None };
         let is_imported = port.is_some_and(|port| {
             let answers = |listener: &Listener| {
                 (listener.address.is_none() || listener.address == address)
@@ -176,12 +181,12 @@ impl TrafficCheck<'_> {
                 || self.plain_services().any(|service| service.port == port)
         });
         let (is_node, is_local) = match host {
-            Host::Address(address) => (
+            OldHost::Address(address) => (
                 self.is_node(*address),
                 address.is_loopback() || self.vips().any(|vip| vip == *address),
             ),
-            Host::Name(name) => (self.draft.find_node(name).is_some(), false),
-            Host::UnixSocket => (false, true),
+            OldHost::Name(name) => (self.draft.find_node(name).is_some(), false),
+            OldHost::UnixSocket => (false, true),
         };
         if is_node && !is_imported {
             self.draft.note_lost(place, &what, "it ran on one of the old machines, whose name or address a node takes over: add it as a `[[service]]`, or keep that machine and give the node another name and address");
@@ -219,7 +224,7 @@ impl TrafficCheck<'_> {
             .flat_map(|route| &route.servers)
             .map(|server| server.address.into());
         balanced.chain(proxied).any(|at| {
-            matches!(server.host, Host::Address(address) if address == at.address)
+            matches!(server.host, OldHost::Address(address) if address == at.address)
                 && at.port.or(Some(port)) == server.port
         })
     }

@@ -3,7 +3,7 @@
 
 use kodo_config::Cluster;
 use kodo_engine::types::{GroupId, NodeId, NodeSet};
-use kodo_simulation::{Action, Event, Future, judged};
+use kodo_simulation::{Action, Event, PredictedState, judged};
 
 use crate::model::draft::Draft;
 use crate::model::note::Importance;
@@ -19,8 +19,9 @@ pub(super) fn check(draft: &mut Draft, cluster: &Cluster) {
         draft.add_note(Importance::NoFailover, &place, &format!("{} nodes", all.len()), why);
     }
     for id in config.group_ids() {
-        let outage =
-            |absent| find_outage(Future::new(config.clone(), absent), all.minus(absent), id);
+        let outage = |absent| {
+            find_outage(PredictedState::new(config.clone(), absent), all.minus(absent), id)
+        };
         let why = outage(NodeSet::EMPTY).or_else(|| {
             // A node that does not exist has a vote too.
             let has_guessed_nodes = !guessed.is_empty() && all.minus(guessed).len() > 1;
@@ -43,7 +44,7 @@ pub(super) fn check(draft: &mut Draft, cluster: &Cluster) {
 
 /// When and why a group runs on none of these nodes: from the start, or after one of them has
 /// failed.
-fn find_outage(mut healthy: Future, nodes: NodeSet, group: GroupId) -> Option<String> {
+fn find_outage(mut healthy: PredictedState, nodes: NodeSet, group: GroupId) -> Option<String> {
     if let Some(why) = why_not_placed(&mut healthy, nodes, group) {
         return Some(format!("it does not start: {why}"));
     }
@@ -57,7 +58,7 @@ fn find_outage(mut healthy: Future, nodes: NodeSet, group: GroupId) -> Option<St
 }
 
 /// Runs the placement. Returns the reason if the group then runs on none of these nodes.
-fn why_not_placed(future: &mut Future, nodes: NodeSet, group: GroupId) -> Option<String> {
+fn why_not_placed(future: &mut PredictedState, nodes: NodeSet, group: GroupId) -> Option<String> {
     let actions = future.settle();
     if !future.runs(group).is_empty() {
         return None;

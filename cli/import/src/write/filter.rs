@@ -15,12 +15,12 @@ mod rules;
 use std::collections::BTreeSet;
 
 use super::network::Network;
-use crate::model::draft::{Draft, Table};
-use crate::model::firewall::flatten::Decision;
-use crate::model::firewall::packets::{Field, Packets, TooComplex};
+use crate::model::draft::{Draft, PlacementTable};
+use crate::model::firewall::flatten::FinalRule;
+use crate::model::firewall::packets::{PacketField, PacketSet, TooComplex};
 use crate::model::firewall::ranges::Ranges;
 use crate::model::firewall::{Chain, Hook, Rule, Verdict};
-use crate::model::note::{Fault, Importance, Place};
+use crate::model::note::{ImportFault, Importance, SourceLocation};
 use crate::model::section::TomlKeys;
 
 /// Converts the chains to tables, and adds them to the draft.
@@ -29,18 +29,18 @@ struct FilterWriter<'a> {
     network: &'a Network,
     chains: &'a [Chain],
     /// The places and texts of the rules that were converted or reported. A line may have several.
-    handled: BTreeSet<(Place, String)>,
+    handled: BTreeSet<(SourceLocation, String)>,
 }
 
 /// Converts the draft's firewall chains to `[filter]` and `[[nat]]` tables, and reports what cannot
 /// be converted. Fails if the rules are too complex.
-pub(super) fn add(draft: &mut Draft, network: &Network) -> Result<(), Fault> {
+pub(super) fn add(draft: &mut Draft, network: &Network) -> Result<(), ImportFault> {
     let mut chains = std::mem::take(&mut draft.chains);
     let Some(first) = chains.first().map(|chain| chain.place.clone()) else { return Ok(()) };
     let handled = interfaces::resolve(draft, network, &mut chains);
     let mut writer = FilterWriter { draft, network, chains: &chains, handled };
     writer.convert(&first).map_err(|TooComplex| {
-        Fault::new(
+        ImportFault::new(
             &first,
             "the rules have too many jumps and exceptions to become one list",
             "remove generated chains, such as fail2ban's, or import without the firewall",
@@ -51,7 +51,7 @@ pub(super) fn add(draft: &mut Draft, network: &Network) -> Result<(), Fault> {
 impl FilterWriter<'_> {
     /// Adds all tables to the draft. `first` is the place of the first chain, for tables and notes
     /// that belong to no single rule.
-    fn convert(&mut self, first: &Place) -> Result<(), TooComplex> {
+    fn convert(&mut self, first: &SourceLocation) -> Result<(), TooComplex> {
         let whole_filter =
             Rule { place: first.clone(), text: "the packet filter".to_owned(), ..Rule::default() };
         let clamp = self.clamp_mss();
@@ -73,10 +73,12 @@ impl FilterWriter<'_> {
     }
 
     /// All packets that can pass a hook.
-    fn packets(&self, hook: Hook) -> Packets {
+    fn packets(&self, hook: Hook) -> PacketSet {
         let is_local = matches!(hook, Hook::Input | Hook::DestinationNat);
-        let all = Packets::default().with(Field::In, self.lans()).with(Field::Out, self.lans());
-        all.with(Field::Local, Ranges::of([is_local.into()]))
+        let all = PacketSet::default()
+            .with(PacketField::In, self.lans())
+            .with(PacketField::Out, self.lans());
+        all.with(PacketField::Local, Ranges::of([is_local.into()]))
     }
 
     /// The numbers of all the cluster's LANs, from 0.
@@ -88,7 +90,7 @@ impl FilterWriter<'_> {
     fn add_table(&mut self, rule: &Rule, header: &'static str, keys: TomlKeys) {
         let place = rule.place.clone();
         let label = rule.text.clone();
-        self.draft.add_table(Table { place, label, header, keys, groups: Vec::new() });
+        self.draft.add_table(PlacementTable { place, label, header, keys, groups: Vec::new() });
     }
 
     /// Adds a note on a rule.
@@ -97,7 +99,7 @@ impl FilterWriter<'_> {
     }
 
     /// The decisions of a chain for all packets that can pass `hook`. Marks their rules as handled.
-    fn flatten(&mut self, chain: &Chain, hook: Hook) -> Result<Vec<Decision>, TooComplex> {
+    fn flatten(&mut self, chain: &Chain, hook: Hook) -> Result<Vec<FinalRule>, TooComplex> {
         let decisions = chain.flatten(self.chains, &self.packets(hook))?;
         self.handled.extend(decisions.iter().map(|decision| decision.rule.identity()));
         Ok(decisions)

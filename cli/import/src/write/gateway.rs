@@ -6,10 +6,10 @@ use std::net::IpAddr;
 
 use kodo_config::cluster::{Cidr, Endpoint};
 
-use super::Known;
+use super::OperatorAdditions;
 use super::network::Subnet;
 use crate::model::draft::Draft;
-use crate::model::firewall::packets::Field;
+use crate::model::firewall::packets::PacketField;
 use crate::model::firewall::{Rule, Verdict};
 use crate::model::group::Member;
 use crate::model::network::{Interface, Vip};
@@ -18,7 +18,7 @@ use crate::model::network::{Interface, Vip};
 const UPLINK: &str = "uplink";
 
 /// Adds a placeholder VIP on each routed interface that has no VIP.
-pub(super) fn add_vips(draft: &mut Draft, known: &Known) {
+pub(super) fn add_vips(draft: &mut Draft, known: &OperatorAdditions) {
     // A VIP that names no interface could be on any interface, so nothing is added in that case.
     let is_certain = draft.forwards.is_some() && draft.vips().all(|vip| vip.interface.is_some());
     let home = draft
@@ -31,8 +31,8 @@ pub(super) fn add_vips(draft: &mut Draft, known: &Known) {
     let mut sides: Vec<_> = rules
         .iter()
         .flat_map(|rule| {
-            rule.named_interfaces(Field::In)
-                .chain(rule.named_interfaces(Field::Out))
+            rule.named_interfaces(PacketField::In)
+                .chain(rule.named_interfaces(PacketField::Out))
                 .map(move |interface| (rule, interface))
         })
         .collect();
@@ -78,8 +78,8 @@ fn vip_networks(draft: &Draft) -> Vec<Subnet> {
 
 /// The inside network to which a rule applies source NAT.
 fn source_nat_network(rule: &Rule) -> Option<Subnet> {
-    let from = rule.network(Field::From).filter(|_| {
-        matches!(rule.verdict, Verdict::Source(_)) && rule.network(Field::To).is_none()
+    let from = rule.network(PacketField::From).filter(|_| {
+        matches!(rule.verdict, Verdict::Source(_)) && rule.network(PacketField::To).is_none()
     })?;
     Some(Subnet::with_prefix_or_default(from.address, Some(from.prefix)))
 }
@@ -122,7 +122,9 @@ fn report_unknown_networks(draft: &mut Draft, rules: &[Rule]) {
             .map(|to| Subnet::new(to.address, to.prefix)),
     );
     for rule in rules {
-        for cidr in [Field::From, Field::To].into_iter().filter_map(|side| rule.network(side)) {
+        for cidr in
+            [PacketField::From, PacketField::To].into_iter().filter_map(|side| rule.network(side))
+        {
             let net = Subnet::with_prefix_or_default(cidr.address, Some(cidr.prefix));
             if matches!(cidr.address, IpAddr::V4(address) if address.is_private())
                 && net.overlaps_none_of(&known)
@@ -141,7 +143,7 @@ fn guess_address(
     draft: &Draft,
     rules: &[Rule],
     interface: &Interface,
-    uplink: Option<&Known>,
+    uplink: Option<&OperatorAdditions>,
 ) -> Option<Cidr> {
     let used = vip_networks(draft);
     let on = |side| {
@@ -151,12 +153,12 @@ fn guess_address(
     };
     let around = |address| Subnet::guess_around(&[address], &used);
     let unnamed = rules.iter().filter(|_| interface.name == UPLINK);
-    let translated = on(Field::Out).chain(unnamed).filter_map(|rule| {
+    let translated = on(PacketField::Out).chain(unnamed).filter_map(|rule| {
         if let Verdict::Source(address) = rule.verdict { address } else { None }
     });
-    let forwarded = on(Field::In)
+    let forwarded = on(PacketField::In)
         .filter(|rule| matches!(rule.verdict, Verdict::Destination(_)))
-        .filter_map(|rule| rule.network(Field::To))
+        .filter_map(|rule| rule.network(PacketField::To))
         .map(|cidr| cidr.address);
     if let Some(net) = translated.chain(forwarded).find_map(around) {
         return Some(net.of);
@@ -177,9 +179,9 @@ fn guess_address(
                 .collect()
         }
         None => {
-            let named = on(Field::In)
-                .filter_map(|rule| rule.network(Field::From))
-                .chain(on(Field::Out).filter_map(|rule| rule.network(Field::To)));
+            let named = on(PacketField::In)
+                .filter_map(|rule| rule.network(PacketField::From))
+                .chain(on(PacketField::Out).filter_map(|rule| rule.network(PacketField::To)));
             let targets = rules.iter().filter_map(|rule| {
                 if let Verdict::Destination(to) = &rule.verdict {
                     around(Endpoint::read(to)?.address)

@@ -18,10 +18,10 @@ use kodo_config::cluster::Cidr;
 use kodo_engine::limits::PATHS;
 use kodo_node::limits::PORTS;
 
-use super::{Known, NodeOption};
+use super::{NodeOption, OperatorAdditions};
 use crate::model::draft::Draft;
 use crate::model::network::{Interface, NodeAddress, Route};
-use crate::model::note::Place;
+use crate::model::note::SourceLocation;
 
 pub(super) use routes::{add_routes, enable_forwarding};
 pub(super) use subnet::{Subnet, is_unicast, number};
@@ -34,14 +34,14 @@ struct Port {
     /// All networks on it, also those in which the nodes have no address.
     nets: Vec<Subnet>,
     /// The nodes' own addresses that the files have, with their places.
-    known: Vec<(NodeAddress, Place)>,
+    known: Vec<(NodeAddress, SourceLocation)>,
     /// The old cluster sent heartbeats on it.
     heartbeats: bool,
     udp: bool,
     /// There is a router between the nodes.
     routed: bool,
     /// The line that shows that the old nodes forwarded packets.
-    forward: Option<Place>,
+    forward: Option<SourceLocation>,
     routes: Vec<Route>,
     /// One for each node.
     ends: Vec<NodePort>,
@@ -101,7 +101,7 @@ pub(super) struct Network {
 
 impl Network {
     /// Plans the ports, and removes the VIPs that fit none, with a note.
-    pub(super) fn plan(draft: &mut Draft, known: &Known) -> Self {
+    pub(super) fn plan(draft: &mut Draft, known: &OperatorAdditions) -> Self {
         let mut network = Self { machines: known.nodes.clone(), ..Self::default() };
         lans::add(&mut network, draft);
         media::add(&mut network, draft);
@@ -188,7 +188,7 @@ impl Network {
 }
 
 /// Reports what a port cannot take from its interface's name.
-fn note_interface(draft: &mut Draft, interface: &Interface, place: &Place) {
+fn note_interface(draft: &mut Draft, interface: &Interface, place: &SourceLocation) {
     if interface.is_bridge() {
         draft.note(place, &interface.name, "imported as a NIC: bridges are not supported");
     }

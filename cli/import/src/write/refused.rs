@@ -5,15 +5,16 @@ use kodo_config::{Cluster, Diagnostic, FileKind, LoadError, Severity};
 use super::network::Network;
 use super::render::render;
 use super::timing;
-use crate::model::draft::{Draft, Table};
+use crate::model::draft::{Draft, PlacementTable};
 use crate::model::group::{Group, Member};
-use crate::model::note::Place;
+use crate::model::note::SourceLocation;
 use crate::model::section::TomlKeys;
 use crate::model::storage::Volume;
-use crate::model::time::Time;
+use crate::model::time::NonZeroMillis;
 
 /// Deadtimes to try with a mirrored volume, whose writes block while a lost node is waited for.
-const SHORTER_DEADTIMES: [Time; 4] = [Time(20_000), Time(15_000), Time(10_000), Time(5_000)];
+const SHORTER_DEADTIMES: [NonZeroMillis; 4] =
+    [NonZeroMillis(20_000), NonZeroMillis(15_000), NonZeroMillis(10_000), NonZeroMillis(5_000)];
 
 /// Runs the checker on the cluster file of a draft. Returns its first error.
 pub(super) fn validate(draft: &Draft, network: &Network) -> Result<(), String> {
@@ -61,8 +62,8 @@ pub(super) fn drop_udp_port(draft: &mut Draft, network: &Network) {
 }
 
 /// The place for a note on a setting whose line is unknown.
-pub(super) fn first_file(draft: &Draft) -> Place {
-    Place::new(draft.listed.as_deref().unwrap_or("the old files"), 1)
+pub(super) fn first_file(draft: &Draft) -> SourceLocation {
+    SourceLocation::new(draft.listed.as_deref().unwrap_or("the old files"), 1)
 }
 
 /// Removes the ping targets that the checker refuses.
@@ -121,7 +122,7 @@ pub(super) fn drop_volumes(draft: &mut Draft, network: &Network) {
 /// Adds the tables that the checker accepts, and reports the others. Each run checks the whole
 /// draft, so tables are tried in batches: the size doubles after a success and halves after a
 /// refusal.
-pub(super) fn add_accepted_tables(draft: &mut Draft, network: &Network, tables: &[Table]) {
+pub(super) fn add_accepted_tables(draft: &mut Draft, network: &Network, tables: &[PlacementTable]) {
     let mut rest = tables;
     let mut count = tables.len();
     while let Some(first) = rest.first() {
@@ -205,7 +206,11 @@ pub(super) fn fit_timing(draft: &mut Draft, network: &Network) {
 }
 
 /// Sets the longest deadtime below the old one that the checker accepts, if there is one.
-fn shorten_deadtime(draft: &mut Draft, network: &Network, old: Time) -> Option<Time> {
+fn shorten_deadtime(
+    draft: &mut Draft,
+    network: &Network,
+    old: NonZeroMillis,
+) -> Option<NonZeroMillis> {
     SHORTER_DEADTIMES.into_iter().filter(|shorter| *shorter < old).find(|shorter| {
         if let Some(timing) = &mut draft.timing {
             timing.deadtime = *shorter;

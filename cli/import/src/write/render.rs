@@ -9,12 +9,12 @@ use kodo_config::secrets::hex;
 use super::network::{self, Network, Subnet};
 use super::{lists, timing};
 use crate::model::agents::{POSTGRESQL, database};
-use crate::model::draft::{Draft, Machine};
+use crate::model::draft::{Draft, OldNode};
 use crate::model::group::{Failback, Group, Member, Service};
 use crate::model::names::{quoted, quoted_list};
 use crate::model::section::TomlKeys;
 use crate::model::storage::Volume;
-use crate::model::time::Time;
+use crate::model::time::NonZeroMillis;
 
 /// Placeholders for keys. `kodo check` recognises them by their first words.
 const NO_KEY: &[u8; 32] = b"kodo import, not a key. Replace.";
@@ -26,7 +26,7 @@ const NO_TOKEN: &[u8; 32] = b"kodo import, no token. Replace. ";
 const UNROUTED: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
 
 /// The default `failure_timeout` of a group.
-const FAILURE_TIMEOUT: Time = Time(600_000);
+const FAILURE_TIMEOUT: NonZeroMillis = NonZeroMillis(600_000);
 
 /// The text of the cluster file, without balancers, proxies and notes.
 pub(super) fn render(draft: &Draft, network: &Network) -> String {
@@ -140,7 +140,7 @@ pub(super) fn render(draft: &Draft, network: &Network) -> String {
 
 /// The policy for a network partition, and a comment on it.
 fn split_brain(draft: &Draft) -> (&'static str, &'static str) {
-    let has_bmc = |node: &Machine| draft.fences.iter().any(|fence| fence.node == node.name);
+    let has_bmc = |node: &OldNode| draft.fences.iter().any(|fence| fence.node == node.name);
     if draft.nodes.len() != 2 {
         ("quorum", "")
     } else if !draft.unfenced && draft.nodes.iter().all(has_bmc) {
@@ -153,7 +153,7 @@ fn split_brain(draft: &Draft) -> (&'static str, &'static str) {
 }
 
 /// Writes a node's `[[node.fence]]` tables. Adds the placeholder addresses that it uses to `taken`.
-fn write_fences(out: &mut String, draft: &Draft, node: &Machine, taken: &mut BTreeSet<IpAddr>) {
+fn write_fences(out: &mut String, draft: &Draft, node: &OldNode, taken: &mut BTreeSet<IpAddr>) {
     let own = draft.fences.iter().filter(|fence| fence.node == node.name);
     for (level, fence) in (1..).zip(own) {
         let _ = writeln!(out, "\n[[node.fence]]   # {}\nkind = \"{}\"", fence.place, fence.kind);
@@ -200,7 +200,7 @@ fn write_volume(out: &mut String, volume: &Volume) {
     }
 }
 
-fn write_node(out: &mut String, draft: &Draft, network: &Network, index: usize, node: &Machine) {
+fn write_node(out: &mut String, draft: &Draft, network: &Network, index: usize, node: &OldNode) {
     let remark = node.remark.as_ref().filter(|_| !network.describes(&node.name));
     let remark = remark.map_or_else(String::new, |remark| format!("   # {remark}"));
     let _ = writeln!(out, "\n[[node]]\nname = \"{}\"{remark}", node.name);
@@ -309,18 +309,18 @@ fn write_group(out: &mut String, draft: &Draft, group: &Group) {
     let is_set = group.keys.iter().any(|(key, _)| *key == "failure_timeout");
     if let Some(longest) = longest_action(group).filter(|time| *time >= FAILURE_TIMEOUT && !is_set)
     {
-        let timeout = Time(longest.0.saturating_mul(3));
+        let timeout = NonZeroMillis(longest.0.saturating_mul(3));
         let _ = writeln!(out, "failure_timeout = \"{timeout}\"   # longer than any start or stop");
     }
 }
 
 /// The longest start or stop timeout of the group's members.
-fn longest_action(group: &Group) -> Option<Time> {
+fn longest_action(group: &Group) -> Option<NonZeroMillis> {
     let keys = group.members.iter().flat_map(|member| match member {
         Member::Service(service) => &service.keys[..],
         Member::Volume(volume) => &volume.timeouts,
         Member::Vip(_) => &[],
     });
     let timeouts = keys.filter(|(key, _)| key.ends_with("_timeout"));
-    timeouts.filter_map(|(_, value)| Time::parse(value.split('"').nth(1)?)).max()
+    timeouts.filter_map(|(_, value)| NonZeroMillis::parse(value.split('"').nth(1)?)).max()
 }

@@ -6,28 +6,28 @@ use super::refused::first_file;
 use crate::model::draft::{Draft, Timing};
 use crate::model::names::quoted;
 use crate::model::section::TomlKeys;
-use crate::model::time::Time;
+use crate::model::time::NonZeroMillis;
 
-pub(super) const DEADTIME_MAX: Time = Time(600_000);
+pub(super) const DEADTIME_MAX: NonZeroMillis = NonZeroMillis(600_000);
 /// Longest keepalive interval that suits a watchdog.
-const KEEPALIVE_MAX: Time = Time(10_000);
+const KEEPALIVE_MAX: NonZeroMillis = NonZeroMillis(10_000);
 
 /// The interval between two heartbeats.
-pub(super) fn keepalive(timing: &Timing) -> Time {
+pub(super) fn keepalive(timing: &Timing) -> NonZeroMillis {
     let deadtime = timing.deadtime.min(DEADTIME_MAX);
     let most = u64::try_from(HEARTBEATS_PER_DEADTIME).unwrap_or(u64::MAX);
     let keepalive = timing.keepalive.min(KEEPALIVE_MAX);
     if keepalive.0.saturating_mul(3) > deadtime.0 {
-        Time((deadtime.0 / 4).max(1))
+        NonZeroMillis((deadtime.0 / 4).max(1))
     } else if deadtime.0 / keepalive.0 > most {
-        Time(deadtime.0.div_ceil(most))
+        NonZeroMillis(deadtime.0.div_ceil(most))
     } else {
         keepalive
     }
 }
 
 /// Each key with its old time and its new one.
-fn times(timing: &Timing) -> [(&'static str, Option<Time>, Option<Time>); 4] {
+fn times(timing: &Timing) -> [(&'static str, Option<NonZeroMillis>, Option<NonZeroMillis>); 4] {
     let deadtime = timing.deadtime.min(DEADTIME_MAX);
     let keepalive = keepalive(timing);
     let warntime = timing.warntime.filter(|time| (keepalive < *time) && *time < deadtime);
@@ -57,15 +57,15 @@ pub(super) fn report_changes(draft: &mut Draft) {
 }
 #[cfg(test)]
 mod tests {
-    use super::{Time, Timing, keys};
+    use super::{NonZeroMillis, Timing, keys};
 
     #[test]
     fn keepalive_is_fitted_to_the_deadtime() {
         let timing = |keepalive, deadtime| Timing {
-            keepalive: Time(keepalive),
-            deadtime: Time(deadtime),
-            warntime: Some(Time(deadtime)),
-            initdead: Some(Time(1)),
+            keepalive: NonZeroMillis(keepalive),
+            deadtime: NonZeroMillis(deadtime),
+            warntime: Some(NonZeroMillis(deadtime)),
+            initdead: Some(NonZeroMillis(1)),
             source: String::new(),
             place: None,
         };

@@ -5,7 +5,7 @@ use crate::model::agents::database;
 use crate::model::draft::Draft;
 use crate::model::group::{Group, Member};
 use crate::model::names::{is_host_name, valid_name};
-use crate::model::network::{Medium, NodeAddress, Traffic};
+use crate::model::network::{NetworkUse, NodeAddress, NodeNetwork};
 use crate::model::storage::{Mirror, Resource, Volume};
 
 /// Where the database recipes keep their data.
@@ -132,7 +132,12 @@ fn add_replication_addresses(draft: &mut Draft, resource: &Resource) {
     }
     if !addresses.is_empty() {
         let place = resource.place.clone();
-        draft.media.push(Medium { traffic: Traffic::Other, interface: None, addresses, place });
+        draft.media.push(NodeNetwork {
+            traffic: NetworkUse::Other,
+            interface: None,
+            addresses,
+            place,
+        });
     }
 }
 

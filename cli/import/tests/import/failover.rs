@@ -1,7 +1,7 @@
 //! A site that could fail over still does, or the report begins with the reason.
 
 use kodo_config::cluster::SplitBrain;
-use kodo_import::Known;
+use kodo_import::OperatorAdditions;
 
 use super::{
     Files, assert_contains, assert_lacks, cluster_of, import_and_check, sources, text_of,
@@ -10,7 +10,8 @@ use super::{
 
 /// The notes under the first heading, if that is the one about failover.
 fn warnings(files: Files<'_>) -> String {
-    let (made, _) = import_and_check(&sources(files), &Known::default()).expect("a cluster file");
+    let (made, _) =
+        import_and_check(&sources(files), &OperatorAdditions::default()).expect("a cluster file");
     let notes = made.notes.iter().take_while(|note| note.heading() == "What would not fail over");
     notes.map(|note| format!("{note}\n")).collect()
 }

@@ -252,7 +252,7 @@ fn a_backslash_never_continues_a_comment() {
         let conf = instance("").replace("10.2.0.50/24", "|\n10.2.0.50/24");
         let (before, after) = conf.split_once('|').expect("the mark");
         let bytes = [before.as_bytes(), comment, after.as_bytes()].concat();
-        let file = kodo_import::Source { path: "keepalived.conf".to_owned(), bytes };
+        let file = kodo_import::SourceFile { path: "keepalived.conf".to_owned(), bytes };
         let made = kodo_import::import(&[file], &Default::default()).expect("a cluster file");
         assert_contains(&made.text, &["\"10.2.0.50/24\""]);
     }

@@ -23,13 +23,13 @@ mod storage;
 mod values;
 
 use kodo_config::{Cluster, FileKind, LoadError};
-use kodo_import::{Imported, Known, Source, import};
+use kodo_import::{Imported, OperatorAdditions, SourceFile, import};
 
 /// Files written in a test.
 type Files<'a> = &'a [(&'a str, &'a str)];
 
-fn sources(files: Files<'_>) -> Vec<Source> {
-    let source = |(path, text): &(&str, &str)| Source {
+fn sources(files: Files<'_>) -> Vec<SourceFile> {
+    let source = |(path, text): &(&str, &str)| SourceFile {
         path: (*path).to_owned(),
         bytes: text.as_bytes().to_vec(),
     };
@@ -45,9 +45,12 @@ fn passwords(secret: FileKind, name: &str) -> Result<String, LoadError> {
 
 /// The result of an import, and the cluster that the checker reads from it. Absolute paths must
 /// give the same.
-fn import_and_check(files: &[Source], known: &Known) -> Result<(Imported, Cluster), String> {
+fn import_and_check(
+    files: &[SourceFile],
+    known: &OperatorAdditions,
+) -> Result<(Imported, Cluster), String> {
     let made = import(files, known).map_err(|fault| fault.to_string());
-    let elsewhere = |file: &Source| Source {
+    let elsewhere = |file: &SourceFile| SourceFile {
         path: format!("/home/ha.cf/init.d/old/{}", file.path),
         bytes: file.bytes.clone(),
     };
@@ -62,7 +65,7 @@ fn import_and_check(files: &[Source], known: &Known) -> Result<(Imported, Cluste
 }
 
 fn text_of(files: Files<'_>) -> String {
-    let made = import_and_check(&sources(files), &Known::default());
+    let made = import_and_check(&sources(files), &OperatorAdditions::default());
     made.expect("a cluster file").0.text
 }
 
@@ -75,13 +78,14 @@ fn text_without_notes(files: Files<'_>) -> String {
 
 /// The notes, one line each.
 fn notes_of(files: Files<'_>) -> Vec<String> {
-    let made = import_and_check(&sources(files), &Known::default()).expect("a cluster file");
+    let made =
+        import_and_check(&sources(files), &OperatorAdditions::default()).expect("a cluster file");
     made.0.notes.iter().map(ToString::to_string).collect()
 }
 
 /// The error of a failed import.
 fn fault_of(files: Files<'_>) -> String {
-    match import(&sources(files), &Known::default()) {
+    match import(&sources(files), &OperatorAdditions::default()) {
         Ok(made) => panic!("it was imported:\n{}", made.text),
         Err(fault) => fault.to_string(),
     }
@@ -92,7 +96,7 @@ fn nodes_of(files: Files<'_>) -> Vec<String> {
 }
 
 fn cluster_of(files: Files<'_>) -> Cluster {
-    import_and_check(&sources(files), &Known::default()).expect("a cluster file").1
+    import_and_check(&sources(files), &OperatorAdditions::default()).expect("a cluster file").1
 }
 
 /// The tables of one kind and those below them, each on one line, without quotes and comments.

@@ -2,7 +2,7 @@
 
 use kodo_config::Cluster;
 use kodo_config::cluster::{Nic, Vip};
-use kodo_import::{Known, import};
+use kodo_import::{OperatorAdditions, import};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -60,7 +60,7 @@ fn prefix_of_host_addresses_is_guessed_or_given() {
             "REPLACE: the node's own address, and the prefix length",
         ],
     );
-    let known = Known {
+    let known = OperatorAdditions {
         nodes: ["node1=10.2.0.11/16", "node2=10.2.0.12/16"]
             .map(|text| text.parse().expect("sound"))
             .to_vec(),
@@ -209,7 +209,7 @@ fn nodes_get_another_network_if_the_vips_is_too_small() {
 
     let nodes =
         ["node1=10.2.0.11/24", "node2=10.2.0.12/24"].map(|text| text.parse().expect("a machine"));
-    let known = Known { nodes: nodes.to_vec(), gateway: None };
+    let known = OperatorAdditions { nodes: nodes.to_vec(), gateway: None };
     let (_, cluster) =
         import_and_check(&sources(&[("a.conf", &conf)]), &known).expect("a cluster file");
     assert_eq!(ports(&cluster, 0), ["Lan 10.2.0.11/24 via 203.0.113.1 Ethernet"]);
@@ -245,7 +245,7 @@ fn routes_are_imported_or_reported() {
 #[test]
 fn machine_option_must_name_a_node_of_the_files() {
     let files = sources(&[("ha.cf", "node Ash fir\n"), ("haresources", "ash 10.2.0.80\n")]);
-    let known = |names: &[&str]| Known {
+    let known = |names: &[&str]| OperatorAdditions {
         nodes: names
             .iter()
             .map(|name| format!("{name}=10.2.0.1{}/24", name.len()).parse().expect("sound"))
@@ -271,7 +271,9 @@ fn the_crossover_stays_whichever_mac_addresses_are_given() {
         let cf = format!("node ash fir\nbcast {media}\n");
         let files = sources(&[("ha.cf", &cf), ("haresources", "ash 10.2.0.80/24/eth0\n")]);
         let nodes = machines.iter().map(|machine| machine.parse().expect("a machine")).collect();
-        let text = import(&files, &Known { nodes, gateway: None }).expect("a cluster file").text;
+        let text = import(&files, &OperatorAdditions { nodes, gateway: None })
+            .expect("a cluster file")
+            .text;
         assert_eq!(text.matches("role = \"crossover\"").count(), 2, "{text}");
         assert_eq!(text.matches("# REPLACE: the NIC's MAC").count(), placeholders, "{text}");
     }
@@ -304,7 +306,7 @@ proptest! {
 
     #[test]
     fn any_network_gives_a_valid_cluster_file(instances in vec(any_instance(), 1..4)) {
-        let result = import_and_check(&sources(&[("a.conf", &instances.concat())]), &Known::default());
+        let result = import_and_check(&sources(&[("a.conf", &instances.concat())]), &OperatorAdditions::default());
         prop_assert!(result.is_ok(), "{:?}", result.err());
     }
 }

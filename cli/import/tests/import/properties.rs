@@ -1,6 +1,6 @@
 //! The formatting and encoding of a file never change the result, and no machine is invented.
 
-use kodo_import::{Known, Source};
+use kodo_import::{OperatorAdditions, SourceFile};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -8,8 +8,8 @@ use proptest::sample::select;
 use super::samples::{own_samples, sources};
 use super::{import_and_check, nodes_of};
 
-fn text(files: &[Source]) -> String {
-    import_and_check(files, &Known::default()).expect("a cluster file").0.text
+fn text(files: &[SourceFile]) -> String {
+    import_and_check(files, &OperatorAdditions::default()).expect("a cluster file").0.text
 }
 
 #[test]
@@ -64,8 +64,8 @@ fn line_ends_and_encodings_make_no_difference() {
 }
 
 /// The cluster file and its notes, without line numbers.
-fn output_without_line_numbers(files: &[Source]) -> Vec<String> {
-    let (made, _) = import_and_check(files, &Known::default()).expect("a cluster file");
+fn output_without_line_numbers(files: &[SourceFile]) -> Vec<String> {
+    let (made, _) = import_and_check(files, &OperatorAdditions::default()).expect("a cluster file");
     let ends = [
         "# What the new cluster would no longer do",
         "# Settings",
@@ -88,7 +88,7 @@ fn output_without_line_numbers(files: &[Source]) -> Vec<String> {
 }
 
 /// A file with its lines formatted in other ways, as `ways` selects for each line.
-fn reformatted(file: &Source, ways: &[u8]) -> Vec<u8> {
+fn reformatted(file: &SourceFile, ways: &[u8]) -> Vec<u8> {
     let text = String::from_utf8_lossy(&file.bytes);
     let is_xml = file.path.ends_with(".xml");
     let is_crm = file.path == "crm.txt";
@@ -138,7 +138,7 @@ proptest! {
     fn ways_to_type_a_file_make_no_difference(ways in vec(0..8_u8, 1..40), first in 0..4_usize) {
         for case in own_samples() {
             let files = sources(&case);
-            let (_, cluster) = import_and_check(&files, &Known::default()).expect("a cluster file");
+            let (_, cluster) = import_and_check(&files, &OperatorAdditions::default()).expect("a cluster file");
             let mut other = files.clone();
             for file in &mut other {
                 file.bytes = reformatted(file, &ways);
@@ -248,7 +248,7 @@ proptest! {
         if listed {
             files.push(("x/ha.cf", "node ash fir\n"));
         }
-        if let Ok((made, cluster)) = import_and_check(&super::sources(&files), &Known::default()) {
+        if let Ok((made, cluster)) = import_and_check(&super::sources(&files), &OperatorAdditions::default()) {
             for node in cluster.nodes {
                 let line = format!("name = \"{}\"   # ", node.name);
                 let place = made.text.lines().find(|candidate| candidate.starts_with(&line)).unwrap_or("");

@@ -1,7 +1,7 @@
 //! A format is recognised by positive evidence only: no reader takes a file of another format, or
 //! an ordinary file from `/etc`.
 
-use kodo_import::{Known, Source, import};
+use kodo_import::{OperatorAdditions, SourceFile, import};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
@@ -53,8 +53,8 @@ const PAIR: [(&str, &str); 2] =
 fn is_refused(name: &str, bytes: &[u8]) -> bool {
     [&[][..], &PAIR].into_iter().all(|others| {
         let mut files = super::sources(others);
-        files.push(Source { path: name.to_owned(), bytes: bytes.to_vec() });
-        let fault = import(&files, &Known::default()).err();
+        files.push(SourceFile { path: name.to_owned(), bytes: bytes.to_vec() });
+        let fault = import(&files, &OperatorAdditions::default()).err();
         fault.is_some_and(|fault| fault.to_string().starts_with(&format!("{name}:")))
     })
 }
@@ -119,8 +119,8 @@ fn the_files_in_etc_of_this_host_are_refused() {
 fn the_name_of_another_format_does_not_change_how_a_file_is_read() {
     for case in own_samples() {
         let files = sources(&case);
-        let hash = |files: &[Source]| {
-            import_and_check(files, &Known::default()).map(|made| made.1.file_hash())
+        let hash = |files: &[SourceFile]| {
+            import_and_check(files, &OperatorAdditions::default()).map(|made| made.1.file_hash())
         };
         let expected = hash(&files);
         for name in NAMES.split(' ') {
@@ -160,7 +160,7 @@ proptest! {
         let lines = text.lines().zip(kept).filter(|(line, is_kept)| *is_kept || opens(line));
         let lines = lines.map(|(line, _)| line);
         let text = lines.collect::<Vec<_>>().join("\n");
-        if let Ok((made, cluster)) = import_and_check(&super::sources(&[(name, &text)]), &Known::default()) {
+        if let Ok((made, cluster)) = import_and_check(&super::sources(&[(name, &text)]), &OperatorAdditions::default()) {
             let nodes: Vec<_> = cluster.nodes.iter().map(|node| node.name.as_str()).collect();
             prop_assert_eq!(nodes, ["node1", "node2"]);
             for vip in tables(&made.text, "vip") {

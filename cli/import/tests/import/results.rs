@@ -1,7 +1,7 @@
 //! Whether clients still get an answer from the imported cluster, or the report says why not.
 
 use kodo_config::filter::packet::{Packet, follow};
-use kodo_import::{Found, Known, import_with};
+use kodo_import::{OperatorAdditions, PathKind, import_with};
 
 use crate::{Files, assert_contains, assert_lacks, cluster_of, import_and_check, sources, text_of};
 
@@ -20,8 +20,10 @@ fn haproxy(servers: &str) -> String {
 
 /// The report's section on what is lost.
 fn losses(files: Files<'_>) -> String {
-    let notes =
-        import_and_check(&sources(files), &Known::default()).expect("a cluster file").0.notes;
+    let notes = import_and_check(&sources(files), &OperatorAdditions::default())
+        .expect("a cluster file")
+        .0
+        .notes;
     notes
         .iter()
         .filter(|note| note.heading().ends_with("no longer do"))
@@ -176,10 +178,10 @@ fn files_are_found_below_a_copied_root() {
             Ok(all
                 .iter()
                 .filter(|path| path.starts_with(pattern))
-                .map(|path| (path.clone(), Found::File(Vec::new())))
+                .map(|path| (path.clone(), PathKind::File(Vec::new())))
                 .collect())
         };
-        let files = import_with(&sources(&[(main, text)]), &Known::default(), &find)
+        let files = import_with(&sources(&[(main, text)]), &OperatorAdditions::default(), &find)
             .expect("a cluster file")
             .files;
         assert_contains(

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use kodo_config::cluster::TlsMode;
-use kodo_import::{Known, Source};
+use kodo_import::{OperatorAdditions, SourceFile};
 
 use super::import_and_check;
 
@@ -26,14 +26,14 @@ pub(crate) fn own_samples() -> Vec<PathBuf> {
     cases
 }
 
-pub(crate) fn sources(case: &Path) -> Vec<Source> {
+pub(crate) fn sources(case: &Path) -> Vec<SourceFile> {
     let mut files: Vec<PathBuf> = fs::read_dir(case)
         .expect("a case")
         .map(|entry| entry.expect("a file").path())
         .filter(|path| !path.ends_with("cluster.toml"))
         .collect();
     files.sort();
-    let source = |path: PathBuf| Source {
+    let source = |path: PathBuf| SourceFile {
         path: path.file_name().expect("a name").to_string_lossy().into_owned(),
         bytes: fs::read(&path).expect("its bytes"),
     };
@@ -43,14 +43,15 @@ pub(crate) fn sources(case: &Path) -> Vec<Source> {
 /// The cluster file of one of our configurations, and its notes, one on each line.
 pub(crate) fn import_sample(name: &str) -> (String, String) {
     let case = own_samples().into_iter().find(|case| case.ends_with(name)).expect("a sample");
-    let (made, _) = import_and_check(&sources(&case), &Known::default()).expect("a cluster file");
+    let (made, _) =
+        import_and_check(&sources(&case), &OperatorAdditions::default()).expect("a cluster file");
     (made.text, made.notes.iter().map(|note| format!("{note}\n")).collect())
 }
 
 #[test]
 fn each_configuration_gives_its_cluster_file() {
     for case in own_samples() {
-        let made = import_and_check(&sources(&case), &Known::default());
+        let made = import_and_check(&sources(&case), &OperatorAdditions::default());
         let text = made.unwrap_or_else(|why| panic!("{}: {why}", case.display())).0.text;
         let expected = case.join("cluster.toml");
         if std::env::var_os("KODO_BLESS").is_some() {
@@ -71,7 +72,7 @@ fn real_configurations_give_a_valid_cluster_file() {
         println!("not tried: ../shared/foreign/import is not there");
     }
     for case in cases {
-        let made = import_and_check(&sources(&case), &Known::default());
+        let made = import_and_check(&sources(&case), &OperatorAdditions::default());
         let (made, cluster) = made.unwrap_or_else(|why| panic!("{}: {why}", case.display()));
         let what = format!("{}: {}", case.display(), made.text);
         assert!(cluster.nodes.len() >= 2, "{what}");
@@ -92,11 +93,11 @@ fn damaged_files_give_a_result_or_a_reason() {
                 for odd in [b'}', b'"', 0xff] {
                     let mut damaged = files.clone();
                     damaged[index].bytes[at] = odd;
-                    let _ = import_and_check(&damaged, &Known::default());
+                    let _ = import_and_check(&damaged, &OperatorAdditions::default());
                 }
                 let mut damaged = files.clone();
                 damaged[index].bytes.truncate(at);
-                let _ = import_and_check(&damaged, &Known::default());
+                let _ = import_and_check(&damaged, &OperatorAdditions::default());
             }
         }
     }
@@ -105,8 +106,8 @@ fn damaged_files_give_a_result_or_a_reason() {
 #[test]
 fn every_import_requires_tls() {
     for case in own_samples() {
-        let (_, cluster) =
-            import_and_check(&sources(&case), &Known::default()).expect("a cluster file");
+        let (_, cluster) = import_and_check(&sources(&case), &OperatorAdditions::default())
+            .expect("a cluster file");
         assert_eq!(cluster.admin.map(|admin| admin.tls.mode), Some(TlsMode::Required));
     }
 }
@@ -114,8 +115,10 @@ fn every_import_requires_tls() {
 #[test]
 fn import_without_timing_table_uses_its_profile() {
     for case in own_samples() {
-        let text =
-            import_and_check(&sources(&case), &Known::default()).expect("a cluster file").0.text;
+        let text = import_and_check(&sources(&case), &OperatorAdditions::default())
+            .expect("a cluster file")
+            .0
+            .text;
         if !text.contains("\n[timing]") {
             continue;
         }

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use kodo_import::Known;
+use kodo_import::OperatorAdditions;
 
 use crate::{
     Files, assert_contains, assert_lacks, cluster_of, import_and_check, notes_of, sources, tables,
@@ -41,7 +41,10 @@ const NGINX: &str = "user web;\nevents {}\nhttp {\n server {\n  listen 8080;\n  
 
 /// The text of a file that is carried over.
 fn carried(files: Files<'_>, path: &str) -> String {
-    let all = import_and_check(&sources(files), &Known::default()).expect("a cluster file").0.files;
+    let all = import_and_check(&sources(files), &OperatorAdditions::default())
+        .expect("a cluster file")
+        .0
+        .files;
     String::from_utf8(all.into_iter().find(|file| file.path == path).expect(path).bytes)
         .expect("text")
 }
@@ -68,6 +71,7 @@ fn haproxy_keeps_every_line_that_works_on_a_node() {
     assert_contains(&service, &["interval=3s", "fall=4", "open_files=1048576"]);
 }
 
+/// One service runs on every node, and each of the two VIPs is colocated with it.
 #[test]
 fn one_server_behind_two_instances_is_a_clone() {
     let two = keepalived("nginx")

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::path::Path;
 
-use kodo_import::{Imported, Known, Source, import};
+use kodo_import::{Imported, OperatorAdditions, SourceFile, import};
 
 use super::samples::{own_samples, sources};
 use super::{Files, assert_contains, text_without_notes};
@@ -123,10 +123,15 @@ fn replacements(word: &str) -> Vec<String> {
 }
 
 /// Imports the files with `span` of the file at `at` replaced by `new`; `None` if that fails.
-fn import_changed(files: &[Source], at: usize, span: Range<usize>, new: &str) -> Option<Imported> {
+fn import_changed(
+    files: &[SourceFile],
+    at: usize,
+    span: Range<usize>,
+    new: &str,
+) -> Option<Imported> {
     let mut files = files.to_vec();
     files[at].bytes.splice(span, new.bytes());
-    import(&files, &Known::default()).ok()
+    import(&files, &OperatorAdditions::default()).ok()
 }
 
 /// Whether a note names a whole statement that contains this line.
@@ -169,10 +174,10 @@ impl UnaccountedValue {
 /// The values of a sample that can change without any effect, and that no note names.
 fn unaccounted(case: &Path) -> Vec<UnaccountedValue> {
     let files = sources(case);
-    let made = import(&files, &Known::default()).expect("a cluster file");
+    let made = import(&files, &OperatorAdditions::default()).expect("a cluster file");
     let notes: Vec<String> = made.notes.iter().map(ToString::to_string).collect();
     let mut found = Vec::new();
-    for (at, Source { path, bytes }) in files.iter().enumerate() {
+    for (at, SourceFile { path, bytes }) in files.iter().enumerate() {
         let text = str::from_utf8(bytes).expect("UTF-8");
         for Value { span, line, key } in values(text) {
             let word = &text[span.clone()];
@@ -247,9 +252,9 @@ fn an_unknown_setting_is_reported_wherever_it_stands() {
     let mut silent = Vec::new();
     for case in own_samples() {
         let files = sources(&case);
-        let made = import(&files, &Known::default()).expect("a cluster file");
+        let made = import(&files, &OperatorAdditions::default()).expect("a cluster file");
         let notes: Vec<String> = made.notes.iter().map(ToString::to_string).collect();
-        for (at, Source { path, bytes }) in files.iter().enumerate() {
+        for (at, SourceFile { path, bytes }) in files.iter().enumerate() {
             let text = str::from_utf8(bytes).expect("UTF-8");
             for (end, setting) in insertion_points(path, text) {
                 let line = text[..end].matches('\n').count() + 1;

@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 use kodo_config::cluster::{Tls, TlsMode};
 use kodo_config::secrets::OPERATOR_TOKEN;
 
-use super::{Access, WITHOUT_THE_FILE};
+use super::{NodeAccess, WITHOUT_THE_FILE};
 use crate::error::Error;
 use crate::local::api_certificates::Certificates;
 use crate::local::cluster_file::DEFAULT_FILE;
 
-impl Access {
+impl NodeAccess {
     /// The authority that the operator has named.
     pub(super) fn named_authority(&self) -> Option<&Path> {
         self.ca.as_deref().filter(|path| !path.is_empty()).map(Path::new)

@@ -13,16 +13,16 @@ use kodo_sealed::bundle::NONCE;
 use kodo_sealed::history::History;
 use kodo_sealed::manifest::{AnyChangeSet, Manifest};
 use kodo_simulation as simulation;
-use kodo_simulation::{Future, action};
+use kodo_simulation::{PredictedState, action};
 use kodo_sys::machine::random;
 
-use super::requests::{Step, install_state, is_new_version, send_to_all, service_has_change};
+use super::requests::{ApplyStep, install_state, is_new_version, send_to_all, service_has_change};
 use super::roots;
 use super::roots::Deploys;
 use crate::cluster::client::Login;
 use crate::cluster::many_groups;
 use crate::cluster::many_groups::OtherSlots;
-use crate::cluster::nodes::{Node, Nodes};
+use crate::cluster::nodes::{Nodes, ReachableNode};
 use crate::cluster::service_files::ServiceFiles;
 use crate::error::Error;
 use crate::output::terminal::say;
@@ -87,7 +87,7 @@ impl<'a> Comparison<'a> {
 
     /// Lets each node compare the change with what it runs.
     pub(super) fn ask_nodes(self) -> Result<Self, Error> {
-        let verdicts = send_to_all(&self.nodes.found, &self.sealed, Step::Compare)?;
+        let verdicts = send_to_all(&self.nodes.found, &self.sealed, ApplyStep::Compare)?;
         Ok(Comparison { verdicts, ..self })
     }
 
@@ -156,11 +156,11 @@ fn seal(
 ) -> Result<Vec<u8>, Error> {
     let listed = nodes.accept_manifests();
     let nodes = &nodes.found;
-    let hash = |node: &Node| u64::from_str_radix(&node.status.file, 16).ok();
+    let hash = |node: &ReachableNode| u64::from_str_radix(&node.status.file, 16).ok();
     let running: Vec<u64> = nodes.iter().filter_map(hash).sorted().dedup().collect();
     let nonce = random::<NONCE>().map_err(|error| error.to_string())?;
     let key = cluster.keys.first().ok_or_else(|| Error::refused("the file has no key"))?;
-    let next = |node: &Node| Some(node.status.active.as_ref()?.number + 1);
+    let next = |node: &ReachableNode| Some(node.status.active.as_ref()?.number + 1);
     let numbers: Option<Vec<u64>> = nodes.iter().map(next).collect();
     let Some(number) = numbers.and_then(|numbers| numbers.into_iter().max()) else {
         // A node of the first release takes only the cluster file.
@@ -187,7 +187,7 @@ fn seal(
 
 /// The differences from the files that the nodes run. Nodes with the same differences share a
 /// paragraph.
-pub(super) fn differences(nodes: &[Node], verdicts: &[FileRead]) -> String {
+pub(super) fn differences(nodes: &[ReachableNode], verdicts: &[FileRead]) -> String {
     let mut text = String::new();
     for changes in verdicts.iter().map(|verdict| &verdict.changes).unique() {
         let same = nodes.iter().zip(verdicts).filter(|(_, verdict)| verdict.changes == *changes);
@@ -216,7 +216,7 @@ fn describe_moves(cluster: &Cluster, nodes: &Nodes) -> String {
 }
 
 fn predict_moves(cluster: &Cluster, status: &Status) -> Result<Vec<String>, String> {
-    let mut future = Future::under(simulation::config(cluster)?, status)?;
+    let mut future = PredictedState::under(simulation::config(cluster)?, status)?;
     let actions = future.settle();
     let lines = actions.iter().map(|one| action(future.config(), *one));
     Ok(lines.collect())

@@ -20,7 +20,7 @@ use super::Apply;
 use super::roots::Deploys;
 use super::started::{self, runs};
 use crate::cluster::client::RequestError;
-use crate::cluster::nodes::Node;
+use crate::cluster::nodes::ReachableNode;
 use crate::cluster::service_files::ServiceFiles;
 use crate::commands::apply::requests::{retry, service_has_change};
 use crate::error::Error;
@@ -41,7 +41,7 @@ const PROGRESS_STEP_MB: u64 = 10;
 /// A change whose content travels separately.
 pub(super) struct Delivery<'a> {
     pub(super) args: &'a Apply,
-    pub(super) nodes: &'a [Node],
+    pub(super) nodes: &'a [ReachableNode],
     /// The key of its manifest.
     pub(super) key: &'a Key,
     /// That of the active change, if content that this host lacks comes from the nodes.
@@ -56,7 +56,7 @@ pub(super) struct Delivery<'a> {
 }
 
 /// The nodes on which services run with the change.
-pub(super) type RunningTrials<'a> = Vec<(&'a Node, &'a Service)>;
+pub(super) type RunningTrials<'a> = Vec<(&'a ReachableNode, &'a Service)>;
 
 impl<'a> Delivery<'a> {
     /// Brings the content to all nodes, runs the trials, and adds those that stay in effect to
@@ -144,7 +144,7 @@ impl<'a> Delivery<'a> {
     /// Returns the number of bytes sent.
     fn upload(
         &self,
-        node: &Node,
+        node: &ReachableNode,
         sealed: &[u8],
         contents: &HashMap<Id, &[u8]>,
         report: &Sender<u64>,
@@ -179,7 +179,7 @@ impl<'a> Delivery<'a> {
     }
 
     /// Gets the content that the node `to` lacks from any other node.
-    fn fetch(&self, to: &Node, wanted: &[Range]) -> Result<Message, Error> {
+    fn fetch(&self, to: &ReachableNode, wanted: &[Range]) -> Result<Message, Error> {
         let key = self.active_key.ok_or_else(|| unexpected_response(to))?;
         let request = Message::Want(wanted.to_vec());
         let found = self.nodes.iter().find_map(|node| exchange(node, key, &request).ok());
@@ -197,7 +197,7 @@ impl<'a> Delivery<'a> {
         &self,
         service: &Service,
         interrupted: &AtomicBool,
-    ) -> Result<Vec<&'a Node>, Error> {
+    ) -> Result<Vec<&'a ReachableNode>, Error> {
         let name = &service.name;
         let users = groups_that_use(self.cluster, name);
         let restarts =
@@ -224,7 +224,7 @@ impl<'a> Delivery<'a> {
                 retry(|| node.client.status()).map_err(|error| node_error(node, error))
             });
             let statuses = statuses.collect::<Result<Vec<Status>, Error>>()?;
-            let is_due = |(node, status): &(&Node, &Status)| {
+            let is_due = |(node, status): &(&ReachableNode, &Status)| {
                 let is_standby =
                     has_new_root && self.cluster.runners().any(|runner| runner.name == node.name);
                 tried_on.is_empty()
@@ -253,7 +253,7 @@ impl<'a> Delivery<'a> {
     /// whether the running service has passed its health check.
     fn await_trial(
         &self,
-        node: &Node,
+        node: &ReachableNode,
         service: &Service,
         interrupted: &AtomicBool,
     ) -> Result<(bool, bool), Error> {
@@ -301,7 +301,7 @@ impl<'a> Delivery<'a> {
     /// Prints how a service has passed on a node, and what that leaves open.
     fn report(
         &self,
-        node: &Node,
+        node: &ReachableNode,
         service: &Service,
         (checked, probed): (bool, bool),
         is_first: bool,
@@ -346,13 +346,13 @@ impl<'a> Delivery<'a> {
         self.restarted.iter().any(|service| service.name == name)
     }
 
-    fn exchange(&self, node: &Node, message: &Message) -> Result<Message, Error> {
+    fn exchange(&self, node: &ReachableNode, message: &Message) -> Result<Message, Error> {
         exchange(node, self.key, message)
     }
 }
 
 /// Sends a sealed message to a node and returns the reply. Retries while the node is busy.
-fn exchange(node: &Node, key: &Key, message: &Message) -> Result<Message, Error> {
+fn exchange(node: &ReachableNode, key: &Key, message: &Message) -> Result<Message, Error> {
     let nonce = random().map_err(Error::refused)?;
     let sealed = message.seal(key, nonce).map_err(|_| unexpected_response(node))?;
     let begun = Instant::now();
@@ -381,7 +381,7 @@ fn show_progress(reports: impl IntoIterator<Item = u64>) {
     }
 }
 
-fn node_error(node: &Node, failure: RequestError) -> Error {
+fn node_error(node: &ReachableNode, failure: RequestError) -> Error {
     match failure {
         RequestError::Refused(_, error) => {
             Error::refused(format!("{} refuses the files: {}", node.name, error.error))
@@ -390,7 +390,7 @@ fn node_error(node: &Node, failure: RequestError) -> Error {
     }
 }
 
-fn unexpected_response(node: &Node) -> Error {
+fn unexpected_response(node: &ReachableNode) -> Error {
     Error::unknown(format!("{} sent an unexpected response about the files", node.name))
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use kodo_host_tools::lab;
 
 use super::Apply;
-use crate::cluster::access::Access;
+use crate::cluster::access::NodeAccess;
 use crate::error::Error;
 
 pub(super) struct LabSettings {
@@ -16,7 +16,7 @@ pub(super) struct LabSettings {
 
 impl LabSettings {
     /// `None` for real nodes.
-    pub(super) fn of(args: &Apply, access: &Access) -> Result<Option<LabSettings>, Error> {
+    pub(super) fn of(args: &Apply, access: &NodeAccess) -> Result<Option<LabSettings>, Error> {
         let token = access.lab_token();
         if args.lab && token.is_none() && (access.node.is_empty() || access.authority()?.is_some())
         {

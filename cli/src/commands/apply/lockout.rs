@@ -9,7 +9,7 @@ use std::time::Instant;
 use kodo_api::{self as api, FILTER_TRIAL, FileRead};
 
 use crate::cluster::client::{Client, Login, RequestError};
-use crate::cluster::nodes::Node;
+use crate::cluster::nodes::ReachableNode;
 use crate::commands::apply::requests::retry;
 use crate::error::Error;
 use crate::output::terminal::say;
@@ -18,7 +18,7 @@ use crate::wait;
 /// Starts a trial of the new packet filter on `node`, and fails unless this host can still connect
 /// during the trial. `sealed` is the change, and `hash` identifies its cluster file.
 pub(super) fn check_still_reachable(
-    node: &Node,
+    node: &ReachableNode,
     login: &Login,
     sealed: &[u8],
     hash: &str,

@@ -9,7 +9,7 @@ use kodo_api::{self as api, FileRead, PEERING_TRIAL, PeeringTrial, TrialState};
 
 use super::Apply;
 use crate::cluster::client::RequestError;
-use crate::cluster::nodes::Node;
+use crate::cluster::nodes::ReachableNode;
 use crate::commands::apply::requests::retry;
 use crate::error::Error;
 use crate::output::terminal::say;
@@ -19,19 +19,19 @@ use crate::wait;
 /// the active nodes last. `verdicts` has each node's list of changes.
 pub(super) fn try_out(
     args: &Apply,
-    nodes: &[Node],
+    nodes: &[ReachableNode],
     verdicts: &[FileRead],
     sealed: &[u8],
     hash: &str,
 ) -> Result<(), Error> {
-    let has_changes = |(node, verdict): &(&Node, &FileRead)| {
+    let has_changes = |(node, verdict): &(&ReachableNode, &FileRead)| {
         !node.status.bgp.is_empty()
             && verdict.has_change(|change| match (&*change.table, &*change.key) {
                 ("node", "bgp") => change.name == node.name,
                 place => place == ("vip", "peers"),
             })
     };
-    let is_active = |node: &&Node| {
+    let is_active = |node: &&ReachableNode| {
         node.status.groups.iter().any(|group| group.holder.as_ref() == Some(&node.name))
     };
     let mut changed = nodes
@@ -45,7 +45,7 @@ pub(super) fn try_out(
 
 /// Starts the trial on one node and waits for the result. A node that runs no trial only causes a
 /// warning.
-fn try_on(args: &Apply, node: &Node, sealed: &[u8], hash: &str) -> Result<(), Error> {
+fn try_on(args: &Apply, node: &ReachableNode, sealed: &[u8], hash: &str) -> Result<(), Error> {
     let name = &node.name;
     say(&format!(
         "{name}: trying the BGP peers, for up to {} s; changed sessions restart\n",

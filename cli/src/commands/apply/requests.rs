@@ -8,7 +8,7 @@ use kodo_api::{FileRead, Install, Status};
 
 use super::storage::applied;
 use crate::cluster::client::RequestError;
-use crate::cluster::nodes::Node;
+use crate::cluster::nodes::ReachableNode;
 use crate::error::Error;
 use crate::output::terminal::say;
 use crate::wait;
@@ -42,7 +42,7 @@ pub(super) fn is_new_version(change: &api::Change) -> bool {
 
 /// The nodes' task with a file.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum ApplyStep {
     /// Report the differences.
     Compare,
     /// Store it until all nodes switch together.
@@ -53,11 +53,11 @@ pub(super) enum Step {
 
 /// Sends the file to every node and shows each verdict. Fails when a node refuses it.
 pub(super) fn send_to_all(
-    nodes: &[Node],
+    nodes: &[ReachableNode],
     sealed: &[u8],
-    step: Step,
+    step: ApplyStep,
 ) -> Result<Vec<FileRead>, Error> {
-    let stage = step != Step::Compare;
+    let stage = step != ApplyStep::Compare;
     let path = if stage { api::FILE } else { api::FILE_DIFF };
     let mut verdicts = Vec::new();
     let mut refusals = String::new();
@@ -86,7 +86,7 @@ pub(super) fn send_to_all(
     if refusals.is_empty() {
         return Ok(verdicts);
     }
-    refusals.push_str(if step == Step::Serve && !verdicts.is_empty() {
+    refusals.push_str(if step == ApplyStep::Serve && !verdicts.is_empty() {
         "The others serve the new files. Apply it again."
     } else {
         "Nothing was changed anywhere."

@@ -5,13 +5,13 @@ use std::io::IsTerminal as _;
 
 use kodo_api as api;
 use kodo_config::Cluster;
-use kodo_image::deploy::Deploy;
+use kodo_image::deploy::DeployableRoot;
 use kodo_sealed::manifest::Manifest;
 use kodo_sealed::root::Root;
 
 use super::{Apply, Mode, check_missing, compare_and_apply};
-use crate::cluster::access::Access;
-use crate::cluster::nodes::{self, Node};
+use crate::cluster::access::NodeAccess;
+use crate::cluster::nodes::{self, ReachableNode};
 use crate::cluster::service_files::ServiceFiles;
 use crate::commands::apply::comparison::ChangeContent;
 use crate::error::Error;
@@ -33,7 +33,7 @@ pub(crate) struct Rollback {
 
 pub(crate) fn run(
     Rollback { service, yes, without }: &Rollback,
-    access: &Access,
+    access: &NodeAccess,
 ) -> Result<(), Error> {
     if !yes && !std::io::stdin().is_terminal() {
         return Err(Error::usage("rollback needs --yes when there is no terminal"));
@@ -44,7 +44,7 @@ pub(crate) fn run(
     let nodes = nodes::find(&local, access.node_addresses(&local)?, &login)?;
     let args = Apply { file, yes: *yes, without: without.clone(), ..Apply::default() };
     check_missing(&args, &format!("rollback {service}"), Mode::Rollback, &nodes)?;
-    let number = |node: &&Node| node.status.active.as_ref().map(|active| active.number);
+    let number = |node: &&ReachableNode| node.status.active.as_ref().map(|active| active.number);
     let newest = nodes.found.iter().max_by_key(number).filter(|node| {
         node.status.active.as_ref().is_some_and(|active| active.versions.contains_key(service))
     });
@@ -83,7 +83,7 @@ pub(crate) fn run(
     };
     active.listings.retain(|name, _| has_files(name));
     let deploy =
-        Deploy { root: Root { replaces: None, ..previous.root }, contents: HashMap::new() };
+        DeployableRoot { root: Root { replaces: None, ..previous.root }, contents: HashMap::new() };
     let content = ChangeContent {
         cluster: &cluster,
         bundle,

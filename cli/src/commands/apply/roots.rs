@@ -11,18 +11,22 @@ use kodo_api::{self as api, Install, ServiceRoot, Status};
 use kodo_config::cluster::{Cluster, Service};
 use kodo_host_tools::BuildProgress;
 use kodo_image::apt::Lock;
-use kodo_image::deploy::{self, Deploy};
+use kodo_image::deploy::{self, DeployableRoot};
 
-use crate::cluster::nodes::Node;
+use crate::cluster::nodes::ReachableNode;
 use crate::commands::apply::Apply;
 use crate::commands::apply::requests::install_state;
 use crate::error::Error;
 
 /// New roots by the names of their services.
-pub(super) type Deploys = BTreeMap<String, Deploy>;
+pub(super) type Deploys = BTreeMap<String, DeployableRoot>;
 
 /// Builds the root file system of each service that is outdated or named by `--rebuild`.
-pub(super) fn build(args: &Apply, cluster: &Cluster, nodes: &[Node]) -> Result<Deploys, Error> {
+pub(super) fn build(
+    args: &Apply,
+    cluster: &Cluster,
+    nodes: &[ReachableNode],
+) -> Result<Deploys, Error> {
     let refused = |error: kodo_image::Error| Error::refused(error);
     let base = args.file.parent().unwrap_or(Path::new(""));
     let lock = args.lock.as_deref().map(Lock::read).transpose().map_err(refused)?;
@@ -48,8 +52,13 @@ pub(super) fn build(args: &Apply, cluster: &Cluster, nodes: &[Node]) -> Result<D
                 eprintln!("note: {why}");
             }
         } else if is_rebuild_requested || is_outdated(args, service, base, nodes)? {
-            let deploy =
-                Deploy::build(cluster, service, base, lock.clone(), &mut BuildProgress::new());
+            let deploy = DeployableRoot::build(
+                cluster,
+                service,
+                base,
+                lock.clone(),
+                &mut BuildProgress::new(),
+            );
             deploys.insert(name.clone(), deploy.map_err(refused)?);
         }
     }
@@ -57,7 +66,7 @@ pub(super) fn build(args: &Apply, cluster: &Cluster, nodes: &[Node]) -> Result<D
 }
 
 /// Whether all nodes run a release that can try and deploy new versions of services.
-pub(super) fn all_can_deploy(nodes: &[Node]) -> bool {
+pub(super) fn all_can_deploy(nodes: &[ReachableNode]) -> bool {
     nodes
         .iter()
         .all(|node| node.status.active.as_ref().is_some_and(|active| active.roots.is_some()))
@@ -74,7 +83,7 @@ fn is_outdated(
     args: &Apply,
     service: &Service,
     base: &Path,
-    nodes: &[Node],
+    nodes: &[ReachableNode],
 ) -> Result<bool, Error> {
     let roots: Vec<_> =
         nodes.iter().filter_map(|node| reported_root(&node.status, &service.name)).collect();

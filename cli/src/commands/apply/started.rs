@@ -7,7 +7,7 @@ use kodo_config::cluster::{Cluster, Service};
 
 use super::storage::applied;
 use crate::cluster::groups::group_of;
-use crate::cluster::nodes::Node;
+use crate::cluster::nodes::ReachableNode;
 use crate::error::Error;
 use crate::output::terminal::say;
 use crate::wait;
@@ -29,7 +29,7 @@ pub(super) fn runs(status: &Status, service: &str) -> bool {
 }
 
 /// The present status of each node that answers.
-pub(super) fn statuses(nodes: &[Node]) -> Vec<Status> {
+pub(super) fn statuses(nodes: &[ReachableNode]) -> Vec<Status> {
     nodes.iter().filter_map(|node| node.client.status().ok()).collect()
 }
 
@@ -49,7 +49,11 @@ pub(super) fn failure(statuses: &[Status], service: &str) -> Option<Error> {
 ///
 /// # Errors
 /// If one of the services fails, or its state is unknown.
-pub(super) fn wait(nodes: &[Node], cluster: &Cluster, services: &[&Service]) -> Result<(), Error> {
+pub(super) fn wait(
+    nodes: &[ReachableNode],
+    cluster: &Cluster,
+    services: &[&Service],
+) -> Result<(), Error> {
     if services.is_empty() {
         return Ok(());
     }

@@ -7,7 +7,7 @@ use kodo_api::{Applied, Status, Storage};
 use kodo_config::words::and;
 
 use crate::cluster::client::RequestError;
-use crate::cluster::nodes::Node;
+use crate::cluster::nodes::ReachableNode;
 use crate::error::Error;
 use crate::wait;
 
@@ -49,7 +49,7 @@ pub(super) struct StorageReport<'a>(Vec<(&'a str, StorageState)>);
 
 impl<'a> StorageReport<'a> {
     /// The state when the nodes were found.
-    pub(super) fn before(nodes: &'a [Node]) -> StorageReport<'a> {
+    pub(super) fn before(nodes: &'a [ReachableNode]) -> StorageReport<'a> {
         StorageReport(
             nodes
                 .iter()
@@ -59,7 +59,7 @@ impl<'a> StorageReport<'a> {
     }
 
     /// Waits until the nodes have written the change, for as long as they make progress.
-    pub(super) fn await_writes(nodes: &'a [Node]) -> StorageReport<'a> {
+    pub(super) fn await_writes(nodes: &'a [ReachableNode]) -> StorageReport<'a> {
         StorageReport(nodes.iter().map(|node| (node.name.as_str(), await_write(node))).collect())
     }
 
@@ -127,7 +127,7 @@ impl<'a> StorageReport<'a> {
 }
 
 /// Polls a node until it has written the change, or has made no progress for `TIMEOUT`.
-fn await_write(node: &Node) -> StorageState {
+fn await_write(node: &ReachableNode) -> StorageState {
     let begun = Instant::now();
     let mut bytes = 0;
     let mut advanced_at = begun;

@@ -8,10 +8,10 @@ use kodo_config::words::and;
 
 use super::comparison::Comparison;
 use super::delivery::Delivery;
-use super::requests::{Step, install_state, send_to_all};
+use super::requests::{ApplyStep, install_state, send_to_all};
 use super::{Apply, lockout, peers};
 use crate::cluster::client::{Login, RequestError};
-use crate::cluster::nodes::Node;
+use crate::cluster::nodes::ReachableNode;
 use crate::error::Error;
 use crate::output::terminal::say;
 use crate::wait;
@@ -54,7 +54,7 @@ pub(super) fn run(
     on_interrupt("The change may be active already. Run the same command again to finish it.");
     // If only the services' files differ, the nodes serve them at once and need no agreement.
     let has_new_file = nodes.found.iter().any(|node| node.status.file != *hash);
-    let step = if has_new_file { Step::Stage } else { Step::Serve };
+    let step = if has_new_file { ApplyStep::Stage } else { ApplyStep::Serve };
     send_to_all(&nodes.found, sealed, step).inspect_err(|_| cancel())?;
     if !nodes.accept_manifests()
         && nodes.found.iter().any(|node| !comparison.has_files(&node.status))
@@ -118,7 +118,7 @@ fn await_switch(comparison: &Comparison<'_>) -> Result<(), Error> {
             && (!comparison.has_new_roots() || number(status) > previous)
     };
     let time_limit = time_limit(comparison.cluster);
-    let mut waiting: Vec<&Node> = nodes.iter().collect();
+    let mut waiting: Vec<&ReachableNode> = nodes.iter().collect();
     let mut has_given_up = false;
     let switched = wait::until(time_limit, || {
         has_given_up = false;

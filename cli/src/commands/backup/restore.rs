@@ -8,7 +8,7 @@ use kodo_settings::backup::Task;
 
 use super::choice::BackupChoice;
 use super::{Backup, run_task};
-use crate::cluster::transfer::{self, IncomingFiles, MountedVolume, Replacement};
+use crate::cluster::transfer::{self, IncomingFiles, MountedVolume, PendingReplacement};
 use crate::error::Error;
 use crate::output::terminal::confirm;
 
@@ -41,7 +41,7 @@ pub(super) fn run(args: &Arguments, backup: Backup<'_>) -> Result<(), Error> {
     }
     let is_whole = paths.is_all();
     let plan = Plan { paths, in_place: args.in_place, from_backup: true };
-    let replacement = Replacement::describe(&target, backup.cluster, plan, Some(&names))?;
+    let replacement = PendingReplacement::describe(&target, backup.cluster, plan, Some(&names))?;
     if !args.yes {
         confirm(&format!("Restore {}, and restart the services of {volume}?", chosen.short_id()))?;
     }

@@ -7,7 +7,7 @@ use kodo_engine::surface::Effect;
 use kodo_engine::{BootId, Engine, Now};
 use kodo_netstack::serial;
 
-use super::trial::Trial;
+use super::trial::CableTest;
 use super::verdict::{Report, Verdict};
 use super::*;
 
@@ -39,7 +39,7 @@ fn example() -> Cluster {
     load_cluster(&root.join("../image/examples/web.toml")).unwrap()
 }
 
-fn report_of(trial: &Trial, now: Duration, cluster: Option<&Cluster>) -> Report {
+fn report_of(trial: &CableTest, now: Duration, cluster: Option<&Cluster>) -> Report {
     let line = ("/dev/ttyUSB0".to_owned(), 115_200);
     Report::new(line, trial, now, None, cluster)
 }
@@ -47,7 +47,7 @@ fn report_of(trial: &Trial, now: Duration, cluster: Option<&Cluster>) -> Report 
 /// Two laptops, the second of which starts later. Returns the verdict of each.
 fn both_ends(there: Wire, back: Wire) -> [Verdict; 2] {
     let late = Duration::from_secs(7);
-    let mut ends = [Trial::new(1, 115_200, TIME), Trial::new(2, 115_200, TIME)];
+    let mut ends = [CableTest::new(1, 115_200, TIME), CableTest::new(2, 115_200, TIME)];
     let mut verdicts = [None, None];
     let mut now = Duration::ZERO;
     while now < Duration::from_secs(60) && verdicts.contains(&None) {
@@ -87,7 +87,7 @@ fn verdicts_for_intact_noisy_and_cut_wires() {
 
 #[test]
 fn loopback_plug_is_detected() {
-    let mut trial = Trial::new(1, 9_600, TIME);
+    let mut trial = CableTest::new(1, 9_600, TIME);
     let mut now = Duration::ZERO;
     while !trial.is_over(now) {
         if let Some(frame) = trial.next_frame(now) {
@@ -100,7 +100,7 @@ fn loopback_plug_is_detected() {
 
 #[test]
 fn a_login_prompt_is_shown() {
-    let mut trial = Trial::new(1, 115_200, TIME);
+    let mut trial = CableTest::new(1, 115_200, TIME);
     let mut now = Duration::ZERO;
     while !trial.is_over(now) {
         trial.receive(now, b"\r\nnode1 login: ");
@@ -113,12 +113,12 @@ fn a_login_prompt_is_shown() {
 
 /// Receives the heartbeats of a node of the example on its serial line, without every `lost`th,
 /// until the trial is over.
-fn receive_from_node(lost: usize) -> (Trial, Duration) {
+fn receive_from_node(lost: usize) -> (CableTest, Duration) {
     let cluster = example();
     let config = cluster.node("node1").unwrap().engine;
     let serial = config.paths.iter().position(|path| &*path.name == "serial");
     let mut engine = Engine::new(config, BootId(7), 1, Now::ZERO);
-    let mut trial = Trial::new(1, 115_200, TIME);
+    let mut trial = CableTest::new(1, 115_200, TIME);
     let mut now = Now::ZERO;
     let mut sent = 0;
     while !trial.is_over(now) {

@@ -73,7 +73,7 @@ impl Node {
 }
 
 #[derive(Debug)]
-pub(super) struct Trial {
+pub(super) struct CableTest {
     run: u64,
     baud: u32,
     /// How long to measure after the first frame.
@@ -104,9 +104,9 @@ enum Stage {
     Running,
 }
 
-impl Trial {
-    pub(super) fn new(run: u64, baud: u32, time: Duration) -> Trial {
-        Trial {
+impl CableTest {
+    pub(super) fn new(run: u64, baud: u32, time: Duration) -> CableTest {
+        CableTest {
             run,
             baud,
             time,
@@ -223,7 +223,7 @@ impl Trial {
         Frame { run: self.run, number: self.sent, tally: self.tally(), over: stage == Stage::Over }
     }
 
-    /// When to call [`Trial::next_frame`] and [`Trial::is_over`] again.
+    /// When to call [`CableTest::next_frame`] and [`CableTest::is_over`] again.
     pub(super) fn next_deadline(&self) -> Option<Duration> {
         (!matches!(self.peer, Peer::Node(_))).then_some(self.due)
     }

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use kodo_config::Cluster;
 use kodo_engine::codec::Codec;
-use kodo_sys::tty::Handshake;
+use kodo_sys::tty::ModemLines;
 use serde::Serialize;
 
 use super::frame::FrameCounts;
-use super::trial::{Node, Peer, Trial};
+use super::trial::{CableTest, Node, Peer};
 use crate::error::{DONE, REFUSED, UNKNOWN};
 
 /// The verdict on a line.
@@ -98,9 +98,9 @@ fn is_authentic(cluster: &Cluster, heartbeat: &[u8]) -> bool {
 impl Report {
     pub(super) fn new(
         (device, baud): (String, u32),
-        trial: &Trial,
+        trial: &CableTest,
         now: Duration,
-        handshake: Option<Handshake>,
+        handshake: Option<ModemLines>,
         cluster: Option<&Cluster>,
     ) -> Report {
         let received = trial.tally();

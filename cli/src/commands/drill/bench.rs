@@ -12,7 +12,7 @@ use kodo_config::explain::Outages;
 use super::Options;
 use super::probe::{Probe, Target};
 use super::report::{Outage, Report, Step, milliseconds};
-use crate::cluster::nodes::Node;
+use crate::cluster::nodes::ReachableNode;
 use crate::output::terminal::say;
 use crate::wait;
 
@@ -37,7 +37,7 @@ pub(super) struct DrillRun<'a> {
     pub(super) args: &'a Options,
     pub(super) cluster: &'a Cluster,
     /// In the order of the file, each with its status from before the test.
-    pub(super) nodes: &'a [Node],
+    pub(super) nodes: &'a [ReachableNode],
     pub(super) clients: Vec<ProbeClient>,
     pub(super) report: Report,
     pub(super) is_interrupted: &'static AtomicBool,
@@ -49,12 +49,12 @@ pub(super) fn planned_move_outage(outages: &Outages) -> Option<Duration> {
     (!outages.moves_unnoticed).then_some(Duration::ZERO)
 }
 
-pub(super) fn status(node: &Node) -> Outcome<Status> {
+pub(super) fn status(node: &ReachableNode) -> Outcome<Status> {
     node.client.status().map_err(|_| format!("{} does not answer", node.name))
 }
 
 /// Sends an operator's command to a node.
-pub(super) fn send_command(node: &Node, command: &OperatorCommand) -> Outcome {
+pub(super) fn send_command(node: &ReachableNode, command: &OperatorCommand) -> Outcome {
     node.client.order(command).map(drop).map_err(|failure| failure.to_string())
 }
 
@@ -152,7 +152,7 @@ impl DrillRun<'_> {
     /// is `None`, clients must not notice the step. `action` returns a remark for the report.
     pub(super) fn run_step(
         &mut self,
-        (node, name): (&Node, &str),
+        (node, name): (&ReachableNode, &str),
         promised: impl Fn(&Outages) -> Option<Duration>,
         action: impl FnOnce(&mut Self) -> Outcome<String>,
     ) -> Outcome {
@@ -198,7 +198,7 @@ impl DrillRun<'_> {
     }
 
     /// Waits until a group is on a node.
-    fn await_move(&self, group: &str, node: &Node) -> Outcome {
+    fn await_move(&self, group: &str, node: &ReachableNode) -> Outcome {
         self.wait_for(|| {
             if holder(&status(node)?, group) == Some(&node.name) {
                 Ok(())
@@ -210,7 +210,7 @@ impl DrillRun<'_> {
 
     /// Whether the node's simulation predicts that a move starts `group` on `node`, and leaves no
     /// group down. False if the group is already there.
-    fn can_move(&self, group: &str, node: &Node) -> Outcome<bool> {
+    fn can_move(&self, group: &str, node: &ReachableNode) -> Outcome<bool> {
         let path = format!("{}?event=move&value={group}={}", api::SIMULATE, node.name);
         let Prediction { refused, steps } =
             node.client.get(&path).map_err(|failure| failure.to_string())?;
@@ -221,7 +221,7 @@ impl DrillRun<'_> {
     }
 
     /// Moves every group that can move to `node`, as one step of the test. Clones stay.
-    pub(super) fn move_groups_to(&mut self, node: &Node) -> Outcome {
+    pub(super) fn move_groups_to(&mut self, node: &ReachableNode) -> Outcome {
         let cluster = self.cluster;
         let mut movable = Vec::new();
         for group in cluster.groups.iter().filter(|group| group.clones.is_none()) {

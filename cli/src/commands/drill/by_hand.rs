@@ -7,39 +7,39 @@ use kodo_config::cluster::{Cluster, NicRole, PathKind, SplitBrain, Transport};
 use kodo_config::explain::Outages;
 
 use super::bench::{DrillRun, Outcome, status};
-use crate::cluster::nodes::Node;
+use crate::cluster::nodes::ReachableNode;
 
 /// What is pulled.
 #[derive(Clone, Copy)]
-enum Plug<'a> {
+enum PulledCable<'a> {
     Power,
     /// The cable of the path with this name.
     Lan(&'a str),
     Heartbeat(&'a str),
 }
 
-impl Plug<'_> {
+impl PulledCable<'_> {
     fn name(self) -> String {
         match self {
-            Plug::Power => "power".to_owned(),
-            Plug::Lan(path) | Plug::Heartbeat(path) => format!("{path} cable"),
+            PulledCable::Power => "power".to_owned(),
+            PulledCable::Lan(path) | PulledCable::Heartbeat(path) => format!("{path} cable"),
         }
     }
 
     /// The outage that is promised when this is pulled. `None` if clients must not notice it.
     fn promised(self, outages: &Outages) -> Option<Duration> {
         match self {
-            Plug::Power => Some(outages.node),
-            Plug::Lan(_) => Some(outages.cable),
-            Plug::Heartbeat(_) => None,
+            PulledCable::Power => Some(outages.node),
+            PulledCable::Lan(_) => Some(outages.cable),
+            PulledCable::Heartbeat(_) => None,
         }
     }
 
     /// Whether `node`, as another node reports it, shows that this power or cable was pulled.
     fn is_seen(self, node: &api::Node) -> bool {
         match self {
-            Plug::Power => node.role == ClusterRole::Dead,
-            Plug::Lan(name) | Plug::Heartbeat(name) => {
+            PulledCable::Power => node.role == ClusterRole::Dead,
+            PulledCable::Lan(name) | PulledCable::Heartbeat(name) => {
                 node.paths.iter().any(|path| path.name == name && path.state == PathState::Down)
             }
         }
@@ -49,10 +49,10 @@ impl Plug<'_> {
 /// One thing that the operator pulls from one node.
 #[derive(Clone, Copy)]
 struct Step<'a> {
-    node: &'a Node,
+    node: &'a ReachableNode,
     /// Another node, whose status shows that the operator has done so.
-    observer: &'a Node,
-    pulled: Plug<'a>,
+    observer: &'a ReachableNode,
+    pulled: PulledCable<'a>,
 }
 
 /// Runs one step: asks the operator to pull the power or a cable of `node`, waits until `observer`
@@ -96,7 +96,7 @@ pub(super) fn run_all(drill: &mut DrillRun<'_>) -> Outcome {
 }
 
 /// The first node other than the one at `position`.
-fn first_other_node(nodes: &[Node], position: usize) -> &Node {
+fn first_other_node(nodes: &[ReachableNode], position: usize) -> &ReachableNode {
     if position == 0 { &nodes[1] } else { &nodes[0] }
 }
 
@@ -114,7 +114,7 @@ fn plan_steps<'a>(drill: &mut DrillRun<'a>) -> Vec<Step<'a>> {
             )),
             _ => {
                 let observer = first_other_node(nodes, position);
-                steps.push(Step { node, observer, pulled: Plug::Power });
+                steps.push(Step { node, observer, pulled: PulledCable::Power });
             }
         }
         let own = &cluster.nodes[position];
@@ -134,13 +134,13 @@ fn plan_steps<'a>(drill: &mut DrillRun<'a>) -> Vec<Step<'a>> {
             let observer = &nodes[other.node];
             match path.kind {
                 PathKind::Lan => {
-                    steps.push(Step { node, observer, pulled: Plug::Lan(&path.name) });
+                    steps.push(Step { node, observer, pulled: PulledCable::Lan(&path.name) });
                 }
                 // One end of a cable is enough.
                 PathKind::Crossover | PathKind::Serial
                     if path.ends.len() > 2 || position < other.node =>
                 {
-                    steps.push(Step { node, observer, pulled: Plug::Heartbeat(&path.name) });
+                    steps.push(Step { node, observer, pulled: PulledCable::Heartbeat(&path.name) });
                 }
                 PathKind::Crossover | PathKind::Serial | PathKind::Disk => {}
             }

@@ -9,7 +9,7 @@ use std::{fmt, io};
 
 use kodo_config::Cluster;
 use kodo_config::cluster::{Group, Member, Protocol};
-use kodo_sys::icmp::Echo;
+use kodo_sys::icmp::EchoSocket;
 
 /// Shorter than the time after which TCP repeats its SYN.
 const TIMEOUT: Duration = Duration::from_millis(900);
@@ -70,7 +70,7 @@ impl Target {
         static SEQUENCE: AtomicU16 = AtomicU16::new(0);
         match self {
             Target::Connect(address) => TcpStream::connect_timeout(&address, TIMEOUT).map(drop),
-            Target::Ping(address) => Echo::open(address, None)?.ping(
+            Target::Ping(address) => EchoSocket::open(address, None)?.ping(
                 SEQUENCE.fetch_add(1, Ordering::Relaxed),
                 0,
                 TIMEOUT,

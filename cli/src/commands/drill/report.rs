@@ -6,7 +6,7 @@ use std::time::Duration;
 use kodo_api::{self as api, Bytes, Device, Machine, Output, Watchdog};
 use serde::Serialize;
 
-use crate::cluster::nodes::Node;
+use crate::cluster::nodes::ReachableNode;
 use crate::output::table::table;
 use crate::output::text::printable;
 use kodo_settings::time::span;
@@ -64,7 +64,7 @@ pub(super) fn milliseconds(time: Duration) -> u64 {
 
 impl Hardware {
     /// Queries a node for a description of its hardware. What the node does not report stays empty.
-    pub(super) fn of(Node { name, client, status, .. }: &Node) -> Hardware {
+    pub(super) fn of(ReachableNode { name, client, status, .. }: &ReachableNode) -> Hardware {
         let log = client.get::<Output>(api::KERNEL_LOG).map(|log| log.lines).unwrap_or_default();
         let identity = ["DMI: ", "smpboot: CPU0: ", "Linux version "].iter().filter_map(|label| {
             let (_, text) = log.iter().find_map(|line| line.text.split_once(label))?;

@@ -7,7 +7,7 @@ use kodo_api::{
 };
 
 use super::bench::{DrillRun, Outcome, send_command, status};
-use crate::cluster::nodes::Node;
+use crate::cluster::nodes::ReachableNode;
 use kodo_settings::time::span;
 
 pub(super) const WATCHDOG_ADVICE: &str = "turn the watchdog on in the firmware or the BMC, or name another `driver` in [watchdog], such as \"ipmi_watchdog\"; \
@@ -21,14 +21,14 @@ fn boot_id(status: &Status) -> Option<&String> {
 }
 
 /// The events that a node has logged itself since its boot.
-fn events(node: &Node) -> Outcome<Vec<Event>> {
+fn events(node: &ReachableNode) -> Outcome<Vec<Event>> {
     let events = node.client.get::<Events>(&format!("{}?after=0", api::EVENTS));
     events.map(|all| all.events).map_err(|failure| failure.to_string())
 }
 
 /// Runs the step that kills a node's services, and clears the failure counts afterwards. Does
 /// nothing if the node runs no service.
-fn kill_services(drill: &mut DrillRun<'_>, node: &Node) -> Outcome {
+fn kill_services(drill: &mut DrillRun<'_>, node: &ReachableNode) -> Outcome {
     let processes =
         node.client.get::<Processes>(api::PROCESSES).map_err(|failure| failure.to_string())?;
     if processes.processes.iter().all(|process| process.service.is_none()) {
@@ -73,7 +73,7 @@ fn kill_services(drill: &mut DrillRun<'_>, node: &Node) -> Outcome {
 /// `timeout` it fails, with `explanation` in the message.
 fn crash(
     drill: &DrillRun<'_>,
-    node: &Node,
+    node: &ReachableNode,
     kind: DrillKind,
     timeout: Duration,
     explanation: &str,
@@ -104,7 +104,7 @@ fn crash(
 
 /// Makes PID 1 hang, and checks that the watchdog resets the node in time. `reboot` is the time
 /// that the node needed to return after a panic. Returns a remark for the report.
-fn hang(drill: &mut DrillRun<'_>, node: &Node, reboot: Duration) -> Outcome<String> {
+fn hang(drill: &mut DrillRun<'_>, node: &ReachableNode, reboot: Duration) -> Outcome<String> {
     let watchdog = status(node)?
         .watchdog
         .ok_or_else(|| format!("{} has no watchdog\n  try: {WATCHDOG_ADVICE}", node.name))?;

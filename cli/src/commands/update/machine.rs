@@ -35,7 +35,7 @@ const MAX_UPLOADS: u8 = 3;
 
 /// What the operator asked for.
 #[derive(Clone, Debug)]
-pub(super) struct Goal {
+pub(super) struct UpdateGoal {
     /// Name of the new image.
     pub(super) image: String,
     /// The addresses of the nodes, in the order of their turns.
@@ -46,7 +46,7 @@ pub(super) struct Goal {
     pub(super) accept_outage: bool,
 }
 
-/// The next thing to do. Nodes are positions in [`Goal::nodes`].
+/// The next thing to do. Nodes are positions in [`UpdateGoal::nodes`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     /// Show this progress, and pause.
@@ -109,7 +109,7 @@ enum Phase {
 
 /// The state of a node with regard to the update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Condition {
+enum NodeUpdateState {
     Silent,
     NoDisk,
     Leaving,
@@ -124,7 +124,7 @@ enum Condition {
 #[derive(Clone, Debug)]
 struct Node {
     name: String,
-    condition: Condition,
+    condition: NodeUpdateState,
     since: Duration,
     /// It was seen with the new image, or rebooted for it. Another image means a rollback.
     switched: bool,
@@ -142,7 +142,7 @@ struct Node {
 
 #[derive(Debug)]
 pub(super) struct UpdateMachine {
-    goal: Goal,
+    goal: UpdateGoal,
     nodes: Vec<Node>,
     phase: Phase,
     /// When the phase began, or last made progress.
@@ -156,10 +156,10 @@ pub(super) struct UpdateMachine {
 
 impl UpdateMachine {
     /// Time counts from zero.
-    pub(super) fn new(goal: Goal) -> UpdateMachine {
+    pub(super) fn new(goal: UpdateGoal) -> UpdateMachine {
         let node = |address: &String| Node {
             name: address.clone(),
-            condition: Condition::Silent,
+            condition: NodeUpdateState::Silent,
             since: Duration::ZERO,
             switched: false,
             defect: None,
@@ -258,9 +258,11 @@ impl UpdateMachine {
             | Phase::Leave(n) => n,
         };
         // Something else happened to this node, or another one began a trial.
-        let busy =
-            |node: &Node| matches!(node.condition, Condition::OnTrial | Condition::Unhealthy);
-        let report = reports[n].as_ref().filter(|_| self.nodes[n].condition == Condition::Outdated);
+        let busy = |node: &Node| {
+            matches!(node.condition, NodeUpdateState::OnTrial | NodeUpdateState::Unhealthy)
+        };
+        let report =
+            reports[n].as_ref().filter(|_| self.nodes[n].condition == NodeUpdateState::Outdated);
         let Some(report) = report.filter(|_| !self.nodes.iter().any(busy)) else {
             return self.enter(now, Phase::Choose);
         };
@@ -353,16 +355,17 @@ impl UpdateMachine {
     /// Waits until no node is away, on trial or unhealthy, and then begins the turn of the first
     /// outdated node. `None` if only the phase has changed.
     fn choose_next_node(&mut self, now: Duration, reports: &[Option<Report>]) -> Option<Action> {
-        let outdated = self.nodes.iter().position(|node| node.condition == Condition::Outdated);
+        let outdated =
+            self.nodes.iter().position(|node| node.condition == NodeUpdateState::Outdated);
         let mut waiting_for = None;
         for (n, report) in reports.iter().enumerate() {
             let node = &self.nodes[n];
             let skipped = self.goal.accept_outage && outdated.is_some() && !node.switched;
             match self.examine(now, n, report.as_ref(), reports) {
-                Some(_) if node.condition == Condition::Silent && skipped => {}
+                Some(_) if node.condition == NodeUpdateState::Silent && skipped => {}
                 Some(Action::Fail(why)) if self.goal.served && node.switched => {
                     // Only this command can make a network-booted node return.
-                    let runs = node.condition != Condition::Outdated;
+                    let runs = node.condition != NodeUpdateState::Outdated;
                     self.failure = Some(why);
                     return self.enter(now, Phase::Withdraw(n, runs));
                 }
@@ -413,7 +416,7 @@ impl UpdateMachine {
         let defect = report.and_then(|report| report.defect.as_ref());
         let defect = defect.map_or(String::new(), |defect| format!(": {defect}"));
         let (what, timeout) = match node.condition {
-            Condition::Silent => {
+            NodeUpdateState::Silent => {
                 let mut silences = all.iter().flatten().filter_map(|report| report.peer_silent);
                 let recent = silences.any(|silent| silent < RECENT_SILENCE);
                 let timeout = if node.switched || recent { BOOT_TIMEOUT } else { ANSWER_TIMEOUT };
@@ -425,28 +428,28 @@ impl UpdateMachine {
                     Action::Unreachable(Error::unknown(what).hint(advice))
                 });
             }
-            Condition::NoDisk if lasted < RECOVERY_TIMEOUT => {
+            NodeUpdateState::NoDisk if lasted < RECOVERY_TIMEOUT => {
                 ("looks for its boot disk".to_owned(), RECOVERY_TIMEOUT)
             }
-            Condition::NoDisk => {
+            NodeUpdateState::NoDisk => {
                 ("has not found the disk that it booted from".to_owned(), RECOVERY_TIMEOUT)
             }
-            Condition::Leaving => ("hands over its groups".to_owned(), BOOT_TIMEOUT),
-            Condition::OnTrial => (format!("has its image on trial{defect}"), BOOT_TIMEOUT),
-            Condition::Unhealthy => {
+            NodeUpdateState::Leaving => ("hands over its groups".to_owned(), BOOT_TIMEOUT),
+            NodeUpdateState::OnTrial => (format!("has its image on trial{defect}"), BOOT_TIMEOUT),
+            NodeUpdateState::Unhealthy => {
                 (format!("is not healthy with the new image{defect}"), RECOVERY_TIMEOUT)
             }
-            Condition::Healthy if self.goal.served && lasted < TRIAL_TIME => {
+            NodeUpdateState::Healthy if self.goal.served && lasted < TRIAL_TIME => {
                 ("has its image on trial".to_owned(), BOOT_TIMEOUT)
             }
-            Condition::Healthy if node.announced => return None,
-            Condition::Healthy if node.pending => {
+            NodeUpdateState::Healthy if node.announced => return None,
+            NodeUpdateState::Healthy if node.pending => {
                 return Some(Action::Say(format!("{name} runs the new image, and is healthy")));
             }
-            Condition::Healthy => {
+            NodeUpdateState::Healthy => {
                 return Some(Action::Say(format!("{name} runs this image already")));
             }
-            Condition::Outdated if node.switched => {
+            NodeUpdateState::Outdated if node.switched => {
                 let reason =
                     report.and_then(|report| report.rollback.as_ref()).or(node.defect.as_ref());
                 let reason =
@@ -457,7 +460,7 @@ impl UpdateMachine {
                     error.hint("correct the image; no further node was changed"),
                 ));
             }
-            Condition::Outdated => return None,
+            NodeUpdateState::Outdated => return None,
         };
         Some(if lasted < timeout {
             Action::Wait(format!("{name} {what}"))
@@ -473,19 +476,19 @@ impl Node {
     /// Updates the node's condition from its latest report. `image` is the new image.
     fn observe(&mut self, now: Duration, report: Option<&Report>, image: &str) {
         let condition = match report {
-            None => Condition::Silent,
-            Some(report) if report.leaving => Condition::Leaving,
-            Some(Report { trial: None, .. }) => Condition::NoDisk,
-            Some(Report { trial: Some(Trial::Running), .. }) => Condition::OnTrial,
-            Some(report) if report.image != image => Condition::Outdated,
-            Some(Report { defect: Some(_), .. }) => Condition::Unhealthy,
-            Some(_) => Condition::Healthy,
+            None => NodeUpdateState::Silent,
+            Some(report) if report.leaving => NodeUpdateState::Leaving,
+            Some(Report { trial: None, .. }) => NodeUpdateState::NoDisk,
+            Some(Report { trial: Some(Trial::Running), .. }) => NodeUpdateState::OnTrial,
+            Some(report) if report.image != image => NodeUpdateState::Outdated,
+            Some(Report { defect: Some(_), .. }) => NodeUpdateState::Unhealthy,
+            Some(_) => NodeUpdateState::Healthy,
         };
         if condition != self.condition {
             self.condition = condition;
             self.since = now;
         }
-        self.pending |= condition != Condition::Healthy;
+        self.pending |= condition != NodeUpdateState::Healthy;
         let Some(report) = report else {
             return;
         };

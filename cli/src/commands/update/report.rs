@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kodo_api::{ClusterRole, Defect, Group, GroupState, Node, Slots, Status, Trial};
+use kodo_api::{ClusterRole, Group, GroupState, ImageDefect, Node, Slots, Status, Trial};
 
 /// One node, as it describes itself.
 #[derive(Clone, Debug, Default)]
@@ -45,7 +45,7 @@ impl Report {
             guarded: slots.guarded,
             leaving: slots.leaving || own.is_some_and(is_leaving),
             cancelled: slots.cancelled.clone(),
-            defect: Defect::of(status).map(|defect| defect.to_string()),
+            defect: ImageDefect::of(status).map(|defect| defect.to_string()),
             rollback: rollback.map(|rollback| {
                 format!("{}\n  {}", rollback.reason, rollback.output).trim_end().to_owned()
             }),

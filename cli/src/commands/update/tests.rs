@@ -8,7 +8,7 @@ use std::time::Duration;
 use fastrand::Rng;
 use kodo_api::Trial;
 
-use super::machine::{Action, Goal, Outcome, Request, UpdateMachine};
+use super::machine::{Action, Outcome, Request, UpdateGoal, UpdateMachine};
 use super::report::Report;
 
 const SEEDS: u64 = 500;
@@ -202,7 +202,7 @@ impl ClusterModel {
 
     /// Runs the command once. `None` if the operator interrupted it.
     fn run(&mut self, interrupted_at: Option<u32>) -> Option<Result<(), String>> {
-        let mut machine = UpdateMachine::new(Goal {
+        let mut machine = UpdateMachine::new(UpdateGoal {
             image: "new".to_owned(),
             nodes: (0..self.nodes.len()).map(|n| format!("192.0.2.{n}")).collect(),
             served: false,
@@ -311,7 +311,7 @@ fn the_running_image_clears_a_rollback() {
 #[test]
 fn an_unhealthy_network_booted_node_is_withdrawn_and_rebooted() {
     let nodes = vec!["192.0.2.1".to_owned()];
-    let goal = Goal { image: "new".to_owned(), nodes, served: true, accept_outage: false };
+    let goal = UpdateGoal { image: "new".to_owned(), nodes, served: true, accept_outage: false };
     let mut machine = UpdateMachine::new(goal);
     let reports = [Some(Report {
         image: "new".to_owned(),

@@ -10,8 +10,8 @@ use kodo_config::Cluster;
 use kodo_sealed::archive::{Plan, Summary};
 
 use super::{Arguments, NodeVolume};
-use crate::cluster::access::Access;
-use crate::cluster::transfer::{self, IncomingFiles, MountedVolume, Replacement, Session};
+use crate::cluster::access::NodeAccess;
+use crate::cluster::transfer::{self, IncomingFiles, MountedVolume, PendingReplacement, Session};
 use crate::error::Error;
 use crate::local::cluster_file::load_cluster;
 
@@ -20,7 +20,7 @@ const PIPE: &str = "-";
 
 pub(super) fn run(
     args: &Arguments,
-    access: &Access,
+    access: &NodeAccess,
     direction: Direction,
     found: &[NodeVolume],
 ) -> Result<(), Error> {
@@ -100,7 +100,7 @@ fn import(
     })?;
     let target = target()?;
     let plan = Plan { in_place: args.in_place, ..plan };
-    let replacement = Replacement::describe(&target, cluster, plan, names.as_ref())?;
+    let replacement = PendingReplacement::describe(&target, cluster, plan, names.as_ref())?;
     args.confirm(&format!("Import {file}, and restart the services of {}?", args.volume))?;
     let entries = replacement.run(|session| session.upload(input, size))?;
     eprintln!("imported {entries} files, directories and links");

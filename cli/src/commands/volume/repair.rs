@@ -6,7 +6,7 @@ use kodo_api::{CopyState, OperatorCommand, VolumeKind};
 use kodo_sealed::disks::{Command, Request, Step};
 
 use super::{Arguments, NodeVolume};
-use crate::cluster::disks::Session;
+use crate::cluster::disks::DiskSession;
 use crate::cluster::groups;
 use crate::error::Error;
 use crate::output::terminal::print;
@@ -20,7 +20,7 @@ pub(super) fn run(args: &Arguments, cluster: &Path, found: &[NodeVolume]) -> Res
     let status = client.status()?;
     let group = groups::group_of(&status, name)
         .ok_or_else(|| Error::refused(format!("{name} is in no group")))?;
-    let session = Session::new(client, node, cluster)?;
+    let session = DiskSession::new(client, node, cluster)?;
     let Some(plan) = session.plan(Command::Repair(name.clone()))? else { return Ok(()) };
     let compared = volume.kind == VolumeKind::Mirrored && volume.copy == CopyState::InSync;
     args.confirm(&format!(

@@ -27,7 +27,7 @@ pub(super) struct KnownCluster {
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct List {
+struct ClusterList {
     cluster: Vec<Entry>,
 }
 
@@ -89,7 +89,7 @@ fn read_file(file: &Path) -> Result<Vec<KnownCluster>, String> {
     if table.get("cluster").is_some_and(toml::Value::is_table) {
         return from_cluster_file(file, &text).map(|cluster| vec![cluster]);
     }
-    let list: List = toml::from_str(&text).map_err(|error| format!("{error}"))?;
+    let list: ClusterList = toml::from_str(&text).map_err(|error| format!("{error}"))?;
     list.cluster
         .into_iter()
         .map(|entry| {
@@ -159,17 +159,17 @@ mod tests {
     }
 
     /// A directory with these files. Dropping it deletes them.
-    struct Files(PathBuf);
+    struct TemporaryFiles(PathBuf);
 
-    impl Files {
-        fn new(test: &str, files: &[(&str, &str)]) -> Files {
+    impl TemporaryFiles {
+        fn new(test: &str, files: &[(&str, &str)]) -> TemporaryFiles {
             let directory =
                 std::env::temp_dir().join(format!("kodo-clusters-{test}-{}", std::process::id()));
             fs::create_dir_all(&directory).unwrap();
             for (name, text) in files {
                 fs::write(directory.join(name), text).unwrap();
             }
-            Files(directory)
+            TemporaryFiles(directory)
         }
 
         fn read(&self, names: &[&str]) -> Result<Vec<KnownCluster>, String> {
@@ -178,7 +178,7 @@ mod tests {
         }
     }
 
-    impl Drop for Files {
+    impl Drop for TemporaryFiles {
         fn drop(&mut self) {
             let _ = fs::remove_dir_all(&self.0);
         }
@@ -191,7 +191,7 @@ mod tests {
              [[cluster]]\nname = \"shop\"\nkey = \"{ONE}\"\n"
         );
         let keys = format!("{ONE}\n{}\n", two());
-        let files = Files::new("list", &[("list.toml", &list), ("web.key", &keys)]);
+        let files = TemporaryFiles::new("list", &[("list.toml", &list), ("web.key", &keys)]);
         let served = files.read(&["list.toml"]).unwrap();
         assert_eq!((served[0].keys.len(), served[1].keys.len()), (2, 1));
         assert_eq!((&*served[0].name, &*served[1].name), ("web", "shop"));
@@ -205,7 +205,7 @@ mod tests {
             .replace("split_brain = \"ping\"", "split_brain = \"witness\"")
             .replace("ping = [\"192.168.0.1\"]\n", "")
             + "\n[witness]\naddress = \"192.168.0.5\"\nkey_file = \"witness.key\"\n";
-        let files = Files::new(
+        let files = TemporaryFiles::new(
             "file",
             &[("web.toml", &file), ("witness.key", &format!("{ONE}\n{}", two()))],
         );
@@ -213,7 +213,7 @@ mod tests {
         assert_eq!(served[0].keys.len(), 2);
         assert_eq!(served[0].name, "web");
         assert_eq!(served[0].nodes, ["node1", "node2"]);
-        let files = Files::new("without", &[("web.toml", example)]);
+        let files = TemporaryFiles::new("without", &[("web.toml", example)]);
         let why = files.read(&["web.toml"]).unwrap_err();
         assert!(why.contains("no `[witness]` table"), "{why}");
     }
@@ -231,7 +231,7 @@ mod tests {
             ("cluster = 3".into(), "invalid type"),
             ("= 3".into(), "line 1"),
         ] {
-            let files = Files::new("mistakes", &[("list.toml", &text)]);
+            let files = TemporaryFiles::new("mistakes", &[("list.toml", &text)]);
             let why = files.read(&["list.toml"]).unwrap_err();
             assert!(why.contains(expect), "{why}");
         }
@@ -243,7 +243,7 @@ mod tests {
     fn one_name_with_two_keys_is_two_clusters() {
         let entry = |key: &str| format!("[[cluster]]\nname = \"web\"\nkey = \"{key}\"\n");
         let text = entry(ONE) + &entry(&two());
-        let files = Files::new("names", &[("list.toml", &text)]);
+        let files = TemporaryFiles::new("names", &[("list.toml", &text)]);
         assert_eq!(files.read(&["list.toml"]).unwrap().len(), 2);
     }
 }

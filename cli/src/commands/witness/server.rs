@@ -1,7 +1,7 @@
 //! The witness's server: decides for every cluster, and writes the log.
 //!
-//! Owns one [`Granter`] for each cluster, and the texts of the log. Callers pass the time. Every
-//! table has a limit: unknown and forged questions are only counted.
+//! Owns one [`VoteGranter`] for each cluster, and the texts of the log. Callers pass the time.
+//! Every table has a limit: unknown and forged questions are only counted.
 
 use std::collections::HashMap;
 use std::mem::discriminant;
@@ -12,9 +12,9 @@ use itertools::Itertools as _;
 use kodo_api::Level;
 use kodo_config::Cluster;
 use kodo_engine::limits::NODES;
-use kodo_engine::surface::Reject;
+use kodo_engine::surface::RejectReason;
 use kodo_engine::witness::codec::cluster_of;
-use kodo_engine::witness::{Answer, Codec, Granter, Question, WitnessFrame, WitnessVerdict};
+use kodo_engine::witness::{Answer, Codec, Question, VoteGranter, WitnessFrame, WitnessVerdict};
 use kodo_engine::{NodeId, NodeSet, Now};
 use kodo_settings::time::RoundedDuration;
 
@@ -43,7 +43,7 @@ pub(super) struct Server {
     /// Whether a record may have changed since the last write.
     has_unstored: bool,
     is_disk_failing: bool,
-    rejects: Rejects,
+    rejects: RejectCounters,
     lines: Vec<LogLine>,
 }
 
@@ -54,7 +54,7 @@ struct ServedCluster {
     label: String,
     nodes: Vec<String>,
     codecs: Vec<Codec>,
-    granter: Granter,
+    granter: VoteGranter,
     known_nodes: [Option<KnownNode>; NODES],
     /// The holders of grants in the last log line about them.
     last_logged: Vec<(NodeId, NodeSet)>,
@@ -90,7 +90,7 @@ impl KnownNode {
 
 /// Datagrams that were rejected since the start.
 #[derive(Default)]
-struct Rejects {
+struct RejectCounters {
     malformed: u64,
     unknown: u64,
     forged: u64,
@@ -100,7 +100,7 @@ struct Rejects {
     last_logged: (u64, Option<Now>),
 }
 
-impl Rejects {
+impl RejectCounters {
     fn total(&self) -> u64 {
         self.malformed + self.unknown + self.forged + self.replayed
     }
@@ -126,7 +126,7 @@ impl Server {
             by_id.entry(id).or_default().push(n);
             clusters.push(ServedCluster {
                 codecs: cluster.keys.iter().map(|key| Codec::new(id, key)).collect(),
-                granter: Granter::new(new_run_id()?, hold_off, now, records),
+                granter: VoteGranter::new(new_run_id()?, hold_off, now, records),
                 name: cluster.name,
                 label,
                 nodes: cluster.nodes,
@@ -141,7 +141,7 @@ impl Server {
             is_hold_off_over: false,
             has_unstored: false,
             is_disk_failing: false,
-            rejects: Rejects::default(),
+            rejects: RejectCounters::default(),
             lines: Vec::new(),
         })
     }
@@ -175,9 +175,9 @@ impl Server {
             Err(reject) => {
                 let rejects = &mut self.rejects;
                 *match reject {
-                    Reject::OtherCluster => &mut rejects.unknown,
-                    Reject::Forged => &mut rejects.forged,
-                    Reject::Replayed => &mut rejects.replayed,
+                    RejectReason::OtherCluster => &mut rejects.unknown,
+                    RejectReason::Forged => &mut rejects.forged,
+                    RejectReason::Replayed => &mut rejects.replayed,
                     _ => &mut rejects.malformed,
                 } += 1;
                 rejects.newest = Some(from);
@@ -193,7 +193,7 @@ impl Server {
 
     /// The records that belong in the state directory.
     pub(super) fn tables(&self) -> Tables {
-        let table = |granter: &Granter| granter.unstored().unwrap_or_else(|| granter.records());
+        let table = |granter: &VoteGranter| granter.unstored().unwrap_or_else(|| granter.records());
         self.clusters
             .iter()
             .map(|cluster| (cluster.label.clone(), table(&cluster.granter)))
@@ -255,15 +255,15 @@ impl Server {
     }
 
     /// Finds the cluster whose key signed a question.
-    fn open(&self, bytes: &[u8]) -> Result<(usize, usize, Question), Reject> {
-        let id = cluster_of(bytes).ok_or(Reject::Malformed)?;
-        let candidates = self.by_id.get(&id).ok_or(Reject::OtherCluster)?;
-        let mut why = Reject::Forged;
+    fn open(&self, bytes: &[u8]) -> Result<(usize, usize, Question), RejectReason> {
+        let id = cluster_of(bytes).ok_or(RejectReason::Malformed)?;
+        let candidates = self.by_id.get(&id).ok_or(RejectReason::OtherCluster)?;
+        let mut why = RejectReason::Forged;
         for cluster in candidates {
             for (n, codec) in self.clusters[*cluster].codecs.iter().enumerate() {
                 match codec.question(bytes) {
                     Ok(question) => return Ok((*cluster, n, question)),
-                    Err(Reject::Forged) => {}
+                    Err(RejectReason::Forged) => {}
                     Err(other) => why = other,
                 }
             }

@@ -11,7 +11,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
 use kodo_engine::limits;
-use kodo_engine::record::{Record, Table};
+use kodo_engine::record::{ArbiterRecord, Table};
 use serde::{Deserialize, Serialize};
 
 const FILE: &str = "records.json";
@@ -21,9 +21,9 @@ const VERSION: u32 = 1;
 pub(super) type Tables = BTreeMap<String, Table>;
 
 #[derive(Serialize, Deserialize)]
-struct Content {
+struct StoredState {
     version: u32,
-    clusters: BTreeMap<String, Vec<Record>>,
+    clusters: BTreeMap<String, Vec<ArbiterRecord>>,
 }
 
 /// Makes the state directory the working directory, so that it stays within reach when root is
@@ -40,14 +40,14 @@ pub(super) fn enter(path: &Path, user: u32) -> Result<(), String> {
 }
 
 /// A state directory that this process has locked.
-pub(super) struct Directory {
+pub(super) struct LockedDirectory {
     path: PathBuf,
     _lock: File,
 }
 
-impl Directory {
+impl LockedDirectory {
     /// Locks the directory, and reads its records. Messages call it `name`.
-    pub(super) fn open(path: &Path, name: &Path) -> Result<(Directory, Tables), String> {
+    pub(super) fn open(path: &Path, name: &Path) -> Result<(LockedDirectory, Tables), String> {
         let shown = name.display();
         let unwritable = |error: io::Error| {
             format!(
@@ -57,7 +57,7 @@ impl Directory {
         };
         let lock = File::open(path).map_err(unwritable)?;
         lock.try_lock().map_err(|error| format!("another witness uses {shown}: {error}"))?;
-        let directory = Directory { path: path.to_owned(), _lock: lock };
+        let directory = LockedDirectory { path: path.to_owned(), _lock: lock };
         let tables = directory.read().map_err(|why| {
             format!(
                 "{}: {why}. Delete this file and restart the witness. Nodes whose replicas are in \
@@ -74,11 +74,12 @@ impl Directory {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Tables::new()),
             read => read.map_err(|error| error.to_string())?,
         };
-        let content: Content = serde_json::from_slice(&bytes).map_err(|error| error.to_string())?;
+        let content: StoredState =
+            serde_json::from_slice(&bytes).map_err(|error| error.to_string())?;
         if content.version != VERSION {
             return Err(format!("a newer release has written version {}", content.version));
         }
-        let table = |records: Vec<Record>| std::array::from_fn(|n| records.get(n).copied());
+        let table = |records: Vec<ArbiterRecord>| std::array::from_fn(|n| records.get(n).copied());
         Ok(content.clusters.into_iter().map(|(name, records)| (name, table(records))).collect())
     }
 
@@ -88,7 +89,7 @@ impl Directory {
         let clusters = tables.iter().map(|(name, table)| (name.clone(), records(table))).collect();
         let next = self.path.join(FILE).with_extension("next");
         let mut file = File::create(&next)?;
-        file.write_all(&serde_json::to_vec_pretty(&Content { version: VERSION, clusters })?)?;
+        file.write_all(&serde_json::to_vec_pretty(&StoredState { version: VERSION, clusters })?)?;
         file.sync_all()?;
         fs::rename(next, self.path.join(FILE))?;
         File::open(&self.path)?.sync_all()
@@ -107,7 +108,7 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    pub(super) fn start(directory: Directory, now: Duration) -> io::Result<Writer> {
+    pub(super) fn start(directory: LockedDirectory, now: Duration) -> io::Result<Writer> {
         let (requests, queue) = channel::<Tables>();
         let (finished, results) = channel();
         std::thread::Builder::new().spawn(move || {
@@ -166,9 +167,9 @@ mod tests {
             {"volume":7,"generation":{"id":2147483649,"number":3},"claimant":1}]}}"#;
         fs::write(place.path().join(FILE), text).unwrap();
         let generation = Generation { id: 1 << 31 | 1, number: 3 };
-        let record = Record { volume: 7, generation, claimant: Some(NodeId(1)) };
+        let record = ArbiterRecord { volume: 7, generation, claimant: Some(NodeId(1)) };
         for _ in 0..2 {
-            let (_directory, tables) = Directory::open(place.path(), place.path()).unwrap();
+            let (_directory, tables) = LockedDirectory::open(place.path(), place.path()).unwrap();
             assert_eq!(tables["web"], [Some(record), None, None, None]);
         }
     }
@@ -176,8 +177,9 @@ mod tests {
     #[test]
     fn damaged_file_and_second_witness_are_refused() {
         let place = tempfile::tempdir().unwrap();
-        let refusal = || Directory::open(place.path(), place.path()).err().expect("a refusal");
-        let first = Directory::open(place.path(), place.path()).unwrap();
+        let refusal =
+            || LockedDirectory::open(place.path(), place.path()).err().expect("a refusal");
+        let first = LockedDirectory::open(place.path(), place.path()).unwrap();
         assert!(refusal().starts_with("another witness uses"));
         drop(first);
         for text in ["", "{", r#"{"version":2,"clusters":{}}"#] {

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::disk::MARGIN;
-use crate::disk::tables::{self, Kind, Partition};
-use crate::progress::Silent;
+use crate::disk::tables::{self, Partition, PartitionType};
+use crate::progress::NoProgress;
 use gptman::{GPT, GPTPartitionEntry};
 use kodo_partitions::install::OWN;
 use std::process::Command;
@@ -41,8 +41,9 @@ impl Fixture {
         let mut file = crate::private::create_private(&path).unwrap();
         let sizes = [1, 1, 1, slot, slot, 1];
         let parts = OWN.iter().chain(&STATES).zip(sizes);
-        let mut parts: Vec<_> =
-            parts.map(|(name, size)| Partition::new(name, Kind::Data, size * MIB)).collect();
+        let mut parts: Vec<_> = parts
+            .map(|(name, size)| Partition::new(name, PartitionType::Data, size * MIB))
+            .collect();
         let end = tables::place(&mut parts, MARGIN);
         file.set_len(end).unwrap();
         file.write_all_at(b"boot code", 0).unwrap();
@@ -52,9 +53,9 @@ impl Fixture {
     }
 
     fn install(&self, slot: u64, data: &[&str]) -> Result<()> {
-        let mut target = Target::new(self.open(), &self.path("disk"), 512)?;
+        let mut target = InstallTarget::new(self.open(), &self.path("disk"), 512)?;
         target.keep(data, &STATES)?;
-        target.install(&self.image(slot), &mut Silent)
+        target.install(&self.image(slot), &mut NoProgress)
     }
 
     fn sgdisk(&self, arguments: &[&str]) -> String {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io::Read;
 
-use super::super::unpack::{Room, UnpackError, is_file, normalize_path};
+use super::super::unpack::{RemainingSpace, UnpackError, is_file, normalize_path};
 use crate::archive::join;
 use crate::limits;
 
@@ -26,13 +26,13 @@ impl Size {
 /// The sizes of a root's files, as the headers of its layers give them.
 pub(super) struct SizeSurvey {
     /// What further layers may contain.
-    pub(super) room: Room,
+    pub(super) room: RemainingSpace,
     sizes: BTreeMap<String, u64>,
 }
 
 impl Default for SizeSurvey {
     fn default() -> Self {
-        SizeSurvey { room: Room::of_layers(), sizes: BTreeMap::new() }
+        SizeSurvey { room: RemainingSpace::of_layers(), sizes: BTreeMap::new() }
     }
 }
 

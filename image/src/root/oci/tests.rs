@@ -1,7 +1,7 @@
 //! Container images as tools write them, and malformed ones.
 
 use super::*;
-use crate::archive::Node;
+use crate::archive::EntryContent;
 use crate::root::unpack::tests::{TestEntry, archive, file};
 use serde_json::{Value, json};
 use std::io::Cursor;
@@ -174,7 +174,7 @@ fn home_is_set_unless_the_image_sets_it() {
 #[test]
 fn a_working_directory_that_no_layer_has_is_made() {
     let image = parse(tar_of(&docker())).expect("reads");
-    assert_eq!(image.tree.get("srv").expect("made").node, Node::Directory);
+    assert_eq!(image.tree.get("srv").expect("made").node, EntryContent::Directory);
     let mut climbing = config(&layers());
     climbing["config"]["WorkingDir"] = "/../srv/../../etc".into();
     let image = parse(tar_of(&layout(&layers(), &climbing, gzip))).expect("reads");

@@ -52,10 +52,10 @@ pub(crate) fn archive(entries: &[TestEntry<'_>]) -> Vec<u8> {
 
 fn unpack_into(
     tree: &mut Tree,
-    rules: Rules,
+    rules: MergeRules,
     entries: &[TestEntry<'_>],
 ) -> Result<(), UnpackError> {
-    let mut room = Room::default();
+    let mut room = RemainingSpace::default();
     Unpacker::new(tree, &mut room, rules, "test").archive(archive(entries).as_slice())
 }
 
@@ -63,14 +63,14 @@ fn unpack_into(
 fn layers(all: &[&[TestEntry<'_>]]) -> Result<Vec<String>, UnpackError> {
     let mut tree = Tree::default();
     for layer in all {
-        unpack_into(&mut tree, Rules::Layer, layer)?;
+        unpack_into(&mut tree, MergeRules::Layer, layer)?;
     }
     let shown = |(path, entry): (&str, &Entry)| match &entry.node {
-        Node::Directory => format!("{path}/"),
-        Node::File(content) => format!("{path}={}", String::from_utf8_lossy(content)),
-        Node::Symlink(target) => format!("{path}->{target}"),
-        Node::Fifo => format!("{path}|"),
-        Node::CharDevice { .. } => unreachable!("left out"),
+        EntryContent::Directory => format!("{path}/"),
+        EntryContent::File(content) => format!("{path}={}", String::from_utf8_lossy(content)),
+        EntryContent::Symlink(target) => format!("{path}->{target}"),
+        EntryContent::Fifo => format!("{path}|"),
+        EntryContent::CharDevice { .. } => unreachable!("left out"),
     };
     Ok(tree.entries().map(shown).collect())
 }
@@ -168,7 +168,7 @@ fn unknown_entry_type_is_refused() {
 fn hard_links_share_a_file_of_the_root() {
     let mut tree = Tree::default();
     let hard = entry_of_kind(tar::EntryType::Link, "bin/b", "bin/a");
-    unpack_into(&mut tree, Rules::Layer, &[file("bin/a", b"program"), hard]).expect("unpacks");
+    unpack_into(&mut tree, MergeRules::Layer, &[file("bin/a", b"program"), hard]).expect("unpacks");
     assert_eq!(tree.size(), 7, "one file with two names");
     for target in ["bin/none", "bin"] {
         let hard = entry_of_kind(
@@ -188,7 +188,7 @@ fn setuid_bits_are_dropped_and_owners_are_kept() {
     let mut tree = Tree::default();
     let mut made = file("su", b"x");
     made.mode = 0o6755;
-    unpack_into(&mut tree, Rules::Layer, &[made]).expect("unpacks");
+    unpack_into(&mut tree, MergeRules::Layer, &[made]).expect("unpacks");
     let entry = tree.get("su").expect("su");
     assert_eq!((entry.mode, entry.owner), (0o755, (7, 8)));
 }
@@ -204,11 +204,11 @@ fn packages_keep_links_to_directories_and_layers_replace_them() {
     };
     let mut package = merged();
     let mut layer = merged();
-    unpack_into(&mut package, Rules::Package, entries).expect("package");
-    unpack_into(&mut layer, Rules::Layer, entries).expect("layer");
+    unpack_into(&mut package, MergeRules::Package, entries).expect("package");
+    unpack_into(&mut layer, MergeRules::Layer, entries).expect("layer");
     assert!(package.get("usr/lib/x").is_some() && layer.get("lib/x").is_some());
     // Packages have no whiteouts.
-    unpack_into(&mut package, Rules::Package, &[file("lib/.wh.x", b"")]).expect("package");
+    unpack_into(&mut package, MergeRules::Package, &[file("lib/.wh.x", b"")]).expect("package");
     assert!(package.get("usr/lib/x").is_some());
 }
 
@@ -220,18 +220,19 @@ fn sizes_are_bounded_before_anything_is_read() {
     header.set_mode(0o644);
     header.set_cksum();
     let mut tree = Tree::default();
-    let mut room = Room::default();
-    let refused = Unpacker::new(&mut tree, &mut room, Rules::Layer, "test")
+    let mut room = RemainingSpace::default();
+    let refused = Unpacker::new(&mut tree, &mut room, MergeRules::Layer, "test")
         .archive(header.as_bytes().as_slice());
     assert_eq!(refused, Err(UnpackError::TooLarge("huge".into())));
-    let mut room = Room { bytes: 1000, entries: 3 };
+    let mut room = RemainingSpace { bytes: 1000, entries: 3 };
     let deep = archive(&[file("a/b/c/d", b"")]);
     let refused =
-        Unpacker::new(&mut tree, &mut room, Rules::Layer, "test").archive(deep.as_slice());
+        Unpacker::new(&mut tree, &mut room, MergeRules::Layer, "test").archive(deep.as_slice());
     assert_eq!(refused, Err(UnpackError::TooMany), "directories above count too");
     let mut cut = archive(&[file("a", &[7; 2000])]);
     cut.truncate(1000);
-    let mut room = Room::default();
-    let refused = Unpacker::new(&mut tree, &mut room, Rules::Layer, "test").archive(cut.as_slice());
+    let mut room = RemainingSpace::default();
+    let refused =
+        Unpacker::new(&mut tree, &mut room, MergeRules::Layer, "test").archive(cut.as_slice());
     assert!(matches!(refused, Err(UnpackError::Damaged(_))), "{refused:?}");
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 /// A node's report on its newest tenure of a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Claim {
+pub struct TenureClaim {
     /// The state of the tenure.
     pub hold: TenureState,
     /// The tenure's epoch; 0 if the node never held the group in this incarnation.
@@ -32,7 +32,7 @@ pub enum TenureState {
     Released,
 }
 
-impl Claim {
+impl TenureClaim {
     /// True while the exclusive resources may act.
     pub fn may_act(&self) -> bool {
         matches!(self.hold, TenureState::Holding | TenureState::Releasing)
@@ -53,7 +53,7 @@ pub enum ClaimVerdict {
 }
 
 /// Judges the claim `ours` of node `me` against `theirs` of node `peer`.
-pub fn judge(ours: &Claim, me: NodeId, theirs: &Claim, peer: NodeId) -> ClaimVerdict {
+pub fn judge(ours: &TenureClaim, me: NodeId, theirs: &TenureClaim, peer: NodeId) -> ClaimVerdict {
     if ours.hold != TenureState::Holding || theirs.tenure == 0 {
         return ClaimVerdict::NoConflict;
     }
@@ -81,12 +81,12 @@ mod tests {
     const A: NodeId = NodeId(0);
     const B: NodeId = NodeId(1);
 
-    fn claim(hold: TenureState, tenure: u64, over: Option<(u64, NodeId)>) -> Claim {
-        Claim { hold, tenure, over }
+    fn claim(hold: TenureState, tenure: u64, over: Option<(u64, NodeId)>) -> TenureClaim {
+        TenureClaim { hold, tenure, over }
     }
 
     #[track_caller]
-    fn check(a: Claim, b: Claim, expect_a: ClaimVerdict, expect_b: ClaimVerdict) {
+    fn check(a: TenureClaim, b: TenureClaim, expect_a: ClaimVerdict, expect_b: ClaimVerdict) {
         assert_eq!(judge(&a, A, &b, B), expect_a, "as A sees it");
         assert_eq!(judge(&b, B, &a, A), expect_b, "as B sees it");
     }

@@ -17,12 +17,12 @@ use hmac::{Hmac, KeyInit, Mac};
 use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 
-use crate::claims::Claim;
+use crate::claims::TenureClaim;
 use crate::config::Config;
 use crate::limits;
-use crate::operator::Register;
-use crate::surface::{Cause, Frame, Health, MemberState, Phase, Reject, View};
-use crate::table::Disk;
+use crate::operator::CommandRegister;
+use crate::surface::{AssignmentCause, Frame, GroupPhase, Health, MemberState, RejectReason, View};
+use crate::table::DiskStatus;
 use crate::types::{BootId, Key, NodeId, NodeSet, Now};
 
 /// Version of the layout. Frames of another version are malformed.
@@ -111,7 +111,7 @@ pub struct HeartbeatCore {
     /// Version of the plan that it makes (coordinator) or follows, under its view.
     pub plan: u32,
     /// The state of its disk, which holds operators' commands.
-    pub disk: Disk,
+    pub disk: DiskStatus,
     /// Its report on each group of its file.
     pub groups: Vec<GroupEntry, { limits::GROUPS }>,
 }
@@ -150,11 +150,11 @@ pub struct GroupEntry {
     #[serde(with = "postcard::fixint::le")]
     pub tag: u32,
     /// Its newest tenure.
-    pub claim: Claim,
+    pub claim: TenureClaim,
     /// True while the group must not run there, because of failures or an address conflict.
     pub banned: bool,
     /// The group's phase there. Other groups may wait for it.
-    pub phase: Phase,
+    pub phase: GroupPhase,
     /// Promotion score of its instance. `None` if this group cannot promote it. For a group with
     /// mirrored data, bits that say how its replica is. For one with balancers or routes, how many
     /// lack servers.
@@ -169,7 +169,7 @@ pub struct Assignment {
     /// The node that should run it, or none; several for a clone.
     pub nodes: NodeSet,
     /// The reason.
-    pub cause: Cause,
+    pub cause: AssignmentCause,
 }
 
 /// The echo: the newest heartbeats that a sender heard of a node.
@@ -188,12 +188,12 @@ pub struct Echo {
     /// Paths on which it was heard lately, one bit each.
     pub paths: u8,
     /// The sender's judgement of that incarnation.
-    pub acceptance: Acceptance,
+    pub acceptance: PeerAcceptance,
 }
 
 /// A sender's judgement of an incarnation that it hears.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Acceptance {
+pub enum PeerAcceptance {
     /// It has not proved itself yet.
     Candidate,
     /// It has proved itself.
@@ -210,7 +210,7 @@ pub struct Heartbeat {
     /// Its echoes.
     pub hears: Vec<Echo, { 2 * limits::NODES }>,
     /// Its statements about volumes, and some of the operator settings that it knows.
-    pub registers: Vec<Register, { limits::REGISTERS }>,
+    pub registers: Vec<CommandRegister, { limits::REGISTERS }>,
 }
 
 impl Heartbeat {
@@ -265,7 +265,7 @@ impl Codec {
         &self,
         core: &HeartbeatCore,
         echoes: impl Iterator<Item = Echo>,
-        registers: impl Iterator<Item = Register>,
+        registers: impl Iterator<Item = CommandRegister>,
         budget: usize,
     ) -> Frame {
         let mut bytes = Frame::new();
@@ -298,8 +298,8 @@ impl Codec {
     /// Checks and decodes bytes from outside.
     ///
     /// # Errors
-    /// [`Reject::Malformed`], [`Reject::OtherCluster`] or [`Reject::Forged`].
-    pub fn open(&self, bytes: &[u8]) -> Result<Heartbeat, Reject> {
+    /// [`RejectReason::Malformed`], [`RejectReason::OtherCluster`] or [`RejectReason::Forged`].
+    pub fn open(&self, bytes: &[u8]) -> Result<Heartbeat, RejectReason> {
         self.open_in(bytes, &mut None).cloned()
     }
 
@@ -309,19 +309,19 @@ impl Codec {
         &self,
         bytes: &[u8],
         storage: &'a mut Option<Heartbeat>,
-    ) -> Result<&'a Heartbeat, Reject> {
+    ) -> Result<&'a Heartbeat, RejectReason> {
         if bytes.len() < HEADER + MAC || bytes.len() > limits::HEARTBEAT || bytes[0] != VERSION {
-            return Err(Reject::Malformed);
+            return Err(RejectReason::Malformed);
         }
         if bytes[1..HEADER] != self.cluster_id.to_le_bytes() {
-            return Err(Reject::OtherCluster);
+            return Err(RejectReason::OtherCluster);
         }
         let (signed, tag) = bytes.split_at(bytes.len() - MAC);
         if !self.is_authentic(signed, tag) {
-            return Err(Reject::Forged);
+            return Err(RejectReason::Forged);
         }
-        let heartbeat = decode(&signed[HEADER..], storage).ok_or(Reject::Malformed)?;
-        if self.is_valid(heartbeat) { Ok(heartbeat) } else { Err(Reject::Malformed) }
+        let heartbeat = decode(&signed[HEADER..], storage).ok_or(RejectReason::Malformed)?;
+        if self.is_valid(heartbeat) { Ok(heartbeat) } else { Err(RejectReason::Malformed) }
     }
 
     /// The id of this cluster.
@@ -344,7 +344,7 @@ impl Codec {
 
     /// Whether the node and the epoch in a register's stamp are in range. The node need not be in
     /// the cluster file, because it may have been removed since.
-    pub(crate) fn is_stamp_in_range(register: &Register) -> bool {
+    pub(crate) fn is_stamp_in_range(register: &CommandRegister) -> bool {
         let stamp = &register.stamp;
         stamp.node.index() < limits::NODES && stamp.epoch < COUNT_LIMIT
     }

@@ -35,7 +35,7 @@ pub struct Config {
     /// Which part of the cluster decides when the nodes do not hear each other.
     pub split_brain: SplitBrain,
     /// While the last node is added or removed: the policy of the cluster without it.
-    pub smaller: Option<SplitBrain>,
+    pub split_brain_without_last: Option<SplitBrain>,
     /// Key of the witness, if one is configured; not a cluster key.
     pub witness_key: Option<Key>,
     /// Identifies the witness once its key was replaced: its first key, which no longer signs.
@@ -55,14 +55,14 @@ pub struct Config {
     /// Groups that start after others.
     pub orders: Vec<Order, { limits::ORDERS }>,
     /// When a node that dies again and again runs nothing any more.
-    pub quarantine: Option<Quarantine>,
+    pub quarantine: Option<QuarantinePolicy>,
     /// This node has a state partition, which keeps operators' commands through a loss of power.
     pub keeps_state: bool,
 }
 
 /// How often a node may die before it is put into quarantine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Quarantine {
+pub struct QuarantinePolicy {
     /// The number of deaths that leads to quarantine.
     pub exits: u8,
     /// The longest time between two of them.
@@ -97,14 +97,14 @@ pub enum SplitBrain {
     /// Every part. Two owners are possible, and accepted.
     Accept,
     /// The part with more than half of all votes.
-    Votes(Tie),
+    Votes(TieBreaker),
     /// The part that has switched the other nodes off.
     Fence,
 }
 
 /// Which of two parts decides if each has exactly half of the votes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Tie {
+pub enum TieBreaker {
     /// Neither.
     Nobody,
     /// The part with the first node of the file.
@@ -119,11 +119,11 @@ pub enum Tie {
 
 impl SplitBrain {
     /// A majority of votes, and nothing else.
-    pub const QUORUM: SplitBrain = SplitBrain::Votes(Tie::Nobody);
+    pub const QUORUM: SplitBrain = SplitBrain::Votes(TieBreaker::Nobody);
     /// A ping group breaks ties.
-    pub const PING: SplitBrain = SplitBrain::Votes(Tie::Arbiter { exclusive: false });
+    pub const PING: SplitBrain = SplitBrain::Votes(TieBreaker::Arbiter { exclusive: false });
     /// A witness breaks ties.
-    pub const WITNESS: SplitBrain = SplitBrain::Votes(Tie::Arbiter { exclusive: true });
+    pub const WITNESS: SplitBrain = SplitBrain::Votes(TieBreaker::Arbiter { exclusive: true });
 }
 
 /// One heartbeat path.
@@ -430,10 +430,10 @@ impl Config {
     pub(crate) fn terms(&self, nodes: usize, rule: SplitBrain) -> u32 {
         let policy = match rule {
             SplitBrain::Accept => 0,
-            SplitBrain::Votes(Tie::Nobody) => 1,
-            SplitBrain::Votes(Tie::First) => 2,
-            SplitBrain::Votes(Tie::Arbiter { exclusive: false }) => 3,
-            SplitBrain::Votes(Tie::Arbiter { exclusive: true }) => 4,
+            SplitBrain::Votes(TieBreaker::Nobody) => 1,
+            SplitBrain::Votes(TieBreaker::First) => 2,
+            SplitBrain::Votes(TieBreaker::Arbiter { exclusive: false }) => 3,
+            SplitBrain::Votes(TieBreaker::Arbiter { exclusive: true }) => 4,
             SplitBrain::Fence => 5,
         };
         // Mixes like FNV, with its 32-bit prime.
@@ -453,7 +453,7 @@ impl Config {
     }
 
     /// The reason why an engine cannot run this file, if any. Safe for any values.
-    pub fn fault(&self) -> Option<Fault> {
+    pub fn fault(&self) -> Option<ConfigFault> {
         let mut faults =
             [self.timing_fault(), self.cluster_fault(), self.path_fault(), self.group_fault()]
                 .into_iter();
@@ -461,54 +461,57 @@ impl Config {
     }
 
     /// Checks the durations against each other and against their limits.
-    fn timing_fault(&self) -> Option<Fault> {
+    fn timing_fault(&self) -> Option<ConfigFault> {
         let timing = &self.timing;
         let wait = timing::wait_bound(timing.lease, timing.release);
         let heartbeats = timing.deadtime.as_nanos() / timing.keepalive.as_nanos().max(1);
         let times = [timing.initdead, timing.linkwait, timing.guard];
         first_fault([
-            (times.iter().all(|time| *time <= limits::LONGEST), Fault::Longest),
-            (!timing.keepalive.is_zero() && !timing.lease.is_zero(), Fault::Interval),
-            (timing.deadtime > timing.keepalive.saturating_mul(2), Fault::Deadtime),
-            (heartbeats <= limits::HEARTBEATS_PER_DEADTIME as u128, Fault::Heartbeats),
+            (times.iter().all(|time| *time <= limits::LONGEST), ConfigFault::Longest),
+            (!timing.keepalive.is_zero() && !timing.lease.is_zero(), ConfigFault::Interval),
+            (timing.deadtime > timing.keepalive.saturating_mul(2), ConfigFault::Deadtime),
+            (heartbeats <= limits::HEARTBEATS_PER_DEADTIME as u128, ConfigFault::Heartbeats),
             (
                 timing.warntime > timing.keepalive && timing.warntime < timing.deadtime,
-                Fault::Warntime,
+                ConfigFault::Warntime,
             ),
-            (timing.initdead >= timing.deadtime, Fault::Initdead),
-            (timing.guard >= timing.release, Fault::Guard),
-            (wait <= timing.deadtime, Fault::Wait),
+            (timing.initdead >= timing.deadtime, ConfigFault::Initdead),
+            (timing.guard >= timing.release, ConfigFault::Guard),
+            (wait <= timing.deadtime, ConfigFault::Wait),
         ])
     }
 
     /// Checks the tables of nodes, the keys and the quarantine rule.
-    fn cluster_fault(&self) -> Option<Fault> {
+    fn cluster_fault(&self) -> Option<ConfigFault> {
         let nodes = self.nodes.len();
         first_fault([
-            (self.me.index() < nodes, Fault::Me),
-            (self.votes.len() == nodes, Fault::Votes),
-            (!self.keys.is_empty() && !self.paths.is_empty(), Fault::KeyOrPath),
-            (self.capacity.len() == nodes, Fault::Capacity),
-            (self.quarantine.is_none_or(|rule| rule.window <= limits::LONGEST), Fault::Longest),
+            (self.me.index() < nodes, ConfigFault::Me),
+            (self.votes.len() == nodes, ConfigFault::Votes),
+            (!self.keys.is_empty() && !self.paths.is_empty(), ConfigFault::KeyOrPath),
+            (self.capacity.len() == nodes, ConfigFault::Capacity),
+            (
+                self.quarantine.is_none_or(|rule| rule.window <= limits::LONGEST),
+                ConfigFault::Longest,
+            ),
         ])
     }
 
     /// Checks the interval, budget and ends of each path.
-    fn path_fault(&self) -> Option<Fault> {
+    fn path_fault(&self) -> Option<ConfigFault> {
         let all = NodeSet::first(self.nodes.len());
         let floor = codec::floor(self.groups.len(), 2);
         self.paths.iter().find_map(|path| {
             first_fault([
-                (path.keepalive >= self.timing.keepalive, Fault::PathRate),
-                (path.keepalive <= limits::LONGEST, Fault::Longest),
-                (path.budget >= floor, Fault::PathBudget),
-                (path.ends.is_subset(all), Fault::PathEnds),
+                (path.keepalive >= self.timing.keepalive, ConfigFault::PathRate),
+                (path.keepalive <= limits::LONGEST, ConfigFault::Longest),
+                (path.budget >= floor, ConfigFault::PathBudget),
+                (path.ends.is_subset(all), ConfigFault::PathEnds),
             ])
         })
     }
 
     /// Checks the groups, their resources, and the constraints between groups.
-    fn group_fault(&self) -> Option<Fault> {
+    fn group_fault(&self) -> Option<ConfigFault> {
         let known = |group: GroupId| group.index() < self.groups.len();
         let are_two_groups = |a: GroupId, b: GroupId| known(a) && known(b) && a != b;
         let pairs = self.colocations.iter().map(|pair| (pair.group, pair.with));
@@ -535,9 +538,12 @@ impl Config {
             let known = |resource: &ResourceId| resource.index() < self.resources.len();
             let scores = group.location.iter().flatten().chain([&group.stickiness]);
             first_fault([
-                (!group.members.is_empty() && group.members.iter().all(known), Fault::Members),
-                (group.location.len() == self.nodes.len(), Fault::Location),
-                (scores.copied().all(bounded), Fault::Score),
+                (
+                    !group.members.is_empty() && group.members.iter().all(known),
+                    ConfigFault::Members,
+                ),
+                (group.location.len() == self.nodes.len(), ConfigFault::Location),
+                (scores.copied().all(bounded), ConfigFault::Score),
             ])
         });
         let shared = |of: ResourceId| {
@@ -551,20 +557,20 @@ impl Config {
             promoted.is_none_or(|(of, _)| self.groups[of.index()].clones.is_some())
         });
         let other_fault = first_fault([
-            (pairs.chain(orders).all(|(a, b)| are_two_groups(a, b)), Fault::Constraint),
-            (roles.all(|is_valid| is_valid), Fault::Role),
-            (promoted.all(|is_valid| is_valid), Fault::Promoted),
-            (are_affinities_bounded, Fault::Score),
-            (tags().enumerate().all(is_unique_tag), Fault::Tags),
-            (members().enumerate().all(is_unique_member), Fault::Shared),
-            (times.all(|time| time <= limits::LONGEST), Fault::Longest),
+            (pairs.chain(orders).all(|(a, b)| are_two_groups(a, b)), ConfigFault::Constraint),
+            (roles.all(|is_valid| is_valid), ConfigFault::Role),
+            (promoted.all(|is_valid| is_valid), ConfigFault::Promoted),
+            (are_affinities_bounded, ConfigFault::Score),
+            (tags().enumerate().all(is_unique_tag), ConfigFault::Tags),
+            (members().enumerate().all(is_unique_member), ConfigFault::Shared),
+            (times.all(|time| time <= limits::LONGEST), ConfigFault::Longest),
         ]);
         groups.or(other_fault)
     }
 }
 
 /// The fault of the first condition that does not hold.
-fn first_fault<const N: usize>(all: [(bool, Fault); N]) -> Option<Fault> {
+fn first_fault<const N: usize>(all: [(bool, ConfigFault); N]) -> Option<ConfigFault> {
     let mut broken = all.into_iter().filter(|(holds, _)| !holds);
     broken.next().map(|(_, fault)| fault)
 }
@@ -573,7 +579,7 @@ fn first_fault<const N: usize>(all: [(bool, Fault); N]) -> Option<Fault> {
 /// this is the last check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "each is spelled out by its Display")]
-pub enum Fault {
+pub enum ConfigFault {
     Me,
     Votes,
     KeyOrPath,
@@ -599,32 +605,32 @@ pub enum Fault {
     Tags,
 }
 
-impl fmt::Display for Fault {
+impl fmt::Display for ConfigFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Fault::Me => "this node is not in the file",
-            Fault::Votes => "a node has no votes, or too many have",
-            Fault::KeyOrPath => "there is no key, or no path",
-            Fault::Interval => "an interval is zero",
-            Fault::Longest => "a time is longer than a century",
-            Fault::Deadtime => "deadtime spans less than two heartbeats",
-            Fault::Heartbeats => "deadtime spans more heartbeats than are remembered",
-            Fault::Warntime => "warntime does not lie between `keepalive` and deadtime",
-            Fault::Initdead => "a fresh node waits for less than deadtime",
-            Fault::Guard => "a guarded group is let go before its addresses",
-            Fault::Wait => "a silent holder may act after it is called dead",
-            Fault::PathRate => "the heartbeats of a path are faster than the tick",
-            Fault::PathBudget => "a path does not carry a heartbeat",
-            Fault::PathEnds => "a path ends at a node that there is not",
-            Fault::Capacity => "a node has no capacity, or too many have",
-            Fault::Constraint => "a constraint does not join two groups",
-            Fault::Role => "a role is of what only one node may have",
-            Fault::Promoted => "what is promoted is not an instance of a clone",
-            Fault::Members => "a group has no members, or unknown ones",
-            Fault::Shared => "two groups share a member",
-            Fault::Location => "a group has no score for a node, or too many",
-            Fault::Score => "a score is out of bounds",
-            Fault::Tags => "two groups share a tag",
+            ConfigFault::Me => "this node is not in the file",
+            ConfigFault::Votes => "a node has no votes, or too many have",
+            ConfigFault::KeyOrPath => "there is no key, or no path",
+            ConfigFault::Interval => "an interval is zero",
+            ConfigFault::Longest => "a time is longer than a century",
+            ConfigFault::Deadtime => "deadtime spans less than two heartbeats",
+            ConfigFault::Heartbeats => "deadtime spans more heartbeats than are remembered",
+            ConfigFault::Warntime => "warntime does not lie between `keepalive` and deadtime",
+            ConfigFault::Initdead => "a fresh node waits for less than deadtime",
+            ConfigFault::Guard => "a guarded group is let go before its addresses",
+            ConfigFault::Wait => "a silent holder may act after it is called dead",
+            ConfigFault::PathRate => "the heartbeats of a path are faster than the tick",
+            ConfigFault::PathBudget => "a path does not carry a heartbeat",
+            ConfigFault::PathEnds => "a path ends at a node that there is not",
+            ConfigFault::Capacity => "a node has no capacity, or too many have",
+            ConfigFault::Constraint => "a constraint does not join two groups",
+            ConfigFault::Role => "a role is of what only one node may have",
+            ConfigFault::Promoted => "what is promoted is not an instance of a clone",
+            ConfigFault::Members => "a group has no members, or unknown ones",
+            ConfigFault::Shared => "two groups share a member",
+            ConfigFault::Location => "a group has no score for a node, or too many",
+            ConfigFault::Score => "a score is out of bounds",
+            ConfigFault::Tags => "two groups share a tag",
         })
     }
 }

@@ -1,27 +1,27 @@
 //! Counts of accepted and rejected frames, by reason.
 
 use crate::limits;
-use crate::surface::Reject;
+use crate::surface::RejectReason;
 use crate::types::Now;
 
 /// Rejected frames since boot, by reason. Saturating.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counters {
-    /// See [`Reject::Malformed`].
+pub struct RejectCounters {
+    /// See [`RejectReason::Malformed`].
     pub malformed: u32,
-    /// See [`Reject::OtherCluster`].
+    /// See [`RejectReason::OtherCluster`].
     pub other_cluster: u32,
-    /// See [`Reject::Forged`].
+    /// See [`RejectReason::Forged`].
     pub forged: u32,
-    /// See [`Reject::WrongPath`].
+    /// See [`RejectReason::WrongPath`].
     pub wrong_path: u32,
-    /// See [`Reject::Own`].
+    /// See [`RejectReason::Own`].
     pub own: u32,
-    /// See [`Reject::Replayed`].
+    /// See [`RejectReason::Replayed`].
     pub replayed: u32,
-    /// See [`Reject::Stale`].
+    /// See [`RejectReason::Stale`].
     pub stale: u32,
-    /// See [`Reject::Twin`].
+    /// See [`RejectReason::Twin`].
     pub twin: u32,
     /// Frames that were accepted.
     pub accepted: u32,
@@ -29,28 +29,28 @@ pub struct Counters {
     pub dropped: u32,
 }
 
-impl Counters {
+impl RejectCounters {
     /// Counts one frame.
-    pub(crate) fn count(&mut self, reject: Reject) {
+    pub(crate) fn count(&mut self, reject: RejectReason) {
         let slot = self.slot(reject);
         *slot = slot.saturating_add(1);
     }
 
     /// The number of frames rejected for this reason.
-    pub fn of(mut self, reject: Reject) -> u32 {
+    pub fn of(mut self, reject: RejectReason) -> u32 {
         *self.slot(reject)
     }
 
-    fn slot(&mut self, reject: Reject) -> &mut u32 {
+    fn slot(&mut self, reject: RejectReason) -> &mut u32 {
         match reject {
-            Reject::Malformed => &mut self.malformed,
-            Reject::OtherCluster => &mut self.other_cluster,
-            Reject::Forged => &mut self.forged,
-            Reject::WrongPath => &mut self.wrong_path,
-            Reject::Own => &mut self.own,
-            Reject::Replayed => &mut self.replayed,
-            Reject::Stale => &mut self.stale,
-            Reject::Twin => &mut self.twin,
+            RejectReason::Malformed => &mut self.malformed,
+            RejectReason::OtherCluster => &mut self.other_cluster,
+            RejectReason::Forged => &mut self.forged,
+            RejectReason::WrongPath => &mut self.wrong_path,
+            RejectReason::Own => &mut self.own,
+            RejectReason::Replayed => &mut self.replayed,
+            RejectReason::Stale => &mut self.stale,
+            RejectReason::Twin => &mut self.twin,
         }
     }
 
@@ -75,13 +75,13 @@ impl Counters {
 /// The counts, and when each reason was last logged.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RejectLog {
-    pub(crate) counters: Counters,
-    logged_at: [Option<Now>; Reject::Twin as usize + 1],
+    pub(crate) counters: RejectCounters,
+    logged_at: [Option<Now>; RejectReason::Twin as usize + 1],
 }
 
 impl RejectLog {
     /// Whether a reject for this reason may be logged now: at most once per [`limits::REJECT_LOG`].
-    pub(crate) fn may_log(&mut self, now: Now, reject: Reject) -> bool {
+    pub(crate) fn may_log(&mut self, now: Now, reject: RejectReason) -> bool {
         let last = &mut self.logged_at[reject as usize];
         let is_due = last.is_none_or(|at| now - at >= limits::REJECT_LOG);
         if is_due {

@@ -43,11 +43,11 @@ mod succession;
 mod views;
 mod watchdog;
 
-use crate::engine::heartbeat::Heartbeats;
+use crate::engine::heartbeat::HeartbeatSchedule;
 use arbiter::Witness;
-use detect::{Carrier, Detection};
-use gate::Gates;
-use grants::Grants;
+use detect::{Carrier, FailureDetector};
+use gate::GateDeadlines;
+use grants::LeaseGrants;
 use heapless::Vec;
 
 use crate::claims::TenureState;
@@ -57,24 +57,24 @@ use crate::counters::RejectLog;
 use crate::group::{GroupState, ResourceState};
 use crate::limits;
 use crate::membership::Electorate;
-use crate::operator::Registers;
+use crate::operator::CommandRegisters;
 use crate::peer::{Incarnation, PeerReport};
-use crate::progress::Stage;
-use crate::record::Records;
+use crate::progress::DecisionStage;
+use crate::record::ArbiterRecords;
 use crate::schedule::Schedule;
 use crate::surface::{Effect, Event, MemberState};
 use crate::types::{BootId, NodeId, NodeSet, Now, PathId};
 use crate::unhashed::Unhashed;
 
 use crate::engine::file_change::FileChange;
-pub use handover::Obstacle;
+pub use handover::HandoverObstacle;
 use lease::Lease;
 pub use move_blocker::MoveBlocker;
 use outbox::{Outbox, QueuedEffect};
 use persist::StatePartition;
-use place::Plan;
+use place::PlacementPlan;
 pub(crate) use servers::ServerComparison;
-use views::Views;
+use views::MembershipState;
 use watchdog::Watchdog;
 
 /// How often the stages run for one input while they still change something. To release, plan and
@@ -103,27 +103,27 @@ pub struct Engine {
     schedule: Schedule,
     outbox: Outbox,
     rejects: Unhashed<RejectLog>,
-    heartbeats: Heartbeats,
+    heartbeats: HeartbeatSchedule,
     /// Who is heard, late or dead.
-    detection: Detection,
+    detection: FailureDetector,
     /// Who decides together.
-    views: Views,
+    views: MembershipState,
     size: resize::ClusterSize,
     /// Grants that this node gave to others.
-    grants: Grants,
+    grants: LeaseGrants,
     /// The lease that this node received from others.
     lease: Lease,
-    lateness: Unhashed<lateness::Lateness>,
+    lateness: Unhashed<lateness::SchedulingDelay>,
     witness: Option<Witness>,
-    gates: Gates,
+    gates: GateDeadlines,
     watchdog: Watchdog,
-    registers: Registers,
-    plan: Plan,
+    registers: CommandRegisters,
+    plan: PlacementPlan,
     groups: Vec<GroupState, { limits::GROUPS }>,
     resources: Vec<ResourceState, { limits::RESOURCES }>,
     replicas: replica::Replicas,
     /// The records that this node keeps as the arbiter of volumes.
-    records: Records,
+    records: ArbiterRecords,
     file_change: FileChange,
     partition: StatePartition,
     /// This node hands its groups over before it leaves.
@@ -139,7 +139,7 @@ impl Engine {
     /// spreads retries in time. Panics if `config` is not valid.
     pub fn new(config: Config, boot: BootId, seed: u64, now: Now) -> Engine {
         config.assert_valid();
-        let grants = Grants::new(&config);
+        let grants = LeaseGrants::new(&config);
         let mut engine = Engine {
             boot,
             began: now,
@@ -147,22 +147,22 @@ impl Engine {
             schedule: Schedule::new(now),
             outbox: Outbox::default(),
             rejects: Unhashed::default(),
-            heartbeats: Heartbeats::new(now),
-            detection: Detection::new(),
+            heartbeats: HeartbeatSchedule::new(now),
+            detection: FailureDetector::new(),
             size: resize::ClusterSize::new(&config),
-            views: Views::new(seed ^ boot.0, now),
+            views: MembershipState::new(seed ^ boot.0, now),
             witness: Witness::new(&config, boot, grants.longest),
             grants,
             lease: Lease::default(),
             lateness: Unhashed::default(),
-            gates: Gates::new(&config, now),
+            gates: GateDeadlines::new(&config, now),
             watchdog: Watchdog::default(),
-            registers: Registers::new(&config),
-            plan: Plan::empty(config.groups.len()),
+            registers: CommandRegisters::new(&config),
+            plan: PlacementPlan::empty(config.groups.len()),
             groups: config.groups.iter().map(|_| GroupState::new()).collect(),
             resources: config.resources.iter().map(|_| ResourceState::Idle).collect(),
             replicas: replica::replicas_of_image(&config, now),
-            records: Records::new(boot.0, None),
+            records: ArbiterRecords::new(boot.0, None),
             file_change: FileChange::default(),
             partition: StatePartition::new(config.keeps_state),
             handing_over: false,
@@ -205,7 +205,7 @@ impl Engine {
         self.schedule.progress.begin();
         self.run_stages(now);
         let ticked = self.run_tick(now);
-        self.schedule.mark_stage_done(Stage::Heartbeat);
+        self.schedule.mark_stage_done(DecisionStage::Heartbeat);
         self.send_extra_heartbeats(now);
         self.plan_wake_up(now);
         if self.schedule.progress.take_completed_tick() && !self.outbox.resetting {
@@ -308,15 +308,15 @@ impl Engine {
         self.schedule.clear_all();
         for _ in 0..MAX_ROUNDS {
             self.detect(now);
-            self.schedule.mark_stage_done(Stage::Detect);
+            self.schedule.mark_stage_done(DecisionStage::Detect);
             self.agree(now);
-            self.schedule.mark_stage_done(Stage::Agree);
+            self.schedule.mark_stage_done(DecisionStage::Agree);
             self.renew_lease(now);
-            self.schedule.mark_stage_done(Stage::Lease);
+            self.schedule.mark_stage_done(DecisionStage::Lease);
             self.place(now);
-            self.schedule.mark_stage_done(Stage::Place);
+            self.schedule.mark_stage_done(DecisionStage::Place);
             self.run_groups(now);
-            self.schedule.mark_stage_done(Stage::Run);
+            self.schedule.mark_stage_done(DecisionStage::Run);
             if !self.schedule.take_round_request() {
                 break;
             }

@@ -3,12 +3,11 @@
 //! The engine's `run` stage changes it. A group's claim is its state for the other nodes; its phase
 //! is its state on this node.
 
-use crate::claims::Claim;
-use crate::config;
-use crate::limits;
-use crate::operator::Stamp;
-use crate::surface::{Phase, Reason, RunState};
+use crate::claims::TenureClaim;
+use crate::operator::RegisterVersion;
+use crate::surface::{ActionReason, GroupPhase, RunState};
 use crate::types::{GroupId, NodeId, Now, ResourceId};
+use crate::{config, limits};
 
 /// A resource on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -43,7 +42,7 @@ impl ResourceState {
 
 /// The time after a move for reachability in which a group must not move for that reason again.
 #[derive(Clone, Copy, Debug, Hash)]
-pub(crate) struct Damping {
+pub(crate) struct MoveDamping {
     pub(crate) since: Now,
     pub(crate) lasts: Now,
 }
@@ -61,13 +60,13 @@ pub(crate) enum BanCause {
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct GroupState {
-    pub(crate) phase: Phase,
+    pub(crate) phase: GroupPhase,
     /// Since when it is in this phase.
     pub(crate) since: Now,
     /// The reason for the present start or stop.
-    pub(crate) reason: Reason,
+    pub(crate) reason: ActionReason,
     /// The claim in this node's heartbeats.
-    pub(crate) claim: Claim,
+    pub(crate) claim: TenureClaim,
     /// This member and all after it are stopped before the start goes on.
     pub(crate) restart_at_member: Option<usize>,
     /// An early start has failed, so none is made until the group has run.
@@ -86,7 +85,7 @@ pub(crate) struct GroupState {
     /// How often in a row its ban was lifted because it was down.
     pub(crate) retries: u8,
     /// The newest cleanup that was carried out.
-    pub(crate) cleaned: Option<Stamp>,
+    pub(crate) cleaned: Option<RegisterVersion>,
     /// Newest tenure of each node, as far as heard.
     pub(crate) known: [u64; limits::NODES],
     /// The epoch of the operator's last preference that was fulfilled.
@@ -94,7 +93,7 @@ pub(crate) struct GroupState {
     /// The epoch of the last fulfilled preference that the group has left since.
     pub(crate) abandoned_epoch: u64,
     /// When it last moved because of reachability, and for how long it must not do so again.
-    pub(crate) damping: Option<Damping>,
+    pub(crate) damping: Option<MoveDamping>,
     /// Its last tenure here ended only because the lease expired.
     pub(crate) is_interrupted: bool,
     /// Until then its shared resources keep running, in case the lease returns.
@@ -119,10 +118,10 @@ pub(crate) struct GroupState {
 impl GroupState {
     pub(crate) fn new() -> GroupState {
         GroupState {
-            phase: Phase::Idle,
+            phase: GroupPhase::Idle,
             since: Now::ZERO,
-            reason: Reason::Start,
-            claim: Claim::default(),
+            reason: ActionReason::Start,
+            claim: TenureClaim::default(),
             restart_at_member: None,
             starts_in_order: false,
             yielding: false,

@@ -48,5 +48,5 @@ mod unhashed;
 pub mod witness;
 
 pub use config::Config;
-pub use engine::{Engine, MoveBlocker, Obstacle};
+pub use engine::{Engine, HandoverObstacle, MoveBlocker};
 pub use types::{BootId, GroupId, Key, NodeId, NodeSet, Now, PathId, ResourceId};

@@ -6,13 +6,13 @@
 //! Any two sets of nodes that an [`Electorate`] lets decide have a node in common, or both need the
 //! arbiter. The guarantee of a single owner rests on that.
 
-use crate::config::{Config, SplitBrain, Tie};
+use crate::config::{Config, SplitBrain, TieBreaker};
 use crate::surface::View;
 use crate::types::{NodeId, NodeSet};
 
 /// The report of a node that takes part. An observer has no view.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Participant {
+pub(crate) struct ParticipantReport {
     pub(crate) node: NodeId,
     pub(crate) view: Option<View>,
     /// It holds a lease. A view that is newer without a lease belongs to a node that rebooted or
@@ -24,8 +24,8 @@ pub(crate) struct Participant {
 
 /// The coordinator among the nodes that take part. A node with a lease comes first, then the
 /// members of the newest view, then observers that need not wait. The lowest id wins a tie.
-pub(crate) fn coordinator(participants: impl Iterator<Item = Participant>) -> Option<NodeId> {
-    let rank = |participant: &Participant| {
+pub(crate) fn coordinator(participants: impl Iterator<Item = ParticipantReport>) -> Option<NodeId> {
+    let rank = |participant: &ParticipantReport| {
         (
             participant.leased,
             participant.view.map_or(0, |view| view.epoch),
@@ -43,7 +43,7 @@ pub(crate) fn outranks(a: &View, b: &View) -> bool {
 
 /// Whether a set of nodes may decide for the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Authority {
+pub(crate) enum QuorumAuthority {
     /// It may.
     HasQuorum,
     /// Exactly half of the votes: it may if an arbiter votes for it.
@@ -64,17 +64,17 @@ pub(crate) struct Electorate<'a> {
 
 impl Electorate<'_> {
     /// Whether `set` may decide.
-    pub(crate) fn authority(&self, set: NodeSet) -> Authority {
+    pub(crate) fn authority(&self, set: NodeSet) -> QuorumAuthority {
         let SplitBrain::Votes(tie) = self.rule else {
-            return Authority::HasQuorum;
+            return QuorumAuthority::HasQuorum;
         };
         match (2 * self.weight(set)).cmp(&self.total()) {
-            core::cmp::Ordering::Greater => Authority::HasQuorum,
-            core::cmp::Ordering::Less => Authority::NoQuorum,
+            core::cmp::Ordering::Greater => QuorumAuthority::HasQuorum,
+            core::cmp::Ordering::Less => QuorumAuthority::NoQuorum,
             core::cmp::Ordering::Equal => match tie {
-                Tie::First if set.contains(NodeId(0)) => Authority::HasQuorum,
-                Tie::Nobody | Tie::First => Authority::NoQuorum,
-                Tie::Arbiter { .. } => Authority::NeedsArbiter,
+                TieBreaker::First if set.contains(NodeId(0)) => QuorumAuthority::HasQuorum,
+                TieBreaker::Nobody | TieBreaker::First => QuorumAuthority::NoQuorum,
+                TieBreaker::Arbiter { .. } => QuorumAuthority::NeedsArbiter,
             },
         }
     }
@@ -97,7 +97,7 @@ impl Config {
     /// half of the votes and an arbiter, this assumes that the arbiter votes for them.
     pub fn decides(&self, members: NodeSet, written_off: NodeSet) -> bool {
         let cluster = Electorate { rule: self.split_brain, votes: &self.votes, written_off };
-        cluster.authority(members) != Authority::NoQuorum
+        cluster.authority(members) != QuorumAuthority::NoQuorum
     }
 }
 
@@ -135,7 +135,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn participant(node: u8, epoch: u64) -> Participant {
+    fn participant(node: u8, epoch: u64) -> ParticipantReport {
         let node = NodeId(node);
         let view = View {
             epoch,
@@ -144,7 +144,7 @@ mod tests {
             written_off: NodeSet::EMPTY,
             file: 1,
         };
-        Participant { node, view: (epoch > 0).then_some(view), leased: false, alone: false }
+        ParticipantReport { node, view: (epoch > 0).then_some(view), leased: false, alone: false }
     }
 
     #[track_caller]
@@ -170,14 +170,14 @@ mod tests {
     #[test]
     fn coordinator_with_a_lease_or_a_finished_boot_wait_comes_first() {
         let stale = participant(0, 9);
-        let holder = Participant { leased: true, ..participant(1, 1) };
+        let holder = ParticipantReport { leased: true, ..participant(1, 1) };
         assert_eq!(coordinator([stale, holder].into_iter()), Some(NodeId(1)));
-        let ready = Participant { alone: true, ..participant(1, 0) };
+        let ready = ParticipantReport { alone: true, ..participant(1, 0) };
         assert_eq!(coordinator([participant(0, 0), ready].into_iter()), Some(NodeId(1)));
     }
 
     #[track_caller]
-    fn may(rule: SplitBrain, votes: &[u8], set: u32, expect: Authority) {
+    fn may(rule: SplitBrain, votes: &[u8], set: u32, expect: QuorumAuthority) {
         let found = electorate(rule, votes).authority(NodeSet(set));
         assert_eq!(found, expect, "{rule:?} {votes:?} {set:b}");
     }
@@ -185,30 +185,30 @@ mod tests {
     #[test]
     fn single_node_of_a_pair_needs_the_arbiter() {
         for rule in [SplitBrain::PING, SplitBrain::WITNESS] {
-            may(rule, &[1, 1], 0b01, Authority::NeedsArbiter);
-            may(rule, &[1, 1], 0b11, Authority::HasQuorum);
+            may(rule, &[1, 1], 0b01, QuorumAuthority::NeedsArbiter);
+            may(rule, &[1, 1], 0b11, QuorumAuthority::HasQuorum);
         }
-        may(SplitBrain::Accept, &[1, 1], 0b10, Authority::HasQuorum);
+        may(SplitBrain::Accept, &[1, 1], 0b10, QuorumAuthority::HasQuorum);
     }
 
     #[test]
     fn more_than_half_decides_and_a_tie_goes_where_the_file_says() {
-        let first = SplitBrain::Votes(Tie::First);
-        may(SplitBrain::QUORUM, &[1, 1, 1], 0b110, Authority::HasQuorum);
-        may(SplitBrain::QUORUM, &[1, 1, 1], 0b001, Authority::NoQuorum);
-        may(SplitBrain::QUORUM, &[1, 1, 1, 1], 0b0011, Authority::NoQuorum);
-        may(first, &[1, 1, 1, 1], 0b0011, Authority::HasQuorum);
-        may(first, &[1, 1, 1, 1], 0b1100, Authority::NoQuorum);
-        may(SplitBrain::QUORUM, &[3, 1, 1], 0b001, Authority::HasQuorum);
-        may(SplitBrain::QUORUM, &[1, 1, 0], 0b101, Authority::NoQuorum);
+        let first = SplitBrain::Votes(TieBreaker::First);
+        may(SplitBrain::QUORUM, &[1, 1, 1], 0b110, QuorumAuthority::HasQuorum);
+        may(SplitBrain::QUORUM, &[1, 1, 1], 0b001, QuorumAuthority::NoQuorum);
+        may(SplitBrain::QUORUM, &[1, 1, 1, 1], 0b0011, QuorumAuthority::NoQuorum);
+        may(first, &[1, 1, 1, 1], 0b0011, QuorumAuthority::HasQuorum);
+        may(first, &[1, 1, 1, 1], 0b1100, QuorumAuthority::NoQuorum);
+        may(SplitBrain::QUORUM, &[3, 1, 1], 0b001, QuorumAuthority::HasQuorum);
+        may(SplitBrain::QUORUM, &[1, 1, 0], 0b101, QuorumAuthority::NoQuorum);
     }
 
     #[test]
     fn votes_of_written_off_nodes_do_not_count() {
         let mut cluster = electorate(SplitBrain::QUORUM, &[1, 1, 1, 1, 1]);
-        assert_eq!(cluster.authority(NodeSet(0b11)), Authority::NoQuorum);
+        assert_eq!(cluster.authority(NodeSet(0b11)), QuorumAuthority::NoQuorum);
         cluster.written_off = NodeSet(0b11100);
-        assert_eq!(cluster.authority(NodeSet(0b11)), Authority::HasQuorum);
+        assert_eq!(cluster.authority(NodeSet(0b11)), QuorumAuthority::HasQuorum);
     }
 
     proptest! {
@@ -216,10 +216,10 @@ mod tests {
         fn any_two_quorums_intersect(
             votes in proptest::collection::vec(0u8..5, 1..12), a: u32, b: u32, first: bool,
         ) {
-            let rule = if first { SplitBrain::Votes(Tie::First) } else { SplitBrain::QUORUM };
+            let rule = if first { SplitBrain::Votes(TieBreaker::First) } else { SplitBrain::QUORUM };
             let all = NodeSet::first(votes.len());
             let (a, b) = (NodeSet(a & all.0), NodeSet(b & all.0));
-            let own = |set| electorate(rule, &votes).authority(set) == Authority::HasQuorum;
+            let own = |set| electorate(rule, &votes).authority(set) == QuorumAuthority::HasQuorum;
             if own(a) && own(b) {
                 prop_assert!(a.0 & b.0 != 0, "{a:?} and {b:?} of {votes:?}");
             }

@@ -15,7 +15,7 @@ use crate::types::{GroupId, NodeId};
 /// Orders registers by age: first by the epoch in which they were written, then by the number of
 /// commands that the node had seen, then by node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Stamp {
+pub struct RegisterVersion {
     /// The newest epoch known to the node that wrote it. A move increments the epoch first, so a
     /// tenure older than the stamp has not fulfilled the command yet.
     pub epoch: u64,
@@ -28,7 +28,7 @@ pub struct Stamp {
 /// The subject of a register. Groups are named by [`tag`], not by position, because nodes may run
 /// different files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Key {
+pub enum RegisterKey {
     /// Standby of a node: value 1 or 0.
     Standby(NodeId),
     /// Preferred node of a group: the value is the node, with [`ONCE`] if the preference ends with
@@ -51,19 +51,19 @@ pub enum Key {
     Mark(u8),
 }
 
-/// Flag in the value of [`Key::Prefer`]: move the group there once, and do not prefer the node
-/// afterwards.
+/// Flag in the value of [`RegisterKey::Prefer`]: move the group there once, and do not prefer the
+/// node afterwards.
 pub const ONCE: u32 = 0x80;
 
 /// One command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Register {
+pub struct CommandRegister {
     /// Its subject.
-    pub key: Key,
+    pub key: RegisterKey,
     /// Its value: mostly small, and then one byte on the wire.
     pub value: u32,
     /// Its age.
-    pub stamp: Stamp,
+    pub stamp: RegisterVersion,
 }
 
 /// Names a group across different cluster files: FNV-1a of its name. `kodo-config`
@@ -97,8 +97,8 @@ pub struct Preference {
 
 /// A register and its origin.
 #[derive(Clone, Copy, Debug, Hash)]
-struct Entry {
-    register: Register,
+struct RegisterEntry {
+    register: CommandRegister,
     /// It came from another view (a healed split).
     foreign: bool,
     /// An operator wrote it on this node, in this incarnation.
@@ -107,26 +107,26 @@ struct Entry {
 
 /// All registers of the cluster.
 #[derive(Clone, Debug, Hash)]
-pub struct Registers {
-    table: Vec<Entry, { limits::REGISTERS }>,
+pub struct CommandRegisters {
+    table: Vec<RegisterEntry, { limits::REGISTERS }>,
     /// The tag of each group.
     groups: [u32; limits::GROUPS],
     /// The number of nodes in the file.
     nodes: usize,
     /// The number of groups in the file.
     count: usize,
-    /// The highest [`Stamp::counter`] seen.
+    /// The highest [`RegisterVersion::counter`] seen.
     newest: u32,
 }
 
-impl Registers {
+impl CommandRegisters {
     /// Creates an empty table.
-    pub fn new(config: &Config) -> Registers {
+    pub fn new(config: &Config) -> CommandRegisters {
         let mut groups = [0; limits::GROUPS];
         for (slot, group) in groups.iter_mut().zip(&config.groups) {
             *slot = tag(&group.name);
         }
-        Registers {
+        CommandRegisters {
             table: Vec::new(),
             groups,
             nodes: config.nodes.len(),
@@ -136,20 +136,20 @@ impl Registers {
     }
 
     /// Writes a new command of this node.
-    pub fn write(&mut self, key: Key, value: u32, epoch: u64, node: NodeId) {
-        let stamp = Stamp { epoch, counter: self.newest.saturating_add(1), node };
-        let register = Register { key, value, stamp };
-        self.put(Entry { register, foreign: false, here: true });
+    pub fn write(&mut self, key: RegisterKey, value: u32, epoch: u64, node: NodeId) {
+        let stamp = RegisterVersion { epoch, counter: self.newest.saturating_add(1), node };
+        let register = CommandRegister { key, value, stamp };
+        self.put(RegisterEntry { register, foreign: false, here: true });
     }
 
     /// Merges a command of another node. True if it is new. Commands about nodes or groups that
     /// this file lacks are ignored.
-    pub fn merge(&mut self, register: Register, foreign: bool) -> bool {
-        self.put(Entry { register, foreign, here: false })
+    pub fn merge(&mut self, register: CommandRegister, foreign: bool) -> bool {
+        self.put(RegisterEntry { register, foreign, here: false })
     }
 
     /// Stores an entry unless a newer one is known. Returns whether it was stored.
-    fn put(&mut self, entry: Entry) -> bool {
+    fn put(&mut self, entry: RegisterEntry) -> bool {
         let register = entry.register;
         if !self.fits_file(&register) {
             return false;
@@ -167,18 +167,18 @@ impl Registers {
 
     /// Whether a node is on standby.
     pub fn standby(&self, node: NodeId) -> bool {
-        self.is_set(Key::Standby(node))
+        self.is_set(RegisterKey::Standby(node))
     }
 
     /// Whether a node's standby was learned from another view.
     pub fn standby_is_foreign(&self, node: NodeId) -> bool {
-        self.find(Key::Standby(node))
+        self.find(RegisterKey::Standby(node))
             .is_some_and(|entry| entry.register.value == 1 && entry.foreign)
     }
 
     /// The preferred node of a group.
     pub fn prefer(&self, group: GroupId) -> Option<Preference> {
-        let register = self.find(Key::Prefer(self.tag(group)))?.register;
+        let register = self.find(RegisterKey::Prefer(self.tag(group)))?.register;
         Some(Preference {
             node: preferred_node(register.value),
             lasting: register.value & ONCE == 0,
@@ -188,49 +188,49 @@ impl Registers {
 
     /// Whether the cluster is in maintenance.
     pub fn maintenance(&self) -> bool {
-        self.is_set(Key::Maintenance)
+        self.is_set(RegisterKey::Maintenance)
     }
 
     /// Whether a group is unmanaged.
     pub fn unmanaged(&self, group: GroupId) -> bool {
-        self.is_set(Key::Unmanaged(self.tag(group)))
+        self.is_set(RegisterKey::Unmanaged(self.tag(group)))
     }
 
     /// Whether a node is in quarantine.
     pub fn quarantined(&self, node: NodeId) -> bool {
-        self.is_set(Key::Quarantine(node))
+        self.is_set(RegisterKey::Quarantine(node))
     }
 
     /// Whether an operator ended a node's newest quarantine.
     pub fn released(&self, node: NodeId) -> bool {
-        let held = self.find(Key::Quarantine(node));
+        let held = self.find(RegisterKey::Quarantine(node));
         held.is_some_and(|held| held.register.value == 0)
     }
 
     /// The [`mark`] of the requested cluster file, and the stamp of that command. The mark is 0 if
     /// the command was withdrawn.
-    pub fn file(&self) -> Option<(u32, Stamp)> {
-        let register = self.find(Key::File)?.register;
+    pub fn file(&self) -> Option<(u32, RegisterVersion)> {
+        let register = self.find(RegisterKey::File)?.register;
         Some((register.value, register.stamp))
     }
 
     /// The marks that are set, each with its key.
-    pub(crate) fn marks(&self) -> impl Iterator<Item = (Key, u32)> + '_ {
+    pub(crate) fn marks(&self) -> impl Iterator<Item = (RegisterKey, u32)> + '_ {
         let all = self.table.iter().map(|entry| (entry.register.key, entry.register.value));
-        all.filter(|(key, tag)| matches!(key, Key::Mark(_)) && *tag != 0)
+        all.filter(|(key, tag)| matches!(key, RegisterKey::Mark(_)) && *tag != 0)
     }
 
     /// A free place for a mark. The search begins at a place that depends on the mark, so two marks
     /// that are set on two nodes at the same moment rarely replace each other.
-    pub(crate) fn free_key_for_mark(&self, tag: u32) -> Option<Key> {
+    pub(crate) fn free_key_for_mark(&self, tag: u32) -> Option<RegisterKey> {
         let places = (0..limits::MARKS).map(|step| (tag as usize + step) % limits::MARKS);
-        let mut keys = places.filter_map(|place| u8::try_from(place).ok()).map(Key::Mark);
+        let mut keys = places.filter_map(|place| u8::try_from(place).ok()).map(RegisterKey::Mark);
         keys.find(|key| self.find(*key).is_none_or(|entry| entry.register.value == 0))
     }
 
     /// Keeps the commands under another file. Commands about groups that it lacks are dropped.
     pub fn adopt(&mut self, config: &Config) {
-        let Registers { groups, nodes, count, .. } = Registers::new(config);
+        let CommandRegisters { groups, nodes, count, .. } = CommandRegisters::new(config);
         self.groups = groups;
         self.nodes = nodes;
         self.count = count;
@@ -245,8 +245,8 @@ impl Registers {
     }
 
     /// The newest cleanup of a group.
-    pub fn cleanup(&self, group: GroupId) -> Option<Stamp> {
-        Some(self.find(Key::Cleanup(self.tag(group)))?.register.stamp)
+    pub fn cleanup(&self, group: GroupId) -> Option<RegisterVersion> {
+        Some(self.find(RegisterKey::Cleanup(self.tag(group)))?.register.stamp)
     }
 
     /// A group's tag.
@@ -260,8 +260,8 @@ impl Registers {
     }
 
     /// Whether `register` conflicts with a value that an operator has set on this node.
-    pub(crate) fn contradicts_own(&self, register: &Register) -> bool {
-        let is_operators = register.key != Key::File;
+    pub(crate) fn contradicts_own(&self, register: &CommandRegister) -> bool {
+        let is_operators = register.key != RegisterKey::File;
         is_operators
             && self
                 .find(register.key)
@@ -269,19 +269,19 @@ impl Registers {
     }
 
     /// Commands written here in this incarnation that no newer one replaced.
-    pub(crate) fn written_here(&self) -> Vec<Register, { limits::REGISTERS }> {
+    pub(crate) fn written_here(&self) -> Vec<CommandRegister, { limits::REGISTERS }> {
         let here = self.table.iter().filter(|entry| entry.here);
         here.map(|entry| entry.register).collect()
     }
 
-    pub(crate) fn newest(&self, key: Key) -> Option<Register> {
+    pub(crate) fn newest(&self, key: RegisterKey) -> Option<CommandRegister> {
         Some(self.find(key)?.register)
     }
 
     /// A digest that does not depend on the order of the registers: the sum of their FNV-1a hashes.
     /// Nodes with the same digest know the same commands.
     pub fn digest(&self) -> u32 {
-        let hash = |entry: &Entry| {
+        let hash = |entry: &RegisterEntry| {
             let mut bytes = [0; REGISTER];
             let used = postcard::to_slice(&entry.register, &mut bytes).map_or(0, |used| used.len());
             fnv(bytes[..used].iter().copied())
@@ -290,39 +290,39 @@ impl Registers {
     }
 
     /// All registers, starting with another one each `turn`.
-    pub fn in_turn(&self, turn: u64) -> impl Iterator<Item = Register> + '_ {
+    pub fn in_turn(&self, turn: u64) -> impl Iterator<Item = CommandRegister> + '_ {
         let len = self.table.len();
         let first = if len == 0 { 0 } else { usize::try_from(turn % len as u64).unwrap_or(0) };
         (0..len).map(move |n| self.table[(first + n) % len].register)
     }
 
-    fn is_set(&self, key: Key) -> bool {
+    fn is_set(&self, key: RegisterKey) -> bool {
         self.find(key).is_some_and(|entry| entry.register.value == 1)
     }
 
-    fn find(&self, key: Key) -> Option<&Entry> {
+    fn find(&self, key: RegisterKey) -> Option<&RegisterEntry> {
         self.table.iter().find(|entry| entry.register.key == key)
     }
 
     /// Whether a register's key and value are valid for this node's cluster file.
-    fn fits_file(&self, register: &Register) -> bool {
+    fn fits_file(&self, register: &CommandRegister) -> bool {
         match register.key {
-            Key::Standby(node) | Key::Quarantine(node) => {
+            RegisterKey::Standby(node) | RegisterKey::Quarantine(node) => {
                 node.index() < self.nodes && register.value <= 1
             }
-            Key::Prefer(tag) => {
+            RegisterKey::Prefer(tag) => {
                 self.group(tag).is_some() && preferred_node(register.value).index() < self.nodes
             }
-            Key::Cleanup(tag) => self.group(tag).is_some(),
-            Key::Maintenance => register.value <= 1,
-            Key::File => true,
-            Key::Mark(place) => usize::from(place) < limits::MARKS,
-            Key::Unmanaged(tag) => self.group(tag).is_some() && register.value <= 1,
+            RegisterKey::Cleanup(tag) => self.group(tag).is_some(),
+            RegisterKey::Maintenance => register.value <= 1,
+            RegisterKey::File => true,
+            RegisterKey::Mark(place) => usize::from(place) < limits::MARKS,
+            RegisterKey::Unmanaged(tag) => self.group(tag).is_some() && register.value <= 1,
         }
     }
 }
 
-/// The node of a [`Key::Prefer`]. An id that no file has if the value is out of range.
+/// The node of a [`RegisterKey::Prefer`]. An id that no file has if the value is out of range.
 fn preferred_node(value: u32) -> NodeId {
     NodeId(u8::try_from(value & !ONCE).unwrap_or(u8::MAX))
 }
@@ -333,11 +333,11 @@ mod tests {
     use crate::testing;
     use proptest::prelude::*;
 
-    fn register(node: u8, value: u32, epoch: u64, counter: u32, author: u8) -> Register {
-        Register {
-            key: Key::Standby(NodeId(node)),
+    fn register(node: u8, value: u32, epoch: u64, counter: u32, author: u8) -> CommandRegister {
+        CommandRegister {
+            key: RegisterKey::Standby(NodeId(node)),
             value,
-            stamp: Stamp { epoch, counter, node: NodeId(author) },
+            stamp: RegisterVersion { epoch, counter, node: NodeId(author) },
         }
     }
 
@@ -346,7 +346,7 @@ mod tests {
         let old = register(0, 1, 3, 9, 1);
         let new = register(0, 0, 4, 1, 0);
         for order in [[old, new], [new, old]] {
-            let mut registers = Registers::new(&testing::config(0));
+            let mut registers = CommandRegisters::new(&testing::config(0));
             order.iter().for_each(|entry| {
                 registers.merge(*entry, false);
             });
@@ -356,23 +356,30 @@ mod tests {
 
     #[test]
     fn local_command_is_newer_than_all_merged_ones() {
-        let mut registers = Registers::new(&testing::config(0));
+        let mut registers = CommandRegisters::new(&testing::config(0));
         registers.merge(register(1, 1, 5, 100, 1), true);
         assert!(registers.standby_is_foreign(NodeId(1)));
-        registers.write(Key::Standby(NodeId(1)), 0, 5, NodeId(0));
+        registers.write(RegisterKey::Standby(NodeId(1)), 0, 5, NodeId(0));
         assert!(!registers.standby(NodeId(1)));
     }
 
     #[test]
     fn settings_for_unknown_nodes_and_groups_are_ignored() {
-        let mut registers = Registers::new(&testing::config(0));
+        let mut registers = CommandRegisters::new(&testing::config(0));
         assert!(!registers.merge(register(7, 1, 1, 1, 0), false));
-        let stamp = Stamp { epoch: 1, counter: 1, node: NodeId(0) };
-        assert!(!registers.merge(Register { key: Key::Prefer(12345), value: 0, stamp }, false));
+        let stamp = RegisterVersion { epoch: 1, counter: 1, node: NodeId(0) };
         assert!(
-            !registers.merge(Register { key: Key::Prefer(tag("www")), value: 2, stamp }, false)
+            !registers
+                .merge(CommandRegister { key: RegisterKey::Prefer(12345), value: 0, stamp }, false)
         );
-        assert!(registers.merge(Register { key: Key::Prefer(tag("www")), value: 1, stamp }, false));
+        assert!(!registers.merge(
+            CommandRegister { key: RegisterKey::Prefer(tag("www")), value: 2, stamp },
+            false
+        ));
+        assert!(registers.merge(
+            CommandRegister { key: RegisterKey::Prefer(tag("www")), value: 1, stamp },
+            false
+        ));
         assert_eq!(
             registers.prefer(GroupId(0)),
             Some(Preference { node: NodeId(1), lasting: true, epoch: 1 })
@@ -382,7 +389,7 @@ mod tests {
     proptest! {
         #[test]
         fn merge_converges_in_either_order(settings in prop::collection::vec((0u8..2, 0u32..2, 0u64..4, 0u32..4, 0u8..2), 0..12)) {
-            let mut there = Registers::new(&testing::config(0));
+            let mut there = CommandRegisters::new(&testing::config(0));
             let mut back = there.clone();
             let all: std::vec::Vec<_> = settings.into_iter().map(|(node, value, epoch, counter, author)| register(node, value, epoch, counter, author)).collect();
             // One author never gives the same stamp to two commands.

@@ -14,11 +14,11 @@ use core::hash::{Hash, Hasher};
 
 use heapless::{Deque, Vec};
 
-use crate::claims::Claim;
-use crate::codec::{Acceptance, Assignment, Echo, Heartbeat, SenderState};
+use crate::claims::TenureClaim;
+use crate::codec::{Assignment, Echo, Heartbeat, PeerAcceptance, SenderState};
 use crate::limits;
-use crate::surface::{Health, Phase, View};
-use crate::table::Disk;
+use crate::surface::{GroupPhase, Health, View};
+use crate::table::DiskStatus;
 use crate::types::{BootId, GroupId, NodeId, NodeSet, Now, PathId};
 
 /// A heartbeat this close behind a newer one is not counted as a replay: the network duplicated or
@@ -47,13 +47,13 @@ pub(crate) struct PeerReport {
     pub(crate) view: Option<View>,
     pub(crate) ballot: Option<View>,
     pub(crate) plan: u32,
-    pub(crate) disk: Disk,
+    pub(crate) disk: DiskStatus,
     /// By this node's group ids. `None` for a group that the peer's file lacks.
     pub(crate) groups: Vec<Option<GroupReport>, { limits::GROUPS }>,
     /// It holds a group that this node's file lacks.
     pub(crate) holds_unknown_group: bool,
     /// Its judgement of this node's incarnation.
-    pub(crate) acceptance: Acceptance,
+    pub(crate) acceptance: PeerAcceptance,
     /// Paths on which it hears this node, one bit each.
     pub(crate) paths: u8,
     /// The incarnation that it has confirmed for this node, if that is not the present one.
@@ -63,9 +63,9 @@ pub(crate) struct PeerReport {
 /// An incarnation's report on one group.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(crate) struct GroupReport {
-    pub(crate) claim: Claim,
+    pub(crate) claim: TenureClaim,
     pub(crate) banned: bool,
-    pub(crate) phase: Phase,
+    pub(crate) phase: GroupPhase,
     pub(crate) fit: Option<i16>,
     pub(crate) assigned: Option<Assignment>,
 }
@@ -120,7 +120,7 @@ impl PeerReport {
             disk: heartbeat.core.disk,
             groups,
             holds_unknown_group,
-            acceptance: echo.map_or(Acceptance::Candidate, |echo| echo.acceptance),
+            acceptance: echo.map_or(PeerAcceptance::Candidate, |echo| echo.acceptance),
             paths: echo.map_or(0, |echo| echo.paths),
             kept: heartbeat
                 .hears
@@ -131,8 +131,8 @@ impl PeerReport {
     }
 
     /// Its claim on a group; the default one if its file lacks the group.
-    pub(crate) fn claim(&self, group: GroupId) -> Claim {
-        self.groups[group.index()].map_or_else(Claim::default, |report| report.claim)
+    pub(crate) fn claim(&self, group: GroupId) -> TenureClaim {
+        self.groups[group.index()].map_or_else(TenureClaim::default, |report| report.claim)
     }
 
     /// Whether a resource of any group may still act there.
@@ -156,7 +156,7 @@ impl PeerReport {
 
 /// Whether `echo` confirms an incarnation of `me` other than `boot`.
 fn confirms_other_boot(echo: &Echo, me: NodeId, boot: BootId) -> bool {
-    echo.node == me && echo.boot != boot.0 && echo.acceptance == Acceptance::Confirmed
+    echo.node == me && echo.boot != boot.0 && echo.acceptance == PeerAcceptance::Confirmed
 }
 
 /// The confirmed incarnation of a node.
@@ -202,7 +202,7 @@ impl Incarnation {
 
 /// An incarnation that is not confirmed.
 #[derive(Clone, Debug, Hash)]
-pub(crate) struct Candidate {
+pub(crate) struct CandidateIncarnation {
     pub(crate) boot: BootId,
     newest: [u64; limits::PATHS],
     heard_at: [Option<Now>; limits::PATHS],
@@ -217,8 +217,8 @@ pub(crate) struct Candidate {
 
 /// The few candidates of one node. A new one replaces the one heard longest ago.
 #[derive(Clone, Debug, Default, Hash)]
-pub(crate) struct Candidates {
-    slots: Vec<Candidate, { limits::CANDIDATES }>,
+pub(crate) struct CandidateIncarnations {
+    slots: Vec<CandidateIncarnation, { limits::CANDIDATES }>,
 }
 
 /// Result of a candidate's frame.
@@ -232,7 +232,7 @@ pub(crate) enum CandidateFrame {
     Heard { since: Now },
 }
 
-impl Candidates {
+impl CandidateIncarnations {
     /// Records a frame of an unconfirmed incarnation.
     pub(crate) fn record_frame(
         &mut self,
@@ -243,7 +243,7 @@ impl Candidates {
     ) -> CandidateFrame {
         let known = self.slots.iter().position(|slot| slot.boot == boot);
         let index = known.unwrap_or_else(|| {
-            let fresh = Candidate {
+            let fresh = CandidateIncarnation {
                 boot,
                 newest: [0; limits::PATHS],
                 heard_at: [None; limits::PATHS],
@@ -279,9 +279,15 @@ impl Candidates {
 
     /// The candidate to echo in this turn. Candidates not heard for `forget` are skipped: an echo
     /// could no longer prove anything for them.
-    pub(crate) fn candidate_to_echo(&self, turn: u64, now: Now, forget: Now) -> Option<&Candidate> {
+    pub(crate) fn candidate_to_echo(
+        &self,
+        turn: u64,
+        now: Now,
+        forget: Now,
+    ) -> Option<&CandidateIncarnation> {
         // Queued or replayed frames of dead incarnations must not take the turns of a living one.
-        let is_proven = |slot: &Candidate| slot.proven.is_some_and(|at| now - at < forget);
+        let is_proven =
+            |slot: &CandidateIncarnation| slot.proven.is_some_and(|at| now - at < forget);
         let any_proven = self.slots.iter().any(is_proven);
         let alive = || {
             self.slots
@@ -295,17 +301,17 @@ impl Candidates {
         alive().nth(usize::try_from(turn % count).unwrap_or(0))
     }
 
-    fn take(&mut self, boot: BootId) -> Option<Candidate> {
+    fn take(&mut self, boot: BootId) -> Option<CandidateIncarnation> {
         let index = self.slots.iter().position(|slot| slot.boot == boot)?;
         Some(self.slots.swap_remove(index))
     }
 
-    fn get_mut(&mut self, boot: BootId) -> Option<&mut Candidate> {
+    fn get_mut(&mut self, boot: BootId) -> Option<&mut CandidateIncarnation> {
         self.slots.iter_mut().find(|slot| slot.boot == boot)
     }
 }
 
-impl Candidate {
+impl CandidateIncarnation {
     fn is_late(&self, now: Now, path: PathId, seq: u64) -> bool {
         let n = path.index();
         is_late(now, seq, self.newest[n], self.heard_at[n])
@@ -321,7 +327,7 @@ impl Candidate {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Peer {
     pub(crate) incarnation: Option<Incarnation>,
-    pub(crate) candidates: Candidates,
+    pub(crate) candidates: CandidateIncarnations,
     superseded: Deque<BootId, { limits::SUPERSEDED }>,
 }
 
@@ -367,7 +373,7 @@ pub(crate) struct PreviousState {
 
 /// A frame to judge: authentic, decoded, on the right path.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Arrival {
+pub(crate) struct ReceivedFrame {
     pub(crate) now: Now,
     pub(crate) path: PathId,
     pub(crate) boot: BootId,
@@ -390,8 +396,8 @@ impl Peer {
     /// Judges a frame and records that it was heard. On `Newest`, `First`, `Restarted` and
     /// `Replaced` the caller takes the content over with [`Peer::accept_report`]; otherwise it must
     /// ignore the content.
-    pub(crate) fn classify_frame(&mut self, arrival: &Arrival) -> FrameKind {
-        let Arrival { now, path, boot, seq, .. } = *arrival;
+    pub(crate) fn classify_frame(&mut self, arrival: &ReceivedFrame) -> FrameKind {
+        let ReceivedFrame { now, path, boot, seq, .. } = *arrival;
         if self.superseded.iter().any(|old| *old == boot) {
             return FrameKind::Replayed { is_far_behind: true };
         }
@@ -422,7 +428,7 @@ impl Peer {
     }
 
     /// Classifies a frame of an unconfirmed incarnation: stale, a restart, or a duplicate machine.
-    fn judge_candidate(&mut self, arrival: &Arrival) -> FrameKind {
+    fn judge_candidate(&mut self, arrival: &ReceivedFrame) -> FrameKind {
         let since = match self.candidates.record_frame(
             arrival.now,
             arrival.path,
@@ -476,10 +482,10 @@ impl Peer {
     /// Returns the former state if the incarnation is the same.
     pub(crate) fn accept_report(
         &mut self,
-        arrival: &Arrival,
+        arrival: &ReceivedFrame,
         reported: PeerReport,
     ) -> Option<PreviousState> {
-        let Arrival { now, path, boot, seq, .. } = *arrival;
+        let ReceivedFrame { now, path, boot, seq, .. } = *arrival;
         let alive_at = arrival.echoes?;
         if let Some(incarnation) =
             self.incarnation.as_mut().filter(|incarnation| incarnation.boot == boot)
@@ -527,14 +533,14 @@ impl Peer {
     /// Another incarnation than the confirmed one proved itself within `window`. So a machine of
     /// this identity is alive, whatever happened to the old incarnation.
     pub(crate) fn has_proven_candidate(&self, now: Now, window: Now) -> bool {
-        let proven = |slot: &Candidate| slot.proven.is_some_and(|at| now - at < window);
+        let proven = |slot: &CandidateIncarnation| slot.proven.is_some_and(|at| now - at < window);
         self.candidates.slots.iter().any(proven)
     }
 
     /// For unit tests: a peer that was heard just now.
     #[cfg(test)]
     pub(crate) fn with_report(reported: PeerReport) -> Peer {
-        let arrival = Arrival {
+        let arrival = ReceivedFrame {
             now: Now::ZERO,
             path: PathId(0),
             boot: BootId(2),

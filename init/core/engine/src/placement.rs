@@ -51,7 +51,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::{Affinity, Colocation, Failback, Group};
 use crate::limits;
-use crate::surface::Cause;
+use crate::surface::AssignmentCause;
 use crate::types::{NodeId, NodeSet};
 
 pub use why::{Reasons, Verdict, reasons, verdict};
@@ -66,14 +66,14 @@ pub struct PlacementInput<'a> {
     /// The capacity of each node of the file.
     pub capacity: &'a [u16],
     /// The state of the nodes.
-    pub nodes: Nodes,
+    pub nodes: NodeStates,
     /// The state of each group, in the order of `groups`.
-    pub states: &'a [State],
+    pub states: &'a [GroupInput],
 }
 
 /// The state of the nodes, the same for all groups.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Nodes {
+pub struct NodeStates {
     /// Members of the view.
     pub members: NodeSet,
     /// Nodes that leave, or were refused as a second machine.
@@ -103,7 +103,7 @@ pub struct Nodes {
 
 /// The state of one group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct State {
+pub struct GroupInput {
     /// Members whose file has the group.
     pub known: NodeSet,
     /// Nodes where it must not run at present, because of failures or an address conflict.
@@ -137,14 +137,14 @@ pub struct State {
 
 /// The result of placement for one group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Placed {
+pub struct PlacementResult {
     /// One node, or none; several for a clone.
     pub nodes: NodeSet,
     /// The change for the group.
-    pub step: Step,
+    pub step: PlacementChange,
 }
 
-impl Placed {
+impl PlacementResult {
     /// The node of a group that is not a clone.
     pub fn node(self) -> Option<NodeId> {
         self.nodes.lowest()
@@ -153,11 +153,11 @@ impl Placed {
 
 /// The change that placement decides for a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Step {
+pub enum PlacementChange {
     /// It stays where it is planned, or where it is.
     Stay,
     /// It goes to the new place.
-    Go(Cause),
+    Go(AssignmentCause),
     /// Its holder keeps it although no node may run it.
     Keep,
     /// No node may run it.
@@ -172,13 +172,13 @@ const PREFERRED: i64 = 1 << 40;
 ///
 /// # Panics
 /// If there are more than [`limits::PLACED`] groups, or not one state for each.
-pub fn place(scene: &PlacementInput<'_>) -> Vec<Placed, { limits::PLACED }> {
+pub fn place(scene: &PlacementInput<'_>) -> Vec<PlacementResult, { limits::PLACED }> {
     assert!(
         scene.groups.len() <= limits::PLACED && scene.groups.len() == scene.states.len(),
         "one state for each group"
     );
-    let mut placed: Vec<Placed, { limits::PLACED }> =
-        scene.groups.iter().map(|_| Placed::default()).collect();
+    let mut placed: Vec<PlacementResult, { limits::PLACED }> =
+        scene.groups.iter().map(|_| PlacementResult::default()).collect();
     let mut room = FreeCapacity::new(scene);
     let pinned = |group: usize| scene.states[group].pinned;
     for (group, slot) in placed.iter_mut().enumerate().filter(|(n, _)| pinned(*n)) {
@@ -351,7 +351,7 @@ impl PlacementInput<'_> {
     }
 
     /// Nodes that the groups placed before the search leave open for a group.
-    fn nodes_allowed_by_colocation(&self, group: usize, placed: &[Placed]) -> NodeSet {
+    fn nodes_allowed_by_colocation(&self, group: usize, placed: &[PlacementResult]) -> NodeSet {
         let all = NodeSet::first(self.capacity.len());
         self.colocations.iter().fold(all, |open, pair| {
             let one = pair.group.index();
@@ -372,7 +372,7 @@ impl PlacementInput<'_> {
     }
 
     /// The colocation score of a node, from the groups placed before the search.
-    fn colocation_score(&self, group: usize, node: NodeId, placed: &[Placed]) -> i64 {
+    fn colocation_score(&self, group: usize, node: NodeId, placed: &[PlacementResult]) -> i64 {
         let worth = |pair: &Colocation| {
             let one = pair.group.index();
             let other = pair.with.index();
@@ -389,7 +389,11 @@ impl PlacementInput<'_> {
 }
 
 /// Leaves a group that must not be touched where it is, whether it fits or not.
-fn place_pinned(scene: &PlacementInput<'_>, group: usize, room: &mut FreeCapacity) -> Placed {
+fn place_pinned(
+    scene: &PlacementInput<'_>,
+    group: usize,
+    room: &mut FreeCapacity,
+) -> PlacementResult {
     let here = scene.current_nodes(group);
     let nodes = match scene.groups[group].clones {
         Some(_) => here,
@@ -398,8 +402,8 @@ fn place_pinned(scene: &PlacementInput<'_>, group: usize, room: &mut FreeCapacit
     for node in nodes.iter() {
         room.take(node, scene.groups[group].weight);
     }
-    let step = if nodes.is_empty() { Step::Nowhere } else { Step::Stay };
-    Placed { nodes, step }
+    let step = if nodes.is_empty() { PlacementChange::Nowhere } else { PlacementChange::Stay };
+    PlacementResult { nodes, step }
 }
 
 /// Places the instances of a clone: where they run already, then where clients reach them, then by
@@ -407,9 +411,9 @@ fn place_pinned(scene: &PlacementInput<'_>, group: usize, room: &mut FreeCapacit
 fn place_clone(
     scene: &PlacementInput<'_>,
     group: usize,
-    placed: &[Placed],
+    placed: &[PlacementResult],
     room: &mut FreeCapacity,
-) -> Placed {
+) -> PlacementResult {
     let rule = &scene.groups[group];
     let here = scene.current_nodes(group);
     let open = scene.eligible(group).both(scene.nodes_allowed_by_colocation(group, placed));
@@ -427,10 +431,10 @@ fn place_clone(
         room.take(node, rule.weight);
     }
     let step = match (nodes.is_empty(), nodes == here) {
-        (true, _) => Step::Nowhere,
-        (false, true) => Step::Stay,
-        (false, false) if scene.states[group].first => Step::Go(Cause::Start),
-        (false, false) => Step::Go(Cause::Failover),
+        (true, _) => PlacementChange::Nowhere,
+        (false, true) => PlacementChange::Stay,
+        (false, false) if scene.states[group].first => PlacementChange::Go(AssignmentCause::Start),
+        (false, false) => PlacementChange::Go(AssignmentCause::Failover),
     };
-    Placed { nodes, step }
+    PlacementResult { nodes, step }
 }

@@ -1,11 +1,11 @@
 //! Proof that every stage of the decision loop ran.
 //!
-//! The engine feeds the watchdog only if [`Progress::take_completed_tick`] returns true. That needs
-//! a tick in which every stage ran, in order.
+//! The engine feeds the watchdog only if [`StageProgress::take_completed_tick`] returns true. That
+//! needs a tick in which every stage ran, in order.
 
 /// The stages of one decision, in their fixed order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Stage {
+pub(crate) enum DecisionStage {
     /// The failure detector.
     Detect = 0,
     /// Views.
@@ -20,26 +20,26 @@ pub(crate) enum Stage {
     Heartbeat = 5,
 }
 
-const STAGES: usize = Stage::Heartbeat as usize + 1;
+const STAGES: usize = DecisionStage::Heartbeat as usize + 1;
 
 /// Counts the ticks, and the last tick in which each stage ran.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Progress {
+pub(crate) struct StageProgress {
     ticks: u64,
     done: [u64; STAGES],
     /// For unit tests: a stage that never counts as having run.
     #[cfg(test)]
-    pub(crate) skipped_stage: Option<Stage>,
+    pub(crate) skipped_stage: Option<DecisionStage>,
 }
 
-impl Progress {
+impl StageProgress {
     /// Begins a tick. Every stage must run in it.
     pub(crate) fn begin(&mut self) {
         self.ticks += 1;
     }
 
     /// Records that a stage has run. It counts only after the stage before it.
-    pub(crate) fn mark(&mut self, stage: Stage) {
+    pub(crate) fn mark(&mut self, stage: DecisionStage) {
         #[cfg(test)]
         if self.skipped_stage == Some(stage) {
             return;
@@ -63,12 +63,18 @@ impl Progress {
 pub(crate) mod tests {
     use super::*;
 
-    pub(crate) const ALL: [Stage; STAGES] =
-        [Stage::Detect, Stage::Agree, Stage::Lease, Stage::Place, Stage::Run, Stage::Heartbeat];
+    pub(crate) const ALL: [DecisionStage; STAGES] = [
+        DecisionStage::Detect,
+        DecisionStage::Agree,
+        DecisionStage::Lease,
+        DecisionStage::Place,
+        DecisionStage::Run,
+        DecisionStage::Heartbeat,
+    ];
 
     #[test]
     fn complete_tick_allows_one_watchdog_feed() {
-        let mut progress = Progress::default();
+        let mut progress = StageProgress::default();
         assert!(!progress.take_completed_tick(), "nothing was done");
         progress.begin();
         ALL.iter().for_each(|stage| progress.mark(*stage));
@@ -79,12 +85,12 @@ pub(crate) mod tests {
     #[test]
     fn skipped_or_reordered_stage_allows_no_feed() {
         for skipped in ALL {
-            let mut progress = Progress::default();
+            let mut progress = StageProgress::default();
             progress.begin();
             ALL.iter().filter(|stage| **stage != skipped).for_each(|stage| progress.mark(*stage));
             assert!(!progress.take_completed_tick(), "{skipped:?} was skipped");
         }
-        let mut progress = Progress::default();
+        let mut progress = StageProgress::default();
         progress.begin();
         ALL.iter().rev().for_each(|stage| progress.mark(*stage));
         assert!(!progress.take_completed_tick(), "wrong order");
@@ -92,7 +98,7 @@ pub(crate) mod tests {
 
     #[test]
     fn stages_of_an_earlier_tick_do_not_count() {
-        let mut progress = Progress::default();
+        let mut progress = StageProgress::default();
         progress.begin();
         ALL.iter().for_each(|stage| progress.mark(*stage));
         progress.begin();

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::{Config, Exclusivity};
 use crate::limits;
-use crate::membership::{Authority, Electorate};
+use crate::membership::{Electorate, QuorumAuthority};
 use crate::rng::Rng;
 use crate::types::{GroupId, NodeId, NodeSet};
 
@@ -44,8 +44,11 @@ impl Config {
     pub fn arbiter(&self, pair: NodeSet) -> Option<Arbiter> {
         let written_off = NodeSet::EMPTY;
         let all = Electorate { rule: self.split_brain, votes: &self.votes, written_off };
-        let decides_alone = |node| all.authority(NodeSet::only(node)) == Authority::HasQuorum;
-        if pair.len() != 2 || pair.iter().any(decides_alone) || self.smaller.is_some() {
+        let decides_alone = |node| all.authority(NodeSet::only(node)) == QuorumAuthority::HasQuorum;
+        if pair.len() != 2
+            || pair.iter().any(decides_alone)
+            || self.split_brain_without_last.is_some()
+        {
             return None;
         }
         let others = NodeSet::first(self.nodes.len()).minus(pair);
@@ -76,7 +79,7 @@ impl Generation {
 
 /// The record of one volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Record {
+pub struct ArbiterRecord {
     /// [`crate::operator::tag`] of the volume's name.
     pub volume: u32,
     /// Its present state.
@@ -85,7 +88,7 @@ pub struct Record {
     pub claimant: Option<NodeId>,
 }
 
-impl Record {
+impl ArbiterRecord {
     /// Whether a replica with this right has every acknowledged write.
     pub fn confirms(&self, node: NodeId, right: Generation) -> bool {
         right == self.generation || (self.is_after(right) && self.claimant == Some(node))
@@ -104,7 +107,7 @@ impl Record {
 /// A node's request about the volume with this tag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Request {
-    /// As in [`Record::volume`].
+    /// As in [`ArbiterRecord::volume`].
     pub volume: u32,
     /// Claims the record, unless that is newer. `None` opens a record if there is none.
     pub claim: Option<Generation>,
@@ -114,27 +117,27 @@ pub struct Request {
 pub type Requests = [Option<Request>; limits::VOLUMES];
 
 /// The records of one cluster.
-pub type Table = [Option<Record>; limits::VOLUMES];
+pub type Table = [Option<ArbiterRecord>; limits::VOLUMES];
 
 /// The records that an arbiter keeps for one cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Records {
+pub struct ArbiterRecords {
     newest: Table,
     /// What is confirmed on disk. `None` for an arbiter without one.
     stored: Option<Table>,
     ids: Rng,
 }
 
-impl Records {
+impl ArbiterRecords {
     /// `stored` is what the arbiter has read from its disk, or `None` if it has no disk. `seed` is
     /// random.
-    pub fn new(seed: u64, stored: Option<Table>) -> Records {
-        Records { newest: stored.unwrap_or_default(), stored, ids: Rng::new(seed) }
+    pub fn new(seed: u64, stored: Option<Table>) -> ArbiterRecords {
+        ArbiterRecords { newest: stored.unwrap_or_default(), stored, ids: Rng::new(seed) }
     }
 
     /// The records that nodes may rely on: they outlast a loss of power, and were not erased since.
     pub fn published(&self) -> Table {
-        let is_kept = |record: &Record| {
+        let is_kept = |record: &ArbiterRecord| {
             self.newest.iter().flatten().any(|kept| kept.generation.id == record.generation.id)
         };
         self.stored.unwrap_or(self.newest).map(|record| record.filter(is_kept))
@@ -182,7 +185,7 @@ impl Records {
         let free = self.newest.iter().position(Option::is_none).unwrap_or(limits::VOLUMES - 1);
         self.newest[..=free].rotate_right(1);
         let generation = Generation { id, number: 0 };
-        self.newest[0] = Some(Record { volume, generation, claimant: None });
+        self.newest[0] = Some(ArbiterRecord { volume, generation, claimant: None });
     }
 
     /// Erases records, for a node that may write alone without a claim. Returns whether they are

@@ -4,7 +4,7 @@
 //! Each stage sets its next deadline again whenever it runs, so that no timer outlives its cause. A
 //! deadline in the past is ignored, because the stage has just run.
 
-use crate::progress::{Progress, Stage};
+use crate::progress::{DecisionStage, StageProgress};
 use crate::types::Now;
 use crate::unhashed::Unhashed;
 
@@ -37,7 +37,7 @@ pub(crate) struct Schedule {
     pub(crate) deadline: Now,
     at: [Option<Now>; TIMERS],
     /// Progress of the stages within one input.
-    pub(crate) progress: Unhashed<Progress>,
+    pub(crate) progress: Unhashed<StageProgress>,
     /// A stage changed a fact that an earlier stage uses.
     again: Unhashed<bool>,
 }
@@ -90,7 +90,7 @@ impl Schedule {
     }
 
     /// Records that a stage has run.
-    pub(crate) fn mark_stage_done(&mut self, stage: Stage) {
+    pub(crate) fn mark_stage_done(&mut self, stage: DecisionStage) {
         self.progress.mark(stage);
     }
 

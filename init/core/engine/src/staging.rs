@@ -10,16 +10,16 @@ use core::fmt;
 use heapless::Vec;
 use serde::{Deserialize, Serialize};
 
-use crate::config::{Config, Fault, Group, Path};
+use crate::config::{Config, ConfigFault, Group, Path};
 use crate::limits;
 use crate::operator::tag;
 use crate::types::{GroupId, ResourceId};
 
 /// Why a cluster file cannot be staged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Unfit {
+pub enum StagingError {
     /// No engine can run it.
-    Fault(Fault),
+    Fault(ConfigFault),
     /// It changes something that needs a reboot.
     Fixed(FixedSetting),
     /// The slot of a resource of the active file is gone, or has another kind.
@@ -69,22 +69,24 @@ impl fmt::Display for FixedSetting {
     }
 }
 
-impl fmt::Display for Unfit {
+impl fmt::Display for StagingError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Unfit::Fault(fault) => write!(f, "no node can run it: {fault}"),
-            Unfit::Fixed(fixed) => write!(f, "it changes {fixed}: that requires new images"),
-            Unfit::Slot(resource) => write!(f, "resource #{} no longer has its slot", resource.0),
-            Unfit::NewKey => f.write_str(
+            StagingError::Fault(fault) => write!(f, "no node can run it: {fault}"),
+            StagingError::Fixed(fixed) => write!(f, "it changes {fixed}: that requires new images"),
+            StagingError::Slot(resource) => {
+                write!(f, "resource #{} no longer has its slot", resource.0)
+            }
+            StagingError::NewKey => f.write_str(
                 "the running file does not accept the key that the new one signs with: \
                  add it as the second key first, apply that file, then swap the two",
             ),
-            Unfit::OldKey => f.write_str(
+            StagingError::OldKey => f.write_str(
                 "the new file does not accept the key that the running one signs with: \
                  keep it as the second key until the file with the new key first is active",
             ),
-            Unfit::Keys => f.write_str("it has the running file's hash, and other keys"),
-            Unfit::Busy => f.write_str("the staged file is being activated: try again"),
+            StagingError::Keys => f.write_str("it has the running file's hash, and other keys"),
+            StagingError::Busy => f.write_str("the staged file is being activated: try again"),
         }
     }
 }
@@ -111,7 +113,7 @@ pub(crate) type OldGroupIds = Vec<Option<GroupId>, { limits::GROUPS }>;
 ///
 /// # Errors
 /// The reason why the cluster cannot change.
-pub fn parting(old: &Config, new: &Config) -> Result<impl Iterator<Item = GroupId>, Unfit> {
+pub fn parting(old: &Config, new: &Config) -> Result<impl Iterator<Item = GroupId>, StagingError> {
     let must_stop = compare(old, new)?;
     let groups = old.group_ids();
     Ok(groups.filter(move |group| must_stop.contains(*group)))
@@ -124,31 +126,31 @@ pub(crate) fn match_groups(old: &Config, new: &Config) -> OldGroupIds {
 
 /// Whether a cluster that runs `old` may change to `new`, and which groups of `old` must be down
 /// then: those that are dropped or redefined, and those that must not run without them.
-pub(crate) fn compare(old: &Config, new: &Config) -> Result<GroupSet, Unfit> {
+pub(crate) fn compare(old: &Config, new: &Config) -> Result<GroupSet, StagingError> {
     let must_stop = compare_without_keys(old, new)?;
     if !old.keys.contains(&new.keys[0]) {
-        return Err(Unfit::NewKey);
+        return Err(StagingError::NewKey);
     }
     if !new.keys.contains(&old.keys[0]) {
-        return Err(Unfit::OldKey);
+        return Err(StagingError::OldKey);
     }
     Ok(must_stop)
 }
 
 /// The same for a node that no other node counts on yet. The keys need not match.
-pub(crate) fn compare_without_keys(old: &Config, new: &Config) -> Result<GroupSet, Unfit> {
+pub(crate) fn compare_without_keys(old: &Config, new: &Config) -> Result<GroupSet, StagingError> {
     if let Some(fixed) = changed_fixed_setting(old, new) {
-        return Err(Unfit::Fixed(fixed));
+        return Err(StagingError::Fixed(fixed));
     }
     if let Some(fault) = new.fault() {
-        return Err(Unfit::Fault(fault));
+        return Err(StagingError::Fault(fault));
     }
     for (n, old_resource) in old.resources.iter().enumerate() {
         let new_resource = new.resources.get(n);
         if new_resource
             .is_none_or(|new_resource| new_resource.exclusivity != old_resource.exclusivity)
         {
-            return Err(Unfit::Slot(ResourceId::from_index(n)));
+            return Err(StagingError::Slot(ResourceId::from_index(n)));
         }
     }
     let mut must_stop = GroupSet::default();

@@ -1,13 +1,13 @@
 //! The engine's inputs and outputs.
 //!
 //! Owns these types, and decides nothing. The result of an effect comes back as an input: that of
-//! `Start` and `Stop` as a [`Report`].
+//! `Start` and `Stop` as a [`ResourceReport`].
 
 use heapless::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::limits;
-use crate::operator::Key;
+use crate::operator::RegisterKey;
 use crate::placement::Reasons;
 use crate::table::Block;
 use crate::types::{BootId, GroupId, NodeId, NodeSet, Now, PathId, ResourceId};
@@ -24,10 +24,10 @@ pub enum Effect {
     Send(PathId, Frame),
     /// Send a question to the witness. Pass the answer to [`crate::Engine::handle_witness`].
     Ask(WitnessFrame),
-    /// Start a resource; answered by [`Report`].
-    Start(ResourceId, Reason),
-    /// Stop a resource; answered by [`Report`].
-    Stop(ResourceId, Reason),
+    /// Start a resource; answered by [`ResourceReport`].
+    Start(ResourceId, ActionReason),
+    /// Stop a resource; answered by [`ResourceReport`].
+    Stop(ResourceId, ActionReason),
     /// Check early whether something would prevent a start here (at warntime).
     Prepare(ResourceId),
     /// Announce to the network again that the resource is here (a split healed, or a peer gave
@@ -48,7 +48,7 @@ pub enum Effect {
     /// Feed the hardware watchdog: every stage of the decision loop has run.
     FeedWatchdog,
     /// This node cannot keep its promises: reset it now.
-    ResetSelf(Fatal),
+    ResetSelf(ResetReason),
     /// The staged cluster file with this hash is active from here on. Ids of groups belong to the
     /// old file in earlier effects, and to the new one in later effects.
     Adopted(u64),
@@ -58,7 +58,7 @@ pub enum Effect {
 
 /// Why a resource is started or stopped. Programs see this reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Reason {
+pub enum ActionReason {
     /// First start of the group after boot of the cluster.
     Start,
     /// The former holder is dead, restarted or gave up.
@@ -75,17 +75,17 @@ pub enum Reason {
     Shutdown,
 }
 
-impl Reason {
+impl ActionReason {
     /// Whether nothing has failed, so that there is time to hand the clients over.
     #[must_use]
     pub fn is_planned(self) -> bool {
-        matches!(self, Reason::Move | Reason::Failback | Reason::Shutdown)
+        matches!(self, ActionReason::Move | ActionReason::Failback | ActionReason::Shutdown)
     }
 }
 
 /// The result of an action, or a change of a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Report {
+pub enum ResourceReport {
     /// It runs, and others can use it.
     Started,
     /// It is confirmed down.
@@ -176,7 +176,7 @@ pub enum ReplicaState {
 
 /// Why a group must not run on a node at present.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Bar {
+pub enum PlacementBan {
     /// It failed there. Lasts for this long, until `cleanup`, or until new files are applied.
     Failed(Now),
     /// Another machine has one of its addresses. Lasts until that machine is gone.
@@ -192,7 +192,7 @@ pub enum Bar {
 /// Why this node may not start groups, although nodes are missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Holdup {
+pub enum TakeoverBlocker {
     /// It has no lease.
     Quorum,
     /// Its peer is not fenced yet.
@@ -269,7 +269,7 @@ pub enum Refusal {
 /// The number is printed. Other nodes get the position, so a new reason comes last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[repr(u8)]
-pub enum Fatal {
+pub enum ResetReason {
     /// A resource could not be stopped in time.
     StopFailed = 1,
     /// The lease ended and the release was not confirmed within its bound.
@@ -318,7 +318,7 @@ pub enum Event {
     /// A late or dead peer is heard again in the same incarnation.
     Back { peer: NodeId, silent: Now },
     /// A peer is dead: silent for deadtime on every path.
-    Dead { peer: NodeId, evidence: Evidence },
+    Dead { peer: NodeId, evidence: PeerLossEvidence },
     /// A peer restarted: a new boot id whose uptime is shorter than the silence of the old one.
     Restarted { peer: NodeId, old: BootId, new: BootId, uptime: Now, silent: Now },
     /// Two machines have the same identity. The second one is refused.
@@ -341,7 +341,7 @@ pub enum Event {
     /// A fresh node starts to wait for the others before it may decide alone.
     Waiting { until: Now },
     /// A node that hears no other node decides alone from now on.
-    Alone { evidence: Evidence },
+    Alone { evidence: PeerLossEvidence },
     /// The nodes that this one hears have too few votes to decide.
     NoQuorum { heard: NodeSet, votes: u32, of: u32 },
     /// A silent peer should be removed, but the arbiter does not vote for this node: no decision.
@@ -355,17 +355,17 @@ pub enum Event {
     Unanswered { peer: NodeId, epoch: u64 },
     /// The coordinator (this node) assigns a group to another node, or a clone to several. With the
     /// reasons against the other nodes.
-    Plan { group: GroupId, to: NodeSet, cause: Cause, reasons: Reasons },
+    Plan { group: GroupId, to: NodeSet, cause: AssignmentCause, reasons: Reasons },
     /// This node takes a group from a node that no longer holds it. With the evidence for that.
-    Takeover { group: GroupId, from: NodeId, epoch: u64, evidence: Evidence },
+    Takeover { group: GroupId, from: NodeId, epoch: u64, evidence: PeerLossEvidence },
     /// This node begins to start a group.
-    Starting { group: GroupId, epoch: u64, reason: Reason },
+    Starting { group: GroupId, epoch: u64, reason: ActionReason },
     /// A group that should run here waits until another one runs where it should.
     Awaits { group: GroupId, first: GroupId },
     /// All of a group runs here.
     Started { group: GroupId, took: Now },
     /// This node begins to stop a group.
-    Stopping { group: GroupId, reason: Reason },
+    Stopping { group: GroupId, reason: ActionReason },
     /// The group's exclusive resources are confirmed down. Another node may take it.
     Released { group: GroupId, epoch: u64 },
     /// No resource of a group runs here any more.
@@ -387,7 +387,7 @@ pub enum Event {
     /// The power state of a peer that has not joined since this node booted.
     Unmet { peer: NodeId, off: bool },
     /// A setting made on this node was overridden by one made on `by` during a network partition.
-    Overridden { key: Key, by: NodeId },
+    Overridden { key: RegisterKey, by: NodeId },
     /// A resource ran and failed. With the number of failures on this node.
     Failed { resource: ResourceId, failures: u8, threshold: u8 },
     /// A failed resource runs again in place.
@@ -442,7 +442,7 @@ pub enum Event {
     /// The hardware watchdog is open.
     Watchdog { granted: Now },
     /// Frames were rejected. Logged at most once per ten seconds and reason.
-    Rejected { reject: Reject, path: PathId, total: u32 },
+    Rejected { reject: RejectReason, path: PathId, total: u32 },
     /// The witness answers, or has not answered for this long.
     Witness { yes: bool, silent: Option<Now> },
     /// The witness restarted, and grants nothing during its hold-off.
@@ -450,9 +450,9 @@ pub enum Event {
     /// The witness's answer to a request for a grant, if it is new.
     WitnessAnswered { word: WitnessVerdict, holder: Option<GrantHolder> },
     /// Answers from the witness's address were rejected. Logged at most once per ten seconds.
-    WitnessRejected { reject: Reject, total: u32 },
+    WitnessRejected { reject: RejectReason, total: u32 },
     /// This node resets itself.
-    Reset { fatal: Fatal, resource: Option<ResourceId> },
+    Reset { fatal: ResetReason, resource: Option<ResourceId> },
     /// This many log lines were dropped because the queue was full.
     Dropped { lines: u32 },
 }
@@ -477,9 +477,9 @@ pub enum DiskFailure {
 
 /// The observations when a peer was given up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Evidence {
+pub struct PeerLossEvidence {
     /// The proof that it holds nothing.
-    pub gone: Gone,
+    pub gone: ReleaseProof,
     /// Time since its last fresh heartbeat. `None` if it was never heard.
     pub silent: Option<Now>,
     /// The state of each path towards it.
@@ -490,7 +490,7 @@ pub struct Evidence {
 
 /// The proof that a peer holds nothing any more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Gone {
+pub enum ReleaseProof {
     /// It was silent for deadtime, and for W.
     Silent,
     /// It restarted, and a new incarnation holds nothing.
@@ -505,7 +505,7 @@ pub enum Gone {
 
 /// How many balancers and routes of a group have no server that this node reaches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Unserved {
+pub struct UnservedCounts {
     /// Those whose servers are all down, and have failed their newest health checks too.
     pub certainly: u16,
     /// Those without a server that is up and has passed its newest health check.
@@ -516,11 +516,11 @@ pub struct Unserved {
     pub is_hasty: bool,
 }
 
-impl Unserved {
+impl UnservedCounts {
     /// Combines the reports for two sets of a group's balancers and routes.
     #[must_use]
-    pub fn and(self, other: Unserved) -> Unserved {
-        Unserved {
+    pub fn and(self, other: UnservedCounts) -> UnservedCounts {
+        UnservedCounts {
             certainly: self.certainly.saturating_add(other.certainly),
             possibly: self.possibly.saturating_add(other.possibly),
             round: self.round.max(other.round),
@@ -560,7 +560,7 @@ pub enum Health {
 
 /// The state of a group on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Phase {
+pub enum GroupPhase {
     /// No resource of it runs.
     Idle,
     /// Its members start in order.
@@ -575,7 +575,7 @@ pub enum Phase {
 
 /// Why the coordinator assigned a group to a node. Part of the plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Cause {
+pub enum AssignmentCause {
     /// No node held it before.
     Start,
     /// Its holder died, failed, or left.
@@ -590,21 +590,21 @@ pub enum Cause {
     Displaced,
 }
 
-impl Cause {
+impl AssignmentCause {
     /// The reason that programs see.
-    pub fn reason(self) -> Reason {
+    pub fn reason(self) -> ActionReason {
         match self {
-            Cause::Start => Reason::Start,
-            Cause::Failover | Cause::Health => Reason::Failover,
-            Cause::Failback => Reason::Failback,
-            Cause::Move | Cause::Displaced => Reason::Move,
+            AssignmentCause::Start => ActionReason::Start,
+            AssignmentCause::Failover | AssignmentCause::Health => ActionReason::Failover,
+            AssignmentCause::Failback => ActionReason::Failback,
+            AssignmentCause::Move | AssignmentCause::Displaced => ActionReason::Move,
         }
     }
 }
 
-/// Why a frame changed nothing. Counted in [`crate::counters::Counters`].
+/// Why a frame changed nothing. Counted in [`crate::counters::RejectCounters`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Reject {
+pub enum RejectReason {
     /// Too short, another version, or a body that does not decode to valid values.
     Malformed,
     /// The frame is of another cluster.
@@ -683,7 +683,7 @@ pub struct GroupStatus {
     /// True while it must not run here.
     pub banned: bool,
     /// The reason for that, unless a stop failed.
-    pub bar: Option<Bar>,
+    pub bar: Option<PlacementBan>,
 }
 
 /// The state of a path towards one peer.

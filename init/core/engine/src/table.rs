@@ -1,6 +1,6 @@
 //! The layout of the table of operators' commands on disk.
 //!
-//! Owns the layout, the MAC and every check. Any bytes decode to a valid [`Table`] or a typed
+//! Owns the layout, the MAC and every check. Any bytes decode to a valid [`StoredTable`] or a typed
 //! error. The stamps of the commands decide which ones are still valid.
 //!
 //! ```text
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::{COUNT_LIMIT, Codec, MAC, append};
 use crate::limits;
-use crate::operator::Register;
+use crate::operator::CommandRegister;
 
 const MAGIC: &[u8; 8] = b"kodostat";
 const LAYOUT: u8 = 1;
@@ -40,16 +40,16 @@ pub type Block = Vec<u8, { limits::STATE }>;
 
 /// A table that this cluster wrote.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Table {
+pub struct StoredTable {
     /// Grows with every write on one node.
     pub serial: u64,
     /// The commands, and the statements about volumes.
-    pub registers: Vec<Register, { limits::STORED }>,
+    pub registers: Vec<CommandRegister, { limits::STORED }>,
 }
 
 /// Why bytes from a disk are not a table of this cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unreadable {
+pub enum TableError {
     /// All zeroes: nothing was ever written.
     Blank,
     /// Data of another program.
@@ -66,7 +66,7 @@ impl Codec {
     pub(crate) fn seal_table(
         &self,
         serial: u64,
-        registers: impl Iterator<Item = Register>,
+        registers: impl Iterator<Item = CommandRegister>,
     ) -> Block {
         let mut bytes = [0u8; limits::STATE];
         let room = limits::STATE - MAC;
@@ -90,37 +90,37 @@ impl Codec {
     ///
     /// # Errors
     /// The reason why they are not a table of this cluster.
-    pub fn open_table(&self, bytes: &[u8]) -> Result<Table, Unreadable> {
+    pub fn open_table(&self, bytes: &[u8]) -> Result<StoredTable, TableError> {
         if bytes.iter().all(|byte| *byte == 0) {
-            return Err(Unreadable::Blank);
+            return Err(TableError::Blank);
         }
         if !bytes.starts_with(MAGIC) {
-            return Err(Unreadable::Foreign);
+            return Err(TableError::Foreign);
         }
-        let header = bytes.get(..HEADER).ok_or(Unreadable::Torn)?;
+        let header = bytes.get(..HEADER).ok_or(TableError::Torn)?;
         if header[LAYOUT_AT] != LAYOUT
             || header[CLUSTER_AT..LENGTH_AT] != self.cluster_id().to_le_bytes()
         {
-            return Err(Unreadable::NotOurs);
+            return Err(TableError::NotOurs);
         }
         let length = usize::from(u16::from_le_bytes([header[LENGTH_AT], header[LENGTH_AT + 1]]));
         let end = HEADER + length;
-        let signed = bytes.get(..end).ok_or(Unreadable::Torn)?;
-        let mac = bytes.get(end..end + MAC).ok_or(Unreadable::Torn)?;
+        let signed = bytes.get(..end).ok_or(TableError::Torn)?;
+        let mac = bytes.get(end..end + MAC).ok_or(TableError::Torn)?;
         if !self.is_authentic(signed, mac) {
             // A torn write and a key that is not accepted look the same.
-            return Err(Unreadable::Torn);
+            return Err(TableError::Torn);
         }
-        decode(&signed[HEADER..]).filter(Codec::is_in_range).ok_or(Unreadable::NotOurs)
+        decode(&signed[HEADER..]).filter(Codec::is_in_range).ok_or(TableError::NotOurs)
     }
 
     /// Checks that every value is in range, so that later code may index and count with it.
-    fn is_in_range(table: &Table) -> bool {
+    fn is_in_range(table: &StoredTable) -> bool {
         table.serial < COUNT_LIMIT && table.registers.iter().all(Codec::is_stamp_in_range)
     }
 }
 
-fn decode(body: &[u8]) -> Option<Table> {
+fn decode(body: &[u8]) -> Option<StoredTable> {
     let (serial, mut rest) = postcard::take_from_bytes(body).ok()?;
     let mut registers = Vec::new();
     while !rest.is_empty() {
@@ -128,17 +128,18 @@ fn decode(body: &[u8]) -> Option<Table> {
         registers.push(register).ok()?;
         rest = after;
     }
-    Some(Table { serial, registers })
+    Some(StoredTable { serial, registers })
 }
 
 /// The state of a node's disk, as in its heartbeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Disk {
+pub enum DiskStatus {
     /// The file gives it no state partition.
     None,
     /// Its partition was not read yet, or cannot be written at present.
     Failing,
-    /// Its partition works and holds the table with this [`crate::operator::Registers::digest`].
+    /// Its partition works and holds the table with this
+    /// [`crate::operator::CommandRegisters::digest`].
     Holds(#[serde(with = "postcard::fixint::le")] u32),
 }
 

@@ -6,11 +6,11 @@ pub(crate) use pair::config;
 
 use core::time::Duration;
 
-use crate::codec::{Acceptance, SenderState};
+use crate::codec::{PeerAcceptance, SenderState};
 use crate::limits;
 use crate::peer::PeerReport;
 use crate::surface::Health;
-use crate::table::Disk;
+use crate::table::DiskStatus;
 use crate::types::NodeSet;
 
 /// The report of an observer without any claim.
@@ -33,10 +33,10 @@ pub(crate) fn reported() -> PeerReport {
         view: None,
         ballot: None,
         plan: 0,
-        disk: Disk::None,
+        disk: DiskStatus::None,
         groups: [None; limits::GROUPS].into(),
         holds_unknown_group: false,
-        acceptance: Acceptance::Candidate,
+        acceptance: PeerAcceptance::Candidate,
         paths: 0,
         kept: None,
     }

@@ -7,11 +7,11 @@ mod verdict;
 use core::fmt::{Result, Write};
 
 use crate::config::{Config, SplitBrain};
-use crate::operator::Key;
+use crate::operator::RegisterKey;
 use crate::placement::Reasons;
 use crate::surface::{
-    Cause, Command, DiskFailure, Event, Evidence, Fatal, Gone, Health, PathEvidence, PathState,
-    Reason, Reject,
+    ActionReason, AssignmentCause, Command, DiskFailure, Event, Health, PathEvidence, PathState,
+    PeerLossEvidence, RejectReason, ReleaseProof, ResetReason,
 };
 use crate::types::{BootId, GroupId, NodeId, NodeSet, Now, PathId, ResourceId};
 use crate::witness::{GrantHolder, WitnessVerdict};
@@ -87,7 +87,11 @@ impl<W: Write> TextWriter<'_, W> {
             }
             Event::Dead { peer, evidence } => {
                 self.node(peer)?;
-                self.put(if evidence.gone == Gone::Left { " is off: " } else { " is dead: " })?;
+                self.put(if evidence.gone == ReleaseProof::Left {
+                    " is off: "
+                } else {
+                    " is dead: "
+                })?;
                 self.evidence(&evidence)
             }
             Event::Restarted { peer, old, new, uptime, silent } => {
@@ -207,12 +211,12 @@ impl<W: Write> TextWriter<'_, W> {
                 self.put(": goes to ")?;
                 self.nodes(to)?;
                 self.put(match cause {
-                    Cause::Start => " (first start)",
-                    Cause::Failover => " (failover)",
-                    Cause::Failback => " (failback to a preferred node)",
-                    Cause::Move => " (operator command)",
-                    Cause::Health => " (its node is unreachable for clients)",
-                    Cause::Displaced => " (it makes room, or follows another group)",
+                    AssignmentCause::Start => " (first start)",
+                    AssignmentCause::Failover => " (failover)",
+                    AssignmentCause::Failback => " (failback to a preferred node)",
+                    AssignmentCause::Move => " (operator command)",
+                    AssignmentCause::Health => " (its node is unreachable for clients)",
+                    AssignmentCause::Displaced => " (it makes room, or follows another group)",
                 })?;
                 self.reasons(&reasons)
             }
@@ -313,11 +317,15 @@ impl<W: Write> TextWriter<'_, W> {
             }
             Event::Overridden { key, by } => {
                 self.put(match key {
-                    Key::Standby(_) | Key::Quarantine(_) => "a `kodo standby` or `online`",
-                    Key::Prefer(_) => "a `kodo move`",
-                    Key::Maintenance => "a `kodo maintenance`",
-                    Key::Unmanaged(_) => "a `kodo manage` or `unmanage`",
-                    Key::File | Key::Cleanup(_) | Key::Mark(_) => "a command",
+                    RegisterKey::Standby(_) | RegisterKey::Quarantine(_) => {
+                        "a `kodo standby` or `online`"
+                    }
+                    RegisterKey::Prefer(_) => "a `kodo move`",
+                    RegisterKey::Maintenance => "a `kodo maintenance`",
+                    RegisterKey::Unmanaged(_) => "a `kodo manage` or `unmanage`",
+                    RegisterKey::File | RegisterKey::Cleanup(_) | RegisterKey::Mark(_) => {
+                        "a command"
+                    }
                 })?;
                 self.put(" on this node was overridden by one given to ")?;
                 self.node(by)?;
@@ -495,13 +503,13 @@ impl<W: Write> TextWriter<'_, W> {
                     self.out,
                     "{} (fatal {})",
                     match fatal {
-                        Fatal::StopFailed => "could not be stopped in time",
-                        Fatal::ReleaseOverdue => "the release was not confirmed in time",
-                        Fatal::HelperLost => "a privileged helper was lost",
-                        Fatal::DiskLost => "its disk has failed, or was taken away",
-                        Fatal::VolumeFrozen =>
+                        ResetReason::StopFailed => "could not be stopped in time",
+                        ResetReason::ReleaseOverdue => "the release was not confirmed in time",
+                        ResetReason::HelperLost => "a privileged helper was lost",
+                        ResetReason::DiskLost => "its disk has failed, or was taken away",
+                        ResetReason::VolumeFrozen =>
                             "its writes are paused and this node must give it up, so it cannot be unmounted",
-                        Fatal::Drill => "drill requested by an operator",
+                        ResetReason::Drill => "drill requested by an operator",
                     },
                     fatal as u8
                 )
@@ -520,24 +528,24 @@ impl<W: Write> TextWriter<'_, W> {
 
     /// `silent 2004 ms >= deadtime 2000 ms; crossover no carrier, lan silent; ping answered 120 ms
     /// ago`
-    fn evidence(&mut self, evidence: &Evidence) -> Result {
+    fn evidence(&mut self, evidence: &PeerLossEvidence) -> Result {
         match (evidence.gone, evidence.silent) {
-            (Gone::Silent, None) => {
+            (ReleaseProof::Silent, None) => {
                 self.put("never seen, waited ")?;
                 self.ms(self.config.timing.initdead)?;
             }
-            (Gone::Silent, Some(silent)) if silent < self.config.timing.deadtime => {
+            (ReleaseProof::Silent, Some(silent)) if silent < self.config.timing.deadtime => {
                 self.put("last heartbeat ")?;
                 self.ms(silent)?;
                 self.put(" ago, but not a member")?;
             }
-            (Gone::Silent, Some(silent)) => {
+            (ReleaseProof::Silent, Some(silent)) => {
                 self.exceeded_limit("silent", silent, "deadtime", self.config.timing.deadtime)?;
             }
-            (Gone::Restarted, _) => self.put("it rebooted and holds nothing")?,
-            (Gone::Left, _) => self.put("it shut down gracefully")?,
-            (Gone::Fenced, _) => self.put("it was fenced")?,
-            (Gone::DeclaredDead, _) => self.put("an operator declared it dead")?,
+            (ReleaseProof::Restarted, _) => self.put("it rebooted and holds nothing")?,
+            (ReleaseProof::Left, _) => self.put("it shut down gracefully")?,
+            (ReleaseProof::Fenced, _) => self.put("it was fenced")?,
+            (ReleaseProof::DeclaredDead, _) => self.put("an operator declared it dead")?,
         }
         let mut separator = "; ";
         for n in 0..self.config.paths.len() {
@@ -623,7 +631,7 @@ impl<W: Write> TextWriter<'_, W> {
         self.put(". Until it works, operator settings on this node do not survive a power loss")
     }
 
-    /// `; last 120 ms ago`
+    /// Appends how long ago the last answer came, or that none has come since the boot.
     fn last_answer_age(&mut self, silent: Option<Now>) -> Result {
         let Some(silent) = silent else {
             return self.put(", and never has since boot");
@@ -725,28 +733,28 @@ impl<W: Write> TextWriter<'_, W> {
         }
     }
 
-    fn reason(&mut self, reason: Reason) -> Result {
+    fn reason(&mut self, reason: ActionReason) -> Result {
         self.put(match reason {
-            Reason::Start => "first start",
-            Reason::Failover => "failover",
-            Reason::Failback => "failback",
-            Reason::Move => "moved",
-            Reason::Recover => "restart in place",
-            Reason::Yield => "giving way",
-            Reason::Shutdown => "shutdown",
+            ActionReason::Start => "first start",
+            ActionReason::Failover => "failover",
+            ActionReason::Failback => "failback",
+            ActionReason::Move => "moved",
+            ActionReason::Recover => "restart in place",
+            ActionReason::Yield => "giving way",
+            ActionReason::Shutdown => "shutdown",
         })
     }
 }
 
-fn reject_text(reject: Reject) -> &'static str {
+fn reject_text(reject: RejectReason) -> &'static str {
     match reject {
-        Reject::Malformed => "malformed",
-        Reject::OtherCluster => "from another cluster",
-        Reject::Forged => "not signed with an accepted key",
-        Reject::WrongPath => "sent on another path",
-        Reject::Own => "sent by this node",
-        Reject::Replayed => "replayed",
-        Reject::Stale => "stale",
-        Reject::Twin => "from a duplicate node",
+        RejectReason::Malformed => "malformed",
+        RejectReason::OtherCluster => "from another cluster",
+        RejectReason::Forged => "not signed with an accepted key",
+        RejectReason::WrongPath => "sent on another path",
+        RejectReason::Own => "sent by this node",
+        RejectReason::Replayed => "replayed",
+        RejectReason::Stale => "stale",
+        RejectReason::Twin => "from a duplicate node",
     }
 }

@@ -6,7 +6,7 @@
 //! when the other one gave way; or, where silence may be trusted, when the other one has been
 //! silent for deadtime.
 
-use crate::peer::{CandidateFrame, Candidates};
+use crate::peer::{CandidateFrame, CandidateIncarnations};
 use crate::types::{BootId, Now, PathId};
 
 /// The other machine, once it has proved itself by an echo.
@@ -24,7 +24,7 @@ struct OtherMachine {
 /// The known machines with this node's identity.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct TwinDetector {
-    pub(crate) candidates: Candidates,
+    pub(crate) candidates: CandidateIncarnations,
     other: Option<OtherMachine>,
     refused: bool,
 }

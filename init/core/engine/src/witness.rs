@@ -1,9 +1,9 @@
 //! A witness: a program outside the cluster that grants a lease to one part of it at a time.
 //!
 //! Owns the protocol between a node and a witness, without I/O: the messages ([`codec`]), the
-//! witness's decision ([`Granter`]) and the node's side ([`Client`]). The program `kodo witness`,
-//! the simulator and the engine run this code, each with its own clock; time and randomness are
-//! arguments. The lease stage decides what a grant is worth in votes.
+//! witness's decision ([`VoteGranter`]) and the node's side ([`Client`]). The program
+//! `kodo witness`, the simulator and the engine run this code, each with its own clock; time and
+//! randomness are arguments. The lease stage decides what a grant is worth in votes.
 //!
 //! # The protocol
 //!
@@ -57,7 +57,7 @@ mod tests;
 
 pub use client::{AnswerOutcome, Client, WitnessReachability};
 pub use codec::{Answer, Challenge, Codec, GrantHolder, KeptRecords, Question, WitnessVerdict};
-pub use granter::Granter;
+pub use granter::VoteGranter;
 
 use crate::limits;
 use heapless::Vec;

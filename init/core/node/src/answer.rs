@@ -3,11 +3,11 @@
 use kodo_engine::MoveBlocker;
 use kodo_engine::surface::Ack;
 
-use crate::io::Refused;
+use crate::io::RequestRefusal;
 
 /// The result of a request. [`crate::Node::reply`] makes the reply from it.
 #[derive(Clone, Copy, Debug)]
-pub struct Answer(pub(crate) AnswerKind);
+pub struct RequestResult(pub(crate) AnswerKind);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum AnswerKind {
@@ -18,5 +18,5 @@ pub(crate) enum AnswerKind {
     Ok(Ack),
     /// Accepted, but the move cannot be carried out now.
     Open(Ack, MoveBlocker),
-    Refused(Refused),
+    Refused(RequestRefusal),
 }

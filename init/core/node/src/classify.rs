@@ -1,27 +1,27 @@
 //! The level and the kind of each event of the engine.
 
-use kodo_engine::surface::{Event, Gone, Health, PathState, Reason, Reject};
+use kodo_engine::surface::{ActionReason, Event, Health, PathState, RejectReason, ReleaseProof};
 use kodo_engine::witness::WitnessVerdict;
 use kodo_engine::{GroupId, NodeId, PathId, ResourceId};
 
-use crate::fact::{Class, EventKind as Kind};
+use crate::fact::{EventKind as Kind, LogClass};
 use crate::node::Node;
 
 impl Node {
     /// Returns the level, kind and subject with which an event is logged.
     #[expect(clippy::too_many_lines, reason = "one table, in which the first match counts")]
-    pub(crate) fn classify(&self, event: &Event) -> Class {
+    pub(crate) fn classify(&self, event: &Event) -> LogClass {
         use kodo_engine::surface::Level::{Alert, Info, Warn};
         let config = &self.config.engine;
         let name = |node: NodeId| &config.nodes[node.index()];
-        let without_subject = |level, kind| Class::new(level, kind, "");
+        let without_subject = |level, kind| LogClass::new(level, kind, "");
         let of_node = |level, kind, node| without_subject(level, kind).at(name(node));
         let of_group =
-            |level, kind, id: GroupId| Class::new(level, kind, &config.groups[id.index()].name);
+            |level, kind, id: GroupId| LogClass::new(level, kind, &config.groups[id.index()].name);
         let of_path =
-            |level, kind, id: PathId| Class::new(level, kind, &config.paths[id.index()].name);
+            |level, kind, id: PathId| LogClass::new(level, kind, &config.paths[id.index()].name);
         let of_member = |level, kind, id: ResourceId| {
-            Class::new(level, kind, &config.resources[id.index()].name)
+            LogClass::new(level, kind, &config.resources[id.index()].name)
         };
         match *event {
             Event::Waiting { .. }
@@ -44,7 +44,7 @@ impl Node {
             | Event::WitnessAnswered { word: WitnessVerdict::Granted, .. }
             | Event::Refused { yes: false, .. }
             | Event::OtherFile { yes: false, .. }
-            | Event::Banned { until: None, .. } => Class::INFO,
+            | Event::Banned { until: None, .. } => LogClass::INFO,
             Event::Reachable { .. }
             | Event::Health { .. }
             | Event::Unanswered { .. }
@@ -64,9 +64,13 @@ impl Node {
                 ..
             }
             | Event::Rejected {
-                reject: Reject::Malformed | Reject::OtherCluster | Reject::WrongPath | Reject::Own,
+                reject:
+                    RejectReason::Malformed
+                    | RejectReason::OtherCluster
+                    | RejectReason::WrongPath
+                    | RejectReason::Own,
                 ..
-            } => Class::WARN,
+            } => LogClass::WARN,
 
             Event::Heard { peer, .. } | Event::Back { peer, .. } => {
                 of_node(Info, Kind::NodeUp, peer)
@@ -76,7 +80,7 @@ impl Node {
                 of_node(Warn, Kind::NodeLate, peer).with_duration(Some(silent))
             }
             Event::Dead { peer, evidence } => match evidence.gone {
-                Gone::Left => of_node(Info, Kind::NodeLeft, peer),
+                ReleaseProof::Left => of_node(Info, Kind::NodeLeft, peer),
                 _ => of_node(Alert, Kind::NodeDead, peer).with_duration(evidence.silent),
             },
             Event::Fenced { peer, off: true } => of_node(Alert, Kind::NodeFenced, peer),
@@ -108,14 +112,14 @@ impl Node {
             Event::Carrier { path, .. } => of_path(Warn, Kind::CarrierLost, path),
 
             Event::Starting { group, reason, .. } => {
-                let is_failover =
-                    reason == Reason::Failover && config.groups[group.index()].clones.is_none();
+                let is_failover = reason == ActionReason::Failover
+                    && config.groups[group.index()].clones.is_none();
                 let kind = if is_failover { Kind::Failover } else { Kind::GroupStarting };
                 let former = self.engine.former_holder(group);
                 of_group(Info, kind, group).at(former.map_or("", |node| name(node)))
             }
             Event::Takeover { group, from, evidence, .. } => match evidence.gone {
-                Gone::Left => of_group(Info, Kind::GroupStarting, group).at(name(from)),
+                ReleaseProof::Left => of_group(Info, Kind::GroupStarting, group).at(name(from)),
                 _ => of_group(Alert, Kind::Failover, group).at(name(from)),
             },
             Event::Resumed { group, .. } => of_group(Info, Kind::GroupStarting, group),

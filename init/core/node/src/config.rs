@@ -6,7 +6,7 @@ use core::fmt;
 
 use heapless::Vec;
 use kodo_engine::{Now, limits as engine, staging};
-pub use kodo_netstack::Wire;
+pub use kodo_netstack::PathEndpoint;
 use kodo_resource::service::ServiceIndex;
 use serde::{Deserialize, Serialize};
 
@@ -27,9 +27,9 @@ pub struct Config {
     /// The netstack's part.
     pub netstack: kodo_netstack::Config,
     /// This node's end of each path, by `PathId`. `None` if the path does not end here.
-    pub paths: Vec<Option<Wire>, { engine::PATHS }>,
+    pub paths: Vec<Option<PathEndpoint>, { engine::PATHS }>,
     /// The VIP, service, role or volume of each resource, by `ResourceId`.
-    pub resources: Vec<Target, { engine::RESOURCES }>,
+    pub resources: Vec<ResourceTarget, { engine::RESOURCES }>,
     /// For each port, the port whose heartbeats tell the other nodes' hardware addresses on it:
     /// itself, or another VLAN on its NIC or bond.
     pub heard_on: Vec<Port, { limits::PORTS }>,
@@ -69,7 +69,7 @@ impl Config {
 
 /// The VIP, service, role or volume that a resource stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Target {
+pub enum ResourceTarget {
     /// A VIP.
     Vip(VipIndex),
     /// A service.
@@ -80,12 +80,12 @@ pub enum Target {
     Volume(VolumeId),
 }
 
-impl Target {
+impl ResourceTarget {
     /// The VIP, if it is one.
     #[must_use]
     pub fn vip(self) -> Option<VipIndex> {
         match self {
-            Target::Vip(vip) => Some(vip),
+            ResourceTarget::Vip(vip) => Some(vip),
             _ => None,
         }
     }
@@ -98,9 +98,9 @@ const _: () = assert!(
 
 /// Why a cluster file cannot be staged on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Unfit {
+pub enum NodeStagingError {
     /// The engine refuses it.
-    Engine(staging::Unfit),
+    Engine(staging::StagingError),
     /// Ports, lines, static addresses or ping targets differ, which needs a new image.
     Ports,
     /// The file's tables contradict each other, or the running configuration.
@@ -111,18 +111,18 @@ pub enum Unfit {
     Full,
 }
 
-impl fmt::Display for Unfit {
+impl fmt::Display for NodeStagingError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Unfit::Engine(unfit) => unfit.fmt(f),
-            Unfit::Ports => f.write_str(
+            NodeStagingError::Engine(unfit) => unfit.fmt(f),
+            NodeStagingError::Ports => f.write_str(
                 "it changes ports, addresses of a node, or ping targets: that requires new images",
             ),
-            Unfit::Tables => f.write_str("its resource tables do not match the running configuration: install an image with it"),
-            Unfit::Volumes => f.write_str(
+            NodeStagingError::Tables => f.write_str("its resource tables do not match the running configuration: install an image with it"),
+            NodeStagingError::Volumes => f.write_str(
                 "it has a volume that this machine was not booted with: that requires new images",
             ),
-            Unfit::Full => f.write_str(
+            NodeStagingError::Full => f.write_str(
                 "too many services or VIPs were added and removed since boot: \
                  reboot the nodes one by one with a new image",
             ),

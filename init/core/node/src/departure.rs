@@ -11,10 +11,10 @@
 use core::fmt;
 
 use kodo_engine::surface::{Command, MemberState};
-use kodo_engine::{Config, GroupId, NodeId, Now, Obstacle};
+use kodo_engine::{Config, GroupId, HandoverObstacle, NodeId, Now};
 
-use crate::fact::Class;
-use crate::io::Halt;
+use crate::fact::LogClass;
+use crate::io::HaltAction;
 use crate::limits::{LAST_REQUESTS, LINGER};
 use crate::node::Node;
 
@@ -28,8 +28,8 @@ const HANDOVER_TIMEOUT: Now = Now::from_secs(10 * 60);
 
 /// A handover in progress.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Departure {
-    halt: Halt,
+pub(crate) struct HandoverState {
+    halt: HaltAction,
     guarded: bool,
     /// The groups to hand over, by their position in the file with this hash.
     groups: [bool; kodo_engine::limits::GROUPS],
@@ -43,7 +43,7 @@ pub(crate) struct Departure {
 /// The halt that follows leaving.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PendingHalt {
-    halt: Halt,
+    halt: HaltAction,
     /// How long the machine stays on after it has left. Its closed ports send a proxy to the next
     /// server at once, while a silent machine would make each request wait for the connect timeout.
     /// And routers send it the clients of a clone until they have heard of the withdrawal.
@@ -55,7 +55,7 @@ pub(crate) struct PendingHalt {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RebootBlocker {
     /// The other nodes cannot serve alone.
-    Obstacle(Obstacle),
+    Obstacle(HandoverObstacle),
     /// The groups did not move in time.
     Timeout,
     /// Another cluster file became active meanwhile.
@@ -72,9 +72,9 @@ enum HandoverMode {
 
 impl Node {
     /// Hands the groups over as far as possible, leaves, and then stops the machine.
-    pub(crate) fn begin_shutdown(&mut self, halt: Halt, who: &str) {
+    pub(crate) fn begin_shutdown(&mut self, halt: HaltAction, who: &str) {
         let text = format_args!("{who}: shutting down gracefully, then {halt}");
-        self.log.write(self.now, Class::INFO, text);
+        self.log.write(self.now, LogClass::INFO, text);
         let engine = &self.engine;
         let movable = |id: GroupId| {
             engine.runs_on(id).contains(engine.config().me)
@@ -94,7 +94,7 @@ impl Node {
     #[must_use]
     pub fn reboot_blocker(&self) -> Option<RebootBlocker> {
         if self.departure.is_some() {
-            return Some(RebootBlocker::Obstacle(Obstacle::Leaving(self.config.engine.me)));
+            return Some(RebootBlocker::Obstacle(HandoverObstacle::Leaving(self.config.engine.me)));
         }
         self.engine
             .obstacle(self.now, |id| self.engine.is_available(id))
@@ -119,14 +119,14 @@ impl Node {
             return Err(reboot_blocker);
         }
         let text = format_args!("{who}: handing over, then reboot");
-        self.log.write(self.now, Class::INFO, text);
+        self.log.write(self.now, LogClass::INFO, text);
         self.cancelled = None;
         match self.engine.role() {
             MemberState::Member => {
                 let groups = self.select_groups(|id| self.engine.is_available(id));
-                self.begin_handover(Halt::Reboot, HandoverMode::Guarded, groups);
+                self.begin_handover(HaltAction::Reboot, HandoverMode::Guarded, groups);
             }
-            _ => self.leave_cluster(Halt::Reboot),
+            _ => self.leave_cluster(HaltAction::Reboot),
         }
         Ok(())
     }
@@ -148,7 +148,7 @@ impl Node {
     /// Whether this node runs a transitional cluster file, by which a node is added or removed.
     #[must_use]
     pub fn is_resizing(&self) -> bool {
-        self.config.engine.smaller.is_some()
+        self.config.engine.split_brain_without_last.is_some()
     }
 
     /// Why the latest guarded reboot was cancelled, if it was.
@@ -169,7 +169,7 @@ impl Node {
 
     /// Returns the pending halt or reboot, once the node has left the cluster and the delay after
     /// that has passed.
-    pub(crate) fn poll_halt(&mut self) -> Option<Halt> {
+    pub(crate) fn poll_halt(&mut self) -> Option<HaltAction> {
         let now = self.now;
         let has_left = self.engine.role() == MemberState::Left;
         let due = self
@@ -186,7 +186,7 @@ impl Node {
         else {
             return;
         };
-        let Departure { halt, guarded, groups, file, began_at, .. } = *departure;
+        let HandoverState { halt, guarded, groups, file, began_at, .. } = *departure;
         let selected = |id: GroupId| groups[id.index()];
         let moved =
             engine.config().group_ids().all(|id| !selected(id) || engine.is_handed_over(id));
@@ -211,7 +211,7 @@ impl Node {
             _ if !same_file => RebootBlocker::NewFile,
             Some(obstacle) => RebootBlocker::Obstacle(obstacle),
             None if engine.role() != MemberState::Member => {
-                RebootBlocker::Obstacle(Obstacle::NoQuorum)
+                RebootBlocker::Obstacle(HandoverObstacle::NoQuorum)
             }
             None if has_run_long_enough && engine.hears_all_members(now) => {
                 return self.leave_cluster(halt);
@@ -221,7 +221,7 @@ impl Node {
         };
         let reason = RebootBlockerText { config: &self.config.engine, reboot_blocker };
         let text = format_args!("reboot cancelled: {reason}");
-        self.log.write(now, Class::WARN, text);
+        self.log.write(now, LogClass::WARN, text);
         self.departure = None;
         self.cancelled = Some(reboot_blocker);
         self.engine.handle_handover(now, false);
@@ -238,11 +238,11 @@ impl Node {
 
     fn begin_handover(
         &mut self,
-        halt: Halt,
+        halt: HaltAction,
         mode: HandoverMode,
         groups: [bool; kodo_engine::limits::GROUPS],
     ) {
-        self.departure = Some(Departure {
+        self.departure = Some(HandoverState {
             halt,
             guarded: mode == HandoverMode::Guarded,
             groups,
@@ -255,7 +255,7 @@ impl Node {
     }
 
     /// Leaves the cluster now, and schedules the halt or reboot that follows.
-    fn leave_cluster(&mut self, halt: Halt) {
+    fn leave_cluster(&mut self, halt: HaltAction) {
         let has_peers = self.engine.view().is_some_and(|view| view.members.len() > 1);
         let delay = if has_peers { self.config.proxy_notice.min(LINGER) } else { Now::ZERO };
         self.departure = None;
@@ -286,13 +286,15 @@ impl fmt::Display for RebootBlockerText<'_> {
             }
         };
         match obstacle {
-            Obstacle::NoSuccessor(id) => write!(f, "no other node can run {}", group(id)),
-            Obstacle::Unreachable(id, to) => {
+            HandoverObstacle::NoSuccessor(id) => write!(f, "no other node can run {}", group(id)),
+            HandoverObstacle::Unreachable(id, to) => {
                 write!(f, "clients do not reach {}, which would run {}", node(to), group(id))
             }
-            Obstacle::NoQuorum => f.write_str("the other nodes would have no quorum"),
-            Obstacle::Missing(id) => write!(f, "{} is not a cluster member", node(id)),
-            Obstacle::Leaving(id) => write!(f, "{} is leaving the cluster already", node(id)),
+            HandoverObstacle::NoQuorum => f.write_str("the other nodes would have no quorum"),
+            HandoverObstacle::Missing(id) => write!(f, "{} is not a cluster member", node(id)),
+            HandoverObstacle::Leaving(id) => {
+                write!(f, "{} is leaving the cluster already", node(id))
+            }
         }
     }
 }

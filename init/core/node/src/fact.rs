@@ -163,48 +163,48 @@ pub enum EventKind {
 
 /// The level and the fact of a line that is to be logged. An alert can only be made with a kind.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Class {
+pub struct LogClass {
     level: Level,
     fact: Fact,
 }
 
-impl Class {
+impl LogClass {
     /// Information without a kind.
-    pub const INFO: Class = Class::plain(Level::Info);
+    pub const INFO: LogClass = LogClass::plain(Level::Info);
     /// A warning without a kind.
-    pub const WARN: Class = Class::plain(Level::Warn);
+    pub const WARN: LogClass = LogClass::plain(Level::Warn);
 
-    const fn plain(level: Level) -> Class {
+    const fn plain(level: Level) -> LogClass {
         let fact = Fact {
             kind: EventKind::Other,
             subject: Name::new(),
             peer: Name::new(),
             duration: None,
         };
-        Class { level, fact }
+        LogClass { level, fact }
     }
 
     /// An event about a subject. A long name is cut.
     #[must_use]
-    pub fn new(level: Level, kind: EventKind, subject: &str) -> Class {
+    pub fn new(level: Level, kind: EventKind, subject: &str) -> LogClass {
         debug_assert!(kind != EventKind::Other, "only `INFO` and `WARN` have no kind");
-        Class { level, fact: Fact { kind, subject: name(subject), ..Fact::default() } }
+        LogClass { level, fact: Fact { kind, subject: name(subject), ..Fact::default() } }
     }
 
     /// An event of the level `Alert`.
     #[must_use]
-    pub fn alert(kind: EventKind, subject: &str) -> Class {
-        Class::new(Level::Alert, kind, subject)
+    pub fn alert(kind: EventKind, subject: &str) -> LogClass {
+        LogClass::new(Level::Alert, kind, subject)
     }
 
     /// Sets the other node that the event concerns.
     #[must_use]
-    pub fn at(mut self, peer: &str) -> Class {
+    pub fn at(mut self, peer: &str) -> LogClass {
         self.fact.peer = name(peer);
         self
     }
 
-    pub(crate) fn with_duration(mut self, duration: Option<Now>) -> Class {
+    pub(crate) fn with_duration(mut self, duration: Option<Now>) -> LogClass {
         self.fact.duration = duration;
         self
     }

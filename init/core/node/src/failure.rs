@@ -13,14 +13,14 @@ const WRONG_RESPONSE_DELAY: Now = Now::from_secs(10);
 
 /// What has gone wrong in one run of a service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Failure {
+pub struct ServiceFailure {
     /// `None` while the run lasts.
     why: Option<FailureCause>,
     exit: Option<Exit>,
     check: Option<ProbeError>,
 }
 
-impl fmt::Display for Failure {
+impl fmt::Display for ServiceFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self.why {
             Some(FailureCause::Exited | FailureCause::Spawn) if self.exit.is_some() => {
@@ -48,18 +48,18 @@ impl fmt::Display for Failure {
 /// The present run of a service, and the last one that failed.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct StartAttempts {
-    current: Failure,
+    current: ServiceFailure,
     /// Since when its health check has had the present result.
     checked_at: Now,
     was_ready: bool,
     /// The failure of the last failed run, and whether that run had become ready.
-    last_failed: Option<(Failure, bool)>,
+    last_failed: Option<(ServiceFailure, bool)>,
 }
 
 impl StartAttempts {
     /// The failure to report. A crash after the service was ready counts only if its group is
     /// banned.
-    pub(crate) fn failure(&self, now: Now, is_banned: bool) -> Option<Failure> {
+    pub(crate) fn failure(&self, now: Now, is_banned: bool) -> Option<ServiceFailure> {
         let last_failed = self.last_failed.filter(|(_, was_ready)| !was_ready || is_banned);
         let is_wrong_response = |check: ProbeError| {
             matches!(check, ProbeError::Status(_) | ProbeError::Text | ProbeError::Garbage)
@@ -70,7 +70,7 @@ impl StartAttempts {
             && now >= self.checked_at + WRONG_RESPONSE_DELAY;
         match last_failed {
             Some((failure, _)) => Some(failure),
-            None if is_stuck => Some(Failure { exit: None, ..self.current }),
+            None if is_stuck => Some(ServiceFailure { exit: None, ..self.current }),
             None => None,
         }
     }
@@ -95,11 +95,11 @@ impl StartAttempts {
     }
 
     /// Records that the current run has failed, and returns the failure to log.
-    pub(crate) fn handle_failure(&mut self, why: FailureCause) -> Failure {
+    pub(crate) fn handle_failure(&mut self, why: FailureCause) -> ServiceFailure {
         // After any other failure the node kills the process, so the exit status means nothing.
         let exit =
             self.current.exit.filter(|_| matches!(why, FailureCause::Exited | FailureCause::Spawn));
-        let failure = Failure { why: Some(why), exit, ..self.current };
+        let failure = ServiceFailure { why: Some(why), exit, ..self.current };
         self.last_failed = Some((failure, self.was_ready));
         failure
     }

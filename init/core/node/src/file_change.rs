@@ -11,8 +11,8 @@ use kodo_engine::{Now, ResourceId, limits as engine, staging};
 use kodo_netstack::config::{VipConfig, Vips};
 use kodo_resource::vip::VipEvent;
 
-use crate::config::{Config, Target, Unfit};
-use crate::fact::Class;
+use crate::config::{Config, NodeStagingError, ResourceTarget};
+use crate::fact::LogClass;
 use crate::ids::{ServiceId, Token};
 use crate::io::{Output, VipIndex};
 use crate::limits;
@@ -28,10 +28,11 @@ impl Config {
     /// file may use its entry. New ones come last.
     ///
     /// # Errors
-    /// [`Unfit::Full`], or [`Unfit::Tables`] when the tables contradict each other.
-    pub fn assign_slots(&mut self, running: &Config) -> Result<ServiceSlots, Unfit> {
+    /// [`NodeStagingError::Full`], or [`NodeStagingError::Tables`] when the tables contradict each
+    /// other.
+    pub fn assign_slots(&mut self, running: &Config) -> Result<ServiceSlots, NodeStagingError> {
         if !self.is_consistent() {
-            return Err(Unfit::Tables);
+            return Err(NodeStagingError::Tables);
         }
         let mut arranged = running.clone();
         let mut slots: Vec<usize, { engine::RESOURCES }> = Vec::new();
@@ -40,15 +41,15 @@ impl Config {
         for (n, resource) in self.engine.resources.iter().enumerate() {
             let mut resource = resource.clone();
             if let Exclusivity::Promoted(of) = &mut resource.exclusivity {
-                let service = slots.get(of.index()).ok_or(Unfit::Tables)?;
+                let service = slots.get(of.index()).ok_or(NodeStagingError::Tables)?;
                 *of = ResourceId::from_index(*service);
             }
             let slot = running.slot_of(&resource, self, n, &slots);
             let slot = arranged.put_resource(slot, resource, self, n)?;
-            if let Target::Service(service) = arranged.resources[slot] {
-                services.push(service).map_err(|_| Unfit::Full)?;
+            if let ResourceTarget::Service(service) = arranged.resources[slot] {
+                services.push(service).map_err(|_| NodeStagingError::Full)?;
             }
-            slots.push(slot).map_err(|_| Unfit::Full)?;
+            slots.push(slot).map_err(|_| NodeStagingError::Full)?;
         }
         // Translate all references from this file's positions to slots.
         for group in &mut self.engine.groups {
@@ -57,7 +58,7 @@ impl Config {
             }
         }
         self.netstack.vips =
-            self.arrange_vips(running, &mut arranged, &slots).ok_or(Unfit::Full)?;
+            self.arrange_vips(running, &mut arranged, &slots).ok_or(NodeStagingError::Full)?;
         // Move the bit of each service to its slot.
         let numbered = services.iter().enumerate();
         for set in [&mut self.backups, &mut self.proxies] {
@@ -82,7 +83,7 @@ impl Config {
         let new = &self.netstack.vips;
         let mut vips = Vips::default();
         for (slot, target) in arranged.resources.iter().enumerate() {
-            let Target::Vip(index) = *target else { continue };
+            let ResourceTarget::Vip(index) = *target else { continue };
             let from =
                 slots.iter().position(|known| *known == slot).and_then(|n| self.resources[n].vip());
             match from {
@@ -111,40 +112,42 @@ impl Config {
         resource: Resource,
         file: &Config,
         n: usize,
-    ) -> Result<usize, Unfit> {
+    ) -> Result<usize, NodeStagingError> {
         let known = slot.map(|slot| self.resources[slot]);
         let target = match file.resources[n] {
-            Target::Service(from) => {
+            ResourceTarget::Service(from) => {
                 let service = file.supervisor.services[usize::from(from.0)].clone();
                 let at = match known {
-                    Some(Target::Service(id)) => Some(id.0),
+                    Some(ResourceTarget::Service(id)) => Some(id.0),
                     _ => None,
                 };
-                Target::Service(ServiceId(put_or_append(
+                ResourceTarget::Service(ServiceId(put_or_append(
                     &mut self.supervisor.services,
                     at,
                     service,
                 )?))
             }
-            Target::Role(_) => {
+            ResourceTarget::Role(_) => {
                 let promoted = match resource.exclusivity {
                     Exclusivity::Promoted(of) => self.resources.get(of.index()),
                     _ => None,
                 };
                 match promoted {
-                    Some(Target::Service(id)) => Target::Role(*id),
-                    _ => return Err(Unfit::Tables),
+                    Some(ResourceTarget::Service(id)) => ResourceTarget::Role(*id),
+                    _ => return Err(NodeStagingError::Tables),
                 }
             }
-            Target::Volume(_) => match known {
-                Some(target @ Target::Volume(_)) => target,
-                _ => return Err(Unfit::Volumes),
+            ResourceTarget::Volume(_) => match known {
+                Some(target @ ResourceTarget::Volume(_)) => target,
+                _ => return Err(NodeStagingError::Volumes),
             },
-            Target::Vip(_) => match known {
-                Some(target @ Target::Vip(_)) => target,
+            ResourceTarget::Vip(_) => match known {
+                Some(target @ ResourceTarget::Vip(_)) => target,
                 _ => {
                     let count = self.resources.iter().filter_map(|resource| resource.vip()).count();
-                    Target::Vip(VipIndex(count.try_into().map_err(|_| Unfit::Full)?))
+                    ResourceTarget::Vip(VipIndex(
+                        count.try_into().map_err(|_| NodeStagingError::Full)?,
+                    ))
                 }
             },
         };
@@ -197,8 +200,8 @@ impl Config {
     fn is_consistent(&self) -> bool {
         let engine = &self.engine;
         let targets = &self.resources;
-        let is_valid_target = |(resource, target): (&Resource, &Target)| match *target {
-            Target::Vip(index) => {
+        let is_valid_target = |(resource, target): (&Resource, &ResourceTarget)| match *target {
+            ResourceTarget::Vip(index) => {
                 let vip = self.netstack.vips.get(index);
                 let port =
                     vip.is_some_and(|vip| usize::from(vip.port.0) < self.netstack.ports.len());
@@ -206,15 +209,17 @@ impl Config {
                     && vip.is_some_and(|vip| vip.routed);
                 (resource.exclusivity == Exclusivity::Gated || is_shared) && port
             }
-            Target::Service(id) => {
+            ResourceTarget::Service(id) => {
                 let known = usize::from(id.0) < self.supervisor.services.len();
                 resource.exclusivity == Exclusivity::Shared && known
             }
-            Target::Role(id) => match resource.exclusivity {
-                Exclusivity::Promoted(of) => targets.get(of.index()) == Some(&Target::Service(id)),
+            ResourceTarget::Role(id) => match resource.exclusivity {
+                Exclusivity::Promoted(of) => {
+                    targets.get(of.index()) == Some(&ResourceTarget::Service(id))
+                }
                 _ => false,
             },
-            Target::Volume(id) => {
+            ResourceTarget::Volume(id) => {
                 resource.exclusivity.is_data() && usize::from(id.0) < limits::VOLUMES
             }
         };
@@ -233,7 +238,7 @@ impl Config {
 
     /// Checks that this node can change from `running` to this file. The engine checks its own
     /// part.
-    fn check_change_from(&self, running: &Config) -> Result<(), Unfit> {
+    fn check_change_from(&self, running: &Config) -> Result<(), NodeStagingError> {
         let new = &self.netstack;
         let old = &running.netstack;
         let wires = (&new.ports, new.lines, &new.targets, &new.witness);
@@ -242,7 +247,7 @@ impl Config {
             && (&self.paths, &self.heard_on, self.act_timeout)
                 == (&running.paths, &running.heard_on, running.act_timeout);
         if !same {
-            return Err(Unfit::Ports);
+            return Err(NodeStagingError::Ports);
         }
         let kept = running.resources.len() <= self.resources.len()
             && running.supervisor.services.len() <= self.supervisor.services.len()
@@ -251,7 +256,7 @@ impl Config {
         if kept && self.is_consistent() && slots.all(|(before, after)| before == after) {
             Ok(())
         } else {
-            Err(Unfit::Tables)
+            Err(NodeStagingError::Tables)
         }
     }
 }
@@ -266,17 +271,21 @@ fn put_or_append<T, const N: usize>(
     table: &mut Vec<T, N>,
     at: Option<u8>,
     item: T,
-) -> Result<u8, Unfit> {
+) -> Result<u8, NodeStagingError> {
     let at = at.map_or(table.len(), usize::from);
     put_at(table, at, item)?;
-    u8::try_from(at).map_err(|_| Unfit::Full)
+    u8::try_from(at).map_err(|_| NodeStagingError::Full)
 }
 
 /// Replaces the item at this position, or appends one.
-fn put_at<T, const N: usize>(table: &mut Vec<T, N>, at: usize, item: T) -> Result<(), Unfit> {
+fn put_at<T, const N: usize>(
+    table: &mut Vec<T, N>,
+    at: usize,
+    item: T,
+) -> Result<(), NodeStagingError> {
     match table.get_mut(at) {
         Some(slot) => *slot = item,
-        None => table.push(item).map_err(|_| Unfit::Full)?,
+        None => table.push(item).map_err(|_| NodeStagingError::Full)?,
     }
     Ok(())
 }
@@ -285,19 +294,20 @@ impl Node {
     /// Stages a cluster file that [`Config::assign_slots`] has arranged.
     pub(crate) fn stage(&mut self, token: Token, next: &Config) {
         let checked = if self.has_removed_addresses_bound() {
-            Err(Unfit::Engine(staging::Unfit::Busy))
+            Err(NodeStagingError::Engine(staging::StagingError::Busy))
         } else {
             next.check_change_from(&self.config)
         };
-        let staged =
-            checked.and_then(|()| self.engine.stage(self.now, &next.engine).map_err(Unfit::Engine));
+        let staged = checked.and_then(|()| {
+            self.engine.stage(self.now, &next.engine).map_err(NodeStagingError::Engine)
+        });
         let hash = next.engine.file_hash;
         match staged {
             // The engine may have activated the file already. Its next effect reports that.
             Ok(()) => self.staged = (hash != self.config.engine.file_hash).then(|| next.clone()),
             Err(unfit) => self.log.write(
                 self.now,
-                Class::WARN,
+                LogClass::WARN,
                 format_args!(
                     "the new cluster file ({hash:016x}) is refused, nothing changed: {unfit}"
                 ),
@@ -311,12 +321,12 @@ impl Node {
     ///
     /// # Errors
     /// Why the file was refused. Nothing has changed then.
-    pub fn activate_at_boot(&mut self, now: Now, next: &Config) -> Result<(), Unfit> {
+    pub fn activate_at_boot(&mut self, now: Now, next: &Config) -> Result<(), NodeStagingError> {
         assert!(now >= self.now, "time went back");
         self.now = now;
         next.check_change_from(&self.config)?;
         let begun = self.engine.activate_at_boot(now, &next.engine);
-        begun.map_err(Unfit::Engine)?;
+        begun.map_err(NodeStagingError::Engine)?;
         let differs = next.engine.file_hash != self.config.engine.file_hash;
         self.staged = differs.then(|| next.clone());
         Ok(())

@@ -4,23 +4,23 @@
 //! bounded and hold plain data.
 
 use heapless::{String, Vec};
-use kodo_engine::surface::{Command, Fatal, Health, Level, Reason, Refusal};
-pub use kodo_engine::surface::{ReplicaState, ReplicaStatus, Unserved};
+use kodo_engine::surface::{ActionReason, Command, Health, Level, Refusal, ResetReason};
+pub use kodo_engine::surface::{ReplicaState, ReplicaStatus, UnservedCounts};
 use kodo_engine::table::Block;
 use kodo_engine::{GroupId, NodeId, NodeSet, Now};
-pub use kodo_netstack::{Line, Port, Selection, VipIndex};
-pub use kodo_resource::service::{Finding, ServiceConfig, Symptom};
+pub use kodo_netstack::{AddressSubset, Line, Port, VipIndex};
+pub use kodo_resource::service::{ProbeSymptom, ServiceConfig, ServiceDiagnosis};
 use serde::{Deserialize, Serialize};
 
-use crate::answer::Answer;
-use crate::config::{Config, Unfit};
-use crate::fact::{Class, Fact};
+use crate::answer::RequestResult;
+use crate::config::{Config, NodeStagingError};
+use crate::fact::{Fact, LogClass};
 pub use crate::ids::{ServiceId, Token, VolumeId};
 use crate::limits;
 use crate::status::Status;
 use crate::text::Name;
 use crate::trial::messages as trial;
-pub use crate::volume_facts::{Problem, Resync, Usage, VolumeFacts, VolumeKind};
+pub use crate::volume_facts::{FileSystemUsage, MirrorProblem, Resync, VolumeFacts, VolumeKind};
 
 /// One event. `Node::handle` takes it together with the time at which it happened.
 #[derive(Clone, Debug)]
@@ -45,7 +45,7 @@ pub enum Input<'a> {
     /// score, 0 if it reports none. `Err`: why it is not healthy.
     Probed(Token, Result<i16, ProbeError>),
     /// The answer to [`Output::Examine`].
-    Examined(ServiceId, Finding),
+    Examined(ServiceId, ServiceDiagnosis),
     /// The state of this node's replica of a volume. Until the first one it cannot be used.
     Copy(VolumeId, ReplicaStatus),
     /// New facts about a volume, for the status.
@@ -89,14 +89,14 @@ pub enum Input<'a> {
     /// Whether the kernel's gate is attached to every public port. [`Output::Gate`] sets it.
     Gate(bool),
     /// News of the BGP speaker.
-    Speaker(Speaker),
+    Speaker(SpeakerEvent),
     /// The state of all real servers, by the name of their group. A group may have several entries.
-    Servers(&'a [(Name, Unserved)]),
+    Servers(&'a [(Name, UnservedCounts)]),
     /// A privileged helper died. Its name.
     HelperLost(&'a str),
     /// A log line from PID 1 or a helper: a driver, a boot milestone, the reason of the last
     /// reset. It has no other effect.
-    Note(&'a Class, &'a str),
+    Note(&'a LogClass, &'a str),
     /// Time has passed, and nothing else happened.
     Timer,
     /// The machine was asked to stop (power button, signal): leave in order first.
@@ -116,24 +116,24 @@ pub enum Output {
     /// Send a request to the probe process, which must answer with [`Input::Probed`].
     Probe(Token, ServiceId),
     /// Find out whether a service is busy or has failed. Answer with [`Input::Examined`].
-    Examine(ServiceId, Symptom),
+    Examine(ServiceId, ProbeSymptom),
     /// Answer an operator with the result of [`crate::Node::reply`] for this. The reply itself is
     /// not in here: a status is twenty times as large as any other output, and every output
     /// would be moved at that size.
-    Reply(Token, Answer),
+    Reply(Token, RequestResult),
     /// Answer to [`Input::Stage`]: the hash of the staged file, or why it was refused.
-    Staged(Token, Result<u64, Unfit>),
+    Staged(Token, Result<u64, NodeStagingError>),
     /// The staged cluster file with this hash is active from now on. Later outputs refer to its
     /// services and VIPs.
     Adopted(u64),
     /// A task for the trial of a change.
-    Trial(trial::Task),
+    Trial(trial::TrialTask),
     /// Let the kernel defer new connections to [`crate::Node::deferred`], and to no other service.
     Defer,
     /// Set the kernel's gate for this VIP to pass exactly this.
     Gate(VipIndex, GateSetting),
     /// Give the BGP speaker [`crate::Node::routes`], with the settings of the active file. Answer
-    /// with [`Speaker::Done`].
+    /// with [`SpeakerEvent::Done`].
     Routes,
     /// Let BGP and BFD leave until this time.
     PassPeerings(Now),
@@ -155,9 +155,9 @@ pub enum Output {
     /// Feed the hardware watchdog.
     FeedWatchdog,
     /// Stop everything immediately and reset the machine.
-    Reset(Fatal),
+    Reset(ResetReason),
     /// Everything was stopped in order: power off or reboot.
-    Halt(Halt),
+    Halt(HaltAction),
     /// One line for the console and the ring.
     Log(LogLine),
     /// Send a service its reload signal.
@@ -168,7 +168,7 @@ pub enum Output {
 
 /// News of the BGP speaker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Speaker {
+pub enum SpeakerEvent {
     /// It announces the routes of the last [`Output::Routes`], and no others.
     Done,
     /// Whether every routed VIP of this node has an established session.
@@ -181,7 +181,7 @@ pub enum Speaker {
 
 /// How routers should rank a route. They prefer the greater value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Preference {
+pub enum RoutePreference {
     /// The VIP has left this node in a planned move.
     Leaving,
     /// The epoch in which this node took its group. 0 for a clone.
@@ -213,9 +213,9 @@ impl GateSetting {
 pub enum Action {
     /// Bind these addresses of a VIP to its port, without DAD, and remove all its others, also
     /// those that an earlier cluster file gave it.
-    Bind(VipIndex, Selection),
+    Bind(VipIndex, AddressSubset),
     /// The same for a VIP that is up.
-    Rebind(VipIndex, Selection),
+    Rebind(VipIndex, AddressSubset),
     /// Remove all addresses of a VIP. Succeeds if they are not there.
     Unbind(VipIndex),
     /// Send the balancers' newest connections to the other nodes, before a planned move of a VIP.
@@ -225,19 +225,19 @@ pub enum Action {
     /// The same for a VIP and the services of its group. Then reset the VIP's idle connections.
     DrainVip(VipIndex),
     /// Run a service in its cgroup. Done when the exec succeeded.
-    Spawn(ServiceId, Reason),
+    Spawn(ServiceId, ActionReason),
     /// Send TERM to the main process of a service.
     Terminate(ServiceId),
     /// Send KILL to the whole cgroup of a service. Done when no process in it can run again. A
     /// hook that still runs has then failed.
     Kill(ServiceId),
     /// Run the hook that promotes the service's instance. Done when the hook succeeded.
-    Promote(ServiceId, Reason),
+    Promote(ServiceId, ActionReason),
     /// Run the hook that demotes it.
     Demote(ServiceId),
     /// Make the replica here the primary and mount the volume. While that waits for
     /// [`Output::GoAlone`], [`Action::Unmount`] ends it.
-    Mount(VolumeId, Reason),
+    Mount(VolumeId, ActionReason),
     /// Unmount the volume and make the replica here a secondary. Succeeds if it was not mounted.
     Unmount(VolumeId),
 }
@@ -292,11 +292,11 @@ pub enum ProbeError {
 impl ProbeError {
     /// Classifies an error that overload can cause. `None` if load does not explain the error.
     #[must_use]
-    pub fn overload_symptom(self) -> Option<Symptom> {
+    pub fn overload_symptom(self) -> Option<ProbeSymptom> {
         match self {
-            ProbeError::Timeout | ProbeError::NotRun => Some(Symptom::Silent),
-            ProbeError::Closed => Some(Symptom::Closed),
-            ProbeError::Status(429 | 503) => Some(Symptom::Unavailable),
+            ProbeError::Timeout | ProbeError::NotRun => Some(ProbeSymptom::Silent),
+            ProbeError::Closed => Some(ProbeSymptom::Closed),
+            ProbeError::Status(429 | 503) => Some(ProbeSymptom::Unavailable),
             _ => None,
         }
     }
@@ -360,7 +360,7 @@ pub enum Request {
     /// Leave in order, then power off or reboot.
     Halt {
         /// Power off or reboot.
-        halt: Halt,
+        halt: HaltAction,
         /// Name of the operator's token.
         operator: String<{ limits::NAME }>,
     },
@@ -396,12 +396,12 @@ pub enum Reply {
         why: String<{ limits::WHY }>,
     },
     /// Refused, and why.
-    Refused(Refused),
+    Refused(RequestRefusal),
 }
 
 /// Why a request was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Refused {
+pub enum RequestRefusal {
     /// The engine refused it.
     Engine(Refusal),
     /// `drills` is not true in the cluster file.
@@ -430,7 +430,7 @@ pub enum Drill {
 
 /// The action after an orderly leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Halt {
+pub enum HaltAction {
     /// Power off.
     PowerOff,
     /// Reboot.

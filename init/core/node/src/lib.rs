@@ -41,17 +41,17 @@ mod volume_facts;
 mod volumes;
 mod words;
 
-pub use crate::answer::Answer;
-pub use crate::config::Unfit;
+pub use crate::answer::RequestResult;
+pub use crate::config::NodeStagingError;
 pub use crate::file_change::ServiceSlots;
 pub use config::Config;
 pub use departure::RebootBlocker;
-pub use failure::Failure;
+pub use failure::ServiceFailure;
 pub use kodo_engine::Now;
 pub use kodo_netstack::limits::WITNESS_PORT;
 pub use kodo_netstack::{ETHERTYPE, GROUP_MAC};
 pub use node::Node;
-pub use runs::Presence;
+pub use runs::RunPermission;
 pub use words::FindingText;
 
 pub use reset::ResetCause;

@@ -10,7 +10,7 @@ use heapless::{Deque, String, Vec};
 use kodo_engine::Now;
 use kodo_engine::surface::Level;
 
-use crate::fact::Class;
+use crate::fact::LogClass;
 use crate::io::LogLine;
 use crate::limits;
 use crate::text::TruncatingWriter;
@@ -29,7 +29,7 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    pub(crate) fn write(&mut self, at: Now, class: Class, text: fmt::Arguments<'_>) {
+    pub(crate) fn write(&mut self, at: Now, class: LogClass, text: fmt::Arguments<'_>) {
         self.write_with(at, class, |out| fmt::Write::write_fmt(out, text));
     }
 
@@ -37,7 +37,7 @@ impl Log {
     pub(crate) fn write_with(
         &mut self,
         at: Now,
-        class: Class,
+        class: LogClass,
         render: impl FnOnce(&mut TruncatingWriter<'_>) -> fmt::Result,
     ) {
         let mut text = String::new();
@@ -97,7 +97,7 @@ mod tests {
     fn log_with_lines(lines: u64) -> Log {
         let mut log = Log::default();
         for n in 0..lines {
-            log.write(Now::from_secs(n), Class::INFO, format_args!("line {n}"));
+            log.write(Now::from_secs(n), LogClass::INFO, format_args!("line {n}"));
         }
         log
     }
@@ -144,12 +144,12 @@ mod tests {
         for n in 1..=2 {
             log.write(
                 Now::from_secs(n),
-                Class::alert(crate::fact::EventKind::Reset, ""),
+                LogClass::alert(crate::fact::EventKind::Reset, ""),
                 format_args!("fire {n}"),
             );
         }
         for _ in 0..limits::LOG_RING {
-            log.write(Now::from_secs(9), Class::WARN, format_args!("smoke"));
+            log.write(Now::from_secs(9), LogClass::WARN, format_args!("smoke"));
         }
         let fire = "fire 2".try_into().expect("short");
         assert_eq!(log.alerts(), (2, Some(&(Now::from_secs(2), fire))));
@@ -158,7 +158,7 @@ mod tests {
     #[test]
     fn long_line_is_truncated() {
         let mut log = Log::default();
-        log.write(Now::ZERO, Class::WARN, format_args!("{:ö>300}", ""));
+        log.write(Now::ZERO, LogClass::WARN, format_args!("{:ö>300}", ""));
         assert_eq!(log.newest().len(), limits::LOG_TEXT);
     }
 }

@@ -9,24 +9,24 @@
 use core::fmt::Write as _;
 
 use heapless::String;
-use kodo_engine::surface::{Effect, Event, Fatal, Health, Reason};
+use kodo_engine::surface::{ActionReason, Effect, Event, Health, ResetReason};
 use kodo_engine::{BootId, Engine, Now, PathId};
 use kodo_netstack::{Ingress, Mac, Stack, Transmit};
 use kodo_resource::service::Supervisor;
 use kodo_resource::vip::{Vip, VipEvent};
 use kodo_resource::volume::{self, Volume};
 
-use crate::answer::Answer;
-use crate::config::{Config, Unfit, Wire};
+use crate::answer::RequestResult;
+use crate::config::{Config, NodeStagingError, PathEndpoint};
 use crate::deferral::Deferrals;
-use crate::departure::{Departure, PendingHalt, RebootBlocker};
-use crate::fact::{Class, EventKind};
+use crate::departure::{HandoverState, PendingHalt, RebootBlocker};
+use crate::fact::{EventKind, LogClass};
 use crate::failure::StartAttempts;
 use crate::flood::FloodMeter;
 use crate::hold::ServiceHold;
 use crate::ids::Token;
 use crate::io::{
-    ActError, Action, Drill, Halt, Input, Line, Output, Port, ReplicaStatus, Unserved,
+    ActError, Action, Drill, HaltAction, Input, Line, Output, Port, ReplicaStatus, UnservedCounts,
 };
 use crate::log::Log;
 use crate::planned_move::{DelayedStop, NeighbourMacs, VipGate};
@@ -46,7 +46,7 @@ pub struct Node {
     /// The configuration under the staged cluster file.
     pub(crate) staged: Option<Config>,
     /// The answer to the latest [`Input::Stage`], until it is given out.
-    pub(crate) stage_result: Option<(Token, Result<u64, Unfit>)>,
+    pub(crate) stage_result: Option<(Token, Result<u64, NodeStagingError>)>,
     pub(crate) engine: Engine,
     pub(crate) supervisor: Supervisor,
     pub(crate) netstack: Stack,
@@ -85,16 +85,16 @@ pub struct Node {
     /// Token of the latest probe of each service, until it is answered.
     pub(crate) probes: [Option<Token>; limits::SERVICES],
     /// The answer to an operator's request, until it is given out.
-    pub(crate) answer: Option<(Token, Answer)>,
+    pub(crate) answer: Option<(Token, RequestResult)>,
     /// The fault that an operator ordered, and when it happens.
     pub(crate) drill: Option<(Now, Drill)>,
     pub(crate) halt: Option<PendingHalt>,
     /// The handover that precedes leaving, and why the last one was cancelled.
-    pub(crate) departure: Option<Departure>,
+    pub(crate) departure: Option<HandoverState>,
     pub(crate) cancelled: Option<RebootBlocker>,
     /// The boot of each other node whose reset has been logged.
     pub(crate) announced_resets: [Option<BootId>; kodo_engine::limits::NODES],
-    fatal: Option<Fatal>,
+    fatal: Option<ResetReason>,
 }
 
 impl Node {
@@ -172,7 +172,7 @@ impl Node {
                 self.report_port_state(port);
             }
             Input::LineReady(line, up) => {
-                if let Some(path) = self.path_of(Wire::Line(line)) {
+                if let Some(path) = self.path_of(PathEndpoint::Line(line)) {
                     self.engine.handle_carrier(now, path, up);
                 }
             }
@@ -217,12 +217,12 @@ impl Node {
             Input::HelperLost(helper) => {
                 // Without the helper nothing can be stopped any more.
                 let text = format_args!("the {helper} helper died: this node resets itself");
-                self.log.write(now, Class::alert(EventKind::Reset, helper), text);
-                self.fatal = Some(Fatal::HelperLost);
+                self.log.write(now, LogClass::alert(EventKind::Reset, helper), text);
+                self.fatal = Some(ResetReason::HelperLost);
             }
             Input::Note(class, text) => self.log.write(now, class.clone(), format_args!("{text}")),
             Input::Timer => self.handle_timer(),
-            Input::PowerButton => self.begin_shutdown(Halt::PowerOff, "power button"),
+            Input::PowerButton => self.begin_shutdown(HaltAction::PowerOff, "power button"),
         }
         self.netstack
             .slow_down_pings(self.engine.renewed_until(), self.config.engine.timing.keepalive);
@@ -343,17 +343,17 @@ impl Node {
 
     /// Passes the health of the real servers to the engine. Entries in `all` for the same group are
     /// combined.
-    fn report_servers(&mut self, all: &[(status::Name, Unserved)]) {
+    fn report_servers(&mut self, all: &[(status::Name, UnservedCounts)]) {
         for (id, group) in self.config.engine.group_ids().zip(&self.config.engine.groups) {
             let own =
                 all.iter().filter(|(name, _)| *name == group.name).map(|(_, unserved)| *unserved);
-            self.engine.handle_servers(self.now, id, own.reduce(Unserved::and));
+            self.engine.handle_servers(self.now, id, own.reduce(UnservedCounts::and));
         }
     }
 
     /// Passes a frame to the netstack, and any heartbeat or witness answer in it to the engine.
     fn handle_packet(&mut self, port: Port, frame: &[u8]) {
-        let path = self.path_of(Wire::Port(port));
+        let path = self.path_of(PathEndpoint::Port(port));
         let (payload, source) = match self.netstack.handle_packet(self.now, port, frame) {
             Ingress::Heartbeat { payload, source } => (payload, source),
             Ingress::Answer { payload } => {
@@ -377,7 +377,7 @@ impl Node {
     }
 
     fn handle_serial(&mut self, line: Line, mut bytes: &[u8]) {
-        let Some(path) = self.path_of(Wire::Line(line)) else {
+        let Some(path) = self.path_of(PathEndpoint::Line(line)) else {
             return;
         };
         while let Some(payload) = self.netstack.handle_serial(line, &mut bytes) {
@@ -388,14 +388,14 @@ impl Node {
 
     /// Tells the engine whether the path on a port is usable.
     fn report_port_state(&mut self, port: Port) {
-        if let Some(path) = self.path_of(Wire::Port(port)) {
+        if let Some(path) = self.path_of(PathEndpoint::Port(port)) {
             let usable = self.netstack.is_usable(port);
             self.engine.handle_carrier(self.now, path, usable);
         }
     }
 
     /// The heartbeat path that ends at this port or serial line.
-    fn path_of(&self, wire: Wire) -> Option<PathId> {
+    fn path_of(&self, wire: PathEndpoint) -> Option<PathId> {
         (0..)
             .map(PathId)
             .zip(&self.config.paths)
@@ -464,7 +464,7 @@ impl Node {
         if let Err(error) = result {
             let action = action.describe(&self.config);
             let text = format_args!("{action} failed: {error}");
-            self.log.write(self.now, Class::WARN, text);
+            self.log.write(self.now, LogClass::WARN, text);
         }
         match action {
             Action::Bind(vip, _) => self.step_vip(*vip, VipEvent::Added(result.is_ok())),
@@ -480,7 +480,11 @@ impl Node {
                 self.step_volume(*id, volume::VolumeEvent::Mounted(result.is_ok()), *reason);
             }
             Action::Unmount(id) => {
-                self.step_volume(*id, volume::VolumeEvent::Unmounted(result.is_ok()), Reason::Move);
+                self.step_volume(
+                    *id,
+                    volume::VolumeEvent::Unmounted(result.is_ok()),
+                    ActionReason::Move,
+                );
             }
             _ => self.handle_service_result(action, result.is_ok()),
         }

@@ -5,15 +5,15 @@
 use core::fmt::{self, Write as _};
 
 use heapless::String;
-use kodo_engine::surface::{Ack, Command, Refusal, Report};
+use kodo_engine::surface::{Ack, Command, Refusal, ResourceReport};
 use kodo_engine::{Config, GroupId, NodeId, NodeSet, Now};
 use kodo_resource::service::{RestartRefusal, ServiceIndex, State};
 
-use crate::answer::{Answer, AnswerKind};
-use crate::config::Target;
-use crate::fact::{Class, EventKind};
+use crate::answer::{AnswerKind, RequestResult};
+use crate::config::ResourceTarget;
+use crate::fact::{EventKind, LogClass};
 use crate::ids::{ServiceId, Token};
-use crate::io::{Output, Refused, Reply, Request};
+use crate::io::{Output, Reply, Request, RequestRefusal};
 use crate::limits;
 use crate::node::Node;
 
@@ -33,7 +33,7 @@ impl Node {
                     _ => None,
                 };
                 let config = &self.config.engine;
-                self.log.write_with(self.now, Class::INFO, |out| {
+                self.log.write_with(self.now, LogClass::INFO, |out| {
                     write!(out, "operator {operator}: ")?;
                     write_command(out, config, command)?;
                     match result {
@@ -48,32 +48,36 @@ impl Node {
                                 Refusal::NotStaged(node) => config.nodes[node.index()].as_str(),
                                 _ => "",
                             };
-                            write!(out, ": refused: {}", Refused::Engine(refusal).reason(member))
+                            write!(
+                                out,
+                                ": refused: {}",
+                                RequestRefusal::Engine(refusal).reason(member)
+                            )
                         }
                     }
                 });
                 match (result, move_blocker) {
                     (Ok(ack), None) => AnswerKind::Ok(ack),
                     (Ok(ack), Some(move_blocker)) => {
-                        self.log.write_with(self.now, Class::WARN, |out| {
+                        self.log.write_with(self.now, LogClass::WARN, |out| {
                             self.engine.move_blocker_text(&move_blocker, out)
                         });
                         AnswerKind::Open(ack, move_blocker)
                     }
-                    (Err(refusal), _) => AnswerKind::Refused(Refused::Engine(refusal)),
+                    (Err(refusal), _) => AnswerKind::Refused(RequestRefusal::Engine(refusal)),
                 }
             }
             Request::Drill { drill, operator } if self.config.drills => {
                 let text = format_args!("operator {operator}: drill {drill}");
-                self.log.write(self.now, Class::alert(EventKind::Command, ""), text);
+                self.log.write(self.now, LogClass::alert(EventKind::Command, ""), text);
                 self.drill = Some((self.now + limits::DRILL_DELAY, drill));
                 AnswerKind::Ok(LOCAL_ACK)
             }
             Request::Drill { drill, operator } => {
-                let why = Refused::DrillsForbidden.reason("");
+                let why = RequestRefusal::DrillsForbidden.reason("");
                 let text = format_args!("operator {operator}: drill {drill}: refused: {why}");
-                self.log.write(self.now, Class::WARN, text);
-                AnswerKind::Refused(Refused::DrillsForbidden)
+                self.log.write(self.now, LogClass::WARN, text);
+                AnswerKind::Refused(RequestRefusal::DrillsForbidden)
             }
             Request::Reload { group, operator } => {
                 let signalled = self.reload_group(group);
@@ -82,15 +86,15 @@ impl Node {
                 let text = format_args!(
                     "operator {operator}: reload {name}: {signalled} service(s) signalled"
                 );
-                self.log.write(self.now, Class::INFO, text);
+                self.log.write(self.now, LogClass::INFO, text);
                 match signalled {
-                    0 => AnswerKind::Refused(Refused::NothingToReload),
+                    0 => AnswerKind::Refused(RequestRefusal::NothingToReload),
                     _ => AnswerKind::Ok(LOCAL_ACK),
                 }
             }
             Request::Restart { service, operator } => {
                 let result = self.request_service_restart(&service);
-                self.log.write_with(self.now, Class::INFO, |out| {
+                self.log.write_with(self.now, LogClass::INFO, |out| {
                     write!(out, "operator {operator}: restart {}", service.escape_debug())?;
                     result.or_else(|why| write!(out, ": refused: {}", why.reason("")))
                 });
@@ -101,7 +105,7 @@ impl Node {
                 AnswerKind::Ok(LOCAL_ACK)
             }
         };
-        self.answer = Some((token, Answer(answer)));
+        self.answer = Some((token, RequestResult(answer)));
     }
 
     /// Sets or clears a mark, which all nodes learn and store. Drain [`Node::poll`] afterwards.
@@ -117,12 +121,12 @@ impl Node {
     }
 
     /// Queues the restart of the service with this name. It stops once its requests have drained.
-    fn request_service_restart(&mut self, name: &str) -> Result<(), Refused> {
+    fn request_service_restart(&mut self, name: &str) -> Result<(), RequestRefusal> {
         let found = self.supervisor.services().find(|(_, config, _)| config.name == name);
-        let (service, ..) = found.ok_or(Refused::NothingToRestart)?;
+        let (service, ..) = found.ok_or(RequestRefusal::NothingToRestart)?;
         self.supervisor.may_restart(service).map_err(|why| match why {
-            RestartRefusal::NotRunning => Refused::NothingToRestart,
-            RestartRefusal::Promoted => Refused::Promoted,
+            RestartRefusal::NotRunning => RequestRefusal::NothingToRestart,
+            RestartRefusal::Promoted => RequestRefusal::Promoted,
         })?;
         self.deferrals.request_restart(service);
         self.report_restart(service);
@@ -133,9 +137,9 @@ impl Node {
     /// failure. Otherwise the group that promotes it could move here meanwhile, and be banned for a
     /// failed promotion.
     pub(crate) fn report_restart(&mut self, service: ServiceIndex) {
-        if self.resource_of(Target::Role(ServiceId(service.0))).is_some() {
+        if self.resource_of(ResourceTarget::Role(ServiceId(service.0))).is_some() {
             self.restarting |= 1 << service.0;
-            self.report(self.service_resource(ServiceId(service.0)), Report::Restarting);
+            self.report(self.service_resource(ServiceId(service.0)), ResourceReport::Restarting);
         }
     }
 
@@ -152,7 +156,7 @@ impl Node {
         };
         let Some(service) = services.find(runs_again) else { return false };
         self.restarting &= !(1 << service);
-        self.report(self.service_resource(ServiceId(service)), Report::Recovered);
+        self.report(self.service_resource(ServiceId(service)), ResourceReport::Recovered);
         true
     }
 
@@ -163,7 +167,7 @@ impl Node {
         let services =
             members.filter_map(|member| match self.config.resources.get(member.index()) {
                 // With `mode = "everywhere"` the group has only the service's role as a member.
-                Some(Target::Service(service) | Target::Role(service)) => {
+                Some(ResourceTarget::Service(service) | ResourceTarget::Role(service)) => {
                     Some(ServiceIndex(service.0))
                 }
                 _ => None,
@@ -184,7 +188,7 @@ impl Node {
 
     /// The reply to an operator, from the present state.
     #[must_use]
-    pub fn reply(&self, Answer(what): Answer) -> Reply {
+    pub fn reply(&self, RequestResult(what): RequestResult) -> Reply {
         match what {
             AnswerKind::Status => Reply::Status(self.status()),
             AnswerKind::Log { from } => {

@@ -24,12 +24,12 @@
 //! gate tells a balancer's connections by the absence of any socket. The engine decides who holds a
 //! group. The hardware addresses of other nodes come from their heartbeats.
 
-use kodo_engine::surface::Reason;
+use kodo_engine::surface::ActionReason;
 use kodo_engine::{GroupId, NodeId, Now, ResourceId};
 use kodo_resource::service::{ServiceIndex, State};
 use kodo_resource::vip::{Vip, VipEvent};
 
-use crate::config::Target;
+use crate::config::ResourceTarget;
 use crate::ids::ServiceId;
 use crate::io::{Action, GateSetting, Output, Port, VipIndex};
 use crate::limits;
@@ -96,7 +96,7 @@ impl Node {
     /// Sets the deadline of a VIP's gate. If that opens or closes the gate in a planned move, the
     /// connections are shared with the previous or the next holder.
     pub(crate) fn set_gate_deadline(&mut self, resource: ResourceId, until: Now) {
-        let Target::Vip(index) = self.target(resource) else {
+        let ResourceTarget::Vip(index) = self.target(resource) else {
             return;
         };
         let n = usize::from(index.0);
@@ -128,7 +128,7 @@ impl Node {
     }
 
     /// Stops a VIP: at once, or after the time for its connections.
-    pub(crate) fn stop_vip(&mut self, index: VipIndex, reason: Reason) {
+    pub(crate) fn stop_vip(&mut self, index: VipIndex, reason: ActionReason) {
         let n = usize::from(index.0);
         let is_move = reason.is_planned() && self.vips[n] == Vip::Up;
         let is_inherited = core::mem::take(&mut self.gates[n].is_inherited);
@@ -229,7 +229,7 @@ impl Node {
     }
 
     /// Stops a service: at once, or when its clients no longer need it.
-    pub(crate) fn stop_service(&mut self, service: ServiceId, reason: Reason) {
+    pub(crate) fn stop_service(&mut self, service: ServiceId, reason: ActionReason) {
         if self.awaits_drain(service) {
             return self.awaiting_drain.insert(ServiceIndex(service.0));
         }
@@ -244,11 +244,11 @@ impl Node {
 
     /// The group whose VIP has just moved away, and whose clients may go on using this service.
     fn moved_group_using(&self, service: ServiceId) -> Option<GroupId> {
-        let own = [Target::Service(service), Target::Role(service)]
+        let own = [ResourceTarget::Service(service), ResourceTarget::Role(service)]
             .map(|target| self.resource_of(target));
         let is_this_service = |member: &ResourceId| own.contains(&Some(*member));
         let is_handed_over_vip = |member: &ResourceId| match self.target(*member) {
-            Target::Vip(VipIndex(n)) => {
+            ResourceTarget::Vip(VipIndex(n)) => {
                 self.vips[usize::from(n)] == Vip::Aside && !self.gates[usize::from(n)].is_unserved()
             }
             _ => false,
@@ -299,7 +299,7 @@ impl Node {
         }
         // Then the VIPs: update the holder, and end the sharing of connections if it is over.
         for n in 0..self.config.resources.len() {
-            let Target::Vip(index) = self.config.resources[n] else {
+            let ResourceTarget::Vip(index) = self.config.resources[n] else {
                 continue;
             };
             let group = self.group_of(ResourceId::from_index(n));
@@ -443,10 +443,12 @@ impl Node {
         let shares_port = self.config.port_shared & (1 << group.0) != 0;
         let group = &self.config.engine.groups[group.index()];
         let forbids_overlap = |member: &ResourceId| match self.target(*member) {
-            Target::Role(service) => self.supervisor.has_role_hooks(ServiceIndex(service.0)),
-            Target::Volume(_) => true,
-            Target::Vip(index) => self.is_anycast(index),
-            Target::Service(_) => false,
+            ResourceTarget::Role(service) => {
+                self.supervisor.has_role_hooks(ServiceIndex(service.0))
+            }
+            ResourceTarget::Volume(_) => true,
+            ResourceTarget::Vip(index) => self.is_anycast(index),
+            ResourceTarget::Service(_) => false,
         };
         !shares_port && !group.guarded && !group.members.iter().any(forbids_overlap)
     }

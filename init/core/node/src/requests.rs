@@ -92,7 +92,7 @@ impl Requests {
 
 #[cfg(test)]
 mod tests {
-    use kodo_engine::surface::Reason;
+    use kodo_engine::surface::ActionReason;
 
     use super::*;
     use crate::ids::ServiceId;
@@ -100,7 +100,7 @@ mod tests {
     #[test]
     fn stall_extends_the_deadline_of_a_start_but_not_of_a_stop() {
         let mut requests = Requests::default();
-        requests.send(Action::Spawn(ServiceId(0), Reason::Start), Now::from_secs(10));
+        requests.send(Action::Spawn(ServiceId(0), ActionReason::Start), Now::from_secs(10));
         requests.send(Action::Kill(ServiceId(1)), Now::from_secs(10));
         requests.handle_stall(Now::from_secs(11));
         assert!(matches!(requests.take_overdue(Now::from_secs(12)), Some(Action::Kill(_))));

@@ -2,13 +2,13 @@
 
 use core::fmt;
 
-use kodo_engine::surface::{Fatal, Level};
+use kodo_engine::surface::{Level, ResetReason};
 use kodo_engine::{BootId, NodeId};
 use kodo_netstack::Transmit;
 use serde::{Deserialize, Serialize};
 
-use crate::config::Wire;
-use crate::fact::{Class, EventKind};
+use crate::config::PathEndpoint;
+use crate::fact::{EventKind, LogClass};
 use crate::io::{Drill, Port};
 use crate::node::Node;
 
@@ -16,7 +16,7 @@ use crate::node::Node;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ResetCause {
     /// It resets itself.
-    Fatal(Fatal),
+    Fatal(ResetReason),
     /// An operator has ordered this fault.
     Drill(Drill),
 }
@@ -29,7 +29,8 @@ impl Node {
         cause: ResetCause,
     ) -> impl Iterator<Item = (Port, impl core::ops::Deref<Target = [u8]>)> {
         let notice = self.engine.seal_notice(&cause);
-        for wire in self.config.paths.iter().flatten().filter(|wire| matches!(wire, Wire::Port(_)))
+        for wire in
+            self.config.paths.iter().flatten().filter(|wire| matches!(wire, PathEndpoint::Port(_)))
         {
             self.netstack.send(self.now, *wire, &notice);
         }
@@ -45,7 +46,7 @@ impl Node {
     pub(crate) fn log_reset_notice(&mut self, (node, boot, cause): (NodeId, BootId, ResetCause)) {
         if self.announced_resets[node.index()].replace(boot) != Some(boot) {
             let name = &self.config.engine.nodes[node.index()];
-            let class = Class::new(Level::Warn, EventKind::ResetAnnounced, "").at(name);
+            let class = LogClass::new(Level::Warn, EventKind::ResetAnnounced, "").at(name);
             self.log.write(self.now, class, format_args!("{name} announced its reset: {cause}"));
         }
     }
@@ -61,15 +62,15 @@ impl fmt::Display for ResetCause {
 }
 
 /// The text of a fatal reason.
-fn fatal_text(fatal: Fatal) -> &'static str {
+fn fatal_text(fatal: ResetReason) -> &'static str {
     match fatal {
-        Fatal::StopFailed => "a VIP, service or volume could not be stopped in time",
-        Fatal::ReleaseOverdue => "the lease ended and the release was not confirmed in time",
-        Fatal::HelperLost => "a privileged helper died",
-        Fatal::DiskLost => "the disk of a volume in use failed, or was taken away",
-        Fatal::VolumeFrozen => {
+        ResetReason::StopFailed => "a VIP, service or volume could not be stopped in time",
+        ResetReason::ReleaseOverdue => "the lease ended and the release was not confirmed in time",
+        ResetReason::HelperLost => "a privileged helper died",
+        ResetReason::DiskLost => "the disk of a volume in use failed, or was taken away",
+        ResetReason::VolumeFrozen => {
             "a volume with paused writes had to be given up, and could not be unmounted"
         }
-        Fatal::Drill => "an operator's drill",
+        ResetReason::Drill => "an operator's drill",
     }
 }

@@ -5,11 +5,11 @@
 
 use core::mem;
 
-use kodo_engine::surface::{Command, Report, RunState};
+use kodo_engine::surface::{Command, ResourceReport, RunState};
 use kodo_engine::{GroupId, NodeId, Now, ResourceId};
 use kodo_resource::service::{ServiceIndex, State};
 
-use crate::config::Target;
+use crate::config::ResourceTarget;
 use crate::hold::ServiceHold;
 use crate::ids::ServiceId;
 use crate::limits;
@@ -257,7 +257,7 @@ impl Node {
                     // The engine does not promote a restarting instance, and ends its role.
                     if let Some((instance, _)) = promoter {
                         self.restarting &= !(1 << instance.0);
-                        self.report(self.service_resource(instance), Report::Restarting);
+                        self.report(self.service_resource(instance), ResourceReport::Restarting);
                     }
                     // `Now::MAX` means that the move of the role was accepted.
                     let has_moved = move_at == Now::MAX;
@@ -320,7 +320,7 @@ impl Node {
     fn promotion_of(&self, clone: GroupId) -> Option<(ServiceId, GroupId)> {
         self.services_of(clone).find_map(|service| {
             let id = ServiceId(service.0);
-            Some((id, self.group_of(self.resource_of(Target::Role(id))?)?))
+            Some((id, self.group_of(self.resource_of(ResourceTarget::Role(id))?)?))
         })
     }
 

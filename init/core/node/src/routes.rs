@@ -11,7 +11,7 @@
 use kodo_engine::Now;
 use kodo_resource::vip::Vip;
 
-use crate::io::{Output, Preference, Speaker, VipIndex};
+use crate::io::{Output, RoutePreference, SpeakerEvent, VipIndex};
 use crate::limits;
 use crate::node::Node;
 
@@ -20,7 +20,7 @@ const SPEAKER_TIMEOUT: Now = Now::from_secs(2);
 /// Time for a restarted helper to adopt BIRD, which goes on without one.
 const ADOPTION_TIMEOUT: Now = Now::from_secs(5);
 
-type Routes = [Option<Preference>; limits::VIPS];
+type Routes = [Option<RoutePreference>; limits::VIPS];
 
 #[derive(Debug)]
 pub(crate) struct Routing {
@@ -79,25 +79,25 @@ impl Node {
     }
 
     /// The routed VIPs that this node announces, each with the preference of its route.
-    pub fn routes(&self) -> impl Iterator<Item = (VipIndex, Preference)> {
+    pub fn routes(&self) -> impl Iterator<Item = (VipIndex, RoutePreference)> {
         self.routed_vips().filter_map(|vip| Some((vip, self.route(vip)?)))
     }
 
     /// The preference of a VIP's route. `None` if this node does not announce it.
-    fn route(&self, vip: VipIndex) -> Option<Preference> {
+    fn route(&self, vip: VipIndex) -> Option<RoutePreference> {
         if self.vips[usize::from(vip.0)] != Vip::Up {
-            return self.routing.leaving[usize::from(vip.0)].map(|_| Preference::Leaving);
+            return self.routing.leaving[usize::from(vip.0)].map(|_| RoutePreference::Leaving);
         }
         match self.group_of(self.vip_resource(vip)) {
             Some(group) if !self.is_anycast(vip) => {
-                Some(Preference::Tenure(self.engine.claim(group).tenure))
+                Some(RoutePreference::Tenure(self.engine.claim(group).tenure))
             }
             Some(group)
                 if self.engine.leaves_clients_to_others(group) || self.is_draining_clone(group) =>
             {
                 None
             }
-            _ => Some(Preference::Tenure(0)),
+            _ => Some(RoutePreference::Tenure(0)),
         }
     }
 
@@ -126,16 +126,16 @@ impl Node {
     }
 
     /// Records a change in the state of the BGP speaker.
-    pub(crate) fn handle_speaker(&mut self, event: Speaker) {
+    pub(crate) fn handle_speaker(&mut self, event: SpeakerEvent) {
         let routing = &mut self.routing;
         match event {
-            Speaker::Started => routing.is_idle = true,
-            Speaker::Done => {
+            SpeakerEvent::Started => routing.is_idle = true,
+            SpeakerEvent::Done => {
                 routing.is_idle = true;
                 routing.overdue_at = None;
             }
-            Speaker::Heard(has_sessions) => routing.has_sessions = has_sessions,
-            Speaker::Ended => {
+            SpeakerEvent::Heard(has_sessions) => routing.has_sessions = has_sessions,
+            SpeakerEvent::Ended => {
                 routing.sent_routes = None;
                 routing.is_idle = false;
                 routing.overdue_at.get_or_insert(self.now + ADOPTION_TIMEOUT);

@@ -8,13 +8,13 @@ use kodo_engine::surface::RunState;
 use kodo_resource::service::{ServiceIndex, State};
 use serde::{Deserialize, Serialize};
 
-use crate::config::Target;
+use crate::config::ResourceTarget;
 use crate::ids::ServiceId;
 use crate::node::Node;
 
 /// What may run in a service's root on this node. Each variant also allows what earlier ones do.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Presence {
+pub enum RunPermission {
     /// Nothing may run in its root: its group is elsewhere.
     #[default]
     Absent,
@@ -32,17 +32,21 @@ pub enum Presence {
 impl Node {
     /// Whether commands and jobs may run in a service's root on this node.
     #[must_use]
-    pub fn presence(&self, service: ServiceId) -> Presence {
+    pub fn presence(&self, service: ServiceId) -> RunPermission {
         let index = ServiceIndex(service.0);
         let is_unpromoted = |role| self.engine.resource(role) != RunState::Started;
         match self.supervisor.state(index) {
-            State::Stopped | State::Stopping | State::StopFailed => Presence::Absent,
-            _ if self.resource_of(Target::Role(service)).is_some_and(is_unpromoted) => {
-                if self.is_paused(index) { Presence::Absent } else { Presence::Standby }
+            State::Stopped | State::Stopping | State::StopFailed => RunPermission::Absent,
+            _ if self.resource_of(ResourceTarget::Role(service)).is_some_and(is_unpromoted) => {
+                if self.is_paused(index) {
+                    RunPermission::Absent
+                } else {
+                    RunPermission::Standby
+                }
             }
-            _ if self.is_paused(index) => Presence::Paused,
-            State::Running => Presence::Active,
-            State::Starting | State::Recovering | State::Restarting => Presence::Down,
+            _ if self.is_paused(index) => RunPermission::Paused,
+            State::Running => RunPermission::Active,
+            State::Starting | State::Recovering | State::Restarting => RunPermission::Down,
         }
     }
 
@@ -55,7 +59,7 @@ impl Node {
             let mut is_attended = false;
             let mut is_at_or_after_service = false;
             for member in &group.members {
-                let Target::Service(other) = self.config.resources[member.index()] else {
+                let ResourceTarget::Service(other) = self.config.resources[member.index()] else {
                     continue;
                 };
                 is_attended |= self.runs[usize::from(other.0)] > 0;

@@ -3,59 +3,59 @@
 //! Translates the supervisor's actions into the node's, and its events into reports to the engine.
 //! The supervisor owns the restart policy.
 
-use kodo_engine::surface::{Bar, Level, Reason, Report, RunState};
+use kodo_engine::surface::{ActionReason, Level, PlacementBan, ResourceReport, RunState};
 use kodo_engine::{GroupId, ResourceId};
 use kodo_resource::service::{
-    Action as SupervisorAction, ActionKind, Cause, Event, FailureCause, Name, Probed,
-    ServiceConfig, ServiceIndex, State,
+    Action as SupervisorAction, ActionKind, Event, FailureCause, Name, ProbeOutcome, ServiceConfig,
+    ServiceIndex, SpawnCause, State,
 };
 
-use crate::config::Target;
-use crate::fact::{Class, EventKind};
-use crate::failure::{Failure, StartAttempts};
+use crate::config::ResourceTarget;
+use crate::fact::{EventKind, LogClass};
+use crate::failure::{ServiceFailure, StartAttempts};
 use crate::ids::{ServiceId, Token};
-use crate::io::{Action, Exit, Finding, Output, ProbeError};
+use crate::io::{Action, Exit, Output, ProbeError, ServiceDiagnosis};
 use crate::node::Node;
 use crate::words::FindingText;
 
 /// All reasons, by their codes. The supervisor passes the code of a reason on unread.
-const REASONS: [Reason; 7] = [
-    Reason::Start,
-    Reason::Failover,
-    Reason::Failback,
-    Reason::Move,
-    Reason::Recover,
-    Reason::Yield,
-    Reason::Shutdown,
+const REASONS: [ActionReason; 7] = [
+    ActionReason::Start,
+    ActionReason::Failover,
+    ActionReason::Failback,
+    ActionReason::Move,
+    ActionReason::Recover,
+    ActionReason::Yield,
+    ActionReason::Shutdown,
 ];
 
 /// The code of a reason. [`decode_reason`] is the inverse.
-pub(crate) fn encode_reason(reason: Reason) -> u8 {
+pub(crate) fn encode_reason(reason: ActionReason) -> u8 {
     reason as u8
 }
 
 /// The reason that a spawned service is given for its start.
-fn reason_of(cause: Cause) -> Reason {
+fn reason_of(cause: SpawnCause) -> ActionReason {
     match cause {
-        Cause::Recover => Reason::Recover,
-        Cause::Commanded(code) => decode_reason(code),
+        SpawnCause::Recover => ActionReason::Recover,
+        SpawnCause::Commanded(code) => decode_reason(code),
     }
 }
 
-fn decode_reason(code: u8) -> Reason {
+fn decode_reason(code: u8) -> ActionReason {
     REASONS[usize::from(code)]
 }
 
 impl Node {
     /// Why a service does not run here. The failure is returned until the service is ready, or
     /// until its group is stopped here without a ban. Call this every second.
-    pub fn poll_failure(&mut self, service: ServiceId) -> Option<Failure> {
-        let resource = self.resource_of(Target::Service(service))?;
+    pub fn poll_failure(&mut self, service: ServiceId) -> Option<ServiceFailure> {
+        let resource = self.resource_of(ResourceTarget::Service(service))?;
         let (id, _) = (0..)
             .zip(&self.config.engine.groups)
             .find(|(_, group)| group.members.contains(&resource))?;
         let group = self.engine.group(GroupId(id));
-        let is_banned = matches!(group.bar, Some(Bar::Failed(_)));
+        let is_banned = matches!(group.bar, Some(PlacementBan::Failed(_)));
         let attempts = &mut self.attempts[usize::from(service.0)];
         match self.supervisor.state(ServiceIndex(service.0)) {
             State::Running => attempts.handle_ready(),
@@ -94,8 +94,8 @@ impl Node {
     pub(crate) fn handle_exited(&mut self, service: ServiceId, exit: Exit) {
         let index = ServiceIndex(service.0);
         let class = match self.supervisor.state(index) {
-            State::Running => Class::WARN,
-            _ => Class::INFO,
+            State::Running => LogClass::WARN,
+            _ => LogClass::INFO,
         };
         let name = self.service_name(index);
         let text = format_args!("service {name} {exit}");
@@ -118,18 +118,18 @@ impl Node {
             return;
         };
         let probed = match result.map_err(ProbeError::overload_symptom) {
-            Ok(_) => Probed::Good,
-            Err(None) => Probed::Bad,
-            Err(Some(symptom)) => Probed::Unclear(symptom),
+            Ok(_) => ProbeOutcome::Good,
+            Err(None) => ProbeOutcome::Bad,
+            Err(Some(symptom)) => ProbeOutcome::Unclear(symptom),
         };
         // A busy service would fill the log.
         if let Err(error) = result
             && self.supervisor.state(index) == State::Running
-            && (probed == Probed::Bad || self.supervisor.busy(index).is_none())
+            && (probed == ProbeOutcome::Bad || self.supervisor.busy(index).is_none())
         {
             let name = self.service_name(index);
             let text = format_args!("service {name}: health check failed: {error}");
-            self.log.write(self.now, Class::WARN, text);
+            self.log.write(self.now, LogClass::WARN, text);
         }
         if matches!(result, Err(ProbeError::Status(_) | ProbeError::Text))
             && self.supervisor.state(index) != State::Running
@@ -146,41 +146,45 @@ impl Node {
 
     /// Handles the result of examining a service's processes and sockets after an unclear health
     /// check.
-    pub(crate) fn handle_examined(&mut self, service: ServiceId, finding: Finding) {
+    pub(crate) fn handle_examined(&mut self, service: ServiceId, finding: ServiceDiagnosis) {
         let index = ServiceIndex(service.0);
         if finding.is_failure() && self.supervisor.state(index) == State::Running {
             let name = self.service_name(index);
             let text = format_args!("service {name} {}", FindingText(finding));
-            self.log.write(self.now, Class::WARN, text);
+            self.log.write(self.now, LogClass::WARN, text);
         }
         self.supervisor.handle_examined(self.now, index, finding);
     }
 
     /// Logs that a service has become busy for this reason or, with `None`, that it no longer is.
-    fn log_load(&mut self, index: ServiceIndex, busy: Option<Finding>) {
+    fn log_load(&mut self, index: ServiceIndex, busy: Option<ServiceDiagnosis>) {
         let name = self.service_name(index);
         if let Some(finding) = busy {
             let text = format_args!(
                 "service {name} {}; see docs/reference/sizing.md",
                 FindingText(finding)
             );
-            self.log.write(self.now, Class::new(Level::Warn, EventKind::Overloaded, &name), text);
+            self.log.write(
+                self.now,
+                LogClass::new(Level::Warn, EventKind::Overloaded, &name),
+                text,
+            );
         } else {
-            let class = Class::new(Level::Info, EventKind::LoadNormal, &name);
+            let class = LogClass::new(Level::Info, EventKind::LoadNormal, &name);
             self.log.write(self.now, class, format_args!("service {name} is no longer busy"));
         }
     }
 
     /// Why a service counts as busy. `None` if it does not, or if the resource is not a service.
-    pub(crate) fn busy_reason(&self, resource: ResourceId) -> Option<Finding> {
-        let Target::Service(service) = self.target(resource) else { return None };
+    pub(crate) fn busy_reason(&self, resource: ResourceId) -> Option<ServiceDiagnosis> {
+        let ResourceTarget::Service(service) = self.target(resource) else { return None };
         self.supervisor.busy(ServiceIndex(service.0))
     }
 
     /// Reports an event of a service to the engine, and logs failures.
     pub(crate) fn handle_service_event(&mut self, event: Event) {
-        let service = |index: ServiceIndex| Target::Service(ServiceId(index.0));
-        let role = |index: ServiceIndex| Target::Role(ServiceId(index.0));
+        let service = |index: ServiceIndex| ResourceTarget::Service(ServiceId(index.0));
+        let role = |index: ServiceIndex| ResourceTarget::Role(ServiceId(index.0));
         if let Event::Started(index) | Event::Recovered(index) = event {
             self.attempts[usize::from(index.0)].handle_ready();
         }
@@ -195,33 +199,35 @@ impl Node {
             self.abandon_restart_of(index);
         }
         let (target, report) = match event {
-            Event::Started(index) => (service(index), Report::Started),
-            Event::Stopped(index) => (service(index), Report::Stopped),
+            Event::Started(index) => (service(index), ResourceReport::Started),
+            Event::Stopped(index) => (service(index), ResourceReport::Stopped),
             Event::StartFailed(index, why) => {
                 self.log_failure(index, "did not start", why);
-                (service(index), Report::StartFailed)
+                (service(index), ResourceReport::StartFailed)
             }
-            Event::StopFailed(index) => (service(index), Report::StopFailed),
+            Event::StopFailed(index) => (service(index), ResourceReport::StopFailed),
             Event::Failed(index, FailureCause::Deposed) => {
                 self.log_failure(index, "is restarted", FailureCause::Deposed);
-                (service(index), Report::Deposed)
+                (service(index), ResourceReport::Deposed)
             }
             Event::Failed(index, why) => {
                 self.log_failure(index, "failed and is restarted in place", why);
-                (service(index), Report::Failed)
+                (service(index), ResourceReport::Failed)
             }
             Event::Parked { service: index, why, was_starting } => {
                 self.log_failure(index, "stays down until `kodo run` ends", why);
                 if !was_starting {
                     return;
                 }
-                (service(index), Report::Started)
+                (service(index), ResourceReport::Started)
             }
-            Event::Recovered(index) => (service(index), Report::Recovered),
+            Event::Recovered(index) => (service(index), ResourceReport::Recovered),
             Event::Busy(index, busy) => return self.log_load(index, busy),
-            Event::Promoted(index) => (role(index), Report::Started),
-            Event::PromoteFailed(index) => (role(index), Report::StartFailed),
-            Event::Demoted(index) | Event::RoleLost(index) => (role(index), Report::Stopped),
+            Event::Promoted(index) => (role(index), ResourceReport::Started),
+            Event::PromoteFailed(index) => (role(index), ResourceReport::StartFailed),
+            Event::Demoted(index) | Event::RoleLost(index) => {
+                (role(index), ResourceReport::Stopped)
+            }
         };
         if let Some(resource) = self.resource_of(target) {
             self.report(resource, report);
@@ -264,7 +270,7 @@ impl Node {
             SupervisorAction::Probe(index)
                 if self.engine.awaits_earlier_member(self.service_resource(ServiceId(index.0))) =>
             {
-                self.supervisor.handle_probed(self.now, index, Probed::Bad);
+                self.supervisor.handle_probed(self.now, index, ProbeOutcome::Bad);
                 return None;
             }
             SupervisorAction::Probe(index) => {
@@ -282,24 +288,29 @@ impl Node {
 
     /// Records and logs a service's failure, and returns it. `what` follows the service's name in
     /// the line.
-    fn log_failure(&mut self, index: ServiceIndex, what: &str, why: FailureCause) -> Failure {
+    fn log_failure(
+        &mut self,
+        index: ServiceIndex,
+        what: &str,
+        why: FailureCause,
+    ) -> ServiceFailure {
         let why = self.attempts[usize::from(index.0)].handle_failure(why);
         let name = self.service_name(index);
         let text = format_args!("service {name} {what}: {why}");
-        self.log.write(self.now, Class::WARN, text);
+        self.log.write(self.now, LogClass::WARN, text);
         why
     }
 
     /// Whether a resource is a service that is down for a restart in place.
     pub(crate) fn is_restarting(&self, resource: ResourceId) -> bool {
-        let Target::Service(service) = self.target(resource) else { return false };
+        let ResourceTarget::Service(service) = self.target(resource) else { return false };
         let service = ServiceIndex(service.0);
         matches!(self.supervisor.state(service), State::Recovering | State::Restarting)
             || self.deferrals.has_restart_request(service)
     }
 
     pub(crate) fn service_resource(&self, service: ServiceId) -> ResourceId {
-        self.resource_of(Target::Service(service)).expect("every service has a resource")
+        self.resource_of(ResourceTarget::Service(service)).expect("every service has a resource")
     }
 
     fn service_name(&self, index: ServiceIndex) -> Name {
@@ -318,7 +329,7 @@ mod tests {
     #[test]
     fn every_reason_round_trips_through_its_code() {
         for expected in REASONS {
-            assert_eq!(reason_of(Cause::Commanded(encode_reason(expected))), expected);
+            assert_eq!(reason_of(SpawnCause::Commanded(encode_reason(expected))), expected);
         }
     }
 }

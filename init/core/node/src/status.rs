@@ -4,17 +4,17 @@
 
 use alloc::vec::Vec;
 use heapless::String;
-use kodo_engine::placement::{Nodes, State};
-use kodo_engine::surface::{Health, Holdup, PathState};
+use kodo_engine::placement::{GroupInput, NodeStates};
+use kodo_engine::surface::{Health, PathState, TakeoverBlocker};
 use kodo_engine::{NodeSet, Now};
 use serde::{Deserialize, Serialize};
 
 use crate::limits;
 pub use crate::text::{Name, name};
 use crate::volume_facts::VolumeFacts;
-pub use kodo_engine::surface::Bar;
+pub use kodo_engine::surface::PlacementBan;
 use kodo_engine::surface::ReplicaStatus;
-use kodo_resource::service::Finding;
+use kodo_resource::service::ServiceDiagnosis;
 
 /// The status of a node and of the cluster as this node sees it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -36,7 +36,7 @@ pub struct Status {
     /// Whether maintenance mode is on: no group is started, stopped or moved.
     pub maintenance: bool,
     /// Placement's input about the nodes.
-    pub sees: Nodes,
+    pub sees: NodeStates,
     /// All nodes of the cluster file, this one included.
     pub nodes: Vec<NodeStatus>,
     /// All groups of the cluster file.
@@ -50,7 +50,7 @@ pub struct Status {
     /// Whether the kernel's gate is in place, which silences the VIPs of a stuck node.
     pub gate: bool,
     /// What keeps this node from taking over from missing nodes.
-    pub holdup: Option<Holdup>,
+    pub holdup: Option<TakeoverBlocker>,
     /// The least time that was left of the lease lately.
     pub lease_margin: Option<Now>,
     /// Why this node is unhealthy. Empty if it is healthy.
@@ -262,9 +262,9 @@ pub struct GroupStatus {
     /// Failures counted on this node.
     pub failures: u8,
     /// Why it may not run here at present. Does not cover a failed stop.
-    pub bar: Option<Bar>,
+    pub bar: Option<PlacementBan>,
     /// Placement's input about the group.
-    pub sees: State,
+    pub sees: GroupInput,
     /// Whether the operator's move command is forgotten when the group moves again.
     pub once: bool,
 }
@@ -295,7 +295,7 @@ pub struct MemberStatus {
     /// Its state on this node.
     pub state: GroupState,
     /// Why it counts as busy, if it is a service that does.
-    pub busy: Option<Finding>,
+    pub busy: Option<ServiceDiagnosis>,
 }
 
 /// Numbers of rejected and lost frames since boot.

@@ -22,14 +22,17 @@ use heapless::Deque;
 use kodo_engine::{GroupId, Now};
 use kodo_resource::service::{Config, ServiceConfig, ServiceIndex, State};
 
-use crate::config::Target;
-use crate::fact::Class;
-use crate::failure::Failure;
+use crate::config::ResourceTarget;
+use crate::fact::LogClass;
+use crate::failure::ServiceFailure;
 use crate::ids::{ServiceId, Token};
 use crate::io::{Output, ProbeError};
 use crate::node::Node;
 use crate::service_set::ServiceSet;
-pub use crate::trial::messages::{Caveat, Check, Evidence, Fault, Run, Subject, Task, TrialInput};
+pub use crate::trial::messages::{
+    CheckResult, DeliveryMethod, HealthCaveat, TrialEvidence, TrialFault, TrialInput, TrialSubject,
+    TrialTask,
+};
 
 /// A trial ends when its operator has sent no request for this long.
 pub const SILENCE: Now = Now::from_secs(60);
@@ -61,21 +64,21 @@ enum Phase {
 
 #[derive(Clone, Copy, Debug)]
 struct Attempt {
-    subject: Subject,
+    subject: TrialSubject,
     phase: Phase,
     /// The limit of the phase.
     until: Now,
-    evidence: Evidence,
+    evidence: TrialEvidence,
 }
 
 /// The trial on this node.
 #[derive(Debug, Default)]
 pub(crate) struct Trial {
-    /// By [`Subject::attempt_index`].
+    /// By [`TrialSubject::attempt_index`].
     attempts: [Option<Attempt>; 3],
     /// When the operator counts as gone. `None` if there is nothing to undo.
     ends_at: Option<Now>,
-    /// The [`Task::Undo`] without an answer, and its limit.
+    /// The [`TrialTask::Undo`] without an answer, and its limit.
     undoing: Option<(Token, Now)>,
     exposed: ServiceSet,
     /// The exposed services that have started with the change, so that only a restart takes it
@@ -87,22 +90,22 @@ pub(crate) struct Trial {
     /// The services that were watched when the rollback began. Until it ends, they start with the
     /// change.
     withdrawn: ServiceSet,
-    /// The latest [`Caveat`], and the routes without a server before the attempt.
-    caveat: Caveat,
+    /// The latest [`HealthCaveat`], and the routes without a server before the attempt.
+    caveat: HealthCaveat,
     unserved: u32,
-    tasks: Deque<Task, 8>,
+    tasks: Deque<TrialTask, 8>,
 }
 
 /// The position of the services' attempt.
 const SERVICE_ATTEMPT: usize = 0;
 
-impl Subject {
+impl TrialSubject {
     /// The position of this subject's attempt in `Trial::attempts`.
     fn attempt_index(self) -> usize {
         match self {
-            Subject::Service(..) => SERVICE_ATTEMPT,
-            Subject::Peers => 1,
-            Subject::Filter => 2,
+            TrialSubject::Service(..) => SERVICE_ATTEMPT,
+            TrialSubject::Peers => 1,
+            TrialSubject::Filter => 2,
         }
     }
 }
@@ -154,7 +157,7 @@ impl Trial {
         self.tasks.pop_front().map(Output::Trial)
     }
 
-    fn queue_task(&mut self, task: Task) {
+    fn queue_task(&mut self, task: TrialTask) {
         assert!(self.tasks.push_back(task).is_ok(), "tasks are drained after every input");
     }
 }
@@ -171,7 +174,7 @@ impl Node {
     #[must_use]
     pub fn is_on_trial(&self, service: ServiceId) -> bool {
         let subject = self.trial.attempts[SERVICE_ATTEMPT].map(|attempt| attempt.subject);
-        matches!(subject, Some(Subject::Service(tried, ..)) if tried == service)
+        matches!(subject, Some(TrialSubject::Service(tried, ..)) if tried == service)
     }
 
     pub(crate) fn handle_trial(&mut self, input: TrialInput<'_>) {
@@ -194,22 +197,23 @@ impl Node {
             TrialInput::Done(token, is_done) => self.handle_applied(token, is_done, &[]),
             TrialInput::Versions(token, versions) => self.handle_applied(token, true, versions),
             TrialInput::Peers(evidence) => {
-                if let Some(attempt) = &mut self.trial.attempts[Subject::Peers.attempt_index()] {
+                if let Some(attempt) = &mut self.trial.attempts[TrialSubject::Peers.attempt_index()]
+                {
                     attempt.evidence = evidence;
                 }
             }
             TrialInput::Caveat(caveat) => self.trial.caveat = caveat,
             TrialInput::SignalIgnored(id) if self.trial.watched.contains(ServiceIndex(id.0)) => {
-                self.fail_service_attempt(Fault::SignalIgnored);
+                self.fail_service_attempt(TrialFault::SignalIgnored);
             }
             TrialInput::SignalIgnored(_) => {}
         }
     }
 
     /// Handles the failure of an exposed service.
-    pub(crate) fn fail_trial(&mut self, service: ServiceId, failure: Failure) {
-        let subject = Subject::Service(service, Run::Untouched);
-        self.roll_back(Some((subject, Fault::Failed(service, failure))));
+    pub(crate) fn fail_trial(&mut self, service: ServiceId, failure: ServiceFailure) {
+        let subject = TrialSubject::Service(service, DeliveryMethod::Untouched);
+        self.roll_back(Some((subject, TrialFault::Failed(service, failure))));
     }
 
     /// Takes the result of a health check as evidence.
@@ -227,12 +231,16 @@ impl Node {
         if is_good && self.trial.is_undone() && !self.trial.started.contains(index) {
             self.trial.exposed.remove(index);
         }
-        let Some(Attempt { subject: subject @ Subject::Service(tried, run), phase, .. }) =
+        let Some(Attempt { subject: subject @ TrialSubject::Service(tried, run), phase, .. }) =
             self.trial.attempts[SERVICE_ATTEMPT]
         else {
             return;
         };
-        if phase == Phase::Queued && run == Run::Reload && tried == service && !caveat.is_early {
+        if phase == Phase::Queued
+            && run == DeliveryMethod::Reload
+            && tried == service
+            && !caveat.is_early
+        {
             self.trial.unserved = caveat.unserved;
             return match result {
                 _ if self.trial.is_undoing() => {}
@@ -245,10 +253,10 @@ impl Node {
         }
         match result {
             // A new process may be busy, and then its supervisor decides.
-            Err(error) if run != Run::Reload && error.overload_symptom().is_some() => {}
-            Err(error) => self.fail_service_attempt(Fault::Unhealthy(service, error)),
-            Ok(()) if run == Run::Reload && caveat.unserved > self.trial.unserved => {
-                self.fail_service_attempt(Fault::Unserved);
+            Err(error) if run != DeliveryMethod::Reload && error.overload_symptom().is_some() => {}
+            Err(error) => self.fail_service_attempt(TrialFault::Unhealthy(service, error)),
+            Ok(()) if run == DeliveryMethod::Reload && caveat.unserved > self.trial.unserved => {
+                self.fail_service_attempt(TrialFault::Unserved);
             }
             Ok(()) => {
                 if is_good && matches!(phase, Phase::Watching { from } if self.now >= from) {
@@ -266,7 +274,7 @@ impl Node {
             if !self.trial.exposed.is_empty() {
                 let text =
                     format_args!("`kodo apply` has been silent for a minute: its trial ends");
-                self.log.write(self.now, Class::WARN, text);
+                self.log.write(self.now, LogClass::WARN, text);
             }
             self.roll_back(None);
         } else {
@@ -282,64 +290,71 @@ impl Node {
         let is_service_attempt = subject.attempt_index() == SERVICE_ATTEMPT;
         let has_left = |service| self.supervisor.state(service) == State::Stopped;
         let is_good = match subject {
-            Subject::Service(..) => self.trial.unproven.is_empty(),
-            Subject::Peers | Subject::Filter => evidence == Evidence::Good,
+            TrialSubject::Service(..) => self.trial.unproven.is_empty(),
+            TrialSubject::Peers | TrialSubject::Filter => evidence == TrialEvidence::Good,
         };
         match phase {
             _ if is_service_attempt && self.trial.watched.iter().any(has_left) => {
-                self.fail_service_attempt(Fault::Interrupted);
+                self.fail_service_attempt(TrialFault::Interrupted);
             }
             Phase::Queued => return self.leave_queue(subject),
             Phase::Restarting if self.are_services_restarted() => self.begin_watching(subject),
             Phase::Watching { from } if self.now >= from && is_good => {
                 self.pass_attempt(subject, Effect::Applied);
             }
-            Phase::Watching { .. } if is_late && evidence == Evidence::Tolerable => {
+            Phase::Watching { .. } if is_late && evidence == TrialEvidence::Tolerable => {
                 self.pass_attempt(subject, Effect::Applied);
             }
-            _ if is_late => self.roll_back(Some((subject, Fault::Overdue))),
+            _ if is_late => self.roll_back(Some((subject, TrialFault::Overdue))),
             _ => return false,
         }
         true
     }
 
-    fn begin_attempt(&mut self, subject: Subject) {
+    fn begin_attempt(&mut self, subject: TrialSubject) {
         self.trial.ends_at = Some(self.now + SILENCE);
         match subject {
-            Subject::Service(service, _) => {
+            TrialSubject::Service(service, _) => {
                 let token = self.requests.next_token();
                 // The command's own timeout limits it.
                 self.enter_phase(subject, Phase::Checking(token), Now::MAX);
-                self.trial.queue_task(Task::Check(token, service));
+                self.trial.queue_task(TrialTask::Check(token, service));
             }
-            Subject::Peers | Subject::Filter => self.apply(subject),
+            TrialSubject::Peers | TrialSubject::Filter => self.apply(subject),
         }
     }
 
     /// Puts the subject's attempt into a phase that may last for `limit`.
-    fn enter_phase(&mut self, subject: Subject, phase: Phase, limit: Now) {
+    fn enter_phase(&mut self, subject: TrialSubject, phase: Phase, limit: Now) {
         // Only the operator can tell whether a filter lets it in.
-        let evidence =
-            if subject == Subject::Filter { Evidence::Tolerable } else { Evidence::Worse };
+        let evidence = if subject == TrialSubject::Filter {
+            TrialEvidence::Tolerable
+        } else {
+            TrialEvidence::Worse
+        };
         let until = self.now.saturating_add(limit);
         self.trial.attempts[subject.attempt_index()] =
             Some(Attempt { subject, phase, until, evidence });
     }
 
     /// Decides whether and when a service can be tried while it runs.
-    fn leave_queue(&mut self, subject: Subject) -> bool {
-        let Subject::Service(service, run) = subject else { return false };
+    fn leave_queue(&mut self, subject: TrialSubject) -> bool {
+        let TrialSubject::Service(service, run) = subject else { return false };
         let runs = |service| self.supervisor.state(service) == State::Running;
         match (self.group_of_service(service), run) {
-            (None, _) | (_, Run::Untouched) => self.pass_attempt(subject, Effect::Untouched),
+            (None, _) | (_, DeliveryMethod::Untouched) => {
+                self.pass_attempt(subject, Effect::Untouched);
+            }
             (Some(group), _) if self.is_restart_blocked(group) || self.trial.is_undoing() => {
                 return false;
             }
-            (_, Run::Reload) if runs(ServiceIndex(service.0)) => return false,
-            (Some(group), Run::Version { restarts: true }) if !self.is_managed(group) => {
-                self.fail_service_attempt(Fault::Unmanaged);
+            (_, DeliveryMethod::Reload) if runs(ServiceIndex(service.0)) => return false,
+            (Some(group), DeliveryMethod::Version { restarts: true })
+                if !self.is_managed(group) =>
+            {
+                self.fail_service_attempt(TrialFault::Unmanaged);
             }
-            (Some(group), Run::Version { .. }) if self.services_of(group).all(runs) => {
+            (Some(group), DeliveryMethod::Version { .. }) if self.services_of(group).all(runs) => {
                 self.apply(subject);
             }
             _ => self.pass_attempt(subject, Effect::Untouched),
@@ -348,34 +363,35 @@ impl Node {
     }
 
     /// Asks PID 1 to put the subject into effect.
-    fn apply(&mut self, subject: Subject) {
-        if let Subject::Service(service, Run::Reload) = subject {
+    fn apply(&mut self, subject: TrialSubject) {
+        if let TrialSubject::Service(service, DeliveryMethod::Reload) = subject {
             self.trial.exposed.insert(ServiceIndex(service.0));
         }
         let token = self.requests.next_token();
         self.enter_phase(subject, Phase::Applying(token), ANSWER_TIMEOUT);
-        self.trial.queue_task(Task::Apply(token, subject));
+        self.trial.queue_task(TrialTask::Apply(token, subject));
     }
 
     /// The subject of the attempt that is in this phase. An answer for any other comes too late.
-    fn subject_in(&self, phase: Phase) -> Option<Subject> {
+    fn subject_in(&self, phase: Phase) -> Option<TrialSubject> {
         let mut attempts = self.trial.attempts.iter().flatten();
         attempts.find(|attempt| attempt.phase == phase).map(|attempt| attempt.subject)
     }
 
-    fn handle_checked(&mut self, token: Token, check: Check) {
+    fn handle_checked(&mut self, token: Token, check: CheckResult) {
         let subject = match (self.subject_in(Phase::Checking(token)), check) {
             (None, _) => return,
-            (_, Check::Failed) => return self.fail_service_attempt(Fault::Refused),
-            (Some(Subject::Service(service, Run::Reload)), Check::Doubtful) => {
-                Subject::Service(service, Run::Version { restarts: true })
-            }
+            (_, CheckResult::Failed) => return self.fail_service_attempt(TrialFault::Refused),
+            (
+                Some(TrialSubject::Service(service, DeliveryMethod::Reload)),
+                CheckResult::Doubtful,
+            ) => TrialSubject::Service(service, DeliveryMethod::Version { restarts: true }),
             (Some(subject), _) => subject,
         };
         self.enter_phase(subject, Phase::Queued, Now::MAX);
     }
 
-    /// Handles the answer to [`Task::Apply`]. `versions` is as in [`TrialInput::Versions`].
+    /// Handles the answer to [`TrialTask::Apply`]. `versions` is as in [`TrialInput::Versions`].
     fn handle_applied(
         &mut self,
         token: Token,
@@ -384,8 +400,10 @@ impl Node {
     ) {
         match self.subject_in(Phase::Applying(token)) {
             None => {}
-            Some(subject) if !is_done => self.roll_back(Some((subject, Fault::Refused))),
-            Some(Subject::Service(service, run)) => self.apply_to_services(service, run, versions),
+            Some(subject) if !is_done => self.roll_back(Some((subject, TrialFault::Refused))),
+            Some(TrialSubject::Service(service, run)) => {
+                self.apply_to_services(service, run, versions);
+            }
             Some(subject) => self.begin_watching(subject),
         }
     }
@@ -394,10 +412,10 @@ impl Node {
     fn apply_to_services(
         &mut self,
         service: ServiceId,
-        run: Run,
+        run: DeliveryMethod,
         versions: &[(ServiceId, &ServiceConfig, bool)],
     ) {
-        let subject = Subject::Service(service, run);
+        let subject = TrialSubject::Service(service, run);
         let is_valid = |group: &GroupId| {
             versions.iter().all(|(id, config, _)| {
                 let single_service_config = Config { services: [(*config).clone()].into() };
@@ -405,13 +423,14 @@ impl Node {
                     && single_service_config.fault().is_none()
             })
         };
-        let is_free = |group: &GroupId| run == Run::Reload || !self.is_restart_blocked(*group);
+        let is_free =
+            |group: &GroupId| run == DeliveryMethod::Reload || !self.is_restart_blocked(*group);
         let Some(group) = self.group_of_service(service).filter(is_valid).filter(is_free) else {
-            return self.fail_service_attempt(Fault::Interrupted);
+            return self.fail_service_attempt(TrialFault::Interrupted);
         };
         let mut tried = ServiceSet::default();
         let mut outdated = ServiceSet::default();
-        let own = (service, run == Run::Version { restarts: true });
+        let own = (service, run == DeliveryMethod::Version { restarts: true });
         for (id, restarts) in versions.iter().map(|(id, _, restarts)| (*id, *restarts)).chain([own])
         {
             tried.insert(ServiceIndex(id.0));
@@ -436,35 +455,35 @@ impl Node {
     }
 
     /// Begins the phase in which the subject must prove to work.
-    fn begin_watching(&mut self, subject: Subject) {
+    fn begin_watching(&mut self, subject: TrialSubject) {
         let probes = self.trial.watched.iter().filter_map(|at| self.supervisor.config(at).probe);
         let period = probes.map(|probe| probe.interval + probe.timeout).max().unwrap_or_default();
         let (settle, limit) = match subject {
-            Subject::Service(..) => {
+            TrialSubject::Service(..) => {
                 (SERVICE_SETTLE_TIME, ANSWER_TIMEOUT + MAX_HEALTH_CHECKS * period)
             }
-            Subject::Peers => (PEERS_SETTLE_TIME, PEERS),
-            Subject::Filter => (Now::ZERO, FILTER),
+            TrialSubject::Peers => (PEERS_SETTLE_TIME, PEERS),
+            TrialSubject::Filter => (Now::ZERO, FILTER),
         };
         self.enter_phase(subject, Phase::Watching { from: self.now + settle }, limit);
     }
 
-    fn pass_attempt(&mut self, subject: Subject, effect: Effect) {
+    fn pass_attempt(&mut self, subject: TrialSubject, effect: Effect) {
         self.trial.attempts[subject.attempt_index()] = None;
         if subject.attempt_index() == SERVICE_ATTEMPT {
             self.trial.watched = ServiceSet::default();
         }
-        self.trial.queue_task(Task::Pass(subject, effect == Effect::Applied));
+        self.trial.queue_task(TrialTask::Pass(subject, effect == Effect::Applied));
     }
 
-    fn fail_service_attempt(&mut self, fault: Fault) {
+    fn fail_service_attempt(&mut self, fault: TrialFault) {
         if let Some(Attempt { subject, .. }) = self.trial.attempts[SERVICE_ATTEMPT] {
             self.roll_back(Some((subject, fault)));
         }
     }
 
     /// Ends the trial, and undoes all that it has changed.
-    fn roll_back(&mut self, fault: Option<(Subject, Fault)>) {
+    fn roll_back(&mut self, fault: Option<(TrialSubject, TrialFault)>) {
         if self.trial.ends_at.take().is_none() {
             return;
         }
@@ -475,7 +494,7 @@ impl Node {
         self.reverse_restart(watched, self.trial.started);
         let token = self.requests.next_token();
         self.trial.undoing = Some((token, self.now + ANSWER_TIMEOUT));
-        self.trial.queue_task(Task::Undo(token, fault));
+        self.trial.queue_task(TrialTask::Undo(token, fault));
     }
 
     /// Ends the rollback once the files of the active change are back. Restarts each service that
@@ -503,6 +522,6 @@ impl Node {
     }
 
     fn group_of_service(&self, service: ServiceId) -> Option<GroupId> {
-        self.group_of(self.resource_of(Target::Service(service))?)
+        self.group_of(self.resource_of(ResourceTarget::Service(service))?)
     }
 }

@@ -8,25 +8,25 @@ use core::fmt::Write as _;
 use core::net::IpAddr;
 
 use kodo_engine::ResourceId;
-use kodo_engine::surface::Report;
+use kodo_engine::surface::ResourceReport;
 use kodo_netstack::{Mac, VipIndex};
 use kodo_resource::Outcome;
 use kodo_resource::vip::{Step, Vip, VipEvent};
 
-use crate::config::Target;
-use crate::fact::{Class, EventKind};
+use crate::config::ResourceTarget;
+use crate::fact::{EventKind, LogClass};
 use crate::io::{Action, Output, Port};
 use crate::node::Node;
 
 /// Converts an outcome to its report for the engine.
-pub(crate) fn report_of(outcome: Outcome) -> Report {
+pub(crate) fn report_of(outcome: Outcome) -> ResourceReport {
     match outcome {
-        Outcome::Started => Report::Started,
-        Outcome::Stopped => Report::Stopped,
-        Outcome::StartFailed => Report::StartFailed,
-        Outcome::StopFailed => Report::StopFailed,
-        Outcome::Obstructed => Report::Obstructed,
-        Outcome::Cleared => Report::Cleared,
+        Outcome::Started => ResourceReport::Started,
+        Outcome::Stopped => ResourceReport::Stopped,
+        Outcome::StartFailed => ResourceReport::StartFailed,
+        Outcome::StopFailed => ResourceReport::StopFailed,
+        Outcome::Obstructed => ResourceReport::Obstructed,
+        Outcome::Cleared => ResourceReport::Cleared,
     }
 }
 
@@ -50,7 +50,11 @@ impl Node {
     pub(crate) fn handle_port_ready(&mut self, port: Port) {
         for (vip, config) in self.config.netstack.vips.iter() {
             if config.port == port && !self.netstack.is_blocked(vip) {
-                self.engine.handle_report(self.now, self.vip_resource(vip), Report::Cleared);
+                self.engine.handle_report(
+                    self.now,
+                    self.vip_resource(vip),
+                    ResourceReport::Cleared,
+                );
             }
         }
     }
@@ -61,7 +65,7 @@ impl Node {
         if self.vips[usize::from(vip.0)] == Vip::Up && self.netstack.foreign_host(vip).is_none() {
             let name = &self.config.engine.resources[self.vip_resource(vip).index()].name;
             let addresses = self.config.netstack.vips.addresses(vip);
-            self.log.write_with(self.now, Class::INFO, |out| {
+            self.log.write_with(self.now, LogClass::INFO, |out| {
                 match addresses {
                     [only] => write!(out, "VIP {only}"),
                     _ => write!(out, "VIP {name}"),
@@ -102,7 +106,7 @@ impl Node {
         suffix: &str,
     ) {
         let text = format_args!("VIP {address} {what}: {mac} answers for it{suffix}");
-        self.log.write(self.now, Class::alert(EventKind::AddressConflict, ""), text);
+        self.log.write(self.now, LogClass::alert(EventKind::AddressConflict, ""), text);
     }
 
     /// Gives an event to the state machine of a VIP, and carries out the resulting step.
@@ -204,6 +208,6 @@ impl Node {
     }
 
     pub(crate) fn vip_resource(&self, vip: VipIndex) -> ResourceId {
-        self.resource_of(Target::Vip(vip)).expect("every VIP is in the resource table")
+        self.resource_of(ResourceTarget::Vip(vip)).expect("every VIP is in the resource table")
     }
 }

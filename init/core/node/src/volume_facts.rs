@@ -35,14 +35,14 @@ pub struct VolumeFacts {
     /// A comparison found differences. No resync overwrites them until an operator has chosen.
     pub contested: bool,
     /// What keeps the replicas from being used or connected.
-    pub problem: Option<Problem>,
+    pub problem: Option<MirrorProblem>,
     /// The state of the file system, while it is mounted here.
-    pub usage: Option<Usage>,
+    pub usage: Option<FileSystemUsage>,
 }
 
 /// The state of a mounted file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Usage {
+pub struct FileSystemUsage {
     /// Bytes that services can still write.
     pub free: u64,
     /// Percent of its space or its inodes that are used, whichever is higher.
@@ -51,14 +51,14 @@ pub struct Usage {
     pub errors: u32,
 }
 
-impl Usage {
+impl FileSystemUsage {
     /// From this percentage on, the volume is reported as nearly full.
     pub const FULL: u8 = 90;
 }
 
 /// A problem of a mirrored volume that needs an operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Problem {
+pub enum MirrorProblem {
     /// The replica here has no intact file system.
     Damaged,
     /// The same, but it is in use, and no other replica is current.
@@ -81,7 +81,7 @@ pub enum Problem {
     Unattached,
 }
 
-impl Problem {
+impl MirrorProblem {
     /// The problem and its remedy, for operators.
     #[must_use]
     pub fn text(self) -> &'static str {

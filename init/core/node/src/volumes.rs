@@ -3,12 +3,12 @@
 //! The helper mounts and unmounts it and reports the state of the replica here. The engine decides
 //! whether that replica may be used.
 
-use kodo_engine::surface::Reason;
+use kodo_engine::surface::ActionReason;
 use kodo_engine::{GroupId, ResourceId};
 use kodo_resource::service::ServiceIndex;
 use kodo_resource::volume::{Step, Volume, VolumeEvent};
 
-use crate::config::Target;
+use crate::config::ResourceTarget;
 use crate::hold::ServiceHold;
 use crate::ids::VolumeId;
 use crate::io::{Action, Output, ReplicaStatus};
@@ -20,8 +20,8 @@ use crate::volume_facts::VolumeFacts;
 
 impl Node {
     /// Gives an event to the state machine of a volume, and carries out the resulting step.
-    pub(crate) fn step_volume(&mut self, id: VolumeId, event: VolumeEvent, reason: Reason) {
-        let Some(resource) = self.resource_of(Target::Volume(id)) else { return };
+    pub(crate) fn step_volume(&mut self, id: VolumeId, event: VolumeEvent, reason: ActionReason) {
+        let Some(resource) = self.resource_of(ResourceTarget::Volume(id)) else { return };
         let timeouts = &self.config.engine.resources[resource.index()];
         match self.volumes[usize::from(id.0)].step(event) {
             Some(Step::Mount) => {
@@ -39,7 +39,7 @@ impl Node {
 
     /// Tells the engine the state of the replica here.
     pub(crate) fn handle_replica_status(&mut self, id: VolumeId, replica: ReplicaStatus) {
-        if let Some(resource) = self.resource_of(Target::Volume(id)) {
+        if let Some(resource) = self.resource_of(ResourceTarget::Volume(id)) {
             let (known, _) = &mut self.replicas[usize::from(id.0)];
             *known = replica;
             self.engine.handle_replica_status(self.now, resource, replica);
@@ -69,13 +69,13 @@ impl Node {
             let settings = &engine.resources[resource.index()];
             let until = self.now + settings.start_timeout.max(settings.stop_timeout);
             let target = self.target(*resource);
-            if let Target::Service(service) = target {
+            if let ResourceTarget::Service(service) = target {
                 self.supervisor.extend_timeouts(self.now, ServiceIndex(service.0));
             }
             self.requests.extend(until, |action| match *action {
-                Action::Mount(id, _) | Action::Unmount(id) => target == Target::Volume(id),
+                Action::Mount(id, _) | Action::Unmount(id) => target == ResourceTarget::Volume(id),
                 Action::Spawn(id, _) | Action::Terminate(id) | Action::Kill(id) => {
-                    target == Target::Service(id)
+                    target == ResourceTarget::Service(id)
                 }
                 _ => false,
             });
@@ -91,8 +91,8 @@ impl Node {
 
     /// The state of each volume that this node may use.
     pub(crate) fn volume_status(&self) -> alloc::vec::Vec<VolumeStatus> {
-        let status_of = |(resource, target): (ResourceId, Target)| {
-            let Target::Volume(id) = target else { return None };
+        let status_of = |(resource, target): (ResourceId, ResourceTarget)| {
+            let ResourceTarget::Volume(id) = target else { return None };
             let engine = &self.config.engine;
             let mut own =
                 engine.group_ids().filter(|id| engine.groups[id.index()].may_run(engine.me));
@@ -112,7 +112,7 @@ impl Node {
     /// Returns the output that lets the replica of a volume accept writes alone.
     pub(crate) fn go_alone(&self, resource: ResourceId) -> Option<Output> {
         match self.target(resource) {
-            Target::Volume(id) => Some(Output::GoAlone(id)),
+            ResourceTarget::Volume(id) => Some(Output::GoAlone(id)),
             _ => None,
         }
     }
@@ -121,7 +121,7 @@ impl Node {
 impl Node {
     /// Begins or ends the hold on the services of a volume.
     pub(crate) fn set_volume_hold(&mut self, id: VolumeId, wanted: bool) {
-        let Some(resource) = self.resource_of(Target::Volume(id)) else { return };
+        let Some(resource) = self.resource_of(ResourceTarget::Volume(id)) else { return };
         if wanted {
             let all = self.group_of(resource).into_iter().flat_map(|group| self.services_of(group));
             let hold = ServiceHold::new(all.filter(|service| !self.config.is_backup(*service)));
@@ -137,7 +137,7 @@ impl Node {
     pub(crate) fn services_of(&self, group: GroupId) -> impl Iterator<Item = ServiceIndex> {
         let members = self.config.engine.groups[group.index()].members.iter();
         members.filter_map(|member| match self.target(*member) {
-            Target::Service(service) => Some(ServiceIndex(service.0)),
+            ResourceTarget::Service(service) => Some(ServiceIndex(service.0)),
             _ => None,
         })
     }

@@ -4,24 +4,26 @@ use core::fmt;
 
 use kodo_engine::surface::Refusal;
 
-use crate::config::{Config, Target};
+use crate::config::{Config, ResourceTarget};
 use crate::ids::{ServiceId, VolumeId};
-use crate::io::{ActError, Action, AgentCode, Drill, Exit, Halt, ProbeError, Refused, VipIndex};
+use crate::io::{
+    ActError, Action, AgentCode, Drill, Exit, HaltAction, ProbeError, RequestRefusal, VipIndex,
+};
 
 impl Action {
     /// Describes the action with the names of the cluster file.
     pub fn describe<'a>(&'a self, config: &'a Config) -> impl fmt::Display + 'a {
-        let name = move |wanted: Target| {
+        let name = move |wanted: ResourceTarget| {
             let mut all = config.resources.iter().zip(&config.engine.resources);
             let found = all.find(|(target, _)| **target == wanted);
             found.map_or("unknown", |(_, resource)| resource.name.as_str())
         };
-        let service = move |id: &ServiceId| name(Target::Service(*id));
-        let volume = move |id: &VolumeId| name(Target::Volume(*id));
+        let service = move |id: &ServiceId| name(ResourceTarget::Service(*id));
+        let volume = move |id: &VolumeId| name(ResourceTarget::Volume(*id));
         let addresses = move |vip: &'a VipIndex| {
             fmt::from_fn(move |f| match config.netstack.vips.addresses(*vip) {
                 [only] => write!(f, "{only}"),
-                _ => f.write_str(name(Target::Vip(*vip))),
+                _ => f.write_str(name(ResourceTarget::Vip(*vip))),
             })
         };
         fmt::from_fn(move |f| match self {
@@ -44,32 +46,32 @@ impl Action {
     }
 }
 
-impl Refused {
+impl RequestRefusal {
     /// The reason, for the log and the API alike. `member` names the node of
     /// [`Refusal::NotStaged`].
     pub fn reason(self, member: &str) -> impl fmt::Display + '_ {
         fmt::from_fn(move |f| {
             f.write_str(match self {
-                Refused::NothingToReload => "no service of that group that can reload runs here",
-                Refused::NothingToRestart => "no service of that name is running on this node, or it is still starting",
-                Refused::Promoted => "the instance on this node is the active one",
-                Refused::DrillsForbidden => "drills are not allowed on this cluster",
-                Refused::Engine(Refusal::Unknown) => "no such node or group in the cluster file",
-                Refused::Engine(Refusal::NotMember) => "that node is not a cluster member at present",
-                Refused::Engine(Refusal::NotEligible) => {
+                RequestRefusal::NothingToReload => "no service of that group that can reload runs here",
+                RequestRefusal::NothingToRestart => "no service of that name is running on this node, or it is still starting",
+                RequestRefusal::Promoted => "the instance on this node is the active one",
+                RequestRefusal::DrillsForbidden => "drills are not allowed on this cluster",
+                RequestRefusal::Engine(Refusal::Unknown) => "no such node or group in the cluster file",
+                RequestRefusal::Engine(Refusal::NotMember) => "that node is not a cluster member at present",
+                RequestRefusal::Engine(Refusal::NotEligible) => {
                     "that node is on standby, has banned the group, or has no instance or data ready"
                 }
-                Refused::Engine(Refusal::PeerAlive) => "the peer sends heartbeats: it is alive",
-                Refused::Engine(Refusal::Frozen) => {
+                RequestRefusal::Engine(Refusal::PeerAlive) => "the peer sends heartbeats: it is alive",
+                RequestRefusal::Engine(Refusal::Frozen) => {
                     "the nodes run different cluster files, so planned moves are suspended"
                 }
-                Refused::Engine(Refusal::Untouched) => "maintenance is on, or the group is not managed",
-                Refused::Engine(Refusal::Blocked) => "the group is blocked: its stop failed on a node",
-                Refused::Engine(Refusal::Full) => "too many real servers are drained",
-                Refused::Engine(Refusal::NotNow) => {
+                RequestRefusal::Engine(Refusal::Untouched) => "maintenance is on, or the group is not managed",
+                RequestRefusal::Engine(Refusal::Blocked) => "the group is blocked: its stop failed on a node",
+                RequestRefusal::Engine(Refusal::Full) => "too many real servers are drained",
+                RequestRefusal::Engine(Refusal::NotNow) => {
                     "this node is shutting down, has a duplicate identity, or is not a cluster member"
                 }
-                Refused::Engine(Refusal::NotStaged(_)) => {
+                RequestRefusal::Engine(Refusal::NotStaged(_)) => {
                     return write!(f, "{member} has not staged that cluster file");
                 }
             })
@@ -114,28 +116,30 @@ impl fmt::Display for ProbeError {
     }
 }
 
-/// A [`crate::io::Finding`] as the rest of a sentence about its service.
+/// A [`crate::io::ServiceDiagnosis`] as the rest of a sentence about its service.
 #[derive(Clone, Copy, Debug)]
-pub struct FindingText(pub crate::io::Finding);
+pub struct FindingText(pub crate::io::ServiceDiagnosis);
 
 impl fmt::Display for FindingText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        use crate::io::Finding;
+        use crate::io::ServiceDiagnosis;
         match self.0 {
-            Finding::Serving { connections } => {
+            ServiceDiagnosis::Serving { connections } => {
                 write!(f, "is busy: it serves {connections} connections, and new clients wait")
             }
-            Finding::Starved => f.write_str("is busy: it gets too little processor time"),
-            Finding::Full { connections: 0 } => {
+            ServiceDiagnosis::Starved => f.write_str("is busy: it gets too little processor time"),
+            ServiceDiagnosis::Full { connections: 0 } => {
                 f.write_str("is busy or hangs: it works, and does not answer its health check")
             }
-            Finding::Full { connections } => {
+            ServiceDiagnosis::Full { connections } => {
                 write!(f, "is busy or hangs: it holds {connections} connections, and takes no more")
             }
-            Finding::Stalled => f.write_str("is busy or hangs: it waits for a disk or for memory"),
-            Finding::Stopped => f.write_str("was stopped by a signal"),
-            Finding::Spinning => f.write_str("uses the processor, and answers no client"),
-            Finding::Stuck => f.write_str("answers no client, and is not full"),
+            ServiceDiagnosis::Stalled => {
+                f.write_str("is busy or hangs: it waits for a disk or for memory")
+            }
+            ServiceDiagnosis::Stopped => f.write_str("was stopped by a signal"),
+            ServiceDiagnosis::Spinning => f.write_str("uses the processor, and answers no client"),
+            ServiceDiagnosis::Stuck => f.write_str("answers no client, and is not full"),
         }
     }
 }
@@ -172,11 +176,11 @@ impl fmt::Display for Drill {
     }
 }
 
-impl fmt::Display for Halt {
+impl fmt::Display for HaltAction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Halt::PowerOff => "power off",
-            Halt::Reboot => "reboot",
+            HaltAction::PowerOff => "power off",
+            HaltAction::Reboot => "reboot",
         })
     }
 }

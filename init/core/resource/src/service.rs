@@ -36,9 +36,9 @@ mod probe;
 use heapless::{Deque, Vec};
 
 pub use config::{Config, Name, ProbeConfig, ServiceConfig};
-pub use finding::{Finding, Symptom};
+pub use finding::{ProbeSymptom, ServiceDiagnosis};
 pub use life::State;
-pub use probe::Probed;
+pub use probe::ProbeOutcome;
 
 use crate::Now;
 use life::Service;
@@ -51,7 +51,7 @@ pub struct ServiceIndex(pub u8);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Run the service in its own cgroup. Done when the exec succeeded.
-    Spawn(ServiceIndex, Cause),
+    Spawn(ServiceIndex, SpawnCause),
     /// Send TERM to its main process.
     Terminate(ServiceIndex),
     /// Send KILL to its whole cgroup. Done when no process in it can run again, even if there
@@ -60,7 +60,7 @@ pub enum Action {
     /// Check whether it is healthy.
     Probe(ServiceIndex),
     /// Find out whether it is busy or has failed. Answered by [`Supervisor::handle_examined`].
-    Examine(ServiceIndex, Symptom),
+    Examine(ServiceIndex, ProbeSymptom),
     /// Run the promotion hook of the instance, with this reason code. Done when the hook succeeded.
     Promote(ServiceIndex, u8),
     /// Run its demotion hook. Done when the hook succeeded.
@@ -71,7 +71,7 @@ pub enum Action {
 
 /// Why a service is spawned. The service can read it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cause {
+pub enum SpawnCause {
     /// [`Supervisor::start`] was called with this code.
     Commanded(u8),
     /// It is restarted in place, after a failure or on purpose.
@@ -127,7 +127,7 @@ pub enum Event {
     /// The promoted instance is dead. The restarted one is not promoted.
     RoleLost(ServiceIndex),
     /// It has become busy, or is no longer.
-    Busy(ServiceIndex, Option<Finding>),
+    Busy(ServiceIndex, Option<ServiceDiagnosis>),
 }
 
 /// Why a service failed.
@@ -217,7 +217,7 @@ impl Supervisor {
         self.services[usize::from(service.0)].config()
     }
 
-    /// Starts a service. [`Cause::Commanded`] contains the `reason_code`.
+    /// Starts a service. [`SpawnCause::Commanded`] contains the `reason_code`.
     pub fn start(&mut self, now: Now, service: ServiceIndex, reason_code: u8) {
         self.update_service(service, |service| service.start(now, reason_code));
     }
@@ -308,18 +308,18 @@ impl Supervisor {
     }
 
     /// Handles the answer to the newest probe of a service.
-    pub fn handle_probed(&mut self, now: Now, service: ServiceIndex, result: Probed) {
+    pub fn handle_probed(&mut self, now: Now, service: ServiceIndex, result: ProbeOutcome) {
         self.update_service(service, |service| service.handle_probed(now, result));
     }
 
     /// Handles the answer to [`Action::Examine`].
-    pub fn handle_examined(&mut self, now: Now, service: ServiceIndex, finding: Finding) {
+    pub fn handle_examined(&mut self, now: Now, service: ServiceIndex, finding: ServiceDiagnosis) {
         self.update_service(service, |service| service.handle_examined(now, finding));
     }
 
     /// Why a ready service counts as busy, if it does.
     #[must_use]
-    pub fn busy(&self, service: ServiceIndex) -> Option<Finding> {
+    pub fn busy(&self, service: ServiceIndex) -> Option<ServiceDiagnosis> {
         self.services[usize::from(service.0)].busy()
     }
 

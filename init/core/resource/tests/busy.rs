@@ -3,21 +3,21 @@
 use std::time::Duration;
 
 use kodo_resource::service::{
-    Action, ActionKind, Config, Event, FailureCause, Finding, ProbeConfig, Probed, ServiceConfig,
-    ServiceIndex, Supervisor,
+    Action, ActionKind, Config, Event, FailureCause, ProbeConfig, ProbeOutcome, ServiceConfig,
+    ServiceDiagnosis, ServiceIndex, Supervisor,
 };
 
 const WEB: ServiceIndex = ServiceIndex(0);
 const SECOND: Duration = Duration::from_secs(1);
-const FULL: Finding = Finding::Full { connections: 1000 };
-const SERVING: Finding = Finding::Serving { connections: 150 };
+const FULL: ServiceDiagnosis = ServiceDiagnosis::Full { connections: 1000 };
+const SERVING: ServiceDiagnosis = ServiceDiagnosis::Serving { connections: 150 };
 
 /// How the service behaves.
 #[derive(Clone, Copy)]
 enum Behaviour {
-    Answers(Probed),
+    Answers(ProbeOutcome),
     /// With the finding of each examination, if that is answered.
-    Silent(Option<Finding>),
+    Silent(Option<ServiceDiagnosis>),
 }
 
 struct Fixture {
@@ -51,7 +51,10 @@ impl Fixture {
 
     fn running() -> Fixture {
         let mut fixture = Fixture::starting();
-        assert_eq!(fixture.run(1, Behaviour::Answers(Probed::Good)), [(0, Event::Started(WEB))]);
+        assert_eq!(
+            fixture.run(1, Behaviour::Answers(ProbeOutcome::Good)),
+            [(0, Event::Started(WEB))]
+        );
         fixture
     }
 
@@ -90,12 +93,12 @@ impl Fixture {
 
 #[test]
 fn busy_service_that_makes_progress_is_never_killed() {
-    for finding in [SERVING, Finding::Starved] {
+    for finding in [SERVING, ServiceDiagnosis::Starved] {
         let mut fixture = Fixture::running();
         let events = fixture.run(7200, Behaviour::Silent(Some(finding)));
         assert_eq!(events, [(1, Event::Busy(WEB, Some(finding)))]);
         assert_eq!(
-            fixture.run(60, Behaviour::Answers(Probed::Good)),
+            fixture.run(60, Behaviour::Answers(ProbeOutcome::Good)),
             [(14, Event::Busy(WEB, None))]
         );
     }
@@ -103,7 +106,8 @@ fn busy_service_that_makes_progress_is_never_killed() {
 
 #[test]
 fn hung_service_is_killed_after_fall_timeouts() {
-    for finding in [Finding::Stopped, Finding::Spinning, Finding::Stuck] {
+    for finding in [ServiceDiagnosis::Stopped, ServiceDiagnosis::Spinning, ServiceDiagnosis::Stuck]
+    {
         let events = Fixture::running().run(3, Behaviour::Silent(Some(finding)));
         assert_eq!(events, [(2, Event::Failed(WEB, FailureCause::Probe))]);
     }
@@ -112,8 +116,8 @@ fn hung_service_is_killed_after_fall_timeouts() {
 #[test]
 fn busy_service_that_fails_is_killed_without_extra_delay() {
     // A refusal needs no timeout.
-    let stopped = Behaviour::Silent(Some(Finding::Stopped));
-    let refuses = Behaviour::Answers(Probed::Bad);
+    let stopped = Behaviour::Silent(Some(ServiceDiagnosis::Stopped));
+    let refuses = Behaviour::Answers(ProbeOutcome::Bad);
     for (behaviour, second) in [(stopped, 1), (refuses, 0)] {
         let mut fixture = Fixture::running();
         fixture.run(30, Behaviour::Silent(Some(FULL)));
@@ -144,11 +148,18 @@ fn service_that_is_busy_before_its_first_probe_counts_as_started() {
 
 #[test]
 fn slow_start_is_not_reported_as_overload() {
-    for finding in [Finding::Serving { connections: 1 }, Finding::Starved] {
+    for finding in [ServiceDiagnosis::Serving { connections: 1 }, ServiceDiagnosis::Starved] {
         let mut fixture = Fixture::starting();
         assert_eq!(fixture.run(2, Behaviour::Silent(Some(finding))), []);
-        assert_eq!(fixture.run(1, Behaviour::Answers(Probed::Good)), [(0, Event::Started(WEB))]);
+        assert_eq!(
+            fixture.run(1, Behaviour::Answers(ProbeOutcome::Good)),
+            [(0, Event::Started(WEB))]
+        );
         fixture.supervisor.handle_examined(fixture.now, WEB, finding);
-        assert_eq!(fixture.run(30, Behaviour::Answers(Probed::Good)), [], "nor is a late finding");
+        assert_eq!(
+            fixture.run(30, Behaviour::Answers(ProbeOutcome::Good)),
+            [],
+            "nor is a late finding"
+        );
     }
 }

@@ -2,8 +2,8 @@
 
 use kodo_resource::Now;
 use kodo_resource::service::{
-    Action, ActionKind, Config, Event, ProbeConfig, Probed, ServiceConfig, ServiceIndex, State,
-    Supervisor, limits,
+    Action, ActionKind, Config, Event, ProbeConfig, ProbeOutcome, ServiceConfig, ServiceIndex,
+    State, Supervisor, limits,
 };
 use proptest::prelude::*;
 
@@ -262,7 +262,7 @@ impl Model {
             Op::Probed(ok) => {
                 if self.probing {
                     self.probing = false;
-                    let result = if ok { Probed::Good } else { Probed::Bad };
+                    let result = if ok { ProbeOutcome::Good } else { ProbeOutcome::Bad };
                     self.supervisor.handle_probed(self.now, WEB, result);
                 }
             }

@@ -8,8 +8,8 @@ use kodo_resource::service::Event::{
     StopFailed, Stopped,
 };
 use kodo_resource::service::{
-    Action, ActionKind, Cause, Config, Event, FailureCause, ProbeConfig, Probed, RestartRefusal,
-    ServiceConfig, ServiceIndex, State, Supervisor, limits,
+    Action, ActionKind, Config, Event, FailureCause, ProbeConfig, ProbeOutcome, RestartRefusal,
+    ServiceConfig, ServiceIndex, SpawnCause, State, Supervisor, limits,
 };
 
 const WEB: ServiceIndex = ServiceIndex(0);
@@ -116,7 +116,11 @@ impl Fixture {
     }
 
     fn answer_probe(&mut self, at: u64, ok: bool) -> Outputs {
-        self.supervisor.handle_probed(ms(at), WEB, if ok { Probed::Good } else { Probed::Bad });
+        self.supervisor.handle_probed(
+            ms(at),
+            WEB,
+            if ok { ProbeOutcome::Good } else { ProbeOutcome::Bad },
+        );
         self.drain()
     }
 
@@ -139,7 +143,7 @@ fn starts_when_the_first_probe_answers() {
     let mut fixture = Fixture::with_probe();
     assert_eq!(fixture.state(), State::Stopped);
     assert_eq!(fixture.supervisor.poll_deadline(), None, "a stopped service has no deadline");
-    assert_eq!(fixture.start(0), outputs(&[Spawn(WEB, Cause::Commanded(FAILOVER))], &[]));
+    assert_eq!(fixture.start(0), outputs(&[Spawn(WEB, SpawnCause::Commanded(FAILOVER))], &[]));
     assert_eq!(fixture.state(), State::Starting);
     assert_eq!(fixture.finish_action(20, ActionKind::Spawn, Ok(())), outputs(&[Probe(WEB)], &[]));
     // Nobody listens yet; while starting it is asked again soon.
@@ -239,7 +243,7 @@ fn crash_is_recovered_in_place() {
     assert_eq!(fixture.exit(500), failed);
     assert_eq!(fixture.state(), State::Recovering);
     assert_eq!(fixture.finish_action(503, ActionKind::Kill, Ok(())), outputs(&[], &[]));
-    assert_eq!(fixture.fire_timer(703), outputs(&[Spawn(WEB, Cause::Recover)], &[]));
+    assert_eq!(fixture.fire_timer(703), outputs(&[Spawn(WEB, SpawnCause::Recover)], &[]));
     assert_eq!(fixture.finish_action(705, ActionKind::Spawn, Ok(())), outputs(&[Probe(WEB)], &[]));
     assert_eq!(fixture.answer_probe(710, true), outputs(&[], &[Recovered(WEB)]));
 }
@@ -386,7 +390,7 @@ fn start_during_a_stop_spawns_after_the_kill() {
     fixture.stop(500);
     assert_eq!(fixture.start(510), outputs(&[], &[]));
     assert_eq!(fixture.exit(520), outputs(&[Kill(WEB)], &[]));
-    let spawn = outputs(&[Spawn(WEB, Cause::Commanded(FAILOVER))], &[]);
+    let spawn = outputs(&[Spawn(WEB, SpawnCause::Commanded(FAILOVER))], &[]);
     assert_eq!(fixture.finish_action(525, ActionKind::Kill, Ok(())), spawn);
     fixture.finish_action(526, ActionKind::Spawn, Ok(()));
     assert_eq!(fixture.answer_probe(530, true), outputs(&[], &[Started(WEB)]));
@@ -447,7 +451,7 @@ fn new_configuration_applies_without_a_restart() {
     );
     // and the new one can be started
     fixture.supervisor.start(ms(1_030), ServiceIndex(1), FAILOVER);
-    let spawn = Spawn(ServiceIndex(1), Cause::Commanded(FAILOVER));
+    let spawn = Spawn(ServiceIndex(1), SpawnCause::Commanded(FAILOVER));
     assert_eq!(fixture.drain(), outputs(&[spawn], &[]));
 }
 
@@ -525,7 +529,7 @@ fn a_failed_instance_loses_its_role_when_it_is_dead_for_certain() {
     // The restarted instance is not promoted.
     assert_eq!(
         fixture.fire_timer(310),
-        outputs(&[Spawn(WEB, Cause::Recover)], &[]),
+        outputs(&[Spawn(WEB, SpawnCause::Recover)], &[]),
         "restarted in place"
     );
     assert_eq!(
@@ -669,7 +673,7 @@ fn restart_is_reported_only_if_it_fails() {
     let mut fixture = Fixture::running();
     assert_eq!(fixture.supervisor.restart(ms(20), WEB), Ok(()));
     assert_eq!(fixture.supervisor.restart(ms(20), WEB), Err(RestartRefusal::NotRunning));
-    assert_eq!(fixture.exit_on_term(30), outputs(&[Spawn(WEB, Cause::Recover)], &[]));
+    assert_eq!(fixture.exit_on_term(30), outputs(&[Spawn(WEB, SpawnCause::Recover)], &[]));
     fixture.finish_action(30, ActionKind::Spawn, Ok(()));
     assert_eq!(fixture.state(), State::Restarting);
     assert_eq!(fixture.answer_probe(40, true), outputs(&[], &[]));
@@ -697,7 +701,7 @@ fn held_service_stays_down_through_a_stop_and_a_start() {
     assert_eq!(fixture.start(50), outputs(&[], &[]));
     assert!(fixture.supervisor.is_held_down(WEB));
     fixture.supervisor.release(ms(60), WEB);
-    assert_eq!(fixture.drain(), outputs(&[Spawn(WEB, Cause::Commanded(FAILOVER))], &[]));
+    assert_eq!(fixture.drain(), outputs(&[Spawn(WEB, SpawnCause::Commanded(FAILOVER))], &[]));
 }
 
 #[test]

@@ -103,13 +103,13 @@ fn address_conflict(foreign_host: &status::ForeignHost) -> AddressConflict {
     }
 }
 
-fn bar(bar: status::Bar) -> Bar {
+fn bar(bar: status::PlacementBan) -> Bar {
     let (by, left_ms) = match bar {
-        status::Bar::Failed(left) => (BarCause::Failure, Some(ms(left))),
-        status::Bar::Address => (BarCause::Address, None),
-        status::Bar::Watchdog => (BarCause::Watchdog, None),
-        status::Bar::Copy => (BarCause::Copy, None),
-        status::Bar::Witness => (BarCause::Witness, None),
+        status::PlacementBan::Failed(left) => (BarCause::Failure, Some(ms(left))),
+        status::PlacementBan::Address => (BarCause::Address, None),
+        status::PlacementBan::Watchdog => (BarCause::Watchdog, None),
+        status::PlacementBan::Copy => (BarCause::Copy, None),
+        status::PlacementBan::Witness => (BarCause::Witness, None),
     };
     Bar { by, left_ms }
 }
@@ -311,11 +311,11 @@ impl From<DrillKind> for io::Drill {
     }
 }
 
-impl From<HaltKind> for io::Halt {
-    fn from(kind: HaltKind) -> io::Halt {
+impl From<HaltKind> for io::HaltAction {
+    fn from(kind: HaltKind) -> io::HaltAction {
         match kind {
-            HaltKind::PowerOff => io::Halt::PowerOff,
-            HaltKind::Reboot => io::Halt::Reboot,
+            HaltKind::PowerOff => io::HaltAction::PowerOff,
+            HaltKind::Reboot => io::HaltAction::Reboot,
         }
     }
 }

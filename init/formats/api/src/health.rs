@@ -15,7 +15,7 @@ mod volume;
 
 pub use self::fault::Fault;
 pub use self::files::certificate_concern;
-pub use self::image::Defect;
+pub use self::image::ImageDefect;
 
 use self::files::check_certificates;
 use self::group::check_group;

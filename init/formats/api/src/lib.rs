@@ -10,6 +10,6 @@ mod legacy;
 mod wire;
 mod wording;
 
-pub use health::{Defect, Fault, certificate_concern, judge};
+pub use health::{Fault, ImageDefect, certificate_concern, judge};
 pub use wire::*;
 pub use wording::{Bytes, expiry, nagios};

@@ -15,7 +15,7 @@ use core::cell::RefCell;
 use std::collections::BTreeMap;
 
 use crate::cluster::{Cluster, SecretFile};
-use crate::diagnostic::{Diagnostic, Severity, Sink};
+use crate::diagnostic::{Diagnostic, DiagnosticSink, Severity};
 use crate::shared::secrets::Loader;
 use crate::shared::text::TEXT_MAX;
 
@@ -29,7 +29,7 @@ impl Cluster {
     /// All mistakes in the file, with at least one [`Severity::Error`], the most serious first. For
     /// an accepted file, the remaining messages are [`Cluster::notes`].
     pub fn parse(file: &str, text: &str, load: Loader<'_>) -> Result<Self, Vec<Diagnostic>> {
-        let mut sink = Sink::new(file, text);
+        let mut sink = DiagnosticSink::new(file, text);
         let secret_files = RefCell::new(BTreeMap::new());
         let load = &|kind, path: &str| {
             let content = load(kind, path)?;

@@ -29,11 +29,12 @@ use serde::Serialize;
 
 use crate::diagnostic::Diagnostic;
 
-pub use kodo_engine::config::{Affinity, Failback, HealthRule, OnStopFailure, Quarantine};
+pub use kodo_engine::config::{Affinity, Failback, HealthRule, OnStopFailure, QuarantinePolicy};
 pub use kodo_settings::Secret;
 pub use kodo_settings::admin::{TlsMode, TokenRole};
 pub use kodo_settings::balancer::{
-    Balancer, Balancing, Check, CheckKind, Endpoint, Forward, Protocol, RealServer, SCHEDULERS,
+    Balancer, BalancerTimeouts, Check, CheckKind, Endpoint, Forward, Protocol, RealServer,
+    SCHEDULERS,
 };
 pub use kodo_settings::network::{Cidr, Mac, NicId, PciAddress};
 pub use kodo_settings::service::{Job, ProbeKind, ResourceLimits, Signal};
@@ -44,15 +45,15 @@ pub use self::boot::{BootRange, Console, Firmware, Image, Microcode, Suite};
 pub use self::filter::{Filter, Network};
 pub use self::group::{Colocation, Group, Location, LocationScore, Member, Order};
 pub use self::identity::IdentityError;
-pub use self::node::{End, Fence, FenceKind, Node, Path, PathKind, Serial};
+pub use self::node::{Fence, FenceKind, Node, Path, PathEnd, PathKind, Serial};
 pub use self::port::{Bond, BondMode, Nic, NicRole, Route, Transport, Tuning};
 pub use self::quorum::{EvenSplit, SplitBrain, Witness};
-pub use self::root::{Agent, Layout, Origin, Provider, Root, Seccomp, User};
+pub use self::root::{Agent, ApplicationLayout, Provider, Root, RootOrigin, Seccomp, User};
 pub use self::secrets::{FileKind, SecretFile};
 pub use self::service::{Probe, Recipe, Service, ServiceKind};
-pub use self::timing::{Profile, Timing, Watchdog, Written};
+pub use self::timing::{ExplicitTimings, Profile, Timing, Watchdog};
 pub use self::vip::Vip;
-pub use self::volume::{Link, Replication, Store, Volume};
+pub use self::volume::{Replication, ReplicationLink, Volume, VolumeStorage};
 pub use kodo_settings::bgp::{Announcement, Community, Peer, Session, Speaker};
 pub use kodo_settings::proxy::{Backend, Failover, Proxy, ProxyRoute};
 
@@ -79,7 +80,7 @@ pub struct Cluster {
     /// The witness that breaks ties; present exactly with [`SplitBrain::Witness`].
     pub witness: Option<Witness>,
     /// When a node that crashes repeatedly is barred from running groups.
-    pub quarantine: Option<Quarantine>,
+    pub quarantine: Option<QuarantinePolicy>,
     /// The ping targets. Their answers prove that a node reaches the public network.
     pub ping: Vec<IpAddr>,
     /// The UDP port of heartbeats, on the network ports that use UDP.
@@ -121,7 +122,7 @@ pub struct Cluster {
     pub balancers: Vec<Balancer>,
     /// The timeouts of all balancers.
     #[serde(skip)]
-    pub balancing: Balancing,
+    pub balancing: BalancerTimeouts,
     /// The kernel's settings that the file changes.
     #[serde(skip)]
     pub sysctl: Sysctls,

@@ -53,7 +53,7 @@ const START: Position = Position { line: 1, column: 1 };
 
 /// Another place that a message refers to, such as the first of two duplicates.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Related {
+pub struct RelatedLocation {
     /// The bytes of the file.
     pub span: Range<usize>,
     /// The position of the first byte.
@@ -84,7 +84,7 @@ pub struct Diagnostic {
     /// A correction: text that replaces these bytes.
     pub fix: Option<(Range<usize>, String)>,
     /// Other places that the message refers to.
-    pub related: Vec<Related>,
+    pub related: Vec<RelatedLocation>,
     /// Whether the mistake is that a node has no room for so many rules of the packet filter.
     pub is_filter_full: bool,
 }
@@ -114,7 +114,7 @@ impl Diagnostic {
 
     /// Adds another place that the message refers to, with a label.
     pub(crate) fn see(&mut self, place: impl Located, text: impl Into<String>) -> &mut Self {
-        self.related.push(Related { span: place.span(), at: START, text: text.into() });
+        self.related.push(RelatedLocation { span: place.span(), at: START, text: text.into() });
         self
     }
 }
@@ -128,7 +128,7 @@ impl fmt::Display for Diagnostic {
         if let Some(label) = &self.label {
             write!(f, " ({label})")?;
         }
-        for Related { at, text, .. } in &self.related {
+        for RelatedLocation { at, text, .. } in &self.related {
             write!(f, "\n  {file}:{}:{}: {text}", at.line, at.column)?;
         }
         if let Some(reason) = &self.reason {
@@ -166,7 +166,7 @@ impl<T: Located> Located for &T {
 }
 
 /// Collects the messages about one text, and finds their positions in it.
-pub(crate) struct Sink<'a> {
+pub(crate) struct DiagnosticSink<'a> {
     file: &'a str,
     text: &'a str,
     /// For suggestions after an unknown key.
@@ -181,7 +181,7 @@ pub(crate) struct Sink<'a> {
 /// The tables of the cluster file by their headers, each with its keys.
 pub(crate) type Vocabulary = Vec<(&'static str, Vec<&'static str>)>;
 
-impl<'a> Sink<'a> {
+impl<'a> DiagnosticSink<'a> {
     pub(crate) fn new(file: &'a str, text: &'a str) -> Self {
         Self { file, text, vocabulary: Vec::new, items: Vec::new(), more: false, left_out: None }
     }
@@ -350,7 +350,7 @@ mod tests {
 
     #[test]
     fn number_and_length_of_messages_are_limited() {
-        let mut sink = Sink::new("f", "a\n");
+        let mut sink = DiagnosticSink::new("f", "a\n");
         sink.warning(0..1, "é".repeat(MAX_TEXT_LENGTH)).fix("x".repeat(MAX_TEXT_LENGTH + 1));
         for _ in 0..=MAX_MESSAGES {
             sink.error(0..1, "wrong");
@@ -365,7 +365,7 @@ mod tests {
 
     #[test]
     fn positions_count_characters_from_one() {
-        let mut sink = Sink::new("f", "a\nbé = 1\n");
+        let mut sink = DiagnosticSink::new("f", "a\nbé = 1\n");
         sink.error(6..7, "here");
         sink.error(900..901, "beyond");
         sink.warning(4..4, "inside a character");
@@ -375,7 +375,7 @@ mod tests {
 
     #[test]
     fn plain_form_has_position_message_reason_and_help() {
-        let mut sink = Sink::new("web.toml", "a = 1\na = 2\n");
+        let mut sink = DiagnosticSink::new("web.toml", "a = 1\na = 2\n");
         sink.error(6..7, "twice").see(0..1, "first here").because("it is").help("remove one");
         assert_eq!(
             sink.finish()[0].to_string(),

@@ -11,7 +11,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
 
-use kodo_config::report::{Style, render, summary};
+use kodo_config::report::{RenderStyle, render, summary};
 use kodo_config::{Cluster, FileKind};
 
 struct Case<'a> {
@@ -80,7 +80,7 @@ fn error_messages(name: &str, text: &str) -> String {
         _ => Err("No such file or directory (os error 2)".to_owned().into()),
     };
     let items = Cluster::parse(&file, text, &load).expect_err(name);
-    let drawn = render(&items, text, Style::Plain);
+    let drawn = render(&items, text, RenderStyle::Plain);
     let mut messages = String::new();
     for item in &items {
         assert!(drawn.contains(&item.message), "{item}");

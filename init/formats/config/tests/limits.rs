@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kodo_config::report::{Style, load, render};
+use kodo_config::report::{RenderStyle, load, render};
 use kodo_config::{Cluster, Severity};
 
 const EXAMPLE: &str = include_str!("../../../../image/examples/web.toml");
@@ -56,7 +56,7 @@ fn huge_invalid_files_are_refused_quickly_with_bounded_output() {
         let text = format!("{EXAMPLE}\n{text}");
         let begun = thread_cpu_time();
         let refused = Cluster::parse("many.toml", &text, &kodo_config::no_files).unwrap_err();
-        let drawn = render(&refused, &text, Style::Plain);
+        let drawn = render(&refused, &text, RenderStyle::Plain);
         let took = thread_cpu_time().saturating_sub(begun);
         eprintln!("{what}: {} messages, {} bytes, {took:?}", refused.len(), drawn.len());
         assert!(took < MAX_CPU_TIME, "{what}: {took:?}");
@@ -81,7 +81,7 @@ fn seccomp_profile_with_many_unknown_calls_is_checked_quickly() {
     let profile = format!("{{\"defaultAction\": \"SCMP_ACT_ALLOW\", \"syscalls\": [{rule}]}}");
     std::fs::write(directory.join("calls.json"), profile).unwrap();
     let begun = thread_cpu_time();
-    let (_, remarks) = load(&file, Style::Plain).unwrap();
+    let (_, remarks) = load(&file, RenderStyle::Plain).unwrap();
     let took = thread_cpu_time().saturating_sub(begun);
     std::fs::remove_dir_all(&directory).unwrap();
     assert!(remarks.contains("`call0`"), "{remarks}");

@@ -5,12 +5,12 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use kodo_config::{Cluster, Diagnostic, FileKind, LoadError, Severity};
-use kodo_engine::config::{SplitBrain, Tie};
+use kodo_engine::config::{SplitBrain, TieBreaker};
 use kodo_engine::timing::wait_bound;
 use kodo_engine::{BootId, Engine, Key, NodeSet};
 use kodo_netstack::Stack;
 use kodo_node::Node;
-use kodo_node::config::Wire;
+use kodo_node::config::PathEndpoint;
 use kodo_node::io::{Line, Port};
 
 const KEY: &str = "00112233445566778899aabbccddeeff0123456789abcdef0123456789abcdef";
@@ -116,9 +116,9 @@ fn votes_and_ties_reach_the_engine() {
     let heavy = |node| if node == 1 { "votes = 2" } else { "" };
     assert_eq!(
         votes(&file("\"quorum\"", 3, heavy)),
-        (vec![2, 1, 1], SplitBrain::Votes(Tie::Nobody))
+        (vec![2, 1, 1], SplitBrain::Votes(TieBreaker::Nobody))
     );
-    for (rule, tie) in [("none", Tie::Nobody), ("first", Tie::First)] {
+    for (rule, tie) in [("none", TieBreaker::Nobody), ("first", TieBreaker::First)] {
         let policy = format!("\"quorum\"\neven_split = \"{rule}\"");
         assert_eq!(votes(&plain_file(&policy, 4)), (vec![1; 4], SplitBrain::Votes(tie)));
     }
@@ -173,8 +173,8 @@ fn a_serial_line_joins_the_two_nodes_that_it_names() {
     assert_eq!(ends(0), [0b111, 0b111, 0b011, 0b101, 0b110]);
     assert_eq!(ends(2), ends(0));
     let wires = |node: &str| cluster.node(node).unwrap().paths.to_vec();
-    let port = |n| Some(Wire::Port(Port(n)));
-    let line = |n| Some(Wire::Line(Line(n)));
+    let port = |n| Some(PathEndpoint::Port(Port(n)));
+    let line = |n| Some(PathEndpoint::Line(Line(n)));
     assert_eq!(wires("node1"), [port(1), port(0), line(1), line(0), None]);
     assert_eq!(wires("node2"), [port(1), port(0), line(0), None, line(1)]);
     assert_eq!(wires("node3"), [port(1), port(0), None, line(1), line(0)]);

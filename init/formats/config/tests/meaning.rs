@@ -9,7 +9,7 @@ use kodo_config::cluster::{IdentityError, Mac};
 use kodo_config::{Cluster, Diagnostic, FileKind, LoadError, Severity};
 use kodo_engine::config::{Affinity, Exclusivity};
 use kodo_engine::{GroupId, ResourceId};
-use kodo_node::config::{Target, Wire};
+use kodo_node::config::{PathEndpoint, ResourceTarget};
 use kodo_node::io::{Line, Port, ServiceId};
 use proptest::prelude::*;
 
@@ -156,9 +156,9 @@ fn each_node_maps_paths_to_its_own_ports() {
     let two = cluster.node("node2").unwrap();
     let wires = |ports: [u8; 2]| {
         [
-            Some(Wire::Port(Port(ports[0]))),
-            Some(Wire::Port(Port(ports[1]))),
-            Some(Wire::Line(Line(0))),
+            Some(PathEndpoint::Port(Port(ports[0]))),
+            Some(PathEndpoint::Port(Port(ports[1]))),
+            Some(PathEndpoint::Line(Line(0))),
         ]
     };
     assert_eq!(one.paths[..], wires([0, 1]), "node1 names its crossover first");
@@ -169,7 +169,7 @@ fn each_node_maps_paths_to_its_own_ports() {
     assert_eq!(one.netstack.ports[1].addresses[0].address, IpAddr::from([192, 168, 0, 18]));
     assert_eq!((one.engine.me.0, two.engine.me.0), (0, 1));
     assert_eq!(one.engine.groups[0].members[..], [ResourceId(0), ResourceId(1)]);
-    assert_eq!(one.resources[0], Target::Service(ServiceId(0)));
+    assert_eq!(one.resources[0], ResourceTarget::Service(ServiceId(0)));
     assert_eq!(one.engine.file_hash, two.engine.file_hash);
     let error = cluster.node("node3").unwrap_err();
     assert_eq!(error.to_string(), "the cluster file has no node `node3`; it has node1 and node2");
@@ -206,7 +206,7 @@ fn a_role_is_a_resource_of_the_group_that_promotes() {
     let role = &engine.resources[3];
     assert_eq!(role.exclusivity, Exclusivity::Promoted(ResourceId(0)));
     assert_eq!(role.name, "db role");
-    assert_eq!(node.resources[3], Target::Role(ServiceId(0)));
+    assert_eq!(node.resources[3], ResourceTarget::Role(ServiceId(0)));
     let pair = engine.colocations[0];
     assert_eq!((pair.group, pair.with, pair.affinity), (primary, db, Affinity::Must));
     let order = engine.orders[0];
@@ -273,7 +273,11 @@ fn assert_parser_survives(text: &str) -> Result<(), TestCaseError> {
                 prop_assert!(text.get(item.span.clone()).is_some());
                 prop_assert!(!item.to_string().is_empty());
             }
-            let _ = kodo_config::report::render(&items, text, kodo_config::report::Style::Terminal);
+            let _ = kodo_config::report::render(
+                &items,
+                text,
+                kodo_config::report::RenderStyle::Terminal,
+            );
         }
     }
     Ok(())

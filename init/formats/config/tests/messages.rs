@@ -6,7 +6,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use kodo_config::report::{Style, render, summary};
+use kodo_config::report::{RenderStyle, render, summary};
 use kodo_config::{Cluster, FileKind};
 
 fn tests_directory() -> PathBuf {
@@ -22,7 +22,7 @@ fn render_messages(path: &Path) -> (String, bool) {
         Err(items) => (items, false),
     };
     let plain: Vec<_> = items.iter().map(ToString::to_string).collect();
-    let drawn = render(&items, &text, Style::Plain);
+    let drawn = render(&items, &text, RenderStyle::Plain);
     // PID 1 prints the plain form. It must contain the same facts.
     for item in &items {
         assert!(drawn.contains(&item.message), "{item}");
@@ -82,7 +82,7 @@ fn assert_example_notes(name: &str, expected: &[(&str, &str)]) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../image/examples");
     let text = fs::read_to_string(path.join(name)).unwrap();
     let cluster = Cluster::parse(name, &text, &kodo_config::no_files)
-        .unwrap_or_else(|items| panic!("{}", render(&items, &text, Style::Plain)));
+        .unwrap_or_else(|items| panic!("{}", render(&items, &text, RenderStyle::Plain)));
     let actual: Vec<_> = cluster
         .notes
         .iter()
@@ -154,7 +154,7 @@ fn the_example_for_real_servers_has_no_warning() {
         _ => Ok(format!("operator {digits}")),
     };
     let cluster = Cluster::parse("servers.toml", text, &secrets)
-        .unwrap_or_else(|items| panic!("{}", render(&items, text, Style::Plain)));
+        .unwrap_or_else(|items| panic!("{}", render(&items, text, RenderStyle::Plain)));
     let notes: Vec<_> = cluster.notes.iter().map(|note| note.message.as_str()).collect();
     assert_eq!(notes, ["in a network partition, the side that reaches the ping targets serves"]);
 }

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use kodo_config::cluster::{
-    Origin, ProbeKind, Recipe, ResourceLimits, Root, Seccomp, ServiceKind, Signal, User,
+    ProbeKind, Recipe, ResourceLimits, Root, RootOrigin, Seccomp, ServiceKind, Signal, User,
 };
-use kodo_config::start::{BYTES, Start};
+use kodo_config::start::{BYTES, ImageStartSettings};
 use kodo_config::{Cluster, Diagnostic, FileKind};
 
 const RECIPE: &str = "debian = [\"a1\", \"b1\"]\nkeep = [\"/k\"]\ncommand = \"/bin/a\"\narguments = [\"-x\"]\n\
@@ -38,14 +38,14 @@ fn root(service: &str) -> Root {
 fn service_extends_recipe_lists_and_overrides_other_keys() {
     let plain = root("recipe = \"./mine/\"");
     assert_eq!(plain.recipe, Some(Recipe::Directory("./mine".into())));
-    assert_eq!(*plain.origin.get_ref(), Origin::Debian(vec!["a1".into(), "b1".into()]));
+    assert_eq!(*plain.origin.get_ref(), RootOrigin::Debian(vec!["a1".into(), "b1".into()]));
     assert_eq!((plain.user, plain.command.as_deref()), (Some(User::Id(33)), Some("/bin/a")));
     let own = root(
         "recipe = \"./mine\"\ndebian = [\"c1\", \"a1\"]\nkeep = [\"/l\"]\ncommand = \"/bin/c\"\narguments = []\n\
          environment = { B = \"2\" }\nwritable = [\"/tmp\"]\nuser = \"www\"\ndirectory = \"/w\"",
     );
     let packages = ["a1", "b1", "c1"].map(String::from);
-    assert_eq!(*own.origin.get_ref(), Origin::Debian(packages.to_vec()));
+    assert_eq!(*own.origin.get_ref(), RootOrigin::Debian(packages.to_vec()));
     assert_eq!(
         (own.keep, own.writable),
         (vec!["/k".to_owned(), "/l".into()], vec!["/run/a".to_owned(), "/tmp".into()])
@@ -124,8 +124,8 @@ fn recipe_paths_are_relative_to_the_recipe() {
         let ServiceKind::Root(root) = &cluster.services[0].kind else { panic!("built in") };
         root.origin.get_ref().clone()
     };
-    assert_eq!(origin("program = \"bin/x\""), Origin::Program("./mine/bin/x".into()));
-    assert_eq!(origin("oci = \"/opt/x.tar\""), Origin::Oci("/opt/x.tar".into()));
+    assert_eq!(origin("program = \"bin/x\""), RootOrigin::Program("./mine/bin/x".into()));
+    assert_eq!(origin("oci = \"/opt/x.tar\""), RootOrigin::Oci("/opt/x.tar".into()));
     let recipe = format!("seccomp = \"a.json\"\n{RECIPE}");
     for (own, filter) in [("", Some("/etc/kodo/seccomp/web")), ("seccomp = \"none\"", None)] {
         let cluster = parse(&format!("recipe = \"./mine\"\n{own}"), &recipe).unwrap();
@@ -196,7 +196,7 @@ fn hash_covers_settings_whether_from_service_or_recipe() {
 
 #[test]
 fn cluster_file_overrides_the_container_image() {
-    let start = Start {
+    let start = ImageStartSettings {
         entrypoint: vec!["/bin/web".into(), "-e".into()],
         arguments: vec!["serve".into()],
         environment: BTreeMap::from([("PATH".into(), "/opt".into()), ("X".into(), "1".into())]),
@@ -216,11 +216,11 @@ fn cluster_file_overrides_the_container_image() {
     assert_eq!((own.environment[1].as_str(), own.directory.as_str()), ("X=2", "/"));
     assert!(
         root("oci = \"i.tar\"")
-            .launch(&Start::default())
+            .launch(&ImageStartSettings::default())
             .unwrap_err()
             .contains("no program to start")
     );
-    let long = Start { arguments: vec!["x".repeat(BYTES)], ..start };
+    let long = ImageStartSettings { arguments: vec!["x".repeat(BYTES)], ..start };
     assert!(root("oci = \"i.tar\"").launch(&long).unwrap_err().contains("bytes; the limit is"));
 }
 
@@ -234,7 +234,7 @@ fn ready_recipes_are_found_without_a_loader() {
             _ => "",
         };
         let root = root(&format!("recipe = \"{name}\"\n{script}"));
-        assert!(matches!(root.origin.get_ref(), Origin::Debian(_)), "{name}");
+        assert!(matches!(root.origin.get_ref(), RootOrigin::Debian(_)), "{name}");
     }
 }
 
@@ -245,7 +245,7 @@ fn resource_script_gets_its_arguments_in_order() {
         let ServiceKind::Root(root) = &cluster.services[0].kind else {
             panic!("{service} is built in")
         };
-        let launch = root.launch(&Start::default()).unwrap();
+        let launch = root.launch(&ImageStartSettings::default()).unwrap();
         let named = |variable: &String| variable.starts_with("OCF_RESKEY_");
         let variables: Vec<String> = launch.environment.into_iter().filter(named).collect();
         (launch.command, variables, cluster.file_hash())

@@ -144,7 +144,7 @@ fn quarantine_is_off_without_quarantine_exits() {
     let rule = |lines: &str| with(lines).node("node1").unwrap().engine.quarantine;
     assert_eq!(rule(""), None);
     let minutes = |minutes: u64| Duration::from_secs(60 * minutes);
-    let quarantine = |exits, window| Some(engine::Quarantine { exits, window });
+    let quarantine = |exits, window| Some(engine::QuarantinePolicy { exits, window });
     assert_eq!(rule("quarantine_exits = 3\n"), quarantine(3, minutes(10)));
     let both = "quarantine_exits = 3\nquarantine_window = \"1h\"\n";
     assert_eq!(rule(both), quarantine(3, minutes(60)));

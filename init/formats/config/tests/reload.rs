@@ -6,7 +6,7 @@ use std::path::Path;
 
 use kodo_config::{Bundle, Cluster, FileKind, LoadError};
 use kodo_engine::{Key, ResourceId};
-use kodo_node::config::Target;
+use kodo_node::config::ResourceTarget;
 use kodo_node::io::ServiceId;
 use kodo_sealed::bundle::{LARGEST, OpenError};
 
@@ -342,8 +342,8 @@ fn resources_keep_their_ids_across_changes() {
     let (config, slots) = second.node_after("node1", &running).unwrap();
     let names: Vec<_> = config.engine.resources.iter().map(|one| one.name.as_str()).collect();
     assert_eq!(names, ["web", "vip", "api"]);
-    assert_eq!(config.resources[0], Target::Service(ServiceId(0)));
-    assert_eq!(config.resources[2], Target::Service(ServiceId(1)));
+    assert_eq!(config.resources[0], ResourceTarget::Service(ServiceId(0)));
+    assert_eq!(config.resources[2], ResourceTarget::Service(ServiceId(1)));
     assert_eq!(config.supervisor.services[1].name, "api");
     assert_eq!(config.engine.groups[1].members[..], [ResourceId(2)]);
     assert_eq!(slots[..], [ServiceId(1), ServiceId(0)]);

@@ -4,9 +4,9 @@ use std::fs;
 use std::path::Path;
 
 use kodo_config::Cluster;
-use kodo_node::config::Target;
+use kodo_node::config::ResourceTarget;
 use kodo_node::io::{ServiceId, VipIndex};
-use kodo_node::{Config, ServiceSlots, Unfit};
+use kodo_node::{Config, NodeStagingError, ServiceSlots};
 
 fn example() -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../image/examples/web.toml");
@@ -55,7 +55,7 @@ fn new_resources_are_appended_and_old_ones_keep_their_ids() {
     assert_eq!(members(&next, 1), ["web", "vip"]);
     assert_eq!(next.supervisor.services[1].name, "more1");
     assert_eq!(next.netstack.vips.addresses(VipIndex(1))[0].to_string(), "192.168.0.101");
-    assert_eq!(next.resources[2], Target::Service(ServiceId(1)));
+    assert_eq!(next.resources[2], ResourceTarget::Service(ServiceId(1)));
 }
 
 #[test]
@@ -95,5 +95,5 @@ fn slots_run_out_after_too_many_replaced_services() {
             }
         }
     }
-    assert_eq!(full, Some((64, Unfit::Full)), "64 services, one of them web");
+    assert_eq!(full, Some((64, NodeStagingError::Full)), "64 services, one of them web");
 }

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use kodo_config::Cluster;
-use kodo_config::cluster::{FileSystem, Link, Partition, Replication, Store};
+use kodo_config::cluster::{FileSystem, Partition, Replication, ReplicationLink, VolumeStorage};
 use kodo_engine::config::Exclusivity;
-use kodo_node::config::Target;
+use kodo_node::config::ResourceTarget;
 use kodo_node::io::VolumeId;
 
 /// A pair with one volume.
@@ -52,13 +52,13 @@ fn a_node_gets_its_volumes_as_mirrored_resources() {
     let cluster = accepted(&(DATA.to_owned() + MORE));
     let volume = &cluster.volumes[0];
     let partition = Partition { name: "shop-data".into(), file_system: FileSystem::Ext4 };
-    assert_eq!(volume.store, Store::Mirrored(partition, Some(30)));
+    assert_eq!(volume.store, VolumeStorage::Mirrored(partition, Some(30)));
     let config = cluster.node("node1").unwrap();
     let members = config.engine.groups[1].members.iter();
     let names = members.map(|member| config.engine.resources[member.index()].name.as_str());
     assert_eq!(names.collect::<Vec<_>>(), ["logs", "log"]);
     let at = config.engine.groups[1].members[0].index();
-    assert_eq!(config.resources[at], Target::Volume(VolumeId(1)));
+    assert_eq!(config.resources[at], ResourceTarget::Volume(VolumeId(1)));
     let resource = &config.engine.resources[at];
     assert_eq!(resource.exclusivity, Exclusivity::Mirrored);
     let times = [resource.start_timeout, resource.stop_timeout];
@@ -68,7 +68,7 @@ fn a_node_gets_its_volumes_as_mirrored_resources() {
 #[test]
 fn replicas_connect_over_the_crossover_and_the_lan() {
     let link = |own: &str, peer: &str| {
-        Some(Link { own: own.parse().unwrap(), peer: peer.parse().unwrap() })
+        Some(ReplicationLink { own: own.parse().unwrap(), peer: peer.parse().unwrap() })
     };
     let cluster = accepted(&(DATA.to_owned() + MORE));
     let first = Replication {
@@ -93,7 +93,7 @@ fn replicas_connect_over_the_crossover_and_the_lan() {
 #[test]
 fn a_node_that_may_not_run_the_group_has_no_replica() {
     let cluster = accepted(include_str!("good/volumes.toml"));
-    assert_eq!(cluster.copies(0).collect::<Vec<_>>(), [0, 1]);
+    assert_eq!(cluster.replica_nodes(0).collect::<Vec<_>>(), [0, 1]);
 }
 
 #[test]

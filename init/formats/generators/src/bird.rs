@@ -5,7 +5,7 @@ use core::net::IpAddr;
 
 use kodo_settings::bgp::{Community, Peer, Session, Speaker};
 
-pub use kodo_node::io::Preference;
+pub use kodo_node::io::RoutePreference;
 
 /// The MED of epoch 0. It falls with each new holder, so routers prefer that one before the old
 /// route is gone.
@@ -33,10 +33,10 @@ pub fn name(peer: &Peer) -> String {
 }
 
 /// The `route` statement that announces one address, with its metric and its VIP's communities.
-fn route(speaker: &Speaker, &(address, preference): &(IpAddr, Preference)) -> String {
+fn route(speaker: &Speaker, &(address, preference): &(IpAddr, RoutePreference)) -> String {
     let metric = match preference {
-        Preference::Leaving => LEAVING_MED,
-        Preference::Tenure(epoch) => MED - epoch % MED,
+        RoutePreference::Leaving => LEAVING_MED,
+        RoutePreference::Tenure(epoch) => MED - epoch % MED,
     };
     let matching_vips = speaker.vips.iter().filter(|(addresses, _)| addresses.contains(&address));
     let tags =
@@ -111,7 +111,7 @@ fn session(speaker: &Speaker, peer: &Peer) -> String {
 #[must_use]
 pub fn configuration(
     speaker @ Speaker { id, bfd, peers, .. }: &Speaker,
-    routes: &[(IpAddr, Preference)],
+    routes: &[(IpAddr, RoutePreference)],
 ) -> String {
     let timers = format!("{{ interval {} ms; multiplier 3; }}", bfd.as_millis());
     let mut text =

@@ -24,12 +24,12 @@ pub struct History {
     /// unknown.
     pub began_at: u64,
     /// By the names of the services that were ever deployed.
-    pub services: BTreeMap<String, Record>,
+    pub services: BTreeMap<String, ServiceHistory>,
 }
 
 /// The deploys of one service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Record {
+pub struct ServiceHistory {
     /// When its present version was deployed, in seconds since 1970, and the name of the token.
     /// `None` if that version came with an image.
     pub deployed: Option<(u64, String)>,
@@ -54,7 +54,11 @@ pub struct Version {
 
 /// A version as the API shows it.
 #[must_use]
-pub fn describe(root: &Root, listing: Option<&Listing>, record: Option<&Record>) -> ServiceVersion {
+pub fn describe(
+    root: &Root,
+    listing: Option<&Listing>,
+    record: Option<&ServiceHistory>,
+) -> ServiceVersion {
     let files = listing.map(|listing| listing.digest);
     let (deployed_at, deployed_by) = record.and_then(|record| record.deployed.clone()).unzip();
     let older_images = record.iter().flat_map(|record| &record.older_images);

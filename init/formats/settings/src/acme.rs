@@ -6,7 +6,7 @@ use kodo_engine::Key;
 use serde::{Deserialize, Serialize};
 
 use crate::Secret;
-use crate::monitoring::Trust;
+use crate::monitoring::TrustedAuthorities;
 
 /// The TCP port on which nodes exchange their certificates.
 pub const PORT: u16 = 5583;
@@ -19,7 +19,7 @@ pub struct Authority {
     /// The URL of its ACME directory.
     pub directory: String,
     /// Who certifies that server.
-    pub trust: Trust,
+    pub trust: TrustedAuthorities,
 }
 
 /// What the authority is told about the account.

@@ -221,7 +221,7 @@ impl fmt::Display for Endpoint {
 
 /// The times after which an entry without traffic ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Balancing {
+pub struct BalancerTimeouts {
     /// An established TCP connection.
     pub tcp_timeout: Duration,
     /// One that a side has closed.
@@ -231,14 +231,14 @@ pub struct Balancing {
 }
 
 /// The kernel's own.
-impl Default for Balancing {
-    fn default() -> Balancing {
+impl Default for BalancerTimeouts {
+    fn default() -> BalancerTimeouts {
         let [tcp_timeout, tcp_fin_timeout, udp_timeout] = [900, 120, 300].map(Duration::from_secs);
-        Balancing { tcp_timeout, tcp_fin_timeout, udp_timeout }
+        BalancerTimeouts { tcp_timeout, tcp_fin_timeout, udp_timeout }
     }
 }
 
-impl Balancing {
+impl BalancerTimeouts {
     /// Each timeout with the name of its key, in the order of `ipvsadm --set`.
     #[must_use]
     pub fn all(&self) -> [(&'static str, Duration); 3] {

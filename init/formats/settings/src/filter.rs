@@ -143,7 +143,7 @@ impl Translations {
 
 /// The settings of the conntrack process.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Replication {
+pub struct ConntrackSettings {
     /// This node.
     pub node: String,
     /// The group whose active node forwards.

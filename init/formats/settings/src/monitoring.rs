@@ -47,7 +47,7 @@ impl Monitoring {
 
 /// The first message to the notify process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Setup {
+pub struct NotifySetup {
     /// The cluster's name.
     pub cluster: String,
     /// This node's name.
@@ -87,7 +87,7 @@ impl fmt::Display for Server {
 
 /// The authorities that may have issued a server's certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Trust {
+pub enum TrustedAuthorities {
     /// Those of Mozilla's list.
     Public,
     /// Those of a `ca_file`, as PEM.
@@ -104,7 +104,7 @@ pub struct Mail {
     /// How the connection is encrypted.
     pub tls: MailTls,
     /// Who may have certified it.
-    pub trust: Trust,
+    pub trust: TrustedAuthorities,
     /// The user and the password. Only with TLS.
     pub login: Option<(String, Secret)>,
     /// The sender's address.
@@ -147,7 +147,7 @@ pub enum SyslogTransport {
     /// RFC 6587, with octet counting.
     Tcp,
     /// RFC 5425.
-    Tls(Trust),
+    Tls(TrustedAuthorities),
 }
 
 /// A web server that gets alerts.
@@ -158,7 +158,7 @@ pub struct Webhook {
     /// The URL's host and port.
     pub server: Server,
     /// Set for `https`.
-    pub tls: Option<Trust>,
+    pub tls: Option<TrustedAuthorities>,
     /// The URL's path and query: printable ASCII without spaces.
     pub path: Secret,
     /// A bearer token, of the same characters; or `Basic`, a space and the credentials.

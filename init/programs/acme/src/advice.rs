@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::authority::Client;
 use crate::state::{FIRST_WAIT, IssuedCertificate};
-use crate::{CHECK_INTERVAL, Node, Result, now};
+use crate::{AcmeContext, CHECK_INTERVAL, Result, now};
 
 /// The longest time between two queries.
 const MAX_QUERY_INTERVAL: i64 = 6 * 3600;
@@ -21,7 +21,7 @@ struct RenewalAdvice {
 /// Queries the authority for the time at which to replace `issued`, and sets the time of the next
 /// query. If the query fails, the replacement time of `last` is kept.
 async fn fetch_advice(
-    node: &Node,
+    node: &AcmeContext,
     client: &Client,
     issued: &IssuedCertificate,
     last: RenewalAdvice,
@@ -40,7 +40,7 @@ async fn fetch_advice(
 
 /// Polls the authority for the certificates of the groups that are active on this node, and retires
 /// each certificate at the advised time. Runs forever.
-pub(crate) async fn follow(node: Arc<Node>) -> Result<()> {
+pub(crate) async fn follow(node: Arc<AcmeContext>) -> Result<()> {
     let client = Client::new(&node.setup.authority.trust)?;
     let mut known = BTreeMap::<&str, (String, RenewalAdvice)>::new();
     loop {

@@ -15,8 +15,8 @@ use instant_acme::{
     NewAccount, NewOrder, OrderStatus, Problem, RetryPolicy,
 };
 use kodo_settings::acme::Setup;
-use kodo_settings::monitoring::Trust;
-use kodo_transport::http::{Bytes, End, Request, header};
+use kodo_settings::monitoring::TrustedAuthorities;
+use kodo_transport::http::{BodyEnd, Bytes, Request, header};
 use kodo_transport::tls::Identity;
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject as _;
@@ -98,11 +98,13 @@ fn parse_retry_after(value: &str) -> Option<i64> {
 }
 
 impl Client {
-    pub(crate) fn new(trust: &Trust) -> Result<Client> {
+    pub(crate) fn new(trust: &TrustedAuthorities) -> Result<Client> {
         let mut roots = RootCertStore::empty();
         match trust {
-            Trust::Public => roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned()),
-            Trust::Only(pem) => {
+            TrustedAuthorities::Public => {
+                roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
+            }
+            TrustedAuthorities::Only(pem) => {
                 _ = roots.add_parsable_certificates(
                     CertificateDer::pem_slice_iter(pem.as_bytes()).flatten(),
                 );
@@ -216,7 +218,7 @@ impl Client {
         if let Some(seconds) = retry_after.filter(|_| !answer.head.status.is_success()) {
             self.retry_at.store(now() + seconds, Ordering::Relaxed);
         }
-        if answer.end != End::Complete {
+        if answer.end != BodyEnd::Complete {
             return Err("its answer is incomplete, or too long".into());
         }
         Ok(BytesResponse { parts: answer.head, body: Box::new(Bytes::from(answer.body)) })

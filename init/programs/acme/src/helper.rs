@@ -11,7 +11,7 @@ use kodo_transport::tls::Validity;
 use x509_parser::pem::parse_x509_pem;
 
 use crate::state::State;
-use crate::{Node, Result, SharedState, now};
+use crate::{AcmeContext, Result, SharedState, now};
 
 /// Interval at which the report follows the clock.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
@@ -19,7 +19,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// Handles the helper's messages, and sends it a new [`DesiredState`] whenever that changes. Runs
 /// until the channel fails. Nothing is sent before the helper's first message, which has the state
 /// of the previous ACME process.
-pub(crate) async fn exchange_messages(node: Arc<Node>, helper: Channel) -> Result<()> {
+pub(crate) async fn exchange_messages(node: Arc<AcmeContext>, helper: Channel) -> Result<()> {
     let mut buffer = vec![0; DATAGRAM];
     let mut changes = node.known.subscribe();
     let mut sent = None;
@@ -41,7 +41,7 @@ pub(crate) async fn exchange_messages(node: Arc<Node>, helper: Channel) -> Resul
 }
 
 /// Applies a message from the helper. `None` is a message that could not be decoded.
-fn handle_message(node: &Node, message: Option<ToAcme>) {
+fn handle_message(node: &AcmeContext, message: Option<ToAcme>) {
     if let Some(ToAcme::Renew(proxy)) = &message {
         node.force_renewal(proxy);
     }
@@ -58,7 +58,7 @@ fn handle_message(node: &Node, message: Option<ToAcme>) {
 }
 
 /// What the helper is to store, install in HAProxy and report, given the current state.
-fn desired_state(node: &Node, known: &SharedState) -> DesiredState {
+fn desired_state(node: &AcmeContext, known: &SharedState) -> DesiredState {
     let issued = known
         .state
         .records
@@ -84,7 +84,7 @@ fn desired_state(node: &Node, known: &SharedState) -> DesiredState {
 
 /// The status of one proxy's certificate, as the API shows it.
 fn certificate_status(
-    node: &Node,
+    node: &AcmeContext,
     known: &SharedState,
     wanted: &WantedCertificate,
 ) -> AcmeCertificate {

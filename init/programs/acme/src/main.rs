@@ -19,14 +19,14 @@ use std::time::{Duration, SystemTime};
 
 use kodo_engine::Key;
 use kodo_processes::channel::Channel;
-use kodo_processes::proxy::Facts;
+use kodo_processes::proxy::OrderPreconditions;
 use kodo_processes::{Process, spawn};
 use kodo_settings::acme::{Setup, WantedCertificate};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::authority::Client;
-use crate::state::{FIRST_WAIT, Record, State, Subject};
+use crate::state::{CertificateRecord, FIRST_WAIT, State, Subject};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
@@ -47,7 +47,7 @@ struct SharedState {
     state: State,
     /// What each other node had at the last exchange.
     theirs: BTreeMap<String, State>,
-    facts: Facts,
+    facts: OrderPreconditions,
     /// The account's thumbprint, from the beginning of an order until one has succeeded.
     thumbprint: String,
     /// The number of `Desired` messages sent to the helper.
@@ -55,12 +55,12 @@ struct SharedState {
 }
 
 /// This node's settings and the shared state.
-struct Node {
+struct AcmeContext {
     setup: Setup,
     known: watch::Sender<SharedState>,
 }
 
-impl Node {
+impl AcmeContext {
     /// Applies `change` to the shared state, updates what is derived from it, and wakes the other
     /// tasks if anything has changed.
     fn change(&self, change: impl FnOnce(&mut SharedState)) {
@@ -77,7 +77,11 @@ impl Node {
     }
 
     /// Applies `change` to the record of one certificate, which is created if it is missing.
-    fn change_record(&self, wanted: &WantedCertificate, change: impl FnOnce(&mut Record, Subject)) {
+    fn change_record(
+        &self,
+        wanted: &WantedCertificate,
+        change: impl FnOnce(&mut CertificateRecord, Subject),
+    ) {
         self.change(|known| {
             change(
                 known.state.records.entry(wanted.proxy.clone()).or_default(),
@@ -184,7 +188,7 @@ impl Node {
 }
 
 /// Orders each certificate when it is due, and records failed orders. Runs forever.
-async fn renew_certificates(node: Arc<Node>) -> Result<()> {
+async fn renew_certificates(node: Arc<AcmeContext>) -> Result<()> {
     let client = Client::new(&node.setup.authority.trust)?;
     loop {
         node.wait_until(CHECK_INTERVAL, |known| node.due_certificate(known).is_some()).await;
@@ -208,7 +212,7 @@ fn run() -> Result<()> {
     let mut pid1 = spawn::enter(Process::Acme)
         .map_err(|error| format!("only a node's PID 1 can start this program: {error}"))?;
     let (setup, helper) = pid1.expect::<Setup>()?;
-    let node = Arc::new(Node { setup, known: watch::Sender::default() });
+    let node = Arc::new(AcmeContext { setup, known: watch::Sender::default() });
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let mut tasks = JoinSet::new();
         let pid1 = Channel::new(pid1.into_fd())?;

@@ -11,7 +11,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
 use crate::state::State;
-use crate::{Node, Result};
+use crate::{AcmeContext, Result};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The wait after each exchange.
@@ -20,14 +20,14 @@ const RETRY: Duration = Duration::from_secs(2);
 const REFRESH: Duration = Duration::from_secs(60);
 
 /// Sends this node's sealed state, and closes the stream for writing.
-async fn send(node: &Node, stream: &mut TcpStream) -> Result<()> {
+async fn send(node: &AcmeContext, stream: &mut TcpStream) -> Result<()> {
     let sealed = node.known.borrow().state.seal(&node.setup.keys[0]);
     stream.write_all(&sealed).await?;
     Ok(stream.shutdown().await?)
 }
 
 /// Reads a peer's sealed state, merges it into this node's, and records what the peer has.
-async fn receive(node: &Node, peer: &str, stream: &mut TcpStream) -> Result<()> {
+async fn receive(node: &AcmeContext, peer: &str, stream: &mut TcpStream) -> Result<()> {
     let mut sealed = Vec::new();
     stream.take(STATE as u64).read_to_end(&mut sealed).await?;
     let theirs = State::open(&node.setup.keys, &sealed).ok_or("it has another key")?;
@@ -39,7 +39,7 @@ async fn receive(node: &Node, peer: &str, stream: &mut TcpStream) -> Result<()> 
 }
 
 /// Accepts connections from the other nodes, one at a time, and exchanges states with each.
-pub(crate) async fn serve(node: Arc<Node>) -> Result<()> {
+pub(crate) async fn serve(node: Arc<AcmeContext>) -> Result<()> {
     let any: [SocketAddr; 2] =
         [(Ipv6Addr::UNSPECIFIED, PORT).into(), (Ipv4Addr::UNSPECIFIED, PORT).into()];
     let listener = TcpListener::bind(&any[..]).await?;
@@ -64,7 +64,7 @@ pub(crate) async fn serve(node: Arc<Node>) -> Result<()> {
 /// Exchanges states with one peer while it is alive: whenever the states differ, and at regular
 /// intervals. After a failure, tries the peer's next address. Never returns.
 pub(crate) async fn follow(
-    node: Arc<Node>,
+    node: Arc<AcmeContext>,
     (peer, addresses): (String, Vec<IpAddr>),
 ) -> Result<()> {
     for address in addresses.iter().cycle() {

@@ -39,7 +39,7 @@ pub(crate) struct State {
     pub(crate) account: Vec<u8>,
     /// By proxy. One that the file no longer has stays while there is room: the file may be an old
     /// one.
-    pub(crate) records: BTreeMap<String, Record>,
+    pub(crate) records: BTreeMap<String, CertificateRecord>,
     /// Encoded separately, after the other fields.
     #[serde(skip)]
     pub(crate) origins: SecretOrigins,
@@ -50,7 +50,7 @@ pub(crate) type Subject = [u8; 32];
 
 /// One proxy's certificate, and the latest attempt to order it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Record {
+pub(crate) struct CertificateRecord {
     pub(crate) attempt: Attempt,
     pub(crate) issued: Option<IssuedCertificate>,
 }
@@ -101,7 +101,7 @@ impl IssuedCertificate {
     }
 }
 
-impl Record {
+impl CertificateRecord {
     /// The record's certificate, if it was issued for `subject`.
     pub(crate) fn issued_for(&self, subject: Subject) -> Option<&IssuedCertificate> {
         self.issued.as_ref().filter(|issued| issued.subject == subject)
@@ -182,7 +182,7 @@ impl Record {
 
 impl State {
     /// A copy of a proxy's record; an empty record if it has none.
-    pub(crate) fn record(&self, proxy: &str) -> Record {
+    pub(crate) fn record(&self, proxy: &str) -> CertificateRecord {
         self.records.get(proxy).cloned().unwrap_or_default()
     }
 
@@ -213,7 +213,7 @@ impl State {
         let record = self.records.entry(proxy.to_owned()).or_default();
         if record.issued_for(subject).is_none_or(|own| own.from < latest.from) {
             let serial = record.advance_attempt(subject).serial;
-            *record = Record {
+            *record = CertificateRecord {
                 attempt: Attempt { serial, subject, ..Attempt::default() },
                 issued: Some(IssuedCertificate { serial, ..latest }),
             };
@@ -239,8 +239,10 @@ impl State {
             let ours = self.records.remove(&proxy).unwrap_or_default();
             let issued =
                 ours.issued.into_iter().chain(theirs.issued).reduce(IssuedCertificate::newer);
-            self.records
-                .insert(proxy, Record { attempt: ours.attempt.max(theirs.attempt), issued });
+            self.records.insert(
+                proxy,
+                CertificateRecord { attempt: ours.attempt.max(theirs.attempt), issued },
+            );
         }
     }
 
@@ -289,8 +291,8 @@ mod tests {
     const DAY: i64 = 24 * 3600;
 
     /// Simulates `days` days, and returns the times of all orders. `finish` records each result.
-    fn order_times(days: i64, finish: impl Fn(&mut Record, i64)) -> Vec<i64> {
-        let mut record = Record::default();
+    fn order_times(days: i64, finish: impl Fn(&mut CertificateRecord, i64)) -> Vec<i64> {
+        let mut record = CertificateRecord::default();
         let mut times = Vec::new();
         for now in (0..days * DAY).step_by(60) {
             let is_due = record.issued_for(SHOP).is_none_or(|issued| issued.due_at() < now);
@@ -346,7 +348,7 @@ mod tests {
 
     #[test]
     fn merging_an_old_state_changes_nothing_and_second_key_decrypts() {
-        let mut record = Record::default();
+        let mut record = CertificateRecord::default();
         let keys = [Key([1; 32]), Key([2; 32])];
         let [mut old, new] = [90, 6].map(|days| {
             record.record_success(0, SHOP, (0, days * DAY), "secret".into());
@@ -434,7 +436,7 @@ mod tests {
 
     #[test]
     fn trimmed_state_fits_with_the_most_and_largest_certificates() {
-        let mut record = Record::default();
+        let mut record = CertificateRecord::default();
         record.record_success(0, SHOP, (0, DAY), "x".repeat(MAX_PEM_BYTES));
         record.record_failure(SHOP, &"y".repeat(9999), 0);
         let mut state = State {

@@ -5,8 +5,8 @@ use std::io;
 use std::net::Ipv4Addr;
 
 use kodo_api::{Event, Events, Output, Status};
-use kodo_settings::monitoring::Setup;
-use kodo_transport::http::{End, Request, header};
+use kodo_settings::monitoring::NotifySetup;
+use kodo_transport::http::{BodyEnd, Request, header};
 use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
 
@@ -25,7 +25,7 @@ pub(crate) struct Api {
 }
 
 impl Api {
-    pub(crate) fn new(setup: &Setup) -> Api {
+    pub(crate) fn new(setup: &NotifySetup) -> Api {
         Api { port: setup.api_port, authorization: format!("Bearer {}", setup.token.expose()) }
     }
 
@@ -52,7 +52,7 @@ impl Api {
         let request = request.body("").map_err(io::Error::other)?;
         let answer = kodo_transport::http::send(&mut stream, request, limits::API_BODY).await;
         let answer = answer.map_err(io::Error::other)?;
-        IDLE.set((answer.end == End::Complete).then_some(stream));
+        IDLE.set((answer.end == BodyEnd::Complete).then_some(stream));
         Ok(answer.content())
     }
 

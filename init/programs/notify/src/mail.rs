@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use kodo_api::EventKind;
-use kodo_settings::monitoring::{Mail, MailTls, Trust};
+use kodo_settings::monitoring::{Mail, MailTls, TrustedAuthorities};
 use lettre::Message;
 use lettre::message::header::ContentType;
 use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};
@@ -16,12 +16,12 @@ use lettre::transport::smtp::extension::ClientId;
 use lettre::transport::smtp::{self, commands};
 
 use crate::alert::Alert;
-use crate::outbox::{Failure, Retry, Sent};
+use crate::outbox::{DeliveryReceipt, Failure, Retry};
 use crate::{limits, net, text};
 
 /// Mails the alert to the recipients that are not in `alert.settled`. If the server refuses some,
 /// sets `settled` to all but the deferred recipients, so that a retry goes only to those.
-pub(crate) fn send(mail: &Mail, alert: &mut Alert) -> Result<Sent, Failure> {
+pub(crate) fn send(mail: &Mail, alert: &mut Alert) -> Result<DeliveryReceipt, Failure> {
     let message = build_message(mail, alert).map_err(Failure::permanent)?;
     let tls = tls_parameters(mail).map_err(Failure::permanent)?;
     let timeout = if alert.event.kind == EventKind::AlertTest {
@@ -43,7 +43,9 @@ pub(crate) fn send(mail: &Mail, alert: &mut Alert) -> Result<Sent, Failure> {
     let _ = connection.set_timeout(Some(limits::NETWORK_TIMEOUT));
     connection.abort();
     let refused = result.map_err(failed)?;
-    let Some((_, first)) = refused.first() else { return Ok(Sent::Accepted(mail.server.clone())) };
+    let Some((_, first)) = refused.first() else {
+        return Ok(DeliveryReceipt::Accepted(mail.server.clone()));
+    };
     let is_deferred =
         |to: &String| refused.iter().any(|(recipient, why)| recipient == to && why.is_transient());
     alert.settled = mail.to.iter().filter(|to| !is_deferred(to)).cloned().collect();
@@ -115,8 +117,8 @@ fn build_message(mail: &Mail, alert: &Alert) -> Result<Message, Box<dyn Error>> 
 fn tls_parameters(mail: &Mail) -> Result<TlsParameters, smtp::Error> {
     let parameters = TlsParameters::builder(mail.server.host.clone());
     match &mail.trust {
-        Trust::Public => parameters,
-        Trust::Only(pem) => parameters
+        TrustedAuthorities::Public => parameters,
+        TrustedAuthorities::Only(pem) => parameters
             .certificate_store(CertificateStore::None)
             .add_root_certificate(Certificate::from_pem(pem.as_bytes())?),
     }

@@ -1,8 +1,8 @@
 //! The program for SNMP, remote syslog, and alerts by webhook and mail.
 //!
-//! PID 1 starts it without privileges, sends a [`Setup`] on descriptor 3, and restarts it when that
-//! changes. All that it knows of the cluster comes from the node's API. Each channel has a thread
-//! of its own, so a server that hangs delays no other channel.
+//! PID 1 starts it without privileges, sends a [`NotifySetup`] on descriptor 3, and restarts it
+//! when that changes. All that it knows of the cluster comes from the node's API. Each channel has
+//! a thread of its own, so a server that hangs delays no other channel.
 
 mod alert;
 mod all_well;
@@ -29,12 +29,12 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use kodo_processes::{Process, spawn};
-use kodo_settings::monitoring::{Setup, WebhookFormat};
+use kodo_settings::monitoring::{NotifySetup, WebhookFormat};
 
 use crate::all_well::AllWell;
 use crate::api::Api;
 use crate::outbox::Outbox;
-use crate::parent::Parent;
+use crate::parent::Pid1Sender;
 use crate::syslog::requests::Queue;
 use crate::watch::Channels;
 
@@ -52,12 +52,12 @@ fn main() -> ExitCode {
 fn run() -> Result<(), Box<dyn std::error::Error>> {
     let mut pid1 = spawn::enter(Process::Notify)
         .map_err(|error| format!("only a node's PID 1 can start this program: {error}"))?;
-    let (mut setup, _) = pid1.expect::<Setup>()?;
+    let (mut setup, _) = pid1.expect::<NotifySetup>()?;
     let ((leased, set_back), _) = pid1.expect::<(Option<IpAddr>, _)>()?;
     setup.addresses.extend(leased);
     setup.clock_set_back = set_back;
     let setup = Arc::new(setup);
-    let parent = Parent::new(pid1.try_clone()?);
+    let parent = Pid1Sender::new(pid1.try_clone()?);
     let api = Api::new(&setup);
     let channels = start_channels(&setup, &api, &parent)?;
     if !channels.is_empty() {
@@ -77,7 +77,11 @@ fn run() -> Result<(), Box<dyn std::error::Error>> {
 }
 
 /// Starts a sender for each configured webhook, mail server, syslog server and SNMP receiver.
-fn start_channels(setup: &Arc<Setup>, api: &Api, parent: &Parent) -> Result<Channels, String> {
+fn start_channels(
+    setup: &Arc<NotifySetup>,
+    api: &Api,
+    parent: &Pid1Sender,
+) -> Result<Channels, String> {
     let mut channels = Channels::default();
     let all_well = |name: &str, outbox: &Outbox<_>| {
         let (_, interval) = setup.all_well.iter().find(|(channel, _)| channel == name)?;

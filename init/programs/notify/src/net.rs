@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs as _, UdpSocket};
 use std::sync::Arc;
 
-use kodo_settings::monitoring::{Server, Trust};
+use kodo_settings::monitoring::{Server, TrustedAuthorities};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
@@ -58,7 +58,7 @@ pub(crate) enum Stream {
 
 impl Stream {
     /// Connects, and with `tls` also verifies the server's certificate and name.
-    pub(crate) fn connect(server: &Server, tls: Option<&Trust>) -> io::Result<Stream> {
+    pub(crate) fn connect(server: &Server, tls: Option<&TrustedAuthorities>) -> io::Result<Stream> {
         let mut socket = connect(server)?;
         let Some(trust) = tls else {
             return Ok(Stream::Plain(socket));
@@ -126,11 +126,11 @@ pub(crate) fn describe(server: &Server, error: &io::Error) -> String {
 }
 
 /// The settings of a TLS client that verifies servers against the authorities in `trust`.
-pub(crate) fn tls_config(trust: &Trust) -> io::Result<Arc<ClientConfig>> {
+pub(crate) fn tls_config(trust: &TrustedAuthorities) -> io::Result<Arc<ClientConfig>> {
     let mut roots = RootCertStore::empty();
     match trust {
-        Trust::Public => roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned()),
-        Trust::Only(pem) => {
+        TrustedAuthorities::Public => roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned()),
+        TrustedAuthorities::Only(pem) => {
             let bad = |why: String| io::Error::other(format!("`ca_file` is unusable: {why}"));
             for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
                 let certificate = certificate.map_err(|error| bad(error.to_string()))?;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use kodo_api::{Event, EventKind, Problem, Reason, Scope, Severity, Status};
-use kodo_processes::notify::{Class, Level};
+use kodo_processes::notify::{Level, LogClass};
 
 use crate::alert::{Alert, rank};
 use crate::collect::{ENDS, reporting_node, reports_servers_of};
@@ -46,7 +46,7 @@ impl ProblemKey {
             _ => subject.clone(),
         };
         // An event has only the beginning of a long subject.
-        let (_, fact) = Class::alert(kind, &subject).into_parts();
+        let (_, fact) = LogClass::alert(kind, &subject).into_parts();
         Some(ProblemKey { kind, subject: fact.subject.to_string(), peer: peer.clone() })
     }
 
@@ -110,7 +110,7 @@ impl OpenProblems {
         &mut self,
         status: &Status,
         now: Instant,
-    ) -> Vec<(Class, String)> {
+    ) -> Vec<(LogClass, String)> {
         let mut events = Vec::new();
         let mut present = Vec::new();
         let lacks_node = status.problems.iter().any(|problem| problem.reason == Reason::NodeAbsent);
@@ -141,7 +141,7 @@ impl OpenProblems {
                 } else {
                     Level::Warn
                 };
-                events.push((Class::new(level, kind, &key.subject).at(&key.peer), text.clone()));
+                events.push((LogClass::new(level, kind, &key.subject).at(&key.peer), text.clone()));
             }
             present.push(key);
         }
@@ -156,7 +156,7 @@ impl OpenProblems {
                 && core::mem::take(&mut entry.is_logged)
                 && let Some(text) = text.filter(|_| key.ends_as_recovered())
             {
-                let class = Class::new(Level::Info, EventKind::Recovered, &key.subject);
+                let class = LogClass::new(Level::Info, EventKind::Recovered, &key.subject);
                 events.push((class.at(&key.peer), format!("this is over: {text}")));
             }
         }

@@ -15,7 +15,7 @@ use crate::limits;
 use crate::parent::Reporter;
 
 /// How a message was delivered.
-pub(crate) enum Sent {
+pub(crate) enum DeliveryReceipt {
     /// This server confirmed it.
     Accepted(Server),
     /// The protocol has no answer.
@@ -125,7 +125,7 @@ impl<T: Send + 'static> Outbox<T> {
     /// Starts a thread that passes each queued message to `send`, and reports the results.
     pub(crate) fn start(
         reporter: Option<Reporter>,
-        send: impl Fn(&mut T) -> Result<Sent, Failure> + Send + 'static,
+        send: impl Fn(&mut T) -> Result<DeliveryReceipt, Failure> + Send + 'static,
     ) -> Outbox<T> {
         let queue = Queue { waiting: VecDeque::new(), test: None, dropped: 0 };
         let shared = Arc::new((Mutex::new(queue), Condvar::new()));
@@ -179,7 +179,7 @@ impl<T: Send + 'static> Outbox<T> {
     /// Sends the queued messages forever, and retries failed ones with a growing pause.
     fn deliver(
         &self,
-        send: impl Fn(&mut T) -> Result<Sent, Failure>,
+        send: impl Fn(&mut T) -> Result<DeliveryReceipt, Failure>,
         report: impl Fn(Outcome, String),
     ) {
         // PID 1 may know of a failure from before this process.
@@ -245,11 +245,11 @@ impl<T: Send + 'static> Outbox<T> {
     }
 }
 
-impl Sent {
+impl DeliveryReceipt {
     pub(crate) fn describe(&self, what: &str) -> String {
         match self {
-            Sent::Accepted(server) => format!("{what} was accepted by {server}"),
-            Sent::Unconfirmed(server) => {
+            DeliveryReceipt::Accepted(server) => format!("{what} was accepted by {server}"),
+            DeliveryReceipt::Unconfirmed(server) => {
                 format!("{what} was sent to {server}, without acknowledgement")
             }
         }
@@ -272,7 +272,7 @@ mod tests {
             let note = |text| drop(sender.send(text));
             let send = |number: &mut usize| {
                 note(number.to_string());
-                Ok(Sent::Accepted(Server { host: "::1".into(), port: 1 }))
+                Ok(DeliveryReceipt::Accepted(Server { host: "::1".into(), port: 1 }))
             };
             outbox.deliver(send, |_, text| note(text));
         });

@@ -9,11 +9,11 @@ use crate::{limits, text};
 
 /// The sending end that all threads share.
 #[derive(Clone)]
-pub(crate) struct Parent(Arc<Mutex<Link>>);
+pub(crate) struct Pid1Sender(Arc<Mutex<Link>>);
 
-impl Parent {
-    pub(crate) fn new(link: Link) -> Parent {
-        Parent(Arc::new(Mutex::new(link)))
+impl Pid1Sender {
+    pub(crate) fn new(link: Link) -> Pid1Sender {
+        Pid1Sender(Arc::new(Mutex::new(link)))
     }
 
     pub(crate) fn send(&self, message: &FromNotify) {
@@ -29,7 +29,7 @@ impl Parent {
 /// Reports for one channel. They become the events `alert-sent` and `alert-failed`.
 #[derive(Clone)]
 pub(crate) struct Reporter {
-    parent: Parent,
+    parent: Pid1Sender,
     channel: String,
 }
 

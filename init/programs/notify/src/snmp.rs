@@ -11,21 +11,21 @@ mod users;
 
 use std::sync::Arc;
 
-use kodo_settings::monitoring::{Setup, Snmp};
+use kodo_settings::monitoring::{NotifySetup, Snmp};
 
 pub(crate) use trap::Notification;
 
 use crate::api::Api;
 use crate::outbox::Outbox;
-use crate::parent::Parent;
+use crate::parent::Pid1Sender;
 use crate::watch::Channels;
 
 /// Starts the agent, and adds a channel for each receiver of notifications.
 pub(crate) fn start(
     config: &Snmp,
-    setup: &Arc<Setup>,
+    setup: &Arc<NotifySetup>,
     api: &Api,
-    parent: &Parent,
+    parent: &Pid1Sender,
     channels: &mut Channels,
 ) -> Result<(), String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

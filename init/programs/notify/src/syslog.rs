@@ -14,11 +14,11 @@ use std::time::Instant;
 
 use kodo_api::Level;
 use kodo_processes::notify::Outcome;
-use kodo_settings::monitoring::{Setup, Syslog};
+use kodo_settings::monitoring::{NotifySetup, Syslog};
 
 use self::connection::{Connection, Record};
 use crate::api::Api;
-use crate::outbox::Sent;
+use crate::outbox::DeliveryReceipt;
 use crate::parent::Reporter;
 use crate::{limits, net, text};
 
@@ -27,7 +27,12 @@ const WARNING: u8 = 4;
 const INFORMATIONAL: u8 = 6;
 
 /// Starts the sender. Setting the flag makes it report the result of its next try.
-pub(crate) fn start(config: &Syslog, setup: &Setup, api: &Api, to: Reporter) -> Arc<AtomicBool> {
+pub(crate) fn start(
+    config: &Syslog,
+    setup: &NotifySetup,
+    api: &Api,
+    to: Reporter,
+) -> Arc<AtomicBool> {
     let test = Arc::new(AtomicBool::new(false));
     let sender = Sender {
         connection: Connection::new(config, &setup.node),
@@ -61,7 +66,8 @@ impl Sender {
             match self.forward(is_test) {
                 Ok(()) => {
                     if is_test {
-                        let sent = Sent::Unconfirmed(self.connection.config.server.clone());
+                        let sent =
+                            DeliveryReceipt::Unconfirmed(self.connection.config.server.clone());
                         reporter.report(Outcome::Sent, &sent.describe("test alert"));
                     }
                     std::thread::sleep(limits::POLL);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use kodo_api::EventKind;
 use kodo_processes::notify::FromNotify;
-use kodo_settings::monitoring::Setup;
+use kodo_settings::monitoring::NotifySetup;
 
 use crate::alert::{Alert, Severity};
 use crate::all_well::AllWell;
@@ -14,7 +14,7 @@ use crate::api::Api;
 use crate::collect::Collector;
 use crate::open::{OpenProblems, ProblemKey};
 use crate::outbox::Outbox;
-use crate::parent::Parent;
+use crate::parent::Pid1Sender;
 use crate::snmp::{Notification, linux_ha};
 use crate::{limits, text};
 
@@ -74,7 +74,12 @@ impl Channels {
 }
 
 /// Polls the node's events and status forever, and queues the resulting alerts and traps.
-pub(crate) fn run(api: &Api, setup: &Setup, parent: &Parent, mut channels: Channels) -> ! {
+pub(crate) fn run(
+    api: &Api,
+    setup: &NotifySetup,
+    parent: &Pid1Sender,
+    mut channels: Channels,
+) -> ! {
     let started = Instant::now();
     let mut next = 0;
     let mut collector = Collector::default();

@@ -7,18 +7,18 @@ use kodo_transport::http::{Request, header};
 use tokio_rustls::TlsConnector;
 
 use crate::alert::Alert;
-use crate::outbox::{Failure, Retry, Sent};
+use crate::outbox::{DeliveryReceipt, Failure, Retry};
 use crate::{body, http, limits, net};
 
-pub(crate) fn send(hook: &Webhook, alert: &Alert) -> Result<Sent, Failure> {
+pub(crate) fn send(hook: &Webhook, alert: &Alert) -> Result<DeliveryReceipt, Failure> {
     let status = post(hook, &body::build(hook, alert).to_string());
     let status = status.map_err(|error| Failure::temporary(net::describe(&hook.server, &error)))?;
     match (hook.format, status) {
         // These answers come before the message is posted.
         (WebhookFormat::Teams, 202) | (WebhookFormat::Discord, 204) => {
-            Ok(Sent::Unconfirmed(hook.server.clone()))
+            Ok(DeliveryReceipt::Unconfirmed(hook.server.clone()))
         }
-        (_, 200..300) => Ok(Sent::Accepted(hook.server.clone())),
+        (_, 200..300) => Ok(DeliveryReceipt::Accepted(hook.server.clone())),
         _ => Err(Failure {
             why: format!("{}: HTTP status {status}", hook.server),
             retry: if matches!(status, 408 | 429 | 500..) { Retry::InOrder } else { Retry::Never },

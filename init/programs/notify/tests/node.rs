@@ -6,7 +6,7 @@ use std::process::{Child, Command};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
-use kodo_config::monitoring::Setup;
+use kodo_config::monitoring::NotifySetup;
 use kodo_config::{Cluster, FileKind};
 use kodo_processes::notify::{Delivery, FromNotify};
 use kodo_tests_receivers::{Site, until};
@@ -44,7 +44,7 @@ pub(crate) struct State {
 
 /// The program under test, with a mock of its node's API.
 pub(crate) struct Node {
-    pub(crate) setup: Setup,
+    pub(crate) setup: NotifySetup,
     state: Arc<Mutex<State>>,
     child: Child,
     channel: UnixDatagram,
@@ -69,7 +69,7 @@ impl Node {
             requests: Vec::new(),
         }));
         let shared = state.clone();
-        let setup = Setup {
+        let setup = NotifySetup {
             cluster: "web".into(),
             node: name.into(),
             addresses: vec![site.address],
@@ -180,7 +180,7 @@ impl Drop for Node {
 }
 
 /// Starts the program with its channel on descriptor 3, and sends its setup as PID 1 does.
-fn spawn(setup: &Setup) -> (Child, UnixDatagram) {
+fn spawn(setup: &NotifySetup) -> (Child, UnixDatagram) {
     let pair = socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None);
     let (own, other) = pair.expect("a socket pair");
     let mut shell = Command::new("sh");

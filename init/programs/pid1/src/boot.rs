@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use kodo_api::{Fault, Reason};
 use kodo_node::Node;
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_processes::balancer::ToBalancer;
 use kodo_processes::channel::{Link, memory};
 use kodo_processes::dev::{FromDev, ToDev};
 use kodo_processes::filter::{FromFilter, ToFilter};
-use kodo_processes::loader::{Boot, FromLoader};
+use kodo_processes::loader::{BootSettings, FromLoader};
 use kodo_processes::net::ToNet;
 use kodo_processes::{Process, spawn};
 use kodo_settings::image::{NAME, PARAMETER};
@@ -36,7 +36,7 @@ const IDENTITY_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) fn run(start: Duration) -> ! {
     // The image builder finds the release by this text, so it must be in the program as a whole.
     let marked = std::hint::black_box(concat!("\0", env!("KODO_RELEASE_MARK"), "\0"));
-    let mut notes = vec![(Class::INFO, marked.trim_matches('\0').to_owned())];
+    let mut notes = vec![(LogClass::INFO, marked.trim_matches('\0').to_owned())];
     kodo_sys::memory::keep_heap();
     let faults = kernel::mount_all();
     last_words::prepare();
@@ -62,7 +62,7 @@ type BootResult<T> = Result<T, Box<dyn std::error::Error>>;
 /// `notes` are lines for the log.
 fn boot(
     start: Duration,
-    mut notes: Vec<(Class, String)>,
+    mut notes: Vec<(LogClass, String)>,
     mut faults: Vec<Fault>,
 ) -> BootResult<(Pid1, EarlyMessages)> {
     let signals =
@@ -78,12 +78,20 @@ fn boot(
 
     let mut early = EarlyMessages::new();
     let (settings, running) = wait_for_loader(loader, &mut dev, &mut early)?;
-    let Boot { cluster, config, plan, active, watchdog, softdog, kernel_parameters, udp_ports } =
-        settings;
+    let BootSettings {
+        cluster,
+        config,
+        plan,
+        active,
+        watchdog,
+        softdog,
+        kernel_parameters,
+        udp_ports,
+    } = settings;
     faults.extend(kernel::check_command_line(&cmdline::read(), &kernel_parameters));
     processes.register(Process::Dev, Channel::from_fd(dev.into_fd()));
     if let Err(error) = kodo_sys::machine::set_hostname(&plan.node) {
-        notes.push((Class::WARN, format!("host name: {error}")));
+        notes.push((LogClass::WARN, format!("host name: {error}")));
     }
     let image = cmdline::parameter(PARAMETER);
     let served = fs::read_to_string(NAME).ok().filter(|_| image.is_none());
@@ -129,7 +137,7 @@ fn boot(
     let ready = clock::boottime();
     let step = |from: Duration, to: Duration| to.saturating_sub(from).as_millis();
     notes.push((
-        Class::INFO,
+        LogClass::INFO,
         format!(
             "boot: {} of cluster {cluster}; PID 1 began {} ms after the kernel; {} ms to decide \
              (mounts and helpers {}, cluster file {}, memory {})",
@@ -161,8 +169,9 @@ fn boot(
 
 /// Starts a process, and returns its channel.
 fn launch(process: Process) -> Result<Channel, String> {
-    let start =
-        |(ours, theirs)| spawn::start(process, &theirs, spawn::Place::default()).map(|_| ours);
+    let start = |(ours, theirs)| {
+        spawn::start(process, &theirs, spawn::SpawnContext::default()).map(|_| ours)
+    };
     let started = seqpacket::pair().and_then(start);
     started.map_err(|error| format!("the {} process does not start: {error}", process.name()))
 }
@@ -186,7 +195,7 @@ fn wait_for_loader(
     mut loader: Link,
     dev: &mut Link,
     early: &mut EarlyMessages,
-) -> BootResult<(Boot, Result<OwnedFd, String>)> {
+) -> BootResult<(BootSettings, Result<OwnedFd, String>)> {
     let mut running = Err(String::new());
     let mut identity = None;
     loop {
@@ -222,13 +231,15 @@ fn next_mac(dev: &mut Link, early: &mut EarlyMessages, until: Duration) -> Optio
 /// Reserves a UDP port for as long as this process lives, and returns a warning if that fails. Its
 /// datagrams are read from a packet socket, and the kernel would otherwise report to their senders
 /// that the port is closed.
-fn reserve_udp_port(port: u16) -> Option<(Class, String)> {
+fn reserve_udp_port(port: u16) -> Option<(LogClass, String)> {
     match kodo_sys::reserved_port::reserve(port) {
         Ok(held) => {
             let _ = held.into_raw_fd();
             None
         }
-        Err(error) => Some((Class::WARN, format!("UDP port {port} cannot be reserved: {error}"))),
+        Err(error) => {
+            Some((LogClass::WARN, format!("UDP port {port} cannot be reserved: {error}")))
+        }
     }
 }
 

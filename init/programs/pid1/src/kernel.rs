@@ -7,20 +7,20 @@ use std::fs;
 use std::path::Path;
 
 use kodo_api::{Fault, Reason};
-use kodo_node::fact::Class;
-use kodo_sys::mount::{Guard, mount};
+use kodo_node::fact::LogClass;
+use kodo_sys::mount::{MountRestrictions, mount};
 
 /// File systems to mount, in this order. The last two do not exist on every machine.
-const MOUNTS: [(&str, &str, &str, Guard); 9] = [
-    ("devtmpfs", "/dev", "mode=0755", Guard::Devices),
-    ("proc", "/proc", "", Guard::Strict),
-    ("sysfs", "/sys", "", Guard::Strict),
-    ("tmpfs", "/run", "mode=0755,size=4m", Guard::Strict),
-    ("tmpfs", "/tmp", "mode=1777,size=8m", Guard::Strict),
-    ("devpts", "/dev/pts", "mode=0600,ptmxmode=0000", Guard::Strict),
-    ("cgroup2", "/sys/fs/cgroup", "", Guard::Strict),
-    ("pstore", "/sys/fs/pstore", "", Guard::Strict),
-    ("efivarfs", "/sys/firmware/efi/efivars", "", Guard::Strict),
+const MOUNTS: [(&str, &str, &str, MountRestrictions); 9] = [
+    ("devtmpfs", "/dev", "mode=0755", MountRestrictions::Devices),
+    ("proc", "/proc", "", MountRestrictions::Strict),
+    ("sysfs", "/sys", "", MountRestrictions::Strict),
+    ("tmpfs", "/run", "mode=0755,size=4m", MountRestrictions::Strict),
+    ("tmpfs", "/tmp", "mode=1777,size=8m", MountRestrictions::Strict),
+    ("devpts", "/dev/pts", "mode=0600,ptmxmode=0000", MountRestrictions::Strict),
+    ("cgroup2", "/sys/fs/cgroup", "", MountRestrictions::Strict),
+    ("pstore", "/sys/fs/pstore", "", MountRestrictions::Strict),
+    ("efivarfs", "/sys/firmware/efi/efivars", "", MountRestrictions::Strict),
 ];
 const OPTIONAL: [&str; 2] = ["pstore", "efivarfs"];
 
@@ -101,8 +101,8 @@ pub(crate) fn mount_all() -> Vec<Fault> {
 
 /// Makes the kernel fail fast, and sizes its neighbour tables. Adds the errors to the log's first
 /// lines.
-pub(crate) fn apply_sysctls(notes: &mut Vec<(Class, String)>) {
-    let neighbours = kodo_processes::sizes::Sizes::of_this_machine().neighbours();
+pub(crate) fn apply_sysctls(notes: &mut Vec<(LogClass, String)>) {
+    let neighbours = kodo_processes::sizes::MachineLimits::of_this_machine().neighbours();
     // gc_thresh1 to gc_thresh3 are an eighth, a half and all of the table's size.
     let thresholds = ["ipv4", "ipv6"].into_iter().flat_map(|family| {
         let name = move |n| format!("net/{family}/neigh/default/gc_thresh{n}");
@@ -114,11 +114,11 @@ pub(crate) fn apply_sysctls(notes: &mut Vec<(Class, String)>) {
         if path.exists()
             && let Err(error) = fs::write(&path, value)
         {
-            notes.push((Class::WARN, format!("{}: {error}", path.display())));
+            notes.push((LogClass::WARN, format!("{}: {error}", path.display())));
         }
     }
     if let Err(error) = kodo_sys::machine::route_ctrl_alt_del_to_sigint() {
-        notes.push((Class::WARN, format!("ctrl-alt-del: {error}")));
+        notes.push((LogClass::WARN, format!("ctrl-alt-del: {error}")));
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::sync::OnceLock;
 
-use kodo_engine::surface::Fatal;
+use kodo_engine::surface::ResetReason;
 use kodo_node::ResetCause;
 use kodo_sys::kmsg::{Kmsg, Severity};
 
@@ -41,7 +41,7 @@ pub(crate) fn write_line(text: core::fmt::Arguments<'_>) {
 }
 
 /// Writes the reason and resets the machine at once.
-pub(crate) fn reset(fatal: Fatal) -> ! {
+pub(crate) fn reset(fatal: ResetReason) -> ! {
     write_line(format_args!("reset: reason {}: {}", fatal as u8, ResetCause::Fatal(fatal)));
     // Both return only if they failed. Then the watchdog resets the machine, as nobody feeds it.
     let _ = kodo_sys::machine::reset_at_once();

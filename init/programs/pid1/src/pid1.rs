@@ -28,13 +28,13 @@ use std::time::Duration;
 
 use kodo_api::Reason;
 use kodo_node::Node;
-use kodo_node::fact::Class;
-use kodo_node::io::{Halt, Input, Request, Token};
+use kodo_node::fact::LogClass;
+use kodo_node::io::{HaltAction, Input, Request, Token};
 use kodo_processes::Process;
 use kodo_processes::admin::ActiveConfiguration;
 use kodo_processes::plan::Plan;
 use kodo_sys::netlink::Events;
-use kodo_sys::poll::{Interest, Poller, Ready};
+use kodo_sys::poll::{EventBuffer, Interest, Poller};
 use kodo_sys::signal::{Signal, SignalFd};
 use kodo_sys::{AsFd, BorrowedFd, Result, clock};
 
@@ -70,7 +70,7 @@ pub(crate) struct BootParts {
     /// The image's name there, if this node started over the network.
     pub(crate) served: Option<String>,
     /// First lines of the log.
-    pub(crate) notes: Vec<(Class, String)>,
+    pub(crate) notes: Vec<(LogClass, String)>,
     /// The steps of the boot that have failed.
     pub(crate) faults: Vec<kodo_api::Fault>,
     /// The cluster file and service files of the image.
@@ -154,7 +154,7 @@ impl Pid1 {
         if let Err(error) = kodo_sys::processors::stay_on_reserved() {
             self.set_fault(Reason::Setup, "the processor of PID 1", Some(&error.to_string()));
         }
-        let mut ready = Ready::new();
+        let mut ready = EventBuffer::new();
         loop {
             if let Err(error) = self.turn(&mut ready) {
                 // Only epoll and timerfd can fail here, and then this process cannot work.
@@ -164,7 +164,7 @@ impl Pid1 {
     }
 
     /// Runs one iteration: waits, handles the ready sources, then runs the timers that are due.
-    fn turn(&mut self, ready: &mut Ready) -> Result<()> {
+    fn turn(&mut self, ready: &mut EventBuffer) -> Result<()> {
         let supervision = self.processes.deadline();
         let due = self
             .node
@@ -232,7 +232,7 @@ impl Pid1 {
     }
 
     /// Adds a line to the node's log.
-    fn log_event(&mut self, class: &Class, text: &str) {
+    fn log_event(&mut self, class: &LogClass, text: &str) {
         self.handle_input(Input::Note(class, text));
     }
 
@@ -244,7 +244,7 @@ impl Pid1 {
             Some(Signal::Terminate | Signal::Power) => self.handle_input(Input::PowerButton),
             Some(Signal::Interrupt) => {
                 let operator = heapless::String::try_from("ctrl-alt-del").unwrap_or_default();
-                let halt = Halt::Reboot;
+                let halt = HaltAction::Reboot;
                 self.handle_input(Input::Operator(OWN_TOKEN, Request::Halt { halt, operator }));
             }
             None => {}

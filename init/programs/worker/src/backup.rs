@@ -21,7 +21,7 @@ use kodo_sealed::archive::{NEW, listed, unpacked_path};
 use kodo_settings::backup::{COMPLETE, HOST, ListedBackup, Task};
 use kodo_settings::service::LAST_SUCCESS;
 use kodo_settings::volume::OWN_DIRECTORY;
-use kodo_sys::poll::{Interest, Poller, Ready};
+use kodo_sys::poll::{EventBuffer, Interest, Poller};
 use kodo_sys::signal::{Signal, SignalFd};
 use kodo_sys::{clock, time_of_day};
 use serde::Deserialize;
@@ -60,7 +60,7 @@ fn idle() -> Outcome {
     let poller = Poller::new()?;
     poller.add(&signals, 0, Interest::Read)?;
     while signals.take().is_none() {
-        poller.wait(&mut Ready::new(), None)?;
+        poller.wait(&mut EventBuffer::new(), None)?;
     }
     Ok(())
 }

@@ -23,11 +23,11 @@ use kodo_config::cluster::{Cluster, NicRole, Node};
 use kodo_node::io::{Token, VipIndex};
 use kodo_processes::channel::Link;
 use kodo_processes::filter::{FromConntrack, ToConntrack};
-use kodo_processes::sizes::Sizes;
-use kodo_settings::filter::Replication;
+use kodo_processes::sizes::MachineLimits;
+use kodo_settings::filter::ConntrackSettings;
 use kodo_sync::channel::{Channel, Side};
 use kodo_sys::Result;
-use kodo_sys::conntrack::Table;
+use kodo_sys::conntrack::ConntrackSocket;
 
 /// The longest silence of another node, or of the kernel. Walking a large table takes seconds.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -42,7 +42,7 @@ const DAY: Duration = Duration::from_secs(86_400);
 /// The intervals of replication. Packets extend an entry without any event, so its copy must be
 /// renewed.
 #[derive(Clone, Copy)]
-struct Timers {
+struct ReplicationIntervals {
     /// Of the check of all entries but those of TCP.
     refresh: Duration,
     /// Of the check of all entries. It is longer if the table is large.
@@ -52,7 +52,7 @@ struct Timers {
     recopy: Duration,
 }
 
-const TIMERS: Timers = Timers {
+const TIMERS: ReplicationIntervals = ReplicationIntervals {
     refresh: Duration::from_secs(30),
     check: Duration::from_secs(30),
     recopy: Duration::from_secs(600),
@@ -60,7 +60,7 @@ const TIMERS: Timers = Timers {
 
 /// Builds the settings of this process. Returns `None` unless the node shares a gateway group with
 /// another node.
-pub(crate) fn settings(cluster: &Cluster, node: &Node) -> Option<Replication> {
+pub(crate) fn settings(cluster: &Cluster, node: &Node) -> Option<ConntrackSettings> {
     let group = &cluster.groups[cluster.gateway()?];
     let (own, others): (Vec<_>, Vec<_>) = group
         .prefer
@@ -72,7 +72,7 @@ pub(crate) fn settings(cluster: &Cluster, node: &Node) -> Option<Replication> {
             .map(|role| crate::setup::admin::addresses(node, &[role]))
             .concat()
     };
-    (!own.is_empty() && !others.is_empty()).then(|| Replication {
+    (!own.is_empty() && !others.is_empty()).then(|| ConntrackSettings {
         node: node.name.clone(),
         group: group.name.clone(),
         peers: others.into_iter().map(|peer| (peer.name.clone(), addresses(peer))).collect(),
@@ -112,9 +112,9 @@ struct State {
 }
 
 /// The state that all threads share.
-struct Shared {
-    setup: Replication,
-    timers: Timers,
+struct SharedState {
+    setup: ConntrackSettings,
+    timers: ReplicationIntervals,
     /// The bit in the marks of the newest copy of the table.
     copy: AtomicU32,
     state: Mutex<State>,
@@ -122,7 +122,7 @@ struct Shared {
     pid1: Mutex<Link>,
 }
 
-impl Shared {
+impl SharedState {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -136,7 +136,7 @@ impl Shared {
     /// readiness, and the nodes that lack the table.
     fn update_state(&self, change: impl FnOnce(&mut State)) {
         let state = &mut *self.state();
-        let Replication { node, group, peers, .. } = &self.setup;
+        let ConntrackSettings { node, group, peers, .. } = &self.setup;
         change(state);
         if state.followers.values().all(|follower| follower.flushed == state.flushes) {
             state
@@ -174,8 +174,8 @@ impl Shared {
 
 /// Adds dummy entries, at which the kernel can pause while it walks a large table.
 pub(crate) fn add_spacers() -> Result<()> {
-    let count = Sizes::of_this_machine().conntrack_entries() / ENTRIES_PER_SPACER;
-    Table::open(TIMEOUT)?.add_spacers(count.try_into().unwrap_or(u16::MAX), 10 * DAY)
+    let count = MachineLimits::of_this_machine().conntrack_entries() / ENTRIES_PER_SPACER;
+    ConntrackSocket::open(TIMEOUT)?.add_spacers(count.try_into().unwrap_or(u16::MAX), 10 * DAY)
 }
 
 pub(crate) fn run(pid1: Link) -> Result<()> {
@@ -191,11 +191,11 @@ pub(crate) fn run(pid1: Link) -> Result<()> {
 }
 
 /// Starts the threads that serve and follow the other nodes, and handles PID 1's requests.
-fn replicate(mut pid1: Link, timers: Timers) -> Result<()> {
+fn replicate(mut pid1: Link, timers: ReplicationIntervals) -> Result<()> {
     let (setup, _) = pid1.expect()?;
     let (is_active, _) = pid1.expect()?;
     let state = Mutex::new(State { is_active, ..State::default() });
-    let shared = &*Box::leak(Box::new(Shared {
+    let shared = &*Box::leak(Box::new(SharedState {
         setup,
         timers,
         copy: AtomicU32::new(follow::FIRST_COPY),

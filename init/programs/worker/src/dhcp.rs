@@ -9,10 +9,10 @@ use std::time::Duration;
 use kodo_node::limits::PACKET;
 use kodo_processes::channel::{Incoming, Link};
 use kodo_processes::dhcp::{LeaseUpdate, Setup};
-use kodo_processes::net::Lease;
+use kodo_processes::net::DhcpLease;
 use kodo_sys::clock::boottime;
 use kodo_sys::packet::PacketSocket;
-use kodo_sys::poll::{Interest, Poller, Ready};
+use kodo_sys::poll::{EventBuffer, Interest, Poller};
 use smoltcp::iface::{Config, Interface, SocketSet, SocketStorage};
 use smoltcp::phy::{Checksum, Device, DeviceCapabilities, Medium, RxToken, TxToken};
 use smoltcp::socket::dhcpv4::{Event, RetryConfig, Socket};
@@ -41,7 +41,7 @@ pub(crate) fn run(mut pid1: Link) -> Outcome {
     let poller = Poller::new()?;
     poller.add(&socket, 0, Interest::Read)?;
     poller.add(&pid1, KEY_PID1, Interest::Read)?;
-    let mut ready = Ready::new();
+    let mut ready = EventBuffer::new();
     let mut config = Config::new(EthernetAddress(mac).into());
     config.random_seed = kodo_sys::machine::unique()?;
     let mut port = PacketDevice(&socket);
@@ -110,7 +110,7 @@ fn apply_lease(interface: &mut Interface, event: &Event<'_>) -> LeaseUpdate {
     let address = (lease.address.address().into(), lease.address.prefix_len());
     let seconds = option(packet, LEASE_TIME).map_or(0, u32::from_be_bytes);
     let end = boottime() + Duration::from_secs(seconds.into());
-    Some((Lease { address, router: router.map(IpAddr::from) }, end))
+    Some((DhcpLease { address, router: router.map(IpAddr::from) }, end))
 }
 
 fn now() -> Instant {
@@ -177,8 +177,8 @@ impl TxToken for PacketDevice<'_> {
 mod tests {
     use std::net::UdpSocket;
 
-    use kodo_sys::filter::Traffic;
-    use kodo_sys::netlink::Route;
+    use kodo_sys::filter::FrameClass;
+    use kodo_sys::netlink::RouteSocket;
     use kodo_sys::{link, process, seqpacket};
 
     use super::*;
@@ -201,13 +201,13 @@ mod tests {
         }
         kodo_tests_support::skip::in_thread(|| {
             process::unshare_network().unwrap();
-            Route::open(SOON).unwrap().request(link::SET, 0, &link::up(1)).unwrap();
+            RouteSocket::open(SOON).unwrap().request(link::SET, 0, &link::up(1)).unwrap();
             let server = UdpSocket::bind("0.0.0.0:67").unwrap();
             server.set_read_timeout(Some(SOON)).unwrap();
             let (ours, theirs) = seqpacket::pair().unwrap();
             let mut pid1 = Link::new(ours);
             let end = boottime() + Duration::from_millis(300);
-            let socket = PacketSocket::open(1, Traffic::Dhcp).unwrap();
+            let socket = PacketSocket::open(1, FrameClass::Dhcp).unwrap();
             pid1.send_with(&("a", [2_u8; 6], end), Some(kodo_sys::AsFd::as_fd(&socket))).unwrap();
             std::thread::spawn(|| drop(run(Link::new(theirs))));
             assert!(server.recv(&mut [0; PACKET]).unwrap() >= 300, "a relay may drop it");

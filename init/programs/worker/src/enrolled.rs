@@ -5,7 +5,7 @@ use std::path::Path;
 
 use kodo_config::{FileKind, secrets};
 use kodo_sys::efi;
-use kodo_sys::mount::{Guard, mount};
+use kodo_sys::mount::{MountRestrictions, mount};
 
 use crate::helpers::ModuleIndex;
 use crate::{Outcome, reader};
@@ -28,7 +28,7 @@ fn mount_efivars() -> Result<(), String> {
     let there = index.load_with_dependencies("efivarfs");
     there.map_err(|error| format!("module efivarfs: {error}"))?;
     // Fails if it is mounted already, which is fine.
-    let _ = mount("efivarfs", Path::new(efi::DIRECTORY), "", Guard::Strict);
+    let _ = mount("efivarfs", Path::new(efi::DIRECTORY), "", MountRestrictions::Strict);
     Ok(())
 }
 

@@ -12,7 +12,7 @@ use std::thread;
 use std::time::Duration;
 
 use kodo_engine::NodeId;
-use kodo_fence::levels::{self, PowerCommand, Step};
+use kodo_fence::levels::{self, DeviceResult, PowerCommand};
 use kodo_fence::{Device, Error, Permission, Power};
 use kodo_processes::channel::Link;
 use kodo_processes::fence::{FencedNode, FromFence, ToFence};
@@ -152,7 +152,7 @@ fn check_regularly(changed: &Receiver<Nodes>, interval: Duration, answers: &Chan
 /// Checks that a node's BMCs answer, and with `privileges` that none would refuse to fence it.
 fn check(devices: &[Device], privileges: bool) -> Result<(), String> {
     let denied_fails = |(step, permission)| match permission {
-        Permission::Denied => Step { result: Err(Error::Forbidden), ..step },
+        Permission::Denied => DeviceResult { result: Err(Error::Forbidden), ..step },
         Permission::Granted | Permission::Unknown => step,
     };
     let steps = if privileges {
@@ -165,7 +165,7 @@ fn check(devices: &[Device], privileges: bool) -> Result<(), String> {
 }
 
 /// What failed, with the name of the controller.
-fn failures(steps: &[Step<'_>]) -> impl Iterator<Item = String> {
+fn failures(steps: &[DeviceResult<'_>]) -> impl Iterator<Item = String> {
     steps.iter().filter_map(|step| {
         let error = step.result.as_ref().err()?;
         Some(format!("{}: {error}", step.device))

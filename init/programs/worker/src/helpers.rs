@@ -27,7 +27,7 @@ use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use kodo_node::io::Exit;
-use kodo_sys::process::Ended;
+use kodo_sys::process::ProcessExit;
 
 /// Runs the calling test again in a process of its own, and returns true. In that process, returns
 /// false.
@@ -74,17 +74,19 @@ fn replace(path: &Path, content: &[u8], mode: u32) -> std::io::Result<()> {
 pub(crate) const SELF: &str = "/proc/self/exe";
 
 /// Converts a process's exit status to the type that the node uses.
-pub(crate) fn exit(ended: Ended) -> Exit {
+pub(crate) fn exit(ended: ProcessExit) -> Exit {
     match ended {
-        Ended::Code(code) => Exit::Code(code),
-        Ended::Signal(signal) => Exit::Signal(signal),
+        ProcessExit::Code(code) => Exit::Code(code),
+        ProcessExit::Signal(signal) => Exit::Signal(signal),
     }
 }
 
 /// The [`Unserved`](kodo_node::io::Unserved) value of one balancer or route whose servers have no
 /// known state: possibly unserved, but not certainly. Its timing comes from the health check.
-pub(crate) fn unknown_servers(check: &kodo_settings::balancer::Check) -> kodo_node::io::Unserved {
-    kodo_node::io::Unserved {
+pub(crate) fn unknown_servers(
+    check: &kodo_settings::balancer::Check,
+) -> kodo_node::io::UnservedCounts {
+    kodo_node::io::UnservedCounts {
         certainly: 0,
         possibly: 1,
         round: check.interval + check.timeout,

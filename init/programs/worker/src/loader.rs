@@ -10,12 +10,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use kodo_config::cluster::{self, Cluster, Mac, ServiceKind};
-use kodo_config::start::{self, Start};
+use kodo_config::start::{self, ImageStartSettings};
 use kodo_config::{Bundle, FileKind, secrets};
 use kodo_node::WITNESS_PORT;
 use kodo_processes::admin::ActiveConfiguration;
 use kodo_processes::channel::{Link, memory};
-use kodo_processes::loader::{Boot, FromLoader};
+use kodo_processes::loader::{BootSettings, FromLoader};
 use kodo_processes::spawn;
 use kodo_sealed::files;
 use kodo_sealed::files::Listing;
@@ -23,10 +23,10 @@ use kodo_sealed::root::{self, Roots};
 use kodo_settings::image::{ENROLLED, PARAMETER};
 use kodo_sys::beneath::ConfinedDir;
 use kodo_sys::cmdline;
-use kodo_sys::confine::Access;
+use kodo_sys::confine::FileAccessRights;
 use kodo_sys::filter::DHCP_CLIENT;
 
-use crate::reader::history::Deploys;
+use crate::reader::history::ActiveDeploys;
 use crate::reader::versions::Versions;
 use crate::reader::{self, RunningConfiguration};
 use crate::setup::{self, Starts};
@@ -69,7 +69,7 @@ pub(crate) fn run(mut pid1: Link) -> Outcome {
         witness: read(FileKind::Witness, "witness"),
     };
     std::env::set_current_dir(DIRECTORY)?;
-    spawn::jail(Access::Read)?;
+    spawn::jail(FileAccessRights::Read)?;
     if let Err(why) = load(&machine, &mut pid1) {
         pid1.send(&FromLoader::Failed(reader::shortened(why.to_string())))?;
     }
@@ -97,7 +97,7 @@ pub fn settings(
     cluster: &Cluster,
     position: usize,
     has_kodo_img: bool,
-) -> Outcome<(Boot, Result<std::os::fd::OwnedFd, String>)> {
+) -> Outcome<(BootSettings, Result<std::os::fd::OwnedFd, String>)> {
     let node = &cluster.nodes[position];
     let mut config = cluster.node(&node.name)?;
     config.engine.keeps_state |= has_kodo_img && setup::state_partition_is_free(cluster, position);
@@ -110,9 +110,9 @@ pub fn settings(
     ];
     let listings = read_listings(cluster);
     let active = image_configuration(&listings, config.engine.file_hash);
-    let deploys = Deploys::of_image(listings);
+    let deploys = ActiveDeploys::of_image(listings);
     let versions = Versions::new(cluster, read_roots(cluster), &active.files);
-    let boot = Boot {
+    let boot = BootSettings {
         cluster: cluster.name.clone(),
         plan,
         active: ActiveConfiguration {
@@ -221,7 +221,7 @@ fn read_starts(cluster: &Cluster) -> Result<Starts, String> {
     let read = |name: &str| {
         let path = format!("{}/{name}", start::DIRECTORY);
         let bytes = fs::read(jailed(&path)).map_err(|error| error.to_string());
-        let start = bytes.and_then(|bytes| Start::from_bytes(&bytes));
+        let start = bytes.and_then(|bytes| ImageStartSettings::from_bytes(&bytes));
         start.map_err(|why| format!("{path}: {why}"))
     };
     services.map(|service| Ok((service.name.clone(), read(&service.name)?))).collect()

@@ -20,15 +20,15 @@ use kodo_engine::Key;
 use kodo_processes::admin::{ActiveConfiguration, FILE_TEXT};
 use kodo_processes::channel::memory::{content, share};
 use kodo_processes::channel::{DATAGRAM, Link};
-use kodo_processes::reader::{FromReader, Part, Read, Source, ToReader};
+use kodo_processes::reader::{ChangeSource, ExtraResult, FromReader, ReadResult, ToReader};
 use kodo_sealed::bundle::OpenError;
 use kodo_sealed::manifest::{AnyChangeSet, Manifest};
 use kodo_sys::machine::random;
 use serde::{Deserialize, Serialize};
 
-use self::history::Deploys;
+use self::history::ActiveDeploys;
 use self::versions::Versions;
-use crate::helpers::files::plan::{Delivery, Plan};
+use crate::helpers::files::plan::{Plan, ServiceContent};
 use crate::setup::Starts;
 use crate::{Outcome, setup};
 
@@ -57,7 +57,7 @@ pub(crate) struct RunningConfiguration {
     /// How the image starts the services that have a root.
     pub(crate) starts: Starts,
     pub(crate) versions: Versions,
-    pub(crate) deploys: Deploys,
+    pub(crate) deploys: ActiveDeploys,
     /// Empty until a change is active.
     pub(crate) certificates: replaced::Certificates,
 }
@@ -75,8 +75,8 @@ struct NodeState {
 /// The result of reading a change.
 #[derive(Debug)]
 struct ParsedChange {
-    services: Vec<Delivery>,
-    read: Read,
+    services: Vec<ServiceContent>,
+    read: ReadResult,
     next_running: RunningConfiguration,
     update: AnyChangeSet,
     /// It was made for another image, and only its history is used. It stays on the disk as it is,
@@ -104,7 +104,7 @@ pub fn answer(link: &mut Link) -> Outcome {
         other => return Err(format!("no file came, but {other:?}").into()),
     };
     let sealed = content(sealed, kodo_sealed::LARGEST)?;
-    if source == Source::Image {
+    if source == ChangeSource::Image {
         let answer = match replaced::by_image(&known, sealed) {
             Ok((hash, changes)) => FromReader::Compared(hash, changes),
             Err(why) => FromReader::Refused(shortened(why.to_string())),
@@ -143,7 +143,7 @@ fn decode_running(memory: OwnedFd) -> Outcome<RunningConfiguration> {
 fn send_parts(
     known: &NodeState,
     made: &ParsedChange,
-    send: &mut dyn FnMut(Part, Vec<u8>) -> Outcome,
+    send: &mut dyn FnMut(ExtraResult, Vec<u8>) -> Outcome,
 ) -> Outcome {
     let ParsedChange { read, update, services, is_only_history, .. } = made;
     let image = &known.image.config.engine.keys;
@@ -171,9 +171,9 @@ fn send_parts(
             sealed: for_disk(update)?,
             sealed_without_files: for_disk(&without_files)?,
         };
-        send(Part::Files, postcard::to_allocvec(&plan)?)?;
+        send(ExtraResult::Files, postcard::to_allocvec(&plan)?)?;
     }
-    send(Part::Nodes, seal(update, &peer_key(image, &read.config.engine.keys))?)
+    send(ExtraResult::Nodes, seal(update, &peer_key(image, &read.config.engine.keys))?)
 }
 
 /// Derives the key that seals changes between nodes of one image. It comes from the `image` keys if
@@ -186,7 +186,7 @@ fn peer_key(image: &[Key], accepted: &[Key]) -> Key {
 
 /// Opens a sealed change with the keys for its `source`, validates it, and builds this node's new
 /// configuration. The error is the reason for refusing the change.
-fn read(known: &NodeState, sealed: Vec<u8>, source: Source) -> Outcome<ParsedChange> {
+fn read(known: &NodeState, sealed: Vec<u8>, source: ChangeSource) -> Outcome<ParsedChange> {
     let NodeState { node, image, running, active, .. } = known;
     let originals = &image.versions;
     let old = Cluster::of_bundle(&running.bundle, NAME).map_err(|items| error_text(&items))?;
@@ -194,12 +194,12 @@ fn read(known: &NodeState, sealed: Vec<u8>, source: Source) -> Outcome<ParsedCha
     let image = &image.config.engine.keys;
     // Open the change, and check its number against that of the active one.
     let (mut update, is_only_history) = match source {
-        Source::Operator => (AnyChangeSet::open(sealed, &old.keys, old.file_hash())?, false),
-        Source::Image => return Err("an image's configuration is only compared".into()),
-        Source::Disk => open_stored(known, sealed, image).ok_or(
+        ChangeSource::Operator => (AnyChangeSet::open(sealed, &old.keys, old.file_hash())?, false),
+        ChangeSource::Image => return Err("an image's configuration is only compared".into()),
+        ChangeSource::Disk => open_stored(known, sealed, image).ok_or(
             "it was applied to another image, which is normal after an update or a rollback",
         )?,
-        Source::Peer => {
+        ChangeSource::Peer => {
             let keys = [peer_key(image, &old.keys), kodo_sealed::peer_key(&old.keys)];
             open_stored(known, sealed, &keys).filter(|(_, is_only_history)| !is_only_history).ok_or(
                 "it is sealed for another image or other keys than this node's: run `kodo apply`",
@@ -209,7 +209,7 @@ fn read(known: &NodeState, sealed: Vec<u8>, source: Source) -> Outcome<ParsedCha
     let number = update.number().unwrap_or(active.number + 1);
     // A command may repeat its own change.
     let is_other = matches!(&update, AnyChangeSet::Listed(own) if Some(&own.key) != running.deploys.key.as_ref());
-    if source == Source::Operator
+    if source == ChangeSource::Operator
         && (number < active.number || (number == active.number && is_other))
     {
         return Err("another `kodo apply` has finished since this one began: check that your files are the newest, and repeat the command".into());
@@ -223,7 +223,7 @@ fn read(known: &NodeState, sealed: Vec<u8>, source: Source) -> Outcome<ParsedCha
     let new = Cluster::of_bundle(update.bundle(), NAME).map_err(|items| error_text(&items))?;
     let mut changes = new.changes_on(&booted, &old);
     // No node counts on a node that boots, so all of its keys may change.
-    if source == Source::Operator {
+    if source == ChangeSource::Operator {
         new.check_live_change(&old, &changes)?;
     }
     let position = new.node_by_name(node).ok_or("this node is not in it")?;
@@ -242,8 +242,10 @@ fn read(known: &NodeState, sealed: Vec<u8>, source: Source) -> Outcome<ParsedCha
         AnyChangeSet::Inline(_) => 0,
     };
     let deploys = match source {
-        Source::Operator => Deploys::applied(known, &mut update, &versions, &changes, began_at),
-        _ => Deploys::adopted(known, &mut update, &versions),
+        ChangeSource::Operator => {
+            ActiveDeploys::applied(known, &mut update, &versions, &changes, began_at)
+        }
+        _ => ActiveDeploys::adopted(known, &mut update, &versions),
     };
     let starts = versions.starts(running.starts.clone())?;
     let mut duties = setup::duties(&new, position, &config, &slots, &starts)?;
@@ -272,7 +274,7 @@ fn read(known: &NodeState, sealed: Vec<u8>, source: Source) -> Outcome<ParsedCha
         files.keys().filter(|name| files.get(*name) != active.files.get(*name)),
     );
     let changes = changes.iter().map(Change::to_string).chain(new_files);
-    let read = Read {
+    let read = ReadResult {
         settings,
         changes: fit_lines(&changes.collect::<Vec<String>>()),
         key_step: api::KeyStep::between(&old.keys, &new.keys),

@@ -17,7 +17,7 @@ use std::time::Duration;
 use kodo_config::cluster::{
     self, Agent, Cluster, Node, ProbeKind, Root, Service, ServiceKind, TlsMode,
 };
-use kodo_config::start::{COMMON_FILTER, FIRST_USER, Identity, Start};
+use kodo_config::start::{COMMON_FILTER, FIRST_USER, Identity, ImageStartSettings};
 use kodo_node::ServiceSlots;
 use kodo_node::io::{Line, Port, ServiceId};
 use kodo_processes::balancer::BalancerSetup;
@@ -25,7 +25,7 @@ use kodo_processes::dev::LineSetup;
 use kodo_processes::fence::FencedNode;
 use kodo_processes::plan::{Plan, RuntimeSettings};
 use kodo_processes::probe::{ProbeConfig, Target};
-use kodo_processes::sizes::Sizes;
+use kodo_processes::sizes::MachineLimits;
 use kodo_processes::svc::{APPLICATION_WEIGHT, RootSetup, ServiceSetup};
 use kodo_sealed::slot::{Uploads, signer};
 use kodo_settings::backup::Task;
@@ -44,7 +44,7 @@ fn id(position: usize) -> u8 {
 }
 
 /// How the image starts the services that have a root, by their names.
-pub(crate) type Starts = BTreeMap<String, Start>;
+pub(crate) type Starts = BTreeMap<String, ImageStartSettings>;
 
 /// Whether a node on a `kodo.img` may use that disk's state partition although its cluster file
 /// names none. It may unless the file uses the partition for something else.
@@ -164,7 +164,9 @@ fn service(
         filter: Some(COMMON_FILTER.to_owned()),
         low_port: service.has_low_port(),
         ports: ports::grant(cluster, service),
-        open_files: service.open_files.unwrap_or_else(|| Sizes::of_this_machine().open_files()),
+        open_files: service
+            .open_files
+            .unwrap_or_else(|| MachineLimits::of_this_machine().open_files()),
         node: node.name.clone(),
         bounds: service.bounds,
         weight: weight(cluster, node, service),
@@ -274,7 +276,7 @@ fn service_with_root(
             writable: root.writable.clone(),
             writable_size: root.layout.writable_size,
             shared_memory: root.shared_memory,
-            is_container: matches!(root.origin.get_ref(), cluster::Origin::Oci(_)),
+            is_container: matches!(root.origin.get_ref(), cluster::RootOrigin::Oci(_)),
             environment: launch.environment.into_iter().map(Into::into).collect(),
             watches_certificates: service.proxies_of.is_none() && service.backup.is_none(),
             stays_near_nic: service.proxies_of.is_some()
@@ -362,10 +364,10 @@ mod tests {
 
     #[test]
     fn a_service_with_a_root_is_started_in_it() {
-        let own = Start::default();
-        let named = Start {
+        let own = ImageStartSettings::default();
+        let named = ImageStartSettings {
             identity: Some(Identity { user: 33, group: 34, groups: vec![4] }),
-            ..Start::default()
+            ..ImageStartSettings::default()
         };
         let starts = Starts::from([("pages".to_owned(), named), ("balancer".to_owned(), own)]);
         let plan = planned(&starts).unwrap();
@@ -395,7 +397,10 @@ mod tests {
         let cluster = Cluster::parse("data.toml", &text, &kodo_config::no_files).unwrap();
         let starts = Starts::from([(
             "web".to_owned(),
-            Start { entrypoint: vec!["/records".to_owned()], ..Start::default() },
+            ImageStartSettings {
+                entrypoint: vec!["/records".to_owned()],
+                ..ImageStartSettings::default()
+            },
         )]);
         let plans = [0, 1].map(|at| {
             let config = cluster.node(&cluster.nodes[at].name).unwrap();
@@ -433,7 +438,10 @@ mod tests {
             );
             let starts = Starts::from([(
                 "postgresql".to_owned(),
-                Start { entrypoint: vec!["/a".into()], ..Start::default() },
+                ImageStartSettings {
+                    entrypoint: vec!["/a".into()],
+                    ..ImageStartSettings::default()
+                },
             )]);
             let plan = plan(&cluster, 0, &cluster.node("node1").unwrap(), &starts).unwrap();
             let store = &plan.volumes[0].as_ref().unwrap().store;

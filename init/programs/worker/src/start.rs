@@ -14,7 +14,7 @@ use std::process::Command;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
-use kodo_config::cluster::Layout;
+use kodo_config::cluster::ApplicationLayout;
 use kodo_settings::service::STARTER;
 use kodo_sys::ready;
 
@@ -47,9 +47,13 @@ pub(crate) fn run(arguments: &[String]) -> Result<Infallible, (u8, String)> {
     let Some((notifies, (hook, [program, rest @ ..]))) = parsed() else {
         return Err((1, "there is no program to run".to_owned()));
     };
-    for directory in std::fs::read_to_string(Layout::SEED_LIST).unwrap_or_default().lines() {
-        let filled =
-            seed::fill(Path::new(&format!("{}{directory}", Layout::SEEDS)), Path::new(directory));
+    for directory in
+        std::fs::read_to_string(ApplicationLayout::SEED_LIST).unwrap_or_default().lines()
+    {
+        let filled = seed::fill(
+            Path::new(&format!("{}{directory}", ApplicationLayout::SEEDS)),
+            Path::new(directory),
+        );
         filled
             .map_err(|error| (1, format!("persistent: {directory} cannot be filled: {error}")))?;
     }

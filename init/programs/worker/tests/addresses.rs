@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::pair::{CLUSTER, World, foreign_arp_reply};
 use kodo_config::Cluster;
 use kodo_engine::surface::Command;
-use kodo_node::io::{Action, Input, Port, Selection, Token, VipIndex};
+use kodo_node::io::{Action, AddressSubset, Input, Port, Token, VipIndex};
 use kodo_node::status::GroupState;
 
 const ONE: &str = "\"192.168.0.33/24\"";
@@ -90,7 +90,7 @@ fn addresses_of_a_list_come_and_go_and_nothing_stops() {
 #[test]
 fn a_vip_of_a_running_group_comes_and_goes_and_nothing_stops() {
     let mut pair = Pair::new(CLUSTER);
-    let bound = (0, Action::Bind(VipIndex(1), Selection::first(1)));
+    let bound = (0, Action::Bind(VipIndex(1), AddressSubset::first(1)));
     assert_eq!(pair.actions_after(|pair| pair.apply(&with_second_vip("192.168.0.34"))), [bound]);
     assert_eq!(pair.actions_after(|pair| pair.apply(CLUSTER)), [(0, Action::Unbind(VipIndex(1)))]);
 }
@@ -104,7 +104,7 @@ fn conflict_delays_only_the_added_vip() {
         assert_eq!(pair.world.actions, []);
         pair.world.run(SETTLE);
     });
-    assert_eq!(actions, [(0, Action::Bind(VipIndex(1), Selection::first(1)))]);
+    assert_eq!(actions, [(0, Action::Bind(VipIndex(1), AddressSubset::first(1)))]);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use kodo_config::Cluster;
 use kodo_engine::surface::Command;
 use kodo_node::Node;
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_node::io::{
     Action, Exit, GateSetting, Input, Line, LogLine, Output, Port, Request, ServiceId, Token,
 };
@@ -97,7 +97,7 @@ pub(crate) struct World {
     pub(crate) claims: Vec<(usize, bool)>,
     /// The nodes whose service was sent its reload signal.
     pub(crate) reloads: Vec<usize>,
-    pub(crate) tasks: Vec<kodo_node::trial::Task>,
+    pub(crate) tasks: Vec<kodo_node::trial::TrialTask>,
     /// The requests of each node to its helpers.
     pub(crate) actions: Vec<(usize, Action)>,
     /// Until then, the first node is cut off and removes no VIP, as while a driver resets its NIC.
@@ -174,7 +174,7 @@ impl World {
         self.handle_input(n, Input::Gate(true));
         let granted = Duration::from_secs(5);
         self.handle_input(n, Input::Watchdog { granted, name: "made-up timer", is_armed: true });
-        self.handle_input(n, Input::Note(&Class::INFO, "boot: a note of PID 1"));
+        self.handle_input(n, Input::Note(&LogClass::INFO, "boot: a note of PID 1"));
         let disk = self.disk.clone();
         self.handle_input(n, Input::StateFound([&disk, &[]]));
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::pair::World;
-use kodo_engine::surface::Fatal;
+use kodo_engine::surface::ResetReason;
 use kodo_node::ResetCause;
 use kodo_node::io::Input;
 use kodo_node::status::NodeRole;
@@ -62,7 +62,7 @@ fn guarded_group_avoids_a_node_whose_watchdog_is_not_armed() {
 fn notice_is_logged_once_and_only_if_it_is_authentic_and_current() {
     let mut world = settled(World::new());
     let notices =
-        world.nodes[0].as_mut().unwrap().reset_notices(ResetCause::Fatal(Fatal::HelperLost));
+        world.nodes[0].as_mut().unwrap().reset_notices(ResetCause::Fatal(ResetReason::HelperLost));
     let notices: Vec<_> = notices.map(|(port, frame)| (port, frame.to_vec())).collect();
     let is_logged = |world: &mut World, (port, frame): &(_, Vec<u8>)| {
         let lines = world.lines;

@@ -7,7 +7,9 @@ use kodo_engine::surface::Command;
 use kodo_engine::{GroupId, NodeId};
 use kodo_node::Node;
 use kodo_node::io::{Action, Exit, Input, ServiceId};
-use kodo_node::trial::{Check, Fault, Run, Subject, Task, TrialInput};
+use kodo_node::trial::{
+    CheckResult, DeliveryMethod, TrialFault, TrialInput, TrialSubject, TrialTask,
+};
 
 const WEB: ServiceId = ServiceId(0);
 const LONG: Duration = Duration::from_secs(30);
@@ -35,24 +37,26 @@ fn node(world: &mut World, n: usize) -> &mut Node {
     world.nodes[n].as_mut().unwrap()
 }
 
-const VERSION: Subject = Subject::Service(WEB, Run::Version { restarts: true });
+const VERSION: TrialSubject =
+    TrialSubject::Service(WEB, DeliveryMethod::Version { restarts: true });
 
 /// Answers the tasks of a trial on the first node, and returns its result if it has one.
-fn verdict(world: &mut World) -> Option<Result<bool, Option<Fault>>> {
+fn verdict(world: &mut World) -> Option<Result<bool, Option<TrialFault>>> {
     let mut verdict = None;
     while let Some(task) = world.tasks.pop() {
         match task {
-            Task::Check(token, _) => {
-                world.handle_input(0, Input::Trial(TrialInput::Checked(token, Check::Absent)));
+            TrialTask::Check(token, _) => {
+                world
+                    .handle_input(0, Input::Trial(TrialInput::Checked(token, CheckResult::Absent)));
             }
-            Task::Apply(token, _) => {
+            TrialTask::Apply(token, _) => {
                 world.handle_input(0, Input::Trial(TrialInput::Done(token, true)));
             }
-            Task::Pass(_, was_tried) => {
+            TrialTask::Pass(_, was_tried) => {
                 verdict = Some(Ok(was_tried));
                 world.handle_input(0, Input::Trial(TrialInput::Activated));
             }
-            Task::Undo(token, fault) => {
+            TrialTask::Undo(token, fault) => {
                 verdict = Some(Err(fault.map(|(_, fault)| fault)));
                 world.handle_input(0, Input::Trial(TrialInput::Done(token, true)));
             }
@@ -61,7 +65,7 @@ fn verdict(world: &mut World) -> Option<Result<bool, Option<Fault>>> {
     verdict
 }
 
-fn try_web(world: &mut World) -> Option<Result<bool, Option<Fault>>> {
+fn try_web(world: &mut World) -> Option<Result<bool, Option<TrialFault>>> {
     world.handle_input(0, Input::Trial(TrialInput::Try(VERSION)));
     verdict(world)
 }
@@ -112,7 +116,7 @@ fn crash_on_trial_is_rolled_back_without_a_failover() {
         actions(world, Duration::from_secs(3));
         world.handle_input(0, Input::Exited(crashed, Exit::Code(1)));
         assert!(
-            matches!(verdict(world), Some(Err(Some(Fault::Failed(service, _)))) if service == crashed)
+            matches!(verdict(world), Some(Err(Some(TrialFault::Failed(service, _)))) if service == crashed)
         );
         assert_eq!(actions(world, LONG), rollback);
         world.handle_input(0, Input::Exited(crashed, Exit::Code(1)));
@@ -142,7 +146,7 @@ fn move_at_any_time_leaves_no_service_held() {
 fn maintenance_refuses_a_trial_and_delays_a_restart() {
     let world = &mut group_of_three();
     world.command(0, Command::Maintenance(true));
-    assert_eq!(try_web(world), Some(Err(Some(Fault::Unmanaged))));
+    assert_eq!(try_web(world), Some(Err(Some(TrialFault::Unmanaged))));
     assert!(node(world, 0).mark_outdated(WEB) && !node(world, 1).mark_outdated(WEB));
     assert_eq!(actions(world, LONG), "");
     world.command(0, Command::Maintenance(false));

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use kodo_api::{self as api, Clock};
 use kodo_engine::surface::Level;
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_node::io::{Reply, Request};
 use kodo_settings::admin::TlsMode;
 use kodo_transport::tls::{Identity, Validity};
@@ -17,7 +17,7 @@ use crate::clock::now_ms;
 use crate::events::{ClientFaultLog, log_to_console};
 use crate::http::reply::Failure;
 use crate::lock::lock;
-use crate::node::Node;
+use crate::node::Pid1Connection;
 use crate::stores::journal::Journal;
 use crate::stores::load::LoadHistories;
 use crate::stores::peers::PeerStates;
@@ -27,7 +27,7 @@ use crate::{AdminConfig, haproxy, limits};
 /// State that all requests share.
 pub(crate) struct App {
     settings: Mutex<(Arc<AdminConfig>, Option<Arc<Tls>>)>,
-    pub(crate) node: Arc<Node>,
+    pub(crate) node: Arc<Pid1Connection>,
     pub(crate) events: Arc<ClientFaultLog>,
     /// Answers of the other nodes.
     pub(crate) peer_states: PeerStates,
@@ -50,7 +50,7 @@ pub(crate) struct Tls {
 }
 
 impl App {
-    pub(crate) fn new(config: AdminConfig, node: Arc<Node>) -> App {
+    pub(crate) fn new(config: AdminConfig, node: Arc<Pid1Connection>) -> App {
         let app = App {
             settings: Mutex::default(),
             events: Arc::new(ClientFaultLog::new(Arc::clone(&node))),
@@ -97,7 +97,9 @@ impl App {
     pub(crate) async fn log_command(&self, operator: &str, command: &str) {
         let mut text = format!("operator {operator}: {command}").replace(char::is_control, " ");
         text.truncate(text.floor_char_boundary(kodo_node::limits::LOG_TEXT));
-        self.node.note(Class::new(Level::Info, api::EventKind::Command, ""), text.trim_end()).await;
+        self.node
+            .note(LogClass::new(Level::Info, api::EventKind::Command, ""), text.trim_end())
+            .await;
     }
 
     pub(crate) fn tls(&self) -> Option<Arc<Tls>> {

@@ -4,8 +4,8 @@ use kodo_api as api;
 use kodo_api::{ErrorCode, OperatorCommand};
 use kodo_engine::surface::{Command, Refusal};
 use kodo_engine::{GroupId, NodeId};
-use kodo_node::io::{Refused, Reply, Request as Ask};
-use kodo_processes::admin::ToNode;
+use kodo_node::io::{Reply, Request as Ask, RequestRefusal};
+use kodo_processes::admin::FromAdmin;
 use kodo_settings::balancer::Endpoint;
 
 use crate::Name;
@@ -76,7 +76,7 @@ impl App {
         }
         self.log_command(operator, &format!("renew the certificate of {proxy}")).await;
         let Json(()) = done(
-            self.node.execute(|token| ToNode::Renew { token, proxy }, None).await?,
+            self.node.execute(|token| FromAdmin::Renew { token, proxy }, None).await?,
             "see `kodo log --warnings`",
         )?;
         let of = u8::try_from(self.config().nodes.len()).unwrap_or(u8::MAX);
@@ -95,7 +95,7 @@ impl App {
         let (nodes, disks, warning) = match self.node.ask(request).await? {
             Reply::Ok { nodes, disks } => (nodes, disks, String::new()),
             Reply::Open { nodes, disks, why } => (nodes, disks, why.as_str().to_owned()),
-            Reply::Refused(Refused::Engine(Refusal::NotStaged(node)))
+            Reply::Refused(RequestRefusal::Engine(Refusal::NotStaged(node)))
                 if let Some(name) = self.config().nodes.get(node.index()) =>
             {
                 return Err(Failure(api::Error::not_staged(name)));

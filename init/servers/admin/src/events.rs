@@ -6,11 +6,11 @@
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use tokio::time::sleep;
 
 use crate::limits;
-use crate::node::Node;
+use crate::node::Pid1Connection;
 
 /// Events that clients cause and that an administrator should know about.
 #[derive(Clone, Copy, Debug)]
@@ -59,11 +59,11 @@ struct FaultCount {
 #[derive(Debug)]
 pub(crate) struct ClientFaultLog {
     counts: [Mutex<FaultCount>; 2],
-    node: Arc<Node>,
+    node: Arc<Pid1Connection>,
 }
 
 impl ClientFaultLog {
-    pub(crate) fn new(node: Arc<Node>) -> ClientFaultLog {
+    pub(crate) fn new(node: Arc<Pid1Connection>) -> ClientFaultLog {
         ClientFaultLog { counts: Default::default(), node }
     }
 
@@ -89,7 +89,7 @@ impl ClientFaultLog {
                 };
                 what.text(count, last)
             };
-            self.node.note(Class::WARN, &format!("admin: {text}")).await;
+            self.node.note(LogClass::WARN, &format!("admin: {text}")).await;
             sleep(limits::LOG_PAUSE).await;
         }
     }

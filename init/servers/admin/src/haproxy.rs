@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use kodo_api::{Balancer, Server, ServerState};
 use kodo_generators::haproxy::server_name;
 use kodo_probe::haproxy;
-use kodo_probe::haproxy::{Info, Row, Servers};
+use kodo_probe::haproxy::{Row, ServerTable, WorkerInfo};
 use tokio::time::timeout;
 
 use crate::{ProxyInstance, limits};
@@ -33,15 +33,15 @@ pub(crate) fn add_use(route: &mut Balancer, used: &ServerUse) {
 }
 
 /// The state of one HAProxy, if it runs on this node and answers.
-pub(crate) async fn info(proxy: &ProxyInstance) -> Option<Info> {
+pub(crate) async fn info(proxy: &ProxyInstance) -> Option<WorkerInfo> {
     timeout(limits::PROXY_TIMEOUT, haproxy::info(proxy.port)).await.ok()?
 }
 
 /// The routes of one HAProxy; none if it does not run on this node.
 pub(crate) async fn routes(proxy: &ProxyInstance) -> Vec<Balancer> {
     let both = async {
-        let newest = Servers::of(proxy.port).await.ok()?;
-        Some((newest, Servers::of_old_workers(proxy.port).await))
+        let newest = ServerTable::of(proxy.port).await.ok()?;
+        Some((newest, ServerTable::of_old_workers(proxy.port).await))
     };
     // A server that is missing from the table stays unknown.
     let both = timeout(limits::PROXY_TIMEOUT, both).await;
@@ -50,7 +50,7 @@ pub(crate) async fn routes(proxy: &ProxyInstance) -> Vec<Balancer> {
     let open = |row: Row<'_>| row.get("scur").parse().unwrap_or(0);
     let mut rows = BTreeMap::new();
     rows.extend(newest.rows().map(|(names, row)| (names, (row, open(row)))));
-    for (names, row) in old.iter().flat_map(Servers::rows) {
+    for (names, row) in old.iter().flat_map(ServerTable::rows) {
         rows.entry(names).and_modify(|(_, connections)| *connections += open(row));
     }
     let mut routes = proxy.routes.clone();

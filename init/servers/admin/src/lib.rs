@@ -47,7 +47,7 @@ pub fn run(
 ) -> Result<Infallible, Error> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        let node = Arc::new(node::Node::new(fd, kernel_log)?);
+        let node = Arc::new(node::Pid1Connection::new(fd, kernel_log)?);
         let app = Arc::new(App::new(config, Arc::clone(&node)));
         serve::start(&app);
         tokio::spawn(pollers::journal::collect(Arc::clone(&app)));

@@ -10,29 +10,29 @@ use std::time::Duration;
 
 use axum::body::Bytes;
 use kodo_api::{self as api, Device, FileRefused, Slots};
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_node::io::{Reply, Request, Token};
 use kodo_processes::admin as relay;
-use kodo_processes::admin::{FileRead, FromNode, ToNode};
+use kodo_processes::admin::{FileRead, FromAdmin, FromNode};
 use kodo_processes::channel::memory::share;
 use kodo_processes::channel::{Channel, DATAGRAM};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use crate::lock::lock;
-use crate::stores::output::Outputs;
+use crate::stores::output::OutputStore;
 use crate::{AdminConfig, limits};
 
 /// The connection to PID 1.
 #[derive(Debug)]
-pub(crate) struct Node {
+pub(crate) struct Pid1Connection {
     channel: Channel,
     pending: Mutex<PendingRequests>,
     facts: Mutex<NodeFacts>,
     /// The engine's configuration without its keys, for predictions.
     pub(crate) engine: Mutex<Option<Box<kodo_engine::Config>>>,
-    pub(crate) output: Mutex<Outputs>,
-    pub(crate) drops: Mutex<crate::stores::drops::Drops>,
+    pub(crate) output: Mutex<OutputStore>,
+    pub(crate) drops: Mutex<crate::stores::drops::DroppedPackets>,
     pub(crate) disks: Mutex<crate::stores::disks::Disks>,
     /// By the index of each NIC in use.
     pub(crate) queues: Mutex<std::collections::BTreeMap<u32, kodo_api::NetQueues>>,
@@ -57,7 +57,7 @@ pub(crate) struct NodeFacts {
     /// The use of the services' limits.
     pub(crate) limits: Vec<api::Limit>,
     /// The state of the balancers.
-    pub(crate) balancing: relay::Balancing,
+    pub(crate) balancing: relay::BalancerStates,
     /// The bonds that have lost members.
     pub(crate) bonds: Vec<api::DegradedBond>,
     pub(crate) acme: Vec<api::AcmeCertificate>,
@@ -85,11 +85,11 @@ pub(crate) enum NoAnswer {
     Silent,
 }
 
-impl Node {
-    pub(crate) fn new(fd: OwnedFd, kernel_log: Option<OwnedFd>) -> io::Result<Node> {
+impl Pid1Connection {
+    pub(crate) fn new(fd: OwnedFd, kernel_log: Option<OwnedFd>) -> io::Result<Pid1Connection> {
         let (pending, facts, engine, drops, queues, stored) = Default::default();
-        let output = Mutex::new(Outputs::new(kernel_log));
-        Ok(Node {
+        let output = Mutex::new(OutputStore::new(kernel_log));
+        Ok(Pid1Connection {
             channel: Channel::new(fd)?,
             pending,
             facts,
@@ -102,12 +102,12 @@ impl Node {
         })
     }
 
-    /// Adds a line to the node's log. If PID 1 is gone, [`Node::receive_until_new_settings`]
-    /// notices.
-    pub(crate) async fn note(&self, class: Class, text: &str) {
+    /// Adds a line to the node's log. If PID 1 is gone,
+    /// [`Pid1Connection::receive_until_new_settings`] notices.
+    pub(crate) async fn note(&self, class: LogClass, text: &str) {
         if let Ok(text) = text.try_into()
             && let Ok(datagram) =
-                kodo_processes::channel::encode(&ToNode::Note(class, text), &mut [0; 1024])
+                kodo_processes::channel::encode(&FromAdmin::Note(class, text), &mut [0; 1024])
         {
             let _ = self.channel.send(datagram).await;
         }
@@ -116,7 +116,7 @@ impl Node {
     /// Asks PID 1 to write these events to the state partition.
     pub(crate) async fn store(&self, events: &[u8]) {
         if let (Ok(memory), Ok(datagram)) =
-            (share(events), kodo_processes::channel::encode(&ToNode::Journal, &mut [0; 8]))
+            (share(events), kodo_processes::channel::encode(&FromAdmin::Journal, &mut [0; 8]))
         {
             let _ = self.channel.send_with(datagram, &memory).await;
         }
@@ -126,7 +126,7 @@ impl Node {
     /// process.
     pub(crate) async fn send_with_descriptor(
         &self,
-        message: &ToNode,
+        message: &FromAdmin,
         channel: OwnedFd,
     ) -> io::Result<()> {
         self.channel
@@ -136,7 +136,7 @@ impl Node {
 
     /// Sends a request and waits for the answer.
     pub(crate) async fn ask(&self, request: Request) -> Result<Reply, NoAnswer> {
-        let message = |token| ToNode::Ask { token, request };
+        let message = |token| FromAdmin::Ask { token, request };
         match self.exchange(message, None, limits::NODE_TIMEOUT).await? {
             FromNode::Reply { reply, .. } => Ok(*reply),
             _ => Err(NoAnswer::Silent),
@@ -160,7 +160,7 @@ impl Node {
     /// did not carry it out.
     pub(crate) async fn execute(
         &self,
-        message: impl FnOnce(Token) -> ToNode,
+        message: impl FnOnce(Token) -> FromAdmin,
         bytes: Option<&[u8]>,
     ) -> Result<Result<(), String>, NoAnswer> {
         let limit = limits::FILE_TIMEOUT + api::transfer_time(bytes.map_or(0, <[u8]>::len));
@@ -173,7 +173,7 @@ impl Node {
     /// Sends PID 1 a sealed message, and returns the sealed answer or the refusal.
     pub(crate) async fn transfer(
         &self,
-        message: impl FnOnce(Token) -> ToNode,
+        message: impl FnOnce(Token) -> FromAdmin,
         sealed: &[u8],
     ) -> Result<Result<Bytes, String>, NoAnswer> {
         let limit = limits::FILE_TIMEOUT + api::transfer_time(sealed.len());
@@ -183,7 +183,7 @@ impl Node {
     /// The same, with this time limit.
     pub(crate) async fn transfer_within(
         &self,
-        message: impl FnOnce(Token) -> ToNode,
+        message: impl FnOnce(Token) -> FromAdmin,
         sealed: &[u8],
         limit: Duration,
     ) -> Result<Result<Bytes, String>, NoAnswer> {
@@ -199,7 +199,7 @@ impl Node {
     /// verdict.
     pub(crate) async fn submit_change(
         &self,
-        message: impl FnOnce(Token) -> ToNode,
+        message: impl FnOnce(Token) -> FromAdmin,
         sealed: &[u8],
     ) -> Result<Result<FileRead, FileRefused>, NoAnswer> {
         let limit = limits::FILE_TIMEOUT + api::MOST_EXTRA_TIME;
@@ -212,7 +212,7 @@ impl Node {
     /// Like `exchange_with`, but copies `bytes` into shared memory first.
     async fn exchange(
         &self,
-        message: impl FnOnce(Token) -> ToNode,
+        message: impl FnOnce(Token) -> FromAdmin,
         bytes: Option<&[u8]>,
         limit: Duration,
     ) -> Result<FromNode, NoAnswer> {
@@ -223,7 +223,7 @@ impl Node {
     /// Sends a message with a new token, and waits up to `limit` for the answer with that token.
     async fn exchange_with(
         &self,
-        message: impl FnOnce(Token) -> ToNode,
+        message: impl FnOnce(Token) -> FromAdmin,
         memory: Option<&OwnedFd>,
         limit: Duration,
     ) -> Result<FromNode, NoAnswer> {
@@ -349,7 +349,7 @@ fn content(memory: OwnedFd) -> io::Result<Bytes> {
 
 /// The place of an open request. It is freed however the wait ends.
 struct RequestGuard<'n> {
-    node: &'n Node,
+    node: &'n Pid1Connection,
     token: u32,
 }
 

@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use crate::app::App;
 use crate::clock::{now_ms, uptime_ms};
 use crate::haproxy::ServerUse;
-use crate::http::access::Member;
+use crate::http::access::AuthenticatedNode;
 use crate::http::extract::{Parameters, Shared};
 use crate::http::members;
 use crate::http::reply::Failure;
@@ -90,7 +90,7 @@ pub(crate) fn own(app: &App, status: &api::Status) -> NodeReport {
 /// Handles another node's request for a sealed report.
 pub(crate) async fn answer(
     State(app): Shared,
-    _: Member,
+    _: AuthenticatedNode,
     Parameters(question): Parameters<ReportQuery>,
 ) -> Result<Vec<u8>, Failure> {
     app.fetch_own_events().await;

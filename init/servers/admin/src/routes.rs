@@ -28,14 +28,14 @@ use serde::Deserialize;
 use tokio::time::timeout;
 
 use crate::app::App;
-use crate::http::access::{Member, Operator, OperatorOrMember};
+use crate::http::access::{AuthenticatedNode, Operator, OperatorOrMember};
 use crate::http::extract::{JsonBody, RawBody, Shared, invalid_json, unreadable_body};
 use crate::http::gate::Transport;
 use crate::http::reply::{Answer, Failure, Json, done};
 use crate::http::{content_length, members};
 use crate::limits;
 use crate::node::NoAnswer;
-use kodo_processes::admin::ToNode;
+use kodo_processes::admin::FromAdmin;
 
 /// Routes that stay on plain HTTP: a node that missed the change to TLS gets it there. What they
 /// carry is sealed, or no secret.
@@ -113,7 +113,7 @@ async fn status(State(app): Shared, _: Operator) -> Answer<api::Status> {
 }
 
 /// Reports this node's active configuration to another node.
-async fn active(State(app): Shared, _: Member) -> Answer<api::PeerReport> {
+async fn active(State(app): Shared, _: AuthenticatedNode) -> Answer<api::PeerReport> {
     let active = app.node.facts().active.clone().ok_or(NoAnswer::Silent)?;
     let degraded_bonds = app.node.facts().bonds.clone();
     Ok(Json(api::PeerReport { active, release: app.config().release.clone(), degraded_bonds }))
@@ -179,7 +179,7 @@ async fn volume(
     Operator(operator): Operator,
     JsonBody(order): JsonBody<api::VolumeOrder>,
 ) -> Answer<()> {
-    let result = app.node.execute(|token| ToNode::Volume { token, operator, order }, None);
+    let result = app.node.execute(|token| FromAdmin::Volume { token, operator, order }, None);
     done(result.await?, "`kodo volume NAME` shows it on every node")
 }
 
@@ -196,8 +196,8 @@ async fn submit_change(
     RawBody(file): RawBody,
 ) -> Answer<api::FileRead> {
     let message = |token| match path.path() {
-        api::IMAGE_DIFF => ToNode::ImageFile { token, operator },
-        path => ToNode::File { token, operator, stage: path == api::FILE },
+        api::IMAGE_DIFF => FromAdmin::ImageFile { token, operator },
+        path => FromAdmin::File { token, operator, stage: path == api::FILE },
     };
     let read = app.node.submit_change(message, &file).await??;
     Ok(Json(api::FileRead {
@@ -212,7 +212,7 @@ async fn submit_change(
 async fn enrol(State(app): Shared, Operator(operator): Operator) -> Answer<()> {
     app.log_command(&operator, "store the keys in the firmware").await;
     let hint = "without enrolled keys, this machine must boot from its own disk or USB drive, or from files that contain the keys";
-    done(app.node.execute(ToNode::Enrol, None).await?, hint)
+    done(app.node.execute(FromAdmin::Enrol, None).await?, hint)
 }
 
 async fn not_found() -> Failure {

@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::app::{App, Tls};
 use crate::events::{ClientFault, log_to_console};
-use crate::http::gate::{Connections, Peer, Transport};
+use crate::http::gate::{Connections, RequestSender, Transport};
 use crate::lock::lock;
 use crate::{limits, routes};
 
@@ -115,7 +115,7 @@ async fn negotiate(
     stream: TcpStream,
     tls: Option<Arc<Tls>>,
     transport: Transport,
-    peer: Peer,
+    peer: RequestSender,
     router: Router,
 ) -> Option<()> {
     // TLS sends head and body of an answer in several writes.

@@ -11,9 +11,9 @@ use kodo_admin::{self as admin, AdminConfig, limits};
 use kodo_api::{self as api, FileRefused};
 use kodo_engine::surface::{Command, Level, Refusal};
 use kodo_engine::{GroupId, NodeId, NodeSet, Now};
-use kodo_node::io::{Drill, Halt, LogLine, Refused, Reply, Request};
+use kodo_node::io::{Drill, HaltAction, LogLine, Reply, Request, RequestRefusal};
 use kodo_processes::admin as relay;
-use kodo_processes::admin::{FileRead, FromNode, ToNode};
+use kodo_processes::admin::{FileRead, FromAdmin, FromNode};
 use kodo_processes::channel::DATAGRAM;
 use serde_json::json;
 
@@ -133,7 +133,7 @@ fn drills_and_halts_reach_pid1() {
         assert_eq!(child.post("/v1/drill", &json!({ "kind": kind }).to_string()).0, 200);
         child.assert_request(&Request::Drill { drill, operator: operator() });
     }
-    for (kind, halt) in [("power-off", Halt::PowerOff), ("reboot", Halt::Reboot)] {
+    for (kind, halt) in [("power-off", HaltAction::PowerOff), ("reboot", HaltAction::Reboot)] {
         assert_eq!(child.post("/v1/halt", &json!({ "kind": kind }).to_string()).0, 200);
         child.assert_request(&Request::Halt { halt, operator: operator() });
     }
@@ -153,15 +153,15 @@ fn pending_command_returns_a_warning() {
 #[test]
 fn refusals_have_a_status_and_a_hint() {
     for (refused, status) in [
-        (Refused::Engine(Refusal::Unknown), 404),
-        (Refused::Engine(Refusal::NotMember), 409),
-        (Refused::Engine(Refusal::NotEligible), 409),
-        (Refused::Engine(Refusal::PeerAlive), 409),
-        (Refused::Engine(Refusal::Frozen), 409),
-        (Refused::Engine(Refusal::Untouched), 409),
-        (Refused::Engine(Refusal::Blocked), 409),
-        (Refused::Engine(Refusal::NotNow), 409),
-        (Refused::DrillsForbidden, 403),
+        (RequestRefusal::Engine(Refusal::Unknown), 404),
+        (RequestRefusal::Engine(Refusal::NotMember), 409),
+        (RequestRefusal::Engine(Refusal::NotEligible), 409),
+        (RequestRefusal::Engine(Refusal::PeerAlive), 409),
+        (RequestRefusal::Engine(Refusal::Frozen), 409),
+        (RequestRefusal::Engine(Refusal::Untouched), 409),
+        (RequestRefusal::Engine(Refusal::Blocked), 409),
+        (RequestRefusal::Engine(Refusal::NotNow), 409),
+        (RequestRefusal::DrillsForbidden, 403),
     ] {
         let child = AdminProcess::new(move |_| Some(Reply::Refused(refused)));
         let (got, body) = child.post("/v1/takeover-anyway", "");
@@ -296,7 +296,7 @@ fn a_late_answer_is_not_given_to_the_next_question() {
         let mut buffer = vec![0; DATAGRAM];
         let mut open = Vec::new();
         while let Ok(length @ 1..) = pid1.recv(&mut buffer) {
-            let Ok(ToNode::Ask { token, request }) =
+            let Ok(FromAdmin::Ask { token, request }) =
                 kodo_processes::channel::decode(&buffer[..length])
             else {
                 continue;
@@ -321,13 +321,13 @@ fn a_late_answer_is_not_given_to_the_next_question() {
 
 #[test]
 fn admin_process_answers_pings() {
-    let (told, hears) = std::sync::mpsc::channel();
+    let (datagram, hears) = std::sync::mpsc::channel();
     let _child = AdminProcess::with(move |pid1, _| {
         let mut buffer = [0; 8];
         pid1.send(kodo_processes::channel::PING).unwrap();
         let length = pid1.recv(&mut buffer).unwrap();
         // Pass the socket along: without it the child would end.
-        told.send((buffer[..length].to_vec(), pid1)).unwrap();
+        datagram.send((buffer[..length].to_vec(), pid1)).unwrap();
     });
     let (said, _pid1) = hears.recv().unwrap();
     assert_eq!(said, kodo_processes::channel::PING);
@@ -441,13 +441,13 @@ fn an_address_that_is_not_there_yet_is_waited_for() {
 fn pid1_with_verdict(
     verdict: Result<FileRead, FileRefused>,
 ) -> (AdminProcess, std::sync::mpsc::Receiver<(bool, Vec<u8>)>) {
-    let (keeps, kept) = std::sync::mpsc::channel();
+    let (file_sender, handed_files) = std::sync::mpsc::channel();
     let child = AdminProcess::with(move |pid1, _| {
         pid1.set_read_timeout(None).unwrap();
         let channel = kodo_sys::seqpacket::Channel::from_fd(pid1.into());
         let mut buffer = vec![0; DATAGRAM];
         while let Ok(received) = channel.receive_waiting(&mut buffer) {
-            let Ok(ToNode::File { token, operator, stage }) =
+            let Ok(FromAdmin::File { token, operator, stage }) =
                 kodo_processes::channel::decode(&buffer[..received.len])
             else {
                 return;
@@ -457,7 +457,7 @@ fn pid1_with_verdict(
             let mut bytes = Vec::new();
             std::io::Seek::rewind(&mut file).unwrap();
             std::io::Read::read_to_end(&mut file, &mut bytes).unwrap();
-            keeps.send((stage, bytes)).unwrap();
+            file_sender.send((stage, bytes)).unwrap();
             let verdict = verdict.clone();
             let mut buffer = vec![0; DATAGRAM];
             let answer = FromNode::File { token, verdict };
@@ -465,7 +465,7 @@ fn pid1_with_verdict(
             channel.send(answer, None).unwrap();
         }
     });
-    (child, kept)
+    (child, handed_files)
 }
 
 #[test]
@@ -477,7 +477,7 @@ fn a_file_goes_to_pid_1_unread() {
         staged: true,
         key_step: Some(kodo_api::KeyStep::Swap),
     };
-    let (child, kept) = pid1_with_verdict(Ok(read));
+    let (child, handed_files) = pid1_with_verdict(Ok(read));
     let sealed = "not even this child knows what it is ".repeat(1000);
     for (path, stage) in [("/v1/file", true), ("/v1/file/diff", false)] {
         let (status, answer) = child.post(path, &sealed);
@@ -491,22 +491,23 @@ fn a_file_goes_to_pid_1_unread() {
                 "key_step": "swap",
             })
         );
-        assert_eq!(kept.recv().unwrap(), (stage, sealed.clone().into_bytes()));
+        assert_eq!(handed_files.recv().unwrap(), (stage, sealed.clone().into_bytes()));
     }
     let (status, answer) = child.post("/v1/file", &"x".repeat(limits::FILE + 1));
     assert_eq!(status, 413);
     assert!(answer["error"].as_str().unwrap().contains("4325376 bytes"), "{answer}");
     assert_eq!(child.call("POST", "/v1/file", None, &sealed).0, 401);
-    assert!(kept.try_recv().is_err(), "what is refused here goes nowhere");
+    assert!(handed_files.try_recv().is_err(), "what is refused here goes nowhere");
 }
 
-/// A PID 1 that reports this active configuration, and passes on the messages that it receives.
+/// A mock of PID 1 that reports the configuration `active`, with `update` attached. It refuses each
+/// file that is handed to it. The receiver gets the sending node's name and the file's bytes.
 fn recording_pid1(
     active: relay::ActiveConfiguration,
     update: Option<Vec<u8>>,
     others: admin::OtherNodes,
 ) -> (AdminProcess, std::sync::mpsc::Receiver<(String, Vec<u8>)>) {
-    let (keeps, kept) = std::sync::mpsc::channel();
+    let (file_sender, handed_files) = std::sync::mpsc::channel();
     let child = AdminProcess::with_peers(others, move |pid1, _| {
         pid1.set_read_timeout(None).unwrap();
         let channel = kodo_sys::seqpacket::Channel::from_fd(pid1.into());
@@ -517,19 +518,20 @@ fn recording_pid1(
             memory.write_all(&bytes).unwrap();
             memory
         });
-        let told = kodo_processes::channel::encode(&FromNode::Active(active), &mut buffer).unwrap();
+        let datagram =
+            kodo_processes::channel::encode(&FromNode::Active(active), &mut buffer).unwrap();
         let memory = memory.as_ref().map(std::os::fd::AsFd::as_fd);
-        channel.send(told, memory).unwrap();
+        channel.send(datagram, memory).unwrap();
         while let Ok(received) = channel.receive_waiting(&mut buffer) {
             let message = kodo_processes::channel::decode(&buffer[..received.len]);
-            let Ok(ToNode::Handed { token, node }) = message else {
+            let Ok(FromAdmin::Handed { token, node }) = message else {
                 continue;
             };
             let mut bytes = Vec::new();
             let mut file = std::fs::File::from(received.descriptor.unwrap());
             std::io::Seek::rewind(&mut file).unwrap();
             file.read_to_end(&mut bytes).unwrap();
-            keeps.send((node.as_str().to_owned(), bytes)).unwrap();
+            file_sender.send((node.as_str().to_owned(), bytes)).unwrap();
             let verdict = Err(FileRefused::Wrong("no".to_owned()));
             let answer = FromNode::File { token, verdict };
             channel
@@ -537,7 +539,7 @@ fn recording_pid1(
                 .unwrap();
         }
     });
-    (child, kept)
+    (child, handed_files)
 }
 
 #[test]
@@ -563,8 +565,8 @@ fn an_update_that_a_node_missed_comes_from_another_one() {
         nodes: vec![(name("node2"), vec![ahead.address.ip()])],
         ..alone("never sent")
     };
-    let (_behind, kept) = recording_pid1(active(4, 40), None, others);
-    assert_eq!(kept.recv().unwrap(), ("node2".to_owned(), update));
+    let (_behind, handed_files) = recording_pid1(active(4, 40), None, others);
+    assert_eq!(handed_files.recv().unwrap(), ("node2".to_owned(), update));
     // An operator's token is not valid for a node, nor the other way round.
     assert_eq!(ahead.get("/v1/active").0, 401);
     let asked = ahead.call("GET", "/v1/active", Some("of the cluster"), "");
@@ -597,7 +599,7 @@ fn a_staged_file_is_adopted_by_its_hash() {
     assert_eq!(answer["forgotten_by"], "a power loss of all nodes at once");
     child.assert_request(&by_ben(Command::Adopt(0x0123_4567_89ab_cdef)));
     assert_eq!(child.post("/v1/file/adopt", r#"{"hash": "web.toml"}"#).0, 400);
-    let refused = Refused::Engine(Refusal::NotStaged(NodeId(1)));
+    let refused = RequestRefusal::Engine(Refusal::NotStaged(NodeId(1)));
     let child = AdminProcess::new(move |_| Some(Reply::Refused(refused)));
     let (status, answer) = child.post("/v1/file/adopt", r#"{"hash": "01"}"#);
     assert_eq!(status, 409);

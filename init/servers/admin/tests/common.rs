@@ -6,7 +6,7 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixDatagram;
 use std::time::{Duration, Instant};
 
-use kodo_engine::placement::{Nodes, State};
+use kodo_engine::placement::{GroupInput, NodeStates};
 use kodo_engine::surface::PathState;
 use kodo_engine::{NodeId, NodeSet};
 use kodo_node::Now;
@@ -57,11 +57,11 @@ pub(crate) fn healthy() -> Status {
         }),
         next: Default::default(),
         maintenance: false,
-        sees: Nodes {
+        sees: NodeStates {
             members: NodeSet::first(2),
             reachable: NodeSet::first(2),
             found: NodeSet::first(2),
-            ..Nodes::default()
+            ..NodeStates::default()
         },
         nodes: Vec::new(),
         groups: Vec::new(),
@@ -122,12 +122,12 @@ pub(crate) fn healthy() -> Status {
         state: GroupState::Started,
         failures: 0,
         bar: None,
-        sees: State {
+        sees: GroupInput {
             known: NodeSet::first(2),
             holders: NodeSet::only(NodeId(0)),
             planned: NodeSet::only(NodeId(0)),
             prefer: Some((NodeId(1), true)),
-            ..State::default()
+            ..GroupInput::default()
         },
         once: true,
     };

@@ -2,7 +2,7 @@
 
 use crate::common::healthy;
 use kodo_api::{self as api, DrillKind, HaltKind, OperatorCommand};
-use kodo_engine::placement::{Nodes, State};
+use kodo_engine::placement::{GroupInput, NodeStates};
 use kodo_engine::surface::{Health, Level, PathState, RecordStorage, ReplicaRisk};
 use kodo_engine::{NodeId, NodeSet};
 use kodo_node::Now;
@@ -10,10 +10,10 @@ use kodo_node::io::{
     LogLine, ReplicaState, ReplicaStatus, Reply, Request, Resync, Token, VolumeFacts,
 };
 use kodo_node::status::{
-    Bar, DiskStatus, ForeignHost, GroupState, NodeRole, Status, VolumeStatus, WitnessStatus,
-    WitnessWord,
+    DiskStatus, ForeignHost, GroupState, NodeRole, PlacementBan, Status, VolumeStatus,
+    WitnessStatus, WitnessWord,
 };
-use kodo_processes::admin::{FromNode, ToNode};
+use kodo_processes::admin::{FromAdmin, FromNode};
 use kodo_processes::channel::{DATAGRAM, Malformed, TooLarge};
 use serde_json::json;
 
@@ -122,7 +122,7 @@ fn slow_witness_and_unmet_peer_are_concerns_with_a_remedy() {
     let slow = Some(Now::from_millis(120));
     status.witness = Some(WitnessStatus { slow, ..witness(true, Some(1), WitnessWord::Idle) });
     assert!(api_status(&status).concerns[0].contains("answers after 120 ms"));
-    status.holdup = Some(kodo_engine::surface::Holdup::UnmetPeer);
+    status.holdup = Some(kodo_engine::surface::TakeoverBlocker::UnmetPeer);
     status.nodes[1].role = kodo_node::status::NodeRole::Dead;
     assert!(api_status(&status).concerns[0].contains("`kodo fence node2 off --file FILE`"));
 }
@@ -130,7 +130,7 @@ fn slow_witness_and_unmet_peer_are_concerns_with_a_remedy() {
 #[test]
 fn node_that_waits_for_the_hold_off_does_not_advise_a_takeover() {
     let mut status = healthy();
-    status.holdup = Some(kodo_engine::surface::Holdup::Quorum);
+    status.holdup = Some(kodo_engine::surface::TakeoverBlocker::Quorum);
     status.nodes[1].role = kodo_node::status::NodeRole::Dead;
     for (word, advice) in
         [(WitnessWord::HoldingOff, "end of its hold-off"), (WitnessWord::Idle, "takeover-anyway")]
@@ -171,7 +171,7 @@ fn add_volume(status: &mut Status, state: ReplicaState) -> &mut VolumeStatus {
 }
 
 /// The group runs on node2, and may not run on node1, which answers.
-fn ban_group(status: &mut Status, bar: Bar) {
+fn ban_group(status: &mut Status, bar: PlacementBan) {
     let group = &mut status.groups[0];
     group.holder = Some("node2".try_into().unwrap());
     group.state = GroupState::Blocked;
@@ -187,13 +187,13 @@ fn volume_is_nearly_full_or_has_a_known_problem() {
         api_status(&status).concerns.join("; ")
     };
     let with = |used, errors| {
-        let usage = Some(kodo_node::io::Usage { free: 5 << 20, used, errors });
+        let usage = Some(kodo_node::io::FileSystemUsage { free: 5 << 20, used, errors });
         concerns(ReplicaState::Synced, VolumeFacts { usage, ..VolumeFacts::default() })
     };
     assert_eq!(with(89, 0), "");
     assert!(with(90, 0).contains("90 % full, 5.0 MiB free"));
     assert!(with(10, 1).contains("has recorded errors"));
-    let problem = Some(kodo_node::io::Problem::PeerTooSmall);
+    let problem = Some(kodo_node::io::MirrorProblem::PeerTooSmall);
     let text = concerns(ReplicaState::Alone, VolumeFacts { problem, ..VolumeFacts::default() });
     assert!(text.starts_with("data on node1: the other node's partition is too small"), "{text}");
 }
@@ -308,23 +308,23 @@ fn every_fault_has_a_concern_that_names_its_location() {
                 add_address_conflict(status);
                 status.groups[0].holder = Some("node2".try_into().unwrap());
                 status.groups[0].state = GroupState::Blocked;
-                status.groups[0].bar = Some(Bar::Address);
+                status.groups[0].bar = Some(PlacementBan::Address);
                 status.groups[0].sees.banned = NodeSet::only(NodeId(0));
             },
         ),
         (
             "www may not run on node1 at present: another host had its address until a moment ago",
-            |status| ban_group(status, Bar::Address),
+            |status| ban_group(status, PlacementBan::Address),
         ),
         (
             "www may not run on node1 at present: it failed there; fix the cause, then \
              `kodo cleanup www`, or wait 9 min",
-            |status| ban_group(status, Bar::Failed(Now::from_secs(540))),
+            |status| ban_group(status, PlacementBan::Failed(Now::from_secs(540))),
         ),
         (
             "www may not run on node1 at present: it is guarded, and the watchdog there fires too \
              late, or there is none",
-            |status| ban_group(status, Bar::Watchdog),
+            |status| ban_group(status, PlacementBan::Watchdog),
         ),
         ("www may not run on node2 at present", |status| {
             status.groups[0].sees.banned = NodeSet::only(NodeId(1));
@@ -662,7 +662,7 @@ fn largest_status() -> Status {
     let every = NodeSet(u32::MAX);
     view.written_off = every;
     status.file = u64::MAX;
-    status.sees = Nodes {
+    status.sees = NodeStates {
         members: every,
         leaving: every,
         standby: every,
@@ -690,7 +690,7 @@ fn largest_status() -> Status {
     group.holder = Some(name.clone());
     group.clones = Some(u8::MAX);
     group.runs_on = every;
-    group.sees = State {
+    group.sees = GroupInput {
         known: every,
         unhealthy: NodeSet(u32::MAX),
         banned: every,
@@ -706,7 +706,7 @@ fn largest_status() -> Status {
         unfit: every,
         scores: [i16::MAX; kodo_engine::limits::NODES],
     };
-    group.bar = Some(Bar::Failed(Now::MAX));
+    group.bar = Some(PlacementBan::Failed(Now::MAX));
     let stranger = ForeignHost {
         address: "f".repeat(kodo_node::limits::ADDRESS).as_str().try_into().unwrap(),
         mac: "f".repeat(kodo_node::limits::MAC).as_str().try_into().unwrap(),
@@ -721,8 +721,12 @@ fn largest_status() -> Status {
         comparison: resync,
         differing: u64::MAX,
         apart_since: Some(Now::MAX),
-        problem: Some(kodo_node::io::Problem::Unrelated),
-        usage: Some(kodo_node::io::Usage { free: u64::MAX, used: u8::MAX, errors: u32::MAX }),
+        problem: Some(kodo_node::io::MirrorProblem::Unrelated),
+        usage: Some(kodo_node::io::FileSystemUsage {
+            free: u64::MAX,
+            used: u8::MAX,
+            errors: u32::MAX,
+        }),
         ..VolumeFacts::default()
     };
     let volume = VolumeStatus {
@@ -781,14 +785,14 @@ fn the_largest_answers_fit_one_datagram() {
 #[test]
 fn decoders_take_exactly_one_message() {
     let mut buffer = [0; 64];
-    let request = ToNode::Enrol(Token(9));
+    let request = FromAdmin::Enrol(Token(9));
     let encoded = kodo_processes::channel::encode(&request, &mut buffer).unwrap().to_vec();
-    assert_eq!(kodo_processes::channel::decode::<ToNode>(&encoded), Ok(request.clone()));
+    assert_eq!(kodo_processes::channel::decode::<FromAdmin>(&encoded), Ok(request.clone()));
     let mut longer = encoded.clone();
     longer.push(0);
-    assert_eq!(kodo_processes::channel::decode::<ToNode>(&longer), Err(Malformed));
-    assert_eq!(kodo_processes::channel::decode::<ToNode>(&encoded[..1]), Err(Malformed));
-    assert_eq!(kodo_processes::channel::decode::<ToNode>(&[]), Err(Malformed));
+    assert_eq!(kodo_processes::channel::decode::<FromAdmin>(&longer), Err(Malformed));
+    assert_eq!(kodo_processes::channel::decode::<FromAdmin>(&encoded[..1]), Err(Malformed));
+    assert_eq!(kodo_processes::channel::decode::<FromAdmin>(&[]), Err(Malformed));
     assert_eq!(kodo_processes::channel::encode(&request, &mut [0; 1]), Err(TooLarge));
 }
 
@@ -803,21 +807,21 @@ fn decoder_does_not_panic_on_random_bytes() {
     for length in 0..200 {
         for _ in 0..50 {
             let mut bytes: Vec<u8> = (0..length).map(|_| random()).collect();
-            let _ = kodo_processes::channel::decode::<ToNode>(&bytes);
+            let _ = kodo_processes::channel::decode::<FromAdmin>(&bytes);
             // Valid beginnings get deeper into the decoder than chance does.
             for kind in 0..6 {
                 if bytes.len() > 2 {
                     bytes[0] = kind % 2;
                     bytes[2] = kind;
-                    let _ = kodo_processes::channel::decode::<ToNode>(&bytes);
+                    let _ = kodo_processes::channel::decode::<FromAdmin>(&bytes);
                 }
             }
         }
     }
     let mut buffer = [0; 64];
-    let status = ToNode::Ask { token: Token(1), request: Request::Status };
+    let status = FromAdmin::Ask { token: Token(1), request: Request::Status };
     assert_eq!(
-        kodo_processes::channel::decode::<ToNode>(
+        kodo_processes::channel::decode::<FromAdmin>(
             kodo_processes::channel::encode(&status, &mut buffer).unwrap()
         ),
         Ok(status)

@@ -18,7 +18,7 @@ use crate::{Device, Error, Power};
 
 use self::link::Link;
 use self::packet::Message;
-use self::suite::Keys;
+use self::suite::SessionKeys;
 
 /// Network functions (IPMI 2.0, table 5-1).
 const CHASSIS: u8 = 0x00;
@@ -47,7 +47,7 @@ mod tests;
 /// An open session with a controller.
 pub(crate) struct Session {
     link: Link,
-    keys: Keys,
+    keys: SessionKeys,
     /// The session's number at this end, and at the controller's.
     console: u32,
     managed: u32,

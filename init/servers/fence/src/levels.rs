@@ -20,7 +20,7 @@ pub enum PowerCommand {
 
 /// What one device did.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Step<'d> {
+pub struct DeviceResult<'d> {
     /// The device.
     pub device: &'d Device,
     /// The power that was asked for, or found by [`status`].
@@ -29,13 +29,13 @@ pub struct Step<'d> {
 
 /// Asks all devices at once for the state of their machine.
 #[must_use]
-pub fn status(devices: &[Device]) -> Vec<Step<'_>> {
-    in_parallel(devices.iter(), |device| Step { device, result: device.status() })
+pub fn status(devices: &[Device]) -> Vec<DeviceResult<'_>> {
+    in_parallel(devices.iter(), |device| DeviceResult { device, result: device.status() })
 }
 
 /// Like [`status`], and also finds out whether each device would obey a command.
 #[must_use]
-pub fn check(devices: &[Device]) -> Vec<(Step<'_>, Permission)> {
+pub fn check(devices: &[Device]) -> Vec<(DeviceResult<'_>, Permission)> {
     in_parallel(devices.iter(), |device| {
         let result = device.status();
         let permission = match &result {
@@ -43,13 +43,13 @@ pub fn check(devices: &[Device]) -> Vec<(Step<'_>, Permission)> {
             Err(Error::Forbidden) => Permission::Denied,
             Err(_) => Permission::Unknown,
         };
-        (Step { device, result }, permission)
+        (DeviceResult { device, result }, permission)
     })
 }
 
 /// The power of a machine whose devices answered so: off if all devices of one level say so.
 #[must_use]
-pub fn power(steps: &[Step<'_>]) -> Option<Power> {
+pub fn power(steps: &[DeviceResult<'_>]) -> Option<Power> {
     let is_off = |level: u8| {
         let mut of = steps.iter().filter(|step| step.device.level == level);
         of.all(|step| step.result == Ok(Power::Off))
@@ -66,12 +66,12 @@ pub fn power(steps: &[Step<'_>]) -> Option<Power> {
 pub fn carry_out<'d>(
     devices: &'d [Device],
     command: PowerCommand,
-    mut report: impl FnMut(&[Step<'d>]),
+    mut report: impl FnMut(&[DeviceResult<'d>]),
 ) -> bool {
     let mut switch_level = |level: u8, power: Power| {
         let steps = in_parallel(devices.iter().filter(|device| device.level == level), |device| {
             let done = if power == Power::On { device.on() } else { device.off() };
-            Step { device, result: done.map(|()| power) }
+            DeviceResult { device, result: done.map(|()| power) }
         });
         report(&steps);
         steps.iter().all(|step| step.result.is_ok())

@@ -4,14 +4,14 @@
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 
-use kodo_processes::probe::Routes;
+use kodo_processes::probe::UnservedRoutes;
 use kodo_settings::haproxy::{MASTER, STATISTICS};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 /// Bytes of an answer: thousands of servers.
 pub const ANSWER: u64 = 4 << 20;
-/// The command for the table of [`Servers`].
+/// The command for the table of [`ServerTable`].
 pub const SERVERS: &str = "show stat -1 4 -1";
 
 /// Sends one command to a command socket of HAProxy, and returns the reply.
@@ -29,7 +29,7 @@ async fn ask(address: Ipv4Addr, port: u16, command: &str) -> io::Result<String> 
 
 /// The state of the newest worker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Info {
+pub struct WorkerInfo {
     /// Its clients' connections.
     pub connections: u64,
     /// Their limit.
@@ -41,11 +41,11 @@ pub struct Info {
 }
 
 /// The state of the newest worker of the proxy service with this port, if it answers.
-pub async fn info(port: u16) -> Option<Info> {
+pub async fn info(port: u16) -> Option<WorkerInfo> {
     let text = ask(STATISTICS, port, "show info").await.ok()?;
     let value =
         |key: &str| text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(": "));
-    Some(Info {
+    Some(WorkerInfo {
         connections: value("CurrConns")?.parse().ok()?,
         limit: value("Maxconn")?.parse().ok()?,
         dropped_lines: value("DroppedLogs").and_then(|count| count.parse().ok()).unwrap_or(0),
@@ -55,7 +55,7 @@ pub async fn info(port: u16) -> Option<Info> {
 
 /// One worker's table of servers.
 #[derive(Clone, Debug, Default)]
-pub struct Servers(String);
+pub struct ServerTable(String);
 
 /// One line of that table.
 #[derive(Clone, Copy, Debug)]
@@ -103,29 +103,29 @@ pub fn old_workers(processes: &str) -> impl Iterator<Item = u32> + Send {
     old.filter_map(|line| line.split(' ').next()?.parse().ok())
 }
 
-impl From<String> for Servers {
-    fn from(answer: String) -> Servers {
-        Servers(answer)
+impl From<String> for ServerTable {
+    fn from(answer: String) -> ServerTable {
+        ServerTable(answer)
     }
 }
 
-impl Servers {
+impl ServerTable {
     /// Queries the newest worker of the proxy service on `port` for the states of its servers.
     ///
     /// # Errors
     /// When HAProxy does not run.
-    pub async fn of(port: u16) -> io::Result<Servers> {
-        ask(STATISTICS, port, SERVERS).await.map(Servers)
+    pub async fn of(port: u16) -> io::Result<ServerTable> {
+        ask(STATISTICS, port, SERVERS).await.map(ServerTable)
     }
 
     /// Queries the server states of each old worker that is still finishing its connections after a
     /// reload.
-    pub async fn of_old_workers(port: u16) -> Vec<Servers> {
+    pub async fn of_old_workers(port: u16) -> Vec<ServerTable> {
         let processes = ask(MASTER, port, "show proc").await.unwrap_or_default();
         let mut all = Vec::new();
         for pid in old_workers(&processes) {
             // It may have ended meanwhile.
-            all.extend(ask(MASTER, port, &format!("@!{pid} {SERVERS}")).await.map(Servers));
+            all.extend(ask(MASTER, port, &format!("@!{pid} {SERVERS}")).await.map(ServerTable));
         }
         all
     }
@@ -142,10 +142,10 @@ impl Servers {
 
     /// Counts the routes that have no usable server, and notes whether a route has only servers
     /// whose first health check is still running.
-    pub(crate) fn routes(&self) -> Routes {
+    pub(crate) fn routes(&self) -> UnservedRoutes {
         // A backend with a colon in its name is not a route.
         let rows: Vec<_> = self.rows().filter(|((route, _), _)| !route.contains(':')).collect();
-        let mut routes = Routes::default();
+        let mut routes = UnservedRoutes::default();
         for route in rows.chunk_by(|((one, _), _), ((other, _), _)| one == other) {
             let mut usable =
                 route.iter().filter(|(_, server)| !server.is_down() && !server.is_drained());

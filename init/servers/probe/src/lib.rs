@@ -25,7 +25,7 @@ use std::sync::Arc;
 use kodo_node::io::ProbeError;
 use kodo_node::limits::SERVICES;
 use kodo_processes::channel::{Channel, DATAGRAM};
-use kodo_processes::probe::{FromProbe, ProbeConfig, ProbeResult, Routes, Target, ToProbe};
+use kodo_processes::probe::{FromProbe, ProbeConfig, ProbeResult, Target, ToProbe, UnservedRoutes};
 use kodo_settings::service::ProbeKind;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -114,8 +114,10 @@ async fn serve(fd: OwnedFd) -> Result<Infallible, Error> {
                     let asked =
                         timeout(target.timeout, check(target, &prober.tls, &mut days)).await;
                     if target.proxy && request.routes {
-                        let servers = timeout(target.timeout, haproxy::Servers::of(target.port));
-                        let unknown = Routes { unchecked: true, ..Routes::default() };
+                        let servers =
+                            timeout(target.timeout, haproxy::ServerTable::of(target.port));
+                        let unknown =
+                            UnservedRoutes { unchecked: true, ..UnservedRoutes::default() };
                         let servers = servers.await.ok().and_then(Result::ok);
                         let routes = servers.map_or(unknown, |server| server.routes());
                         prober.send(&FromProbe::Routes { service: request.service, routes }).await;

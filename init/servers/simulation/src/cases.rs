@@ -169,7 +169,7 @@ fn run_case(case: &Case<'_>, clusters: &Clusters<'_>) -> Result<String, String> 
             }
         }
     }
-    let mut future = Future::new(config, down);
+    let mut future = PredictedState::new(config, down);
     let begun = future.settle();
     future.put(&runs);
     for event in events.iter().filter_map(|line| line.strip_prefix("> ")) {

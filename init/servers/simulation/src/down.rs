@@ -3,9 +3,9 @@
 use kodo_config::words::and;
 use kodo_engine::types::{GroupId, NodeSet};
 
-use super::Future;
+use super::PredictedState;
 
-impl Future {
+impl PredictedState {
     /// The nodes that lift their ban of a group after a back-off.
     pub(super) fn retried_on(&self, group: GroupId) -> NodeSet {
         let is_down =

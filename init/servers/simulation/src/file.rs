@@ -7,12 +7,12 @@
 use kodo_config::Cluster;
 use kodo_engine::config::{Config, Group};
 use kodo_engine::limits;
-use kodo_engine::placement::{Nodes, State};
+use kodo_engine::placement::{GroupInput, NodeStates};
 use kodo_engine::types::{GroupId, NodeId, NodeSet};
 
-use super::{Action, Future, words};
+use super::{Action, PredictedState, words};
 
-impl Future {
+impl PredictedState {
     /// Switches all nodes from the file `old` to the file `new`. Nodes and groups with the same
     /// name are the same.
     ///
@@ -68,11 +68,11 @@ impl Future {
             new.map(NodeId::from_index)
         };
         let nodes = |old: NodeSet| -> NodeSet { old.iter().filter_map(node).collect() };
-        let mut new = Future::new(config.clone(), NodeSet::EMPTY);
+        let mut new = PredictedState::new(config.clone(), NodeSet::EMPTY);
         let own = &self.nodes;
         let unknown = NodeSet::first(config.nodes.len())
             .minus(nodes(NodeSet::first(self.config.nodes.len())));
-        new.nodes = Nodes {
+        new.nodes = NodeStates {
             members: nodes(own.members).union(unknown),
             leaving: nodes(own.leaving),
             standby: nodes(own.standby),
@@ -81,7 +81,7 @@ impl Future {
             lost: nodes(own.lost),
             found: nodes(own.found).union(unknown),
             unsteady: nodes(own.unsteady),
-            ..Nodes::default()
+            ..NodeStates::default()
         };
         new.quarantined = nodes(self.quarantined);
         new.written_off = nodes(self.written_off);
@@ -104,7 +104,7 @@ impl Future {
                 let before = self.config.nodes.iter().position(|known| known == name);
                 scores[at.index()] = before.map_or(0, |before| state.scores[before]);
             }
-            new.states[n] = State {
+            new.states[n] = GroupInput {
                 unfit: nodes(state.unfit),
                 scores,
                 holders: nodes(state.holders),

@@ -17,19 +17,20 @@ mod words;
 use kodo_config::Cluster;
 use kodo_engine::config::{Config, Failback, OnStopFailure, Order};
 use kodo_engine::placement::{
-    Nodes, Placed, PlacementInput, Reasons, State, Step, Verdict, place, reasons, verdict,
+    GroupInput, NodeStates, PlacementChange, PlacementInput, PlacementResult, Reasons, Verdict,
+    place, reasons, verdict,
 };
-use kodo_engine::surface::{Cause, Health};
+use kodo_engine::surface::{AssignmentCause, Health};
 use kodo_engine::types::{GroupId, NodeId, NodeSet};
 
 pub use words::{Event, action, group, judged, node, pair};
 
 /// State of a cluster after all actions.
 #[derive(Clone, Debug)]
-pub struct Future {
+pub struct PredictedState {
     config: Config,
     /// The nodes as placement sees them, without quarantine and differences between files.
-    nodes: Nodes,
+    nodes: NodeStates,
     quarantined: NodeSet,
     health: Vec<Health>,
     /// For each group, the node on which it could not be stopped.
@@ -40,8 +41,8 @@ pub struct Future {
     unmanaged: Vec<bool>,
     /// Placement's input for each group. `placement_input` fills in `pinned` and the fields that
     /// the nodes derive together.
-    states: Vec<State>,
-    placed: Vec<Placed>,
+    states: Vec<GroupInput>,
+    placed: Vec<PlacementResult>,
     /// For each group, the reasons for its place; empty before the first placement.
     reasons: Vec<Reasons>,
     /// Groups whose preferred node holds for one move only.
@@ -67,7 +68,7 @@ pub enum Action {
     /// The node stops the group.
     Stop(GroupId, NodeId),
     /// The node starts the group.
-    Start(GroupId, NodeId, Why),
+    Start(GroupId, NodeId, StartReason),
     /// The group stays where it may not run, because there is no better place.
     Keep(GroupId, NodeId),
     /// The group has no place any more.
@@ -90,9 +91,9 @@ impl Action {
 
 /// Why a group starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Why {
+pub enum StartReason {
     /// Placement decided so.
-    Placed(Cause),
+    Placed(AssignmentCause),
     /// The other group, which it needs, was started before it.
     After(GroupId),
     /// The new file redefines it.
@@ -110,14 +111,19 @@ pub fn config(file: &Cluster) -> Result<Config, String> {
     Ok(node.engine)
 }
 
-impl Future {
+impl PredictedState {
     /// A healthy cluster in which nothing runs yet, without the nodes in `down`.
-    pub fn new(config: Config, down: NodeSet) -> Future {
+    pub fn new(config: Config, down: NodeSet) -> PredictedState {
         let members = NodeSet::first(config.nodes.len()).minus(down);
         let groups = config.groups.len();
-        let state = State { first: true, ..State::default() };
-        Future {
-            nodes: Nodes { members, reachable: members, found: members, ..Nodes::default() },
+        let state = GroupInput { first: true, ..GroupInput::default() };
+        PredictedState {
+            nodes: NodeStates {
+                members,
+                reachable: members,
+                found: members,
+                ..NodeStates::default()
+            },
             quarantined: NodeSet::EMPTY,
             health: vec![Health::Green; config.nodes.len()],
             stuck: vec![None; groups],
@@ -125,7 +131,7 @@ impl Future {
             maintenance: false,
             unmanaged: vec![false; groups],
             states: vec![state; groups],
-            placed: vec![Placed::default(); groups],
+            placed: vec![PlacementResult::default(); groups],
             reasons: Vec::new(),
             once: vec![false; groups],
             changed: vec![false; groups],
@@ -158,7 +164,8 @@ impl Future {
             state.holders = state.holders.with(*node);
             state.planned = state.holders;
             state.first = false;
-            self.placed[group.index()] = Placed { nodes: state.holders, step: Step::Stay };
+            self.placed[group.index()] =
+                PlacementResult { nodes: state.holders, step: PlacementChange::Stay };
         }
     }
 
@@ -179,9 +186,9 @@ impl Future {
         (!reasons.is_empty()).then_some(text)
     }
 
-    /// Applies an event. [`Future::settle`] returns the actions that follow, and [`Future::apply`]
-    /// handles another file. Returns a remark if the nodes would refuse the event, or if it has
-    /// another effect.
+    /// Applies an event. [`PredictedState::settle`] returns the actions that follow, and
+    /// [`PredictedState::apply`] handles another file. Returns a remark if the nodes would refuse
+    /// the event, or if it has another effect.
     ///
     /// # Errors
     /// When the cluster file does not have what `value` names.
@@ -388,7 +395,7 @@ impl Future {
     }
 
     /// Computes placement's input: the nodes, and the state of each group.
-    fn placement_input(&self) -> (Nodes, Vec<State>) {
+    fn placement_input(&self) -> (NodeStates, Vec<GroupInput>) {
         let mut nodes = self.nodes;
         let out = self.quarantined.both(nodes.members);
         let groups = &self.config.groups;
@@ -415,7 +422,7 @@ impl Future {
             }
             _ => NodeSet::EMPTY,
         };
-        let state = |(n, state): (usize, &State)| State {
+        let state = |(n, state): (usize, &GroupInput)| GroupInput {
             unfit: state.unfit.union(lacking(n)).union(self.old_replicas(GroupId::from_index(n))),
             running: state.holders,
             known: nodes.members,
@@ -428,7 +435,7 @@ impl Future {
         (nodes, states)
     }
 
-    fn scene<'a>(&'a self, nodes: Nodes, states: &'a [State]) -> PlacementInput<'a> {
+    fn scene<'a>(&'a self, nodes: NodeStates, states: &'a [GroupInput]) -> PlacementInput<'a> {
         PlacementInput {
             groups: &self.config.groups,
             colocations: &self.config.colocations,
@@ -510,11 +517,11 @@ impl Future {
             halted[group] = kept.is_empty();
             stops.push(before.minus(kept).iter().map(move |node| Action::Stop(id, node)));
             let why = match (placed[group].step, again) {
-                (Step::Go(cause), _) => Why::Placed(cause),
-                (_, Some(order)) => Why::After(order.first),
-                _ if self.changed[group] => Why::Changed,
+                (PlacementChange::Go(cause), _) => StartReason::Placed(cause),
+                (_, Some(order)) => StartReason::After(order.first),
+                _ if self.changed[group] => StartReason::Changed,
                 // it waited for another group, or for its node to return
-                (_, None) => Why::Placed(Cause::Start),
+                (_, None) => StartReason::Placed(AssignmentCause::Start),
             };
             let new = goal.minus(kept).iter();
             starts.extend(new.map(|node| Action::Start(id, node, why)));
@@ -531,14 +538,16 @@ impl Future {
         &self,
         group: usize,
         before: NodeSet,
-        placed: Placed,
+        placed: PlacementResult,
         missing: Option<Order>,
     ) -> Option<Action> {
         let id = GroupId::from_index(group);
         let old = self.placed[group];
-        let down = placed.step == Step::Nowhere;
+        let down = placed.step == PlacementChange::Nowhere;
         match (placed.step, missing) {
-            (Step::Keep, _) if old != placed => placed.node().map(|node| Action::Keep(id, node)),
+            (PlacementChange::Keep, _) if old != placed => {
+                placed.node().map(|node| Action::Keep(id, node))
+            }
             _ if down && !(old.nodes.is_empty() && before.is_empty() && !self.fresh) => {
                 Some(Action::Down(id))
             }
@@ -551,12 +560,12 @@ impl Future {
     }
 
     /// Stores the result of a placement as the state for the next one.
-    fn store_placement(&mut self, placed: &[Placed]) {
+    fn store_placement(&mut self, placed: &[PlacementResult]) {
         for (n, placed) in placed.iter().enumerate() {
             let state = &mut self.states[n];
             state.planned = placed.nodes;
             state.first &= state.holders.is_empty();
-            state.damped |= placed.step == Step::Go(Cause::Health);
+            state.damped |= placed.step == PlacementChange::Go(AssignmentCause::Health);
             match &mut state.prefer {
                 Some((node, pending)) if placed.nodes.contains(*node) => *pending = false,
                 // A preference for one move ends when the group moves on.

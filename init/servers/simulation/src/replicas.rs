@@ -5,7 +5,7 @@ use kodo_engine::config::Config;
 use kodo_engine::limits::SWITCH_SETTLES;
 use kodo_engine::types::{GroupId, NodeId, NodeSet};
 
-use super::Future;
+use super::PredictedState;
 
 /// The replicas that may serve alone after a reboot, if they were in sync before it.
 pub(super) fn after_boot(config: &Config, group: GroupId) -> NodeSet {
@@ -13,7 +13,7 @@ pub(super) fn after_boot(config: &Config, group: GroupId) -> NodeSet {
     if config.keeps_state && config.arbiter(pair).is_some() { pair } else { NodeSet::EMPTY }
 }
 
-impl Future {
+impl PredictedState {
     /// The member whose replica may be older than that of its missing partner.
     pub(super) fn old_replicas(&self, group: GroupId) -> NodeSet {
         let present = self.config.replicas(group).both(self.nodes.members);

@@ -5,23 +5,23 @@
 
 use kodo_api::{ClusterRole, Group, GroupFacts, NodeHealth, Status, View};
 use kodo_engine::config::Config;
-use kodo_engine::placement::{Nodes, Placed, State, Step};
+use kodo_engine::placement::{GroupInput, NodeStates, PlacementChange, PlacementResult};
 use kodo_engine::surface::Health;
 use kodo_engine::types::{NodeId, NodeSet};
 
-use super::{Future, words};
+use super::{PredictedState, words};
 
 /// The error for an older node, whose status lacks some facts.
 const TOO_OLD: &str = "the node that answered is too old to report its whole state: name a newer one \
                    with --node";
 
-impl Future {
+impl PredictedState {
     /// The cluster as it is now. `config` is the file that the answering node runs.
     ///
     /// # Errors
     /// When that node cannot know the state: it is not a member of a view, does not hear all
     /// members, runs another file, or is too old to report it.
-    pub fn running(config: Config, status: &Status) -> Result<Future, String> {
+    pub fn running(config: Config, status: &Status) -> Result<PredictedState, String> {
         view(status)?;
         if status.file.is_empty() {
             return Err(TOO_OLD.to_owned());
@@ -33,25 +33,26 @@ impl Future {
                 status.node
             ));
         }
-        Future::from_status(config, status)
+        PredictedState::from_status(config, status)
     }
 
     /// The cluster as it is now, after a switch of all nodes to another file. The stops and starts
     /// of the switch itself are left out.
     ///
     /// # Errors
-    /// When the answering node cannot know the state, see [`Future::running`].
-    pub fn under(config: Config, status: &Status) -> Result<Future, String> {
-        let mut future = Future::from_status(config, status)?;
+    /// When the answering node cannot know the state, see [`PredictedState::running`].
+    pub fn under(config: Config, status: &Status) -> Result<PredictedState, String> {
+        let mut future = PredictedState::from_status(config, status)?;
         future.other_file = NodeSet::EMPTY;
         Ok(future)
     }
 
     /// Builds the state of the nodes and groups that the file has from a status.
-    fn from_status(config: Config, status: &Status) -> Result<Future, String> {
+    fn from_status(config: Config, status: &Status) -> Result<PredictedState, String> {
         let view = view(status)?;
-        let mut future = Future::new(config, NodeSet::EMPTY);
-        future.nodes = Nodes { members: nodes(&future.config, &view.members)?, ..Nodes::default() };
+        let mut future = PredictedState::new(config, NodeSet::EMPTY);
+        future.nodes =
+            NodeStates { members: nodes(&future.config, &view.members)?, ..NodeStates::default() };
         future.written_off = nodes(&future.config, &view.written_off)?;
         future.maintenance = status.maintenance;
         for node in &status.nodes {
@@ -98,7 +99,8 @@ impl Future {
             let n = id.index();
             let facts = group.placement.as_ref().ok_or(TOO_OLD)?;
             let state = state(&future.config, facts)?;
-            future.placed[n] = Placed { nodes: state.planned, step: Step::Stay };
+            future.placed[n] =
+                PlacementResult { nodes: state.planned, step: PlacementChange::Stay };
             future.states[n] = state;
             future.unmanaged[n] = !group.managed;
             let stuck = group.stuck_on.as_deref();
@@ -145,12 +147,12 @@ fn view(status: &Status) -> Result<&View, String> {
     })
 }
 
-fn state(config: &Config, facts: &GroupFacts) -> Result<State, String> {
+fn state(config: &Config, facts: &GroupFacts) -> Result<GroupInput, String> {
     let prefer = facts.prefer.as_ref();
     let prefer = prefer.map(|preference| {
         Ok::<_, String>((words::node(config, &preference.node)?, preference.pending))
     });
-    Ok(State {
+    Ok(GroupInput {
         holders: nodes(config, &facts.holders)?,
         planned: nodes(config, &facts.planned)?,
         banned: nodes(config, &facts.banned)?,
@@ -159,7 +161,7 @@ fn state(config: &Config, facts: &GroupFacts) -> Result<State, String> {
         prefer: prefer.transpose()?,
         damped: facts.damped,
         first: facts.first,
-        ..State::default()
+        ..GroupInput::default()
     })
 }
 

@@ -2,10 +2,10 @@
 
 use kodo_engine::config::Config;
 use kodo_engine::placement::Verdict;
-use kodo_engine::surface::Cause;
+use kodo_engine::surface::AssignmentCause;
 use kodo_engine::types::{GroupId, NodeId, ResourceId};
 
-use super::{Action, Why};
+use super::{Action, StartReason};
 
 /// An event in a simulated cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,14 +133,14 @@ pub(crate) fn score(config: &Config, text: &str) -> Result<(GroupId, NodeId, i16
     Ok((group, node, score.parse().map_err(|_| invalid())?))
 }
 
-fn cause(cause: Cause) -> &'static str {
+fn cause(cause: AssignmentCause) -> &'static str {
     match cause {
-        Cause::Start => "first start",
-        Cause::Failover => "failover",
-        Cause::Failback => "failback",
-        Cause::Move => "operator command",
-        Cause::Health => "unreachable for clients",
-        Cause::Displaced => "displaced, or follows another group",
+        AssignmentCause::Start => "first start",
+        AssignmentCause::Failover => "failover",
+        AssignmentCause::Failback => "failback",
+        AssignmentCause::Move => "operator command",
+        AssignmentCause::Health => "unreachable for clients",
+        AssignmentCause::Displaced => "displaced, or follows another group",
     }
 }
 
@@ -150,13 +150,13 @@ pub fn action(config: &Config, action: Action) -> String {
     let node = |id: NodeId| config.nodes[id.index()].as_str();
     match action {
         Action::Stop(id, at) => format!("stop {} on {}", group(id), node(at)),
-        Action::Start(id, at, Why::Placed(why)) => {
+        Action::Start(id, at, StartReason::Placed(why)) => {
             format!("start {} on {} ({})", group(id), node(at), cause(why))
         }
-        Action::Start(id, at, Why::After(first)) => {
+        Action::Start(id, at, StartReason::After(first)) => {
             format!("start {} on {} (after {})", group(id), node(at), group(first))
         }
-        Action::Start(id, at, Why::Changed) => {
+        Action::Start(id, at, StartReason::Changed) => {
             format!("start {} on {} (changed)", group(id), node(at))
         }
         Action::Keep(id, at) => format!("keep {} on {}", group(id), node(at)),

@@ -14,21 +14,25 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 use crate::channel::{Channel, Side, invalid};
 use crate::limits;
 use crate::scan::{Entry, Hash, Listing, path};
-use crate::serve::{Head, Request};
+use crate::serve::{Request, VersionHeader};
 
 /// A connection to another node.
-pub(crate) struct Source {
-    pub(crate) head: Head,
+pub(crate) struct PeerConnection {
+    pub(crate) head: VersionHeader,
     channel: Channel,
 }
 
-impl Source {
+impl PeerConnection {
     /// Connects to another node, and asks for the head of its version.
-    pub(crate) fn connect(at: SocketAddr, within: Duration, secrets: &[Secret]) -> Result<Source> {
+    pub(crate) fn connect(
+        at: SocketAddr,
+        within: Duration,
+        secrets: &[Secret],
+    ) -> Result<PeerConnection> {
         let stream = TcpStream::connect_timeout(&at, within)?;
         let mut channel = Channel::open(stream, Side::Caller, secrets)?;
         channel.send(&Request::Head)?;
-        Ok(Source { head: channel.receive()?, channel })
+        Ok(PeerConnection { head: channel.receive()?, channel })
     }
 
     /// Replaces `current`, which contains `own`, as a whole or not at all. A file that has changed

@@ -21,9 +21,9 @@ use kodo_settings::Secret;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
-use crate::fetch::Source;
+use crate::fetch::PeerConnection;
 use crate::scan::{Entry, Listing, Scanner};
-use crate::serve::{Head, Offer, Server};
+use crate::serve::{OfferedVersion, Server, VersionHeader};
 
 /// The directory with the files, in the home of a [`Replica`].
 pub const CURRENT: &str = "current";
@@ -52,7 +52,7 @@ pub struct Replica {
     peers: Vec<SocketAddr>,
     server: Arc<Server>,
     scanner: Scanner,
-    version: Offer,
+    version: OfferedVersion,
     /// The listing of the last round, and for how many rounds changes were not offered.
     seen: (Listing, u32),
     /// The files may differ from the version: they could not be listed.
@@ -84,7 +84,7 @@ impl Replica {
             room,
             peers,
             scanner: Scanner::default(),
-            version: Offer::default(),
+            version: OfferedVersion::default(),
             seen: Default::default(),
             unlisted: false,
             misses: 0,
@@ -116,7 +116,7 @@ impl Replica {
         self.version.head.owner = round == Round::Own || (round == Round::Take && done.is_ok());
         let mut offer = self.version.clone();
         if self.unlisted {
-            offer.head = Head { owner: offer.head.owner, ..Head::default() };
+            offer.head = VersionHeader { owner: offer.head.owner, ..VersionHeader::default() };
         }
         *self.server.offer() = offer;
         done.map(|()| self.version.listing.values().map(Entry::size).sum())
@@ -162,12 +162,14 @@ impl Replica {
     }
 
     /// The versions of all nodes that answer.
-    fn peer_heads(&self) -> Vec<(SocketAddr, Head)> {
-        let Offer { head, secrets, .. } = &self.version;
+    fn peer_heads(&self) -> Vec<(SocketAddr, VersionHeader)> {
+        let OfferedVersion { head, secrets, .. } = &self.version;
         let within = if head.number == 0 { limits::SILENCE } else { limits::CONNECT };
         thread::scope(|scope| {
             let ask = |&at| {
-                scope.spawn(move || Some((at, Source::connect(at, within, secrets).ok()?.head)))
+                scope.spawn(move || {
+                    Some((at, PeerConnection::connect(at, within, secrets).ok()?.head))
+                })
             };
             let asked: Vec<_> = self.peers.iter().map(ask).collect();
             asked.into_iter().filter_map(|answer| answer.join().ok()?).collect()
@@ -176,7 +178,7 @@ impl Replica {
 
     /// Fetches the best version of the other nodes, if it is newer than this node's.
     fn fetch_newest(&mut self, round: Round) -> Result<()> {
-        let Offer { head: own, secrets, listing } = &self.version;
+        let OfferedVersion { head: own, secrets, listing } = &self.version;
         let peer_heads = self.peer_heads();
         let follows = round == Round::Follow;
         if follows && peer_heads.is_empty() && !self.peers.is_empty() {
@@ -185,8 +187,8 @@ impl Replica {
             return Err(Error::other("the node with the group cannot list its files: see its log"));
         }
         // A follower prefers the owner's version to any other. Otherwise the highest number wins.
-        let rank = |head: &Head| (follows && head.owner && head.number > 0, head.number);
-        let is_newer = |head: &Head| {
+        let rank = |head: &VersionHeader| (follows && head.owner && head.number > 0, head.number);
+        let is_newer = |head: &VersionHeader| {
             let differs = (head.number, &head.hash) != (own.number, &own.hash) || self.unlisted;
             rank(head) > (false, own.number) && differs
         };
@@ -194,7 +196,7 @@ impl Replica {
         let Some((at, _)) = best.filter(|(_, head)| is_newer(head)) else { return Ok(()) };
         let of_peer = |error| Error::other(format!("{}: {error}", at.ip()));
         // The first connection may have ended during the wait for other nodes.
-        let mut source = Source::connect(at, limits::SILENCE, secrets).map_err(of_peer)?;
+        let mut source = PeerConnection::connect(at, limits::SILENCE, secrets).map_err(of_peer)?;
         if !is_newer(&source.head) {
             return Ok(());
         }

@@ -15,7 +15,7 @@ use crate::scan::{self, Entry, Hash, Listing};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// Answered by a [`Head`].
+    /// Answered by a [`VersionHeader`].
     Head,
     /// Answered by `Some` of each path and entry, and then `None`.
     Listing,
@@ -26,7 +26,7 @@ pub(crate) enum Request {
 
 /// The name of a version.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Head {
+pub(crate) struct VersionHeader {
     /// Its node runs the group.
     pub(crate) owner: bool,
     /// It grows with each change. 0 is a directory that never had a file.
@@ -37,15 +37,15 @@ pub(crate) struct Head {
 
 /// The version that this node serves, and the secrets that it accepts.
 #[derive(Clone, Default)]
-pub(crate) struct Offer {
-    pub(crate) head: Head,
+pub(crate) struct OfferedVersion {
+    pub(crate) head: VersionHeader,
     pub(crate) listing: Arc<Listing>,
     pub(crate) secrets: Vec<Secret>,
 }
 
 pub(crate) struct Server {
     root: PathBuf,
-    offer: Mutex<Offer>,
+    offer: Mutex<OfferedVersion>,
 }
 
 impl Server {
@@ -70,13 +70,13 @@ impl Server {
         server
     }
 
-    pub(crate) fn offer(&self) -> MutexGuard<'_, Offer> {
+    pub(crate) fn offer(&self) -> MutexGuard<'_, OfferedVersion> {
         self.offer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Answers the requests of one connection until it ends.
     fn answer(&self, stream: TcpStream) -> Result<()> {
-        let Offer { head, listing, secrets } = self.offer().clone();
+        let OfferedVersion { head, listing, secrets } = self.offer().clone();
         let mut channel = Channel::open(stream, Side::Server, &secrets)?;
         loop {
             match channel.receive()? {

@@ -8,7 +8,7 @@ use hyper::http::request::Parts;
 
 /// What a request gets of a file.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Selection {
+pub(crate) enum SelectedRange {
     Whole,
     /// Never empty.
     Part(Range<u64>),
@@ -18,7 +18,7 @@ pub(crate) enum Selection {
 }
 
 /// Evaluates a request's conditions in the order of section 13.2.2. `tag` includes its quotes.
-pub(crate) fn select(request: &Parts, tag: Option<&str>, size: u64) -> Selection {
+pub(crate) fn select(request: &Parts, tag: Option<&str>, size: u64) -> SelectedRange {
     let headers = &request.headers;
     let lists = |name: HeaderName, weak: bool| {
         let values = headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok());
@@ -28,19 +28,19 @@ pub(crate) fn select(request: &Parts, tag: Option<&str>, size: u64) -> Selection
         })
     };
     if headers.contains_key(header::IF_MATCH) && !lists(header::IF_MATCH, false) {
-        return Selection::PreconditionFailed;
+        return SelectedRange::PreconditionFailed;
     }
     if lists(header::IF_NONE_MATCH, true) {
-        return Selection::NotModified;
+        return SelectedRange::NotModified;
     }
     let is_unchanged =
         headers.get(header::IF_RANGE).is_none_or(|header| tag.is_some_and(|t| header == t));
     let wanted = headers.get(header::RANGE).and_then(|value| value.to_str().ok());
     let wanted = wanted.filter(|_| is_unchanged && request.method == Method::GET && size > 0);
     match wanted.and_then(|text| range(text, size)) {
-        None => Selection::Whole,
-        Some(part) if part.is_empty() => Selection::Unsatisfiable,
-        Some(part) => Selection::Part(part),
+        None => SelectedRange::Whole,
+        Some(part) if part.is_empty() => SelectedRange::Unsatisfiable,
+        Some(part) => SelectedRange::Part(part),
     }
 }
 

@@ -9,7 +9,7 @@ use hyper::header::{self, HeaderName, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Method, Response, StatusCode};
 
-use super::conditional::{Selection, select};
+use super::conditional::{SelectedRange, select};
 use super::etag::TagCache;
 use super::files::{Content, Directory, FoundEntry, content_type};
 use super::path::{SafePath, plain};
@@ -148,16 +148,18 @@ impl Site {
         let size = metadata.len();
         let selection = select(request, tag.as_deref(), size);
         let content_range = match &selection {
-            Selection::Part(part) => Some(format!("bytes {}-{}/{size}", part.start, part.end - 1)),
-            Selection::Unsatisfiable => Some(format!("bytes */{size}")),
+            SelectedRange::Part(part) => {
+                Some(format!("bytes {}-{}/{size}", part.start, part.end - 1))
+            }
+            SelectedRange::Unsatisfiable => Some(format!("bytes */{size}")),
             _ => None,
         };
         let (status, part) = match selection {
-            Selection::Whole => (StatusCode::OK, 0..size),
-            Selection::Part(part) => (StatusCode::PARTIAL_CONTENT, part),
-            Selection::NotModified => (StatusCode::NOT_MODIFIED, 0..0),
-            Selection::PreconditionFailed => (StatusCode::PRECONDITION_FAILED, 0..0),
-            Selection::Unsatisfiable => (StatusCode::RANGE_NOT_SATISFIABLE, 0..0),
+            SelectedRange::Whole => (StatusCode::OK, 0..size),
+            SelectedRange::Part(part) => (StatusCode::PARTIAL_CONTENT, part),
+            SelectedRange::NotModified => (StatusCode::NOT_MODIFIED, 0..0),
+            SelectedRange::PreconditionFailed => (StatusCode::PRECONDITION_FAILED, 0..0),
+            SelectedRange::Unsatisfiable => (StatusCode::RANGE_NOT_SATISFIABLE, 0..0),
         };
         let mut response = Response::new(Content::File(file, part));
         *response.status_mut() = status;

@@ -2,14 +2,14 @@
 
 /// The limits of one machine.
 #[derive(Clone, Copy, Debug)]
-pub struct Sizes {
+pub struct MachineLimits {
     memory: u64,
 }
 
-impl Sizes {
+impl MachineLimits {
     /// The limits for the memory that the kernel reports.
-    pub fn of_this_machine() -> Sizes {
-        Sizes { memory: kodo_sys::memory::total() }
+    pub fn of_this_machine() -> MachineLimits {
+        MachineLimits { memory: kodo_sys::memory::total() }
     }
 
     /// The machine's memory divided by `bytes`, clamped to `least..=most`.
@@ -61,15 +61,15 @@ mod tests {
     fn sizing_page_lists_the_computed_limits() {
         let manual = include_str!("../../../../docs/reference/sizing.md").replace(',', "");
         let limits = [
-            Sizes::open_files,
-            Sizes::proxy_connections,
-            Sizes::ipvs_entries,
-            Sizes::conntrack_entries,
-            Sizes::neighbours,
+            MachineLimits::open_files,
+            MachineLimits::proxy_connections,
+            MachineLimits::ipvs_entries,
+            MachineLimits::conntrack_entries,
+            MachineLimits::neighbours,
         ];
         for limit in limits {
             let [small, middle, large] =
-                [512 << 20, 4 << 30, 32 << 30].map(|memory| limit(Sizes { memory }));
+                [512 << 20, 4 << 30, 32 << 30].map(|memory| limit(MachineLimits { memory }));
             let row = format!("| {small} | {middle} | {large} |");
             assert!(manual.contains(&row), "{row}");
         }

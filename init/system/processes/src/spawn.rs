@@ -7,14 +7,14 @@ use std::path::Path;
 
 use crate::channel::{CHANNEL, Link};
 use kodo_settings::image::{BOOT, COMMON_FILTER, WORKER};
-use kodo_sys::confine::{self, Access, Confinement, Files, Identity};
+use kodo_sys::confine::{self, Confinement, FileAccessRights, FileScope, Identity};
 use kodo_sys::process::{self, Child, InheritedFd, Spawn};
 use kodo_sys::root::{ChildRoot, Root};
 use kodo_sys::seccomp::Filter;
 use kodo_sys::{AsFd, BorrowedFd, Result, kmsg, mount, schedule, tty};
 
 use crate::Process;
-use crate::spec::{FileAccess, HangDetection, Network, Privileges, Share};
+use crate::spec::{FileAccess, HangDetection, NetworkAccess, Privileges, ResourceShare};
 
 /// The descriptor number of a process's device.
 pub const DEVICE: i32 = 4;
@@ -33,7 +33,7 @@ pub fn user(process: Process) -> u32 {
 
 /// What only the parent knows of a process.
 #[derive(Debug, Default)]
-pub struct Place<'a> {
+pub struct SpawnContext<'a> {
     /// Its cgroup, if the table gives it one.
     pub cgroup: Option<BorrowedFd<'a>>,
     /// Its working directory.
@@ -46,25 +46,25 @@ pub struct Place<'a> {
 
 /// Starts a process, confined as its row of the table declares. It inherits `channel` as its end of
 /// the channel to its parent.
-pub fn start(process: Process, channel: &impl AsFd, place: Place<'_>) -> Result<Child> {
+pub fn start(process: Process, channel: &impl AsFd, place: SpawnContext<'_>) -> Result<Child> {
     let spec = process.spec();
     // Its standard error is the kernel's log.
     let kernel_log = File::options().write(true).open("/dev/kmsg");
     let mut descriptors: Vec<_> = kernel_log.map(|log| (2, log.into())).into_iter().collect();
     let mut home = ChildRoot::Ours;
     let mut program = Path::new(spec.program);
-    if let Privileges::User(Network::Echo, _) = spec.privileges {
+    if let Privileges::User(NetworkAccess::Echo, _) = spec.privileges {
         fs::write("/proc/sys/net/ipv4/ping_group_range", format!("{0} {0}", user(process)))?;
     }
     let confinement = match (spec.privileges, spec.limits(), place.owner) {
         (Privileges::Root | Privileges::Jailed, ..) => None,
         (Privileges::User(network, reads), Some(limits), _) => Some(Confinement {
             identity: Identity::alone(user(process)),
-            low_ports: network == Network::LowPorts,
-            network_admin: network == Network::Admin,
+            low_ports: network == NetworkAccess::LowPorts,
+            network_admin: network == NetworkAccess::Admin,
             foreign_files: false,
             reach: prepare_readable(reads, &mut descriptors)?,
-            network: network != Network::None,
+            network: network != NetworkAccess::None,
             files: limits.files,
             processes: Some(limits.threads.into()),
             filter: Some(filter(COMMON_FILTER)?),
@@ -77,7 +77,7 @@ pub fn start(process: Process, channel: &impl AsFd, place: Place<'_>) -> Result<
                 low_ports: false,
                 network_admin: false,
                 foreign_files: false,
-                reach: Files::All,
+                reach: FileScope::All,
                 network: true,
                 files: 4096,
                 // The service's processes count too, because it has the same user.
@@ -95,7 +95,7 @@ pub fn start(process: Process, channel: &impl AsFd, place: Place<'_>) -> Result<
     // The OOM killer never picks a helper, and picks a process of low priority first.
     let oom_score = match (spec.privileges, spec.share) {
         (Privileges::Root, _) => -1000,
-        (_, Share::Low) => 1000,
+        (_, ResourceShare::Low) => 1000,
         _ => 200,
     };
     let arguments = ["worker", spec.name].map(str::to_owned);
@@ -135,10 +135,10 @@ pub fn answer<T: serde::de::DeserializeOwned>(process: Process, link: &mut Link)
 
 /// Prepares what an unprivileged process may read. Adds its open devices to `devices`, each with
 /// the descriptor number that it gets in the process, and returns the files that it may access.
-fn prepare_readable(reads: FileAccess, devices: &mut Vec<(i32, OwnedFd)>) -> Result<Files> {
-    let below = |directory| process::open_directory(directory).map(Files::Below);
+fn prepare_readable(reads: FileAccess, devices: &mut Vec<(i32, OwnedFd)>) -> Result<FileScope> {
+    let below = |directory| process::open_directory(directory).map(FileScope::Below);
     match reads {
-        FileAccess::Nothing => Ok(Files::Nothing),
+        FileAccess::Nothing => Ok(FileScope::Nothing),
         FileAccess::Etc => below("/etc"),
         FileAccess::Kernel => {
             devices.extend(kmsg::reader().map(|log| (DEVICE, log.into())));
@@ -147,7 +147,7 @@ fn prepare_readable(reads: FileAccess, devices: &mut Vec<(i32, OwnedFd)>) -> Res
         FileAccess::Proc => below("/proc"),
         FileAccess::Packets => {
             devices.push((DEVICE, kodo_sys::capture::socket()?));
-            Ok(Files::Nothing)
+            Ok(FileScope::Nothing)
         }
         FileAccess::BootFiles => {
             mount::show(Path::new(BOOTED), &Path::new(BOOT).join("initrd"))?;
@@ -156,7 +156,7 @@ fn prepare_readable(reads: FileAccess, devices: &mut Vec<(i32, OwnedFd)>) -> Res
         FileAccess::Consoles => {
             devices.push((1, tty::open_text(Path::new("/dev/console"))?));
             devices.extend(tty::open_text(Path::new("/dev/tty1")).map(|screen| (0, screen)));
-            Ok(Files::Nothing)
+            Ok(FileScope::Nothing)
         }
     }
 }
@@ -171,10 +171,10 @@ pub fn enter(process: Process) -> Result<Link> {
         std::process::abort();
     }));
     match process.spec().share {
-        Share::RealTime(priority) => schedule::set_real_time(priority)?,
-        Share::High => schedule::raise_priority()?,
-        Share::Low => schedule::yield_to_others()?,
-        Share::Normal | Share::Favoured(_) | Share::Restrained(_) => {}
+        ResourceShare::RealTime(priority) => schedule::set_real_time(priority)?,
+        ResourceShare::High => schedule::raise_priority()?,
+        ResourceShare::Low => schedule::yield_to_others()?,
+        ResourceShare::Normal | ResourceShare::Favoured(_) | ResourceShare::Restrained(_) => {}
     }
     // A flood on another processor would delay a takeover, or the watchdog's feeding.
     if matches!(process, Process::Net | Process::Feeder) {
@@ -192,7 +192,7 @@ pub fn report(name: &str, why: &dyn std::fmt::Display) {
 }
 
 /// Confines a process with [`Privileges::Jailed`] to its working directory.
-pub fn jail(access: Access) -> Result<()> {
+pub fn jail(access: FileAccessRights) -> Result<()> {
     confine::jail(NOBODY, access, &filter(COMMON_FILTER)?)
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// One row of the table.
 #[derive(Clone, Copy, Debug)]
-pub struct Spec {
+pub struct ProcessSpec {
     /// Its name in the log, the name of its cgroup, and the argument of its program.
     pub name: &'static str,
     /// The path of its program.
@@ -12,11 +12,11 @@ pub struct Spec {
     /// What it does, to follow the words "this node cannot".
     pub job: &'static str,
     /// Who starts it, and when.
-    pub start: Start,
+    pub start: StartedBy,
     /// What it may access.
     pub privileges: Privileges,
     /// Its share of processors and memory.
-    pub share: Share,
+    pub share: ResourceShare,
     /// How a hang is noticed.
     pub hang: HangDetection,
     /// What its death means.
@@ -25,7 +25,7 @@ pub struct Spec {
 
 /// Who starts a process. PID 1 does not fork after the boot, because a fork may wait for memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Start {
+pub enum StartedBy {
     /// PID 1 during the boot, and the svc helper after a death.
     AtBoot,
     /// The svc helper, whenever PID 1 has settings for it.
@@ -48,12 +48,12 @@ pub enum Privileges {
     /// The user of a service's files, in a root with nothing else.
     Owner,
     /// A user of its own.
-    User(Network, FileAccess),
+    User(NetworkAccess, FileAccess),
 }
 
 /// The network access of a user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Network {
+pub enum NetworkAccess {
     /// An empty network namespace.
     None,
     /// It may connect, and bind ports from 1024 on.
@@ -87,7 +87,7 @@ pub enum FileAccess {
 
 /// A process's share of processors and memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Share {
+pub enum ResourceShare {
     /// A real-time priority below that of PID 1. What it starts has normal priority again.
     RealTime(u8),
     /// Before services.
@@ -142,7 +142,7 @@ pub enum OnDeath {
     TaskFails,
 }
 
-impl Spec {
+impl ProcessSpec {
     /// Whether it is a privileged helper. PID 1 trusts those, and never kills them.
     #[must_use]
     pub const fn is_helper(&self) -> bool {
@@ -153,8 +153,11 @@ impl Spec {
     #[must_use]
     pub const fn limits(&self) -> Option<Limits> {
         match self.share {
-            Share::Favoured(limits) | Share::Restrained(limits) => Some(limits),
-            Share::RealTime(_) | Share::High | Share::Normal | Share::Low => None,
+            ResourceShare::Favoured(limits) | ResourceShare::Restrained(limits) => Some(limits),
+            ResourceShare::RealTime(_)
+            | ResourceShare::High
+            | ResourceShare::Normal
+            | ResourceShare::Low => None,
         }
     }
 

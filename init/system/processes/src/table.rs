@@ -6,7 +6,8 @@ use kodo_settings::image::{ACME, NOTIFY, WORKER};
 use serde::{Deserialize, Serialize};
 
 use crate::spec::{
-    FileAccess, HangDetection, Limits, Network, OnDeath, Privileges, Share, Spec, Start,
+    FileAccess, HangDetection, Limits, NetworkAccess, OnDeath, Privileges, ProcessSpec,
+    ResourceShare, StartedBy,
 };
 
 /// Passes the rows of the table to a macro. A row has:
@@ -16,153 +17,153 @@ use crate::spec::{
 ///   own;
 /// - in brackets the function of the worker program that makes its settings, unless PID 1 needs
 ///   those too. It runs while that function returns some, and is restarted when they change;
-/// - its [`Spec`].
+/// - its [`ProcessSpec`].
 #[macro_export]
 macro_rules! table {
     ($with:ident) => {
         $with! {
-            Dev (helpers::dev::run) = Spec {
+            Dev (helpers::dev::run) = ProcessSpec {
                 death: OnDeath::Reset,
                 ..helper("dev", "load drivers, or watch sensors and the power button")
             };
             // Above svc, because the other node waits for the address.
-            Net (helpers::net::run) = Spec {
-                share: Share::RealTime(11),
+            Net (helpers::net::run) = ProcessSpec {
+                share: ResourceShare::RealTime(11),
                 death: OnDeath::Reset,
                 ..helper("net", "bind or remove addresses")
             };
-            Svc (helpers::svc::run) = Spec {
-                share: Share::RealTime(10),
+            Svc (helpers::svc::run) = ProcessSpec {
+                share: ResourceShare::RealTime(10),
                 death: OnDeath::Reset,
                 ..helper("svc", "start or stop services")
             };
-            Volume (helpers::volume::run) = Spec {
+            Volume (helpers::volume::run) = ProcessSpec {
                 death: OnDeath::Reset,
                 ..helper("volume", "mount or unmount volumes")
             };
             // Every new connection passes through it on its way to the standby.
-            Balancer (helpers::balancer::run) = Spec {
-                share: Share::High,
+            Balancer (helpers::balancer::run) = ProcessSpec {
+                share: ResourceShare::High,
                 ..helper("balancer", "update the balancers' rules, or copy their connections")
             };
             Disk (helpers::state_partition::run) = helper("disk", "write to the state partition");
             Slots (helpers::slots::run) = helper("slots", "install or confirm images");
-            Files (helpers::files::run) = Spec {
-                start: Start::OnDemand,
+            Files (helpers::files::run) = ProcessSpec {
+                start: StartedBy::OnDemand,
                 ..helper("files", "install or store applied files")
             };
-            Storage (helpers::storage::run) = Spec {
-                start: Start::OnDemand,
+            Storage (helpers::storage::run) = ProcessSpec {
+                start: StartedBy::OnDemand,
                 ..helper("storage", "list, partition or erase disks, or watch their health")
             };
-            Feeder (helpers::feeder::run) = Spec {
-                start: Start::ByHelper,
-                share: Share::RealTime(10),
+            Feeder (helpers::feeder::run) = ProcessSpec {
+                start: StartedBy::ByHelper,
+                share: ResourceShare::RealTime(10),
                 hang: HangDetection::Watchdog,
                 death: OnDeath::Reset,
                 ..helper("feeder", "feed a slow watchdog")
             };
-            Loader (loader::run) = Spec {
+            Loader (loader::run) = ProcessSpec {
                 privileges: Privileges::Jailed,
                 hang: deadline(60),
                 death: OnDeath::Reset,
                 ..helper("loader", "read the image's cluster file")
             };
             // It never waits for the disk before it replies.
-            Archive (helpers::volume::archive_child) = Spec {
-                start: Start::ByHelper,
+            Archive (helpers::volume::archive_child) = ProcessSpec {
+                start: StartedBy::ByHelper,
                 privileges: Privileges::Jailed,
-                share: Share::Low,
+                share: ResourceShare::Low,
                 hang: deadline(5),
                 death: OnDeath::TaskFails,
                 ..helper("archive", "export or import a volume")
             };
             // Its task is one round, which may copy the whole directory.
-            Sync (helpers::volume::sync_child) = Spec {
-                start: Start::ByHelper,
+            Sync (helpers::volume::sync_child) = ProcessSpec {
+                start: StartedBy::ByHelper,
                 privileges: Privileges::Owner,
                 hang: ping(5, 30),
                 death: OnDeath::TaskFails,
                 ..helper("sync", "copy a synced directory")
             };
-            Console (console::run) = Spec {
-                privileges: Privileges::User(Network::Ports, FileAccess::Consoles),
+            Console (console::run) = ProcessSpec {
+                privileges: Privileges::User(NetworkAccess::Ports, FileAccess::Consoles),
                 hang: HangDetection::Tolerated,
                 ..child("console", "show the log and the status on the consoles")
             };
-            Probe (entries::probe) = Spec {
+            Probe (entries::probe) = ProcessSpec {
                 hang: ping(2, 3),
                 ..child("probe", "run the services' health checks")
             };
-            Admin (entries::admin) = Spec {
-                privileges: Privileges::User(Network::Ports, FileAccess::Kernel),
-                share: Share::Restrained(DEFAULT_LIMITS),
+            Admin (entries::admin) = ProcessSpec {
+                privileges: Privileges::User(NetworkAccess::Ports, FileAccess::Kernel),
+                share: ResourceShare::Restrained(DEFAULT_LIMITS),
                 hang: ping(2, 3),
                 ..child("admin", "serve the API and the web page")
             };
             // It has an update and the parts made from it in memory, and the services come first.
-            Reader (reader::run) = Spec {
-                start: Start::OnDemand,
-                privileges: Privileges::User(Network::None, FileAccess::Nothing),
-                share: Share::Restrained(Limits { memory: 64 << 20, ..DEFAULT_LIMITS }),
+            Reader (reader::run) = ProcessSpec {
+                start: StartedBy::OnDemand,
+                privileges: Privileges::User(NetworkAccess::None, FileAccess::Nothing),
+                share: ResourceShare::Restrained(Limits { memory: 64 << 20, ..DEFAULT_LIMITS }),
                 hang: deadline(30),
                 death: OnDeath::TaskFails,
                 ..child("reader", "check a new cluster file")
             };
-            Boot (boot_server::run) [boot_server::settings] = Spec {
-                privileges: Privileges::User(Network::LowPorts, FileAccess::BootFiles),
-                share: Share::Restrained(DEFAULT_LIMITS),
+            Boot (boot_server::run) [boot_server::settings] = ProcessSpec {
+                privileges: Privileges::User(NetworkAccess::LowPorts, FileAccess::BootFiles),
+                share: ResourceShare::Restrained(DEFAULT_LIMITS),
                 ..child("boot", "boot other machines over the network")
             };
             // A thread for each BMC and each request.
-            Fence (fence::run) = Spec {
-                share: Share::Favoured(Limits { threads: 256, ..DEFAULT_LIMITS }),
+            Fence (fence::run) = ProcessSpec {
+                share: ResourceShare::Favoured(Limits { threads: 256, ..DEFAULT_LIMITS }),
                 ..child("fence", "power other nodes off")
             };
             Dhcp (dhcp::run) = child("dhcp", "lease the management port's address");
             // A socket for each server.
-            Checker (entries::checker) = Spec {
-                share: Share::Favoured(Limits { files: 4096, ..DEFAULT_LIMITS }),
+            Checker (entries::checker) = ProcessSpec {
+                share: ResourceShare::Favoured(Limits { files: 4096, ..DEFAULT_LIMITS }),
                 ..child("checker", "check the balancers' real servers")
             };
-            Time (sntp::run) [sntp::settings] = Spec {
-                privileges: Privileges::User(Network::Ports, FileAccess::Etc),
+            Time (sntp::run) [sntp::settings] = ProcessSpec {
+                privileges: Privileges::User(NetworkAccess::Ports, FileAccess::Etc),
                 ..child("time", "query NTP servers")
             };
-            Notify [setup::admin::notify] = Spec {
+            Notify [setup::admin::notify] = ProcessSpec {
                 program: NOTIFY,
-                privileges: Privileges::User(Network::LowPorts, FileAccess::Etc),
-                share: Share::Restrained(DEFAULT_LIMITS),
+                privileges: Privileges::User(NetworkAccess::LowPorts, FileAccess::Etc),
+                share: ResourceShare::Restrained(DEFAULT_LIMITS),
                 ..child("notify", "answer SNMP, or send syslog and alerts")
             };
             Proxy (helpers::proxy::run) [setup::proxy::helper] = helper("proxy", "drain the proxies' servers, or install and store their certificates");
-            Acme [setup::proxy::acme] = Spec {
+            Acme [setup::proxy::acme] = ProcessSpec {
                 program: ACME,
-                privileges: Privileges::User(Network::Ports, FileAccess::Etc),
-                share: Share::Restrained(DEFAULT_LIMITS),
+                privileges: Privileges::User(NetworkAccess::Ports, FileAccess::Etc),
+                share: ResourceShare::Restrained(DEFAULT_LIMITS),
                 ..child("acme", "order or renew certificates")
             };
             Filter (helpers::filter::run) [Cluster::ruleset] =
                 helper("filter", "change its packet filter, or read its counters");
             // Two threads for each other node.
-            Conntrack (conntrack::run) [conntrack::settings] = Spec {
-                privileges: Privileges::User(Network::Admin, FileAccess::Nothing),
-                share: Share::Favoured(Limits { threads: 128, files: 1024, ..DEFAULT_LIMITS }),
+            Conntrack (conntrack::run) [conntrack::settings] = ProcessSpec {
+                privileges: Privileges::User(NetworkAccess::Admin, FileAccess::Nothing),
+                share: ResourceShare::Favoured(Limits { threads: 128, files: 1024, ..DEFAULT_LIMITS }),
                 ..child("conntrack", "replicate forwarded connections")
             };
             // BIRD inherits the priority, so that BFD is on time under load.
-            Bgp (helpers::bgp::run) [Cluster::speaker] = Spec {
-                share: Share::High,
+            Bgp (helpers::bgp::run) [Cluster::speaker] = ProcessSpec {
+                share: ResourceShare::High,
                 ..helper("bgp", "announce routed VIPs")
             };
             Capture (diagnosis::capture::run) =
-                streamer("capture", "capture packets", Network::None, FileAccess::Packets);
+                streamer("capture", "capture packets", NetworkAccess::None, FileAccess::Packets);
             Connections (diagnosis::connections::run) =
-                streamer("connections", "list connections, or delete flows", Network::Admin, FileAccess::Proc);
+                streamer("connections", "list connections, or delete flows", NetworkAccess::Admin, FileAccess::Proc);
             NetTest (diagnosis::net_test::run) =
-                streamer("net-test", "ping, connect or look up a name for an operator", Network::Echo, FileAccess::Etc);
+                streamer("net-test", "ping, connect or look up a name for an operator", NetworkAccess::Echo, FileAccess::Etc);
             Run (diagnosis::run::run) [diagnosis::run::keys] =
-                streamer("run", "relay the input and output of `kodo run`", Network::None, FileAccess::Nothing);
+                streamer("run", "relay the input and output of `kodo run`", NetworkAccess::None, FileAccess::Nothing);
         }
     };
 }
@@ -184,25 +185,25 @@ const fn deadline(seconds: u64) -> HangDetection {
 
 /// The defaults for a privileged helper. Its pings have a long timeout, because a driver that
 /// resets its hardware can block it for many seconds.
-const fn helper(name: &'static str, job: &'static str) -> Spec {
-    Spec {
+const fn helper(name: &'static str, job: &'static str) -> ProcessSpec {
+    ProcessSpec {
         name,
         program: WORKER,
         job,
-        start: Start::AtBoot,
+        start: StartedBy::AtBoot,
         privileges: Privileges::Root,
-        share: Share::Normal,
+        share: ResourceShare::Normal,
         hang: ping(10, 30),
         death: OnDeath::Restart,
     }
 }
 
 /// The defaults for an unprivileged process.
-const fn child(name: &'static str, job: &'static str) -> Spec {
-    Spec {
-        start: Start::WithSettings,
-        privileges: Privileges::User(Network::Ports, FileAccess::Nothing),
-        share: Share::Favoured(DEFAULT_LIMITS),
+const fn child(name: &'static str, job: &'static str) -> ProcessSpec {
+    ProcessSpec {
+        start: StartedBy::WithSettings,
+        privileges: Privileges::User(NetworkAccess::Ports, FileAccess::Nothing),
+        share: ResourceShare::Favoured(DEFAULT_LIMITS),
         hang: ping(10, 3),
         ..helper(name, job)
     }
@@ -212,13 +213,13 @@ const fn child(name: &'static str, job: &'static str) -> Spec {
 const fn streamer(
     name: &'static str,
     job: &'static str,
-    network: Network,
+    network: NetworkAccess,
     reads: FileAccess,
-) -> Spec {
-    Spec {
-        start: Start::ForStreams,
+) -> ProcessSpec {
+    ProcessSpec {
+        start: StartedBy::ForStreams,
         privileges: Privileges::User(network, reads),
-        share: Share::Restrained(DEFAULT_LIMITS),
+        share: ResourceShare::Restrained(DEFAULT_LIMITS),
         death: OnDeath::TaskFails,
         ..child(name, job)
     }
@@ -226,12 +227,13 @@ const fn streamer(
 
 /// Returns `spec`, or fails the compilation if the row is inconsistent. `has_entry` is whether the
 /// row names an entry point in the worker program.
-const fn checked(spec: Spec, has_entry: bool) -> Spec {
+const fn checked(spec: ProcessSpec, has_entry: bool) -> ProcessSpec {
     let is_worker = spec.program.eq_ignore_ascii_case(WORKER);
     assert!(has_entry == is_worker, "a process has an entry or a program of its own");
     let is_user = matches!(spec.privileges, Privileges::User(..));
     assert!(is_user == spec.limits().is_some(), "a user of its own comes with a cgroup");
-    let by_svc = matches!(spec.start, Start::WithSettings | Start::OnDemand | Start::ForStreams);
+    let by_svc =
+        matches!(spec.start, StartedBy::WithSettings | StartedBy::OnDemand | StartedBy::ForStreams);
     assert!(by_svc || !is_user, "only the svc helper makes cgroups");
     spec
 }
@@ -250,7 +252,7 @@ macro_rules! declare {
             pub const ALL: [Process; [$(Process::$name),*].len()] = [$(Process::$name),*];
         }
 
-        static SPECS: [Spec; Process::ALL.len()] =
+        static SPECS: [ProcessSpec; Process::ALL.len()] =
             [$(checked($spec, !stringify!($($entry)?).is_empty())),*];
     };
 }
@@ -260,7 +262,7 @@ table!(declare);
 impl Process {
     /// Its row of the table.
     #[must_use]
-    pub const fn spec(self) -> &'static Spec {
+    pub const fn spec(self) -> &'static ProcessSpec {
         &SPECS[self as usize]
     }
 

@@ -2,11 +2,12 @@
 
 use kodo_processes::Process;
 use kodo_processes::spec::{
-    FileAccess, HangDetection, Limits, Network, OnDeath, Privileges, Share, Spec,
+    FileAccess, HangDetection, Limits, NetworkAccess, OnDeath, Privileges, ProcessSpec,
+    ResourceShare,
 };
 use kodo_tests_support::reference::{assert_current, table};
 
-fn privileges(spec: &Spec) -> String {
+fn privileges(spec: &ProcessSpec) -> String {
     let (network, reads) = match spec.privileges {
         Privileges::Root => return "root".into(),
         Privileges::Jailed => return "jailed".into(),
@@ -14,11 +15,11 @@ fn privileges(spec: &Spec) -> String {
         Privileges::User(network, reads) => (network, reads),
     };
     let network = match network {
-        Network::None => ", no network",
-        Network::Ports => "",
-        Network::Echo => ", ping",
-        Network::Admin => ", `CAP_NET_ADMIN`",
-        Network::LowPorts => ", ports below 1024",
+        NetworkAccess::None => ", no network",
+        NetworkAccess::Ports => "",
+        NetworkAccess::Echo => ", ping",
+        NetworkAccess::Admin => ", `CAP_NET_ADMIN`",
+        NetworkAccess::LowPorts => ", ports below 1024",
     };
     let reads = match reads {
         FileAccess::Nothing => "",
@@ -32,15 +33,15 @@ fn privileges(spec: &Spec) -> String {
     format!("user{network}{reads}")
 }
 
-fn share(spec: &Spec) -> String {
+fn share(spec: &ProcessSpec) -> String {
     let limited = |priority, limits: Limits| format!("{priority}, {} MiB", limits.memory >> 20);
     match spec.share {
-        Share::RealTime(_) => "real-time".into(),
-        Share::High => "high".into(),
-        Share::Normal => "normal".into(),
-        Share::Low => "low".into(),
-        Share::Favoured(limits) => limited("high", limits),
-        Share::Restrained(limits) => limited("low", limits),
+        ResourceShare::RealTime(_) => "real-time".into(),
+        ResourceShare::High => "high".into(),
+        ResourceShare::Normal => "normal".into(),
+        ResourceShare::Low => "low".into(),
+        ResourceShare::Favoured(limits) => limited("high", limits),
+        ResourceShare::Restrained(limits) => limited("low", limits),
     }
 }
 

@@ -35,8 +35,8 @@ const VLAN_TYPE: usize = 36;
 const LINK: usize = 52;
 const DIRECTION: usize = 58;
 
-/// Opens a packet socket that receives nothing until [`Ring::start`]. Only this step of a capture
-/// needs `CAP_NET_RAW`.
+/// Opens a packet socket that receives nothing until [`CaptureRing::start`]. Only this step of a
+/// capture needs `CAP_NET_RAW`.
 pub fn socket() -> Result<OwnedFd> {
     Ok(rustix::net::socket_with(
         AddressFamily::PACKET,
@@ -48,7 +48,7 @@ pub fn socket() -> Result<OwnedFd> {
 
 /// The packets to capture.
 #[derive(Debug)]
-pub struct Wanted<'a> {
+pub struct CaptureFilter<'a> {
     /// The indexes of their links.
     pub links: &'a [u32],
     /// TCP from or to this port is left out.
@@ -80,7 +80,7 @@ pub struct Packet<'a> {
 
 /// A running capture.
 #[derive(Debug)]
-pub struct Ring {
+pub struct CaptureRing {
     socket: OwnedFd,
     memory: *mut u8,
     next_block: u32,
@@ -108,9 +108,9 @@ fn parse_packet(header: &[u8]) -> Packet<'_> {
     }
 }
 
-impl Ring {
+impl CaptureRing {
     /// Starts a capture on an unused [`socket`]. Fails with `EINVAL` if the filter is invalid.
-    pub fn start(socket: OwnedFd, wanted: &Wanted<'_>) -> Result<Ring> {
+    pub fn start(socket: OwnedFd, wanted: &CaptureFilter<'_>) -> Result<CaptureRing> {
         let user_filter =
             wanted.filter.iter().map(|&(code, jt, jf, k)| Instruction { code, jt, jf, k });
         attach(
@@ -150,7 +150,7 @@ impl Ring {
                 0,
             )
         }?;
-        let ring = Ring { socket, memory: memory.cast(), next_block: 0 };
+        let ring = CaptureRing { socket, memory: memory.cast(), next_block: 0 };
         // Index 0 means all links. The filter chooses among several.
         let link = if let [only] = wanted.links { *only } else { 0 };
         bind(&ring.socket, link, filter::ALL_TYPES).map(|()| ring)
@@ -193,7 +193,7 @@ impl Ring {
     }
 
     /// Stops capturing. Waits until the kernel has released the packets captured so far, which
-    /// [`Ring::read`] can still read.
+    /// [`CaptureRing::read`] can still read.
     pub fn close(&mut self) -> Result<()> {
         attach(&self.socket, &mut filter::nothing())?;
         std::thread::sleep(Duration::from_millis((3 * RETIRE_MS).into()));
@@ -215,7 +215,7 @@ impl Ring {
     }
 }
 
-impl Drop for Ring {
+impl Drop for CaptureRing {
     fn drop(&mut self) {
         // SAFETY: this is the mapping of `start`, and no packet outlives a call of `read`.
         let _ = unsafe { munmap(self.memory.cast(), RING) };

@@ -82,7 +82,7 @@ impl AsFd for Timer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::poll::{Interest, Poller, Ready};
+    use crate::poll::{EventBuffer, Interest, Poller};
 
     #[test]
     fn boottime_goes_forward() {
@@ -96,7 +96,7 @@ mod tests {
         let mut timer = Timer::new().unwrap();
         poller.add(&timer, 7, Interest::Read).unwrap();
         timer.arm(boottime() + Duration::from_millis(5)).unwrap();
-        let mut ready = Ready::new();
+        let mut ready = EventBuffer::new();
         poller.wait(&mut ready, Some(Duration::from_secs(5))).unwrap();
         assert_eq!(ready.iter().map(|e| e.key).collect::<Vec<_>>(), [7]);
         timer.expired();

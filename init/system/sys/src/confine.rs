@@ -13,7 +13,7 @@ use crate::{Result, sandbox};
 
 /// The part of the file system that a child may open.
 #[derive(Debug)]
-pub enum Files {
+pub enum FileScope {
     /// Everything that its user may open.
     All,
     /// Nothing.
@@ -68,10 +68,10 @@ pub struct Confinement {
     pub low_ports: bool,
     /// May configure the network (`CAP_NET_ADMIN`).
     pub network_admin: bool,
-    /// Has [`Access::Write`] to the files of all users. It needs a root of its own.
+    /// Has [`FileAccessRights::Write`] to the files of all users. It needs a root of its own.
     pub foreign_files: bool,
     /// The part of the file system that it may open.
-    pub reach: Files,
+    pub reach: FileScope,
     /// Whether it shares the node's network. Otherwise it gets an empty network namespace, if the
     /// kernel supports that.
     pub network: bool,
@@ -104,14 +104,14 @@ pub fn drop_root(id: u32) -> Result<()> {
 
 /// What a process may do to files, whoever owns them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Access {
+pub enum FileAccessRights {
     /// Read them.
     Read,
     /// Also create, change and remove them, and set their owners and modes.
     Write,
 }
 
-/// The capabilities for [`Access::Write`].
+/// The capabilities for [`FileAccessRights::Write`].
 const WRITE: CapabilitySet = CapabilitySet::DAC_OVERRIDE
     .union(CapabilitySet::CHOWN)
     .union(CapabilitySet::FOWNER)
@@ -121,10 +121,11 @@ const WRITE: CapabilitySet = CapabilitySet::DAC_OVERRIDE
 /// the network, and becomes an unprivileged user that keeps only the capabilities for `access`. The
 /// filter must refuse `open_by_handle_at`. The process must be root and single-threaded, and must
 /// exit if this fails.
-pub fn jail(user: u32, access: Access, filter: &Filter) -> Result<()> {
+pub fn jail(user: u32, access: FileAccessRights, filter: &Filter) -> Result<()> {
     leave_network()?;
     rustix::process::chroot(c".")?;
-    let kept = if access == Access::Write { WRITE } else { CapabilitySet::DAC_READ_SEARCH };
+    let kept =
+        if access == FileAccessRights::Write { WRITE } else { CapabilitySet::DAC_READ_SEARCH };
     drop_privileges(&Identity::alone(user), kept)?;
     filter.install()
 }
@@ -183,9 +184,9 @@ impl Confinement {
         kept.set(WRITE, self.foreign_files);
         drop_privileges(identity, kept)?;
         match &self.reach {
-            Files::All => Ok(()),
-            Files::Nothing => sandbox::restrict_files(program, None),
-            Files::Below(directory) => sandbox::restrict_files(program, Some(directory)),
+            FileScope::All => Ok(()),
+            FileScope::Nothing => sandbox::restrict_files(program, None),
+            FileScope::Below(directory) => sandbox::restrict_files(program, Some(directory)),
         }
     }
 }

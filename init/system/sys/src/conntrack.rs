@@ -9,7 +9,7 @@ use std::time::Duration;
 use rustix::net::netlink::NETFILTER;
 use serde::{Deserialize, Serialize};
 
-use crate::netlink::{CREATE, Events, Messages, Request, Route, attribute, find};
+use crate::netlink::{CREATE, Events, Messages, Request, RouteSocket, attribute, find};
 use crate::nftables::{nested, number};
 use crate::{Result, errno};
 
@@ -55,7 +55,7 @@ const SCALED_AND_LIBERAL: u8 = 1 | 8;
 /// The largest window scale (RFC 7323, 2.3). With too small a one, a burst would lie outside the
 /// window, and the entry would keep the short timeout for unacknowledged data for good.
 const LARGEST_SCALE: u8 = 14;
-/// Marks the entries of [`Table::add_spacers`].
+/// Marks the entries of [`ConntrackSocket::add_spacers`].
 const SPACER: u32 = 1 << 31;
 
 /// How ICMP or ICMPv6 appears in a tuple.
@@ -294,12 +294,13 @@ fn mark_filter(mark: u32, mask: u32) -> Vec<u8> {
 
 /// A socket for requests. It needs `CAP_NET_ADMIN`.
 #[derive(Debug)]
-pub struct Table(Route);
+pub struct ConntrackSocket(RouteSocket);
 
-impl Table {
+impl ConntrackSocket {
     /// Opens the socket. An answer of the kernel that takes longer than `timeout` is an error.
-    pub fn open(timeout: Duration) -> Result<Table> {
-        Route::of(Some(NETFILTER), timeout).map(|socket| Table(socket.with_small_parts()))
+    pub fn open(timeout: Duration) -> Result<ConntrackSocket> {
+        RouteSocket::of(Some(NETFILTER), timeout)
+            .map(|socket| ConntrackSocket(socket.with_small_parts()))
     }
 
     /// Calls `each` for every connection whose mark has all of `bits` set.
@@ -383,13 +384,13 @@ impl Table {
 
 /// The changes of the table.
 #[derive(Debug)]
-pub struct Changes(Events);
+pub struct ConntrackEvents(Events);
 
-impl Changes {
+impl ConntrackEvents {
     /// Subscribes to new, updated and deleted connections, with a queue of `buffer` bytes.
-    pub fn follow(buffer: usize) -> Result<Changes> {
+    pub fn follow(buffer: usize) -> Result<ConntrackEvents> {
         // The groups `NFNLGRP_CONNTRACK_NEW`, `_UPDATE` and `_DESTROY`.
-        Events::subscribe(NETFILTER, 0b111, buffer).map(Changes)
+        Events::subscribe(NETFILTER, 0b111, buffer).map(ConntrackEvents)
     }
 
     /// Returns the next change of a connection whose mark has all of `bits` set, or `None` if the

@@ -6,7 +6,7 @@ use std::os::fd::AsRawFd as _;
 use std::time::Duration;
 
 use crate::Result;
-use crate::netlink::{Route, attribute, find};
+use crate::netlink::{RouteSocket, attribute, find};
 
 const GET_SETTINGS: u32 = 1;
 const GET_RINGS: u32 = 0x10;
@@ -103,7 +103,7 @@ pub fn set_speed(
     const SPEED: u16 = 5;
     const DUPLEX: u16 = 6;
     let named = |name: &str| attribute(NAME, &[name.as_bytes(), &[0]].concat());
-    let mut socket = Route::of(Some(rustix::net::netlink::GENERIC), timeout)?;
+    let mut socket = RouteSocket::of(Some(rustix::net::netlink::GENERIC), timeout)?;
     let answer = socket.get(CONTROLLER, &[&GET_FAMILY[..], &named("ethtool")].concat())?;
     let family = answer
         .message()
@@ -199,7 +199,7 @@ pub fn limit_queues(link: &str, most: u32) -> Result<()> {
 
 /// The entries of each of a NIC's rings: those that receive, and those that send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Rings {
+pub struct RingSizes {
     /// What they have now.
     pub sizes: [u32; 2],
     /// What the NIC supports.
@@ -207,10 +207,10 @@ pub struct Rings {
 }
 
 /// Reads the current and the maximum sizes of a NIC's rings (`struct ethtool_ringparam`).
-pub fn rings(link: &str) -> Result<Rings> {
+pub fn rings(link: &str) -> Result<RingSizes> {
     let [_, most_in, _, _, most_out, size_in, _, _, size_out, ..] =
         call(link, GET_RINGS, Argument::default())?;
-    Ok(Rings { sizes: [size_in, size_out], most: [most_in, most_out] })
+    Ok(RingSizes { sizes: [size_in, size_out], most: [most_in, most_out] })
 }
 
 /// Sets the sizes of a NIC's receive and transmit rings, in that order. The driver may reset a NIC

@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 
 /// The frames that a packet socket receives. None is for a VLAN, or is a later IP fragment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Traffic {
+pub enum FrameClass {
     /// Frames of an EtherType, also to a multicast address, and UDP to a port.
     Heartbeats {
         /// The EtherType.
@@ -34,15 +34,15 @@ pub enum Traffic {
 /// `ETH_P_ALL`.
 pub(crate) const ALL_TYPES: u16 = 3;
 
-impl Traffic {
+impl FrameClass {
     /// The EtherType to bind its socket to. Frames of other types then do not even reach the
     /// filter.
     pub(crate) fn ethertype(self) -> u16 {
         match self {
-            Traffic::Heartbeats { ethertype, udp: None, .. } => ethertype,
-            Traffic::Arp => 0x0806,
-            Traffic::Ndp => 0x86dd,
-            Traffic::Heartbeats { .. } | Traffic::Replies(_) | Traffic::Dhcp => ALL_TYPES,
+            FrameClass::Heartbeats { ethertype, udp: None, .. } => ethertype,
+            FrameClass::Arp => 0x0806,
+            FrameClass::Ndp => 0x86dd,
+            FrameClass::Heartbeats { .. } | FrameClass::Replies(_) | FrameClass::Dhcp => ALL_TYPES,
         }
     }
 }
@@ -101,19 +101,19 @@ const fn jump(code: u16, k: u32, jt: u8, jf: u8) -> Instruction {
 }
 
 /// The program that accepts this traffic on the link with this index.
-pub(crate) fn program(link: u32, traffic: Traffic) -> [Instruction; 33] {
+pub(crate) fn program(link: u32, traffic: FrameClass) -> [Instruction; 33] {
     const ARP: u32 = 0x0806;
     // No field of a header has this value.
     const NONE: u32 = u32::MAX;
     // What to accept. The ICMP types are echo reply (0, 129), solicitation and advertisement.
     let (ethertype, icmp, icmp6, udp) = match traffic {
-        Traffic::Heartbeats { ethertype, udp, .. } => {
+        FrameClass::Heartbeats { ethertype, udp, .. } => {
             (ethertype.into(), NONE, [NONE; 2], udp.map_or(NONE, u32::from))
         }
-        Traffic::Replies(udp) => (NONE, 0, [129, NONE], udp.into()),
-        Traffic::Arp => (ARP, NONE, [NONE; 2], NONE),
-        Traffic::Ndp => (NONE, NONE, [135, 136], NONE),
-        Traffic::Dhcp => (ARP, NONE, [NONE; 2], DHCP_CLIENT.into()),
+        FrameClass::Replies(udp) => (NONE, 0, [129, NONE], udp.into()),
+        FrameClass::Arp => (ARP, NONE, [NONE; 2], NONE),
+        FrameClass::Ndp => (NONE, NONE, [135, 136], NONE),
+        FrameClass::Dhcp => (ARP, NONE, [NONE; 2], DHCP_CLIENT.into()),
     };
     // The positions of the jump targets.
     const ACCEPT: u8 = 27;

@@ -93,7 +93,7 @@ pub struct DeferredPort {
 
 /// Deferred ports. Dropping it ends the wait.
 #[derive(Debug)]
-pub struct Deferral {
+pub struct DeferredPorts {
     _links: Vec<OwnedFd>,
 }
 
@@ -198,7 +198,7 @@ impl Gate {
 
     /// Drops the SYNs to these ports, of which there must be one: those that arrive for a VIP at
     /// the `nics`, and those from this machine.
-    pub fn defer(&self, ports: &[DeferredPort], nics: &[u32]) -> Result<Deferral> {
+    pub fn defer(&self, ports: &[DeferredPort], nics: &[u32]) -> Result<DeferredPorts> {
         const LOOPBACK: u32 = 1;
         let load = |hook| bpf::load(&program::deferral(hook, self.tables(), ports));
         let ingress = load(Hook::Ingress)?;
@@ -206,7 +206,7 @@ impl Gate {
         let mut links = vec![bpf::attach(egress.as_fd(), LOOPBACK, Hook::Egress)?];
         // A NIC may have disappeared.
         links.extend(nics.iter().flat_map(|nic| bpf::attach(ingress.as_fd(), *nic, Hook::Ingress)));
-        Ok(Deferral { _links: links })
+        Ok(DeferredPorts { _links: links })
     }
 
     /// Attaches the gate to a NIC, in both directions.

@@ -23,7 +23,7 @@ pub fn report_all(socket: impl AsFd, ipv6: bool) -> Result<()> {
 
 /// A socket for echo requests to one host. They are not fragmented.
 #[derive(Debug)]
-pub struct Echo {
+pub struct EchoSocket {
     socket: UdpSocket,
     is_ipv6: bool,
     is_raw: bool,
@@ -38,10 +38,10 @@ fn checksum(bytes: &[u8]) -> [u8; 2] {
     [high, low]
 }
 
-impl Echo {
+impl EchoSocket {
     /// Opens a socket for pinging `host`, from the address `source` if one is given. The process
     /// needs a group in `net.ipv4.ping_group_range`, or `CAP_NET_RAW`.
-    pub fn open(host: IpAddr, source: Option<IpAddr>) -> Result<Echo> {
+    pub fn open(host: IpAddr, source: Option<IpAddr>) -> Result<EchoSocket> {
         let is_ipv6 = host.is_ipv6();
         let (family, protocol, level, discovery) = if is_ipv6 {
             (AddressFamily::INET6, ipproto::ICMPV6, libc::IPPROTO_IPV6, libc::IPV6_MTU_DISCOVER)
@@ -60,7 +60,7 @@ impl Echo {
             rustix::net::bind(&socket, &SocketAddr::new(source, 0))?;
         }
         rustix::net::connect(&socket, &SocketAddr::new(host, 0))?;
-        Ok(Echo { socket: socket.into(), is_ipv6, is_raw })
+        Ok(EchoSocket { socket: socket.into(), is_ipv6, is_raw })
     }
 
     /// The local address from which the echo requests are sent.

@@ -5,7 +5,7 @@
 use std::net::IpAddr;
 
 use crate::link::{self, LinkChange};
-use crate::netlink::{Message, Route, find, number};
+use crate::netlink::{Message, RouteSocket, find, number};
 use crate::{Result, neighbour};
 
 const RTM_GETADDR: u16 = 22;
@@ -141,7 +141,7 @@ impl Link {
 
 /// Requests all objects of a kind, and returns those that `parse` accepts.
 fn dump_parsed<T>(
-    route: &mut Route,
+    route: &mut RouteSocket,
     kind: u16,
     header: &[u8],
     parse: fn(&[u8]) -> Option<T>,
@@ -152,12 +152,12 @@ fn dump_parsed<T>(
 }
 
 /// All links that have an Ethernet address, the loopback too.
-pub fn links(route: &mut Route) -> Result<Vec<Link>> {
+pub fn links(route: &mut RouteSocket) -> Result<Vec<Link>> {
     dump_parsed(route, link::GET, &link::of(0), Link::parse)
 }
 
 /// All addresses.
-pub fn addresses(route: &mut Route) -> Result<Vec<Address>> {
+pub fn addresses(route: &mut RouteSocket) -> Result<Vec<Address>> {
     const IFA_ADDRESS: u16 = 1;
     // struct ifaddrmsg: family, prefix length, flags, scope, index.
     dump_parsed(route, RTM_GETADDR, &[0; 8], |payload| {
@@ -167,7 +167,7 @@ pub fn addresses(route: &mut Route) -> Result<Vec<Address>> {
 }
 
 /// All unicast routes of the main table.
-pub fn routes(route: &mut Route) -> Result<Vec<KernelRoute>> {
+pub fn routes(route: &mut RouteSocket) -> Result<Vec<KernelRoute>> {
     const RTA_DST: u16 = 1;
     const RTA_OIF: u16 = 4;
     const RTA_GATEWAY: u16 = 5;
@@ -190,7 +190,7 @@ pub fn routes(route: &mut Route) -> Result<Vec<KernelRoute>> {
 }
 
 /// All neighbours that the kernel resolves.
-pub fn neighbours(route: &mut Route) -> Result<Vec<Neighbour>> {
+pub fn neighbours(route: &mut RouteSocket) -> Result<Vec<Neighbour>> {
     const NDA_DST: u16 = 1;
     const NDA_LLADDR: u16 = 2;
     dump_parsed(route, neighbour::GET, &neighbour::ALL, |payload| {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use rustix::net::netlink::GENERIC;
 use rustix::net::sockopt;
 
-use crate::netlink::{Route, attribute, find, number};
+use crate::netlink::{RouteSocket, attribute, find, number};
 use crate::{Error, Result};
 
 /// The multicast group of the sync daemon.
@@ -86,7 +86,7 @@ pub struct Destination {
 
 /// A real server with its connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Load {
+pub struct DestinationLoad {
     /// The server; port 0 keeps the client's port.
     pub address: SocketAddr,
     /// Established TCP connections.
@@ -100,7 +100,7 @@ pub struct Load {
 /// A connection to IPVS. Its module must be loaded.
 #[derive(Debug)]
 pub struct Ipvs {
-    socket: Route,
+    socket: RouteSocket,
     family: u16,
 }
 
@@ -177,7 +177,7 @@ impl Ipvs {
     pub fn open(timeout: Duration) -> Result<Ipvs> {
         const CONTROLLER: u16 = 0x10;
         const GET_FAMILY: u8 = 3;
-        let mut socket = Route::of(Some(GENERIC), timeout)?;
+        let mut socket = RouteSocket::of(Some(GENERIC), timeout)?;
         // Attribute 2 is the name of the family, and attribute 1 of the answer its id.
         let request = [&[GET_FAMILY, 1, 0, 0][..], &attribute(2, &nul_terminated("IPVS"))].concat();
         let answer = socket.get(CONTROLLER, &request)?;
@@ -257,7 +257,7 @@ impl Ipvs {
     }
 
     /// The real servers of a virtual service.
-    pub fn servers(&mut self, service: ServiceMatch) -> Result<Vec<Load>> {
+    pub fn servers(&mut self, service: ServiceMatch) -> Result<Vec<DestinationLoad>> {
         let read = |payload: &[u8]| {
             let server = find(payload.get(HEADER..)?, DESTINATION)?;
             let address = unpadded(find(server, 1)?, service.is_ipv6())?;
@@ -266,7 +266,12 @@ impl Ipvs {
             let active = number(server, 7)?;
             let inactive = number(server, 8)?;
             let sticky = number(server, 9)?;
-            Some(Load { address: SocketAddr::new(address, port), active, inactive, sticky })
+            Some(DestinationLoad {
+                address: SocketAddr::new(address, port),
+                active,
+                inactive,
+                sticky,
+            })
         };
         let mut all = Vec::new();
         let request = message(Command::GetDestinations, &service.encode(None));
@@ -284,7 +289,13 @@ impl Ipvs {
 
     /// Starts the kernel's sending or receiving sync daemon on a link and UDP port, with the sync
     /// ID `id`. A running daemon of that kind is stopped first.
-    pub fn start_daemon(&mut self, daemon: Daemon, link: &str, port: u16, id: u8) -> Result<()> {
+    pub fn start_daemon(
+        &mut self,
+        daemon: SyncDaemon,
+        link: &str,
+        port: u16,
+        id: u8,
+    ) -> Result<()> {
         // `IPVS_DAEMON_ATTR_*`: 1 state, 2 link, 3 sync ID, 4 longest message, 7 port.
         let mut all = vec![
             attribute(1, &(daemon as u32).to_ne_bytes()),
@@ -293,7 +304,7 @@ impl Ipvs {
             attribute(7, &port.to_ne_bytes()),
         ];
         // The receiver takes all that the link's MTU allows.
-        all.extend((daemon == Daemon::Sender).then(|| attribute(4, &DATAGRAM.to_ne_bytes())));
+        all.extend((daemon == SyncDaemon::Sender).then(|| attribute(4, &DATAGRAM.to_ne_bytes())));
         let daemon = attribute(DAEMON, &all.concat());
         // This fails if none runs.
         let _ = self.request(Command::DeleteDaemon, &daemon);
@@ -303,7 +314,7 @@ impl Ipvs {
 
 /// One of the kernel's two sync daemons.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Daemon {
+pub enum SyncDaemon {
     /// Sends the connections of this node.
     Sender = 1,
     /// Receives those of other nodes.

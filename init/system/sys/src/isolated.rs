@@ -17,7 +17,7 @@ use rustix::mount::{MountFlags, MountPropagationFlags, UnmountFlags, mount_remou
 use rustix::pipe::{PipeFlags, pipe_with};
 use rustix::thread::CapabilitySet;
 
-use crate::process::{self, Ended, InheritedFd, Spawn};
+use crate::process::{self, InheritedFd, ProcessExit, Spawn};
 use crate::root::{self, ChildRoot};
 use crate::seccomp::Filter;
 use crate::{Result, confine, ignore_errno, open};
@@ -83,13 +83,13 @@ pub struct IsolatedCommand<'a> {
 #[derive(Debug)]
 pub struct Outcome {
     /// `None` if it was killed at its time limit.
-    pub ended: Option<Ended>,
+    pub ended: Option<ProcessExit>,
     /// The end of its standard output and error.
     pub output: String,
 }
 
 /// Everything that must be allocated before `clone`.
-struct Prepared {
+struct PreparedCommand {
     /// The path of each entry, and the target of a link.
     entries: Vec<(CString, CString)>,
     writable: Vec<CString>,
@@ -137,7 +137,7 @@ impl IsolatedCommand<'_> {
 
     /// Allocates all strings that [`Self::enter`] needs, because the child must not allocate. Fails
     /// with `EINVAL` if the user or the group is 0.
-    fn prepare(&self) -> Result<Prepared> {
+    fn prepare(&self) -> Result<PreparedCommand> {
         let (user, group) = self.identity;
         if user == 0 || group == 0 {
             return Err(Errno::INVAL.into());
@@ -151,7 +151,7 @@ impl IsolatedCommand<'_> {
             Ok((CString::new(format!("/{path}"))?, CString::new(path)?))
         };
         let relative = |path: &String| Ok(CString::new(path.trim_start_matches('/'))?);
-        Ok(Prepared {
+        Ok(PreparedCommand {
             entries: self.entries.iter().map(paths).collect::<Result<_>>()?,
             writable: self.writable.iter().map(relative).collect::<Result<_>>()?,
             user_map: format!("{user} {} 1", rustix::process::geteuid().as_raw()),
@@ -162,7 +162,7 @@ impl IsolatedCommand<'_> {
 
     /// Builds the root in memory, switches to it, and drops privileges. Runs in the child, which
     /// has all capabilities in its new namespaces, and must not allocate.
-    fn enter(&self, prepared: &Prepared) -> Result<()> {
+    fn enter(&self, prepared: &PreparedCommand) -> Result<()> {
         write(c"/proc/self/setgroups", b"deny")?;
         write(c"/proc/self/uid_map", prepared.user_map.as_bytes())?;
         write(c"/proc/self/gid_map", prepared.group_map.as_bytes())?;

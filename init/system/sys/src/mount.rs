@@ -10,7 +10,7 @@ use crate::{Result, ignore_errno};
 
 /// Restrictions of a mount.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Guard {
+pub enum MountRestrictions {
     /// No set-uid, no devices, no execution.
     Strict,
     /// No set-uid, no execution; devices work (`/dev`).
@@ -19,10 +19,10 @@ pub enum Guard {
 
 /// Mounts a file system of type `kind` on `target`, which must exist. If it is already mounted
 /// there, that is success.
-pub fn mount(kind: &str, target: &Path, options: &str, guard: Guard) -> Result<()> {
+pub fn mount(kind: &str, target: &Path, options: &str, guard: MountRestrictions) -> Result<()> {
     let flags = match guard {
-        Guard::Strict => MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC,
-        Guard::Devices => MountFlags::NOSUID | MountFlags::NOEXEC,
+        MountRestrictions::Strict => MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC,
+        MountRestrictions::Devices => MountFlags::NOSUID | MountFlags::NOEXEC,
     };
     let data = CString::new(options)?;
     let mounted = rustix::mount::mount(kind, target, kind, flags, Some(data.as_c_str()));

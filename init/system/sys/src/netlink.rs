@@ -63,7 +63,7 @@ pub fn number(attributes: &[u8], kind: u16) -> Option<u32> {
     find(attributes, kind)?.first_chunk().copied().map(u32::from_ne_bytes)
 }
 
-/// A request, for [`Route::request_all`].
+/// A request, for [`RouteSocket::request_all`].
 #[derive(Clone, Debug)]
 pub struct Request {
     /// `nlmsg_type`.
@@ -128,23 +128,26 @@ impl<'a> Iterator for Messages<'a> {
 /// A socket for requests to rtnetlink, one at a time. They take the kernel's RTNL lock and so may
 /// wait for a NIC's driver: for helper processes only.
 #[derive(Debug)]
-pub struct Route {
+pub struct RouteSocket {
     fd: OwnedFd,
     sequence: u32,
     datagram: Vec<u8>,
 }
 
-impl Route {
+impl RouteSocket {
     /// Opens the socket. An answer that takes longer than `timeout` is an error.
-    pub fn open(timeout: Duration) -> Result<Route> {
-        Route::of(ROUTE, timeout)
+    pub fn open(timeout: Duration) -> Result<RouteSocket> {
+        RouteSocket::of(ROUTE, timeout)
     }
 
     /// The same for another netlink protocol.
-    pub(crate) fn of(protocol: Option<rustix::net::Protocol>, timeout: Duration) -> Result<Route> {
+    pub(crate) fn of(
+        protocol: Option<rustix::net::Protocol>,
+        timeout: Duration,
+    ) -> Result<RouteSocket> {
         let fd = open(protocol, 0, SocketFlags::empty())?;
         set_socket_timeout(&fd, Timeout::Recv, Some(timeout))?;
-        Ok(Route { fd, sequence: 0, datagram: vec![0; DATAGRAM] })
+        Ok(RouteSocket { fd, sequence: 0, datagram: vec![0; DATAGRAM] })
     }
 
     /// Converts a socket that has subscribed to events by a request into their receiver.
@@ -154,7 +157,7 @@ impl Route {
 
     /// Shrinks the receive buffer to one page, which makes the kernel send a dump in parts of that
     /// size.
-    pub(crate) fn with_small_parts(mut self) -> Route {
+    pub(crate) fn with_small_parts(mut self) -> RouteSocket {
         self.datagram.truncate(4096);
         self
     }
@@ -171,8 +174,8 @@ impl Route {
         self.request_each(requests, |_, errno| tolerated.contains(&errno))
     }
 
-    /// Like [`Route::request_all`], but `is_tolerated` decides on each failure. Its arguments are
-    /// the request's index in `requests`, and the errno.
+    /// Like [`RouteSocket::request_all`], but `is_tolerated` decides on each failure. Its arguments
+    /// are the request's index in `requests`, and the errno.
     pub(crate) fn request_each(
         &mut self,
         requests: &[Request],
@@ -240,8 +243,8 @@ impl Route {
         })
     }
 
-    /// Like [`Route::dump`], but stops at the first error of `each`. The socket must not be used
-    /// after such an error.
+    /// Like [`RouteSocket::dump`], but stops at the first error of `each`. The socket must not be
+    /// used after such an error.
     pub(crate) fn try_dump(
         &mut self,
         kind: u16,
@@ -325,7 +328,7 @@ fn parse_ack(message: &Message<'_>) -> Result<()> {
     }
 }
 
-/// The kernel's answer to [`Route::get`].
+/// The kernel's answer to [`RouteSocket::get`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
     kind: u16,
@@ -420,7 +423,7 @@ mod tests {
 
     #[test]
     fn the_kernel_refuses_an_unknown_link() {
-        let mut route = Route::open(Duration::from_secs(5)).unwrap();
+        let mut route = RouteSocket::open(Duration::from_secs(5)).unwrap();
         let nowhere = u32::try_from(i32::MAX).unwrap();
         let error = route.get(crate::link::GET, &crate::link::of(nowhere)).unwrap_err();
         assert_eq!(error.raw_os_error(), Some(libc::ENODEV));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use rustix::net::netlink::NETFILTER;
 
 use crate::Result;
-use crate::netlink::{Events, Messages, Route, attribute, find, number};
+use crate::netlink::{Events, Messages, RouteSocket, attribute, find, number};
 
 const PACKET: u16 = 0x400;
 const CONFIGURE: u16 = 0x401;
@@ -30,7 +30,7 @@ pub struct LoggedPacket {
 
 /// The receiver of a group. It needs `CAP_NET_ADMIN`. What does not fit into its socket is lost.
 #[derive(Debug)]
-pub struct Group(Events);
+pub struct NflogGroup(Events);
 
 /// Parses the payload of a `PACKET` message. Returns `None` if it lacks the prefix or the packet.
 fn parse_packet(payload: &[u8]) -> Option<LoggedPacket> {
@@ -42,16 +42,16 @@ fn parse_packet(payload: &[u8]) -> Option<LoggedPacket> {
     })
 }
 
-impl Group {
+impl NflogGroup {
     /// Subscribes to a log group. The kernel batches packets, so they arrive up to a second late.
-    pub fn bind(group: u16, timeout: Duration) -> Result<Group> {
-        let mut socket = Route::of(Some(NETFILTER), timeout)?;
+    pub fn bind(group: u16, timeout: Duration) -> Result<NflogGroup> {
+        let mut socket = RouteSocket::of(Some(NETFILTER), timeout)?;
         socket.request(
             CONFIGURE,
             0,
             &[&[0, 0][..], &group.to_be_bytes(), &attribute(COMMAND, &[BIND])].concat(),
         )?;
-        Ok(Group(socket.into_events()))
+        Ok(NflogGroup(socket.into_events()))
     }
 
     /// Returns the packets that have arrived, without waiting. Stops reading once it has `most`;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use rustix::net::netlink::NETFILTER;
 
 use crate::Result;
-use crate::netlink::{CREATE, Request, Route, attribute, find};
+use crate::netlink::{CREATE, Request, RouteSocket, attribute, find};
 
 const SUBSYSTEM: u16 = 10;
 const NEW_TABLE: u16 = 0;
@@ -116,7 +116,7 @@ pub fn mark(rules: &[Rule], timeout: Duration) -> Result<()> {
     requests.extend(rules.iter().map(rule));
     let batch_marker =
         |kind| [Request { kind, flags: 0, payload: [[0, 0], SUBSYSTEM.to_be_bytes()].concat() }];
-    let mut socket = Route::of(Some(NETFILTER), timeout)?;
+    let mut socket = RouteSocket::of(Some(NETFILTER), timeout)?;
     requests.chunks(BATCH).try_for_each(|batch| {
         socket.transaction(&[&batch_marker(BATCH_BEGIN), batch, &batch_marker(BATCH_END)].concat())
     })
@@ -132,6 +132,9 @@ pub fn counters(timeout: Duration, mut each: impl FnMut(&str, [u64; 2])) -> Resu
         each(str::from_utf8(find(all, 2)?).ok()?.trim_end_matches('\0'), [value(2)?, value(1)?]);
         Some(())
     };
-    Route::of(Some(NETFILTER), timeout)?
-        .dump(SUBSYSTEM << 8 | GET_OBJECT, &[0; 4], |message| _ = read(message))
+    RouteSocket::of(Some(NETFILTER), timeout)?.dump(
+        SUBSYSTEM << 8 | GET_OBJECT,
+        &[0; 4],
+        |message| _ = read(message),
+    )
 }

@@ -7,7 +7,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType};
 
-use crate::filter::{self, Traffic};
+use crate::filter::{self, FrameClass};
 use crate::{Result, check};
 
 /// Bytes that may wait in a heartbeat socket: several rounds of the largest cluster.
@@ -63,14 +63,14 @@ pub(crate) fn bind(fd: &OwnedFd, nic: u32, ethertype: u16) -> Result<()> {
 impl PacketSocket {
     /// Opens a socket for some traffic on NIC `index`. It does not receive frames that this machine
     /// sends, and its filter cannot be removed. Needs CAP_NET_RAW and CAP_NET_ADMIN.
-    pub fn open(index: u32, traffic: Traffic) -> Result<PacketSocket> {
+    pub fn open(index: u32, traffic: FrameClass) -> Result<PacketSocket> {
         let fd = raw_socket(SocketFlags::NONBLOCK)?;
         attach(&fd, &mut filter::program(index, traffic))?;
         set_option(&fd, libc::SOL_SOCKET, libc::SO_LOCK_FILTER, &1i32)?;
         // Heartbeats are sent before the service's bulk traffic.
         set_option(&fd, libc::SOL_SOCKET, libc::SO_PRIORITY, &7i32)?;
         bind(&fd, index, traffic.ethertype())?;
-        let Traffic::Heartbeats { group, .. } = traffic else {
+        let FrameClass::Heartbeats { group, .. } = traffic else {
             return Ok(PacketSocket { fd });
         };
         rustix::net::sockopt::set_socket_recv_buffer_size_force(&fd, HEARTBEAT_BUFFER)?;
@@ -128,10 +128,11 @@ mod tests {
     const GROUP: [u8; 6] = [0x03, 0x6b, 0x6f, 0x64, 0x6f, 0x00];
 
     const HEARTBEAT_PORT: u16 = REPLY_PORT + 2;
-    const HEARTBEATS: Traffic =
-        Traffic::Heartbeats { ethertype: TYPE, group: GROUP, udp: Some(HEARTBEAT_PORT) };
+    const HEARTBEATS: FrameClass =
+        FrameClass::Heartbeats { ethertype: TYPE, group: GROUP, udp: Some(HEARTBEAT_PORT) };
 
-    const WITHOUT_UDP: Traffic = Traffic::Heartbeats { ethertype: 0x88b7, group: GROUP, udp: None };
+    const WITHOUT_UDP: FrameClass =
+        FrameClass::Heartbeats { ethertype: 0x88b7, group: GROUP, udp: None };
 
     fn frame(ethertype: u16, payload: &[u8]) -> Vec<u8> {
         let mut frame = vec![0; 12];
@@ -143,15 +144,16 @@ mod tests {
 
     /// Sends `frames` on the loopback of a new network namespace, where each frame is also
     /// received. Returns those that pass the filter.
-    fn admitted(traffic: Traffic, frames: &[Vec<u8>]) -> Vec<Vec<u8>> {
+    fn admitted(traffic: FrameClass, frames: &[Vec<u8>]) -> Vec<Vec<u8>> {
         let frames = frames.to_vec();
         // In a thread, because the test's other threads need their network.
         std::thread::spawn(move || {
             crate::process::unshare_network().unwrap();
-            let mut route = crate::netlink::Route::open(std::time::Duration::from_secs(5)).unwrap();
+            let mut route =
+                crate::netlink::RouteSocket::open(std::time::Duration::from_secs(5)).unwrap();
             route.request(crate::link::SET, 0, &crate::link::up(1)).unwrap();
             let ours = PacketSocket::open(1, traffic).unwrap();
-            let sender = PacketSocket::open(1, Traffic::Arp).unwrap();
+            let sender = PacketSocket::open(1, FrameClass::Arp).unwrap();
             for frame in frames {
                 sender.send(&frame).unwrap();
             }
@@ -209,10 +211,10 @@ mod tests {
                 vec![frame(TYPE, b"heartbeat"), udp4(HEARTBEAT_PORT, 0), udp6(HEARTBEAT_PORT)],
             ),
             (WITHOUT_UDP, vec![frame(0x88b7, b"heartbeat")]),
-            (Traffic::Arp, vec![frame(0x0806, &[0; 28])]),
-            (Traffic::Ndp, vec![ipv6(58, 135), ipv6(58, 136)]),
+            (FrameClass::Arp, vec![frame(0x0806, &[0; 28])]),
+            (FrameClass::Ndp, vec![ipv6(58, 135), ipv6(58, 136)]),
             (
-                Traffic::Replies(REPLY_PORT),
+                FrameClass::Replies(REPLY_PORT),
                 vec![ipv4(1, 0, 0), ipv6(58, 129), udp4(REPLY_PORT, 0), udp6(REPLY_PORT)],
             ),
         ];
@@ -244,7 +246,9 @@ mod tests {
         if !kodo_tests_support::skip::require_root() {
             return;
         }
-        for (traffic, kind) in [(HEARTBEATS, TYPE), (WITHOUT_UDP, 0x88b7), (Traffic::Arp, 0x0806)] {
+        for (traffic, kind) in
+            [(HEARTBEATS, TYPE), (WITHOUT_UDP, 0x88b7), (FrameClass::Arp, 0x0806)]
+        {
             let tagged =
                 |tag: u16| frame(0x8100, &[tag.to_be_bytes(), kind.to_be_bytes()].concat());
             let counts = [0xc000, 0xc007].map(|tag| admitted(traffic, &[tagged(tag)]).len());
@@ -270,7 +274,7 @@ mod tests {
             return;
         }
         assert_eq!(
-            PacketSocket::open(u32::MAX >> 1, Traffic::Arp).unwrap_err().raw_os_error(),
+            PacketSocket::open(u32::MAX >> 1, FrameClass::Arp).unwrap_err().raw_os_error(),
             Some(libc::ENODEV)
         );
         // On a socket of another kind, the option must fail.

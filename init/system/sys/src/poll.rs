@@ -52,16 +52,16 @@ pub struct ReadyEvent {
 }
 
 /// A reusable buffer for the events of one wait. Never allocates.
-pub struct Ready {
+pub struct EventBuffer {
     events: [Event; EVENTS],
     len: usize,
 }
 
-impl Ready {
+impl EventBuffer {
     /// An empty buffer.
     #[must_use]
-    pub fn new() -> Ready {
-        Ready {
+    pub fn new() -> EventBuffer {
+        EventBuffer {
             events: [Event { flags: EventFlags::empty(), data: EventData::new_u64(0) }; EVENTS],
             len: 0,
         }
@@ -83,9 +83,9 @@ impl Ready {
     }
 }
 
-impl Default for Ready {
+impl Default for EventBuffer {
     fn default() -> Self {
-        Ready::new()
+        EventBuffer::new()
     }
 }
 
@@ -120,7 +120,7 @@ impl Poller {
 
     /// Waits until a source is ready, or for `timeout` (`None`: for ever). A signal does not end
     /// the wait, so no event means that the time has passed.
-    pub fn wait(&self, ready: &mut Ready, timeout: Option<Duration>) -> Result<()> {
+    pub fn wait(&self, ready: &mut EventBuffer, timeout: Option<Duration>) -> Result<()> {
         let began = timeout.map(|_| Instant::now());
         let mut left = timeout;
         ready.len = 0;
@@ -149,7 +149,7 @@ mod tests {
         unsafe { libc::signal(libc::SIGURG, ignore as *const () as libc::sighandler_t) };
         let waiter = std::thread::spawn(|| {
             let began = Instant::now();
-            Poller::new().unwrap().wait(&mut Ready::new(), Some(WAIT)).unwrap();
+            Poller::new().unwrap().wait(&mut EventBuffer::new(), Some(WAIT)).unwrap();
             began.elapsed()
         });
         let thread = std::os::unix::thread::JoinHandleExt::as_pthread_t(&waiter);

@@ -30,7 +30,7 @@ pub enum Port {
 
 /// What a process does with a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Use {
+pub enum PortUse {
     /// Binds it at this address, or at any.
     Bind(Port, Option<IpAddr>),
     /// Connects or sends to it, at one of the [`Restrictions::networks`].
@@ -41,7 +41,7 @@ pub enum Use {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restrictions {
     /// A `bind` fails with `EADDRINUSE`, and the other calls with `EPERM`.
-    pub uses: Vec<Use>,
+    pub uses: Vec<PortUse>,
     /// Addresses and their prefix lengths.
     pub networks: Vec<(IpAddr, u8)>,
 }
@@ -50,7 +50,7 @@ pub struct Restrictions {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
     /// The restricted uses that the cgroup's processes are allowed.
-    pub uses: Vec<Use>,
+    pub uses: Vec<PortUse>,
     /// Ports whose sockets receive only through the loopback interface, whatever address they bind.
     pub private: Vec<Port>,
 }
@@ -72,13 +72,13 @@ impl Grant {
     }
 }
 
-impl Use {
+impl PortUse {
     fn entry(self, cgroup: u64) -> Entry {
         match self {
-            Use::Bind(port, address) => {
+            PortUse::Bind(port, address) => {
                 Entry::new(cgroup, List::Bind, Some(port), address.map(|address| (address, 128)))
             }
-            Use::Reach(port) => Entry::new(cgroup, List::Reach, Some(port), None),
+            PortUse::Reach(port) => Entry::new(cgroup, List::Reach, Some(port), None),
         }
     }
 }

@@ -154,7 +154,7 @@ pub fn kill_lasting_roots() -> Result<()> {
 
 /// The exit status of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ended {
+pub enum ProcessExit {
     /// Exited with this code.
     Code(i32),
     /// Killed by this signal.
@@ -207,7 +207,7 @@ impl Spawn<'_> {
             ChildRoot::Own(root) => Some(root.prepare(owner)?),
             ChildRoot::Ours | ChildRoot::With(_) => None,
         };
-        let prepared = Prepared {
+        let prepared = PreparedSpawn {
             root: root.as_ref(),
             enter,
             program: &program,
@@ -249,7 +249,7 @@ impl Spawn<'_> {
     }
 
     /// Runs in the child. Returns only on failure.
-    fn become_child(&self, prepared: &Prepared<'_>) -> Error {
+    fn become_child(&self, prepared: &PreparedSpawn<'_>) -> Error {
         if let Err(error) = self.set_up_child(prepared) {
             return error;
         }
@@ -261,7 +261,7 @@ impl Spawn<'_> {
     }
 
     /// Runs all steps between `clone` and `exec`, in the child.
-    fn set_up_child(&self, prepared: &Prepared<'_>) -> Result<()> {
+    fn set_up_child(&self, prepared: &PreparedSpawn<'_>) -> Result<()> {
         crate::signal::reset();
         rustix::process::setsid()?;
         let oom = open("/proc/self/oom_score_adj", OFlags::RDWR)?;
@@ -324,8 +324,8 @@ impl Spawn<'_> {
 pub const GIVEN: usize = 6;
 
 /// Everything for the child that must be allocated before `clone`.
-struct Prepared<'a> {
-    root: Option<&'a root::Prepared>,
+struct PreparedSpawn<'a> {
+    root: Option<&'a root::PreparedRoot>,
     enter: &'a dyn Fn() -> Result<()>,
     program: &'a CString,
     directory: &'a CString,
@@ -435,23 +435,23 @@ pub fn kill_session(child: &Child) -> Result<()> {
 
 /// Reaps one ended child of this process, if any.
 #[must_use]
-pub fn reap_any() -> Option<(i32, Ended)> {
+pub fn reap_any() -> Option<(i32, ProcessExit)> {
     let (pid, status) = retry_on_intr(|| rustix::process::wait(WaitOptions::NOHANG)).ok()??;
     decode_status(pid, status)
 }
 
 /// Waits until the child `pid` ends, and returns its id and exit status. Returns `None` if the wait
 /// fails.
-pub(crate) fn reap(pid: i32) -> Option<(i32, Ended)> {
+pub(crate) fn reap(pid: i32) -> Option<(i32, ProcessExit)> {
     let pid = Pid::from_raw(pid)?;
     let (pid, status) = waitpid(Some(pid), WaitOptions::empty()).ok()??;
     decode_status(pid, status)
 }
 
-fn decode_status(pid: Pid, status: rustix::process::WaitStatus) -> Option<(i32, Ended)> {
+fn decode_status(pid: Pid, status: rustix::process::WaitStatus) -> Option<(i32, ProcessExit)> {
     let ended = match (status.exit_status(), status.terminating_signal()) {
-        (Some(code), _) => Ended::Code(code),
-        (_, Some(signal)) => Ended::Signal(signal),
+        (Some(code), _) => ProcessExit::Code(code),
+        (_, Some(signal)) => ProcessExit::Signal(signal),
         // Stopped children are not reported.
         _ => return None,
     };

@@ -91,7 +91,7 @@ pub(crate) const LINKS: [(&CStr, &CStr); 4] = [
 
 /// A [`Root`] with all strings that the child needs.
 #[derive(Debug)]
-pub(crate) struct Prepared {
+pub(crate) struct PreparedRoot {
     directory: CString,
     dev: CString,
     proc: CString,
@@ -113,7 +113,7 @@ impl Root {
     /// Does everything that allocates. `owner` is the user and group that own the writable
     /// directories. Refuses a writable path that is not absolute, is the root itself, or contains
     /// `..`.
-    pub(crate) fn prepare(&self, (user, group): (u32, u32)) -> Result<Prepared> {
+    pub(crate) fn prepare(&self, (user, group): (u32, u32)) -> Result<PreparedRoot> {
         let writable = self.writable.iter();
         let room = self.room;
         let writable = writable.map(|path| self.outer_path(path));
@@ -125,7 +125,7 @@ impl Root {
             Some((directory, at)) => Some((c_path(directory)?, self.outer_path(at)?)),
             None => None,
         };
-        Ok(Prepared {
+        Ok(PreparedRoot {
             own_program,
             shown,
             hidden: c_path(&self.hidden)?,
@@ -201,7 +201,7 @@ fn set_namespace(of: BorrowedFd<'_>, which: libc::c_int) -> Result<()> {
     Ok(())
 }
 
-impl Prepared {
+impl PreparedRoot {
     /// Makes this the root of the calling process, which must be in new [`NAMESPACES`].
     pub(crate) fn enter(&self) -> Result<()> {
         // The child's mounts stay its own. It sees new ones only below a published mount.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use rustix::net::netlink::SOCK_DIAG;
 
 use crate::Result;
-use crate::netlink::{Route, find};
+use crate::netlink::{RouteSocket, find};
 
 const BY_FAMILY: u16 = 20;
 const DESTROY: u16 = 21;
@@ -109,7 +109,7 @@ fn parse(message: &[u8]) -> Option<Socket> {
 /// Calls `each` for every TCP socket of IPv4 and IPv6 whose state has its bit in `states`. The
 /// second argument is the kernel's raw message about the socket.
 fn dump(states: u32, timeout: Duration, mut each: impl FnMut(Socket, &[u8])) -> Result<()> {
-    let mut socket = Route::of(Some(SOCK_DIAG), timeout)?;
+    let mut socket = RouteSocket::of(Some(SOCK_DIAG), timeout)?;
     for family in [libc::AF_INET, libc::AF_INET6] {
         let [family, tcp] = [family, libc::IPPROTO_TCP].map(|number| number.to_le_bytes()[0]);
         // `struct inet_diag_req_v2`: family, protocol, the wanted attributes, padding; states; id.
@@ -166,7 +166,7 @@ pub fn has_requests(timeout: Duration, selected: impl Fn(SocketAddr) -> bool) ->
 
 /// Resets the connections that programs have open at these local addresses.
 pub fn reset(addresses: &[IpAddr], timeout: Duration) -> Result<()> {
-    let mut requests = Route::of(Some(SOCK_DIAG), timeout)?;
+    let mut requests = RouteSocket::of(Some(SOCK_DIAG), timeout)?;
     dump(CONNECTED, timeout, |socket, message| {
         if socket.user.is_some() && addresses.contains(&socket.local.ip()) {
             let head = [message[0], libc::IPPROTO_TCP.to_le_bytes()[0], 0, 0];

@@ -48,12 +48,12 @@ impl SerialLine {
     /// The state of the other end's handshake lines. `None` for a device without them, such as a
     /// pseudo terminal.
     #[must_use]
-    pub fn handshake(&self) -> Option<Handshake> {
+    pub fn handshake(&self) -> Option<ModemLines> {
         let mut bits: libc::c_int = 0;
         // SAFETY: TIOCMGET writes one int, and the descriptor is open.
         let result = unsafe { libc::ioctl(self.0.as_raw_fd(), libc::TIOCMGET, &raw mut bits) };
         let on = |line: libc::c_int| bits & line != 0;
-        (result == 0).then(|| Handshake {
+        (result == 0).then(|| ModemLines {
             clear_to_send: on(libc::TIOCM_CTS),
             data_set_ready: on(libc::TIOCM_DSR),
             carrier_detect: on(libc::TIOCM_CAR),
@@ -70,7 +70,7 @@ impl SerialLine {
 
 /// Handshake lines driven by the other end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Handshake {
+pub struct ModemLines {
     /// CTS: the other end's RTS, over a full null-modem cable.
     pub clear_to_send: bool,
     /// DSR: the other end's DTR.

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use rustix::net::{RecvFlags, SendFlags, SocketFlags};
 
-use crate::netlink::{CREATE, Route, attribute};
+use crate::netlink::{CREATE, RouteSocket, attribute};
 use crate::packet::{bind, raw_socket};
 use crate::{Error, Result, link};
 
@@ -31,7 +31,7 @@ pub struct VethPair {
 }
 
 /// `ip link add port type veth peer name plug`
-fn add_pair(route: &mut Route) -> Result<()> {
+fn add_pair(route: &mut RouteSocket) -> Result<()> {
     const IFLA_IFNAME: u16 = 3;
     const IFLA_LINKINFO: u16 = 18;
     const IFLA_INFO_KIND: u16 = 1;
@@ -51,7 +51,7 @@ fn add_pair(route: &mut Route) -> Result<()> {
 }
 
 /// `ip address add … nodad`
-fn add_address(route: &mut Route, nic: u32, address: IpAddr, prefix: u8) -> Result<()> {
+fn add_address(route: &mut RouteSocket, nic: u32, address: IpAddr, prefix: u8) -> Result<()> {
     const IFA_ADDRESS: u16 = 1;
     const IFA_LOCAL: u16 = 2;
     const NO_DAD: u8 = 2;
@@ -78,7 +78,7 @@ impl VethPair {
     /// Creates the pair, gives the port these addresses, and brings both ends up. Fails with
     /// `EOPNOTSUPP` if the kernel has no virtual NICs.
     pub fn new(addresses: &[(IpAddr, u8)]) -> Result<VethPair> {
-        let mut route = Route::open(TIMEOUT)?;
+        let mut route = RouteSocket::open(TIMEOUT)?;
         add_pair(&mut route)?;
         // The plug must send nothing of its own, unlike a host.
         std::fs::write("/proc/sys/net/ipv6/conf/plug/disable_ipv6", "1")?;
@@ -103,7 +103,7 @@ impl VethPair {
 
     /// Removes the port.
     pub fn unplug(&self) -> Result<()> {
-        Route::open(TIMEOUT)?.request(RTM_DELLINK, 0, &link::of(self.nic))
+        RouteSocket::open(TIMEOUT)?.request(RTM_DELLINK, 0, &link::of(self.nic))
     }
 
     /// Sends a frame from the plug to the port.

@@ -19,12 +19,12 @@ pub struct Response {
     /// As much of its body as was read.
     pub body: Vec<u8>,
     /// How that ended.
-    pub end: End,
+    pub end: BodyEnd,
 }
 
 /// Why no more of a body was read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
+pub enum BodyEnd {
     /// There is no more.
     Complete,
     /// The connection failed, or was closed without TLS's `close_notify`.
@@ -37,7 +37,7 @@ impl Response {
     /// The body, if the status is 200 and the body was read completely.
     #[must_use]
     pub fn content(self) -> Option<Vec<u8>> {
-        (self.head.status == StatusCode::OK && self.end == End::Complete).then_some(self.body)
+        (self.head.status == StatusCode::OK && self.end == BodyEnd::Complete).then_some(self.body)
     }
 }
 
@@ -71,13 +71,13 @@ pub async fn send(
 
 /// Appends the incoming body to `body` until it ends or exceeds `limit` bytes. Returns why the
 /// reading stopped.
-async fn read(mut incoming: Incoming, body: &mut Vec<u8>, limit: usize) -> End {
+async fn read(mut incoming: Incoming, body: &mut Vec<u8>, limit: usize) -> BodyEnd {
     while limit > 0 && body.len() <= limit {
         match incoming.frame().await {
             Some(Ok(frame)) => body.extend_from_slice(&frame.into_data().unwrap_or_default()),
-            Some(Err(_)) => return End::Broken,
-            None => return End::Complete,
+            Some(Err(_)) => return BodyEnd::Broken,
+            None => return BodyEnd::Complete,
         }
     }
-    End::Limit
+    BodyEnd::Limit
 }

@@ -1,5 +1,5 @@
-//! TLS for nodes and for `kodo`: a server's [`Identity`], a client that trusts one [`Authority`], a
-//! [`verified`] client for alerts, and clients that accept any certificate.
+//! TLS for nodes and for `kodo`: a server's [`Identity`], a client that trusts one
+//! [`TrustAnchors`], a [`verified`] client for alerts, and clients that accept any certificate.
 //!
 //! The last are for health checks and for BMCs, which sign their own certificates. They check
 //! neither issuer nor name, so encryption keeps listeners out, but not a machine that poses as the
@@ -10,7 +10,7 @@ mod der;
 mod identity;
 mod validity;
 
-pub use authority::{Authority, PermittedName};
+pub use authority::{PermittedName, TrustAnchors};
 pub use identity::{Identity, certificates_as_pem};
 pub use validity::Validity;
 

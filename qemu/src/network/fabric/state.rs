@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
-use super::Plug;
+use super::StationPlug;
 use crate::network::flow::Counters;
 
 /// The carrier at one end of a cable changed.
@@ -15,7 +15,7 @@ pub(crate) struct CarrierChange {
     /// The name of the end.
     pub end: Arc<str>,
     /// The plug there; `None` at a switch.
-    pub plug: Option<Plug>,
+    pub plug: Option<StationPlug>,
     /// Whether there is carrier now.
     pub up: bool,
     /// Whether the device at this end is on.

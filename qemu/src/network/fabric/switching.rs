@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::{Fabric, FarEnd};
-use crate::network::switch::{Forward, Switch};
+use crate::network::switch::{FrameDestination, Switch};
 use crate::network::{mac, vlan};
 use crate::time::LabTime;
 
@@ -107,9 +107,9 @@ impl Fabric {
         let frame = vlan::stripped(frame);
         let SwitchNode { name, table, ports } = &mut self.switches[entry.switch.0];
         let targets = match table.forward(now, entry.port, &frame) {
-            Forward::Nowhere => return,
-            Forward::To(there) => vec![ports[there]],
-            Forward::Flood => [&ports[..entry.port], &ports[entry.port + 1..]].concat(),
+            FrameDestination::Nowhere => return,
+            FrameDestination::To(there) => vec![ports[there]],
+            FrameDestination::Flood => [&ports[..entry.port], &ports[entry.port + 1..]].concat(),
         };
         let name = Arc::clone(name);
         let from = Arc::clone(&self.cables[at].ends[1 - end].name);

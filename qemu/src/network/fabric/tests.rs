@@ -14,8 +14,8 @@ const MS: LabTime = Duration::from_millis(1);
 /// Two nodes with a LAN and a crossover cable.
 struct Pair {
     fabric: Fabric,
-    lan: [Plug; 2],
-    crossover: [Plug; 2],
+    lan: [StationPlug; 2],
+    crossover: [StationPlug; 2],
 }
 
 impl Pair {
@@ -25,13 +25,13 @@ impl Pair {
         let lan = ["node1", "node2"].map(|node| {
             let ends = [(node, Socket::Outside), ("switch", Socket::Switch(switch))];
             let plugs =
-                fabric.add_cable(&format!("lan-{node}"), Medium::Ethernet, ends, None).unwrap();
+                fabric.add_cable(&format!("lan-{node}"), CableKind::Ethernet, ends, None).unwrap();
             fabric.watch(plugs[0].unwrap());
             plugs[0].unwrap()
         });
         let ends = [("node1", Socket::Outside), ("node2", Socket::Outside)];
         let crossover = fabric
-            .add_cable("crossover", Medium::Ethernet, ends, None)
+            .add_cable("crossover", CableKind::Ethernet, ends, None)
             .unwrap()
             .map(Option::unwrap);
         for plug in lan.into_iter().chain(crossover) {
@@ -44,7 +44,7 @@ impl Pair {
         self.fabric.set_faults(cable, direction, change)
     }
 
-    fn arrivals(&mut self) -> Vec<Plug> {
+    fn arrivals(&mut self) -> Vec<StationPlug> {
         std::iter::from_fn(|| self.fabric.take()).map(|(plug, _)| plug).collect()
     }
 }
@@ -118,11 +118,11 @@ fn split_drops_frames_only_between_its_two_nodes() {
     let lan = ["node1", "node2", "node3"].map(|node| {
         let ends = [(node, Socket::Outside), ("switch", Socket::Switch(switch))];
         let name = format!("lan-{node}");
-        let plugs = fabric.add_cable(&name, Medium::Ethernet, ends, None);
+        let plugs = fabric.add_cable(&name, CableKind::Ethernet, ends, None);
         plugs.unwrap()[0].unwrap()
     });
     let ends = [("node1", Socket::Outside), ("node3", Socket::Outside)];
-    let medium = Medium::Serial { baud: 115_200 };
+    let medium = CableKind::Serial { baud: 115_200 };
     let line = fabric.add_cable("serial", medium, ends, None).unwrap();
     let line = line.map(Option::unwrap);
     for plug in lan.into_iter().chain(line) {
@@ -236,14 +236,14 @@ fn same_seed_drops_the_same_frames() {
 }
 
 /// Two nodes with VLANs 53 and 54 on their cables, and an untagged host on the switch of VLAN 53.
-fn trunks() -> (Fabric, [Plug; 3]) {
+fn trunks() -> (Fabric, [StationPlug; 3]) {
     let mut fabric = Fabric::new(Clock::start(), 1, [VIP.into()]);
     let trunk = [(Some(53), fabric.add_switch("lan")), (Some(54), fabric.add_switch("lan2"))];
     let tagged = Socket::Trunk(&trunk);
     let untagged = Socket::Switch(trunk[0].1);
     let plugs = [("node1", tagged), ("node2", tagged), ("host", untagged)].map(|(name, socket)| {
         let ends = [(name, Socket::Outside), ("switch", socket)];
-        let plugs = fabric.add_cable(&format!("lan-{name}"), Medium::Ethernet, ends, None);
+        let plugs = fabric.add_cable(&format!("lan-{name}"), CableKind::Ethernet, ends, None);
         let plug = plugs.unwrap()[0].unwrap();
         fabric.set_powered(plug, true);
         fabric.watch(plug);

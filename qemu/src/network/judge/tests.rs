@@ -21,9 +21,9 @@ fn parse_claims(runs: &[String]) -> Vec<VipClaim> {
             vip: [192, 168, 0, 33].into(),
             node: fields[1].into(),
             kind: match fields[2] {
-                "ann" => Kind::Announcement,
-                "arp" => Kind::ArpReply,
-                "ip" => Kind::Ip,
+                "ann" => ClaimKind::Announcement,
+                "arp" => ClaimKind::ArpReply,
+                "ip" => ClaimKind::Ip,
                 other => panic!("{other}"),
             },
             mac: Mac([0; 6]),

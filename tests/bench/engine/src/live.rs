@@ -9,9 +9,9 @@ use std::time::Duration;
 use kodo_node::io::{Input, Output, Port};
 use kodo_node::{ETHERTYPE, GROUP_MAC, Node, limits};
 use kodo_sys::clock::{Timer, boottime};
-use kodo_sys::filter::Traffic;
+use kodo_sys::filter::FrameClass;
 use kodo_sys::packet::PacketSocket;
-use kodo_sys::poll::{Interest, Poller, Ready};
+use kodo_sys::poll::{EventBuffer, Interest, Poller};
 use kodo_sys::{Result, link, netlink, process};
 use serde::Serialize;
 
@@ -38,7 +38,7 @@ pub(crate) struct LiveFigures {
 /// Runs a cluster. Moves this thread to a new network namespace, which needs root.
 pub(crate) fn measure(nodes: usize, keepalive: Duration) -> Result<LiveFigures> {
     process::unshare_network()?;
-    netlink::Route::open(SETTLE)?.request(link::SET, 0, &link::up(LOOPBACK))?;
+    netlink::RouteSocket::open(SETTLE)?.request(link::SET, 0, &link::up(LOOPBACK))?;
     let cluster = &crate::world::cluster(nodes, keepalive);
     let boot = boottime();
     let shares = std::thread::scope(|scope| {
@@ -74,7 +74,7 @@ impl LiveNode {
     fn new(node: Node, boot: Duration) -> Result<LiveNode> {
         let socket = PacketSocket::open(
             LOOPBACK,
-            Traffic::Heartbeats { ethertype: ETHERTYPE, group: GROUP_MAC.0, udp: None },
+            FrameClass::Heartbeats { ethertype: ETHERTYPE, group: GROUP_MAC.0, udp: None },
         )?;
         let poller = Poller::new()?;
         let timer = Timer::new()?;
@@ -100,7 +100,7 @@ impl LiveNode {
 
     /// Runs the event loop until this time after the boot.
     fn run_until(&mut self, until: Duration) -> Result<()> {
-        let mut ready = Ready::new();
+        let mut ready = EventBuffer::new();
         let mut frame = [0; limits::PACKET];
         while self.now() < until {
             self.timer.arm(self.boot + self.node.poll_deadline())?;

@@ -15,7 +15,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use figures::{CallTimes, ClusterFigures, HeartbeatTraffic, LoadPerSecond, Report};
-use kodo_engine::surface::Reject;
+use kodo_engine::surface::RejectReason;
 use kodo_sys::counting::CountingAllocator;
 use world::{CallKind, SimulatedCluster};
 
@@ -36,17 +36,17 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let sizes = KEEPALIVES.iter().flat_map(|keepalive| NODES.map(|nodes| (nodes, *keepalive)));
     let rows = sizes.clone().map(|(nodes, keepalive)| measure(nodes, keepalive)).collect();
     let live = sizes.map(|(nodes, keepalive)| {
-        eprintln!("{nodes} whole nodes at {keepalive:?}");
+        eprintln!("measuring {nodes} complete nodes at {keepalive:?}");
         live::measure(nodes, keepalive)
     });
     let live = live.collect::<Result<_, _>>().unwrap_or_else(|error| {
-        eprintln!("no figures of whole nodes: {error}; they need root");
+        eprintln!("skipped the benchmark of complete nodes, which needs root: {error}");
         Vec::new()
     });
     let report = Report { rows, live, took: start.elapsed() };
     println!("{report}\n\n{}", plot::plot(&report.rows));
     std::fs::write(&file, serde_json::to_vec_pretty(&report)?)?;
-    println!("the same in {}", file.display());
+    println!("wrote the figures as JSON to {}", file.display());
     if report.rows.iter().any(|row| row.allocations > 0) {
         Err("an engine's call allocated".into())
     } else {
@@ -81,8 +81,8 @@ fn measure(nodes: usize, keepalive: Duration) -> ClusterFigures {
             news,
             copy,
             tick,
-            forged: median(&world.time_rejections(Reject::Forged, REJECTS)),
-            replayed: median(&world.time_rejections(Reject::Replayed, REJECTS)),
+            forged: median(&world.time_rejections(RejectReason::Forged, REJECTS)),
+            replayed: median(&world.time_rejections(RejectReason::Replayed, REJECTS)),
         },
         second,
         ethernet,

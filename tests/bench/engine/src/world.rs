@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::time::Instant;
 
 use kodo_config::Cluster;
-use kodo_engine::surface::{Effect, Frame, MemberState, Reject, Report};
+use kodo_engine::surface::{Effect, Frame, MemberState, RejectReason, ResourceReport};
 use kodo_engine::{BootId, Engine, GroupId, NodeId, PathId, ResourceId};
 use kodo_sys::counting::CountingAllocator;
 
@@ -50,7 +50,7 @@ struct Delivery {
 
 enum Payload {
     Frame(PathId, Box<Frame>),
-    Report(ResourceId, Report),
+    Report(ResourceId, ResourceReport),
 }
 
 pub(crate) struct SimulatedCluster {
@@ -223,10 +223,10 @@ impl SimulatedCluster {
                 }
             }
             Effect::Start(resource, _) => {
-                self.deliver_later(0, n, Payload::Report(resource, Report::Started));
+                self.deliver_later(0, n, Payload::Report(resource, ResourceReport::Started));
             }
             Effect::Stop(resource, _) => {
-                self.deliver_later(0, n, Payload::Report(resource, Report::Stopped));
+                self.deliver_later(0, n, Payload::Report(resource, ResourceReport::Stopped));
             }
             Effect::ResetSelf(fatal) => panic!("a healthy node resets itself: {fatal:?}"),
             _ => {}
@@ -241,10 +241,10 @@ impl SimulatedCluster {
     }
 
     /// The times that the last node needs to reject so many frames, in nanoseconds.
-    pub(crate) fn time_rejections(&mut self, wanted: Reject, count: usize) -> Vec<u32> {
+    pub(crate) fn time_rejections(&mut self, wanted: RejectReason, count: usize) -> Vec<u32> {
         let (path, mut frame) = self.recorded.clone().expect("frames were delivered");
         let last = frame.len() - 1;
-        if wanted == Reject::Forged {
+        if wanted == RejectReason::Forged {
             frame[last] ^= 1;
         }
         let to = self.nodes.len() - 1;

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use kodo_qemu::{Lab, Mark, Options};
+use kodo_qemu::{JournalMark, Lab, Options};
 use kodo_tests_lab::hosts::{self, Host};
 use kodo_tests_lab::{Cluster, DATABASE, Scenario, read_boot};
 use serde::Serialize;
@@ -41,12 +41,12 @@ const POSTGRESQL: &str = include_str!(
 trait ClusterManager {
     fn lab(&self) -> &Lab;
     /// Brings up a pair that was switched on at the mark. The `first` time, it has no database.
-    fn start(&self, since: Mark, first: bool) -> Result<()>;
+    fn start(&self, since: JournalMark, first: bool) -> Result<()>;
     /// Waits until nothing is under way.
     fn settle(&self, active: &str) -> Result<()>;
     fn request_move(&self, from: &str, to: &str) -> Result<()>;
     /// Waits until a node that was switched on at the mark could take over.
-    fn wait_standby(&self, node: &str, since: Mark) -> Result<()>;
+    fn wait_standby(&self, node: &str, since: JournalMark) -> Result<()>;
 }
 
 impl ClusterManager for Scenario {
@@ -54,7 +54,7 @@ impl ClusterManager for Scenario {
         &self.lab
     }
 
-    fn start(&self, _: Mark, _: bool) -> Result<()> {
+    fn start(&self, _: JournalMark, _: bool) -> Result<()> {
         Ok(())
     }
 
@@ -67,7 +67,7 @@ impl ClusterManager for Scenario {
         Ok(self.admin(from).move_group("database", to).map(drop)?)
     }
 
-    fn wait_standby(&self, node: &str, _: Mark) -> Result<()> {
+    fn wait_standby(&self, node: &str, _: JournalMark) -> Result<()> {
         Ok(self.lab.wait_status(node, "a standby", TIMEOUT, |status| {
             (status["health"] == "healthy").then_some(())
         })?)
@@ -79,7 +79,7 @@ impl ClusterManager for DebianPair {
         &self.0
     }
 
-    fn start(&self, since: Mark, first: bool) -> Result<()> {
+    fn start(&self, since: JournalMark, first: bool) -> Result<()> {
         self.0.nodes().try_for_each(|node| self.wait_success(node, since))?;
         if first {
             self.0.nodes().try_for_each(|node| self.run(node, "create_replica"))?;
@@ -100,7 +100,7 @@ impl ClusterManager for DebianPair {
     }
 
     /// Pacemaker has started DRBD by then, but may not know of its state yet.
-    fn wait_standby(&self, node: &str, since: Mark) -> Result<()> {
+    fn wait_standby(&self, node: &str, since: JournalMark) -> Result<()> {
         self.wait_success(node, since)?;
         self.run(node, "until_drbd UpToDate/UpToDate")
     }

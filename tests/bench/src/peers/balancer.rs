@@ -4,7 +4,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use kodo_qemu::{Lab, Mark, Options};
+use kodo_qemu::{JournalMark, Lab, Options};
 use kodo_tests_lab::hosts::{self, Host};
 use kodo_tests_lab::traffic::{EchoConnection, LoopThread, echo_server, web_server};
 use kodo_tests_lab::{DIRECTORS, FileEdits, Scenario};
@@ -61,7 +61,7 @@ struct Fixture<'a> {
     beat: Duration,
     client: Host,
     /// Waits until a node can take over, after its boot or repair at a mark.
-    ready: &'a dyn Fn(&str, Mark),
+    ready: &'a dyn Fn(&str, JournalMark),
     _servers: [([LoopThread; 2], Host); 2],
 }
 
@@ -100,7 +100,7 @@ pub fn run(times: usize, beat: Duration, mut report: impl FnMut(&str)) -> Result
 }
 
 impl<'a> Fixture<'a> {
-    fn new(lab: &'a Lab, beat: Duration, ready: &'a dyn Fn(&str, Mark)) -> Self {
+    fn new(lab: &'a Lab, beat: Duration, ready: &'a dyn Fn(&str, JournalMark)) -> Self {
         let client = Host::join(lab, "lan", "wrk", &["192.168.0.50/24"]);
         client.sysctl("ipv4/ip_local_port_range", "1024 65535");
         let server = |(name, address)| {
@@ -118,7 +118,7 @@ impl<'a> Fixture<'a> {
         let mut side = PairFigures::default();
         report("boot");
         lab.power_on_all()?;
-        lab.nodes().for_each(|node| (self.ready)(node, Mark::default()));
+        lab.nodes().for_each(|node| (self.ready)(node, JournalMark::default()));
         // The emulator translates code when it first runs, which takes longer than a takeover.
         report("a rehearsal");
         self.cut_and_heal()?;

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use kodo_qemu::{Claim, Entry, Event, Lab, Mark};
+use kodo_qemu::{Claim, Entry, Event, JournalMark, Lab};
 use kodo_tests_lab::GROUP;
 use serde::Serialize;
 
@@ -33,7 +33,7 @@ impl TakeoverFigures {
     /// Reads what happened since a fault, after which `successor` has served a page.
     pub(super) fn read(
         lab: &Lab,
-        fault: Mark,
+        fault: JournalMark,
         successor: &str,
         outage: Duration,
     ) -> TakeoverFigures {
@@ -80,7 +80,7 @@ impl TakeoverFigures {
 
 /// When a node first answered an ARP request for an address after announcing it. Clients that
 /// remember the old owner need the announcement, and the answer shows that the address is bound.
-fn first_answer(lab: &Lab, vip: IpAddr, node: &str, since: Mark) -> Option<Duration> {
+fn first_answer(lab: &Lab, vip: IpAddr, node: &str, since: JournalMark) -> Option<Duration> {
     let frames = lab.wire().vip_answers(vip).into_iter();
     let mut own = frames.filter(|frame| frame.at >= since.at && *frame.node == *node);
     own.find(|frame| frame.kind == Claim::Announcement)?;

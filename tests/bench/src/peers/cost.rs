@@ -10,7 +10,7 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use kodo_qemu::{Boot, Lab, Options};
+use kodo_qemu::{BootDescription, Lab, Options};
 use kodo_tests_lab::hosts::{self, Host};
 use kodo_tests_lab::traffic::{hide_vip, web_server};
 use kodo_tests_lab::{Scenario, boot_json};
@@ -75,7 +75,7 @@ pub fn run(
         for side in chosen.repeat(times) {
             report(&format!("{}: {side}", pair.name));
             let ours = match side {
-                "kodo" => Some(Boot::read(&boot_json(pair.cluster))?),
+                "kodo" => Some(BootDescription::read(&boot_json(pair.cluster))?),
                 OTHER => other.clone(),
                 _ => None,
             };

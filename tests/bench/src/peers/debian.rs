@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kodo_image::archive::Tree;
 use kodo_image::certificates;
-use kodo_qemu::{Lab, Mark, Options};
+use kodo_qemu::{JournalMark, Lab, Options};
 use kodo_tests_lab::sabotage::with_files;
 use kodo_tests_lab::scripted::ScriptedMachines;
 use kodo_tests_lab::{FileEdits, PAIR};
@@ -97,7 +97,7 @@ impl DebianPair {
     }
 
     /// Waits for the end of a boot or a command.
-    pub(super) fn wait_success(&self, node: &str, since: Mark) -> Result<()> {
+    pub(super) fn wait_success(&self, node: &str, since: JournalMark) -> Result<()> {
         if self.0.wait_line(node, "exit status ", since, TIMEOUT)?.1.contains("status 0.") {
             Ok(())
         } else {

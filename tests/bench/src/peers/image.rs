@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use kodo_image::apt::Repository;
 use kodo_image::archive::Tree;
-use kodo_image::progress::Silent;
+use kodo_image::progress::NoProgress;
 use kodo_image::root::{Patterns, debian};
-use kodo_qemu::{Boot, NicRole};
+use kodo_qemu::{BootDescription, NicRole};
 use kodo_tests_lab::{Cluster, boot_json};
 
 use super::Result;
@@ -26,8 +26,8 @@ struct PeerSoftware<'a> {
 }
 
 /// Builds the image with nginx, and returns its machines.
-pub(super) fn boot(setup: Setup) -> Result<Boot> {
-    let boot = Boot::read(&boot_json(setup.cluster_without_service()))?;
+pub(super) fn boot(setup: Setup) -> Result<BootDescription> {
+    let boot = BootDescription::read(&boot_json(setup.cluster_without_service()))?;
     // An advertisement has room for 255 addresses, so a long list is configured as excluded ones.
     let vips: Vec<String> =
         boot.vips.iter().map(|vip| format!("{}/{}", vip.addr, vip.prefix)).collect();
@@ -49,36 +49,36 @@ pub(super) fn boot(setup: Setup) -> Result<Boot> {
 }
 
 /// Builds the image with IPVS and HAProxy, from a variant of `directors.toml`.
-pub(super) fn directors(cluster: Cluster, beat: Duration) -> Result<Boot> {
+pub(super) fn directors(cluster: Cluster, beat: Duration) -> Result<BootDescription> {
     let role = PeerSoftware {
         package: "haproxy",
         script: include_str!("../../peer/director"),
         file: ("etc/haproxy/haproxy.cfg", include_str!("../../peer/haproxy.cfg")),
         keepalived: include_str!("../../peer/director.conf"),
     };
-    build(Boot::read(&boot_json(cluster))?, &role, beat)
+    build(BootDescription::read(&boot_json(cluster))?, &role, beat)
 }
 
 /// Builds the image with IPVS and the nginx configuration of this cluster, which has both.
-pub(super) fn web_and_balancer(cluster: Cluster, beat: Duration) -> Result<Boot> {
+pub(super) fn web_and_balancer(cluster: Cluster, beat: Duration) -> Result<BootDescription> {
     let role = PeerSoftware {
         package: "nginx",
         script: include_str!("../../peer/cost"),
         file: ("etc/nginx/nginx.conf", ""),
         keepalived: include_str!("../../peer/cost.conf"),
     };
-    build(Boot::read(&boot_json(cluster))?, &role, beat)
+    build(BootDescription::read(&boot_json(cluster))?, &role, beat)
 }
 
 /// Builds the image with nftables and conntrackd, from a variant of `directors.toml` with NAT.
-pub(super) fn gateway(cluster: Cluster, beat: Duration) -> Result<Boot> {
+pub(super) fn gateway(cluster: Cluster, beat: Duration) -> Result<BootDescription> {
     let role = PeerSoftware {
         package: "conntrackd",
         script: include_str!("../../peer/gateway"),
         file: ("etc/conntrackd.conf", include_str!("../../peer/conntrackd.conf")),
         keepalived: include_str!("../../peer/director.conf"),
     };
-    build(Boot::read(&boot_json(cluster))?, &role, beat)
+    build(BootDescription::read(&boot_json(cluster))?, &role, beat)
 }
 
 /// Debian's own kernel command line, and those of a node's parameters that the lab needs.
@@ -91,7 +91,11 @@ pub(super) fn debian_command_line(append: &str) -> String {
 }
 
 /// Adds keepalived and the role's software to a cluster's image, with a script as PID 1.
-fn build(mut boot: Boot, role: &PeerSoftware<'_>, beat: Duration) -> Result<Boot> {
+fn build(
+    mut boot: BootDescription,
+    role: &PeerSoftware<'_>,
+    beat: Duration,
+) -> Result<BootDescription> {
     let advert = beat.as_secs_f64();
     let packages: Vec<_> = role
         .package
@@ -110,7 +114,7 @@ fn build(mut boot: Boot, role: &PeerSoftware<'_>, beat: Duration) -> Result<Boot
     for (path, content) in [role.file, ("etc/keepalived/keepalived.conf", role.keepalived)] {
         own.file(path, 0o644, content.as_bytes().into(), path);
     }
-    let wanted = debian::Wanted {
+    let wanted = debian::DebianRootRequest {
         suite: None,
         whole: &[],
         packages: &packages,
@@ -118,7 +122,7 @@ fn build(mut boot: Boot, role: &PeerSoftware<'_>, beat: Duration) -> Result<Boot
         command: "/usr/sbin/keepalived",
         overlay: &own,
     };
-    let (root, _) = debian::root(&wanted, &Repository::user()?, &mut Silent)?;
+    let (root, _) = debian::root(&wanted, &Repository::user()?, &mut NoProgress)?;
     let archives = [root.to_cpio()?, own.to_cpio()?].concat();
     for (position, node) in boot.nodes.values_mut().enumerate() {
         let form = node.pvh.as_mut().ok_or("the kernel has no plain form")?;

@@ -1,6 +1,6 @@
 //! How the bench breaks and repairs each product's pair.
 
-use kodo_qemu::{Event, Lab, Level, Mark};
+use kodo_qemu::{Event, JournalMark, Lab, Level};
 use kodo_tests_lab::{GROUP, Scenario};
 
 use super::SOON;
@@ -10,11 +10,11 @@ use super::rows::Fault;
 pub(super) trait ComparedPair {
     fn lab(&self) -> &Lab;
     /// Causes a fault that needs access to the node. Returns the time of the fault.
-    fn cause_internal_fault(&self, fault: Fault, active: &str) -> Mark;
+    fn cause_internal_fault(&self, fault: Fault, active: &str) -> JournalMark;
     /// Repairs the node that failed, and waits until it can take over.
-    fn repair(&self, node: &str, fault: Fault, since: Mark);
+    fn repair(&self, node: &str, fault: Fault, since: JournalMark);
     /// Waits until both nodes can take over.
-    fn wait_ready(&self, since: Mark);
+    fn wait_ready(&self, since: JournalMark);
     /// Whether a node logs this when it has lost its peer or its VIP.
     fn is_alarm(&self, event: &Event) -> bool;
 }
@@ -33,7 +33,7 @@ impl KeepalivedPair {
         typed.unwrap_or_else(|error| panic!("{error}"));
     }
 
-    fn wait_standby(&self, node: &str, since: Mark) {
+    fn wait_standby(&self, node: &str, since: JournalMark) {
         for text in STANDBY_LINES {
             let line = self.lab.wait_line(node, text, since, SOON);
             line.unwrap_or_else(|error| panic!("{error}"));
@@ -46,7 +46,7 @@ impl ComparedPair for KeepalivedPair {
         &self.lab
     }
 
-    fn cause_internal_fault(&self, fault: Fault, active: &str) -> Mark {
+    fn cause_internal_fault(&self, fault: Fault, active: &str) -> JournalMark {
         let now = self.lab.mark();
         let command = match fault {
             Fault::ServerKilled => "kill\n",
@@ -56,14 +56,14 @@ impl ComparedPair for KeepalivedPair {
         now
     }
 
-    fn repair(&self, node: &str, fault: Fault, since: Mark) {
+    fn repair(&self, node: &str, fault: Fault, since: JournalMark) {
         if fault != Fault::PowerLoss {
             self.type_command(node, "start\n");
         }
         self.wait_standby(node, since);
     }
 
-    fn wait_ready(&self, since: Mark) {
+    fn wait_ready(&self, since: JournalMark) {
         for node in self.lab.nodes() {
             self.wait_standby(node, since);
         }
@@ -79,7 +79,7 @@ impl ComparedPair for Scenario {
         &self.lab
     }
 
-    fn cause_internal_fault(&self, fault: Fault, active: &str) -> Mark {
+    fn cause_internal_fault(&self, fault: Fault, active: &str) -> JournalMark {
         let admin = self.admin(active);
         let ask = |lab: &Lab| {
             let now = lab.mark();
@@ -93,11 +93,11 @@ impl ComparedPair for Scenario {
         self.wait_for("a node's consent", SOON, ask)
     }
 
-    fn repair(&self, _: &str, _: Fault, since: Mark) {
+    fn repair(&self, _: &str, _: Fault, since: JournalMark) {
         self.wait_ready(since);
     }
 
-    fn wait_ready(&self, _: Mark) {
+    fn wait_ready(&self, _: JournalMark) {
         self.wait_settled();
     }
 

@@ -12,8 +12,8 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use kodo_image::archive::Tree;
-use kodo_program::{Effort, NODE};
-use kodo_qemu::{Accel, Boot, Lab, Options};
+use kodo_program::{NODE, OptimisationLevel};
+use kodo_qemu::{Accel, BootDescription, Lab, Options};
 use kodo_tests_lab::hosts::Host;
 use kodo_tests_lab::sabotage::{compile_c, with_files};
 use tempfile::TempDir;
@@ -142,7 +142,7 @@ impl<'a> NodeMeter<'a> {
 }
 
 /// Adds the server for the layout to an image whose PID 1 is `init`.
-pub(super) fn with_layout_server(boot: Boot, init: &str) -> Boot {
+pub(super) fn with_layout_server(boot: BootDescription, init: &str) -> BootDescription {
     let mut tree = Tree::default();
     tree.file("layout", 0o755, compile_c("tests/bench/cost/layout.c", &["-static"]), "the bench");
     let mut boot = with_files(boot, &tree);
@@ -231,8 +231,9 @@ impl AddressLayout {
             }
         }
         for program in NODE {
-            let map = kodo_program::compiled(&program, Effort::Release, &target.join("node"))
-                .with_extension("map");
+            let map =
+                kodo_program::compiled(&program, OptimisationLevel::Release, &target.join("node"))
+                    .with_extension("map");
             layout.programs.insert(program.file_name(), read_linker_map(map));
         }
         layout

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use kodo_qemu::{Boot, Lab};
+use kodo_qemu::{BootDescription, Lab};
 use kodo_tests_lab::router::{self, ROUTED, Router};
 use kodo_tests_lab::{Cluster, FileEdits, PAIR};
 
@@ -91,7 +91,7 @@ impl Setup {
     }
 
     /// Puts the machines behind a router, if the setup has one.
-    pub(super) fn adapt_wiring(self, boot: Boot) -> Boot {
+    pub(super) fn adapt_wiring(self, boot: BootDescription) -> BootDescription {
         if self == Self::Routed { router::behind_router(boot) } else { boot }
     }
 

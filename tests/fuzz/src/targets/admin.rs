@@ -2,7 +2,7 @@
 
 use kodo_api::{self as api, FileRefused, OperatorCommand};
 use kodo_node::io::{Reply, Request, ServiceId, Token};
-use kodo_processes::admin::{FileRead, FromNode, ToNode};
+use kodo_processes::admin::{FileRead, FromAdmin, FromNode};
 use kodo_processes::probe::{FromProbe, ProbeRequest, ProbeResult, ToProbe};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -71,7 +71,7 @@ fn check_json_round_trip<T: DeserializeOwned + Serialize + PartialEq + core::fmt
 }
 
 fn run_relay(bytes: &[u8]) {
-    check_datagram_round_trip::<ToNode>(bytes);
+    check_datagram_round_trip::<FromAdmin>(bytes);
     check_datagram_round_trip::<FromNode>(bytes);
     check_datagram_round_trip::<ToProbe>(bytes);
     check_datagram_round_trip::<ProbeRequest>(bytes);
@@ -123,10 +123,10 @@ fn datagram_examples() -> Vec<Vec<u8>> {
         [Request::Status, Request::Log { from: 3 }, Request::Command { command, operator }];
     let mut datagrams: Vec<Vec<u8>> = requests
         .into_iter()
-        .map(|request| encode_datagram(&ToNode::Ask { token, request }))
+        .map(|request| encode_datagram(&FromAdmin::Ask { token, request }))
         .collect();
     let operator = heapless::String::try_from("operator").expect("short");
-    datagrams.push(encode_datagram(&ToNode::File { token, operator, stage: true }));
+    datagrams.push(encode_datagram(&FromAdmin::File { token, operator, stage: true }));
     for verdict in [
         Err(FileRefused::Wrong("line 7".to_owned())),
         Ok(FileRead {

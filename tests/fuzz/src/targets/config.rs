@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use kodo_config::cluster::ServiceKind;
-use kodo_config::report::{self, Style};
-use kodo_config::start::Start;
+use kodo_config::report::{self, RenderStyle};
+use kodo_config::start::ImageStartSettings;
 use kodo_config::{Cluster, Severity, explain, seccomp, secrets};
 use kodo_node::Node;
 
@@ -140,7 +140,8 @@ fn run_recipe(bytes: &[u8]) {
             panic!("a recipe makes a root")
         };
         assert!(!root.writable.iter().any(|path| path == "/" || path.contains("..")));
-        let known = Start { entrypoint: vec!["/x".into()], ..Start::default() };
+        let known =
+            ImageStartSettings { entrypoint: vec!["/x".into()], ..ImageStartSettings::default() };
         root.launch(&known).expect("bounded when it was checked");
     }
 }
@@ -166,7 +167,7 @@ fn run_seccomp(bytes: &[u8]) {
 
 /// Renders diagnostics in every style, which must not panic.
 fn check_notes(items: &[kodo_config::Diagnostic], text: &str) {
-    for style in [Style::Plain, Style::Terminal] {
+    for style in [RenderStyle::Plain, RenderStyle::Terminal] {
         let drawn = report::render(items, text, style);
         assert_eq!(drawn.is_empty(), items.is_empty());
     }

@@ -5,8 +5,8 @@ use std::sync::OnceLock;
 use hmac::{Hmac, KeyInit, Mac};
 use kodo_config::Cluster;
 use kodo_engine::codec::{self, Codec, MAC};
-use kodo_engine::surface::Reject;
-use kodo_engine::witness::{self, Client, Granter, WitnessVerdict};
+use kodo_engine::surface::RejectReason;
+use kodo_engine::witness::{self, Client, VoteGranter, WitnessVerdict};
 use kodo_engine::{BootId, Config, Key, NodeId, NodeSet, Now, limits};
 use sha2::Sha256;
 
@@ -72,7 +72,7 @@ fn run_frame(bytes: &[u8]) {
             );
             assert_eq!(codec.open(&again), Ok(beat));
         }
-        Err(reject) => assert_ne!(reject, Reject::Forged, "the MAC is valid"),
+        Err(reject) => assert_ne!(reject, RejectReason::Forged, "the MAC is valid"),
     }
 }
 
@@ -115,12 +115,12 @@ fn run_witness(bytes: &[u8]) {
         Ok(question) => {
             assert_eq!(codec.question(&codec.ask(&question)), Ok(question));
             let now = Now::from_secs(1);
-            let mut granter = Granter::new(LIFE, Now::from_secs(60), Now::ZERO, None);
+            let mut granter = VoteGranter::new(LIFE, Now::from_secs(60), Now::ZERO, None);
             let answer = granter.judge(now, &question).expect("the first request is judged");
             assert_ne!(answer.word, WitnessVerdict::Granted, "a new witness grants nothing");
             assert_eq!(codec.heard(&codec.answer(&answer)), Ok(answer));
         }
-        Err(reject) => assert_ne!(reject, Reject::Forged, "the MAC is valid"),
+        Err(reject) => assert_ne!(reject, RejectReason::Forged, "the MAC is valid"),
     }
     match codec.heard(&signed) {
         Ok(answer) => {
@@ -133,7 +133,7 @@ fn run_witness(bytes: &[u8]) {
                 assert!(heard.granted.is_none_or(|sent| sent == now));
             }
         }
-        Err(reject) => assert_ne!(reject, Reject::Forged, "the MAC is valid"),
+        Err(reject) => assert_ne!(reject, RejectReason::Forged, "the MAC is valid"),
     }
 }
 
@@ -159,7 +159,7 @@ fn sign_for_witness(bytes: &[u8]) -> Vec<u8> {
 /// Messages between a pair and its witness, without the MAC.
 fn witness_examples() -> Vec<Vec<u8>> {
     let codec = witness::Codec::new(CLUSTER, &WITNESS_KEY);
-    let mut granter = Granter::new(LIFE, Now::from_secs(60), Now::ZERO, None);
+    let mut granter = VoteGranter::new(LIFE, Now::from_secs(60), Now::ZERO, None);
     let mut messages = Vec::new();
     let mut clients = [0, 1].map(|node| client(NodeId(node)));
     for second in [1, 2, 61, 62] {

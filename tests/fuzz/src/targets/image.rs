@@ -5,8 +5,8 @@
 
 use std::io::Cursor;
 
-use kodo_image::archive::{Node, Tree};
-use kodo_image::root::unpack::{Room, Rules, Unpacker};
+use kodo_image::archive::{EntryContent, Tree};
+use kodo_image::root::unpack::{MergeRules, RemainingSpace, Unpacker};
 use kodo_image::root::{elf, oci};
 
 use super::Target;
@@ -98,8 +98,8 @@ fn run_layer(bytes: &[u8]) {
     tree.symlink("lib", "usr/lib", "base");
     tree.symlink("run", "/../../usr", "base");
     tree.symlink("round", "round", "base");
-    let mut room = Room::default();
-    let read = Unpacker::new(&mut tree, &mut room, Rules::Layer, "layer").archive(bytes);
+    let mut room = RemainingSpace::default();
+    let read = Unpacker::new(&mut tree, &mut room, MergeRules::Layer, "layer").archive(bytes);
     if read.is_ok() {
         check_tree(&tree);
     }
@@ -112,7 +112,7 @@ fn check_tree(tree: &Tree) {
         assert!(!path.split('/').any(|part| matches!(part, "" | "." | "..")), "{path:?}");
         for (end, _) in path.match_indices('/') {
             let above = tree.get(&path[..end]).map(|entry| &entry.node);
-            assert_eq!(above, Some(&Node::Directory), "{path:?}");
+            assert_eq!(above, Some(&EntryContent::Directory), "{path:?}");
         }
         assert_eq!(entry.mode & !0o1777, 0, "{path:?}");
     }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use kodo_config::{Cluster, FileKind};
-use kodo_import::{Known, Source, import};
+use kodo_import::{OperatorAdditions, SourceFile, import};
 
 use super::Target;
 
@@ -67,8 +67,8 @@ const NAMES: [&str; 11] = [
 fn run(bytes: &[u8]) {
     let (which, bytes) = bytes.split_first().unwrap_or((&0, &[]));
     let name = NAMES[usize::from(*which) % NAMES.len()];
-    let file = Source { path: name.to_owned(), bytes: bytes.to_vec() };
-    let text = match import(&[file], &Known::default()) {
+    let file = SourceFile { path: name.to_owned(), bytes: bytes.to_vec() };
+    let text = match import(&[file], &OperatorAdditions::default()) {
         Ok(made) => made.text,
         Err(fault) => {
             let fault = fault.to_string();

@@ -12,10 +12,10 @@ use kodo_engine::surface::Command;
 use kodo_engine::{GroupId, NodeId};
 use kodo_netstack::ethernet;
 use kodo_node::Node;
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_node::io::{
-    ActError, Action, Drill, Exit, Halt, Input, Line, Output, Port, ProbeError, Reply, Request,
-    ServiceId, Token,
+    ActError, Action, Drill, Exit, HaltAction, Input, Line, Output, Port, ProbeError, Reply,
+    Request, ServiceId, Token,
 };
 use kodo_node::status::Status;
 use kodo_processes::admin::FromNode;
@@ -238,7 +238,12 @@ impl Harness {
         match program.byte() % 8 {
             0 => self.handle_input(at, Input::PowerButton),
             1 => self.handle_input(at, Input::HelperLost("svc")),
-            2 => self.handle_input(at, Input::Note(&Class::WARN, "a driver had something to say")),
+            2 => {
+                self.handle_input(
+                    at,
+                    Input::Note(&LogClass::WARN, "a driver had something to say"),
+                );
+            }
             3 => self.handle_input(
                 at,
                 Input::Probed(Token(program.byte().into()), Err(ProbeError::Timeout)),
@@ -278,7 +283,7 @@ impl Harness {
                 return self.handle_input(at, Input::Operator(Token(2), request));
             }
             7 => {
-                let request = Request::Halt { halt: Halt::Reboot, operator };
+                let request = Request::Halt { halt: HaltAction::Reboot, operator };
                 return self.handle_input(at, Input::Operator(Token(3), request));
             }
             _ => {

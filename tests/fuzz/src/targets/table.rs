@@ -3,7 +3,7 @@
 use hmac::{Hmac, KeyInit, Mac};
 use kodo_engine::codec::{COUNT_LIMIT, Codec, MAC};
 use kodo_engine::surface::Effect;
-use kodo_engine::table::Unreadable;
+use kodo_engine::table::TableError;
 use kodo_engine::{BootId, Config, Engine, Now, limits};
 use sha2::Sha256;
 
@@ -29,7 +29,7 @@ fn run(bytes: &[u8]) {
     assert!(codec.open_table(bytes).is_err(), "nobody guesses a MAC");
     let signed = sign_table(&config, bytes);
     let table = codec.open_table(&signed);
-    assert_ne!(table, Err(Unreadable::Torn), "the MAC is valid");
+    assert_ne!(table, Err(TableError::Torn), "the MAC is valid");
     if table.as_ref().is_ok_and(|table| table.serial + 1 == COUNT_LIMIT) {
         // After a write per millisecond for a century, the serial number has reached its limit, and
         // no table follows.

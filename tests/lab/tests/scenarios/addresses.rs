@@ -5,7 +5,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use kodo_qemu::Mark;
+use kodo_qemu::JournalMark;
 use kodo_tests_lab::{FileEdits, OperatorDir, PAIR, Scenario};
 
 use crate::hostile::{counter, heartbeats, wait_counters};
@@ -87,7 +87,7 @@ const SHORT_LIST: FileEdits =
 const CHANGING_ADDRESS: [u8; 4] = [192, 168, 0, 40];
 
 /// Whether a node answered for an address since a mark, by recorded frames.
-fn has_answered_for(scenario: &Scenario, address: [u8; 4], since: Mark) -> bool {
+fn has_answered_for(scenario: &Scenario, address: [u8; 4], since: JournalMark) -> bool {
     let answers = scenario.lab.wire().vip_answers(IpAddr::from(address));
     answers.last().is_some_and(|last| last.at >= since.at)
 }

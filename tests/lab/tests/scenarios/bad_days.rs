@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use kodo_qemu::{Boot, Event, Mark, WitnessProgram};
+use kodo_qemu::{BootDescription, Event, JournalMark, WitnessProgram};
 use kodo_tests_lab::records::{MEMORY_MB, SOON, cluster, write};
 use kodo_tests_lab::{Cluster, Scenario, find_named, previous_command, previous_image, read_boot};
 use tempfile::TempDir;
@@ -66,7 +66,7 @@ fn wait_first_concern(scenario: &Scenario, node: &str, text: &str) {
 }
 
 /// Fails if a machine has reset, or a node has restarted the service.
-fn assert_nothing_restarted(scenario: &Scenario, since: Mark) {
+fn assert_nothing_restarted(scenario: &Scenario, since: JournalMark) {
     let reset =
         scenario.lab.wait_event("a reset", since, Duration::ZERO, |entry| match &entry.event {
             Event::Reset { node, .. } => Some(node.to_string()),
@@ -256,8 +256,8 @@ enum Release {
 /// Machines that are off, and can each boot this release or the previous one.
 struct MixedReleases {
     scenario: Scenario,
-    new: Boot,
-    old: Boot,
+    new: BootDescription,
+    old: BootDescription,
     /// Each node boots what its links in this directory name.
     links: TempDir,
 }
@@ -271,7 +271,7 @@ impl MixedReleases {
             node.initrd = links.path().join(format!("{name}.initrd"));
             node.pvh = None;
         }
-        let old = Boot::read(&previous_image(file)).expect("a boot.json");
+        let old = BootDescription::read(&previous_image(file)).expect("a boot.json");
         let scenario =
             Scenario::powered_off_from(file, linked, |machines| machines.memory_mb = MEMORY_MB);
         MixedReleases { scenario, new: read_boot(file), old, links }

@@ -507,7 +507,7 @@ impl RunningPair<'_> {
 #[ignore = "boots machines, in CI"]
 fn only_images_that_need_them_have_ipvs_and_haproxy() {
     let has = |cluster, text: &str| {
-        let boot = kodo_qemu::Boot::read(&boot_json(cluster)).expect("a boot.json");
+        let boot = kodo_qemu::BootDescription::read(&boot_json(cluster)).expect("a boot.json");
         let node = boot.nodes.values().next().expect("a node");
         let archive = std::fs::read(&node.pvh.as_ref().expect("a plain form").initrd);
         let archive = archive.expect("the archive");

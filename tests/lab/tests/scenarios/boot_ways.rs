@@ -66,7 +66,8 @@ fn assert_runs_image(network: &BootNetwork, image: &Path) {
             .unwrap_or_default()
     };
     wait_until("a healthy node", || ask("status")["health"] == "healthy");
-    let boot = kodo_qemu::Boot::read(&image.with_file_name("boot.json")).expect("a boot.json");
+    let boot =
+        kodo_qemu::BootDescription::read(&image.with_file_name("boot.json")).expect("a boot.json");
     let append = boot.nodes["node1"].append.replace("kodo.node=node1 ", "");
     let line = ask("net")["command_line"].to_string();
     assert!(line.contains(&append), "{line}");

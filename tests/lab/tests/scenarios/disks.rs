@@ -358,7 +358,8 @@ fn swap_disk_before_confirmation(scenario: &Scenario, node: &str, serial: &str) 
     assert!(disk_bytes(scenario, serial) == filled);
 }
 
-/// Each node then moves its replica to a second disk. Without these disks, no empty volume serves.
+/// Installs each node, and moves its replica to a second disk. If that disk is missing at the next
+/// boot, the node waits for it instead of making an empty partition.
 #[test]
 #[ignore = "long"]
 fn installed_disk_boots_by_uefi_and_gets_its_partition_only_once() {

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use kodo_qemu::{Direction, EtherType, Mark};
+use kodo_qemu::{Direction, EtherType, JournalMark};
 use kodo_tests_lab::{GROUP, Scenario};
 use serde_json::Value;
 
@@ -45,7 +45,11 @@ fn cluster_state(scenario: &Scenario, node: &str) -> Value {
 }
 
 /// The heartbeats on a cable since a mark, as sender and complete frame.
-pub(crate) fn heartbeats(scenario: &Scenario, cable: &str, since: Mark) -> Vec<(String, Vec<u8>)> {
+pub(crate) fn heartbeats(
+    scenario: &Scenario,
+    cable: &str,
+    since: JournalMark,
+) -> Vec<(String, Vec<u8>)> {
     let frames = scenario.lab.wire().frames(cable, since.at);
     frames
         .into_iter()
@@ -191,7 +195,7 @@ fn add_foreign_host(scenario: &Scenario) {
 
 /// Fails if a node that should take over has answered for the VIP since a mark, or does not serve
 /// once the stranger has left.
-fn assert_waits_for_foreign_host(scenario: Scenario, node: &str, since: Mark) {
+fn assert_waits_for_foreign_host(scenario: Scenario, node: &str, since: JournalMark) {
     // Long enough for a second search.
     scenario.run_for(Duration::from_secs(5));
     let mut beside = scenario.lab.wire().tenures(scenario.vip());

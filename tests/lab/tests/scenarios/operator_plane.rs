@@ -9,8 +9,8 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, UNIX_EPOCH};
 
 use kodo_image::program::Programs;
-use kodo_image::progress::Silent;
-use kodo_program::Effort;
+use kodo_image::progress::NoProgress;
+use kodo_program::OptimisationLevel;
 use kodo_tests_lab::hosts::{Host, skip_reason};
 use kodo_tests_lab::{FileEdits, OperatorDir, PAIR, Scenario, TOKEN, command};
 use serde_json::Value;
@@ -260,15 +260,15 @@ fn slow_connections_and_random_requests_delay_no_heartbeat() {
 #[test]
 #[ignore = "boots machines, in CI"]
 fn pid_1_and_the_example_stay_small() {
-    if Effort::from_environment() == Effort::Quick {
+    if OptimisationLevel::from_environment() == OptimisationLevel::Quick {
         return kodo_tests_support::skip::skip("the quick build is larger");
     }
     let program = Programs::checkout(Path::new(ROOT).canonicalize().expect("the checkout"))
-        .node(&[kodo_program::INIT])(&mut Silent)
+        .node(&[kodo_program::INIT])(&mut NoProgress)
     .map(|programs| programs.concat())
     .expect("the program");
     assert!(program.len() <= 2_500_000, "{} bytes", program.len());
-    let boot = kodo_qemu::Boot::read(&kodo_tests_lab::boot_json(kodo_tests_lab::PAIR))
+    let boot = kodo_qemu::BootDescription::read(&kodo_tests_lab::boot_json(kodo_tests_lab::PAIR))
         .expect("a boot.json");
     let node = &boot.nodes["node1"];
     let size = |path| std::fs::metadata(path).expect("a file").len();

@@ -9,7 +9,7 @@ use kodo_config::cluster::Suite;
 use kodo_image::apt::Repository;
 use kodo_image::archive::Tree;
 use kodo_image::cache::Cache;
-use kodo_image::progress::Silent;
+use kodo_image::progress::NoProgress;
 use kodo_image::root::{Patterns, debian};
 use kodo_tests_lab::Scenario;
 use kodo_tests_lab::hosts::{Daemon, Host};
@@ -66,7 +66,7 @@ impl Authority {
             let packages = &["pebble".to_owned()];
             let keep = &Patterns::new(&[])?;
             let overlay = &Tree::default();
-            let wanted = debian::Wanted {
+            let wanted = debian::DebianRootRequest {
                 suite: None,
                 whole: &[],
                 packages,
@@ -75,7 +75,7 @@ impl Authority {
                 overlay,
             };
             let repository = Repository::new(&Cache::user()?, Some(Suite::NEWEST), None);
-            Ok(debian::root(&wanted, &repository, &mut Silent)?.0)
+            Ok(debian::root(&wanted, &repository, &mut NoProgress)?.0)
         };
         let root = fetch().expect("the package");
         let program = self.site.path().join("pebble");

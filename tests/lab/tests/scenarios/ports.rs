@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use kodo_qemu::{EtherType, Mark, Parting};
+use kodo_qemu::{EtherType, JournalMark, StationPartition};
 use kodo_tests_lab::{BONDED, ExpectedOutcome, FileEdits, GATEWAY, PAIR, Scenario};
 
 const SOON: Duration = Duration::from_secs(15);
@@ -30,7 +30,7 @@ fn sent_frames(
     node: &str,
     cable: &str,
     kind: EtherType,
-    since: Mark,
+    since: JournalMark,
 ) -> Vec<Vec<u8>> {
     let frames = scenario.lab.wire().frames(cable, since.at).into_iter();
     let own =
@@ -156,7 +156,7 @@ fn udp_heartbeats_pass_an_ip_only_switch_and_a_router() {
     scenario.wait_path_state(&standby, "lan2", "down", SOON);
     scenario.heal(&["lan2-gateway"]);
     scenario.wait_settled();
-    scenario.lab.part(&Parting::between(&active, &standby).on("lan")).expect("nodes");
+    scenario.lab.part(&StationPartition::between(&active, &standby).on("lan")).expect("nodes");
     scenario.wait_path_state(&standby, "lan", "down", SOON);
     scenario.wait_path_state(&standby, "lan2", "up", SOON);
     scenario.assert_undisturbed(&active, before);

@@ -6,8 +6,8 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use kodo_processes::Process;
-use kodo_processes::spec::{HangDetection, OnDeath, Start};
-use kodo_qemu::{Mark, Watchdog};
+use kodo_processes::spec::{HangDetection, OnDeath, StartedBy};
+use kodo_qemu::{JournalMark, Watchdog};
 use kodo_tests_lab::hosts::Host;
 use kodo_tests_lab::records::{SOON, cluster};
 use kodo_tests_lab::router::{self, Router, VIP};
@@ -112,7 +112,7 @@ fn boot_machines(parameters: [&str; 2]) -> Scenario {
 }
 
 /// Sends a signal as soon as the process exists.
-fn send_signal(scenario: &Scenario, node: &str, number: u8, process: Process) -> Mark {
+fn send_signal(scenario: &Scenario, node: &str, number: u8, process: Process) -> JournalMark {
     let before = scenario.now();
     let line = format!("{number} kodo-{}\n", process.name());
     scenario.lab.type_in(node, line.as_bytes()).expect("a console");
@@ -179,7 +179,7 @@ fn run_task(scenario: &Scenario, process: Process) -> Option<bool> {
 fn check_failed_tasks(scenario: &Scenario) {
     // Those for streams run only while an operator reads: see `diagnosis.rs`.
     for process in processes_with(OnDeath::TaskFails)
-        .filter(|process| process.spec().start != Start::ForStreams)
+        .filter(|process| process.spec().start != StartedBy::ForStreams)
     {
         for (number, why) in [(KILL, ""), (STOP, "it hangs")] {
             let before = send_signal(scenario, ACTIVE, number, process);

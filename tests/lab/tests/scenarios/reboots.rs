@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use kodo_qemu::{Mark, Watchdog};
+use kodo_qemu::{JournalMark, Watchdog};
 use kodo_tests_lab::{GROUP, PAIR, Scenario, external_bmc, sabotage, single_node};
 
 use crate::bare::free_port;
@@ -13,7 +13,12 @@ use crate::services::MEMORY_MB;
 const SOON: Duration = Duration::from_secs(120);
 
 /// Waits until a node has logged this cause, and checks that `kodo timeline` shows it last.
-pub(crate) fn assert_reboot_cause(scenario: &Scenario, node: &str, since: Mark, cause: &str) {
+pub(crate) fn assert_reboot_cause(
+    scenario: &Scenario,
+    node: &str,
+    since: JournalMark,
+    cause: &str,
+) {
     let line = scenario.wait_log(node, "unplanned reboot", since, SOON);
     assert!(line.contains(cause), "{line}");
     let timeline = scenario.kodo(&["timeline"]).text;

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use kodo_qemu::Mark;
+use kodo_qemu::JournalMark;
 use kodo_tests_lab::hosts::Host;
 use kodo_tests_lab::load::RequestLoad;
 use kodo_tests_lab::site::curl;
@@ -46,7 +46,7 @@ fn simulate_rolling_reboot(scenario: &Scenario) {
     scenario.simulate(&scenario.nodes().iter().map(turn).collect::<Vec<_>>().join(" "));
 }
 
-fn assert_no_failed_request(scenario: &Scenario, since: Mark) {
+fn assert_no_failed_request(scenario: &Scenario, since: JournalMark) {
     assert_eq!(scenario.lab.client().failures(since.at), [], "requests failed");
 }
 

@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use kodo_qemu::{EtherType, Mark};
+use kodo_qemu::{EtherType, JournalMark};
 use kodo_tests_lab::{FileEdits, GROUP, KodoOutput, OperatorDir, PAIR, Scenario};
 
 use crate::hostile::{counter, heartbeats, wait_counters};
@@ -70,7 +70,7 @@ pub(crate) fn active_hash(scenario: &Scenario) -> String {
 }
 
 /// Fails if clients or operators could have noticed anything since a mark.
-fn assert_unnoticed(scenario: &Scenario, since: Mark, active: &str) {
+fn assert_unnoticed(scenario: &Scenario, since: JournalMark, active: &str) {
     scenario.assert_undisturbed(active, since);
     for node in scenario.nodes() {
         let late = scenario.has_logged(&node, "is late", since);
@@ -79,7 +79,7 @@ fn assert_unnoticed(scenario: &Scenario, since: Mark, active: &str) {
 }
 
 /// The longest silence of any node on its own cables since a mark, by recorded frames.
-pub(crate) fn longest_silence(scenario: &Scenario, since: Mark) -> Duration {
+pub(crate) fn longest_silence(scenario: &Scenario, since: JournalMark) -> Duration {
     let now = scenario.now().at;
     let mut longest = Duration::ZERO;
     for node in scenario.nodes() {

@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 use std::time::Duration;
 
-use kodo_qemu::{Mark, make_disk};
+use kodo_qemu::{JournalMark, make_disk};
 use kodo_tests_lab::records::{MEMORY_MB, SOON, cluster, write};
 use kodo_tests_lab::scripted::ScriptedMachines;
 use kodo_tests_lab::{FileEdits, GROUP, PAIR, Scenario};
@@ -118,7 +118,7 @@ fn heartbeats_pass_over_a_disk() {
     let scenario =
         Scenario::start_pair(&[("[[node]]\n", "[[node]]\nheartbeat_partition = \"beats\"\n")]);
     let (active, other) = scenario.wait_roles(SOON);
-    assert!(scenario.has_logged(&active, "writing heartbeats to beats", Mark::default()));
+    assert!(scenario.has_logged(&active, "writing heartbeats to beats", JournalMark::default()));
     let before = scenario.now();
     scenario.isolate(&active);
     scenario.wait_path_state(&other, "serial", "down", SOON);

@@ -4,7 +4,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
-use kodo_qemu::Boot;
+use kodo_qemu::BootDescription;
 use kodo_tests_lab::hosts::{self, Host};
 use kodo_tests_lab::load::RequestLoad;
 use kodo_tests_lab::site::{AlertReceiver, WEBHOOK, curl};
@@ -171,7 +171,7 @@ fn pair_under_load_has_outages_and_alerts_only_for_its_faults() {
     }
     let seed = seed();
     let cluster = DIRECTORS.with(edits_for_version(0)).with_ports(&[]);
-    let mut boot = Boot::read(&boot_json(cluster)).expect("a boot.json");
+    let mut boot = BootDescription::read(&boot_json(cluster)).expect("a boot.json");
     // At a reload, HAProxy's old worker stops accepting just before the new one runs. That takes
     // milliseconds, but a second if QEMU must translate the program again for new addresses.
     boot.nodes.values_mut().for_each(|node| node.append += " norandmaps");

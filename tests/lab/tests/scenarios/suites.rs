@@ -11,8 +11,8 @@ use std::time::Duration;
 use kodo_image::apt::Lock;
 use kodo_image::cache::Cache;
 use kodo_image::program::Programs;
-use kodo_image::progress::Silent;
-use kodo_image::{Request, plan};
+use kodo_image::progress::NoProgress;
+use kodo_image::{BuildRequest, plan};
 use kodo_tests_lab::{BOOKWORM, FileEdits, PAIR, Scenario, brought, command};
 
 use crate::firmware::Firmware;
@@ -24,8 +24,9 @@ const SOON: Duration = Duration::from_secs(15);
 fn build(file: &Path, text: String, out: &Path, lock: Option<Lock>) -> String {
     let build = || {
         let plan = plan::load_text(file, text)?.0;
-        let request = Request { lock, ..Request::new(Programs::Carried([b"elf"; _]), plan, out) };
-        kodo_image::build(&request, &Cache::user()?, &mut Silent)
+        let request =
+            BuildRequest { lock, ..BuildRequest::new(Programs::Carried([b"elf"; _]), plan, out) };
+        kodo_image::build(&request, &Cache::user()?, &mut NoProgress)
     };
     build().unwrap_or_else(|error| panic!("{}: {error}", file.display()));
     std::fs::read_to_string(out.join("kodo.lock")).expect("a lock file")

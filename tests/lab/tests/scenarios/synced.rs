@@ -2,7 +2,7 @@
 //!
 //! Concerns: `init/servers/sync/src` `volume/synced`
 
-use kodo_qemu::Mark;
+use kodo_qemu::JournalMark;
 use kodo_tests_lab::records::{MEMORY_MB, SOON, VOLUME, cluster};
 use kodo_tests_lab::{GROUP, Scenario};
 
@@ -19,7 +19,12 @@ fn files_follow_their_group() {
     let (active, other) = scenario.wait_roles(SOON);
     let mut kept = scenario.write_records(&active, 0..1);
     scenario.wait_volume(&other, "a version with the record", |volume| volume["size"] != 0);
-    scenario.wait_log(&other, "replacing its files with the version from", Mark::default(), SOON);
+    scenario.wait_log(
+        &other,
+        "replacing its files with the version from",
+        JournalMark::default(),
+        SOON,
+    );
     scenario.cut_power(&active, &other, SOON);
     assert_eq!(scenario.read_records(&other), kept);
 

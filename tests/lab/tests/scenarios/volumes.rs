@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::FileExt as _;
 use std::time::Duration;
 
-use kodo_qemu::{Mark, Options};
+use kodo_qemu::{JournalMark, Options};
 use kodo_tests_lab::records::{MEMORY_MB, SOON, cluster, get_body, write};
 use kodo_tests_lab::{FileEdits, GROUP, Scenario};
 use serde_json::json;
@@ -129,7 +129,7 @@ fn records_survive_beside_the_previous_release() {
 /// operator vouches for it. When the first one is back, the operator chooses between the two.
 #[test]
 #[ignore = "long"]
-fn an_old_copy_serves_only_by_order() {
+fn old_replica_serves_only_after_vouch() {
     let (scenario, active, other) = start_pair(&[]);
     let mut kept = scenario.write_records(&active, 0..5);
     expect_volume_command(&scenario, &["vouch", &other, "--yes"], 1, "powered off");
@@ -331,7 +331,7 @@ fn wait_rebuilt(
     scenario: &Scenario,
     [damaged, good]: [&str; 2],
     kept: &BTreeSet<u32>,
-    since: Mark,
+    since: JournalMark,
 ) {
     scenario.wait_log(damaged, "will be rebuilt from the other node", since, SOON);
     scenario.wait_served_by(good, SOON);
@@ -351,7 +351,7 @@ fn wait_rebuilt(
 #[ignore = "long"]
 fn erased_replica_is_rebuilt() {
     let (scenario, active, other) = start_small_pair(|_| {});
-    assert!(scenario.has_logged(&active, "creating an ext4 file system", Mark::default()));
+    assert!(scenario.has_logged(&active, "creating an ext4 file system", JournalMark::default()));
     let kept = scenario.write_records(&active, 0..20);
 
     // Before a boot: first on the crashed primary, from which DRBD would copy. That node is the

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use kodo_qemu::Parting;
+use kodo_qemu::StationPartition;
 use kodo_tests_lab::{ExpectedOutcome, GROUP, Scenario, THREE, VOTER, WITNESS, find_named};
 
 /// Time for a change of views and its consequences, in the lab profile under emulation.
@@ -28,8 +28,13 @@ fn three_nodes_split_and_lose_power() {
     let active = scenario.wait_active(SOON);
     let third = scenario.other_node(&active);
     let last = scenario.last_other_node(&active);
-    check_partial_partition(&scenario, &Parting::between(&active, &last), &third, STEADY);
-    check_partial_partition(&scenario, &Parting::one_way(&active, &last), &third, STEADY / 2);
+    check_partial_partition(&scenario, &StationPartition::between(&active, &last), &third, STEADY);
+    check_partial_partition(
+        &scenario,
+        &StationPartition::one_way(&active, &last),
+        &third,
+        STEADY / 2,
+    );
     power_cycle_active(&scenario);
     scenario.end();
 }
@@ -43,12 +48,27 @@ fn voter_decides_a_split() {
     let active = scenario.wait_active(SOON);
     let standby = scenario.other_node(&active);
     let voter = scenario.last_other_node(&active);
-    check_partial_partition(&scenario, &Parting::between(&active, &standby), &voter, STEADY);
+    check_partial_partition(
+        &scenario,
+        &StationPartition::between(&active, &standby),
+        &voter,
+        STEADY,
+    );
     // The split may have left out another node than before.
     let (active, standby) = scenario.wait_roles(SOON);
-    check_partial_partition(&scenario, &Parting::one_way(&standby, &active), &voter, STEADY / 2);
+    check_partial_partition(
+        &scenario,
+        &StationPartition::one_way(&standby, &active),
+        &voter,
+        STEADY / 2,
+    );
     let (active, standby) = scenario.wait_roles(SOON);
-    check_partial_partition(&scenario, &Parting::between(&active, &voter), &standby, STEADY / 2);
+    check_partial_partition(
+        &scenario,
+        &StationPartition::between(&active, &voter),
+        &standby,
+        STEADY / 2,
+    );
     scenario.end();
 }
 
@@ -101,7 +121,7 @@ fn witness_decides_a_split() {
     let split = scenario.now();
     scenario.simulate_cut_off(&active);
     scenario.isolate(&active);
-    let unheard = Parting::between(&active, WITNESS_HOST);
+    let unheard = StationPartition::between(&active, WITNESS_HOST);
     scenario.lab.part(&unheard).expect("the witness's host");
     scenario.wait_served_by(&successor, SOON);
     println!("all-paths-cut: outage {:?}", scenario.outage(split));
@@ -115,7 +135,7 @@ fn witness_decides_a_split() {
     // Only one direction is cut, for a long time. There is one owner all the time.
     let active = successor;
     let before = scenario.now();
-    let mute = Parting::one_way(&active, &scenario.other_node(&active));
+    let mute = StationPartition::one_way(&active, &scenario.other_node(&active));
     // Both nodes reach the witness.
     scenario.simulate_one_of(&[ExpectedOutcome::Documented(&[]), ExpectedOutcome::CutOff(&active)]);
     scenario.lab.part(&mute).expect("nodes");
@@ -175,7 +195,12 @@ fn isolate_active(scenario: &Scenario) {
 
 /// Two of three nodes do not hear each other, and the third hears both. There is one view without
 /// one of the two, for as long as the split lasts.
-fn check_partial_partition(scenario: &Scenario, parting: &Parting, third: &str, time: Duration) {
+fn check_partial_partition(
+    scenario: &Scenario,
+    parting: &StationPartition,
+    third: &str,
+    time: Duration,
+) {
     let before = scenario.now();
     let nodes = scenario.nodes();
     let two: Vec<&String> = nodes.iter().filter(|node| **node != *third).collect();

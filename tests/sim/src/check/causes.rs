@@ -7,12 +7,14 @@
 use core::time::Duration;
 
 use kodo_engine::config::Timing;
-use kodo_engine::surface::Fatal;
+use kodo_engine::surface::ResetReason;
 
 use crate::check::Finding;
 use crate::clock::At;
 use crate::machine::Machine;
-use crate::plan::{CutScope, Fault, Machine as Name, Mishap, OperatorCommand, Plan, Policy, Wire};
+use crate::plan::{
+    CutScope, Fault, Machine as Name, OperatorCommand, Plan, Policy, TransientFault, Wire,
+};
 
 /// A deadline that has passed is noticed within this time.
 const NOTICE_DELAY: Duration = Duration::from_millis(200);
@@ -56,10 +58,10 @@ impl CauseChecker {
         &self,
         now: At,
         id: usize,
-        fatal: Fatal,
+        fatal: ResetReason,
         machine: &Machine,
     ) -> Finding {
-        let is_explained = fatal == Fatal::HelperLost
+        let is_explained = fatal == ResetReason::HelperLost
             || machine.is_net_busy(now, NOTICE_DELAY)
             || self.had_fault(now, id, NOTICE_DELAY + self.timing.release, halts_pid1)
             || self.had_fault(now, id, LONGEST_OPERATION, delays_stop);
@@ -100,7 +102,7 @@ impl CauseChecker {
             machine.is_net_busy(now, NOTICE_DELAY)
                 || self.had_fault(now, id, NOTICE_DELAY, halts_pid1)
                 || self.had_fault(now, id, LONGEST_OPERATION, |fault| {
-                    matches!(fault, Fault::Mishap(_, Mishap::PortVanishes))
+                    matches!(fault, Fault::Mishap(_, TransientFault::PortVanishes))
                 })
         };
         (!is_explained).then(|| ("13", format!("{member} fails on {} for no reason", Name(id))))

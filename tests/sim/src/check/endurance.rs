@@ -10,7 +10,7 @@ use kodo_engine::limits;
 
 use crate::check::liveness::LivenessChecker;
 use crate::clock::At;
-use crate::facts::Facts;
+use crate::facts::RunResults;
 use crate::plan::{FOREVER, Fault, Machine as Name, Plan, Policy};
 use crate::story::VipName;
 
@@ -51,7 +51,7 @@ impl EnduranceChecker {
         now: At,
         unserved: Option<(usize, usize)>,
         may_flap: bool,
-        facts: &Facts,
+        facts: &RunResults,
     ) -> Result<bool, String> {
         if let Some((group, able)) = unserved.filter(|_| !may_flap) {
             self.unserved_at = now;

@@ -12,7 +12,7 @@ use crate::clock::At;
 use crate::cluster::{self, LAN_PORT};
 
 use crate::packet::Mac;
-use crate::plan::{Fault, File, OperatorCommand, Plan, Policy};
+use crate::plan::{ClusterVariant, Fault, OperatorCommand, Plan, Policy};
 
 /// How long after the cluster settled the client may still wait for the VIP: a second until its
 /// next ARP request, and its first request after that.
@@ -109,7 +109,8 @@ impl LivenessChecker {
             // The groups that a change of the file affects are down until the change is withdrawn.
             bound += deadtime * limits::SWITCH + Duration::from_secs(40);
         }
-        let same = !plan.changes_file() && machines().all(|machine| machine.file == File::Same);
+        let same =
+            !plan.changes_file() && machines().all(|machine| machine.file == ClusterVariant::Same);
         LivenessChecker {
             healed: plan.healed,
             bound,
@@ -128,7 +129,7 @@ impl LivenessChecker {
             client_delay: if plan.wires.is_empty() { CLIENT_DELAY } else { LOSSY_CLIENT_DELAY }
                 + plan.cluster.router.map_or(Duration::ZERO, |router| router.delay)
                 + if has_fault(|fault| {
-                    matches!(fault, Fault::Mishap(_, crate::plan::Mishap::SpeakerDies))
+                    matches!(fault, Fault::Mishap(_, crate::plan::TransientFault::SpeakerDies))
                 }) {
                     BGP_RESTART_DELAY
                 } else {

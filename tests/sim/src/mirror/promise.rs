@@ -4,7 +4,7 @@
 
 use core::time::Duration;
 
-use kodo_engine::surface::Fatal;
+use kodo_engine::surface::ResetReason;
 
 use super::{DiskFlag, DrbdRole, ReplicationLink};
 use crate::plan::{Fault, Policy, Wire};
@@ -44,9 +44,9 @@ impl World {
     /// Whether a machine's replica must serve, once its node may hold the group.
     pub(crate) fn must_serve(&self, id: usize) -> bool {
         let Some(mirror) = &self.mirror else { return true };
-        let copy = &mirror.copies[id];
+        let replica = &mirror.replicas[id];
         let faults = |id: usize| self.machines[id].faults;
-        let has_paused_writes = copy.role == DrbdRole::Frozen
+        let has_paused_writes = replica.role == DrbdRole::Frozen
             && self.machines[id].answers_for_vip(0, self.now())
             && self.machines[1 - id].is_pid1_running()
             && self.exchange_heartbeats(0, 1)
@@ -60,11 +60,13 @@ impl World {
             // Row: more than three machines have no record.
             self.plan.cluster.policy == Policy::Fence
         };
-        copy.attached
-            && copy.newest == mirror.acknowledged
-            && (copy.mark == DiskFlag::Alone
-                || (copy.link == ReplicationLink::Synced && self.can_replicate() && copy.is_named)
-                || (copy.is_named && (can_be_confirmed || has_paused_writes)))
+        replica.attached
+            && replica.newest == mirror.acknowledged
+            && (replica.mark == DiskFlag::Alone
+                || (replica.link == ReplicationLink::Synced
+                    && self.can_replicate()
+                    && replica.is_named)
+                || (replica.is_named && (can_be_confirmed || has_paused_writes)))
     }
 
     /// Follows whether each replica is in sync for the stated time, or is left behind.
@@ -86,18 +88,18 @@ impl World {
             });
         let stated = self.machines[id].config.engine.timing.keepalive * KEEPALIVES_TO_RECORD;
         let is_writing = self.machines[id].disk.is_busy();
-        let copy = self.replica_mut(id);
-        copy.awaits_disk &= is_writing;
-        copy.calm_since = is_calm.then(|| copy.calm_since.unwrap_or(now));
-        copy.is_named |= copy.calm_since.is_some_and(|since| now >= since + stated);
+        let replica = self.replica_mut(id);
+        replica.awaits_disk &= is_writing;
+        replica.calm_since = is_calm.then(|| replica.calm_since.unwrap_or(now));
+        replica.is_named |= replica.calm_since.is_some_and(|since| now >= since + stated);
     }
 
     /// Row: a replica is left behind. The other one wants to write alone, and its node can ask for
     /// that.
     pub(super) fn mark_outdated_replicas(&mut self) {
         for id in 0..2 {
-            let copy = *self.replica_mut(id);
-            let asks = copy.status().asks || copy.is_heard_asking;
+            let replica = *self.replica_mut(id);
+            let asks = replica.status().asks || replica.is_heard_asking;
             // After `takeover-anyway` it claims the record even if it gets no answers.
             let view = || self.machines[id].node.as_ref()?.engine().view();
             let may_be_allowed = || {
@@ -105,9 +107,9 @@ impl World {
                     || self.exchange_heartbeats(0, 1)
                     || view().is_some_and(|view| !view.written_off.is_empty())
             };
-            if copy.mark == DiskFlag::Alone
-                || copy.is_ahead
-                || copy.flagging
+            if replica.mark == DiskFlag::Alone
+                || replica.is_ahead
+                || replica.flagging
                 || (asks && may_be_allowed())
             {
                 self.replica_mut(1 - id).is_named = false;
@@ -117,9 +119,9 @@ impl World {
 
     /// Row: the arbiter has lost its record.
     pub(crate) fn lose_record(&mut self) {
-        for copy in self.mirror.iter_mut().flat_map(|mirror| &mut mirror.copies) {
-            copy.is_named = false;
-            copy.calm_since = None;
+        for replica in self.mirror.iter_mut().flat_map(|mirror| &mut mirror.replicas) {
+            replica.is_named = false;
+            replica.calm_since = None;
         }
     }
 
@@ -136,25 +138,25 @@ impl World {
     }
 
     /// Whether its volume explains that a machine resets itself.
-    pub(crate) fn explains_reset(&self, id: usize, fatal: Fatal) -> bool {
+    pub(crate) fn explains_reset(&self, id: usize, fatal: ResetReason) -> bool {
         let Some(mirror) = self.mirror.as_ref().filter(|_| id < 2) else { return false };
-        let own = &mirror.copies[id];
-        let other = &mirror.copies[1 - id];
+        let own = &mirror.replicas[id];
+        let other = &mirror.replicas[1 - id];
         let is_blocked =
             own.is_heard_asking || own.blocked_until + super::POLL_INTERVAL * 4 > self.now();
         match fatal {
             // Row: the active node's disk fails.
-            Fatal::DiskLost => own.has_failed,
+            ResetReason::DiskLost => own.has_failed,
             // Row: the other node has taken over, or waits to do so.
-            Fatal::VolumeFrozen => {
+            ResetReason::VolumeFrozen => {
                 is_blocked
                     && (own.is_overtaken || (other.attached && self.exchange_heartbeats(0, 1)))
             }
             // Row: a guarded group loses its lease, or the node is shut down, while writes are
             // paused.
-            Fatal::ReleaseOverdue => is_blocked && self.plan.cluster.guarded(0),
-            Fatal::StopFailed => is_blocked && self.machines[id].is_shutting_down,
-            Fatal::HelperLost | Fatal::Drill => false,
+            ResetReason::ReleaseOverdue => is_blocked && self.plan.cluster.guarded(0),
+            ResetReason::StopFailed => is_blocked && self.machines[id].is_shutting_down,
+            ResetReason::HelperLost | ResetReason::Drill => false,
         }
     }
 
@@ -167,7 +169,7 @@ impl World {
     pub(crate) fn explains_failed_mount(&self, id: usize) -> bool {
         self.mirror
             .as_ref()
-            .and_then(|mirror| mirror.copies.get(id))
-            .is_some_and(|copy| copy.was_refused)
+            .and_then(|mirror| mirror.replicas.get(id))
+            .is_some_and(|replica| replica.was_refused)
     }
 }

@@ -5,13 +5,13 @@
 use core::time::Duration;
 
 use super::data::{pair_cut, replication_cut, use_mirrored_cluster, with_volume};
-use super::draft::{Draft, ms, secs, timing};
+use super::draft::{PlanBuilder, ms, secs, timing};
 use super::{
     Scenario, Verdict, expect, fence, first_fault_at, multi_node_takeover_bound, no_extra_checks,
     witness,
 };
 use crate::clock::At;
-use crate::facts::Facts;
+use crate::facts::RunResults;
 use crate::plan::{CutScope, Direction, Fault, MachineSet, Plan, Policy};
 
 const FAULT_DURATION: Duration = secs(30);
@@ -28,7 +28,7 @@ fn outage_bound(plan: &Plan) -> Duration {
 
 /// Checks that writes never stop for longer than `bound` while the first fault lasts, and that the
 /// client is served again as soon.
-fn expect_served_again(plan: &Plan, facts: &Facts, bound: Duration) -> Verdict {
+fn expect_served_again(plan: &Plan, facts: &RunResults, bound: Duration) -> Verdict {
     let from = first_fault_at(plan);
     let until = first_fault_at(plan) + FAULT_DURATION;
     let during = |start: At, end: At| end.min(until).saturating_sub(start.max(from));
@@ -39,7 +39,7 @@ fn expect_served_again(plan: &Plan, facts: &Facts, bound: Duration) -> Verdict {
 }
 
 /// Cuts a node off from everything else. [`Direction::In`] makes it deaf, [`Direction::Out`] mute.
-fn isolate(draft: &mut Draft, at: At, node: usize, way: Direction) {
+fn isolate(draft: &mut PlanBuilder, at: At, node: usize, way: Direction) {
     let others: MachineSet = (0..draft.plan.cluster.nodes).filter(|other| *other != node).collect();
     let those = MachineSet(others.0 | MachineSet::HOST.0 | MachineSet::WITNESS.0);
     draft.add_fault(

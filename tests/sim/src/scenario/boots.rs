@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use super::draft::{fault_free_plan, ms, secs, timing};
 use super::{Scenario, expect, expect_takeover, takeover_bound};
-use crate::plan::{Direction, Fault, File, OperatorCommand, Wire};
+use crate::plan::{ClusterVariant, Direction, Fault, OperatorCommand, Wire};
 
 pub(super) const SIMULTANEOUS_BOOT: Scenario = Scenario {
     name: "simultaneous-boot",
@@ -122,7 +122,7 @@ pub(super) const TWINS: Scenario = Scenario {
 pub(super) const MIXED_FILES: Scenario = Scenario {
     name: "mixed-files",
     make: |draft| {
-        draft.plan.machines[1].file = File::Changed;
+        draft.plan.machines[1].file = ClusterVariant::Changed;
         draft.plan.cluster.auto_failback = false;
         let at = draft.draw_fault_time();
         draft.add_fault(at + secs(4), secs(6), Fault::PowerCut(0));

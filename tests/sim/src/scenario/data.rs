@@ -3,17 +3,17 @@
 //! The replication judges its data in every run: no acknowledged write is lost, no old replica is
 //! written to, and never two replicas at once.
 
-use super::draft::{Draft, ms, secs, timing};
+use super::draft::{PlanBuilder, ms, secs, timing};
 use super::{
     Scenario, Verdict, expect, expect_takeover, fence, first_fault_at, multi_node_takeover_bound,
     no_extra_checks, witness,
 };
 use crate::clock::At;
-use crate::facts::Facts;
+use crate::facts::RunResults;
 use crate::plan::{CutScope, Direction, Fault, MachineSet, OperatorCommand, Plan, Policy, Wire};
 
 /// A pair with a witness or with power fencing, or two nodes with replicas and others that vote.
-pub(super) fn use_mirrored_cluster(draft: &mut Draft) {
+pub(super) fn use_mirrored_cluster(draft: &mut PlanBuilder) {
     match draft.rng.below(6) {
         0..3 => witness::use_witness_pair(draft),
         3 => fence::use_fenced_pair(draft),
@@ -25,14 +25,14 @@ pub(super) fn use_mirrored_cluster(draft: &mut Draft) {
 }
 
 /// Makes a cluster of two nodes that run groups, and this many voters.
-pub(super) fn with_voters(draft: &mut Draft, voters: usize) {
+pub(super) fn with_voters(draft: &mut PlanBuilder, voters: usize) {
     draft.set_cluster(2 + voters, Policy::Quorum);
     draft.plan.cluster.voters = voters;
     draft.plan.patience = Some(ms(500));
 }
 
 /// Gives the first group a mirrored volume.
-pub(super) fn with_volume(draft: &mut Draft) {
+pub(super) fn with_volume(draft: &mut PlanBuilder) {
     draft.plan.cluster.volume = true;
     // Longer than a volume may take to start.
     draft.plan.cluster.failure_timeout = secs(90);
@@ -56,7 +56,7 @@ pub(super) fn pair_cut() -> Fault {
 
 /// An operator powers nodes off, and confirms that with `takeover-anyway` on the node `by`. Often
 /// that node was cut off before. The others boot again later. Returns the time of the command.
-pub(super) fn declare_dead(draft: &mut Draft, from: At, by: usize) -> At {
+pub(super) fn declare_dead(draft: &mut PlanBuilder, from: At, by: usize) -> At {
     let deadtime = timing(&draft.plan).deadtime;
     let mut off_at = from;
     if draft.rng.chance(500) {
@@ -85,7 +85,7 @@ fn go_alone_bound(plan: &Plan) -> At {
 }
 
 /// Checks who holds the group at a time.
-fn expect_holder(facts: &Facts, at: At, due: Option<usize>) -> Verdict {
+fn expect_holder(facts: &RunResults, at: At, due: Option<usize>) -> Verdict {
     let holder = facts.holder(0, at);
     expect(holder == due, || {
         format!("{holder:?} holds the volume's group at {at:?}, {due:?} should")

@@ -5,10 +5,10 @@
 
 use core::time::Duration;
 
-use super::draft::{Draft, ms, secs};
+use super::draft::{PlanBuilder, ms, secs};
 use super::{Scenario, Verdict, expect};
 use crate::clock::At;
-use crate::facts::{Facts, StoredSettings};
+use crate::facts::{RunResults, StoredSettings};
 use crate::plan::{Fault, OperatorCommand, Plan};
 
 /// By this time a disk has completed its earlier requests, however slow it is.
@@ -35,7 +35,12 @@ fn commands(plan: &Plan) -> impl Iterator<Item = (At, OperatorCommand)> {
 }
 
 /// The last contents that the nodes reported for all disks within this time, if they were equal.
-fn agreed_settings(plan: &Plan, facts: &Facts, after: At, before: At) -> Option<StoredSettings> {
+fn agreed_settings(
+    plan: &Plan,
+    facts: &RunResults,
+    after: At,
+    before: At,
+) -> Option<StoredSettings> {
     let within = |kept: &&StoredSettings| kept.at > after && kept.at < before;
     let last = |machine: usize| {
         let mut reports = facts.kept.iter().rev();
@@ -68,7 +73,7 @@ fn with_command(mut kept: StoredSettings, wish: OperatorCommand) -> StoredSettin
 
 /// The contents that may be known after a loss of power: those that all disks certainly held before
 /// it, with the later commands, in their order, as far as they reached a disk.
-fn possible_settings(plan: &Plan, facts: &Facts, cut: At) -> Vec<StoredSettings> {
+fn possible_settings(plan: &Plan, facts: &RunResults, cut: At) -> Vec<StoredSettings> {
     let before: Vec<_> = commands(plan).filter(|(at, _)| *at < cut).collect();
     for certain in (0..=before.len()).rev() {
         let after = certain.checked_sub(1).map_or(Duration::ZERO, |n| before[n].0);
@@ -86,7 +91,7 @@ fn possible_settings(plan: &Plan, facts: &Facts, cut: At) -> Vec<StoredSettings>
 }
 
 /// All machines lose power at once, each for a time of its own.
-fn blackout(draft: &mut Draft, at: At) {
+fn blackout(draft: &mut PlanBuilder, at: At) {
     for machine in 0..draft.plan.cluster.nodes {
         let dark = draft.rng.time(ms(500), secs(3));
         draft.add_fault(at, dark, Fault::PowerCut(machine));
@@ -134,7 +139,7 @@ pub(super) const POWER_LOSS_OF_ALL: Scenario = Scenario {
 };
 
 /// The node that was put on standby before.
-fn standby_node(draft: &Draft) -> usize {
+fn standby_node(draft: &PlanBuilder) -> usize {
     let sent = commands(&draft.plan).find_map(|(_, wish)| match wish {
         OperatorCommand::Standby(who) => Some(who),
         _ => None,
@@ -144,7 +149,12 @@ fn standby_node(draft: &Draft) -> usize {
 
 /// Checks that after the loss of all power everything is as the disks held it, until the next
 /// order.
-fn expect_remembered(plan: &Plan, facts: &Facts, cut: At, possible: &[StoredSettings]) -> Verdict {
+fn expect_remembered(
+    plan: &Plan,
+    facts: &RunResults,
+    cut: At,
+    possible: &[StoredSettings],
+) -> Verdict {
     for machine in 0..plan.cluster.nodes {
         let mut reports = facts.kept.iter();
         let first = reports.find(|report| report.machine == machine && report.at > cut);

@@ -8,8 +8,8 @@ use kodo_engine::config::Timing;
 use crate::clock::At;
 use crate::cluster;
 use crate::plan::{
-    ClusterPlan, CutScope, Direction, Episode, FOREVER, Fault, File, MachinePlan, MachineSet,
-    OperatorCommand, Plan, Policy, Wire,
+    ClusterPlan, ClusterVariant, CutScope, Direction, FOREVER, Fault, MachinePlan, MachineSet,
+    OperatorCommand, Plan, Policy, ScheduledFault, Wire,
 };
 use crate::rng::Rng;
 
@@ -26,7 +26,7 @@ pub(super) const SETTLED: At = secs(10);
 
 /// A plan under construction.
 #[derive(Debug)]
-pub(super) struct Draft {
+pub(super) struct PlanBuilder {
     pub(super) rng: Rng,
     pub(super) plan: Plan,
 }
@@ -41,7 +41,7 @@ fn default_machine(node: usize) -> MachinePlan {
         wake: Duration::from_micros(200),
         negotiation: ms(50),
         drops_link_on_reset: false,
-        file: File::Same,
+        file: ClusterVariant::Same,
         startup: ms(60),
     }
 }
@@ -97,7 +97,7 @@ pub fn fault_free_plan(seed: u64) -> Plan {
 
 /// The protocol's timing in this plan.
 pub(super) fn timing(plan: &Plan) -> Timing {
-    let file = cluster::cluster(&plan.cluster, File::Same);
+    let file = cluster::cluster(&plan.cluster, ClusterVariant::Same);
     cluster::node(&file, 0).engine.timing
 }
 
@@ -114,9 +114,9 @@ fn randomize_machine(machine: &mut MachinePlan, rng: &mut Rng) {
     machine.startup = rng.time(ms(10), ms(250));
 }
 
-impl Draft {
-    pub(super) fn new(scenario: &str, seed: u64, rng: Rng) -> Draft {
-        let mut draft = Draft { rng, plan: fault_free_plan(seed) };
+impl PlanBuilder {
+    pub(super) fn new(scenario: &str, seed: u64, rng: Rng) -> PlanBuilder {
+        let mut draft = PlanBuilder { rng, plan: fault_free_plan(seed) };
         draft.plan.scenario = scenario.to_owned();
         if Rng::stream(seed, scenario, 1).chance(300) {
             draft.set_profile("prompt");
@@ -205,7 +205,7 @@ impl Draft {
 
     /// Adds a fault with its beginning and its duration.
     pub(super) fn add_fault(&mut self, from: At, lasts: Duration, fault: Fault) {
-        self.plan.episodes.push(Episode { from, until: from + lasts, fault });
+        self.plan.episodes.push(ScheduledFault { from, until: from + lasts, fault });
     }
 
     /// Adds an operator's command.
@@ -251,7 +251,7 @@ impl Draft {
             // Firmware and loader run before the kernel's clock starts.
             machine.uptime = machine.uptime.min(machine.boot * 9 / 10);
         }
-        let change = |episode: &Episode| {
+        let change = |episode: &ScheduledFault| {
             if episode.until == FOREVER { episode.from } else { episode.until }
         };
         let last = plan.episodes.iter().map(change).max();

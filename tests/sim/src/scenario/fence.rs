@@ -1,11 +1,11 @@
 //! A pair without a third machine, whose nodes switch each other off.
 
-use super::draft::{Draft, ms, secs, timing};
+use super::draft::{PlanBuilder, ms, secs, timing};
 use super::{Scenario, expect, expect_takeover, expect_undisturbed, first_fault_at};
 use crate::plan::{CutScope, Direction, Fault, MachineSet, Plan, Policy};
 
 /// Makes the cluster a pair with fencing.
-pub(super) fn use_fenced_pair(draft: &mut Draft) {
+pub(super) fn use_fenced_pair(draft: &mut PlanBuilder) {
     draft.set_cluster(2, Policy::Fence);
     draft.plan.cluster.auto_failback = false;
     draft.plan.patience = Some(ms(500));

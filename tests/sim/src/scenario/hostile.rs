@@ -1,14 +1,14 @@
 //! Scenarios with frames that no node of the cluster sent, and with another machine that uses the
 //! VIP's address.
 
-use super::draft::{Draft, ms, secs};
+use super::draft::{PlanBuilder, ms, secs};
 use super::{Scenario, Verdict, expect, first_fault_at};
-use crate::facts::Facts;
+use crate::facts::RunResults;
 use crate::plan::{Fault, Plan, ReplaySource};
-use crate::story::Story;
+use crate::story::RunLog;
 
 /// Reboots machines, so that there are earlier incarnations to replay.
-pub(super) fn add_reboots(draft: &mut Draft) {
+pub(super) fn add_reboots(draft: &mut PlanBuilder) {
     let at = draft.draw_fault_time();
     for who in 0..2 {
         if draft.rng.chance(700) {
@@ -33,7 +33,7 @@ pub(super) const FORGED: Scenario = Scenario {
 };
 
 /// Checks that nothing moved, and that the nodes counted nine of ten forged frames.
-pub(super) fn judge_forged(plan: &Plan, facts: &Facts, _: &Story) -> Verdict {
+pub(super) fn judge_forged(plan: &Plan, facts: &RunResults, _: &RunLog) -> Verdict {
     let begun = facts.tenures_begun(0, first_fault_at(plan), plan.healed).count();
     expect(begun == 0, || format!("{begun} tenures began, none was due"))?;
     let sent = facts.forged;
@@ -59,7 +59,7 @@ pub(super) const REPLAYED: Scenario = Scenario {
 };
 
 /// Checks that frames were replayed, and that the nodes counted some.
-pub(super) fn judge_replayed(_: &Plan, facts: &Facts, _: &Story) -> Verdict {
+pub(super) fn judge_replayed(_: &Plan, facts: &RunResults, _: &RunLog) -> Verdict {
     expect(facts.replayed > 0, || "nothing was replayed".into())?;
     expect(facts.counted > 0, || "nothing was counted".into())
 }

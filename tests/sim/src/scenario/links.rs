@@ -2,11 +2,11 @@
 
 use core::time::Duration;
 
-use super::draft::{Draft, SETTLED, ms, secs, timing};
+use super::draft::{PlanBuilder, SETTLED, ms, secs, timing};
 use super::{Scenario, Verdict, expect, expect_undisturbed, first_fault_at, no_extra_checks};
-use crate::facts::Facts;
+use crate::facts::RunResults;
 use crate::plan::{Direction, Fault, Plan, Policy, Wire, WireQuality};
-use crate::story::Story;
+use crate::story::RunLog;
 
 pub(super) const CROSSOVER_CUT: Scenario = Scenario {
     name: "crossover-cut",
@@ -98,7 +98,7 @@ pub(super) const ONE_WAY_LOSS: Scenario = Scenario {
 };
 
 /// Cuts everything between the nodes except the LAN. Returns the start and the duration.
-fn cut_private_wires(draft: &mut Draft) -> (Duration, Duration) {
+fn cut_private_wires(draft: &mut PlanBuilder) -> (Duration, Duration) {
     let at = draft.draw_fault_time();
     let lasts = draft.rng.time(ms(200), ms(9000));
     for wire in draft.private_wires() {
@@ -261,7 +261,7 @@ pub(super) const INSTANT: Scenario = Scenario {
 };
 
 /// Makes every wire lossy, and cuts the first node's power at `until`.
-pub(super) fn use_lossy_wires(draft: &mut Draft, until: Duration) {
+pub(super) fn use_lossy_wires(draft: &mut PlanBuilder, until: Duration) {
     // The draft may have the `prompt` profile, whose deadtime forgives the loss of one heartbeat,
     // but not of several in a row.
     draft.set_profile("default");
@@ -287,7 +287,7 @@ pub(super) fn use_lossy_wires(draft: &mut Draft, until: Duration) {
 }
 
 /// Checks that loss alone moves nothing, and that the real failure causes a failover.
-pub(super) fn judge_lossy(plan: &Plan, facts: &Facts, _: &Story) -> Verdict {
+pub(super) fn judge_lossy(plan: &Plan, facts: &RunResults, _: &RunLog) -> Verdict {
     let cut = first_fault_at(plan);
     // On such wires the gateway's first answer may come late, and with it the first start.
     let first = facts.tenures_of(0).next().map_or(cut, |tenure| tenure.from);

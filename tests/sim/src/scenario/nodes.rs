@@ -2,13 +2,13 @@
 
 use core::time::Duration;
 
-use super::draft::{Draft, ms, secs};
+use super::draft::{PlanBuilder, ms, secs};
 use super::{
     Scenario, Verdict, expect, expect_takeover, first_fault_at, no_extra_checks, takeover_bound,
 };
-use crate::facts::{Facts, NOTICEABLE_OUTAGE};
+use crate::facts::{NOTICEABLE_OUTAGE, RunResults};
 use crate::plan::{Fault, OperatorCommand, Plan, Policy};
-use crate::story::Story;
+use crate::story::RunLog;
 
 pub(super) const POWER_LOSS: Scenario = Scenario {
     name: "power-loss",
@@ -113,7 +113,7 @@ pub(super) const SLOW_RELEASE: Scenario = Scenario {
 };
 
 /// A pause of about deadtime, or much longer.
-fn add_halt(draft: &mut Draft, fault: Fault) {
+fn add_halt(draft: &mut PlanBuilder, fault: Fault) {
     let at = draft.draw_fault_time();
     let long = draft.rng.chance(600);
     let lasts =
@@ -122,7 +122,7 @@ fn add_halt(draft: &mut Draft, fault: Fault) {
 }
 
 /// Checks that a machine which stalled for longer than a takeover lost its group.
-fn judge_halt(plan: &Plan, facts: &Facts, _: &Story) -> Verdict {
+fn judge_halt(plan: &Plan, facts: &RunResults, _: &RunLog) -> Verdict {
     let episode = &plan.episodes[0];
     let bound = takeover_bound(plan);
     if episode.until - episode.from > bound {
@@ -172,7 +172,7 @@ pub(super) const FAST_REBOOT: Scenario = Scenario {
 };
 
 /// The preferred node dies and returns.
-fn add_loss_and_return(draft: &mut Draft, auto: bool) {
+fn add_loss_and_return(draft: &mut PlanBuilder, auto: bool) {
     draft.plan.cluster.auto_failback = auto;
     let at = draft.draw_fault_time();
     let gone = draft.rng.time(ms(3000), ms(9000));

@@ -5,14 +5,14 @@
 
 use core::time::Duration;
 
-use super::draft::{Draft, ms, secs};
+use super::draft::{PlanBuilder, ms, secs};
 use super::{Scenario, Verdict, expect, multi_node_takeover_bound, view_settle_time};
 use crate::clock::At;
-use crate::facts::Facts;
+use crate::facts::RunResults;
 use crate::plan::{Fault, GroupPlan, OperatorCommand, Plan, Policy};
 
 /// Three nodes and two groups: www prefers node1, www2 prefers node2.
-fn use_two_groups(draft: &mut Draft) {
+fn use_two_groups(draft: &mut PlanBuilder) {
     draft.set_cluster(3, Policy::Quorum);
     draft.plan.cluster.groups = [vec![0, 1, 2], vec![1, 2, 0]]
         .map(|prefer| GroupPlan { prefer, ..GroupPlan::default() })
@@ -38,19 +38,19 @@ fn power_cut(plan: &Plan) -> (At, usize) {
 }
 
 /// Checks that all commands were accepted.
-fn expect_all_accepted(facts: &Facts) -> Verdict {
+fn expect_all_accepted(facts: &RunResults) -> Verdict {
     let refused = facts.requests.iter().find(|request| request.agreed == Some(false));
     expect(refused.is_none(), || format!("refused: {refused:?}"))
 }
 
 /// Checks that no tenure of a group began within this time.
-fn expect_no_start(facts: &Facts, group: usize, from: At, until: At) -> Verdict {
+fn expect_no_start(facts: &RunResults, group: usize, from: At, until: At) -> Verdict {
     let first = facts.tenures_begun(group, from, until).next();
     expect(first.is_none(), || format!("group {} was started: {first:?}", group + 1))
 }
 
 /// Checks that a group has a holder at this time, other than the dead node.
-fn expect_running_at(facts: &Facts, group: usize, at: At, dead: usize) -> Verdict {
+fn expect_running_at(facts: &RunResults, group: usize, at: At, dead: usize) -> Verdict {
     let holder = facts.holder(group, at);
     expect(holder.is_some_and(|holder| holder != dead), || {
         format!("group {} should run: {holder:?}", group + 1)
@@ -192,7 +192,7 @@ pub(super) const STANDBY_AMID_FAULTS: Scenario = Scenario {
     },
     judge: |plan, facts, _| {
         expect_all_accepted(facts)?;
-        let out = |episode: &crate::plan::Episode| match episode.fault {
+        let out = |episode: &crate::plan::ScheduledFault| match episode.fault {
             Fault::Operator(_, OperatorCommand::Standby(out)) => Some(out),
             _ => None,
         };

@@ -2,17 +2,17 @@
 
 use core::time::Duration;
 
-use super::draft::{Draft, ms, secs};
+use super::draft::{PlanBuilder, ms, secs};
 use super::{
     Scenario, Verdict, expect, first_fault_at, is_quorate, multi_node_takeover_bound,
     no_extra_checks, view_settle_time,
 };
-use crate::facts::Facts;
+use crate::facts::RunResults;
 use crate::plan::{CutScope, Direction, Fault, MachineSet, Plan, Policy};
-use crate::story::Story;
+use crate::story::RunLog;
 
 /// A part with at least one node, but not all.
-fn draw_part(draft: &mut Draft, nodes: usize) -> MachineSet {
+fn draw_part(draft: &mut PlanBuilder, nodes: usize) -> MachineSet {
     let count = 1 + draft.rng.index(nodes - 1);
     draft.draw_nodes(nodes, count).into_iter().collect()
 }
@@ -27,7 +27,7 @@ fn find_split(plan: &Plan) -> Option<(MachineSet, MachineSet)> {
 }
 
 /// Checks what each part does in the end, if the split lasted for long enough.
-fn judge_split(plan: &Plan, facts: &Facts, _: &Story) -> Verdict {
+fn judge_split(plan: &Plan, facts: &RunResults, _: &RunLog) -> Verdict {
     let episode = &plan.episodes[0];
     let Some((these, those)) = find_split(plan) else {
         return Ok(());
@@ -193,7 +193,7 @@ pub(super) const SHIFTING_AMNESIA: Scenario = Scenario {
 };
 
 /// Adds several steps with random cuts between pairs of nodes. Returns their start and their end.
-fn add_shifting_cuts(draft: &mut Draft, nodes: usize) -> (Duration, Duration) {
+fn add_shifting_cuts(draft: &mut PlanBuilder, nodes: usize) -> (Duration, Duration) {
     draft.plan.patience = Some(ms(500));
     let from = draft.draw_fault_time();
     let mut at = from;

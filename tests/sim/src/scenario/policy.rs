@@ -2,11 +2,11 @@
 //!
 //! The tenures show whether the rules were kept, whatever the nodes report.
 
-use crate::facts::Facts;
+use crate::facts::RunResults;
 use crate::plan::{Fault, GroupPlan, OperatorCommand, Plan, Policy, Rule};
 use crate::rng::Rng;
 
-use super::draft::{Draft, ms, secs};
+use super::draft::{PlanBuilder, ms, secs};
 use super::{Scenario, Verdict, draft, expect, first_fault_at, multi_node_takeover_bound};
 
 /// Random rules between the first two groups of a cluster in which this many nodes run groups.
@@ -26,7 +26,7 @@ pub(super) fn draw_rules(rng: &mut Rng, runners: usize) -> Vec<Rule> {
 }
 
 /// Checks that the rules were kept at all times.
-pub(super) fn expect_rules_kept(plan: &Plan, facts: &Facts) -> Verdict {
+pub(super) fn expect_rules_kept(plan: &Plan, facts: &RunResults) -> Verdict {
     for rule in &plan.cluster.rules {
         match *rule {
             Rule::Apart(one, other) => expect_apart(facts, one, other)?,
@@ -38,7 +38,7 @@ pub(super) fn expect_rules_kept(plan: &Plan, facts: &Facts) -> Verdict {
 }
 
 /// Checks that two groups were never on one machine.
-fn expect_apart(facts: &Facts, one: usize, other: usize) -> Verdict {
+fn expect_apart(facts: &RunResults, one: usize, other: usize) -> Verdict {
     for tenure in facts.tenures_of(one) {
         let met = facts.tenures_of(other).find(|met| {
             let begins_before_end = tenure.until.is_none_or(|until| met.from < until);
@@ -54,7 +54,7 @@ fn expect_apart(facts: &Facts, one: usize, other: usize) -> Verdict {
 
 /// Checks that a group was started only while the one that it needs ran, as far as the nodes could
 /// know. That one's holder may have died within the last deadtime, or be behind a cut.
-fn expect_in_order(plan: &Plan, facts: &Facts, first: usize, then: usize) -> Verdict {
+fn expect_in_order(plan: &Plan, facts: &RunResults, first: usize, then: usize) -> Verdict {
     // A node that stalls carries a decision out later.
     let standstills = plan.episodes.iter().filter(|episode| {
         matches!(episode.fault, Fault::Pause(_) | Fault::Stall(_) | Fault::Stuck(_))
@@ -207,7 +207,7 @@ pub(super) const FAILBACK_DELAYED: Scenario = Scenario {
 };
 
 /// Two groups on three to five nodes, with these rules.
-fn use_rules(draft: &mut Draft, rules: Vec<Rule>) {
+fn use_rules(draft: &mut PlanBuilder, rules: Vec<Rule>) {
     let nodes = draft.rng.pick(&[3, 3, 4, 5]);
     draft.set_cluster(nodes, Policy::Quorum);
     let prefer = |first: usize| (0..nodes).map(|n| (first + n) % nodes).collect();
@@ -219,7 +219,7 @@ fn use_rules(draft: &mut Draft, rules: Vec<Rule>) {
 }
 
 /// Two to four faults of nodes and cables, one after the other or at once.
-fn add_node_faults(draft: &mut Draft) {
+fn add_node_faults(draft: &mut PlanBuilder) {
     let nodes = draft.plan.cluster.nodes;
     let mut at = draft.draw_fault_time();
     for _ in 0..draft.rng.range(2, 4) {

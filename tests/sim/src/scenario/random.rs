@@ -12,7 +12,7 @@ use kodo_engine::config::Timing;
 use kodo_engine::limits;
 
 use super::Scenario;
-use super::draft::{Draft, ms, secs, timing};
+use super::draft::{PlanBuilder, ms, secs, timing};
 use crate::plan::{FOREVER, Fault, OperatorCommand, Policy};
 use crate::rng::Rng;
 
@@ -96,12 +96,12 @@ pub(super) const RANDOM: Scenario = Scenario {
 };
 
 /// A fault of any kind that suits the cluster.
-pub(super) fn any_fault(draft: &mut Draft) -> Fault {
+pub(super) fn any_fault(draft: &mut PlanBuilder) -> Fault {
     draft.rng.pick(&faults::kinds(&draft.plan.cluster))(draft)
 }
 
 /// The length of a fault that passes.
-fn draw_fault_length(draft: &mut Draft, timing: &Timing, fault: Fault) -> Duration {
+fn draw_fault_length(draft: &mut PlanBuilder, timing: &Timing, fault: Fault) -> Duration {
     let more = match fault {
         Fault::StalledVolume(_) if draft.rng.chance(300) => secs(60),
         _ if faults::is_latent(&fault) => secs(4),
@@ -122,7 +122,7 @@ fn draw_duration(rng: &mut Rng, timing: &Timing) -> Duration {
 }
 
 /// The longest time in which a cluster that never settles could look calm.
-fn longest_cycle(draft: &Draft, timing: &Timing) -> Duration {
+fn longest_cycle(draft: &PlanBuilder, timing: &Timing) -> Duration {
     let mut lasting = draft
         .plan
         .episodes

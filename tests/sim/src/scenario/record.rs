@@ -3,20 +3,22 @@
 //! The replication judges the data in every run: no old replica is ever written to.
 
 use super::data::{pair_cut, replication_cut, with_volume, with_voters};
-use super::draft::{Draft, ms, secs};
+use super::draft::{PlanBuilder, ms, secs};
 use super::{Scenario, Verdict, expect, fence, first_fault_at, witness};
 use crate::clock::At;
-use crate::facts::Facts;
-use crate::plan::{CutScope, Direction, Episode, Fault, MachineSet, OperatorCommand, Plan, Wire};
+use crate::facts::RunResults;
+use crate::plan::{
+    CutScope, Direction, Fault, MachineSet, OperatorCommand, Plan, ScheduledFault, Wire,
+};
 
 /// A pair with a witness, all with disks. Returns a time at which both replicas are recorded.
-fn with_witness(draft: &mut Draft) -> At {
+fn with_witness(draft: &mut PlanBuilder) -> At {
     witness::use_witness_pair(draft);
     use_recorded_volume(draft)
 }
 
 /// The same, or with a voter. Also returns the fault that powers the arbiter off.
-fn with_arbiter(draft: &mut Draft) -> (At, Fault) {
+fn with_arbiter(draft: &mut PlanBuilder) -> (At, Fault) {
     if draft.rng.chance(600) {
         return (with_witness(draft), Fault::WitnessDark);
     }
@@ -25,7 +27,7 @@ fn with_arbiter(draft: &mut Draft) -> (At, Fault) {
 }
 
 /// Adds a volume and state partitions. Returns a time at which both replicas are recorded.
-fn use_recorded_volume(draft: &mut Draft) -> At {
+fn use_recorded_volume(draft: &mut PlanBuilder) -> At {
     with_volume(draft);
     draft.plan.cluster.disks = true;
     draft.plan.cluster.witness_state = true;
@@ -34,7 +36,7 @@ fn use_recorded_volume(draft: &mut Draft) -> At {
 }
 
 /// Checks that a machine serves and writes just before all faults end.
-fn expect_serving_at_end(plan: &Plan, facts: &Facts, due: usize) -> Verdict {
+fn expect_serving_at_end(plan: &Plan, facts: &RunResults, due: usize) -> Verdict {
     let at = plan.healed - ms(100);
     let holder = facts.holder(0, at);
     expect(holder == Some(due), || format!("{holder:?} serves at the end, and {due} should"))?;
@@ -43,13 +45,13 @@ fn expect_serving_at_end(plan: &Plan, facts: &Facts, due: usize) -> Verdict {
 }
 
 /// Checks that only the faults have ended a machine's incarnation.
-fn expect_no_reset(facts: &Facts) -> Verdict {
+fn expect_no_reset(facts: &RunResults) -> Verdict {
     let reset = facts.ends.iter().find(|end| end.why != "power cut");
     expect(reset.is_none(), || format!("a machine went down: {reset:?}"))
 }
 
 /// Checks that the standby never serves while the faults last.
-fn expect_no_move(plan: &Plan, facts: &Facts) -> Verdict {
+fn expect_no_move(plan: &Plan, facts: &RunResults) -> Verdict {
     let taken = facts
         .tenures_begun(0, first_fault_at(plan), plan.healed)
         .find(|tenure| tenure.machine == 1);
@@ -101,7 +103,7 @@ pub(super) const VOLUME_ONE_RETURNS: Scenario = Scenario {
         draft.add_fault(at, lasts, arbiter);
     },
     judge: |plan, facts, _| {
-        let stays_off = |episode: &Episode| episode.until > episode.from + secs(30);
+        let stays_off = |episode: &ScheduledFault| episode.until > episode.from + secs(30);
         let survivor = plan
             .episodes
             .iter()

@@ -6,18 +6,20 @@ use core::time::Duration;
 
 use crate::clock::At;
 use crate::cluster;
-use crate::facts::{Facts, NOTICEABLE_OUTAGE};
-use crate::plan::{Fault, File, GroupPlan, OperatorCommand, Plan, Policy, Wire, WireQuality};
-use crate::story::Story;
+use crate::facts::{NOTICEABLE_OUTAGE, RunResults};
+use crate::plan::{
+    ClusterVariant, Fault, GroupPlan, OperatorCommand, Plan, Policy, Wire, WireQuality,
+};
+use crate::story::RunLog;
 
-use super::draft::{Draft, ms, secs};
+use super::draft::{PlanBuilder, ms, secs};
 use super::{
     Scenario, Verdict, expect, first_fault_at, multi_node_takeover_bound, view_settle_time,
 };
 use kodo_engine::surface::Level;
 
 /// A cluster of any size, with one group or more, each with another preferred node.
-fn draw_cluster(draft: &mut Draft) {
+fn draw_cluster(draft: &mut PlanBuilder) {
     let nodes = draft.rng.pick(&[2, 2, 3, 3, 4, 5]);
     if nodes > 2 {
         let policy = draft.rng.pick(&[Policy::Quorum, Policy::QuorumFirst]);
@@ -30,7 +32,7 @@ fn draw_cluster(draft: &mut Draft) {
 }
 
 /// A few frames get lost, as usual. The client's cables lose nothing, so that it can judge.
-fn add_light_loss(draft: &mut Draft) {
+fn add_light_loss(draft: &mut PlanBuilder) {
     let loss = u32::try_from(draft.rng.below(60)).unwrap_or(0);
     let lan = |wire: &Wire| matches!(wire, Wire::Lan(_));
     for wire in draft.every_wire().into_iter().filter(|wire| !lan(wire)) {
@@ -40,7 +42,12 @@ fn add_light_loss(draft: &mut Draft) {
 }
 
 /// Gives the file to every node. Then an operator activates it on one of them.
-pub(super) fn add_file_change(draft: &mut Draft, at: At, file: File, by: usize) -> At {
+pub(super) fn add_file_change(
+    draft: &mut PlanBuilder,
+    at: At,
+    file: ClusterVariant,
+    by: usize,
+) -> At {
     for node in 0..draft.plan.cluster.nodes {
         let late = draft.rng.time(ms(0), ms(400));
         draft.add_command(at + late, node, OperatorCommand::Stage(file));
@@ -51,7 +58,12 @@ pub(super) fn add_file_change(draft: &mut Draft, at: At, file: File, by: usize) 
 }
 
 /// Checks that all nodes activated a file, once and within this time.
-fn expect_adopted(plan: &Plan, facts: &Facts, file: File, within: Duration) -> Verdict {
+fn expect_adopted(
+    plan: &Plan,
+    facts: &RunResults,
+    file: ClusterVariant,
+    within: Duration,
+) -> Verdict {
     let asked = plan.episodes.iter().find_map(|episode| match episode.fault {
         Fault::Operator(_, OperatorCommand::Adopt(of)) if of == file => Some(episode.from),
         _ => None,
@@ -72,7 +84,7 @@ fn expect_adopted(plan: &Plan, facts: &Facts, file: File, within: Duration) -> V
 }
 
 /// Checks that only these groups were disturbed, and that no node logged an alert.
-fn expect_untouched(plan: &Plan, facts: &Facts, story: &Story, but: &[usize]) -> Verdict {
+fn expect_untouched(plan: &Plan, facts: &RunResults, story: &RunLog, but: &[usize]) -> Verdict {
     let from = first_fault_at(plan);
     for group in (0..plan.cluster.group_count()).filter(|group| !but.contains(group)) {
         let begun = facts.tenures_begun(group, from, Duration::MAX).count();
@@ -95,19 +107,19 @@ pub(super) const RELOAD_GOOD: Scenario = Scenario {
         draw_cluster(draft);
         add_light_loss(draft);
         draft.plan.cluster.auto_failback = draft.rng.chance(500);
-        let file = draft.rng.pick(&[File::Changed, File::Remade]);
+        let file = draft.rng.pick(&[ClusterVariant::Changed, ClusterVariant::Remade]);
         let by = draft.rng.index(draft.plan.cluster.nodes);
         let at = draft.draw_fault_time() + secs(3);
         let at = add_file_change(draft, at, file, by);
         draft.plan.healed = at + secs(4);
     },
     judge: |plan, facts, story| {
-        let remade = plan.files().any(|file| file == File::Remade);
+        let remade = plan.files().any(|file| file == ClusterVariant::Remade);
         if !remade {
-            expect_adopted(plan, facts, File::Changed, ms(1500))?;
+            expect_adopted(plan, facts, ClusterVariant::Changed, ms(1500))?;
             return expect_untouched(plan, facts, story, &[]);
         }
-        expect_adopted(plan, facts, File::Remade, ms(1500))?;
+        expect_adopted(plan, facts, ClusterVariant::Remade, ms(1500))?;
         expect_untouched(plan, facts, story, &[0])?;
         let from = first_fault_at(plan);
         let before = facts.holder(0, from);
@@ -134,11 +146,15 @@ pub(super) const RELOAD_BAD: Scenario = Scenario {
     make: |draft| {
         draw_cluster(draft);
         let nodes = draft.plan.cluster.nodes;
-        let bad = draft.rng.pick(&[File::Slower, File::Turned, File::Remade]);
+        let bad = draft.rng.pick(&[
+            ClusterVariant::Slower,
+            ClusterVariant::Turned,
+            ClusterVariant::Remade,
+        ]);
         let lacks = draft.rng.index(nodes);
         let at = draft.draw_fault_time();
         for node in 0..nodes {
-            if bad != File::Remade || node != lacks {
+            if bad != ClusterVariant::Remade || node != lacks {
                 draft.add_command(at, node, OperatorCommand::Stage(bad));
             }
         }
@@ -147,7 +163,8 @@ pub(super) const RELOAD_BAD: Scenario = Scenario {
         draft.plan.healed = at + secs(6);
     },
     judge: |plan, facts, story| {
-        let staged = |wish: OperatorCommand| matches!(wish, OperatorCommand::Stage(File::Remade));
+        let staged =
+            |wish: OperatorCommand| matches!(wish, OperatorCommand::Stage(ClusterVariant::Remade));
         for asked in &facts.requests {
             let agreed = staged(asked.wish);
             expect(asked.agreed == Some(agreed), || {
@@ -167,14 +184,14 @@ pub(super) const KEY_ROTATION: Scenario = Scenario {
         draw_cluster(draft);
         add_light_loss(draft);
         let mut at = draft.draw_fault_time() + secs(3);
-        for file in [File::BothKeys, File::Turned, File::NewKey] {
+        for file in [ClusterVariant::BothKeys, ClusterVariant::Turned, ClusterVariant::NewKey] {
             let by = draft.rng.index(draft.plan.cluster.nodes);
             at = add_file_change(draft, at, file, by) + secs(2);
         }
         draft.plan.healed = at + secs(2);
     },
     judge: |plan, facts, story| {
-        for file in [File::BothKeys, File::Turned, File::NewKey] {
+        for file in [ClusterVariant::BothKeys, ClusterVariant::Turned, ClusterVariant::NewKey] {
             expect_adopted(plan, facts, file, ms(1500))?;
         }
         // A node that did not accept a heartbeat would log an alert.
@@ -198,16 +215,16 @@ pub(super) const RELOAD_COORDINATOR_DIES: Scenario = Scenario {
         let who = if draft.rng.chance(700) { 0 } else { draft.rng.index(nodes) };
         let by = (who + 1 + draft.rng.index(nodes - 1)) % nodes;
         let at = draft.draw_fault_time();
-        let at = add_file_change(draft, at, File::Remade, by);
+        let at = add_file_change(draft, at, ClusterVariant::Remade, by);
         let moment = draft.rng.time(ms(0), ms(350));
         let dead = draft.rng.time(ms(1), ms(1500));
         draft.add_fault(at + moment, ms(0), Fault::Crash(who, dead));
         let again = at + secs(14);
-        draft.add_command(again, who, OperatorCommand::Stage(File::Remade));
+        draft.add_command(again, who, OperatorCommand::Stage(ClusterVariant::Remade));
         draft.plan.healed = again + secs(1);
     },
     judge: |plan, facts, _| {
-        let hash = cluster::cluster(&plan.cluster, File::Remade).file_hash();
+        let hash = cluster::cluster(&plan.cluster, ClusterVariant::Remade).file_hash();
         let crashed = plan.episodes.iter().find_map(|episode| match episode.fault {
             Fault::Crash(who, _) => Some((who, episode.from)),
             _ => None,

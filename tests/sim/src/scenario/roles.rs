@@ -2,16 +2,16 @@
 //!
 //! The `exclusive` check verifies in every run that two are never promoted at once.
 
-use crate::facts::Facts;
+use crate::facts::RunResults;
 use crate::plan::{Fault, GroupPlan, OperatorCommand, Plan, Policy};
 
-use super::draft::{Draft, ms, secs};
+use super::draft::{PlanBuilder, ms, secs};
 use super::{
     Scenario, Verdict, draft, expect, first_fault_at, multi_node_takeover_bound, view_settle_time,
 };
 
 /// Three to five nodes, each with an instance. Sometimes the group holds data.
-fn use_promotable_service(draft: &mut Draft) {
+fn use_promotable_service(draft: &mut PlanBuilder) {
     let nodes = draft.rng.pick(&[3, 3, 4, 5]);
     draft.set_cluster(nodes, Policy::Quorum);
     draft.plan.cluster.auto_failback = false;
@@ -31,7 +31,7 @@ fn promotion_bound(plan: &Plan) -> core::time::Duration {
 }
 
 /// Checks that another node than before has the VIP, and that its instance is promoted.
-fn expect_role_moved(plan: &Plan, facts: &Facts) -> Verdict {
+fn expect_role_moved(plan: &Plan, facts: &RunResults) -> Verdict {
     let from = first_fault_at(plan);
     let before = facts.holder(0, from.saturating_sub(ms(1)));
     expect(before.is_some(), || "nobody was promoted before".into())?;

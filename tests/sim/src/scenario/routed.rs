@@ -3,17 +3,17 @@
 
 use core::time::Duration;
 
-use super::draft::{Draft, ms, secs, timing};
+use super::draft::{PlanBuilder, ms, secs, timing};
 use super::{
     Scenario, Verdict, expect, first_fault_at, multi_node_takeover_bound, no_extra_checks,
 };
 use crate::clock::At;
-use crate::facts::Facts;
-use crate::plan::{Fault, File, OperatorCommand, Plan, Policy, RouterPlan, Wire};
+use crate::facts::RunResults;
+use crate::plan::{ClusterVariant, Fault, OperatorCommand, Plan, Policy, RouterPlan, Wire};
 use crate::router::BFD;
 
 /// Makes a cluster of two or three nodes with both VIPs. Returns a time by which it has settled.
-pub(super) fn use_routed_cluster(draft: &mut Draft) -> At {
+pub(super) fn use_routed_cluster(draft: &mut PlanBuilder) -> At {
     let (nodes, policy) = draft.rng.pick(&[(2, Policy::Witness), (3, Policy::Quorum)]);
     draft.set_cluster(usize::from(nodes), policy);
     let router =
@@ -32,18 +32,18 @@ pub(super) fn router_delay(plan: &Plan) -> Duration {
 }
 
 /// Checks that the active-active VIP served all clients from this time on.
-pub(super) fn expect_active_active_served(facts: &Facts, from: At, until: At) -> Verdict {
+pub(super) fn expect_active_active_served(facts: &RunResults, from: At, until: At) -> Verdict {
     let failure = facts.shared_failures.iter().find(|at| (from..until).contains(at));
     expect(failure.is_none(), || format!("a client of the active-active VIP failed at {failure:?}"))
 }
 
 /// Checks that the router had a route to the VIP from the first fault on.
-fn expect_always_routed(plan: &Plan, facts: &Facts) -> Verdict {
+fn expect_always_routed(plan: &Plan, facts: &RunResults) -> Verdict {
     let gap = facts.unrouted.iter().find(|at| **at >= first_fault_at(plan));
     expect(gap.is_none(), || format!("the router had no route at {gap:?}"))
 }
 
-pub(super) fn expect_outage_within(plan: &Plan, facts: &Facts, bound: Duration) -> Verdict {
+pub(super) fn expect_outage_within(plan: &Plan, facts: &RunResults, bound: Duration) -> Verdict {
     let outage = facts.longest_outage(0, first_fault_at(plan), plan.healed);
     expect(outage <= bound, || format!("the client waited {outage:?}, and may wait {bound:?}"))
 }
@@ -146,9 +146,9 @@ pub(super) const ROUTED_GROWS: Scenario = Scenario {
     make: |draft| {
         let at = use_routed_cluster(draft);
         for node in 0..draft.plan.cluster.nodes {
-            draft.add_command(at, node, OperatorCommand::Stage(File::Grown));
+            draft.add_command(at, node, OperatorCommand::Stage(ClusterVariant::Grown));
         }
-        draft.add_command(at + secs(1), 0, OperatorCommand::Adopt(File::Grown));
+        draft.add_command(at + secs(1), 0, OperatorCommand::Adopt(ClusterVariant::Grown));
         draft.plan.healed = at + secs(5);
     },
     judge: |plan, facts, _| {

@@ -4,18 +4,18 @@ use core::time::Duration;
 
 use kodo_engine::limits::SERVER_STATE_DELAY;
 
-use super::draft::{Draft, ms, secs};
+use super::draft::{PlanBuilder, ms, secs};
 use super::routed::{
     expect_active_active_served, expect_outage_within, router_delay, use_routed_cluster,
 };
 use super::{Scenario, expect, first_fault_at, multi_node_takeover_bound};
 use crate::clock::At;
-use crate::facts::Facts;
+use crate::facts::RunResults;
 use crate::plan::{Fault, GroupPlan, OperatorCommand};
 use crate::servers::{INTERVAL, POLL, TIMEOUT};
 
 /// Makes a routed cluster with real servers. Returns a time by which it has settled.
-fn with_servers(draft: &mut Draft, fall: u8) -> At {
+fn with_servers(draft: &mut PlanBuilder, fall: u8) -> At {
     let at = use_routed_cluster(draft);
     draft.plan.cluster.servers = Some(fall);
     draft.plan.cluster.auto_failback = true;
@@ -26,7 +26,7 @@ fn with_servers(draft: &mut Draft, fall: u8) -> At {
 }
 
 /// How often a node withdrew its route to the active-active VIP since this time.
-fn withdrawals(facts: &Facts, from: At) -> usize {
+fn withdrawals(facts: &RunResults, from: At) -> usize {
     facts
         .routes
         .iter()

@@ -1,10 +1,11 @@
 //! Schedules that are difficult for agreement protocols. Each was designed as a way to two owners,
 //! to no owner for ever, or to a needless move.
 
-use super::draft::{Draft, SETTLED, ms, secs, timing};
+use super::draft::{PlanBuilder, SETTLED, ms, secs, timing};
 use super::{Scenario, expect, multi_node_takeover_bound, no_extra_checks};
 use crate::plan::{
-    CutScope, Direction, Fault, File, GroupPlan, MachineSet, OperatorCommand, Plan, Policy, Wire,
+    ClusterVariant, CutScope, Direction, Fault, GroupPlan, MachineSet, OperatorCommand, Plan,
+    Policy, Wire,
 };
 
 /// Random pairs of nodes lose each other for a minute, and the owner may die. There must be one
@@ -366,7 +367,7 @@ pub(super) const MIXED_TIMING: Scenario = Scenario {
         draft.plan.patience = Some(ms(500));
         let nodes = draft.plan.cluster.nodes;
         for who in draft.draw_nodes(nodes, 1 + nodes / 3) {
-            draft.plan.machines[who].file = File::Slower;
+            draft.plan.machines[who].file = ClusterVariant::Slower;
         }
         let mut at = draft.draw_fault_time();
         for _ in 0..draft.rng.range(1, 4) {
@@ -391,7 +392,7 @@ pub(super) const MIXED_TIMING: Scenario = Scenario {
 };
 
 /// Any of three nodes may be the preferred one. Leases are often long.
-fn draw_preference(draft: &mut Draft) {
+fn draw_preference(draft: &mut PlanBuilder) {
     if draft.rng.chance(600) {
         draft.set_profile("lab");
     }

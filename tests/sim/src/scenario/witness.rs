@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use super::draft::{Draft, ms, secs, timing};
+use super::draft::{PlanBuilder, ms, secs, timing};
 use super::{
     Scenario, expect, expect_takeover, expect_undisturbed, first_fault_at,
     multi_node_takeover_bound, no_extra_checks,
@@ -10,7 +10,7 @@ use super::{
 use crate::plan::{CutScope, Direction, Fault, MachineSet, Plan, Policy, Wire, WireQuality};
 
 /// A pair with a witness whose clock is not much better than theirs.
-pub(super) fn use_witness_pair(draft: &mut Draft) {
+pub(super) fn use_witness_pair(draft: &mut PlanBuilder) {
     draft.set_cluster(2, Policy::Witness);
     draft.plan.patience = Some(ms(500));
     let rng = &mut draft.rng;

@@ -2,7 +2,7 @@
 
 use crate::model::names::quoted;
 use crate::model::section::TomlKeys;
-use crate::model::time::Time;
+use crate::model::time::NonZeroMillis;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Probe {
@@ -16,8 +16,8 @@ pub(crate) struct Probe {
     pub(crate) body: Option<String>,
     pub(crate) host: Option<String>,
     pub(crate) send: Option<String>,
-    pub(crate) interval: Option<Time>,
-    pub(crate) timeout: Option<Time>,
+    pub(crate) interval: Option<NonZeroMillis>,
+    pub(crate) timeout: Option<NonZeroMillis>,
     pub(crate) fall: Option<u32>,
 }
 

@@ -8,12 +8,12 @@ use crate::model::balancer::{
 };
 use crate::model::draft::Draft;
 use crate::model::names::shorten;
-use crate::model::note::{Importance, Place};
+use crate::model::note::{Importance, SourceLocation};
 use crate::model::pattern;
 
 impl Balancer {
     /// Sets the scheduler, or reports that there is none of this name.
-    pub(crate) fn set_scheduler(&mut self, draft: &mut Draft, place: &Place, name: &str) {
+    pub(crate) fn set_scheduler(&mut self, draft: &mut Draft, place: &SourceLocation, name: &str) {
         let name = name.to_ascii_lowercase();
         if SCHEDULERS.contains(&name.as_str()) {
             self.schedule = name;
@@ -27,7 +27,7 @@ impl Balancer {
     pub(crate) fn set_emergency_server(
         &mut self,
         draft: &mut Draft,
-        place: &Place,
+        place: &SourceLocation,
         at: Result<Endpoint, &str>,
     ) {
         match at {
@@ -131,7 +131,7 @@ impl Balancer {
 }
 
 /// Parses a server's weight; 1 with a note if it is not a number.
-pub(crate) fn parse_weight(draft: &mut Draft, place: &Place, written: &str) -> u32 {
+pub(crate) fn parse_weight(draft: &mut Draft, place: &SourceLocation, written: &str) -> u32 {
     written.parse().unwrap_or_else(|_| {
         draft.note_guessed(
             place,
@@ -144,7 +144,7 @@ pub(crate) fn parse_weight(draft: &mut Draft, place: &Place, written: &str) -> u
 
 /// Reports a resource whose job a balancer or proxy does. Returns whether `agent` is such a
 /// resource.
-pub(crate) fn note_if_replaced(draft: &mut Draft, agent: &str, place: &Place) -> bool {
+pub(crate) fn note_if_replaced(draft: &mut Draft, agent: &str, place: &SourceLocation) -> bool {
     let name = program_name(agent);
     let (is_given, file) = match name.as_str() {
         "ldirectord" => (!draft.balancers.is_empty(), "ldirectord.cf"),
@@ -175,7 +175,12 @@ pub(crate) fn note_if_replaced(draft: &mut Draft, agent: &str, place: &Place) ->
 
 impl Probe {
     /// Sets the page to request. A query that may hold a secret is left out, with a note.
-    pub(crate) fn set_request_path(&mut self, draft: &mut Draft, place: &Place, written: &str) {
+    pub(crate) fn set_request_path(
+        &mut self,
+        draft: &mut Draft,
+        place: &SourceLocation,
+        written: &str,
+    ) {
         let path = match written.split_once('?') {
             Some((path, query)) if is_secret(query) => {
                 let why = "it may hold a secret: add it to `path` by hand";
@@ -189,7 +194,12 @@ impl Probe {
     }
 
     /// Sets the expected text from a regular expression, or reports that it is not a plain text.
-    pub(crate) fn set_expected_body(&mut self, draft: &mut Draft, place: &Place, regex: &str) {
+    pub(crate) fn set_expected_body(
+        &mut self,
+        draft: &mut Draft,
+        place: &SourceLocation,
+        regex: &str,
+    ) {
         self.body = pattern::plain_text(regex);
         if self.body.is_none() && !regex.is_empty() {
             let why = "`body` is a plain text, not a regular expression: set it by hand";

@@ -3,23 +3,23 @@
 use std::net::IpAddr;
 
 use crate::model::balancer::Endpoint;
-use crate::model::behaviour::{Host, Listener, Server, SiteBehaviour};
+use crate::model::behaviour::{Listener, OldHost, Server, SiteBehaviour};
 use crate::model::draft::Draft;
-use crate::model::note::Place;
+use crate::model::note::SourceLocation;
 
 impl Draft {
     /// Records the balancers and proxies, with their servers, in `behaviour`. Must run before the
     /// writer, which may drop some of them.
     pub(crate) fn record_front_ends(&mut self) {
         let SiteBehaviour { listeners, servers, .. } = &mut self.behaviour;
-        let mut add = |place: &Place,
+        let mut add = |place: &SourceLocation,
                        label,
                        (address, port, is_udp): (IpAddr, u16, bool),
-                       behind: Vec<(Endpoint, &Place)>| {
+                       behind: Vec<(Endpoint, &SourceLocation)>| {
             servers.extend(behind.into_iter().map(|(at, place)| Server {
                 place: place.clone(),
                 written: at.to_string(),
-                host: Host::Address(at.address),
+                host: OldHost::Address(at.address),
                 port: at.port.or(Some(port)),
                 behind: Some(listeners.len()),
             }));

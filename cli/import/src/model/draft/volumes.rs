@@ -2,7 +2,7 @@
 
 use crate::model::draft::Draft;
 use crate::model::names::{is_in, is_made_of};
-use crate::model::note::Place;
+use crate::model::note::SourceLocation;
 use crate::model::section::TomlKeys;
 use crate::model::storage::{Volume, is_path};
 
@@ -19,7 +19,7 @@ pub(crate) struct Mount<'a> {
 }
 
 /// Reports a symbolic link or a bind mount at `path`, which led to data on another file system.
-pub(crate) fn note_lost_link(draft: &mut Draft, place: &Place, path: &str, target: &str) {
+pub(crate) fn note_lost_link(draft: &mut Draft, place: &SourceLocation, path: &str, target: &str) {
     let [path, target] = [path, target].map(|path| if is_path(path) { path } else { "PATH" });
     let why = format!(
         "each service has its own root file system. If this is a directory on a volume, write \
@@ -40,7 +40,12 @@ impl Mount<'_> {
     }
 
     /// Converts the resource to a volume, or reports why that is not possible.
-    pub(crate) fn convert(&self, draft: &mut Draft, id: &str, place: &Place) -> Option<Volume> {
+    pub(crate) fn convert(
+        &self,
+        draft: &mut Draft,
+        id: &str,
+        place: &SourceLocation,
+    ) -> Option<Volume> {
         let what = self.title();
         let kind = self.kind.to_ascii_lowercase();
         let is_bind = self.options.split(',').any(|option| option == "bind");

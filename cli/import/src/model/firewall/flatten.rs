@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::packets::{Field, Packets, TooComplex, common, without};
+use super::packets::{PacketField, PacketSet, TooComplex, common, without};
 use super::ranges::Ranges;
 use super::{Chain, Rule, Verdict};
 
@@ -13,12 +13,12 @@ const STEPS: usize = 100_000;
 
 /// A rule with a final verdict, and the packets that can reach and match it.
 #[derive(Clone, Debug)]
-pub(crate) struct Decision {
+pub(crate) struct FinalRule {
     pub(crate) rule: Rule,
-    pub(crate) packets: Vec<Packets>,
+    pub(crate) packets: Vec<PacketSet>,
 }
 
-impl Decision {
+impl FinalRule {
     /// Whether the rule has this verdict, and no condition that a cluster file cannot express.
     pub(crate) fn has_certain_verdict(&self, verdict: &Verdict) -> bool {
         self.rule.verdict == *verdict && self.rule.unknown.is_none()
@@ -28,14 +28,15 @@ impl Decision {
 /// The state of [`Chain::flatten`] while it follows jumps.
 struct JumpWalker<'a> {
     chains: &'a [Chain],
-    decisions: Vec<Decision>,
+    decisions: Vec<FinalRule>,
     steps: usize,
 }
 
 impl Chain {
     /// The part of `packets` that this chain sees: the packets of its IP version.
-    pub(crate) fn scope(&self, packets: &Packets) -> Packets {
-        packets.only(Field::From, &self.is_ipv4.map_or(Field::From.all(), Ranges::version))
+    pub(crate) fn scope(&self, packets: &PacketSet) -> PacketSet {
+        packets
+            .only(PacketField::From, &self.is_ipv4.map_or(PacketField::From.all(), Ranges::version))
     }
 
     /// The rules of this chain, and of all chains that its jumps reach.
@@ -67,17 +68,17 @@ impl Chain {
     pub(crate) fn flatten(
         &self,
         chains: &[Chain],
-        packets: &Packets,
-    ) -> Result<Vec<Decision>, TooComplex> {
+        packets: &PacketSet,
+    ) -> Result<Vec<FinalRule>, TooComplex> {
         let mut walk = JumpWalker { chains, decisions: Vec::new(), steps: 0 };
         let scope = vec![self.scope(packets)];
         walk.visit_chain(self, scope.clone(), None, 0)?;
         let rule = Rule::policy(&self.place, self.drops);
         let is_final =
-            |decision: &Decision| decision.rule.unknown.is_none() && decision.packets == scope;
+            |decision: &FinalRule| decision.rule.unknown.is_none() && decision.packets == scope;
         match walk.decisions.iter().position(is_final) {
             Some(last) => walk.decisions.truncate(last + 1),
-            None => walk.decisions.push(Decision { rule, packets: scope }),
+            None => walk.decisions.push(FinalRule { rule, packets: scope }),
         }
         Ok(walk.decisions)
     }
@@ -89,7 +90,7 @@ impl JumpWalker<'_> {
     fn visit_chain(
         &mut self,
         chain: &Chain,
-        mut scope: Vec<Packets>,
+        mut scope: Vec<PacketSet>,
         unknown_jump: Option<&String>,
         depth: usize,
     ) -> Result<(), TooComplex> {
@@ -109,7 +110,7 @@ impl JumpWalker<'_> {
                     .cloned()
                     .or_else(|| (*verdict == Verdict::Unknown).then(|| "its action".to_owned()));
                 let rule = Rule { verdict: verdict.clone(), unknown, ..rule.clone() };
-                self.decisions.push(Decision { rule, packets: packets.clone() });
+                self.decisions.push(FinalRule { rule, packets: packets.clone() });
             };
             let leaves = matches!(rule.verdict, Verdict::Return | Verdict::Goto(_));
             if leaves && rule.unknown.is_some() {
@@ -135,9 +136,9 @@ impl JumpWalker<'_> {
 
 /// Returns those of `packets` that the decisions accept, and those that they drop, in this order.
 pub(crate) fn split_by_verdict(
-    decisions: &[Decision],
-    packets: &[Packets],
-) -> Result<[Vec<Packets>; 2], TooComplex> {
+    decisions: &[FinalRule],
+    packets: &[PacketSet],
+) -> Result<[Vec<PacketSet>; 2], TooComplex> {
     let mut rest = packets.to_vec();
     let mut judged = [Vec::new(), Vec::new()];
     for decision in decisions.iter().filter(|decision| decision.rule.unknown.is_none()) {

@@ -9,7 +9,7 @@ pub(crate) const UDP: u128 = 17;
 
 /// A property of a packet that a rule can test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Field {
+pub(crate) enum PacketField {
     /// The LAN on which a packet arrives, from 0.
     In,
     Out,
@@ -25,7 +25,7 @@ pub(crate) enum Field {
     Port,
 }
 
-impl Field {
+impl PacketField {
     /// All values that the field can have.
     pub(crate) fn all(self) -> Ranges {
         match self {
@@ -39,39 +39,39 @@ impl Field {
 
 /// The packets whose fields all have one of these values.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Packets([Ranges; 8]);
+pub(crate) struct PacketSet([Ranges; 8]);
 
-impl Default for Packets {
+impl Default for PacketSet {
     /// All packets.
     fn default() -> Self {
-        use Field::{From, In, Local, Out, Port, Protocol, To, Translated};
-        Self([In, Out, Local, Translated, From, To, Protocol, Port].map(Field::all))
+        use PacketField::{From, In, Local, Out, Port, Protocol, To, Translated};
+        Self([In, Out, Local, Translated, From, To, Protocol, Port].map(PacketField::all))
     }
 }
 
-impl Index<Field> for Packets {
+impl Index<PacketField> for PacketSet {
     type Output = Ranges;
 
-    fn index(&self, field: Field) -> &Ranges {
+    fn index(&self, field: PacketField) -> &Ranges {
         &self.0[field as usize]
     }
 }
 
-impl Packets {
+impl PacketSet {
     /// The subset of these packets whose `field` has one of `values`.
-    pub(crate) fn only(&self, field: Field, values: &Ranges) -> Self {
+    pub(crate) fn only(&self, field: PacketField, values: &Ranges) -> Self {
         self.with(field, self[field].and(values))
     }
 
     /// A copy in which `values` replace the values of `field`.
-    pub(crate) fn with(&self, field: Field, values: Ranges) -> Self {
+    pub(crate) fn with(&self, field: PacketField, values: Ranges) -> Self {
         let mut changed = self.clone();
         changed.0[field as usize] = values;
         changed
     }
 
     /// Whether `field` is unrestricted: it has every possible value.
-    pub(crate) fn has_all(&self, field: Field) -> bool {
+    pub(crate) fn has_all(&self, field: PacketField) -> bool {
         self[field] == field.all()
     }
 
@@ -79,13 +79,15 @@ impl Packets {
     pub(crate) fn versions(&self) -> impl Iterator<Item = bool> {
         [true, false].into_iter().filter(|is_ipv4| {
             let version = Ranges::version(*is_ipv4);
-            [Field::From, Field::To].iter().all(|side| !self[*side].and(&version).is_empty())
+            [PacketField::From, PacketField::To]
+                .iter()
+                .all(|side| !self[*side].and(&version).is_empty())
         })
     }
 
     /// Whether `side`, which is `From` or `To`, has every address of the IP versions of these
     /// packets.
-    pub(crate) fn has_all_addresses(&self, side: Field) -> bool {
+    pub(crate) fn has_all_addresses(&self, side: PacketField) -> bool {
         self.versions().all(|is_ipv4| self[side].covers(&Ranges::version(is_ipv4)))
     }
 
@@ -118,12 +120,12 @@ impl Packets {
 }
 
 /// The packets that are in both lists.
-pub(crate) fn common(these: &[Packets], those: &[Packets]) -> Vec<Packets> {
+pub(crate) fn common(these: &[PacketSet], those: &[PacketSet]) -> Vec<PacketSet> {
     these.iter().flat_map(|one| those.iter().filter_map(|other| one.and(other))).collect()
 }
 
 /// Whether any packet is in both lists.
-pub(crate) fn overlap(these: &[Packets], those: &[Packets]) -> bool {
+pub(crate) fn overlap(these: &[PacketSet], those: &[PacketSet]) -> bool {
     these.iter().any(|one| those.iter().any(|other| one.and(other).is_some()))
 }
 
@@ -135,7 +137,10 @@ const PARTS: usize = 2_000;
 pub(crate) struct TooComplex;
 
 /// The packets of the first list that are not in the second.
-pub(crate) fn without(these: &[Packets], those: &[Packets]) -> Result<Vec<Packets>, TooComplex> {
+pub(crate) fn without(
+    these: &[PacketSet],
+    those: &[PacketSet],
+) -> Result<Vec<PacketSet>, TooComplex> {
     those.iter().try_fold(these.to_vec(), |rest, other| {
         let parts: Vec<_> = rest.iter().flat_map(|part| part.without(other)).collect();
         if parts.len() > PARTS { Err(TooComplex) } else { Ok(parts) }

@@ -2,10 +2,10 @@
 
 use std::net::IpAddr;
 
-use super::packets::{Field, Packets, TCP, UDP};
+use super::packets::{PacketField, PacketSet, TCP, UDP};
 use super::ranges::{Ranges, parse_address_range};
 use crate::model::names::is_in;
-use crate::model::note::Place;
+use crate::model::note::SourceLocation;
 
 /// The ports that rules commonly name, as IANA assigns them, with Debian's aliases.
 const PORT_NAMES: &str = "ftp-data=20 ftp=21 ssh=22 telnet=23 smtp=25 mail=25 whois=43 tacacs=49 \
@@ -45,7 +45,7 @@ pub(crate) enum Verdict {
 /// A condition on an interface. It gives LANs only when the nodes' ports are known.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct InterfaceCondition {
-    pub(crate) side: Field,
+    pub(crate) side: PacketField,
     pub(crate) is_negated: bool,
     /// A name may end with `*`.
     pub(crate) names: Vec<String>,
@@ -53,9 +53,9 @@ pub(crate) struct InterfaceCondition {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rule {
-    pub(crate) place: Place,
+    pub(crate) place: SourceLocation,
     pub(crate) text: String,
-    pub(crate) packets: Packets,
+    pub(crate) packets: PacketSet,
     pub(crate) interfaces: Vec<InterfaceCondition>,
     /// It matches no packet that opens a connection.
     pub(crate) skips_new: bool,
@@ -70,9 +70,9 @@ pub(crate) struct Rule {
 
 /// What a condition tests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Subject {
-    Interface(Field),
-    Address(Field),
+pub(crate) enum MatchSubject {
+    Interface(PacketField),
+    Address(PacketField),
     Protocol,
     Port,
     Version,
@@ -109,7 +109,7 @@ fn parse_protocol_range(text: &str) -> Option<(u128, u128)> {
 
 impl Rule {
     /// A rule that stands for a chain's policy: it drops or accepts all packets.
-    pub(crate) fn policy(place: &Place, drops: bool) -> Self {
+    pub(crate) fn policy(place: &SourceLocation, drops: bool) -> Self {
         let (verdict, verb) =
             if drops { (Verdict::Drop, "drop") } else { (Verdict::Accept, "accept") };
         let place = place.clone();
@@ -121,7 +121,7 @@ impl Rule {
     /// Returns `None` if a cluster file cannot express it.
     pub(crate) fn add(
         &mut self,
-        subject: Subject,
+        subject: MatchSubject,
         is_negated: bool,
         values: &[&str],
     ) -> Option<()> {
@@ -131,35 +131,37 @@ impl Rule {
             lower.iter().map(|value| parse(value)).collect::<Option<Ranges>>()
         };
         let (field, values) = match subject {
-            Subject::Interface(side) => {
+            MatchSubject::Interface(side) => {
                 let names = values.iter().map(|name| name.replace('+', "*")).collect();
                 self.interfaces.push(InterfaceCondition { side, is_negated, names });
                 return Some(());
             }
-            Subject::Address(side) => (side, parsed(parse_address_range)?),
-            Subject::Protocol => (Field::Protocol, parsed(parse_protocol_range)?),
-            Subject::Port => (Field::Port, parsed(parse_port_range)?),
-            Subject::Version if lower.len() == 1 && has("ipv4 ip ipv6 ip6") => {
-                (Field::From, Ranges::version(has("ipv4 ip")))
+            MatchSubject::Address(side) => (side, parsed(parse_address_range)?),
+            MatchSubject::Protocol => (PacketField::Protocol, parsed(parse_protocol_range)?),
+            MatchSubject::Port => (PacketField::Port, parsed(parse_port_range)?),
+            MatchSubject::Version if lower.len() == 1 && has("ipv4 ip ipv6 ip6") => {
+                (PacketField::From, Ranges::version(has("ipv4 ip")))
             }
-            Subject::DestinationType => match lower.join(",").as_str() {
-                "local" => (Field::Local, Ranges::of([1])),
-                "unicast" => (Field::Local, Ranges::of([0])),
+            MatchSubject::DestinationType => match lower.join(",").as_str() {
+                "local" => (PacketField::Local, Ranges::of([1])),
+                "unicast" => (PacketField::Local, Ranges::of([0])),
                 "multicast" => (
-                    Field::To,
+                    PacketField::To,
                     ["224.0.0.0/4", "ff00::/8"]
                         .into_iter()
                         .filter_map(parse_address_range)
                         .collect(),
                 ),
                 "broadcast" => (
-                    Field::To,
+                    PacketField::To,
                     parse_address_range("255.255.255.255").into_iter().collect::<Ranges>(),
                 ),
                 _ => return None,
             },
-            Subject::State if has("dnat") && !has("new") => (Field::Translated, Ranges::of([1])),
-            Subject::State
+            MatchSubject::State if has("dnat") && !has("new") => {
+                (PacketField::Translated, Ranges::of([1]))
+            }
+            MatchSubject::State
                 if lower.iter().all(|state| {
                     is_in("new established related invalid untracked dnat", state)
                 }) =>
@@ -168,22 +170,22 @@ impl Rule {
                 self.skips_new |= has("new") == is_negated;
                 return Some(());
             }
-            Subject::IcmpType if has("echo-request 8 8/0 128 any") => {
+            MatchSubject::IcmpType if has("echo-request 8 8/0 128 any") => {
                 self.skips_new |= is_negated;
                 return Some(());
             }
-            Subject::IcmpType
+            MatchSubject::IcmpType
                 if has("timestamp-request info-request address-mask-request 13 15 17") =>
             {
                 return None;
             }
             // Other messages answer a request or report an error.
-            Subject::IcmpType => {
+            MatchSubject::IcmpType => {
                 self.skips_new |= !is_negated;
                 self.names_established |= !is_negated;
                 return Some(());
             }
-            Subject::Version | Subject::State => return None,
+            MatchSubject::Version | MatchSubject::State => return None,
         };
         self.restrict(field, &if is_negated { values.complement() } else { values });
         Some(())
@@ -191,12 +193,12 @@ impl Rule {
 
     /// The place and text that identify the rule. The place is not enough, because a line may have
     /// several rules.
-    pub(crate) fn identity(&self) -> (Place, String) {
+    pub(crate) fn identity(&self) -> (SourceLocation, String) {
         (self.place.clone(), self.text.clone())
     }
 
     /// Narrows the rule to packets whose `field` has one of `values`.
-    pub(crate) fn restrict(&mut self, field: Field, values: &Ranges) {
+    pub(crate) fn restrict(&mut self, field: PacketField, values: &Ranges) {
         self.packets = self.packets.only(field, values);
     }
 
@@ -209,7 +211,7 @@ impl Rule {
             |flag: &&str| ["syn", "none", "0", "0x0"].iter().any(|name| is(flag, name));
         let matches_syn = set.iter().all(is_possible) && has_syn(mask) == has_syn(set);
         self.skips_new |= matches_syn == is_negated;
-        self.restrict(Field::Protocol, &Ranges::of([TCP]));
+        self.restrict(PacketField::Protocol, &Ranges::of([TCP]));
     }
 
     /// Records a condition that a cluster file cannot express, unless the rule already has one.
@@ -220,10 +222,10 @@ impl Rule {
     /// Completes a rule whose conditions were all read. A condition on ports becomes an unknown one
     /// unless the rule is limited to TCP and UDP.
     pub(crate) fn finish(mut self) -> Self {
-        let has_ports = Ranges::of([TCP, UDP]).covers(&self.packets[Field::Protocol]);
-        if !self.packets.has_all(Field::Port) && !has_ports {
+        let has_ports = Ranges::of([TCP, UDP]).covers(&self.packets[PacketField::Protocol]);
+        if !self.packets.has_all(PacketField::Port) && !has_ports {
             self.add_unknown("a port of another protocol than TCP and UDP");
-            self.packets = self.packets.with(Field::Port, Field::Port.all());
+            self.packets = self.packets.with(PacketField::Port, PacketField::Port.all());
         }
         self
     }

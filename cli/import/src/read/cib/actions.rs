@@ -4,14 +4,14 @@ use super::element::Element;
 use super::{CibReader, quoted};
 use crate::model::agents::{DATABASE_START_TIMEOUT, database};
 use crate::model::section::TomlKeys;
-use crate::model::time::Time;
+use crate::model::time::NonZeroMillis;
 
 /// Default timeout of an action.
-const ACTION_TIMEOUT: Time = Time(20_000);
+const ACTION_TIMEOUT: NonZeroMillis = NonZeroMillis(20_000);
 /// The timeouts of a volume, each with its default and its limit.
-const VOLUME_TIMEOUTS: [(&str, Time, Time); 2] = [
-    ("start_timeout", Time(60_000), Time(3_600_000)),
-    ("stop_timeout", Time(20_000), Time(60_000)),
+const VOLUME_TIMEOUTS: [(&str, NonZeroMillis, NonZeroMillis); 2] = [
+    ("start_timeout", NonZeroMillis(60_000), NonZeroMillis(3_600_000)),
+    ("stop_timeout", NonZeroMillis(20_000), NonZeroMillis(60_000)),
 ];
 
 impl<'a> CibReader<'a> {
@@ -23,15 +23,18 @@ impl<'a> CibReader<'a> {
 
     /// The timeouts of a start and of a stop, if it has such actions. One covers `promote` too, and
     /// the other `demote`.
-    fn own_timeouts(&self, node: &'a Element) -> [Option<Time>; 2] {
+    fn own_timeouts(&self, node: &'a Element) -> [Option<NonZeroMillis>; 2] {
         [["start", "promote"], ["stop", "demote"]].map(|names| {
             let ops = self.ops(node).into_iter().filter(|op| op.has("name", &names));
-            ops.filter_map(|op| op.parsed("timeout", Time::parse).or(self.default_timeout())).max()
+            ops.filter_map(|op| {
+                op.parsed("timeout", NonZeroMillis::parse).or(self.default_timeout())
+            })
+            .max()
         })
     }
 
-    fn default_timeout(&self) -> Option<Time> {
-        self.timeout?.parsed(Time::parse)
+    fn default_timeout(&self) -> Option<NonZeroMillis> {
+        self.timeout?.parsed(NonZeroMillis::parse)
     }
 
     /// Adds what follows from a stop that fails to the settings of a primitive's group.
@@ -77,7 +80,7 @@ impl<'a> CibReader<'a> {
         let fallback = self.default_timeout().or((!is_agent).then_some(ACTION_TIMEOUT));
         let [start, stop] = self.own_timeouts(node);
         let start = start.or(database(recipe).and(fallback.max(Some(DATABASE_START_TIMEOUT))));
-        let to_keys = |times: [(&'static str, Option<Time>); 2]| -> TomlKeys {
+        let to_keys = |times: [(&'static str, Option<NonZeroMillis>); 2]| -> TomlKeys {
             times.into_iter().filter_map(|(key, time)| Some((key, quoted(time?)))).collect()
         };
         let timeouts =
@@ -85,12 +88,13 @@ impl<'a> CibReader<'a> {
 
         let monitors =
             self.ops(node).into_iter().filter(|op| is_agent && op.peek("name") == Some("monitor"));
-        let monitors = monitors.filter_map(|op| Some((Time::parse(op.peek("interval")?)?, op)));
+        let monitors =
+            monitors.filter_map(|op| Some((NonZeroMillis::parse(op.peek("interval")?)?, op)));
         let Some((_, monitor)) = monitors.min_by_key(|(interval, _)| *interval) else {
             return (timeouts, TomlKeys::new());
         };
         monitor.attribute("name");
-        let time = |name| monitor.parsed(name, Time::parse);
+        let time = |name| monitor.parsed(name, NonZeroMillis::parse);
         let timeout = time("timeout").or(self.default_timeout());
         (timeouts, to_keys([("interval", time("interval")), ("timeout", timeout)]))
     }

@@ -2,7 +2,7 @@
 
 use super::element::{self, Element};
 use crate::model::names::{is_in, shorten};
-use crate::model::note::{Fault, Place};
+use crate::model::note::{ImportFault, SourceLocation};
 use crate::read::text::{numbered, statements};
 use crate::read::value::Value;
 
@@ -10,7 +10,7 @@ use crate::read::value::Value;
 #[derive(Clone, Debug)]
 struct Word {
     text: String,
-    place: Place,
+    place: SourceLocation,
 }
 
 impl Word {
@@ -72,14 +72,14 @@ fn is_score(word: &str) -> bool {
 }
 
 /// Parses the output of `crm configure show` to a `cib` element.
-pub(super) fn parse(file: &str, text: &str) -> Result<Element, Fault> {
-    let top = Place::new(file, 1);
+pub(super) fn parse(file: &str, text: &str) -> Result<Element, ImportFault> {
+    let top = SourceLocation::new(file, 1);
     let mut sections = SECTIONS.map(|(name, _)| Element::new(name, &top));
     // Groups and clones, with the ids of their members.
     let mut containers = Vec::new();
     let statements = statements(numbered(file, text), split_words);
     if let Some((place, _)) = statements.get(STATEMENTS_MAX) {
-        return Err(Fault::new(
+        return Err(ImportFault::new(
             place,
             format!("more than {STATEMENTS_MAX} statements"),
             format!("save the configuration of one cluster: {SHOW}"),
@@ -94,7 +94,7 @@ pub(super) fn parse(file: &str, text: &str) -> Result<Element, Fault> {
             let raw: Vec<&str> = rest.iter().map(|word| word.text.as_str()).collect();
             let element = element::parse(file, &raw.join(" ")).map_err(|_| {
                 let next = "pass the whole CIB as XML: `cibadmin -Q > cib.xml`";
-                Fault::new(&first.place, "the XML in this line is not well-formed", next)
+                ImportFault::new(&first.place, "the XML in this line is not well-formed", next)
             })?;
             let of_rules = element.name.starts_with("rsc_");
             let section = if of_rules { CONSTRAINTS } else { RESOURCES };
@@ -106,7 +106,7 @@ pub(super) fn parse(file: &str, text: &str) -> Result<Element, Fault> {
             let word = shorten(word.split('=').next().unwrap_or(""));
             let what = format!("`{word}` is not a keyword of `crm configure`");
             let next = format!("save the configuration again: {SHOW}");
-            return Err(Fault::new(&first.place, what, next));
+            return Err(ImportFault::new(&first.place, what, next));
         };
         let element = match word.as_str() {
             "node" => parse_node(first, rest),
@@ -139,7 +139,7 @@ pub(super) fn parse(file: &str, text: &str) -> Result<Element, Fault> {
                 let text = shorten(text);
                 let what = format!("`{text}` is not defined in this file, or is in two groups");
                 let next = format!("save the whole configuration: {SHOW}");
-                return Err(Fault::new(place, what, next));
+                return Err(ImportFault::new(place, what, next));
             };
             element.children.push(resources.remove(at));
         }
@@ -155,7 +155,7 @@ pub(super) fn parse(file: &str, text: &str) -> Result<Element, Fault> {
 }
 
 /// Splits a line into words. Quoted text is one word.
-fn split_words(line: &str, place: &Place) -> Vec<Word> {
+fn split_words(line: &str, place: &SourceLocation) -> Vec<Word> {
     // In XML, quotes stay.
     let is_xml = line.starts_with('<') || line.split_whitespace().next() == Some("xml");
     let mut words: Vec<String> = Vec::new();
@@ -343,7 +343,7 @@ fn with_leading_pairs(mut element: Element, mut words: &[Word]) -> (Element, &[W
 }
 
 /// `[$role=Master] SCORE: #uname eq oak or #uname eq elm`
-fn parse_rule(words: &[Word], place: &Place) -> Element {
+fn parse_rule(words: &[Word], place: &SourceLocation) -> Element {
     let place = words.first().map_or(place, |word| &word.place);
     let (rule, words) = with_leading_pairs(Element::new("rule", place), words);
     let (score, mut words) = split_score(words);

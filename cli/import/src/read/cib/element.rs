@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use roxmltree::{Document, Node, ParsingOptions};
 
-use crate::model::note::{Fault, Place};
+use crate::model::note::{ImportFault, SourceLocation};
 use crate::read::value::Value;
 
 /// Limit of elements: more than any cluster has.
@@ -17,13 +17,13 @@ const DEPTH_MAX: usize = 64;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Element {
     pub(super) name: String,
-    pub(super) place: Place,
+    pub(super) place: SourceLocation,
     pub(super) attributes: BTreeMap<String, Value>,
     pub(super) children: Vec<Element>,
 }
 
 impl Element {
-    pub(super) fn new(name: &str, place: &Place) -> Self {
+    pub(super) fn new(name: &str, place: &SourceLocation) -> Self {
         Self { name: name.to_owned(), place: place.clone(), ..Self::default() }
     }
 
@@ -115,7 +115,7 @@ impl Element {
     }
 }
 
-pub(super) fn parse(file: &str, text: &str) -> Result<Element, Fault> {
+pub(super) fn parse(file: &str, text: &str) -> Result<Element, ImportFault> {
     const NEXT: &str = "save the file again: `cibadmin -Q > cib.xml`";
     let options = ParsingOptions { nodes_limit: ELEMENTS_MAX, ..ParsingOptions::default() };
     // No text may precede an XML declaration, but real files begin with empty lines.
@@ -133,11 +133,15 @@ pub(super) fn parse(file: &str, text: &str) -> Result<Element, Fault> {
             roxmltree::Error::UnknownEntityReference(..) => "unknown entity reference".to_owned(),
             other => other.to_string(),
         };
-        Fault::new(&Place::new(file, line), format!("the XML is not well-formed: {error}"), NEXT)
+        ImportFault::new(
+            &SourceLocation::new(file, line),
+            format!("the XML is not well-formed: {error}"),
+            NEXT,
+        )
     })?;
     convert(document.root_element(), &mut lines, 0).ok_or_else(|| {
         let what = "elements are nested too deeply";
-        Fault::new(&Place::new(file, 1), what, NEXT)
+        ImportFault::new(&SourceLocation::new(file, 1), what, NEXT)
     })
 }
 
@@ -151,12 +155,12 @@ struct LineCounter<'a> {
 
 impl LineCounter<'_> {
     /// The place of the byte offset `at`.
-    fn place(&mut self, at: usize) -> Place {
+    fn place(&mut self, at: usize) -> SourceLocation {
         if let Some(passed) = self.text.get(self.at..at) {
             self.line += passed.matches('\n').count();
             self.at = at;
         }
-        Place::new(self.file, self.line)
+        SourceLocation::new(self.file, self.line)
     }
 }
 

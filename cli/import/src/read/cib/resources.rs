@@ -15,7 +15,7 @@ use crate::model::network::{self, Interface, Vip, is_vip};
 use crate::model::section::TomlKeys;
 
 use crate::model::storage::{is_drbd, is_file_system};
-use crate::model::time::Time;
+use crate::model::time::NonZeroMillis;
 use crate::read::hacf::parse_bool;
 
 /// Meta attributes of a primitive, wherever the file has them.
@@ -264,7 +264,9 @@ impl<'a> CibReader<'a> {
             // Without fencing, nothing could end a resource that failed to stop.
             group.set_key("on_stop_failure", quoted("block"));
         }
-        if let Some(time) = meta.get("failure-timeout").and_then(|word| word.parsed(Time::parse)) {
+        if let Some(time) =
+            meta.get("failure-timeout").and_then(|word| word.parsed(NonZeroMillis::parse))
+        {
             group.set_key("failure_timeout", quoted(time));
         }
         let number = |name: &str, range: RangeInclusive<i64>| {

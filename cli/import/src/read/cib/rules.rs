@@ -5,8 +5,8 @@
 use super::element::Element;
 use super::ties::{is_mandatory_colocation, operands};
 use super::{CibReader, SCORE_MAX, element_label, is_yes, parse_score, quoted};
-use crate::model::draft::Table;
-use crate::model::note::{Importance, Place};
+use crate::model::draft::PlacementTable;
+use crate::model::note::{Importance, SourceLocation};
 use crate::model::section::TomlKeys;
 
 /// Prefixes of the ids of constraints left by `crm_resource --ban`, `--move` and their older forms,
@@ -23,7 +23,7 @@ const NO_SCORE: &str = "it has no score, so it had no effect";
 const NO_NUMBER: &str = "its score is not a number";
 
 /// The names of nodes in rules, for a CIB without a list of nodes.
-pub(super) fn node_names(root: &Element) -> Vec<(&str, &Place)> {
+pub(super) fn node_names(root: &Element) -> Vec<(&str, &SourceLocation)> {
     let mut found = Vec::new();
     for rule in root.all("rsc_location") {
         rule.walk(&mut |part| {
@@ -313,7 +313,7 @@ impl<'a> CibReader<'a> {
         groups: Vec<String>,
     ) {
         let id = rule.first_attribute(&["id", "id-ref"]);
-        self.draft.add_table(Table {
+        self.draft.add_table(PlacementTable {
             place: rule.place.clone(),
             label: format!("{} {}", rule.name, id.unwrap_or("")),
             header,

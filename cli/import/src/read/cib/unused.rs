@@ -6,7 +6,7 @@ use crate::model::draft::Draft;
 use crate::model::names::{is_in, shorten};
 use crate::model::network::is_vip;
 use crate::model::storage::{is_drbd, is_file_system};
-use crate::model::time::Time;
+use crate::model::time::NonZeroMillis;
 use crate::read::hacf::parse_bool;
 
 /// The elements by whose id a note names a setting.
@@ -29,7 +29,7 @@ const HARMLESS: [(&str, &str); 8] = [
 fn is_harmless(keyword: &str, value: &str) -> bool {
     let is_equal = |usual: &str| match usual {
         "true" | "false" => parse_bool(value) == parse_bool(usual),
-        "0" => Time::parse_or_off(value) == Some(None),
+        "0" => NonZeroMillis::parse_or_off(value) == Some(None),
         _ => is_in(usual, &value.to_ascii_lowercase()),
     };
     HARMLESS.iter().any(|(keywords, usual)| is_in(keywords, keyword) && is_equal(usual))
@@ -39,12 +39,12 @@ pub(super) fn report(draft: &mut Draft, root: &Element) {
     // The attributes of the root are versions and counters.
     root.children
         .iter()
-        .for_each(|part| report_element(draft, part, &Owner::default(), &[&root.name]));
+        .for_each(|part| report_element(draft, part, &EnclosingElement::default(), &[&root.name]));
 }
 
 /// The resource or constraint around an element.
 #[derive(Default)]
-struct Owner {
+struct EnclosingElement {
     /// The beginning of its notes.
     prefix: String,
     kind: Option<&'static str>,
@@ -52,10 +52,17 @@ struct Owner {
 
 /// Reports the unused settings of an element and of all below it. `sections` are the names of the
 /// elements around it.
-fn report_element(draft: &mut Draft, element: &Element, owner: &Owner, sections: &[&str]) {
+fn report_element(
+    draft: &mut Draft,
+    element: &Element,
+    owner: &EnclosingElement,
+    sections: &[&str],
+) {
     let id = element.peek("id").filter(|_| is_in(OWNERS, &element.name));
-    let own =
-        id.map(|id| Owner { prefix: format!("{}: ", shorten(id)), kind: reason_section(element) });
+    let own = id.map(|id| EnclosingElement {
+        prefix: format!("{}: ", shorten(id)),
+        kind: reason_section(element),
+    });
     let owner = own.as_ref().unwrap_or(owner);
     let sections = [sections, &[&element.name]].concat();
     for (keyword, shown) in unused_settings(element) {

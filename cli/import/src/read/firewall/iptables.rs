@@ -1,11 +1,11 @@
 //! Reads the output of `iptables-save` and `ip6tables-save`.
 
 use super::{hook, incomplete};
-use crate::model::firewall::packets::Field;
-use crate::model::firewall::rule::Subject;
+use crate::model::firewall::packets::PacketField;
+use crate::model::firewall::rule::MatchSubject;
 use crate::model::firewall::{Chain, Rule, Verdict};
 use crate::model::names::is_in;
-use crate::model::note::{Fault, Place};
+use crate::model::note::{ImportFault, SourceLocation};
 use crate::read::{File, text};
 
 /// Matches that test nothing but their options.
@@ -50,11 +50,11 @@ fn is_ipv6((path, text): File<'_>) -> bool {
 
 /// Parses the chains of all tables in a file. Fails at a line that is not understood, or if the
 /// last table has no `COMMIT`.
-pub(super) fn read(file @ (path, text): File<'_>) -> Result<Vec<Chain>, Fault> {
+pub(super) fn read(file @ (path, text): File<'_>) -> Result<Vec<Chain>, ImportFault> {
     let is_ipv4 = !is_ipv6(file);
     let mut chains = Vec::<Chain>::new();
     let mut table = None;
-    let mut last = Place::new(path, 1);
+    let mut last = SourceLocation::new(path, 1);
     for (place, line) in text::numbered(path, text).filter(|(_, line)| !line.starts_with('#')) {
         // With `--counters`, a rule begins with `[PACKETS:BYTES]`.
         let counted = line.strip_prefix('[').and_then(|line| line.split_once(']'));
@@ -110,17 +110,17 @@ pub(super) fn read(file @ (path, text): File<'_>) -> Result<Vec<Chain>, Fault> {
 }
 
 /// What an option tests; `None` if it is not one of these simple conditions.
-fn subject(option: &str) -> Option<Subject> {
+fn subject(option: &str) -> Option<MatchSubject> {
     Some(match option {
-        "-s" | "--source" | "--src" | "--src-range" => Subject::Address(Field::From),
-        "-d" | "--destination" | "--dst" | "--dst-range" => Subject::Address(Field::To),
-        "-i" | "--in-interface" => Subject::Interface(Field::In),
-        "-o" | "--out-interface" => Subject::Interface(Field::Out),
-        "-p" | "--protocol" => Subject::Protocol,
-        "--dport" | "--dports" | "--destination-port" | "--destination-ports" => Subject::Port,
-        "--state" | "--ctstate" => Subject::State,
-        "--icmp-type" | "--icmpv6-type" => Subject::IcmpType,
-        "--dst-type" => Subject::DestinationType,
+        "-s" | "--source" | "--src" | "--src-range" => MatchSubject::Address(PacketField::From),
+        "-d" | "--destination" | "--dst" | "--dst-range" => MatchSubject::Address(PacketField::To),
+        "-i" | "--in-interface" => MatchSubject::Interface(PacketField::In),
+        "-o" | "--out-interface" => MatchSubject::Interface(PacketField::Out),
+        "-p" | "--protocol" => MatchSubject::Protocol,
+        "--dport" | "--dports" | "--destination-port" | "--destination-ports" => MatchSubject::Port,
+        "--state" | "--ctstate" => MatchSubject::State,
+        "--icmp-type" | "--icmpv6-type" => MatchSubject::IcmpType,
+        "--dst-type" => MatchSubject::DestinationType,
         _ => return None,
     })
 }

@@ -12,7 +12,7 @@ use super::{RULES_MAX, hook, incomplete};
 use crate::model::draft::Draft;
 use crate::model::firewall::{Chain, Hook};
 use crate::model::names::{is_in, shorten};
-use crate::model::note::{Fault, Importance, Place};
+use crate::model::note::{ImportFault, Importance, SourceLocation};
 use crate::read::tree::FileTree;
 use crate::read::{File, text};
 
@@ -44,7 +44,7 @@ pub(super) fn is_ruleset(text: &str) -> bool {
 
 /// The block that a statement is in.
 #[derive(Clone, Copy)]
-enum Enclosing<'a> {
+enum EnclosingBlock<'a> {
     File,
     Table(&'a str),
     /// By its position.
@@ -67,11 +67,11 @@ pub(super) fn read(
     draft: &mut Draft,
     tree: &mut FileTree<'_>,
     file: File<'_>,
-) -> Result<Vec<Chain>, Fault> {
+) -> Result<Vec<Chain>, ImportFault> {
     let (variables, sets, chains) = Default::default();
     let mut reader =
         RulesetReader { draft, tree, variables, sets, chains, includes: 0, expanded: 0 };
-    reader.read_file(file, Enclosing::File, 0)?;
+    reader.read_file(file, EnclosingBlock::File, 0)?;
     reader.report_untranslated_rules(file);
     reader.limit_uses_of_sets()?;
     let mut chains = Vec::new();
@@ -118,9 +118,9 @@ impl RulesetReader<'_, '_> {
     fn read_file(
         &mut self,
         file: File<'_>,
-        within: Enclosing<'_>,
+        within: EnclosingBlock<'_>,
         depth: usize,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), ImportFault> {
         let statements = syntax::parse(file).map_err(|place| incomplete(&place))?;
         self.read_statements(&statements, within, depth)
     }
@@ -129,13 +129,13 @@ impl RulesetReader<'_, '_> {
     fn read_statements(
         &mut self,
         statements: &[Statement],
-        within: Enclosing<'_>,
+        within: EnclosingBlock<'_>,
         depth: usize,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), ImportFault> {
         for statement @ Statement { place, items, .. } in statements {
             if depth > DEPTH || self.includes > INCLUDES || self.expanded > EXPANDED {
                 let what = "includes or variables are nested too deeply";
-                return Err(Fault::new(place, what, "pass the output of `nft list ruleset`"));
+                return Err(ImportFault::new(place, what, "pass the output of `nft list ruleset`"));
             }
             match (items[0].word(), &items[1..], within) {
                 ("define" | "redefine", [name, _, value @ ..], _) => {
@@ -144,11 +144,11 @@ impl RulesetReader<'_, '_> {
                 }
                 ("undefine", [name], _) => _ = self.variables.remove(name.text()),
                 ("include", [pattern], _) => self.include(place, pattern.text(), within, depth)?,
-                (_, _, Enclosing::Chain(position)) => self.read_in_chain(statement, position),
-                (kind, rest, Enclosing::Table(table)) => {
+                (_, _, EnclosingBlock::Chain(position)) => self.read_in_chain(statement, position),
+                (kind, rest, EnclosingBlock::Table(table)) => {
                     self.read_object(statement, kind, table, rest, depth)?;
                 }
-                (_, _, Enclosing::File) => self.read_command(statement, depth)?,
+                (_, _, EnclosingBlock::File) => self.read_command(statement, depth)?,
             }
         }
         Ok(())
@@ -158,11 +158,11 @@ impl RulesetReader<'_, '_> {
     /// and any other is a fault.
     fn include(
         &mut self,
-        place: &Place,
+        place: &SourceLocation,
         pattern: &str,
-        within: Enclosing<'_>,
+        within: EnclosingBlock<'_>,
         depth: usize,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), ImportFault> {
         let files = match self.tree.texts(pattern) {
             Ok(files) => files,
             // nft accepts a pattern that matches nothing.
@@ -175,7 +175,11 @@ impl RulesetReader<'_, '_> {
             }
             Err(why) => {
                 let remedy = "pass that file too, or pass the output of `nft list ruleset`";
-                return Err(Fault::new(place, format!("{pattern} is included, but {why}"), remedy));
+                return Err(ImportFault::new(
+                    place,
+                    format!("{pattern} is included, but {why}"),
+                    remedy,
+                ));
             }
         };
         self.includes += files.len();
@@ -232,7 +236,7 @@ impl RulesetReader<'_, '_> {
 
     /// Reads a command at the top level of a file, such as `add rule` or `flush ruleset`. Without a
     /// verb, it means `add`.
-    fn read_command(&mut self, statement: &Statement, depth: usize) -> Result<(), Fault> {
+    fn read_command(&mut self, statement: &Statement, depth: usize) -> Result<(), ImportFault> {
         let (verb, items) = match statement.items[0].word() {
             verb @ ("add" | "create" | "insert" | "flush" | "delete" | "destroy") => {
                 (verb, &statement.items[1..])
@@ -258,7 +262,11 @@ impl RulesetReader<'_, '_> {
                 self.sets.retain(|(owner, _), _| *owner != table);
             }
             ("add" | "create", "table", _) => {
-                self.read_statements(trailing_block(rest), Enclosing::Table(&table), depth + 1)?;
+                self.read_statements(
+                    trailing_block(rest),
+                    EnclosingBlock::Table(&table),
+                    depth + 1,
+                )?;
             }
             ("add" | "insert", "rule", [chain, rule @ ..]) => {
                 let rule = Statement { items: self.expand(rule, 0), ..statement.clone() };
@@ -282,12 +290,16 @@ impl RulesetReader<'_, '_> {
         table: &str,
         items: &[Item],
         depth: usize,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), ImportFault> {
         let name = items.first().map_or("", Item::text);
         match kind {
             "chain" => {
                 let position = self.find_or_add_chain(&statement.place, table, name);
-                self.read_statements(trailing_block(items), Enclosing::Chain(position), depth + 1)?;
+                self.read_statements(
+                    trailing_block(items),
+                    EnclosingBlock::Chain(position),
+                    depth + 1,
+                )?;
             }
             "set" | "map" | "element" => {
                 let items = self.expand(items, 0);
@@ -338,7 +350,7 @@ impl RulesetReader<'_, '_> {
 
     /// Fails if the rules use too many elements of named sets. A set counts once for each use,
     /// because each use reads it again.
-    fn limit_uses_of_sets(&mut self) -> Result<(), Fault> {
+    fn limit_uses_of_sets(&mut self) -> Result<(), ImportFault> {
         for (chain, statements) in &self.chains {
             for name in statements
                 .iter()
@@ -353,7 +365,7 @@ impl RulesetReader<'_, '_> {
                     .flatten();
                 self.expanded += elements.map(|statement| statement.items.len()).sum::<usize>();
                 if self.expanded > EXPANDED {
-                    return Err(Fault::new(
+                    return Err(ImportFault::new(
                         &chain.place,
                         "the rules use more elements of sets than a node has room for",
                         "remove the rules with large sets, such as block lists",
@@ -371,7 +383,7 @@ impl RulesetReader<'_, '_> {
     }
 
     /// The position of a chain in `self.chains`. A new chain is added first.
-    fn find_or_add_chain(&mut self, place: &Place, table: &str, name: &str) -> usize {
+    fn find_or_add_chain(&mut self, place: &SourceLocation, table: &str, name: &str) -> usize {
         let known =
             self.chains.iter().position(|(chain, _)| chain.table == table && chain.name == name);
         known.unwrap_or_else(|| {

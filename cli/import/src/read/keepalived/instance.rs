@@ -7,8 +7,8 @@ use super::routes;
 use crate::model::draft::Draft;
 use crate::model::group::Failback;
 use crate::model::network::{Interface, Vip, parse_address};
-use crate::model::note::Place;
-use crate::model::time::Time;
+use crate::model::note::SourceLocation;
+use crate::model::time::NonZeroMillis;
 use crate::read::haresources::NO_ADDRESS;
 use crate::read::statement::{Statement, named};
 
@@ -16,13 +16,13 @@ use crate::read::statement::{Statement, named};
 const OWNER_PRIORITY: u8 = 255;
 const DEFAULT_PRIORITY: u8 = 100;
 /// Default interval between two adverts.
-const ADVERT_INTERVAL: Time = Time(1_000);
+const ADVERT_INTERVAL: NonZeroMillis = NonZeroMillis(1_000);
 
 /// A `vrrp_instance`, with its settings already combined.
 #[derive(Clone, Debug)]
 pub(super) struct Instance {
     pub(super) name: String,
-    pub(super) place: Place,
+    pub(super) place: SourceLocation,
     /// The file has `state BACKUP` explicitly.
     pub(super) backup: bool,
     pub(super) priority: u8,
@@ -36,7 +36,7 @@ pub(super) struct Instance {
     /// The receivers of unicast adverts.
     pub(super) peers: BTreeSet<IpAddr>,
     /// The interval between two adverts, and its line.
-    pub(super) advert: (Time, Option<Place>),
+    pub(super) advert: (NonZeroMillis, Option<SourceLocation>),
 }
 
 impl Instance {
@@ -73,14 +73,14 @@ impl Instance {
                     priority = line.parsed(1, |word| word.parse().ok().filter(|own| *own > 0));
                 }
                 "nopreempt" | "preempt" => nopreempt = line.take(0) == "nopreempt",
-                "preempt_delay" => delay = line.parsed(1, Time::parse_or_off).flatten(),
+                "preempt_delay" => delay = line.parsed(1, NonZeroMillis::parse_or_off).flatten(),
                 "interface" | "dev" => instance.interface = line.parsed(1, Interface::parse),
                 "use_vmac" | "use_ipvlan" => {
                     virtual_mac = Some(line.peek(if line.peek(1) == "name" { 2 } else { 1 }));
                 }
                 "virtual_routes" => routes::read(draft, line),
                 "virtual_router_id" => instance.router = Some(line.take(1).to_owned()),
-                "advert_int" if let Some(time) = line.parsed(1, Time::parse) => {
+                "advert_int" if let Some(time) = line.parsed(1, NonZeroMillis::parse) => {
                     instance.advert = (time, Some(line.place.clone()));
                 }
                 "unicast_src_ip" | "mcast_src_ip" => {

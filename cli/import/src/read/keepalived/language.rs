@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::names::{is_host_name, shorten};
-use crate::model::note::{Fault, Place};
+use crate::model::note::{ImportFault, SourceLocation};
 use crate::read::statement::Statement;
 use crate::read::{File, braces};
 
@@ -17,7 +17,7 @@ const LINE_MAX: usize = 4_096;
 /// A line as keepalived sees it, and the host that it applies to.
 #[derive(Clone, Debug)]
 pub(super) struct Line {
-    place: Place,
+    place: SourceLocation,
     text: String,
     /// The host's name, with `true` for `@NAME`, and `false` for `@^NAME`, which means all other
     /// hosts.
@@ -29,7 +29,7 @@ pub(super) struct Line {
 pub(super) struct ExpandedFile {
     pub(super) lines: Vec<Line>,
     /// `include` lines whose file was not given.
-    pub(super) missing: Vec<(Place, String)>,
+    pub(super) missing: Vec<(SourceLocation, String)>,
     /// The files that this one includes.
     pub(super) parts: BTreeSet<String>,
     /// The number of `include` lines read so far, plus the number of files that they matched.
@@ -38,7 +38,7 @@ pub(super) struct ExpandedFile {
 
 impl ExpandedFile {
     /// Reads a file with all its includes, from the given files.
-    pub(super) fn read(file: File<'_>, files: &[File<'_>]) -> Result<Self, Fault> {
+    pub(super) fn read(file: File<'_>, files: &[File<'_>]) -> Result<Self, ImportFault> {
         let mut source = Self::default();
         source.add(file, files, &[])?;
         Ok(source)
@@ -50,13 +50,13 @@ impl ExpandedFile {
         (name, text): File<'_>,
         files: &[File<'_>],
         above: &[&str],
-    ) -> Result<(), Fault> {
+    ) -> Result<(), ImportFault> {
         let above = &[above, &[name]].concat()[..];
         let mut continues_previous = false;
         for (index, line) in text.lines().enumerate() {
-            let place = Place::new(name, index + 1);
+            let place = SourceLocation::new(name, index + 1);
             if self.lines.len().max(self.includes / 2) >= LINES_MAX {
-                return Err(Fault::new(
+                return Err(ImportFault::new(
                     &place,
                     format!("more than {LINES_MAX} lines with all included files"),
                     "pass the files of one machine, and check that they do not include each other",
@@ -126,7 +126,7 @@ impl ExpandedFile {
     }
 
     /// The statements that apply to that host. `None` is a host that no line names.
-    pub(super) fn blocks(&self, host: Option<&str>) -> Result<Vec<Statement>, Fault> {
+    pub(super) fn blocks(&self, host: Option<&str>) -> Result<Vec<Statement>, ImportFault> {
         let mut defined: BTreeMap<String, String> = BTreeMap::new();
         let applies =
             |(name, is_for_this_host): &(String, bool)| (host == Some(name)) == *is_for_this_host;

@@ -8,7 +8,7 @@ use super::instance::Instance;
 use crate::model::draft::Draft;
 use crate::model::group::{Failback, Group, Member};
 use crate::model::names::valid_name;
-use crate::model::network::{Medium, NodeAddress, Traffic};
+use crate::model::network::{NetworkUse, NodeAddress, NodeNetwork};
 use crate::model::note::Importance;
 use crate::read::statement::{Statement, named};
 
@@ -77,7 +77,7 @@ pub(super) fn add_groups(draft: &mut Draft, configs: &[NodeConfig]) {
 }
 
 /// The network that carried the adverts of an instance.
-fn advert_medium(draft: &Draft, parts: &InstanceParts<'_>) -> Medium {
+fn advert_medium(draft: &Draft, parts: &InstanceParts<'_>) -> NodeNetwork {
     let own = |(config, instance): &(&NodeConfig, &Instance)| {
         Some(NodeAddress { node: Some(config.node.clone()), address: instance.own? })
     };
@@ -98,8 +98,13 @@ fn advert_medium(draft: &Draft, parts: &InstanceParts<'_>) -> Medium {
         addresses.push(NodeAddress { node, address: **peer });
     }
     let (_, first) = parts[0];
-    let traffic = if peers.is_empty() { Traffic::Link } else { Traffic::Udp };
-    Medium { traffic, interface: first.interface.clone(), addresses, place: first.place.clone() }
+    let traffic = if peers.is_empty() { NetworkUse::Link } else { NetworkUse::Udp };
+    NodeNetwork {
+        traffic,
+        interface: first.interface.clone(),
+        addresses,
+        place: first.place.clone(),
+    }
 }
 
 /// The `vrrp_sync_group` that contains an instance.

@@ -5,13 +5,13 @@ use crate::model::behaviour::LocalCheck;
 use crate::model::draft::Draft;
 use crate::model::names::{is_in, quoted};
 use crate::model::network::Interface;
-use crate::model::time::Time;
+use crate::model::time::NonZeroMillis;
 use crate::read::site::Program;
 use crate::read::statement::{Statement, named};
 use crate::read::value::Value;
 
 /// keepalived's default `interval`. That is also the default `timeout`.
-const INTERVAL: Time = Time(1_000);
+const INTERVAL: NonZeroMillis = NonZeroMillis(1_000);
 
 /// Reads one such block. `blocks` are all of its file.
 pub(super) fn read(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
@@ -40,7 +40,10 @@ pub(super) fn read(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
         _ => value("process"),
     };
     let time = |key, default| {
-        value(key).and_then(|text| Time::parse(&text)).unwrap_or(default).max(Time(50))
+        value(key)
+            .and_then(|text| NonZeroMillis::parse(&text))
+            .unwrap_or(default)
+            .max(NonZeroMillis(50))
     };
     let count =
         |key| value(key).and_then(|text| text.parse::<u8>().ok()).unwrap_or(1).max(1).to_string();

@@ -11,15 +11,15 @@ use crate::model::balancer::{
 use crate::model::draft::Draft;
 use crate::model::draft::balancers::parse_weight;
 use crate::model::names::{quoted, shorten};
-use crate::model::note::{Importance, Place};
-use crate::model::time::Time;
+use crate::model::note::{Importance, SourceLocation};
+use crate::model::time::NonZeroMillis;
 use crate::read::statement::{Statement, named};
 
 /// keepalived's defaults for `persistence_timeout` without a value, `connect_timeout` and
 /// `delay_loop`.
-const PERSISTENCE: Time = Time(360_000);
-const TIMEOUT: Time = Time(5_000);
-const INTERVAL: Time = Time(60_000);
+const PERSISTENCE: NonZeroMillis = NonZeroMillis(360_000);
+const TIMEOUT: NonZeroMillis = NonZeroMillis(5_000);
+const INTERVAL: NonZeroMillis = NonZeroMillis(60_000);
 
 /// Reads one block. `blocks` are all of its file, with the groups that it may refer to.
 pub(super) fn read(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
@@ -97,7 +97,7 @@ fn endpoints(line: &Statement, from: usize) -> Vec<(&Statement, Result<Endpoint,
 fn read_service(
     draft: &mut Draft,
     block: &Statement,
-    place: &Place,
+    place: &SourceLocation,
     at: Result<Endpoint, &'static str>,
     is_member: bool,
 ) -> Result<Balancer, String> {
@@ -125,7 +125,7 @@ fn read_service(
             "persistence_timeout" => {
                 let time = |word: &str| match word {
                     "" => Some(Some(PERSISTENCE)),
-                    word => Time::parse_or_off(word),
+                    word => NonZeroMillis::parse_or_off(word),
                 };
                 balancer.sticky = line.parsed(1, time).flatten();
             }
@@ -159,9 +159,9 @@ fn parse_forwarding_method(line: &Statement) -> Result<ForwardingMethod, &'stati
 /// Reads a setting of health checks that is valid in a service, a server and a check.
 fn read_probe_setting(line: &Statement, probe: &mut Probe) {
     match line.keyword() {
-        "delay_loop" => probe.interval = line.parsed(1, Time::parse).or(probe.interval),
+        "delay_loop" => probe.interval = line.parsed(1, NonZeroMillis::parse).or(probe.interval),
         "connect_timeout" | "misc_timeout" => {
-            probe.timeout = line.parsed(1, Time::parse).or(probe.timeout);
+            probe.timeout = line.parsed(1, NonZeroMillis::parse).or(probe.timeout);
         }
         "retry" | "nb_get_retry" => {
             let retries = line.parsed(1, |word| word.parse::<u32>().ok());

@@ -3,14 +3,14 @@
 use crate::model::balancer::{Balancer, NO_PROGRAM, Probe, parse_port};
 use crate::model::draft::Draft;
 use crate::model::names::shorten;
-use crate::model::time::Time;
+use crate::model::time::NonZeroMillis;
 use crate::read::assignment::Assignments;
 
 /// ldirectord's default timeouts, for a connection and for a request.
-const CONNECT: Time = Time(5_000);
-const NEGOTIATE: Time = Time(30_000);
+const CONNECT: NonZeroMillis = NonZeroMillis(5_000);
+const NEGOTIATE: NonZeroMillis = NonZeroMillis(30_000);
 /// Its default `checkinterval`.
-const INTERVAL: Time = Time(10_000);
+const INTERVAL: NonZeroMillis = NonZeroMillis(10_000);
 
 /// The protocol that ldirectord assumes for a port.
 fn usual_service(port: u16) -> &'static str {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use crate::model::agents::{is_plain, is_secret};
 use crate::model::draft::Draft;
 use crate::model::names::{is_in, shorten};
-use crate::model::note::{Fault, Place};
+use crate::model::note::{ImportFault, SourceLocation};
 use crate::read::{File, text};
 
 /// Limit of nested blocks, and of nested includes. Real files have four levels.
@@ -21,7 +21,7 @@ const BLOCKS: &str = "listenhttp listenhttps service backend emergency session m
 /// A line of the file, with the directives of its block if it opens one.
 #[derive(Clone, Debug)]
 pub(super) struct Directive {
-    pub(super) place: Place,
+    pub(super) place: SourceLocation,
     /// Its first word in lower case.
     pub(super) name: String,
     written: String,
@@ -32,7 +32,7 @@ pub(super) struct Directive {
 }
 
 impl Directive {
-    fn parse(place: Place, line: &str) -> Option<Self> {
+    fn parse(place: SourceLocation, line: &str) -> Option<Self> {
         let mut chars = text::uncommented(line).chars().peekable();
         let mut options = Vec::new();
         let mut values = Vec::new();
@@ -124,7 +124,7 @@ pub(super) fn parse(
     draft: &mut Draft,
     file: File<'_>,
     files: &[File<'_>],
-) -> Result<Vec<Directive>, Fault> {
+) -> Result<Vec<Directive>, ImportFault> {
     let mut top: Vec<Directive> = Vec::new();
     let mut open: Vec<Directive> = Vec::new();
     let mut readers = vec![lines(file)];
@@ -138,7 +138,7 @@ pub(super) fn parse(
         if count > LINES_MAX || open.len().max(readers.len()) > DEPTH_MAX {
             let what =
                 format!("more than {LINES_MAX} lines, or {DEPTH_MAX} nested blocks or files");
-            return Err(Fault::new(&line.place, what, "check each `End` and `Include`"));
+            return Err(ImportFault::new(&line.place, what, "check each `End` and `Include`"));
         }
         if line.name == "include" {
             match included(&line, files) {
@@ -160,12 +160,12 @@ pub(super) fn parse(
             open.push(line);
             continue;
         } else if line.name == "end" {
-            let stray = || Fault::new(&line.place, "this `End` closes no block", "remove it");
+            let stray = || ImportFault::new(&line.place, "this `End` closes no block", "remove it");
             line = open.pop().ok_or_else(stray)?;
         }
         open.last_mut().map_or(&mut top, |block| &mut block.inner).push(line);
     }
     let Some(block) = open.pop() else { return Ok(top) };
     let what = format!("the block `{}` is not closed", shorten(&block.written));
-    Err(Fault::new(&block.place, what, "close it with `End`"))
+    Err(ImportFault::new(&block.place, what, "close it with `End`"))
 }

@@ -8,18 +8,18 @@ use crate::model::draft::Draft;
 use crate::model::names::{is_in, quoted, shorten};
 use crate::model::reasons::reason;
 use crate::model::section::{Section, TomlKeys, set_key};
-use crate::model::time::Time;
+use crate::model::time::NonZeroMillis;
 
 /// Pound's default `Priority`, and the largest weight of a proxy's server.
 const PRIORITY: u32 = 5;
 const WEIGHT_MAX: u32 = 256;
 /// The affinity of a `Session` without `TTL`.
-const TTL: Time = Time(300_000);
+const TTL: NonZeroMillis = NonZeroMillis(300_000);
 
 struct Backend {
     section: Section,
     priority: u32,
-    timeout: Option<Time>,
+    timeout: Option<NonZeroMillis>,
 }
 
 /// The route of a service, or a note on why there is none.
@@ -146,7 +146,9 @@ fn read_backend(draft: &mut Draft, block: &Directive, defaults: Defaults<'_>) ->
             "https" => tls = true,
             "disabled" => disabled = line.is_on(),
             "priority" if let Ok(server_port) = line.value().parse() => priority = server_port,
-            "timeout" if let Some(time) = Time::parse(line.value()) => timeout = Some(time),
+            "timeout" if let Some(time) = NonZeroMillis::parse(line.value()) => {
+                timeout = Some(time);
+            }
             _ => note_unused(draft, line),
         }
     }
@@ -186,7 +188,7 @@ fn read_session(draft: &mut Draft, block: &Directive, keys: &mut TomlKeys) {
         match line.name.as_str() {
             "type" => kind = line.value().to_ascii_lowercase(),
             "id" => id = line.value(),
-            "ttl" if let Some(time) = Time::parse(line.value()) => ttl = time,
+            "ttl" if let Some(time) = NonZeroMillis::parse(line.value()) => ttl = time,
             _ => note_unused(draft, line),
         }
     }

@@ -4,9 +4,9 @@ mod obsolete;
 
 use obsolete::{Rewrite, raw_words, rewrite};
 
-use super::{CONFINED, Site, host_and_ports, replaced};
+use super::{CONFINED, SiteFindings, host_and_ports, replaced};
 use crate::model::names::is_in;
-use crate::model::note::Place;
+use crate::model::note::SourceLocation;
 use crate::read::site::Protocol;
 use crate::read::text::uncommented;
 use crate::read::tree::absolute;
@@ -89,7 +89,7 @@ pub fn unfit_haproxy_lines(text: &str) -> Vec<(usize, String)> {
 
 /// Rewrites the `haproxy.cfg` at this old path to work on a node, and adds a frontend for the
 /// health check. Records its listeners and servers, and carries over the files that it names.
-pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
+pub(super) fn adapt(site: &mut SiteFindings<'_>, path: &str) {
     let (start, text) = site.tree.read(path);
     let mut out = String::new();
     let mut servers = Vec::new();
@@ -109,7 +109,7 @@ pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
         let has_check =
             || section_lines.iter().any(|words| words.starts_with(&["option", "httpchk"]));
         has_default_check = if section == "defaults" { has_check() } else { has_default_check };
-        let place = Place { line: number, ..start.clone() };
+        let place = SourceLocation { line: number, ..start.clone() };
         let change = replacement(section, &words);
         out += &match change {
             Some((new, why)) => replaced(line, new, why),
@@ -171,8 +171,8 @@ pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
 /// Returns the line, rewritten if its syntax is obsolete. An obsolete line without a certain
 /// equivalent is marked `REPLACE` and reported. `lines` are the words of each line in its section.
 fn modernize(
-    site: &mut Site<'_>,
-    place: &Place,
+    site: &mut SiteFindings<'_>,
+    place: &SourceLocation,
     (section, lines): (&str, &[Vec<&str>]),
     line: &str,
 ) -> String {
@@ -213,7 +213,7 @@ fn without_family(address: &str) -> &str {
 }
 
 /// Records a listener at the address `at`. For a Unix socket, makes its directory writable instead.
-fn add_bind(site: &mut Site<'_>, place: &Place, at: &str, is_udp: bool) {
+fn add_bind(site: &mut SiteFindings<'_>, place: &SourceLocation, at: &str, is_udp: bool) {
     if is_unix_socket(at) {
         site.add_socket(without_family(at));
     } else if let (host, Some(ports)) = host_and_ports(without_family(at)) {
@@ -225,12 +225,12 @@ fn add_bind(site: &mut Site<'_>, place: &Place, at: &str, is_udp: bool) {
 /// Carries over the files that a line names. The last argument has the directories for relative
 /// paths: `crt-base` and `ca-base`.
 fn carry_files(
-    site: &mut Site<'_>,
-    place: &Place,
+    site: &mut SiteFindings<'_>,
+    place: &SourceLocation,
     words: &[&str],
     [certificates, authorities]: [&str; 2],
 ) {
-    let certificate = |site: &mut Site<'_>, name: &str| {
+    let certificate = |site: &mut SiteFindings<'_>, name: &str| {
         let path = absolute(certificates, name);
         site.carry_certificate(place, &path);
         // The key may be in a file of its own.

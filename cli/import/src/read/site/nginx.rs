@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use super::{CONFINED, Site, host_and_ports, replaced};
+use super::{CONFINED, SiteFindings, host_and_ports, replaced};
 use crate::model::names::is_in;
-use crate::model::note::Place;
+use crate::model::note::SourceLocation;
 use crate::read::File;
 use crate::read::site::Protocol;
 use crate::read::tree::absolute;
@@ -145,10 +145,14 @@ pub(super) fn default_main_file(files: &[File<'_>]) -> String {
 
 /// Puts site files at the paths that [`default_main_file`] includes, and reports that the settings
 /// around them are guessed.
-pub(super) fn add_sites(site: &mut Site<'_>, files: &[File<'_>]) {
+pub(super) fn add_sites(site: &mut SiteFindings<'_>, files: &[File<'_>]) {
     for (path, file) in site_paths(files) {
         let why = "nginx.conf was not given, so its settings are nginx's defaults: pass it too";
-        site.draft.note_guessed(&Place::new(file.0, 1), "the settings around this site", why);
+        site.draft.note_guessed(
+            &SourceLocation::new(file.0, 1),
+            "the settings around this site",
+            why,
+        );
         site.tree.place(path, file);
     }
 }
@@ -170,21 +174,21 @@ struct Findings {
     has_stream: bool,
     takes_large_bodies: bool,
     upstreams: Vec<String>,
-    servers: Vec<(Place, String)>,
+    servers: Vec<(SourceLocation, String)>,
     /// The directives that stand directly in `http`.
     in_http: BTreeSet<String>,
     /// The first place at which each module passes requests on.
-    passes: BTreeMap<&'static str, Place>,
+    passes: BTreeMap<&'static str, SourceLocation>,
     /// Whether a module is loaded whose directives are not known.
     has_other_module: bool,
-    unknown: Vec<(Place, String)>,
+    unknown: Vec<(SourceLocation, String)>,
     /// A location that answers the challenges of an ACME client.
-    challenge: Option<Place>,
+    challenge: Option<SourceLocation>,
 }
 
 /// Rewrites the `nginx.conf` at this old path and its includes to work on a node. Records their
 /// listeners and servers, and reports the directives that Debian's nginx does not know.
-pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
+pub(super) fn adapt(site: &mut SiteFindings<'_>, path: &str) {
     let mut findings = Findings::default();
     site.tree.set_prefix(PREFIX);
     adapt_file(site, &mut findings, path, 0);
@@ -233,7 +237,7 @@ pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
 
 /// Reports, for each module that passes requests on, the effects of having no disk to buffer
 /// bodies.
-fn report_buffers(site: &mut Site<'_>, findings: &Findings) {
+fn report_buffers(site: &mut SiteFindings<'_>, findings: &Findings) {
     for (module, place) in &findings.passes {
         let why = "bodies pass through instead of waiting in files, because a node has no disk for them: a slow client keeps its server busy";
         site.draft.note(place, &format!("{module}_pass"), why);
@@ -250,7 +254,7 @@ fn report_buffers(site: &mut Site<'_>, findings: &Findings) {
 
 /// The lines to add at the end of the `http` block: settings that avoid log and buffer files, and a
 /// server for the health check.
-fn end_of_http(site: &Site<'_>, findings: &Findings) -> String {
+fn end_of_http(site: &SiteFindings<'_>, findings: &Findings) -> String {
     let log = if findings.has_access_log {
         ""
     } else {
@@ -274,7 +278,7 @@ fn end_of_http(site: &Site<'_>, findings: &Findings) -> String {
 }
 
 /// Adds Debian's package of a module. Returns the directive that loads it.
-fn add_module(site: &mut Site<'_>, path: &str) -> String {
+fn add_module(site: &mut SiteFindings<'_>, path: &str) -> String {
     let name = path.rsplit('/').next().unwrap_or(path);
     let stem = name.trim_start_matches("ngx_").trim_end_matches("_module.so").replace('_', "-");
     site.packages.insert(format!("libnginx-mod-{stem}"));
@@ -284,7 +288,7 @@ fn add_module(site: &mut Site<'_>, path: &str) -> String {
 
 /// Rewrites one file and, recursively, the files that it includes. Collects its results in
 /// `findings`. `depth` counts the nested includes.
-fn adapt_file(site: &mut Site<'_>, findings: &mut Findings, path: &str, depth: usize) {
+fn adapt_file(site: &mut SiteFindings<'_>, findings: &mut Findings, path: &str, depth: usize) {
     let (start, text) = site.tree.read(path);
     let mut out = String::new();
     let mut done = 0;
@@ -292,7 +296,7 @@ fn adapt_file(site: &mut Site<'_>, findings: &mut Findings, path: &str, depth: u
     let count = |end| all.iter().filter(|statement| statement.end == end).count();
     if count('{') != count('}') {
         site.is_incomplete = true;
-        let end = Place { line: text.lines().count(), ..start.clone() };
+        let end = SourceLocation { line: text.lines().count(), ..start.clone() };
         site.draft.note_lost(
             &end,
             "the end of this file",
@@ -301,7 +305,7 @@ fn adapt_file(site: &mut Site<'_>, findings: &mut Findings, path: &str, depth: u
     }
     let secure = with_ssl_on(&all);
     for (position, Statement { words, end, span, line }) in all.into_iter().enumerate() {
-        let place = Place { line, ..start.clone() };
+        let place = SourceLocation { line, ..start.clone() };
         let words: Vec<_> = words.iter().map(String::as_str).collect();
         let mut new = text[span.clone()].to_owned();
         let is_data = findings
@@ -385,8 +389,8 @@ fn with_ssl_on(all: &[Statement]) -> BTreeSet<usize> {
 /// For a directive with obsolete syntax, returns its replacement and the reason; `None` if it stays
 /// as it is. `is_secure` means that its block has `ssl on`.
 fn modernize(
-    site: &mut Site<'_>,
-    place: &Place,
+    site: &mut SiteFindings<'_>,
+    place: &SourceLocation,
     words: &[&str],
     is_secure: bool,
 ) -> Option<(String, &'static str)> {
@@ -418,7 +422,11 @@ fn modernize(
 
 /// Carries over the files that an `include` names, and returns the old paths of those that are new.
 /// A standard file that is not found comes from Debian's package.
-fn carry_includes(site: &mut Site<'_>, place: &Place, pattern: &str) -> Vec<String> {
+fn carry_includes(
+    site: &mut SiteFindings<'_>,
+    place: &SourceLocation,
+    pattern: &str,
+) -> Vec<String> {
     let pattern = absolute("/etc/nginx", pattern);
     if pattern.contains("/modules") && pattern.contains('*') {
         site.draft.note_guessed(place, &pattern, "only the module for `stream` is added: for another one, write its `load_module` line and import again");
@@ -448,9 +456,9 @@ fn needs_disk(name: &str, value: &str) -> bool {
 /// Records what a directive needs, such as listeners, servers and files. If it cannot work on a
 /// node, returns its replacement and the reason. An empty replacement removes it.
 fn adapt_directive(
-    site: &mut Site<'_>,
+    site: &mut SiteFindings<'_>,
     findings: &mut Findings,
-    place: &Place,
+    place: &SourceLocation,
     words: &[&str],
 ) -> Option<(String, &'static str)> {
     let [name, value, rest @ ..] = words else { return None };

@@ -2,19 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use super::{Program, Site};
+use super::{Program, SiteFindings};
 use crate::model::behaviour::LocalCheck;
-use crate::model::draft::{Draft, Table};
+use crate::model::draft::{Draft, PlacementTable};
 use crate::model::group::{Group, Member, Service};
 use crate::model::names::{quoted, quoted_list};
 use crate::model::network::Vip;
-use crate::model::note::Place;
+use crate::model::note::SourceLocation;
 use crate::model::section::TomlKeys;
 
 /// Adds the service that runs the site's files to the draft, or completes the one that Heartbeat or
 /// Pacemaker named.
-pub(super) fn add(site: Site<'_>, program: Program, place: Place) {
-    let Site { draft, tree, port, addresses, ports, .. } = site;
+pub(super) fn add(site: SiteFindings<'_>, program: Program, place: SourceLocation) {
+    let SiteFindings { draft, tree, port, addresses, ports, .. } = site;
     let recipe = program.name();
     let probe = take_local_checks(draft, recipe, &ports);
     let directory = format!("{recipe}-files");
@@ -119,7 +119,7 @@ fn add_on_all_nodes(draft: &mut Draft, mut service: Service, homes: &[usize]) {
         let group = draft.groups[*home].name.clone();
         let keys =
             vec![("group", quoted(&group)), ("with", quoted(&name)), ("score", quoted("must"))];
-        draft.add_table(Table {
+        draft.add_table(PlacementTable {
             place: place.clone(),
             label: format!("{group} with {}", service.name),
             header: "[[colocation]]",

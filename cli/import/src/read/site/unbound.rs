@@ -1,8 +1,8 @@
 //! Adapts `unbound.conf` and its includes.
 
-use super::{CONFINED, Site, replaced};
+use super::{CONFINED, SiteFindings, replaced};
 use crate::model::names::is_in;
-use crate::model::note::Place;
+use crate::model::note::SourceLocation;
 use crate::read::site::Protocol;
 use crate::read::text::uncommented;
 
@@ -11,7 +11,7 @@ const FILES: &str =
 
 /// Rewrites the file at the old path `main` and its includes to work on a node, and carries over
 /// the files that they name. Makes Unbound listen on loopback for the health check.
-pub(super) fn adapt(site: &mut Site<'_>, main: &str) {
+pub(super) fn adapt(site: &mut SiteFindings<'_>, main: &str) {
     let mut files = vec![main.to_owned()];
     let mut interfaces = Vec::new();
     site.port = 53;
@@ -20,7 +20,7 @@ pub(super) fn adapt(site: &mut Site<'_>, main: &str) {
         let mut out = String::new();
         for (number, line) in (1..).zip(text.lines()) {
             let (key, value) = uncommented(line).split_once(':').unwrap_or_default();
-            let place = Place { line: number, ..start.clone() };
+            let place = SourceLocation { line: number, ..start.clone() };
             let value = value.trim().trim_matches(['"', '\'']);
             let mut change = None;
             match key {

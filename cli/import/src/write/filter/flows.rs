@@ -6,9 +6,9 @@ use std::net::{IpAddr, Ipv6Addr};
 use kodo_config::filter::packet::Packet;
 
 use super::FilterWriter;
-use crate::model::behaviour::Flow;
-use crate::model::firewall::flatten::Decision;
-use crate::model::firewall::packets::{Field, Packets, TCP, TooComplex, UDP, overlap};
+use crate::model::behaviour::RoutedConnection;
+use crate::model::firewall::flatten::FinalRule;
+use crate::model::firewall::packets::{PacketField, PacketSet, TCP, TooComplex, UDP, overlap};
 use crate::model::firewall::ranges::Ranges;
 use crate::model::firewall::rule::Rule;
 use crate::model::firewall::{Hook, Verdict};
@@ -22,7 +22,7 @@ const CANDIDATES: usize = 64;
 
 impl FilterWriter<'_> {
     /// Records the connections that the `old` decisions accepted.
-    pub(super) fn record_flows(&mut self, old: &[Decision]) -> Result<(), TooComplex> {
+    pub(super) fn record_flows(&mut self, old: &[FinalRule]) -> Result<(), TooComplex> {
         let mut translations = Vec::new();
         for chain in self.chains.iter().filter(|chain| chain.hook == Some(Hook::SourceNat)) {
             translations.extend(chain.flatten(self.chains, &self.packets(Hook::SourceNat))?);
@@ -37,18 +37,19 @@ impl FilterWriter<'_> {
             .enumerate()
             .filter(|(_, decision)| decision.has_certain_verdict(&Verdict::Accept));
         let flow =
-            |((at, Decision { rule, packets }), lans): ((usize, &Decision), &(u128, u128))| {
+            |((at, FinalRule { rule, packets }), lans): ((usize, &FinalRule), &(u128, u128))| {
                 let (packet, point) =
                     packets.iter().find_map(|packets| self.sample(packets, *lans))?;
-                let decides =
-                    |decision: &&Decision| overlap(&decision.packets, std::slice::from_ref(&point));
+                let decides = |decision: &&FinalRule| {
+                    overlap(&decision.packets, std::slice::from_ref(&point))
+                };
                 let translation = translations
                     .iter()
                     .find(decides)
                     .map(|decision| &decision.rule)
                     .filter(|rule| matches!(rule.verdict, Verdict::Source(_)));
                 let is_first = !old[..at].iter().any(|earlier| decides(&earlier));
-                is_first.then(|| Flow {
+                is_first.then(|| RoutedConnection {
                     place: rule.place.clone(),
                     label: rule.text.clone(),
                     packet,
@@ -67,29 +68,31 @@ impl FilterWriter<'_> {
     /// `to_lan`. Returns the packet, and a set that contains only this packet.
     fn sample(
         &self,
-        packets: &Packets,
+        packets: &PacketSet,
         (from_lan, to_lan): (u128, u128),
-    ) -> Option<(Packet, Packets)> {
+    ) -> Option<(Packet, PacketSet)> {
         let [from, to] = packets.versions().find_map(|is_ipv4| {
             let host =
                 |side, lan| self.host_behind(lan, &packets[side].and(&Ranges::version(is_ipv4)));
-            Some([host(Field::From, from_lan)?, host(Field::To, to_lan)?])
+            Some([host(PacketField::From, from_lan)?, host(PacketField::To, to_lan)?])
         })?;
-        let protocols = &packets[Field::Protocol];
+        let protocols = &packets[PacketField::Protocol];
         let protocol = [TCP, UDP]
             .into_iter()
             .find(|own| protocols.has(*own))
             .or(protocols.numbers().next())?;
-        let port = packets[Field::Port].numbers().next()?;
+        let port = packets[PacketField::Port].numbers().next()?;
         let fields = [
-            (Field::In, from_lan),
-            (Field::Out, to_lan),
-            (Field::Translated, 0),
-            (Field::Protocol, protocol),
-            (Field::Port, port),
+            (PacketField::In, from_lan),
+            (PacketField::Out, to_lan),
+            (PacketField::Translated, 0),
+            (PacketField::Protocol, protocol),
+            (PacketField::Port, port),
         ];
         let point = fields.into_iter().fold(
-            packets.with(Field::From, Ranges::host(from)).with(Field::To, Ranges::host(to)),
+            packets
+                .with(PacketField::From, Ranges::host(from))
+                .with(PacketField::To, Ranges::host(to)),
             |point, (field, value)| point.only(field, &Ranges::of([value])),
         );
         let packet = Packet {

@@ -6,16 +6,16 @@ use std::net::IpAddr;
 use kodo_config::cluster::Endpoint;
 
 use super::FilterWriter;
-use crate::model::firewall::flatten::{Decision, split_by_verdict};
-use crate::model::firewall::packets::{Field, Packets, TooComplex, overlap, without};
+use crate::model::firewall::flatten::{FinalRule, split_by_verdict};
+use crate::model::firewall::packets::{PacketField, PacketSet, TooComplex, overlap, without};
 use crate::model::firewall::ranges::{Ranges, network, number};
 use crate::model::firewall::{Hook, Rule, Verdict};
 use crate::model::network::Vip;
 use crate::model::note::Importance;
 
-/// The value of [`Field::Translated`] for a packet that still has its original destination.
+/// The value of [`PacketField::Translated`] for a packet that still has its original destination.
 const UNTRANSLATED: u128 = 0;
-/// The value of [`Field::Translated`] for a packet whose destination was translated.
+/// The value of [`PacketField::Translated`] for a packet whose destination was translated.
 const TRANSLATED: u128 = 1;
 
 pub(super) struct ForwardedPort {
@@ -23,32 +23,32 @@ pub(super) struct ForwardedPort {
     pub(super) vip: Vip,
     pub(super) to: Endpoint,
     /// Before their translation.
-    pub(super) packets: Packets,
+    pub(super) packets: PacketSet,
     pub(super) is_one_to_one: bool,
 }
 
 impl ForwardedPort {
     /// The port's packets, whichever LAN they arrive on.
-    pub(super) fn on_all_lans(&self) -> Packets {
-        self.packets.with(Field::In, Field::In.all())
+    pub(super) fn on_all_lans(&self) -> PacketSet {
+        self.packets.with(PacketField::In, PacketField::In.all())
     }
 }
 
 /// The same packets marked as not translated, as if sent straight to the host. The rules of a
 /// cluster file do not distinguish the two.
-fn as_untranslated(packets: &[Packets]) -> Vec<Packets> {
+fn as_untranslated(packets: &[PacketSet]) -> Vec<PacketSet> {
     packets
         .iter()
-        .map(|packets| packets.with(Field::Translated, Ranges::of([UNTRANSLATED])))
+        .map(|packets| packets.with(PacketField::Translated, Ranges::of([UNTRANSLATED])))
         .collect()
 }
 
 /// Keeps the `parts` that have at least one packet outside `decided`. A part is not trimmed to
 /// those packets, which keeps its table short.
 pub(super) fn undecided(
-    parts: Vec<Packets>,
-    decided: &[Packets],
-) -> Result<Vec<Packets>, TooComplex> {
+    parts: Vec<PacketSet>,
+    decided: &[PacketSet],
+) -> Result<Vec<PacketSet>, TooComplex> {
     let mut open = Vec::new();
     for part in parts {
         if !without(std::slice::from_ref(&part), decided)?.is_empty() {
@@ -86,16 +86,17 @@ impl FilterWriter<'_> {
         &self,
         ForwardedPort { packets, to, .. }: &ForwardedPort,
         lans: &Ranges,
-    ) -> Packets {
-        let ports = to.port.map_or(packets[Field::Port].clone(), |port| Ranges::of([port.into()]));
+    ) -> PacketSet {
+        let ports =
+            to.port.map_or(packets[PacketField::Port].clone(), |port| Ranges::of([port.into()]));
         let fields = [
-            (Field::In, lans.clone()),
-            (Field::Out, self.lans_towards(to.address)),
-            (Field::Translated, Ranges::of([TRANSLATED])),
-            (Field::From, packets[Field::From].clone()),
-            (Field::To, Ranges::host(to.address)),
-            (Field::Protocol, packets[Field::Protocol].clone()),
-            (Field::Port, ports),
+            (PacketField::In, lans.clone()),
+            (PacketField::Out, self.lans_towards(to.address)),
+            (PacketField::Translated, Ranges::of([TRANSLATED])),
+            (PacketField::From, packets[PacketField::From].clone()),
+            (PacketField::To, Ranges::host(to.address)),
+            (PacketField::Protocol, packets[PacketField::Protocol].clone()),
+            (PacketField::Port, ports),
         ];
         fields.into_iter().fold(self.packets(Hook::Forward), |packets, (field, values)| {
             packets.with(field, values)
@@ -107,21 +108,23 @@ impl FilterWriter<'_> {
     pub(super) fn limit_forwarded_ports(
         &mut self,
         ports: &[ForwardedPort],
-        old: &[Decision],
-        mut new: Vec<Decision>,
-    ) -> Result<Vec<Decision>, TooComplex> {
+        old: &[FinalRule],
+        mut new: Vec<FinalRule>,
+    ) -> Result<Vec<FinalRule>, TooComplex> {
         // For each port, the packets that the old rules accepted.
         let mut admitted = Vec::new();
         for port in ports {
             let [accepted, _] =
-                split_by_verdict(old, &[self.translated(port, &port.packets[Field::In])])?;
+                split_by_verdict(old, &[self.translated(port, &port.packets[PacketField::In])])?;
             admitted.push(as_untranslated(&accepted));
         }
-        let decision = |port: &ForwardedPort, verdict, packets: Vec<Packets>| {
+        let decision = |port: &ForwardedPort, verdict, packets: Vec<PacketSet>| {
             // The host's address selects its LAN.
-            let packets =
-                packets.iter().map(|packets| packets.with(Field::Out, Field::Out.all())).collect();
-            Decision { rule: Rule { verdict, ..port.rule.clone() }, packets }
+            let packets = packets
+                .iter()
+                .map(|packets| packets.with(PacketField::Out, PacketField::Out.all()))
+                .collect();
+            FinalRule { rule: Rule { verdict, ..port.rule.clone() }, packets }
         };
         // Allow the admitted packets that the new rules would drop. A forwarded port is open unless
         // a rule denies it, but one-to-one NAT needs a rule that allows it.
@@ -146,8 +149,8 @@ impl FilterWriter<'_> {
             let [allowed, denied] = split_by_verdict(&new, &all)?;
             let open = if port.is_one_to_one { allowed } else { without(&all, &denied)? };
             let neighbours = all[0]
-                .only(Field::In, &all[0][Field::Out])
-                .only(Field::From, &self.networks_around(port.to.address));
+                .only(PacketField::In, &all[0][PacketField::Out])
+                .only(PacketField::From, &self.networks_around(port.to.address));
             if admitted.is_empty() {
                 self.report(
                     Importance::Lost,
@@ -155,7 +158,7 @@ impl FilterWriter<'_> {
                     "no imported rule lets its clients pass, so the port is closed",
                 );
             }
-            if !port.packets[Field::In].covers(&self.lans())
+            if !port.packets[PacketField::In].covers(&self.lans())
                 || !without(&open, admitted)?.is_empty()
             {
                 self.report(Importance::Different, &port.rule, "the VIP's port is now forwarded on every LAN: the filter decides by the host's address, whichever address a client used");

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use crate::model::draft::Draft;
-use crate::model::firewall::packets::Field;
+use crate::model::firewall::packets::PacketField;
 use crate::model::firewall::ranges::Ranges;
 use crate::model::firewall::{Chain, InterfaceCondition, Rule, Verdict};
-use crate::model::note::{Importance, Place};
+use crate::model::note::{Importance, SourceLocation};
 use crate::write::network::Network;
 
 /// Restricts each rule's packets to the LANs of the interfaces that it names. Returns the
@@ -15,7 +15,7 @@ pub(super) fn resolve(
     draft: &mut Draft,
     network: &Network,
     chains: &mut [Chain],
-) -> BTreeSet<(Place, String)> {
+) -> BTreeSet<(SourceLocation, String)> {
     let mut reported = BTreeSet::new();
     let mut virtual_macs = BTreeSet::new();
     let knows_all = network.lans().all(|lan| lan.interface.is_some());
@@ -79,7 +79,7 @@ fn lans_of(draft: &Draft, network: &Network, pattern: &str) -> Ranges {
 
 /// Reports a rule for the interface `name`, which is not one of the cluster's LANs.
 fn report_non_lan_interface(draft: &mut Draft, network: &Network, rule: &Rule, name: &str) {
-    let is_input = rule.interfaces.iter().all(|interfaces| interfaces.side == Field::In);
+    let is_input = rule.interfaces.iter().all(|interfaces| interfaces.side == PacketField::In);
     let (weight, why) = match rule.verdict {
         // The rule's other elements are imported.
         _ if name == "lo" && rule.text.contains('{') => return,

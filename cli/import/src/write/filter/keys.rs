@@ -1,6 +1,6 @@
 //! Writes a set of packets as the keys of a table.
 
-use crate::model::firewall::packets::{Field, Packets, TCP, UDP};
+use crate::model::firewall::packets::{PacketField, PacketSet, TCP, UDP};
 use crate::model::firewall::ranges::Ranges;
 use crate::model::names::{quoted, quoted_list};
 use crate::model::section::TomlKeys;
@@ -11,25 +11,25 @@ pub(super) fn list(key: &'static str, values: &[String]) -> Option<(&'static str
 }
 
 /// The networks of `side`, which is `From` or `To`, in the IP versions of the packets.
-pub(super) fn networks(packets: &Packets, side: Field) -> Vec<String> {
+pub(super) fn networks(packets: &PacketSet, side: PacketField) -> Vec<String> {
     packets.versions().flat_map(|is_ipv4| packets[side].networks(is_ipv4)).collect()
 }
 
 /// The keys `from` and `to`, each only if it restricts the packets. If only the IP version is
 /// restricted, `from` expresses that.
-pub(super) fn addresses(packets: &Packets) -> TomlKeys {
-    let has_to = !packets.has_all_addresses(Field::To);
-    let has_from =
-        !packets.has_all_addresses(Field::From) || (!has_to && packets.versions().count() == 1);
-    let sides = [("from", Field::From, has_from), ("to", Field::To, has_to)];
+pub(super) fn addresses(packets: &PacketSet) -> TomlKeys {
+    let has_to = !packets.has_all_addresses(PacketField::To);
+    let has_from = !packets.has_all_addresses(PacketField::From)
+        || (!has_to && packets.versions().count() == 1);
+    let sides = [("from", PacketField::From, has_from), ("to", PacketField::To, has_to)];
     let sides = sides.into_iter().filter(|(.., is_needed)| *is_needed);
     sides.filter_map(|(key, side, _)| list(key, &networks(packets, side))).collect()
 }
 
 /// The keys `tcp` and `udp` if the packets are limited to some ports, or else the key `protocols`.
-pub(super) fn ports(packets: &Packets) -> TomlKeys {
-    let protocols = &packets[Field::Protocol];
-    if packets.has_all(Field::Port) {
+pub(super) fn ports(packets: &PacketSet) -> TomlKeys {
+    let protocols = &packets[PacketField::Protocol];
+    if packets.has_all(PacketField::Port) {
         let names =
             protocols.numbers().filter_map(|number| u8::try_from(number).ok()).map(|number| {
                 let name = kodo_config::filter::protocol_name(number);
@@ -41,11 +41,11 @@ pub(super) fn ports(packets: &Packets) -> TomlKeys {
 }
 
 /// The keys `tcp` and `udp` with the packets' ports, each only if the packets have that protocol.
-pub(super) fn tcp_and_udp(packets: &Packets) -> TomlKeys {
+pub(super) fn tcp_and_udp(packets: &PacketSet) -> TomlKeys {
     let keys = [("tcp", TCP), ("udp", UDP)]
         .into_iter()
-        .filter(|(_, number)| packets[Field::Protocol].has(*number));
-    keys.map(|(key, _)| (key, port_list(&packets[Field::Port]))).collect()
+        .filter(|(_, number)| packets[PacketField::Protocol].has(*number));
+    keys.map(|(key, _)| (key, port_list(&packets[PacketField::Port]))).collect()
 }
 
 /// Formats ports as a TOML array, such as `[22, "8000-8080"]`.

@@ -4,8 +4,8 @@
 use super::FilterWriter;
 use super::forwarded::undecided;
 use crate::model::behaviour::Listener;
-use crate::model::firewall::flatten::{Decision, split_by_verdict};
-use crate::model::firewall::packets::{Field, TCP, TooComplex, UDP, without};
+use crate::model::firewall::flatten::{FinalRule, split_by_verdict};
+use crate::model::firewall::packets::{PacketField, TCP, TooComplex, UDP, without};
 use crate::model::firewall::ranges::Ranges;
 use crate::model::firewall::{Hook, Rule, Verdict};
 use crate::model::note::Importance;
@@ -15,14 +15,14 @@ impl FilterWriter<'_> {
     /// as the `old` decisions did.
     pub(super) fn limit_listeners(
         &mut self,
-        old: &[Decision],
-        mut new: Vec<Decision>,
-    ) -> Result<Vec<Decision>, TooComplex> {
+        old: &[FinalRule],
+        mut new: Vec<FinalRule>,
+    ) -> Result<Vec<FinalRule>, TooComplex> {
         // Rules for one IP version leave the other one as the cluster file implies it.
         let versions = self.chains.iter().flat_map(|chain| {
-            chain.scope(&Default::default())[Field::From].iter().collect::<Vec<_>>()
+            chain.scope(&Default::default())[PacketField::From].iter().collect::<Vec<_>>()
         });
-        let known = self.packets(Hook::Input).with(Field::From, versions.collect());
+        let known = self.packets(Hook::Input).with(PacketField::From, versions.collect());
         for Listener { place, ports: (first, last), is_udp, is_listed, .. } in self
             .draft
             .behaviour
@@ -32,10 +32,10 @@ impl FilterWriter<'_> {
             .filter(|listener| listener.recipe.is_some() && listener.is_public())
         {
             let (protocol, name) = if is_udp { (UDP, "UDP") } else { (TCP, "TCP") };
-            let all = known.with(Field::Protocol, Ranges::of([protocol]));
+            let all = known.with(PacketField::Protocol, Ranges::of([protocol]));
             let all = [all
-                .with(Field::Port, Ranges::span(first.into(), last.into()))
-                .with(Field::Translated, Ranges::of([0]))];
+                .with(PacketField::Port, Ranges::span(first.into(), last.into()))
+                .with(PacketField::Translated, Ranges::of([0]))];
             let [admitted, _] = split_by_verdict(old, &all)?;
             let [allowed, denied] = split_by_verdict(&new, &all)?;
             let rule = |verdict| Rule {
@@ -56,7 +56,7 @@ impl FilterWriter<'_> {
             } else {
                 (Verdict::Accept, by_policy)
             };
-            new.extend((!packets.is_empty()).then(|| Decision { rule: rule(verdict), packets }));
+            new.extend((!packets.is_empty()).then(|| FinalRule { rule: rule(verdict), packets }));
         }
         Ok(new)
     }

@@ -6,8 +6,10 @@ use kodo_config::cluster::Endpoint;
 
 use super::forwarded::ForwardedPort;
 use super::{FilterWriter, keys};
-use crate::model::firewall::flatten::Decision;
-use crate::model::firewall::packets::{Field, Packets, TooComplex, common, overlap, without};
+use crate::model::firewall::flatten::FinalRule;
+use crate::model::firewall::packets::{
+    PacketField, PacketSet, TooComplex, common, overlap, without,
+};
 use crate::model::firewall::ranges::{Ranges, number};
 use crate::model::firewall::{Hook, Rule, Verdict};
 use crate::model::names::quoted;
@@ -19,7 +21,7 @@ use crate::model::section::TomlKeys;
 struct SourceNat {
     rule: Rule,
     vip: Vip,
-    packets: Packets,
+    packets: PacketSet,
 }
 
 /// The keys that name the VIP in a `[[nat]]` table.
@@ -35,8 +37,8 @@ fn lan_of(vip: &Vip) -> u128 {
 
 /// Whether these packets are selected regardless of their protocol, and of whether their
 /// destination was translated. Source NAT can express nothing else.
-fn is_by_address(packets: &Packets) -> bool {
-    packets.has_all(Field::Protocol) && packets.has_all(Field::Translated)
+fn is_by_address(packets: &PacketSet) -> bool {
+    packets.has_all(PacketField::Protocol) && packets.has_all(PacketField::Translated)
 }
 
 impl FilterWriter<'_> {
@@ -56,12 +58,13 @@ impl FilterWriter<'_> {
             // One-to-one NAT fits if all traffic of a VIP goes to one host, and no other host uses
             // that VIP.
             let is_whole = port.to.port.is_none()
-                && port.packets.has_all(Field::Protocol)
-                && port.packets.has_all_addresses(Field::From);
+                && port.packets.has_all(PacketField::Protocol)
+                && port.packets.has_all_addresses(PacketField::From);
             let mut users = sources.iter().filter(|source| source.vip.address == port.vip.address);
             let is_alone =
                 ports.iter().filter(|other| other.vip.address == port.vip.address).count() == 1;
-            if is_whole && is_alone && users.all(|source| source.packets[Field::From] == host) {
+            if is_whole && is_alone && users.all(|source| source.packets[PacketField::From] == host)
+            {
                 self.write_one_to_one(port, &mut sources);
                 ports[position].is_one_to_one = true;
             } else {
@@ -71,8 +74,8 @@ impl FilterWriter<'_> {
         for SourceNat { rule, vip, packets } in sources {
             let is_ipv4 = vip.address.is_ipv4();
             let lists = [
-                ("from", packets[Field::From].networks(is_ipv4)),
-                ("except", packets[Field::To].complement().networks(is_ipv4)),
+                ("from", packets[PacketField::From].networks(is_ipv4)),
+                ("except", packets[PacketField::To].complement().networks(is_ipv4)),
             ];
             let lists = lists.iter().filter_map(|(key, networks)| keys::list(key, networks));
             self.add_table(&rule, "[[nat]]", vip_keys(&vip).into_iter().chain(lists).collect());
@@ -82,16 +85,16 @@ impl FilterWriter<'_> {
 
     /// The NAT rules of a hook, each without the packets that earlier rules exempt. Reports the
     /// rules that cannot be expressed.
-    fn translations(&mut self, hook: Hook) -> Result<Vec<Decision>, TooComplex> {
+    fn translations(&mut self, hook: Hook) -> Result<Vec<FinalRule>, TooComplex> {
         let mut chains: Vec<_> =
             self.chains.iter().filter(|chain| chain.hook == Some(hook)).collect();
         chains.sort_by_key(|chain| chain.priority);
         let mut translations = Vec::new();
         for chain in chains {
             let mut exempt = Vec::new();
-            for Decision { rule, packets } in self.flatten(chain, hook)? {
+            for FinalRule { rule, packets } in self.flatten(chain, hook)? {
                 let is_expressible =
-                    |packets: &Packets| hook == Hook::DestinationNat || is_by_address(packets);
+                    |packets: &PacketSet| hook == Hook::DestinationNat || is_by_address(packets);
                 match (&rule.verdict, &rule.unknown) {
                     (Verdict::Accept, None) if packets.iter().all(is_expressible) => {
                         exempt.extend(packets);
@@ -106,7 +109,7 @@ impl FilterWriter<'_> {
                             );
                         }
                         translations
-                            .extend((!packets.is_empty()).then_some(Decision { rule, packets }));
+                            .extend((!packets.is_empty()).then_some(FinalRule { rule, packets }));
                     }
                     (Verdict::Accept | Verdict::Return | Verdict::Drop, _) => {
                         self.report(
@@ -133,7 +136,7 @@ impl FilterWriter<'_> {
     /// earlier port sends to another host. Reports what cannot be forwarded.
     fn add_forwarded_ports(
         &mut self,
-        Decision { rule, packets }: &Decision,
+        FinalRule { rule, packets }: &FinalRule,
         ports: &mut Vec<ForwardedPort>,
     ) -> Result<(), TooComplex> {
         let Verdict::Destination(target) = &rule.verdict else { return Ok(()) };
@@ -149,15 +152,16 @@ impl FilterWriter<'_> {
             .collect();
         let addresses = Ranges::of(vips.iter().map(|vip| number(vip.address)));
         let mut found = Vec::new();
-        let names_vips = addresses.covers(&rule.packets[Field::To]);
+        let names_vips = addresses.covers(&rule.packets[PacketField::To]);
         for vip in vips {
             // A rule for an interface means the addresses of that interface.
-            let selects = |packets: &&Packets| {
-                !packets.has_all_addresses(Field::To) || packets[Field::In].has(lan_of(&vip))
+            let selects = |packets: &&PacketSet| {
+                !packets.has_all_addresses(PacketField::To)
+                    || packets[PacketField::In].has(lan_of(&vip))
             };
-            let at_vip = [Packets::default()
-                .with(Field::To, Ranges::host(vip.address))
-                .with(Field::Translated, Ranges::of([0]))];
+            let at_vip = [PacketSet::default()
+                .with(PacketField::To, Ranges::host(vip.address))
+                .with(PacketField::Translated, Ranges::of([0]))];
             let mut own =
                 common(&packets.iter().filter(selects).cloned().collect::<Vec<_>>(), &at_vip);
             found.extend((!own.is_empty()).then(|| vip.address.to_string()));
@@ -171,7 +175,7 @@ impl FilterWriter<'_> {
                     self.report(Importance::Lost, rule, &why);
                 }
                 // Clients that an earlier table selects need not be listed as exceptions.
-                if rest.is_empty() || earlier.packets.has_all_addresses(Field::From) {
+                if rest.is_empty() || earlier.packets.has_all_addresses(PacketField::From) {
                     own = without(&own, &[earlier.on_all_lans()])?;
                 }
             }
@@ -191,7 +195,7 @@ impl FilterWriter<'_> {
                 "it names no VIP, and no interface with one: only a VIP's ports can be forwarded",
             );
         } else if !names_vips {
-            let weight = if rule.packets.has_all_addresses(Field::To) {
+            let weight = if rule.packets.has_all_addresses(PacketField::To) {
                 Importance::Different
             } else {
                 Importance::Lost
@@ -221,11 +225,13 @@ impl FilterWriter<'_> {
             &same_host.map(ForwardedPort::on_all_lans).collect::<Vec<_>>(),
         )? {
             let mut keys = vip_keys(&port.vip);
-            let clients = keys::list("from", &keys::networks(&packets, Field::From));
-            keys.extend(clients.filter(|_| !packets.has_all_addresses(Field::From)));
+            let clients = keys::list("from", &keys::networks(&packets, PacketField::From));
+            keys.extend(clients.filter(|_| !packets.has_all_addresses(PacketField::From)));
             match port.to.port {
                 // `protocols` cannot go to another port.
-                Some(_) if packets.has_all(Field::Port) => keys.extend(keys::tcp_and_udp(&packets)),
+                Some(_) if packets.has_all(PacketField::Port) => {
+                    keys.extend(keys::tcp_and_udp(&packets));
+                }
                 _ => keys.extend(keys::ports(&packets)),
             }
             keys.push(("to", quoted(port.to)));
@@ -242,10 +248,10 @@ impl FilterWriter<'_> {
         sources: &mut Vec<SourceNat>,
     ) {
         let first = sources.iter().find(|source| {
-            source.vip.lan == vip.lan && source.packets[Field::From].has(number(to.address))
+            source.vip.lan == vip.lan && source.packets[PacketField::From].has(number(to.address))
         });
         if !first.is_some_and(|first| {
-            first.vip.address == vip.address && first.packets.has_all_addresses(Field::To)
+            first.vip.address == vip.address && first.packets.has_all_addresses(PacketField::To)
         }) {
             let why = format!(
                 "with `one_to_one`, all of the host's own connections on that LAN appear as {}",
@@ -262,19 +268,20 @@ impl FilterWriter<'_> {
     /// cannot be expressed or works differently.
     fn add_sources(
         &mut self,
-        Decision { rule, packets }: &Decision,
+        FinalRule { rule, packets }: &FinalRule,
         ports: &[ForwardedPort],
         sources: &mut Vec<SourceNat>,
     ) {
         let Verdict::Source(address) = rule.verdict else { return };
         // Hairpin NAT lets a host's neighbours use its forwarded port. A node does that without a
         // rule.
-        let is_hairpin = |packets: &Packets| {
+        let is_hairpin = |packets: &PacketSet| {
             ports.iter().any(|port| {
                 let neighbours = self.networks_around(port.to.address);
                 let is_near = |side| neighbours.covers(&packets[side]);
-                is_near(Field::From)
-                    && (is_near(Field::To) || packets[Field::Translated] == Ranges::of([1]))
+                is_near(PacketField::From)
+                    && (is_near(PacketField::To)
+                        || packets[PacketField::Translated] == Ranges::of([1]))
             })
         };
         if packets.iter().all(is_hairpin) {
@@ -291,19 +298,22 @@ impl FilterWriter<'_> {
         let mut is_partial = false;
         for (packets, lan) in packets
             .iter()
-            .flat_map(|packets| packets[Field::Out].numbers().map(move |lan| (packets, lan)))
+            .flat_map(|packets| packets[PacketField::Out].numbers().map(move |lan| (packets, lan)))
         {
             // Hosts do not reach their own LAN through a router.
-            let stays = self.networks_on(&Ranges::of([lan])).covers(&packets[Field::From]);
-            if stays && rule.packets[Field::Out] != Ranges::of([lan]) {
+            let stays = self.networks_on(&Ranges::of([lan])).covers(&packets[PacketField::From]);
+            if stays && rule.packets[PacketField::Out] != Ranges::of([lan]) {
                 continue;
             }
             let vips = self.source_vips(lan, packets, address);
             is_partial |= vips.is_empty();
             for vip in vips {
-                let mut from = packets[Field::From].and(&Ranges::version(vip.address.is_ipv4()));
-                if !packets[Field::In].covers(&self.lans().without(&Ranges::of([lan_of(&vip)]))) {
-                    from = from.and(&self.networks_on(&packets[Field::In]));
+                let mut from =
+                    packets[PacketField::From].and(&Ranges::version(vip.address.is_ipv4()));
+                if !packets[PacketField::In]
+                    .covers(&self.lans().without(&Ranges::of([lan_of(&vip)])))
+                {
+                    from = from.and(&self.networks_on(&packets[PacketField::In]));
                     self.report(Importance::Different, rule, "the networks of the incoming interface stand for it: add those behind its routers to `from`");
                 }
                 if address.is_none() {
@@ -319,7 +329,7 @@ impl FilterWriter<'_> {
                 sources.extend((!from.is_empty()).then(|| SourceNat {
                     rule: rule.clone(),
                     vip,
-                    packets: packets.with(Field::From, from),
+                    packets: packets.with(PacketField::From, from),
                 }));
             }
         }
@@ -340,7 +350,7 @@ impl FilterWriter<'_> {
 
     /// The VIPs that become the source address of these packets when they leave on `lan`: the VIP
     /// with `address`, or for masquerading (`None`) the first VIP of each IP version.
-    fn source_vips(&self, lan: u128, packets: &Packets, address: Option<IpAddr>) -> Vec<Vip> {
+    fn source_vips(&self, lan: u128, packets: &PacketSet, address: Option<IpAddr>) -> Vec<Vip> {
         let first = |is_ipv4| {
             let mut vips = self
                 .draft

@@ -1,21 +1,23 @@
 //! Writes `[[filter.allow]]` and `[[filter.deny]]`.
 
 use super::{FilterWriter, keys};
-use crate::model::firewall::flatten::Decision;
-use crate::model::firewall::packets::{Field, Packets, TCP, TooComplex, common, overlap, without};
+use crate::model::firewall::flatten::FinalRule;
+use crate::model::firewall::packets::{
+    PacketField, PacketSet, TCP, TooComplex, common, overlap, without,
+};
 use crate::model::firewall::ranges::Ranges;
 use crate::model::firewall::{Chain, Hook, Rule, Verdict};
-use crate::model::note::{Importance, Place};
+use crate::model::note::{Importance, SourceLocation};
 use crate::model::section::TomlKeys;
 
 const VRRP: u128 = 112;
 const API_PORT: u128 = 5580;
 
 /// All packets to the port of a node's API.
-fn api_packets() -> Packets {
-    Packets::default()
-        .with(Field::Protocol, Ranges::of([TCP]))
-        .with(Field::Port, Ranges::of([API_PORT]))
+fn api_packets() -> PacketSet {
+    PacketSet::default()
+        .with(PacketField::Protocol, Ranges::of([TCP]))
+        .with(PacketField::Port, Ranges::of([API_PORT]))
 }
 
 /// Counts the rules of a chain that accept or jump.
@@ -29,9 +31,9 @@ fn count_accepting_rules(chain: &Chain) -> usize {
 
 /// Whether a rule is limited to some addresses or ports, not only to LANs and protocols.
 fn is_specific(Rule { packets, .. }: &Rule) -> bool {
-    !(packets.has_all_addresses(Field::From)
-        && packets.has_all_addresses(Field::To)
-        && packets.has_all(Field::Port))
+    !(packets.has_all_addresses(PacketField::From)
+        && packets.has_all_addresses(PacketField::To)
+        && packets.has_all(PacketField::Port))
 }
 
 impl FilterWriter<'_> {
@@ -40,8 +42,8 @@ impl FilterWriter<'_> {
     pub(super) fn decisions(
         &mut self,
         hook: Hook,
-        first: &Place,
-    ) -> Result<Vec<Decision>, TooComplex> {
+        first: &SourceLocation,
+    ) -> Result<Vec<FinalRule>, TooComplex> {
         let mut chains: Vec<_> =
             self.chains.iter().filter(|chain| chain.hook == Some(hook)).collect();
         // Only the rules of the last chain stay as they are written.
@@ -81,18 +83,18 @@ impl FilterWriter<'_> {
             let why = "no rules were given for it, so only what the cluster file implies passes: pass the output of both `iptables-save` and `ip6tables-save`";
             self.draft.note_lost(first, "the other IP version", why);
         }
-        decisions.push(Decision { rule: Rule::policy(first, false), packets: unfiltered });
+        decisions.push(FinalRule { rule: Rule::policy(first, false), packets: unfiltered });
         decisions.retain(|decision| !decision.packets.is_empty());
         Ok(decisions)
     }
 
     /// Reports the traffic that a node allows by default, and that this chain may have dropped.
-    fn report_defaults(&mut self, chain: &Chain, hook: Hook, decisions: &[Decision]) {
+    fn report_defaults(&mut self, chain: &Chain, hook: Hook, decisions: &[FinalRule]) {
         if decisions.iter().all(|decision| decision.rule.verdict == Verdict::Accept) {
             return;
         }
         let is_stateful =
-            |rule: &Rule| rule.names_established && rule.packets[Field::Protocol].has(TCP);
+            |rule: &Rule| rule.names_established && rule.packets[PacketField::Protocol].has(TCP);
         let why = match hook {
             Hook::Input => {
                 "every host reaches ICMP, the API, and the ports of proxies, balancers and services other than HAProxy, nginx and Unbound: limit that by `from` and `admin_from`"
@@ -106,23 +108,27 @@ impl FilterWriter<'_> {
     }
 
     /// Whether a rule that drops these packets would keep operators from the API on every LAN.
-    fn closes_api(&self, packets: &[Packets]) -> bool {
+    fn closes_api(&self, packets: &[PacketSet]) -> bool {
         let closed = common(packets, &[api_packets()]);
         closed
             .iter()
-            .flat_map(|packets| packets[Field::In].iter())
+            .flat_map(|packets| packets[PacketField::In].iter())
             .collect::<Ranges>()
             .covers(&self.lans())
     }
 
     /// Selects the `old` decisions that become tables, limited to packets that are not translated.
     /// Reports the others as unneeded or not expressible.
-    pub(super) fn expressible_decisions(&mut self, hook: Hook, old: &[Decision]) -> Vec<Decision> {
+    pub(super) fn expressible_decisions(
+        &mut self,
+        hook: Hook,
+        old: &[FinalRule],
+    ) -> Vec<FinalRule> {
         let is_input = hook == Hook::Input;
-        let direct = [Packets::default().with(Field::Translated, Ranges::of([0]))];
+        let direct = [PacketSet::default().with(PacketField::Translated, Ranges::of([0]))];
         let mut allowed_later = Vec::new();
         let mut new = Vec::new();
-        for decision @ Decision { rule, .. } in old.iter().rev() {
+        for decision @ FinalRule { rule, .. } in old.iter().rev() {
             let packets = common(&decision.packets, &direct);
             // A drop needs a table if a later rule allows its packets. On input it may need one
             // anyway, because a node accepts some packets without a rule.
@@ -134,7 +140,7 @@ impl FilterWriter<'_> {
                     self.draft.note_dropped(&rule.place, "accepting all input", why);
                 }
                 (Verdict::Accept, _)
-                    if is_input && rule.packets[Field::Protocol] == Ranges::of([VRRP]) =>
+                    if is_input && rule.packets[PacketField::Protocol] == Ranges::of([VRRP]) =>
                 {
                     self.report(
                         Importance::Unneeded,
@@ -156,10 +162,10 @@ impl FilterWriter<'_> {
                 }
                 (Verdict::Accept, None) => {
                     allowed_later.extend(packets.clone());
-                    new.push(Decision { rule: rule.clone(), packets });
+                    new.push(FinalRule { rule: rule.clone(), packets });
                 }
                 (Verdict::Drop, None) if matters => {
-                    new.push(Decision { rule: rule.clone(), packets });
+                    new.push(FinalRule { rule: rule.clone(), packets });
                 }
                 (Verdict::Drop, None) if rule.is_policy => {}
                 (Verdict::Drop, None) => self.report(
@@ -188,8 +194,8 @@ impl FilterWriter<'_> {
     }
 
     /// Adds the `[[filter.allow]]` or `[[filter.deny]]` tables of each decision to the draft.
-    pub(super) fn write_rules(&mut self, hook: Hook, decisions: &[Decision]) {
-        for decision @ Decision { rule, packets } in decisions {
+    pub(super) fn write_rules(&mut self, hook: Hook, decisions: &[FinalRule]) {
+        for decision @ FinalRule { rule, packets } in decisions {
             let denies = decision.has_certain_verdict(&Verdict::Drop);
             if denies
                 && hook == Hook::Input
@@ -208,7 +214,7 @@ impl FilterWriter<'_> {
     }
 
     /// The keys of the tables for these packets: one for each pair of LANs.
-    fn rule_keys(&self, hook: Hook, packets: &Packets) -> Vec<TomlKeys> {
+    fn rule_keys(&self, hook: Hook, packets: &PacketSet) -> Vec<TomlKeys> {
         let lans = |key, side| {
             if packets[side].covers(&self.lans()) {
                 vec![None]
@@ -220,13 +226,13 @@ impl FilterWriter<'_> {
             }
         };
         let mut selection = keys::addresses(packets);
-        if !packets.has_all(Field::Protocol) {
+        if !packets.has_all(PacketField::Protocol) {
             selection.extend(keys::ports(packets));
         }
         let forward = (hook == Hook::Forward).then(|| ("forward", "true".to_owned()));
         let mut tables = Vec::new();
-        for from_lan in lans("from_lan", Field::In) {
-            for to_lan in lans("to_lan", Field::Out) {
+        for from_lan in lans("from_lan", PacketField::In) {
+            for to_lan in lans("to_lan", PacketField::Out) {
                 let mut keys: Vec<_> = [forward.clone(), from_lan.clone(), to_lan]
                     .into_iter()
                     .flatten()
@@ -234,7 +240,7 @@ impl FilterWriter<'_> {
                     .collect();
                 // A table needs a key.
                 keys.extend(
-                    keys::list("from", &keys::networks(packets, Field::From))
+                    keys::list("from", &keys::networks(packets, PacketField::From))
                         .filter(|_| keys.is_empty()),
                 );
                 tables.push(keys);

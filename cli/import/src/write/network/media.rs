@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use super::subnet::is_unicast;
 use super::{Network, Port, Subnet, note_interface};
 use crate::model::draft::Draft;
-use crate::model::network::{Medium, NodeAddress, Traffic};
-use crate::model::note::Place;
+use crate::model::network::{NetworkUse, NodeAddress, NodeNetwork};
+use crate::model::note::SourceLocation;
 
 /// Adds the operator's addresses, the heartbeat media and DRBD's addresses, in this order.
 pub(super) fn add(network: &mut Network, draft: &mut Draft) {
@@ -19,13 +19,13 @@ pub(super) fn add(network: &mut Network, draft: &mut Draft) {
     let addresses =
         addresses.map(|node| NodeAddress { node: Some(node.name.clone()), address: node.address });
     let addresses = addresses.collect();
-    let place = Place::new("--machine", 1);
-    let given = Medium { traffic: Traffic::Other, interface: None, addresses, place };
+    let place = SourceLocation::new("--machine", 1);
+    let given = NodeNetwork { traffic: NetworkUse::Other, interface: None, addresses, place };
     network.described = find_port(network, &given).unwrap_or(0);
     attach(network, draft, network.described, &given);
     // Certain matches first, so that a guess does not take their port.
     media.sort_by_cached_key(|medium| {
-        (medium.traffic == Traffic::Other, find_port(network, medium).is_none())
+        (medium.traffic == NetworkUse::Other, find_port(network, medium).is_none())
     });
     for medium in &media {
         if let Some(interface) = &medium.interface
@@ -68,7 +68,7 @@ pub(super) fn add(network: &mut Network, draft: &mut Draft) {
 }
 
 /// The port that has a medium's addresses or its interface.
-fn find_port(network: &Network, medium: &Medium) -> Option<usize> {
+fn find_port(network: &Network, medium: &NodeNetwork) -> Option<usize> {
     let has_address = |port: &Port| medium.addresses.iter().any(|own| port.contains(own.address));
     let has_name = |port: &Port| {
         medium.interface.as_ref().is_some_and(|interface| port.is_on_interface(interface))
@@ -78,19 +78,19 @@ fn find_port(network: &Network, medium: &Medium) -> Option<usize> {
 }
 
 /// Finds a port whose known properties do not contradict the medium.
-fn guess_port(network: &Network, medium: &Medium, has_vips: bool) -> Option<usize> {
+fn guess_port(network: &Network, medium: &NodeNetwork, has_vips: bool) -> Option<usize> {
     network.ports.iter().position(|port| {
         let fits = port.interface.is_none() || medium.interface.is_none();
         let is_free = medium.addresses.is_empty() || port.nets.is_empty() && !has_vips;
         match medium.traffic {
-            Traffic::Other => port.crossover && port.nets.is_empty(),
+            NetworkUse::Other => port.crossover && port.nets.is_empty(),
             _ => fits && is_free && !port.heartbeats,
         }
     })
 }
 
 /// Adds a medium's networks, addresses and heartbeats to the port at `at`.
-fn attach(network: &mut Network, draft: &Draft, at: usize, medium: &Medium) {
+fn attach(network: &mut Network, draft: &Draft, at: usize, medium: &NodeNetwork) {
     let mut used = network.nets();
     let known = used.len();
     used.extend(draft.vips().filter(|vip| vip.lan != at).map(|vip| Subnet::host(vip.address)));
@@ -115,8 +115,8 @@ fn attach(network: &mut Network, draft: &Draft, at: usize, medium: &Medium) {
     }
     let port = &mut network.ports[at];
     port.known.extend(medium.addresses.iter().map(|own| (own.clone(), medium.place.clone())));
-    port.heartbeats |= medium.traffic != Traffic::Other;
-    port.udp |= routed || medium.traffic == Traffic::Udp;
+    port.heartbeats |= medium.traffic != NetworkUse::Other;
+    port.udp |= routed || medium.traffic == NetworkUse::Udp;
     port.routed |= routed;
     // A crossover has no router.
     port.crossover &= !routed;

@@ -8,12 +8,12 @@ use crate::model::balancer::ForwardingMethod;
 use crate::model::draft::Draft;
 use crate::model::group::Member;
 use crate::model::network::Route;
-use crate::model::note::Place;
+use crate::model::note::SourceLocation;
 use crate::write::refused::{refusal, validate_nodes};
 
 /// Sets the default gateways: the operator's, those of the old files, or a guess.
 pub(super) fn add_gateways(network: &mut Network, draft: &mut Draft, given: Option<IpAddr>) {
-    let place = Place::new("--gateway", 1);
+    let place = SourceLocation::new("--gateway", 1);
     let given =
         given.map(|via| Route { to: None, via, floating: false, label: via.to_string(), place });
     let defaults = draft.routes.extract_if(.., |route| route.to.is_none());
@@ -37,7 +37,7 @@ pub(super) fn add_gateways(network: &mut Network, draft: &mut Draft, given: Opti
     }
     let guessed = chosen.is_empty();
     if guessed {
-        let in_own_network = |(address, _): &(IpAddr, Place)| {
+        let in_own_network = |(address, _): &(IpAddr, SourceLocation)| {
             let at = gateway_port(network, draft, *address)?;
             network.ports[at].own_network(*address).map(|_| (at, *address))
         };

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::claims::TenureState;
-use crate::operator::{Key as SettingKey, Stamp, tag};
+use crate::operator::{RegisterKey as SettingKey, RegisterVersion, tag};
 use crate::testing;
 use crate::types::GroupId;
 
@@ -20,13 +20,14 @@ fn core() -> HeartbeatCore {
         written_off: NodeSet::EMPTY,
         file: 0x0102,
     };
-    let claim = Claim { hold: TenureState::Holding, tenure: 300, over: Some((5, NodeId(1))) };
-    let assigned = Some(Assignment { nodes: NodeSet::only(NodeId(0)), cause: Cause::Failover });
+    let claim = TenureClaim { hold: TenureState::Holding, tenure: 300, over: Some((5, NodeId(1))) };
+    let assigned =
+        Some(Assignment { nodes: NodeSet::only(NodeId(0)), cause: AssignmentCause::Failover });
     let group = GroupEntry {
         tag: tag("www"),
         claim,
         banned: false,
-        phase: Phase::Running,
+        phase: GroupPhase::Running,
         fit: Some(5),
         assigned,
     };
@@ -54,7 +55,7 @@ fn core() -> HeartbeatCore {
         ballot: None,
         epoch: 300,
         plan: 2,
-        disk: Disk::Holds(0x0a0b_0c0d),
+        disk: DiskStatus::Holds(0x0a0b_0c0d),
         groups: [group].into_iter().collect(),
     }
 }
@@ -66,13 +67,13 @@ fn sample_echo() -> Echo {
         heard: 998,
         granted: 997,
         paths: 0b101,
-        acceptance: Acceptance::Confirmed,
+        acceptance: PeerAcceptance::Confirmed,
     }
 }
 
-fn register() -> Register {
-    let stamp = Stamp { epoch: 299, counter: 4, node: NodeId(1) };
-    Register { key: SettingKey::Standby(NodeId(1)), value: 1, stamp }
+fn register() -> CommandRegister {
+    let stamp = RegisterVersion { epoch: 299, counter: 4, node: NodeId(1) };
+    CommandRegister { key: SettingKey::Standby(NodeId(1)), value: 1, stamp }
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -142,7 +143,7 @@ fn either_key_opens_and_the_first_signs() {
     assert!(both.open(&seal(&only_old)).is_ok() && only_old.open(&seal(&both)).is_ok());
     assert!(both.open(&seal(&swapped)).is_ok() && swapped.open(&seal(&both)).is_ok());
     assert!(swapped.open(&seal(&only_new)).is_ok() && only_new.open(&seal(&swapped)).is_ok());
-    assert_eq!(only_new.open(&seal(&only_old)), Err(Reject::Forged));
+    assert_eq!(only_new.open(&seal(&only_old)), Err(RejectReason::Forged));
 }
 
 #[test]
@@ -165,14 +166,17 @@ fn worst_case_sizes_match_the_largest_values() {
         written_off: NodeSet(u32::MAX),
         file: u32::MAX,
     };
-    let claim =
-        Claim { hold: TenureState::Released, tenure: largest, over: Some((largest, NodeId(31))) };
-    let assigned = Some(Assignment { nodes: NodeSet(u32::MAX), cause: Cause::Health });
+    let claim = TenureClaim {
+        hold: TenureState::Released,
+        tenure: largest,
+        over: Some((largest, NodeId(31))),
+    };
+    let assigned = Some(Assignment { nodes: NodeSet(u32::MAX), cause: AssignmentCause::Health });
     let group = GroupEntry {
         tag: u32::MAX,
         claim,
         banned: true,
-        phase: Phase::Stopping,
+        phase: GroupPhase::Stopping,
         fit: Some(i16::MAX),
         assigned,
     };
@@ -191,7 +195,7 @@ fn worst_case_sizes_match_the_largest_values() {
         ballot: Some(view),
         epoch: largest,
         plan: u32::MAX,
-        disk: Disk::Holds(u32::MAX),
+        disk: DiskStatus::Holds(u32::MAX),
         groups: [group; limits::GROUPS].into_iter().collect(),
         ..core()
     };
@@ -200,13 +204,13 @@ fn worst_case_sizes_match_the_largest_values() {
         heard: largest,
         granted: largest,
         paths: u8::MAX,
-        acceptance: Acceptance::Refused,
+        acceptance: PeerAcceptance::Refused,
         ..sample_echo()
     };
-    let setting = Register {
+    let setting = CommandRegister {
         key: SettingKey::Cleanup(u32::MAX),
         value: u32::MAX,
-        stamp: Stamp { epoch: largest, counter: u32::MAX, node: NodeId(31) },
+        stamp: RegisterVersion { epoch: largest, counter: u32::MAX, node: NodeId(31) },
     };
     let mut bytes = [0; limits::HEARTBEAT];
     let mut size = |value: &dyn Fn(&mut [u8]) -> usize| value(&mut bytes);
@@ -269,12 +273,12 @@ fn authentic_bodies_out_of_range_are_malformed() {
         line(&|line| line.claim.over = Some((300, NodeId(1)))),
         line(&|line| {
             line.assigned =
-                Some(Assignment { nodes: NodeSet::only(NodeId(9)), cause: Cause::Move });
+                Some(Assignment { nodes: NodeSet::only(NodeId(9)), cause: AssignmentCause::Move });
         }),
     ];
     for core in wrong {
         let frame = codec().seal(&core, [].into_iter(), [].into_iter(), limits::FRAME);
-        assert_eq!(codec().open(&frame), Err(Reject::Malformed), "{core:?}");
+        assert_eq!(codec().open(&frame), Err(RejectReason::Malformed), "{core:?}");
     }
     let echoes = [
         Echo { node: NodeId(2), ..sample_echo() },
@@ -283,16 +287,16 @@ fn authentic_bodies_out_of_range_are_malformed() {
     ];
     for echo in echoes {
         let frame = codec().seal(&core(), [echo].into_iter(), [].into_iter(), limits::FRAME);
-        assert_eq!(codec().open(&frame), Err(Reject::Malformed), "{echo:?}");
+        assert_eq!(codec().open(&frame), Err(RejectReason::Malformed), "{echo:?}");
     }
-    let stamp = Stamp { node: NodeId(32), ..register().stamp };
+    let stamp = RegisterVersion { node: NodeId(32), ..register().stamp };
     let frame = codec().seal(
         &core(),
         [].into_iter(),
-        [Register { stamp, ..register() }].into_iter(),
+        [CommandRegister { stamp, ..register() }].into_iter(),
         limits::FRAME,
     );
-    assert_eq!(codec().open(&frame), Err(Reject::Malformed));
+    assert_eq!(codec().open(&frame), Err(RejectReason::Malformed));
 }
 
 #[test]
@@ -302,7 +306,7 @@ fn a_tag_is_stable() {
     assert_eq!(tag("a"), 0xe40c_292c);
     assert_eq!(tag("foobar"), 0xbf9c_f968);
     let config = testing::config(0);
-    assert_eq!(crate::operator::Registers::new(&config).group(tag("www")), Some(GroupId(0)));
+    assert_eq!(crate::operator::CommandRegisters::new(&config).group(tag("www")), Some(GroupId(0)));
 }
 
 /// Signs any body, as only the owner of the key can.

@@ -7,11 +7,11 @@
 use super::Engine;
 use super::eligibility::{confirms_this_incarnation, has_left};
 use super::grants::AbsenceEvidence;
-use super::place::Plan;
+use super::place::PlacementPlan;
 use crate::limits;
-use crate::membership::{self, Authority};
+use crate::membership::{self, QuorumAuthority};
 use crate::schedule::Timer;
-use crate::surface::{Event, Gone, MemberState, View};
+use crate::surface::{Event, MemberState, ReleaseProof, View};
 use crate::types::{NodeId, NodeSet, Now};
 
 impl Engine {
@@ -136,10 +136,10 @@ impl Engine {
         let before = self.views.not_counted();
         let union = next.written_off.union(before);
         let has_enough_votes = if union == next.written_off {
-            authority_without(union) != Authority::NoQuorum
+            authority_without(union) != QuorumAuthority::NoQuorum
         } else {
-            authority_without(next.written_off) != Authority::NoQuorum
-                && authority_without(union) == Authority::HasQuorum
+            authority_without(next.written_off) != QuorumAuthority::NoQuorum
+                && authority_without(union) == QuorumAuthority::HasQuorum
         };
         let theirs = self.peer_report(next.coordinator).and_then(|reported| reported.view);
         let is_newer_view = theirs.is_some_and(|theirs| {
@@ -189,8 +189,11 @@ impl Engine {
             if self.view().is_none()
                 && let Some(peer) = self.other_nodes().next()
             {
-                let gone =
-                    if self.others_declared_dead() { Gone::DeclaredDead } else { Gone::Silent };
+                let gone = if self.others_declared_dead() {
+                    ReleaseProof::DeclaredDead
+                } else {
+                    ReleaseProof::Silent
+                };
                 let evidence = self.evidence(now, peer, gone);
                 self.outbox.log(Event::Alone { evidence });
             }
@@ -288,15 +291,17 @@ impl Engine {
         }
         let verdict = self.electorate_without(next.written_off).authority(desired);
         match verdict {
-            Authority::HasQuorum | Authority::NeedsArbiter if !self.may_succeed_view(next) => {
+            QuorumAuthority::HasQuorum | QuorumAuthority::NeedsArbiter
+                if !self.may_succeed_view(next) =>
+            {
                 return false;
             }
-            Authority::HasQuorum => {
+            QuorumAuthority::HasQuorum => {
                 self.views.note_missing_quorum(false);
                 return true;
             }
-            Authority::NeedsArbiter => self.views.set_arbiter_half(desired),
-            Authority::NoQuorum => {
+            QuorumAuthority::NeedsArbiter => self.views.set_arbiter_half(desired),
+            QuorumAuthority::NoQuorum => {
                 if self.views.note_missing_quorum(true) {
                     let cluster = self.electorate_without(next.written_off);
                     let votes = cluster.weight(desired);
@@ -340,7 +345,7 @@ impl Engine {
                 self.grants.absent[n] = AbsenceEvidence::default();
                 self.views.end_backoff(now, node, self.config.timing.deadtime);
             } else if old.contains(node) || self.view().is_none() {
-                let gone = self.proof_gone(now, node).unwrap_or(Gone::Silent);
+                let gone = self.proof_gone(now, node).unwrap_or(ReleaseProof::Silent);
                 *self.grants.absent[n].evidence = Some(self.evidence(now, node, gone));
                 *self.grants.absent[n].is_logged = false;
             }
@@ -357,7 +362,9 @@ impl Engine {
             }
         }
         self.views.install(now, view);
-        let lines = core::mem::replace(&mut self.plan, Plan::empty(self.config.groups.len())).lines;
+        let lines =
+            core::mem::replace(&mut self.plan, PlacementPlan::empty(self.config.groups.len()))
+                .lines;
         self.outbox.log(Event::View { epoch: view.epoch, members: view.members });
         self.note_change();
         if self.may_activate_staged_file() {

@@ -10,8 +10,8 @@ use super::Engine;
 use super::outbox::QueuedEffect;
 use crate::config::Config;
 use crate::limits;
-use crate::membership::Authority;
-use crate::surface::{Event, MemberState, Reject};
+use crate::membership::QuorumAuthority;
+use crate::surface::{Event, MemberState, RejectReason};
 use crate::types::{BootId, GroupId, NodeId, NodeSet, Now};
 use crate::unhashed::Unhashed;
 use crate::witness::{Answer, Client, GrantHolder, WitnessReachability, WitnessVerdict};
@@ -57,7 +57,7 @@ impl Engine {
     ///
     /// # Errors
     /// The reason why they changed nothing. Counted in [`Engine::counters`].
-    pub fn handle_witness(&mut self, now: Now, bytes: &[u8]) -> Result<(), Reject> {
+    pub fn handle_witness(&mut self, now: Now, bytes: &[u8]) -> Result<(), RejectReason> {
         self.begin_input(now);
         let result = self.accept_witness_answer(now, bytes);
         if let Err(reject) = result {
@@ -152,7 +152,7 @@ impl Engine {
             .collect();
         let half = half.with(self.config.me);
         let is_forming = half.len() > 1
-            && !(self.holds_any() && cluster.authority(side) == Authority::NeedsArbiter);
+            && !(self.holds_any() && cluster.authority(side) == QuorumAuthority::NeedsArbiter);
         let side = if is_forming { half } else { side };
         let wants_vote = self.witness_answered_recently(now)
             && match self.views.role() {
@@ -160,13 +160,17 @@ impl Engine {
                 MemberState::Member | MemberState::Leaving if self.holds_any() => true,
                 // The nodes that this one hears may not all hear each other.
                 MemberState::Member if side.len() > 1 && side == self.members() => true,
-                MemberState::Member => cluster.authority(alive) != Authority::HasQuorum,
+                MemberState::Member => cluster.authority(alive) != QuorumAuthority::HasQuorum,
                 MemberState::Observer => {
-                    self.views.has_waited() && cluster.authority(alive) != Authority::HasQuorum
+                    self.views.has_waited()
+                        && cluster.authority(alive) != QuorumAuthority::HasQuorum
                 }
                 MemberState::Leaving | MemberState::Left | MemberState::Refused => false,
             };
-        if wants_vote && !self.abstains() && cluster.authority(side) == Authority::NeedsArbiter {
+        if wants_vote
+            && !self.abstains()
+            && cluster.authority(side) == QuorumAuthority::NeedsArbiter
+        {
             side
         } else {
             NodeSet::EMPTY
@@ -184,7 +188,7 @@ impl Engine {
         self.witness().is_some_and(is_silent)
             && !self.is_clone(id)
             && !self.holds_lease(now)
-            && self.electorate().authority(self.members()) == Authority::NeedsArbiter
+            && self.electorate().authority(self.members()) == QuorumAuthority::NeedsArbiter
             && self.other_members().iter().any(is_leased)
     }
 
@@ -196,9 +200,9 @@ impl Engine {
     }
 
     /// Checks and logs an answer of the witness, and records its grant for the lease stage.
-    fn accept_witness_answer(&mut self, now: Now, bytes: &[u8]) -> Result<(), Reject> {
+    fn accept_witness_answer(&mut self, now: Now, bytes: &[u8]) -> Result<(), RejectReason> {
         // Without a witness, nothing is accepted.
-        let witness = self.witness.as_mut().ok_or(Reject::OtherCluster)?;
+        let witness = self.witness.as_mut().ok_or(RejectReason::OtherCluster)?;
         let heard = witness.client.hear(now, bytes)?;
         if heard.restarted {
             self.outbox.log(Event::WitnessRestarted);
@@ -243,8 +247,8 @@ impl Engine {
 
     /// Logs that answers are rejected, at most once per [`limits::REJECT_LOG`]. Duplicated and late
     /// answers are normal on networks and are not logged.
-    fn log_witness_reject(&mut self, now: Now, reject: Reject) {
-        let harmless = matches!(reject, Reject::Replayed | Reject::Stale);
+    fn log_witness_reject(&mut self, now: Now, reject: RejectReason) {
+        let harmless = matches!(reject, RejectReason::Replayed | RejectReason::Stale);
         let Some(witness) = self.witness.as_mut().filter(|_| !harmless) else {
             return;
         };

@@ -9,7 +9,7 @@ use super::Engine;
 use crate::group::{BanCause, ResourceState};
 use crate::limits;
 use crate::schedule::Timer;
-use crate::surface::{Event, MemberState, Phase};
+use crate::surface::{Event, GroupPhase, MemberState};
 use crate::types::{GroupId, Now};
 
 impl Engine {
@@ -113,7 +113,7 @@ impl Engine {
         let group = &self.groups[id.index()];
         let is_down = |id: GroupId| self.is_unplaced(id) && !self.is_pinned(id);
         let may_retry = group.banned_for != BanCause::AddressConflict
-            && group.phase == Phase::Idle
+            && group.phase == GroupPhase::Idle
             && self.role() == MemberState::Member
             && !self.registers.standby(self.config.me)
             && !self.is_pinned(id)

@@ -9,7 +9,7 @@
 use super::Engine;
 use crate::config::OnStopFailure;
 use crate::group::ResourceState;
-use crate::surface::{Event, Fatal, MemberState, Phase};
+use crate::surface::{Event, GroupPhase, MemberState, ResetReason};
 use crate::types::{GroupId, NodeId, Now, ResourceId};
 
 impl Engine {
@@ -19,7 +19,7 @@ impl Engine {
             |id: &GroupId| self.config.groups[id.index()].on_stop_failure == OnStopFailure::Block;
         let id = self.group_of(resource).filter(blocks);
         let Some(id) = id.filter(|_| self.role() == MemberState::Member) else {
-            return self.outbox.request_reset(Fatal::StopFailed, Some(resource));
+            return self.outbox.request_reset(ResetReason::StopFailed, Some(resource));
         };
         self.resources[resource.index()] = ResourceState::Stuck;
         self.block(now, id);
@@ -29,7 +29,7 @@ impl Engine {
     /// Marks a group as blocked. Nothing of it is started or stopped any more.
     pub(super) fn block(&mut self, now: Now, id: GroupId) {
         let group = &mut self.groups[id.index()];
-        group.phase = Phase::Blocked;
+        group.phase = GroupPhase::Blocked;
         group.since = now;
         group.restart_at_member = None;
         self.note_change();
@@ -38,7 +38,7 @@ impl Engine {
     /// Retries the stop of a blocked group. A stuck resource counts as up until its stop is
     /// confirmed.
     pub(super) fn unblock(&mut self, now: Now, id: GroupId) {
-        if self.groups[id.index()].phase != Phase::Blocked {
+        if self.groups[id.index()].phase != GroupPhase::Blocked {
             return;
         }
         for resource in self.config.groups[id.index()].members.clone() {
@@ -54,7 +54,7 @@ impl Engine {
     pub(super) fn handle_stuck_resource_stopped(&mut self, now: Now, resource: ResourceId) {
         self.resources[resource.index()] = ResourceState::Idle;
         if let Some(id) = self.group_of(resource)
-            && self.groups[id.index()].phase == Phase::Blocked
+            && self.groups[id.index()].phase == GroupPhase::Blocked
             && !self.has_stuck_resource(id)
         {
             self.unblock(now, id);
@@ -73,7 +73,7 @@ impl Engine {
         let members = self.resources.iter();
         let stuck = members.enumerate().find(|(_, member)| **member == ResourceState::Stuck);
         if let Some((n, _)) = stuck.filter(|_| self.role() == MemberState::Leaving) {
-            self.outbox.request_reset(Fatal::StopFailed, Some(ResourceId::from_index(n)));
+            self.outbox.request_reset(ResetReason::StopFailed, Some(ResourceId::from_index(n)));
         }
     }
 
@@ -82,7 +82,7 @@ impl Engine {
     pub(super) fn blocked_on(&self, id: GroupId) -> Option<NodeId> {
         let members = self.members();
         let may_act = |node: &NodeId| self.claim_of(*node, id).may_act();
-        let blocked = |node: &NodeId| self.phase_on(*node, id) == Phase::Blocked;
+        let blocked = |node: &NodeId| self.phase_on(*node, id) == GroupPhase::Blocked;
         members.iter().filter(blocked).find(may_act)
     }
 }

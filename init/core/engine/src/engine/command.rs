@@ -4,8 +4,8 @@
 //! spreads with the heartbeats. Placement decides what follows from it.
 
 use super::Engine;
-use crate::operator::{Key, ONCE};
-use crate::surface::{Ack, Command, Event, Gone, MemberState, Refusal};
+use crate::operator::{ONCE, RegisterKey};
+use crate::surface::{Ack, Command, Event, MemberState, Refusal, ReleaseProof};
 use crate::types::{GroupId, NodeId, NodeSet, Now};
 
 impl Engine {
@@ -34,7 +34,7 @@ impl Engine {
     }
 
     /// Writes an operator's command into its register, newer than any known one.
-    pub(super) fn write_setting(&mut self, key: Key, value: u32) {
+    pub(super) fn write_setting(&mut self, key: RegisterKey, value: u32) {
         self.registers.write(key, value, self.views.epoch(), self.config.me);
     }
 
@@ -47,17 +47,17 @@ impl Engine {
                 if on && self.has_mixed_files() {
                     return Err(Refusal::Frozen);
                 }
-                self.write_setting(Key::Standby(node), u32::from(on));
+                self.write_setting(RegisterKey::Standby(node), u32::from(on));
                 if !on && self.registers.quarantined(node) {
-                    self.write_setting(Key::Quarantine(node), 0);
+                    self.write_setting(RegisterKey::Quarantine(node), 0);
                 }
             }
             Command::Maintenance(on) => {
-                self.write_setting(Key::Maintenance, u32::from(on));
+                self.write_setting(RegisterKey::Maintenance, u32::from(on));
             }
             Command::Manage(group, on) => {
                 self.check_group_exists(group)?;
-                let key = Key::Unmanaged(self.registers.tag(group));
+                let key = RegisterKey::Unmanaged(self.registers.tag(group));
                 self.write_setting(key, u32::from(!on));
             }
             Command::Move(group, node, once) => {
@@ -66,12 +66,12 @@ impl Engine {
                 self.check_move(group, node)?;
                 // Newer than every tenure, so that the command outdates the present one.
                 self.views.next_epoch();
-                let key = Key::Prefer(self.registers.tag(group));
+                let key = RegisterKey::Prefer(self.registers.tag(group));
                 self.write_setting(key, u32::from(node.0) | if once { ONCE } else { 0 });
             }
             Command::Cleanup(group) => {
                 self.check_group_exists(group)?;
-                self.write_setting(Key::Cleanup(self.registers.tag(group)), 0);
+                self.write_setting(RegisterKey::Cleanup(self.registers.tag(group)), 0);
             }
             Command::TakeoverAnyway => {
                 let all = self.counted_nodes();
@@ -89,7 +89,7 @@ impl Engine {
                 }
                 self.views.declare_dead(silent);
                 for node in silent.iter() {
-                    self.grants.prove_gone(now, node, Gone::DeclaredDead);
+                    self.grants.prove_gone(now, node, ReleaseProof::DeclaredDead);
                     if self.uses_fencing() {
                         // Otherwise the right ends by itself.
                         self.end_lending(node);

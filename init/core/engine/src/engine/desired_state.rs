@@ -9,15 +9,15 @@
 use super::Engine;
 use crate::codec::SenderState;
 use crate::config::{Affinity, Order};
-use crate::surface::{Cause, MemberState, Phase, Reason};
+use crate::surface::{ActionReason, AssignmentCause, GroupPhase, MemberState};
 use crate::types::{GroupId, NodeId, NodeSet, Now};
 
 /// The state that a group should have on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DesiredState {
-    Run(Cause),
+    Run(AssignmentCause),
     /// Stop it, or leave it stopped.
-    Stop(Reason),
+    Stop(ActionReason),
     /// Stop it at once.
     Yield,
     /// Leave it as it is: no plan covers it yet, or it must not be touched.
@@ -26,7 +26,7 @@ pub(super) enum DesiredState {
 
 /// Whether the groups that a group needs are running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Dependencies {
+enum DependencyState {
     /// All are running.
     Met,
     /// One is not running yet: the group goes on if it runs, and otherwise waits.
@@ -43,9 +43,9 @@ impl Engine {
         }
         let me = self.config.me;
         let desired = match self.plan.lines[id.index()] {
-            _ if self.role() == MemberState::Leaving => DesiredState::Stop(Reason::Shutdown),
+            _ if self.role() == MemberState::Leaving => DesiredState::Stop(ActionReason::Shutdown),
             _ if self.is_pinned(id) => self.desired_while_pinned(id),
-            _ if self.must_stop_for_new_file(id) => DesiredState::Stop(Reason::Move),
+            _ if self.must_stop_for_new_file(id) => DesiredState::Stop(ActionReason::Move),
             _ if self.handing_over => self.desired_during_handover(id),
             None => DesiredState::AsIs,
             // This plan is older than the ban. The coordinator makes a new one.
@@ -78,46 +78,48 @@ impl Engine {
             && !self.must_stop_for_new_file(id)
             && !self.is_barred(id)
             && !self.is_replica_outdated(id)
-            && !matches!(self.check_dependencies(id), Dependencies::Missing(_));
-        if resumes { DesiredState::Run(Cause::Failover) } else { DesiredState::AsIs }
+            && !matches!(self.check_dependencies(id), DependencyState::Missing(_));
+        if resumes { DesiredState::Run(AssignmentCause::Failover) } else { DesiredState::AsIs }
     }
 
     /// The state of a group that the plan places here, given the groups that it needs.
-    fn desired_by_dependencies(&mut self, id: GroupId, cause: Cause) -> DesiredState {
+    fn desired_by_dependencies(&mut self, id: GroupId, cause: AssignmentCause) -> DesiredState {
         let (desired, missing) = match self.check_dependencies(id) {
-            Dependencies::Met if self.is_blocked_by_departing_group(id) => {
+            DependencyState::Met if self.is_blocked_by_departing_group(id) => {
                 (DesiredState::AsIs, None)
             }
-            Dependencies::Met => (DesiredState::Run(cause), None),
-            Dependencies::Pending(first) => (DesiredState::AsIs, Some(first)),
-            Dependencies::Missing(first) if self.promotes(id, first) => {
-                (DesiredState::Stop(Reason::Failover), Some(first))
+            DependencyState::Met => (DesiredState::Run(cause), None),
+            DependencyState::Pending(first) => (DesiredState::AsIs, Some(first)),
+            DependencyState::Missing(first) if self.promotes(id, first) => {
+                (DesiredState::Stop(ActionReason::Failover), Some(first))
             }
-            Dependencies::Missing(first) => (DesiredState::Stop(Reason::Move), Some(first)),
+            DependencyState::Missing(first) => {
+                (DesiredState::Stop(ActionReason::Move), Some(first))
+            }
         };
         self.note_awaited_group(id, missing);
         desired
     }
 
     /// Whether the groups that must or should start before this one are running.
-    fn check_dependencies(&self, id: GroupId) -> Dependencies {
+    fn check_dependencies(&self, id: GroupId) -> DependencyState {
         if let Some((clone, _)) = self.config.promoted(id)
             && !self.may_have_role(id)
         {
-            return Dependencies::Missing(clone);
+            return DependencyState::Missing(clone);
         }
         let orders = self.config.orders.iter().filter(|order| order.then == id);
-        let mut needs = Dependencies::Met;
+        let mut needs = DependencyState::Met;
         for order in orders {
             if self.keeps_running(order.first, &mut 0) {
                 continue;
             }
             if order.must {
-                return Dependencies::Missing(order.first);
+                return DependencyState::Missing(order.first);
             }
             let wanted = self.plan.lines[order.first.index()];
             if wanted.is_some_and(|line| !line.nodes.is_empty()) {
-                needs = Dependencies::Pending(order.first);
+                needs = DependencyState::Pending(order.first);
             }
         }
         needs
@@ -143,7 +145,7 @@ impl Engine {
         let me = config.me;
         let all = || config.group_ids();
         let is_here =
-            |group: &GroupId| *group != id && self.groups[group.index()].phase != Phase::Idle;
+            |group: &GroupId| *group != id && self.groups[group.index()].phase != GroupPhase::Idle;
         let leaves = |group: GroupId| {
             let line = self.plan.lines[group.index()];
             !line.is_some_and(|line| line.nodes.contains(me))
@@ -180,8 +182,8 @@ impl Engine {
                 self.members()
             };
             let up = |node: NodeId| match self.phase_on(node, order.then) {
-                Phase::Idle => false,
-                Phase::Blocked => !leaving,
+                GroupPhase::Idle => false,
+                GroupPhase::Blocked => !leaving,
                 _ => true,
             };
             // A dependent group that is unmanaged or in maintenance stops only at shutdown. Until
@@ -208,16 +210,16 @@ impl Engine {
 
     fn runs_on_one_of(&self, nodes: NodeSet, id: GroupId) -> bool {
         let mut nodes = nodes.iter();
-        nodes.any(|node| self.phase_on(node, id) == Phase::Running)
+        nodes.any(|node| self.phase_on(node, id) == GroupPhase::Running)
     }
 
     /// A group's phase on a node, as far as heard.
-    pub(super) fn phase_on(&self, node: NodeId, id: GroupId) -> Phase {
+    pub(super) fn phase_on(&self, node: NodeId, id: GroupId) -> GroupPhase {
         if node == self.config.me {
             return self.groups[id.index()].phase;
         }
         let report = self.peer_report(node).and_then(|reported| reported.groups[id.index()]);
-        report.map_or(Phase::Idle, |report| report.phase)
+        report.map_or(GroupPhase::Idle, |report| report.phase)
     }
 
     /// It runs on several nodes at once. Nothing of it is exclusive, so it needs no lease.

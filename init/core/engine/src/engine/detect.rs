@@ -6,20 +6,20 @@
 use super::Engine;
 use super::health::HealthMonitor;
 use super::outbox::QueuedEffect;
-use crate::codec::{Acceptance, SenderState};
+use crate::codec::{PeerAcceptance, SenderState};
 use crate::flood::FloodEvidence;
 use crate::limits;
 use crate::pauses::PauseDetector;
 use crate::peer::Peer;
 use crate::schedule::Timer;
-use crate::surface::{Event, Evidence, Gone, MemberState, PathEvidence, PathState};
+use crate::surface::{Event, MemberState, PathEvidence, PathState, PeerLossEvidence, ReleaseProof};
 use crate::twin::{TwinDecision, TwinDetector};
 use crate::types::{BootId, NodeId, Now, PathId};
 use crate::unhashed::Unhashed;
 
 /// This node's observations of itself and of the others.
 #[derive(Clone, Debug, Hash)]
-pub(super) struct Detection {
+pub(super) struct FailureDetector {
     pub(super) carriers: [Carrier; limits::PATHS],
     pub(super) peers: [Peer; limits::NODES],
     pub(super) clients: [ClientReachability; limits::NODES],
@@ -82,10 +82,10 @@ pub(super) struct CrashCount {
     pub(super) at: Now,
 }
 
-impl Detection {
+impl FailureDetector {
     /// Nothing is seen yet, and no path has carrier.
-    pub(super) fn new() -> Detection {
-        Detection {
+    pub(super) fn new() -> FailureDetector {
+        FailureDetector {
             carriers: Default::default(),
             peers: core::array::from_fn(|_| Peer::default()),
             clients: Default::default(),
@@ -139,7 +139,8 @@ impl Engine {
         };
         if silent >= timing.deadtime {
             incarnation.dead = true;
-            let gone = if self.has_shut_down(peer) { Gone::Left } else { Gone::Silent };
+            let gone =
+                if self.has_shut_down(peer) { ReleaseProof::Left } else { ReleaseProof::Silent };
             let evidence = self.evidence(now, peer, gone);
             self.outbox.log(Event::Dead { peer, evidence });
             self.note_change();
@@ -251,7 +252,7 @@ impl Engine {
     }
 
     /// The present observations of a peer, for the timeline.
-    pub(super) fn evidence(&self, now: Now, peer: NodeId, gone: Gone) -> Evidence {
+    pub(super) fn evidence(&self, now: Now, peer: NodeId, gone: ReleaseProof) -> PeerLossEvidence {
         let mut paths = [PathEvidence::Elsewhere; limits::PATHS];
         for (n, path) in self.config.paths.iter().enumerate() {
             if !path.ends.contains(peer) || !path.ends.contains(self.config.me) {
@@ -267,7 +268,7 @@ impl Engine {
             };
         }
         let silent = self.incarnation(peer).map(|incarnation| incarnation.silence(now));
-        Evidence { gone, silent, paths, ping: self.ping_age(now) }
+        PeerLossEvidence { gone, silent, paths, ping: self.ping_age(now) }
     }
 
     /// Age of the newest answered ping.
@@ -383,7 +384,7 @@ impl Engine {
             let incarnation = self.live_incarnation(peer)?;
             // A non-member that met the other machine first does not displace a member.
             let counts = self.view().is_none() || self.is_member(peer);
-            (incarnation.reported.acceptance == Acceptance::Refused && counts)
+            (incarnation.reported.acceptance == PeerAcceptance::Refused && counts)
                 .then_some(incarnation.reported.kept?)
         });
         if let Some(at) = self.detection.twin.deadline(deadtime) {
@@ -413,7 +414,7 @@ impl Engine {
     fn is_accepted_again(&self) -> bool {
         let confirmed = |peer: NodeId| {
             let reported = self.peer_report(peer);
-            reported.is_some_and(|reported| reported.acceptance == Acceptance::Confirmed)
+            reported.is_some_and(|reported| reported.acceptance == PeerAcceptance::Confirmed)
         };
         self.detection.twin.is_heard() || self.other_nodes().any(confirmed)
     }

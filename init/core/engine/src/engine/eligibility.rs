@@ -7,12 +7,12 @@
 use heapless::Vec;
 
 use super::Engine;
-use crate::codec::{Acceptance, SenderState};
+use crate::codec::{PeerAcceptance, SenderState};
 use crate::limits;
-use crate::membership::{self, Authority, Participant};
+use crate::membership::{self, ParticipantReport, QuorumAuthority};
 use crate::peer::Incarnation;
 use crate::schedule::Timer;
-use crate::surface::{Event, Gone, MemberState};
+use crate::surface::{Event, MemberState, ReleaseProof};
 use crate::types::{NodeId, NodeSet, Now, PathId};
 
 impl Engine {
@@ -129,7 +129,7 @@ impl Engine {
     /// The coordinator among the nodes that take part and could have enough votes. A node that
     /// hears too few others never coordinates.
     pub(super) fn coordinator(&self, now: Now) -> Option<NodeId> {
-        let me = self.may_coordinate(now).then_some(Participant {
+        let me = self.may_coordinate(now).then_some(ParticipantReport {
             node: self.config.me,
             view: self.view(),
             leased: self.holds_lease(now),
@@ -143,14 +143,14 @@ impl Engine {
                 && !self.prefers_rival_of(node)
                 && confirms_this_incarnation(incarnation)
                 && self.size.accepts(incarnation.reported.terms))
-            .then_some(Participant {
+            .then_some(ParticipantReport {
                 node,
                 view: incarnation.reported.view,
                 leased: incarnation.reported.leased,
                 alone: incarnation.reported.alone,
             })
         });
-        let mut participants: Vec<Participant, { limits::NODES }> =
+        let mut participants: Vec<ParticipantReport, { limits::NODES }> =
             me.into_iter().chain(others).collect();
         let mesh = self.neighbours();
         while let Some(first) = membership::coordinator(participants.iter().copied()) {
@@ -170,7 +170,7 @@ impl Engine {
         [members, NodeSet::EMPTY].into_iter().any(|members| {
             let neighbours_of = |node: NodeId| mesh[node.index()];
             let clique = membership::clique(node, neighbours_of(node), members, neighbours_of);
-            cluster.authority(clique) != Authority::NoQuorum
+            cluster.authority(clique) != QuorumAuthority::NoQuorum
         })
     }
 
@@ -201,7 +201,9 @@ impl Engine {
         let is_backing_off = |node: &NodeId| now < self.views.backoff_until(*node);
         let responsive: NodeSet = meshed.iter().filter(|node| !is_backing_off(node)).collect();
         // A member that does not answer is left out if the others can decide without it.
-        if self.counts_votes() && self.electorate().authority(responsive) == Authority::HasQuorum {
+        if self.counts_votes()
+            && self.electorate().authority(responsive) == QuorumAuthority::HasQuorum
+        {
             for node in meshed.minus(responsive).iter() {
                 let until = self.views.backoff_until(node);
                 self.schedule.set(Timer::Agree, until);
@@ -231,7 +233,7 @@ impl Engine {
             if stay.contains(node) { neighbours_of(node).union(stay) } else { neighbours_of(node) }
         });
         let cluster = self.electorate();
-        if cluster.authority(found) == Authority::NoQuorum {
+        if cluster.authority(found) == QuorumAuthority::NoQuorum {
             // The members alone are not enough: take any nodes that hear each other.
             found = membership::clique(me, set, NodeSet::EMPTY, neighbours_of);
         }
@@ -268,7 +270,7 @@ impl Engine {
             {
                 desired = desired.with(node);
             } else if member && has_left(incarnation) && self.proof_gone(now, node).is_none() {
-                self.grants.absent[node.index()].gone = Some((Gone::Left, now));
+                self.grants.absent[node.index()].gone = Some((ReleaseProof::Left, now));
             }
         }
         desired
@@ -312,5 +314,5 @@ pub(super) fn has_left(incarnation: &Incarnation) -> bool {
 /// Whether a peer has confirmed this node's incarnation. Only then is a view of that peer which
 /// names this node valid here.
 pub(super) fn confirms_this_incarnation(incarnation: &Incarnation) -> bool {
-    incarnation.reported.acceptance == Acceptance::Confirmed
+    incarnation.reported.acceptance == PeerAcceptance::Confirmed
 }

@@ -1,8 +1,9 @@
 //! Power fencing: silent nodes are switched off before anything is taken over from them.
 //!
 //! With this policy silence proves nothing. A holder keeps its groups, whoever it hears, and a
-//! taker begins only when the holder was switched off for certain ([`Gone::Fenced`]). Two nodes
-//! that no longer hear each other must not switch each other off. So they wait for different times.
+//! taker begins only when the holder was switched off for certain ([`ReleaseProof::Fenced`]). Two
+//! nodes that no longer hear each other must not switch each other off. So they wait for different
+//! times.
 //!
 //! A fenced node boots again, and must not fence its peer in return while the partition lasts. So a
 //! node fences only a peer that it has *met* (shared a view with) since its boot. For any other
@@ -14,7 +15,7 @@ use crate::config::SplitBrain;
 use crate::limits;
 
 use crate::schedule::Timer;
-use crate::surface::{Event, Gone};
+use crate::surface::{Event, ReleaseProof};
 use crate::types::{GroupId, NodeId, Now};
 
 impl Engine {
@@ -35,7 +36,8 @@ impl Engine {
         for node in self.outsiders().iter() {
             // A new incarnation holds no group, but may have borrowed a right before it fell
             // silent.
-            let is_harmless = |gone| gone != Gone::Restarted || !self.waits_for_right_of(node);
+            let is_harmless =
+                |gone| gone != ReleaseProof::Restarted || !self.waits_for_right_of(node);
             if self.live_incarnation(node).is_some()
                 || self.proof_gone(now, node).is_some_and(is_harmless)
             {
@@ -124,7 +126,7 @@ impl Engine {
     }
 
     fn note_powered_off(&mut self, now: Now, node: NodeId) {
-        self.grants.prove_gone(now, node, Gone::Fenced);
+        self.grants.prove_gone(now, node, ReleaseProof::Fenced);
         self.end_lending(node);
         self.note_change();
     }

@@ -16,15 +16,15 @@
 
 use super::Engine;
 use super::outbox::QueuedEffect;
-use super::place::Plan;
+use super::place::PlacementPlan;
 use crate::codec::Assignment;
 use crate::config::Config;
 use crate::group::{GroupState, ResourceState};
-use crate::operator::{Key, Stamp, mark};
+use crate::operator::{RegisterKey, RegisterVersion, mark};
 use crate::peer::{Incarnation, PeerReport};
 use crate::schedule::Timer;
-use crate::staging::{GroupSet, Unfit};
-use crate::surface::{Event, MemberState, Phase, Reason, Refusal, View};
+use crate::staging::{GroupSet, StagingError};
+use crate::surface::{ActionReason, Event, GroupPhase, MemberState, Refusal, View};
 use crate::types::{GroupId, NodeId, NodeSet, Now};
 use crate::unhashed::Unhashed;
 use crate::{limits, staging};
@@ -54,7 +54,7 @@ struct StagedFile {
 /// The newest command for a file, and since when it is known here.
 #[derive(Clone, Copy, Debug, Hash)]
 struct FileRequest {
-    stamp: Stamp,
+    stamp: RegisterVersion,
     file: u32,
     since: Now,
     /// Members that are not ready, while the change is pending.
@@ -73,7 +73,7 @@ impl Engine {
     ///
     /// # Errors
     /// The reason why the running cluster cannot change to it. Nothing has changed then.
-    pub fn stage(&mut self, now: Now, next: &Config) -> Result<(), Unfit> {
+    pub fn stage(&mut self, now: Now, next: &Config) -> Result<(), StagingError> {
         self.begin_input(now);
         let result = self.check_and_stage(next);
         if result.is_ok() {
@@ -89,7 +89,7 @@ impl Engine {
     ///
     /// # Errors
     /// The reason for the refusal. Nothing has changed then.
-    pub fn activate_at_boot(&mut self, now: Now, next: &Config) -> Result<(), Unfit> {
+    pub fn activate_at_boot(&mut self, now: Now, next: &Config) -> Result<(), StagingError> {
         self.begin_input(now);
         let result = self.activate_unless_in_view(now, next);
         self.finish_input(now);
@@ -97,9 +97,9 @@ impl Engine {
     }
 
     /// Activates a file at once, unless this node has agreed to a view.
-    fn activate_unless_in_view(&mut self, now: Now, next: &Config) -> Result<(), Unfit> {
+    fn activate_unless_in_view(&mut self, now: Now, next: &Config) -> Result<(), StagingError> {
         if self.views.agreed_epoch() != 0 {
-            return Err(Unfit::Busy);
+            return Err(StagingError::Busy);
         }
         let must_stop = staging::compare_without_keys(&self.config, next)?;
         if next.file_hash != self.config.file_hash {
@@ -110,16 +110,16 @@ impl Engine {
     }
 
     /// Checks that the running cluster can change to a file, and stages it.
-    fn check_and_stage(&mut self, next: &Config) -> Result<(), Unfit> {
+    fn check_and_stage(&mut self, next: &Config) -> Result<(), StagingError> {
         let voted = self.views.ballot().map(|ballot| ballot.file);
         if self.file_change.staged.as_ref().is_some_and(|staged| voted == Some(staged.mark()))
             && !self.is_active_file(voted)
         {
-            return Err(Unfit::Busy);
+            return Err(StagingError::Busy);
         }
         if next.file_hash == self.config.file_hash {
             if next.keys != self.config.keys {
-                return Err(Unfit::Keys);
+                return Err(StagingError::Keys);
             }
             self.file_change.staged = None;
             return Ok(());
@@ -192,18 +192,18 @@ impl Engine {
         let must_stop = |id: &GroupId| must_stop.is_some_and(|must_stop| must_stop.contains(*id));
         let groups = self.config.group_ids();
         for id in groups.filter(must_stop) {
-            let is_any_member = |has_phase: fn(Phase) -> bool| {
+            let is_any_member = |has_phase: fn(GroupPhase) -> bool| {
                 let mut members = view.members.iter();
                 members.any(|node| has_phase(self.phase_on(node, id)))
             };
-            if is_any_member(|phase| phase == Phase::Blocked) {
+            if is_any_member(|phase| phase == GroupPhase::Blocked) {
                 return Err(Refusal::Blocked);
             }
-            if self.is_pinned(id) && is_any_member(|phase| phase != Phase::Idle) {
+            if self.is_pinned(id) && is_any_member(|phase| phase != GroupPhase::Idle) {
                 return Err(Refusal::Untouched);
             }
         }
-        self.write_setting(Key::File, file);
+        self.write_setting(RegisterKey::File, file);
         Ok(())
     }
 
@@ -263,7 +263,7 @@ impl Engine {
         let mut ids = self.groups.iter().zip((0..).map(GroupId));
         let down = |staged: &StagedFile| {
             ids.all(|(group, id)| {
-                let idle = group.phase == Phase::Idle && !group.claim.may_act();
+                let idle = group.phase == GroupPhase::Idle && !group.claim.may_act();
                 idle || !staged.must_stop.contains(id)
             })
         };
@@ -332,7 +332,7 @@ impl Engine {
         self.schedule.set(Timer::Agree, until);
         let voting = self.views.ballot().is_some_and(|ballot| ballot.file == file);
         if now >= until && !voting {
-            self.write_setting(Key::File, 0);
+            self.write_setting(RegisterKey::File, 0);
             self.record_request(now);
         }
     }
@@ -416,7 +416,7 @@ impl Engine {
     fn stop_removed_resources(&mut self, now: Now) {
         for resource in self.config.resource_ids() {
             if self.group_of(resource).is_none() {
-                self.stop_resource(now, resource, Reason::Move);
+                self.stop_resource(now, resource, ActionReason::Move);
             }
         }
     }
@@ -455,7 +455,8 @@ impl Engine {
     fn carry_over_plan(&mut self, from: &staging::OldGroupIds, lines: &[Option<Assignment>]) {
         let is_coordinator =
             self.views.view().is_some_and(|view| view.coordinator == self.config.me);
-        let before = core::mem::replace(&mut self.plan, Plan::empty(self.config.groups.len()));
+        let before =
+            core::mem::replace(&mut self.plan, PlacementPlan::empty(self.config.groups.len()));
         if !is_coordinator {
             return;
         }

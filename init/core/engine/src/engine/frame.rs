@@ -8,9 +8,9 @@ use super::outbox::QueuedEffect;
 use crate::claims::TenureState;
 use crate::codec::{Heartbeat, SenderState};
 use crate::group::ResourceState;
-use crate::membership::Authority;
-use crate::peer::{Arrival, CandidateFrame, FrameKind, PeerReport};
-use crate::surface::{Event, Gone, Reject};
+use crate::membership::QuorumAuthority;
+use crate::peer::{CandidateFrame, FrameKind, PeerReport, ReceivedFrame};
+use crate::surface::{Event, RejectReason, ReleaseProof};
 use crate::types::{BootId, GroupId, NodeId, NodeSet, Now, PathId};
 use crate::{limits, operator, sends};
 
@@ -28,7 +28,12 @@ impl Engine {
     ///
     /// # Errors
     /// The reason why the frame changed nothing. Counted in [`Engine::counters`].
-    pub fn handle_frame(&mut self, now: Now, path: PathId, bytes: &[u8]) -> Result<NodeId, Reject> {
+    pub fn handle_frame(
+        &mut self,
+        now: Now,
+        path: PathId,
+        bytes: &[u8],
+    ) -> Result<NodeId, RejectReason> {
         self.begin_input(now);
         let accepted = self.receive_frame(now, path, bytes);
         let result = accepted.map(|accepted| accepted.sender);
@@ -53,20 +58,20 @@ impl Engine {
         now: Now,
         path: PathId,
         bytes: &[u8],
-    ) -> Result<AcceptedFrame, Reject> {
+    ) -> Result<AcceptedFrame, RejectReason> {
         let mut storage = None;
         let opened = self.codec.open_in(bytes, &mut storage);
         let heartbeat = opened.inspect_err(|reject| self.log_reject(now, *reject, path))?;
         let known = self.config.paths.get(path.index());
         if known.is_none_or(|known| operator::tag(&known.name) != heartbeat.core.path) {
-            self.log_reject(now, Reject::WrongPath, path);
-            return Err(Reject::WrongPath);
+            self.log_reject(now, RejectReason::WrongPath, path);
+            return Err(RejectReason::WrongPath);
         }
         if heartbeat.core.sender == self.config.me {
             return Err(self.receive_own_identity(now, path, heartbeat));
         }
         if self.is_kept_out(heartbeat.core.sender) {
-            return Err(Reject::Stale);
+            return Err(RejectReason::Stale);
         }
         self.receive_from_peer(now, path, heartbeat)
     }
@@ -79,16 +84,21 @@ impl Engine {
     }
 
     /// Handles a heartbeat with this node's id: its own frame, a replay, or a duplicate machine's.
-    fn receive_own_identity(&mut self, now: Now, path: PathId, heartbeat: &Heartbeat) -> Reject {
+    fn receive_own_identity(
+        &mut self,
+        now: Now,
+        path: PathId,
+        heartbeat: &Heartbeat,
+    ) -> RejectReason {
         if heartbeat.boot() == self.boot {
-            return Reject::Own;
+            return RejectReason::Own;
         }
         let frame =
             self.detection.twin.record_frame(now, path, heartbeat.boot(), heartbeat.core.seq);
         let proof_timeout = 2 * self.config.timing.deadtime;
         match frame {
-            CandidateFrame::Late => Reject::Stale,
-            CandidateFrame::Replayed => Reject::Replayed,
+            CandidateFrame::Late => RejectReason::Stale,
+            CandidateFrame::Replayed => RejectReason::Replayed,
             CandidateFrame::Heard { .. } if self.fresh_echo(now, heartbeat).is_some() => {
                 self.detection.twin.confirm(
                     now,
@@ -97,13 +107,13 @@ impl Engine {
                     heartbeat.core.standing == SenderState::Refused,
                 );
                 self.log_twin(now, self.config.me, self.boot, heartbeat);
-                Reject::Twin
+                RejectReason::Twin
             }
             CandidateFrame::Heard { since } => {
                 if now - since > proof_timeout {
-                    self.log_reject(now, Reject::Stale, path);
+                    self.log_reject(now, RejectReason::Stale, path);
                 }
-                Reject::Stale
+                RejectReason::Stale
             }
         }
     }
@@ -115,9 +125,9 @@ impl Engine {
         now: Now,
         path: PathId,
         heartbeat: &Heartbeat,
-    ) -> Result<AcceptedFrame, Reject> {
+    ) -> Result<AcceptedFrame, RejectReason> {
         let sender = heartbeat.core.sender;
-        let arrival = Arrival {
+        let arrival = ReceivedFrame {
             now,
             path,
             boot: heartbeat.boot(),
@@ -163,20 +173,20 @@ impl Engine {
                     self.heartbeats.request_extra();
                 }
                 if is_suspicious {
-                    self.log_reject(now, Reject::Stale, path);
+                    self.log_reject(now, RejectReason::Stale, path);
                 }
-                Err(Reject::Stale)
+                Err(RejectReason::Stale)
             }
-            FrameKind::Late => Err(Reject::Stale),
+            FrameKind::Late => Err(RejectReason::Stale),
             FrameKind::Replayed { is_far_behind } => {
                 if is_far_behind {
-                    self.log_reject(now, Reject::Replayed, path);
+                    self.log_reject(now, RejectReason::Replayed, path);
                 }
-                Err(Reject::Replayed)
+                Err(RejectReason::Replayed)
             }
             FrameKind::Twin { kept } => {
                 self.log_twin(now, sender, kept, heartbeat);
-                Err(Reject::Twin)
+                Err(RejectReason::Twin)
             }
         }
     }
@@ -193,11 +203,16 @@ impl Engine {
             }
         };
         let newcomers: NodeSet = self.other_nodes().filter(waits).collect();
-        newcomers.len() > 1 && self.electorate().authority(newcomers) == Authority::HasQuorum
+        newcomers.len() > 1 && self.electorate().authority(newcomers) == QuorumAuthority::HasQuorum
     }
 
     /// Takes over the content of a fresh heartbeat, and handles its immediate consequences.
-    fn accept_heartbeat(&mut self, arrival: &Arrival, heartbeat: &Heartbeat, kind: FrameKind) {
+    fn accept_heartbeat(
+        &mut self,
+        arrival: &ReceivedFrame,
+        heartbeat: &Heartbeat,
+        kind: FrameKind,
+    ) {
         let now = arrival.now;
         let sender = heartbeat.core.sender;
         let registers = &self.registers;
@@ -210,17 +225,18 @@ impl Engine {
             old.is_some_and(|incarnation| incarnation.reported.standing == SenderState::Leaving);
         // The sender rebooted gracefully within the deadtime, so its departure is not logged yet.
         if was_leaving && old.is_some_and(|old| !old.dead && old.boot != arrival.boot) {
-            let evidence = self.evidence(now, sender, Gone::Left);
+            let evidence = self.evidence(now, sender, ReleaseProof::Left);
             self.outbox.log(Event::Dead { peer: sender, evidence });
         }
         let before = self.detection.peers[sender.index()].accept_report(arrival, reported);
         // A node that any other node hears is not dead.
         self.views.note_alive(heartbeat.core.mesh.with(sender));
         let gone = &mut self.grants.absent[sender.index()].gone;
-        *gone = gone.filter(|(gone, _)| !matches!(gone, Gone::DeclaredDead | Gone::Fenced));
+        *gone = gone
+            .filter(|(gone, _)| !matches!(gone, ReleaseProof::DeclaredDead | ReleaseProof::Fenced));
         match (kind, before) {
             (FrameKind::Restarted { old, silent }, _) => {
-                self.grants.prove_gone(now, sender, Gone::Restarted);
+                self.grants.prove_gone(now, sender, ReleaseProof::Restarted);
                 self.end_lending(sender);
                 self.outbox.log(Event::Restarted {
                     peer: sender,
@@ -327,7 +343,7 @@ impl Engine {
     }
 
     /// Logs that frames are rejected, at most once per [`limits::REJECT_LOG`] and reason.
-    fn log_reject(&mut self, now: Now, reject: Reject, path: PathId) {
+    fn log_reject(&mut self, now: Now, reject: RejectReason, path: PathId) {
         if self.rejects.may_log(now, reject) {
             let total = self.rejects.counters.of(reject).saturating_add(1);
             self.outbox.log(Event::Rejected { reject, path, total });
@@ -335,7 +351,7 @@ impl Engine {
     }
 
     fn log_twin(&mut self, now: Now, node: NodeId, kept: BootId, heartbeat: &Heartbeat) {
-        if self.rejects.may_log(now, Reject::Twin) {
+        if self.rejects.may_log(now, RejectReason::Twin) {
             self.outbox.log(Event::Twin { node, kept, refused: heartbeat.boot() });
         }
     }

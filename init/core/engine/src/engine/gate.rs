@@ -19,12 +19,12 @@ use super::outbox::QueuedEffect;
 use crate::config::Config;
 use crate::group::{self, BanCause, ResourceState};
 use crate::limits;
-use crate::surface::Phase;
+use crate::surface::GroupPhase;
 use crate::types::{GroupId, Now, ResourceId};
 
 /// The deadlines that the gates were given last.
 #[derive(Clone, Debug, Hash)]
-pub(super) struct Gates {
+pub(super) struct GateDeadlines {
     /// By resource. `None` before the first deadline.
     last_deadlines: Vec<Option<Now>, { limits::RESOURCES }>,
     /// Until when ticks have extended the gates of a lease that never ends.
@@ -37,9 +37,9 @@ pub(super) struct Gates {
     pub(super) works: bool,
 }
 
-impl Gates {
-    pub(super) fn new(config: &Config, now: Now) -> Gates {
-        Gates {
+impl GateDeadlines {
+    pub(super) fn new(config: &Config, now: Now) -> GateDeadlines {
+        GateDeadlines {
             last_deadlines: config.resources.iter().map(|_| None).collect(),
             extended_until: now,
             ticked: now,
@@ -145,7 +145,7 @@ impl Engine {
     /// The end of the lease, while a group that this node holds starts or stops for a planned move.
     pub fn lease_end_while_moving(&self, now: Now, id: GroupId) -> Option<Now> {
         let own = self.groups.get(id.index())?;
-        let is_moving = matches!(own.phase, Phase::Starting | Phase::Stopping)
+        let is_moving = matches!(own.phase, GroupPhase::Starting | GroupPhase::Stopping)
             && own.reason.is_planned()
             && own.claim.may_act();
         // An address that another machine uses must not be announced.

@@ -2,32 +2,31 @@
 //!
 //! A grant is *outstanding* until its holder's W has passed by this node's clock, whatever became
 //! of the holder. Heartbeats report outstanding grants, and no member takes over before they end.
-//! Only proof that the holder has nothing ends one earlier ([`Grants::prove_gone`]). W never
+//! Only proof that the holder has nothing ends one earlier ([`LeaseGrants::prove_gone`]). W never
 //! shrinks while the cluster goes from one file to another.
 
 use crate::config::Config;
-use crate::limits;
 use crate::schedule::{Schedule, Timer};
-use crate::surface::{Evidence, Gone};
-use crate::timing;
+use crate::surface::{PeerLossEvidence, ReleaseProof};
 use crate::types::{NodeId, NodeSet, Now};
 use crate::unhashed::Unhashed;
+use crate::{limits, timing};
 
 /// The grants of this node, and the evidence about nodes outside the view.
 #[derive(Clone, Debug, Hash)]
-pub(super) struct Grants {
+pub(super) struct LeaseGrants {
     /// W of a light group, and of a guarded one.
     pub(super) light: Now,
     pub(super) guarded: Now,
     /// The largest W that the file's groups need: what a fresh node waits for.
     pub(super) longest: Now,
-    given: [Grant; limits::NODES],
+    given: [LeaseGrant; limits::NODES],
     pub(super) absent: [AbsenceEvidence; limits::NODES],
 }
 
 /// The newest grant to another node, whichever of its incarnations.
 #[derive(Clone, Copy, Debug, Hash)]
-struct Grant {
+struct LeaseGrant {
     /// When that heartbeat was received. The holder counts its lease from the sending, which was
     /// earlier. `None` once the grant is known to be over: that incarnation restarted, or let go in
     /// order.
@@ -42,9 +41,9 @@ struct Grant {
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(super) struct AbsenceEvidence {
     /// Proof beyond silence that it is gone, and the time of that proof.
-    pub(super) gone: Option<(Gone, Now)>,
+    pub(super) gone: Option<(ReleaseProof, Now)>,
     /// The observations when it was removed.
-    pub(super) evidence: Unhashed<Option<Evidence>>,
+    pub(super) evidence: Unhashed<Option<PeerLossEvidence>>,
     /// When to request its power-off next, and when to query its power.
     pub(super) fence_at: Option<Now>,
     pub(super) query_at: Now,
@@ -52,14 +51,14 @@ pub(super) struct AbsenceEvidence {
     pub(super) is_logged: Unhashed<bool>,
 }
 
-impl Grants {
-    pub(super) fn new(config: &Config) -> Grants {
+impl LeaseGrants {
+    pub(super) fn new(config: &Config) -> LeaseGrants {
         let timing = &config.timing;
-        let mut grants = Grants {
+        let mut grants = LeaseGrants {
             light: timing::wait_bound(timing.lease, timing.release),
             guarded: timing::wait_bound(timing.lease, timing.guard),
             longest: Now::ZERO,
-            given: [Grant {
+            given: [LeaseGrant {
                 // An earlier incarnation of this node may have granted until this boot.
                 at: Some(Now::ZERO),
                 bound: Now::ZERO,
@@ -96,7 +95,8 @@ impl Grants {
 
     /// Grants a node a lease from now on. `bound` is the W of its file, if that is another one.
     pub(super) fn give(&mut self, now: Now, node: NodeId, bound: Now) {
-        self.given[node.index()] = Grant { at: Some(now), bound, is_light_end_announced: false };
+        self.given[node.index()] =
+            LeaseGrant { at: Some(now), bound, is_light_end_announced: false };
     }
 
     /// Until when a node may act by the newest grant, its release included.
@@ -118,7 +118,7 @@ impl Grants {
     }
 
     /// Records proof beyond silence that a node holds nothing. Nobody waits for it any longer.
-    pub(super) fn prove_gone(&mut self, now: Now, node: NodeId, proof: Gone) {
+    pub(super) fn prove_gone(&mut self, now: Now, node: NodeId, proof: ReleaseProof) {
         self.absent[node.index()].gone = Some((proof, now));
         self.end(node);
     }

@@ -11,15 +11,15 @@
 
 use super::Engine;
 use super::desired_state::DesiredState;
-use crate::membership::Authority;
-use crate::placement::{self, Step};
-use crate::surface::{MemberState, Phase, Reason};
+use crate::membership::QuorumAuthority;
+use crate::placement::{self, PlacementChange};
+use crate::surface::{ActionReason, GroupPhase, MemberState};
 use crate::types::{GroupId, NodeId, NodeSet, Now};
 use crate::witness::WitnessReachability;
 
 /// Why clients would notice if this node left now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Obstacle {
+pub enum HandoverObstacle {
     /// No other node may run this group.
     NoSuccessor(GroupId),
     /// Clients do not reach the node that would run this group.
@@ -67,7 +67,7 @@ impl Engine {
         };
         let moves = self.plan.nodes(id).lowest().is_some_and(follows);
         if moves && !self.is_clone(id) {
-            DesiredState::Stop(Reason::Shutdown)
+            DesiredState::Stop(ActionReason::Shutdown)
         } else {
             DesiredState::AsIs
         }
@@ -76,13 +76,15 @@ impl Engine {
     /// Whether a group runs or starts on any node, as far as heard.
     pub fn is_available(&self, id: GroupId) -> bool {
         let mut nodes = NodeSet::first(self.config.nodes.len()).iter();
-        nodes.any(|node| matches!(self.phase_on(node, id), Phase::Starting | Phase::Running))
+        nodes.any(|node| {
+            matches!(self.phase_on(node, id), GroupPhase::Starting | GroupPhase::Running)
+        })
     }
 
     /// Whether a group runs on another member, and no longer needs this node.
     pub fn is_handed_over(&self, id: GroupId) -> bool {
         let elsewhere = !self.runs_on(id).both(self.other_members()).is_empty();
-        elsewhere && (self.is_clone(id) || self.groups[id.index()].phase == Phase::Idle)
+        elsewhere && (self.is_clone(id) || self.groups[id.index()].phase == GroupPhase::Idle)
     }
 
     /// Whether a heartbeat of every other member has arrived in time.
@@ -102,12 +104,12 @@ impl Engine {
 
     /// What keeps this node from leaving unnoticed, the worst first. `served` selects the groups
     /// that must go on running. A node outside the view runs nothing, so nothing keeps it.
-    pub fn obstacle(&self, now: Now, served: impl Fn(GroupId) -> bool) -> Option<Obstacle> {
+    pub fn obstacle(&self, now: Now, served: impl Fn(GroupId) -> bool) -> Option<HandoverObstacle> {
         match self.role() {
             MemberState::Member => {}
             MemberState::Observer | MemberState::Refused => return None,
             MemberState::Leaving | MemberState::Left => {
-                return Some(Obstacle::Leaving(self.config.me));
+                return Some(HandoverObstacle::Leaving(self.config.me));
             }
         }
         let leaves = |node: &NodeId| {
@@ -116,32 +118,40 @@ impl Engine {
         let stays = |node: &NodeId| self.role_of(*node) == Some(MemberState::Member);
         let remaining: NodeSet = self.other_members().iter().filter(stays).collect();
         let mut groups = self.config.group_ids().filter(|id| served(*id));
-        let leaving = self.other_nodes().find(leaves).map(Obstacle::Leaving);
+        let leaving = self.other_nodes().find(leaves).map(HandoverObstacle::Leaving);
         leaving
             .or_else(|| groups.find_map(|id| self.successor_obstacle(now, id, remaining)))
-            .or_else(|| (!self.could_decide(now, remaining)).then_some(Obstacle::NoQuorum))
+            .or_else(|| (!self.could_decide(now, remaining)).then_some(HandoverObstacle::NoQuorum))
             .or_else(|| {
-                self.other_nodes().find(|node| !remaining.contains(*node)).map(Obstacle::Missing)
+                self.other_nodes()
+                    .find(|node| !remaining.contains(*node))
+                    .map(HandoverObstacle::Missing)
             })
     }
 
     /// Why clients would lose a group if only the other members were left.
-    pub fn obstacle_for_group(&self, now: Now, id: GroupId) -> Option<Obstacle> {
+    pub fn obstacle_for_group(&self, now: Now, id: GroupId) -> Option<HandoverObstacle> {
         self.successor_obstacle(now, id, self.other_members())
     }
 
     /// Why clients would lose a group if only the `remaining` members were left.
-    fn successor_obstacle(&self, now: Now, id: GroupId, remaining: NodeSet) -> Option<Obstacle> {
+    fn successor_obstacle(
+        &self,
+        now: Now,
+        id: GroupId,
+        remaining: NodeSet,
+    ) -> Option<HandoverObstacle> {
         let nodes = self.survey_nodes(now, remaining, &mut |_| {});
         let states = self.group_inputs(now, remaining, &mut |_| {});
         let placed = placement::place(&self.placement_input(nodes, &states))[id.index()];
         // A holder keeps a group that fails on it if no other node may run it. This one may.
-        let failing = placed.step == Step::Keep && !self.is_barred(id);
+        let failing = placed.step == PlacementChange::Keep && !self.is_barred(id);
         let Some(first) = placed.nodes.lowest().filter(|_| !failing) else {
-            return Some(Obstacle::NoSuccessor(id));
+            return Some(HandoverObstacle::NoSuccessor(id));
         };
         let unreachable = placed.nodes.both(nodes.reachable).is_empty();
-        (unreachable && self.reaches_clients(now)).then_some(Obstacle::Unreachable(id, first))
+        (unreachable && self.reaches_clients(now))
+            .then_some(HandoverObstacle::Unreachable(id, first))
     }
 
     /// Whether these members could decide without all other nodes.
@@ -149,12 +159,12 @@ impl Engine {
         let reachable =
             |node: NodeId| self.peer_report(node).is_some_and(|report| report.reachable);
         match self.electorate().authority(remaining) {
-            Authority::HasQuorum => true,
-            Authority::NeedsArbiter => match self.witness() {
+            QuorumAuthority::HasQuorum => true,
+            QuorumAuthority::NeedsArbiter => match self.witness() {
                 Some(witness) => matches!(witness.reach(now), WitnessReachability::Since(_)),
                 None => remaining.iter().any(reachable),
             },
-            Authority::NoQuorum => false,
+            QuorumAuthority::NoQuorum => false,
         }
     }
 }

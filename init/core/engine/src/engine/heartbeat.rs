@@ -15,8 +15,8 @@ use core::ops::Range;
 
 use super::Engine;
 use super::outbox::QueuedEffect;
-use crate::codec::{Acceptance, Echo, GroupEntry, HeartbeatCore, SenderState};
-use crate::config::{SplitBrain, Tie};
+use crate::codec::{Echo, GroupEntry, HeartbeatCore, PeerAcceptance, SenderState};
+use crate::config::{SplitBrain, TieBreaker};
 use crate::schedule::Timer;
 use crate::sends::SendTimes;
 use crate::surface::{Frame, MemberState};
@@ -25,7 +25,7 @@ use crate::{limits, operator, timing};
 
 /// When heartbeats were sent and are due.
 #[derive(Clone, Debug, Hash)]
-pub(super) struct Heartbeats {
+pub(super) struct HeartbeatSchedule {
     pub(super) sends: SendTimes,
     /// The next keepalive tick.
     tick: Now,
@@ -54,9 +54,9 @@ pub(super) struct Heartbeats {
     at: Now,
 }
 
-impl Heartbeats {
-    pub(super) fn new(now: Now) -> Heartbeats {
-        Heartbeats {
+impl HeartbeatSchedule {
+    pub(super) fn new(now: Now) -> HeartbeatSchedule {
+        HeartbeatSchedule {
             sends: SendTimes::new(),
             tick: now,
             due: [now; limits::PATHS],
@@ -143,7 +143,9 @@ impl Engine {
         let is_lossy = self.heartbeats.lossy.as_ref().is_some_and(|lossy| now < lossy.end);
         let by_members_alone = matches!(
             self.split_brain_policy(),
-            SplitBrain::Votes(Tie::Nobody | Tie::First | Tie::Arbiter { exclusive: true })
+            SplitBrain::Votes(
+                TieBreaker::Nobody | TieBreaker::First | TieBreaker::Arbiter { exclusive: true }
+            )
         );
         !self.holds_any() && !is_lossy && !by_members_alone && self.node_count() == 2
     }
@@ -395,7 +397,7 @@ impl Engine {
             heard: incarnation.heard,
             granted: incarnation.granted,
             paths: peer.paths(at, |path| self.path_timeout(path)) & self.paths_with_carrier(),
-            acceptance: Acceptance::Confirmed,
+            acceptance: PeerAcceptance::Confirmed,
         })
     }
 
@@ -423,7 +425,11 @@ impl Engine {
             heard: candidate.heard,
             granted: 0,
             paths: candidate.paths(at, |path| self.path_timeout(path)),
-            acceptance: if candidate.refused { Acceptance::Refused } else { Acceptance::Candidate },
+            acceptance: if candidate.refused {
+                PeerAcceptance::Refused
+            } else {
+                PeerAcceptance::Candidate
+            },
         })
     }
 }

@@ -7,7 +7,7 @@ use crate::surface::Event;
 use crate::types::Now;
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Lateness {
+pub(super) struct SchedulingDelay {
     /// The longest recent delay, and when it ended.
     delay: Now,
     delay_ended_at: Now,

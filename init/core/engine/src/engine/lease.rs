@@ -27,9 +27,9 @@
 use heapless::Vec;
 
 use super::Engine;
-use crate::codec::{Acceptance, Heartbeat};
-use crate::config::{SplitBrain, Tie};
-use crate::membership::Authority;
+use crate::codec::{Heartbeat, PeerAcceptance};
+use crate::config::{SplitBrain, TieBreaker};
+use crate::membership::QuorumAuthority;
 use crate::schedule::Timer;
 use crate::surface::{Event, MemberState};
 use crate::types::{GroupId, NodeId, NodeSet, Now};
@@ -113,7 +113,7 @@ impl Engine {
         let is_in_its_view = heartbeat.core.view.is_some_and(|view| view.members.contains(me));
         let Some(echo) = heartbeat
             .echo(self.config.me, self.boot)
-            .filter(|echo| echo.acceptance == Acceptance::Confirmed)
+            .filter(|echo| echo.acceptance == PeerAcceptance::Confirmed)
         else {
             return;
         };
@@ -165,7 +165,7 @@ impl Engine {
         let mut granters = NodeSet::only(self.config.me);
         self.renewals().into_iter().find_map(|(sent, node)| {
             granters = granters.with(node);
-            (cluster.authority(granters) == Authority::HasQuorum).then_some(sent)
+            (cluster.authority(granters) == QuorumAuthority::HasQuorum).then_some(sent)
         })
     }
 
@@ -193,9 +193,9 @@ impl Engine {
         }
         match self.split_brain_policy() {
             SplitBrain::Accept | SplitBrain::Fence => return,
-            SplitBrain::Votes(Tie::Arbiter { exclusive: false }) => self.renew_by_pings(now),
-            SplitBrain::Votes(Tie::Arbiter { exclusive: true }) => self.renew_by_witness(),
-            SplitBrain::Votes(Tie::Nobody | Tie::First) => {}
+            SplitBrain::Votes(TieBreaker::Arbiter { exclusive: false }) => self.renew_by_pings(now),
+            SplitBrain::Votes(TieBreaker::Arbiter { exclusive: true }) => self.renew_by_witness(),
+            SplitBrain::Votes(TieBreaker::Nobody | TieBreaker::First) => {}
         }
         if self.holds_lease(now) {
             self.lease.lost = false;
@@ -233,7 +233,8 @@ impl Engine {
             return;
         };
         let me = self.config.me;
-        if !side.contains(me) || self.electorate().authority(side) != Authority::NeedsArbiter {
+        if !side.contains(me) || self.electorate().authority(side) != QuorumAuthority::NeedsArbiter
+        {
             return;
         }
         let renewed = |node: NodeId| self.incarnation(node)?.renewed;
@@ -299,7 +300,7 @@ impl Engine {
     /// This node may decide without asking anybody.
     pub(super) fn has_quorum_alone(&self) -> bool {
         let me = NodeSet::only(self.config.me);
-        self.electorate().authority(me) == Authority::HasQuorum
+        self.electorate().authority(me) == QuorumAuthority::HasQuorum
     }
 
     /// When the lease ends; `None` where silence never ends it.
@@ -342,16 +343,16 @@ impl Engine {
     /// votes for them now.
     pub(super) fn may_decide(&self, now: Now, set: NodeSet) -> bool {
         match self.electorate().authority(set) {
-            Authority::HasQuorum => true,
-            Authority::NeedsArbiter => self.has_arbiter_vote(now),
-            Authority::NoQuorum => false,
+            QuorumAuthority::HasQuorum => true,
+            QuorumAuthority::NeedsArbiter => self.has_arbiter_vote(now),
+            QuorumAuthority::NoQuorum => false,
         }
     }
 
     /// Whether the witness or the ping group votes for this node now.
     fn has_arbiter_vote(&self, now: Now) -> bool {
         match self.split_brain_policy() {
-            SplitBrain::Votes(Tie::Arbiter { exclusive: true }) => {
+            SplitBrain::Votes(TieBreaker::Arbiter { exclusive: true }) => {
                 let grant = self.lease.witness_grant;
                 grant.is_some_and(|(sent, _)| now < sent + self.config.timing.lease)
             }

@@ -7,7 +7,7 @@
 use heapless::Deque;
 
 use crate::limits;
-use crate::surface::{Event, Fatal, Reason};
+use crate::surface::{ActionReason, Event, ResetReason};
 use crate::types::{NodeId, Now, PathId, ResourceId};
 use crate::unhashed::Unhashed;
 
@@ -18,8 +18,8 @@ pub(super) enum QueuedEffect {
     Send(PathId),
     Ask,
     Persist,
-    Start(ResourceId, Reason),
-    Stop(ResourceId, Reason),
+    Start(ResourceId, ActionReason),
+    Stop(ResourceId, ActionReason),
     Prepare(ResourceId),
     Announce(ResourceId),
     Gate(ResourceId, Now),
@@ -27,7 +27,7 @@ pub(super) enum QueuedEffect {
     Fence(NodeId),
     QueryPower(NodeId),
     FeedWatchdog,
-    ResetSelf(Fatal),
+    ResetSelf(ResetReason),
     Adopted(u64),
     Log(Event),
 }
@@ -64,7 +64,7 @@ impl Outbox {
     }
 
     /// Queues a reset of this node, once, because it cannot keep its promises.
-    pub(super) fn request_reset(&mut self, fatal: Fatal, resource: Option<ResourceId>) {
+    pub(super) fn request_reset(&mut self, fatal: ResetReason, resource: Option<ResourceId>) {
         if !self.resetting {
             self.resetting = true;
             self.log(Event::Reset { fatal, resource });

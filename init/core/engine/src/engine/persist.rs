@@ -9,11 +9,11 @@ use super::Engine;
 use super::outbox::QueuedEffect;
 use super::replica::StoredVolumes;
 use crate::limits;
-use crate::operator::{Key, ONCE, Register};
-use crate::record::statement::Statement;
+use crate::operator::{CommandRegister, ONCE, RegisterKey};
+use crate::record::statement::VolumeStatement;
 use crate::schedule::Timer;
 use crate::surface::{DiskFailure, Event};
-use crate::table::{Block, Disk, Table, Unreadable};
+use crate::table::{Block, DiskStatus, StoredTable, TableError};
 use crate::types::{NodeId, Now};
 
 #[derive(Clone, Debug, Hash)]
@@ -88,11 +88,11 @@ impl StatePartition {
     }
 
     /// The state of the disk for this node's heartbeats.
-    pub(super) fn disk(&self) -> Disk {
+    pub(super) fn disk(&self) -> DiskStatus {
         match self.state {
-            PartitionState::NotConfigured | PartitionState::Absent => Disk::None,
-            PartitionState::Unread | PartitionState::Failing { .. } => Disk::Failing,
-            PartitionState::Working => Disk::Holds(self.on_disk),
+            PartitionState::NotConfigured | PartitionState::Absent => DiskStatus::None,
+            PartitionState::Unread | PartitionState::Failing { .. } => DiskStatus::Failing,
+            PartitionState::Working => DiskStatus::Holds(self.on_disk),
         }
     }
 }
@@ -160,35 +160,35 @@ impl Engine {
     }
 
     /// The state of a node's disk, as far as heard.
-    fn disk_of(&self, node: NodeId) -> Disk {
+    fn disk_of(&self, node: NodeId) -> DiskStatus {
         if node == self.config.me {
             return self.partition.disk();
         }
         let incarnation = self.live_incarnation(node);
-        incarnation.map_or(Disk::None, |incarnation| incarnation.reported.disk)
+        incarnation.map_or(DiskStatus::None, |incarnation| incarnation.reported.disk)
     }
 
     /// Whether a node's disk works, so that it will store new commands.
     pub fn has_working_disk(&self, node: NodeId) -> bool {
-        matches!(self.disk_of(node), Disk::Holds(_))
+        matches!(self.disk_of(node), DiskStatus::Holds(_))
     }
 
     /// Whether a node's disk holds all commands that are known here, so that they outlive a loss of
     /// power. `None` if the file gives the node no partition, or the node is not heard.
     pub fn keeps(&self, node: NodeId) -> Option<bool> {
         match self.disk_of(node) {
-            Disk::None => None,
-            Disk::Failing => Some(false),
-            Disk::Holds(digest) => Some(digest == self.registers.digest()),
+            DiskStatus::None => None,
+            DiskStatus::Failing => Some(false),
+            DiskStatus::Holds(digest) => Some(digest == self.registers.digest()),
         }
     }
 
     /// Restores settings and volume state from the newer readable slot, and logs damage.
-    fn restore_from_slots(&mut self, slots: [Result<Table, Unreadable>; 2]) {
+    fn restore_from_slots(&mut self, slots: [Result<StoredTable, TableError>; 2]) {
         let any_slot_is = |why| slots.iter().any(|slot| *slot == Err(why));
-        let damaged = any_slot_is(Unreadable::Torn) || any_slot_is(Unreadable::NotOurs);
+        let damaged = any_slot_is(TableError::Torn) || any_slot_is(TableError::NotOurs);
         let ours = damaged || slots.iter().any(Result::is_ok);
-        if any_slot_is(Unreadable::Foreign) && !ours {
+        if any_slot_is(TableError::Foreign) && !ours {
             self.restore_volumes(None);
             return self.note_disk_failure(DiskFailure::Foreign, OldTable::Unread);
         }
@@ -196,8 +196,10 @@ impl Engine {
         self.restore_volumes(Some(table.as_ref().map_or(&[], |table| &table.registers)));
         match &table {
             Some(table) => {
-                let settings =
-                    table.registers.iter().filter(|register| Statement::decode(register).is_none());
+                let settings = table
+                    .registers
+                    .iter()
+                    .filter(|register| VolumeStatement::decode(register).is_none());
                 self.partition.serial = self.partition.serial.max(table.serial);
                 self.restore_settings(&table.registers);
                 self.outbox.log(Event::Restored {
@@ -220,24 +222,24 @@ impl Engine {
 
     /// Merges the commands from the disk, whenever they arrive. Commands made here since boot are
     /// newer, although their stamps have a small epoch.
-    fn restore_settings(&mut self, registers: &[Register]) {
+    fn restore_settings(&mut self, registers: &[CommandRegister]) {
         let since_boot = self.registers.written_here();
         let foreign = self.view().is_some();
         let mut has_changed = false;
         for register in registers {
             self.views.observe_epoch(register.stamp.epoch);
             // A node boots with the file of its image, whatever ran before.
-            if register.key == Key::File {
+            if register.key == RegisterKey::File {
                 // A resize brings its files in images.
                 if ![0, self.active_file_mark()].contains(&register.value)
-                    && self.config.smaller.is_none()
+                    && self.config.split_brain_without_last.is_none()
                 {
                     self.outbox.log(Event::ImageFile);
                 }
                 continue;
             }
             // A one-time move ends with the tenure that it asked for.
-            let once = matches!(register.key, Key::Prefer(_)) && register.value & ONCE != 0;
+            let once = matches!(register.key, RegisterKey::Prefer(_)) && register.value & ONCE != 0;
             has_changed |= !once && self.registers.merge(*register, foreign);
         }
         for setting in since_boot {

@@ -8,38 +8,40 @@ use super::Engine;
 use crate::claims::TenureState;
 use crate::codec::{Assignment, SenderState};
 use crate::config::{Affinity, Failback};
-use crate::group::Damping;
+use crate::group::MoveDamping;
 use crate::limits;
-use crate::placement::{self, Nodes, Placed, PlacementInput, Reasons, State, Step};
+use crate::placement::{
+    self, GroupInput, NodeStates, PlacementChange, PlacementInput, PlacementResult, Reasons,
+};
 use crate::schedule::Timer;
-use crate::surface::{Cause, Event, MemberState, Phase};
+use crate::surface::{AssignmentCause, Event, GroupPhase, MemberState};
 use crate::types::{GroupId, NodeId, NodeSet, Now};
 use crate::unhashed::Unhashed;
 use heapless::Vec;
 
 /// The state of each group of the file.
-type States = Vec<State, { limits::GROUPS }>;
+type States = Vec<GroupInput, { limits::GROUPS }>;
 
 /// The plan's line for each group of the file.
 pub(super) type PlanLines = Vec<Option<Assignment>, { limits::GROUPS }>;
 
 /// Where the coordinator wants each group, under the present view.
 #[derive(Clone, Debug, Hash)]
-pub(super) struct Plan {
+pub(super) struct PlacementPlan {
     pub(super) version: u32,
     pub(super) lines: PlanLines,
     /// The input for which placement last confirmed these lines. Most heartbeats do not change it.
-    confirmed: Unhashed<Option<(Nodes, States)>>,
+    confirmed: Unhashed<Option<(NodeStates, States)>>,
 }
 
-impl Plan {
-    pub(super) fn new(version: u32, lines: PlanLines) -> Plan {
-        Plan { version, lines, confirmed: Unhashed(None) }
+impl PlacementPlan {
+    pub(super) fn new(version: u32, lines: PlanLines) -> PlacementPlan {
+        PlacementPlan { version, lines, confirmed: Unhashed(None) }
     }
 
     /// A plan that has no line for any of so many groups.
-    pub(super) fn empty(groups: usize) -> Plan {
-        Plan::new(0, core::iter::repeat_n(None, groups).collect())
+    pub(super) fn empty(groups: usize) -> PlacementPlan {
+        PlacementPlan::new(0, core::iter::repeat_n(None, groups).collect())
     }
 
     /// The nodes that should run a group.
@@ -128,8 +130,8 @@ impl Engine {
     /// The complete input for placement.
     pub(super) fn placement_input<'a>(
         &'a self,
-        nodes: Nodes,
-        states: &'a [State],
+        nodes: NodeStates,
+        states: &'a [GroupInput],
     ) -> PlacementInput<'a> {
         PlacementInput {
             groups: &self.config.groups,
@@ -146,16 +148,16 @@ impl Engine {
         &mut self,
         now: Now,
         group: GroupId,
-        placed: Placed,
+        placed: PlacementResult,
         line: Assignment,
         reasons: Reasons,
     ) {
         let before = self.plan.lines[group.index()];
         let moved = before.is_none_or(|before| before.nodes != line.nodes);
-        if moved && matches!(placed.step, Step::Go(..)) {
+        if moved && matches!(placed.step, PlacementChange::Go(..)) {
             self.outbox.log(Event::Plan { group, to: line.nodes, cause: line.cause, reasons });
         }
-        let unplaced = matches!(placed.step, Step::Keep | Step::Nowhere)
+        let unplaced = matches!(placed.step, PlacementChange::Keep | PlacementChange::Nowhere)
             && !self.first_promotion_must_wait(group)
             && !self.is_connecting(now, group);
         let known = core::mem::replace(&mut self.groups[group.index()].unplaced, unplaced);
@@ -187,14 +189,15 @@ impl Engine {
     /// Installs a plan, and updates each group's damping and the state of its requested move.
     fn follow_plan(&mut self, now: Now, version: u32, lines: PlanLines) {
         for (n, line) in lines.iter().enumerate() {
-            let is_for_reachability = line.is_some_and(|line| line.cause == Cause::Health);
+            let is_for_reachability =
+                line.is_some_and(|line| line.cause == AssignmentCause::Health);
             if is_for_reachability && self.plan.lines[n] != *line {
                 let recent =
                     self.groups[n].damping.filter(|last| now < last.since + last.lasts * 2);
                 let doubled = recent.map(|last| limits::DAMPING_LONGEST.min(last.lasts * 2));
                 let first = limits::DAMPING * self.config.timing.deadtime;
                 let lasts = first.max(doubled.unwrap_or_default());
-                self.groups[n].damping = Some(Damping { since: now, lasts });
+                self.groups[n].damping = Some(MoveDamping { since: now, lasts });
             }
             let preference = self.registers.prefer(GroupId::from_index(n));
             let Some(preference) = preference else { continue };
@@ -209,19 +212,19 @@ impl Engine {
                 self.groups[n].abandoned_epoch = preference.epoch;
             }
         }
-        self.plan = Plan::new(version, lines);
+        self.plan = PlacementPlan::new(version, lines);
         self.note_change();
     }
 
     /// The nodes as placement would see them from here. The coordinator places by this; any other
     /// member would do the same.
-    pub fn placement_nodes(&self, now: Now) -> Nodes {
+    pub fn placement_nodes(&self, now: Now) -> NodeStates {
         let members = self.members();
         self.survey_nodes(now, members, &mut |_| {})
     }
 
     /// A group as placement would see it from here.
-    pub fn placement_state(&self, now: Now, group: GroupId) -> State {
+    pub fn placement_state(&self, now: Now, group: GroupId) -> GroupInput {
         let members = self.members();
         self.group_input(now, group, members, &mut |_| {})
     }
@@ -233,9 +236,10 @@ impl Engine {
         now: Now,
         members: NodeSet,
         wake: &mut impl FnMut(Now),
-    ) -> Nodes {
+    ) -> NodeStates {
         let timing = self.config.timing;
-        let mut survey = Nodes { members, frozen: self.has_mixed_files(), ..Nodes::default() };
+        let mut survey =
+            NodeStates { members, frozen: self.has_mixed_files(), ..NodeStates::default() };
         let quarantined = self.quarantined_members(members);
         let steady = limits::STEADY.max(limits::DAMPING * timing.deadtime);
         for node in members.iter() {
@@ -299,7 +303,7 @@ impl Engine {
         group: GroupId,
         members: NodeSet,
         wake: &mut impl FnMut(Now),
-    ) -> State {
+    ) -> GroupInput {
         let n = group.index();
         let damped_until = self.groups[n].damping.map(|damping| damping.since + damping.lasts);
         let damped_until = damped_until.max(self.switch_settles_at(group, members));
@@ -319,7 +323,7 @@ impl Engine {
         let holds = |node: &NodeId| {
             if clone {
                 let phase = self.phase_on(*node, group);
-                return matches!(phase, Phase::Starting | Phase::Running);
+                return matches!(phase, GroupPhase::Starting | GroupPhase::Running);
             }
             let hold = if *node == me {
                 own.claim.hold
@@ -328,7 +332,7 @@ impl Engine {
             };
             hold == TenureState::Holding
         };
-        let runs = |node: &NodeId| clone && self.phase_on(*node, group) == Phase::Running;
+        let runs = |node: &NodeId| clone && self.phase_on(*node, group) == GroupPhase::Running;
         let tenure = own.claim.tenure.max(own.known.iter().copied().max().unwrap_or(0));
         let planned = self.plan.lines[n].map_or(NodeSet::EMPTY, |line| line.nodes);
         let prefer = self.registers.prefer(group).and_then(|preference| {
@@ -344,7 +348,7 @@ impl Engine {
         };
         // A group that cannot be stopped stays where it is, whatever the plan was.
         let stuck = if clone { None } else { self.blocked_on(group).map(NodeSet::only) };
-        State {
+        GroupInput {
             known: members.iter().filter(has_group).collect(),
             banned: members.iter().filter(banned).collect(),
             unhealthy: members.iter().filter(unhealthy).collect(),
@@ -404,11 +408,13 @@ impl Engine {
 }
 
 /// A plan's line for the result of placement. A group that stays keeps its cause.
-fn assigned(placed: Placed, before: Option<Assignment>) -> Assignment {
+fn assigned(placed: PlacementResult, before: Option<Assignment>) -> Assignment {
     let cause = match placed.step {
-        Step::Go(cause) => cause,
-        Step::Stay | Step::Keep => before.map_or(Cause::Failover, |line| line.cause),
-        Step::Nowhere => Cause::Move,
+        PlacementChange::Go(cause) => cause,
+        PlacementChange::Stay | PlacementChange::Keep => {
+            before.map_or(AssignmentCause::Failover, |line| line.cause)
+        }
+        PlacementChange::Nowhere => AssignmentCause::Move,
     };
     Assignment { nodes: placed.nodes, cause }
 }

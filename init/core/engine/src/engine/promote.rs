@@ -9,7 +9,7 @@ use super::Engine;
 use super::outbox::QueuedEffect;
 use crate::group::ResourceState;
 use crate::limits;
-use crate::surface::{Phase, Reason};
+use crate::surface::{ActionReason, GroupPhase};
 use crate::types::{GroupId, NodeId, NodeSet, Now, ResourceId};
 
 impl Engine {
@@ -52,7 +52,7 @@ impl Engine {
     pub(super) fn own_promotion_score(&self, id: GroupId) -> Option<i16> {
         let (clone, instance) = self.config.promoted(id)?;
         let is_running = self.resources[instance.index()] == ResourceState::Running
-            && self.groups[clone.index()].phase == Phase::Running;
+            && self.groups[clone.index()].phase == GroupPhase::Running;
         let score = self.groups[id.index()].promotion;
         (is_running && score >= 0).then_some(score)
     }
@@ -124,10 +124,10 @@ impl Engine {
         }
         let planned = self.plan.nodes(clone);
         let begins = |node: NodeId| match self.phase_on(node, clone) {
-            Phase::Starting => true,
+            GroupPhase::Starting => true,
             // It does not follow this plan yet. One that does may wait for ever.
-            Phase::Idle => !self.follows_plan(node),
-            Phase::Running | Phase::Stopping | Phase::Blocked => false,
+            GroupPhase::Idle => !self.follows_plan(node),
+            GroupPhase::Running | GroupPhase::Stopping | GroupPhase::Blocked => false,
         };
         planned.is_empty() || planned.iter().any(begins)
     }
@@ -143,7 +143,7 @@ impl Engine {
     pub(super) fn make_demotion_urgent(&mut self, resource: ResourceId) {
         let stopping = matches!(self.resources[resource.index()], ResourceState::Stopping { .. });
         if stopping && self.is_role(resource) {
-            self.outbox.push(QueuedEffect::Stop(resource, Reason::Yield));
+            self.outbox.push(QueuedEffect::Stop(resource, ActionReason::Yield));
         }
     }
 
@@ -167,12 +167,13 @@ impl Engine {
         let Some(id) = self.group_of(role) else {
             return;
         };
-        let active = matches!(self.groups[id.index()].phase, Phase::Starting | Phase::Running);
+        let active =
+            matches!(self.groups[id.index()].phase, GroupPhase::Starting | GroupPhase::Running);
         if active {
             self.count_failure(now, id, role);
         }
         if active && !self.is_pinned(id) {
-            self.stop_group(now, id, Reason::Failover);
+            self.stop_group(now, id, ActionReason::Failover);
             self.advance_group(now, id);
         }
     }

@@ -7,7 +7,7 @@
 
 use super::Engine;
 use super::detect::CrashCount;
-use crate::operator::Key;
+use crate::operator::RegisterKey;
 use crate::surface::Event;
 use crate::types::{NodeId, Now};
 
@@ -27,7 +27,7 @@ impl Engine {
         };
         let count = exits.count;
         if self.is_coordinator() && count >= rule.exits && !self.registers.quarantined(node) {
-            self.write_setting(Key::Quarantine(node), 1);
+            self.write_setting(RegisterKey::Quarantine(node), 1);
             self.outbox.log(Event::Quarantined { node, exits: count });
         }
     }

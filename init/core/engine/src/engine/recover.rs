@@ -9,7 +9,7 @@
 
 use super::Engine;
 use crate::group::{BanCause, ResourceState};
-use crate::surface::{Event, Phase, Reason};
+use crate::surface::{ActionReason, Event, GroupPhase};
 use crate::types::{GroupId, Now, ResourceId};
 
 /// How a failed start became known.
@@ -55,14 +55,15 @@ impl Engine {
         } else {
             self.count_failure(now, id, resource);
         }
-        let active = matches!(self.groups[id.index()].phase, Phase::Starting | Phase::Running);
+        let active =
+            matches!(self.groups[id.index()].phase, GroupPhase::Starting | GroupPhase::Running);
         if active && self.groups[id.index()].banned_until.is_some() {
-            self.stop_group(now, id, Reason::Failover);
+            self.stop_group(now, id, ActionReason::Failover);
             self.advance_group(now, id);
         } else if active {
             let group = &mut self.groups[id.index()];
-            group.phase = Phase::Starting;
-            group.reason = Reason::Recover;
+            group.phase = GroupPhase::Starting;
+            group.reason = ActionReason::Recover;
             self.restart_from(now, id, self.position_in_group(id, resource));
             self.advance_group(now, id);
         }
@@ -78,16 +79,16 @@ impl Engine {
     fn restart_from(&mut self, now: Now, id: GroupId, at: usize) {
         let phase = self.groups[id.index()].phase;
         let has_nothing_to_stop = self.last_to_stop(id, at).is_none();
-        if has_nothing_to_stop || !matches!(phase, Phase::Starting | Phase::Running) {
+        if has_nothing_to_stop || !matches!(phase, GroupPhase::Starting | GroupPhase::Running) {
             return;
         }
         let group = &mut self.groups[id.index()];
         let earlier =
             group.restart_at_member.map_or(at, |restart_at_member| restart_at_member.min(at));
         group.restart_at_member = Some(earlier);
-        group.phase = Phase::Starting;
+        group.phase = GroupPhase::Starting;
         group.since = now;
-        group.reason = Reason::Recover;
+        group.reason = ActionReason::Recover;
         self.note_change();
     }
 
@@ -98,7 +99,7 @@ impl Engine {
         };
         let next = self.last_to_stop(id, at);
         match next {
-            Some(resource) => self.stop_resource(now, resource, Reason::Recover),
+            Some(resource) => self.stop_resource(now, resource, ActionReason::Recover),
             None => self.groups[id.index()].restart_at_member = None,
         }
         next.is_some()

@@ -30,7 +30,8 @@ use crate::group::ResourceState;
 use crate::record::Arbiter;
 use crate::schedule::Timer;
 use crate::surface::{
-    Event, Fatal, MemberState, Phase, Reason, ReplicaRisk, ReplicaState, ReplicaStatus,
+    ActionReason, Event, GroupPhase, MemberState, ReplicaRisk, ReplicaState, ReplicaStatus,
+    ResetReason,
 };
 use crate::types::{GroupId, NodeId, NodeSet, Now, ResourceId};
 use crate::{limits, operator, timing};
@@ -144,7 +145,7 @@ impl Engine {
             };
             // Before any heartbeat ends the partner's right: it takes over as from a dead node.
             if in_use && status.state == ReplicaState::Unusable {
-                self.outbox.request_reset(Fatal::DiskLost, Some(resource));
+                self.outbox.request_reset(ResetReason::DiskLost, Some(resource));
             }
         }
         self.finish_input(now);
@@ -446,8 +447,11 @@ impl Engine {
     fn handle_frozen_replica(&mut self, now: Now, n: usize, id: GroupId, partner: NodeId) {
         let replica = self.replicas[n];
         let is_hopeless = replica.own.asks && self.is_replica_outdated(id);
-        if is_hopeless && !replica.is_mounted && self.groups[id.index()].phase == Phase::Starting {
-            self.stop_group(now, id, Reason::Failover);
+        if is_hopeless
+            && !replica.is_mounted
+            && self.groups[id.index()].phase == GroupPhase::Starting
+        {
+            self.stop_group(now, id, ActionReason::Failover);
             // Each attempt freezes a partner that is still the primary. It needs time to unmount.
             self.replicas[n].retry_at = now + 2 * limits::FREEZE_NOTICED;
         }
@@ -455,7 +459,7 @@ impl Engine {
         let is_frozen = replica.own.asks && replica.is_mounted;
         // Until the partner runs the group, the replicas may reconnect and let the unmount finish.
         let is_overtaken =
-            self.is_last_holder(partner, id) && self.phase_on(partner, id) == Phase::Running;
+            self.is_last_holder(partner, id) && self.phase_on(partner, id) == GroupPhase::Running;
         // A mount that had the connection when it began cannot be given up either.
         let blocks = is_hopeless
             && self.live_incarnation(partner).is_some()
@@ -463,7 +467,7 @@ impl Engine {
         let since = blocks.then(|| replica.blocks_since.unwrap_or(now));
         self.replicas[n].blocks_since = since;
         if (is_frozen && is_overtaken) || since.is_some_and(|at| now >= at + limits::RECONNECT) {
-            self.outbox.request_reset(Fatal::VolumeFrozen, Some(replica.resource));
+            self.outbox.request_reset(ResetReason::VolumeFrozen, Some(replica.resource));
         }
     }
 

@@ -7,12 +7,12 @@ use super::Engine;
 use crate::engine::recover::StartFailure;
 use crate::group::{BanCause, ResourceState};
 use crate::limits;
-use crate::surface::{Event, Phase, Report};
+use crate::surface::{Event, GroupPhase, ResourceReport};
 use crate::types::{GroupId, Now, ResourceId};
 
 impl Engine {
     /// Takes a report about a resource. Unknown ids are ignored.
-    pub fn handle_report(&mut self, now: Now, resource: ResourceId, report: Report) {
+    pub fn handle_report(&mut self, now: Now, resource: ResourceId, report: ResourceReport) {
         self.begin_input(now);
         if resource.index() < self.config.resources.len() {
             self.apply_report(now, resource, report);
@@ -21,52 +21,57 @@ impl Engine {
     }
 
     /// Changes a resource's state by a report, and handles the consequences for its group.
-    fn apply_report(&mut self, now: Now, resource: ResourceId, report: Report) {
+    fn apply_report(&mut self, now: Now, resource: ResourceId, report: ResourceReport) {
         let n = resource.index();
         match (self.resources[n], report) {
-            (_, Report::StopFailed) => self.handle_stop_failure(now, resource),
-            (ResourceState::Stuck, Report::Stopped) => {
+            (_, ResourceReport::StopFailed) => self.handle_stop_failure(now, resource),
+            (ResourceState::Stuck, ResourceReport::Stopped) => {
                 self.handle_stuck_resource_stopped(now, resource);
             }
-            (ResourceState::Stopping { .. }, Report::Stopped) => {
+            (ResourceState::Stopping { .. }, ResourceReport::Stopped) => {
                 self.resources[n] = ResourceState::Idle;
             }
-            (ResourceState::Starting { .. } | ResourceState::Running, Report::Obstructed) => {
+            (
+                ResourceState::Starting { .. } | ResourceState::Running,
+                ResourceReport::Obstructed,
+            ) => {
                 let starting = self.resources[n] != ResourceState::Running;
                 self.resources[n] = ResourceState::Blocked;
                 self.outbox.log(Event::Obstructed { resource });
                 if let Some(group) = self.group_of(resource) {
                     let own = &mut self.groups[group.index()];
                     // An address that is added to a running group waits alone.
-                    if own.phase == Phase::Running && starting {
+                    if own.phase == GroupPhase::Running && starting {
                         return;
                     }
-                    if own.phase == Phase::Running {
-                        own.phase = Phase::Starting;
+                    if own.phase == GroupPhase::Running {
+                        own.phase = GroupPhase::Starting;
                         own.since = now;
                     }
                     self.ban_for_address_conflict(group);
                 }
             }
-            (_, Report::Obstructed) => self.outbox.log(Event::Obstructed { resource }),
-            (_, Report::Cleared) => self.shorten_address_ban(now, resource),
-            (ResourceState::Starting { .. }, Report::Started) => {
+            (_, ResourceReport::Obstructed) => self.outbox.log(Event::Obstructed { resource }),
+            (_, ResourceReport::Cleared) => self.shorten_address_ban(now, resource),
+            (ResourceState::Starting { .. }, ResourceReport::Started) => {
                 self.resources[n] = ResourceState::Running;
             }
-            (ResourceState::Blocked, Report::Started) => {
+            (ResourceState::Blocked, ResourceReport::Started) => {
                 self.resources[n] = ResourceState::Running;
                 if let Some(group) = self.group_of(resource) {
                     self.unban(group);
                 }
             }
-            (ResourceState::Failed, Report::Started | Report::Recovered) => {
+            (ResourceState::Failed, ResourceReport::Started | ResourceReport::Recovered) => {
                 self.resources[n] = ResourceState::Running;
                 self.outbox.log(Event::Recovered { resource });
             }
             // The answer to an older request, or a report without a change.
             (ResourceState::Idle | ResourceState::Stopping { .. } | ResourceState::Stuck, _)
-            | (_, Report::Started | Report::Recovered) => {}
-            (_, Report::StartFailed | Report::Stopped) if self.is_role(resource) => {
+            | (_, ResourceReport::Started | ResourceReport::Recovered) => {}
+            (_, ResourceReport::StartFailed | ResourceReport::Stopped)
+                if self.is_role(resource) =>
+            {
                 let pinned = self.group_of(resource).is_some_and(|id| self.is_pinned(id));
                 // An unmanaged group goes on without the role until it is managed again.
                 self.resources[n] =
@@ -74,7 +79,7 @@ impl Engine {
                 self.lose_role(now, resource);
             }
             // It may need the member before it, which must not be stopped for that.
-            (ResourceState::Starting { .. }, Report::StartFailed)
+            (ResourceState::Starting { .. }, ResourceReport::StartFailed)
                 if let Some(id) = self.group_of(resource)
                     && self.may_start_early(id, resource)
                     && !self.is_pinned(id) =>
@@ -84,17 +89,17 @@ impl Engine {
                 self.groups[id.index()].starts_in_order = true;
             }
             // The resource is down without a request, and its supervisor does not restart it.
-            (_, Report::StartFailed | Report::Stopped) => {
+            (_, ResourceReport::StartFailed | ResourceReport::Stopped) => {
                 self.handle_start_failure(now, resource, StartFailure::Reported);
             }
-            (_, Report::Restarting) => self.resources[n] = ResourceState::Failed,
-            (_, Report::Deposed) => {
+            (_, ResourceReport::Restarting) => self.resources[n] = ResourceState::Failed,
+            (_, ResourceReport::Deposed) => {
                 self.resources[n] = ResourceState::Failed;
                 if let Some(group) = self.group_of(resource) {
                     self.restart_members_after(now, group, resource);
                 }
             }
-            (_, Report::Failed) => {
+            (_, ResourceReport::Failed) => {
                 self.resources[n] = ResourceState::Failed;
                 if let Some(group) = self.group_of(resource) {
                     self.count_failure(now, group, resource);
@@ -115,7 +120,7 @@ impl Engine {
             group.failed_at = now;
         }
         let failures = group.failures;
-        let active = matches!(group.phase, Phase::Starting | Phase::Running);
+        let active = matches!(group.phase, GroupPhase::Starting | GroupPhase::Running);
         self.outbox.log(Event::Failed { resource, failures, threshold });
         if is_counted && threshold > 0 && failures >= threshold && active {
             self.ban(now, id);

@@ -1,7 +1,7 @@
 //! Adds or removes the last node while the cluster runs.
 //!
 //! In between, the nodes run a *transitional* file: the larger cluster's, with the smaller one's
-//! policy in [`Config::smaller`]. They count votes in one of two ways:
+//! policy in [`Config::split_brain_without_last`]. They count votes in one of two ways:
 //!
 //! - *small*, exactly like nodes with the smaller file, so that they can be rebooted in turn;
 //! - *full*, like the larger file, but without admitting the last node. Each such quorum is a small
@@ -39,7 +39,7 @@ impl ClusterSize {
         ClusterSize {
             count: VoteCounting::Full,
             full: config.terms(nodes, config.split_brain),
-            small: config.smaller.map(|rule| config.terms(nodes - 1, rule)),
+            small: config.split_brain_without_last.map(|rule| config.terms(nodes - 1, rule)),
         }
     }
 
@@ -69,14 +69,16 @@ impl Engine {
     /// The split-brain policy in force: the smaller cluster's while this node counts small.
     pub(super) fn split_brain_policy(&self) -> SplitBrain {
         self.config
-            .smaller
+            .split_brain_without_last
             .filter(|_| self.size.count == VoteCounting::Small)
             .unwrap_or(self.config.split_brain)
     }
 
     /// The node that is being added or removed.
     fn node_in_transit(&self) -> Option<NodeId> {
-        self.config.smaller.map(|_| NodeId::from_index(self.config.nodes.len() - 1))
+        self.config
+            .split_brain_without_last
+            .map(|_| NodeId::from_index(self.config.nodes.len() - 1))
     }
 
     /// Whether `node` is being added or removed and takes no part at present: this node counts

@@ -10,11 +10,11 @@
 
 use super::Engine;
 use super::desired_state::DesiredState;
-use crate::claims::Claim;
+use crate::claims::TenureClaim;
 use crate::group::{self, ResourceState};
 use crate::limits;
 use crate::schedule::Timer;
-use crate::surface::{MemberState, Phase};
+use crate::surface::{GroupPhase, MemberState};
 use crate::types::{GroupId, NodeId, Now, ResourceId};
 
 impl Engine {
@@ -31,8 +31,9 @@ impl Engine {
         let minimum = volume.map_or(Now::ZERO, |_| limits::FREEZE_NOTICED);
         let group = &mut self.groups[id.index()];
         group.is_interrupted = true;
-        group.suspended_until = (is_light && self.gates.works && group.phase == Phase::Running)
-            .then(|| now + minimum.max(limits::SUSPENSION * config.timing.deadtime));
+        group.suspended_until =
+            (is_light && self.gates.works && group.phase == GroupPhase::Running)
+                .then(|| now + minimum.max(limits::SUSPENSION * config.timing.deadtime));
     }
 
     /// Ends a group's suspension if it has timed out, or the group can no longer resume here. The
@@ -67,7 +68,7 @@ impl Engine {
             self.resources[resource.index()] == ResourceState::Idle
                 || Some(resource) == self.data_resource(id)
         };
-        group.phase == Phase::Idle
+        group.phase == GroupPhase::Idle
             || (group.suspended_until.is_some()
                 && group::exclusive_resources(&self.config, &self.config.groups[id.index()])
                     .all(is_down)
@@ -91,7 +92,7 @@ impl Engine {
 
     /// The claim of `node` on a group. For another node this is the claim that it reports, or an
     /// empty claim if it is silent.
-    pub(super) fn claim_of(&self, node: NodeId, id: GroupId) -> Claim {
+    pub(super) fn claim_of(&self, node: NodeId, id: GroupId) -> TenureClaim {
         if node == self.config.me {
             self.groups[id.index()].claim
         } else {

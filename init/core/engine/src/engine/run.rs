@@ -7,15 +7,17 @@
 use super::Engine;
 use super::desired_state::DesiredState;
 use super::outbox::QueuedEffect;
-use crate::claims::{self, Claim, ClaimVerdict, TenureState};
+use crate::claims::{self, ClaimVerdict, TenureClaim, TenureState};
 use crate::codec::SenderState;
-use crate::config::{SplitBrain, Tie};
+use crate::config::{SplitBrain, TieBreaker};
 use crate::engine::recover::StartFailure;
 use crate::group::{self, ResourceState};
 use crate::limits;
-use crate::membership::Authority;
+use crate::membership::QuorumAuthority;
 use crate::schedule::Timer;
-use crate::surface::{Cause, Event, Fatal, Gone, MemberState, Phase, Reason, View};
+use crate::surface::{
+    ActionReason, AssignmentCause, Event, GroupPhase, MemberState, ReleaseProof, ResetReason, View,
+};
 use crate::types::{GroupId, NodeId, Now, ResourceId};
 
 impl Engine {
@@ -37,7 +39,7 @@ impl Engine {
                 {
                     self.start_group(now, group, cause);
                 }
-                (DesiredState::Stop(reason), Phase::Starting | Phase::Running) => {
+                (DesiredState::Stop(reason), GroupPhase::Starting | GroupPhase::Running) => {
                     if self.must_stop_for_new_file(group) {
                         self.outbox.log(Event::Parts { group });
                     }
@@ -48,11 +50,11 @@ impl Engine {
                     self.groups[n].is_interrupted &= self.plan.nodes(group).is_empty()
                         && !self.registers.standby(self.config.me);
                 }
-                (DesiredState::Yield, Phase::Starting | Phase::Running) => {
+                (DesiredState::Yield, GroupPhase::Starting | GroupPhase::Running) => {
                     self.mark_interrupted(now, group);
                     self.give_way(now, group);
                 }
-                (DesiredState::Yield, Phase::Stopping | Phase::Blocked) => {
+                (DesiredState::Yield, GroupPhase::Stopping | GroupPhase::Blocked) => {
                     self.give_way(now, group);
                 }
                 _ => {}
@@ -68,7 +70,7 @@ impl Engine {
 
     /// Logs when this node's watchdog no longer keeps the bound of a guarded group.
     fn update_unguarded(&mut self, id: GroupId) {
-        let unguarded = self.role() == MemberState::Member && self.is_unguarded(id);
+        let unguarded = self.role() == MemberState::Member && self.lacks_required_watchdog(id);
         if unguarded != self.groups[id.index()].unguarded {
             self.groups[id.index()].unguarded = unguarded;
             if unguarded {
@@ -89,7 +91,7 @@ impl Engine {
             match claims::judge(&ours, self.config.me, &theirs, peer) {
                 // Another node holds the group already, so there is no time for an orderly stop.
                 ClaimVerdict::NoConflict
-                    if self.groups[id.index()].phase == Phase::Stopping
+                    if self.groups[id.index()].phase == GroupPhase::Stopping
                         && theirs.hold == TenureState::Holding
                         && ours.over != Some((theirs.tenure, peer)) =>
                 {
@@ -189,12 +191,13 @@ impl Engine {
     /// Proof beyond silence that a node holds nothing. It is valid for W only, of its file or this
     /// node's: after its hold-back, a new incarnation may decide for itself. Where nodes are
     /// fenced, it would have to switch this one off first.
-    pub(super) fn proof_gone(&self, now: Now, node: NodeId) -> Option<Gone> {
+    pub(super) fn proof_gone(&self, now: Now, node: NodeId) -> Option<ReleaseProof> {
         let (gone, at) = self.grants.absent[node.index()].gone?;
         let incarnation = self.incarnation(node);
         let theirs =
             incarnation.map_or(self.grants.longest, |incarnation| incarnation.reported.bound);
-        let is_permanent = self.uses_fencing() || matches!(gone, Gone::DeclaredDead | Gone::Fenced);
+        let is_permanent = self.uses_fencing()
+            || matches!(gone, ReleaseProof::DeclaredDead | ReleaseProof::Fenced);
         (is_permanent || now < at + self.grants.longest.min(theirs)).then_some(gone)
     }
 
@@ -205,7 +208,7 @@ impl Engine {
         let members = self.members();
         let voted = self.counts_votes()
             && (self.witness.is_some()
-                || self.electorate().authority(members) == Authority::HasQuorum);
+                || self.electorate().authority(members) == QuorumAuthority::HasQuorum);
         self.peer_report(node).is_some_and(|reported| {
             let apart = reported.view.is_some() && reported.standing == SenderState::Member;
             // The views cannot merge while it misses a member of this one. If all of its own
@@ -232,7 +235,8 @@ impl Engine {
     /// Whether a part of the cluster can be outvoted. Not in a pair with an arbiter, where both
     /// halves have equal votes.
     pub(super) fn counts_votes(&self) -> bool {
-        let arbiter = matches!(self.split_brain_policy(), SplitBrain::Votes(Tie::Arbiter { .. }));
+        let arbiter =
+            matches!(self.split_brain_policy(), SplitBrain::Votes(TieBreaker::Arbiter { .. }));
         let pair = arbiter && self.node_count() == 2;
         !self.policy_needs_no_quorum() && !pair
     }
@@ -246,15 +250,15 @@ impl Engine {
     pub(super) fn policy_allows_one_side_only(&self) -> bool {
         !matches!(
             self.split_brain_policy(),
-            SplitBrain::Accept | SplitBrain::Votes(Tie::Arbiter { exclusive: false })
+            SplitBrain::Accept | SplitBrain::Votes(TieBreaker::Arbiter { exclusive: false })
         )
     }
 
     /// Begins a new tenure and starts the group. An instance of a clone has no tenure.
-    pub(super) fn start_group(&mut self, now: Now, id: GroupId, cause: Cause) {
+    pub(super) fn start_group(&mut self, now: Now, id: GroupId, cause: AssignmentCause) {
         let reason = cause.reason();
         let group = &mut self.groups[id.index()];
-        group.phase = Phase::Starting;
+        group.phase = GroupPhase::Starting;
         group.since = now;
         group.reason = reason;
         self.note_change();
@@ -267,7 +271,7 @@ impl Engine {
         let resumes = self.would_resume(id);
         let over = self.groups[id.index()].newest_tenure_of_others(me);
         let group = &mut self.groups[id.index()];
-        group.claim = Claim { hold: TenureState::Holding, tenure: epoch, over };
+        group.claim = TenureClaim { hold: TenureState::Holding, tenure: epoch, over };
         group.yielding = false;
         group.release_by = None;
         group.kept = None;
@@ -282,16 +286,17 @@ impl Engine {
         match over {
             _ if resumes => self.outbox.log(Event::Resumed { group: id, epoch }),
             _ if is_restart => {
-                let reason = if reason == Reason::Failover { Reason::Recover } else { reason };
+                let reason =
+                    if reason == ActionReason::Failover { ActionReason::Recover } else { reason };
                 self.outbox.log(Event::Starting { group: id, epoch, reason });
             }
             Some((_, from)) if !released(from) => {
-                let gone = self.proof_gone(now, from).unwrap_or(Gone::Silent);
+                let gone = self.proof_gone(now, from).unwrap_or(ReleaseProof::Silent);
                 let removed = self.grants.absent[from.index()].evidence;
                 let mut evidence = removed.unwrap_or_else(|| self.evidence(now, from, gone));
                 evidence.gone = gone;
                 evidence.ping = self.ping_age(now);
-                if gone == Gone::Silent && self.live_incarnation(from).is_none() {
+                if gone == ReleaseProof::Silent && self.live_incarnation(from).is_none() {
                     evidence.silent = self.silent(now, from);
                 }
                 self.outbox.log(Event::Takeover { group: id, from, epoch, evidence });
@@ -301,14 +306,14 @@ impl Engine {
     }
 
     /// Stops a group in order.
-    pub(super) fn stop_group(&mut self, now: Now, id: GroupId, reason: Reason) {
+    pub(super) fn stop_group(&mut self, now: Now, id: GroupId, reason: ActionReason) {
         let exclusive = !self.is_clone(id);
         let group = &mut self.groups[id.index()];
         if exclusive && group.claim.may_act() {
             group.claim.hold = TenureState::Releasing;
         }
         group.restart_at_member = None;
-        group.phase = Phase::Stopping;
+        group.phase = GroupPhase::Stopping;
         group.since = now;
         group.reason = reason;
         self.outbox.log(Event::Stopping { group: id, reason });
@@ -320,8 +325,8 @@ impl Engine {
         if self.groups[id.index()].yielding || !self.groups[id.index()].claim.may_act() {
             return;
         }
-        if self.groups[id.index()].phase != Phase::Stopping {
-            self.stop_group(now, id, Reason::Yield);
+        if self.groups[id.index()].phase != GroupPhase::Stopping {
+            self.stop_group(now, id, ActionReason::Yield);
         }
         // A guarded group stops in order. If that is late, the reset ends it in time. The other
         // nodes count from the end of the lease, which may have come while this loop stalled.
@@ -333,12 +338,12 @@ impl Engine {
         };
         let group = &mut self.groups[id.index()];
         group.yielding = true;
-        group.reason = Reason::Yield;
+        group.reason = ActionReason::Yield;
         group.release_by = Some(release_by);
         for resource in self.config.groups[id.index()].members.clone() {
             if self.config.exclusivity(resource).stops_at_once() {
                 self.make_demotion_urgent(resource);
-                self.stop_resource(now, resource, Reason::Yield);
+                self.stop_resource(now, resource, ActionReason::Yield);
             }
         }
     }
@@ -352,7 +357,7 @@ impl Engine {
     }
 
     /// Requests the stop of a resource, unless it is down or already stopping.
-    pub(super) fn stop_resource(&mut self, now: Now, resource: ResourceId, reason: Reason) {
+    pub(super) fn stop_resource(&mut self, now: Now, resource: ResourceId, reason: ActionReason) {
         let member = &mut self.resources[resource.index()];
         if !matches!(
             member,
@@ -369,11 +374,11 @@ impl Engine {
     /// Takes the next step of a start or stop under way.
     pub(super) fn advance_group(&mut self, now: Now, id: GroupId) {
         match self.groups[id.index()].phase {
-            Phase::Starting => self.advance_start(now, id),
-            Phase::Stopping => self.advance_stop(now, id),
-            Phase::Blocked => self.release_if_down(id),
-            Phase::Running => self.start_added_resources(now, id),
-            Phase::Idle => {}
+            GroupPhase::Starting => self.advance_start(now, id),
+            GroupPhase::Stopping => self.advance_stop(now, id),
+            GroupPhase::Blocked => self.release_if_down(id),
+            GroupPhase::Running => self.start_added_resources(now, id),
+            GroupPhase::Idle => {}
         }
     }
 
@@ -387,12 +392,12 @@ impl Engine {
                 && self.holds_lease(now)
                 && !self.is_pinned(id)
             {
-                self.start_resource(now, resource, Reason::Start);
+                self.start_resource(now, resource, ActionReason::Start);
             }
         }
     }
 
-    fn start_resource(&mut self, now: Now, resource: ResourceId, reason: Reason) {
+    fn start_resource(&mut self, now: Now, resource: ResourceId, reason: ActionReason) {
         let by = now + self.config.resources[resource.index()].start_timeout;
         self.resources[resource.index()] = ResourceState::Starting { by };
         self.note_mount(resource);
@@ -442,7 +447,7 @@ impl Engine {
             return;
         }
         let took = now - self.groups[id.index()].since;
-        self.groups[id.index()].phase = Phase::Running;
+        self.groups[id.index()].phase = GroupPhase::Running;
         self.groups[id.index()].since = now;
         self.groups[id.index()].starts_in_order = false;
         self.outbox.log(Event::Started { group: id, took });
@@ -472,7 +477,7 @@ impl Engine {
         }
         if next.is_none() {
             let group = &mut self.groups[id.index()];
-            group.phase = Phase::Idle;
+            group.phase = GroupPhase::Idle;
             group.since = now;
             group.yielding = false;
             self.outbox.log(Event::Stopped { group: id });
@@ -502,7 +507,7 @@ impl Engine {
         if let Some(by) = release_by.filter(|_| !self.is_silenced(id)) {
             self.schedule.set(Timer::Run, by);
             if now >= by {
-                self.outbox.request_reset(Fatal::ReleaseOverdue, None);
+                self.outbox.request_reset(ResetReason::ReleaseOverdue, None);
             }
         }
     }
@@ -564,13 +569,15 @@ impl Engine {
         }
     }
 
-    /// Whether the group must not run here at present: it failed, its stop failed, it is guarded
-    /// and this node's watchdog does not keep the bound that others count on, or only other members
-    /// can get a lease.
+    /// Whether the group must not run here at present, for one of these reasons:
+    /// - It needs a watchdog, and this node's cannot guarantee a reset in time.
+    /// - It has failed here.
+    /// - Its stop has failed.
+    /// - Only other members can get the witness's vote for a lease.
     pub(super) fn is_barred(&self, id: GroupId) -> bool {
         let group = &self.groups[id.index()];
-        let blocked = group.phase == Phase::Blocked;
-        self.is_unguarded(id)
+        let blocked = group.phase == GroupPhase::Blocked;
+        self.lacks_required_watchdog(id)
             || group.banned_until.is_some()
             || blocked
             || self.misses_witness_vote(id)
@@ -587,7 +594,7 @@ impl Engine {
     /// Completes leaving, once everything is down and no other node counts on this one.
     fn finish_leaving(&mut self, now: Now) {
         if self.role() != MemberState::Leaving
-            || self.groups.iter().any(|group| group.phase != Phase::Idle)
+            || self.groups.iter().any(|group| group.phase != GroupPhase::Idle)
         {
             return;
         }

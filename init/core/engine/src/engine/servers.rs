@@ -16,14 +16,14 @@ use super::Engine;
 use crate::codec::SenderState;
 use crate::limits;
 use crate::schedule::Timer;
-use crate::surface::{Event, Phase, Unserved};
+use crate::surface::{Event, GroupPhase, UnservedCounts};
 use crate::types::{GroupId, NodeId, NodeSet, Now};
 
 /// This node's state for one group.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct ServerComparison {
     /// `None` if the group has no balancer and no route.
-    own: Option<Unserved>,
+    own: Option<UnservedCounts>,
     /// The lowest number of the other nodes, and how many have it.
     best: Option<(u16, Reverse<u8>)>,
     /// When that number last fell, or one more node reached it.
@@ -94,7 +94,7 @@ impl ServerComparison {
 
 impl Engine {
     /// Takes the results of the health checks of a group's servers. `None` if it has none.
-    pub fn handle_servers(&mut self, now: Now, id: GroupId, unserved: Option<Unserved>) {
+    pub fn handle_servers(&mut self, now: Now, id: GroupId, unserved: Option<UnservedCounts>) {
         if core::mem::replace(&mut self.groups[id.index()].servers.own, unserved) != unserved {
             self.begin_input(now);
             self.finish_input(now);
@@ -176,7 +176,7 @@ impl Engine {
             let is_reachable = self
                 .peer_report(node)
                 .is_some_and(|report| report.reachable && report.standing == SenderState::Member);
-            is_reachable && self.phase_on(node, id) == Phase::Running
+            is_reachable && self.phase_on(node, id) == GroupPhase::Running
         };
         self.groups[id.index()].servers.gives_way
             && !self.is_pinned(id)
@@ -194,7 +194,7 @@ mod tests {
     fn server_recovery_on_a_second_node_delays_giving_way() {
         let round = Now::from_secs(4);
         let since = Now::from_secs(100);
-        let own = Unserved { certainly: 1, possibly: 1, round, is_hasty: false };
+        let own = UnservedCounts { certainly: 1, possibly: 1, round, is_hasty: false };
         let mut servers = ServerComparison::default();
         servers.compare(Now::ZERO, [0, 1].into_iter());
         servers.own = Some(own);

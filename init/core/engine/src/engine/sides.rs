@@ -7,8 +7,8 @@
 use super::Engine;
 use crate::codec::SenderState;
 use crate::config::Affinity;
-use crate::membership::{self, Authority};
-use crate::surface::Holdup;
+use crate::membership::{self, QuorumAuthority};
+use crate::surface::TakeoverBlocker;
 use crate::types::{GroupId, NodeId, NodeSet, Now};
 
 impl Engine {
@@ -130,22 +130,28 @@ impl Engine {
         let is_reached =
             |node: &NodeId| self.detection.clients[node.index()].reachable == Some(true);
         match self.electorate().authority(side) {
-            Authority::HasQuorum => self.servable_groups(side.iter().filter(is_reached).collect()),
-            Authority::NeedsArbiter | Authority::NoQuorum => 0,
+            QuorumAuthority::HasQuorum => {
+                self.servable_groups(side.iter().filter(is_reached).collect())
+            }
+            QuorumAuthority::NeedsArbiter | QuorumAuthority::NoQuorum => 0,
         }
     }
 
     /// Why this node does not take over from missing nodes. `None` if nothing blocks it, if it
     /// could serve no group anyway, or if it is still waiting for its peers after its boot.
-    pub fn holdup(&self, now: Now) -> Option<Holdup> {
+    pub fn holdup(&self, now: Now) -> Option<TakeoverBlocker> {
         let mut missing = self.other_nodes().filter(|node| self.live_incarnation(*node).is_none());
         let peer = missing.find(|node| self.proof_gone(now, *node).is_none())?;
         if self.abstains() || (self.view().is_none() && !self.views.has_waited()) {
             None
         } else if self.uses_fencing() {
-            Some(if self.may_power_off(peer) { Holdup::Fencing } else { Holdup::UnmetPeer })
+            Some(if self.may_power_off(peer) {
+                TakeoverBlocker::Fencing
+            } else {
+                TakeoverBlocker::UnmetPeer
+            })
         } else {
-            (!self.holds_lease(now)).then_some(Holdup::Quorum)
+            (!self.holds_lease(now)).then_some(TakeoverBlocker::Quorum)
         }
     }
 }

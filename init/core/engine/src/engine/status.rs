@@ -1,12 +1,14 @@
 //! The engine's status: plain getters, which change nothing.
 
 use super::Engine;
-use crate::claims::{Claim, ClaimVerdict, TenureState, judge};
+use crate::claims::{ClaimVerdict, TenureClaim, TenureState, judge};
 use crate::config::Config;
-use crate::counters::Counters;
+use crate::counters::RejectCounters;
 use crate::group::BanCause;
 use crate::peer::PeerReport;
-use crate::surface::{Bar, GroupStatus, MemberState, PathState, Phase, RunState, View};
+use crate::surface::{
+    GroupPhase, GroupStatus, MemberState, PathState, PlacementBan, RunState, View,
+};
 use crate::types::{BootId, GroupId, NodeId, NodeSet, Now, PathId, ResourceId};
 
 impl Engine {
@@ -96,7 +98,7 @@ impl Engine {
     /// The node on which a group's stop failed. The group stays there until an operator has looked.
     pub fn stuck_on(&self, group: GroupId) -> Option<NodeId> {
         let mut nodes = NodeSet::first(self.config.nodes.len()).iter();
-        nodes.find(|node| self.phase_on(*node, group) == Phase::Blocked)
+        nodes.find(|node| self.phase_on(*node, group) == GroupPhase::Blocked)
     }
 
     /// Whether an operator's command for a group ends when something moves the group on.
@@ -116,7 +118,7 @@ impl Engine {
     /// Nodes on which all of a group runs, as far as heard. A clone may have several.
     pub fn runs_on(&self, group: GroupId) -> NodeSet {
         let nodes = NodeSet::first(self.config.nodes.len());
-        let runs = |node: &NodeId| self.phase_on(*node, group) == Phase::Running;
+        let runs = |node: &NodeId| self.phase_on(*node, group) == GroupPhase::Running;
         nodes.iter().filter(runs).collect()
     }
 
@@ -124,7 +126,7 @@ impl Engine {
     /// heard.
     pub fn carries(&self, node: NodeId) -> bool {
         let mut groups = self.config.group_ids();
-        groups.any(|group| self.phase_on(node, group) != Phase::Idle)
+        groups.any(|group| self.phase_on(node, group) != GroupPhase::Idle)
     }
 
     /// The group that another one waits for, if the plan wants the latter here and it is not up.
@@ -132,7 +134,7 @@ impl Engine {
         let group = self.groups.get(id.index())?;
         let wanted =
             self.plan.lines[id.index()].is_some_and(|line| line.nodes.contains(self.config.me));
-        let up = matches!(group.phase, Phase::Starting | Phase::Running);
+        let up = matches!(group.phase, GroupPhase::Starting | GroupPhase::Running);
         let waits = wanted && !up && !self.is_pinned(id);
         group.awaits.filter(|_| waits)
     }
@@ -146,7 +148,7 @@ impl Engine {
     }
 
     /// This node's claim on a group, as in its heartbeats.
-    pub fn claim(&self, group: GroupId) -> Claim {
+    pub fn claim(&self, group: GroupId) -> TenureClaim {
         self.groups.get(group.index()).map(|group| group.claim).unwrap_or_default()
     }
 
@@ -183,12 +185,12 @@ impl Engine {
         let there = there.max().map(|(_, node)| node);
         let banned = self.is_barred(id) || self.is_replica_outdated(id);
         let state = match group.phase {
-            Phase::Blocked => RunState::Blocked,
-            Phase::Starting | Phase::Idle if banned => RunState::Blocked,
-            Phase::Idle => RunState::Stopped,
-            Phase::Starting => RunState::Starting,
-            Phase::Running => RunState::Started,
-            Phase::Stopping => RunState::Stopping,
+            GroupPhase::Blocked => RunState::Blocked,
+            GroupPhase::Starting | GroupPhase::Idle if banned => RunState::Blocked,
+            GroupPhase::Idle => RunState::Stopped,
+            GroupPhase::Starting => RunState::Starting,
+            GroupPhase::Running => RunState::Started,
+            GroupPhase::Stopping => RunState::Stopping,
         };
         GroupStatus {
             holder: here.filter(|me| !is_deposed(*me)).or(there),
@@ -200,17 +202,17 @@ impl Engine {
         }
     }
 
-    fn ban_reason(&self, id: GroupId) -> Option<Bar> {
+    fn ban_reason(&self, id: GroupId) -> Option<PlacementBan> {
         let group = &self.groups[id.index()];
         match group.banned_until {
-            _ if self.is_unguarded(id) => Some(Bar::Watchdog),
-            _ if self.is_replica_outdated(id) => Some(Bar::Copy),
-            Some(_) if group.banned_for == BanCause::AddressConflict => Some(Bar::Address),
+            _ if self.lacks_required_watchdog(id) => Some(PlacementBan::Watchdog),
+            _ if self.is_replica_outdated(id) => Some(PlacementBan::Copy),
+            Some(_) if group.banned_for == BanCause::AddressConflict => Some(PlacementBan::Address),
             Some(until) => {
                 let until = self.retry_at(id).map_or(until, |at| at.min(until));
-                Some(Bar::Failed(until.saturating_sub(self.schedule.now)))
+                Some(PlacementBan::Failed(until.saturating_sub(self.schedule.now)))
             }
-            None => self.misses_witness_vote(id).then_some(Bar::Witness),
+            None => self.misses_witness_vote(id).then_some(PlacementBan::Witness),
         }
     }
 
@@ -225,7 +227,7 @@ impl Engine {
     }
 
     /// Frames that changed nothing, by reason.
-    pub fn counters(&self) -> Counters {
-        Counters { dropped: *self.outbox.dropped, ..self.rejects.counters }
+    pub fn counters(&self) -> RejectCounters {
+        RejectCounters { dropped: *self.outbox.dropped, ..self.rejects.counters }
     }
 }

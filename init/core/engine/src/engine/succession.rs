@@ -7,7 +7,7 @@ use super::Engine;
 use super::desired_state::DesiredState;
 use crate::claims::TenureState;
 use crate::group::ResourceState;
-use crate::surface::{MemberState, Phase};
+use crate::surface::{GroupPhase, MemberState};
 use crate::types::{GroupId, NodeId, Now, ResourceId};
 
 impl Engine {
@@ -16,7 +16,8 @@ impl Engine {
     pub fn successor(&self, id: GroupId) -> Option<NodeId> {
         let own = &self.groups[id.index()];
         let planned = own.reason.is_planned();
-        let orderly = planned && own.phase == Phase::Stopping && self.role() == MemberState::Member;
+        let orderly =
+            planned && own.phase == GroupPhase::Stopping && self.role() == MemberState::Member;
         let assigned = self.plan.lines[id.index()].map(|line| line.nodes);
         let next = assigned?.without(self.config.me).iter().next()?;
 
@@ -54,7 +55,7 @@ impl Engine {
             let reported = &self.live_incarnation(node)?.reported;
             let report = reported.groups[id.index()]
                 .filter(|report| report.claim.hold == TenureState::Holding);
-            report.map(|report| (node, report.phase == Phase::Running))
+            report.map(|report| (node, report.phase == GroupPhase::Running))
         })
     }
 
@@ -63,7 +64,7 @@ impl Engine {
     pub fn is_returning(&self, resource: ResourceId) -> bool {
         self.group_of(resource).is_some_and(|id| {
             let own = &self.groups[id.index()];
-            own.phase == Phase::Stopping
+            own.phase == GroupPhase::Stopping
                 && own.reason.is_planned()
                 && !own.claim.may_act()
                 && self.is_planned_here(id)

@@ -11,7 +11,7 @@ use crate::testing;
 use crate::types::{GroupId, ResourceId};
 
 /// Counts the feedings within a second in which one stage, if given, does nothing.
-fn feeds(skipped_stage: Option<Stage>) -> usize {
+fn feeds(skipped_stage: Option<DecisionStage>) -> usize {
     let mut engine = Engine::new(testing::config(0), BootId(1), 1, Now::ZERO);
     engine.schedule.progress.skipped_stage = skipped_stage;
     let mut feeds = 0;
@@ -142,13 +142,18 @@ fn activate_staged(mut engine: Engine) -> Engine {
 fn unready_node_does_not_vote_for_the_new_file() {
     let mut engine = engine_with_staged_file(|config| config.resources[2].spec_hash = 1);
     let view = engine.views.view().expect("one");
-    engine.registers.write(crate::operator::Key::File, engine.staged_file_mark(), 7, NodeId(1));
+    engine.registers.write(
+        crate::operator::RegisterKey::File,
+        engine.staged_file_mark(),
+        7,
+        NodeId(1),
+    );
     let author =
         |view| PeerReport { view: Some(view), next: mark(2), ready: true, ..testing::reported() };
     let switch = View { epoch: 8, file: mark(2), ..view };
     engine.detection.peers[1] = Peer::with_report(author(view));
     assert!(!engine.declines_file(&author(view), &switch));
-    engine.groups[1].phase = crate::surface::Phase::Running;
+    engine.groups[1].phase = crate::surface::GroupPhase::Running;
     assert!(engine.declines_file(&author(view), &switch), "db runs");
     // A view that only adds or removes a member does not wait for that.
     let other = View { epoch: 8, ..view };
@@ -190,12 +195,12 @@ fn group_state_follows_its_name_across_a_file_change() {
         group.claim.tenure = u64::from(failures);
     }
     engine.groups[0].banned_for = crate::group::BanCause::AddressConflict;
-    let claim = crate::claims::Claim { hold: TenureState::Released, tenure: 9, over: None };
+    let claim = crate::claims::TenureClaim { hold: TenureState::Released, tenure: 9, over: None };
     let mut reported = testing::reported();
     reported.groups[0] = Some(crate::peer::GroupReport {
         claim,
         banned: false,
-        phase: crate::surface::Phase::Idle,
+        phase: crate::surface::GroupPhase::Idle,
         fit: None,
         assigned: None,
     });

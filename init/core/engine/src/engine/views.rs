@@ -12,7 +12,7 @@ use crate::unhashed::Unhashed;
 
 /// This node's role, view and votes.
 #[derive(Clone, Debug, Hash)]
-pub(super) struct Views {
+pub(super) struct MembershipState {
     role: MemberState,
     /// The view installed here, and since when.
     view: Option<View>,
@@ -65,9 +65,9 @@ struct Backoff {
     at: Now,
 }
 
-impl Views {
-    pub(super) fn new(seed: u64, now: Now) -> Views {
-        Views {
+impl MembershipState {
+    pub(super) fn new(seed: u64, now: Now) -> MembershipState {
+        MembershipState {
             role: MemberState::Observer,
             view: None,
             view_since: now,

@@ -6,7 +6,7 @@
 
 use super::Engine;
 use super::outbox::QueuedEffect;
-use crate::surface::{Event, Fatal};
+use crate::surface::{Event, ResetReason};
 use crate::types::{GroupId, Now};
 
 /// The timeout that the driver granted.
@@ -87,13 +87,13 @@ impl Engine {
         let fired = self.watchdog.granted.is_some_and(|granted| overdue >= granted);
         let mut files = self.config.groups.iter().zip(&self.groups);
         if fired && files.any(|(file, group)| file.guarded && group.claim.may_act()) {
-            self.outbox.request_reset(Fatal::ReleaseOverdue, None);
+            self.outbox.request_reset(ResetReason::ReleaseOverdue, None);
         }
     }
 
     /// Whether a guarded group must not run here, because the watchdog does not keep the bound that
     /// others count on.
-    pub(super) fn is_unguarded(&self, id: GroupId) -> bool {
+    pub(super) fn lacks_required_watchdog(&self, id: GroupId) -> bool {
         let timing = &self.config.timing;
         let keeps_bound = self
             .watchdog()

@@ -10,8 +10,8 @@ fn ms(n: u64) -> Now {
     Now::from_millis(n)
 }
 
-fn arrival(now: u64, path: PathId, boot: u64, uptime: u64, seq: u64, fresh: bool) -> Arrival {
-    Arrival {
+fn arrival(now: u64, path: PathId, boot: u64, uptime: u64, seq: u64, fresh: bool) -> ReceivedFrame {
+    ReceivedFrame {
         now: ms(now),
         path,
         boot: BootId(boot),
@@ -126,7 +126,7 @@ fn uptime_longer_than_the_silence_means_a_duplicate() {
         peer.classify_frame(&arrival(9000, LAN, 2, 8000, 9, true)),
         FrameKind::Twin { kept: BootId(1) }
     );
-    let after = Arrival { removed: true, ..arrival(9100, LAN, 2, 8100, 10, true) };
+    let after = ReceivedFrame { removed: true, ..arrival(9100, LAN, 2, 8100, 10, true) };
     assert_eq!(
         peer.classify_frame(&after),
         FrameKind::Replaced { old: BootId(1), silent: ms(8100) }
@@ -136,7 +136,7 @@ fn uptime_longer_than_the_silence_means_a_duplicate() {
 #[test]
 fn heartbeat_that_waited_during_a_stall_makes_no_duplicate() {
     let mut peer = known_peer();
-    let waited = Arrival { echoes: Some(ms(1100)), ..arrival(2400, LAN, 1, 5200, 11, true) };
+    let waited = ReceivedFrame { echoes: Some(ms(1100)), ..arrival(2400, LAN, 1, 5200, 11, true) };
     peer.classify_frame(&waited);
     peer.accept_report(&waited, testing::reported());
     // It booted at 2300. The old incarnation's grant lasts until that is dead.

@@ -7,10 +7,10 @@
 
 use heapless::Vec;
 
-use super::{FreeCapacity, Placed, PlacementInput, Step};
+use super::{FreeCapacity, PlacementChange, PlacementInput, PlacementResult};
 use crate::config::{Affinity, Colocation};
 use crate::limits;
-use crate::surface::Cause;
+use crate::surface::AssignmentCause;
 use crate::types::{GroupId, NodeId, NodeSet};
 
 /// The value of an arrangement: the first field that differs decides. Sets have one bit for each
@@ -80,7 +80,7 @@ pub(super) fn arrange(
     scene: &PlacementInput<'_>,
     order: &[usize],
     room: FreeCapacity,
-    placed: &mut [Placed],
+    placed: &mut [PlacementResult],
 ) {
     let mut search = Search {
         rows: Vec::new(),
@@ -102,7 +102,7 @@ pub(super) fn arrange(
         return;
     };
     for (row, node) in search.rows.iter().zip(at) {
-        placed[row.group] = Placed {
+        placed[row.group] = PlacementResult {
             nodes: node.map_or(NodeSet::EMPTY, NodeSet::only),
             step: step_for(scene, row.group, node, placed),
         };
@@ -113,7 +113,7 @@ pub(super) fn arrange(
 fn build_row(
     scene: &PlacementInput<'_>,
     group: usize,
-    placed: &[Placed],
+    placed: &[PlacementResult],
     before: &[GroupRow],
 ) -> GroupRow {
     let rule = &scene.groups[group];
@@ -175,7 +175,7 @@ fn build_row(
 fn valid_current_node(
     scene: &PlacementInput<'_>,
     group: usize,
-    placed: &[Placed],
+    placed: &[PlacementResult],
 ) -> Option<NodeId> {
     let open = allowed_nodes(scene, group, placed);
     let here = scene.current_nodes(group).lowest();
@@ -183,12 +183,16 @@ fn valid_current_node(
 }
 
 /// Nodes that may run a group, given the groups placed before the search.
-fn allowed_nodes(scene: &PlacementInput<'_>, group: usize, placed: &[Placed]) -> NodeSet {
+fn allowed_nodes(scene: &PlacementInput<'_>, group: usize, placed: &[PlacementResult]) -> NodeSet {
     scene.eligible(group).both(scene.nodes_allowed_by_colocation(group, placed))
 }
 
 /// The node of an operator's open command for a group, if the group can go there.
-fn requested_node(scene: &PlacementInput<'_>, group: usize, placed: &[Placed]) -> Option<NodeId> {
+fn requested_node(
+    scene: &PlacementInput<'_>,
+    group: usize,
+    placed: &[PlacementResult],
+) -> Option<NodeId> {
     let (node, pending) = scene.states[group].prefer?;
     let can = allowed_nodes(scene, group, placed).contains(node);
     let open = pending && !scene.nodes.frozen && can;
@@ -197,7 +201,11 @@ fn requested_node(scene: &PlacementInput<'_>, group: usize, placed: &[Placed]) -
 
 /// Nodes that are as good as a group's present place: by `failback`, with a group that it must be
 /// with, and by the command for a group that must be with it.
-fn equally_good_nodes(scene: &PlacementInput<'_>, group: usize, placed: &[Placed]) -> NodeSet {
+fn equally_good_nodes(
+    scene: &PlacementInput<'_>,
+    group: usize,
+    placed: &[PlacementResult],
+) -> NodeSet {
     let better = |group: usize| match valid_current_node(scene, group, placed) {
         Some(home) => scene.failback_targets(group, home, allowed_nodes(scene, group, placed)),
         None => NodeSet::EMPTY,
@@ -337,38 +345,38 @@ fn step_for(
     scene: &PlacementInput<'_>,
     group: usize,
     node: Option<NodeId>,
-    placed: &[Placed],
-) -> Step {
+    placed: &[PlacementResult],
+) -> PlacementChange {
     let state = &scene.states[group];
     let here = scene.current_nodes(group).lowest();
     let open = scene.eligible(group);
     let Some(node) = node else {
-        return Step::Nowhere;
+        return PlacementChange::Nowhere;
     };
     let Some(from) = here else {
-        let cause = if state.first { Cause::Start } else { Cause::Failover };
-        return Step::Go(cause);
+        let cause = if state.first { AssignmentCause::Start } else { AssignmentCause::Failover };
+        return PlacementChange::Go(cause);
     };
     if from == node {
-        return if open.contains(node) { Step::Stay } else { Step::Keep };
+        return if open.contains(node) { PlacementChange::Stay } else { PlacementChange::Keep };
     }
     let lost = scene.nodes.lost.contains(from) && !state.damped;
     let must_leave = scene.nodes.standby.minus(scene.nodes.quarantined);
     let must_leave = must_leave.union(scene.nodes.leaving);
-    Step::Go(
+    PlacementChange::Go(
         if (state.prefer == Some((node, true)) && !scene.nodes.frozen) || must_leave.contains(from)
         {
-            Cause::Move
+            AssignmentCause::Move
         } else if !open.contains(from) {
-            Cause::Failover
+            AssignmentCause::Failover
         } else if !scene.nodes_allowed_by_colocation(group, placed).contains(from) {
-            Cause::Displaced
+            AssignmentCause::Displaced
         } else if lost && scene.nodes.found.contains(node) {
-            Cause::Health
+            AssignmentCause::Health
         } else if scene.failback_targets(group, from, open).contains(node) {
-            Cause::Failback
+            AssignmentCause::Failback
         } else {
-            Cause::Displaced
+            AssignmentCause::Displaced
         },
     )
 }

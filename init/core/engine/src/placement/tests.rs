@@ -70,28 +70,29 @@ fn set(node: Option<NodeId>) -> NodeSet {
     node.map_or(NodeSet::EMPTY, NodeSet::only)
 }
 
-fn stay(node: NodeId) -> Placed {
-    Placed { nodes: NodeSet::only(node), step: Step::Stay }
+fn stay(node: NodeId) -> PlacementResult {
+    PlacementResult { nodes: NodeSet::only(node), step: PlacementChange::Stay }
 }
 
-fn go(node: NodeId, cause: Cause) -> Placed {
-    Placed { nodes: NodeSet::only(node), step: Step::Go(cause) }
+fn go(node: NodeId, cause: AssignmentCause) -> PlacementResult {
+    PlacementResult { nodes: NodeSet::only(node), step: PlacementChange::Go(cause) }
 }
 
-fn keep(node: NodeId) -> Placed {
-    Placed { nodes: NodeSet::only(node), step: Step::Keep }
+fn keep(node: NodeId) -> PlacementResult {
+    PlacementResult { nodes: NodeSet::only(node), step: PlacementChange::Keep }
 }
 
-const NOWHERE: Placed = Placed { nodes: NodeSet::EMPTY, step: Step::Nowhere };
+const NOWHERE: PlacementResult =
+    PlacementResult { nodes: NodeSet::EMPTY, step: PlacementChange::Nowhere };
 
 #[track_caller]
-fn check(one: SingleGroup, expect: Placed) {
+fn check(one: SingleGroup, expect: PlacementResult) {
     let rule = Group { failback: one.failback, ..group(&[A, B]) };
     let placed = place(&PlacementInput {
         groups: &[rule],
         colocations: &[],
         capacity: &[0; limits::NODES],
-        nodes: Nodes {
+        nodes: NodeStates {
             members: one.members,
             leaving: one.leaving,
             standby: one.standby,
@@ -104,7 +105,7 @@ fn check(one: SingleGroup, expect: Placed) {
             flapping: one.flapping,
             frozen: one.frozen,
         },
-        states: &[State {
+        states: &[GroupInput {
             known: one.members,
             banned: one.banned,
             unhealthy: NodeSet::EMPTY,
@@ -114,7 +115,7 @@ fn check(one: SingleGroup, expect: Placed) {
             waiting: NodeSet::EMPTY,
             damped: one.damped,
             first: one.first,
-            ..State::default()
+            ..GroupInput::default()
         }],
     });
     assert_eq!(placed[0], expect);
@@ -123,15 +124,18 @@ fn check(one: SingleGroup, expect: Placed) {
 #[test]
 fn group_without_a_holder_goes_to_the_best_eligible_node() {
     let idle = SingleGroup { holder: None, ..scene() };
-    check(SingleGroup { first: true, ..idle }, go(A, Cause::Start));
-    check(idle, go(A, Cause::Failover));
-    check(SingleGroup { standby: ONLY_A, ..idle }, go(B, Cause::Failover));
-    check(SingleGroup { reachable: ONLY_B, ..idle }, go(B, Cause::Failover));
-    check(SingleGroup { reachable: NodeSet::EMPTY, ..idle }, go(A, Cause::Failover));
-    check(SingleGroup { flapping: ONLY_A, ..idle }, go(B, Cause::Failover));
-    check(SingleGroup { flapping: ONLY_B, reachable: ONLY_B, ..idle }, go(B, Cause::Failover));
+    check(SingleGroup { first: true, ..idle }, go(A, AssignmentCause::Start));
+    check(idle, go(A, AssignmentCause::Failover));
+    check(SingleGroup { standby: ONLY_A, ..idle }, go(B, AssignmentCause::Failover));
+    check(SingleGroup { reachable: ONLY_B, ..idle }, go(B, AssignmentCause::Failover));
+    check(SingleGroup { reachable: NodeSet::EMPTY, ..idle }, go(A, AssignmentCause::Failover));
+    check(SingleGroup { flapping: ONLY_A, ..idle }, go(B, AssignmentCause::Failover));
+    check(
+        SingleGroup { flapping: ONLY_B, reachable: ONLY_B, ..idle },
+        go(B, AssignmentCause::Failover),
+    );
     check(SingleGroup { banned: BOTH, ..idle }, NOWHERE);
-    check(SingleGroup { prefer: Some((B, false)), ..idle }, go(B, Cause::Failover));
+    check(SingleGroup { prefer: Some((B, false)), ..idle }, go(B, AssignmentCause::Failover));
 }
 
 #[test]
@@ -143,7 +147,7 @@ fn a_running_group_stays() {
 
 #[test]
 fn failback_waits_for_a_healthy_steady_member_of_the_same_file() {
-    check(on_b(), go(A, Cause::Failback));
+    check(on_b(), go(A, AssignmentCause::Failback));
     check(SingleGroup { frozen: true, ..on_b() }, stay(B));
     check(SingleGroup { banned: ONLY_A, ..on_b() }, stay(B));
     check(SingleGroup { standby: ONLY_A, ..on_b() }, stay(B));
@@ -154,7 +158,7 @@ fn failback_waits_for_a_healthy_steady_member_of_the_same_file() {
 
 #[test]
 fn move_command_moves_the_group_once() {
-    check(SingleGroup { prefer: Some((B, true)), ..scene() }, go(B, Cause::Move));
+    check(SingleGroup { prefer: Some((B, true)), ..scene() }, go(B, AssignmentCause::Move));
     check(SingleGroup { prefer: Some((B, true)), frozen: true, ..scene() }, stay(A));
     check(SingleGroup { prefer: Some((B, true)), standby: ONLY_B, ..scene() }, stay(A));
     check(SingleGroup { prefer: Some((B, true)), planned: Some(B), ..scene() }, stay(B));
@@ -165,10 +169,10 @@ fn move_command_moves_the_group_once() {
 #[test]
 fn lost_clients_move_it_unless_damped_or_lost_everywhere() {
     let lost = SingleGroup { reachable: ONLY_B, found: ONLY_B, lost: ONLY_A, ..scene() };
-    check(lost, go(B, Cause::Health));
+    check(lost, go(B, AssignmentCause::Health));
     // The ping group is back, and the other node only noticed it first.
     check(SingleGroup { found: NodeSet::EMPTY, ..lost }, stay(A));
-    check(SingleGroup { frozen: true, ..lost }, go(B, Cause::Health));
+    check(SingleGroup { frozen: true, ..lost }, go(B, AssignmentCause::Health));
     check(SingleGroup { damped: true, ..lost }, stay(A));
     check(
         SingleGroup { reachable: NodeSet::EMPTY, found: NodeSet::EMPTY, lost: BOTH, ..scene() },
@@ -179,9 +183,9 @@ fn lost_clients_move_it_unless_damped_or_lost_everywhere() {
 
 #[test]
 fn a_node_that_may_not_run_it_hands_it_over() {
-    check(SingleGroup { standby: ONLY_A, ..scene() }, go(B, Cause::Move));
-    check(SingleGroup { leaving: ONLY_A, ..scene() }, go(B, Cause::Move));
-    check(SingleGroup { banned: ONLY_A, ..scene() }, go(B, Cause::Failover));
+    check(SingleGroup { standby: ONLY_A, ..scene() }, go(B, AssignmentCause::Move));
+    check(SingleGroup { leaving: ONLY_A, ..scene() }, go(B, AssignmentCause::Move));
+    check(SingleGroup { banned: ONLY_A, ..scene() }, go(B, AssignmentCause::Failover));
     check(SingleGroup { banned: ONLY_A, planned: Some(B), ..scene() }, stay(B));
 }
 
@@ -203,7 +207,7 @@ fn holder_keeps_the_group_if_a_merge_puts_all_on_standby() {
 /// Groups that all three nodes may run, each with its holder.
 struct ManyGroups {
     groups: std::vec::Vec<Group>,
-    states: std::vec::Vec<State>,
+    states: std::vec::Vec<GroupInput>,
     pairs: std::vec::Vec<Colocation>,
     capacity: [u16; 3],
     members: NodeSet,
@@ -213,8 +217,11 @@ const C: NodeId = NodeId(2);
 const ALL: NodeSet = NodeSet(0b111);
 
 fn many(holders: &[Option<NodeId>]) -> ManyGroups {
-    let held =
-        |holder: &Option<NodeId>| State { known: ALL, holders: set(*holder), ..State::default() };
+    let held = |holder: &Option<NodeId>| GroupInput {
+        known: ALL,
+        holders: set(*holder),
+        ..GroupInput::default()
+    };
     ManyGroups {
         groups: holders
             .iter()
@@ -251,18 +258,18 @@ impl ManyGroups {
             groups: &self.groups,
             colocations: &self.pairs,
             capacity: &self.capacity,
-            nodes: Nodes {
+            nodes: NodeStates {
                 members: self.members,
                 reachable: self.members,
                 found: self.members,
-                ..Nodes::default()
+                ..NodeStates::default()
             },
             states: &self.states,
         }
     }
 
     #[track_caller]
-    fn check(&self, expect: &[Placed]) {
+    fn check(&self, expect: &[PlacementResult]) {
         assert_eq!(place(&self.scene())[..], *expect);
     }
 }
@@ -270,14 +277,14 @@ impl ManyGroups {
 #[test]
 fn colocated_groups_fail_over_together() {
     let both = many(&[Some(B), Some(B)]).pair(0, 1, Affinity::Must).dead(B);
-    both.check(&[go(A, Cause::Failover), go(A, Cause::Failover)]);
+    both.check(&[go(A, AssignmentCause::Failover), go(A, AssignmentCause::Failover)]);
     // The follower must not run where the other group would best run.
     let mut apart = many(&[None, None]).pair(0, 1, Affinity::Must);
     apart.groups[0].location = ranked(3, &[C]);
-    apart.check(&[go(C, Cause::Failover), go(C, Cause::Failover)]);
+    apart.check(&[go(C, AssignmentCause::Failover), go(C, AssignmentCause::Failover)]);
     // If it may run nowhere, only it is down.
     apart.groups[0].location = ranked(3, &[]);
-    apart.check(&[NOWHERE, go(A, Cause::Failover)]);
+    apart.check(&[NOWHERE, go(A, AssignmentCause::Failover)]);
 }
 
 #[test]
@@ -287,19 +294,19 @@ fn anti_colocated_groups_never_share_a_node() {
     many(&[Some(A), Some(B)])
         .pair(0, 1, Affinity::Never)
         .dead(A)
-        .check(&[go(C, Cause::Failover), stay(B)]);
+        .check(&[go(C, AssignmentCause::Failover), stay(B)]);
     many(&[Some(A), Some(B)])
         .pair(0, 1, Affinity::Never)
         .dead(A)
         .dead(C)
-        .check(&[go(B, Cause::Failover), NOWHERE]);
+        .check(&[go(B, AssignmentCause::Failover), NOWHERE]);
 }
 
 #[test]
 fn failover_respects_capacity_and_priority() {
     let with_spare_node = || many(&[Some(A), Some(B)]).weights(&[2, 2], [2, 2, 2]);
-    with_spare_node().dead(A).check(&[go(C, Cause::Failover), stay(B)]);
-    with_spare_node().dead(A).dead(C).check(&[go(B, Cause::Failover), NOWHERE]);
+    with_spare_node().dead(A).check(&[go(C, AssignmentCause::Failover), stay(B)]);
+    with_spare_node().dead(A).dead(C).check(&[go(B, AssignmentCause::Failover), NOWHERE]);
     let mut ranked = with_spare_node().dead(A).dead(C);
     ranked.groups[1].priority = 1;
     ranked.check(&[NOWHERE, stay(B)]);
@@ -310,15 +317,20 @@ fn smaller_group_is_displaced_to_make_room() {
     // The big group fits on C only. There is a small one, which also fits on B.
     let mut full = many(&[Some(A), Some(C)]).weights(&[3, 1], [3, 1, 3]).dead(A);
     full.groups[1].location = ranked(3, &[C, B]);
-    full.check(&[go(C, Cause::Failover), go(B, Cause::Displaced)]);
+    full.check(&[go(C, AssignmentCause::Failover), go(B, AssignmentCause::Displaced)]);
 }
 
 #[test]
 fn clones_run_on_as_many_nodes_as_they_want() {
     let mut clone = many(&[None, None]).pair(1, 0, Affinity::Must);
     clone.groups[0].clones = Some(2);
-    let expect =
-        [Placed { nodes: NodeSet(0b101), step: Step::Go(Cause::Failover) }, go(C, Cause::Failover)];
+    let expect = [
+        PlacementResult {
+            nodes: NodeSet(0b101),
+            step: PlacementChange::Go(AssignmentCause::Failover),
+        },
+        go(C, AssignmentCause::Failover),
+    ];
     clone.groups[0].location = ranked(3, &[C, A]);
     clone.groups[1].location = ranked(3, &[B, C, A]);
     clone.check(&expect);
@@ -333,14 +345,14 @@ fn pinned_group_is_not_moved_or_started() {
     pinned.states[1].pinned = true;
     pinned.check(&[stay(A), NOWHERE]);
     pinned.states[1].pinned = false;
-    pinned.check(&[stay(A), go(A, Cause::Failover)]);
+    pinned.check(&[stay(A), go(A, AssignmentCause::Failover)]);
 }
 
 #[test]
 fn stickiness_outweighs_a_small_advantage() {
     let mut auto = many(&[Some(B)]);
     auto.groups[0].failback = Failback::Auto;
-    auto.check(&[go(A, Cause::Failback)]);
+    auto.check(&[go(A, AssignmentCause::Failback)]);
     auto.groups[0].stickiness = 1;
     auto.check(&[stay(B)]);
     auto.groups[0].failback = Failback::Delayed(Now::from_secs(60));
@@ -348,7 +360,7 @@ fn stickiness_outweighs_a_small_advantage() {
     auto.states[0].waiting = ONLY_A;
     auto.check(&[stay(B)]);
     auto.states[0].waiting = NodeSet::EMPTY;
-    auto.check(&[go(A, Cause::Failback)]);
+    auto.check(&[go(A, AssignmentCause::Failback)]);
 }
 
 #[test]
@@ -365,12 +377,12 @@ fn clones_leave_room_for_pinned_groups() {
     let mut full = many(&[Some(A), None]).weights(&[1, 1], [1, 1, 0]);
     full.states[0].pinned = true;
     full.groups[1].clones = Some(2);
-    full.check(&[stay(A), go(B, Cause::Failover)]);
+    full.check(&[stay(A), go(B, AssignmentCause::Failover)]);
     let apart = many(&[Some(A), None]).pair(0, 1, Affinity::Never);
     let mut apart = apart.dead(C);
     apart.states[0].pinned = true;
     apart.groups[1].clones = Some(2);
-    apart.check(&[stay(A), go(B, Cause::Failover)]);
+    apart.check(&[stay(A), go(B, AssignmentCause::Failover)]);
 }
 
 #[test]
@@ -383,7 +395,7 @@ fn frozen_move_command_is_not_given_as_the_cause() {
         lost: ONLY_A,
         ..scene()
     };
-    check(requested, go(B, Cause::Health));
+    check(requested, go(B, AssignmentCause::Health));
 }
 
 #[test]
@@ -392,12 +404,18 @@ fn colocated_groups_move_and_fail_back_together() {
     for requested_group in [0, 1] {
         let mut requested = pair();
         requested.states[requested_group].prefer = Some((B, true));
-        let cause = |group| if group == requested_group { Cause::Move } else { Cause::Displaced };
+        let cause = |group| {
+            if group == requested_group {
+                AssignmentCause::Move
+            } else {
+                AssignmentCause::Displaced
+            }
+        };
         requested.check(&[go(B, cause(0)), go(B, cause(1))]);
     }
     let mut back = many(&[Some(B), Some(B)]).pair(1, 0, Affinity::Must);
     back.groups[0].failback = Failback::Auto;
-    back.check(&[go(A, Cause::Failback), go(A, Cause::Displaced)]);
+    back.check(&[go(A, AssignmentCause::Failback), go(A, AssignmentCause::Displaced)]);
     // The follower alone does not cause a failback.
     let mut back = many(&[Some(B), Some(B)]).pair(1, 0, Affinity::Must);
     back.groups[1].failback = Failback::Auto;
@@ -408,11 +426,18 @@ fn colocated_groups_move_and_fail_back_together() {
 fn group_follows_its_optional_clone_and_runs_without_it() {
     let router = Group { optional_clone: Some(GroupId(1)), ..group(&[A, B]) };
     let groups = [router, Group { clones: Some(2), ..group(&[A, B]) }];
-    let router_with = |holders, standby, clone: State| {
-        let nodes =
-            Nodes { members: BOTH, reachable: BOTH, found: BOTH, standby, ..Nodes::default() };
-        let states =
-            [State { known: BOTH, holders, ..State::default() }, State { known: BOTH, ..clone }];
+    let router_with = |holders, standby, clone: GroupInput| {
+        let nodes = NodeStates {
+            members: BOTH,
+            reachable: BOTH,
+            found: BOTH,
+            standby,
+            ..NodeStates::default()
+        };
+        let states = [
+            GroupInput { known: BOTH, holders, ..GroupInput::default() },
+            GroupInput { known: BOTH, ..clone },
+        ];
         let capacity = &[0; limits::NODES];
         place(&PlacementInput {
             groups: &groups,
@@ -423,22 +448,22 @@ fn group_follows_its_optional_clone_and_runs_without_it() {
         })[0]
     };
     let none = NodeSet::EMPTY;
-    let down = State { banned: BOTH, ..State::default() };
-    let starts_on_b = State { banned: ONLY_A, holders: ONLY_B, ..State::default() };
-    let runs_on_b = State { running: ONLY_B, ..starts_on_b };
-    assert_eq!(router_with(ONLY_A, none, runs_on_b), go(B, Cause::Failover));
+    let down = GroupInput { banned: BOTH, ..GroupInput::default() };
+    let starts_on_b = GroupInput { banned: ONLY_A, holders: ONLY_B, ..GroupInput::default() };
+    let runs_on_b = GroupInput { running: ONLY_B, ..starts_on_b };
+    assert_eq!(router_with(ONLY_A, none, runs_on_b), go(B, AssignmentCause::Failover));
     assert_eq!(router_with(ONLY_A, none, starts_on_b), stay(A), "a retry moves nothing");
     assert_eq!(router_with(ONLY_A, none, down), stay(A));
-    let starts_on_a = State { holders: BOTH, running: ONLY_B, ..State::default() };
+    let starts_on_a = GroupInput { holders: BOTH, running: ONLY_B, ..GroupInput::default() };
     assert_eq!(
         router_with(ONLY_B, none, starts_on_a),
         stay(B),
         "a failback waits for the instance"
     );
     assert_eq!(
-        router_with(ONLY_B, none, State { running: BOTH, ..starts_on_a }),
-        go(A, Cause::Failback)
+        router_with(ONLY_B, none, GroupInput { running: BOTH, ..starts_on_a }),
+        go(A, AssignmentCause::Failback)
     );
-    assert_eq!(router_with(none, none, down), go(A, Cause::Failover));
-    assert_eq!(router_with(ONLY_B, ONLY_B, runs_on_b), go(A, Cause::Move));
+    assert_eq!(router_with(none, none, down), go(A, AssignmentCause::Failover));
+    assert_eq!(router_with(ONLY_B, ONLY_B, runs_on_b), go(A, AssignmentCause::Move));
 }

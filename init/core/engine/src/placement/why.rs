@@ -3,7 +3,7 @@
 //! Owns the order in which reasons are given. Each node is judged against the final arrangement of
 //! all groups.
 
-use super::{Placed, PlacementInput};
+use super::{PlacementInput, PlacementResult};
 use crate::config::Affinity;
 use crate::limits;
 use crate::types::{GroupId, NodeId, NodeSet};
@@ -52,7 +52,7 @@ pub enum Verdict {
 /// The reason against `group` (an index) on `node`, given the places of all groups.
 pub fn verdict(
     scene: &PlacementInput<'_>,
-    placed: &[Placed],
+    placed: &[PlacementResult],
     group: usize,
     node: NodeId,
 ) -> Verdict {
@@ -149,7 +149,7 @@ impl Reasons {
 }
 
 /// Why `group` (an index) is where it was `placed`, and on no other node.
-pub fn reasons(scene: &PlacementInput<'_>, placed: &[Placed], group: usize) -> Reasons {
+pub fn reasons(scene: &PlacementInput<'_>, placed: &[PlacementResult], group: usize) -> Reasons {
     let mut reasons = Reasons::default();
     let taken = placed[group].nodes;
     let all = NodeSet::first(scene.capacity.len());
@@ -170,7 +170,12 @@ pub fn reasons(scene: &PlacementInput<'_>, placed: &[Placed], group: usize) -> R
 }
 
 /// The capacity of a node that the other groups leave.
-fn free_capacity(scene: &PlacementInput<'_>, placed: &[Placed], group: usize, node: NodeId) -> u16 {
+fn free_capacity(
+    scene: &PlacementInput<'_>,
+    placed: &[PlacementResult],
+    group: usize,
+    node: NodeId,
+) -> u16 {
     let others = scene.groups.iter().zip(placed).enumerate();
     let used = others.filter(|(n, (_, placed))| *n != group && placed.nodes.contains(node));
     let used = used.map(|(_, (rule, _))| rule.weight);

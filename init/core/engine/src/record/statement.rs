@@ -8,8 +8,8 @@
 //! key: the volume's tag | value: the id, or 2 | epoch: 0 | counter: the number | node: the kind
 //! ```
 
-use super::{Generation, Record};
-use crate::operator::{Key, Register, Stamp};
+use super::{ArbiterRecord, Generation};
+use crate::operator::{CommandRegister, RegisterKey, RegisterVersion};
 use crate::types::NodeId;
 
 /// The value of a statement without a generation.
@@ -26,7 +26,7 @@ const RECORD: u8 = 16;
 
 /// One statement about a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Statement {
+pub(crate) enum VolumeStatement {
     /// The right that the sender has, in memory or on its disk.
     Holds(Option<Generation>),
     /// The right in the sender's memory. It could not read its disk, which may have another one.
@@ -45,52 +45,54 @@ pub(crate) enum Statement {
     Keeps(Option<(Generation, Option<NodeId>)>),
 }
 
-impl Statement {
-    pub(crate) fn of_record(record: Option<&Record>) -> Statement {
-        Statement::Keeps(record.map(|record| (record.generation, record.claimant)))
+impl VolumeStatement {
+    pub(crate) fn of_record(record: Option<&ArbiterRecord>) -> VolumeStatement {
+        VolumeStatement::Keeps(record.map(|record| (record.generation, record.claimant)))
     }
 
     /// The record or its absence, if this statement is about that.
     #[allow(clippy::option_option, reason = "no news differs from the news of no record")]
-    pub(crate) fn record(self, volume: u32) -> Option<Option<Record>> {
-        let Statement::Keeps(record) = self else { return None };
-        Some(record.map(|(generation, claimant)| Record { volume, generation, claimant }))
+    pub(crate) fn record(self, volume: u32) -> Option<Option<ArbiterRecord>> {
+        let VolumeStatement::Keeps(record) = self else { return None };
+        Some(record.map(|(generation, claimant)| ArbiterRecord { volume, generation, claimant }))
     }
 
-    pub(crate) fn encode(self, volume: u32) -> Register {
+    pub(crate) fn encode(self, volume: u32) -> CommandRegister {
         let (kind, generation) = match self {
-            Statement::Holds(right) => (HOLDS, right),
-            Statement::DataId(number) => (DATA_ID, Some(Generation { id: NO_ID, number })),
-            Statement::Offers(right) => (OFFERS, Some(right)),
-            Statement::Recalls => (RECALLS, None),
-            Statement::Requests(claim) => (REQUESTS, claim),
-            Statement::HoldsAtLeast(right) => (HOLDS_AT_LEAST, right),
-            Statement::Keeps(None) => (RECORD, None),
-            Statement::Keeps(Some((generation, claimant))) => {
+            VolumeStatement::Holds(right) => (HOLDS, right),
+            VolumeStatement::DataId(number) => (DATA_ID, Some(Generation { id: NO_ID, number })),
+            VolumeStatement::Offers(right) => (OFFERS, Some(right)),
+            VolumeStatement::Recalls => (RECALLS, None),
+            VolumeStatement::Requests(claim) => (REQUESTS, claim),
+            VolumeStatement::HoldsAtLeast(right) => (HOLDS_AT_LEAST, right),
+            VolumeStatement::Keeps(None) => (RECORD, None),
+            VolumeStatement::Keeps(Some((generation, claimant))) => {
                 (claimant.map_or(RECORD, |node| RECORD + 1 + node.0), Some(generation))
             }
         };
         let Generation { id, number } = generation.unwrap_or(Generation { id: NO_ID, number: 0 });
-        let stamp = Stamp { epoch: 0, counter: number, node: NodeId(kind) };
-        Register { key: Key::Unmanaged(volume), value: id, stamp }
+        let stamp = RegisterVersion { epoch: 0, counter: number, node: NodeId(kind) };
+        CommandRegister { key: RegisterKey::Unmanaged(volume), value: id, stamp }
     }
 
     /// The volume and the statement. `None` for an operator's register, and for an unknown kind.
-    pub(crate) fn decode(register: &Register) -> Option<(u32, Statement)> {
-        let Register { key: Key::Unmanaged(volume), value: id @ NO_ID.., stamp } = *register else {
+    pub(crate) fn decode(register: &CommandRegister) -> Option<(u32, VolumeStatement)> {
+        let CommandRegister { key: RegisterKey::Unmanaged(volume), value: id @ NO_ID.., stamp } =
+            *register
+        else {
             return None;
         };
         let generation = (id != NO_ID).then_some(Generation { id, number: stamp.counter });
         let statement = match stamp.node.0 {
-            HOLDS => Statement::Holds(generation),
-            DATA_ID => Statement::DataId(stamp.counter),
-            OFFERS => Statement::Offers(generation?),
-            RECALLS => Statement::Recalls,
-            REQUESTS => Statement::Requests(generation),
-            HOLDS_AT_LEAST => Statement::HoldsAtLeast(generation),
+            HOLDS => VolumeStatement::Holds(generation),
+            DATA_ID => VolumeStatement::DataId(stamp.counter),
+            OFFERS => VolumeStatement::Offers(generation?),
+            RECALLS => VolumeStatement::Recalls,
+            REQUESTS => VolumeStatement::Requests(generation),
+            HOLDS_AT_LEAST => VolumeStatement::HoldsAtLeast(generation),
             kind @ RECORD.. => {
                 let claimant = (kind - RECORD).checked_sub(1).map(NodeId);
-                Statement::Keeps(generation.map(|generation| (generation, claimant)))
+                VolumeStatement::Keeps(generation.map(|generation| (generation, claimant)))
             }
             _ => return None,
         };
@@ -98,8 +100,11 @@ impl Statement {
     }
 
     /// The statements about one volume among these registers, in their order.
-    pub(crate) fn about(volume: u32, registers: &[Register]) -> impl Iterator<Item = Statement> {
-        let all = registers.iter().filter_map(Statement::decode);
+    pub(crate) fn about(
+        volume: u32,
+        registers: &[CommandRegister],
+    ) -> impl Iterator<Item = VolumeStatement> {
+        let all = registers.iter().filter_map(VolumeStatement::decode);
         all.filter(move |(about, _)| *about == volume).map(|(_, statement)| statement)
     }
 }

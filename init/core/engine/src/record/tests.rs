@@ -1,8 +1,8 @@
 //! The arbiter's side of the record, and the layout of statements.
 
-use super::statement::Statement;
+use super::statement::VolumeStatement;
 use super::*;
-use crate::operator::Registers;
+use crate::operator::CommandRegisters;
 use crate::testing;
 
 const A: NodeId = NodeId(0);
@@ -10,20 +10,20 @@ const B: NodeId = NodeId(1);
 const VOLUME: u32 = 7;
 
 /// An arbiter with a stored record, and the right of two replicas that are in sync.
-fn opened() -> (Records, Generation) {
-    let mut records = Records::new(1, Some(Table::default()));
+fn opened() -> (ArbiterRecords, Generation) {
+    let mut records = ArbiterRecords::new(1, Some(Table::default()));
     records.handle_request(A, Request { volume: VOLUME, claim: None });
     assert_eq!(records.published(), Table::default(), "it is not stored yet");
     let right = store(&mut records).generation;
     (records, right)
 }
 
-fn store(records: &mut Records) -> Record {
+fn store(records: &mut ArbiterRecords) -> ArbiterRecord {
     records.handle_stored(records.unstored().expect("a change"));
     records.published()[0].expect("a record")
 }
 
-fn claim(records: &mut Records, node: NodeId, right: Generation) {
+fn claim(records: &mut ArbiterRecords, node: NodeId, right: Generation) {
     records.handle_request(node, Request { volume: VOLUME, claim: Some(right) });
 }
 
@@ -44,7 +44,7 @@ fn first_claim_wins_and_is_shown_once_it_is_stored() {
 #[test]
 fn record_of_a_reinstalled_arbiter_proves_nothing() {
     let (_, right) = opened();
-    let mut records = Records::new(2, Some(Table::default()));
+    let mut records = ArbiterRecords::new(2, Some(Table::default()));
     claim(&mut records, B, right);
     assert_eq!(records.unstored(), None);
     records.handle_request(A, Request { volume: VOLUME, claim: None });
@@ -76,7 +76,7 @@ fn erased_record_is_hidden_at_once_and_gone_when_that_is_stored() {
 
 #[test]
 fn full_table_loses_its_oldest_record() {
-    let mut records = Records::new(1, None);
+    let mut records = ArbiterRecords::new(1, None);
     for volume in 0..5 {
         records.handle_request(A, Request { volume, claim: None });
     }
@@ -88,23 +88,23 @@ fn full_table_loses_its_oldest_record() {
 #[test]
 fn statements_round_trip_and_are_not_merged_as_settings() {
     let (_, right) = opened();
-    let mut registers = Registers::new(&testing::config(0));
+    let mut registers = CommandRegisters::new(&testing::config(0));
     let tag = registers.tag(crate::GroupId(0));
     for statement in [
-        Statement::Holds(None),
-        Statement::Holds(Some(right)),
-        Statement::DataId(u32::MAX),
-        Statement::Offers(right),
-        Statement::HoldsAtLeast(None),
-        Statement::Recalls,
-        Statement::Requests(None),
-        Statement::Requests(Some(right)),
-        Statement::Keeps(None),
-        Statement::Keeps(Some((right, None))),
-        Statement::Keeps(Some((right, Some(NodeId(2))))),
+        VolumeStatement::Holds(None),
+        VolumeStatement::Holds(Some(right)),
+        VolumeStatement::DataId(u32::MAX),
+        VolumeStatement::Offers(right),
+        VolumeStatement::HoldsAtLeast(None),
+        VolumeStatement::Recalls,
+        VolumeStatement::Requests(None),
+        VolumeStatement::Requests(Some(right)),
+        VolumeStatement::Keeps(None),
+        VolumeStatement::Keeps(Some((right, None))),
+        VolumeStatement::Keeps(Some((right, Some(NodeId(2))))),
     ] {
         let register = statement.encode(tag);
-        assert_eq!(Statement::decode(&register), Some((tag, statement)));
+        assert_eq!(VolumeStatement::decode(&register), Some((tag, statement)));
         assert!(crate::codec::Codec::is_stamp_in_range(&register));
         assert!(!registers.merge(register, false), "{statement:?}");
     }

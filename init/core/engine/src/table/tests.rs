@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::operator::{Key as SettingKey, Stamp, tag};
+use crate::operator::{RegisterKey as SettingKey, RegisterVersion, tag};
 use crate::testing;
 use crate::types::{Key, NodeId};
 
@@ -11,11 +11,11 @@ fn codec() -> Codec {
     Codec::new(&testing::config(0))
 }
 
-fn register() -> Register {
-    Register {
+fn register() -> CommandRegister {
+    CommandRegister {
         key: SettingKey::Prefer(tag("www")),
         value: 1,
-        stamp: Stamp { epoch: 299, counter: 4, node: NodeId(1) },
+        stamp: RegisterVersion { epoch: 299, counter: 4, node: NodeId(1) },
     }
 }
 
@@ -42,7 +42,7 @@ fn known_answer() {
 
 #[test]
 fn table_round_trip_with_padding_and_either_key() {
-    let table = Table { serial: 7, registers: [register(); 2].into_iter().collect() };
+    let table = StoredTable { serial: 7, registers: [register(); 2].into_iter().collect() };
     let mut slot = sealed().to_vec();
     slot.resize(4096, 0);
     assert_eq!(codec().open_table(&slot), Ok(table));
@@ -50,18 +50,18 @@ fn table_round_trip_with_padding_and_either_key() {
     config.keys = [Key([9; 32]), Key([7; 32])].into_iter().collect();
     assert!(Codec::new(&config).open_table(&slot).is_ok());
     config.keys.pop();
-    assert_eq!(Codec::new(&config).open_table(&slot), Err(Unreadable::Torn), "no accepted key");
+    assert_eq!(Codec::new(&config).open_table(&slot), Err(TableError::Torn), "no accepted key");
     config = testing::config(0);
     config.cluster_id += 1;
-    assert_eq!(Codec::new(&config).open_table(&slot), Err(Unreadable::NotOurs));
+    assert_eq!(Codec::new(&config).open_table(&slot), Err(TableError::NotOurs));
 }
 
 #[test]
 fn a_full_table_of_the_largest_values_fits() {
-    let setting = Register {
+    let setting = CommandRegister {
         key: SettingKey::Cleanup(u32::MAX),
         value: u32::MAX,
-        stamp: Stamp { epoch: COUNT_LIMIT - 1, counter: u32::MAX, node: NodeId(1) },
+        stamp: RegisterVersion { epoch: COUNT_LIMIT - 1, counter: u32::MAX, node: NodeId(1) },
     };
     let all = core::iter::repeat_n(setting, limits::REGISTERS);
     let block = codec().seal_table(COUNT_LIMIT - 1, all);
@@ -73,9 +73,9 @@ fn a_full_table_of_the_largest_values_fits() {
 
 #[test]
 fn blank_disk_is_distinguished_from_foreign_data() {
-    assert_eq!(codec().open_table(&[0; 4096]), Err(Unreadable::Blank));
-    assert_eq!(codec().open_table(&[]), Err(Unreadable::Blank));
-    assert_eq!(codec().open_table(b"XFSB"), Err(Unreadable::Foreign));
+    assert_eq!(codec().open_table(&[0; 4096]), Err(TableError::Blank));
+    assert_eq!(codec().open_table(&[]), Err(TableError::Blank));
+    assert_eq!(codec().open_table(b"XFSB"), Err(TableError::Foreign));
 }
 
 #[test]
@@ -86,12 +86,17 @@ fn heartbeat_decoder_rejects_a_table() {
 
 #[test]
 fn authentic_values_out_of_range_are_refused() {
-    let bad_node = Register { stamp: Stamp { node: NodeId(32), ..register().stamp }, ..register() };
-    let bad_epoch =
-        Register { stamp: Stamp { epoch: COUNT_LIMIT, ..register().stamp }, ..register() };
+    let bad_node = CommandRegister {
+        stamp: RegisterVersion { node: NodeId(32), ..register().stamp },
+        ..register()
+    };
+    let bad_epoch = CommandRegister {
+        stamp: RegisterVersion { epoch: COUNT_LIMIT, ..register().stamp },
+        ..register()
+    };
     for wrong in [bad_node, bad_epoch] {
         let block = codec().seal_table(7, [wrong].into_iter());
-        assert_eq!(codec().open_table(&block), Err(Unreadable::NotOurs));
+        assert_eq!(codec().open_table(&block), Err(TableError::NotOurs));
     }
 }
 

@@ -72,6 +72,6 @@ pub(crate) fn config(me: u8) -> Config {
         orders: Default::default(),
         quarantine: None,
         keeps_state: false,
-        smaller: None,
+        split_brain_without_last: None,
     }
 }

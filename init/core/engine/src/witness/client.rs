@@ -13,7 +13,7 @@ use crate::limits;
 use crate::pauses::ClockReading;
 use crate::record::Requests;
 use crate::sends::SendTimes;
-use crate::surface::Reject;
+use crate::surface::RejectReason;
 use crate::types::{BootId, Key, NodeId, NodeSet, Now};
 
 /// One node's questions to its witness.
@@ -115,22 +115,23 @@ impl Client {
     /// Takes an answer's bytes.
     ///
     /// # Errors
-    /// The reason why it changed nothing: [`Reject::Malformed`], [`Reject::OtherCluster`],
-    /// [`Reject::Forged`]; [`Reject::WrongPath`] if it is for another node; [`Reject::Replayed`] if
-    /// it is for another incarnation of this node, or not newer than the newest one;
-    /// [`Reject::Stale`] if its question is older than W.
-    pub fn hear(&mut self, now: Now, bytes: &[u8]) -> Result<AnswerOutcome, Reject> {
+    /// The reason why it changed nothing: [`RejectReason::Malformed`],
+    /// [`RejectReason::OtherCluster`], [`RejectReason::Forged`]; [`RejectReason::WrongPath`] if it
+    /// is for another node; [`RejectReason::Replayed`] if it is for another incarnation of this
+    /// node, or not newer than the newest one; [`RejectReason::Stale`] if its question is older
+    /// than W.
+    pub fn hear(&mut self, now: Now, bytes: &[u8]) -> Result<AnswerOutcome, RejectReason> {
         let answer = self.codec.heard(bytes)?;
         if answer.node != self.me {
-            return Err(Reject::WrongPath);
+            return Err(RejectReason::WrongPath);
         }
         let known = self.newest.map_or(0, |(newest, _)| newest.seq);
         if answer.boot != self.boot.0 || answer.seq <= known {
-            return Err(Reject::Replayed);
+            return Err(RejectReason::Replayed);
         }
         let sent = self.sends.time_of(answer.seq);
         let sent = sent.filter(|sent| now.saturating_sub(*sent) <= self.wait);
-        let sent = sent.ok_or(Reject::Stale)?;
+        let sent = sent.ok_or(RejectReason::Stale)?;
         let before = self.newest.replace((answer, now));
         if before.is_none_or(|(_, at)| now.saturating_sub(at) > self.timeout()) {
             self.since = now;

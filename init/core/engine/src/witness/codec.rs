@@ -31,7 +31,7 @@ use super::WitnessFrame;
 use crate::codec::{COUNT_LIMIT, MAC, hmac_with_key};
 use crate::limits;
 use crate::record::{Requests, Table};
-use crate::surface::Reject;
+use crate::surface::RejectReason;
 use crate::types::{BootId, Key, NodeId, NodeSet, Now};
 
 /// Version of the layout. Messages of another version are malformed.
@@ -261,22 +261,22 @@ impl Codec {
     /// Checks and decodes a question.
     ///
     /// # Errors
-    /// [`Reject::Malformed`], [`Reject::OtherCluster`] or [`Reject::Forged`].
-    pub fn question(&self, bytes: &[u8]) -> Result<Question, Reject> {
+    /// [`RejectReason::Malformed`], [`RejectReason::OtherCluster`] or [`RejectReason::Forged`].
+    pub fn question(&self, bytes: &[u8]) -> Result<Question, RejectReason> {
         let question = if bytes.get(1) == Some(&QUESTION_WITH_REQUESTS) {
             let (question, requests) = self.open(QUESTION_WITH_REQUESTS, bytes)?;
             Question { requests, ..question }
         } else {
             self.open(QUESTION, bytes)?
         };
-        question.is_valid().then_some(question).ok_or(Reject::Malformed)
+        question.is_valid().then_some(question).ok_or(RejectReason::Malformed)
     }
 
     /// Checks and decodes an answer.
     ///
     /// # Errors
-    /// [`Reject::Malformed`], [`Reject::OtherCluster`] or [`Reject::Forged`].
-    pub fn heard(&self, bytes: &[u8]) -> Result<Answer, Reject> {
+    /// [`RejectReason::Malformed`], [`RejectReason::OtherCluster`] or [`RejectReason::Forged`].
+    pub fn heard(&self, bytes: &[u8]) -> Result<Answer, RejectReason> {
         let answer = match bytes.get(1) {
             Some(&ANSWER_WITH_RECORDS) => {
                 let (answer, kept) = self.open(ANSWER_WITH_RECORDS, bytes)?;
@@ -288,7 +288,7 @@ impl Codec {
             }
             _ => self.open(ANSWER, bytes)?,
         };
-        answer.is_valid().then_some(answer).ok_or(Reject::Malformed)
+        answer.is_valid().then_some(answer).ok_or(RejectReason::Malformed)
     }
 
     /// Encodes a message of this kind, with its header and MAC.
@@ -306,22 +306,22 @@ impl Codec {
     }
 
     /// Checks the header and MAC of a message of this kind, and decodes its body.
-    fn open<T: DeserializeOwned>(&self, kind: u8, bytes: &[u8]) -> Result<T, Reject> {
+    fn open<T: DeserializeOwned>(&self, kind: u8, bytes: &[u8]) -> Result<T, RejectReason> {
         let fits = (HEADER + MAC..=limits::WITNESS).contains(&bytes.len());
         if !fits || bytes[..2] != [VERSION, kind] {
-            return Err(Reject::Malformed);
+            return Err(RejectReason::Malformed);
         }
         if bytes[2..HEADER] != self.cluster_id.to_le_bytes() {
-            return Err(Reject::OtherCluster);
+            return Err(RejectReason::OtherCluster);
         }
         let (signed, tag) = bytes.split_at(bytes.len() - MAC);
         let mac = self.mac.clone().chain_update(signed);
         if mac.verify_truncated_left(tag).is_err() {
-            return Err(Reject::Forged);
+            return Err(RejectReason::Forged);
         }
         match postcard::take_from_bytes(&signed[HEADER..]) {
             Ok((body, [])) => Ok(body),
-            _ => Err(Reject::Malformed),
+            _ => Err(RejectReason::Malformed),
         }
     }
 }

@@ -8,8 +8,8 @@ use heapless::Vec;
 use super::codec::{AnswerFormat, millis};
 use super::{Answer, Challenge, GrantHolder, KeptRecords, Question, WitnessVerdict};
 use crate::limits;
-use crate::record::{Records, Table};
-use crate::surface::Reject;
+use crate::record::{ArbiterRecords, Table};
+use crate::surface::RejectReason;
 use crate::types::{BootId, NodeId, NodeSet, Now};
 
 /// The state of a witness for one cluster.
@@ -17,17 +17,18 @@ use crate::types::{BootId, NodeId, NodeSet, Now};
 /// # Contract
 /// `now` is a clock that never goes back while the program runs, and also runs while the machine
 /// sleeps. `life` is random, drawn at every start of the program. A witness with a disk writes
-/// [`Granter::unstored`] after each question, and reports the result to [`Granter::handle_stored`].
+/// [`VoteGranter::unstored`] after each question, and reports the result to
+/// [`VoteGranter::handle_stored`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Granter {
+pub struct VoteGranter {
     life: u64,
     hold_off: Now,
     /// Until then, nothing is granted.
     free_at: Now,
     incarnations: Vec<KnownIncarnation, { limits::WITNESS_INCARNATIONS }>,
-    /// By node: the stamp of its newest grant, or 0. See [`Granter::next_stamp`].
+    /// By node: the stamp of its newest grant, or 0. See [`VoteGranter::next_stamp`].
     stamps: [u64; limits::NODES],
-    records: Records,
+    records: ArbiterRecords,
     is_disk_failing: bool,
 }
 
@@ -43,17 +44,17 @@ struct KnownIncarnation {
     granted: Option<(NodeSet, Now)>,
 }
 
-impl Granter {
+impl VoteGranter {
     /// Creates a witness that has just started. It grants nothing for `hold_off`. `stored` is what
     /// it has read from its disk, or `None` if it has no disk.
-    pub fn new(life: u64, hold_off: Now, now: Now, stored: Option<Table>) -> Granter {
-        Granter {
+    pub fn new(life: u64, hold_off: Now, now: Now, stored: Option<Table>) -> VoteGranter {
+        VoteGranter {
             life,
             hold_off,
             free_at: now + hold_off,
             incarnations: Vec::new(),
             stamps: [0; limits::NODES],
-            records: Records::new(life, stored),
+            records: ArbiterRecords::new(life, stored),
             is_disk_failing: false,
         }
     }
@@ -80,11 +81,11 @@ impl Granter {
     /// Answers an authentic question that was received at `now`.
     ///
     /// # Errors
-    /// [`Reject::Replayed`] if that incarnation already asked this question or a newer one.
-    pub fn judge(&mut self, now: Now, question: &Question) -> Result<Answer, Reject> {
+    /// [`RejectReason::Replayed`] if that incarnation already asked this question or a newer one.
+    pub fn judge(&mut self, now: Now, question: &Question) -> Result<Answer, RejectReason> {
         self.forget_expired(now);
         if self.known_incarnation(question).is_some_and(|known| question.seq <= known.seq) {
-            return Err(Reject::Replayed);
+            return Err(RejectReason::Replayed);
         }
         let word = if self.record_if_fresh(now, question) {
             self.decide(now, question)

@@ -2,8 +2,8 @@
 //! act by one witness's grant.
 
 use super::*;
-use crate::record::{Generation, Record, Request, Requests, Table};
-use crate::surface::Reject;
+use crate::record::{ArbiterRecord, Generation, Request, Requests, Table};
+use crate::surface::RejectReason;
 use crate::timing;
 use crate::types::{BootId, Key, NodeId, NodeSet, Now};
 use proptest::prelude::*;
@@ -120,7 +120,7 @@ mod layout {
     #[test]
     fn only_a_node_that_requests_it_gets_a_long_answer() {
         let now = Now::from_micros(5_000_001);
-        let mut granter = Granter::new(LIFE, ms(2000), Now::ZERO, None);
+        let mut granter = VoteGranter::new(LIFE, ms(2000), Now::ZERO, None);
         let mut ask = |seq, heard| {
             granter.judge(now, &Question { seq, heard, ..question() }).expect("an answer")
         };
@@ -139,7 +139,7 @@ mod layout {
     #[test]
     fn records_are_erased_on_disk_before_a_node_of_an_older_release_gets_a_vote() {
         let now = Now::from_secs(5);
-        let mut granter = Granter::new(LIFE, ms(2000), Now::ZERO, Some(Table::default()));
+        let mut granter = VoteGranter::new(LIFE, ms(2000), Now::ZERO, Some(Table::default()));
         let challenge = Challenge::new(LIFE, now);
         let requests = [Some(Request { volume: 7, claim: None }), None, None, None];
         let heard = Some(challenge.echo());
@@ -168,7 +168,7 @@ mod layout {
         let most = Challenge { life: u64::MAX, at: u64::MAX };
         let volume = u32::MAX;
         let generation = Generation { id: u32::MAX, number: u32::MAX };
-        let records = [Some(Record { volume, generation, claimant: Some(NodeId(31)) }); _];
+        let records = [Some(ArbiterRecord { volume, generation, claimant: Some(NodeId(31)) }); _];
         let question = Question {
             node: NodeId(31),
             boot: u64::MAX,
@@ -204,7 +204,7 @@ mod layout {
         ];
         for question in questions {
             let bytes = codec().ask(&question);
-            assert_eq!(codec().question(&bytes), Err(Reject::Malformed), "{question:?}");
+            assert_eq!(codec().question(&bytes), Err(RejectReason::Malformed), "{question:?}");
         }
         let bad_holder = Some(GrantHolder { node: NodeId(32), left: 1 });
         let answers = [
@@ -215,7 +215,7 @@ mod layout {
         ];
         for answer in answers {
             let bytes = codec().answer(&answer);
-            assert_eq!(codec().heard(&bytes), Err(Reject::Malformed), "{answer:?}");
+            assert_eq!(codec().heard(&bytes), Err(RejectReason::Malformed), "{answer:?}");
         }
     }
 
@@ -223,13 +223,13 @@ mod layout {
     fn each_kind_each_cluster_and_each_key_is_told_apart() {
         let asked = codec().ask(&question());
         let answered = codec().answer(&answer());
-        assert_eq!(codec().heard(&asked), Err(Reject::Malformed));
-        assert_eq!(codec().question(&answered), Err(Reject::Malformed));
+        assert_eq!(codec().heard(&asked), Err(RejectReason::Malformed));
+        assert_eq!(codec().question(&answered), Err(RejectReason::Malformed));
         let elsewhere = Codec::new(1, &key());
-        assert_eq!(elsewhere.question(&asked), Err(Reject::OtherCluster));
+        assert_eq!(elsewhere.question(&asked), Err(RejectReason::OtherCluster));
         let forger = Codec::new(CLUSTER, &Key([8; 32]));
-        assert_eq!(forger.question(&asked), Err(Reject::Forged));
-        assert_eq!(forger.heard(&answered), Err(Reject::Forged));
+        assert_eq!(forger.question(&asked), Err(RejectReason::Forged));
+        assert_eq!(forger.heard(&answered), Err(RejectReason::Forged));
         assert_eq!(codec::cluster_of(&asked), Some(CLUSTER));
         assert_eq!(codec::cluster_of(&[1, 1, 2, 3, 4]), None);
         assert_eq!(codec::cluster_of(&[0; 40]), None);
@@ -243,7 +243,7 @@ mod layout {
         let end = bytes.len() - crate::codec::MAC;
         let mac = crate::codec::hmac_with_key(&key()).chain_update(&bytes[..end]);
         bytes[end..].copy_from_slice(&mac.finalize().into_bytes()[..crate::codec::MAC]);
-        assert_eq!(codec().question(&bytes), Err(Reject::Forged));
+        assert_eq!(codec().question(&bytes), Err(RejectReason::Forged));
     }
 
     proptest! {
@@ -284,7 +284,7 @@ mod layout {
 
 /// A witness and the nodes that ask it, all on one clock, without losses.
 struct Fixture {
-    granter: Granter,
+    granter: VoteGranter,
     now: Now,
 }
 
@@ -300,7 +300,7 @@ impl Fixture {
     }
 
     fn fresh() -> Fixture {
-        Fixture { granter: Granter::new(LIFE, HOLD_OFF, Now::ZERO, None), now: Now::ZERO }
+        Fixture { granter: VoteGranter::new(LIFE, HOLD_OFF, Now::ZERO, None), now: Now::ZERO }
     }
 
     fn node(&self, node: NodeId, boot: u64) -> Client {
@@ -318,7 +318,7 @@ impl Fixture {
         self.now += ms(millis);
     }
 
-    fn judge(&mut self, bytes: &[u8]) -> Result<WitnessFrame, Reject> {
+    fn judge(&mut self, bytes: &[u8]) -> Result<WitnessFrame, RejectReason> {
         let question = codec().question(bytes)?;
         self.granter.judge(self.now, &question).map(|answer| codec().answer(&answer))
     }
@@ -444,7 +444,7 @@ fn a_restarted_witness_holds_off_and_does_not_know_the_old_challenge() {
     let mut a = fixture.client_with_challenge(A, 1);
     let mut b = fixture.client_with_challenge(B, 2);
     assert_eq!(fixture.ask_for_itself(&mut a), WitnessVerdict::Granted);
-    fixture.granter = Granter::new(LIFE + 1, HOLD_OFF, fixture.now, None);
+    fixture.granter = VoteGranter::new(LIFE + 1, HOLD_OFF, fixture.now, None);
     assert_eq!(fixture.ask_for_itself(&mut b), WitnessVerdict::Unproven);
     let left = u32::try_from(HOLD_OFF.as_millis()).expect("short");
     assert_eq!(fixture.ask_for_itself(&mut b), WitnessVerdict::HoldingOff(left));
@@ -493,7 +493,7 @@ fn an_old_question_changes_nothing() {
     let recorded = a.ask(fixture.now, NodeSet::only(A));
     assert!(fixture.judge(&recorded).is_ok());
     fixture.wait(500);
-    assert_eq!(fixture.judge(&recorded), Err(Reject::Replayed));
+    assert_eq!(fixture.judge(&recorded), Err(RejectReason::Replayed));
     assert_eq!(fixture.ask(&mut b, NOBODY), WitnessVerdict::Idle);
     fixture.wait(500);
     assert_eq!(fixture.ask_for_itself(&mut b), WitnessVerdict::Granted);
@@ -513,7 +513,7 @@ fn late_question_of_an_earlier_incarnation_does_not_end_a_grant() {
     assert_eq!(fixture.ask_for_itself(&mut again), WitnessVerdict::Granted);
     fixture.wait(500);
     assert!(fixture.judge(&late).is_ok());
-    assert_eq!(fixture.judge(&late), Err(Reject::Replayed));
+    assert_eq!(fixture.judge(&late), Err(RejectReason::Replayed));
     assert_eq!(fixture.ask_for_itself(&mut again), WitnessVerdict::Granted);
 }
 
@@ -553,7 +553,7 @@ mod client {
     use super::*;
 
     #[track_caller]
-    fn assert_rejected(client: &mut Client, now: Now, bytes: &[u8], expect: Reject) {
+    fn assert_rejected(client: &mut Client, now: Now, bytes: &[u8], expect: RejectReason) {
         let before = client.newest();
         assert_eq!(client.hear(now, bytes), Err(expect));
         assert_eq!(client.newest(), before);
@@ -573,7 +573,7 @@ mod client {
             heard,
             AnswerOutcome { granted: Some(sent), side: NodeSet::only(A), restarted: false }
         );
-        assert_rejected(&mut a, fixture.now, &answer, Reject::Replayed);
+        assert_rejected(&mut a, fixture.now, &answer, RejectReason::Replayed);
     }
 
     #[test]
@@ -583,7 +583,7 @@ mod client {
         let asked = [1, 2].map(|_| a.ask(fixture.now, NodeSet::only(A)));
         let [first, second] = asked.map(|asked| fixture.judge(&asked).expect("new"));
         assert!(a.hear(fixture.now, &second).is_ok());
-        assert_rejected(&mut a, fixture.now, &first, Reject::Replayed);
+        assert_rejected(&mut a, fixture.now, &first, RejectReason::Replayed);
     }
 
     #[test]
@@ -593,7 +593,7 @@ mod client {
         let asked = a.ask(fixture.now, NodeSet::only(A));
         let answer = fixture.judge(&asked).expect("new");
         fixture.wait(1_001);
-        assert_rejected(&mut a, fixture.now, &answer, Reject::Stale);
+        assert_rejected(&mut a, fixture.now, &answer, RejectReason::Stale);
     }
 
     #[test]
@@ -606,7 +606,7 @@ mod client {
         }
         let asked = ahead.ask(fixture.now, NodeSet::only(A));
         let answer = fixture.judge(&asked).expect("new");
-        assert_rejected(&mut a, fixture.now, &answer, Reject::Stale);
+        assert_rejected(&mut a, fixture.now, &answer, RejectReason::Stale);
     }
 
     #[test]
@@ -617,15 +617,15 @@ mod client {
         let mut b = fixture.node(B, 1);
         let asked = b.ask(fixture.now, NOBODY);
         let to_b = fixture.judge(&asked).expect("new");
-        assert_rejected(&mut a, fixture.now, &to_b, Reject::WrongPath);
+        assert_rejected(&mut a, fixture.now, &to_b, RejectReason::WrongPath);
         let mut earlier = fixture.node(A, 9);
         let asked = [1, 2, 3].map(|_| earlier.ask(fixture.now, NOBODY));
         let to_earlier = fixture.judge(&asked[2]).expect("new");
-        assert_rejected(&mut a, fixture.now, &to_earlier, Reject::Replayed);
-        assert_rejected(&mut a, fixture.now, &asked[0], Reject::Malformed);
+        assert_rejected(&mut a, fixture.now, &to_earlier, RejectReason::Replayed);
+        assert_rejected(&mut a, fixture.now, &asked[0], RejectReason::Malformed);
         let mut forged = fixture.judge(&asked[1]).expect("still unproven");
         *forged.last_mut().expect("bytes") ^= 1;
-        assert_rejected(&mut a, fixture.now, &forged, Reject::Forged);
+        assert_rejected(&mut a, fixture.now, &forged, RejectReason::Forged);
     }
 
     #[test]
@@ -633,7 +633,7 @@ mod client {
         let mut fixture = Fixture::new();
         let mut a = fixture.client_with_challenge(A, 1);
         assert_eq!(a.life(), Some(LIFE));
-        fixture.granter = Granter::new(LIFE + 1, HOLD_OFF, fixture.now, None);
+        fixture.granter = VoteGranter::new(LIFE + 1, HOLD_OFF, fixture.now, None);
         let asked = a.ask(fixture.now, NodeSet::only(A));
         let answer = fixture.judge(&asked).expect("new");
         let heard = a.hear(fixture.now, &answer).expect("its answer");
@@ -748,7 +748,7 @@ mod schedules {
         nodes: usize,
         rates: Vec<u64>,
         sides: Vec<NodeSet>,
-        granter: Granter,
+        granter: VoteGranter,
         witness: Clock,
         witness_boots: u64,
         hold_off: Now,
@@ -770,7 +770,7 @@ mod schedules {
                 nodes,
                 rates,
                 sides,
-                granter: Granter::new(0, hold_off, Now::ZERO, None),
+                granter: VoteGranter::new(0, hold_off, Now::ZERO, None),
                 witness,
                 witness_boots: 0,
                 hold_off,
@@ -822,7 +822,8 @@ mod schedules {
                 Step::RestartWitness(permille) => {
                     self.witness_boots += 1;
                     self.witness = Clock { began: self.now, permille };
-                    self.granter = Granter::new(self.witness_boots, self.hold_off, Now::ZERO, None);
+                    self.granter =
+                        VoteGranter::new(self.witness_boots, self.hold_off, Now::ZERO, None);
                 }
                 Step::Restart(node) => {
                     let node = NodeId::from_index(node % self.nodes);

@@ -3,7 +3,7 @@
 use kodo_engine::NodeId;
 use kodo_engine::config::Config;
 use kodo_engine::limits::{RETRY_FIRST, RETRY_LONGEST};
-use kodo_engine::surface::{Bar, Command, Report};
+use kodo_engine::surface::{Command, PlacementBan, ResourceReport};
 
 use crate::world::{A, B, WEB, WWW, World, ms};
 
@@ -11,7 +11,7 @@ fn web_starts(world: &World, n: usize) -> usize {
     world.machines[n].starts[WEB.index()].len()
 }
 
-fn set_start_outcome(world: &mut World, n: usize, outcome: Report) {
+fn set_start_outcome(world: &mut World, n: usize, outcome: ResourceReport) {
     world.machines[n].behaviour[WEB.index()].outcome = outcome;
 }
 
@@ -22,7 +22,7 @@ fn failed_on(nodes: &[usize], edit: impl Fn(&mut Config)) -> World {
         edit(config);
     });
     for n in nodes {
-        set_start_outcome(&mut world, *n, Report::StartFailed);
+        set_start_outcome(&mut world, *n, ResourceReport::StartFailed);
     }
     world.power_on(A);
     world.power_on(B);
@@ -33,7 +33,7 @@ fn failed_on(nodes: &[usize], edit: impl Fn(&mut Config)) -> World {
 #[test]
 fn ban_stays_while_another_node_serves_and_ends_when_that_node_dies() {
     let mut world = failed_on(&[A], |_| ());
-    set_start_outcome(&mut world, A, Report::Started);
+    set_start_outcome(&mut world, A, ResourceReport::Started);
     world.run(RETRY_FIRST * 4);
     assert!(world.serves(B) && world.engine(A).group(WWW).banned);
     world.power_off(B);
@@ -44,7 +44,7 @@ fn ban_stays_while_another_node_serves_and_ends_when_that_node_dies() {
 #[test]
 fn retry_on_the_same_node_is_not_another_takeover() {
     let mut world = World::running(|_| ());
-    set_start_outcome(&mut world, B, Report::StartFailed);
+    set_start_outcome(&mut world, B, ResourceReport::StartFailed);
     world.power_off(A);
     world.run_until("a retry", RETRY_FIRST * 4, |world| web_starts(world, B) > 1);
     assert_eq!(world.log_lines(B, "taking over").len(), 1);
@@ -54,12 +54,12 @@ fn retry_on_the_same_node_is_not_another_takeover() {
 fn retries_back_off_and_reach_every_banned_node() {
     let mut world = failed_on(&[A, B], |_| ());
     world.run(ms(100));
-    let Some(Bar::Failed(left)) = world.engine(A).group(WWW).bar else { panic!("no ban") };
+    let Some(PlacementBan::Failed(left)) = world.engine(A).group(WWW).bar else { panic!("no ban") };
     assert!(left <= RETRY_FIRST, "the status shows the time until the retry: {left:?}");
     // After 5, 15, 35, 75, 155 and 275 s.
     world.run(ms(290_000));
     assert_eq!([web_starts(&world, A), web_starts(&world, B)], [7, 7]);
-    set_start_outcome(&mut world, B, Report::Started);
+    set_start_outcome(&mut world, B, ResourceReport::Started);
     world.run_until("the less preferred node serves", RETRY_LONGEST, |w| w.serves(B));
     world.assert_one_owner();
 }
@@ -84,7 +84,7 @@ fn no_retry_on_standby_or_during_maintenance() {
 #[test]
 fn new_service_files_lift_a_ban() {
     let mut world = failed_on(&[A, B], |config| config.groups[0].retry_when_down = false);
-    set_start_outcome(&mut world, B, Report::Started);
+    set_start_outcome(&mut world, B, ResourceReport::Started);
     world.report_new_files(B);
     world.run_until("node2 serves", ms(1000), |w| w.serves(B));
 }

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use crate::world::{A, B, WWW, World, ms};
-use kodo_engine::surface::{Effect, Reject};
+use kodo_engine::surface::{Effect, RejectReason};
 use kodo_engine::{Engine, NodeId, PathId};
 use proptest::prelude::*;
 
@@ -34,7 +34,7 @@ fn running() -> &'static RunningPair {
 
 /// Gives bytes to node2 and checks that only a counter changes.
 #[track_caller]
-fn assert_rejected(path: PathId, bytes: &[u8]) -> Reject {
+fn assert_rejected(path: PathId, bytes: &[u8]) -> RejectReason {
     let running = running();
     let mut engine = Box::new(running.engine.clone());
     let facts = |engine: &Engine| {
@@ -78,7 +78,7 @@ proptest! {
         let mut bytes = frame.clone();
         *at.get_mut(&mut bytes) ^= 1 << bit;
         let reject = assert_rejected(*path, &bytes);
-        prop_assert!(matches!(reject, Reject::Malformed | Reject::OtherCluster | Reject::Forged));
+        prop_assert!(matches!(reject, RejectReason::Malformed | RejectReason::OtherCluster | RejectReason::Forged));
     }
 
     #[test]
@@ -97,7 +97,7 @@ proptest! {
 fn every_recorded_frame_is_rejected_as_a_replay() {
     for (path, frame) in &running().sent {
         assert!(
-            matches!(assert_rejected(*path, frame), Reject::Replayed),
+            matches!(assert_rejected(*path, frame), RejectReason::Replayed),
             "all of it was heard before"
         );
     }

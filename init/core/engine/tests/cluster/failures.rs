@@ -1,7 +1,7 @@
 //! Failures and their consequences: the order within a group, failed starts, failed stops.
 
 use kodo_engine::config::{Affinity, Colocation, Config, Exclusivity, OnStopFailure};
-use kodo_engine::surface::{Command, Fatal, Reason, Refusal, Report, RunState};
+use kodo_engine::surface::{ActionReason, Command, Refusal, ResetReason, ResourceReport, RunState};
 use kodo_engine::{GroupId, NodeId, ResourceId};
 
 use crate::world::{
@@ -32,15 +32,15 @@ fn starts(world: &World, n: usize, resource: ResourceId) -> usize {
 fn later_members_restart_after_a_failed_member() {
     let mut world = pair_with_two_services(|_| ());
     world.machines[A].is_active[WEB.index()] = false;
-    world.report(A, WEB, Report::Failed);
+    world.report(A, WEB, ResourceReport::Failed);
     world.run_until("base is stopped", ms(200), |w| !is_active(w, A, BASE));
-    assert_eq!(world.machines[A].stops[BASE.index()], [Reason::Recover]);
+    assert_eq!(world.machines[A].stops[BASE.index()], [ActionReason::Recover]);
     world.run(ms(2000));
     assert_eq!(starts(&world, A, BASE), 1, "not before web runs again");
     world.machines[A].is_active[WEB.index()] = true;
-    world.report(A, WEB, Report::Recovered);
+    world.report(A, WEB, ResourceReport::Recovered);
     world.run_until("base runs", ms(200), |w| is_active(w, A, BASE));
-    assert_eq!(world.machines[A].starts[BASE.index()].last(), Some(&Reason::Recover));
+    assert_eq!(world.machines[A].starts[BASE.index()].last(), Some(&ActionReason::Recover));
     assert_eq!(starts(&world, A, WEB), 1, "its supervisor restarts it");
     assert!(world.machines[A].stops[VIP.index()].is_empty() && world.serves(A));
     assert_eq!(starts(&world, B, WEB), 0, "nothing moved");
@@ -76,9 +76,9 @@ fn only_an_early_member_starts_beside_the_one_before_it() {
 fn an_early_start_that_fails_is_repeated_once_in_order() {
     for recovers in [true, false] {
         let mut world = starting_on_b(true, [3000, 100]);
-        world.report(B, BASE, Report::StartFailed);
+        world.report(B, BASE, ResourceReport::StartFailed);
         if !recovers {
-            world.machines[B].behaviour[BASE.index()].outcome = Report::StartFailed;
+            world.machines[B].behaviour[BASE.index()].outcome = ResourceReport::StartFailed;
         }
         world.run(ms(2800));
         assert_eq!(starts(&world, B, BASE), 1, "it waits for the member before it");
@@ -103,18 +103,18 @@ fn the_time_limit_of_an_early_member_begins_when_the_one_before_it_runs() {
 fn an_early_member_starts_again_after_a_failure_of_the_one_before_it() {
     let mut world = starting_on_b(true, [3000, 100]);
     world.run_until("B serves", ms(4000), |w| w.serves(B));
-    world.report(B, WEB, Report::Failed);
+    world.report(B, WEB, ResourceReport::Failed);
     world.run(ms(2000));
     assert!(!is_active(&world, B, BASE));
-    world.report(B, WEB, Report::Recovered);
+    world.report(B, WEB, ResourceReport::Recovered);
     world.run_until("base runs", ms(500), |w| is_active(w, B, BASE));
 }
 
 #[test]
 fn earlier_members_keep_running_when_a_member_fails() {
     let mut world = pair_with_two_services(|_| ());
-    world.report(A, BASE, Report::Failed);
-    world.report(A, BASE, Report::Recovered);
+    world.report(A, BASE, ResourceReport::Failed);
+    world.report(A, BASE, ResourceReport::Recovered);
     world.run(ms(500));
     let stops = &world.machines[A].stops;
     assert!(stops.iter().all(Vec::is_empty), "{stops:?}");
@@ -123,9 +123,9 @@ fn earlier_members_keep_running_when_a_member_fails() {
 #[test]
 fn two_failed_members_restart_in_group_order() {
     let mut world = pair_with_two_services(|_| ());
-    world.report(A, BASE, Report::Failed);
-    world.report(A, WEB, Report::Failed);
-    world.report(A, WEB, Report::Recovered);
+    world.report(A, BASE, ResourceReport::Failed);
+    world.report(A, WEB, ResourceReport::Failed);
+    world.report(A, WEB, ResourceReport::Recovered);
     world.run_until("base is stopped", ms(300), |w| w.machines[A].stops[BASE.index()].len() == 1);
     world.run_until("and started again", ms(300), |w| starts(w, A, BASE) == 2);
     world.run(ms(200));
@@ -136,8 +136,8 @@ fn two_failed_members_restart_in_group_order() {
 fn failure_in_an_unmanaged_group_restarts_no_other_member() {
     let mut world = pair_with_two_services(|_| ());
     world.command(A, Command::Manage(WWW, false)).expect("accepted");
-    world.report(A, WEB, Report::Failed);
-    world.report(A, WEB, Report::Recovered);
+    world.report(A, WEB, ResourceReport::Failed);
+    world.report(A, WEB, ResourceReport::Recovered);
     world.run(ms(500));
     assert!(world.machines[A].stops[BASE.index()].is_empty());
 }
@@ -145,7 +145,7 @@ fn failure_in_an_unmanaged_group_restarts_no_other_member() {
 #[test]
 fn a_failure_that_moves_the_group_restarts_nothing_here() {
     let mut world = pair_with_two_services(|config| config.groups[0].migration_threshold = 1);
-    world.report(A, WEB, Report::Failed);
+    world.report(A, WEB, ResourceReport::Failed);
     world.run_until("moved", ms(2000), |w| w.serves(B));
     world.run(ms(500));
     assert_eq!(starts(&world, A, BASE), 1);
@@ -158,7 +158,7 @@ fn unstartable(fatal: bool) -> World {
         config.groups[0].start_failure_is_fatal = fatal;
         config.groups[0].migration_threshold = 3;
     });
-    world.machines[A].behaviour[WEB.index()].outcome = Report::StartFailed;
+    world.machines[A].behaviour[WEB.index()].outcome = ResourceReport::StartFailed;
     world.power_on(A);
     world.power_on(B);
     world
@@ -180,7 +180,7 @@ fn failed_start_bans_at_once_or_counts_towards_the_threshold() {
 fn a_start_that_succeeds_at_the_second_try_stays() {
     let mut world = unstartable(false);
     world.run_until("it failed once", ms(8000), |w| starts(w, A, WEB) == 2);
-    world.machines[A].behaviour[WEB.index()].outcome = Report::Started;
+    world.machines[A].behaviour[WEB.index()].outcome = ResourceReport::Started;
     world.run_until("node1 serves", ms(8000), |w| w.serves(A));
     world.run(ms(3000));
     assert_eq!(starts(&world, B, WEB), 0);
@@ -191,7 +191,7 @@ fn an_overdue_start_is_stopped_before_it_is_tried_again() {
     let mut world = unstartable(false);
     world.machines[A].behaviour[WEB.index()].start = ms(60_000);
     world.run_until("tried again", ms(20_000), |w| starts(w, A, WEB) == 2);
-    assert_eq!(world.machines[A].stops[WEB.index()], [Reason::Recover]);
+    assert_eq!(world.machines[A].stops[WEB.index()], [ActionReason::Recover]);
     world.assert_one_owner();
 }
 
@@ -257,7 +257,7 @@ fn stuck_resource_that_stops_unblocks_the_group() {
     let mut world = three_nodes(block_on_stop_failure);
     move_until_blocked(&mut world, B, BASE, (DB, "db"), 2);
     world.machines[B].is_active[BASE.index()] = false;
-    world.report(B, BASE, Report::Stopped);
+    world.report(B, BASE, ResourceReport::Stopped);
     world.run_until("moved", ms(2000), |w| is_active(w, C, BASE));
 }
 
@@ -266,7 +266,8 @@ fn a_blocked_holder_that_is_cut_off_resets_itself() {
     let mut world = three_nodes(block_on_stop_failure);
     move_until_blocked(&mut world, B, BASE, (DB, "db"), 2);
     world.set_wire(|frame| if frame.from == B || frame.to == B { vec![] } else { vec![ms(1)] });
-    world.run_until("reset", ms(1000), |w| w.machines[B].reset == Some(Fatal::ReleaseOverdue));
+    world
+        .run_until("reset", ms(1000), |w| w.machines[B].reset == Some(ResetReason::ReleaseOverdue));
     assert_eq!(starts(&world, A, BASE) + starts(&world, C, BASE), 0);
     world.run_until("taken over", ms(2000), |w| is_active(w, A, BASE) || is_active(w, C, BASE));
 }
@@ -331,8 +332,8 @@ fn colocated_group_stays_with_a_blocked_group() {
 fn failures_far_apart_do_not_add_up() {
     let mut world = World::running(|config| config.groups[0].migration_threshold = 2);
     for _ in 0..3 {
-        world.report(A, WEB, Report::Failed);
-        world.report(A, WEB, Report::Recovered);
+        world.report(A, WEB, ResourceReport::Failed);
+        world.report(A, WEB, ResourceReport::Recovered);
         world.run(ms(61_000));
     }
     assert!(world.serves(A), "each was forgotten before the next one");
@@ -344,7 +345,7 @@ fn leaving_node_with_a_stuck_resource_resets_itself() {
     let mut world = three_nodes(block_on_stop_failure);
     move_until_blocked(&mut world, B, BASE, (DB, "db"), 2);
     world.command(B, Command::Leave).expect("accepted");
-    assert_eq!(world.machines[B].reset, Some(Fatal::StopFailed));
+    assert_eq!(world.machines[B].reset, Some(ResetReason::StopFailed));
     world.run_until("taken over", ms(3000), |w| {
         share_one_view(w, &[A, C]) && (is_active(w, A, BASE) || is_active(w, C, BASE))
     });

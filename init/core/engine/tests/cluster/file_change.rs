@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use kodo_engine::codec::Codec;
 use kodo_engine::config::{
-    Config, Exclusivity, Fault, Group, OnStopFailure, Order, Resource, SplitBrain, ranked,
+    Config, ConfigFault, Exclusivity, Group, OnStopFailure, Order, Resource, SplitBrain, ranked,
 };
-use kodo_engine::staging::{FixedSetting, Unfit};
-use kodo_engine::surface::{Command, Refusal, Reject, RunState};
+use kodo_engine::staging::{FixedSetting, StagingError};
+use kodo_engine::surface::{Command, Refusal, RejectReason, RunState};
 use kodo_engine::{GroupId, Key, NodeId, ResourceId};
 
 use crate::world::{
@@ -205,23 +205,35 @@ fn dependent_group_stops_with_a_changed_group() {
 #[test]
 fn file_that_cannot_be_staged_changes_nothing() {
     type Edit = fn(&mut Config);
-    let bad: [(Edit, Unfit); 16] = [
-        (|config| config.cluster_id += 1, Unfit::Fixed(FixedSetting::Cluster)),
-        (|config| config.me = NodeId(2), Unfit::Fixed(FixedSetting::Me)),
-        (|config| config.nodes[2] = name("other"), Unfit::Fixed(FixedSetting::Nodes)),
-        (|config| config.votes[2] = 2, Unfit::Fixed(FixedSetting::Votes)),
-        (|config| config.timing.deadtime += ms(1), Unfit::Fixed(FixedSetting::Timing)),
-        (|config| config.split_brain = SplitBrain::Accept, Unfit::Fixed(FixedSetting::SplitBrain)),
-        (|config| config.witness_key = Some(Key([1; 32])), Unfit::Fixed(FixedSetting::Witness)),
-        (|config| config.pings = true, Unfit::Fixed(FixedSetting::Ping)),
-        (|config| config.paths[1].name = name("other"), Unfit::Fixed(FixedSetting::Paths)),
-        (|config| config.groups[0].members[0] = ResourceId(9), Unfit::Fault(Fault::Members)),
-        (|config| config.groups[1].members[0] = WEB, Unfit::Fault(Fault::Shared)),
-        (|config| config.groups[1].name = name("www"), Unfit::Fault(Fault::Tags)),
-        (|config| config.resources.swap(0, 1), Unfit::Slot(WEB)),
-        (|config| config.resources[2].exclusivity = Exclusivity::Gated, Unfit::Slot(BASE)),
-        (|config| config.keys[0] = Key([8; 32]), Unfit::NewKey),
-        (|config| config.resources[0].stop_timeout = Duration::MAX, Unfit::Fault(Fault::Longest)),
+    let bad: [(Edit, StagingError); 16] = [
+        (|config| config.cluster_id += 1, StagingError::Fixed(FixedSetting::Cluster)),
+        (|config| config.me = NodeId(2), StagingError::Fixed(FixedSetting::Me)),
+        (|config| config.nodes[2] = name("other"), StagingError::Fixed(FixedSetting::Nodes)),
+        (|config| config.votes[2] = 2, StagingError::Fixed(FixedSetting::Votes)),
+        (|config| config.timing.deadtime += ms(1), StagingError::Fixed(FixedSetting::Timing)),
+        (
+            |config| config.split_brain = SplitBrain::Accept,
+            StagingError::Fixed(FixedSetting::SplitBrain),
+        ),
+        (
+            |config| config.witness_key = Some(Key([1; 32])),
+            StagingError::Fixed(FixedSetting::Witness),
+        ),
+        (|config| config.pings = true, StagingError::Fixed(FixedSetting::Ping)),
+        (|config| config.paths[1].name = name("other"), StagingError::Fixed(FixedSetting::Paths)),
+        (
+            |config| config.groups[0].members[0] = ResourceId(9),
+            StagingError::Fault(ConfigFault::Members),
+        ),
+        (|config| config.groups[1].members[0] = WEB, StagingError::Fault(ConfigFault::Shared)),
+        (|config| config.groups[1].name = name("www"), StagingError::Fault(ConfigFault::Tags)),
+        (|config| config.resources.swap(0, 1), StagingError::Slot(WEB)),
+        (|config| config.resources[2].exclusivity = Exclusivity::Gated, StagingError::Slot(BASE)),
+        (|config| config.keys[0] = Key([8; 32]), StagingError::NewKey),
+        (
+            |config| config.resources[0].stop_timeout = Duration::MAX,
+            StagingError::Fault(ConfigFault::Longest),
+        ),
     ];
     let mut world = three_nodes();
     let before = starts_and_stops(&world);
@@ -233,7 +245,7 @@ fn file_that_cannot_be_staged_changes_nothing() {
         assert_eq!(staged, Err(why));
     }
     let same = world.stage(A, |config| config.keys[0] = Key([8; 32]));
-    assert_eq!(same, Err(Unfit::Keys));
+    assert_eq!(same, Err(StagingError::Keys));
     assert_eq!(world.engine(A).staged(), None);
     assert_eq!(world.command(A, Command::Adopt(2)), Err(Refusal::NotStaged(NodeId(0))));
     world.run(ms(2000));
@@ -384,14 +396,14 @@ fn key_rotation_in_three_steps_rejects_no_heartbeat() {
         config.file_hash = 9;
         config.keys = [new.clone(), old.clone()].into_iter().collect();
     });
-    assert_eq!(skipped, Err(Unfit::NewKey), "nobody knows the new key yet");
+    assert_eq!(skipped, Err(StagingError::NewKey), "nobody knows the new key yet");
     for (hash, keys) in (2..).zip(steps) {
         if hash == 3 {
             let too_fast = world.stage(A, |config| {
                 config.file_hash = 9;
                 config.keys = [new.clone()].into_iter().collect();
             });
-            assert_eq!(too_fast, Err(Unfit::OldKey), "the old one still signs");
+            assert_eq!(too_fast, Err(StagingError::OldKey), "the old one still signs");
         }
         stage_all(&mut world, hash, |config| {
             config.keys = keys.iter().cloned().collect();
@@ -404,15 +416,15 @@ fn key_rotation_in_three_steps_rejects_no_heartbeat() {
         config.file_hash = 9;
         config.keys = [old.clone()].into_iter().collect();
     });
-    assert_eq!(cut_off, Err(Unfit::NewKey));
+    assert_eq!(cut_off, Err(StagingError::NewKey));
     for n in ALL {
-        assert_eq!(world.engine(n).counters().of(Reject::Forged), 0, "machine {n}");
+        assert_eq!(world.engine(n).counters().of(RejectReason::Forged), 0, "machine {n}");
     }
     // The new key signs all frames now, and no other key does.
     let mut config = world.machines[A].config.clone();
     config.keys = [old].into_iter().collect();
     let newest = world.recorded.last().expect("a heartbeat").bytes.clone();
-    assert_eq!(Codec::new(&config).open(&newest), Err(Reject::Forged));
+    assert_eq!(Codec::new(&config).open(&newest), Err(RejectReason::Forged));
     assert_eq!(starts_and_stops(&world), 3, "www and db started once");
     assert_undisturbed(&world);
 }
@@ -481,7 +493,7 @@ fn a_node_that_boots_goes_on_with_the_file_and_the_keys_that_it_ran_before() {
     // From now on other nodes count on it.
     next.file_hash = 5;
     let mut member = world.engine(C).clone();
-    assert_eq!(member.activate_at_boot(world.now, &next), Err(Unfit::Busy));
+    assert_eq!(member.activate_at_boot(world.now, &next), Err(StagingError::Busy));
     world.assert_one_owner();
 }
 

@@ -3,7 +3,7 @@
 use crate::world::{A, B, VIP, World, ms};
 use kodo_engine::NodeId;
 use kodo_engine::config::{Config, SplitBrain};
-use kodo_engine::surface::{Command, Effect, Reason};
+use kodo_engine::surface::{ActionReason, Command, Effect};
 
 fn accept(_: &mut Config) {}
 
@@ -103,7 +103,7 @@ fn gate_closes_before_the_vip_is_stopped() {
     let effects: Vec<Effect> = std::iter::from_fn(|| engine.poll_effect()).collect();
     let at = |wanted: &dyn Fn(&Effect) -> bool| effects.iter().position(wanted);
     let closed = at(&|effect| *effect == Effect::Gate(VIP, now));
-    let stopped = at(&|effect| *effect == Effect::Stop(VIP, Reason::Move));
+    let stopped = at(&|effect| *effect == Effect::Stop(VIP, ActionReason::Move));
     assert!(closed.is_some() && closed < stopped, "{effects:?}");
     world.suppress_timeline();
 }

@@ -2,7 +2,7 @@
 //! a wrong key, frames of another cluster.
 
 use crate::world::{A, B, CROSSOVER, LAN, RecordedFrame, VIP, World, ms, pair, role};
-use kodo_engine::surface::{Event, MemberState, Reject};
+use kodo_engine::surface::{Event, MemberState, RejectReason};
 use kodo_engine::{Engine, Key, NodeId};
 
 /// The state that rejected frames must not change.
@@ -132,7 +132,7 @@ fn delayed_frames_of_a_dead_peer_are_stale() {
     let before = observable_state(world.engine(B));
     let since = world.now;
     for recording in &held {
-        assert_eq!(world.inject(B, recording.path, &recording.bytes), Err(Reject::Stale));
+        assert_eq!(world.inject(B, recording.path, &recording.bytes), Err(RejectReason::Stale));
         world.run(ms(10));
     }
     world.run(ms(1000));
@@ -195,7 +195,7 @@ fn frame_on_the_wrong_path_is_rejected() {
         .find(|frame| frame.from == A && frame.path == CROSSOVER)
         .expect("a heartbeat")
         .clone();
-    assert_eq!(world.inject(B, LAN, &newest.bytes), Err(Reject::WrongPath));
+    assert_eq!(world.inject(B, LAN, &newest.bytes), Err(RejectReason::WrongPath));
     assert_eq!(world.engine(B).counters().wrong_path, 1);
 }
 
@@ -205,7 +205,7 @@ fn own_frame_is_rejected() {
     let newest =
         world.recorded.iter().rev().find(|frame| frame.from == A).expect("a heartbeat").clone();
     let before = observable_state(world.engine(A));
-    assert_eq!(world.inject(A, newest.path, &newest.bytes), Err(Reject::Own));
+    assert_eq!(world.inject(A, newest.path, &newest.bytes), Err(RejectReason::Own));
     assert!(before == observable_state(world.engine(A)));
 }
 
@@ -216,7 +216,9 @@ fn frames_with_a_wrong_key_or_cluster_are_rejected() {
     wrong_key.keys[0] = Key([8; 32]);
     let mut foreign = pair(0);
     foreign.cluster_id += 1;
-    for (config, reject) in [(wrong_key, Reject::Forged), (foreign, Reject::OtherCluster)] {
+    for (config, reject) in
+        [(wrong_key, RejectReason::Forged), (foreign, RejectReason::OtherCluster)]
+    {
         let machine = world.add(config);
         world.power_on(machine);
         let before = observable_state(world.engine(B));

@@ -2,7 +2,7 @@
 
 use crate::world::{A, ALL, B, BASE, CROSSOVER, FrameInTransit, LAN, VIP, WEB, World, ms, with_db};
 use kodo_engine::config::{Config, SplitBrain};
-use kodo_engine::surface::{Command, Fatal, Reason};
+use kodo_engine::surface::{ActionReason, Command, ResetReason};
 use kodo_engine::{NodeId, timing};
 
 fn ping(config: &mut Config) {
@@ -35,7 +35,7 @@ fn isolated_holder_releases_before_the_takeover() {
             isolate(&mut world, A);
             world.run_until("node2 serves", ms(2000), |w| w.serves(B));
             assert!(!world.machines[A].is_active[VIP.index()]);
-            assert_eq!(world.machines[A].stops[VIP.index()], [Reason::Yield]);
+            assert_eq!(world.machines[A].stops[VIP.index()], [ActionReason::Yield]);
             assert!(!world.log_lines(A, "the lease expired").is_empty());
             world.assert_one_owner();
         }
@@ -111,7 +111,7 @@ fn a_release_that_is_not_confirmed_resets_the_machine() {
     world.machines[A].behaviour[VIP.index()].stuck = true;
     isolate(&mut world, A);
     world.run_until("node1 resets itself", ms(1000), |w| {
-        w.machines[A].reset == Some(Fatal::ReleaseOverdue)
+        w.machines[A].reset == Some(ResetReason::ReleaseOverdue)
     });
     world.run_until("node2 serves", ms(1000), |w| w.serves(B));
     world.assert_one_owner();

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use kodo_engine::config::{Affinity, Colocation, Config, Quarantine};
-use kodo_engine::surface::{Command, Report};
+use kodo_engine::config::{Affinity, Colocation, Config, QuarantinePolicy};
+use kodo_engine::surface::{Command, ResourceReport};
 use kodo_engine::{GroupId, NodeId};
 
 use crate::world::{A, B, BASE, C, DB, LASTING, WWW, World, ms, share_one_view, three_nodes};
@@ -66,7 +66,7 @@ fn move_is_blocked_by_an_anti_colocated_group() {
 #[test]
 fn move_is_blocked_by_quarantine() {
     let mut world = three_nodes(|config| {
-        config.quarantine = Some(Quarantine { exits: 1, window: Duration::from_secs(60) });
+        config.quarantine = Some(QuarantinePolicy { exits: 1, window: Duration::from_secs(60) });
     });
     world.power_off(C);
     world.run(ms(1500));
@@ -95,7 +95,7 @@ fn move_is_blocked_by_a_node_that_clients_cannot_reach() {
 #[test]
 fn every_node_reports_the_same_blocker() {
     let mut world = three_nodes(full);
-    world.report(A, crate::world::WEB, Report::Failed);
+    world.report(A, crate::world::WEB, ResourceReport::Failed);
     move_and_explain(&mut world, WWW, 1);
     world.run(ms(500));
     for n in A..=C {

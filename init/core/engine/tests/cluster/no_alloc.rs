@@ -2,7 +2,7 @@
 //! eventful incarnation.
 
 use kodo_engine::config::SplitBrain;
-use kodo_engine::surface::{Command, Report};
+use kodo_engine::surface::{Command, ResourceReport};
 use kodo_engine::{Key, NodeId};
 use kodo_sys::counting::CountingAllocator;
 
@@ -54,9 +54,9 @@ fn engine_allocates_nothing_in_a_long_scenario() {
     world.run(ms(1000));
     world.command(B, Command::Standby(NodeId(1), true)).expect("accepted");
     world.run(ms(1000));
-    world.report(A, WEB, Report::Failed);
-    world.report(A, WEB, Report::Recovered);
-    world.report(A, VIP, Report::Obstructed);
+    world.report(A, WEB, ResourceReport::Failed);
+    world.report(A, WEB, ResourceReport::Recovered);
+    world.report(A, VIP, ResourceReport::Obstructed);
     world.command(B, Command::Standby(NodeId(1), false)).expect("accepted");
     world.run(ms(1000));
     let written = |n: usize| world.machines[n].disk.writes > 2;

@@ -7,8 +7,11 @@
 use std::fmt::Write as _;
 
 use kodo_engine::config::{Affinity, Colocation, Failback, Group, Score};
-use kodo_engine::placement::{Nodes, Placed, PlacementInput, State, Step, Verdict, place, verdict};
-use kodo_engine::surface::Cause;
+use kodo_engine::placement::{
+    GroupInput, NodeStates, PlacementChange, PlacementInput, PlacementResult, Verdict, place,
+    verdict,
+};
+use kodo_engine::surface::AssignmentCause;
 use kodo_engine::types::{GroupId, NodeId, NodeSet};
 
 /// Number of random clusters.
@@ -56,8 +59,8 @@ struct World {
     groups: Vec<Group>,
     pairs: Vec<Colocation>,
     capacity: Vec<u16>,
-    nodes: Nodes,
-    states: Vec<State>,
+    nodes: NodeStates,
+    states: Vec<GroupInput>,
 }
 
 impl World {
@@ -71,7 +74,7 @@ impl World {
         }
     }
 
-    fn place(&self) -> Vec<Placed> {
+    fn place(&self) -> Vec<PlacementResult> {
         place(&self.scene()).to_vec()
     }
 
@@ -85,7 +88,7 @@ impl World {
         let members = all.minus(rng.subset(all, 5));
         // Nodes that clients have reached for long are reachable now; nodes that they lost are not.
         let reachable = members.minus(rng.subset(all, 4));
-        let nodes = Nodes {
+        let nodes = NodeStates {
             members,
             leaving: rng.subset(members, 12),
             standby: rng.subset(members, 6),
@@ -135,7 +138,7 @@ impl World {
                 holders = holders.union(single(rng));
             }
             let planned = if rng.once_in(2) { holders } else { single(rng) };
-            State {
+            GroupInput {
                 known: members.minus(rng.subset(all, 15)),
                 banned: rng.subset(members, 6),
                 unhealthy: rng.subset(members, 8),
@@ -149,10 +152,10 @@ impl World {
                 damped: rng.once_in(4),
                 first: holders.is_empty() && rng.once_in(3),
                 pinned: rng.once_in(12),
-                ..State::default()
+                ..GroupInput::default()
             }
         };
-        let mut states: Vec<State> = rules.iter().map(|rule| state(rng, rule)).collect();
+        let mut states: Vec<GroupInput> = rules.iter().map(|rule| state(rng, rule)).collect();
         let mut pairs: Vec<Colocation> = Vec::new();
         let clone = |group: usize| rules[group].clones.is_some();
         // Each clone is promoted by at most one group.
@@ -186,11 +189,11 @@ impl World {
                 pairs.push(Colocation { group: id(one), with: id(other), affinity });
             }
         }
-        World { groups: rules, pairs, capacity, nodes: Nodes { foreign, ..nodes }, states }
+        World { groups: rules, pairs, capacity, nodes: NodeStates { foreign, ..nodes }, states }
     }
 
     /// The world after this placement has been carried out.
-    fn carried_out(&self, placed: &[Placed]) -> World {
+    fn carried_out(&self, placed: &[PlacementResult]) -> World {
         let mut after = self.clone();
         for (state, placed) in after.states.iter_mut().zip(placed) {
             state.holders = placed.nodes;
@@ -701,12 +704,17 @@ fn placement_never_violates_a_constraint() {
             assert!(place.nodes.len() <= wanted, "{}", context());
             for node in place.nodes.iter() {
                 assert!(rule.may_run(node), "{}", context());
-                let kept = place.step == Step::Keep
+                let kept = place.step == PlacementChange::Keep
                     && world.states[group].holders.contains(node)
                     && !world.nodes.leaving.contains(node);
                 assert!(is_allowed(group, node) != kept, "{}", context());
             }
-            assert_eq!(place.nodes.is_empty(), place.step == Step::Nowhere, "{}", context());
+            assert_eq!(
+                place.nodes.is_empty(),
+                place.step == PlacementChange::Nowhere,
+                "{}",
+                context()
+            );
         }
         for pair in &world.pairs {
             let one = pair.group.index();
@@ -739,15 +747,15 @@ fn placement_never_violates_a_constraint() {
 
 /// Carries placement out until nothing changes. One round is enough, unless several orders are open
 /// that cannot all be fulfilled. Those follow one after the other, each once.
-fn place_until_stable(world: &World) -> (World, Vec<Placed>) {
-    let open = |state: &&State| state.prefer.is_some_and(|(_, pending)| pending);
+fn place_until_stable(world: &World) -> (World, Vec<PlacementResult>) {
+    let open = |state: &&GroupInput| state.prefer.is_some_and(|(_, pending)| pending);
     let open_commands = world.states.iter().filter(open).count();
     let mut world = world.clone();
     let mut placed = world.place();
     for _ in 0..open_commands.max(1) {
         world = world.carried_out(&placed);
         placed = world.place();
-        if placed.iter().all(|one| !matches!(one.step, Step::Go(_))) {
+        if placed.iter().all(|one| !matches!(one.step, PlacementChange::Go(_))) {
             break;
         }
     }
@@ -760,7 +768,7 @@ fn placement_is_stable_once_carried_out() {
         let (after, again) = place_until_stable(&world);
         let runs = after.states.iter().map(|state| state.planned);
         let stays = again.iter().map(|placed| placed.nodes).eq(runs);
-        let go = again.iter().any(|placed| matches!(placed.step, Step::Go(_)));
+        let go = again.iter().any(|placed| matches!(placed.step, PlacementChange::Go(_)));
         assert!(stays && !go, "seed {seed}\n{}{again:?}", describe(&after));
     }
 }
@@ -785,7 +793,7 @@ fn reported_cause_of_each_move_is_correct() {
     for (seed, world) in worlds() {
         let placed = world.place();
         for (group, place) in placed.iter().enumerate() {
-            let (Step::Go(cause), Some(to), None) =
+            let (PlacementChange::Go(cause), Some(to), None) =
                 (place.step, place.node(), world.groups[group].clones)
             else {
                 continue;
@@ -795,14 +803,20 @@ fn reported_cause_of_each_move_is_correct() {
             let nodes = &world.nodes;
             let left = |from: NodeId| nodes.standby.union(nodes.leaving).contains(from);
             let yes = match cause {
-                Cause::Start => from.is_none() && world.states[group].first,
-                Cause::Failover => from.is_none_or(|from| !oracle.may_run_on(group, from)),
-                Cause::Failback => oracle.may_fail_back(group, to),
-                Cause::Move => oracle.requested_node(group) == Some(to) || from.is_some_and(left),
-                Cause::Health => {
+                AssignmentCause::Start => from.is_none() && world.states[group].first,
+                AssignmentCause::Failover => {
+                    from.is_none_or(|from| !oracle.may_run_on(group, from))
+                }
+                AssignmentCause::Failback => oracle.may_fail_back(group, to),
+                AssignmentCause::Move => {
+                    oracle.requested_node(group) == Some(to) || from.is_some_and(left)
+                }
+                AssignmentCause::Health => {
                     from.is_some_and(|from| nodes.lost.contains(from) && nodes.found.contains(to))
                 }
-                Cause::Displaced => from.is_some_and(|from| oracle.may_run_on(group, from)),
+                AssignmentCause::Displaced => {
+                    from.is_some_and(|from| oracle.may_run_on(group, from))
+                }
             };
             assert!(yes, "seed {seed}, group {group}: {cause:?}\n{}", describe(&world));
         }
@@ -814,7 +828,7 @@ fn chosen_node_always_has_an_open_verdict() {
     for (seed, world) in worlds() {
         let placed = world.place();
         for (group, place) in placed.iter().enumerate() {
-            let gone = matches!(place.step, Step::Keep) || world.states[group].pinned;
+            let gone = matches!(place.step, PlacementChange::Keep) || world.states[group].pinned;
             for node in place.nodes.iter().filter(|_| !gone) {
                 let found = verdict(&world.scene(), &placed, group, node);
                 let crowded = (0..placed.len())

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use kodo_engine::config::{Affinity, Colocation, Config, Failback, Order, Quarantine};
-use kodo_engine::surface::{Command, MemberState, Reason, Refusal, Report};
+use kodo_engine::config::{Affinity, Colocation, Config, Failback, Order, QuarantinePolicy};
+use kodo_engine::surface::{ActionReason, Command, MemberState, Refusal, ResourceReport};
 use kodo_engine::{NodeId, ResourceId};
 
 use crate::world::{
@@ -126,8 +126,8 @@ fn maintenance_moves_nothing_and_counts_no_failures() {
     world.command(B, Command::Maintenance(true)).expect("accepted");
     world.run(ms(500));
     for _ in 0..5 {
-        world.report(A, WEB, Report::Failed);
-        world.report(A, WEB, Report::Recovered);
+        world.report(A, WEB, ResourceReport::Failed);
+        world.report(A, WEB, ResourceReport::Recovered);
     }
     world.run(ms(2000));
     assert!(world.serves(A), "failures are not counted");
@@ -216,7 +216,7 @@ fn one_time_move_is_not_undone_by_failback() {
 #[test]
 fn node_that_crashes_repeatedly_is_quarantined() {
     let rule = |config: &mut Config| {
-        config.quarantine = Some(Quarantine { exits: 3, window: Duration::from_secs(60) });
+        config.quarantine = Some(QuarantinePolicy { exits: 3, window: Duration::from_secs(60) });
         config.groups[0].failback = Failback::Auto;
     };
     let mut world = three_nodes(rule);
@@ -259,7 +259,7 @@ fn anti_colocated_groups_swap_nodes_without_overlap() {
     }
     assert_never(&mut world, ms(3000), |w| (A..=C).any(|n| runs(w, n, WEB) && runs(w, n, BASE)));
     assert!(world.serves(B) && runs(&world, A, BASE), "they changed places");
-    assert_eq!(world.machines[B].stops[BASE.index()], [Reason::Move]);
+    assert_eq!(world.machines[B].stops[BASE.index()], [ActionReason::Move]);
 }
 
 /// The log line of a decision names the reasons for the node, and against the others.

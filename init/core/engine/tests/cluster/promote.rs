@@ -3,7 +3,7 @@
 use kodo_engine::config::{
     Affinity, Colocation, Config, Exclusivity, Failback, Group, Order, Resource, ranked,
 };
-use kodo_engine::surface::{Command, Fatal, Reason, Refusal, Report};
+use kodo_engine::surface::{ActionReason, Command, Refusal, ResetReason, ResourceReport};
 use kodo_engine::{GroupId, NodeId, ResourceId};
 
 use crate::world::{A, B, LASTING, VIP, WEB, WWW, World, majority_of_three, ms, name};
@@ -69,8 +69,8 @@ fn promoted(world: &World) -> Vec<usize> {
 /// The instance of a machine dies, and its role with it.
 fn crash(world: &mut World, n: usize) {
     world.machines[n].is_active[ROLE.index()] = false;
-    world.report(n, WEB, Report::Failed);
-    world.report(n, ROLE, Report::Stopped);
+    world.report(n, WEB, ResourceReport::Failed);
+    world.report(n, ROLE, ResourceReport::Stopped);
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn a_failed_instance_loses_the_role_and_runs_on_without_it() {
     let mut world = running(|_| ());
     crash(&mut world, A);
     world.run_until("node2 is promoted", ms(1000), |w| w.serves(B));
-    world.report(A, WEB, Report::Recovered);
+    world.report(A, WEB, ResourceReport::Recovered);
     world.run(ms(2000));
     assert_eq!(promoted(&world), [B], "it does not come back by itself");
     assert!(!world.engine(A).group(WWW).banned, "one failure bans nobody");
@@ -147,11 +147,11 @@ fn the_last_instance_is_promoted_again_until_it_failed_too_often() {
         crash(&mut world, A);
         world.run(ms(300));
         assert!(promoted(&world).is_empty() && !world.serves(A));
-        world.report(A, WEB, Report::Recovered);
+        world.report(A, WEB, ResourceReport::Recovered);
         world.run_until("promoted again", ms(1000), |w| w.serves(A));
     }
     crash(&mut world, A);
-    world.report(A, WEB, Report::Recovered);
+    world.report(A, WEB, ResourceReport::Recovered);
     world.run(ms(2000));
     assert!(promoted(&world).is_empty(), "three failures are enough");
     assert!(is_active(&world, A, WEB), "the instance itself runs on");
@@ -160,7 +160,7 @@ fn the_last_instance_is_promoted_again_until_it_failed_too_often() {
 #[test]
 fn a_promotion_that_fails_is_tried_elsewhere() {
     let mut world = three_nodes(|_| ());
-    world.machines[A].behaviour[ROLE.index()].outcome = Report::StartFailed;
+    world.machines[A].behaviour[ROLE.index()].outcome = ResourceReport::StartFailed;
     for n in [A, B, C] {
         world.power_on(n);
     }
@@ -209,7 +209,7 @@ fn a_lost_lease_takes_the_role_at_once_and_the_instance_stays() {
     world.run(ms(3000));
     assert!(promoted(&world).is_empty(), "no part has a majority");
     assert!((A..=C).all(|n| is_active(&world, n, WEB)), "all of them go on");
-    assert_eq!(world.machines[A].stops[ROLE.index()], [Reason::Yield]);
+    assert_eq!(world.machines[A].stops[ROLE.index()], [ActionReason::Yield]);
     world.assert_one_owner();
 }
 
@@ -219,13 +219,13 @@ fn a_demotion_under_way_is_hurried_when_the_lease_ends() {
     world.machines[A].behaviour[ROLE.index()].stuck = true;
     world.command(A, Command::Move(WWW, NodeId(1), LASTING)).expect("accepted");
     world.run(ms(200));
-    assert_eq!(world.machines[A].stops[ROLE.index()], [Reason::Move]);
+    assert_eq!(world.machines[A].stops[ROLE.index()], [ActionReason::Move]);
     for path in crate::world::ALL {
         world.cut(path);
     }
     world.run_until("node1 resets", ms(3000), |w| w.machines[A].reset.is_some());
-    assert_eq!(world.machines[A].stops[ROLE.index()], [Reason::Move, Reason::Yield]);
-    assert_eq!(world.machines[A].reset, Some(Fatal::ReleaseOverdue));
+    assert_eq!(world.machines[A].stops[ROLE.index()], [ActionReason::Move, ActionReason::Yield]);
+    assert_eq!(world.machines[A].reset, Some(ResetReason::ReleaseOverdue));
 }
 
 #[test]
@@ -239,7 +239,7 @@ fn a_demotion_that_is_not_confirmed_keeps_the_role_from_others() {
         world.run(ms(5));
     }
     world.run_until("node1 resets", ms(1500), |w| w.machines[A].reset.is_some());
-    assert_eq!(world.machines[A].reset, Some(Fatal::StopFailed));
+    assert_eq!(world.machines[A].reset, Some(ResetReason::StopFailed));
     world.machines[A].is_active[ROLE.index()] = false;
     world.run_until("node2 is promoted", ms(2000), |w| w.serves(B));
 }
@@ -250,7 +250,7 @@ fn in_maintenance_a_lost_role_stays_lost_until_it_is_over() {
     world.command(A, Command::Maintenance(true)).expect("accepted");
     world.run(ms(300));
     crash(&mut world, A);
-    world.report(A, WEB, Report::Recovered);
+    world.report(A, WEB, ResourceReport::Recovered);
     world.run(ms(2000));
     assert!(promoted(&world).is_empty(), "nothing is touched");
     assert!(is_active(&world, A, VIP), "not even the address");

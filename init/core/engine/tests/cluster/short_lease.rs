@@ -2,7 +2,7 @@
 //! that need it.
 
 use crate::world::{A, ALL, B, CROSSOVER, LAN, SERIAL, World, ms};
-use kodo_engine::config::{Config, SplitBrain, Tie};
+use kodo_engine::config::{Config, SplitBrain, TieBreaker};
 use kodo_engine::{PathId, timing};
 
 fn short_lease(config: &mut Config) {
@@ -41,7 +41,7 @@ fn a_lan_that_fails_one_way_ends_no_short_lease() {
     for phase in (0..100).step_by(10) {
         let mut world = World::new(|config| {
             short_lease(config);
-            config.split_brain = SplitBrain::Votes(Tie::Nobody);
+            config.split_brain = SplitBrain::Votes(TieBreaker::Nobody);
         });
         world.power_on(A);
         world.run(ms(phase));

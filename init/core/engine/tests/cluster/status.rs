@@ -1,7 +1,7 @@
 //! The status of groups that are unmanaged, that wait, or that run on several nodes.
 
 use kodo_engine::config::{Config, Exclusivity, Group, Order, Resource, ranked};
-use kodo_engine::surface::{Command, Report};
+use kodo_engine::surface::{Command, ResourceReport};
 use kodo_engine::{Engine, GroupId, NodeId, NodeSet, ResourceId};
 
 use crate::world::{A, B, WWW, World, ms, name};
@@ -100,7 +100,7 @@ fn every_node_reports_maintenance_and_unmanaged_groups() {
     world.run(ms(500));
     assert_eq!(known(&world), [(true, false, true); 2]);
     // A group that fails meanwhile waits for nothing, because it is not wanted.
-    world.report(B, BASE, Report::Failed);
+    world.report(B, BASE, ResourceReport::Failed);
     world.run(ms(500));
     assert_eq!(engine(&world, A).waits_for(WWW), None);
     world.command(B, Command::Maintenance(false)).expect("accepted");

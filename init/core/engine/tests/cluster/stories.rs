@@ -3,7 +3,8 @@
 use crate::world::{A, ALL, B, CROSSOVER, LAN, LASTING, SERIAL, VIP, WEB, WWW, World, ms, role};
 use kodo_engine::config::{Failback, SplitBrain};
 use kodo_engine::surface::{
-    Bar, Command, Effect, Event, Fatal, MemberState, PathState, Reason, Refusal, Report,
+    ActionReason, Command, Effect, Event, MemberState, PathState, PlacementBan, Refusal,
+    ResetReason, ResourceReport,
 };
 use kodo_engine::{Engine, NodeId};
 use std::time::Duration;
@@ -26,7 +27,7 @@ fn simultaneous_boot() {
             assert_eq!(world.owners(), [A], "offset {offset}, machine {first} first");
             assert_eq!(world.in_common_view(), [true, true]);
             world.assert_one_owner();
-            assert_eq!(world.machines[A].starts[VIP.index()], [Reason::Start]);
+            assert_eq!(world.machines[A].starts[VIP.index()], [ActionReason::Start]);
         }
     }
 }
@@ -38,7 +39,7 @@ fn power_loss() {
     let took = world.run_until("node2 serves", ms(2000), |w| w.serves(B));
     // Deadtime since the last heartbeat, then web 40 ms and VIP 15 ms.
     assert!(took >= ms(400) && took <= ms(560), "{took:?}");
-    assert_eq!(world.machines[B].starts[VIP.index()], [Reason::Failover]);
+    assert_eq!(world.machines[B].starts[VIP.index()], [ActionReason::Failover]);
     let line = world.log_lines(B, "www: taking over from node1").join("");
     assert!(line.contains("silent 500 ms >= deadtime 500 ms"), "{line}");
     assert!(line.contains("lan silent, crossover no carrier, serial silent"), "{line}");
@@ -95,8 +96,8 @@ fn graceful_move() {
     assert_eq!(world.command(A, Command::Move(WWW, NodeId(1), LASTING)), Ok(2));
     let took = world.run_until("node2 serves", ms(2000), |w| w.serves(B));
     assert!(took < ms(300), "no heartbeat is waited for: {took:?}");
-    assert_eq!(world.machines[A].stops[VIP.index()], [Reason::Move]);
-    assert_eq!(world.machines[B].starts[VIP.index()], [Reason::Move]);
+    assert_eq!(world.machines[A].stops[VIP.index()], [ActionReason::Move]);
+    assert_eq!(world.machines[B].starts[VIP.index()], [ActionReason::Move]);
     world.run(ms(3000));
     assert_eq!(world.owners(), [B], "the move is a preference too");
     assert_eq!(world.owner_changes_since(since), 1);
@@ -162,7 +163,7 @@ fn standby_and_online() {
     let mut world = World::running(|_| {});
     world.command(B, Command::Standby(NodeId(0), true)).expect("accepted");
     world.run_until("node2 serves", ms(500), |w| w.serves(B));
-    assert_eq!(world.machines[A].stops[VIP.index()], [Reason::Move]);
+    assert_eq!(world.machines[A].stops[VIP.index()], [ActionReason::Move]);
     assert!(world.engine(A).standby(NodeId(0)) && world.engine(B).standby(NodeId(0)));
     // The order survives a reboot of the node that it concerns.
     world.power_off(A);
@@ -198,7 +199,7 @@ fn failback_once() {
     world.run_until("node1 serves", ms(4000), |w| w.serves(A));
     world.run(ms(10_000));
     assert_eq!(world.owner_changes_since(since + ms(1)), 1);
-    assert_eq!(world.machines[B].stops[VIP.index()], [Reason::Failback]);
+    assert_eq!(world.machines[B].stops[VIP.index()], [ActionReason::Failback]);
     world.assert_one_owner();
 }
 
@@ -228,7 +229,7 @@ fn leave_in_order() {
     let took = world.run_until("node2 serves", ms(1000), |w| w.serves(B));
     assert!(took < ms(300), "{took:?}");
     world.run_until("node1 has left", ms(1000), |w| role(w, A) == MemberState::Left);
-    assert_eq!(world.machines[A].stops[VIP.index()], [Reason::Shutdown]);
+    assert_eq!(world.machines[A].stops[VIP.index()], [ActionReason::Shutdown]);
     assert!(!world.log_lines(B, "view").last().expect("a view").contains("node1"));
     world.power_off(A);
     world.run(ms(2000));
@@ -321,9 +322,9 @@ fn address_conflict_moves_a_running_group() {
     let mut world = World::running(|_| {});
     // The node has removed the address before it reports the conflict.
     world.machines[A].is_active[VIP.index()] = false;
-    world.report(A, VIP, Report::Obstructed);
+    world.report(A, VIP, ResourceReport::Obstructed);
     world.run_until("node2 serves", ms(1000), |w| w.serves(B));
-    assert_eq!(world.engine(A).group(WWW).bar, Some(Bar::Address));
+    assert_eq!(world.engine(A).group(WWW).bar, Some(PlacementBan::Address));
     world.assert_one_owner();
 }
 
@@ -337,7 +338,7 @@ fn conflicting_address_is_not_announced_during_a_move() {
     let is_announced =
         |w: &World| w.engine(B).lease_end_while_moving(w.local_time(B), WWW).is_some();
     assert!(is_announced(&world));
-    world.report(B, VIP, Report::Obstructed);
+    world.report(B, VIP, ResourceReport::Obstructed);
     assert!(!is_announced(&world));
 }
 
@@ -589,7 +590,7 @@ fn paused_holder_gives_way_when_it_resumes() {
     let silent =
         world.run_until("node1 is silent", ms(200), |w| !w.machines[A].is_active[VIP.index()]);
     assert!(silent <= ms(110), "one heartbeat and the stop: {silent:?}");
-    assert_eq!(world.machines[A].stops[VIP.index()], [Reason::Yield]);
+    assert_eq!(world.machines[A].stops[VIP.index()], [ActionReason::Yield]);
     assert!(!world.log_lines(A, "giving way to node2").is_empty());
     let two_owners_time = world.two_owners_time;
     world.run(ms(5000));
@@ -682,13 +683,13 @@ fn mixed_files_freeze_moves_but_not_failover() {
 fn service_crash_restarts_in_place_then_moves() {
     let mut world = World::running(|_| {});
     for n in 1..=2 {
-        world.report(A, WEB, Report::Failed);
+        world.report(A, WEB, ResourceReport::Failed);
         assert_eq!(world.engine(A).group(WWW).failures, n);
-        world.report(A, WEB, Report::Recovered);
+        world.report(A, WEB, ResourceReport::Recovered);
         world.run(ms(1000));
         assert!(world.serves(A));
     }
-    world.report(A, WEB, Report::Failed);
+    world.report(A, WEB, ResourceReport::Failed);
     world.run_until("node2 serves", ms(1000), |w| w.serves(B));
     assert!(world.engine(A).group(WWW).banned);
     world.assert_one_owner();
@@ -703,7 +704,7 @@ fn service_crash_restarts_in_place_then_moves() {
 fn cleanup_forgets_failures() {
     let mut world = World::running(|_| {});
     for _ in 0..3 {
-        world.report(A, WEB, Report::Failed);
+        world.report(A, WEB, ResourceReport::Failed);
     }
     world.run_until("node2 serves", ms(1000), |w| w.serves(B));
     world.command(B, Command::Cleanup(WWW)).expect("accepted");
@@ -717,8 +718,8 @@ fn a_failing_service_stays_where_nobody_else_may_run_it() {
     world.power_off(B);
     world.run(ms(1000));
     for _ in 0..5 {
-        world.report(A, WEB, Report::Failed);
-        world.report(A, WEB, Report::Recovered);
+        world.report(A, WEB, ResourceReport::Failed);
+        world.report(A, WEB, ResourceReport::Recovered);
     }
     world.run(ms(5000));
     assert!(world.serves(A));
@@ -727,7 +728,7 @@ fn a_failing_service_stays_where_nobody_else_may_run_it() {
 #[test]
 fn a_failed_start_moves_the_group() {
     let mut world = World::new(|_| {});
-    world.machines[A].behaviour[WEB.index()].outcome = Report::StartFailed;
+    world.machines[A].behaviour[WEB.index()].outcome = ResourceReport::StartFailed;
     world.power_on(A);
     world.power_on(B);
     world.run_until("node2 serves", ms(4000), |w| w.serves(B));
@@ -771,7 +772,7 @@ fn stuck_stop_resets_the_node() {
     world.machines[A].behaviour[VIP.index()].stuck = true;
     world.command(A, Command::Move(WWW, NodeId(1), LASTING)).expect("accepted");
     world.run_until("node1 resets itself", ms(6000), |w| {
-        w.machines[A].reset == Some(Fatal::StopFailed)
+        w.machines[A].reset == Some(ResetReason::StopFailed)
     });
     world.run_until("node2 serves", ms(2000), |w| w.serves(B));
     world.assert_one_owner();
@@ -782,7 +783,7 @@ fn stuck_stop_resets_the_node() {
 fn address_conflict_on_both() -> (World, usize, usize) {
     let mut world = World::new(|config| config.groups[0].failback = Failback::Manual);
     for n in [A, B] {
-        world.machines[n].behaviour[VIP.index()].outcome = Report::Obstructed;
+        world.machines[n].behaviour[VIP.index()].outcome = ResourceReport::Obstructed;
     }
     world.power_on(A);
     world.power_on(B);
@@ -791,7 +792,7 @@ fn address_conflict_on_both() -> (World, usize, usize) {
     let up = |n: usize| world.machines[n].is_active[WEB.index()];
     assert!(up(A) != up(B), "one waits with its service up");
     let (holder, other) = if up(A) { (A, B) } else { (B, A) };
-    assert_eq!(world.engine(other).group(WWW).bar, Some(Bar::Address));
+    assert_eq!(world.engine(other).group(WWW).bar, Some(PlacementBan::Address));
     (world, holder, other)
 }
 
@@ -801,7 +802,7 @@ fn vip_starts_when_its_address_conflict_ends() {
     assert!(!world.log_lines(holder, "address conflict").is_empty());
     // The other machine is gone, and the VIP comes up by itself.
     world.machines[holder].is_active[VIP.index()] = true;
-    world.report(holder, VIP, Report::Started);
+    world.report(holder, VIP, ResourceReport::Started);
     world.run(ms(1000));
     assert!(world.serves(holder));
     assert!(!world.engine(holder).group(WWW).banned);
@@ -810,13 +811,13 @@ fn vip_starts_when_its_address_conflict_ends() {
 #[test]
 fn ban_ends_with_the_address_conflict() {
     let (mut world, holder, other) = address_conflict_on_both();
-    world.machines[other].behaviour[VIP.index()].outcome = Report::Started;
+    world.machines[other].behaviour[VIP.index()].outcome = ResourceReport::Started;
     let tried = world.machines[other].starts[VIP.index()].len();
     // The other node's check ends first. That is not a reason to move.
-    world.report(other, VIP, Report::Cleared);
+    world.report(other, VIP, ResourceReport::Cleared);
     world.run(ms(3500));
     world.machines[holder].is_active[VIP.index()] = true;
-    world.report(holder, VIP, Report::Started);
+    world.report(holder, VIP, ResourceReport::Started);
     world.run(ms(2000));
     assert_eq!(world.machines[other].starts[VIP.index()].len(), tried);
     assert!(!world.engine(other).group(WWW).banned);
@@ -827,22 +828,22 @@ fn ban_ends_with_the_address_conflict() {
 #[test]
 fn ban_for_a_failed_bind_ends_when_the_address_is_free() {
     let mut world = World::new(|config| config.groups[0].retry_when_down = false);
-    world.machines[A].behaviour[VIP.index()].outcome = Report::StartFailed;
+    world.machines[A].behaviour[VIP.index()].outcome = ResourceReport::StartFailed;
     world.power_on(A);
     world.run_until("given up", ms(4000), |w| w.engine(A).group(WWW).banned);
     world.run(ms(5000));
     assert!(world.owners().is_empty() && world.engine(A).group(WWW).banned);
-    world.machines[A].behaviour[VIP.index()].outcome = Report::Started;
-    world.report(A, VIP, Report::Cleared);
+    world.machines[A].behaviour[VIP.index()].outcome = ResourceReport::Started;
+    world.report(A, VIP, ResourceReport::Cleared);
     world.run_until("served", ms(6000), |w| w.serves(A));
     // A failed service is treated differently.
     world.power_on(B);
     world.run(ms(3000));
     for _ in 0..3 {
-        world.report(A, WEB, Report::Failed);
+        world.report(A, WEB, ResourceReport::Failed);
     }
     world.run_until("node2 serves", ms(1000), |w| w.serves(B));
-    world.report(A, VIP, Report::Cleared);
+    world.report(A, VIP, ResourceReport::Cleared);
     world.run(ms(6000));
     assert!(world.engine(A).group(WWW).banned);
     world.assert_one_owner();
@@ -878,7 +879,7 @@ fn the_watchdog_is_fed_by_ticks_and_by_nothing_else() {
         match n % 5 {
             0 => drop(engine.handle_frame(now, LAN, &[1, 2, 3])),
             1 => engine.handle_carrier(now, CROSSOVER, n % 2 == 0),
-            2 => engine.handle_report(now, WEB, Report::Recovered),
+            2 => engine.handle_report(now, WEB, ResourceReport::Recovered),
             3 => engine.handle_ping(now, now),
             _ => drop(engine.handle_command(now, Command::Cleanup(WWW))),
         }
@@ -894,11 +895,11 @@ fn no_feed_after_a_reset_was_asked_for() {
     let mut world = World::running(|_| {});
     let mut engine = world.engine(A).clone();
     let mut now = world.local_time(A);
-    engine.handle_report(now, VIP, Report::StopFailed);
+    engine.handle_report(now, VIP, ResourceReport::StopFailed);
     let mut reset = false;
     for _ in 0..100 {
         while let Some(effect) = engine.poll_effect() {
-            reset |= matches!(effect, Effect::ResetSelf(Fatal::StopFailed));
+            reset |= matches!(effect, Effect::ResetSelf(ResetReason::StopFailed));
             assert_ne!(effect, Effect::FeedWatchdog, "the watchdog must fire if the reset fails");
         }
         now = now.max(engine.poll_deadline());

@@ -2,7 +2,7 @@
 
 use crate::world::{A, ALL, B, CROSSOVER, LAN, SERIAL, World, ms};
 use kodo_engine::config::{Config, SplitBrain};
-use kodo_engine::surface::{Event, Reject};
+use kodo_engine::surface::{Event, RejectReason};
 use kodo_engine::witness::{WitnessReachability, WitnessVerdict};
 use kodo_engine::{Key, NodeId};
 use std::time::Duration;
@@ -124,16 +124,16 @@ fn forged_and_foreign_answers_change_nothing_and_are_counted() {
     let mut engine = world.engine(A).clone();
     let now = world.local_time(A);
     let before = engine.witness().and_then(kodo_engine::witness::Client::newest);
-    assert_eq!(engine.handle_witness(now, b"junk"), Err(Reject::Malformed));
+    assert_eq!(engine.handle_witness(now, b"junk"), Err(RejectReason::Malformed));
     let forger = kodo_engine::witness::Codec::new(77, &Key([1; 32]));
     let (mut answer, _) = before.expect("heard");
     answer.seq += 1;
     let forged = forger.answer(&answer);
-    assert_eq!(engine.handle_witness(now, &forged), Err(Reject::Forged));
+    assert_eq!(engine.handle_witness(now, &forged), Err(RejectReason::Forged));
     let genuine = kodo_engine::witness::Codec::new(77, &Key([9; 32]));
     answer.node = NodeId(1);
     let foreign = genuine.answer(&answer);
-    assert_eq!(engine.handle_witness(now, &foreign), Err(Reject::WrongPath));
+    assert_eq!(engine.handle_witness(now, &foreign), Err(RejectReason::WrongPath));
     let after = engine.witness().and_then(kodo_engine::witness::Client::newest);
     assert_eq!(after, before);
     assert_eq!(engine.counters().forged, 1);

@@ -9,11 +9,12 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use kodo_engine::config::{Config, Exclusivity, Group, Path, Resource, SplitBrain, ranked};
-use kodo_engine::staging::Unfit;
+use kodo_engine::staging::StagingError;
 use kodo_engine::surface::{
-    Ack, Command, Effect, Event, Fatal, Health, MemberState, Reason, Refusal, Reject, Report,
+    Ack, ActionReason, Command, Effect, Event, Health, MemberState, Refusal, RejectReason,
+    ResetReason, ResourceReport,
 };
-use kodo_engine::witness::{Codec, Granter};
+use kodo_engine::witness::{Codec, VoteGranter};
 use kodo_engine::{BootId, Engine, GroupId, NodeId, NodeSet, PathId, ResourceId, timing};
 
 pub(crate) use crate::pair::name;
@@ -60,7 +61,7 @@ pub(crate) struct Behaviour {
     pub(crate) start: Duration,
     pub(crate) stop: Duration,
     /// The result of a start.
-    pub(crate) outcome: Report,
+    pub(crate) outcome: ResourceReport,
     /// A stop never ends.
     pub(crate) stuck: bool,
 }
@@ -85,12 +86,12 @@ pub(crate) struct Machine {
     pub(crate) is_active: [bool; RESOURCES],
     /// Until when the VIP's gate is open, on its own clock. `None` before the first deadline.
     pub(crate) gate: Option<Duration>,
-    pub(crate) starts: [Vec<Reason>; RESOURCES],
-    pub(crate) stops: [Vec<Reason>; RESOURCES],
+    pub(crate) starts: [Vec<ActionReason>; RESOURCES],
+    pub(crate) stops: [Vec<ActionReason>; RESOURCES],
     pub(crate) announced: u32,
     pub(crate) prepared: u32,
     pub(crate) watchdog_feeds: u32,
-    pub(crate) reset: Option<Fatal>,
+    pub(crate) reset: Option<ResetReason>,
     /// It reaches the gateway, which answers its pings.
     pub(crate) gateway: bool,
     next_ping: Duration,
@@ -122,7 +123,7 @@ struct PendingDelivery {
 
 enum Payload {
     Frame(PathId, Vec<u8>),
-    Report(ResourceId, Report, BootId),
+    Report(ResourceId, ResourceReport, BootId),
     Ping(Duration, BootId),
     /// The disk was found, or has written a table.
     Found(BootId),
@@ -161,7 +162,7 @@ pub(crate) struct World {
     /// Cut paths, which carry nothing. Carrier is reported separately.
     cut: [bool; 3],
     /// Beyond the gateway, on world time.
-    pub(crate) witness: Option<Granter>,
+    pub(crate) witness: Option<VoteGranter>,
     pub(crate) recorded: Vec<RecordedFrame>,
     pub(crate) log: Vec<(Duration, usize, Event, String)>,
     /// Total time in which two machines acted as owner of the VIP.
@@ -217,7 +218,7 @@ impl World {
         let behaviour = |start, stop| Behaviour {
             start: ms(start),
             stop: ms(stop),
-            outcome: Report::Started,
+            outcome: ResourceReport::Started,
             stuck: false,
         };
         self.machines.push(Machine {
@@ -410,15 +411,19 @@ impl World {
     }
 
     /// Stages a changed copy of a machine's file there.
-    pub(crate) fn stage(&mut self, n: usize, edit: impl Fn(&mut Config)) -> Result<(), Unfit> {
+    pub(crate) fn stage(
+        &mut self,
+        n: usize,
+        edit: impl Fn(&mut Config),
+    ) -> Result<(), StagingError> {
         let mut next = self.machines[n].config.clone();
         edit(&mut next);
-        let mut result = Err(Unfit::Busy);
+        let mut result = Err(StagingError::Busy);
         self.input(n, |engine, now| result = engine.stage(now, &next));
         result
     }
 
-    pub(crate) fn report(&mut self, n: usize, resource: ResourceId, report: Report) {
+    pub(crate) fn report(&mut self, n: usize, resource: ResourceId, report: ResourceReport) {
         self.input(n, |engine, now| engine.handle_report(now, resource, report));
     }
 
@@ -456,12 +461,12 @@ impl World {
         n: usize,
         path: PathId,
         bytes: &[u8],
-    ) -> Result<NodeId, Reject> {
+    ) -> Result<NodeId, RejectReason> {
         self.deliver(n, path, bytes)
     }
 
-    fn deliver(&mut self, n: usize, path: PathId, bytes: &[u8]) -> Result<NodeId, Reject> {
-        let mut result = Err(Reject::Malformed);
+    fn deliver(&mut self, n: usize, path: PathId, bytes: &[u8]) -> Result<NodeId, RejectReason> {
+        let mut result = Err(RejectReason::Malformed);
         self.input(n, |engine, now| {
             result = engine.handle_frame(now, path, bytes);
         });
@@ -522,7 +527,7 @@ impl World {
                     self.deliver_later(
                         n,
                         behaviour.stop,
-                        Payload::Report(resource, Report::Stopped, boot),
+                        Payload::Report(resource, ResourceReport::Stopped, boot),
                     );
                 }
             }
@@ -727,7 +732,8 @@ impl World {
                         );
                         continue;
                     }
-                    self.machines[n].is_active[resource.index()] = report == Report::Started;
+                    self.machines[n].is_active[resource.index()] =
+                        report == ResourceReport::Started;
                     self.report(n, resource, report);
                 }
                 Payload::Ping(sent, incarnation) if boot == Some(incarnation) && !asleep => {
@@ -776,7 +782,7 @@ impl World {
     /// Starts or restarts the witness. It has forgotten everything.
     pub(crate) fn start_witness(&mut self, hold_off: Duration) {
         self.boots += 1;
-        self.witness = Some(Granter::new(self.boots, hold_off, self.now, None));
+        self.witness = Some(VoteGranter::new(self.boots, hold_off, self.now, None));
     }
 
     fn answer_question(&mut self, n: usize, bytes: &[u8], incarnation: BootId) {

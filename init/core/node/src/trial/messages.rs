@@ -3,15 +3,15 @@
 use kodo_resource::service::ServiceConfig;
 use serde::{Deserialize, Serialize};
 
-use crate::failure::Failure;
+use crate::failure::ServiceFailure;
 use crate::ids::{ServiceId, Token};
 use crate::io::ProbeError;
 
 /// What is tried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Subject {
+pub enum TrialSubject {
     /// A service, with those of its group that also have a new version.
-    Service(ServiceId, Run),
+    Service(ServiceId, DeliveryMethod),
     /// The BGP peers.
     Peers,
     /// The packet filter.
@@ -20,7 +20,7 @@ pub enum Subject {
 
 /// The result of a service's check command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Check {
+pub enum CheckResult {
     /// It has accepted the change.
     Passed,
     /// The service has none.
@@ -33,7 +33,7 @@ pub enum Check {
 
 /// How a running service gets a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Run {
+pub enum DeliveryMethod {
     /// It does not, before the change is active.
     Untouched,
     /// It reads its new files.
@@ -47,7 +47,7 @@ pub enum Run {
 
 /// How a subject does with the change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Evidence {
+pub enum TrialEvidence {
     /// All of it works.
     Good,
     /// Not all of it, but no less than before.
@@ -58,7 +58,7 @@ pub enum Evidence {
 
 /// What else is known about a health check that has passed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Caveat {
+pub struct HealthCaveat {
     /// It began before the service had read its present files, or a proxy has yet to check a route.
     pub is_early: bool,
     /// The routes of a proxy that have no server.
@@ -69,50 +69,50 @@ pub struct Caveat {
 #[derive(Clone, Copy, Debug)]
 pub enum TrialInput<'a> {
     /// The operator wants this tried. It replaces an attempt of the same kind.
-    Try(Subject),
+    Try(TrialSubject),
     /// The operator is still there.
     Reminder,
     /// The operator has cancelled or replaced the change, or a helper has lost it.
     Cancel,
     /// A change has become active.
     Activated,
-    /// The answer to [`Task::Check`].
-    Checked(Token, Check),
-    /// Whether another [`Task`] has succeeded.
+    /// The answer to [`TrialTask::Check`].
+    Checked(Token, CheckResult),
+    /// Whether another [`TrialTask`] has succeeded.
     Done(Token, bool),
-    /// [`Task::Apply`] has succeeded, with these versions: each service, its settings, and whether
-    /// it restarts.
+    /// [`TrialTask::Apply`] has succeeded, with these versions: each service, its settings, and
+    /// whether it restarts.
     Versions(Token, &'a [(ServiceId, &'a ServiceConfig, bool)]),
     /// The state of the BGP sessions.
-    Peers(Evidence),
+    Peers(TrialEvidence),
     /// Precedes the result of a health check.
-    Caveat(Caveat),
+    Caveat(HealthCaveat),
     /// A service ignores its reload signal.
     SignalIgnored(ServiceId),
 }
 
 /// An output of the trial. Each token is answered by [`TrialInput`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Task {
+pub enum TrialTask {
     /// Run the check command of a service on the change.
     Check(Token, ServiceId),
     /// Put the subject into effect.
-    Apply(Token, Subject),
+    Apply(Token, TrialSubject),
     /// Report that the subject has passed, and whether it was in effect. If so, it stays.
-    Pass(Subject, bool),
+    Pass(TrialSubject, bool),
     /// Return everything to the active change. Without a fault, nothing has failed.
-    Undo(Token, Option<(Subject, Fault)>),
+    Undo(Token, Option<(TrialSubject, TrialFault)>),
 }
 
 /// Why an attempt has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
-    /// A [`Task`] has failed. Its helper knows why.
+pub enum TrialFault {
+    /// A [`TrialTask`] has failed. Its helper knows why.
     Refused,
     /// There was no answer, or no good one, in time.
     Overdue,
     /// A service has not started, or has failed.
-    Failed(ServiceId, Failure),
+    Failed(ServiceId, ServiceFailure),
     /// A running service has failed a health check.
     Unhealthy(ServiceId, ProbeError),
     /// A route of a proxy has lost its last server.

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// A failure of a probe that load can cause too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Symptom {
+pub enum ProbeSymptom {
     /// No answer in time, or the probe could not be run.
     Silent,
     /// The service closed the connection without an answer.
@@ -13,9 +13,9 @@ pub enum Symptom {
     Unavailable,
 }
 
-/// What the processes and sockets of a service show after a [`Symptom`].
+/// What the processes and sockets of a service show after a [`ProbeSymptom`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Finding {
+pub enum ServiceDiagnosis {
     /// It sends data to clients, or reads their uploads.
     Serving {
         /// The connections that it has accepted.
@@ -38,17 +38,20 @@ pub enum Finding {
     Stuck,
 }
 
-impl Finding {
+impl ServiceDiagnosis {
     /// Whether the service has failed, as opposed to being busy.
     #[must_use]
     pub fn is_failure(self) -> bool {
-        matches!(self, Finding::Stopped | Finding::Spinning | Finding::Stuck)
+        matches!(
+            self,
+            ServiceDiagnosis::Stopped | ServiceDiagnosis::Spinning | ServiceDiagnosis::Stuck
+        )
     }
 
     /// Whether this finding proves that the service is only busy: a failed service cannot look like
     /// this.
     #[must_use]
     pub fn is_certain(self) -> bool {
-        matches!(self, Finding::Serving { .. } | Finding::Starved)
+        matches!(self, ServiceDiagnosis::Serving { .. } | ServiceDiagnosis::Starved)
     }
 }

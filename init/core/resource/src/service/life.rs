@@ -6,10 +6,10 @@
 //! [`super`].
 
 use super::backoff::Backoff;
-use super::probe::{Probed, Prober, Verdict};
+use super::probe::{ProbeOutcome, Prober, Verdict};
 use super::{
-    Action, ActionKind, Cause, Event, FailureCause, Finding, RestartRefusal, ServiceConfig,
-    ServiceIndex, limits,
+    Action, ActionKind, Event, FailureCause, RestartRefusal, ServiceConfig, ServiceDiagnosis,
+    ServiceIndex, SpawnCause, limits,
 };
 use crate::Now;
 use crate::role::{Promotion, RoleEffect, WantedRole};
@@ -36,7 +36,7 @@ pub enum State {
 
 /// The state of the processes.
 #[derive(Clone, Copy, Debug)]
-enum Phase {
+enum ProcessPhase {
     /// There are none.
     Down,
     /// There are none, until the restart at this time.
@@ -79,7 +79,7 @@ enum KillProgress {
 
 /// The state that the service should reach, and the event to report then.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Goal {
+enum DesiredState {
     /// Down: `Stopped`.
     Stop,
     /// Down, because its start failed: `StartFailed`.
@@ -95,7 +95,7 @@ enum Goal {
 /// Whether an operator's command may be repairing the service. If so, the group must stay on this
 /// node even if the service fails to start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Attendance {
+enum RepairActivity {
     Nobody,
     /// A failure parks the service.
     Attended,
@@ -108,15 +108,15 @@ enum Attendance {
 pub(crate) struct Service {
     index: ServiceIndex,
     config: ServiceConfig,
-    phase: Phase,
-    goal: Goal,
+    phase: ProcessPhase,
+    goal: DesiredState,
     /// Role of the running instance.
     role: Promotion,
     /// Whether the reload signal is due.
     reload: bool,
     /// Whether spawns wait for [`Service::release`].
     held: bool,
-    attendance: Attendance,
+    attendance: RepairActivity,
     backoff: Backoff,
     /// Until then, [`Verdict::Overdue`] does not end a busy service.
     kill_paused_until: Now,
@@ -133,12 +133,12 @@ impl Service {
         Service {
             index,
             config,
-            phase: Phase::Down,
-            goal: Goal::Stop,
+            phase: ProcessPhase::Down,
+            goal: DesiredState::Stop,
             role: Promotion::default(),
             reload: false,
             held: false,
-            attendance: Attendance::Nobody,
+            attendance: RepairActivity::Nobody,
             backoff,
             kill_paused_until: Now::ZERO,
             reported_busy: false,
@@ -158,58 +158,64 @@ impl Service {
         let probe = config.probe;
         self.config = config;
         match (&mut self.phase, probe) {
-            (Phase::Starting { prober, .. }, Some(probe))
-            | (Phase::Ready { prober: Some(prober), .. }, Some(probe)) => prober.adopt(probe),
-            (Phase::Ready { prober, .. }, probe) => {
+            (ProcessPhase::Starting { prober, .. }, Some(probe))
+            | (ProcessPhase::Ready { prober: Some(prober), .. }, Some(probe)) => {
+                prober.adopt(probe);
+            }
+            (ProcessPhase::Ready { prober, .. }, probe) => {
                 *prober = probe.map(|probe| Prober::new(probe, now));
             }
             // Without a probe, a successful exec is all that it needs to be ready.
-            (Phase::Starting { .. }, None) => self.become_ready(now, None),
+            (ProcessPhase::Starting { .. }, None) => self.become_ready(now, None),
             _ => {}
         }
     }
 
     pub(crate) fn start(&mut self, now: Now, reason: u8) {
         self.backoff.reset();
-        if self.attendance == Attendance::Parked {
-            self.attendance = Attendance::Attended;
+        if self.attendance == RepairActivity::Parked {
+            self.attendance = RepairActivity::Attended;
         }
         match self.phase {
-            Phase::Down | Phase::Backoff { .. } | Phase::Held => {
-                self.goal = Goal::Start(reason);
+            ProcessPhase::Down | ProcessPhase::Backoff { .. } | ProcessPhase::Held => {
+                self.goal = DesiredState::Start(reason);
                 self.spawn(now);
             }
-            Phase::Ready { .. } => self.report(Event::Started(self.index)),
-            Phase::Killing { progress, give_up_at: None } => {
-                self.goal = Goal::Start(reason);
-                self.phase =
-                    Phase::Killing { progress, give_up_at: Some(after(now, limits::KILL_TIMEOUT)) };
+            ProcessPhase::Ready { .. } => self.report(Event::Started(self.index)),
+            ProcessPhase::Killing { progress, give_up_at: None } => {
+                self.goal = DesiredState::Start(reason);
+                self.phase = ProcessPhase::Killing {
+                    progress,
+                    give_up_at: Some(after(now, limits::KILL_TIMEOUT)),
+                };
             }
-            Phase::Spawning { .. }
-            | Phase::Starting { .. }
-            | Phase::Terminating { .. }
-            | Phase::Killing { .. } => self.goal = Goal::Start(reason),
+            ProcessPhase::Spawning { .. }
+            | ProcessPhase::Starting { .. }
+            | ProcessPhase::Terminating { .. }
+            | ProcessPhase::Killing { .. } => self.goal = DesiredState::Start(reason),
         }
     }
 
     pub(crate) fn stop(&mut self, now: Now) {
-        self.goal = Goal::Stop;
+        self.goal = DesiredState::Stop;
         match self.phase {
-            Phase::Down
-            | Phase::Backoff { .. }
-            | Phase::Held
-            | Phase::Spawning { requested: false, .. } => {
-                self.phase = Phase::Down;
+            ProcessPhase::Down
+            | ProcessPhase::Backoff { .. }
+            | ProcessPhase::Held
+            | ProcessPhase::Spawning { requested: false, .. } => {
+                self.phase = ProcessPhase::Down;
                 self.report(Event::Stopped(self.index));
             }
             // It is not known yet whether there is a process that could get a TERM.
-            Phase::Spawning { requested: true, .. } => self.kill(now),
-            Phase::Starting { .. } | Phase::Ready { .. } => self.terminate(now),
-            Phase::Killing { progress, give_up_at: None } => {
-                self.phase =
-                    Phase::Killing { progress, give_up_at: Some(after(now, limits::KILL_TIMEOUT)) };
+            ProcessPhase::Spawning { requested: true, .. } => self.kill(now),
+            ProcessPhase::Starting { .. } | ProcessPhase::Ready { .. } => self.terminate(now),
+            ProcessPhase::Killing { progress, give_up_at: None } => {
+                self.phase = ProcessPhase::Killing {
+                    progress,
+                    give_up_at: Some(after(now, limits::KILL_TIMEOUT)),
+                };
             }
-            Phase::Terminating { .. } | Phase::Killing { .. } => {}
+            ProcessPhase::Terminating { .. } | ProcessPhase::Killing { .. } => {}
         }
     }
 
@@ -217,61 +223,64 @@ impl Service {
     pub(crate) fn hold(&mut self, now: Now) {
         self.held = true;
         match self.phase {
-            Phase::Ready { .. } => {
-                self.goal = Goal::Restart;
+            ProcessPhase::Ready { .. } => {
+                self.goal = DesiredState::Restart;
                 self.terminate(now);
             }
-            Phase::Starting { .. } => self.terminate(now),
-            Phase::Spawning { requested: true, .. } => self.kill(now),
-            Phase::Spawning { requested: false, .. } | Phase::Backoff { .. } => {
-                self.phase = Phase::Held;
+            ProcessPhase::Starting { .. } => self.terminate(now),
+            ProcessPhase::Spawning { requested: true, .. } => self.kill(now),
+            ProcessPhase::Spawning { requested: false, .. } | ProcessPhase::Backoff { .. } => {
+                self.phase = ProcessPhase::Held;
             }
-            Phase::Down | Phase::Held | Phase::Terminating { .. } | Phase::Killing { .. } => {}
+            ProcessPhase::Down
+            | ProcessPhase::Held
+            | ProcessPhase::Terminating { .. }
+            | ProcessPhase::Killing { .. } => {}
         }
     }
 
     pub(crate) fn release(&mut self, now: Now) {
         self.held = false;
-        if matches!(self.phase, Phase::Held) {
+        if matches!(self.phase, ProcessPhase::Held) {
             self.spawn(now);
         }
     }
 
     pub(crate) fn set_attended(&mut self, now: Now, is_attended: bool) {
         if !is_attended {
-            self.attendance = Attendance::Nobody;
-            if matches!(self.phase, Phase::Held) {
+            self.attendance = RepairActivity::Nobody;
+            if matches!(self.phase, ProcessPhase::Held) {
                 self.spawn(now);
             }
-        } else if self.attendance == Attendance::Nobody && self.state() != State::Running {
-            self.attendance = Attendance::Attended;
+        } else if self.attendance == RepairActivity::Nobody && self.state() != State::Running {
+            self.attendance = RepairActivity::Attended;
         }
     }
 
     pub(crate) fn is_held_down(&self) -> bool {
-        self.held && matches!(self.phase, Phase::Down | Phase::Held)
+        self.held && matches!(self.phase, ProcessPhase::Down | ProcessPhase::Held)
     }
 
     pub(crate) fn may_restart(&self) -> Result<(), RestartRefusal> {
         match self.phase {
-            Phase::Ready { .. } if self.role != Promotion::Unpromoted => {
+            ProcessPhase::Ready { .. } if self.role != Promotion::Unpromoted => {
                 Err(RestartRefusal::Promoted)
             }
-            Phase::Ready { .. } => Ok(()),
+            ProcessPhase::Ready { .. } => Ok(()),
             _ => Err(RestartRefusal::NotRunning),
         }
     }
 
     pub(crate) fn restart(&mut self, now: Now) -> Result<(), RestartRefusal> {
         self.may_restart()?;
-        self.goal = Goal::Restart;
+        self.goal = DesiredState::Restart;
         self.terminate(now);
         Ok(())
     }
 
     pub(crate) fn promote(&mut self, now: Now, reason: u8) {
         let until = after(now, self.config.start_timeout);
-        let ready = matches!(self.phase, Phase::Ready { .. });
+        let ready = matches!(self.phase, ProcessPhase::Ready { .. });
         let effect = if self.config.told {
             self.role.promote(ready, until, reason)
         } else {
@@ -288,10 +297,10 @@ impl Service {
             self.role.set_without_hooks(WantedRole::Demoted, true)
         };
         match (effect, self.phase) {
-            (RoleEffect::Kill, Phase::Ready { .. }) => self.fail(now, FailureCause::Deposed),
+            (RoleEffect::Kill, ProcessPhase::Ready { .. }) => self.fail(now, FailureCause::Deposed),
             _ => self.apply_role_effect(now, effect),
         }
-        if let Phase::Killing { give_up_at, .. } = &mut self.phase {
+        if let ProcessPhase::Killing { give_up_at, .. } = &mut self.phase {
             // a failed kill was already reported: this command gets its own answer
             give_up_at.get_or_insert(after(now, limits::KILL_TIMEOUT));
         }
@@ -300,7 +309,7 @@ impl Service {
     /// Makes the reload signal due. Returns false if the service is not ready or has no such
     /// signal.
     pub(crate) fn reload(&mut self) -> bool {
-        self.reload = self.config.reloads && matches!(self.phase, Phase::Ready { .. });
+        self.reload = self.config.reloads && matches!(self.phase, ProcessPhase::Ready { .. });
         self.reload
     }
 
@@ -309,8 +318,8 @@ impl Service {
     fn apply_role_effect(&mut self, now: Now, effect: RoleEffect) {
         match (effect, self.phase) {
             (RoleEffect::Report(report), _) => self.role_event = Some(report.to_event(self.index)),
-            (RoleEffect::Kill, Phase::Ready { .. }) => self.fail(now, FailureCause::Role),
-            (RoleEffect::Kill, Phase::Terminating { .. }) => self.kill(now),
+            (RoleEffect::Kill, ProcessPhase::Ready { .. }) => self.fail(now, FailureCause::Role),
+            (RoleEffect::Kill, ProcessPhase::Terminating { .. }) => self.kill(now),
             (RoleEffect::Kill | RoleEffect::Nothing, _) => {}
         }
     }
@@ -322,45 +331,46 @@ impl Service {
         result: Result<(), ()>,
     ) {
         match (self.phase, action, result) {
-            (Phase::Spawning { requested: true, until }, ActionKind::Spawn, Ok(())) => {
+            (ProcessPhase::Spawning { requested: true, until }, ActionKind::Spawn, Ok(())) => {
                 match self.config.probe {
                     Some(probe) => {
-                        self.phase = Phase::Starting { until, prober: Prober::new(probe, now) };
+                        self.phase =
+                            ProcessPhase::Starting { until, prober: Prober::new(probe, now) };
                     }
                     None => self.become_ready(now, None),
                 }
             }
-            (Phase::Spawning { requested: true, .. }, ActionKind::Spawn, Err(())) => {
+            (ProcessPhase::Spawning { requested: true, .. }, ActionKind::Spawn, Err(())) => {
                 self.fail(now, FailureCause::Spawn);
             }
             (
-                Phase::Terminating { term: TermProgress::Requested, kill_at },
+                ProcessPhase::Terminating { term: TermProgress::Requested, kill_at },
                 ActionKind::Terminate,
                 Ok(()),
             ) => {
-                self.phase = Phase::Terminating { term: TermProgress::Sent, kill_at };
+                self.phase = ProcessPhase::Terminating { term: TermProgress::Sent, kill_at };
             }
             (
-                Phase::Terminating { term: TermProgress::Requested, .. },
+                ProcessPhase::Terminating { term: TermProgress::Requested, .. },
                 ActionKind::Terminate,
                 Err(()),
             ) => {
                 self.kill(now);
             }
             (
-                Phase::Killing { progress: KillProgress::Requested, .. },
+                ProcessPhase::Killing { progress: KillProgress::Requested, .. },
                 ActionKind::Kill,
                 Ok(()),
             ) => self.handle_killed(now),
             (
-                Phase::Killing { progress: KillProgress::Requested, give_up_at },
+                ProcessPhase::Killing { progress: KillProgress::Requested, give_up_at },
                 ActionKind::Kill,
                 Err(()),
             ) => {
                 let progress = KillProgress::RetryAt(after(now, limits::KILL_RETRY));
-                self.phase = Phase::Killing { progress, give_up_at };
+                self.phase = ProcessPhase::Killing { progress, give_up_at };
             }
-            (Phase::Ready { .. }, ActionKind::Promote | ActionKind::Demote, result) => {
+            (ProcessPhase::Ready { .. }, ActionKind::Promote | ActionKind::Demote, result) => {
                 let promote_by = after(now, self.config.start_timeout);
                 let effect = self.role.handle_action_result(action, result.is_ok(), promote_by);
                 self.apply_role_effect(now, effect);
@@ -373,25 +383,27 @@ impl Service {
         match self.phase {
             // The spawn was not confirmed yet, but a missed exit is worse than one restart too
             // many.
-            Phase::Spawning { requested: true, .. }
-            | Phase::Starting { .. }
-            | Phase::Ready { .. } => {
+            ProcessPhase::Spawning { requested: true, .. }
+            | ProcessPhase::Starting { .. }
+            | ProcessPhase::Ready { .. } => {
                 self.fail(now, FailureCause::Exited);
             }
-            Phase::Terminating { .. } => self.kill(now),
-            Phase::Down
-            | Phase::Backoff { .. }
-            | Phase::Held
-            | Phase::Spawning { requested: false, .. }
-            | Phase::Killing { .. } => {}
+            ProcessPhase::Terminating { .. } => self.kill(now),
+            ProcessPhase::Down
+            | ProcessPhase::Backoff { .. }
+            | ProcessPhase::Held
+            | ProcessPhase::Spawning { requested: false, .. }
+            | ProcessPhase::Killing { .. } => {}
         }
     }
 
     /// Handles the result of a probe. Ignored unless the service is starting or ready.
-    pub(crate) fn handle_probed(&mut self, now: Now, result: Probed) {
+    pub(crate) fn handle_probed(&mut self, now: Now, result: ProbeOutcome) {
         let verdict = match &mut self.phase {
-            Phase::Starting { prober, .. } => prober.handle_answer(now, result, RunPhase::Starting),
-            Phase::Ready { prober: Some(prober), .. } => {
+            ProcessPhase::Starting { prober, .. } => {
+                prober.handle_answer(now, result, RunPhase::Starting)
+            }
+            ProcessPhase::Ready { prober: Some(prober), .. } => {
                 prober.handle_answer(now, result, RunPhase::Ready)
             }
             _ => return,
@@ -400,9 +412,9 @@ impl Service {
     }
 
     /// Handles the result of an examination. Ignored unless the service is starting or ready.
-    pub(crate) fn handle_examined(&mut self, now: Now, finding: Finding) {
-        if let Phase::Starting { prober, .. } | Phase::Ready { prober: Some(prober), .. } =
-            &mut self.phase
+    pub(crate) fn handle_examined(&mut self, now: Now, finding: ServiceDiagnosis) {
+        if let ProcessPhase::Starting { prober, .. }
+        | ProcessPhase::Ready { prober: Some(prober), .. } = &mut self.phase
         {
             let verdict = prober.handle_examined(now, finding);
             self.apply_verdict(now, verdict);
@@ -410,16 +422,18 @@ impl Service {
     }
 
     /// Why the service counts as busy. `None` if it does not, or is not ready.
-    pub(crate) fn busy(&self) -> Option<Finding> {
+    pub(crate) fn busy(&self) -> Option<ServiceDiagnosis> {
         match &self.phase {
-            Phase::Ready { prober, .. } => prober.as_ref()?.busy(),
+            ProcessPhase::Ready { prober, .. } => prober.as_ref()?.busy(),
             _ => None,
         }
     }
 
     /// Extends the deadlines of a start and of a promotion by `gap`.
     pub(crate) fn handle_stall(&mut self, gap: Now) {
-        if let Phase::Spawning { until, .. } | Phase::Starting { until, .. } = &mut self.phase {
+        if let ProcessPhase::Spawning { until, .. } | ProcessPhase::Starting { until, .. } =
+            &mut self.phase
+        {
             *until = after(*until, gap);
         }
         if let Promotion::Promoting { until, .. } = &mut self.role {
@@ -430,24 +444,26 @@ impl Service {
     /// Restarts the running timeout, because the service waits for its volume.
     pub(crate) fn extend_timeouts(&mut self, now: Now) {
         match &mut self.phase {
-            Phase::Spawning { until, .. } => *until = after(now, self.config.start_timeout),
-            Phase::Starting { until, prober } => {
+            ProcessPhase::Spawning { until, .. } => *until = after(now, self.config.start_timeout),
+            ProcessPhase::Starting { until, prober } => {
                 *until = after(now, self.config.start_timeout);
                 prober.reset_start_time(now);
             }
-            Phase::Ready { prober: Some(prober), .. } => prober.postpone(now),
-            Phase::Terminating { kill_at, .. } if self.role == Promotion::Unpromoted => {
+            ProcessPhase::Ready { prober: Some(prober), .. } => prober.postpone(now),
+            ProcessPhase::Terminating { kill_at, .. } if self.role == Promotion::Unpromoted => {
                 *kill_at = after(now, self.config.stop_timeout);
             }
-            Phase::Killing { give_up_at: Some(at), .. } => *at = after(now, limits::KILL_TIMEOUT),
+            ProcessPhase::Killing { give_up_at: Some(at), .. } => {
+                *at = after(now, limits::KILL_TIMEOUT);
+            }
             _ => {}
         }
     }
 
     pub(crate) fn handle_timer(&mut self, now: Now) {
         match &mut self.phase {
-            Phase::Backoff { until } if *until <= now => self.spawn(now),
-            Phase::Spawning { until, requested } if *until <= now => {
+            ProcessPhase::Backoff { until } if *until <= now => self.spawn(now),
+            ProcessPhase::Spawning { until, requested } if *until <= now => {
                 if *requested {
                     self.fail(now, FailureCause::NotReady);
                 } else {
@@ -455,28 +471,30 @@ impl Service {
                     self.spawn(now);
                 }
             }
-            Phase::Starting { until, .. } if *until <= now => {
+            ProcessPhase::Starting { until, .. } if *until <= now => {
                 self.fail(now, FailureCause::NotReady);
             }
-            Phase::Ready { .. } if self.role.deadline().is_some_and(|until| until <= now) => {
+            ProcessPhase::Ready { .. }
+                if self.role.deadline().is_some_and(|until| until <= now) =>
+            {
                 self.fail(now, FailureCause::Role);
             }
-            Phase::Starting { prober, .. } => {
+            ProcessPhase::Starting { prober, .. } => {
                 let verdict = prober.handle_timer(now, RunPhase::Starting);
                 self.apply_verdict(now, verdict);
             }
-            Phase::Ready { prober: Some(prober), .. } => {
+            ProcessPhase::Ready { prober: Some(prober), .. } => {
                 let verdict = prober.handle_timer(now, RunPhase::Ready);
                 self.apply_verdict(now, verdict);
             }
-            Phase::Terminating { kill_at, .. } if *kill_at <= now => self.kill(now),
-            Phase::Killing { progress, give_up_at } => {
+            ProcessPhase::Terminating { kill_at, .. } if *kill_at <= now => self.kill(now),
+            ProcessPhase::Killing { progress, give_up_at } => {
                 if matches!(progress, KillProgress::RetryAt(at) if *at <= now) {
                     *progress = KillProgress::Due;
                 }
                 if give_up_at.is_some_and(|at| at <= now) {
                     *give_up_at = None;
-                    self.goal = Goal::Stop;
+                    self.goal = DesiredState::Stop;
                     self.report(Event::StopFailed(self.index));
                 }
             }
@@ -487,56 +505,56 @@ impl Service {
     pub(crate) fn deadline(&self) -> Option<Now> {
         let role = self.role.deadline();
         match &self.phase {
-            Phase::Down | Phase::Held => None,
-            Phase::Ready { prober: None, .. } => role,
-            Phase::Backoff { until } | Phase::Spawning { until, .. } => Some(*until),
-            Phase::Starting { until, prober } => Some(prober.deadline().min(*until)),
-            Phase::Ready { prober: Some(prober), .. } => {
+            ProcessPhase::Down | ProcessPhase::Held => None,
+            ProcessPhase::Ready { prober: None, .. } => role,
+            ProcessPhase::Backoff { until } | ProcessPhase::Spawning { until, .. } => Some(*until),
+            ProcessPhase::Starting { until, prober } => Some(prober.deadline().min(*until)),
+            ProcessPhase::Ready { prober: Some(prober), .. } => {
                 role.into_iter().chain([prober.deadline()]).min()
             }
-            Phase::Terminating { kill_at, .. } => Some(*kill_at),
-            Phase::Killing { progress: KillProgress::RetryAt(at), give_up_at } => {
+            ProcessPhase::Terminating { kill_at, .. } => Some(*kill_at),
+            ProcessPhase::Killing { progress: KillProgress::RetryAt(at), give_up_at } => {
                 Some(give_up_at.map_or(*at, |give_up_at| give_up_at.min(*at)))
             }
-            Phase::Killing { give_up_at, .. } => *give_up_at,
+            ProcessPhase::Killing { give_up_at, .. } => *give_up_at,
         }
     }
 
     /// Returns the next action that is due, and marks it as requested.
     pub(crate) fn take_action(&mut self) -> Option<Action> {
-        if matches!(self.phase, Phase::Ready { .. })
+        if matches!(self.phase, ProcessPhase::Ready { .. })
             && let Some(action) = self.role.take_action(self.index)
         {
             return Some(action);
         }
-        if core::mem::take(&mut self.reload) && matches!(self.phase, Phase::Ready { .. }) {
+        if core::mem::take(&mut self.reload) && matches!(self.phase, ProcessPhase::Ready { .. }) {
             return Some(Action::Reload(self.index));
         }
         match &mut self.phase {
-            Phase::Spawning { requested: requested @ false, .. } => {
+            ProcessPhase::Spawning { requested: requested @ false, .. } => {
                 *requested = true;
                 let cause = match self.goal {
-                    Goal::Start(reason) => Cause::Commanded(reason),
-                    Goal::Recover | Goal::Restart | Goal::Stop | Goal::FailStart(_) => {
-                        Cause::Recover
-                    }
+                    DesiredState::Start(reason) => SpawnCause::Commanded(reason),
+                    DesiredState::Recover
+                    | DesiredState::Restart
+                    | DesiredState::Stop
+                    | DesiredState::FailStart(_) => SpawnCause::Recover,
                 };
                 Some(Action::Spawn(self.index, cause))
             }
-            Phase::Terminating { term: term @ TermProgress::Due, .. } => {
+            ProcessPhase::Terminating { term: term @ TermProgress::Due, .. } => {
                 *term = TermProgress::Requested;
                 Some(Action::Terminate(self.index))
             }
-            Phase::Killing { progress: progress @ KillProgress::Due, .. } => {
+            ProcessPhase::Killing { progress: progress @ KillProgress::Due, .. } => {
                 *progress = KillProgress::Requested;
                 Some(Action::Kill(self.index))
             }
-            Phase::Starting { prober, .. } | Phase::Ready { prober: Some(prober), .. } => {
-                match prober.take_symptom() {
-                    Some(symptom) => Some(Action::Examine(self.index, symptom)),
-                    None => prober.take_due().then_some(Action::Probe(self.index)),
-                }
-            }
+            ProcessPhase::Starting { prober, .. }
+            | ProcessPhase::Ready { prober: Some(prober), .. } => match prober.take_symptom() {
+                Some(symptom) => Some(Action::Examine(self.index, symptom)),
+                None => prober.take_due().then_some(Action::Probe(self.index)),
+            },
             _ => None,
         }
     }
@@ -552,25 +570,25 @@ impl Service {
 
     pub(crate) fn state(&self) -> State {
         match (&self.phase, self.goal) {
-            (Phase::Down, _) => State::Stopped,
-            (Phase::Ready { .. }, _) => State::Running,
-            (Phase::Killing { give_up_at: None, .. }, _) => State::StopFailed,
-            (_, Goal::Stop | Goal::FailStart(_)) => State::Stopping,
-            (_, Goal::Start(_)) => State::Starting,
-            (_, Goal::Recover) => State::Recovering,
-            (_, Goal::Restart) => State::Restarting,
+            (ProcessPhase::Down, _) => State::Stopped,
+            (ProcessPhase::Ready { .. }, _) => State::Running,
+            (ProcessPhase::Killing { give_up_at: None, .. }, _) => State::StopFailed,
+            (_, DesiredState::Stop | DesiredState::FailStart(_)) => State::Stopping,
+            (_, DesiredState::Start(_)) => State::Starting,
+            (_, DesiredState::Recover) => State::Recovering,
+            (_, DesiredState::Restart) => State::Restarting,
         }
     }
 
     /// Makes the service ready, or fails it, as the verdict of its probes requires.
     fn apply_verdict(&mut self, now: Now, verdict: Verdict) {
         match (self.phase, verdict) {
-            (Phase::Starting { prober, .. }, Verdict::Healthy) => {
+            (ProcessPhase::Starting { prober, .. }, Verdict::Healthy) => {
                 self.become_ready(now, Some(prober));
             }
             // Failed probes do not count before the start timeout.
-            (Phase::Ready { .. }, Verdict::Unhealthy) => self.fail(now, FailureCause::Probe),
-            (Phase::Ready { .. }, Verdict::Overdue)
+            (ProcessPhase::Ready { .. }, Verdict::Unhealthy) => self.fail(now, FailureCause::Probe),
+            (ProcessPhase::Ready { .. }, Verdict::Overdue)
                 if now >= self.kill_paused_until || self.busy().is_none() =>
             {
                 self.kill_paused_until = after(now, limits::KILL_PAUSE);
@@ -583,8 +601,12 @@ impl Service {
     /// Makes a spawn due, unless the service is held or parked.
     fn spawn(&mut self, now: Now) {
         let until = after(now, self.config.start_timeout);
-        let waits = self.held || self.attendance == Attendance::Parked;
-        self.phase = if waits { Phase::Held } else { Phase::Spawning { requested: false, until } };
+        let waits = self.held || self.attendance == RepairActivity::Parked;
+        self.phase = if waits {
+            ProcessPhase::Held
+        } else {
+            ProcessPhase::Spawning { requested: false, until }
+        };
     }
 
     fn terminate(&mut self, now: Now) {
@@ -594,48 +616,52 @@ impl Service {
             Promotion::Demoting { until, .. } => until.min(timeout),
             _ => timeout,
         };
-        self.phase = Phase::Terminating { term: TermProgress::Due, kill_at };
+        self.phase = ProcessPhase::Terminating { term: TermProgress::Due, kill_at };
     }
 
     /// Enters the ready phase, and reports the event of the goal.
     fn become_ready(&mut self, now: Now, prober: Option<Prober>) {
-        self.phase = Phase::Ready { since: now, prober };
+        self.phase = ProcessPhase::Ready { since: now, prober };
         self.report(match self.goal {
-            Goal::Restart => return,
-            Goal::Recover => Event::Recovered(self.index),
-            Goal::Start(_) | Goal::Stop | Goal::FailStart(_) => Event::Started(self.index),
+            DesiredState::Restart => return,
+            DesiredState::Recover => Event::Recovered(self.index),
+            DesiredState::Start(_) | DesiredState::Stop | DesiredState::FailStart(_) => {
+                Event::Started(self.index)
+            }
         });
     }
 
     /// Handles a failure: kills this run, and then restarts the service or gives up its start.
     fn fail(&mut self, now: Now, why: FailureCause) {
         let uptime = match self.phase {
-            Phase::Ready { since, .. } => Some(now.saturating_sub(since)),
+            ProcessPhase::Ready { since, .. } => Some(now.saturating_sub(since)),
             _ => None,
         };
         if let Some(uptime) = uptime {
             self.backoff.record_uptime(uptime);
             if uptime >= limits::PROVEN {
-                self.attendance = Attendance::Nobody;
+                self.attendance = RepairActivity::Nobody;
             }
         }
-        if self.attendance != Attendance::Nobody && self.role == Promotion::Unpromoted {
-            let was_starting = uptime.is_none() && matches!(self.goal, Goal::Start(_));
+        if self.attendance != RepairActivity::Nobody && self.role == Promotion::Unpromoted {
+            let was_starting = uptime.is_none() && matches!(self.goal, DesiredState::Start(_));
             self.report(Event::Parked { service: self.index, why, was_starting });
-            self.attendance = Attendance::Parked;
-            self.goal = Goal::Recover;
-        } else if uptime.is_some() || matches!(self.goal, Goal::Recover | Goal::Restart) {
-            self.goal = Goal::Recover;
+            self.attendance = RepairActivity::Parked;
+            self.goal = DesiredState::Recover;
+        } else if uptime.is_some()
+            || matches!(self.goal, DesiredState::Recover | DesiredState::Restart)
+        {
+            self.goal = DesiredState::Recover;
             self.report(Event::Failed(self.index, why));
         } else {
-            self.goal = Goal::FailStart(why);
+            self.goal = DesiredState::FailStart(why);
         }
         self.kill(now);
     }
 
     fn kill(&mut self, now: Now) {
         let give_up_at = Some(after(now, limits::KILL_TIMEOUT));
-        self.phase = Phase::Killing { progress: KillProgress::Due, give_up_at };
+        self.phase = ProcessPhase::Killing { progress: KillProgress::Due, give_up_at };
     }
 
     /// Handles a confirmed kill: no process is left, so the service goes on towards its goal.
@@ -644,19 +670,19 @@ impl Service {
             self.role_event = Some(report.to_event(self.index));
         }
         match self.goal {
-            Goal::Stop => {
-                self.phase = Phase::Down;
+            DesiredState::Stop => {
+                self.phase = ProcessPhase::Down;
                 self.report(Event::Stopped(self.index));
             }
-            Goal::FailStart(why) => {
-                self.goal = Goal::Stop;
-                self.phase = Phase::Down;
+            DesiredState::FailStart(why) => {
+                self.goal = DesiredState::Stop;
+                self.phase = ProcessPhase::Down;
                 self.report(Event::StartFailed(self.index, why));
             }
-            Goal::Start(_) | Goal::Restart => self.spawn(now),
-            Goal::Recover => {
+            DesiredState::Start(_) | DesiredState::Restart => self.spawn(now),
+            DesiredState::Recover => {
                 let until = after(now, self.backoff.next());
-                self.phase = Phase::Backoff { until };
+                self.phase = ProcessPhase::Backoff { until };
             }
         }
     }

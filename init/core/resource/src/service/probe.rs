@@ -2,20 +2,20 @@
 //!
 //! At most one probe is in flight. A probe without an answer in time has failed, and a late answer
 //! is ignored. A failure that load can cause as well is not a reason to kill by itself: the service
-//! is examined, and the [`Finding`] decides.
+//! is examined, and the [`ServiceDiagnosis`] decides.
 
-use super::{Finding, ProbeConfig, Symptom, limits};
+use super::{ProbeConfig, ProbeSymptom, ServiceDiagnosis, limits};
 use crate::Now;
 
 /// The result of one probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Probed {
+pub enum ProbeOutcome {
     /// The service is healthy.
     Good,
     /// It refused the connection, or gave a wrong answer.
     Bad,
     /// It has failed, or is busy.
-    Unclear(Symptom),
+    Unclear(ProbeSymptom),
 }
 
 /// The result of the probes so far.
@@ -53,9 +53,9 @@ pub(crate) struct Prober {
     /// The first unclear failure since the last sign of work.
     unclear_since: Option<Now>,
     /// An examination is due for this reason.
-    examine: Option<Symptom>,
+    examine: Option<ProbeSymptom>,
     /// Why it counts as busy, and when that was last found.
-    busy: Option<(Finding, Now)>,
+    busy: Option<(ServiceDiagnosis, Now)>,
     /// Until then, good probes do not end `busy`.
     refusing_until: Now,
     /// The last examination was due during the start, when a slow answer is normal.
@@ -121,17 +121,22 @@ impl Prober {
     }
 
     /// Takes the symptom for which an examination is due. Each unclear failure yields it once.
-    pub(crate) fn take_symptom(&mut self) -> Option<Symptom> {
+    pub(crate) fn take_symptom(&mut self) -> Option<ProbeSymptom> {
         self.examine.take()
     }
 
     /// Why the service counts as busy, if it does.
-    pub(crate) fn busy(&self) -> Option<Finding> {
+    pub(crate) fn busy(&self) -> Option<ServiceDiagnosis> {
         self.busy.map(|(finding, _)| finding)
     }
 
     /// Handles the answer to the probe in flight.
-    pub(crate) fn handle_answer(&mut self, now: Now, result: Probed, run: RunPhase) -> Verdict {
+    pub(crate) fn handle_answer(
+        &mut self,
+        now: Now,
+        result: ProbeOutcome,
+        run: RunPhase,
+    ) -> Verdict {
         match self.next {
             NextProbe::InFlight { since } => self.record_result(now, since, result, run),
             NextProbe::At(_) | NextProbe::Due { .. } => Verdict::Undecided,
@@ -140,7 +145,7 @@ impl Prober {
 
     /// Handles the result of an examination. A finding of failure lets the failed probes count; any
     /// other finding clears them, and marks the service as busy.
-    pub(crate) fn handle_examined(&mut self, now: Now, finding: Finding) -> Verdict {
+    pub(crate) fn handle_examined(&mut self, now: Now, finding: ServiceDiagnosis) -> Verdict {
         if finding.is_failure() {
             return if self.failures >= self.config.fall {
                 Verdict::Unhealthy
@@ -151,8 +156,9 @@ impl Prober {
         if self.slow_start && self.successes > 0 {
             return Verdict::Undecided;
         }
-        let has_clients =
-            |finding| matches!(finding, Finding::Serving { .. } | Finding::Full { .. });
+        let has_clients = |finding| {
+            matches!(finding, ServiceDiagnosis::Serving { .. } | ServiceDiagnosis::Full { .. })
+        };
         let had_clients = self.busy().is_some_and(has_clients);
         self.failures = 0;
         self.busy = Some((finding, now));
@@ -174,7 +180,7 @@ impl Prober {
             NextProbe::Due { since } | NextProbe::InFlight { since }
                 if since.saturating_add(self.config.timeout) <= now =>
             {
-                self.record_result(now, since, Probed::Unclear(Symptom::Silent), run)
+                self.record_result(now, since, ProbeOutcome::Unclear(ProbeSymptom::Silent), run)
             }
             NextProbe::At(_) | NextProbe::Due { .. } | NextProbe::InFlight { .. } => {
                 Verdict::Undecided
@@ -193,7 +199,13 @@ impl Prober {
 
     /// Schedules the next probe, counts the result of the probe that was due at `since`, and
     /// returns the verdict. An unclear failure also requests an examination.
-    fn record_result(&mut self, now: Now, since: Now, result: Probed, run: RunPhase) -> Verdict {
+    fn record_result(
+        &mut self,
+        now: Now,
+        since: Now,
+        result: ProbeOutcome,
+        run: RunPhase,
+    ) -> Verdict {
         let backoff = now.saturating_sub(self.began_at) / limits::START_PROBE_DIVISOR;
         let interval = if run == RunPhase::Starting {
             self.config.interval.min(backoff.max(limits::START_PROBE))
@@ -202,7 +214,7 @@ impl Prober {
         };
         let next = since.saturating_add(interval);
         self.next = if next <= now { NextProbe::Due { since: now } } else { NextProbe::At(next) };
-        if result == Probed::Good {
+        if result == ProbeOutcome::Good {
             self.successes = self.successes.saturating_add(1);
             self.failures = 0;
             self.unclear_since = None;
@@ -219,13 +231,13 @@ impl Prober {
         self.failures = self.failures.saturating_add(1);
         match result {
             // Many servers answer so until they are ready.
-            Probed::Unclear(Symptom::Unavailable) if run == RunPhase::Starting => {
+            ProbeOutcome::Unclear(ProbeSymptom::Unavailable) if run == RunPhase::Starting => {
                 Verdict::Undecided
             }
-            Probed::Unclear(symptom) if !self.config.busy_timeout.is_zero() => {
+            ProbeOutcome::Unclear(symptom) if !self.config.busy_timeout.is_zero() => {
                 self.examine = Some(symptom);
                 self.slow_start = run == RunPhase::Starting;
-                if symptom != Symptom::Silent {
+                if symptom != ProbeSymptom::Silent {
                     self.refusing_until = now.saturating_add(limits::BUSY_HOLD_AFTER_REFUSAL);
                 }
                 let since = *self.unclear_since.get_or_insert(now);
@@ -253,7 +265,7 @@ mod tests {
         let mut prober = Prober::new(config, Now::ZERO);
         let mut now = Now::ZERO;
         for _ in 0..100 {
-            prober.record_result(now, now, Probed::Bad, RunPhase::Starting);
+            prober.record_result(now, now, ProbeOutcome::Bad, RunPhase::Starting);
             assert!(prober.deadline() <= now + limits::START_PROBE.max(now / 10));
             now = prober.deadline();
         }
@@ -270,14 +282,21 @@ mod tests {
             fall: 2,
             busy_timeout: 300 * second,
         };
-        for (symptom, seconds) in
-            [(Symptom::Silent, 15), (Symptom::Closed, 60), (Symptom::Unavailable, 60)]
-        {
+        for (symptom, seconds) in [
+            (ProbeSymptom::Silent, 15),
+            (ProbeSymptom::Closed, 60),
+            (ProbeSymptom::Unavailable, 60),
+        ] {
             let mut prober = Prober::new(config, Now::ZERO);
-            prober.record_result(Now::ZERO, Now::ZERO, Probed::Unclear(symptom), RunPhase::Ready);
-            prober.handle_examined(Now::ZERO, Finding::Full { connections: 1000 });
+            prober.record_result(
+                Now::ZERO,
+                Now::ZERO,
+                ProbeOutcome::Unclear(symptom),
+                RunPhase::Ready,
+            );
+            prober.handle_examined(Now::ZERO, ServiceDiagnosis::Full { connections: 1000 });
             let seconds_until_not_busy = (1..100).find(|n| {
-                prober.record_result(*n * second, *n * second, Probed::Good, RunPhase::Ready);
+                prober.record_result(*n * second, *n * second, ProbeOutcome::Good, RunPhase::Ready);
                 prober.busy().is_none()
             });
             assert_eq!(seconds_until_not_busy, Some(seconds), "{symptom:?}");

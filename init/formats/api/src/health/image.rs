@@ -17,7 +17,7 @@ impl Slots {
 
 /// Why a node does not work with the image that it runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Defect {
+pub enum ImageDefect {
     /// It is not a cluster member.
     NoMember,
     /// It does not reach the clients' network.
@@ -30,10 +30,10 @@ pub enum Defect {
     Unsettled(String, GroupState),
 }
 
-impl Defect {
+impl ImageDefect {
     /// The worst defect of the node that reports this status. An image on trial is judged by this.
     #[must_use]
-    pub fn of(status: &Status) -> Option<Defect> {
+    pub fn of(status: &Status) -> Option<ImageDefect> {
         let failed = status
             .groups
             .iter()
@@ -43,23 +43,27 @@ impl Defect {
         let member = matches!(status.role, ClusterRole::Standby | ClusterRole::Active);
         let waits = status.image.as_ref().is_some_and(|image| image.awaits_peers);
         match (failed, unsettled) {
-            (Some(group), _) => Some(Defect::Failed(group.name.clone())),
-            _ if !status.reachable => Some(Defect::NoNetwork),
+            (Some(group), _) => Some(ImageDefect::Failed(group.name.clone())),
+            _ if !status.reachable => Some(ImageDefect::NoNetwork),
             _ if waits => None,
-            _ if !member => Some(Defect::NoMember),
-            (None, group) => group.map(|group| Defect::Unsettled(group.name.clone(), group.state)),
+            _ if !member => Some(ImageDefect::NoMember),
+            (None, group) => {
+                group.map(|group| ImageDefect::Unsettled(group.name.clone(), group.state))
+            }
         }
     }
 }
 
-impl std::fmt::Display for Defect {
+impl std::fmt::Display for ImageDefect {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Defect::NoMember => f.write_str("it is not a cluster member"),
-            Defect::NoNetwork => f.write_str("it does not reach the public network"),
-            Defect::NoWatchdog => f.write_str("the `driver` of `[watchdog]` finds no device there"),
-            Defect::Failed(group) => write!(f, "{group} failed there"),
-            Defect::Unsettled(group, state) => write!(f, "{group} is {} there", state.word()),
+            ImageDefect::NoMember => f.write_str("it is not a cluster member"),
+            ImageDefect::NoNetwork => f.write_str("it does not reach the public network"),
+            ImageDefect::NoWatchdog => {
+                f.write_str("the `driver` of `[watchdog]` finds no device there")
+            }
+            ImageDefect::Failed(group) => write!(f, "{group} failed there"),
+            ImageDefect::Unsettled(group, state) => write!(f, "{group} is {} there", state.word()),
         }
     }
 }

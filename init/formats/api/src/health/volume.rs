@@ -41,7 +41,7 @@ impl Volume {
     pub fn usage_concern(&self) -> Option<String> {
         let name = &self.name;
         let used = self.used_percent?;
-        if used >= io::Usage::FULL {
+        if used >= io::FileSystemUsage::FULL {
             let free = Bytes(self.free?);
             return Some(format!(
                 "{name} is {used} % full, {free} free: delete data, or enlarge its disks and run `kodo volume {name} grow`"

@@ -19,12 +19,12 @@ pub enum Holdup {
     Unknown,
 }
 
-impl From<surface::Holdup> for Holdup {
-    fn from(holdup: surface::Holdup) -> Holdup {
+impl From<surface::TakeoverBlocker> for Holdup {
+    fn from(holdup: surface::TakeoverBlocker) -> Holdup {
         match holdup {
-            surface::Holdup::Quorum => Holdup::Quorum,
-            surface::Holdup::Fencing => Holdup::Fencing,
-            surface::Holdup::UnmetPeer => Holdup::UnmetPeer,
+            surface::TakeoverBlocker::Quorum => Holdup::Quorum,
+            surface::TakeoverBlocker::Fencing => Holdup::Fencing,
+            surface::TakeoverBlocker::UnmetPeer => Holdup::UnmetPeer,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The problems of a status. Every display and every alert channel reads this one list.
 
-use kodo_node::fact::{Class, EventKind, Level};
+use kodo_node::fact::{EventKind, Level, LogClass};
 use serde::{Deserialize, Serialize};
 
 /// Below this number of days left, a certificate's problem is critical.
@@ -240,13 +240,13 @@ impl Reason {
 
     /// The class of the log line with which such a problem begins.
     #[must_use]
-    pub fn raised(self) -> Class {
-        Class::alert(EventKind::ProblemRaised, self.word())
+    pub fn raised(self) -> LogClass {
+        LogClass::alert(EventKind::ProblemRaised, self.word())
     }
 
     /// The class of the log line with which it ends.
     #[must_use]
-    pub fn cleared(self) -> Class {
-        Class::new(Level::Info, EventKind::ProblemCleared, self.word())
+    pub fn cleared(self) -> LogClass {
+        LogClass::new(Level::Info, EventKind::ProblemCleared, self.word())
     }
 }

@@ -2,7 +2,7 @@
 
 use kodo_engine::NodeId;
 use kodo_engine::surface::Refusal;
-use kodo_node::io::Refused;
+use kodo_node::io::RequestRefusal;
 
 use crate::{Error, ErrorCode, FileRefused};
 
@@ -15,18 +15,18 @@ impl Error {
     /// The refusal to switch to a file that a member has not staged yet.
     #[must_use]
     pub fn not_staged(node: &str) -> Error {
-        Error::refused(Refused::Engine(Refusal::NotStaged(NodeId(0))), node)
+        Error::refused(RequestRefusal::Engine(Refusal::NotStaged(NodeId(0))), node)
     }
 
-    fn refused(refused: Refused, member: &str) -> Error {
+    fn refused(refused: RequestRefusal, member: &str) -> Error {
         let code = match refused {
-            Refused::DrillsForbidden => ErrorCode::Forbidden,
-            Refused::Engine(Refusal::Unknown) => ErrorCode::NotFound,
-            Refused::Engine(Refusal::NotMember) => ErrorCode::NotMember,
-            Refused::Engine(Refusal::NotEligible) => ErrorCode::NotEligible,
-            Refused::Engine(Refusal::Untouched) => ErrorCode::Unmanaged,
-            Refused::Engine(Refusal::NotStaged(_)) => ErrorCode::NotStaged,
-            Refused::Engine(Refusal::Frozen) => ErrorCode::FilesDiffer,
+            RequestRefusal::DrillsForbidden => ErrorCode::Forbidden,
+            RequestRefusal::Engine(Refusal::Unknown) => ErrorCode::NotFound,
+            RequestRefusal::Engine(Refusal::NotMember) => ErrorCode::NotMember,
+            RequestRefusal::Engine(Refusal::NotEligible) => ErrorCode::NotEligible,
+            RequestRefusal::Engine(Refusal::Untouched) => ErrorCode::Unmanaged,
+            RequestRefusal::Engine(Refusal::NotStaged(_)) => ErrorCode::NotStaged,
+            RequestRefusal::Engine(Refusal::Frozen) => ErrorCode::FilesDiffer,
             _ => ErrorCode::Conflict,
         };
         Error::new(code, refused.reason(member).to_string(), hint(refused))
@@ -56,49 +56,51 @@ impl From<FileRefused> for Error {
     }
 }
 
-impl From<Refused> for Error {
-    fn from(refused: Refused) -> Error {
+impl From<RequestRefusal> for Error {
+    fn from(refused: RequestRefusal) -> Error {
         Error::refused(refused, "a member")
     }
 }
 
 /// The next step after a refusal. The node's log has the same reason, without this.
-fn hint(refused: Refused) -> &'static str {
+fn hint(refused: RequestRefusal) -> &'static str {
     match refused {
-        Refused::NothingToReload => {
+        RequestRefusal::NothingToReload => {
             "wait until `kodo status` shows the service as started, and send it to that node; if the \
              `[[service]]` has no `reload_signal`, add one"
         }
-        Refused::NothingToRestart => {
+        RequestRefusal::NothingToRestart => {
             "`kodo status` shows the services of each group, and their node"
         }
-        Refused::Promoted => "`kodo move` its group to another node, then restart it here",
-        Refused::DrillsForbidden => {
+        RequestRefusal::Promoted => "`kodo move` its group to another node, then restart it here",
+        RequestRefusal::DrillsForbidden => {
             "set drills = true under [cluster] in the cluster file and `kodo apply` it"
         }
-        Refused::Engine(Refusal::Unknown) => "check the names in `kodo status`",
-        Refused::Engine(Refusal::NotMember) => {
+        RequestRefusal::Engine(Refusal::Unknown) => "check the names in `kodo status`",
+        RequestRefusal::Engine(Refusal::NotMember) => {
             "wait until the status shows it as standby or active, or choose another node"
         }
-        Refused::Engine(Refusal::NotEligible) => {
+        RequestRefusal::Engine(Refusal::NotEligible) => {
             "run `kodo online NODE` or `kodo cleanup GROUP`, or wait until the status shows the \
              instance or replica as ready; then try again"
         }
-        Refused::Engine(Refusal::PeerAlive) => {
+        RequestRefusal::Engine(Refusal::PeerAlive) => {
             "use move or standby; takeover-anyway is for a peer that you know to be dead"
         }
-        Refused::Engine(Refusal::Untouched) => {
+        RequestRefusal::Engine(Refusal::Untouched) => {
             "run `kodo maintenance off` or `kodo manage GROUP`, then try again"
         }
-        Refused::Engine(Refusal::Blocked) => {
+        RequestRefusal::Engine(Refusal::Blocked) => {
             "fix what could not be stopped there, then run `kodo cleanup GROUP`"
         }
-        Refused::Engine(Refusal::Full) => "enable a drained server, or apply `weight = 0` instead",
-        Refused::Engine(Refusal::NotNow) => "send it to another node",
-        Refused::Engine(Refusal::NotStaged(_)) => {
+        RequestRefusal::Engine(Refusal::Full) => {
+            "enable a drained server, or apply `weight = 0` instead"
+        }
+        RequestRefusal::Engine(Refusal::NotNow) => "send it to another node",
+        RequestRefusal::Engine(Refusal::NotStaged(_)) => {
             "POST it to /v1/file of every node first, as `kodo apply` does"
         }
-        Refused::Engine(Refusal::Frozen) => {
+        RequestRefusal::Engine(Refusal::Frozen) => {
             "finish an interrupted `kodo update` by running it again; otherwise run `kodo apply` \
              with the right file"
         }

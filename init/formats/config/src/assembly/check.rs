@@ -11,7 +11,7 @@ use super::read::File;
 use super::{clash, resize};
 use crate::cluster::filter::{ClientNetworks, TableLines};
 use crate::cluster::{Cluster, EvenSplit, Firmware, Image, Member};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::admin::{self, CheckedAdmin};
 use crate::features::balancer::{self, timeouts};
 use crate::features::boot::{image, network};
@@ -33,7 +33,7 @@ use crate::shared::secrets::Loader;
 
 /// Checks every table; `None` if the file is refused.
 pub(crate) fn check_cluster(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     mut file: File,
     load: Loader<'_>,
 ) -> Option<Cluster> {
@@ -208,7 +208,7 @@ pub(crate) type ResourceTables =
 /// Checks the tables of all volumes, services and VIPs. `readable` is false if a table of the file
 /// could not be parsed.
 pub(crate) fn read_resources(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     (services, vips, volumes, synced): ResourceTables,
     groups: &[Entry<group::Table>],
     nodes: &Nodes,

@@ -8,18 +8,18 @@
 use core::ops::Range;
 
 use kodo_engine::config::Config;
-use kodo_engine::placement::{Nodes, PlacementInput, State, place};
+use kodo_engine::placement::{GroupInput, NodeStates, PlacementInput, place};
 use kodo_engine::{NodeId, NodeSet};
 
 use crate::cluster::Cluster;
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::group::rules::{PlacementRule, RuleSubject, config_with_rules, non_voters};
 use crate::shared::words;
 
 /// Reports each set of conflicting rules. If there is none, warns of the first node whose loss
 /// leaves a group without a place. `names` are the places of the groups' names.
 pub(crate) fn validate(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     cluster: &Cluster,
     rules: Vec<PlacementRule>,
     names: &[Range<usize>],
@@ -87,13 +87,13 @@ fn unplaced_groups(config: &Config, members: NodeSet, clones: CloneRequirement) 
     let states: Vec<_> = config
         .groups
         .iter()
-        .map(|_| State { known: members, first: true, ..State::default() })
+        .map(|_| GroupInput { known: members, first: true, ..GroupInput::default() })
         .collect();
     let placed = place(&PlacementInput {
         groups: &config.groups,
         colocations: &config.colocations,
         capacity: &config.capacity,
-        nodes: Nodes { members, reachable: members, found: members, ..Nodes::default() },
+        nodes: NodeStates { members, reachable: members, found: members, ..NodeStates::default() },
         states: &states,
     });
     let groups = config.groups.iter().zip(&placed).enumerate();
@@ -109,7 +109,7 @@ fn unplaced_groups(config: &Config, members: NodeSet, clones: CloneRequirement) 
 
 /// Reports that the rules in `clash` leave the groups in `unplaced` without a placement.
 fn report_conflict(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     cluster: &Cluster,
     clash: &[PlacementRule],
     unplaced: &[usize],
@@ -157,7 +157,7 @@ fn report_conflict(
 
 /// Warns of the first node without which a group has no place.
 fn warn_if_not_redundant(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     cluster: &Cluster,
     full_config: &Config,
     all: NodeSet,

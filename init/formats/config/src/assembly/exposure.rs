@@ -4,7 +4,7 @@
 use core::ops::Range;
 
 use crate::cluster::{Cluster, Member, NicRole, Recipe, Service, User};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::resources::Resources;
 use crate::shared::words::and;
 
@@ -28,7 +28,7 @@ impl NameSpans {
 }
 
 /// Checks each volume and service for what it exposes to other hosts and services.
-pub(super) fn validate(sink: &mut Sink<'_>, cluster: &Cluster, places: &NameSpans) {
+pub(super) fn validate(sink: &mut DiagnosticSink<'_>, cluster: &Cluster, places: &NameSpans) {
     for (at, place) in places.volumes.iter().enumerate() {
         check_lan_replication(sink, cluster, at, place);
     }
@@ -44,10 +44,16 @@ pub(super) fn validate(sink: &mut Sink<'_>, cluster: &Cluster, places: &NameSpan
 
 /// Adds a note if the volume with index `at` may replicate over the LAN. Refuses
 /// `lan_fallback = false` if the LAN is the volume's only path.
-fn check_lan_replication(sink: &mut Sink<'_>, cluster: &Cluster, at: usize, place: &Range<usize>) {
+fn check_lan_replication(
+    sink: &mut DiagnosticSink<'_>,
+    cluster: &Cluster,
+    at: usize,
+    place: &Range<usize>,
+) {
     let volume = &cluster.volumes[at];
     let name = &cluster.volumes[at].name;
-    let replication = cluster.copies(at).flat_map(|node| cluster.replications(at, node)).next();
+    let replication =
+        cluster.replica_nodes(at).flat_map(|node| cluster.replications(at, node)).next();
     let Some(replication) =
         replication.filter(|replication| volume.is_mirrored() && replication.lan.is_some())
     else {
@@ -82,7 +88,7 @@ fn check_lan_replication(sink: &mut Sink<'_>, cluster: &Cluster, at: usize, plac
 
 /// Refuses `private` for a service that must be reachable at an address other than loopback.
 fn check_private_service(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     cluster: &Cluster,
     service: &Service,
     place: &Range<usize>,
@@ -108,7 +114,7 @@ fn check_private_service(
 
 /// Adds a note if a service with the recipe `postgresql` replicates over a LAN address.
 fn note_database_replication_on_lan(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     cluster: &Cluster,
     service: &Service,
     place: &Range<usize>,
@@ -133,7 +139,7 @@ fn note_database_replication_on_lan(
 
 /// Adds a note if `service` has the same `user` as an earlier service.
 fn note_shared_user(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     cluster: &Cluster,
     service: &Service,
     place: &Range<usize>,
@@ -151,7 +157,11 @@ fn note_shared_user(
 }
 
 /// Warns of variables and parameters that still have the value of an example.
-fn warn_of_example_passwords(sink: &mut Sink<'_>, service: &Service, place: &Range<usize>) {
+fn warn_of_example_passwords(
+    sink: &mut DiagnosticSink<'_>,
+    service: &Service,
+    place: &Range<usize>,
+) {
     let Some(root) = service.kind.root() else { return };
     let values =
         root.environment.iter().chain(root.agent.iter().flat_map(|agent| &agent.parameters));

@@ -4,7 +4,7 @@ use core::ops::Range;
 
 use super::read::File;
 use crate::cluster::filter::{ClientNetworks, TableLines};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::filter::{self, line_number};
 use crate::shared::spelling::Networks;
 use crate::shared::value::{Name, Text};
@@ -12,7 +12,7 @@ use crate::shared::value::{Name, Text};
 impl TableLines {
     /// Finds the line number of each table that causes filter rules. A missing table gets the line
     /// of `[filter]`, or else of the first `[[nat]]`. Without either, the result is the default.
-    pub(crate) fn of(sink: &Sink<'_>, file: &File) -> TableLines {
+    pub(crate) fn of(sink: &DiagnosticSink<'_>, file: &File) -> TableLines {
         let filter = file.filter.as_ref().map(|tables| &tables.own);
         let Some(own) = filter.map(|filter| &filter.span).or(file.nat.first().map(|nat| &nat.span))
         else {
@@ -47,7 +47,7 @@ impl TableLines {
 
 impl ClientNetworks {
     /// Removes the `from` key from the table of each service, proxy and balancer, and parses it.
-    pub(crate) fn take(sink: &mut Sink<'_>, file: &mut File) -> ClientNetworks {
+    pub(crate) fn take(sink: &mut DiagnosticSink<'_>, file: &mut File) -> ClientNetworks {
         let mut clients = ClientNetworks::default();
         let mut add = |kind: &str, name: &Text<Name>, from: &mut Networks| {
             if let (Some(written), Ok(name)) = (from.take(), &name.get_ref().0) {

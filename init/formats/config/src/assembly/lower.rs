@@ -16,7 +16,7 @@ use kodo_engine::timing::wait_bound;
 use kodo_engine::{GroupId, NodeId, NodeSet, ResourceId, config as engine, limits};
 use kodo_netstack::VipIndex;
 use kodo_node::ServiceSlots;
-use kodo_node::config::{Target, Wire};
+use kodo_node::config::{PathEndpoint, ResourceTarget};
 use kodo_node::io::{Line, Port, ServiceId};
 
 use crate::cluster::timing::guarded_release_time;
@@ -65,10 +65,10 @@ impl Cluster {
             known: self.nodes.iter().map(|node| node.name.clone()).collect(),
         })?;
         let service = |at| ServiceId(id(at));
-        let services = (0..self.services.len()).map(|at| Target::Service(service(at)));
-        let vips = (0..self.vips.len()).map(|at| Target::Vip(VipIndex(id(at))));
+        let services = (0..self.services.len()).map(|at| ResourceTarget::Service(service(at)));
+        let vips = (0..self.vips.len()).map(|at| ResourceTarget::Vip(VipIndex(id(at))));
         let volumes = (0..self.volumes.len()).map(volume::target);
-        let roles = self.roles().map(|(_, of)| Target::Role(service(of)));
+        let roles = self.roles().map(|(_, of)| ResourceTarget::Role(service(of)));
         Ok(kodo_node::Config {
             cluster: fixed_string(&self.name),
             engine: self.engine(position),
@@ -213,11 +213,11 @@ impl Cluster {
                 SplitBrain::Ping => engine::SplitBrain::PING,
                 SplitBrain::Witness => engine::SplitBrain::WITNESS,
                 SplitBrain::Quorum => engine::SplitBrain::Votes(match self.even_split {
-                    EvenSplit::None => engine::Tie::Nobody,
-                    EvenSplit::First => engine::Tie::First,
+                    EvenSplit::None => engine::TieBreaker::Nobody,
+                    EvenSplit::First => engine::TieBreaker::First,
                 }),
             },
-            smaller: self.resizing,
+            split_brain_without_last: self.resizing,
             witness_key: self.witness.as_ref().map(|witness| witness.key.clone()),
             witness_id: self.witness.as_ref().and_then(|witness| witness.id.clone()),
             pings: !self.ping.is_empty(),
@@ -295,11 +295,11 @@ impl Cluster {
 }
 
 /// A node's end of a path, if it has one.
-fn wire_of_node(node: usize, path: &Path) -> Option<Wire> {
+fn wire_of_node(node: usize, path: &Path) -> Option<PathEndpoint> {
     let end = path.ends.iter().find(|end| end.node == node)?;
     Some(match path.kind {
-        PathKind::Crossover | PathKind::Lan => Wire::Port(Port(id(end.port))),
-        PathKind::Serial | PathKind::Disk => Wire::Line(Line(id(end.port))),
+        PathKind::Crossover | PathKind::Lan => PathEndpoint::Port(Port(id(end.port))),
+        PathKind::Serial | PathKind::Disk => PathEndpoint::Line(Line(id(end.port))),
     })
 }
 

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use toml::de::ValueDeserializer;
 
 use crate::cluster::Sysctls;
-use crate::diagnostic::{self, Severity, Sink};
+use crate::diagnostic::{self, DiagnosticSink, Severity};
 use crate::features::admin::{self, TokenTable};
 use crate::features::balancer::{self, ServerTable, check, timeouts};
 use crate::features::bgp::{self, PeerTable};
@@ -111,7 +111,7 @@ fn vocabulary() -> diagnostic::Vocabulary {
 }
 
 /// Parses the sink's text into its tables. `None` after a syntax error, or too many other errors.
-pub(crate) fn read_file(sink: &mut Sink<'_>) -> Option<File> {
+pub(crate) fn read_file(sink: &mut DiagnosticSink<'_>) -> Option<File> {
     sink.vocabulary = vocabulary;
     let mut root = Table::root(sink, "the file")?;
     check_schema_version(sink, &mut root);
@@ -188,7 +188,7 @@ pub(crate) fn read_file(sink: &mut Sink<'_>) -> Option<File> {
 }
 
 /// Reads the proxies, whose short form refers to the rest of `file`.
-fn read_proxies(sink: &mut Sink<'_>, root: &mut Table<'_>, file: &mut File) {
+fn read_proxies(sink: &mut DiagnosticSink<'_>, root: &mut Table<'_>, file: &mut File) {
     let mut expansion = short::ShortFormExpander::new(&file.groups, &file.vips);
     file.proxies = root.each(sink, "proxy", "[[proxy]]", |sink, mut table| {
         let mut routes = table.each(sink, "route", "[[proxy.route]]", |sink, mut table| {
@@ -204,7 +204,7 @@ fn read_proxies(sink: &mut Sink<'_>, root: &mut Table<'_>, file: &mut File) {
 }
 
 /// Removes `schema` from the file, and reports an error unless it is the supported version.
-fn check_schema_version(sink: &mut Sink<'_>, root: &mut Table<'_>) {
+fn check_schema_version(sink: &mut DiagnosticSink<'_>, root: &mut Table<'_>) {
     let help = format!("write `schema = {SCHEMA}` as the first line");
     match root.keys.remove("schema") {
         None => {

@@ -1,22 +1,26 @@
 //! Which clusters can gain or lose a node while they run, and the key `resizing` of their
 //! transitional file.
 
-use kodo_engine::config::{SplitBrain as Rule, Tie};
+use kodo_engine::config::{SplitBrain as Rule, TieBreaker};
 use toml::Spanned;
 
 use crate::cluster::{Cluster, Path, SplitBrain};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 
 const RULES: [(&str, Rule); 4] = [
     ("accept", Rule::Accept),
     ("ping", Rule::PING),
     ("quorum", Rule::QUORUM),
-    ("first", Rule::Votes(Tie::First)),
+    ("first", Rule::Votes(TieBreaker::First)),
 ];
 
 /// Parses the value of `resizing` into a split-brain rule; `None` if the value is unknown. Also
 /// reports an error if the cluster cannot be resized.
-pub(crate) fn read(sink: &mut Sink<'_>, word: &Spanned<String>, cluster: &Cluster) -> Option<Rule> {
+pub(crate) fn read(
+    sink: &mut DiagnosticSink<'_>,
+    word: &Spanned<String>,
+    cluster: &Cluster,
+) -> Option<Rule> {
     let rule = RULES.iter().find(|(name, _)| *name == word.get_ref()).map(|(_, rule)| *rule);
     if let Some(why) = resize_obstacle(cluster).or(rule.is_none().then_some("this is not a policy"))
     {

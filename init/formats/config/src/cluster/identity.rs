@@ -5,7 +5,7 @@ use core::fmt;
 use kodo_netstack::limits::{ANNOUNCE_RATE, UDP_PORT};
 use kodo_sealed::bundle::encoded;
 use kodo_settings::admin::{TlsMode, TokenRole};
-use kodo_settings::balancer::Balancing;
+use kodo_settings::balancer::BalancerTimeouts;
 use kodo_settings::network::{Mac, NicId};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
@@ -168,7 +168,7 @@ impl Cluster {
             ("all well", (!self.all_well.is_empty()).then(|| encoded(&self.all_well))),
             (
                 "balancing",
-                (self.balancing != Balancing::default()).then(|| encoded(&self.balancing)),
+                (self.balancing != BalancerTimeouts::default()).then(|| encoded(&self.balancing)),
             ),
         ] {
             if let Some(settings) = settings {

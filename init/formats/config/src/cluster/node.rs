@@ -106,7 +106,7 @@ pub struct Path {
     /// between its two nodes.
     pub index: usize,
     /// The nodes on the path, in the order of the file.
-    pub ends: Vec<End>,
+    pub ends: Vec<PathEnd>,
     /// The interval between heartbeats on the path.
     pub keepalive: Duration,
     /// The largest heartbeat on the path, in bytes.
@@ -117,7 +117,7 @@ pub struct Path {
 
 /// One node's end of a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub struct End {
+pub struct PathEnd {
     /// The position of the node.
     pub node: usize,
     /// The position among the node's ports, or among its serial lines.

@@ -14,7 +14,7 @@ use super::service::Recipe;
 #[derive(Clone, Debug, Serialize)]
 pub struct Root {
     /// The origin of its files.
-    pub origin: Spanned<Origin>,
+    pub origin: Spanned<RootOrigin>,
     /// The recipe, whose `overlay` goes into the root. Its settings are in the other fields.
     #[serde(skip)]
     pub recipe: Option<Recipe>,
@@ -70,12 +70,12 @@ pub struct Root {
     pub lacks_secrets: bool,
     /// The settings for applications. They are part of the file's hash only if any of them is set.
     #[serde(skip)]
-    pub layout: Layout,
+    pub layout: ApplicationLayout,
 }
 
 /// The settings of a root for applications.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Layout {
+pub struct ApplicationLayout {
     /// The packages of the origin that are kept whole, with their dependencies.
     pub whole_packages: Vec<String>,
     /// `files` in table form: maps each path in the root to the operator's file or directory. If
@@ -87,7 +87,7 @@ pub struct Layout {
     pub writable_size: Option<u64>,
 }
 
-impl Layout {
+impl ApplicationLayout {
     /// The directory in a root that holds the initial content of the persistent directories. Each
     /// is stored there under its path on the volume.
     pub const SEEDS: &'static str = "/usr/lib/kodo/seeds";
@@ -212,7 +212,7 @@ impl Agent {
 
 /// The origin of a service's root. Paths are relative to the cluster file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub enum Origin {
+pub enum RootOrigin {
     /// A program of the build host, with the libraries that it needs.
     Program(String),
     /// Debian packages with their dependencies, reduced to the program that starts and the files to

@@ -8,7 +8,7 @@ use serde::{Serialize, Serializer};
 use toml::Spanned;
 
 use super::identity::{FileHasher, spec_hash};
-use super::root::{Layout, Root};
+use super::root::{ApplicationLayout, Root};
 
 /// A service process.
 #[derive(Clone, Debug, Serialize)]
@@ -28,7 +28,7 @@ pub struct Service {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub open_files: Option<u64>,
     /// A directory of files, relative to the cluster file. The image contains a copy.
-    /// [`Layout::places`] take precedence.
+    /// [`ApplicationLayout::places`] take precedence.
     pub files: Option<Spanned<String>>,
     /// Whether its instances have two roles: one of them can be promoted.
     pub promotable: bool,
@@ -99,8 +99,11 @@ impl Service {
 
     /// The layout of its root, unless that is the default.
     #[must_use]
-    pub fn layout(&self) -> Option<&Layout> {
-        self.kind.root().map(|root| &root.layout).filter(|layout| **layout != Layout::default())
+    pub fn layout(&self) -> Option<&ApplicationLayout> {
+        self.kind
+            .root()
+            .map(|root| &root.layout)
+            .filter(|layout| **layout != ApplicationLayout::default())
     }
 
     /// Whether the service needs the right to bind ports below 1024. A generated HAProxy always

@@ -26,12 +26,12 @@ pub struct Timing {
     pub release: Duration,
     /// Which timings are written in the file.
     #[serde(skip)]
-    pub written: Written,
+    pub written: ExplicitTimings,
 }
 
 /// Which timings are written in the file. The others follow from the profile or from each other.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Written {
+pub struct ExplicitTimings {
     /// `keepalive`
     pub keepalive: bool,
     /// `warntime`

@@ -23,14 +23,14 @@ pub struct Volume {
     /// The partition that a node makes for it by itself.
     pub boot_disk: Option<BootDisk>,
     /// Where its data is.
-    pub store: Store,
+    pub store: VolumeStorage,
     /// The time for a mount, and for an unmount.
     pub(crate) timeouts: [Duration; 2],
 }
 
 /// Where the data of a volume is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub enum Store {
+pub enum VolumeStorage {
     /// On each of two nodes. The replicas are compared every so many days, if ever.
     Mirrored(Partition, Option<u32>),
     /// On a disk that all nodes of its group reach.
@@ -53,21 +53,23 @@ impl Volume {
     #[must_use]
     pub fn partition(&self) -> Option<&Partition> {
         match &self.store {
-            Store::Mirrored(partition, _) | Store::Shared(partition) => Some(partition),
-            Store::Synced(_) => None,
+            VolumeStorage::Mirrored(partition, _) | VolumeStorage::Shared(partition) => {
+                Some(partition)
+            }
+            VolumeStorage::Synced(_) => None,
         }
     }
 
     /// Whether each of two nodes has a replica on disk.
     #[must_use]
     pub fn is_mirrored(&self) -> bool {
-        matches!(self.store, Store::Mirrored(..))
+        matches!(self.store, VolumeStorage::Mirrored(..))
     }
 
     /// Whether it is on a shared disk.
     #[must_use]
     pub fn is_shared(&self) -> bool {
-        matches!(self.store, Store::Shared(_))
+        matches!(self.store, VolumeStorage::Shared(_))
     }
 }
 
@@ -79,21 +81,21 @@ pub struct Replication {
     /// The TCP port on both nodes.
     pub port: u16,
     /// Over the crossover, if both nodes have addresses in one network there.
-    pub crossover: Option<Link>,
+    pub crossover: Option<ReplicationLink>,
     /// Over the clients' LAN, if both nodes have addresses in one network there.
-    pub lan: Option<Link>,
+    pub lan: Option<ReplicationLink>,
 }
 
 /// Two addresses in one network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Link {
+pub struct ReplicationLink {
     /// This node's own.
     pub own: IpAddr,
     /// The other node's.
     pub peer: IpAddr,
 }
 
-impl Link {
+impl ReplicationLink {
     /// The first network in which both nodes have an address.
     pub(crate) fn between<'a>(
         mut own: impl Iterator<Item = &'a Cidr>,

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use crate::cluster::{Admin, Tls, Token};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::check::{self, read_port_number, take_parsed};
 use crate::shared::entry::Entry;
 use crate::shared::lists::UniqueValues;
@@ -70,7 +70,7 @@ pub(crate) struct CheckedAdmin {
 
 /// Checks `[admin]`, and reads the tokens from `[[admin.token]]` or from `tokens_file`.
 pub(crate) fn read(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     table: Entry<Table>,
     tokens: Vec<Entry<TokenTable>>,
     load: Loader<'_>,

@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use kodo_config_derive::Documented;
 use kodo_settings::Secret;
 use kodo_settings::backup::{AUTHORITY, HOST};
-use kodo_settings::monitoring::Trust;
+use kodo_settings::monitoring::TrustedAuthorities;
 use serde::Deserialize;
 use toml::Spanned;
 
 use crate::cluster::{Cluster, ServiceKind};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::monitoring::reader::ChannelReader;
 use crate::features::monitoring::webhook;
 use crate::features::service::environment_file;
@@ -119,7 +119,7 @@ impl Parse for Retention {
 /// Gives each backup's service its repository and secrets. `added` has the position of each table's
 /// service, and `volumes` has the place of each volume's name.
 pub(crate) fn read(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     added: &[(Entry<Table>, usize)],
     volumes: &[Range<usize>],
     cluster: &mut Cluster,
@@ -146,7 +146,7 @@ pub(crate) fn read(
 
 /// Checks the repository and the login, and returns restic's environment variables.
 fn restic_variables(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     table: &Table,
     cluster: &Cluster,
     load: Loader<'_>,
@@ -180,7 +180,7 @@ fn restic_variables(
     } else if url.get_ref().starts_with("http:") && all.contains_key("RESTIC_REST_PASSWORD") {
         sink.error(repository, "the login would cross the network in clear text")
             .help("use `https://`, with `ca_file` for a certificate of your own");
-    } else if let Some(Trust::Only(pem)) =
+    } else if let Some(TrustedAuthorities::Only(pem)) =
         webhook::check_web_url(sink, cluster, load, &url, &table.ca_file)
     {
         all.insert(AUTHORITY.to_owned(), pem.into());

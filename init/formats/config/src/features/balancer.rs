@@ -23,11 +23,11 @@ use toml::Spanned;
 
 use self::endpoint::resolve_vip;
 use crate::cluster::{Cluster, Member};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::check::{duration_at_least, optional_value, take_parsed};
 use crate::shared::entry::Entry;
 use crate::shared::lists::{UniqueValues, refuse_too_many};
-use crate::shared::schema::{Form, key_types};
+use crate::shared::schema::{ValueForm, key_types};
 use crate::shared::spelling;
 use crate::shared::value::{Choice, Name, Parse, Text};
 
@@ -115,7 +115,7 @@ pub(crate) struct Tables {
 #[derive(Debug)]
 struct PortList(Vec<i64>);
 
-key_types!(PortList => [Form::Integer, Form::Integers]);
+key_types!(PortList => [ValueForm::Integer, ValueForm::Integers]);
 
 impl<'de> Deserialize<'de> for PortList {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
@@ -187,7 +187,11 @@ impl Cluster {
 }
 
 /// Checks all balancers against the rest of the file.
-pub(crate) fn read(sink: &mut Sink<'_>, tables: Vec<Tables>, cluster: &Cluster) -> Vec<Balancer> {
+pub(crate) fn read(
+    sink: &mut DiagnosticSink<'_>,
+    tables: Vec<Tables>,
+    cluster: &Cluster,
+) -> Vec<Balancer> {
     let heads: Vec<Range<usize>> = tables.iter().map(|table| table.own.span.clone()).collect();
     refuse_too_many(sink, "balancers", &heads, MAX_BALANCERS);
     let servers =
@@ -233,7 +237,11 @@ pub(crate) fn read(sink: &mut Sink<'_>, tables: Vec<Tables>, cluster: &Cluster) 
 
 /// Checks one `[[balancer]]` with its servers and health checks. `None` if a required value is
 /// invalid.
-fn read_balancer(sink: &mut Sink<'_>, tables: Tables, cluster: &Cluster) -> Option<Balancer> {
+fn read_balancer(
+    sink: &mut DiagnosticSink<'_>,
+    tables: Tables,
+    cluster: &Cluster,
+) -> Option<Balancer> {
     let Entry { span, value: raw, .. } = tables.own;
     let name = take_parsed(sink, raw.name);
     let vip = raw.vip.span();
@@ -330,7 +338,7 @@ fn read_balancer(sink: &mut Sink<'_>, tables: Tables, cluster: &Cluster) -> Opti
 }
 
 /// Checks `port`, and returns the ports sorted and without duplicates.
-fn read_ports(sink: &mut Sink<'_>, written: &Spanned<PortList>) -> Option<Vec<u16>> {
+fn read_ports(sink: &mut DiagnosticSink<'_>, written: &Spanned<PortList>) -> Option<Vec<u16>> {
     let valid = |port: &i64| u16::try_from(*port).ok().filter(|port| *port != 0);
     let ports: Option<BTreeSet<u16>> = written.get_ref().0.iter().map(valid).collect();
     let ports = ports.filter(|ports| (1..=MAX_PORTS).contains(&ports.len()));
@@ -344,7 +352,7 @@ fn read_ports(sink: &mut Sink<'_>, written: &Spanned<PortList>) -> Option<Vec<u1
 /// Resolves `emergency`: the address of a real server, or the name of a service that runs wherever
 /// the group at position `group` does.
 fn read_emergency_server(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     cluster: &Cluster,
     (balancer, group): (&Balancer, usize),
     text: &Spanned<String>,

@@ -14,7 +14,7 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use crate::cluster::{Cluster, Member, NicRole, Node, Peer, Session, Speaker};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::monitoring::reader;
 use crate::shared::check::{duration_at_least, optional_value, take_parsed};
 use crate::shared::entry::Entry;
@@ -82,7 +82,7 @@ pub(crate) struct PeerTable {
 }
 
 /// Returns an AS number, and reports an error if it is reserved.
-fn checked_asn(sink: &mut Sink<'_>, number: &Spanned<u32>) -> u32 {
+fn checked_asn(sink: &mut DiagnosticSink<'_>, number: &Spanned<u32>) -> u32 {
     // 23456 is AS_TRANS (RFC 6793); RFC 7607 and RFC 7300 reserve the others.
     if [0, 23_456, 65_535, u32::MAX].contains(number.get_ref()) {
         sink.error(number, "this AS number is reserved").help("private ones are 64512 to 65534");
@@ -112,7 +112,7 @@ fn local_address(node: &Node, peer: IpAddr, is_multihop: bool) -> Option<IpAddr>
 
 /// Checks one `[[node.bgp]]` table. `None` if the peer's address is invalid or unreachable.
 fn read_peer(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     table: PeerTable,
     cluster: &Cluster,
     node: &Node,
@@ -175,7 +175,7 @@ fn read_peer(
 /// Reads `[bgp]` and the peers into `cluster.bgp`. `peers` has the `[[node.bgp]]` tables of each
 /// node, and `vips` the place of each VIP.
 pub(crate) fn read(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     table: Option<Entry<Table>>,
     peers: Vec<Vec<Entry<PeerTable>>>,
     vips: &[Range<usize>],

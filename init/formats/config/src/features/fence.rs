@@ -10,7 +10,7 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use crate::cluster::{Fence, FenceKind};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::changes::duration_text;
 use crate::shared::check::{duration_at_least, read_port_number, take_parsed};
 use crate::shared::entry::Entry;
@@ -88,7 +88,7 @@ impl FenceKind {
 
 /// Parses one node's `[[node.fence]]` tables.
 pub(super) fn read(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     tables: Vec<Entry<Table>>,
     load: Loader<'_>,
 ) -> Vec<Spanned<Fence>> {
@@ -100,7 +100,11 @@ pub(super) fn read(
 }
 
 /// Checks one `[[node.fence]]` table. `None` if a required value is missing or invalid.
-fn read_one(sink: &mut Sink<'_>, table: Entry<Table>, load: Loader<'_>) -> Option<Spanned<Fence>> {
+fn read_one(
+    sink: &mut DiagnosticSink<'_>,
+    table: Entry<Table>,
+    load: Loader<'_>,
+) -> Option<Spanned<Fence>> {
     let span = table.span.clone();
     let raw = table.value;
     let kind = take_parsed(sink, raw.kind);
@@ -172,7 +176,7 @@ fn read_one(sink: &mut Sink<'_>, table: Entry<Table>, load: Loader<'_>) -> Optio
 }
 
 /// Refuses an address that no BMC can have. Returns whether the address is valid.
-fn check_bmc_address(sink: &mut Sink<'_>, address: &Spanned<IpAddr>) -> bool {
+fn check_bmc_address(sink: &mut DiagnosticSink<'_>, address: &Spanned<IpAddr>) -> bool {
     let ip = *address.get_ref();
     let is_invalid = ip.is_unspecified()
         || ip.is_multicast()
@@ -186,7 +190,7 @@ fn check_bmc_address(sink: &mut Sink<'_>, address: &Spanned<IpAddr>) -> bool {
 
 /// The password from the cluster file, or from a file of its own.
 fn read_password(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     table: &core::ops::Range<usize>,
     given: (Option<value::Text<Secret>>, Option<Spanned<String>>),
     load: Loader<'_>,

@@ -23,7 +23,7 @@ use crate::cluster::filter::{
     ClientNetworks, IpProtocol, Mss, PortRange, TableLines, Traffic, WrittenRule,
 };
 use crate::cluster::{Cluster, Filter, Group, Member, NicRole};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::proxy;
 use crate::shared::changes::comma_list;
 use crate::shared::check::{optional_value, take_all, without_spans};
@@ -104,12 +104,12 @@ pub(crate) struct Tables {
 }
 
 /// The number of the line on which `span` begins, counted from 1.
-pub(crate) fn line_number(sink: &Sink<'_>, span: &Range<usize>) -> u32 {
+pub(crate) fn line_number(sink: &DiagnosticSink<'_>, span: &Range<usize>) -> u32 {
     u32::try_from(sink.text(0..span.start).matches('\n').count() + 1).unwrap_or(0)
 }
 
 /// Returns the valid values of an optional list, and reports an error if the list is empty.
-fn read_list<T>(sink: &mut Sink<'_>, written: OptionalList<T>) -> Vec<T> {
+fn read_list<T>(sink: &mut DiagnosticSink<'_>, written: OptionalList<T>) -> Vec<T> {
     if let Some(empty) = written.as_ref().filter(|list| list.get_ref().is_empty()) {
         sink.error(empty, "this list is empty")
             .help("add a value; without the key, the rule applies to all");
@@ -118,7 +118,7 @@ fn read_list<T>(sink: &mut Sink<'_>, written: OptionalList<T>) -> Vec<T> {
 }
 
 /// Parses a key that has one network or a list of them. Empty if the key is missing.
-pub(crate) fn read_networks(sink: &mut Sink<'_>, written: Networks) -> Vec<Network> {
+pub(crate) fn read_networks(sink: &mut DiagnosticSink<'_>, written: Networks) -> Vec<Network> {
     read_list(sink, written.map(|list| Spanned::new(list.span(), list_items(list))))
 }
 
@@ -131,7 +131,7 @@ fn lan_forwards(cluster: &Cluster, lan: usize) -> bool {
 
 /// Checks one `[[filter.allow]]` table, or one `[[filter.deny]]` table if `denies` is set.
 fn read_rule(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     (denies, Entry { span, keys, value: raw }): (bool, Entry<RuleTable>),
     cluster: &Cluster,
 ) -> WrittenRule {
@@ -174,7 +174,7 @@ fn read_rule(
 
 /// Reads the tables, once the rest of the file is known.
 pub(crate) fn read(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     tables: Option<Tables>,
     nat: Vec<Entry<nat::Table>>,
     (lines, clients): (TableLines, ClientNetworks),

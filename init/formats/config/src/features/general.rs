@@ -11,7 +11,7 @@ use core::time::Duration;
 
 use kodo_config_derive::Documented;
 use kodo_engine::Key;
-use kodo_engine::config::Quarantine;
+use kodo_engine::config::QuarantinePolicy;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -19,7 +19,7 @@ use self::keys::KeyPurpose;
 use crate::cluster::{
     BootRange, Console, EvenSplit, Firmware, Image, Microcode, Profile, SplitBrain, Suite,
 };
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::boot::image;
 use crate::features::boot::parameters::KernelParameter;
 use crate::shared::check::{take_all, take_parsed};
@@ -177,7 +177,7 @@ pub(crate) struct ClusterSettings {
     pub(crate) udp_port: u16,
     pub(crate) announce_rate: u32,
     pub(crate) even_split: Option<Spanned<EvenSplit>>,
-    pub(crate) quarantine: Option<Quarantine>,
+    pub(crate) quarantine: Option<QuarantinePolicy>,
     pub(crate) boot_range: Option<Spanned<BootRange>>,
     pub(crate) enrolled: Option<Spanned<bool>>,
     pub(crate) firmware: Option<Spanned<Firmware>>,
@@ -188,7 +188,7 @@ pub(crate) struct ClusterSettings {
 
 /// Checks the `[cluster]` table, and loads the cluster's keys.
 pub(crate) fn read_cluster_table(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     table: Entry<Table>,
     load: Loader<'_>,
 ) -> ClusterSettings {

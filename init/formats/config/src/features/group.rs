@@ -23,7 +23,7 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use crate::cluster::{Group, Member};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::node::Nodes;
 use crate::shared::check::{suggest, take_parsed};
 use crate::shared::entry::Entry;
@@ -155,12 +155,12 @@ pub(crate) struct GroupSpans {
 /// What a kind of resource requires of its group: gets the group's table, its members, and its
 /// `on_stop_failure`.
 pub(crate) type CheckMembers =
-    fn(&mut Sink<'_>, &Entry<Table>, &[Spanned<Member>], OnStopFailure, &Resources);
+    fn(&mut DiagnosticSink<'_>, &Entry<Table>, &[Spanned<Member>], OnStopFailure, &Resources);
 
 /// Reads all groups. Also returns the position of each group that has `promotes`, with that key's
 /// value. Checks references only if all tables that they may refer to could be read.
 pub(crate) fn read(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     tables: Vec<Entry<Table>>,
     nodes: &Nodes,
     resources: &Resources,
@@ -257,7 +257,7 @@ pub(crate) fn read(
 
 /// Refuses a name that can be confused with another group's.
 fn check_name_is_unique(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     name: &Spanned<Name>,
     names: &mut UniqueValues<String>,
     tags: &mut UniqueValues<u32>,
@@ -285,7 +285,7 @@ fn check_name_is_unique(
 /// Resolves a group's `members`, and checks their order. `used` has the members of all groups so
 /// far. Clears `complete` if a member cannot be resolved.
 fn read_members(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     table: &Table,
     resources: &Resources,
     used: &mut UniqueValues<Member>,
@@ -354,7 +354,7 @@ fn read_members(
 }
 
 fn report_unknown_member(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     place: Range<usize>,
     name: &str,
     resources: &Resources,
@@ -370,7 +370,7 @@ fn report_unknown_member(
 
 /// Resolves `prefer` to positions of nodes. The default is all nodes that run groups.
 fn read_prefer(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     list: Option<Spanned<Vec<Text<Name>>>>,
     nodes: &Nodes,
 ) -> Vec<usize> {
@@ -417,7 +417,7 @@ fn read_prefer(
 
 /// Warns of resources that no group starts.
 fn report_ungrouped_resources(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     resources: &Resources,
     used: &UniqueValues<Member>,
 ) {

@@ -11,7 +11,7 @@ mod syslog;
 /// Warns if a request log is enabled without a syslog server. `place` is the span of the first
 /// `request_log` key.
 pub(crate) fn warn_if_request_log_lacks_syslog(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     place: Option<core::ops::Range<usize>>,
     cluster: &Cluster,
 ) {
@@ -30,7 +30,7 @@ pub(crate) mod webhook;
 use self::reader::ChannelReader;
 use self::snmp::{TrapTable, UserTable};
 use crate::cluster::Cluster;
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::entry::Entry;
 use crate::shared::secrets::Loader;
 use crate::shared::table::{Catalogue, Table};
@@ -57,7 +57,7 @@ pub(crate) fn visit_tables(tables: &mut impl Catalogue) {
 }
 
 /// Takes the tables out of the file.
-pub(crate) fn take_tables(sink: &mut Sink<'_>, root: &mut Table<'_>) -> Tables {
+pub(crate) fn take_tables(sink: &mut DiagnosticSink<'_>, root: &mut Table<'_>) -> Tables {
     Tables {
         snmp: root.table(sink, "snmp", "[snmp]").and_then(|mut table| {
             let users = table.all(sink, "user", "[[snmp.user]]");
@@ -72,7 +72,7 @@ pub(crate) fn take_tables(sink: &mut Sink<'_>, root: &mut Table<'_>) -> Tables {
 
 /// Checks the tables against the rest of the file. Also returns each channel's `all_well_interval`.
 pub(crate) fn read(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     tables: &Tables,
     cluster: &Cluster,
     load: Loader<'_>,

@@ -24,7 +24,7 @@ use self::network::serial::{Serial, read_serial_link};
 use self::partition::PartitionName;
 use self::serial_number::SerialNumber;
 use crate::cluster::{self, Fence, NicRole};
-use crate::diagnostic::{Located, Sink};
+use crate::diagnostic::{DiagnosticSink, Located};
 use crate::features::fence;
 use crate::shared::check::{suggest, take_parsed};
 use crate::shared::entry::Entry;
@@ -147,7 +147,7 @@ impl Nodes {
     /// and a voter; `reason` explains why a voter does not fit.
     pub(crate) fn find_by_name(
         &self,
-        sink: &mut Sink<'_>,
+        sink: &mut DiagnosticSink<'_>,
         text: Text<Name>,
         reason: &str,
     ) -> Option<Spanned<usize>> {
@@ -178,7 +178,7 @@ impl Nodes {
 /// Checks all `[[node]]` tables, alone and against each other. `readable` is false if a table of
 /// the file could not be parsed.
 pub(crate) fn read(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     tables: Vec<NodeEntry>,
     load: Loader<'_>,
     readable: bool,
@@ -211,7 +211,7 @@ pub(crate) fn read(
 
 /// Refuses a file with only voters, and warns if only one node runs groups. Returns whether any
 /// does.
-fn check_non_voters(sink: &mut Sink<'_>, list: &[Node]) -> bool {
+fn check_non_voters(sink: &mut DiagnosticSink<'_>, list: &[Node]) -> bool {
     let runners: Vec<_> = list.iter().filter(|node| node.runs_groups()).collect();
     match runners[..] {
         [] => {
@@ -234,7 +234,12 @@ fn check_non_voters(sink: &mut Sink<'_>, list: &[Node]) -> bool {
 }
 
 /// Checks one `[[node]]` with its sub-tables. Clears `complete` if later checks cannot rely on it.
-fn read_node(sink: &mut Sink<'_>, table: NodeEntry, load: Loader<'_>, complete: &mut bool) -> Node {
+fn read_node(
+    sink: &mut DiagnosticSink<'_>,
+    table: NodeEntry,
+    load: Loader<'_>,
+    complete: &mut bool,
+) -> Node {
     *complete &= table.table.is_some();
     let (name, votes, voter, capacity, partitions, serial_number) = match table.table {
         Some(raw) => (

@@ -22,7 +22,7 @@ use toml::Spanned;
 
 use crate::cluster::proxy::Headers;
 use crate::cluster::{Cluster, Proxy, ProxyRoute};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::balancer::endpoint::resolve_vip;
 use crate::shared::check::{
     duration_at_least, optional_value, read_port_number, take_all, take_parsed, without_spans,
@@ -173,7 +173,7 @@ impl Choice for ProxyMode {
 const TCP_TIMEOUT: u64 = 3_600_000;
 
 /// Reports an error for each of the HTTP-only `keys` that a TCP proxy's table has.
-fn refuse_http_keys<T>(sink: &mut Sink<'_>, table: &Entry<T>, keys: &[&str]) {
+fn refuse_http_keys<T>(sink: &mut DiagnosticSink<'_>, table: &Entry<T>, keys: &[&str]) {
     for (key, place) in keys.iter().filter_map(|key| Some((key, table.place(key)?))) {
         sink.error(place, format!("`{key}` does not apply to a TCP proxy"))
             .because("it passes bytes on, and reads no HTTP")
@@ -185,7 +185,11 @@ fn refuse_http_keys<T>(sink: &mut Sink<'_>, table: &Entry<T>, keys: &[&str]) {
 pub(crate) type Tables = (Entry<Table>, Vec<route::Tables>);
 
 /// Checks all proxies against the rest of the file.
-pub(crate) fn read(sink: &mut Sink<'_>, tables: Vec<Tables>, cluster: &Cluster) -> Vec<Proxy> {
+pub(crate) fn read(
+    sink: &mut DiagnosticSink<'_>,
+    tables: Vec<Tables>,
+    cluster: &Cluster,
+) -> Vec<Proxy> {
     let heads: Vec<_> = tables.iter().map(|(own, _)| own.span.clone()).collect();
     refuse_too_many(sink, "proxies", &heads, MAX_PROXIES);
     let mut names = UniqueValues::new();
@@ -243,7 +247,11 @@ pub(crate) fn user_of_port(cluster: &Cluster, addresses: &[IpAddr], port: u16) -
 }
 
 /// Checks one `[[proxy]]` with its routes. `None` if a required value is invalid.
-fn read_proxy(sink: &mut Sink<'_>, (own, routes): Tables, cluster: &Cluster) -> Option<Proxy> {
+fn read_proxy(
+    sink: &mut DiagnosticSink<'_>,
+    (own, routes): Tables,
+    cluster: &Cluster,
+) -> Option<Proxy> {
     let tcp = optional_value(sink, own.value.protocol.clone()) == Some(ProxyMode::Tcp);
     if tcp {
         refuse_http_keys(
@@ -350,7 +358,7 @@ fn read_proxy(sink: &mut Sink<'_>, (own, routes): Tables, cluster: &Cluster) -> 
 /// Reads a timeout whose `default` is in milliseconds. HAProxy's timers have 31 bits of
 /// milliseconds, so a longer time is refused.
 fn read_timeout(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     text: Option<Text<Duration>>,
     key: &str,
     default: u64,
@@ -366,7 +374,7 @@ fn read_timeout(
 
 /// Returns the name of a header, method, cookie or parameter, and reports an error if it is
 /// invalid.
-fn checked_token(sink: &mut Sink<'_>, name: &str, place: &Spanned<String>) -> String {
+fn checked_token(sink: &mut DiagnosticSink<'_>, name: &str, place: &Spanned<String>) -> String {
     let plain = name.bytes().all(|c| c.is_ascii_alphanumeric() || b"-_.".contains(&c));
     if !plain || !(1..=64).contains(&name.len()) || name.starts_with('-') {
         sink.error(place, format!("{name:?} is not a valid name"))
@@ -384,7 +392,7 @@ enum Syntax {
 
 /// Returns a text for HTTP, and reports an error if it is invalid. Only a regular expression may
 /// contain control characters.
-fn checked_text(sink: &mut Sink<'_>, text: &Spanned<String>, syntax: Syntax) -> String {
+fn checked_text(sink: &mut DiagnosticSink<'_>, text: &Spanned<String>, syntax: Syntax) -> String {
     let value = text.get_ref();
     let is_odd = |c: char| c == '\0' || (c.is_control() && syntax == Syntax::Literal);
     if !(1..=MAX_TEXT).contains(&value.len()) || value.contains(is_odd) {
@@ -397,7 +405,7 @@ fn checked_text(sink: &mut Sink<'_>, text: &Spanned<String>, syntax: Syntax) -> 
 
 /// Checks a table of headers, and returns their names and values.
 fn read_headers(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     table: Option<Headers>,
     syntax: Syntax,
 ) -> Vec<(String, String)> {

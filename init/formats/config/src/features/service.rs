@@ -30,10 +30,10 @@ use kodo_settings::time::ExactDuration;
 use serde::Deserialize;
 use toml::Spanned;
 
-use self::recipe::Edition;
+use self::recipe::RecipeEdition;
 use self::words::RootSettings;
 use crate::cluster::{Member, Provider, Recipe, Root, Service, ServiceKind};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::admin::CheckedAdmin;
 use crate::features::group;
 use crate::features::volume::{self, database};
@@ -193,7 +193,7 @@ impl Choice for ServiceMode {
 
 /// Checks all `[[service]]` tables, adds them to `all`, and refuses ports that are used twice.
 pub(crate) fn read(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     services: Vec<ServiceEntry>,
     groups: &[Entry<group::Table>],
     admin: Option<&CheckedAdmin>,
@@ -217,7 +217,7 @@ pub(crate) fn read(
         let port = written.unwrap_or(span);
         let has_volume = has_volume(&entry.value.0.name, groups, all);
         let entry = (entry, probe, jobs);
-        let read = read_service(sink, entry.clone(), Edition::Current, has_volume, load);
+        let read = read_service(sink, entry.clone(), RecipeEdition::Current, has_volume, load);
         let Some((mut service, name)) = read else {
             all.complete = false;
             continue;
@@ -254,24 +254,24 @@ fn has_volume(name: &Text<Name>, groups: &[Entry<group::Table>], all: &Resources
     })
 }
 
-/// The service by the [`Edition::Hashed`] of its recipe and its default timeouts. `None` if its
-/// settings do not fit that edition: no release with that edition accepted the file then.
+/// The service by the [`RecipeEdition::Hashed`] of its recipe and its default timeouts. `None` if
+/// its settings do not fit that edition: no release with that edition accepted the file then.
 fn read_hashed_edition(
-    sink: &Sink<'_>,
+    sink: &DiagnosticSink<'_>,
     entry: ServiceEntry,
     load: Loader<'_>,
 ) -> Option<Box<Service>> {
-    let mut unreported = Sink::new("", sink.whole_text());
-    let (service, _) = read_service(&mut unreported, entry, Edition::Hashed, false, load)?;
+    let mut unreported = DiagnosticSink::new("", sink.whole_text());
+    let (service, _) = read_service(&mut unreported, entry, RecipeEdition::Hashed, false, load)?;
     (!unreported.has_errors()).then(|| Box::new(service))
 }
 
 /// Checks one `[[service]]`, and merges it with its recipe in the given `edition`. `None` if a
 /// required value is invalid.
 fn read_service(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     (entry, probe, jobs): ServiceEntry,
-    edition: Edition,
+    edition: RecipeEdition,
     has_volume: bool,
     load: Loader<'_>,
 ) -> Option<(Service, Spanned<Name>)> {
@@ -336,7 +336,7 @@ fn read_service(
     // Merge both, and check the result.
     let is_built_in = matches!(recipe.as_ref().map(Spanned::get_ref), Some(Recipe::Ready(_)));
     let mut settings =
-        own.merge_with_recipe(sink, base, is_built_in && edition == Edition::Current);
+        own.merge_with_recipe(sink, base, is_built_in && edition == RecipeEdition::Current);
     let jobs = job::read(sink, jobs, settings.environment.contains_key("CRON_TZ"), load);
     let other_ports = raw
         .other_ports
@@ -430,7 +430,7 @@ fn read_service(
     Some((service, name))
 }
 
-fn checked_open_files(sink: &mut Sink<'_>, count: &Spanned<u64>) -> u64 {
+fn checked_open_files(sink: &mut DiagnosticSink<'_>, count: &Spanned<u64>) -> u64 {
     let allowed = 64..=bounds::OPEN_FILES;
     if !allowed.contains(count.get_ref()) {
         let help = format!("write {} to {}", allowed.start(), allowed.end());
@@ -443,14 +443,14 @@ fn checked_open_files(sink: &mut Sink<'_>, count: &Spanned<u64>) -> u64 {
 fn default_timeouts(
     words: &RootSettings,
     recipe: Option<&Recipe>,
-    edition: Edition,
+    edition: RecipeEdition,
     has_volume: bool,
 ) -> (u64, u64) {
     let may_be_database =
         has_volume && words.origin.is_some() && !matches!(recipe, Some(Recipe::Ready(_)));
     if words.agent().is_some() {
         AGENT_TIMEOUTS_MS
-    } else if edition == Edition::Current
+    } else if edition == RecipeEdition::Current
         && (may_be_database || database::is_database_recipe(recipe))
     {
         database::TIMEOUTS_MS
@@ -463,7 +463,7 @@ fn default_timeouts(
 
 /// Reads `backoff_min` and `backoff_max`.
 fn restart_delays(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     place: Range<usize>,
     min: Option<Text<Duration>>,
     max: Option<Text<Duration>>,
@@ -482,7 +482,7 @@ fn restart_delays(
 
 /// Refuses `promotable` for a service that cannot have a role.
 fn check_promotable(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     promotable: &Spanned<bool>,
     kind: Option<&ServiceKind>,
     agent: Option<&Provider>,
@@ -506,7 +506,7 @@ fn check_promotable(
 /// Refuses a health check that the built-in web server cannot answer. `kind` is the place of the
 /// probe's `kind` key.
 fn check_builtin_probe(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     span: &Range<usize>,
     probe: &ProbeKind,
     kind: Option<Range<usize>>,

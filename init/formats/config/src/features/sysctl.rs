@@ -9,7 +9,7 @@ use toml::Spanned;
 use toml::de::DeValue;
 
 use crate::cluster::{Cluster, Service, Sysctls};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::changes::{ChangeCost, ChangeList, or_none};
 
 const BYTES: RangeInclusive<u64> = 4096..=1 << 30;
@@ -43,7 +43,7 @@ pub(crate) const KNOWN: [(&str, usize, RangeInclusive<u64>); 21] = [
 
 /// Reads the table, or a part of it. Without quotes, the dots of a name make inner tables.
 pub(crate) fn read(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     name: &str,
     value: &Spanned<DeValue<'_>>,
     all: &mut Sysctls,

@@ -15,8 +15,8 @@ use kodo_settings::time::ExactDuration;
 use serde::Deserialize;
 use toml::Spanned;
 
-use crate::cluster::{Profile, Timing, Written};
-use crate::diagnostic::Sink;
+use crate::cluster::{ExplicitTimings, Profile, Timing};
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::check::optional_value;
 use crate::shared::entry::{self, Entry};
 use crate::shared::value::{Choice, Text};
@@ -158,7 +158,7 @@ type SpanOfKey<'a> = &'a dyn Fn(&str) -> Range<usize>;
 
 /// Reads the table; `None` if a value in it is invalid.
 pub(crate) fn read(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     table: Option<Entry<Table>>,
     profile: Option<&Spanned<Profile>>,
     head: &Range<usize>,
@@ -198,7 +198,7 @@ pub(crate) fn read(
         linkwait: get(raw.linkwait, LINKWAIT),
         lease: get(raw.lease, largest),
         release,
-        written: Written {
+        written: ExplicitTimings {
             keepalive: written("keepalive"),
             warntime: written("warntime"),
             deadtime: written("deadtime"),
@@ -217,7 +217,7 @@ pub(crate) fn read(
 }
 
 /// Reports every relation that does not hold.
-fn check_relations(sink: &mut Sink<'_>, timing: &Timing, span_of: SpanOfKey<'_>) {
+fn check_relations(sink: &mut DiagnosticSink<'_>, timing: &Timing, span_of: SpanOfKey<'_>) {
     let Timing { keepalive, warntime, deadtime, initdead, written, .. } = *timing;
     let profile = timing.profile.word();
     // Names a timing with its value, and with its profile if the value is not in the file.
@@ -304,7 +304,12 @@ fn check_relations(sink: &mut Sink<'_>, timing: &Timing, span_of: SpanOfKey<'_>)
 }
 
 /// Checks that the lease ends, and the groups are released, before the peer may take over.
-fn check_lease(sink: &mut Sink<'_>, timing: &Timing, span_of: SpanOfKey<'_>, deadtime_text: &str) {
+fn check_lease(
+    sink: &mut DiagnosticSink<'_>,
+    timing: &Timing,
+    span_of: SpanOfKey<'_>,
+    deadtime_text: &str,
+) {
     let Timing { keepalive, deadtime, lease, release, written, .. } = *timing;
     let largest = largest_lease(deadtime, release).unwrap_or_default();
     let minimum = keepalive * 3 / 2;
@@ -372,7 +377,7 @@ const SHORT_LEASE_REASON: &str = "a heartbeat is sent once per keepalive, and on
      another half: a healthy active node would release its groups";
 
 fn warn_of_short_lease(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     at: Range<usize>,
     lease: Duration,
     keepalive: Duration,

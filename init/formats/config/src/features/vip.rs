@@ -17,7 +17,7 @@ use toml::Spanned;
 
 use crate::cluster::identity::spec_hash;
 use crate::cluster::{Announcement, Cluster, Community, Group, Member, Vip};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::node::Nodes;
 use crate::features::node::network::nic::check_host_address;
 use crate::shared::changes::{ChangeCost, NamedTable, Row, comma_list};
@@ -32,7 +32,7 @@ use crate::shared::value::{Name, Parsed, Text};
 /// Warns of each group whose VIPs have no service, proxy, balancer or forwarding behind them.
 /// `places` has the position of each VIP in the file.
 pub(crate) fn warn_of_unserved_vips(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     cluster: &Cluster,
     places: &[core::ops::Range<usize>],
 ) {
@@ -118,7 +118,7 @@ pub(crate) struct Table {
 
 /// Checks all `[[vip]]` tables, and adds them to `all`.
 pub(crate) fn read(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     tables: Vec<Entry<Table>>,
     nodes: &Nodes,
     all: &mut Resources,
@@ -180,7 +180,7 @@ pub(crate) fn read(
 
 /// The addresses and ranges of one VIP; `None` if they are refused.
 fn read_address_ranges(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     place: &Range<usize>,
     written: Vec<Text<AddressRange>>,
 ) -> Option<Vec<Spanned<AddressRange>>> {
@@ -199,7 +199,7 @@ fn read_address_ranges(
 
 /// Refuses an address that is given twice, or is that of a node or a gateway. A range gets one
 /// message.
-fn refuse_address_collisions(sink: &mut Sink<'_>, vips: &[Spanned<Cidr>], nodes: &Nodes) {
+fn refuse_address_collisions(sink: &mut DiagnosticSink<'_>, vips: &[Spanned<Cidr>], nodes: &Nodes) {
     let mut seen: BTreeMap<IpAddr, Range<usize>> = BTreeMap::new();
     let nics = || nodes.list.iter().flat_map(|node| &node.nics);
     let gateways =

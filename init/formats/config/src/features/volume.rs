@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 use kodo_config_derive::Documented;
 use kodo_engine::config as engine;
-use kodo_node::config::Target;
+use kodo_node::config::ResourceTarget;
 use kodo_node::io::VolumeId;
 use kodo_node::limits::VOLUMES;
 use kodo_settings::time::ExactDuration;
@@ -23,8 +23,8 @@ use serde::{Deserialize, Serialize};
 use toml::Spanned;
 
 use crate::cluster::identity::spec_hash;
-use crate::cluster::{Cluster, Member, Store, Volume};
-use crate::diagnostic::Sink;
+use crate::cluster::{Cluster, Member, Volume, VolumeStorage};
+use crate::diagnostic::DiagnosticSink;
 use crate::features::node::Nodes;
 use crate::features::node::partition::PartitionName;
 use crate::shared::changes::{ChangeCost, NamedTable, Row, comma_list, or_none};
@@ -133,7 +133,9 @@ impl Serialize for Volume {
             _ if *timeouts != [DEFAULT_START_TIMEOUT, DEFAULT_STOP_TIMEOUT] => {
                 (name, "", "", store, mount, timeouts).serialize(to)
             }
-            Store::Mirrored(partition, compare) => (name, partition, mount, compare).serialize(to),
+            VolumeStorage::Mirrored(partition, compare) => {
+                (name, partition, mount, compare).serialize(to)
+            }
             _ => (name, "", store, mount).serialize(to),
         }
     }
@@ -190,7 +192,7 @@ impl Parse for CompareInterval {
 
 /// Checks all `[[volume]]` and `[[sync]]` tables, and adds them to `all`.
 pub(crate) fn read(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     (tables, synced): (Vec<Entry<Table>>, Vec<Entry<sync::Table>>),
     nodes: &Nodes,
     all: &mut Resources,
@@ -255,9 +257,9 @@ pub(crate) fn read(
         };
         let partition = Partition { name: partition.into_inner().0, file_system };
         let store = match compare {
-            _ if shared.is_some() => Store::Shared(partition),
-            CompareInterval::Never => Store::Mirrored(partition, None),
-            CompareInterval::Days(days) => Store::Mirrored(partition, Some(days)),
+            _ if shared.is_some() => VolumeStorage::Shared(partition),
+            CompareInterval::Never => VolumeStorage::Mirrored(partition, None),
+            CompareInterval::Days(days) => VolumeStorage::Mirrored(partition, Some(days)),
         };
         let durable = read_durable(sink, table.durable, &mount);
         let volume = add_volume(sink, all, name, mount, store, timeouts);
@@ -271,7 +273,7 @@ pub(crate) fn read(
 
 /// Reads `durable`, without the directories that are inside others.
 fn read_durable(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     list: Option<Vec<Text<RootPath>>>,
     mount: &Spanned<RootPath>,
 ) -> Vec<String> {
@@ -299,7 +301,7 @@ fn read_durable(
 
 /// Reads the timeout `key`, and reports an error if it is outside `bounds`.
 fn read_timeout(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     text: Option<Text<Duration>>,
     key: &str,
     bounds: &RangeInclusive<Duration>,
@@ -322,11 +324,11 @@ fn read_timeout(
 /// Adds a volume with default settings to `all`, and returns it. `timeouts` are those of start and
 /// stop.
 fn add_volume<'a>(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     all: &'a mut Resources,
     name: Spanned<Name>,
     mount: Spanned<RootPath>,
-    store: Store,
+    store: VolumeStorage,
     timeouts: [Duration; 2],
 ) -> &'a mut Volume {
     let position = all.volumes.len();
@@ -347,7 +349,7 @@ fn add_volume<'a>(
 
 /// Refuses a port of a service or the API that a volume needs.
 pub(crate) fn refuse_replication_port(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     all: &Resources,
     port: u16,
     place: &Range<usize>,
@@ -363,7 +365,7 @@ pub(crate) fn refuse_replication_port(
 
 /// Refuses a partition that something else needs. `first` is the place where it was named before.
 fn check_partition_is_free(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     partition: &Spanned<PartitionName>,
     first: Option<Range<usize>>,
 ) {
@@ -383,7 +385,7 @@ fn check_partition_is_free(
 }
 
 /// Refuses a directory that a service needs for something else.
-fn check_mount_point(sink: &mut Sink<'_>, mount: &Spanned<RootPath>) {
+fn check_mount_point(sink: &mut DiagnosticSink<'_>, mount: &Spanned<RootPath>) {
     let path = mount.get_ref().0.as_str();
     let provided = NODE_DIRECTORIES.into_iter().find(|own| is_within(path, own));
     let why = match provided {
@@ -451,9 +453,9 @@ impl NamedTable for VolumeInFile<'_> {
         let [start, stop] = timeouts;
         let partition = self.volume.partition();
         let (compare, size) = match store {
-            Store::Mirrored(_, compare) => (*compare, None),
-            Store::Shared(_) => (None, None),
-            Store::Synced(bytes) => (None, Some(size::format_size(*bytes))),
+            VolumeStorage::Mirrored(_, compare) => (*compare, None),
+            VolumeStorage::Shared(_) => (None, None),
+            VolumeStorage::Synced(bytes) => (None, Some(size::format_size(*bytes))),
         };
         let boot_disk = boot_disk.map(|size| match size {
             BootDisk::All => "all".to_owned(),
@@ -461,7 +463,7 @@ impl NamedTable for VolumeInFile<'_> {
         });
         // A node sets its replicas up when it starts, and images have the directories for them.
         let images = ChangeCost::Images;
-        let nodes = self.file.copies(self.position).map(|node| &self.file.nodes[node].name);
+        let nodes = self.file.replica_nodes(self.position).map(|node| &self.file.nodes[node].name);
         let port = replication::port(self.position);
         vec![
             ("partition", images, or_none(&partition.map(|partition| &partition.name))),
@@ -487,8 +489,8 @@ impl NamedTable for VolumeInFile<'_> {
 }
 
 /// The node's target for the volume at this position.
-pub(crate) fn target(position: usize) -> Target {
-    Target::Volume(VolumeId(id(position)))
+pub(crate) fn target(position: usize) -> ResourceTarget {
+    ResourceTarget::Volume(VolumeId(id(position)))
 }
 
 impl Volume {
@@ -498,7 +500,7 @@ impl Volume {
         let mount = &self.mount;
         let port = replication::port(position);
         let (exclusivity, spec_hash) = match &self.store {
-            Store::Mirrored(partition, _) => {
+            VolumeStorage::Mirrored(partition, _) => {
                 (engine::Exclusivity::Mirrored, spec_hash(&(partition, mount, port)))
             }
             store => (engine::Exclusivity::Seized, spec_hash(&(store, mount, port))),

@@ -6,10 +6,10 @@ use kodo_settings::time::ExactDuration;
 use toml::Spanned;
 
 use super::value::{Parsed, Text, closest_match};
-use crate::diagnostic::{Diagnostic, Sink};
+use crate::diagnostic::{Diagnostic, DiagnosticSink};
 
 /// Returns the parsed value, or reports why it could not be parsed.
-pub(crate) fn take_parsed<T>(sink: &mut Sink<'_>, text: Text<T>) -> Option<Spanned<T>> {
+pub(crate) fn take_parsed<T>(sink: &mut DiagnosticSink<'_>, text: Text<T>) -> Option<Spanned<T>> {
     let span = text.span();
     let Parsed(read) = text.into_inner();
     match read {
@@ -28,19 +28,22 @@ pub(crate) fn take_parsed<T>(sink: &mut Sink<'_>, text: Text<T>) -> Option<Spann
 }
 
 /// Like [`take_parsed`], for an optional setting, and without its place.
-pub(crate) fn optional_value<T>(sink: &mut Sink<'_>, text: Option<Text<T>>) -> Option<T> {
+pub(crate) fn optional_value<T>(sink: &mut DiagnosticSink<'_>, text: Option<Text<T>>) -> Option<T> {
     take_parsed(sink, text?).map(Spanned::into_inner)
 }
 
 /// Returns all values of a list that could be parsed, and reports the others.
-pub(crate) fn take_all<T>(sink: &mut Sink<'_>, texts: Option<Vec<Text<T>>>) -> Vec<Spanned<T>> {
+pub(crate) fn take_all<T>(
+    sink: &mut DiagnosticSink<'_>,
+    texts: Option<Vec<Text<T>>>,
+) -> Vec<Spanned<T>> {
     texts.into_iter().flatten().filter_map(|text| take_parsed(sink, text)).collect()
 }
 
 /// Reads the duration of the key `what`, and reports an error if it is below `smallest`, in
 /// milliseconds. `default_ms` applies if the key is missing. `None` if it cannot be parsed.
 pub(crate) fn duration_at_least(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     text: Option<Text<Duration>>,
     what: &str,
     default_ms: u64,
@@ -60,7 +63,7 @@ pub(crate) fn duration_at_least(
 
 /// Reads a TCP or UDP port. Port 0 is refused with the text `help`.
 pub(crate) fn read_port_number(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     value: Option<Spanned<u16>>,
     default: u16,
     help: &str,

@@ -8,7 +8,7 @@ use toml::Spanned;
 use toml::de::DeString;
 
 use super::value::{DHCP, closest_match};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 
 /// Settings of a port that kodo lacks or spells differently, and what to do instead.
 const PORT_HINTS: [(&[&str], &str); 8] = [
@@ -88,7 +88,7 @@ const BMC_HINTS: [(&[&str], &str); 5] = [
 
 /// Reports a key that its table does not have.
 pub(crate) fn report_unknown_key(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     key: &Spanned<DeString<'_>>,
     is_table: bool,
     header: &str,
@@ -131,7 +131,7 @@ fn quoted_list(words: &[&str]) -> String {
 
 /// Reports the first type error of a table. `places` are its keys and the places of their values.
 pub(crate) fn report_wrong_type(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     error: &toml::de::Error,
     header: &str,
     table: &Range<usize>,

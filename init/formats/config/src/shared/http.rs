@@ -2,13 +2,13 @@
 
 use toml::Spanned;
 
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 
 /// Bytes of a host name (RFC 1035, section 2.3.4).
 const HOST_NAME_MAX: usize = 253;
 
 /// Refuses a text that is not a host name.
-pub(crate) fn checked_host_name(sink: &mut Sink<'_>, host: Spanned<String>) -> String {
+pub(crate) fn checked_host_name(sink: &mut DiagnosticSink<'_>, host: Spanned<String>) -> String {
     let is_label = |label: &str| {
         let plain = label.bytes().all(|c| c.is_ascii_alphanumeric() || b"-_".contains(&c));
         plain && (1..=63).contains(&label.len())
@@ -25,7 +25,7 @@ pub(crate) fn checked_host_name(sink: &mut Sink<'_>, host: Spanned<String>) -> S
 const PROBE_PATH_MAX: usize = 128;
 
 /// Returns the expected HTTP status, and reports an error unless it is a final one.
-pub(crate) fn checked_status(sink: &mut Sink<'_>, status: &Spanned<u16>) -> u16 {
+pub(crate) fn checked_status(sink: &mut DiagnosticSink<'_>, status: &Spanned<u16>) -> u16 {
     if !(200..=599).contains(status.get_ref()) {
         let wrong = format!("{} is not a final HTTP status", status.get_ref());
         sink.error(status, wrong).help(
@@ -37,7 +37,7 @@ pub(crate) fn checked_status(sink: &mut Sink<'_>, status: &Spanned<u16>) -> u16 
 }
 
 /// Returns the text that a page must contain, and reports an error if it is empty or too long.
-pub(crate) fn checked_body(sink: &mut Sink<'_>, body: Spanned<String>) -> String {
+pub(crate) fn checked_body(sink: &mut DiagnosticSink<'_>, body: Spanned<String>) -> String {
     if !(1..=PROBE_PATH_MAX).contains(&body.get_ref().len()) {
         sink.error(&body, "this is not a valid search text")
             .because("the health check searches the first 256K of the page")
@@ -47,7 +47,7 @@ pub(crate) fn checked_body(sink: &mut Sink<'_>, body: Spanned<String>) -> String
 }
 
 /// Returns the path to request, and reports an error if it is invalid.
-pub(crate) fn checked_path(sink: &mut Sink<'_>, path: Spanned<String>) -> String {
+pub(crate) fn checked_path(sink: &mut DiagnosticSink<'_>, path: Spanned<String>) -> String {
     let plain = path.get_ref().bytes().all(|c| c.is_ascii_graphic());
     if !path.get_ref().starts_with('/') || !plain || path.get_ref().len() > PROBE_PATH_MAX {
         let item = sink.error(&path, "this is not the path of an HTTP request").help(format!(

@@ -2,7 +2,7 @@
 
 use core::ops::Range;
 
-use crate::diagnostic::{Located, Sink};
+use crate::diagnostic::{DiagnosticSink, Located};
 
 /// Values that must be unique, and the place where each was seen first.
 pub(crate) struct UniqueValues<K> {
@@ -27,7 +27,7 @@ impl<K: PartialEq> UniqueValues<K> {
 
 /// Reports more items of a kind than the product supports.
 pub(crate) fn refuse_too_many(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     what: &str,
     items: &[impl Located],
     limit: usize,

@@ -20,7 +20,7 @@ use toml::Spanned;
 
 use super::value::Name;
 use crate::cluster::{Member, Service, Vip, Volume};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 
 /// All resources of a file.
 #[derive(Debug, Default)]
@@ -40,7 +40,12 @@ pub(crate) struct Resources {
 
 impl Resources {
     /// Registers a resource's name, and reports an error if the name is already in use.
-    pub(crate) fn register(&mut self, sink: &mut Sink<'_>, name: &Spanned<Name>, member: Member) {
+    pub(crate) fn register(
+        &mut self,
+        sink: &mut DiagnosticSink<'_>,
+        name: &Spanned<Name>,
+        member: Member,
+    ) {
         let place = name.span();
         let name = &name.get_ref().0;
         let mut names = self.names.iter();

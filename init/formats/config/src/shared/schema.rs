@@ -13,7 +13,7 @@ use super::value::{Parse, Text};
 
 /// A form of value in TOML.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Form {
+pub enum ValueForm {
     /// A string.
     String,
     /// A whole number.
@@ -39,14 +39,14 @@ pub(crate) trait Documented {
 
 /// The values that a key takes.
 pub(crate) struct Values {
-    pub(crate) forms: Vec<Form>,
+    pub(crate) forms: Vec<ValueForm>,
     /// The valid strings; empty if there is no fixed set.
     pub(crate) choices: Vec<&'static str>,
     pub(crate) is_required: bool,
 }
 
 impl Values {
-    pub(crate) fn of(forms: &[Form]) -> Values {
+    pub(crate) fn of(forms: &[ValueForm]) -> Values {
         Values { forms: forms.to_vec(), choices: Vec::new(), is_required: true }
     }
 }
@@ -68,13 +68,13 @@ macro_rules! key_types {
 }
 pub(crate) use key_types;
 
-key_types!(String => [Form::String]);
-key_types!(u8, u16, u32, u64, usize, i16, i32 => [Form::Integer]);
+key_types!(String => [ValueForm::String]);
+key_types!(u8, u16, u32, u64, usize, i16, i32 => [ValueForm::Integer]);
 
 impl KeyType for bool {
     /// A switch is off by default.
     fn values() -> Values {
-        Values { is_required: false, ..Values::of(&[Form::Boolean]) }
+        Values { is_required: false, ..Values::of(&[ValueForm::Boolean]) }
     }
 }
 
@@ -93,27 +93,32 @@ impl<T: KeyType> KeyType for Spanned<T> {
 impl<T: Parse> KeyType for Text<T> {
     fn values() -> Values {
         let takes_numbers = T::number(1).is_some();
-        let forms: &[Form] =
-            if takes_numbers { &[Form::String, Form::Integer] } else { &[Form::String] };
+        let forms: &[ValueForm] = if takes_numbers {
+            &[ValueForm::String, ValueForm::Integer]
+        } else {
+            &[ValueForm::String]
+        };
         Values { choices: T::choices(), ..Values::of(forms) }
     }
 }
 
 impl<T: KeyType> KeyType for Vec<T> {
     fn values() -> Values {
-        let list = |form| if form == Form::Integer { Form::Integers } else { Form::Strings };
+        let list = |form| {
+            if form == ValueForm::Integer { ValueForm::Integers } else { ValueForm::Strings }
+        };
         Values { forms: T::values().forms.into_iter().map(list).collect(), ..Values::of(&[]) }
     }
 }
 
 impl<One, Item: Parse> KeyType for OneOrList<One, Item> {
     fn values() -> Values {
-        Values::of(&[&[Form::String], &Vec::<Text<Item>>::values().forms[..]].concat())
+        Values::of(&[&[ValueForm::String], &Vec::<Text<Item>>::values().forms[..]].concat())
     }
 }
 
 impl<K, V> KeyType for BTreeMap<K, V> {
     fn values() -> Values {
-        Values::of(&[Form::Map])
+        Values::of(&[ValueForm::Map])
     }
 }

@@ -9,7 +9,7 @@ use core::ops::Range;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue, Error};
 
-use crate::diagnostic::{Diagnostic, Severity, Sink};
+use crate::diagnostic::{Diagnostic, DiagnosticSink, Severity};
 
 /// Characters that are invisible or look like another one, what they are called, and the right
 /// character.
@@ -27,7 +27,11 @@ const LOOKALIKES: [(&[char], &str, &str); 4] = [
 const MAX_KEY_PARTS: usize = 80;
 
 /// Reports all syntax errors. `document` is the part of the text that the parser could read.
-pub(crate) fn report(sink: &mut Sink<'_>, document: &Spanned<DeTable<'_>>, errors: &[Error]) {
+pub(crate) fn report(
+    sink: &mut DiagnosticSink<'_>,
+    document: &Spanned<DeTable<'_>>,
+    errors: &[Error],
+) {
     let mut keys = Vec::new();
     collect_keys(document.get_ref(), &mut keys);
     let mut errors: Vec<_> = errors.iter().collect();
@@ -102,7 +106,7 @@ fn collect_nested_keys(value: &DeValue<'_>, keys: &mut Vec<(String, Range<usize>
 }
 
 /// The line around a place, if it is the header of a table.
-fn header_at<'a>(sink: &Sink<'a>, span: &Range<usize>) -> Option<&'a str> {
+fn header_at<'a>(sink: &DiagnosticSink<'a>, span: &Range<usize>) -> Option<&'a str> {
     let whole = sink.whole_text();
     let start = whole.get(..span.start)?.rfind('\n').map_or(0, |at| at + 1);
     let line = whole[start..].lines().next()?;
@@ -112,7 +116,7 @@ fn header_at<'a>(sink: &Sink<'a>, span: &Range<usize>) -> Option<&'a str> {
 
 /// Reports traces of an editor, a word processor or a web page in the line of an error. They
 /// explain all errors of the crate in that line. Returns the end of the line.
-fn report_paste_artifacts(sink: &mut Sink<'_>, span: &Range<usize>) -> Option<usize> {
+fn report_paste_artifacts(sink: &mut DiagnosticSink<'_>, span: &Range<usize>) -> Option<usize> {
     let whole = sink.whole_text();
     let start = whole.get(..span.start)?.rfind('\n').map_or(0, |at| at + 1);
     let line = whole[start..].split('\n').next()?;
@@ -130,7 +134,7 @@ fn report_paste_artifacts(sink: &mut Sink<'_>, span: &Range<usize>) -> Option<us
 
 /// Reports characters that only look like the right ones, in a line that begins at `start`. `None`
 /// if it has none.
-fn report_lookalikes(sink: &mut Sink<'_>, line: &str, start: usize) -> Option<()> {
+fn report_lookalikes(sink: &mut DiagnosticSink<'_>, line: &str, start: usize) -> Option<()> {
     let known = |c: char| LOOKALIKES.iter().find(|(all, ..)| all.contains(&c));
     let bare = unquoted_chars(line);
     let mut suspects = bare.iter().filter(|(_, c)| known(*c).is_some());
@@ -195,7 +199,7 @@ fn find_long_key(whole: &str) -> Option<Range<usize>> {
 
 /// Reports one error in terms that the author of the file knows.
 fn report_reworded<'s>(
-    sink: &'s mut Sink<'_>,
+    sink: &'s mut DiagnosticSink<'_>,
     message: &str,
     span: Range<usize>,
 ) -> &'s mut Diagnostic {
@@ -254,7 +258,7 @@ fn report_reworded<'s>(
 }
 
 /// The place of an unquoted value around an error, if the line has one.
-fn unquoted_value_span(sink: &Sink<'_>, span: &Range<usize>) -> Option<Range<usize>> {
+fn unquoted_value_span(sink: &DiagnosticSink<'_>, span: &Range<usize>) -> Option<Range<usize>> {
     let whole = sink.whole_text();
     let before = whole.get(..span.start)?;
     let line = before.rfind('\n').map_or(0, |at| at + 1);

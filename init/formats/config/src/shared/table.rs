@@ -15,7 +15,7 @@ use toml_parser::lexer::TokenKind;
 use super::entry::Entry;
 use super::schema::Documented;
 use super::{hints, syntax};
-use crate::diagnostic::{Severity, Sink, Vocabulary};
+use crate::diagnostic::{DiagnosticSink, Severity, Vocabulary};
 
 /// The most values in a file, tables and lists included. 32 nodes with eight ports each have 3,000.
 const MAX_VALUES: usize = 20_000;
@@ -23,9 +23,9 @@ const MAX_VALUES: usize = 20_000;
 const MAX_TOKENS: usize = 20 * MAX_VALUES;
 
 /// Parses the text. `None` after a syntax error: the rest would be guesswork.
-fn parse<'a>(sink: &mut Sink<'a>) -> Option<DeTable<'a>> {
+fn parse<'a>(sink: &mut DiagnosticSink<'a>) -> Option<DeTable<'a>> {
     let text = sink.whole_text();
-    let too_many = |sink: &mut Sink<'_>| {
+    let too_many = |sink: &mut DiagnosticSink<'_>| {
         sink.error(0..0, format!("there are more than {MAX_VALUES} values"))
             .help("the largest cluster needs fewer: look for repeated lines");
         None
@@ -77,14 +77,14 @@ pub(crate) struct Table<'a> {
 
 impl<'a> Table<'a> {
     /// Parses the sink's whole text. `None` after a syntax error.
-    pub(crate) fn root(sink: &mut Sink<'a>, header: &'static str) -> Option<Self> {
+    pub(crate) fn root(sink: &mut DiagnosticSink<'a>, header: &'static str) -> Option<Self> {
         Some(Table { header, span: 0..0, keys: parse(sink)? })
     }
 
     /// Removes a sub-table and returns it.
     pub(crate) fn table(
         &mut self,
-        sink: &mut Sink<'_>,
+        sink: &mut DiagnosticSink<'_>,
         key: &str,
         header: &'static str,
     ) -> Option<Self> {
@@ -105,7 +105,7 @@ impl<'a> Table<'a> {
     /// Reads a sub-table that may exist once.
     pub(crate) fn read_one<T: Deserialize<'a>>(
         &mut self,
-        sink: &mut Sink<'_>,
+        sink: &mut DiagnosticSink<'_>,
         key: &str,
         header: &'static str,
     ) -> Option<Entry<T>> {
@@ -115,7 +115,7 @@ impl<'a> Table<'a> {
     /// Reads the sub-tables that may exist several times.
     pub(crate) fn all<T: Deserialize<'a>>(
         &mut self,
-        sink: &mut Sink<'_>,
+        sink: &mut DiagnosticSink<'_>,
         key: &str,
         header: &'static str,
     ) -> Vec<Entry<T>> {
@@ -125,10 +125,10 @@ impl<'a> Table<'a> {
     /// Removes a list of sub-tables and reads each. Empty if there is none.
     pub(crate) fn each<'s, T>(
         &mut self,
-        sink: &mut Sink<'s>,
+        sink: &mut DiagnosticSink<'s>,
         key: &str,
         header: &'static str,
-        mut read: impl FnMut(&mut Sink<'s>, Self) -> Option<T>,
+        mut read: impl FnMut(&mut DiagnosticSink<'s>, Self) -> Option<T>,
     ) -> Vec<T> {
         let Some(value) = self.keys.remove(key) else {
             return Vec::new();
@@ -163,7 +163,7 @@ impl<'a> Table<'a> {
     /// suggestions only.
     pub(crate) fn read<T: Deserialize<'a>>(
         self,
-        sink: &mut Sink<'_>,
+        sink: &mut DiagnosticSink<'_>,
         inner: &[&str],
     ) -> Option<Entry<T>> {
         let Entry { span, keys, value } = self.read_both::<T, NoKeys>(sink, inner)?;
@@ -175,7 +175,7 @@ impl<'a> Table<'a> {
     /// unknown key, then the first type error.
     pub(crate) fn read_both<T: Deserialize<'a>, U: Deserialize<'a>>(
         self,
-        sink: &mut Sink<'_>,
+        sink: &mut DiagnosticSink<'_>,
         inner: &[&str],
     ) -> Option<Entry<(T, U)>> {
         let mut values = None;
@@ -195,7 +195,7 @@ impl<'a> Table<'a> {
     /// them to `read`, and reports the errors.
     fn split(
         self,
-        sink: &mut Sink<'_>,
+        sink: &mut DiagnosticSink<'_>,
         [own, shared, inner]: [&[&str]; 3],
         read: &mut dyn FnMut(ValueDeserializer<'a>, ValueDeserializer<'a>) -> [Option<Error>; 2],
     ) -> Entry<()> {

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 
 use crate::assembly::read;
 use crate::features::sysctl;
-pub use crate::shared::schema::Form;
+pub use crate::shared::schema::ValueForm;
 use crate::shared::schema::{DocComment, Documented};
 use crate::shared::table::Catalogue;
 
@@ -20,7 +20,7 @@ pub struct Key {
     /// Its name.
     pub name: &'static str,
     /// The forms that its value may have.
-    pub forms: Vec<Form>,
+    pub forms: Vec<ValueForm>,
     /// Its valid strings; empty if there is no fixed set.
     pub choices: Vec<&'static str>,
     /// Whether its table must always have it.
@@ -97,7 +97,7 @@ impl Catalogue for Vec<Key> {
             Key {
                 header,
                 name,
-                forms: vec![Form::String, Form::Integer],
+                forms: vec![ValueForm::String, ValueForm::Integer],
                 choices: Vec::new(),
                 is_required: false,
                 description: Description { meaning, default: Some(default.into()), change: None },

@@ -9,9 +9,9 @@ use annotate_snippets::renderer::DecorStyle;
 use annotate_snippets::{AnnotationKind, Group, Level, Origin as From, Patch, Renderer, Snippet};
 
 use super::wrap;
-use crate::cluster::{Cluster, Origin, ServiceKind};
+use crate::cluster::{Cluster, RootOrigin, ServiceKind};
 use crate::diagnostic::{
-    Diagnostic, Diagnostic as Item, Severity, Sink, whole_lines, without_secrets,
+    Diagnostic, Diagnostic as Item, DiagnosticSink, Severity, whole_lines, without_secrets,
 };
 use crate::features::service::seccomp;
 use crate::shared::secrets::{Loader, beside};
@@ -19,7 +19,7 @@ use crate::shared::text;
 
 /// The style of the drawing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Style {
+pub enum RenderStyle {
     /// ASCII without colours, for logs and tests.
     Plain,
     /// Colours and line-drawing characters, for terminals.
@@ -31,10 +31,10 @@ const MAX_DRAWN_LINE: usize = 4 * 1024;
 
 /// Draws messages about `text`, one below the other, with an empty line after each.
 #[must_use]
-pub fn render(items: &[Diagnostic], text: &str, style: Style) -> String {
+pub fn render(items: &[Diagnostic], text: &str, style: RenderStyle) -> String {
     let renderer = match style {
-        Style::Plain => Renderer::plain(),
-        Style::Terminal => Renderer::styled().decor_style(DecorStyle::Unicode),
+        RenderStyle::Plain => Renderer::plain(),
+        RenderStyle::Terminal => Renderer::styled().decor_style(DecorStyle::Unicode),
     }
     .term_width(100);
     let text = without_secrets(text);
@@ -72,13 +72,13 @@ pub fn summary(items: &[Diagnostic]) -> String {
 ///
 /// # Errors
 /// The mistakes in the file, drawn and ready to print.
-pub fn load(path: &Path, style: Style) -> Result<(Cluster, String), String> {
-    load_with(path, style, &beside(path), Needed::All)
+pub fn load(path: &Path, style: RenderStyle) -> Result<(Cluster, String), String> {
+    load_with(path, style, &beside(path), RequiredInputs::All)
 }
 
 /// What must exist of the services' inputs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Needed {
+pub enum RequiredInputs {
     /// Nothing, for a command that only operates the nodes.
     Nothing,
     /// Their `files`.
@@ -93,9 +93,9 @@ pub enum Needed {
 /// As [`load`].
 pub fn load_with(
     path: &Path,
-    style: Style,
+    style: RenderStyle,
     loader: Loader<'_>,
-    needed: Needed,
+    needed: RequiredInputs,
 ) -> Result<(Cluster, String), String> {
     let name = path.display().to_string();
     let text = text::read(path).map_err(|why| {
@@ -127,12 +127,17 @@ pub fn load_with(
 }
 
 /// Reports services whose `files` or origin do not exist.
-fn missing_files(cluster: &Cluster, path: &Path, text: &str, needed: Needed) -> Vec<Diagnostic> {
+fn missing_files(
+    cluster: &Cluster,
+    path: &Path,
+    text: &str,
+    needed: RequiredInputs,
+) -> Vec<Diagnostic> {
     let name = path.display().to_string();
-    let mut sink = Sink::new(&name, text);
+    let mut sink = DiagnosticSink::new(&name, text);
     // A proxy's files are generated.
     let written = cluster.services.iter().filter(|service| service.proxies_of.is_none());
-    let written = written.filter(|_| needed >= Needed::Files);
+    let written = written.filter(|_| needed >= RequiredInputs::Files);
     for (service, files) in written.filter_map(|service| Some((service, service.files.as_ref()?))) {
         let base = path.parent().unwrap_or(Path::new(""));
         let sources = service.layout().into_iter().flat_map(|layout| layout.places.values());
@@ -145,11 +150,11 @@ fn missing_files(cluster: &Cluster, path: &Path, text: &str, needed: Needed) -> 
                 .help("create it, or correct the path; it is relative to the cluster file");
         }
     }
-    for service in cluster.services.iter().filter(|_| needed == Needed::All) {
+    for service in cluster.services.iter().filter(|_| needed == RequiredInputs::All) {
         let ServiceKind::Root(root) = &service.kind else {
             continue;
         };
-        let (Origin::Program(file) | Origin::Oci(file)) = root.origin.get_ref() else {
+        let (RootOrigin::Program(file) | RootOrigin::Oci(file)) = root.origin.get_ref() else {
             continue;
         };
         let file = path.parent().unwrap_or(Path::new("")).join(file);
@@ -221,15 +226,15 @@ mod tests {
         let path = std::env::temp_dir().join(format!("kodo-config-{}.toml", std::process::id()));
         std::fs::write(&path, text.replace("# files = \"site\"", "files = \"kodo-no-such-site\""))
             .unwrap();
-        let refused = load(&path, Style::Plain).unwrap_err();
+        let refused = load(&path, RenderStyle::Plain).unwrap_err();
         assert!(
             refused.contains("error: there is no directory")
                 && refused.contains("refused: 1 error"),
             "{refused}"
         );
         std::fs::remove_file(&path).unwrap();
-        assert!(load(&path, Style::Plain).unwrap_err().contains("cannot be read"));
-        assert!(load(&example, Style::Terminal).is_ok());
+        assert!(load(&path, RenderStyle::Plain).unwrap_err().contains("cannot be read"));
+        assert!(load(&example, RenderStyle::Terminal).is_ok());
     }
 
     #[test]
@@ -242,10 +247,10 @@ mod tests {
             ["toml", "json"].map(|end| std::env::temp_dir().join(format!("{name}.{end}")));
         let word = format!("recipe = \"apache\"\nseccomp = \"{name}.json\"\n");
         std::fs::write(&file, text.replace("recipe = \"apache\"", &word)).unwrap();
-        let refused = load(&file, Style::Plain).unwrap_err();
+        let refused = load(&file, RenderStyle::Plain).unwrap_err();
         assert!(refused.contains("cannot be read") && refused.contains("\"none\""), "{refused}");
         std::fs::write(&profile, "{\n\"defaultAction\": \"ALLOW\"}").unwrap();
-        let refused = load(&file, Style::Plain).unwrap_err();
+        let refused = load(&file, RenderStyle::Plain).unwrap_err();
         for part in [".json is invalid", ".json:2:24: unknown variant `ALLOW`", "refused: 1 error"]
         {
             assert!(refused.contains(part), "{refused}");
@@ -253,7 +258,7 @@ mod tests {
         let rule = "{\"names\": [\"keyctrl\"], \"action\": \"SCMP_ACT_KILL\"}";
         let misspelt = format!("{{\"defaultAction\": \"SCMP_ACT_ALLOW\", \"syscalls\": [{rule}]}}");
         std::fs::write(&profile, misspelt).unwrap();
-        let (_, remarks) = load(&file, Style::Plain).unwrap();
+        let (_, remarks) = load(&file, RenderStyle::Plain).unwrap();
         assert!(remarks.contains("did you mean `keyctl`"), "{remarks}");
         for path in [file, profile] {
             std::fs::remove_file(path).unwrap();
@@ -264,7 +269,7 @@ mod tests {
     fn summary_counts_each_severity() {
         assert_eq!(summary(&[]), "");
         let of = |severities: &[Severity]| {
-            let mut sink = Sink::new("x", "");
+            let mut sink = DiagnosticSink::new("x", "");
             for severity in severities {
                 match severity {
                     Severity::Error => sink.error(0..0, "x"),

@@ -20,7 +20,7 @@ fn status(node: &str, problems: &[Problem]) -> Status {
     status
 }
 
-fn event(class: Class) -> Event {
+fn event(class: LogClass) -> Event {
     let (level, fact) = class.into_parts();
     let event = json!({
         "node": "a", "boot": "", "seq": 1, "time_ms": 1, "level": word(level).to_lowercase(),
@@ -109,7 +109,7 @@ fn every_kind_of_problem_has_one_verdict_in_status_nagios_metrics_and_alerts() {
 fn dead_node_and_its_consequences_are_not_reported_again() {
     let open = &mut OpenProblems::default();
     let now = &mut Instant::now();
-    open.mark_logged(&event(Class::alert(EventKind::NodeDead, "").at("b")), *now);
+    open.mark_logged(&event(LogClass::alert(EventKind::NodeDead, "").at("b")), *now);
     let problems = [
         Reason::NodeAbsent.of("", String::new()).at("b"),
         Reason::TooFewClones.of("www", String::new()),

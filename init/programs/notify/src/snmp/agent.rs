@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use async_snmp::{Agent, AuthoritativeEngine, SecurityLevel, SecurityModel, VacmBuilder, oid};
-use kodo_settings::monitoring::{Setup, Snmp};
+use kodo_settings::monitoring::{NotifySetup, Snmp};
 
 use super::engine::Engine;
 use super::objects::ObjectCache;
@@ -14,7 +14,7 @@ use crate::limits;
 use crate::parent::Reporter;
 
 /// The addresses to listen on: the node's own, or all IPv4 addresses if it has none.
-pub(super) fn addresses(setup: &Setup, port: u16) -> Vec<SocketAddr> {
+pub(super) fn addresses(setup: &NotifySetup, port: u16) -> Vec<SocketAddr> {
     match &setup.addresses[..] {
         [] => vec![(Ipv4Addr::UNSPECIFIED, port).into()],
         addresses => addresses.iter().map(|address| (*address, port).into()).collect(),

@@ -8,7 +8,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use async_snmp::{AuthoritativeEngine, PersistedAuthoritativeEngine, Result};
-use kodo_settings::monitoring::Setup;
+use kodo_settings::monitoring::NotifySetup;
 use tokio::sync::watch;
 
 use crate::{limits, text};
@@ -23,7 +23,7 @@ pub(super) type Engine = watch::Receiver<AuthoritativeEngine>;
 
 /// The engine, and a task that replaces it when the clock was set: NTP may answer only after this
 /// program has started.
-pub(super) fn start(setup: &Setup) -> Result<(impl Future<Output = ()> + use<>, Engine)> {
+pub(super) fn start(setup: &NotifySetup) -> Result<(impl Future<Output = ()> + use<>, Engine)> {
     let id = kodo_settings::monitoring::engine_id(&setup.cluster, &setup.node);
     let set_back = setup.clock_set_back;
     let (sender, receiver) = watch::channel(engine(&id, boots_from_clock(set_back))?);

@@ -10,7 +10,7 @@ use super::engine::Engine;
 use super::objects::ticks;
 use super::users::Users;
 use crate::api::Api;
-use crate::outbox::{Failure, Sent};
+use crate::outbox::{DeliveryReceipt, Failure};
 use crate::{limits, net};
 
 #[derive(Clone)]
@@ -28,7 +28,7 @@ pub(super) struct Sender {
 }
 
 impl Sender {
-    pub(super) fn send(&self, notification: &Notification) -> Result<Sent, Failure> {
+    pub(super) fn send(&self, notification: &Notification) -> Result<DeliveryReceipt, Failure> {
         let server = &self.target.server;
         let address = net::resolve(server)
             .map_err(|error| Failure::temporary(net::describe(server, &error)))?;
@@ -43,7 +43,7 @@ impl Sender {
         address: SocketAddr,
         uptime: u32,
         Notification { oid, variables }: Notification,
-    ) -> Result<Sent, Box<dyn Error>> {
+    ) -> Result<DeliveryReceipt, Box<dyn Error>> {
         let engine = self.engine.borrow().clone();
         let client = ClientBuilder::new(self.credentials()?)
             .local_authoritative_engine(engine)
@@ -54,7 +54,7 @@ impl Sender {
             .await?;
         if self.target.inform {
             client.send_inform(&oid, uptime, variables).await?;
-            return Ok(Sent::Accepted(self.target.server.clone()));
+            return Ok(DeliveryReceipt::Accepted(self.target.server.clone()));
         }
         match (&self.target.security, net::connect_udp(address)?.local_addr()?.ip()) {
             // The library would take the agent's address from its unbound socket.
@@ -64,7 +64,7 @@ impl Sender {
             }
             _ => client.send_trap(&oid, uptime, variables).await?,
         }
-        Ok(Sent::Unconfirmed(self.target.server.clone()))
+        Ok(DeliveryReceipt::Unconfirmed(self.target.server.clone()))
     }
 
     fn credentials(&self) -> Result<Auth, Box<dyn Error>> {

@@ -2,20 +2,21 @@
 //! wait behind them.
 
 use std::io;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, mpsc};
 use std::time::Instant;
 
-use kodo_processes::notify::{Class, FromNotify, Requests};
+use kodo_processes::notify::{FromNotify, LogClass, RequestLogBatch};
 use kodo_settings::monitoring::Syslog;
 
 use super::INFORMATIONAL;
 use super::connection::{Connection, Record};
-use crate::parent::Parent;
+use crate::parent::Pid1Sender;
 use crate::{limits, text};
 
 /// Requests, with the time at which they have arrived here.
-pub(crate) type Batch = Arc<(Requests, u64)>;
+pub(crate) type Batch = Arc<(RequestLogBatch, u64)>;
 
 /// The batches that wait for one syslog server.
 pub(crate) struct Queue {
@@ -37,7 +38,7 @@ fn size(batch: &Batch) -> usize {
 }
 
 impl Queue {
-    pub(crate) fn start(config: &Syslog, node: &str, parent: &Parent) -> Queue {
+    pub(crate) fn start(config: &Syslog, node: &str, parent: &Pid1Sender) -> Queue {
         let (batches, queue) = mpsc::channel();
         let counts = Arc::<Counts>::default();
         let sender = Sender {
@@ -68,7 +69,7 @@ impl Queue {
 struct Sender {
     connection: Connection,
     counts: Arc<Counts>,
-    parent: Parent,
+    parent: Pid1Sender,
     reported_at: Option<Instant>,
     seq: u64,
 }
@@ -96,7 +97,7 @@ impl Sender {
     fn send(&mut self, batches: &[Batch]) -> io::Result<()> {
         self.connection.connect()?;
         let mut numbers = self.seq..;
-        for (Requests { service, text, .. }, time_ms) in batches.iter().map(Arc::as_ref) {
+        for (RequestLogBatch { service, text, .. }, time_ms) in batches.iter().map(Arc::as_ref) {
             let record = |(text, seq)| Record {
                 severity: INFORMATIONAL,
                 time_ms: *time_ms,
@@ -124,7 +125,7 @@ impl Sender {
             let line = format!(
                 "{lost} lines of the request log were lost: they could not be sent to {server} in time"
             );
-            self.parent.send(&FromNotify::Log(Class::WARN, text::line(&line)));
+            self.parent.send(&FromNotify::Log(LogClass::WARN, text::line(&line)));
         }
     }
 }

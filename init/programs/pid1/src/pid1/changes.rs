@@ -11,13 +11,13 @@ use kodo_processes::admin::ActiveConfiguration;
 
 pub(super) use self::cluster_file::ChangeOrigin;
 use self::cluster_file::ClusterFile;
-use self::files::Files;
+use self::files::ServiceFilesState;
 use self::trial::Trial;
 use self::versions::Versions;
 
 /// The state of changes that are being read, tried or installed.
 pub(super) struct Changes {
-    pub(super) files: Files,
+    pub(super) files: ServiceFilesState,
     pub(super) cluster_file: ClusterFile,
     trial: Trial,
     versions: Versions,
@@ -26,7 +26,7 @@ pub(super) struct Changes {
 impl Changes {
     pub(super) fn new(active: ActiveConfiguration, running: Result<OwnedFd, String>) -> Changes {
         Changes {
-            files: Files::default(),
+            files: ServiceFilesState::default(),
             cluster_file: ClusterFile::new(active, running),
             trial: Trial::default(),
             versions: Versions::default(),

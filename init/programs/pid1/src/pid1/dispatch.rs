@@ -4,8 +4,8 @@
 use std::path::Path;
 
 use kodo_api::Reason;
-use kodo_node::fact::Class;
-use kodo_node::io::{Input, Speaker};
+use kodo_node::fact::LogClass;
+use kodo_node::io::{Input, SpeakerEvent};
 use kodo_processes::Process;
 use kodo_processes::balancer::ToBalancer;
 use kodo_processes::fence::ToFence;
@@ -88,7 +88,7 @@ impl Pid1 {
             Process::Files => self.resume_files(),
             Process::Proxy => self.resume_proxies(),
             Process::Filter => self.resume_filter(),
-            Process::Bgp => self.handle_input(Input::Speaker(Speaker::Started)),
+            Process::Bgp => self.handle_input(Input::Speaker(SpeakerEvent::Started)),
             Process::Console | Process::Notify => self.connect_observer(process, Process::Svc),
             Process::Admin => {
                 for helper in [Process::Svc, Process::Balancer, Process::Proxy, Process::Filter] {
@@ -158,7 +158,7 @@ impl Pid1 {
             }
             _ => {
                 if let Some((line, _)) = self.receive_from::<String>(process) {
-                    self.log_event(&Class::INFO, &line);
+                    self.log_event(&LogClass::INFO, &line);
                 }
             }
         }
@@ -186,7 +186,7 @@ impl Pid1 {
             Process::Files => self.notify_trial(kodo_node::trial::TrialInput::Cancel),
             // The next proxy helper raises the fault again if it persists.
             Process::Proxy => _ = self.faults.remove(|fault| fault.reason == Reason::Proxy),
-            Process::Bgp => self.handle_input(Input::Speaker(Speaker::Ended)),
+            Process::Bgp => self.handle_input(Input::Speaker(SpeakerEvent::Ended)),
             Process::Reader => {
                 if let Some(channel) = channel {
                     while let Received::Message(answer, memory) = receive(&channel) {

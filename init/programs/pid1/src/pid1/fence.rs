@@ -3,7 +3,7 @@
 
 use kodo_api::Reason;
 use kodo_engine::NodeId;
-use kodo_node::fact::{Class, EventKind};
+use kodo_node::fact::{EventKind, LogClass};
 use kodo_node::io::Input;
 use kodo_processes::Process;
 use kodo_processes::fence::{FromFence, ToFence};
@@ -31,7 +31,10 @@ impl Pid1 {
                     return;
                 };
                 if let Err(why) = &result {
-                    self.log_event(&Class::WARN, &format!("{name} is not known to be off: {why}"));
+                    self.log_event(
+                        &LogClass::WARN,
+                        &format!("{name} is not known to be off: {why}"),
+                    );
                 }
                 self.handle_input(Input::Fenced(node, result.is_ok()));
             }
@@ -43,7 +46,7 @@ impl Pid1 {
             Some((FromFence::StaysOff(node, why), _)) => {
                 if let Some(name) = self.fenceable_node_name(node) {
                     let text = format!("{name} was fenced and did not power on again: {why}");
-                    self.log_event(&Class::alert(EventKind::Fencing, "").at(&name), &text);
+                    self.log_event(&LogClass::alert(EventKind::Fencing, "").at(&name), &text);
                 }
             }
             Some((FromFence::Power(..), _)) | None => {}

@@ -11,11 +11,11 @@ use std::time::Duration;
 use kodo_api::Device;
 
 use self::clock::Clock;
-use self::stalls::Stalls;
+use self::stalls::StallDetector;
 use self::watchdog::Watchdog;
 
 pub(super) struct Machine {
-    pub(super) stalls: Stalls,
+    pub(super) stalls: StallDetector,
     start: Duration,
     has_drivers: bool,
     awaits_first_vip: bool,
@@ -28,7 +28,7 @@ pub(super) struct Machine {
 impl Machine {
     pub(super) fn new(start: Duration) -> Machine {
         Machine {
-            stalls: Stalls::new(),
+            stalls: StallDetector::new(),
             start,
             has_drivers: false,
             awaits_first_vip: true,

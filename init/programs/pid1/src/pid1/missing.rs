@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use kodo_api::{Fault, Reason};
-use kodo_node::fact::{Class, EventKind};
+use kodo_node::fact::{EventKind, LogClass};
 use kodo_processes::Process;
 
 use super::Pid1;
@@ -22,8 +22,8 @@ impl Pid1 {
     pub(super) fn report_missing(&mut self, process: Process, level: Level, text: &str) {
         let is_new =
             self.faults.insert(Fault::new(Reason::Process, process.name(), process.spec().job));
-        let event = Class::new(level, EventKind::ProcessDown, process.name());
-        self.log_event(&if is_new { event } else { Class::WARN }, text);
+        let event = LogClass::new(level, EventKind::ProcessDown, process.name());
+        self.log_event(&if is_new { event } else { LogClass::WARN }, text);
     }
 
     /// Clears and logs the missing processes that work again or are no longer needed. Called
@@ -41,7 +41,10 @@ impl Pid1 {
             };
             self.faults.remove(|fault| fault.is(Reason::Process, process.name()));
             let text = format!("the {} process {change}", process.name());
-            self.log_event(&Class::new(Level::Info, EventKind::ProcessUp, process.name()), &text);
+            self.log_event(
+                &LogClass::new(Level::Info, EventKind::ProcessUp, process.name()),
+                &text,
+            );
         }
     }
 }

@@ -13,12 +13,12 @@ mod proxy;
 
 use std::time::Duration;
 
-use kodo_node::io::{Input, Token, Unserved};
+use kodo_node::io::{Input, Token, UnservedCounts};
 use kodo_node::status::Name;
 use kodo_processes::Process;
 use kodo_processes::bgp::Sessions;
 use kodo_processes::plan::Plan;
-use kodo_processes::proxy::Situation;
+use kodo_processes::proxy::ProxyNodeState;
 use kodo_sys::clock;
 use kodo_sys::netlink::Events;
 
@@ -38,9 +38,9 @@ pub(super) struct Network {
     bgp: Sessions,
     balancers: Option<Balancers>,
     /// The state of the real servers, as the balancer helper and the proxy helper report it.
-    servers: [Vec<(Name, Unserved)>; 2],
+    servers: [Vec<(Name, UnservedCounts)>; 2],
     /// What the proxy helper was last sent.
-    published_proxies: Option<Situation>,
+    published_proxies: Option<ProxyNodeState>,
     /// The newest request to bind a VIP. The net helper answers removals in the same way.
     binding: Option<Token>,
 }
@@ -80,7 +80,7 @@ impl Network {
 impl Pid1 {
     /// Stores the balancer or proxy helper's report on its real servers, and passes the reports of
     /// both helpers to the node.
-    fn handle_server_report(&mut self, helper: Process, report: Vec<(Name, Unserved)>) {
+    fn handle_server_report(&mut self, helper: Process, report: Vec<(Name, UnservedCounts)>) {
         self.network.servers[usize::from(helper == Process::Proxy)] = report;
         self.handle_input(Input::Servers(&self.network.servers.concat()));
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kodo_node::ResetCause;
 use kodo_node::io::{
-    ActError, Action, Drill, Halt, Input, Output, Reply, ServiceId, Token, VipIndex,
+    ActError, Action, Drill, HaltAction, Input, Output, Reply, ServiceId, Token, VipIndex,
 };
 use kodo_processes::console::ToConsole;
 use kodo_processes::net::ToNet;
@@ -190,15 +190,15 @@ impl Pid1 {
     }
 
     /// Stops the machine. Everything of the cluster is down in order, so nothing here is urgent.
-    fn halt(&mut self, halt: Halt) {
+    fn halt(&mut self, halt: HaltAction) {
         self.record_shutdown();
         kodo_sys::clock::sleep(CONSOLE_FLUSH);
         let result = match halt {
-            Halt::PowerOff => {
+            HaltAction::PowerOff => {
                 self.disarm_watchdog();
                 machine::power_off()
             }
-            Halt::Reboot => {
+            HaltAction::Reboot => {
                 self.extend_watchdog();
                 machine::reset()
             }

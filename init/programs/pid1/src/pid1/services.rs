@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_node::io::{Input, ServiceId};
-use kodo_node::{Failure, Presence};
+use kodo_node::{RunPermission, ServiceFailure};
 use kodo_processes::Process;
 use kodo_processes::plan::RuntimeSettings;
 use kodo_processes::svc::{FromSvc, ToSvc, failure_mark};
@@ -17,8 +17,8 @@ use super::{Pid1, Processes};
 #[derive(Debug, Default)]
 pub(super) struct Services {
     /// Has entries only for services that have had a command or a job.
-    presence: BTreeMap<u8, Presence>,
-    failures: BTreeMap<u8, Option<Failure>>,
+    presence: BTreeMap<u8, RunPermission>,
+    failures: BTreeMap<u8, Option<ServiceFailure>>,
     marks: Vec<u32>,
 }
 
@@ -50,7 +50,7 @@ impl Pid1 {
         }
     }
 
-    /// Lets the svc helper know a service's [`Presence`] from now on.
+    /// Lets the svc helper know a service's [`RunPermission`] from now on.
     pub(super) fn track_presence(&mut self, id: ServiceId) {
         self.services.presence.entry(id.0).or_default();
         self.publish_presence();
@@ -61,7 +61,7 @@ impl Pid1 {
         let mark = failure_mark(title);
         if self.node.set_mark(clock::boottime(), mark, has_failed).is_err() {
             let text = format!("job {title}: the other nodes do not learn its result");
-            self.log_event(&Class::WARN, &text);
+            self.log_event(&LogClass::WARN, &text);
         }
     }
 
@@ -74,7 +74,7 @@ impl Pid1 {
         }
     }
 
-    /// Sends the svc helper each [`Presence`] that has changed.
+    /// Sends the svc helper each [`RunPermission`] that has changed.
     pub(super) fn publish_presence(&mut self) {
         for (&id, known) in &mut self.services.presence {
             let presence = self.node.presence(ServiceId(id));
@@ -96,7 +96,7 @@ impl Pid1 {
             let failure = self.node.poll_failure(ServiceId(id));
             let known = self.services.failures.entry(id).or_default();
             let explain =
-                || ToSvc::Explain(ServiceId(id), failure.as_ref().map(Failure::to_string));
+                || ToSvc::Explain(ServiceId(id), failure.as_ref().map(ServiceFailure::to_string));
             if failure != *known && self.processes.try_send(Process::Svc, &explain()) {
                 *known = failure;
             }
@@ -119,7 +119,7 @@ impl Pid1 {
             FromSvc::Exited(service, exit) => self.handle_input(Input::Exited(service, exit)),
             // Its channel shows the end of a helper, whoever has started it.
             FromSvc::ChildEnded(child, why) if child.spec().is_helper() => {
-                self.log_event(&Class::INFO, &format!("{} process: {why}", child.name()));
+                self.log_event(&LogClass::INFO, &format!("{} process: {why}", child.name()));
             }
             FromSvc::ChildEnded(child, why) => self.handle_exit(child, &why),
             FromSvc::RunEnded(service) => self.handle_input(Input::Run(service, false)),

@@ -9,14 +9,14 @@ use kodo_processes::Process;
 use kodo_processes::plan::Plan;
 
 use self::disks::Disks;
-use self::image::Image;
-use self::state_partition::Partition;
+use self::image::RunningImage;
+use self::state_partition::StatePartition;
 use self::volume::Volumes;
 use super::Processes;
 
 pub(super) struct Storage {
-    pub(super) partition: Partition,
-    image: Image,
+    pub(super) partition: StatePartition,
+    image: RunningImage,
     volumes: Option<Volumes>,
     disks: Disks,
 }
@@ -31,8 +31,8 @@ impl Storage {
         served: Option<String>,
     ) -> Storage {
         Storage {
-            partition: Partition::new(plan),
-            image: Image::new(booted, served),
+            partition: StatePartition::new(plan),
+            image: RunningImage::new(booted, served),
             volumes: processes.runs(Process::Volume).then(Volumes::default),
             disks: Disks::default(),
         }

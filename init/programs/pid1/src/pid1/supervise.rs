@@ -6,11 +6,11 @@
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
-use kodo_node::fact::{Class, EventKind};
+use kodo_node::fact::{EventKind, LogClass};
 use kodo_node::io::Input;
 use kodo_processes::Process;
 use kodo_processes::channel::PING;
-use kodo_processes::spec::{HangDetection, OnDeath, Spec, Start};
+use kodo_processes::spec::{HangDetection, OnDeath, ProcessSpec, StartedBy};
 use kodo_processes::svc::ToSvc;
 use kodo_sys::poll::Interest;
 use kodo_sys::seqpacket::{self, Channel};
@@ -37,8 +37,9 @@ const EXIT: Duration = Duration::from_secs(1);
 impl Pid1 {
     /// Starts each `Start::WithSettings` process for which this node has settings.
     pub(super) fn start_processes(&mut self) {
-        for process in
-            Process::ALL.into_iter().filter(|process| process.spec().start == Start::WithSettings)
+        for process in Process::ALL
+            .into_iter()
+            .filter(|process| process.spec().start == StartedBy::WithSettings)
         {
             self.start(process);
         }
@@ -142,7 +143,7 @@ impl Pid1 {
     /// deadline, or handles an unanswered ping. Failed requests to the svc helper are ignored,
     /// because a hang of that helper is reported separately.
     fn end_phase(&mut self, process: Process) {
-        let spec @ Spec { name, job, .. } = process.spec();
+        let spec @ ProcessSpec { name, job, .. } = process.spec();
         let phase = &mut self.processes.state(process).phase;
         match core::mem::replace(phase, Phase::Late(None)) {
             Phase::Backoff(_) => self.start(process),
@@ -178,7 +179,7 @@ impl Pid1 {
         } else {
             self.processes.try_send(Process::Svc, &ToSvc::Kill(process));
             self.log_event(
-                &Class::WARN,
+                &LogClass::WARN,
                 &format!("{} process: it hangs, and is killed", process.name()),
             );
         }
@@ -246,7 +247,7 @@ impl Pid1 {
 
     pub(super) fn log_invalid_message(&mut self, helper: Process) {
         let text = format!("the {} helper sent an invalid message", helper.name());
-        self.log_event(&Class::alert(EventKind::InternalError, helper.name()), &text);
+        self.log_event(&LogClass::alert(EventKind::InternalError, helper.name()), &text);
     }
 
     /// Notes that a process has sent something, which settles any pending ping. Unless it is a

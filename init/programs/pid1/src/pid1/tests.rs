@@ -11,8 +11,8 @@ use std::time::Duration;
 use kodo_api::Reason;
 use kodo_config::{Bundle, Cluster};
 use kodo_engine::NodeId;
-use kodo_engine::surface::{Fatal, Health};
-use kodo_node::fact::Class;
+use kodo_engine::surface::{Health, ResetReason};
+use kodo_node::fact::LogClass;
 use kodo_node::io::{GateSetting, Input, Output, Port, Reply, Request, Token, VipIndex};
 use kodo_node::limits::SLOT;
 use kodo_node::{ETHERTYPE, GROUP_MAC, Node};
@@ -24,10 +24,10 @@ use kodo_processes::fence::{FromFence, ToFence};
 use kodo_processes::net::{BondSetup, FromNet, PortSetup, Socket, ToNet};
 use kodo_processes::svc::{FromSvc, ToSvc};
 use kodo_processes::{Process, admin as relay};
-use kodo_sys::filter::Traffic;
+use kodo_sys::filter::FrameClass;
 use kodo_sys::gate::Gate;
 use kodo_sys::packet::PacketSocket;
-use kodo_sys::poll::Ready;
+use kodo_sys::poll::EventBuffer;
 use kodo_sys::seqpacket::{self, Channel};
 use kodo_sys::signal::{Signal, SignalFd};
 use kodo_sys::{AsFd, clock, link, netlink};
@@ -104,7 +104,10 @@ impl Fixture {
             signals: SignalFd::new(&[Signal::Power]).unwrap(),
             processes,
             image: None,
-            notes: vec![(Class::INFO, "boot: first".into()), (Class::WARN, "boot: second".into())],
+            notes: vec![
+                (LogClass::INFO, "boot: first".into()),
+                (LogClass::WARN, "boot: second".into()),
+            ],
             faults: Vec::new(),
             active,
             running,
@@ -136,7 +139,7 @@ impl Fixture {
 
     /// Runs the loop until it has handled all that was sent to it, also by a child that it pauses.
     fn run_until_idle(&mut self) {
-        let mut ready = Ready::new();
+        let mut ready = EventBuffer::new();
         self.turn_until("an idle loop", |Fixture { pid1, .. }| {
             pid1.poller.wait(&mut ready, Some(Duration::ZERO)).unwrap();
             let paused = pid1.processes.deadline() <= clock::boottime() + supervise::PAUSE;
@@ -149,7 +152,7 @@ impl Fixture {
     /// Runs the loop at least once, and until `seen` returns something.
     fn turn_until<T>(&mut self, what: &str, mut seen: impl FnMut(&Fixture) -> Option<T>) -> T {
         let end = clock::boottime() + Duration::from_secs(60);
-        let mut ready = Ready::new();
+        let mut ready = EventBuffer::new();
         loop {
             self.pid1.turn(&mut ready).unwrap();
             if let Some(seen) = seen(self) {
@@ -259,10 +262,10 @@ fn a_nic_of_the_file_becomes_a_port_that_beats_and_follows_its_carrier() {
     // In a network namespace of its own, where the loopback stands for a NIC.
     let test = std::thread::spawn(|| {
         kodo_sys::process::unshare_network().unwrap();
-        let mut route = netlink::Route::open(Duration::from_secs(5)).unwrap();
+        let mut route = netlink::RouteSocket::open(Duration::from_secs(5)).unwrap();
         route.request(link::SET, 0, &link::up(1)).unwrap();
         let heartbeats =
-            Traffic::Heartbeats { ethertype: ETHERTYPE, group: GROUP_MAC.0, udp: None };
+            FrameClass::Heartbeats { ethertype: ETHERTYPE, group: GROUP_MAC.0, udp: None };
         let wire = PacketSocket::open(1, heartbeats).unwrap();
 
         let mut fixture = Fixture::new();
@@ -411,7 +414,7 @@ fn a_helper_that_dies_resets_the_node() {
     while node.poll().is_some() {}
     node.handle(clock::boottime(), Input::HelperLost("svc"));
     // Not through the loop, which would reset the machine.
-    let resets = |output| matches!(output, Output::Reset(Fatal::HelperLost));
+    let resets = |output| matches!(output, Output::Reset(ResetReason::HelperLost));
     assert!(std::iter::from_fn(|| node.poll()).any(resets));
 }
 
@@ -472,7 +475,8 @@ fn operators_are_answered_one_at_a_time() {
     let mut fixture = Fixture::new();
     let admin = fixture.take_admin_channel();
     let ask = |token| {
-        let request = relay::ToNode::Ask { token: Token(token), request: Request::Log { from: 0 } };
+        let request =
+            relay::FromAdmin::Ask { token: Token(token), request: Request::Log { from: 0 } };
         send_message(&admin, &request).unwrap();
     };
     // A request with PID 1's own token is refused, and so are bytes that do not decode.
@@ -637,11 +641,11 @@ fn slow_console_drops_lines_and_reports_the_count() {
     let mut fixture = Fixture::new();
     let console = fixture.take_child_channel(Process::Console);
     for _ in 0..2000 {
-        fixture.pid1.log_event(&Class::INFO, "a flood of words");
+        fixture.pid1.log_event(&LogClass::INFO, "a flood of words");
     }
     let taken = console_lines(&console).len();
     assert!(taken < 2000, "it never blocks");
-    fixture.pid1.log_event(&Class::INFO, "calm again");
+    fixture.pid1.log_event(&LogClass::INFO, "calm again");
     let after = console_lines(&console);
     assert!(after[0].ends_with("log lines are not shown: the console is too slow"), "{after:?}");
     assert_eq!(after[1], "calm again");

@@ -19,8 +19,8 @@ use std::time::Duration;
 use kodo_config::cluster::{self, Provider};
 use kodo_node::io::{AgentCode, Exit, ProbeError, Token};
 use kodo_processes::channel::{CHANNEL, Link};
-use kodo_sys::poll::{Interest, Poller, Ready};
-use kodo_sys::process::{self, Child, Ended};
+use kodo_sys::poll::{EventBuffer, Interest, Poller};
+use kodo_sys::process::{self, Child, ProcessExit};
 use kodo_sys::seqpacket::Channel;
 use kodo_sys::signal::{Signal, SignalFd};
 use kodo_sys::{Result, clock, memory};
@@ -147,7 +147,7 @@ impl Runner {
         if !self.begin(Action::Start, None)? {
             return Ok(ExitCode::FAILURE);
         }
-        let mut ready = Ready::new();
+        let mut ready = EventBuffer::new();
         loop {
             self.poller.wait(&mut ready, self.time_to_deadline())?;
             for wake in ready.iter() {
@@ -305,7 +305,7 @@ impl Runner {
     fn handle_action_exit(
         &mut self,
         running: &RunningAction,
-        ended: Ended,
+        ended: ProcessExit,
     ) -> Result<Option<ExitCode>> {
         let RunningAction { action, token, kill_reason, .. } = *running;
         if kill_reason == KillReason::Interrupted {
@@ -322,10 +322,10 @@ impl Runner {
         let verdict = running.status_output.as_ref().map(judge);
         let code = match (&verdict, ended) {
             (Some(verdict), _) => verdict.code,
-            (None, Ended::Code(code)) => {
+            (None, ProcessExit::Code(code)) => {
                 AgentCode(u8::try_from(code).unwrap_or(AgentCode::GENERIC.0))
             }
-            (None, Ended::Signal(_)) => AgentCode::GENERIC,
+            (None, ProcessExit::Signal(_)) => AgentCode::GENERIC,
         };
         let succeeded = match action {
             Action::Monitor => self.is_healthy(code),
@@ -415,7 +415,7 @@ impl Runner {
         &self,
         action: Action,
         kill_reason: KillReason,
-        ended: Ended,
+        ended: ProcessExit,
         code: AgentCode,
         verdict: Option<StatusResult>,
     ) {
@@ -427,8 +427,10 @@ impl Runner {
                 self.agent.times.monitor.as_millis()
             ),
             (_, Some(verdict), _) => println!("{agent} {action}: {}", verdict.why),
-            (_, _, Ended::Signal(signal)) => println!("{agent} {action}: ended by signal {signal}"),
-            (_, _, Ended::Code(_)) => println!("{agent} {action}: {code}"),
+            (_, _, ProcessExit::Signal(signal)) => {
+                println!("{agent} {action}: ended by signal {signal}");
+            }
+            (_, _, ProcessExit::Code(_)) => println!("{agent} {action}: {code}"),
         }
     }
 }

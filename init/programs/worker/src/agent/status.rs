@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 
 use kodo_config::cluster::Provider;
 use kodo_node::io::AgentCode;
-use kodo_sys::process::Ended;
+use kodo_sys::process::ProcessExit;
 
 /// Exit code of a monitor: it does not run.
 const NOT_RUNNING: AgentCode = AgentCode(7);
@@ -23,7 +23,7 @@ pub(super) struct StatusResult {
 }
 
 /// Interprets a `status` action by its exit status and its standard output.
-pub(super) fn interpret(provider: &Provider, ended: Ended, output: &str) -> StatusResult {
+pub(super) fn interpret(provider: &Provider, ended: ProcessExit, output: &str) -> StatusResult {
     let (code, why) = match (provider, ended) {
         (Provider::ResourceD, _) if reports_running(output) => {
             (AgentCode::SUCCESS, "running".to_owned())
@@ -31,8 +31,10 @@ pub(super) fn interpret(provider: &Provider, ended: Ended, output: &str) -> Stat
         (Provider::ResourceD, _) => {
             (NOT_RUNNING, "it does not say \"running\" or \"OK\"".to_owned())
         }
-        (_, Ended::Signal(signal)) => (AgentCode::GENERIC, format!("ended by signal {signal}")),
-        (_, Ended::Code(code)) => {
+        (_, ProcessExit::Signal(signal)) => {
+            (AgentCode::GENERIC, format!("ended by signal {signal}"))
+        }
+        (_, ProcessExit::Code(code)) => {
             let (judged, words) = match code {
                 0 => (AgentCode::SUCCESS, "running"),
                 1 => (NOT_RUNNING, "dead, and its pid file is still there"),
@@ -73,12 +75,12 @@ mod tests {
 
     #[test]
     fn lsb_status_is_decided_by_exit_code() {
-        let judged = |code| interpret(&Provider::Lsb, Ended::Code(code), "x is running").code;
+        let judged = |code| interpret(&Provider::Lsb, ProcessExit::Code(code), "x is running").code;
         let codes = [0, 1, 2, 3, 4, 5, 150].map(judged);
         assert_eq!(codes.map(|code| code.0), [0, 7, 7, 7, 1, 1, 1]);
-        let killed = interpret(&Provider::Lsb, Ended::Signal(9), "");
+        let killed = interpret(&Provider::Lsb, ProcessExit::Signal(9), "");
         assert_eq!(killed.code, AgentCode::GENERIC);
-        let stopped = interpret(&Provider::Lsb, Ended::Code(3), "x is not running\n");
+        let stopped = interpret(&Provider::Lsb, ProcessExit::Code(3), "x is not running\n");
         assert_eq!(stopped.why, "not running (code 3): x is not running");
     }
 
@@ -100,7 +102,7 @@ mod tests {
             ("RUNNING", false),
             ("", false),
         ] {
-            for end in [Ended::Code(0), Ended::Code(3)] {
+            for end in [ProcessExit::Code(0), ProcessExit::Code(3)] {
                 let code = interpret(&Provider::ResourceD, end, output).code;
                 assert_eq!(code == AgentCode::SUCCESS, runs, "{output}");
             }

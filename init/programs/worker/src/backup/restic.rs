@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use kodo_settings::backup::{AUTHORITY, RESTIC};
 use kodo_sys::clock;
-use kodo_sys::poll::{Interest, Poller, Ready};
+use kodo_sys::poll::{EventBuffer, Interest, Poller};
 use serde_json::Value;
 
 use super::lease::{Lease, Request};
@@ -142,7 +142,7 @@ impl ResticCommand {
         for (key, lines) in (OUTPUT..).zip(pipes.iter().flatten()) {
             poller.add(&lines.pipe, key, Interest::Read)?;
         }
-        let mut ready = Ready::new();
+        let mut ready = EventBuffer::new();
         let mut errors = ErrorTracker::default();
         let mut checked_at = clock::boottime();
         while pipes.iter().any(Option::is_some) {

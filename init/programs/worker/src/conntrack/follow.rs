@@ -8,10 +8,10 @@ use kodo_processes::filter::FromConntrack;
 use kodo_settings::filter::{DATAGRAMS, FORWARDED, PORT};
 use kodo_sync::channel::Side;
 use kodo_sys::Result;
-use kodo_sys::conntrack::{Change, Entry, Table};
+use kodo_sys::conntrack::{Change, ConntrackSocket, Entry};
 
-use super::message::{Appended, Batch, Hello, Message};
-use super::{KEEPALIVE, Shared, TIMEOUT, Timers};
+use super::message::{Batch, Hello, Message, OptionalLastField};
+use super::{KEEPALIVE, ReplicationIntervals, SharedState, TIMEOUT};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
@@ -28,7 +28,7 @@ const TCP_MARGIN: Duration = Duration::from_secs(3 * 3600);
 
 /// Returns the timeout in seconds for the copy of an entry: that of the original, plus a margin. A
 /// long timeout does no harm, because the active node reports the end of each connection.
-fn lifetime(entry: &Entry, timers: Timers) -> u32 {
+fn lifetime(entry: &Entry, timers: ReplicationIntervals) -> u32 {
     let (own, margin) = if !entry.is_open_tcp() {
         (entry.timeout, 2 * timers.refresh)
     } else if entry.is_established() && entry.timeout <= UNACKNOWLEDGED_TIMEOUT {
@@ -42,7 +42,7 @@ fn lifetime(entry: &Entry, timers: Timers) -> u32 {
 
 /// Unpacks a batch for this node's kernel: extends each timeout, and marks each entry with `copy`,
 /// the bit of the current copy of the table.
-fn to_local_changes(batch: Batch, copy: u32, timers: Timers) -> Vec<Change> {
+fn to_local_changes(batch: Batch, copy: u32, timers: ReplicationIntervals) -> Vec<Change> {
     let mut changes = batch.into_changes();
     for entry in changes.iter_mut().filter_map(|(_, entry)| entry.as_mut()) {
         entry.mark = entry.mark & (FORWARDED | DATAGRAMS) | copy;
@@ -52,7 +52,7 @@ fn to_local_changes(batch: Batch, copy: u32, timers: Timers) -> Vec<Change> {
 }
 
 /// Follows `peer` for ever, and tries its next address after each error.
-pub(super) fn run(shared: &Shared, peer: &String, addresses: &[IpAddr]) {
+pub(super) fn run(shared: &SharedState, peer: &String, addresses: &[IpAddr]) {
     for address in addresses.iter().cycle() {
         // The status shows the lack of the table.
         let _ = follow(shared, peer, *address);
@@ -67,13 +67,14 @@ pub(super) fn run(shared: &Shared, peer: &String, addresses: &[IpAddr]) {
 /// Connects to `peer` at one of its addresses, and applies its messages to this kernel's table
 /// while this node is not active. Answers each message with whether the copy is complete. Returns
 /// only on an error.
-fn follow(shared: &Shared, peer: &String, address: IpAddr) -> Result<()> {
+fn follow(shared: &SharedState, peer: &String, address: IpAddr) -> Result<()> {
     let mut channel = shared.open_channel(
         &TcpStream::connect_timeout(&(address, PORT).into(), CONNECT_TIMEOUT)?,
         Side::Caller,
     )?;
-    channel.send(&Hello { node: shared.setup.node.clone(), is_current: Appended(true) })?;
-    let mut table = Table::open(TIMEOUT)?;
+    channel
+        .send(&Hello { node: shared.setup.node.clone(), is_current: OptionalLastField(true) })?;
+    let mut table = ConntrackSocket::open(TIMEOUT)?;
     let mut reported_at = Instant::now();
     // Whether all messages since the last `Begin` were applied, and whether one was an `End`.
     let mut is_sound = false;

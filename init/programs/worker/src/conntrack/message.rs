@@ -6,11 +6,11 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 /// A last field, which has its default value in a message of 0.3.0.
 #[derive(Debug, Serialize)]
-pub(super) struct Appended<T>(pub(super) T);
+pub(super) struct OptionalLastField<T>(pub(super) T);
 
-impl<'de, T: Deserialize<'de> + Default> Deserialize<'de> for Appended<T> {
+impl<'de, T: Deserialize<'de> + Default> Deserialize<'de> for OptionalLastField<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Ok(Appended(T::deserialize(deserializer).unwrap_or_default()))
+        Ok(OptionalLastField(T::deserialize(deserializer).unwrap_or_default()))
     }
 }
 
@@ -19,12 +19,12 @@ impl<'de, T: Deserialize<'de> + Default> Deserialize<'de> for Appended<T> {
 pub(super) struct Hello {
     pub(super) node: String,
     /// Whether it knows [`Message::Check`], and other protocols than TCP and UDP.
-    pub(super) is_current: Appended<bool>,
+    pub(super) is_current: OptionalLastField<bool>,
 }
 
 /// Connections, with their window scales.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Batch(Vec<Change>, Appended<Vec<Option<[u8; 2]>>>);
+pub(super) struct Batch(Vec<Change>, OptionalLastField<Vec<Option<[u8; 2]>>>);
 
 impl FromIterator<Change> for Batch {
     fn from_iter<T: IntoIterator<Item = (Tuple, Option<Entry>)>>(changes: T) -> Batch {
@@ -32,14 +32,14 @@ impl FromIterator<Change> for Batch {
         // `Entry` does not serialize its scales, so they are appended as a list of their own.
         let scales =
             changes.iter().map(|(_, entry)| entry.and_then(|entry| entry.scales)).collect();
-        Batch(changes, Appended(scales))
+        Batch(changes, OptionalLastField(scales))
     }
 }
 
 impl Batch {
     /// Returns the changes, with each entry's window scales put back into it.
     pub(super) fn into_changes(self) -> Vec<Change> {
-        let Batch(mut changes, Appended(scales)) = self;
+        let Batch(mut changes, OptionalLastField(scales)) = self;
         for ((_, entry), scales) in changes.iter_mut().zip(scales) {
             entry.iter_mut().for_each(|entry| entry.scales = scales);
         }

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use kodo_settings::filter::{DATAGRAMS, FORWARDED, PORT};
 use kodo_sync::channel::{Channel, Side};
 use kodo_sys::Result;
-use kodo_sys::conntrack::{Change, Changes, Entry, TCP, Table, Tuple, UDP};
+use kodo_sys::conntrack::{Change, ConntrackEvents, ConntrackSocket, Entry, TCP, Tuple, UDP};
 
-use super::message::{Appended, Hello, Message};
-use super::{Follower, KEEPALIVE, Shared, TIMEOUT};
+use super::message::{Hello, Message, OptionalLastField};
+use super::{Follower, KEEPALIVE, SharedState, TIMEOUT};
 
 /// How long changes are collected. A power loss breaks the connections of that time.
 const GATHER_TIME: Duration = Duration::from_millis(50);
@@ -24,7 +24,7 @@ const RECOPY_PAUSE: Duration = Duration::from_secs(5);
 
 /// Listens for followers in the background, and serves each in a thread of its own. Connections
 /// from other addresses than those of the peers are closed.
-pub(super) fn start(shared: &'static Shared) -> Result<()> {
+pub(super) fn start(shared: &'static SharedState) -> Result<()> {
     let any: [SocketAddr; 2] =
         [(Ipv6Addr::UNSPECIFIED, PORT).into(), (Ipv4Addr::UNSPECIFIED, PORT).into()];
     let listener = TcpListener::bind(&any[..])?;
@@ -48,7 +48,7 @@ pub(super) fn start(shared: &'static Shared) -> Result<()> {
 
 /// The connection to one follower, and what has been sent on it.
 struct TableSender {
-    shared: &'static Shared,
+    shared: &'static SharedState,
     number: u64,
     channel: Channel,
     /// Whether the follower runs a newer release than 0.3.0.
@@ -65,9 +65,9 @@ struct TableSender {
 /// Serves one follower until an error: replicates the table while this node is active, and sends
 /// `Idle` otherwise. `number` identifies the connection, which replaces any earlier one of the same
 /// node.
-fn serve(shared: &'static Shared, number: u64, stream: &TcpStream) -> Result<()> {
+fn serve(shared: &'static SharedState, number: u64, stream: &TcpStream) -> Result<()> {
     let mut channel = shared.open_channel(stream, Side::Server)?;
-    let Hello { node: name, is_current: Appended(is_current) } = channel.receive()?;
+    let Hello { node: name, is_current: OptionalLastField(is_current) } = channel.receive()?;
     shared.update_state(|state| {
         state.followers.retain(|_, follower| follower.name != name);
         state.followers.insert(number, Follower { name, ..Follower::default() });
@@ -115,7 +115,7 @@ impl TableSender {
 
     /// Fills the pending batch with the kernel's queued changes, and sends it. An empty batch is
     /// sent only for a flush, or as a keepalive. Returns whether the kernel's queue is now empty.
-    fn send_changes(&mut self, changes: &Changes) -> Result<bool> {
+    fn send_changes(&mut self, changes: &ConntrackEvents) -> Result<bool> {
         let flushes = self.shared.state().flushes;
         let mut left = 8 * BATCH;
         while left > 0
@@ -139,9 +139,9 @@ impl TableSender {
 
     /// Sends all entries whose mark has `bits` set. They fill half of each message, which leaves
     /// room for the changes that happen meanwhile.
-    fn send_table(&mut self, bits: u32, changes: &Changes) -> Result<()> {
+    fn send_table(&mut self, bits: u32, changes: &ConntrackEvents) -> Result<()> {
         let mut result = Ok(true);
-        Table::open(TIMEOUT)?.dump(bits, |(tuple, entry)| {
+        ConntrackSocket::open(TIMEOUT)?.dump(bits, |(tuple, entry)| {
             if result.is_ok() {
                 self.batch.insert(tuple, entry);
                 if self.batch.len() >= BATCH / 2 {
@@ -155,14 +155,14 @@ impl TableSender {
     /// Sends all entries whose mark has `bits` set, for the follower to check and renew. A follower
     /// of release 0.3.0 cannot check, and gets those that also have `DATAGRAMS` as ordinary
     /// changes.
-    fn check(&mut self, bits: u32, changes: &Changes) -> Result<()> {
+    fn check(&mut self, bits: u32, changes: &ConntrackEvents) -> Result<()> {
         if !self.is_current {
             return self.send_table(bits | DATAGRAMS, changes);
         }
         let mut part = Vec::new();
         let mut earlier = BTreeSet::new();
         let mut result = Ok(());
-        Table::open(TIMEOUT)?.dump(bits, |change| {
+        ConntrackSocket::open(TIMEOUT)?.dump(bits, |change| {
             if result.is_ok() {
                 part.push(change);
                 if part.len() >= BATCH / 2 {
@@ -183,7 +183,7 @@ impl TableSender {
         &mut self,
         mut part: Vec<Change>,
         earlier: &mut BTreeSet<Tuple>,
-        changes: &Changes,
+        changes: &ConntrackEvents,
     ) -> Result<()> {
         const ROUNDS: usize = 16;
         self.changed = Some(BTreeSet::new());
@@ -204,7 +204,7 @@ impl TableSender {
     /// the first of these that is due: copy the whole table, check all entries, check those that
     /// are not TCP, or send the latest changes.
     fn replicate(&mut self) -> Result<()> {
-        let changes = Changes::follow(
+        let changes = ConntrackEvents::follow(
             usize::try_from(kodo_sys::memory::total() / 64).unwrap_or(0).min(64 << 20),
         )?;
         let timers = self.shared.timers;

@@ -22,7 +22,8 @@ const SHORT_TIMEOUT: u32 = 2;
 /// Longer than a copy of such an entry would last by itself.
 const SILENCE: Duration = Duration::from_secs(6);
 /// As with a large table, TCP is not checked for a long time.
-const LARGE_TABLE_TIMERS: Timers = Timers { refresh: SECOND, check: TIMERS.recopy, ..TIMERS };
+const LARGE_TABLE_TIMERS: ReplicationIntervals =
+    ReplicationIntervals { refresh: SECOND, check: TIMERS.recopy, ..TIMERS };
 const SERVER: [u8; 4] = [198, 51, 100, 9];
 const VIP: &str = "192.168.0.33";
 const TABLES: &str = r#"
@@ -91,10 +92,10 @@ impl Topology {
     }
 
     /// Starts both processes. Returns the channels to them once the second gateway has the table.
-    fn replicate(&self, timers: Timers) -> [Link; 2] {
+    fn replicate(&self, timers: ReplicationIntervals) -> [Link; 2] {
         let mut links = [0, 1].map(|at| {
             let (own, theirs) = kodo_sys::seqpacket::pair().unwrap();
-            let setup = Replication {
+            let setup = ConntrackSettings {
                 node: at.to_string(),
                 group: String::new(),
                 peers: vec![((1 - at).to_string(), vec![[172, 16, 9, 2 - at].into()])],
@@ -122,7 +123,7 @@ impl Topology {
 
     fn entries(&self, gateway: usize) -> Vec<Change> {
         let mut all = Vec::new();
-        let mut table = self.gateways[gateway].enter(|| Table::open(TIMEOUT)).unwrap();
+        let mut table = self.gateways[gateway].enter(|| ConntrackSocket::open(TIMEOUT)).unwrap();
         table.dump(FORWARDED, |change| all.push(change)).unwrap();
         all
     }
@@ -237,10 +238,10 @@ fn flows_of_udp_ping_esp_and_gre_outlast_their_timeouts_and_a_failover() {
 #[ignore = "needs root and nftables"]
 fn check_reports_and_repairs_lost_entries_but_not_those_that_come_and_go() {
     let Some(site) = Topology::new() else { return };
-    site.gateways[1].enter(|| Table::open(TIMEOUT)?.add_spacers(100, DAY)).unwrap();
+    site.gateways[1].enter(|| ConntrackSocket::open(TIMEOUT)?.add_spacers(100, DAY)).unwrap();
     let open: Vec<_> = (0..300).map(|_| site.connect()).collect();
     let [_active, mut standby] =
-        site.replicate(Timers { check: SECOND / 10, ..LARGE_TABLE_TIMERS });
+        site.replicate(ReplicationIntervals { check: SECOND / 10, ..LARGE_TABLE_TIMERS });
     let is_over = Arc::new(AtomicBool::new(false));
     std::thread::scope(|scope| {
         scope.spawn(|| {
@@ -255,7 +256,7 @@ fn check_reports_and_repairs_lost_entries_but_not_those_that_come_and_go() {
         assert!(!is_over.swap(true, Relaxed), "a false alarm");
     });
     let lost: Vec<_> = site.entries(1).into_iter().map(|(tuple, _)| (tuple, None)).collect();
-    site.gateways[1].enter(|| Table::open(TIMEOUT)?.apply(&lost)).unwrap();
+    site.gateways[1].enter(|| ConntrackSocket::open(TIMEOUT)?.apply(&lost)).unwrap();
     await_table(&mut standby, false);
     await_table(&mut standby, true);
     site.route_through(2);

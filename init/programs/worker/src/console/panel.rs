@@ -6,7 +6,7 @@ use std::time::Duration;
 use kodo_api::Problem;
 use kodo_engine::surface::{Health, PathState};
 use kodo_node::status::{DiskStatus, GroupState, GroupStatus, NodeRole, NodeStatus, Status};
-use kodo_processes::console::{Link, Machine, PortState};
+use kodo_processes::console::{Link, MachineSummary, PortState};
 
 use super::printable;
 use super::wrap::wrap;
@@ -28,7 +28,7 @@ const MAX_CONCERNS: usize = 3;
 /// The text of the screen, drawn from its upper left corner.
 pub(super) fn render(
     status: &Status,
-    machine: &Machine,
+    machine: &MachineSummary,
     problems: &[Problem],
     recent: &[String],
     size: Option<(u16, u16)>,
@@ -52,7 +52,7 @@ pub(super) fn render(
 /// The cluster's health by the rules of `kodo status`, and the first reasons if it is degraded.
 /// `problems` come from the admin process, which knows more than PID 1, but lags behind and may not
 /// be running.
-fn health_lines(status: &Status, machine: &Machine, problems: &[Problem]) -> Vec<String> {
+fn health_lines(status: &Status, machine: &MachineSummary, problems: &[Problem]) -> Vec<String> {
     let mut judged = kodo_api::Status::from(status);
     judged.image.clone_from(&machine.image);
     kodo_api::judge(&mut judged, &machine.faults);
@@ -68,7 +68,7 @@ fn health_lines(status: &Status, machine: &Machine, problems: &[Problem]) -> Vec
 }
 
 /// The machine's NICs and addresses.
-fn network_lines(machine: &Machine) -> Vec<String> {
+fn network_lines(machine: &MachineSummary) -> Vec<String> {
     let port = |port: &PortState| {
         let link = match &port.link {
             Link::Present { mac, carrier: true } => format!("{mac}  {GREEN}up{RESET}"),
@@ -92,7 +92,7 @@ fn network_lines(machine: &Machine) -> Vec<String> {
 }
 
 /// The panel's lines above the log: this node, its network, its peers and the groups.
-fn summary_lines(status: &Status, machine: &Machine, problems: &[Problem]) -> Vec<String> {
+fn summary_lines(status: &Status, machine: &MachineSummary, problems: &[Problem]) -> Vec<String> {
     let mut lines = Vec::new();
     lines.push(format!(
         "{BOLD}kodo{RESET}  cluster {BOLD}{}{RESET}  node {BOLD}{}{RESET}  {}  up {}",

@@ -10,7 +10,7 @@ use kodo_processes::channel::Link;
 use kodo_processes::spawn::DEVICE;
 use kodo_processes::streams::CaptureTask;
 use kodo_sys::Result;
-use kodo_sys::capture::{Packet, Ring, Wanted};
+use kodo_sys::capture::{CaptureFilter, CaptureRing, Packet};
 
 use super::{POLL_INTERVAL, PROGRESS, PendingStream};
 
@@ -159,7 +159,7 @@ impl<W: Write> PcapngWriter<'_, W> {
 
     /// Writes the packets of the ring's next block, and then sleeps to stay below [`MAX_RATE`].
     /// Returns false if no block has arrived within `timeout`.
-    fn copy_block(&mut self, ring: &mut Ring, timeout: Duration) -> Result<bool> {
+    fn copy_block(&mut self, ring: &mut CaptureRing, timeout: Duration) -> Result<bool> {
         let before = self.bytes;
         let began = Instant::now();
         let has_read = ring.read(timeout, |packet| {
@@ -179,14 +179,14 @@ impl<W: Write> PcapngWriter<'_, W> {
 fn capture(socket: OwnedFd, task: &CaptureTask, stream: PendingStream) -> Result<()> {
     let CaptureTask { request, links, api_port, boot_range } = task;
     let links: Vec<_> = links.iter().map(|(_, index)| *index).collect();
-    let wanted = Wanted {
+    let wanted = CaptureFilter {
         links: &links,
         without_port: *api_port,
         without_hosts: boot_range.clone(),
         filter: &request.filter,
         snap_length: request.snap_length,
     };
-    let mut ring = match Ring::start(socket, &wanted) {
+    let mut ring = match CaptureRing::start(socket, &wanted) {
         Ok(ring) => ring,
         Err(error) => {
             return stream

@@ -13,7 +13,7 @@ use kodo_processes::channel::Link;
 use kodo_processes::streams::ConnectionsTask;
 use kodo_settings::filter::FORWARDED;
 use kodo_sys::Result;
-use kodo_sys::conntrack::{Entry, TCP, Table, Tuple};
+use kodo_sys::conntrack::{ConntrackSocket, Entry, TCP, Tuple};
 
 use super::{JsonLines, sockets};
 use crate::helpers::balancer::listing::ListedConnection;
@@ -168,12 +168,12 @@ impl ListWriter<'_> {
     /// Lists the kernel's tracked connections. If the task asks for it, also deletes those that it
     /// lists.
     fn write_flows(&mut self) -> Result<()> {
-        let mut deletions = Table::open(TIMEOUT)?;
+        let mut deletions = ConntrackSocket::open(TIMEOUT)?;
         // Spacers are dummy entries that let the kernel pause while it lists a large table, so that
         // no heartbeat is delayed. A node without a standby has none yet. Adding fails only while
         // the table is full.
         let _ = crate::conntrack::add_spacers();
-        Table::open(TIMEOUT)?.list(|found| {
+        ConntrackSocket::open(TIMEOUT)?.list(|found| {
             let is_selected = self.write_if_selected(
                 found.as_ref().map(|(tuple, entry)| flow_connection(*tuple, entry)),
             )?;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use kodo_api::{Attempt, NetTest};
 use kodo_processes::channel::Link;
-use kodo_sys::icmp::Echo;
+use kodo_sys::icmp::EchoSocket;
 use kodo_sys::{Result, tcp};
 
 use super::JsonLines;
@@ -95,7 +95,7 @@ fn run_test(test: &NetTest, lines: &mut JsonLines) -> Result<()> {
             )
         }
         NetTest::Ping { count, size, .. } => (1..=count).try_for_each(|sequence| {
-            let echo = Echo::open(address, source);
+            let echo = EchoSocket::open(address, source);
             let began = Instant::now();
             let result = echo.and_then(|echo| {
                 echo.ping(sequence, size.into(), TIMEOUT).and_then(|()| echo.source().map(Some))

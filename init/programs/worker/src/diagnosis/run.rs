@@ -17,7 +17,7 @@ use kodo_processes::channel::{Link, memory};
 use kodo_processes::streams::{RunTask, StreamReply};
 use kodo_processes::svc::{RunEvent, RunOrder};
 use kodo_sealed::run::{self, Event, LARGEST, Request};
-use kodo_sys::poll::{Interest, Poller, Ready};
+use kodo_sys::poll::{EventBuffer, Interest, Poller};
 use kodo_sys::{Result, machine, seqpacket};
 
 use super::{PROGRESS, PendingStream, StreamWriter};
@@ -39,18 +39,19 @@ pub(crate) fn keys(cluster: &Cluster, _: &Node) -> Option<Vec<Key>> {
 
 pub(crate) fn run(mut pid1: Link) -> Result<()> {
     let (keys, _) = pid1.expect()?;
-    let server = Server { keys, pid1: Mutex::new(pid1.try_clone()?), sessions: Mutex::default() };
+    let server =
+        RunServer { keys, pid1: Mutex::new(pid1.try_clone()?), sessions: Mutex::default() };
     super::serve(pid1, 3 * SESSIONS, |task, stream| server.serve(task, stream))
 }
 
-struct Server {
+struct RunServer {
     keys: Vec<Key>,
     pid1: Mutex<Link>,
     /// The open sessions, keyed by the serial number that each expects in its next request.
-    sessions: Mutex<BTreeMap<u64, Arc<Session>>>,
+    sessions: Mutex<BTreeMap<u64, Arc<RunSession>>>,
 }
 
-struct Session {
+struct RunSession {
     key: Key,
     /// The serial number of the next event, and the stream.
     events: Mutex<(u64, BufWriter<StreamWriter>)>,
@@ -70,7 +71,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Server {
+impl RunServer {
     /// Unseals one request, and either opens a session or applies the request to its session.
     fn serve(&self, RunTask { operator }: &RunTask, mut stream: PendingStream) -> Result<()> {
         let sealed = memory::content(
@@ -123,7 +124,7 @@ impl Server {
         let (ours, theirs) = seqpacket::pair()?;
         let svc = Link::new(ours);
         let first_request = u64::from_le_bytes(machine::random()?);
-        let session = Arc::new(Session {
+        let session = Arc::new(RunSession {
             key: key.clone(),
             events: Mutex::new((first_event, stream.accept()?)),
             svc: Mutex::new(SvcChannel {
@@ -141,7 +142,7 @@ impl Server {
     }
 }
 
-impl Session {
+impl RunSession {
     fn send(&self, event: &Event) -> Result<()> {
         let (serial, stream) = &mut *lock(&self.events);
         stream.write_all(
@@ -164,7 +165,7 @@ impl Session {
     /// Sends events until the command has ended and its output is complete.
     fn relay(&self, mut svc: Link) -> Result<()> {
         let poller = Poller::new()?;
-        let mut ready = Ready::new();
+        let mut ready = EventBuffer::new();
         let began = Instant::now();
         poller.add(&svc, SVC, Interest::Read)?;
         let mut pipes = BTreeMap::<u64, File>::new();

@@ -126,7 +126,8 @@ fn capture_has_the_chosen_ports_in_both_directions_and_never_the_api() {
     let tagged = [&[0xff; 12][..], &[0x81, 0, 0, 7, 0x88, 0xb5], &[0; 100]].concat();
     let index = host.run("ip -o link show lan", "").split(':').next().unwrap().parse().unwrap();
     host.enter(|| {
-        kodo_sys::packet::PacketSocket::open(index, kodo_sys::filter::Traffic::Arp)?.send(&tagged)
+        kodo_sys::packet::PacketSocket::open(index, kodo_sys::filter::FrameClass::Arp)?
+            .send(&tagged)
     })
     .unwrap();
     let fields = "-Y tcp||udp||vlan -T fields -E separator=, -e frame.interface_name -e frame.packet_flags_direction -e tcp.flags.syn -e vlan.id";

@@ -22,22 +22,22 @@ use std::time::Duration;
 
 use kodo_api::Reason;
 use kodo_engine::surface::Level;
-use kodo_node::fact::{Class, EventKind};
-use kodo_node::io::Unserved;
+use kodo_node::fact::{EventKind, LogClass};
+use kodo_node::io::UnservedCounts;
 use kodo_node::status::Name;
-use kodo_processes::balancer::{BalancerSetup, FromBalancer, Situation, ToBalancer};
+use kodo_processes::balancer::{BalancerSetup, ClusterState, FromBalancer, ToBalancer};
 use kodo_processes::channel::{Incoming, Link};
 use kodo_processes::checker::{Checked, Target, target, targets};
 use kodo_settings::balancer::Balancer;
 use kodo_sys::ipvs::Ipvs;
-use kodo_sys::poll::{Interest, Poller, Ready};
+use kodo_sys::poll::{EventBuffer, Interest, Poller};
 use kodo_sys::{Result, clock};
 
 use self::flush::Flush;
 use self::peers::{Peers, SILENCE};
 use self::relay::Relay;
-use self::rules::{Health, Rules};
-use self::transfer::Transfer;
+use self::rules::{Health, IpvsRules};
+use self::transfer::TableTransfer;
 
 /// Limit for an answer of the kernel.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -59,12 +59,12 @@ fn seconds(time: Duration) -> u32 {
 
 /// Whether the table's entries for `service` belong to this balancer, by its VIP or its firewall
 /// mark.
-fn owns(balancer: &Balancer, service: table::Service) -> bool {
+fn owns(balancer: &Balancer, service: table::SharedAttributes) -> bool {
     balancer.address == service.address || balancer.mark() == Some(service.mark)
 }
 
 pub(crate) fn run(mut pid1: Link) -> Result<()> {
-    let mut situation = Situation::default();
+    let mut situation = ClusterState::default();
     let setup = loop {
         match pid1.receive()? {
             Some((ToBalancer::Cluster(known), _)) => situation = known,
@@ -75,7 +75,7 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
     kernel::load(&setup.balancers)?;
     let poller = Poller::new()?;
     let mut ipvs = Ipvs::open(TIMEOUT)?;
-    let (rules, health) = Rules::adopt(&mut ipvs, &setup.balancers)?;
+    let (rules, health) = IpvsRules::adopt(&mut ipvs, &setup.balancers)?;
     // A takeover may have happened while no helper ran.
     kernel::adopt_unknown(true)?;
     let id = setup.cluster.to_le_bytes()[0].max(1);
@@ -116,18 +116,18 @@ struct Helper {
     /// The channels on which the connections process asks for pages of the table.
     lists: Vec<Link>,
     /// The admin process, and the report that it has.
-    admin: Option<(Link, kodo_processes::admin::Balancing)>,
+    admin: Option<(Link, kodo_processes::admin::BalancerStates)>,
     poller: Poller,
     ipvs: Ipvs,
     setup: BalancerSetup,
-    situation: Situation,
+    situation: ClusterState,
     targets: BTreeSet<Target>,
     health: Health,
     /// The servers whose newest check contradicts their health.
     contradicted: BTreeSet<Target>,
     /// What PID 1 knows of each group's servers.
-    reported: Option<Vec<(Name, Unserved)>>,
-    rules: Rules,
+    reported: Option<Vec<(Name, UnservedCounts)>>,
+    rules: IpvsRules,
     /// Why the kernel does not have the rules.
     failure: Option<String>,
     peers: Peers,
@@ -153,7 +153,7 @@ impl Helper {
     /// Ends only with PID 1. Other errors are logged, and what failed is tried again.
     fn serve(&mut self) -> Result<()> {
         self.poller.add(&self.pid1, KEY_PID1, Interest::Read)?;
-        let mut ready = Ready::new();
+        let mut ready = EventBuffer::new();
         let mut due = Duration::ZERO;
         let mut logged = String::new();
         self.update_rules()?;
@@ -182,7 +182,7 @@ impl Helper {
             if let Err(error) = self.run_turn(now, request, is_tick) {
                 let text = format!("balancer helper: {error}; it goes on");
                 if std::mem::replace(&mut logged, text.clone()) != text {
-                    self.log(Class::alert(EventKind::InternalError, "balancer"), text)?;
+                    self.log(LogClass::alert(EventKind::InternalError, "balancer"), text)?;
                 }
             }
         }
@@ -276,7 +276,7 @@ impl Helper {
         }
         // A transfer starts only when the table has all connections of the kernel.
         if relay.transfer.is_none() && relay.listing.is_none() {
-            relay.transfer = self.peers.pending_requests(now).next().map(Transfer::new);
+            relay.transfer = self.peers.pending_requests(now).next().map(TableTransfer::new);
         }
         let is_active_here = |balancer: &&Balancer| self.situation.groups.contains(&balancer.group);
         let selected = |service| {
@@ -333,7 +333,7 @@ impl Helper {
         Ok(())
     }
 
-    fn log(&mut self, class: Class, text: String) -> Result<()> {
+    fn log(&mut self, class: LogClass, text: String) -> Result<()> {
         self.pid1.send(&FromBalancer::Log(class, text))
     }
 
@@ -436,11 +436,11 @@ impl Helper {
             let server = format!("balancer {name}: server {}", checked.0);
             lines.push(match verdict {
                 Ok(()) => (
-                    Class::new(Level::Info, EventKind::ServerUp, name),
+                    LogClass::new(Level::Info, EventKind::ServerUp, name),
                     format!("{server} is up again"),
                 ),
                 Err(why) => (
-                    Class::new(Level::Warn, EventKind::ServerDown, name),
+                    LogClass::new(Level::Warn, EventKind::ServerDown, name),
                     format!("{server} is down, and gets no clients: {why}"),
                 ),
             });

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use kodo_api::Peering;
-use kodo_node::io::Preference;
+use kodo_node::io::RoutePreference;
 use kodo_processes::bgp::{FromBgp, Sessions, ToBgp};
 use kodo_processes::channel::{Incoming, Link};
 use kodo_settings::bgp::Speaker;
@@ -30,7 +30,7 @@ fn established_peers(peerings: &[Peering]) -> Vec<IpAddr> {
 struct Helper {
     /// The settings of the active file.
     speaker: Option<Speaker>,
-    routes: Vec<(IpAddr, Preference)>,
+    routes: Vec<(IpAddr, RoutePreference)>,
     trial: Option<Trial>,
     /// The routers whose sessions have yet to return after a trial.
     returning: Vec<IpAddr>,
@@ -71,7 +71,7 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
 
 impl Helper {
     /// Sets the settings and routes for BIRD. New settings end a trial.
-    fn set_routes(&mut self, speaker: Speaker, routes: Vec<(IpAddr, Preference)>) {
+    fn set_routes(&mut self, speaker: Speaker, routes: Vec<(IpAddr, RoutePreference)>) {
         self.trial.take_if(|_| self.speaker.as_ref() != Some(&speaker));
         self.speaker = Some(speaker);
         self.routes = routes;

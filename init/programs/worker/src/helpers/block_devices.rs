@@ -10,10 +10,10 @@ use kodo_sealed::slot::{Label, PARAMETER};
 use kodo_sys::Result;
 use kodo_sys::disk::Disk;
 use kodo_sys::netlink::Events;
-use kodo_sys::poll::{Interest, Poller, Ready};
+use kodo_sys::poll::{EventBuffer, Interest, Poller};
 use serde::de::DeserializeOwned;
 
-use super::module_index::{Kind, ModuleIndex};
+use super::module_index::{DeviceClass, ModuleIndex};
 use super::uevent::Uevent;
 use super::{children, replace};
 
@@ -31,7 +31,7 @@ const KEY_DISKS: u64 = 1;
 pub(super) enum DiskEvent<T> {
     /// A request of PID 1, with the descriptor that is attached.
     Request(T, Option<OwnedFd>),
-    Changed(Change),
+    Changed(DiskChange),
 }
 
 /// Watches the kernel's events about disks, loads their drivers, and receives PID 1's requests.
@@ -45,7 +45,7 @@ pub(super) struct DiskWatcher {
 
 /// A change of the disks.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Change {
+pub(super) enum DiskChange {
     /// There may be a new disk or partition.
     Added,
     Gone(String),
@@ -72,7 +72,7 @@ impl DiskWatcher {
         &mut self,
         pid1: &mut Link,
     ) -> Result<Option<DiskEvent<T>>> {
-        let mut ready = Ready::new();
+        let mut ready = EventBuffer::new();
         loop {
             if let Some(change) = self.poll_change() {
                 return Ok(Some(DiskEvent::Changed(change)));
@@ -105,7 +105,7 @@ impl DiskWatcher {
     }
 
     /// The next change, if there is any.
-    fn poll_change(&mut self) -> Option<Change> {
+    fn poll_change(&mut self) -> Option<DiskChange> {
         let mut buffer = [0; 8192];
         loop {
             let len = match self.uevents.receive(&mut buffer) {
@@ -114,7 +114,7 @@ impl DiskWatcher {
                 // Some events were lost: scan the present state instead.
                 Err(_) => {
                     self.load_all_drivers();
-                    return Some(Change::Added);
+                    return Some(DiskChange::Added);
                 }
             };
             let Some(event) = Uevent::parse(&buffer[..len]) else {
@@ -125,8 +125,8 @@ impl DiskWatcher {
                 self.load(&modules);
             }
             match (event.subsystem, event.added, event.name) {
-                ("block", true, _) => return Some(Change::Added),
-                ("block", false, Some(name)) => return Some(Change::Gone(name.to_owned())),
+                ("block", true, _) => return Some(DiskChange::Added),
+                ("block", false, Some(name)) => return Some(DiskChange::Gone(name.to_owned())),
                 _ => {}
             }
         }
@@ -135,7 +135,7 @@ impl DiskWatcher {
     /// Loads the disk drivers among these modules. The dev helper loads all others.
     fn load(&mut self, modules: &[String]) {
         for module in modules {
-            if self.index.kind(module) == Kind::Disk
+            if self.index.kind(module) == DeviceClass::Disk
                 && let Err(error) = self.index.load_with_dependencies(module)
             {
                 let text = format!("cannot load disk driver {module}: {error}");

@@ -26,7 +26,7 @@ use std::time::Duration;
 use kodo_processes::channel::{Incoming, Link};
 use kodo_processes::dev::{FromDev, LineSetup, Nic, ToDev};
 use kodo_sys::netlink::Events;
-use kodo_sys::poll::{Interest, Poller, Ready};
+use kodo_sys::poll::{EventBuffer, Interest, Poller};
 use kodo_sys::{AsFd, Result, clock, time_of_day};
 
 use self::button::Buttons;
@@ -34,7 +34,7 @@ use self::checkup::HealthMonitor;
 use self::devices::Device;
 use self::watchdog::WatchdogSearch;
 use super::children;
-use super::module_index::{Kind, ModuleIndex};
+use super::module_index::{DeviceClass, ModuleIndex};
 use super::uevent::Uevent;
 use crate::enrolled;
 
@@ -120,7 +120,7 @@ impl Helper {
             self.report_error(&why)?;
         }
         self.scan_all_devices()?;
-        let mut ready = Ready::new();
+        let mut ready = EventBuffer::new();
         loop {
             let timeout = match (self.work.is_empty(), self.search.as_ref()) {
                 (false, _) => Some(Duration::ZERO),
@@ -243,13 +243,13 @@ impl Helper {
     /// were queued before.
     fn queue_module(&mut self, module: &str) {
         // The disk helper loads these, because finding a disk may hang.
-        let disk = self.index.kind(module) == Kind::Disk;
+        let disk = self.index.kind(module) == DeviceClass::Disk;
         if disk || !self.index.has(module) || !self.wanted.insert(module.to_owned()) {
             return;
         }
         let kind = self.index.kind(module);
         if let Some(postponed) = &mut self.postponed
-            && kind == Kind::Watchdog
+            && kind == DeviceClass::Watchdog
             && self.index.watchdog.as_deref() != Some(module)
         {
             postponed.push(module.to_owned());
@@ -266,7 +266,7 @@ impl Helper {
         let Some(module) = self.work.pop_front() else {
             return self.report_settled();
         };
-        let is_watchdog = |module: &String| self.index.kind(module) == Kind::Watchdog;
+        let is_watchdog = |module: &String| self.index.kind(module) == DeviceClass::Watchdog;
         if self.has_watchdog && is_watchdog(&module) && !self.work.iter().all(is_watchdog) {
             // One watchdog is enough at first. The firmware may have started the others; their
             // drivers stop or feed them.

@@ -27,7 +27,7 @@ use std::time::Duration;
 
 use kodo_api::{Applied, Install, Storage};
 use kodo_engine::Key;
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_processes::channel::Link;
 use kodo_processes::channel::memory::content;
 use kodo_processes::files::{DISK_TIMEOUT, FromFiles, Report, ToFiles};
@@ -37,9 +37,9 @@ use kodo_sys::disk::Disk;
 use kodo_sys::seqpacket::Channel;
 use kodo_sys::{Result, clock};
 
-use self::offer::Offer;
+use self::offer::OfferedChange;
 use self::persistence::Persistence;
-use self::site::Site;
+use self::site::InstalledFiles;
 use self::store::Store;
 use crate::helpers::files::change_set::ChangeSet;
 use crate::helpers::files::plan::Plan;
@@ -50,7 +50,7 @@ const MAX_PLAN: usize = 4 * kodo_sealed::LARGEST;
 const TICK: Duration = Duration::from_millis(500);
 
 /// What the helper uses of the machine.
-pub(crate) struct Host {
+pub(crate) struct HostResources {
     /// The parent directory of the services' roots.
     roots: PathBuf,
     /// The listings of the image.
@@ -69,7 +69,7 @@ pub(crate) struct Host {
 pub(crate) fn run(pid1: Link) -> Result<()> {
     // If this fails, only a root with very many files is refused later.
     let _ = kodo_sys::mount::allow_many_links();
-    let host = Host {
+    let host = HostResources {
         roots: "/srv".into(),
         listings: DIRECTORY.into(),
         work: "/var/lib/kodo".into(),
@@ -95,12 +95,12 @@ enum Event {
 
 struct Helper {
     pid1: Link,
-    host: Host,
+    host: HostResources,
     store: Store,
     persistence: Persistence,
     /// The sites, keyed by the name of their root's directory.
-    sites: BTreeMap<String, Site>,
-    offer: Option<Offer>,
+    sites: BTreeMap<String, InstalledFiles>,
+    offer: Option<OfferedChange>,
     active: Option<ChangeSet>,
     /// The serial number of the active change.
     serial: u64,
@@ -121,7 +121,7 @@ struct Helper {
     reported: Report,
 }
 
-fn serve(pid1: Link, host: Host) -> Result<()> {
+fn serve(pid1: Link, host: HostResources) -> Result<()> {
     // The bounded queue keeps the persistence thread from reading the whole partition into memory.
     let (events, queue) = mpsc::sync_channel(2);
     let mut requests = Link::new(Channel::from_fd(pid1.as_fd().try_clone_to_owned()?));
@@ -135,7 +135,7 @@ fn serve(pid1: Link, host: Host) -> Result<()> {
     let store = Store::new(host.work.join("store"))?;
     let mut helper = Helper {
         persistence: Persistence::start(store.directory().to_owned(), host.open, events)?,
-        sites: Site::all_saved(&host.work),
+        sites: InstalledFiles::all_saved(&host.work),
         pid1,
         host,
         store,
@@ -185,7 +185,7 @@ impl Helper {
                 self.loading = false;
                 if let Err(error) = result {
                     self.log(
-                        Class::WARN,
+                        LogClass::WARN,
                         format!("reading files from the state partition: {error}"),
                     );
                 }
@@ -216,7 +216,8 @@ impl Helper {
                 }
                 self.withdraw_offer();
                 self.offers += 1;
-                self.offer = Some(Offer::new(update, opened.err().map(|error| error.to_string())));
+                self.offer =
+                    Some(OfferedChange::new(update, opened.err().map(|error| error.to_string())));
             }
             ToFiles::Activate { serial, stored_on } => {
                 let (update, opened) = self.decode_plan(memory)?;
@@ -251,7 +252,7 @@ impl Helper {
             }
             ToFiles::Settled(used) => {
                 if let Err(error) = self.remove_versions(&used) {
-                    self.log(Class::WARN, format!("removing an unused root: {error}"));
+                    self.log(LogClass::WARN, format!("removing an unused root: {error}"));
                 }
                 self.collect_garbage();
             }
@@ -276,7 +277,7 @@ impl Helper {
         )?)?;
         let opened = plan.services.iter().try_for_each(|delivery| {
             if !self.sites.contains_key(&delivery.service) {
-                let site = Site::of_image(&self.host, delivery, &mut self.store)?;
+                let site = InstalledFiles::of_image(&self.host, delivery, &mut self.store)?;
                 self.sites.insert(delivery.service.clone(), site);
             }
             Ok(())
@@ -416,7 +417,7 @@ impl Helper {
                 let _ = site.save();
                 let count = listing.entries.len();
                 self.log(
-                    Class::INFO,
+                    LogClass::INFO,
                     format!("service {service}: new files installed ({count} in all)"),
                 );
             }
@@ -453,17 +454,17 @@ impl Helper {
             .copied()
             .collect();
         if let Err(error) = self.store.retain(&used) {
-            self.log(Class::WARN, format!("removing unused files: {error}"));
+            self.log(LogClass::WARN, format!("removing unused files: {error}"));
         }
     }
 
     fn install_failed(&mut self, why: String) {
-        self.log(Class::WARN, format!("the applied files are not installed: {why}"));
+        self.log(LogClass::WARN, format!("the applied files are not installed: {why}"));
         self.applied.install = Install::Failed;
         self.applied.install_error = why;
     }
 
-    fn log(&mut self, class: Class, text: String) {
+    fn log(&mut self, class: LogClass, text: String) {
         // This fails only if PID 1 is gone, which the next report notices.
         let _ = self.pid1.send(&FromFiles::Log(class, text));
     }

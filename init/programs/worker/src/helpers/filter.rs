@@ -13,7 +13,7 @@ use kodo_generators::nftables::{Counts, hook, script, script_with_counts, trial}
 use kodo_processes::admin::{DroppedPacket, FromNode};
 use kodo_processes::channel::{Incoming, Link, memory};
 use kodo_processes::filter::{FromFilter, ToFilter};
-use kodo_processes::sizes::Sizes;
+use kodo_processes::sizes::MachineLimits;
 use kodo_settings::filter::{MODULES, Rule, Ruleset, Translations};
 use kodo_sys::{Result, nflog};
 
@@ -43,7 +43,7 @@ fn nft(options: &str, script: &str) -> std::result::Result<(), String> {
 /// Loads the filter's kernel modules, and sets the size and sysctls of connection tracking.
 fn prepare_kernel() -> Result<()> {
     let mut index = ModuleIndex::of_this_kernel();
-    let entries = Sizes::of_this_machine().conntrack_entries();
+    let entries = MachineLimits::of_this_machine().conntrack_entries();
     index.set_parameters("nf_conntrack", format!("hashsize={}", entries / 4));
     for module in MODULES {
         index.load_with_dependencies(module)?;
@@ -80,7 +80,7 @@ struct Helper {
     rules: Vec<FilterRule>,
     /// The names of their counters.
     counters: Vec<String>,
-    drops: Option<nflog::Group>,
+    drops: Option<nflog::NflogGroup>,
     /// Those in force. `None` before the first rules.
     translations: Option<Translations>,
     /// The admin process, and the report that it has.
@@ -149,7 +149,7 @@ impl Helper {
                 self.counters = nftables::counters(&rules);
                 // Until the filter is open, no line of the cluster file is to blame for a drop.
                 if is_open && self.drops.is_none() {
-                    self.drops = nflog::Group::bind(nftables::LOG_GROUP, TICK).ok();
+                    self.drops = nflog::NflogGroup::bind(nftables::LOG_GROUP, TICK).ok();
                 }
                 self.summary =
                     FilterSummary { file: kodo_api::hash(file), ..FilterSummary::default() };

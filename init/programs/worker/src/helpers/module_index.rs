@@ -14,7 +14,7 @@ use super::children;
 
 /// The kind of device that a module drives, in the order of loading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Kind {
+pub(crate) enum DeviceClass {
     Watchdog,
     Network,
     Other,
@@ -130,12 +130,12 @@ impl ModuleIndex {
     }
 
     /// The kind of a module, by its directory in the kernel.
-    pub(crate) fn kind(&self, module: &str) -> Kind {
+    pub(crate) fn kind(&self, module: &str) -> DeviceClass {
         match self.files.get(module) {
-            Some(path) if path.contains("/watchdog/") => Kind::Watchdog,
-            Some(path) if path.contains("/net/") => Kind::Network,
-            Some(path) if DISKS.iter().any(|place| path.contains(place)) => Kind::Disk,
-            _ => Kind::Other,
+            Some(path) if path.contains("/watchdog/") => DeviceClass::Watchdog,
+            Some(path) if path.contains("/net/") => DeviceClass::Network,
+            Some(path) if DISKS.iter().any(|place| path.contains(place)) => DeviceClass::Disk,
+            _ => DeviceClass::Other,
         }
     }
 
@@ -301,7 +301,13 @@ mod tests {
         assert!(index.has("i6300esb") && !index.has("af_packet"));
         assert_eq!(
             ["i6300esb", "virtio_net", "button", "sd_mod", "uas"].map(|module| index.kind(module)),
-            [Kind::Watchdog, Kind::Network, Kind::Other, Kind::Disk, Kind::Disk]
+            [
+                DeviceClass::Watchdog,
+                DeviceClass::Network,
+                DeviceClass::Other,
+                DeviceClass::Disk,
+                DeviceClass::Disk
+            ]
         );
     }
 

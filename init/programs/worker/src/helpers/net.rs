@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kodo_node::io::{ActError, Port};
-use kodo_sys::netlink::Route;
+use kodo_sys::netlink::RouteSocket;
 use kodo_sys::{AsFd, Result, ethtool, link};
 
 use self::gate::Gates;
@@ -27,7 +27,7 @@ use self::gate::Gates;
 pub(crate) use self::ip::host_prefix;
 use self::vips::BoundVips;
 use kodo_processes::channel::{Incoming, Link};
-use kodo_processes::net::{FromNet, Lease, Part, PortSetup, ToNet, WireSetup};
+use kodo_processes::net::{DhcpLease, FailedSetupStep, FromNet, PortSetup, ToNet, WireSetup};
 
 /// Limit for an answer of the kernel, which comes at once or after RTNL is free. PID 1 gives up
 /// earlier.
@@ -68,11 +68,11 @@ pub(crate) fn run(pid1: Link) -> Result<()> {
 
 struct Helper {
     pid1: Link,
-    route: Route,
+    route: RouteSocket,
     gates: Gates,
     bound: BoundVips,
     /// The ports that were set up: the index of each, and its lease.
-    ports: BTreeMap<Port, (u32, PortSetup, Option<Lease>)>,
+    ports: BTreeMap<Port, (u32, PortSetup, Option<DhcpLease>)>,
     /// The NICs in use, by interface index: the setup, and the number of attempts to restore the
     /// configured speed.
     nics: BTreeMap<u32, (WireSetup, u8)>,
@@ -82,7 +82,7 @@ struct Helper {
 impl Helper {
     fn new(pid1: Link) -> Result<Helper> {
         let (gates, bound, ports, nics, sysctls) = Default::default();
-        Ok(Helper { pid1, route: Route::open(TIMEOUT)?, gates, bound, ports, nics, sysctls })
+        Ok(Helper { pid1, route: RouteSocket::open(TIMEOUT)?, gates, bound, ports, nics, sysctls })
     }
 
     fn handle_request(&mut self, request: ToNet) -> Result<()> {
@@ -112,7 +112,7 @@ impl Helper {
             ToNet::Sysctls(wanted) => {
                 let refused = sysctls.apply(&wanted);
                 if !refused.is_empty() {
-                    pid1.send(&FromNet::Unusable(Part::Sysctls, refused.join("; ")))?;
+                    pid1.send(&FromNet::Unusable(FailedSetupStep::Sysctls, refused.join("; ")))?;
                 }
             }
             ToNet::Bind(token, vip, index, addresses) => {
@@ -124,7 +124,7 @@ impl Helper {
                 if let Some((index, setup, known)) = ports.get_mut(&port) {
                     let old = std::mem::replace(known, lease);
                     if let Err(error) = port::replace_lease(route, *index, setup, old, lease) {
-                        pid1.send(&FromNet::Unusable(Part::Lease, error.to_string()))?;
+                        pid1.send(&FromNet::Unusable(FailedSetupStep::Lease, error.to_string()))?;
                     }
                 }
             }
@@ -153,7 +153,9 @@ impl Helper {
         let name = match wire::link(&mut self.route, &link::of(index)) {
             Ok(nic) => nic.name,
             Err(error) => {
-                return self.pid1.send(&FromNet::Unusable(Part::Nic(index), error.to_string()));
+                return self
+                    .pid1
+                    .send(&FromNet::Unusable(FailedSetupStep::Nic(index), error.to_string()));
             }
         };
         if let Err(error) = queues::set_sizes(&name, wire.rings) {
@@ -166,7 +168,7 @@ impl Helper {
             refused = link_settings::apply(&name, &wire.link);
         }
         if !refused.is_empty() {
-            self.pid1.send(&FromNet::Unusable(Part::Link(name), refused.join("; ")))?;
+            self.pid1.send(&FromNet::Unusable(FailedSetupStep::Link(name), refused.join("; ")))?;
         }
         self.nics.insert(index, (wire, 0));
         self.apply_packet_steering(index)
@@ -181,7 +183,7 @@ impl Helper {
             return Ok(());
         };
         if let Some(why) = link_settings::restore_speed(&nic.name, &wire.link, tries) {
-            self.pid1.send(&FromNet::Unusable(Part::Link(nic.name.clone()), why))?;
+            self.pid1.send(&FromNet::Unusable(FailedSetupStep::Link(nic.name.clone()), why))?;
         }
         let turn = wire.ports.first().map_or(0, |port| port.port.0.into());
         self.pid1
@@ -196,7 +198,9 @@ impl Helper {
             // It has joined a bond whose ports exist.
             Ok(None) => return Ok(()),
             Err(error) => {
-                return self.pid1.send(&FromNet::Unusable(Part::Nic(nic), error.to_string()));
+                return self
+                    .pid1
+                    .send(&FromNet::Unusable(FailedSetupStep::Nic(nic), error.to_string()));
             }
         };
         // The untagged port sets the link up, and the VLANs need that.
@@ -204,8 +208,10 @@ impl Helper {
             wire.ports.iter().partition(|port| port.vlan.is_none());
         for setup in untagged.into_iter().chain(tagged) {
             if let Err(error) = self.set_up_port(lower, setup) {
-                self.pid1
-                    .send(&FromNet::Unusable(Part::Port(setup.name.clone()), error.to_string()))?;
+                self.pid1.send(&FromNet::Unusable(
+                    FailedSetupStep::Port(setup.name.clone()),
+                    error.to_string(),
+                ))?;
             }
         }
         Ok(())

@@ -15,21 +15,21 @@ use std::time::Duration;
 
 use kodo_api::AcmeCertificate;
 use kodo_engine::surface::Level;
-use kodo_node::fact::{Class, EventKind};
-use kodo_node::io::Unserved;
+use kodo_node::fact::{EventKind, LogClass};
+use kodo_node::io::UnservedCounts;
 use kodo_node::status::name;
 use kodo_processes::admin::FromNode;
 use kodo_processes::channel::{Incoming, Link, memory};
 use kodo_processes::proxy::{
-    DesiredState, Facts, FromProxy, Instance, STATE, Situation, ToAcme, ToProxy,
+    DesiredState, FromProxy, Instance, OrderPreconditions, ProxyNodeState, STATE, ToAcme, ToProxy,
 };
 use kodo_settings::haproxy::LOCAL;
-use kodo_sys::poll::{Interest, Poller, Ready};
+use kodo_sys::poll::{EventBuffer, Interest, Poller};
 use kodo_sys::seqpacket::Channel;
 use kodo_sys::{Result, clock};
 
 use self::local::{LocalFiles, ReloadProgress};
-use self::servers::Master;
+use self::servers::MasterSocket;
 use self::store::Store;
 
 /// The interval at which a pending reload or disk operation is checked.
@@ -44,7 +44,7 @@ const KEY_ACME: u64 = 1;
 struct AcmeProcess {
     channel: Channel,
     revision: u64,
-    last_sent: Facts,
+    last_sent: OrderPreconditions,
 }
 
 impl AcmeProcess {
@@ -69,12 +69,12 @@ struct Helper {
     instances: Vec<Instance>,
     locals: BTreeMap<String, LocalFiles>,
     /// Nothing is written before this is known: it has the drains.
-    situation: Option<Situation>,
+    situation: Option<ProxyNodeState>,
     desired: DesiredState,
     store: Store,
     /// The state of each group's servers, and what PID 1 knows of it.
-    unserved: BTreeMap<String, Unserved>,
-    reported: Option<BTreeMap<String, Unserved>>,
+    unserved: BTreeMap<String, UnservedCounts>,
+    reported: Option<BTreeMap<String, UnservedCounts>>,
     trouble: Option<String>,
     acme: Option<AcmeProcess>,
     /// The admin process, and the report that it has.
@@ -83,7 +83,7 @@ struct Helper {
 
 pub(crate) fn run(mut pid1: Link) -> Result<()> {
     let poller = Poller::new()?;
-    let mut ready = Ready::new();
+    let mut ready = EventBuffer::new();
     let mut helper = Helper::default();
     poller.add(&pid1, KEY_PID1, Interest::Read)?;
     helper.desired = std::fs::read(DESIRED)
@@ -125,11 +125,16 @@ impl Helper {
     fn poll_servers(&mut self) -> Option<Duration> {
         let situation = self.situation.as_ref()?;
         let follow = |instance: &Instance| {
-            let master = Master::of(&instance.service);
+            let master = MasterSocket::of(&instance.service);
             let local = self.locals.entry(instance.service.clone()).or_default();
             local.chosen.extend(master.iter().flat_map(|master| master.chosen(instance)).flatten());
-            let unknown =
-                || instance.compared.values().copied().fold(Unserved::default(), Unserved::and);
+            let unknown = || {
+                instance
+                    .compared
+                    .values()
+                    .copied()
+                    .fold(UnservedCounts::default(), UnservedCounts::and)
+            };
             match master.as_ref().map_or(Ok(unknown()), |master| master.unserved(instance)) {
                 Ok(unserved) => _ = self.unserved.insert(instance.group.clone(), unserved),
                 // The master reloads, perhaps to undo the change that has cost a route its servers.
@@ -181,7 +186,7 @@ impl Helper {
                 self.acme = attached.map(|descriptor| AcmeProcess {
                     channel: Channel::from_fd(descriptor),
                     revision: 0,
-                    last_sent: Facts::default(),
+                    last_sent: OrderPreconditions::default(),
                 });
                 if let Some(acme) = &self.acme {
                     poller.add(&acme.channel, KEY_ACME, Interest::Read)?;
@@ -209,13 +214,13 @@ impl Helper {
                     new.proxy,
                     kodo_api::expiry(days)
                 );
-                pid1.send(&FromProxy::Log(Class::INFO, text))?;
+                pid1.send(&FromProxy::Log(LogClass::INFO, text))?;
             }
             let is_new_problem = new.problem.is_some()
                 && new.problem.as_ref() != old.and_then(|old| old.problem.as_ref());
             if let Some(text) = new.concern().filter(|_| is_new_problem) {
                 let level = if new.is_critical(now) { Level::Alert } else { Level::Warn };
-                let class = Class::new(level, EventKind::CertificateExpiry, &new.proxy);
+                let class = LogClass::new(level, EventKind::CertificateExpiry, &new.proxy);
                 pid1.send(&FromProxy::Log(class, format!("{text:.200}")))?;
             }
         }
@@ -226,9 +231,9 @@ impl Helper {
         Ok(())
     }
 
-    /// Brings the state partition, each HAProxy's local files and the acme process's [`Facts`] up
-    /// to date, as far as possible without waiting. Returns false if something is pending, so that
-    /// another call is needed soon.
+    /// Brings the state partition, each HAProxy's local files and the acme process's
+    /// [`OrderPreconditions`] up to date, as far as possible without waiting. Returns false if
+    /// something is pending, so that another call is needed soon.
     fn advance(&mut self, pid1: &mut Link) -> Result<bool> {
         let Some(situation) = &self.situation else { return Ok(true) };
         let now = clock::boottime();
@@ -281,7 +286,7 @@ impl Helper {
         }
         self.trouble.clone_from(&trouble);
         let Some(acme) = &mut self.acme else { return Ok(is_loaded) };
-        let facts = Facts {
+        let facts = OrderPreconditions {
             groups: if is_read { situation.groups.clone() } else { Vec::new() },
             peers: situation.peers.clone(),
             fulfilled: if waits { acme.last_sent.fulfilled } else { acme.revision },

@@ -19,7 +19,7 @@ use kodo_sealed::slot::{SEALED_PART, Uploads};
 use kodo_sys::{Result, clock};
 
 use self::disk::{BootDisk, NAMES};
-use super::block_devices::{Change, DiskEvent, DiskWatcher, find};
+use super::block_devices::{DiskChange, DiskEvent, DiskWatcher, find};
 use crate::Outcome;
 
 const SETTINGS: &str = "kodo-boot";
@@ -35,8 +35,8 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
     while let Some(next) = storage.next(&mut helper.pid1)? {
         match next {
             DiskEvent::Request(asked, memory) => helper.handle_request(asked, memory)?,
-            DiskEvent::Changed(Change::Added) => helper.find_disk()?,
-            DiskEvent::Changed(Change::Gone(device)) => helper.handle_removal(&device)?,
+            DiskEvent::Changed(DiskChange::Added) => helper.find_disk()?,
+            DiskEvent::Changed(DiskChange::Gone(device)) => helper.handle_removal(&device)?,
         }
     }
     Ok(())

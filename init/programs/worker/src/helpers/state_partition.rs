@@ -28,8 +28,8 @@ use kodo_processes::disk::{FromDisk, ToDisk};
 use kodo_sys::Result;
 use kodo_sys::disk::{Disk, PAGE, Page};
 
-use self::record::Record;
-use super::block_devices::{Change, DiskEvent, DiskWatcher, Partition, find};
+use self::record::RecordPosition;
+use super::block_devices::{DiskChange, DiskEvent, DiskWatcher, Partition, find};
 
 const _: () = assert!(SLOT == 2 * PAGE, "a slot has two pages");
 
@@ -62,8 +62,8 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
                 }
             }
             DiskEvent::Request(ToDisk::Find(_), _) => {}
-            DiskEvent::Changed(Change::Added) => helper.open_partition()?,
-            DiskEvent::Changed(Change::Gone(name)) => {
+            DiskEvent::Changed(DiskChange::Added) => helper.open_partition()?,
+            DiskEvent::Changed(DiskChange::Gone(name)) => {
                 if helper.open.take_if(|(device, _)| *device == name).is_some() {
                     helper.pid1.send(&FromDisk::Gone)?;
                     helper.open_partition()?;
@@ -163,7 +163,7 @@ fn write(disk: &Disk, serial: u64, table: &[u8]) -> Result<()> {
 
 /// The stored change, in memory for another process.
 fn stored_change(disk: &Disk) -> Result<Option<OwnedFd>> {
-    Record::newest(disk)?.map(|record| share(&record.update(disk)?)).transpose()
+    RecordPosition::newest(disk)?.map(|record| share(&record.update(disk)?)).transpose()
 }
 
 #[cfg(test)]
@@ -193,7 +193,7 @@ mod tests {
             let standby: Vec<bool> = node.status().nodes.iter().map(|node| node.standby).collect();
             assert_eq!(standby, [true, false], "{}", release.commit);
 
-            if let Some(record) = Record::newest(&disk).unwrap() {
+            if let Some(record) = RecordPosition::newest(&disk).unwrap() {
                 let update = ChangeSet::kept(record.update(&disk).unwrap(), &cluster.keys, image);
                 assert_eq!(update.unwrap().bundle.text, CLUSTER.replace(CHANGE.0, CHANGE.1));
                 found.push(format!("change of {}", release.commit));

@@ -21,10 +21,10 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_node::io::{Token, VolumeId};
 use kodo_processes::channel::Link;
-use kodo_processes::storage::{FromStorage, Question, Reply, StorageSetup, ToStorage};
+use kodo_processes::storage::{FromStorage, Reply, StorageSetup, ToStorage, VolumeQuery};
 use kodo_processes::volume::VolumeSetup;
 use kodo_settings::disks::Refusal;
 use kodo_sys::{Result, seqpacket};
@@ -44,7 +44,7 @@ type Outcome<T = ()> = std::result::Result<T, Refusal>;
 struct Helper {
     setup: StorageSetup,
     pid1: Mutex<Link>,
-    survey: Mutex<survey::Survey>,
+    survey: Mutex<survey::DiskSurvey>,
     /// Notified when the survey changes, or should be repeated.
     changed: Condvar,
     commands: Mutex<commands::Commands>,
@@ -113,12 +113,12 @@ impl Helper {
         let _ = lock(&self.pid1).send_with(message, attached);
     }
 
-    fn log(&self, class: Class, text: String) {
+    fn log(&self, class: LogClass, text: String) {
         self.send(&FromStorage::Log(class, text), None);
     }
 
     /// Sends the volume helper a question about a volume, and waits for the reply.
-    fn ask_volume(&self, volume: VolumeId, question: Question) -> Reply {
+    fn ask_volume(&self, volume: VolumeId, question: VolumeQuery) -> Reply {
         let (ours, theirs) = seqpacket::pair()?;
         self.send(&FromStorage::Ask(volume, question), Some(theirs.as_fd()));
         drop(theirs);

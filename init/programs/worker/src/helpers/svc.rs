@@ -29,13 +29,13 @@ use std::sync::mpsc::Sender;
 use std::time::Duration;
 
 use kodo_api::Reason;
-use kodo_node::fact::{Class, EventKind};
+use kodo_node::fact::{EventKind, LogClass};
 use kodo_node::io::{ActError, Action, Exit, ProbeError, ServiceId, Token};
 use kodo_processes::Process;
 use kodo_processes::channel::{Incoming, Link};
 use kodo_processes::svc::{APPLICATION_WEIGHT, FromSvc, ServiceSetup, ToSvc};
-use kodo_sys::poll::{Interest, Poller, Ready};
-use kodo_sys::process::{self, Ended};
+use kodo_sys::poll::{EventBuffer, Interest, Poller};
+use kodo_sys::process::{self, ProcessExit};
 use kodo_sys::ready::Listener;
 use kodo_sys::signal::{Signal, SignalFd};
 use kodo_sys::{AsFd, Result};
@@ -89,7 +89,7 @@ struct Helper {
     services: Vec<Service>,
     children: [OwnChild; Process::ALL.len()],
     full_directories: FullDirectories,
-    runs: runs::Runs,
+    runs: runs::OperatorCommands,
     jobs: jobs::Jobs,
     observers: Observers,
     examiner: Option<Sender<Task>>,
@@ -112,7 +112,7 @@ impl Helper {
             services: Vec::new(),
             children: Process::ALL.map(OwnChild::new),
             full_directories: FullDirectories::default(),
-            runs: runs::Runs::default(),
+            runs: runs::OperatorCommands::default(),
             jobs: jobs::Jobs::default(),
             observers: Observers::default(),
             examiner: None,
@@ -121,7 +121,7 @@ impl Helper {
     }
 
     fn serve(&mut self) -> Result<()> {
-        let mut ready = Ready::new();
+        let mut ready = EventBuffer::new();
         loop {
             let now = kodo_sys::clock::boottime();
             let kills = self.services.iter().filter_map(|service| service.killed);
@@ -373,7 +373,7 @@ impl Helper {
                     if service.setup.weight == APPLICATION_WEIGHT {
                         let text =
                             format!("service {} may use {}", service.setup.name, service.share);
-                        self.pid1.send(&FromSvc::Log(Class::INFO, text))?;
+                        self.pid1.send(&FromSvc::Log(LogClass::INFO, text))?;
                     }
                     let id = u64::from(id.0);
                     let output = service.output.pipe.as_ref().map(AsFd::as_fd);
@@ -509,7 +509,8 @@ impl Helper {
         // Its last output is reported before its end.
         (0..output::DRAIN).try_for_each(|_| self.relay_output(position))?;
         if let Some(text) = self.services[position].take_oom_message() {
-            let class = Class::alert(EventKind::OutOfMemory, &self.services[position].setup.name);
+            let class =
+                LogClass::alert(EventKind::OutOfMemory, &self.services[position].setup.name);
             self.pid1.send(&FromSvc::Log(class, text))?;
         }
         self.pid1.send(&FromSvc::LastOutput(self.observers.last.clone()))?;
@@ -552,8 +553,8 @@ impl Helper {
             } else if let Some(child) = self.children.iter_mut().find(|child| child.is_main(pid)) {
                 let which = child.handle_exit();
                 let why = match ended {
-                    Ended::Code(code) => format!("exit status {code}"),
-                    Ended::Signal(signal) => format!("signal {signal}"),
+                    ProcessExit::Code(code) => format!("exit status {code}"),
+                    ProcessExit::Signal(signal) => format!("signal {signal}"),
                 };
                 self.pid1.send(&FromSvc::ChildEnded(which, why))?;
             } else {
@@ -630,7 +631,7 @@ impl Helper {
         };
         for line in output.tail().iter().filter(|_| why.is_some()) {
             self.pid1.send(&FromSvc::Log(
-                Class::WARN,
+                LogClass::WARN,
                 format!("last output of {}: {line}", setup.name),
             ))?;
         }

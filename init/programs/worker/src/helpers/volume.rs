@@ -2,7 +2,7 @@
 //!
 //! It sets each volume up, mounts it on the node that the engine chooses, and reports its state
 //! here. Everything may hang for as long as a disk does. So each volume has a thread of its own,
-//! which carries out its [`Task`]s one after the other. Each kind has a module: [`mirror`],
+//! which carries out its [`VolumeTask`]s one after the other. Each kind has a module: [`mirror`],
 //! [`shared`] and [`synced`]. A second thread serves exports, imports and backups: [`archive`].
 
 mod archive;
@@ -33,20 +33,20 @@ use std::thread;
 use std::time::Duration;
 
 use kodo_api::VolumeAction;
-use kodo_engine::surface::Reason;
-use kodo_node::fact::{Class, EventKind};
+use kodo_engine::surface::ActionReason;
+use kodo_node::fact::{EventKind, LogClass};
 use kodo_node::io::{ActError, Action, ReplicaState, ReplicaStatus, Token, VolumeFacts, VolumeId};
 use kodo_settings::disks::Refusal;
 use kodo_settings::volume::FileSystem;
 use kodo_sys::Result;
 use kodo_sys::seqpacket::Channel;
 
-use self::archive::Archives;
+use self::archive::ArchiveHandle;
 
 pub(crate) use self::archive::child::run as archive_child;
 pub(super) use self::disk::has_replica;
 pub(super) use self::format::is_blank;
-use self::mapping::Mapping;
+use self::mapping::DeviceMapping;
 use self::mirror::Mirror;
 pub(crate) use self::mirror::question::{KERNEL, ask};
 use self::repair::Repair;
@@ -54,8 +54,10 @@ pub(crate) use self::synced::child as sync_child;
 use super::block_devices::{DiskEvent, DiskWatcher};
 use super::tools;
 use kodo_processes::channel::{DATAGRAM, Link};
-use kodo_processes::storage::{Question, Reply};
-use kodo_processes::volume::{FromVolume, Secrets, Situation, StoreSetup, ToVolume, VolumeSetup};
+use kodo_processes::storage::{Reply, VolumeQuery};
+use kodo_processes::volume::{
+    FromVolume, Secrets, StoreSetup, ToVolume, VolumeGroupState, VolumeSetup,
+};
 
 /// Volumes are mounted below this directory. It is a mount point, which services leave behind with
 /// everything below it.
@@ -64,14 +66,14 @@ pub(crate) const MOUNTED: &str = "/run/volume";
 const FAILED: ActError = ActError::Errno(5);
 
 /// A command for the thread of a volume.
-enum Task {
+enum VolumeTask {
     /// Partitions came or went.
     DisksChanged,
-    Mount(Token, Reason),
+    Mount(Token, ActionReason),
     Unmount(Token),
     Operator(Token, VolumeAction),
     /// A question of the storage helper.
-    Ask(Question, ReplyChannel),
+    Ask(VolumeQuery, ReplyChannel),
 }
 
 /// The channel on which the storage helper waits for a reply.
@@ -88,7 +90,7 @@ impl ReplyChannel {
 
 /// The thread of a volume.
 struct VolumeThread {
-    tasks: Sender<Task>,
+    tasks: Sender<VolumeTask>,
     mirror: Option<Arc<Mirror>>,
     volume: Volume,
 }
@@ -99,7 +101,7 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
     };
     let mut storage = DiskWatcher::new(&pid1)?;
     let channel = Channel::from_fd(pid1.as_fd().try_clone_to_owned()?);
-    let node = Arc::new(Node { channel, secrets: Mutex::new(secrets) });
+    let node = Arc::new(SharedContext { channel, secrets: Mutex::new(secrets) });
     std::fs::create_dir_all(tools::LOCKS)?;
     file_system::prepare()?;
     if setups.iter().flatten().any(|setup| !matches!(setup.store, StoreSetup::Synced(_))) {
@@ -114,7 +116,7 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
         .map(|(setup, id)| Some(VolumeThread::start(id, setup?, &node, &mut storage)))
         .collect();
     for trouble in storage.errors.drain(..) {
-        node.report(&FromVolume::Log(Class::alert(EventKind::DiskError, ""), trouble));
+        node.report(&FromVolume::Log(LogClass::alert(EventKind::DiskError, ""), trouble));
     }
     mirror::question::listen(
         workers.iter().flatten().filter_map(|worker| worker.mirror.clone()).collect(),
@@ -124,22 +126,22 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
     while let Some(next) = storage.next(&mut pid1)? {
         let DiskEvent::Request(request, attached) = next else {
             for worker in workers.iter().flatten() {
-                worker.submit(Task::DisksChanged);
+                worker.submit(VolumeTask::DisksChanged);
             }
             continue;
         };
         match request {
             ToVolume::Act(token, Action::Mount(id, why))
-                if submit_to(id, Task::Mount(token, why)) => {}
+                if submit_to(id, VolumeTask::Mount(token, why)) => {}
             ToVolume::Act(token, Action::Unmount(id)) => {
                 // A volume that is never used here is not mounted.
-                if !submit_to(id, Task::Unmount(token)) {
+                if !submit_to(id, VolumeTask::Unmount(token)) {
                     node.report(&FromVolume::Done(token, Ok(())));
                 }
             }
             ToVolume::Act(token, _) => node.report(&FromVolume::Done(token, Err(ActError::Absent))),
             ToVolume::OperatorCommand(token, id, action) => {
-                submit_to(id, Task::Operator(token, action));
+                submit_to(id, VolumeTask::Operator(token, action));
             }
             ToVolume::GoAlone(id, question) => {
                 if let Some(mirror) = worker(id).and_then(|worker| worker.mirror.as_ref()) {
@@ -158,7 +160,7 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
             }
             ToVolume::Ask(id, question) => {
                 if let Some(channel) = attached {
-                    submit_to(id, Task::Ask(question, ReplyChannel(channel.into())));
+                    submit_to(id, VolumeTask::Ask(question, ReplyChannel(channel.into())));
                 }
             }
             ToVolume::Situation(id, situation) => {
@@ -178,11 +180,11 @@ impl VolumeThread {
     fn start(
         id: VolumeId,
         setup: VolumeSetup,
-        node: &Arc<Node>,
+        node: &Arc<SharedContext>,
         storage: &mut DiskWatcher,
     ) -> VolumeThread {
         let (tasks, received) = channel();
-        let (archives, events) = Archives::new();
+        let (archives, events) = ArchiveHandle::new();
         let volume = Volume {
             id,
             file_system: setup
@@ -195,7 +197,7 @@ impl VolumeThread {
             owners: setup.owners,
             node: Arc::clone(node),
             archives,
-            mapping: Mapping::of(id),
+            mapping: DeviceMapping::of(id),
             holds: Arc::default(),
             wanted: Arc::default(),
             situation: Arc::default(),
@@ -231,19 +233,19 @@ impl VolumeThread {
     }
 
     /// Queues a task for the volume's thread. Returns false if that thread has ended.
-    fn submit(&self, task: Task) -> bool {
-        if let Task::Mount(..) | Task::Unmount(_) = task {
-            self.volume.wanted.store(matches!(task, Task::Mount(..)), Ordering::Relaxed);
+    fn submit(&self, task: VolumeTask) -> bool {
+        if let VolumeTask::Mount(..) | VolumeTask::Unmount(_) = task {
+            self.volume.wanted.store(matches!(task, VolumeTask::Mount(..)), Ordering::Relaxed);
         }
         // The volume's thread is busy with that repair.
-        if let Task::Ask(Question::RepairProgress(line), asker) = task {
+        if let VolumeTask::Ask(VolumeQuery::RepairProgress(line), asker) = task {
             asker.reply(|| Ok(self.volume.repair.progress(line)));
             return true;
         }
         match (&task, &self.mirror) {
-            (Task::Unmount(_), Some(mirror)) => mirror.interrupt(),
+            (VolumeTask::Unmount(_), Some(mirror)) => mirror.interrupt(),
             // The volume's thread may wait for the answer that this order gives.
-            (Task::Operator(token, VolumeAction::Vouch), Some(mirror))
+            (VolumeTask::Operator(token, VolumeAction::Vouch), Some(mirror))
                 if mirror.vouch_while_asking(*token) =>
             {
                 return true;
@@ -255,13 +257,13 @@ impl VolumeThread {
 }
 
 /// The connection to PID 1 and the secrets, which all threads share.
-struct Node {
+struct SharedContext {
     /// The way to PID 1.
     channel: Channel,
     secrets: Mutex<Secrets>,
 }
 
-impl Node {
+impl SharedContext {
     fn secrets(&self) -> MutexGuard<'_, Secrets> {
         self.secrets.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -291,18 +293,18 @@ struct Volume {
     start_timeout: Duration,
     durable: Vec<String>,
     owners: Vec<(String, (u32, u32))>,
-    node: Arc<Node>,
-    archives: Archives,
-    mapping: Mapping,
+    node: Arc<SharedContext>,
+    archives: ArchiveHandle,
+    mapping: DeviceMapping,
     holds: hold::Holds,
     /// The newest command was to mount, not to unmount.
     wanted: Arc<AtomicBool>,
-    situation: Arc<Mutex<Situation>>,
+    situation: Arc<Mutex<VolumeGroupState>>,
     repair: Repair,
 }
 
 impl Volume {
-    fn situation(&self) -> MutexGuard<'_, Situation> {
+    fn situation(&self) -> MutexGuard<'_, VolumeGroupState> {
         self.situation.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -333,12 +335,12 @@ impl Volume {
         )
     }
 
-    fn log(&self, class: Class, text: &str) {
+    fn log(&self, class: LogClass, text: &str) {
         self.node.report(&FromVolume::Log(class, format!("volume {}: {text}", self.name)));
     }
 
     fn alert(&self, text: &str) {
-        self.log(Class::alert(EventKind::VolumeError, &self.name), text);
+        self.log(LogClass::alert(EventKind::VolumeError, &self.name), text);
     }
 
     /// Answers a command to mount or unmount.

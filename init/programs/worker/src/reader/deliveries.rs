@@ -2,7 +2,7 @@
 
 use kodo_config::cluster::{Member, ProbeKind, Provider, Service};
 use kodo_config::{Change, ChangeCost, Cluster, Place};
-use kodo_node::config::Target;
+use kodo_node::config::ResourceTarget;
 use kodo_node::io::ServiceId;
 use kodo_processes::plan::RuntimeSettings;
 use kodo_processes::svc::{CheckSetup, ServiceSetup};
@@ -10,9 +10,9 @@ use kodo_sealed::files::{Digests, Listing};
 use kodo_sealed::manifest::AnyChangeSet;
 
 use super::NodeState;
-use super::history::Deploys;
+use super::history::ActiveDeploys;
 use super::versions::Versions;
-use crate::helpers::files::plan::Delivery;
+use crate::helpers::files::plan::ServiceContent;
 use crate::setup::Starts;
 
 /// A change, and the configuration that the reader has derived from it.
@@ -27,12 +27,12 @@ pub(super) struct NextConfiguration<'a> {
     pub(super) duties: &'a RuntimeSettings,
     pub(super) starts: &'a Starts,
     pub(super) versions: &'a Versions,
-    pub(super) deploys: &'a Deploys,
+    pub(super) deploys: &'a ActiveDeploys,
 }
 
 impl NextConfiguration<'_> {
     /// One delivery for each service that has something to install or to try.
-    pub(super) fn deliveries(&self) -> Result<Vec<Delivery>, String> {
+    pub(super) fn deliveries(&self) -> Result<Vec<ServiceContent>, String> {
         let mut all = Vec::new();
         for id in (0..).map(ServiceId).take(self.duties.services.len()) {
             let Some(mut version) = self.duties.version(id) else { continue };
@@ -72,7 +72,7 @@ impl NextConfiguration<'_> {
                 || has_key(None)
                 || has_key(Some("reload_signal"));
             version.config = self.config.supervisor.services.get(usize::from(id.0)).cloned();
-            all.push(Delivery {
+            all.push(ServiceContent {
                 service: name.clone(),
                 id,
                 group: self
@@ -128,7 +128,7 @@ impl NextConfiguration<'_> {
         let groups =
             kodo_engine::staging::parting(&old.engine, &self.config.engine).into_iter().flatten();
         let mut members = groups.flat_map(|group| &old.engine.groups[group.index()].members);
-        members.any(|member| old.resources[member.index()] == Target::Service(id))
+        members.any(|member| old.resources[member.index()] == ResourceTarget::Service(id))
     }
 
     /// The directory of a service before and after the change.

@@ -10,7 +10,7 @@ use kodo_api::ServiceVersion;
 use kodo_config::Change;
 use kodo_engine::Key;
 use kodo_sealed::files::{LARGEST, Listing};
-use kodo_sealed::history::{History, Record, Version, describe};
+use kodo_sealed::history::{History, ServiceHistory, Version, describe};
 use kodo_sealed::manifest::{AnyChangeSet, Manifest};
 use kodo_sealed::root::Root;
 use serde::{Deserialize, Serialize};
@@ -23,19 +23,19 @@ const MAX_OLDER_DIGESTS: usize = 12;
 
 /// What the next change needs to know of the active one.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Deploys {
+pub(crate) struct ActiveDeploys {
     /// The key of the active change, which identifies the command that has made it.
     pub(super) key: Option<Key>,
     listings: BTreeMap<String, Listing>,
     /// Without the listings of previous versions, which its encoding leaves out.
-    records: BTreeMap<String, Record>,
+    records: BTreeMap<String, ServiceHistory>,
     previous_listings: BTreeMap<String, Listing>,
 }
 
-impl Deploys {
+impl ActiveDeploys {
     /// The state of an image with these `files`.
-    pub(crate) fn of_image(listings: BTreeMap<String, Listing>) -> Deploys {
-        Deploys { listings, ..Deploys::default() }
+    pub(crate) fn of_image(listings: BTreeMap<String, Listing>) -> ActiveDeploys {
+        ActiveDeploys { listings, ..ActiveDeploys::default() }
     }
 
     fn history(&self) -> History {
@@ -55,18 +55,18 @@ impl Deploys {
     }
 
     /// The state with this `update`, which has its final history.
-    fn after(known: &NodeState, update: &AnyChangeSet) -> Deploys {
+    fn after(known: &NodeState, update: &AnyChangeSet) -> ActiveDeploys {
         let AnyChangeSet::Listed(manifest) = update else {
             let mut listings = known.running.deploys.listings.clone();
             for (service, listing) in &mut listings {
                 *listing = update.listing(service).unwrap_or_else(|| listing.clone());
             }
-            return Deploys::of_image(listings);
+            return ActiveDeploys::of_image(listings);
         };
-        let previous = |(service, record): (&String, &Record)| {
+        let previous = |(service, record): (&String, &ServiceHistory)| {
             Some((service.clone(), record.previous.as_ref()?.listing.clone()?))
         };
-        Deploys {
+        ActiveDeploys {
             key: Some(manifest.key.clone()),
             listings: manifest.listings.clone(),
             records: manifest.history.services.clone(),
@@ -81,8 +81,10 @@ impl Deploys {
         versions: &Versions,
         changes: &[Change],
         began_at: u64,
-    ) -> Deploys {
-        let AnyChangeSet::Listed(manifest) = update else { return Deploys::after(known, update) };
+    ) -> ActiveDeploys {
+        let AnyChangeSet::Listed(manifest) = update else {
+            return ActiveDeploys::after(known, update);
+        };
         let NodeState { image, running, by, .. } = known;
         let mut history = running.deploys.history();
         if !changes.is_empty() {
@@ -126,7 +128,7 @@ impl Deploys {
             history.services.values_mut().for_each(|record| record.previous = None);
         }
         manifest.history = history;
-        Deploys::after(known, update)
+        ActiveDeploys::after(known, update)
     }
 
     /// Corrects the history of a kept change for the services whose deployed root the image
@@ -135,7 +137,7 @@ impl Deploys {
         known: &NodeState,
         update: &mut AnyChangeSet,
         versions: &Versions,
-    ) -> Deploys {
+    ) -> ActiveDeploys {
         if let AnyChangeSet::Listed(manifest) = update {
             for (service, record) in &mut manifest.history.services {
                 let original = known.image.versions.root(service);
@@ -149,7 +151,7 @@ impl Deploys {
                 }
             }
         }
-        Deploys::after(known, update)
+        ActiveDeploys::after(known, update)
     }
 
     /// The version of each service of the `image`.

@@ -43,7 +43,7 @@ fn running(text: &str, keys: &str) -> RunningConfiguration {
         config: cluster.node("node1").unwrap(),
         starts: crate::setup::Starts::new(),
         versions: Versions::default(),
-        deploys: Deploys::default(),
+        deploys: ActiveDeploys::default(),
         certificates: Default::default(),
     }
 }
@@ -72,7 +72,7 @@ fn read_changed(change: (&str, &str), old: &str, new: &str) -> Outcome<ParsedCha
     assert!(FILE.contains(change.0));
     let (bundle, next) = parse_with_keys(&FILE.replace(change.0, change.1), new);
     let sealed = bundle.seal(&next.keys[0], &[known.active.file], [1; 12]);
-    read(&known, sealed.unwrap(), Source::Operator)
+    read(&known, sealed.unwrap(), ChangeSource::Operator)
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn added_service_gets_a_setup_and_keeps_its_slot_when_removed() {
     let (bundle, old) = parse_with_keys(&FILE, "old");
     let sealed = bundle.seal(&old.keys[0], &[made.config.engine.file_hash], [2; 12]).unwrap();
     let known = node1(running(&FILE, "old"), next_running);
-    let made = read(&known, sealed, Source::Operator).unwrap().read;
+    let made = read(&known, sealed, ChangeSource::Operator).unwrap().read;
     assert_eq!(made.duties.services.len(), 2);
     assert_eq!(made.duties.services[1], None);
     assert_eq!(made.duties.probe.services[1], None);
@@ -158,7 +158,7 @@ fn invalid_cluster_file_is_refused_with_its_errors() {
     bytes[at.unwrap() + name.len() - 2] = b'1';
     let bundle = Bundle::from_bytes(&bytes).unwrap();
     let sealed = bundle.seal(key, &[known.active.file], [1; 12]).unwrap();
-    let why = read(&known, sealed, Source::Operator).unwrap_err().to_string();
+    let why = read(&known, sealed, ChangeSource::Operator).unwrap_err().to_string();
     assert!(why.starts_with("cluster file:"), "{why}");
     assert!(why.contains("error"), "{why}");
 }
@@ -180,7 +180,7 @@ fn long_texts_are_cut_at_character_boundaries() {
 }
 
 /// The parts that are sent besides the answer.
-fn parts_of(known: &NodeState, made: &ParsedChange) -> Vec<(Part, Vec<u8>)> {
+fn parts_of(known: &NodeState, made: &ParsedChange) -> Vec<(ExtraResult, Vec<u8>)> {
     let mut all = Vec::new();
     let mut send = |part, bytes| {
         all.push((part, bytes));
@@ -197,23 +197,24 @@ fn stored_change_opens_only_on_nodes_of_the_same_image() {
     let before = node1(image(), running(&FILE, "new+old"));
     let (bundle, next) = parse_with_keys(&port("81"), "new+old");
     let sealed = bundle.clone().seal(&next.keys[0], &[before.active.file], [1; 12]);
-    let made = read(&before, sealed.unwrap(), Source::Operator).unwrap();
+    let made = read(&before, sealed.unwrap(), ChangeSource::Operator).unwrap();
     let parts = parts_of(&before, &made);
-    let [(Part::Nodes, kept)] = &parts[..] else {
+    let [(ExtraResult::Nodes, kept)] = &parts[..] else {
         panic!("{} parts", parts.len());
     };
 
     let known = node1(image(), image());
-    let again = read(&known, kept.clone(), Source::Peer).unwrap();
+    let again = read(&known, kept.clone(), ChangeSource::Peer).unwrap();
     assert_eq!(again.read.config, made.read.config);
     assert_eq!(again.read.active, made.read.active);
     assert_eq!(again.next_running.bundle, bundle);
-    let as_an_operators = read(&known, kept.clone(), Source::Operator).unwrap_err().to_string();
+    let as_an_operators =
+        read(&known, kept.clone(), ChangeSource::Operator).unwrap_err().to_string();
     assert!(as_an_operators.contains("is not a cluster file"), "{as_an_operators}");
     // An image of another file is newer than a change for the old image.
     for other in [running(&port("82"), "old"), running(&port("81"), "new")] {
         let known = node1(other, image());
-        let why = read(&known, kept.clone(), Source::Peer).unwrap_err().to_string();
+        let why = read(&known, kept.clone(), ChangeSource::Peer).unwrap_err().to_string();
         assert!(why.contains("another image"), "{why}");
     }
     // A recorded change has a lower number than the active one.
@@ -225,7 +226,7 @@ fn stored_change_opens_only_on_nodes_of_the_same_image() {
         files: std::collections::BTreeMap::new(),
     };
     let recorded = update.seal(&next.keys[0], &[newer.active.file], [1; 12]);
-    let why = read(&newer, recorded.unwrap(), Source::Operator).unwrap_err().to_string();
+    let why = read(&newer, recorded.unwrap(), ChangeSource::Operator).unwrap_err().to_string();
     assert!(why.contains("another `kodo apply` has finished"), "{why}");
 }
 
@@ -236,12 +237,12 @@ fn old_key_opens_no_update_of_a_rotation() {
             let before = node1(running(&FILE, image), running(&FILE, from));
             let (bundle, next) = parse_with_keys(&FILE, to);
             let sealed = bundle.seal(&next.keys[0], &[before.active.file], [1; 12]);
-            let made = read(&before, sealed.unwrap(), Source::Operator).unwrap();
+            let made = read(&before, sealed.unwrap(), ChangeSource::Operator).unwrap();
             parts_of(&before, &made).remove(0).1
         };
         let opens = |image, keys| {
             let node = node1(running(&FILE, image), running(&FILE, keys));
-            read(&node, for_peers(image), Source::Peer).is_ok()
+            read(&node, for_peers(image), ChangeSource::Peer).is_ok()
         };
         assert!(!opens("old", "old"), "{to}: a retired disk");
         assert!(opens("old", to), "{to}: a node with these keys");
@@ -256,8 +257,8 @@ fn old_key_of_the_image_opens_only_the_own_disk() {
         let (bundle, old) = parse_with_keys(&FILE, "old");
         let update = ChangeSet::without_files(9, &bundle);
         let sealed = update.keep(&old.keys[0], known.active.image, [1; 12]).unwrap();
-        assert!(read(&known, sealed.clone(), Source::Peer).is_err(), "{keys}");
-        assert!(read(&known, sealed, Source::Disk).is_ok(), "{keys}");
+        assert!(read(&known, sealed.clone(), ChangeSource::Peer).is_err(), "{keys}");
+        assert!(read(&known, sealed, ChangeSource::Disk).is_ok(), "{keys}");
     }
 }
 
@@ -275,12 +276,13 @@ fn inline_files_reach_the_files_helper_and_other_nodes() {
         files: [("docs".to_owned(), vec![page.clone()])].into(),
     };
     let sealed = update.seal(&cluster.keys[0], &[cluster.file_hash()], [1; 12]);
-    let made = read(&known, sealed.unwrap(), Source::Operator).unwrap();
+    let made = read(&known, sealed.unwrap(), ChangeSource::Operator).unwrap();
     assert_eq!(made.read.changes, ["service docs: files differ (1 in all)"]);
     let digest = Listing::of(&update.files["docs"]).digest;
     assert_eq!(made.read.active.files["docs"], digest);
     assert_eq!((made.read.active.number, made.read.active.file), (7, known.active.file));
-    let [(Part::Files, files), (Part::Nodes, kept)] = &parts_of(&known, &made)[..] else {
+    let [(ExtraResult::Files, files), (ExtraResult::Nodes, kept)] = &parts_of(&known, &made)[..]
+    else {
         panic!("files, and the change for other nodes");
     };
     let plan: Plan = kodo_processes::channel::decode(files).unwrap();
@@ -292,7 +294,7 @@ fn inline_files_reach_the_files_helper_and_other_nodes() {
     );
     let mut known = known;
     known.active = made.read.active.clone();
-    let again = read(&known, kept.clone(), Source::Peer).unwrap();
+    let again = read(&known, kept.clone(), ChangeSource::Peer).unwrap();
     assert!(again.read.changes.is_empty());
 }
 
@@ -307,7 +309,7 @@ fn files_plan(before: &str, after: &str) -> Plan {
     let node = || {
         let mut running = running(&text(before), "old");
         running.config.engine.keeps_state = true;
-        running.starts.insert("web".to_owned(), kodo_config::start::Start::default());
+        running.starts.insert("web".to_owned(), kodo_config::start::ImageStartSettings::default());
         running
     };
     let known = node1(node(), node());
@@ -322,9 +324,9 @@ fn files_plan(before: &str, after: &str) -> Plan {
         listings,
     });
     let sealed = manifest.seal(&cluster.keys[0], &[known.active.file], [1; 12]).unwrap();
-    let made = read(&known, sealed, Source::Operator).unwrap();
+    let made = read(&known, sealed, ChangeSource::Operator).unwrap();
     let plan: Plan = kodo_processes::channel::decode(&parts_of(&known, &made)[0].1).unwrap();
-    assert_eq!(read(&known, plan.sealed.clone(), Source::Disk).unwrap().update, manifest);
+    assert_eq!(read(&known, plan.sealed.clone(), ChangeSource::Disk).unwrap().update, manifest);
     plan
 }
 
@@ -369,8 +371,8 @@ fn image_comparison_names_applied_certificates_and_tokens() {
     let file = FILE.replace("port = 80", "port = 80\nfiles = \"site\"");
     let booted = node1(running(&file, "old"), running(&file, "old"));
     let renewal = sealed(&file, "renewed", booted.active.file);
-    let ParsedChange { next_running, read: Read { active, .. }, .. } =
-        read(&booted, renewal, Source::Operator).unwrap();
+    let ParsedChange { next_running, read: ReadResult { active, .. }, .. } =
+        read(&booted, renewal, ChangeSource::Operator).unwrap();
     let known = NodeState { running: next_running, active, ..booted };
 
     let token = format!("token = [{{ name = \"bob\", sha256 = \"{NEW}\" }}]");
@@ -393,8 +395,10 @@ fn image_comparison_names_applied_certificates_and_tokens() {
 
 /// A root of the service of this file. `content` tells its versions apart.
 fn root(text: &str, content: &str) -> kodo_sealed::root::Roots {
-    let start =
-        kodo_config::start::Start { entrypoint: vec![format!("/{content}")], ..Default::default() };
+    let start = kodo_config::start::ImageStartSettings {
+        entrypoint: vec![format!("/{content}")],
+        ..Default::default()
+    };
     let root = kodo_sealed::root::Root {
         settings: parse_with_keys(text, "old").1.services[0].root_hash(),
         source: kodo_sealed::files::digest(&content),
@@ -430,7 +434,7 @@ fn deployed_root_stays_until_an_image_brings_another() {
         read(
             &known,
             AnyChangeSet::Listed(manifest).seal(key, &[known.active.file], [1; 12]).unwrap(),
-            Source::Operator,
+            ChangeSource::Operator,
         )
     };
     let program =
@@ -454,7 +458,7 @@ fn deployed_root_stays_until_an_image_brings_another() {
     for (booted, expected) in [("first", "/second"), ("third", "/third")] {
         let known = node1(image(booted), image(booted));
         let stored = later.update.keep(key, known.active.image, [2; 12]).unwrap();
-        assert_eq!(program(&read(&known, stored, Source::Disk).unwrap()), expected);
+        assert_eq!(program(&read(&known, stored, ChangeSource::Disk).unwrap()), expected);
     }
 }
 
@@ -486,19 +490,21 @@ impl DeployedNode {
                 root(text, container),
                 &digests,
             ),
-            deploys: Deploys::of_image(listings.clone()),
+            deploys: ActiveDeploys::of_image(listings.clone()),
             ..running(text, "old")
         };
         let mut known = node1(image(), image());
         known.active.image = kodo_sealed::files::image(known.active.file, &digests);
         known.active.files = digests.clone();
         let mut node = DeployedNode(known);
-        stored.into_iter().for_each(|sealed| _ = node.activate(sealed.to_vec(), Source::Disk));
+        stored
+            .into_iter()
+            .for_each(|sealed| _ = node.activate(sealed.to_vec(), ChangeSource::Disk));
         node
     }
 
     /// Activates a change, and returns it as the node stores it and sends it to others.
-    fn activate(&mut self, sealed: Vec<u8>, source: Source) -> Result<[Vec<u8>; 2], String> {
+    fn activate(&mut self, sealed: Vec<u8>, source: ChangeSource) -> Result<[Vec<u8>; 2], String> {
         let made = read(&self.0, sealed, source).map_err(|why| why.to_string())?;
         let keys = &self.0.image.config.engine.keys;
         let keep = |key| made.update.keep(&key, self.0.active.image, [2; 12]).unwrap();
@@ -523,7 +529,7 @@ impl DeployedNode {
     }
 
     fn deploy(&mut self, version: (&str, &str)) -> [Vec<u8>; 2] {
-        self.activate(self.sealed_change(version, ""), Source::Operator).unwrap()
+        self.activate(self.sealed_change(version, ""), ChangeSource::Operator).unwrap()
     }
 
     fn has(&self, (container, files): (&str, &str)) -> bool {
@@ -550,7 +556,7 @@ fn older_image_keeps_a_deploy_and_a_newer_one_replaces_it() {
         assert!(newer.has(v4) && newer.0.active.versions["web"].deployed_at.is_none(), "{v4:?}");
         for image in [v1, v2] {
             let mut replaced = DeployedNode::boot(image, None);
-            replaced.activate(for_nodes.clone(), Source::Peer).unwrap();
+            replaced.activate(for_nodes.clone(), ChangeSource::Peer).unwrap();
             assert!(replaced.has(v3), "a new disk, {image:?}");
         }
     }
@@ -563,9 +569,9 @@ fn node_with_a_higher_number_takes_a_newer_version() {
     let mut updated = DeployedNode::boot(("2", "2"), Some(&stored));
     let [stored, _] = updated.deploy(("3", "3"));
     let mut back = DeployedNode::boot(("1", "1"), None);
-    let [_, for_nodes] = back.activate(stored, Source::Disk).unwrap();
+    let [_, for_nodes] = back.activate(stored, ChangeSource::Disk).unwrap();
     assert!(back.0.active.number < absent.0.active.number);
-    absent.activate(for_nodes, Source::Peer).unwrap();
+    absent.activate(for_nodes, ChangeSource::Peer).unwrap();
     assert!(absent.has(("3", "3")));
 }
 
@@ -578,13 +584,13 @@ fn previous_version_has_its_settings_until_another_change() {
     };
     let mut node = DeployedNode::boot(("1", "1"), None);
     let first = previous(
-        node.activate(node.sealed_change(("2", "2"), "arguments = ['a']"), Source::Operator)
+        node.activate(node.sealed_change(("2", "2"), "arguments = ['a']"), ChangeSource::Operator)
             .unwrap(),
     );
     assert_eq!(first.listing.as_ref(), DeployedNode::listings("1").get("web"));
     assert_eq!(first.bundle.unwrap().text, DeployedNode::text(""));
     let update = node.sealed_change(("2", "2"), "arguments = ['a']\npids = 99");
-    let later = previous(node.activate(update, Source::Operator).unwrap());
+    let later = previous(node.activate(update, ChangeSource::Operator).unwrap());
     assert_eq!((later.root, later.bundle), (first.root, None));
 }
 
@@ -593,7 +599,9 @@ fn update_that_began_before_another_one_finished_is_refused() {
     let mut node = DeployedNode::boot(("1", "1"), None);
     let [older, newer] = [("2", "2"), ("3", "3")].map(|version| node.sealed_change(version, ""));
     for _ in 0..2 {
-        node.activate(newer.clone(), Source::Operator).unwrap();
+        node.activate(newer.clone(), ChangeSource::Operator).unwrap();
     }
-    assert!(node.activate(older, Source::Operator).unwrap_err().contains("another `kodo apply`"));
+    assert!(
+        node.activate(older, ChangeSource::Operator).unwrap_err().contains("another `kodo apply`")
+    );
 }

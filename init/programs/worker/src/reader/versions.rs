@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use kodo_api::{self as api, ServiceRoot};
 use kodo_config::cluster::{Cluster, Service};
-use kodo_config::start::Start;
-use kodo_processes::reader::Source;
+use kodo_config::start::ImageStartSettings;
+use kodo_processes::reader::ChangeSource;
 use kodo_sealed::files::{Digests, Entry, digest};
 use kodo_sealed::history::describe;
 use kodo_sealed::manifest::AnyChangeSet;
@@ -45,7 +45,7 @@ impl Versions {
     pub(super) fn after(
         &self,
         image: &Versions,
-        (update, source): (&mut AnyChangeSet, Source),
+        (update, source): (&mut AnyChangeSet, ChangeSource),
         (old, cluster): (&Cluster, &Cluster),
         files: &Digests,
     ) -> Result<Versions, String> {
@@ -84,9 +84,9 @@ impl Versions {
                         .any(|old| old.name == *name && old.root_hash() == service.root_hash())
             };
             let root = match (source, sent.remove(name)) {
-                (Source::Operator, Some(root)) if root == *original => root,
-                (Source::Operator, Some(root)) => Root { replaces, ..root },
-                (Source::Operator, None) => self
+                (ChangeSource::Operator, Some(root)) if root == *original => root,
+                (ChangeSource::Operator, Some(root)) => Root { replaces, ..root },
+                (ChangeSource::Operator, None) => self
                     .root(name)
                     .filter(stays)
                     .or(Some(original).filter(|root| fits(root)))
@@ -143,7 +143,7 @@ impl Versions {
     /// Overrides the image's start settings in `starts` with the start settings of these roots.
     pub(super) fn starts(&self, mut starts: Starts) -> Result<Starts, String> {
         for (name, (root, _)) in &self.all {
-            starts.insert(name.clone(), Start::from_bytes(&root.start)?);
+            starts.insert(name.clone(), ImageStartSettings::from_bytes(&root.start)?);
         }
         Ok(starts)
     }

@@ -69,9 +69,9 @@ pub(super) fn admin(cluster: &Cluster, position: usize) -> Option<AdminConfig> {
 
 /// Builds the settings of the notify process. Returns `None` if the cluster file has no monitoring,
 /// no admin API or no key.
-pub(crate) fn notify(cluster: &Cluster, node: &Node) -> Option<monitoring::Setup> {
+pub(crate) fn notify(cluster: &Cluster, node: &Node) -> Option<monitoring::NotifySetup> {
     let admin = cluster.admin.as_ref().filter(|_| !cluster.monitoring.is_empty())?;
-    Some(monitoring::Setup {
+    Some(monitoring::NotifySetup {
         cluster: cluster.name.clone(),
         node: node.name.clone(),
         addresses: addresses(node, &[NicRole::Lan, NicRole::Management]),

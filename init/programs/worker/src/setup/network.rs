@@ -79,7 +79,7 @@ pub(super) fn gateway_vips(cluster: &Cluster, config: &kodo_node::Config) -> u12
     let members = cluster.gateway().into_iter().flat_map(|at| &config.engine.groups[at].members);
     members
         .map(|member| match config.resources[member.index()] {
-            kodo_node::config::Target::Vip(vip) => 1 << vip.0,
+            kodo_node::config::ResourceTarget::Vip(vip) => 1 << vip.0,
             _ => 0,
         })
         .sum()

@@ -9,7 +9,7 @@ use kodo_settings::haproxy::CHALLENGES;
 use kodo_settings::image::BOOT_HTTP_PORT;
 use kodo_sys::ipvs::SYNC_PORT;
 use kodo_sys::port_guard::Port::{self, Tcp, Udp};
-use kodo_sys::port_guard::{Grant, Restrictions, Use};
+use kodo_sys::port_guard::{Grant, PortUse, Restrictions};
 
 const WILDCARDS: [IpAddr; 2] =
     [IpAddr::V4(Ipv4Addr::UNSPECIFIED), IpAddr::V6(Ipv6Addr::UNSPECIFIED)];
@@ -28,7 +28,7 @@ const BGP_AND_BFD: [Port; 3] = [Tcp(179), Udp(3784), Udp(4784)];
 pub(super) fn restrictions(cluster: &Cluster) -> Restrictions {
     let internal = internal_ports(cluster)
         .into_iter()
-        .flat_map(|port| [Use::Reach(port), Use::Bind(port, None)]);
+        .flat_map(|port| [PortUse::Reach(port), PortUse::Bind(port, None)]);
     // The API and the SNMP agent authenticate every client. So services may connect to these ports,
     // for monitoring, but may not bind them.
     let agent = cluster
@@ -40,7 +40,7 @@ pub(super) fn restrictions(cluster: &Cluster) -> Restrictions {
         cluster.admin.iter().map(|admin| Tcp(admin.port)).chain(agent.map(|snmp| Udp(snmp.port)));
     let of_services = cluster.services.iter().flat_map(|service| reserved_uses(cluster, service));
     let uses =
-        internal.chain(public.map(|port| Use::Bind(port, None))).chain(of_services).collect();
+        internal.chain(public.map(|port| PortUse::Bind(port, None))).chain(of_services).collect();
 
     let of_nodes = cluster.nodes.iter().flat_map(|node| &node.nics).flat_map(|nic| &nic.addresses);
     let routers = cluster.bgp.iter().flat_map(|speaker| &speaker.peers).map(|peer| peer.address);
@@ -95,16 +95,16 @@ fn internal_ports(cluster: &Cluster) -> Vec<Port> {
 }
 
 /// The binds and connections that are reserved for this service.
-fn reserved_uses(cluster: &Cluster, service: &Service) -> Vec<Use> {
-    let mut uses: Vec<_> = ports(service).map(|port| Use::Bind(port, None)).collect();
+fn reserved_uses(cluster: &Cluster, service: &Service) -> Vec<PortUse> {
+    let mut uses: Vec<_> = ports(service).map(|port| PortUse::Bind(port, None)).collect();
     if service.proxies_of.is_some() {
         // HAProxy's command sockets, and its exchange of sessions.
         let commands = Tcp(service.port);
         let peers = Tcp(service.port + 1);
-        uses.extend([Use::Reach(commands), Use::Bind(peers, None)]);
+        uses.extend([PortUse::Reach(commands), PortUse::Bind(peers, None)]);
         // Earlier releases accept a service on this port.
         let is_shared = cluster.services.iter().flat_map(ports).any(|port| port == peers);
-        uses.extend((!is_shared).then_some(Use::Reach(peers)));
+        uses.extend((!is_shared).then_some(PortUse::Reach(peers)));
     }
     for proxy in cluster.proxies_of(service) {
         for port in [proxy.port].into_iter().chain(proxy.acme.first().map(|_| CHALLENGES)) {
@@ -113,7 +113,7 @@ fn reserved_uses(cluster: &Cluster, service: &Service) -> Vec<Use> {
                     .addresses
                     .iter()
                     .chain(&WILDCARDS)
-                    .map(|address| Use::Bind(Tcp(port), Some(*address))),
+                    .map(|address| PortUse::Bind(Tcp(port), Some(*address))),
             );
         }
     }
@@ -139,14 +139,14 @@ pub(super) fn grant(cluster: &Cluster, service: &Service) -> Grant {
         let taken: Vec<_> =
             siblings.into_iter().flat_map(|sibling| reserved_uses(cluster, sibling)).collect();
         let is_free = |port: &&u16| {
-            !taken.iter().any(|used| matches!(used, Use::Bind(Tcp(own), _) if own == *port))
+            !taken.iter().any(|used| matches!(used, PortUse::Bind(Tcp(own), _) if own == *port))
         };
         for port in others.into_iter().flat_map(shareable).filter(is_free) {
             let vips =
                 (0..cluster.vips.len()).filter(|at| group.members.contains(&Member::Vip(*at)));
             uses.extend(
                 vips.flat_map(|at| &cluster.vips[at].addresses)
-                    .map(|vip| Use::Bind(Tcp(*port), Some(vip.address))),
+                    .map(|vip| PortUse::Bind(Tcp(*port), Some(vip.address))),
             );
         }
     }
@@ -195,10 +195,10 @@ mod tests {
             ),
         ] {
             assert!(
-                restrictions(&example(name, change)).uses.contains(&Use::Reach(port)),
+                restrictions(&example(name, change)).uses.contains(&PortUse::Reach(port)),
                 "{name}"
             );
-            assert!(!plain.uses.contains(&Use::Reach(port)));
+            assert!(!plain.uses.contains(&PortUse::Reach(port)));
         }
     }
 
@@ -209,7 +209,7 @@ mod tests {
         let cluster = example("web", ("[[vip]]", other));
         assert_eq!(
             grant(&cluster, &cluster.services[0]).uses,
-            [Use::Bind(Tcp(80), None), Use::Bind(Tcp(443), Some([192, 168, 0, 33].into()))]
+            [PortUse::Bind(Tcp(80), None), PortUse::Bind(Tcp(443), Some([192, 168, 0, 33].into()))]
         );
     }
 }

@@ -5,7 +5,7 @@ use kodo_config::cluster::{Cluster, NicRole, Node, Service};
 use kodo_engine::Key;
 use kodo_generators::haproxy;
 use kodo_processes::proxy::Instance;
-use kodo_processes::sizes::Sizes;
+use kodo_processes::sizes::MachineLimits;
 use kodo_processes::svc::ServiceSetup;
 use kodo_sealed::cipher::derive;
 use kodo_settings::acme::{Setup, WantedCertificate};
@@ -18,7 +18,8 @@ pub(super) fn service(mut setup: ServiceSetup) -> ServiceSetup {
     setup.bounds.pids = haproxy::THREADS;
     // HAProxy always gets the descriptor, so that a reload can turn the request log on.
     setup.request_log = Some(haproxy::REQUEST_LOG);
-    let limit = format!("{}={}", haproxy::NODE_LIMIT, Sizes::of_this_machine().proxy_connections());
+    let limit =
+        format!("{}={}", haproxy::NODE_LIMIT, MachineLimits::of_this_machine().proxy_connections());
     setup.root.iter_mut().for_each(|root| root.environment.push(limit.as_str().into()));
     setup
 }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use kodo_config::cluster::{
-    Cluster, End, Member, Path, PathKind, Replication, Service, Store, Volume,
+    Cluster, Member, Path, PathEnd, PathKind, Replication, Service, Volume, VolumeStorage,
 };
 use kodo_engine::{NodeId, NodeSet};
 use kodo_node::io::Line;
@@ -22,11 +22,11 @@ pub(super) fn volume(
     node: usize,
     duties: &RuntimeSettings,
 ) -> Option<VolumeSetup> {
-    cluster.copies(at).find(|copy| *copy == node)?;
+    cluster.replica_nodes(at).find(|holder| *holder == node)?;
     let volume @ Volume { name, store, .. } = &cluster.volumes[at];
     let mut replications = cluster.replications(at, node);
     let store = match store.clone() {
-        Store::Mirrored(partition, compare) => {
+        VolumeStorage::Mirrored(partition, compare) => {
             let replication = replications.next()?;
             let link = replication.crossover.or(replication.lan)?;
             StoreSetup::Mirrored(MirrorSetup {
@@ -43,13 +43,13 @@ pub(super) fn volume(
                 boot_disk: volume.boot_disk,
             })
         }
-        Store::Shared(partition) => StoreSetup::Shared(SharedSetup {
+        VolumeStorage::Shared(partition) => StoreSetup::Shared(SharedSetup {
             partition,
             cluster: cluster.cluster_id(),
             own: NodeId(id(node)),
             others: replications.map(|replication| NodeId(id(replication.node))).collect(),
         }),
-        Store::Synced(size) => {
+        VolumeStorage::Synced(size) => {
             let ends = |replication: Replication| {
                 let links = replication.lan.into_iter().chain(replication.crossover);
                 links.map(move |link| SocketAddr::new(link.peer, replication.port))
@@ -96,8 +96,9 @@ fn crossover(cluster: &Cluster, node: usize, replication: &Replication) -> Optio
     let lan = replication.lan?.own;
     let mut nics = cluster.nodes[node].nics.iter();
     let port = nics.position(|nic| nic.addresses.iter().any(|cidr| cidr.address == own))?;
-    let is =
-        |path: &&Path| path.kind == PathKind::Crossover && path.ends.contains(&End { node, port });
+    let is = |path: &&Path| {
+        path.kind == PathKind::Crossover && path.ends.contains(&PathEnd { node, port })
+    };
     let path = cluster.paths.iter().find(is)?;
     (own.is_ipv4() == lan.is_ipv4()).then(|| path.name.clone())
 }

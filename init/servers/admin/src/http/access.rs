@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use crate::app::App;
 use crate::events::ClientFault;
-use crate::http::gate::{Peer, Transport};
+use crate::http::gate::{RequestSender, Transport};
 use crate::http::reply::Failure;
 use crate::http::{auth, content_length, members};
 use crate::lock::lock;
@@ -23,22 +23,25 @@ use crate::{Name, Token, limits};
 pub(crate) struct Operator(pub(crate) Name);
 
 /// The same, with the token's role.
-pub(crate) struct User(pub(crate) Token);
+pub(crate) struct AuthenticatedUser(pub(crate) Token);
 
 /// Another node of this cluster.
-pub(crate) struct Member;
+pub(crate) struct AuthenticatedNode;
 
 /// An operator, or another node of this cluster.
 pub(crate) struct OperatorOrMember;
 
-impl FromRequestParts<Arc<App>> for User {
+impl FromRequestParts<Arc<App>> for AuthenticatedUser {
     type Rejection = Failure;
 
-    async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<User, Failure> {
+    async fn from_request_parts(
+        parts: &mut Parts,
+        app: &Arc<App>,
+    ) -> Result<AuthenticatedUser, Failure> {
         let config = app.config();
         let is_local = parts.extensions.get() == Some(&Transport::Local);
         let tokens = if is_local { config.local_token.as_slice() } else { &config.tokens };
-        identify(app, parts, tokens).await.map(User)
+        identify(app, parts, tokens).await.map(AuthenticatedUser)
     }
 }
 
@@ -46,15 +49,20 @@ impl FromRequestParts<Arc<App>> for Operator {
     type Rejection = Failure;
 
     async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Operator, Failure> {
-        User::from_request_parts(parts, app).await.map(|User(token)| Operator(token.name))
+        AuthenticatedUser::from_request_parts(parts, app)
+            .await
+            .map(|AuthenticatedUser(token)| Operator(token.name))
     }
 }
 
-impl FromRequestParts<Arc<App>> for Member {
+impl FromRequestParts<Arc<App>> for AuthenticatedNode {
     type Rejection = Failure;
 
-    async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Member, Failure> {
-        admit_member(app, parts, &[]).await.map(|()| Member)
+    async fn from_request_parts(
+        parts: &mut Parts,
+        app: &Arc<App>,
+    ) -> Result<AuthenticatedNode, Failure> {
+        admit_member(app, parts, &[]).await.map(|()| AuthenticatedNode)
     }
 }
 
@@ -79,7 +87,7 @@ async fn admit_member(app: &App, parts: &Parts, tokens: &[Token]) -> Result<(), 
     let is_small =
         reads || content_length(&parts.headers).is_some_and(|length| length <= limits::MEMBER_BODY);
     if is_small && members::is_signed(&config, parts) {
-        parts.extensions.get().into_iter().for_each(Peer::mark_as_operator);
+        parts.extensions.get().into_iter().for_each(RequestSender::mark_as_operator);
         return Ok(());
     }
     // Releases before 0.5.0 send a fixed token in clear text, so others may know it. It may always
@@ -98,7 +106,7 @@ async fn admit_member(app: &App, parts: &Parts, tokens: &[Token]) -> Result<(), 
 /// The token of a request, if it is one of these and its role allows the method.
 async fn identify(app: &App, parts: &Parts, tokens: &[Token]) -> Result<Token, Failure> {
     // The code that accepts connections puts it there.
-    let peer = parts.extensions.get::<Peer>().ok_or_else(Failure::unexpected_reply)?;
+    let peer = parts.extensions.get::<RequestSender>().ok_or_else(Failure::unexpected_reply)?;
     let presented = parts.headers.get(header::AUTHORIZATION);
     let Some(presented) = presented.and_then(|header| auth::bearer(header.to_str().ok()?)) else {
         return Err(Failure::new(

@@ -28,14 +28,14 @@ struct OpenConnection {
 
 /// The sender of a request.
 #[derive(Clone, Debug)]
-pub(crate) struct Peer {
+pub(crate) struct RequestSender {
     pub(crate) address: IpAddr,
     operator: Arc<AtomicBool>,
     /// Whether a part of a stream was sent since the last check.
     pub(crate) is_streaming: Arc<AtomicBool>,
 }
 
-impl Peer {
+impl RequestSender {
     /// Notes that this client presented a valid token.
     pub(crate) fn mark_as_operator(&self) {
         self.operator.store(true, Ordering::Relaxed);
@@ -48,7 +48,7 @@ impl Connections {
     pub(crate) fn register(
         &mut self,
         address: IpAddr,
-    ) -> (Peer, oneshot::Receiver<()>, Option<IpAddr>) {
+    ) -> (RequestSender, oneshot::Receiver<()>, Option<IpAddr>) {
         self.0.retain(|open| !open.place.is_closed());
         let count_from = |address| {
             let all = self.0.iter().map(|open| source(open.address));
@@ -68,7 +68,11 @@ impl Connections {
         let closed = closed.map(|(at, _)| at).map(|at| self.0.remove(at).address);
         let (place, held) = oneshot::channel();
         let operator = Arc::default();
-        let peer = Peer { address, operator: Arc::clone(&operator), is_streaming: Arc::default() };
+        let peer = RequestSender {
+            address,
+            operator: Arc::clone(&operator),
+            is_streaming: Arc::default(),
+        };
         self.0.push(OpenConnection { address, operator, place });
         (peer, held, closed)
     }

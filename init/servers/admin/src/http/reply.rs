@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use kodo_api::{Error, ErrorCode, FileRefused};
-use kodo_node::io::{Refused, Reply};
+use kodo_node::io::{Reply, RequestRefusal};
 use serde::Serialize;
 
 use crate::node::NoAnswer;
@@ -72,8 +72,8 @@ impl From<FileRefused> for Failure {
     }
 }
 
-impl From<Refused> for Failure {
-    fn from(refused: Refused) -> Failure {
+impl From<RequestRefusal> for Failure {
+    fn from(refused: RequestRefusal) -> Failure {
         Failure(refused.into())
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kodo_processes::admin::ToNode;
+use kodo_processes::admin::FromAdmin;
 use tokio::time::sleep;
 
 use crate::app::App;
@@ -16,7 +16,7 @@ pub(crate) async fn inform(app: Arc<App>) {
             && let Ok(memory) = kodo_processes::channel::memory::encode(&status.problems)
         {
             // If PID 1 is gone, the main loop notices.
-            let _ = app.node.send_with_descriptor(&ToNode::Problems, memory).await;
+            let _ = app.node.send_with_descriptor(&FromAdmin::Problems, memory).await;
         }
     }
 }

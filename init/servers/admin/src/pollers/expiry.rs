@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kodo_api::{API_CERTIFICATE, EventKind, certificate_concern};
 use kodo_engine::surface::Level;
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use tokio::time::sleep;
 
 use crate::app::App;
@@ -24,7 +24,7 @@ pub(crate) async fn watch(app: Arc<App>) {
         for (name, days) in due.iter().filter(|(name, days)| logged.get(*name) != Some(*days)) {
             let text = certificate_concern(name, &app.config().node, *days);
             let level = if *days < kodo_api::CRITICAL_DAYS { Level::Alert } else { Level::Warn };
-            app.node.note(Class::new(level, EventKind::CertificateExpiry, name), &text).await;
+            app.node.note(LogClass::new(level, EventKind::CertificateExpiry, name), &text).await;
         }
         logged = due;
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kodo_api::{Event, EventKind};
-use kodo_node::fact::{Class, Level};
+use kodo_node::fact::{Level, LogClass};
 use tokio::time::{Instant, sleep};
 
 use crate::app::App;
@@ -51,7 +51,7 @@ pub(crate) async fn explain(app: Arc<App>) {
                 text.truncate(text.floor_char_boundary(kodo_node::limits::LOG_TEXT));
                 return app
                     .node
-                    .note(Class::new(Level::Warn, EventKind::UnplannedReboot, ""), &text)
+                    .note(LogClass::new(Level::Warn, EventKind::UnplannedReboot, ""), &text)
                     .await;
             }
             _ => {}

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kodo_api::{Cpu, Interface, LinkCounters, Machine, Sample};
 use kodo_sys::inventory;
 use kodo_sys::inventory::Kind;
-use kodo_sys::netlink::Route;
+use kodo_sys::netlink::RouteSocket;
 use tokio::time::sleep;
 
 use crate::app::App;
@@ -69,7 +69,7 @@ pub(crate) fn machine() -> io::Result<Machine> {
         memory_cached: bytes("Cached:"),
         memory_shared: bytes("Shmem:"),
         disk_bytes: paged.sum::<u64>() * 1024,
-        interfaces: inventory::links(&mut Route::open(limits::FILE_TIMEOUT)?)?
+        interfaces: inventory::links(&mut RouteSocket::open(limits::FILE_TIMEOUT)?)?
             .into_iter()
             .map(interface)
             .collect(),

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use kodo_api::{self as api, FileRefused, PeerReport};
-use kodo_processes::admin::ToNode;
+use kodo_processes::admin::FromAdmin;
 use tokio::time::{sleep, timeout};
 
 use crate::app::App;
@@ -78,7 +78,7 @@ pub(crate) async fn listen(app: Arc<App>) {
 /// it reads its own disk. Returns PID 1's refusal; `None` if it accepted or did not answer.
 async fn hand_over(app: &App, from: &Name, update: &[u8]) -> Option<FileRefused> {
     loop {
-        let handed = |token| ToNode::Handed { token, node: from.clone() };
+        let handed = |token| FromAdmin::Handed { token, node: from.clone() };
         match app.node.submit_change(handed, update).await.ok()?.err()? {
             FileRefused::Busy => sleep(limits::HAND_OVER).await,
             refused => return Some(refused),

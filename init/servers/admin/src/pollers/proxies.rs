@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use kodo_api::{Balancer, EventKind, Server, ServerState};
 use kodo_engine::surface::Level;
-use kodo_node::fact::Class;
-use kodo_probe::haproxy::Info;
+use kodo_node::fact::LogClass;
+use kodo_probe::haproxy::WorkerInfo;
 use tokio::time::sleep;
 
 use crate::app::App;
@@ -48,14 +48,14 @@ pub(crate) async fn watch(app: Arc<App>, proxy: ProxyInstance) {
                     _ => continue,
                 };
                 let text = format!("proxy {name}: server {address} {what}");
-                app.node.note(Class::new(level, kind, &name), &text).await;
+                app.node.note(LogClass::new(level, kind, &name), &text).await;
             }
             let key = (name.clone(), String::new());
             if is_served {
                 lock(&app.down).remove(&key);
             } else if let Some(text) = outage.filter(|_| lock(&app.down).insert(key)) {
                 app.node
-                    .note(Class::alert(EventKind::NoServer, &name), &format!("proxy {text}"))
+                    .note(LogClass::alert(EventKind::NoServer, &name), &format!("proxy {text}"))
                     .await;
             }
         }
@@ -67,12 +67,12 @@ async fn watch_log(app: Arc<App>, proxy: ProxyInstance) {
     let mut known = 0;
     loop {
         sleep(limits::PROXY_LOG_POLL).await;
-        let Some(Info { dropped_lines, .. }) = info(&proxy).await else { continue };
+        let Some(WorkerInfo { dropped_lines, .. }) = info(&proxy).await else { continue };
         // A reload resets the count.
         if let lost @ 1.. = dropped_lines.checked_sub(known).unwrap_or(dropped_lines) {
             app.node
                 .note(
-                    Class::WARN,
+                    LogClass::WARN,
                     &format!("{lost} lines of a proxy's log were lost: HAProxy has dropped them"),
                 )
                 .await;

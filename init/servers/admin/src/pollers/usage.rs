@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kodo_api::{EventKind, Limit, LimitKind};
 use kodo_engine::surface::Level;
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use tokio::time::sleep;
 
 use crate::app::App;
@@ -90,7 +90,9 @@ pub(crate) async fn watch(app: Arc<App>) {
             let name = subject(limit.kind, &limit.service);
             if let Some(text) = limit.concern(&config.node).filter(|_| !near.contains(&name)) {
                 near.push(name.clone());
-                app.node.note(Class::new(Level::Warn, EventKind::Overloaded, &name), &text).await;
+                app.node
+                    .note(LogClass::new(Level::Warn, EventKind::Overloaded, &name), &text)
+                    .await;
             }
         }
         let is_high = |name: &String| {
@@ -100,7 +102,7 @@ pub(crate) async fn watch(app: Arc<App>) {
         };
         for name in near.extract_if(.., |name| !is_high(name)).collect::<Vec<_>>() {
             let text = format!("the limit {name} is no longer near");
-            app.node.note(Class::new(Level::Info, EventKind::LoadNormal, &name), &text).await;
+            app.node.note(LogClass::new(Level::Info, EventKind::LoadNormal, &name), &text).await;
         }
     }
 }

@@ -8,7 +8,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{DefaultBodyLimit, Query, State};
 use axum::routing::post;
 use kodo_api::{ArchiveStep, ErrorCode, VOLUME_ARCHIVE};
-use kodo_processes::admin::ToNode;
+use kodo_processes::admin::FromAdmin;
 use kodo_sealed::archive::LARGEST;
 
 use crate::app::App;
@@ -30,7 +30,7 @@ async fn exchange(
         let hint = "use `kodo volume NAME export` or `import`";
         return Err(Failure::new(ErrorCode::BadRequest, "the query is not understood", hint));
     };
-    let message = |token| ToNode::Archive { token, operator, step };
+    let message = |token| FromAdmin::Archive { token, operator, step };
     app.node.transfer(message, &request).await?.map_err(|why| {
         let hint = "`kodo log` of that node shows how the last export or import ended";
         Failure::new(ErrorCode::Invalid, why, hint)

@@ -11,7 +11,7 @@ use kodo_api::{self as api, Capture, ConnectionKind, ErrorCode, NetTest, Selecti
 use kodo_config::cluster::Network;
 use kodo_config::filter::protocol_number;
 use kodo_processes::Process;
-use kodo_processes::admin::ToNode;
+use kodo_processes::admin::FromAdmin;
 use kodo_processes::streams::{CaptureTask, ConnectionsTask, RunTask};
 
 use crate::app::App;
@@ -146,7 +146,7 @@ async fn connections(
     if entries > limits::KERNEL_LIST
         && task.kinds.contains(&ConnectionKind::Balanced)
         && let Ok((near, far)) = kodo_sys::seqpacket::pair()
-        && client.app.node.send_with_descriptor(&ToNode::BalancerList, far.into()).await.is_ok()
+        && client.app.node.send_with_descriptor(&FromAdmin::BalancerList, far.into()).await.is_ok()
     {
         client.attached = Some(near.into());
     }

@@ -7,7 +7,7 @@ use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::routing::{get, post};
 use kodo_api::{DISK_COMMAND, DISKS, ErrorCode, NodeDisk};
-use kodo_processes::admin::ToNode;
+use kodo_processes::admin::FromAdmin;
 use kodo_sealed::disks::LARGEST;
 
 use crate::app::App;
@@ -24,7 +24,10 @@ pub(crate) fn routes() -> Router<Arc<App>> {
 }
 
 async fn list(State(app): Shared, _: Operator) -> Answer<Vec<NodeDisk>> {
-    app.node.transfer_within(ToNode::Disks, &[], limits::DISK_TIMEOUT).await?.map_err(refused)?;
+    app.node
+        .transfer_within(FromAdmin::Disks, &[], limits::DISK_TIMEOUT)
+        .await?
+        .map_err(refused)?;
     Ok(Json(lock(&app.node.disks).all.clone()))
 }
 
@@ -33,7 +36,7 @@ async fn command(
     Operator(operator): Operator,
     RawBody(request): RawBody,
 ) -> Result<Bytes, Failure> {
-    let message = |token| ToNode::DiskCommand { token, operator };
+    let message = |token| FromAdmin::DiskCommand { token, operator };
     app.node.transfer_within(message, &request, limits::DISK_TIMEOUT).await?.map_err(refused)
 }
 

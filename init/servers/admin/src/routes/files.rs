@@ -9,7 +9,7 @@ use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::routing::post;
 use kodo_api::{self as api, ErrorCode, Install};
-use kodo_processes::admin::ToNode;
+use kodo_processes::admin::FromAdmin;
 use tokio::time::{sleep, timeout};
 
 use crate::app::App;
@@ -31,7 +31,7 @@ async fn offer(
     Operator(operator): Operator,
     RawBody(update): RawBody,
 ) -> Result<Json<()>, Failure> {
-    app.node.submit_change(|token| ToNode::Offer { token, operator }, &update).await??;
+    app.node.submit_change(|token| FromAdmin::Offer { token, operator }, &update).await??;
     Ok(Json(()))
 }
 
@@ -40,7 +40,7 @@ async fn exchange(
     _: OperatorOrMember,
     RawBody(message): RawBody,
 ) -> Result<Bytes, Failure> {
-    app.node.transfer(ToNode::Transfer, &message).await?.map_err(|why| {
+    app.node.transfer(FromAdmin::Transfer, &message).await?.map_err(|why| {
         Failure::new(ErrorCode::Invalid, why, "correct that, and run `kodo apply` again")
     })
 }
@@ -68,7 +68,7 @@ async fn fetch_from(app: &App, peer: SocketAddr) -> Option<()> {
     // An empty message asks this node what it lacks.
     let mut content = Bytes::new();
     while is_missing() {
-        let wanted = app.node.transfer(ToNode::Transfer, &content).await.ok()?.ok()?;
+        let wanted = app.node.transfer(FromAdmin::Transfer, &content).await.ok()?.ok()?;
         let answer = members::request(app, peer, api::FILES, Some(wanted), limits::FILE);
         content = timeout(limits::CHANGE_TIMEOUT, answer).await.ok()??;
     }

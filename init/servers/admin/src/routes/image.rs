@@ -7,12 +7,12 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{DefaultBodyLimit, Query, State};
 use axum::routing::{get, post};
 use kodo_api::{self as api, ErrorCode, Rollback};
-use kodo_processes::admin::{ImageStep, ToNode};
+use kodo_processes::admin::{FromAdmin, ImageStep};
 use kodo_sealed::slot::SEALED_PART;
 use serde::Deserialize;
 
 use crate::app::App;
-use crate::http::access::{Member, Operator};
+use crate::http::access::{AuthenticatedNode, Operator};
 use crate::http::extract::RawBody;
 use crate::http::reply::{Answer, Failure, Json};
 use crate::reports::rollback;
@@ -89,11 +89,11 @@ async fn ask(app: &App, step: ImageStep, bytes: Option<&[u8]>) -> Answer<()> {
         ImageStep::Reboot { .. } => (ErrorCode::Conflict, NODE_STAYS),
         _ => (ErrorCode::Invalid, IMAGE_STAYS),
     };
-    let done = app.node.execute(|token| ToNode::Image { token, step }, bytes).await?;
+    let done = app.node.execute(|token| FromAdmin::Image { token, step }, bytes).await?;
     done.map(Json).map_err(|why| Failure::new(code, why, hint))
 }
 
 /// For nodes of earlier releases. Others read it in the sealed report.
-async fn own_rollback(State(app): State<Arc<App>>, _: Member) -> Json<Option<Rollback>> {
+async fn own_rollback(State(app): State<Arc<App>>, _: AuthenticatedNode) -> Json<Option<Rollback>> {
     Json(rollback(&app))
 }

@@ -7,7 +7,7 @@ use axum::extract::State;
 use kodo_api::{BondMember, LinkCounters, Net, NetLink, NetNeighbour, NetRoute, NicSettings, Vlan};
 use kodo_settings::network::Mac;
 use kodo_sys::inventory::{self, Kind, Link};
-use kodo_sys::netlink::Route;
+use kodo_sys::netlink::RouteSocket;
 use kodo_sys::{cmdline, ethtool};
 
 use crate::app::App;
@@ -42,14 +42,14 @@ pub(crate) async fn filter(_: Operator, State(app): State<Arc<App>>) -> Json<kod
 
 /// The name of each port, and the index of its topmost link.
 pub(crate) fn ports() -> io::Result<Vec<(String, u32)>> {
-    let links = inventory::links(&mut Route::open(limits::FILE_TIMEOUT)?)?;
+    let links = inventory::links(&mut RouteSocket::open(limits::FILE_TIMEOUT)?)?;
     Ok(links.into_iter().filter_map(|link| Some((link.alias?, link.state.index))).collect())
 }
 
 /// Reads the links, routes and neighbours from the kernel. Also returns the kernel's index of each
 /// link, in the same order as the links.
 fn read() -> io::Result<(Net, Vec<u32>)> {
-    let route = &mut Route::open(limits::FILE_TIMEOUT)?;
+    let route = &mut RouteSocket::open(limits::FILE_TIMEOUT)?;
     let mut links = inventory::links(route)?;
     links.retain(|link| link.name != "lo");
     let name = |index: u32| Some(links.iter().find(|link| link.state.index == index)?.name.clone());

@@ -10,13 +10,13 @@ use axum::routing::{get, post};
 use kodo_api::{self as api, ErrorCode, EventKind, Failover};
 use kodo_engine::surface::Level;
 use kodo_engine::{GroupId, NodeId};
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_settings::admin::TokenRole;
-use kodo_simulation::{Action, Event, Future};
+use kodo_simulation::{Action, Event, PredictedState};
 use serde::Deserialize;
 
 use crate::app::App;
-use crate::http::access::{Operator, User};
+use crate::http::access::{AuthenticatedUser, Operator};
 use crate::http::extract::{Parameters, Shared, bad_request};
 use crate::http::reply::{Answer, Failure, Json};
 use crate::kernel::blocking;
@@ -116,7 +116,10 @@ fn failovers(app: &App) -> Vec<Failover> {
     Failover::all(&events).take(limits::FAILOVERS).collect()
 }
 
-async fn overview(State(app): Shared, User(token): User) -> Answer<api::Overview> {
+async fn overview(
+    State(app): Shared,
+    AuthenticatedUser(token): AuthenticatedUser,
+) -> Answer<api::Overview> {
     let status = app.status().await?;
     let config = app.config();
     app.fetch_own_events().await;
@@ -173,7 +176,7 @@ async fn simulate(
     let status = app.node_status().await?;
     let engine =
         lock(&app.node.engine).clone().ok_or_else(|| "this node has just started".to_owned());
-    let future = engine.and_then(|engine| Future::running(*engine, &status));
+    let future = engine.and_then(|engine| PredictedState::running(*engine, &status));
     let mut future = future
         .map_err(|why| Failure::new(ErrorCode::Conflict, why, "try again in a few seconds"))?;
     let refused = future.happen(event, &command.value).map_err(bad_request)?;
@@ -213,7 +216,7 @@ async fn metrics(State(app): Shared, _: Operator) -> Result<impl IntoResponse, F
 async fn test_alert(State(app): Shared, Operator(operator): Operator) -> Json<Vec<String>> {
     app.node
         .note(
-            Class::new(Level::Info, EventKind::AlertTest, ""),
+            LogClass::new(Level::Info, EventKind::AlertTest, ""),
             &format!("operator {operator}: test alert"),
         )
         .await;

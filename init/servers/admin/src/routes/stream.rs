@@ -15,7 +15,7 @@ use axum::response::{IntoResponse as _, Response};
 use hyper::body::Frame;
 use kodo_api::ErrorCode;
 use kodo_processes::Process;
-use kodo_processes::admin::ToNode;
+use kodo_processes::admin::FromAdmin;
 use kodo_processes::channel::{Channel, DATAGRAM};
 use kodo_processes::streams::{PART, StreamReply};
 use serde::Serialize;
@@ -23,8 +23,8 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::app::App;
-use crate::http::access::User;
-use crate::http::gate::Peer;
+use crate::http::access::AuthenticatedUser;
+use crate::http::gate::RequestSender;
 use crate::http::reply::Failure;
 use crate::{Token, limits};
 
@@ -34,7 +34,7 @@ pub(crate) struct StreamClient {
     pub(crate) token: Token,
     /// It goes to the process with the task.
     pub(crate) attached: Option<OwnedFd>,
-    peer: Peer,
+    peer: RequestSender,
 }
 
 impl FromRequestParts<Arc<App>> for StreamClient {
@@ -44,8 +44,12 @@ impl FromRequestParts<Arc<App>> for StreamClient {
         parts: &mut Parts,
         app: &Arc<App>,
     ) -> Result<StreamClient, Failure> {
-        let User(token) = User::from_request_parts(parts, app).await?;
-        let peer = parts.extensions.get::<Peer>().cloned().ok_or_else(Failure::unexpected_reply)?;
+        let AuthenticatedUser(token) = AuthenticatedUser::from_request_parts(parts, app).await?;
+        let peer = parts
+            .extensions
+            .get::<RequestSender>()
+            .cloned()
+            .ok_or_else(Failure::unexpected_reply)?;
         Ok(StreamClient { app: Arc::clone(app), token, attached: None, peer })
     }
 }
@@ -144,7 +148,7 @@ impl StreamClient {
             Some(attached) => channel.send_with(task, attached).await?,
             None => channel.send(task).await?,
         }
-        self.app.node.send_with_descriptor(&ToNode::Stream(process), far.into()).await?;
+        self.app.node.send_with_descriptor(&FromAdmin::Stream(process), far.into()).await?;
         let (begin, _) = channel.recv(&mut buffer).await?.ok_or(io::ErrorKind::BrokenPipe)?;
         Ok((kodo_processes::channel::decode(begin)?, channel))
     }

@@ -12,7 +12,7 @@ use crate::limits;
 
 /// Oldest first, each with the index of its link.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Drops(pub(crate) VecDeque<(u32, FilterDrop)>);
+pub(crate) struct DroppedPackets(pub(crate) VecDeque<(u32, FilterDrop)>);
 
 /// Offsets in the IP headers (RFC 791, 3.1; RFC 8200, 3).
 const IPV4_FRAGMENT: usize = 6;
@@ -59,7 +59,7 @@ fn parse(packet: &[u8]) -> Option<(u8, SocketAddr, SocketAddr)> {
     Some((protocol, (source, port(0)).into(), (destination, port(2)).into()))
 }
 
-impl Drops {
+impl DroppedPackets {
     /// Records a dropped packet, or counts it in the entry for the same source, destination,
     /// protocol and rule. If the list is full, the source with the most entries loses its oldest
     /// entry, so that a port scan displaces only its own entries.
@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn retries_are_counted_and_a_scan_displaces_only_itself() {
-        let mut drops = Drops::default();
+        let mut drops = DroppedPackets::default();
         (1..=3).for_each(|source_port| drops.add(0, datagram(5, source_port, 8080)));
         (0..1000).for_each(|port| drops.add(0, datagram(66, 9, port)));
         let client = &drops.0[0].1;

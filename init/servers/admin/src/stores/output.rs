@@ -14,7 +14,7 @@ use crate::clock::{now_ms, uptime_ms};
 use crate::limits;
 
 #[derive(Debug)]
-pub(crate) struct Outputs {
+pub(crate) struct OutputStore {
     /// By service: the number, the uptime and the text of each line.
     services: BTreeMap<String, VecDeque<(u64, u64, String)>>,
     next: u64,
@@ -55,11 +55,18 @@ pub(crate) enum Scope {
     Own,
 }
 
-impl Outputs {
-    pub(crate) fn new(kernel: Option<OwnedFd>) -> Outputs {
+impl OutputStore {
+    pub(crate) fn new(kernel: Option<OwnedFd>) -> OutputStore {
         let run = kodo_sys::machine::random().map_or(0, u32::from_le_bytes);
         let kernel = kernel.map(File::from);
-        Outputs { services: BTreeMap::new(), next: 0, run, kept: Vec::new(), version: 0, kernel }
+        OutputStore {
+            services: BTreeMap::new(),
+            next: 0,
+            run,
+            kept: Vec::new(),
+            version: 0,
+            kernel,
+        }
     }
 
     /// Appends a line to a service's buffer, and drops the oldest lines that no longer fit.
@@ -180,8 +187,8 @@ mod tests {
 
     #[test]
     fn error_outlasts_its_node_and_a_flood_of_another_service() {
-        let mut active = Outputs::new(None);
-        let mut standby = Outputs::new(None);
+        let mut active = OutputStore::new(None);
+        let mut standby = OutputStore::new(None);
         active.add("wiki", "PHP Parse error");
         let mut known = (0, 0);
         for _ in 0..20 {
@@ -191,7 +198,7 @@ mod tests {
             standby.keep(copy.kept);
         }
         assert!(standby.kept().count() < 4_000);
-        let mut rebooted = Outputs::new(None);
+        let mut rebooted = OutputStore::new(None);
         for _ in 0..2 {
             rebooted.keep(standby.copy("node2", (0, 0), Scope::WithKept, 1_000).kept);
         }

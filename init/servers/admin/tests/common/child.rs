@@ -12,7 +12,7 @@ use kodo_admin::{self as admin, AdminConfig, Token};
 use kodo_config::cluster::TokenRole;
 use kodo_engine::NodeSet;
 use kodo_node::io::{Reply, Request};
-use kodo_processes::admin::{FromNode, ToNode};
+use kodo_processes::admin::{FromAdmin, FromNode};
 use kodo_processes::channel::DATAGRAM;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -162,7 +162,8 @@ pub(crate) fn serve(
     pid1.set_read_timeout(None).unwrap();
     let mut buffer = vec![0; DATAGRAM];
     while let Ok(length @ 1..) = pid1.recv(&mut buffer) {
-        let Ok(ToNode::Ask { token, request }) = kodo_processes::channel::decode(&buffer[..length])
+        let Ok(FromAdmin::Ask { token, request }) =
+            kodo_processes::channel::decode(&buffer[..length])
         else {
             continue;
         };

@@ -2,7 +2,7 @@
 
 use super::login::{OPEN, RAKP_1, RAKP_3, decode_reply, parse_open_response, parse_rakp2};
 use super::packet::{self, Message};
-use super::suite::{Keys, Suite};
+use super::suite::{CipherSuite, SessionKeys};
 
 const CONSOLE: u32 = 4;
 const TAG: u8 = 7;
@@ -19,8 +19,8 @@ pub fn decode(bytes: &[u8]) {
         }
     }
     MESSAGE.answer(bytes);
-    for suite in Suite::ALL {
-        let keys = Keys::new(suite, b"secret");
+    for suite in CipherSuite::ALL {
+        let keys = SessionKeys::new(suite, b"secret");
         assert_eq!(packet::open_sealed(&keys, CONSOLE, bytes), None, "it is not signed");
         // A BMC that knows the password can sign anything.
         let signed = [bytes, &keys.mac(bytes.get(4..).unwrap_or_default())].concat();
@@ -44,8 +44,8 @@ pub fn examples() -> Vec<Vec<u8>> {
         answer(RAKP_3, &[2; 12]),
         message.to_vec(),
     ];
-    for suite in Suite::ALL {
-        let sealed = packet::sealed(&Keys::new(suite, b"secret"), CONSOLE, 1, &message);
+    for suite in CipherSuite::ALL {
+        let sealed = packet::sealed(&SessionKeys::new(suite, b"secret"), CONSOLE, 1, &message);
         examples.extend(sealed.map(|sealed| sealed[..sealed.len() - suite.mac_length()].to_vec()));
     }
     examples

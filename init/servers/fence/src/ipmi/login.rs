@@ -6,9 +6,8 @@
 use std::cell::Cell;
 
 use super::link::{Link, WAITS};
-use super::packet;
-use super::suite::{Keys, Suite, constant_time_eq, random};
-use super::{OPERATOR, Session};
+use super::suite::{CipherSuite, SessionKeys, constant_time_eq, random};
+use super::{OPERATOR, Session, packet};
 use crate::Error;
 
 /// Kinds of packets; the answer's follows the request's.
@@ -67,7 +66,7 @@ pub(super) fn login(link: Link, user: &str, password: &str) -> Result<Session, E
         // The password was right above, so the BMC derives its keys from another secret.
         return Err(Error::BmcKey);
     }
-    let keys = Keys::new(suite, secret.as_ref());
+    let keys = SessionKeys::new(suite, secret.as_ref());
     Ok(Session { link, keys, console, managed, sent: 0, received: 0, request: 0 })
 }
 
@@ -85,8 +84,8 @@ impl Login<'_> {
     ///
     /// A BMC that lacks a suite may refuse it with any status, choose another one, or stay silent.
     /// So the suites take turns until one is accepted, or all have been refused.
-    fn open(&self) -> Result<(Suite, u32), Error> {
-        let mut suites = Suite::ALL.to_vec();
+    fn open(&self) -> Result<(CipherSuite, u32), Error> {
+        let mut suites = CipherSuite::ALL.to_vec();
         let mut waits = &WAITS[..];
         let mut refusal = Error::Unprotected;
         while let Some(suite) = suites.first() {
@@ -161,13 +160,13 @@ pub(super) fn decode_reply(
 }
 
 /// The suite that the BMC has chosen, and its number of the session (IPMI 2.0, 13.18).
-pub(super) fn parse_open_response(answer: &[u8]) -> Result<(Suite, u32), Error> {
+pub(super) fn parse_open_response(answer: &[u8]) -> Result<(CipherSuite, u32), Error> {
     let short = || Error::Foreign("a truncated Open Session response");
     let (number, payloads) = answer.split_first_chunk().ok_or_else(short)?;
     let payloads: &[u8; 24] = payloads.first_chunk().ok_or_else(short)?;
     // Three payloads of 8 bytes, each with its algorithm in the low 6 bits of byte 4.
     let algorithms = [4, 12, 20].map(|at| payloads[at] & 0x3f);
-    let suite = Suite::ALL.into_iter().find(|suite| suite.algorithms() == algorithms);
+    let suite = CipherSuite::ALL.into_iter().find(|suite| suite.algorithms() == algorithms);
     Ok((suite.ok_or(Error::Unprotected)?, u32::from_le_bytes(*number)))
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Every decoder accepts any bytes, and returns `None` for those that are not for this session.
 
-use super::suite::{BLOCK, Keys, constant_time_eq, random};
+use super::suite::{BLOCK, SessionKeys, constant_time_eq, random};
 use crate::Error;
 
 /// Version, reserved byte, "no acknowledgement", and the class of IPMI messages.
@@ -68,7 +68,7 @@ pub(super) fn open_plain(kind: u8, packet: &[u8]) -> Option<&[u8]> {
 
 /// A message of a session, signed and encrypted.
 pub(super) fn sealed(
-    keys: &Keys,
+    keys: &SessionKeys,
     session: u32,
     sequence: u32,
     message: &[u8],
@@ -93,7 +93,11 @@ pub(super) fn sealed(
 }
 
 /// The number and the message of a packet that belongs to this session and is signed.
-pub(super) fn open_sealed(keys: &Keys, session: u32, bytes: &[u8]) -> Option<(u32, Vec<u8>)> {
+pub(super) fn open_sealed(
+    keys: &SessionKeys,
+    session: u32,
+    bytes: &[u8],
+) -> Option<(u32, Vec<u8>)> {
     let packet = split(bytes)?;
     let (signed, code) =
         bytes.split_at_checked(bytes.len().checked_sub(keys.suite.mac_length())?)?;

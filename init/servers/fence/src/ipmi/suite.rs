@@ -14,37 +14,37 @@ pub(super) const BLOCK: usize = 16;
 
 /// A cipher suite (IPMI 2.0, table 22-20). The others do not sign, do not encrypt, or use MD5.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Suite {
+pub(super) enum CipherSuite {
     /// Suite 17: HMAC-SHA256 and AES-128.
     Sha256,
     /// Suite 3: HMAC-SHA1 and AES-128.
     Sha1,
 }
 
-impl Suite {
+impl CipherSuite {
     /// The better one first. Old controllers have only the second, new ones often only the first.
-    pub(super) const ALL: [Suite; 2] = [Suite::Sha256, Suite::Sha1];
+    pub(super) const ALL: [CipherSuite; 2] = [CipherSuite::Sha256, CipherSuite::Sha1];
 
     /// The numbers of its algorithms for authentication, integrity and confidentiality.
     pub(super) fn algorithms(self) -> [u8; 3] {
         match self {
-            Suite::Sha256 => [3, 4, 1],
-            Suite::Sha1 => [1, 1, 1],
+            CipherSuite::Sha256 => [3, 4, 1],
+            CipherSuite::Sha1 => [1, 1, 1],
         }
     }
 
     /// Bytes of the code that signs a packet: the first ones of the HMAC.
     pub(super) fn mac_length(self) -> usize {
         match self {
-            Suite::Sha256 => 16,
-            Suite::Sha1 => 12,
+            CipherSuite::Sha256 => 16,
+            CipherSuite::Sha1 => 12,
         }
     }
 
     fn key(self, key: &[u8]) -> hmac::Key {
         let algorithm = match self {
-            Suite::Sha256 => hmac::HMAC_SHA256,
-            Suite::Sha1 => hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY,
+            CipherSuite::Sha256 => hmac::HMAC_SHA256,
+            CipherSuite::Sha1 => hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY,
         };
         hmac::Key::new(algorithm, key)
     }
@@ -71,21 +71,21 @@ pub(super) fn random<const N: usize>() -> Result<[u8; N], Error> {
 }
 
 /// The keys of a session.
-pub(super) struct Keys {
-    pub(super) suite: Suite,
+pub(super) struct SessionKeys {
+    pub(super) suite: CipherSuite,
     signing_key: hmac::Key,
     encryption_key: [u8; BLOCK],
 }
 
-impl Keys {
+impl SessionKeys {
     /// Derives the keys from the secret of the login (IPMI 2.0, 13.32).
-    pub(super) fn new(suite: Suite, secret: &[u8]) -> Keys {
+    pub(super) fn new(suite: CipherSuite, secret: &[u8]) -> SessionKeys {
         const CONSTANT: usize = 20;
         let derived = |constant: u8| suite.hmac(secret, &[&[constant; CONSTANT]]);
         let second = derived(2);
         let mut encryption_key = [0; BLOCK];
         encryption_key.copy_from_slice(&second.as_ref()[..BLOCK]);
-        Keys { suite, signing_key: suite.key(derived(1).as_ref()), encryption_key }
+        SessionKeys { suite, signing_key: suite.key(derived(1).as_ref()), encryption_key }
     }
 
     /// The code that signs these bytes.

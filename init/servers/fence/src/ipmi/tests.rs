@@ -10,7 +10,7 @@ use proptest::prelude::{any, proptest};
 use proptest::sample::select;
 
 use super::packet::{self, Message};
-use super::suite::{Keys, Suite};
+use super::suite::{CipherSuite, SessionKeys};
 use crate::deadline::Deadline;
 use crate::{Bmc as _, Device, Error, Power, Protocol, Secret};
 
@@ -31,26 +31,26 @@ fn untampered(_: usize, answer: Vec<u8>) -> Vec<Vec<u8>> {
 
 /// A minimal BMC.
 struct Controller {
-    suite: Suite,
+    suite: CipherSuite,
     /// Whether the machine has power.
     on: bool,
     console: u32,
     /// The console's random bytes, and its role and name.
     nonce: Vec<u8>,
     role_and_name: Vec<u8>,
-    keys: Option<Keys>,
+    keys: Option<SessionKeys>,
     sent: u32,
     /// The completion code when a user wants the privilege to switch the machine.
     privilege: u8,
 }
 
 impl Controller {
-    fn start(suite: Suite, tamper: Tamper) -> (Device, JoinHandle<bool>) {
+    fn start(suite: CipherSuite, tamper: Tamper) -> (Device, JoinHandle<bool>) {
         Controller::start_with(suite, tamper, 0)
     }
 
     /// Serves until it gets an empty datagram. Then returns whether the machine has power.
-    fn start_with(suite: Suite, tamper: Tamper, privilege: u8) -> (Device, JoinHandle<bool>) {
+    fn start_with(suite: CipherSuite, tamper: Tamper, privilege: u8) -> (Device, JoinHandle<bool>) {
         let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let device = Device {
             protocol: Protocol::Ipmi,
@@ -126,7 +126,7 @@ impl Controller {
             assert_eq!(&request[8..], expected.as_ref());
             let secret = suite.hmac(password, &[&self.nonce, &NONCE, &self.role_and_name]);
             let proof = suite.hmac(secret.as_ref(), &[&self.nonce, &managed, &IDENTITY]);
-            self.keys = Some(Keys::new(suite, secret.as_ref()));
+            self.keys = Some(SessionKeys::new(suite, secret.as_ref()));
             let answer = to(request[0], 0, &[&console, &proof.as_ref()[..suite.mac_length()]]);
             return Some(packet::plain(0x15, &answer));
         }
@@ -164,7 +164,7 @@ fn stop_controller(device: &Device, thread: JoinHandle<bool>) -> bool {
 
 #[test]
 fn both_suites_switch_a_machine() {
-    for suite in Suite::ALL {
+    for suite in CipherSuite::ALL {
         let (device, thread) = Controller::start(suite, untampered);
         assert_eq!(device.status(), Ok(Power::On));
         assert_eq!(device.off(), Ok(()));
@@ -185,7 +185,7 @@ fn suite_3_is_tried_after_silence_or_an_unusual_refusal_of_suite_17() {
         vec![answer]
     };
     for tamper in [silent, unusual] {
-        let (device, thread) = Controller::start(Suite::Sha1, tamper);
+        let (device, thread) = Controller::start(CipherSuite::Sha1, tamper);
         // One login, without the repetitions of a command.
         let session = super::Session::open(&device, Deadline::after(device.timeout));
         assert_eq!(session.and_then(|mut session| session.power()), Ok(Power::On));
@@ -202,7 +202,7 @@ fn a_session_without_signatures_is_refused() {
         }
         vec![answer]
     };
-    let (device, thread) = Controller::start(Suite::Sha256, unsigned);
+    let (device, thread) = Controller::start(CipherSuite::Sha256, unsigned);
     assert_eq!(device.status(), Err(Error::Unprotected));
     stop_controller(&device, thread);
 }
@@ -220,7 +220,7 @@ fn wrong_checksums_under_a_signature_are_accepted() {
 fn read_only_user_cannot_power_off() {
     // "Exceeds the user's limit" and "insufficient privilege".
     for code in [0x81, 0xd4] {
-        let (device, thread) = Controller::start_with(Suite::Sha256, untampered, code);
+        let (device, thread) = Controller::start_with(CipherSuite::Sha256, untampered, code);
         assert_eq!(device.off(), Err(Error::Forbidden));
         assert!(stop_controller(&device, thread));
     }
@@ -229,7 +229,7 @@ fn read_only_user_cannot_power_off() {
 #[test]
 fn lost_packets_are_sent_again() {
     let every_third = |number, answer| if number % 3 == 1 { vec![] } else { vec![answer] };
-    let (device, thread) = Controller::start(Suite::Sha256, every_third);
+    let (device, thread) = Controller::start(CipherSuite::Sha256, every_third);
     assert_eq!(device.off(), Ok(()));
     assert!(!stop_controller(&device, thread));
 }
@@ -249,7 +249,7 @@ fn unsigned_answers_are_ignored() {
         let forged = says_off.filter(|_| number >= 4).collect::<Vec<_>>();
         [forged, vec![answer]].concat()
     };
-    let (device, thread) = Controller::start(Suite::Sha1, forged);
+    let (device, thread) = Controller::start(CipherSuite::Sha1, forged);
     assert_eq!(device.status(), Ok(Power::On));
     assert!(stop_controller(&device, thread));
 }
@@ -258,7 +258,7 @@ fn unsigned_answers_are_ignored() {
 #[test]
 fn without_an_answer_the_machine_does_not_count_as_off() {
     let dies = |number, answer| if number < 5 { vec![answer] } else { vec![] };
-    let (mut device, thread) = Controller::start(Suite::Sha256, dies);
+    let (mut device, thread) = Controller::start(CipherSuite::Sha256, dies);
     device.timeout = Duration::from_secs(2);
     assert_eq!(device.off(), Err(Error::Silent));
     assert!(!stop_controller(&device, thread));
@@ -267,8 +267,8 @@ fn without_an_answer_the_machine_does_not_count_as_off() {
 /// A packet opens only as a whole, unchanged, once, and in its own session.
 #[test]
 fn only_unmodified_packets_of_the_session_are_accepted() {
-    for suite in Suite::ALL {
-        let keys = Keys::new(suite, b"secret");
+    for suite in CipherSuite::ALL {
+        let keys = SessionKeys::new(suite, b"secret");
         let message = Message { function: 0, command: 1, request: 5 };
         let answer = encode_answer(0, 5 << 2, 1, &[0, 0x21]);
         let packet = packet::sealed(&keys, 4, 9, &answer).unwrap();
@@ -299,7 +299,7 @@ proptest! {
     ) {
         let numbers = [4, 0, 0, 0, 9, 0, 0, 0];
         let head = [&[6, 0, 0xff, 7, 6, kind], &numbers[..], &length.to_le_bytes()].concat();
-        let keys = Keys::new(Suite::Sha256, b"secret");
+        let keys = SessionKeys::new(CipherSuite::Sha256, b"secret");
         for bytes in [&rest, &[&head[..], &rest].concat()] {
             packet::open_plain(kind, bytes);
             assert_eq!(packet::open_sealed(&keys, 4, bytes), None);

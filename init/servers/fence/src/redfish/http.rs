@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use kodo_transport::http::{End, Method, Request, Response, header};
+use kodo_transport::http::{BodyEnd, Method, Request, Response, header};
 use rustls::AlertDescription::{HandshakeFailure, InsufficientSecurity, ProtocolVersion};
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
@@ -106,7 +106,9 @@ impl<'d> Client<'d> {
         stream.set_nodelay(true)?;
         let stream = self.tls.connect(ServerName::from(address.ip()), stream).await;
         match kodo_transport::http::send(stream.map_err(handshake_error)?, request, BODY).await {
-            Ok(Response { end: End::Limit, .. }) => Err(Error::Foreign("a body that is too large")),
+            Ok(Response { end: BodyEnd::Limit, .. }) => {
+                Err(Error::Foreign("a body that is too large"))
+            }
             // Many BMCs end a body by a broken connection. A truncated one is not valid JSON.
             Ok(response) => Ok(response),
             Err(error) if error.is_parse() => Err(Error::Foreign("not HTTP")),

@@ -2,7 +2,7 @@
 
 use std::os::fd::OwnedFd;
 
-use kodo_sys::poll::{Interest, Poller, Ready};
+use kodo_sys::poll::{EventBuffer, Interest, Poller};
 use kodo_sys::seqpacket::Channel;
 use kodo_sys::{AsFd, BorrowedFd, Result};
 use serde::Serialize;
@@ -99,7 +99,7 @@ impl Link {
     /// first.
     pub fn is_readable_within(&self, limit: Option<std::time::Duration>) -> Result<bool> {
         let poller = Poller::new()?;
-        let mut ready = Ready::new();
+        let mut ready = EventBuffer::new();
         poller.add(self, 0, Interest::Read)?;
         poller.wait(&mut ready, limit)?;
         Ok(ready.iter().next().is_some())

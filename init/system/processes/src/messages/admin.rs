@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::channel::DATAGRAM;
 use kodo_api::{ArchiveStep, DegradedBond, Device, FileRefused, Slots, VolumeOrder};
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_node::io::{Reply, Request, Token};
 use kodo_node::status::Name;
 use serde::{Deserialize, Serialize};
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 /// From the admin process to PID 1: a request of an operator or of another node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(clippy::large_enum_variant, reason = "PID 1 reads a message without allocating")]
-pub enum ToNode {
+pub enum FromAdmin {
     /// A request to the node.
     Ask {
         /// Returned with the answer.
@@ -80,7 +80,7 @@ pub enum ToNode {
         /// The command.
         order: VolumeOrder,
     },
-    /// A sealed request of an export or import, in memory as for [`ToNode::Transfer`].
+    /// A sealed request of an export or import, in memory as for [`FromAdmin::Transfer`].
     Archive {
         /// Returned with the answer.
         token: Token,
@@ -91,7 +91,7 @@ pub enum ToNode {
     },
     /// Examine the disks now. Answered by [`FromNode::Disks`], and then [`FromNode::Done`].
     Disks(Token),
-    /// A sealed request for the disks, in memory as for [`ToNode::Transfer`].
+    /// A sealed request for the disks, in memory as for [`FromAdmin::Transfer`].
     DiskCommand {
         /// Returned with the answer.
         token: Token,
@@ -99,7 +99,7 @@ pub enum ToNode {
         operator: Name,
     },
     /// A line for the log.
-    Note(Class, heapless::String<{ kodo_node::limits::LOG_TEXT }>),
+    Note(LogClass, heapless::String<{ kodo_node::limits::LOG_TEXT }>),
     /// Events for the state partition are attached, as memory.
     Journal,
     /// The status's problems are attached, as memory, for the console.
@@ -130,8 +130,8 @@ pub enum ImageStep {
     },
 }
 
-/// From PID 1 to the admin process: answers to the [`ToNode`] with the same token, and news about
-/// the node. The svc and balancer helpers send their own news.
+/// From PID 1 to the admin process: answers to the [`FromAdmin`] with the same token, and news
+/// about the node. The svc and balancer helpers send their own news.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum FromNode {
     /// The node's answer to a request.
@@ -178,7 +178,7 @@ pub enum FromNode {
     /// New active configuration of this node. The sealed update for other nodes comes with it, once
     /// there is one.
     Active(ActiveConfiguration),
-    /// A new [`Balancing`] is attached, as memory.
+    /// A new [`BalancerStates`] is attached, as memory.
     Balancing,
     /// A [`Setup`] is attached, as memory.
     Setup,
@@ -245,7 +245,7 @@ pub struct ActiveConfiguration {
 
 /// The state of the balancers on this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Balancing {
+pub struct BalancerStates {
     /// All balancers.
     pub balancers: Vec<kodo_api::Balancer>,
     /// The connection table of each node that shares it, by the node's name.
@@ -258,7 +258,7 @@ pub struct Balancing {
     pub failure: Option<String>,
 }
 
-impl Balancing {
+impl BalancerStates {
     /// Fills in the balancer's parts of `status`: the nodes' connection tables, the real servers
     /// behind address conflicts, and the balancers. After a failure, all servers are shown as
     /// unknown.

@@ -1,9 +1,9 @@
 //! Messages between PID 1 and the balancer helper.
 
-use kodo_node::fact::Class;
-use kodo_node::io::{Token, Unserved};
+use kodo_node::fact::LogClass;
+use kodo_node::io::{Token, UnservedCounts};
 use kodo_node::status::Name;
-use kodo_settings::balancer::{Balancer, Balancing};
+use kodo_settings::balancer::{Balancer, BalancerTimeouts};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -19,7 +19,7 @@ pub enum ToBalancer {
     /// A channel is attached on which the connections process asks for pages of the helper's table.
     List,
     /// The cluster has changed.
-    Cluster(Situation),
+    Cluster(ClusterState),
     /// The VIP of a balancer is being bound.
     Takeover,
     /// Send the newest connections to the other nodes. Answered by `Flushed`.
@@ -35,12 +35,12 @@ pub struct BalancerSetup {
     /// The other nodes that share the connection table with this one.
     pub peers: Vec<String>,
     pub balancers: Vec<Balancer>,
-    pub timeouts: Balancing,
+    pub timeouts: BalancerTimeouts,
 }
 
 /// What the helper must know of the cluster's state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Situation {
+pub struct ClusterState {
     /// The groups that this node holds.
     pub groups: Vec<String>,
     /// The nodes that hold a group with a balancer.
@@ -59,6 +59,6 @@ pub enum FromBalancer {
     Loading,
     Flushed(Token),
     /// For each group, how many balancers lack servers.
-    Servers(Vec<(Name, Unserved)>),
-    Log(Class, String),
+    Servers(Vec<(Name, UnservedCounts)>),
+    Log(LogClass, String),
 }

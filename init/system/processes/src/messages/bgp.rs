@@ -3,15 +3,15 @@
 use std::net::IpAddr;
 
 use kodo_api::Peering;
-use kodo_node::io::Preference;
-use kodo_node::trial::Evidence;
+use kodo_node::io::RoutePreference;
+use kodo_node::trial::TrialEvidence;
 use serde::{Deserialize, Serialize};
 
 /// `speaker` is a node's encoded settings.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum ToBgp {
     /// All that BIRD must know. Answered by `Done`.
-    Announce { speaker: Vec<u8>, routes: Vec<(IpAddr, Preference)> },
+    Announce { speaker: Vec<u8>, routes: Vec<(IpAddr, RoutePreference)> },
     /// Try the peers of a staged file, or with `None` return to those of the active one.
     Try(Option<Vec<u8>>),
 }
@@ -30,5 +30,5 @@ pub struct Sessions {
     /// Whether every routed VIP of this node has an established session.
     pub is_heard: bool,
     /// How the peers on trial do, and their sessions that are not established.
-    pub trial: Option<(Evidence, Vec<Peering>)>,
+    pub trial: Option<(TrialEvidence, Vec<Peering>)>,
 }

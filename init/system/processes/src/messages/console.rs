@@ -10,14 +10,14 @@ use serde::{Deserialize, Serialize};
 #[allow(clippy::large_enum_variant, reason = "one lives at a time")]
 pub enum ToConsole {
     Log(LogLine),
-    Status(Box<Status>, Box<Machine>),
+    Status(Box<Status>, Box<MachineSummary>),
     /// The problems of the complete status are attached, as memory. Repeated regularly.
     Problems,
 }
 
 /// What the panel shows besides the node's status.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Machine {
+pub struct MachineSummary {
     pub image: Option<kodo_api::Slots>,
     pub ports: Vec<PortState>,
     /// Name and MAC address of each NIC that is not in the cluster file.

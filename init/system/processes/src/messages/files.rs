@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kodo_api::Applied;
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_node::io::{ServiceConfig, ServiceId, Token};
 use kodo_settings::image::Digests;
 use serde::{Deserialize, Serialize};
@@ -30,7 +30,7 @@ pub enum ToFiles {
     /// Install the files that this service is tried with. Answered by `Applied`.
     Apply(Token, ServiceId),
     /// A service of the offer with this number has passed its trial.
-    Passed(u64, ServiceId, Passed),
+    Passed(u64, ServiceId, TrialResult),
     /// Install the files of the active change again, because the trial of the offer with this
     /// number has ended: with this failure, or none. Answered by `Applied`.
     Undo(Token, u64, Option<String>),
@@ -40,7 +40,7 @@ pub enum ToFiles {
 
 /// How a service has passed its trial.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Passed {
+pub struct TrialResult {
     /// Its check command has accepted the change.
     pub checked: bool,
     /// It has run with the change.
@@ -51,13 +51,13 @@ pub struct Passed {
 
 /// All that is needed to try a service.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Candidate {
+pub struct TrialCandidate {
     /// The number of its offer.
     pub offer: u64,
     pub id: ServiceId,
     pub check: Option<CheckSetup>,
     /// The new versions of its group, which may depend on each other. Empty if it has none itself.
-    pub versions: Vec<Version>,
+    pub versions: Vec<ServiceVersion>,
     /// Whether it has new files that the running service can try.
     pub reloads: bool,
 }
@@ -67,7 +67,7 @@ pub enum FromFiles {
     Done(Token, Result<(), String>),
     /// The files of this service have changed.
     Reload(ServiceId),
-    /// Try the attached [`Candidate`].
+    /// Try the attached [`TrialCandidate`].
     Try,
     /// The operator of the offer is still there.
     Reminder,
@@ -76,7 +76,7 @@ pub enum FromFiles {
     Applied(Token, Result<(), String>),
     /// Sent whenever its content changes.
     Report(Report),
-    Log(Class, String),
+    Log(LogClass, String),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,7 +94,7 @@ pub const DISK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How a service is started and checked. It restarts if the directory of its root changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Version {
+pub struct ServiceVersion {
     pub id: ServiceId,
     pub setup: ServiceSetup,
     pub probe: Target,

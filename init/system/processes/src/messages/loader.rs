@@ -15,13 +15,13 @@ pub enum FromLoader {
     Failed(String),
     /// What the reader of the next cluster file needs of this one is attached, or why it is not.
     Running(Result<(), String>),
-    /// The last message. A [`Boot`] is attached, as memory.
+    /// The last message. A [`BootSettings`] is attached, as memory.
     Boot,
 }
 
 /// The settings with which a node boots.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Boot {
+pub struct BootSettings {
     pub cluster: String,
     pub config: Box<kodo_node::Config>,
     pub plan: Plan,

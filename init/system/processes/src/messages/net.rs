@@ -33,7 +33,7 @@ pub enum ToNet {
     /// Answered by `Done`.
     Bind(Token, VipIndex, u32, Vec<PrefixedAddress>),
     /// Replace the address and the default gateway that a port has by DHCP.
-    Lease(Port, Option<Lease>),
+    Lease(Port, Option<DhcpLease>),
     /// Reach this address through that host. Without a host, reach it directly again.
     Detour(IpAddr, Option<IpAddr>),
     /// Answer with the `Carrier` of the link with this index, because notifications were lost.
@@ -110,7 +110,7 @@ impl Socket {
 
 /// What a DHCP server has granted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Lease {
+pub struct DhcpLease {
     pub address: PrefixedAddress,
     pub router: Option<IpAddr>,
 }
@@ -126,7 +126,7 @@ pub enum FromNet {
     /// A port works. `index` is that of its topmost link. `detail` tells what failed all the same.
     Ready { port: Port, index: u32, mac: [u8; 6], carrier: bool, detail: Option<String> },
     /// What cannot be set up, and why.
-    Unusable(Part, String),
+    Unusable(FailedSetupStep, String),
     /// A line for the log.
     Warning(String),
     /// The result of `Bind`.
@@ -139,7 +139,7 @@ pub enum FromNet {
 
 /// The part of the network setup that has failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Part {
+pub enum FailedSetupStep {
     /// The NIC with this interface index.
     Nic(u32),
     /// The port with this name.

@@ -1,13 +1,13 @@
 //! Messages of the notify process.
 
-pub use kodo_node::fact::{Class, Level};
+pub use kodo_node::fact::{Level, LogClass};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FromNotify {
     Delivery(Delivery),
     /// An event for a problem that has lasted, or for its end.
-    Log(Class, String),
+    Log(LogClass, String),
 }
 
 /// The result of sending an alert.
@@ -31,7 +31,7 @@ pub enum Outcome {
 
 /// From the svc helper: a part of a service's request log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Requests {
+pub struct RequestLogBatch {
     pub service: String,
     /// One line for each request.
     pub text: String,

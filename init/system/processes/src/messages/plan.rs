@@ -13,7 +13,7 @@ use crate::admin_setup::AdminConfig;
 use crate::balancer::BalancerSetup;
 use crate::dev::{self, LineSetup};
 use crate::fence::FencedNode;
-use crate::files::Version;
+use crate::files::ServiceVersion;
 use crate::net::{PortSetup, PrefixedAddress, WireSetup};
 use crate::probe::ProbeConfig;
 use crate::svc::ServiceSetup;
@@ -81,9 +81,9 @@ impl RuntimeSettings {
     }
 
     /// The settings and the health check of a service. `None` if this node has none for it.
-    pub fn version(&self, id: ServiceId) -> Option<Version> {
+    pub fn version(&self, id: ServiceId) -> Option<ServiceVersion> {
         let probe = self.probe.services.get(usize::from(id.0))?.clone()?;
-        Some(Version { id, setup: self.service(id)?.clone(), probe, config: None })
+        Some(ServiceVersion { id, setup: self.service(id)?.clone(), probe, config: None })
     }
 
     /// The settings of a service. `None` if this node has none for it.

@@ -22,13 +22,13 @@ pub struct ProbeRequest {
     pub token: Token,
     /// The service.
     pub service: ServiceId,
-    /// Whether to report a proxy's [`Routes`] too.
+    /// Whether to report a proxy's [`UnservedRoutes`] too.
     pub routes: bool,
 }
 
 /// The routes of a proxy that cannot serve. Other services have none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Routes {
+pub struct UnservedRoutes {
     /// The number of those without a server that takes clients.
     pub unserved: u32,
     /// The name of one of them.
@@ -54,7 +54,7 @@ pub enum FromProbe {
         /// The service.
         service: ServiceId,
         /// Its routes.
-        routes: Routes,
+        routes: UnservedRoutes,
     },
 }
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kodo_api::AcmeCertificate;
-use kodo_node::fact::Class;
-use kodo_node::io::Unserved;
+use kodo_node::fact::LogClass;
+use kodo_node::io::UnservedCounts;
 use kodo_node::status::Name;
 use kodo_settings::balancer::Endpoint;
 use serde::{Deserialize, Serialize};
@@ -20,7 +20,7 @@ pub struct Instance {
     pub group: String,
     /// The routes whose servers every node can check. Each has its state while nothing is known of
     /// them.
-    pub compared: BTreeMap<String, Unserved>,
+    pub compared: BTreeMap<String, UnservedCounts>,
     pub servers: BTreeSet<Endpoint>,
     /// The emergency servers, each with its route's name. No drain applies to them.
     pub emergency: BTreeSet<(String, Endpoint)>,
@@ -32,7 +32,7 @@ pub struct Instance {
 
 /// What the helper needs of the node's status.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Situation {
+pub struct ProxyNodeState {
     pub marks: Vec<u32>,
     /// The ports of the services whose clients wait for a restart.
     pub deferred: Vec<u16>,
@@ -48,7 +48,7 @@ pub struct Situation {
 pub enum ToProxy {
     /// Its settings, encoded.
     Setup(Vec<u8>),
-    Cluster(Situation),
+    Cluster(ProxyNodeState),
     /// A channel to a new acme process is attached.
     Acme,
     /// A channel to a new admin process is attached.
@@ -62,8 +62,8 @@ pub enum FromProxy {
     /// Send this service its reload signal.
     Reload(String),
     /// For each group, how many routes lack servers.
-    Servers(Vec<(Name, Unserved)>),
-    Log(Class, String),
+    Servers(Vec<(Name, UnservedCounts)>),
+    Log(LogClass, String),
     /// Why drains or certificates are not in force, or `None` when they are.
     Fault(Option<String>),
 }
@@ -83,14 +83,14 @@ pub struct DesiredState {
 pub enum ToAcme {
     /// A sealed state from the partition, or from the process before this one.
     State(Vec<u8>),
-    Facts(Facts),
+    Facts(OrderPreconditions),
     /// As in [`ToProxy`].
     Renew(String),
 }
 
 /// What the acme process must know before it orders.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Facts {
+pub struct OrderPreconditions {
     /// The groups that run here, once the partition was read.
     pub groups: Vec<String>,
     pub peers: Vec<String>,

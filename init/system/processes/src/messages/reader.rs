@@ -19,12 +19,12 @@ pub enum ToReader {
         by: String,
     },
     /// The sealed change to read.
-    ChangeSet(Source),
+    ChangeSet(ChangeSource),
 }
 
 /// Where a change comes from, which decides the keys that may open it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Source {
+pub enum ChangeSource {
     Operator,
     /// From an operator too: the configuration of an image, which is only compared.
     Image,
@@ -36,7 +36,7 @@ pub enum Source {
 
 /// Further results of reading a change, each in memory of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Part {
+pub enum ExtraResult {
     /// The sealed change for other nodes.
     Nodes,
     /// The plan for the files helper, if the change concerns it.
@@ -47,18 +47,18 @@ pub enum Part {
 #[derive(Debug, Serialize, Deserialize)]
 pub enum FromReader {
     /// One part of the result. Comes before `Read`.
-    Part(Part),
+    Part(ExtraResult),
     /// The change was refused, and why.
     Refused(String),
     /// The hash of an image's cluster file, and the applied settings that the image would replace.
     Compared(u64, Vec<String>),
     /// This node can run the file. The data that the node must keep of it is attached.
-    Read(Box<Read>),
+    Read(Box<ReadResult>),
 }
 
 /// The result for a file that this node can run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Read {
+pub struct ReadResult {
     /// The differences from the running file, one per line.
     pub changes: Vec<String>,
     pub settings: Vec<kodo_api::Change>,

@@ -51,12 +51,12 @@ pub struct State {
     pub old_fallback: bool,
     /// The image that boots next, if it is another one.
     pub next: Option<String>,
-    pub failed: Option<Failed>,
+    pub failed: Option<RolledBackImage>,
 }
 
 /// An image that was rolled back.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Failed {
+pub struct RolledBackImage {
     pub image: String,
     pub reason: String,
     /// The last lines that its services printed.

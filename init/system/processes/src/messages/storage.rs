@@ -2,7 +2,7 @@
 
 use kodo_api::NodeDisk;
 use kodo_engine::Key;
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_node::io::{Token, VolumeId};
 use kodo_node::status::Name;
 use kodo_settings::disks::{Progress, Refusal};
@@ -39,8 +39,8 @@ pub enum FromStorage {
     },
     Done(Token, Result<(), String>),
     /// A channel is attached, on which the volume helper sends its [`Reply`].
-    Ask(VolumeId, Question),
-    Log(Class, String),
+    Ask(VolumeId, VolumeQuery),
+    Log(LogClass, String),
 }
 
 /// All disks, each with the output of smartctl. Only the admin process parses that.
@@ -48,7 +48,7 @@ pub type Examined = Vec<(NodeDisk, Vec<u8>)>;
 
 /// A request of the storage helper to the volume helper.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Question {
+pub enum VolumeQuery {
     /// May this partition be destroyed?
     CheckLoss(PartitionToErase),
     /// The same; and if so, stop using it.

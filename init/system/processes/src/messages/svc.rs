@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kodo_node::Presence;
-use kodo_node::fact::Class;
-use kodo_node::io::{ActError, Action, Exit, Finding, ProbeError, ServiceId, Symptom, Token};
-use kodo_node::trial::Check;
+use kodo_node::RunPermission;
+use kodo_node::fact::LogClass;
+use kodo_node::io::{
+    ActError, Action, Exit, ProbeError, ProbeSymptom, ServiceDiagnosis, ServiceId, Token,
+};
+use kodo_node::trial::CheckResult;
 use kodo_settings::service::{Identity, Job, ResourceLimits, Signal};
 use serde::{Deserialize, Serialize};
 
@@ -22,7 +24,7 @@ pub enum ToSvc {
     /// [`RunEvent`]s. Closing it ends the command. Answered by `RunEnded`.
     Run(ServiceId),
     /// Whether commands and jobs may run in this service's root on this node.
-    Presence(ServiceId, Presence),
+    Presence(ServiceId, RunPermission),
     /// The [`JobRecords`] on the volume with this name are attached, as memory.
     Jobs(String),
     /// Why a service does not run, or `None`. Answered by a `Fault` that also has its last output.
@@ -41,10 +43,10 @@ pub enum ToSvc {
     /// all.
     Probe(Token, ServiceId),
     /// Find out whether a service is busy or has failed. Answered by `Examined`.
-    Examine(ServiceId, Symptom),
-    /// Send a service its reload signal, if its main process has at least this [`Readiness`].
+    Examine(ServiceId, ProbeSymptom),
+    /// Send a service its reload signal, if its main process has at least this [`ReloadReadiness`].
     /// Answered by `Reloaded`.
-    Reload(ServiceId, Readiness),
+    Reload(ServiceId, ReloadReadiness),
     /// PID 1's end of the channel to this process is attached. Services' output goes there from now
     /// on.
     Observer(Process),
@@ -112,7 +114,7 @@ pub enum RunEvent {
 
 /// What a process would do with its reload signal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Readiness {
+pub enum ReloadReadiness {
     Ignores,
     /// It reads a signalfd, or the signal ends it.
     NoHandler,
@@ -217,7 +219,7 @@ pub enum FromSvc {
     /// To `Probe`: its promotion score if it is healthy, else why it is not.
     Probed(Token, Result<i16, ProbeError>),
     /// To `Examine`.
-    Examined(ServiceId, Finding),
+    Examined(ServiceId, ServiceDiagnosis),
     /// To `Overdue`. A child that is `starved` has lacked the processor time to answer.
     Late {
         child: Process,
@@ -237,14 +239,14 @@ pub enum FromSvc {
     /// To `Quote`: the reason, with the service's last output.
     Quoted(Token, String),
     /// To `Check`: the result, and the lines for the operator.
-    Checked(Token, Check, Vec<String>),
+    Checked(Token, CheckResult, Vec<String>),
     /// The last distinct lines of all services, for the reason of a rollback. Precedes `Exited`.
     LastOutput(Vec<String>),
-    Log(Class, String),
+    Log(LogClass, String),
     /// Raises a fault: its reason, subject and cause. A cause of `None` clears the fault.
     Fault(kodo_api::Reason, String, Option<String>),
     /// The days left of the first certificate among a service's files to expire, if they are few.
     Certificate(ServiceId, Option<i64>),
     /// To `Reload`: how ready the process was. `None` if there is no process or no signal.
-    Reloaded(ServiceId, Option<Readiness>),
+    Reloaded(ServiceId, Option<ReloadReadiness>),
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kodo_api::{ArchiveStep, VolumeAction};
 use kodo_engine::{Key, NodeId, NodeSet};
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_node::io::{ActError, Action, Line, ReplicaStatus, Token, VolumeFacts, VolumeId};
 use kodo_node::status::Name;
 use kodo_settings::volume::{BootDisk, Partition};
@@ -30,14 +30,14 @@ pub enum ToVolume {
     /// Store the record of the job with this title on the volume.
     Job(VolumeId, String, crate::svc::JobRecord),
     /// A question of the storage helper. The channel for the reply is attached.
-    Ask(VolumeId, crate::storage::Question),
+    Ask(VolumeId, crate::storage::VolumeQuery),
     /// The situation of a volume's group has changed.
-    Situation(VolumeId, Situation),
+    Situation(VolumeId, VolumeGroupState),
 }
 
 /// What the node knows of a volume's group. It may be a second old.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Situation {
+pub struct VolumeGroupState {
     /// The volume's services are held, and are down.
     pub is_held: bool,
     /// Another node holds the group.
@@ -170,5 +170,5 @@ pub enum FromVolume {
     Fault(kodo_api::Reason, String, Option<String>),
     /// The [records of jobs](crate::svc::JobRecords) on the volume are attached, as memory.
     Jobs(VolumeId),
-    Log(Class, String),
+    Log(LogClass, String),
 }

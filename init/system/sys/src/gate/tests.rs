@@ -471,7 +471,7 @@ fn own_bfd_leaves_from_a_high_port_until_the_deadline() {
     use std::net::UdpSocket;
     let Some((mut gate, deadlines)) = load_gate(&[]) else { return };
     crate::process::unshare_network().unwrap();
-    let mut route = crate::netlink::Route::open(Duration::from_secs(5)).unwrap();
+    let mut route = crate::netlink::RouteSocket::open(Duration::from_secs(5)).unwrap();
     route.request(crate::link::SET, 0, &crate::link::up(1)).unwrap();
     gate.guard_peerings().unwrap();
     let _attached = gate.attach(1).unwrap();

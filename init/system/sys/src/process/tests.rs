@@ -3,7 +3,7 @@
 use std::io::Read;
 
 use super::*;
-use crate::confine::{Files, Identity};
+use crate::confine::{FileScope, Identity};
 use crate::seccomp::Filter;
 
 fn shell<'a>(arguments: &'a [String], give: &'a [InheritedFd<'a>]) -> Spawn<'a> {
@@ -33,7 +33,7 @@ fn output(script: &str, confinement: Option<Confinement>) -> String {
     drop(writer);
     let mut text = String::new();
     std::fs::File::from(reader).read_to_string(&mut text).unwrap();
-    assert_eq!(reap(child.pid), Some((child.pid, Ended::Code(0))), "{text}");
+    assert_eq!(reap(child.pid), Some((child.pid, ProcessExit::Code(0))), "{text}");
     text
 }
 
@@ -64,7 +64,7 @@ fn a_confined_child_has_one_capability_at_most() {
             low_ports,
             network_admin: false,
             foreign_files: false,
-            reach: Files::All,
+            reach: FileScope::All,
             network: true,
             files: 64,
             processes: Some(16),
@@ -96,7 +96,7 @@ fn a_child_has_all_groups_of_its_user() {
         low_ports: false,
         network_admin: false,
         foreign_files: false,
-        reach: Files::All,
+        reach: FileScope::All,
         network: true,
         files: 64,
         processes: Some(16),
@@ -132,7 +132,7 @@ fn a_child_and_what_it_runs_make_the_calls_that_it_may() {
         low_ports: false,
         network_admin: false,
         foreign_files: false,
-        reach: Files::All,
+        reach: FileScope::All,
         network: true,
         files: 64,
         processes: Some(16),
@@ -160,7 +160,7 @@ fn a_child_without_a_network_sees_none() {
         low_ports: false,
         network_admin: false,
         foreign_files: false,
-        reach: Files::All,
+        reach: FileScope::All,
         network: false,
         files: 64,
         processes: Some(16),
@@ -193,7 +193,7 @@ fn a_sandboxed_child_sees_one_directory_at_most() {
     let root = open_directory("/").unwrap();
     let text = output(
         "read line < /proc/self/status && echo $line; echo > /tmp/kodo-sandbox || echo no",
-        Some(confined(Files::Below(root))),
+        Some(confined(FileScope::Below(root))),
     );
     assert!(text.starts_with("Name: sh\n"), "{text}");
     assert!(text.ends_with("no\n"), "{text}");
@@ -201,7 +201,7 @@ fn a_sandboxed_child_sees_one_directory_at_most() {
     // A program that consists of one file starts. The shell fails: its second file is the dynamic
     // linker.
     let arguments = ["sh".into(), "-c".into(), "true".into()];
-    let child = Spawn { confinement: Some(confined(Files::Nothing)), ..shell(&arguments, &[]) };
+    let child = Spawn { confinement: Some(confined(FileScope::Nothing)), ..shell(&arguments, &[]) };
     let refused = child.start().unwrap_err();
     assert_eq!(refused.raw_os_error(), Some(libc::EACCES));
 }
@@ -218,7 +218,7 @@ fn a_signal_ends_the_process_behind_the_pidfd() {
     let arguments = ["sh".into(), "-c".into(), "exec sleep 60".into()];
     let child = shell(&arguments, &[]).start().unwrap();
     signal(&child.pidfd, Send::Kill).unwrap();
-    assert_eq!(reap(child.pid), Some((child.pid, Ended::Signal(libc::SIGKILL))));
+    assert_eq!(reap(child.pid), Some((child.pid, ProcessExit::Signal(libc::SIGKILL))));
     signal(&child.pidfd, Send::Kill).unwrap();
 }
 

@@ -7,8 +7,8 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
 use super::{ChildRoot, Root};
-use crate::confine::{Confinement, Files, Identity};
-use crate::poll::{Interest, Poller, Ready};
+use crate::confine::{Confinement, FileScope, Identity};
+use crate::poll::{EventBuffer, Interest, Poller};
 use crate::process::{self, Child, InheritedFd, Spawn};
 
 /// An unused user id.
@@ -86,7 +86,7 @@ fn start(
             low_ports: false,
             network_admin: false,
             foreign_files: false,
-            reach: Files::All,
+            reach: FileScope::All,
             network: true,
             files: 64,
             processes: Some(16),
@@ -242,7 +242,7 @@ fn a_second_process_joins_the_first_one() {
     process::signal(&first.pidfd, process::Send::Kill).unwrap();
     let poller = Poller::new().unwrap();
     poller.add(&first.pidfd, 1, Interest::Read).unwrap();
-    let mut ready = Ready::new();
+    let mut ready = EventBuffer::new();
     let soon = std::time::Duration::from_secs(20);
     poller.wait(&mut ready, Some(soon)).unwrap();
     assert_eq!(ready.iter().count(), 1);

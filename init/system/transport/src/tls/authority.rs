@@ -29,23 +29,23 @@ pub enum PermittedName {
 
 /// The certificates that a client trusts.
 #[derive(Debug)]
-pub struct Authority {
+pub struct TrustAnchors {
     roots: RootCertStore,
     /// A server's own certificate among them is trusted without its issuer.
     listed: Vec<CertificateDer<'static>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl Authority {
+impl TrustAnchors {
     /// Reads its certificates from PEM; `None` if there is none.
     #[must_use]
-    pub fn read(pem: &str) -> Option<Authority> {
+    pub fn read(pem: &str) -> Option<TrustAnchors> {
         let mut roots = RootCertStore::empty();
         let listed = certificates(pem);
         roots.add_parsable_certificates(listed.iter().cloned());
         #[expect(deprecated, reason = "only its signature algorithms are used")]
         let algorithms = ring::default_provider().signature_verification_algorithms;
-        (!roots.is_empty()).then_some(Authority { roots, listed, algorithms })
+        (!roots.is_empty()).then_some(TrustAnchors { roots, listed, algorithms })
     }
 
     /// Whether one of its certificates has this public key.
@@ -140,7 +140,7 @@ impl Authority {
     }
 }
 
-impl ServerCertVerifier for Authority {
+impl ServerCertVerifier for TrustAnchors {
     fn verify_server_cert(
         &self,
         leaf: &CertificateDer<'_>,

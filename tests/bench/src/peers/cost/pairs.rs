@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kodo_qemu::Boot;
+use kodo_qemu::BootDescription;
 use kodo_tests_lab::{Cluster, DIRECTORS, FileEdits, PAIR};
 
 use super::super::wrk::ConnectionMode::{self, Close, KeepAlive};
@@ -55,7 +55,7 @@ pub(super) enum Load {
 pub(super) struct PairSpec {
     pub(super) name: String,
     pub(super) cluster: Cluster,
-    pub(super) peer: fn(Cluster, Duration) -> Result<Boot>,
+    pub(super) peer: fn(Cluster, Duration) -> Result<BootDescription>,
     /// The interval of the peer's adverts, and of kodo's heartbeats.
     pub(super) beat: Duration,
     pub(super) has_two_lans: bool,

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use kodo_netstack::config::{Config, PortConfig, TargetConfig, VipConfig, Vips, WitnessConfig};
 use kodo_netstack::packet::{self, Packet};
 use kodo_netstack::{
-    Event, Line, Mac, Now, Port, Prefix, Stack, Transmit, VipIndex, Wire, ethernet, limits,
+    Event, Line, Mac, Now, PathEndpoint, Port, Prefix, Stack, Transmit, VipIndex, ethernet, limits,
 };
 
 use crate::targets::{Program, Target};
@@ -171,7 +171,7 @@ impl Harness {
             9 => self.stack.learn_member(mac(program.byte())),
             10 => {
                 let payload = program.take(usize::from(argument));
-                let sent = self.stack.send(self.now, Wire::Port(port), payload);
+                let sent = self.stack.send(self.now, PathEndpoint::Port(port), payload);
                 assert_eq!(sent, self.links[at] == LINK_UP && !payload.is_empty());
             }
             11 => {
@@ -179,7 +179,7 @@ impl Harness {
                 let length = usize::from(program.byte());
                 let mut bytes = program.take(length);
                 while self.stack.handle_serial(line, &mut bytes).is_some() {}
-                assert!(self.stack.send(self.now, Wire::Line(line), &[argument; 9]));
+                assert!(self.stack.send(self.now, PathEndpoint::Line(line), &[argument; 9]));
             }
             12 => {
                 // An answer to the newest ping or request, intact or damaged.

@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 
 use fastrand::Rng;
 use kodo_config::Cluster;
-use kodo_import::{Known, Source};
+use kodo_import::{OperatorAdditions, SourceFile};
 use kodo_tests_lab::firewall::{Arrival, ICMP, Probe, RouterFixture, TCP, UDP};
 use kodo_tests_lab::hosts;
 use rules::{Field, PORTS, Rule, RuleGenerator};
@@ -156,8 +156,8 @@ fn compare(fixture: &RouterFixture, seed: u64, tally: &mut Tally) {
         ("iptables-restore", rules::iptables(&mut chains))
     };
     let files = [("keepalived.conf", KEEPALIVED), ("rules", &text)]
-        .map(|(path, text)| Source { path: path.to_owned(), bytes: text.into() });
-    let imported = kodo_import::import(&files, &Known::default())
+        .map(|(path, text)| SourceFile { path: path.to_owned(), bytes: text.into() });
+    let imported = kodo_import::import(&files, &OperatorAdditions::default())
         .unwrap_or_else(|fault| panic!("seed {seed}: {fault}\n{text}"));
     let context = format!(
         "seed {seed}\n{text}\n{}",

@@ -11,7 +11,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use kodo_image::{report, root};
-use kodo_sys::confine::{Confinement, Files, Identity};
+use kodo_sys::confine::{Confinement, FileScope, Identity};
 use kodo_sys::process::{self, Child, InheritedFd, Send, Spawn};
 use kodo_sys::root::{ChildRoot, Root};
 use kodo_tests_lab::{brought, get};
@@ -60,7 +60,7 @@ impl Drop for RunningService {
 
 /// Writes a root to a directory and starts its command as a node does, in a separate network
 /// namespace.
-fn start(dir: &Path, wanted: &root::Wanted, built: &root::Built) -> RunningService {
+fn start(dir: &Path, wanted: &root::RootRequest, built: &root::BuiltRoot) -> RunningService {
     process::unshare_network().expect("a network of its own");
     let up = Command::new("ip").args(["link", "set", "lo", "up"]).status();
     assert!(up.expect("ip, of iproute2").success());
@@ -68,7 +68,11 @@ fn start(dir: &Path, wanted: &root::Wanted, built: &root::Built) -> RunningServi
 }
 
 /// Like [`start`], in the network namespace of this thread.
-pub(super) fn start_here(dir: &Path, wanted: &root::Wanted, built: &root::Built) -> RunningService {
+pub(super) fn start_here(
+    dir: &Path,
+    wanted: &root::RootRequest,
+    built: &root::BuiltRoot,
+) -> RunningService {
     let at = dir.join("root");
     std::fs::create_dir(&at).expect("a directory");
     std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o755)).expect("its mode");
@@ -108,7 +112,7 @@ pub(super) fn start_here(dir: &Path, wanted: &root::Wanted, built: &root::Built)
             low_ports: true,
             network_admin: false,
             foreign_files: false,
-            reach: Files::All,
+            reach: FileScope::All,
             network: true,
             files: 4096,
             processes: Some(256),

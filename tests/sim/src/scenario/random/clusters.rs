@@ -4,10 +4,10 @@
 use super::faults::draw_quality;
 use crate::plan::{GroupPlan, Policy, RouterPlan, Rule};
 use crate::rng::Rng;
-use crate::scenario::draft::{Draft, ms, secs};
+use crate::scenario::draft::{PlanBuilder, ms, secs};
 use crate::scenario::{data, policy};
 
-pub(super) fn draw(draft: &mut Draft) {
+pub(super) fn draw(draft: &mut PlanBuilder) {
     draw_size(draft);
     draw_timing(draft);
     draw_groups(draft);
@@ -17,7 +17,7 @@ pub(super) fn draw(draft: &mut Draft) {
 
 /// Draws the size, the policy and the networks. The work grows with the square of the size, so the
 /// largest clusters have a scenario of their own.
-fn draw_size(draft: &mut Draft) {
+fn draw_size(draft: &mut PlanBuilder) {
     use Policy::{Accept, Fence, Ping, Quorum, QuorumFirst, Witness};
     let (nodes, policies): (usize, &[Policy]) = match draft.rng.below(100) {
         0..68 => (2, &[Accept, Ping, Ping, Ping, Witness, Witness, Witness, Fence, Fence]),
@@ -37,7 +37,7 @@ fn draw_size(draft: &mut Draft) {
     file.baud = rng.chance(150).then_some(115_200);
 }
 
-fn draw_timing(draft: &mut Draft) {
+fn draw_timing(draft: &mut PlanBuilder) {
     let file = &mut draft.plan.cluster;
     let rng = &mut draft.rng;
     let (profile, deadtime) = match rng.below(20) {
@@ -61,7 +61,7 @@ fn draw_timing(draft: &mut Draft) {
     file.witness_ppm = draw_drift(rng);
 }
 
-fn draw_groups(draft: &mut Draft) {
+fn draw_groups(draft: &mut PlanBuilder) {
     let file = &mut draft.plan.cluster;
     let rng = &mut draft.rng;
     let runners = file.runners();
@@ -87,7 +87,7 @@ fn draw_groups(draft: &mut Draft) {
     }
 }
 
-fn draw_features(draft: &mut Draft) {
+fn draw_features(draft: &mut PlanBuilder) {
     let file = &mut draft.plan.cluster;
     let rng = &mut draft.rng;
     let runners = u8::try_from(file.runners()).unwrap_or(0);
@@ -110,7 +110,7 @@ fn draw_features(draft: &mut Draft) {
     }
 }
 
-fn draw_machines(draft: &mut Draft) {
+fn draw_machines(draft: &mut PlanBuilder) {
     let rng = &mut draft.rng;
     for machine in &mut draft.plan.machines {
         let latest = if rng.chance(40) { secs(8) } else { ms(200) };

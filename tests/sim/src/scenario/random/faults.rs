@@ -3,15 +3,15 @@
 use core::time::Duration;
 
 use crate::plan::{
-    ClusterPlan, CutScope, Direction, Fault, File, MachineSet, Mishap, OperatorCommand, Policy,
-    ReplaySource, Wire, WireQuality,
+    ClusterPlan, ClusterVariant, CutScope, Direction, Fault, MachineSet, OperatorCommand, Policy,
+    ReplaySource, TransientFault, Wire, WireQuality,
 };
 use crate::rng::Rng;
 use crate::scenario::data;
-use crate::scenario::draft::{Draft, ms, secs};
+use crate::scenario::draft::{PlanBuilder, ms, secs};
 
 /// Draws one fault of a kind.
-pub(super) type FaultGenerator = fn(&mut Draft) -> Fault;
+pub(super) type FaultGenerator = fn(&mut PlanBuilder) -> Fault;
 
 /// The kinds that suit a cluster, each as often as its weight.
 pub(super) fn kinds(cluster: &ClusterPlan) -> Vec<FaultGenerator> {
@@ -49,7 +49,7 @@ pub(super) fn kinds(cluster: &ClusterPlan) -> Vec<FaultGenerator> {
         (only(cluster.servers.is_some(), 3), |draft| Fault::NoServers(draw_node(draft))),
         (only(cluster.router.is_some(), 6), draw_speaker_fault),
         (only(cluster.router.is_some(), 6), |draft| {
-            Fault::Operator(draw_node(draft), OperatorCommand::Adopt(File::Grown))
+            Fault::Operator(draw_node(draft), OperatorCommand::Adopt(ClusterVariant::Grown))
         }),
     ];
     weighted.into_iter().flat_map(|(weight, kind)| core::iter::repeat_n(kind, weight)).collect()
@@ -75,7 +75,7 @@ pub(super) fn may_last(fault: &Fault) -> bool {
 }
 
 /// A fault of one node that comes back for ever.
-pub(super) fn draw_recurring(draft: &mut Draft, deadtime: Duration) -> (Fault, Duration) {
+pub(super) fn draw_recurring(draft: &mut PlanBuilder, deadtime: Duration) -> (Fault, Duration) {
     let id = draft.rng.index(draft.plan.cluster.runners());
     let period = deadtime * 2 + draft.rng.time(ms(0), secs(8));
     let cluster = &draft.plan.cluster;
@@ -103,7 +103,7 @@ pub(super) fn is_latent(fault: &Fault) -> bool {
 }
 
 /// The faults for which a cluster is built. One of them shows what the others have left behind.
-pub(super) fn draw_final_fault(draft: &mut Draft) -> Fault {
+pub(super) fn draw_final_fault(draft: &mut PlanBuilder) -> Fault {
     if draft.rng.chance(500) {
         Fault::PowerCut(draft.rng.index(draft.plan.cluster.runners()))
     } else {
@@ -112,7 +112,7 @@ pub(super) fn draw_final_fault(draft: &mut Draft) -> Fault {
 }
 
 /// The command that takes an earlier one back.
-pub(super) fn reversal(draft: &mut Draft, order: Fault) -> Option<Fault> {
+pub(super) fn reversal(draft: &mut PlanBuilder, order: Fault) -> Option<Fault> {
     let Fault::Operator(_, wish) = order else { return None };
     let back = match wish {
         OperatorCommand::Standby(node) => OperatorCommand::Online(node),
@@ -127,7 +127,7 @@ pub(super) fn reversal(draft: &mut Draft, order: Fault) -> Option<Fault> {
 }
 
 /// A cut between two nodes that run groups. All others still reach both.
-fn draw_runner_cut(draft: &mut Draft) -> Fault {
+fn draw_runner_cut(draft: &mut PlanBuilder) -> Fault {
     let pair = draft.draw_nodes(draft.plan.cluster.runners(), 2);
     Fault::Apart {
         these: MachineSet::only(pair[0]),
@@ -137,7 +137,7 @@ fn draw_runner_cut(draft: &mut Draft) -> Fault {
     }
 }
 
-fn draw_node(draft: &mut Draft) -> usize {
+fn draw_node(draft: &mut PlanBuilder) -> usize {
     draft.rng.index(draft.plan.cluster.nodes)
 }
 
@@ -155,7 +155,7 @@ pub(super) fn draw_quality(rng: &mut Rng, worst: u64) -> WireQuality {
 }
 
 /// A random cable.
-fn draw_wire(draft: &mut Draft) -> Wire {
+fn draw_wire(draft: &mut PlanBuilder) -> Wire {
     let nodes = draft.plan.cluster.nodes;
     let lines = draft.plan.cluster.line_ends().len();
     let rng = &mut draft.rng;
@@ -171,7 +171,7 @@ fn draw_wire(draft: &mut Draft) -> Wire {
 }
 
 /// A cut between some nodes and some others.
-fn draw_partition(draft: &mut Draft) -> Fault {
+fn draw_partition(draft: &mut PlanBuilder) -> Fault {
     let nodes = draft.plan.cluster.nodes;
     let these = 1 + draft.rng.index(nodes - 1);
     let order = draft.draw_nodes(nodes, nodes);
@@ -195,7 +195,7 @@ fn draw_partition(draft: &mut Draft) -> Fault {
 }
 
 /// A fault of the witness, or on the way to it.
-fn draw_witness_fault(draft: &mut Draft) -> Fault {
+fn draw_witness_fault(draft: &mut PlanBuilder) -> Fault {
     let nodes = draft.plan.cluster.nodes;
     let rng = &mut draft.rng;
     let apart = Fault::Apart {
@@ -220,7 +220,7 @@ fn draw_witness_fault(draft: &mut Draft) -> Fault {
 }
 
 /// The witness or the last node loses its power.
-fn arbiter_off(draft: &mut Draft) -> Fault {
+fn arbiter_off(draft: &mut PlanBuilder) -> Fault {
     let cluster = &draft.plan.cluster;
     if cluster.policy == Policy::Witness {
         Fault::WitnessDark
@@ -242,7 +242,7 @@ fn has_carrier(wire: Wire) -> bool {
     !matches!(wire, Wire::Serial | Wire::Line(_))
 }
 
-fn draw_cable_fault(draft: &mut Draft) -> Fault {
+fn draw_cable_fault(draft: &mut PlanBuilder) -> Fault {
     let wire = draw_wire(draft);
     let rng = &mut draft.rng;
     match rng.below(8) {
@@ -252,7 +252,7 @@ fn draw_cable_fault(draft: &mut Draft) -> Fault {
     }
 }
 
-fn draw_unsteady_cable(draft: &mut Draft) -> Fault {
+fn draw_unsteady_cable(draft: &mut PlanBuilder) -> Fault {
     let wire = draw_wire(draft);
     let rng = &mut draft.rng;
     if has_carrier(wire) && rng.chance(400) {
@@ -263,20 +263,20 @@ fn draw_unsteady_cable(draft: &mut Draft) -> Fault {
 }
 
 /// Pauses a machine, or makes its PID 1 stuck or slow to wake up.
-fn draw_halt(draft: &mut Draft) -> Fault {
+fn draw_halt(draft: &mut PlanBuilder) -> Fault {
     let who = draw_node(draft);
     let late = draft.rng.time(ms(1), ms(12));
     draft.rng.pick(&[Fault::Pause(who), Fault::Stuck(who), Fault::Sluggish(who, late)])
 }
 
-fn draw_service_fault(draft: &mut Draft) -> Fault {
+fn draw_service_fault(draft: &mut PlanBuilder) -> Fault {
     use Fault::{HookHang, IgnoreTerm, NoExec, ServiceCrash, ServiceHang, Unkillable};
     draft.rng.pick(&[ServiceCrash, ServiceHang, IgnoreTerm, Unkillable, NoExec, HookHang])(
         draw_node(draft),
     )
 }
 
-fn draw_net_helper_fault(draft: &mut Draft) -> Fault {
+fn draw_net_helper_fault(draft: &mut PlanBuilder) -> Fault {
     let who = draw_node(draft);
     let [slow, overdue] =
         [ms(400), secs(2)].map(|most| Fault::SlowNet(who, draft.rng.time(most / 2, most)));
@@ -284,7 +284,7 @@ fn draw_net_helper_fault(draft: &mut Draft) -> Fault {
 }
 
 /// Frames that no node has sent.
-fn draw_foreign_frames(draft: &mut Draft) -> Fault {
+fn draw_foreign_frames(draft: &mut PlanBuilder) -> Fault {
     let to = draw_node(draft);
     let every = draft.rng.time(ms(4), ms(200));
     let what = draft.rng.pick(&[ReplaySource::Peers, ReplaySource::EarlierLife, ReplaySource::Own]);
@@ -296,32 +296,34 @@ fn draw_foreign_frames(draft: &mut Draft) -> Fault {
     ])
 }
 
-fn draw_mishap(draft: &mut Draft) -> Fault {
-    use Mishap::{DiskVanishes, Export, Heat, HelperDies, PortVanishes, PowerButton, Update};
+fn draw_mishap(draft: &mut PlanBuilder) -> Fault {
+    use TransientFault::{
+        DiskVanishes, Export, Heat, HelperDies, PortVanishes, PowerButton, Update,
+    };
     let all = [HelperDies, DiskVanishes, PortVanishes, Heat, Export, PowerButton, Update];
     Fault::Mishap(draw_node(draft), draft.rng.pick(&all))
 }
 
-fn draw_speaker_fault(draft: &mut Draft) -> Fault {
+fn draw_speaker_fault(draft: &mut PlanBuilder) -> Fault {
     let who = draw_node(draft);
     draft.rng.pick(&[
         Fault::NoSession(who),
         Fault::DeafSpeaker(who),
-        Fault::Mishap(who, Mishap::SpeakerDies),
+        Fault::Mishap(who, TransientFault::SpeakerDies),
     ])
 }
 
-fn draw_flood(draft: &mut Draft) -> Fault {
+fn draw_flood(draft: &mut PlanBuilder) -> Fault {
     Fault::Flood(draft.rng.pick(&[0, 500, 800]), draft.rng.time(ms(10), secs(2)))
 }
 
-fn draw_planned_move(draft: &mut Draft) -> Fault {
+fn draw_planned_move(draft: &mut PlanBuilder) -> Fault {
     let group = draft.rng.index(draft.plan.cluster.group_count());
     let to = draft.rng.index(draft.plan.cluster.runners());
     Fault::Operator(draw_node(draft), OperatorCommand::MoveOf(group, to))
 }
 
-fn draw_maintenance(draft: &mut Draft) -> Fault {
+fn draw_maintenance(draft: &mut PlanBuilder) -> Fault {
     let on = draft.rng.chance(700);
     Fault::Operator(
         draw_node(draft),
@@ -329,7 +331,7 @@ fn draw_maintenance(draft: &mut Draft) -> Fault {
     )
 }
 
-fn draw_command(draft: &mut Draft) -> Fault {
+fn draw_command(draft: &mut PlanBuilder) -> Fault {
     use OperatorCommand::{
         Ask, Cleanup, Drill, Online, PowerOff, Reboot, Reload, Restart, TakeoverAnyway,
     };
@@ -338,7 +340,12 @@ fn draw_command(draft: &mut Draft) -> Fault {
     Fault::Operator(draw_node(draft), draft.rng.pick(&all))
 }
 
-fn draw_file_change(draft: &mut Draft) -> Fault {
-    let file = draft.rng.pick(&[File::Changed, File::Remade, File::Remade, File::BothKeys]);
+fn draw_file_change(draft: &mut PlanBuilder) -> Fault {
+    let file = draft.rng.pick(&[
+        ClusterVariant::Changed,
+        ClusterVariant::Remade,
+        ClusterVariant::Remade,
+        ClusterVariant::BothKeys,
+    ]);
     Fault::Operator(draw_node(draft), OperatorCommand::Adopt(file))
 }

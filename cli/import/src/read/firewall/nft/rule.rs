@@ -3,9 +3,9 @@
 use super::Sets;
 use super::syntax::{Item, Statement};
 use super::values::{self, Element};
-use crate::model::firewall::packets::Field;
+use crate::model::firewall::packets::PacketField;
 use crate::model::firewall::ranges::Ranges;
-use crate::model::firewall::rule::Subject;
+use crate::model::firewall::rule::MatchSubject;
 use crate::model::firewall::{Rule, Verdict};
 use crate::model::names::is_in;
 use crate::read::firewall::RULES_MAX;
@@ -22,7 +22,7 @@ const OPTIONS: &str = "prefix level group snaplen queue-threshold packets bytes 
 /// What an expression tests, and the IP version or protocol that it implies.
 #[derive(Clone, Copy)]
 struct Expression<'a> {
-    subject: Subject,
+    subject: MatchSubject,
     header: &'a str,
 }
 
@@ -102,8 +102,8 @@ fn add_condition(
     values: &[&str],
 ) -> Option<()> {
     match header {
-        "ip" | "ip6" => rule.restrict(Field::From, &Ranges::version(header == "ip")),
-        "tcp" | "udp" | "icmp" | "icmpv6" => rule.add(Subject::Protocol, false, &[header])?,
+        "ip" | "ip6" => rule.restrict(PacketField::From, &Ranges::version(header == "ip")),
+        "tcp" | "udp" | "icmp" | "icmpv6" => rule.add(MatchSubject::Protocol, false, &[header])?,
         _ => {}
     }
     rule.add(subject, is_negated, values)
@@ -247,17 +247,17 @@ impl<'a> RuleReader<'a> {
             self.skip_word("meta");
             let words = self.peek_words();
             let (subject, length) = match words[..] {
-                ["iif" | "iifname", ..] => (Subject::Interface(Field::In), 1),
-                ["oif" | "oifname", ..] => (Subject::Interface(Field::Out), 1),
-                ["l4proto", ..] => (Subject::Protocol, 1),
-                ["nfproto" | "protocol", ..] => (Subject::Version, 1),
-                ["ip" | "ip6", "saddr", ..] => (Subject::Address(Field::From), 2),
-                ["ip" | "ip6", "daddr", ..] => (Subject::Address(Field::To), 2),
-                ["ip", "protocol", ..] | ["ip6", "nexthdr", ..] => (Subject::Protocol, 2),
-                ["tcp" | "udp" | "th", "dport", ..] => (Subject::Port, 2),
-                ["icmp" | "icmpv6", "type", ..] => (Subject::IcmpType, 2),
-                ["ct", "state" | "status", ..] => (Subject::State, 2),
-                ["fib", "daddr", "type", ..] => (Subject::DestinationType, 3),
+                ["iif" | "iifname", ..] => (MatchSubject::Interface(PacketField::In), 1),
+                ["oif" | "oifname", ..] => (MatchSubject::Interface(PacketField::Out), 1),
+                ["l4proto", ..] => (MatchSubject::Protocol, 1),
+                ["nfproto" | "protocol", ..] => (MatchSubject::Version, 1),
+                ["ip" | "ip6", "saddr", ..] => (MatchSubject::Address(PacketField::From), 2),
+                ["ip" | "ip6", "daddr", ..] => (MatchSubject::Address(PacketField::To), 2),
+                ["ip", "protocol", ..] | ["ip6", "nexthdr", ..] => (MatchSubject::Protocol, 2),
+                ["tcp" | "udp" | "th", "dport", ..] => (MatchSubject::Port, 2),
+                ["icmp" | "icmpv6", "type", ..] => (MatchSubject::IcmpType, 2),
+                ["ct", "state" | "status", ..] => (MatchSubject::State, 2),
+                ["fib", "daddr", "type", ..] => (MatchSubject::DestinationType, 3),
                 _ => return None,
             };
             all.push(Expression { subject, header: words[0] });

@@ -3,7 +3,7 @@
 use std::iter::Peekable;
 use std::str::CharIndices;
 
-use crate::model::note::Place;
+use crate::model::note::SourceLocation;
 use crate::read::File;
 
 /// Limit of nested blocks.
@@ -32,7 +32,7 @@ impl Item {
 
 #[derive(Clone, Debug)]
 pub(super) struct Statement {
-    pub(super) place: Place,
+    pub(super) place: SourceLocation,
     pub(super) text: String,
     pub(super) items: Vec<Item>,
 }
@@ -44,9 +44,9 @@ struct Parser<'a> {
 }
 
 /// The statements of a file, or the place of a brace or quote without its partner.
-pub(super) fn parse(file: File<'_>) -> Result<Vec<Statement>, Place> {
+pub(super) fn parse(file: File<'_>) -> Result<Vec<Statement>, SourceLocation> {
     let mut reader = Parser { file, chars: file.1.char_indices().peekable(), line: 1 };
-    reader.read_block(0).ok_or_else(|| Place::new(file.0, reader.line))
+    reader.read_block(0).ok_or_else(|| SourceLocation::new(file.0, reader.line))
 }
 
 impl Parser<'_> {
@@ -79,7 +79,7 @@ impl Parser<'_> {
             let item = match c {
                 '\n' | ';' | '}' => {
                     if !items.is_empty() {
-                        let place = Place::new(self.file.0, line);
+                        let place = SourceLocation::new(self.file.0, line);
                         let text = self.file.1[span.clone()].to_owned();
                         statements.push(Statement {
                             place,

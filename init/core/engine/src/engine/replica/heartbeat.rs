@@ -4,12 +4,12 @@ use super::recorded::ArbiterReport;
 use super::report::{ReleaseFeatures, ReplicaReport};
 use super::{Arbiter, Engine, Replica};
 use crate::claims::TenureState;
-use crate::codec::{Acceptance, Echo, Heartbeat};
-use crate::operator::Register;
+use crate::codec::{Echo, Heartbeat, PeerAcceptance};
+use crate::operator::CommandRegister;
 use crate::pauses::ClockReading;
 use crate::record::Generation;
-use crate::record::statement::Statement;
-use crate::surface::{Gone, ReplicaState};
+use crate::record::statement::VolumeStatement;
+use crate::surface::{ReleaseProof, ReplicaState};
 use crate::types::{GroupId, NodeId, Now};
 use crate::{limits, timing};
 
@@ -63,7 +63,7 @@ impl Engine {
             let gone = self.grants.absent[partner.index()].gone;
             self.reports_sync(replica)
                 && !replica.recorded.covers_partner()
-                && !matches!(gone, Some((Gone::Fenced | Gone::DeclaredDead, _)))
+                && !matches!(gone, Some((ReleaseProof::Fenced | ReleaseProof::DeclaredDead, _)))
                 && (self.groups[id.index()].claim.may_act()
                     || self.claim_of(partner, id).hold != TenureState::Holding)
         })
@@ -95,16 +95,16 @@ impl Engine {
     }
 
     /// The statements of this node's heartbeats.
-    pub(in crate::engine) fn statements(&self) -> impl Iterator<Item = Register> + '_ {
+    pub(in crate::engine) fn statements(&self) -> impl Iterator<Item = CommandRegister> + '_ {
         self.replicas.iter().flat_map(|replica| {
             let has_voter = matches!(replica.arbiter, Some(Arbiter::Voter(_)));
             let request = self.arbiter_request(replica).filter(|_| has_voter);
             let statements = [
                 self.kept_record(replica),
-                request.map(|request| Statement::Requests(request.claim)),
+                request.map(|request| VolumeStatement::Requests(request.claim)),
                 replica.partner.map(|_| replica.recorded.statement()),
-                replica.recalls.then_some(Statement::Recalls),
-                self.right_to_offer(replica).map(Statement::Offers),
+                replica.recalls.then_some(VolumeStatement::Recalls),
+                self.right_to_offer(replica).map(VolumeStatement::Offers),
             ];
             statements.into_iter().flatten().map(|statement| statement.encode(replica.volume))
         })
@@ -160,7 +160,7 @@ impl Engine {
                 continue;
             };
             let Some((report, release)) = self.replica_report_of(sender, id) else { continue };
-            let statements = Statement::about(volume, &heartbeat.registers);
+            let statements = VolumeStatement::about(volume, &heartbeat.registers);
             if arbiter == Some(Arbiter::Voter(sender)) {
                 self.receive_voter_record(n, release, statements);
             } else if arbiter == Some(Arbiter::Voter(self.config.me)) {
@@ -169,7 +169,7 @@ impl Engine {
                 if !report.has_right {
                     self.replicas[n].timed.note_partner_has_no_right(echo.heard);
                 }
-                if is_newest && echo.acceptance == Acceptance::Confirmed {
+                if is_newest && echo.acceptance == PeerAcceptance::Confirmed {
                     self.receive_timed_right(n, id, sender, echo);
                     self.receive_recorded_right(n, echo, statements);
                 }
@@ -204,7 +204,7 @@ impl Engine {
         &mut self,
         n: usize,
         echo: &Echo,
-        statements: impl Iterator<Item = Statement>,
+        statements: impl Iterator<Item = VolumeStatement>,
     ) {
         let Some((report, release)) = self.partners_report(&self.replicas[n]) else { return };
         let replica = &mut self.replicas[n];
@@ -229,7 +229,7 @@ impl Engine {
         &mut self,
         n: usize,
         release: ReleaseFeatures,
-        statements: impl Iterator<Item = Statement>,
+        statements: impl Iterator<Item = VolumeStatement>,
     ) {
         let volume = self.replicas[n].volume;
         let at = self.schedule.now;

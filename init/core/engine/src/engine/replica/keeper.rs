@@ -2,8 +2,8 @@
 
 use super::recorded::{ArbiterReport, Claimant};
 use super::{Arbiter, Engine, Replica};
-use crate::record::statement::Statement;
-use crate::record::{Record, Request, Requests};
+use crate::record::statement::VolumeStatement;
+use crate::record::{ArbiterRecord, Request, Requests};
 use crate::surface::RecordStorage;
 use crate::types::{NodeId, ResourceId};
 use crate::witness::{Client, WitnessVerdict};
@@ -69,7 +69,7 @@ impl Engine {
     /// Takes the arbiter's report on replica `n`. A new claim decides whether it is current.
     pub(super) fn receive_arbiter_report(&mut self, n: usize, report: ArbiterReport) {
         let replica = &mut self.replicas[n];
-        let id = |record: Record| record.generation.id;
+        let id = |record: ArbiterRecord| record.generation.id;
         replica.has_claimed &= report.record.map(id) == replica.recorded.record().map(id);
         match replica.recorded.receive_arbiter_report(self.config.me, report, replica.own.data_id) {
             Claimant::Me => {
@@ -101,11 +101,11 @@ impl Engine {
     }
 
     /// The record that this node keeps as a volume's arbiter, once it knows its disk.
-    pub(super) fn kept_record(&self, replica: &Replica) -> Option<Statement> {
+    pub(super) fn kept_record(&self, replica: &Replica) -> Option<VolumeStatement> {
         let is_keeper = replica.arbiter == Some(Arbiter::Voter(self.config.me));
         (is_keeper && replica.recorded.is_disk_search_over()).then(|| {
             let published = self.records.published();
-            Statement::of_record(
+            VolumeStatement::of_record(
                 published.iter().flatten().find(|record| record.volume == replica.volume),
             )
         })
@@ -116,11 +116,11 @@ impl Engine {
         &mut self,
         volume: u32,
         sender: NodeId,
-        statements: impl Iterator<Item = Statement>,
+        statements: impl Iterator<Item = VolumeStatement>,
     ) {
         let before = self.records.published();
         for statement in statements {
-            if let Statement::Requests(claim) = statement {
+            if let VolumeStatement::Requests(claim) = statement {
                 self.records.handle_request(sender, Request { volume, claim });
             }
         }

@@ -5,8 +5,8 @@
 //! neither node can hold one of another record. So the arbiter that confirms a node's right can
 //! also end the partner's, even if several records of the volume exist on several disks.
 
-use crate::record::statement::Statement;
-use crate::record::{Generation, Record};
+use crate::record::statement::VolumeStatement;
+use crate::record::{ArbiterRecord, Generation};
 use crate::surface::ReplicaStatus;
 use crate::types::{NodeId, Now};
 
@@ -34,7 +34,7 @@ enum PartitionState {
 /// The newest report from the arbiter.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) struct ArbiterReport {
-    pub(super) record: Option<Record>,
+    pub(super) record: Option<ArbiterRecord>,
     /// False for an older release.
     pub(super) keeps_records: bool,
     pub(super) at: Now,
@@ -95,16 +95,16 @@ impl RecordedRights {
     }
 
     /// The statement in heartbeats about this node's right.
-    pub(super) fn statement(&self) -> Statement {
+    pub(super) fn statement(&self) -> VolumeStatement {
         match self.disk {
-            PartitionState::Known => Statement::Holds(self.held_right()),
+            PartitionState::Known => VolumeStatement::Holds(self.held_right()),
             PartitionState::Unread | PartitionState::Missing => {
-                Statement::HoldsAtLeast(self.held_right())
+                VolumeStatement::HoldsAtLeast(self.held_right())
             }
         }
     }
 
-    pub(super) fn record(&self) -> Option<Record> {
+    pub(super) fn record(&self) -> Option<ArbiterRecord> {
         self.heard?.record
     }
 
@@ -263,16 +263,16 @@ impl RecordedRights {
     /// Takes a statement from the partner's newest heartbeat, which echoes `echoed`.
     pub(super) fn receive_partner_statement(
         &mut self,
-        statement: Statement,
+        statement: VolumeStatement,
         echoed: u64,
         synced: Option<u32>,
     ) {
         match (statement, synced) {
-            (Statement::Holds(right) | Statement::HoldsAtLeast(right), _) => {
+            (VolumeStatement::Holds(right) | VolumeStatement::HoldsAtLeast(right), _) => {
                 self.partners = right;
                 // Only a claim ends a right that may be on a disk which the partner cannot read.
                 let may_be_stored = match self.lent {
-                    _ if matches!(statement, Statement::Holds(_)) => false,
+                    _ if matches!(statement, VolumeStatement::Holds(_)) => false,
                     LentRight::Nothing => false,
                     LentRight::UpTo(lent) => lent.is_durable(),
                     LentRight::AnyOf(_) | LentRight::Unknown => true,
@@ -285,8 +285,8 @@ impl RecordedRights {
                 right.into_iter().for_each(|right| self.raise_lent(right));
                 self.forget_lost_record();
             }
-            (Statement::Offers(right), Some(data_id)) => self.take_right(right, data_id),
-            (Statement::Recalls, _) => self.give_up(),
+            (VolumeStatement::Offers(right), Some(data_id)) => self.take_right(right, data_id),
+            (VolumeStatement::Recalls, _) => self.give_up(),
             _ => {}
         }
     }
@@ -305,9 +305,9 @@ impl RecordedRights {
     /// Both replicas are in sync, so a right of another record than the arbiter's can be replaced.
     /// While the partner cannot read its disk, a stored right stays: after a reboot, it is the only
     /// sign of the record whose right may be on that disk.
-    pub(super) fn give_up_other_record(&mut self, partners: Statement) {
+    pub(super) fn give_up_other_record(&mut self, partners: VolumeStatement) {
         let id = self.newest().map(|newest| newest.id);
-        if self.stored.is_none() || matches!(partners, Statement::Holds(_)) {
+        if self.stored.is_none() || matches!(partners, VolumeStatement::Holds(_)) {
             self.right.take_if(|(right, _)| Some(right.id) != id);
         }
     }
@@ -412,7 +412,7 @@ mod tests {
     fn rebooted() -> RecordedRights {
         let mut recorded = RecordedRights::new(true);
         recorded.restore(Some((RIGHT, 10)), true);
-        let record = Some(Record { volume: 0, generation: RIGHT, claimant: None });
+        let record = Some(ArbiterRecord { volume: 0, generation: RIGHT, claimant: None });
         recorded.receive_arbiter_report(
             ME,
             ArbiterReport { record, keeps_records: true, at: Now::ZERO },
@@ -425,7 +425,7 @@ mod tests {
     fn unproven_replica_does_not_claim_with_its_partners_number() {
         let mut recorded = rebooted();
         let newer = Generation { number: 7, ..RIGHT };
-        recorded.receive_partner_statement(Statement::Holds(Some(newer)), 1, None);
+        recorded.receive_partner_statement(VolumeStatement::Holds(Some(newer)), 1, None);
         assert_eq!(recorded.generation_to_claim(false), Some(RIGHT));
         assert_eq!(recorded.generation_to_claim(true), Some(newer));
     }

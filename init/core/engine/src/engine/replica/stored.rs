@@ -3,9 +3,9 @@
 use super::Engine;
 use super::recorded::Right;
 use crate::limits;
-use crate::operator::Register;
-use crate::record::statement::Statement;
-use crate::record::{Records, Table};
+use crate::operator::CommandRegister;
+use crate::record::statement::VolumeStatement;
+use crate::record::{ArbiterRecords, Table};
 
 /// What one table holds about volumes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -27,15 +27,16 @@ impl Engine {
     pub(in crate::engine) fn encode_stored(
         &self,
         stored: StoredVolumes,
-    ) -> impl Iterator<Item = Register> {
+    ) -> impl Iterator<Item = CommandRegister> {
         let rights = self.replicas.iter().zip(stored.rights).filter_map(|(replica, right)| {
             let (right, data_id) = right?;
-            let statements = [Statement::Holds(Some(right)), Statement::DataId(data_id)];
+            let statements =
+                [VolumeStatement::Holds(Some(right)), VolumeStatement::DataId(data_id)];
             Some(statements.map(|statement| statement.encode(replica.volume)))
         });
         let records = stored.records.into_iter().flatten();
         let records =
-            records.map(|record| Statement::of_record(Some(&record)).encode(record.volume));
+            records.map(|record| VolumeStatement::of_record(Some(&record)).encode(record.volume));
         rights.flatten().chain(records)
     }
 
@@ -51,15 +52,15 @@ impl Engine {
     }
 
     /// Takes what the state partition holds. `None` if this node has no partition that it can use.
-    pub(in crate::engine) fn restore_volumes(&mut self, registers: Option<&[Register]>) {
+    pub(in crate::engine) fn restore_volumes(&mut self, registers: Option<&[CommandRegister]>) {
         let mut records = Table::default();
         for (replica, record) in self.replicas.iter_mut().zip(&mut records) {
             let mut right = None;
             let mut data_id = None;
-            for statement in Statement::about(replica.volume, registers.unwrap_or_default()) {
+            for statement in VolumeStatement::about(replica.volume, registers.unwrap_or_default()) {
                 match statement {
-                    Statement::Holds(stored) => right = stored,
-                    Statement::DataId(stored) => data_id = Some(stored),
+                    VolumeStatement::Holds(stored) => right = stored,
+                    VolumeStatement::DataId(stored) => data_id = Some(stored),
                     _ => *record = statement.record(replica.volume).flatten(),
                 }
             }
@@ -67,7 +68,7 @@ impl Engine {
         }
         // A partition that returns has nothing that is newer than this node's memory.
         if registers.is_some() && !self.records.is_durable() {
-            self.records = Records::new(self.boot.0.rotate_left(32), Some(records));
+            self.records = ArbiterRecords::new(self.boot.0.rotate_left(32), Some(records));
         }
     }
 }

@@ -81,7 +81,7 @@ impl Cluster {
         self.nodes[me].nics.iter().enumerate().map(move |(at, nic)| {
             let lan = (nic.role == NicRole::Lan).then(|| lans.next()).flatten();
             match lan.and_then(|lan| wire_of_node(me, &self.paths[self.path_of_lan(lan)?])) {
-                Some(kodo_netstack::Wire::Port(port)) => port,
+                Some(kodo_netstack::PathEndpoint::Port(port)) => port,
                 _ => Port(id(at)),
             }
         })

@@ -6,7 +6,7 @@ use kodo_settings::Secret;
 use toml::Spanned;
 
 use crate::cluster::{Node, Tls};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::check::optional_value;
 use crate::shared::secrets::{FileKind, LoadError, Loader};
 use crate::shared::value::{Choice, Text};
@@ -35,7 +35,7 @@ impl Tls {
 
     /// Checks `tls` and `certificates`. The certificates themselves are read by [`Tls::load`].
     pub(crate) fn read(
-        sink: &mut Sink<'_>,
+        sink: &mut DiagnosticSink<'_>,
         table: &Range<usize>,
         mode: Option<Text<TlsMode>>,
         directory: Option<Spanned<String>>,
@@ -64,7 +64,7 @@ impl Tls {
 
     /// Reads the nodes' certificates. A missing one is only a warning, so that `kodo keygen` can
     /// read the file; nothing is built or applied without it.
-    pub(crate) fn load(&mut self, sink: &mut Sink<'_>, nodes: &[Node], load: Loader<'_>) {
+    pub(crate) fn load(&mut self, sink: &mut DiagnosticSink<'_>, nodes: &[Node], load: Loader<'_>) {
         if self.mode == TlsMode::Off {
             return;
         }

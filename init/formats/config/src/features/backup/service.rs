@@ -9,8 +9,10 @@ use toml::Spanned;
 
 use super::{Retention, Table};
 use crate::cluster::service::BUSY_TIMEOUT;
-use crate::cluster::{Layout, Member, Origin, Probe, Root, Seccomp, Service, ServiceKind};
-use crate::diagnostic::Sink;
+use crate::cluster::{
+    ApplicationLayout, Member, Probe, Root, RootOrigin, Seccomp, Service, ServiceKind,
+};
+use crate::diagnostic::DiagnosticSink;
 use crate::features::group;
 use crate::features::service::bounds::DEFAULT_PIDS;
 use crate::features::service::job;
@@ -36,7 +38,7 @@ const TEMPORARY: u64 = 160 << 20;
 /// Adds a service for each `[[backup]]`. Returns the tables that got one, each with the position of
 /// its service.
 pub(crate) fn add(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     tables: Vec<Entry<Table>>,
     groups: &mut [Entry<group::Table>],
     all: &mut Resources,
@@ -71,7 +73,7 @@ pub(crate) fn add(
 }
 
 /// The name of the backup's volume. `None` if the file has no such volume on a disk.
-fn volume_name(sink: &mut Sink<'_>, table: &Table, all: &Resources) -> Option<String> {
+fn volume_name(sink: &mut DiagnosticSink<'_>, table: &Table, all: &Resources) -> Option<String> {
     let written = take_parsed(sink, table.volume.clone())?;
     let name = &written.get_ref().0;
     let on_disks = all.volumes.iter().filter(|volume| volume.partition().is_some());
@@ -86,10 +88,13 @@ fn volume_name(sink: &mut Sink<'_>, table: &Table, all: &Resources) -> Option<St
 }
 
 /// The jobs that create, verify and, with `keep`, prune the backups.
-fn backup_jobs(sink: &mut Sink<'_>, entry: &Entry<Table>) -> Vec<Job> {
+fn backup_jobs(sink: &mut DiagnosticSink<'_>, entry: &Entry<Table>) -> Vec<Job> {
     let table = &entry.value;
     let default = |times: &str| Spanned::new(entry.span.clone(), times.to_owned());
-    let job = |sink: &mut Sink<'_>, task: Task, times: &Spanned<String>, arguments: &[String]| {
+    let job = |sink: &mut DiagnosticSink<'_>,
+               task: Task,
+               times: &Spanned<String>,
+               arguments: &[String]| {
         let gap = job::read_schedule(sink, times).map(|schedule| schedule.longest_interval());
         Job {
             name: task.word().to_owned(),
@@ -117,7 +122,7 @@ fn backup_jobs(sink: &mut Sink<'_>, entry: &Entry<Table>) -> Vec<Job> {
 }
 
 /// Reads `memory`, in bytes. Reports an error if restic needs more.
-fn memory_limit(sink: &mut Sink<'_>, table: &Table) -> u64 {
+fn memory_limit(sink: &mut DiagnosticSink<'_>, table: &Table) -> u64 {
     let Some(written) = table.memory.clone().and_then(|text| take_parsed(sink, text)) else {
         return MEMORY;
     };
@@ -129,7 +134,7 @@ fn memory_limit(sink: &mut Sink<'_>, table: &Table) -> u64 {
 }
 
 fn backup_service(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     table: &Entry<Table>,
     name: &str,
     volume: String,
@@ -178,7 +183,7 @@ fn restic_root(table: &Entry<Table>, memory: u64) -> Root {
     // Go needs more memory with each processor, and does not know the limit of its cgroup.
     let variables = [("GOMAXPROCS", 2), ("GOMEMLIMIT", memory - TEMPORARY)];
     Root {
-        origin: Spanned::new(table.span.clone(), Origin::Debian(packages)),
+        origin: Spanned::new(table.span.clone(), RootOrigin::Debian(packages)),
         recipe: None,
         keep: Vec::new(),
         files_at: None,
@@ -202,6 +207,6 @@ fn restic_root(table: &Entry<Table>, memory: u64) -> Root {
         check_lacks_hook: false,
         document_root: None,
         lacks_secrets: false,
-        layout: Layout { writable_size: Some(memory), ..Layout::default() },
+        layout: ApplicationLayout { writable_size: Some(memory), ..ApplicationLayout::default() },
     }
 }

@@ -7,11 +7,11 @@ use kodo_config_derive::Documented;
 use serde::Deserialize;
 use toml::Spanned;
 
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::check::{duration_at_least, read_port_number, take_parsed};
 use crate::shared::entry::Entry;
 use crate::shared::http::{checked_body, checked_host_name, checked_path, checked_status};
-use crate::shared::schema::{Form, key_types};
+use crate::shared::schema::{ValueForm, key_types};
 use crate::shared::value::{Choice, Parsed, Text};
 
 pub(crate) use kodo_settings::balancer::{Check, CheckKind};
@@ -79,11 +79,11 @@ enum Status {
     Class(String),
 }
 
-key_types!(Status => [Form::String, Form::Integer]);
+key_types!(Status => [ValueForm::String, ValueForm::Integer]);
 
 /// Checks the HTTP status that a health check expects. Returns `ANY_SUCCESS` for `"2xx"`, and also
 /// after reporting any other text.
-fn read_status(sink: &mut Sink<'_>, written: &Spanned<Status>) -> u16 {
+fn read_status(sink: &mut DiagnosticSink<'_>, written: &Spanned<Status>) -> u16 {
     match written.get_ref() {
         Status::One(status) => return checked_status(sink, &Spanned::new(written.span(), *status)),
         Status::Class(class) if class == "2xx" => {}
@@ -154,7 +154,7 @@ impl Table {
     }
 
     /// Checks the values. `udp`: the server's own protocol is UDP.
-    pub(crate) fn read(self, sink: &mut Sink<'_>, udp: bool) -> Option<Check> {
+    pub(crate) fn read(self, sink: &mut DiagnosticSink<'_>, udp: bool) -> Option<Check> {
         let has_http_keys = self.path.is_some() || self.status.is_some() || self.host.is_some();
         let word = match self.kind.clone() {
             Some(kind) => take_parsed(sink, kind)?.into_inner(),

@@ -5,7 +5,7 @@ use core::net::IpAddr;
 use toml::Spanned;
 
 use crate::cluster::{Cluster, Member};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::check::{suggest, take_parsed};
 use crate::shared::value::{Name, Parse, ParseError, Text};
 
@@ -31,7 +31,7 @@ impl Parse for Endpoint {
 /// The position of the group of the VIP with this name, and the VIP's addresses, or the one that
 /// `address` selects.
 pub(crate) fn resolve_vip(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     cluster: &Cluster,
     vip: Text<Name>,
     address: Option<Text<IpAddr>>,

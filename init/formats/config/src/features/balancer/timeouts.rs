@@ -5,12 +5,12 @@ use core::time::Duration;
 use kodo_config_derive::Documented;
 use serde::Deserialize;
 
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::check::duration_at_least;
 use crate::shared::entry::Entry;
 use crate::shared::value::Text;
 
-pub(crate) use kodo_settings::balancer::Balancing;
+pub(crate) use kodo_settings::balancer::BalancerTimeouts;
 
 /// The kernel counts ticks in 31 bits.
 const MAX_TIMEOUT: Duration = Duration::from_secs(576 * 3600);
@@ -36,11 +36,11 @@ pub(crate) struct Table {
 }
 
 /// Checks `[balancing]`. A timeout that is not set gets its default.
-pub(crate) fn read(sink: &mut Sink<'_>, table: Option<Entry<Table>>) -> Balancing {
-    let Some(Entry { value: raw, .. }) = table else { return Balancing::default() };
+pub(crate) fn read(sink: &mut DiagnosticSink<'_>, table: Option<Entry<Table>>) -> BalancerTimeouts {
+    let Some(Entry { value: raw, .. }) = table else { return BalancerTimeouts::default() };
     let mut written = [raw.tcp_timeout, raw.tcp_fin_timeout, raw.udp_timeout].into_iter();
     let [tcp_timeout, tcp_fin_timeout, udp_timeout] =
-        Balancing::default().all().map(|(key, default)| {
+        BalancerTimeouts::default().all().map(|(key, default)| {
             let Some(text) = written.next().flatten() else { return default };
             let place = text.span();
             let time = duration_at_least(sink, Some(text), key, 0, 1_000).unwrap_or(default);
@@ -49,5 +49,5 @@ pub(crate) fn read(sink: &mut Sink<'_>, table: Option<Entry<Table>>) -> Balancin
             }
             time
         });
-    Balancing { tcp_timeout, tcp_fin_timeout, udp_timeout }
+    BalancerTimeouts { tcp_timeout, tcp_fin_timeout, udp_timeout }
 }

@@ -6,11 +6,11 @@ use kodo_settings::balancer::{Balancer, Endpoint, Forward};
 use toml::Spanned;
 
 use crate::cluster::{Cluster, Member, Nic, NicRole, Node};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 
 /// Checks one server's address, and gives it the balancer's port if it has none.
 pub(super) fn check_server(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     cluster: &Cluster,
     balancer: &Balancer,
     written: &Spanned<Endpoint>,
@@ -43,7 +43,7 @@ pub(super) fn check_server(
 
 /// Reports the first server that a node of the group cannot use.
 pub(super) fn check_routes(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     cluster: &Cluster,
     (balancer, group): (&Balancer, usize),
     servers: &[Spanned<Endpoint>],
@@ -108,7 +108,7 @@ fn is_routed(port: Option<&Nic>, address: core::net::IpAddr) -> bool {
 
 /// Warns if the nodes cannot share the connection table.
 pub(super) fn warn_if_table_is_not_synced(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     first: &Range<usize>,
     cluster: &Cluster,
 ) {

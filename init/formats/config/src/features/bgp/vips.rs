@@ -6,14 +6,14 @@ use core::ops::Range;
 use kodo_settings::balancer::{Forward, Protocol};
 
 use crate::cluster::{Cluster, Group, Member, Vip};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 
 /// A mistake and its remedy.
 type Fault = (String, &'static str);
 
 /// Reports each routed VIP that cannot work, and warns of those whose nodes lack a gateway.
 /// `places` has the position of each VIP in the file.
-pub(super) fn validate(sink: &mut Sink<'_>, cluster: &Cluster, places: &[Range<usize>]) {
+pub(super) fn validate(sink: &mut DiagnosticSink<'_>, cluster: &Cluster, places: &[Range<usize>]) {
     for (at, group) in cluster.groups.iter().enumerate() {
         for member in &group.members {
             if let Member::Vip(vip) = *member

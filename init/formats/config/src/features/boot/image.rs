@@ -8,7 +8,7 @@ use toml::Spanned;
 
 use super::parameters::{self, KernelParameter};
 use crate::cluster::{Console, Firmware, Image, Microcode, Suite};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::node::Nodes;
 use crate::shared::changes::comma_list;
 use crate::shared::check::take_parsed;
@@ -67,14 +67,14 @@ impl Parse for Console {
 
 /// Parses the keys.
 pub(crate) fn read(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     suite: Option<Text<Suite>>,
     console: Option<Text<Console>>,
     modules: Option<Vec<Text<Module>>>,
     microcode: Option<Text<Microcode>>,
     parameters: Option<Vec<Text<KernelParameter>>>,
 ) -> Image {
-    fn value<T>(sink: &mut Sink<'_>, text: Option<Text<T>>) -> Option<T> {
+    fn value<T>(sink: &mut DiagnosticSink<'_>, text: Option<Text<T>>) -> Option<T> {
         take_parsed(sink, text?).map(Spanned::into_inner)
     }
     let modules = modules.into_iter().flatten();
@@ -89,7 +89,7 @@ pub(crate) fn read(
 }
 
 /// Refuses heartbeats on the console's port.
-pub(crate) fn validate(sink: &mut Sink<'_>, image: &Image, nodes: &Nodes) {
+pub(crate) fn validate(sink: &mut DiagnosticSink<'_>, image: &Image, nodes: &Nodes) {
     let console = format!("ttyS{}", image.console.port);
     let other = format!("ttyS{}", u8::from(image.console.port == 0));
     let lines = nodes.list.iter().flat_map(|node| &node.serial);

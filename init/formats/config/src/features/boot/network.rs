@@ -8,11 +8,11 @@ use kodo_settings::network::NicId;
 use toml::Spanned;
 
 use crate::cluster::{BondMode, BootRange, Cluster, NicRole, Node};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 
 /// Refuses keys in the text of the cluster file: machines fetch that text too.
 pub(crate) fn refuse_inline_keys(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     enrolled: &Spanned<bool>,
     written: impl Iterator<Item = Range<usize>>,
 ) {
@@ -28,7 +28,7 @@ pub(crate) fn refuse_inline_keys(
 
 /// Refuses BMC passwords with `enrolled`: a machine stores only the keys, and downloads the rest.
 pub(crate) fn refuse_bmc_passwords(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     enrolled: &Spanned<bool>,
     cluster: &Cluster,
 ) {
@@ -60,7 +60,11 @@ impl Cluster {
 
 /// Checks that `boot_range` is on every node's LAN and unused, and warns of the risks of network
 /// boot.
-pub(crate) fn validate(sink: &mut Sink<'_>, range: &Spanned<BootRange>, cluster: &Cluster) {
+pub(crate) fn validate(
+    sink: &mut DiagnosticSink<'_>,
+    range: &Spanned<BootRange>,
+    cluster: &Cluster,
+) {
     let place = || range.span();
     let range = *range.get_ref();
     for node in &cluster.nodes {

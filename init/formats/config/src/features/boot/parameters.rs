@@ -1,7 +1,7 @@
 //! `kernel_parameters`: further words of the kernel's command line. A node passes those of the form
 //! `MODULE.NAME=VALUE` to that module.
 
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::check::{take_all, without_spans};
 use crate::shared::value::{Parse, ParseError, Text};
 
@@ -66,7 +66,10 @@ impl Parse for KernelParameter {
 }
 
 /// Returns the valid parameters, and reports an error if they are too long together.
-pub(crate) fn read(sink: &mut Sink<'_>, list: Option<Vec<Text<KernelParameter>>>) -> Vec<String> {
+pub(crate) fn read(
+    sink: &mut DiagnosticSink<'_>,
+    list: Option<Vec<Text<KernelParameter>>>,
+) -> Vec<String> {
     let all = take_all(sink, list);
     let length: usize = all.iter().map(|word| word.get_ref().0.len() + 1).sum();
     if let Some(last) = all.last().filter(|_| length > MAX_LENGTH) {

@@ -10,7 +10,7 @@ use crate::cluster::filter::{IpProtocol, Mss, PortRange};
 
 /// The source or the destination of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Side {
+pub(super) enum PacketSide {
     Source,
     Destination,
 }
@@ -20,23 +20,23 @@ pub(super) enum Side {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Condition {
     /// It arrives, or leaves, on one of these links.
-    Link(Side, Vec<usize>),
+    Link(PacketSide, Vec<usize>),
     ArrivesNotOn(usize),
     /// It does not both arrive and leave on one of these links.
     ChangesLink(Vec<usize>),
     Loopback,
-    Address(Side, Vec<Network>),
-    NotAddress(Side, Vec<Network>),
+    Address(PacketSide, Vec<Network>),
+    NotAddress(PacketSide, Vec<Network>),
     /// The source is not an address of the node.
     ForeignSource,
     /// The node does not route it.
     NotRouted,
     Protocol(Vec<IpProtocol>),
     NotProtocol(Vec<IpProtocol>),
-    Port(IpProtocol, Side, Vec<PortRange>),
+    Port(IpProtocol, PacketSide, Vec<PortRange>),
     /// A source port of any protocol.
     SourcePort(Vec<PortRange>),
-    Socket(IpProtocol, Side, Vec<SocketAddr>),
+    Socket(IpProtocol, PacketSide, Vec<SocketAddr>),
     Syn,
     /// A segment that cannot open a connection.
     NoSyn,
@@ -102,7 +102,11 @@ pub(super) fn by_version<T: Copy>(all: &[T], address: impl Fn(T) -> IpAddr) -> [
 }
 
 /// Selects the packets whose source or destination, as `side` says, is one of these sockets.
-pub(super) fn select_sockets(protocol: IpProtocol, side: Side, all: &[SocketAddr]) -> Selection {
+pub(super) fn select_sockets(
+    protocol: IpProtocol,
+    side: PacketSide,
+    all: &[SocketAddr],
+) -> Selection {
     any_of(by_version(all, |socket| socket.ip()).map(|all| Condition::Socket(protocol, side, all)))
 }
 
@@ -153,14 +157,14 @@ fn protocol_name(protocol: &IpProtocol) -> String {
     }
 }
 
-impl Side {
-    pub(super) fn opposite(self) -> Side {
-        self.choose(Side::Destination, Side::Source)
+impl PacketSide {
+    pub(super) fn opposite(self) -> PacketSide {
+        self.choose(PacketSide::Destination, PacketSide::Source)
     }
 
     /// Returns the argument that belongs to this side.
     pub(super) fn choose<T>(self, source: T, destination: T) -> T {
-        if self == Side::Source { source } else { destination }
+        if self == PacketSide::Source { source } else { destination }
     }
 
     /// The `nft` field for this side's address, such as `ip saddr`. `example` sets the IP version.

@@ -5,7 +5,8 @@ use kodo_settings::filter::{Chain, DATAGRAMS, FORWARDED};
 use kodo_settings::network::DEFAULT_MTU;
 
 use super::condition::{
-    Action, Condition, ConntrackState, Selection, Side, any_of, by_version, narrow, select_sockets,
+    Action, Condition, ConntrackState, PacketSide, Selection, any_of, by_version, narrow,
+    select_sockets,
 };
 use super::implied;
 use super::rules::RuleBuilder;
@@ -51,8 +52,10 @@ impl RuleBuilder<'_> {
             any_of(open.iter().copied().map(Condition::Tracked)),
             Action::Accept,
         );
-        let crossover =
-            Condition::Link(Side::Destination, link_groups(node, NicRole::Crossover).collect());
+        let crossover = Condition::Link(
+            PacketSide::Destination,
+            link_groups(node, NicRole::Crossover).collect(),
+        );
         self.add(filter_line, "the crossover", any_of([crossover]), Action::Drop);
         if filter.drops {
             self.drop_forged_sources();
@@ -144,8 +147,8 @@ impl RuleBuilder<'_> {
             for network in routed {
                 let parts = others.iter().copied().filter(|other| network.covers(*other));
                 sources.push(vec![
-                    Condition::Address(Side::Source, vec![network]),
-                    Condition::NotAddress(Side::Source, parts.collect()),
+                    Condition::Address(PacketSide::Source, vec![network]),
+                    Condition::NotAddress(PacketSide::Source, parts.collect()),
                 ]);
             }
             // With direct routing, a real server answers from the VIP.
@@ -172,17 +175,18 @@ impl RuleBuilder<'_> {
             (Protocol::Ftp, _) => {
                 let active_data = Condition::Port(
                     IpProtocol::TCP,
-                    Side::Source,
+                    PacketSide::Source,
                     PortRange::each([FTP_DATA_PORT]),
                 );
                 [narrow(hosts.clone(), &[Condition::NoSyn]), narrow(hosts, &[active_data])].concat()
             }
             (Protocol::Tcp, true) => narrow(hosts, &[Condition::NoSyn]),
             (Protocol::Udp, true) => narrow(hosts, &[Condition::Protocol(vec![IpProtocol::UDP])]),
-            (Protocol::Tcp, false) => {
-                narrow(select_sockets(IpProtocol::TCP, Side::Source, &servers), &[Condition::NoSyn])
-            }
-            (Protocol::Udp, false) => select_sockets(IpProtocol::UDP, Side::Source, &servers),
+            (Protocol::Tcp, false) => narrow(
+                select_sockets(IpProtocol::TCP, PacketSide::Source, &servers),
+                &[Condition::NoSyn],
+            ),
+            (Protocol::Udp, false) => select_sockets(IpProtocol::UDP, PacketSide::Source, &servers),
         };
         if balancer.forward == Forward::Nat {
             // Connection tracking does not know these flows. IPVS translates the errors after this

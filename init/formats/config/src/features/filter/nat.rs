@@ -10,7 +10,7 @@ use serde::Deserialize;
 use super::{OptionalList, implied, lan_forwards, line_number, read_list, read_networks, warnings};
 use crate::cluster::filter::{IpProtocol, Nat, PortRange, Traffic};
 use crate::cluster::{Cluster, Filter, NicRole};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::balancer::endpoint::resolve_vip;
 use crate::shared::changes::comma_list;
 use crate::shared::check::optional_value;
@@ -75,7 +75,7 @@ impl fmt::Display for Nat {
 
 /// Checks one `[[nat]]` table, and adds it to `filter`. `None` if an error prevented that.
 pub(super) fn add(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     Entry { span, value: raw, .. }: Entry<Table>,
     cluster: &Cluster,
     filter: &mut Filter,

@@ -6,7 +6,7 @@ use kodo_settings::filter::{Chain, Rule};
 use kodo_settings::network::Cidr;
 use serde::Serialize;
 
-use super::condition::{Action, Condition, ConntrackState, Side};
+use super::condition::{Action, Condition, ConntrackState, PacketSide};
 use super::implied;
 use super::rules::{RuleBuilder, TypedRule};
 use crate::cluster::filter::{IpProtocol, PortRange, Traffic};
@@ -71,7 +71,7 @@ impl PacketTracer {
     fn meets_condition(&self, condition: &Condition) -> bool {
         let Packet { protocol, from, to } = self.packet;
         let protocol = IpProtocol(protocol);
-        let is_in = |side: &Side, networks: &[Network]| {
+        let is_in = |side: &PacketSide, networks: &[Network]| {
             networks.iter().any(|network| network.0.contains(side.choose(from, to).ip()))
         };
         let has_port = |end: SocketAddr, ports: &[PortRange]| {

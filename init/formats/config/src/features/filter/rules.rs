@@ -7,7 +7,7 @@ use kodo_settings::balancer::Protocol;
 use kodo_settings::filter::{Chain, Rule, Ruleset};
 
 use super::condition::{
-    Action, Condition, ConntrackState, Selection, Side, any_of, narrow, select_sockets,
+    Action, Condition, ConntrackState, PacketSide, Selection, any_of, narrow, select_sockets,
 };
 use super::implied::{self, Listener};
 use super::traffic::link_groups;
@@ -216,7 +216,7 @@ impl<'a> RuleBuilder<'a> {
             filter.lines.nodes,
             "the crossover",
             any_of([Condition::Link(
-                Side::Source,
+                PacketSide::Source,
                 link_groups(node, NicRole::Crossover).collect(),
             )]),
             Action::Accept,
@@ -229,8 +229,8 @@ impl<'a> RuleBuilder<'a> {
         };
         self.add(filter.lines.nodes, "the other nodes", peers.matches(node), Action::Accept);
         let answers = |servers: &[_], ports| {
-            let to_ports = Condition::Port(IpProtocol::UDP, Side::Destination, ports);
-            narrow(select_sockets(IpProtocol::UDP, Side::Source, servers), &[to_ports])
+            let to_ports = Condition::Port(IpProtocol::UDP, PacketSide::Destination, ports);
+            narrow(select_sockets(IpProtocol::UDP, PacketSide::Source, servers), &[to_ports])
         };
         self.add(
             filter_line,

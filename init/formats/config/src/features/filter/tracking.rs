@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use kodo_settings::balancer::Protocol;
 use kodo_settings::filter::Chain;
 
-use super::condition::{Action, Condition, Side, any_of, narrow, select_sockets};
+use super::condition::{Action, Condition, PacketSide, any_of, narrow, select_sockets};
 use super::implied;
 use super::rules::{EPHEMERAL_PORTS, RuleBuilder};
 use crate::cluster::filter::{IpProtocol, Nat, PortRange};
@@ -89,8 +89,8 @@ impl RuleBuilder<'_> {
             .collect();
         // The node's own traffic, in both directions.
         for (chain, own_side, is_local) in [
-            (Chain::RawInput, Side::Destination, &[Condition::NotRouted][..]),
-            (Chain::RawOutput, Side::Source, &[]),
+            (Chain::RawInput, PacketSide::Destination, &[Condition::NotRouted][..]),
+            (Chain::RawOutput, PacketSide::Source, &[]),
         ] {
             self.chain = chain;
             for address in &tracked {
@@ -117,7 +117,7 @@ impl RuleBuilder<'_> {
             if chain == Chain::RawOutput && !cluster.bgp.is_empty() {
                 all.push(vec![Condition::Port(
                     IpProtocol::UDP,
-                    Side::Destination,
+                    PacketSide::Destination,
                     PortRange::each(implied::BFD),
                 )]);
             }
@@ -153,7 +153,7 @@ impl RuleBuilder<'_> {
             self.add(
                 line,
                 "real servers",
-                [Side::Source, Side::Destination]
+                [PacketSide::Source, PacketSide::Destination]
                     .map(|side| select_sockets(number, side, &all))
                     .concat(),
                 Action::SkipTracking,

@@ -3,7 +3,7 @@
 use core::fmt::{self, Display};
 use core::net::IpAddr;
 
-use super::condition::{Condition, Selection, Side, any_of, by_version, narrow};
+use super::condition::{Condition, PacketSide, Selection, any_of, by_version, narrow};
 use crate::cluster::filter::{IpProtocol, PortRange, Traffic};
 use crate::cluster::{Cluster, Network, NicRole, Node};
 use crate::shared::changes::comma_list;
@@ -26,7 +26,8 @@ impl Traffic {
     /// protocol.
     pub(super) fn matches(&self, node: &Node) -> Selection {
         let mut on_links = Vec::new();
-        for (side, lan) in [Side::Source, Side::Destination].into_iter().zip(self.lans) {
+        for (side, lan) in [PacketSide::Source, PacketSide::Destination].into_iter().zip(self.lans)
+        {
             let link = lan.map(|lan| {
                 link_groups(node, NicRole::Lan).nth(lan).into_iter().collect::<Vec<_>>()
             });
@@ -39,8 +40,9 @@ impl Traffic {
             .zip(to)
             .map(|(from, to)| {
                 let from =
-                    (!self.from.is_empty()).then_some(Condition::Address(Side::Source, from));
-                let to = (!self.to.is_empty()).then_some(Condition::Address(Side::Destination, to));
+                    (!self.from.is_empty()).then_some(Condition::Address(PacketSide::Source, from));
+                let to = (!self.to.is_empty())
+                    .then_some(Condition::Address(PacketSide::Destination, to));
                 on_links.iter().cloned().chain(from).chain(to).collect::<Vec<_>>()
             })
             .collect();
@@ -49,8 +51,8 @@ impl Traffic {
             vec![Vec::new()]
         } else {
             any_of([
-                Condition::Port(IpProtocol::TCP, Side::Destination, self.tcp.clone()),
-                Condition::Port(IpProtocol::UDP, Side::Destination, self.udp.clone()),
+                Condition::Port(IpProtocol::TCP, PacketSide::Destination, self.tcp.clone()),
+                Condition::Port(IpProtocol::UDP, PacketSide::Destination, self.udp.clone()),
                 Condition::Protocol(self.protocols.clone()),
             ])
         };

@@ -2,7 +2,7 @@
 
 use kodo_settings::filter::{Chain, Forwarding, SourceNat, Translations};
 
-use super::condition::{Action, Condition, Selection, Side, narrow};
+use super::condition::{Action, Condition, PacketSide, Selection, narrow};
 use super::rules::RuleBuilder;
 use crate::cluster::filter::{IpProtocol, Nat, PortRange, Traffic};
 use crate::cluster::{Filter, Network, Node};
@@ -35,7 +35,7 @@ impl Nat {
             .iter()
             .copied()
             .filter(|network| network.0.address.is_ipv4() == self.address.is_ipv4());
-        let except = Some(Condition::NotAddress(Side::Destination, except.collect()))
+        let except = Some(Condition::NotAddress(PacketSide::Destination, except.collect()))
             .filter(|except| !except.is_trivial());
         if traffic.from.is_empty() {
             Vec::new()
@@ -105,8 +105,8 @@ impl RuleBuilder<'_> {
             let neighbours = near.map(|own| {
                 vec![
                     Condition::Forwarded,
-                    Condition::Address(Side::Source, vec![Network::of(*own)]),
-                    Condition::Address(Side::Destination, vec![host.address.into()]),
+                    Condition::Address(PacketSide::Source, vec![Network::of(*own)]),
+                    Condition::Address(PacketSide::Destination, vec![host.address.into()]),
                 ]
             });
             self.translate_source(

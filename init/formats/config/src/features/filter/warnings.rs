@@ -6,12 +6,12 @@ use super::implied;
 use super::traffic::covers;
 use crate::cluster::filter::{Nat, PortRange, Traffic, WrittenRule};
 use crate::cluster::{Affinity, Cluster, Filter, Member, Network, Nic, NicRole};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 
 /// Warns of each group that routes or does NAT, but would stop if one of its services could not
 /// start. `places` has the position of each group in the file.
 pub(crate) fn warn_of_fragile_gateways(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     cluster: &Cluster,
     places: &[core::ops::Range<usize>],
 ) {
@@ -52,7 +52,7 @@ pub(crate) fn warn_of_fragile_gateways(
 /// Warns if two routing groups have their VIPs on different LANs, and no colocation keeps both on
 /// one node.
 pub(crate) fn warn_of_separable_routers(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     cluster: &Cluster,
     places: &[core::ops::Range<usize>],
 ) {

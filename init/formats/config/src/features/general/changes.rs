@@ -2,7 +2,7 @@
 
 use kodo_engine::Key;
 
-use crate::cluster::{Cluster, Quarantine};
+use crate::cluster::{Cluster, QuarantinePolicy};
 use crate::shared::changes::{ChangeCost, ChangeList, Place, comma_list, keyword, or_none};
 use crate::shared::time::ExactDuration;
 
@@ -20,7 +20,7 @@ pub(crate) fn compare_settings(list: &mut ChangeList, both: [&Cluster; 2]) {
     let live = ChangeCost::Nothing;
     let images = ChangeCost::Images;
     let [was, becomes] = both.map(|file| {
-        let Quarantine { exits, window } = file.quarantine?;
+        let QuarantinePolicy { exits, window } = file.quarantine?;
         Some(format!("{exits} node failures, each within {}", ExactDuration(window)))
     });
     list.push("quarantine", was, becomes, live);

@@ -5,7 +5,7 @@ use core::ops::Range;
 use kodo_engine::Key;
 use toml::Spanned;
 
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::secrets::{self, FileKind, Loader};
 use crate::shared::value::{Hex256, Parsed, Text};
 
@@ -48,7 +48,7 @@ impl KeyPurpose {
 
 /// Reads one or two keys, from the `key` or the `key_file` in `given`. Empty after an error.
 pub(crate) fn read(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     wanted: &KeyPurpose,
     table: &Range<usize>,
     given: (Option<Text<Hex256>>, Option<Spanned<String>>),

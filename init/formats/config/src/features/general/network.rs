@@ -6,14 +6,14 @@ use core::ops::RangeInclusive;
 use kodo_netstack::limits::{ANNOUNCE_RATE, UDP_PORT, WITNESS_PORT};
 use toml::Spanned;
 
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::check::{self, read_port_number};
 use crate::shared::{http, lists, value};
 
 /// From below the limit of a switch's ARP inspection to what a server sends without effort.
 const RATES: RangeInclusive<u32> = 10..=100_000;
 
-pub(crate) fn read_udp_port(sink: &mut Sink<'_>, written: Option<Spanned<u16>>) -> u16 {
+pub(crate) fn read_udp_port(sink: &mut DiagnosticSink<'_>, written: Option<Spanned<u16>>) -> u16 {
     let help = format!("write {UDP_PORT}, or omit `udp_port`");
     if let Some(taken) = written.as_ref().filter(|port| *port.get_ref() == WITNESS_PORT) {
         sink.error(taken, format!("UDP port {WITNESS_PORT} is reserved for a witness's replies"))
@@ -22,7 +22,10 @@ pub(crate) fn read_udp_port(sink: &mut Sink<'_>, written: Option<Spanned<u16>>) 
     read_port_number(sink, written, UDP_PORT, &help)
 }
 
-pub(crate) fn read_announce_rate(sink: &mut Sink<'_>, written: Option<Spanned<u32>>) -> u32 {
+pub(crate) fn read_announce_rate(
+    sink: &mut DiagnosticSink<'_>,
+    written: Option<Spanned<u32>>,
+) -> u32 {
     if let Some(rate) = written.as_ref().filter(|rate| !RATES.contains(rate.get_ref())) {
         sink.error(rate, format!("`announce_rate` {} is out of range", rate.get_ref()))
             .help(format!("write {} to {} frames a second", RATES.start(), RATES.end()));
@@ -35,7 +38,7 @@ const MAX_NAME_SERVERS: usize = 3;
 
 /// Checks the `dns` key, and returns the valid addresses of name servers.
 pub(crate) fn read_name_servers(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     list: Option<Vec<value::Text<IpAddr>>>,
 ) -> Vec<IpAddr> {
     let all = check::take_all(sink, list);
@@ -45,7 +48,7 @@ pub(crate) fn read_name_servers(
 
 /// Checks the `ntp` key. A host name is refused unless the file has name servers.
 pub(crate) fn read_ntp_servers(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     list: Option<Vec<Spanned<String>>>,
     has_name_servers: bool,
 ) -> Vec<String> {

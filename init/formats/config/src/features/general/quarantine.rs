@@ -3,11 +3,11 @@
 
 use core::time::Duration;
 
-use kodo_engine::config::Quarantine;
+use kodo_engine::config::QuarantinePolicy;
 use kodo_settings::time::ExactDuration;
 use toml::Spanned;
 
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::check::take_parsed;
 use crate::shared::value::Text;
 
@@ -19,10 +19,10 @@ const MIN_WINDOW: Duration = Duration::from_secs(60);
 
 /// Reads both settings. Without `quarantine_exits` no node is ever put into quarantine.
 pub(crate) fn read(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     exits: Option<Spanned<u8>>,
     window: Option<Text<Duration>>,
-) -> Option<Quarantine> {
+) -> Option<QuarantinePolicy> {
     let place = window.as_ref().map(Text::span);
     let time = match window {
         None => Some(DEFAULT_WINDOW),
@@ -45,11 +45,11 @@ pub(crate) fn read(
             )
             .fix("3");
     }
-    Some(Quarantine { exits: exits.into_inner(), window: time? })
+    Some(QuarantinePolicy { exits: exits.into_inner(), window: time? })
 }
 
 /// Returns the window, and reports an error if it is too short.
-fn checked_window(sink: &mut Sink<'_>, time: &Spanned<Duration>) -> Duration {
+fn checked_window(sink: &mut DiagnosticSink<'_>, time: &Spanned<Duration>) -> Duration {
     let value = *time.get_ref();
     if value < MIN_WINDOW {
         sink.error(

@@ -5,7 +5,7 @@
 use core::ops::Range;
 
 use super::Groups;
-use crate::diagnostic::{Diagnostic, Sink};
+use crate::diagnostic::{Diagnostic, DiagnosticSink};
 use crate::shared::words;
 
 /// A directed edge between two groups, and the place of its rule in the file.
@@ -17,7 +17,11 @@ pub(crate) struct Edge {
 }
 
 /// Reports cycles of orders, and of groups that must run with each other.
-pub(crate) fn validate(sink: &mut Sink<'_>, groups: &Groups, [orders, follows]: &[Vec<Edge>; 2]) {
+pub(crate) fn validate(
+    sink: &mut DiagnosticSink<'_>,
+    groups: &Groups,
+    [orders, follows]: &[Vec<Edge>; 2],
+) {
     for cycle in find_cycles(orders) {
         report_cycle(sink, groups, &cycle, "have a cyclic start order", "starts before")
             .because("each group starts after another one in the cycle, so none can start first")
@@ -72,7 +76,7 @@ fn shortest_path<'a>(edges: &[&'a Edge], from: usize, to: usize) -> Option<Vec<&
 /// Reports a cycle as one error with a label at each of its rules. The message is the groups' names
 /// followed by `what`, and `verb` joins the two groups in each label.
 fn report_cycle<'s>(
-    sink: &'s mut Sink<'_>,
+    sink: &'s mut DiagnosticSink<'_>,
     groups: &Groups,
     cycle: &[&Edge],
     what: &str,

@@ -8,13 +8,13 @@ use toml::Spanned;
 
 use super::Groups;
 use crate::cluster::{Member, Vip};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::node::Nodes;
 use crate::shared::value::Clones;
 
 /// Refuses exclusive members: a clone may have none.
 pub(crate) fn refuse_exclusive_members(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     clones: &Spanned<Clones>,
     members: &[Spanned<Member>],
     guarded: Option<&Spanned<bool>>,
@@ -59,7 +59,11 @@ pub(crate) fn requested_instances(clones: Clones) -> u8 {
 }
 
 /// Checks each clone against the nodes that may run it. For "all", counts these nodes.
-pub(crate) fn resolve_instance_counts(sink: &mut Sink<'_>, nodes: &Nodes, groups: &mut Groups) {
+pub(crate) fn resolve_instance_counts(
+    sink: &mut DiagnosticSink<'_>,
+    nodes: &Nodes,
+    groups: &mut Groups,
+) {
     if !nodes.complete {
         return;
     }

@@ -15,7 +15,7 @@ use super::Groups;
 use super::circles::{self, Edge};
 use super::role::{self, Promotions};
 use crate::cluster::{Colocation, Order};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::node::Nodes;
 use crate::shared::check::{suggest, take_parsed};
 use crate::shared::entry::Entry;
@@ -73,7 +73,7 @@ pub(crate) struct Constraints {
 
 /// Reads all colocations and orders. Those that follow from `promotes` come first.
 pub(crate) fn read(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     (colocations, orders): (Vec<Entry<ColocationTable>>, Vec<Entry<OrderTable>>),
     nodes: &Nodes,
     groups: &Groups,
@@ -125,7 +125,7 @@ pub(crate) fn read(
 
 /// The position of the group with this name, and the place of the name.
 pub(crate) fn find_group(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     text: Text<Name>,
     nodes: &Nodes,
     groups: &Groups,
@@ -152,7 +152,7 @@ pub(crate) fn find_group(
 /// Resolves the two group names of a constraint, and refuses the same group twice. `what` names the
 /// kind of constraint.
 fn find_two_groups(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     (one, other): (Text<Name>, Text<Name>),
     what: &str,
     nodes: &Nodes,
@@ -174,7 +174,7 @@ fn find_two_groups(
 
 /// Refuses a clone that follows another group.
 fn refuse_following_clone(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     groups: &Groups,
     group: &Spanned<usize>,
     score: &Spanned<Affinity>,
@@ -197,7 +197,7 @@ fn refuse_following_clone(
 
 /// Reports pairs of groups that have the same kind of constraint twice. The module `clash` reports
 /// a "must" together with a "never", with a better explanation.
-fn report_duplicates(sink: &mut Sink<'_>, groups: &Groups, all: &Constraints) {
+fn report_duplicates(sink: &mut DiagnosticSink<'_>, groups: &Groups, all: &Constraints) {
     let name = |group: usize| &groups.list[group].name;
     let mut seen = UniqueValues::new();
     for colocation in &all.colocations {
@@ -232,7 +232,7 @@ fn report_duplicates(sink: &mut Sink<'_>, groups: &Groups, all: &Constraints) {
 }
 
 fn report_duplicate(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     place: Range<usize>,
     first: Range<usize>,
     message: String,

@@ -5,7 +5,7 @@
 use kodo_engine::config::{HealthRule, OnStopFailure};
 
 use crate::cluster::Group;
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::check::take_parsed;
 use crate::shared::value::Choice;
 
@@ -25,7 +25,11 @@ impl Choice for OnStopFailure {
 }
 
 /// Copies the failure settings from `table` to `group`; `None` if one of them is invalid.
-pub(crate) fn read(sink: &mut Sink<'_>, table: &super::Table, group: &mut Group) -> Option<()> {
+pub(crate) fn read(
+    sink: &mut DiagnosticSink<'_>,
+    table: &super::Table,
+    group: &mut Group,
+) -> Option<()> {
     let health = table.health.clone().map(|text| take_parsed(sink, text));
     if let Some(stop) = &table.on_stop_failure {
         let stop = take_parsed(sink, stop.clone())?;

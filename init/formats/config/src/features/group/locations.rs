@@ -7,7 +7,7 @@ use toml::Spanned;
 use super::Groups;
 use super::constraints::find_group;
 use crate::cluster::{Location, LocationScore};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::node::Nodes;
 use crate::shared::check::take_parsed;
 use crate::shared::entry::Entry;
@@ -31,7 +31,7 @@ pub(crate) struct Table {
 
 /// Checks each `[[location]]`, and adds its score to the group.
 pub(crate) fn read(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     tables: Vec<Entry<Table>>,
     nodes: &Nodes,
     groups: &mut Groups,
@@ -86,7 +86,7 @@ pub(crate) fn read(
 
 /// Adds a location to a group, unless the node cannot run the group anyway.
 fn add_location(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     groups: &mut Groups,
     at: usize,
     node: &Spanned<usize>,

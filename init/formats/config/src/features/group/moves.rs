@@ -11,7 +11,7 @@ use kodo_settings::time::ExactDuration;
 use toml::Spanned;
 
 use crate::cluster::{Group, Member};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::check::{duration_at_least, optional_value};
 use crate::shared::entry::Entry;
 use crate::shared::resources::Resources;
@@ -34,7 +34,7 @@ impl Choice for FailbackRule {
 /// Reads these settings of a group; `None` if one of them is invalid. `name` is the place of the
 /// group's name.
 pub(crate) fn read(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     table: &Entry<super::Table>,
     name: &Range<usize>,
     members: &[Spanned<Member>],
@@ -77,7 +77,7 @@ pub(crate) fn read(
     Some(())
 }
 
-fn read_migration_threshold(sink: &mut Sink<'_>, value: Option<&Spanned<u8>>) -> u8 {
+fn read_migration_threshold(sink: &mut DiagnosticSink<'_>, value: Option<&Spanned<u8>>) -> u8 {
     let Some(value) = value else { return 3 };
     if *value.get_ref() == 0 {
         sink.error(value, "a `migration_threshold` of 0 would ban every node at once")
@@ -90,7 +90,7 @@ fn read_migration_threshold(sink: &mut Sink<'_>, value: Option<&Spanned<u8>>) ->
 /// Refuses a `failure_timeout` that ends before the next failure can be noticed. `place` is where
 /// it is written, if it is; `name` is the place of the group's name.
 pub(crate) fn check_failure_timeout(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     timeout: Duration,
     place: Option<Range<usize>>,
     name: Range<usize>,
@@ -141,7 +141,7 @@ pub(crate) fn check_failure_timeout(
 
 /// Refuses stickiness that is out of range, or useless because the group never moves by itself.
 fn check_stickiness(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     stickiness: Option<&Spanned<Score>>,
     rule: FailbackRule,
     place: Option<&Range<usize>>,
@@ -168,7 +168,7 @@ fn check_stickiness(
 
 /// Joins the failback rule with its delay. `place` is where `failback` is written, if it is.
 fn read_failback(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     rule: FailbackRule,
     place: Option<Range<usize>>,
     delay: Option<Text<Duration>>,

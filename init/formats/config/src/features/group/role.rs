@@ -14,7 +14,7 @@ use toml::Spanned;
 use super::constraints::find_group;
 use super::{Groups, moves};
 use crate::cluster::{Cluster, Colocation, Member, Order, Service};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::node::Nodes;
 use crate::shared::fixed::{fixed_string, id};
 use crate::shared::lists::{UniqueValues, refuse_too_many};
@@ -27,7 +27,7 @@ pub(crate) type Promotions = Vec<(usize, Spanned<usize>)>;
 /// Links each group that has `promotes` to its clone. `texts` has the position of each such group,
 /// with the name of its clone.
 pub(crate) fn read(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     texts: Vec<(usize, Text<Name>)>,
     nodes: &Nodes,
     resources: &Resources,
@@ -100,7 +100,7 @@ pub(crate) fn implied_constraints(
 
 /// Finds the service of a clone that a group may promote, or reports why there is none.
 fn find_promotable_service(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     groups: &Groups,
     resources: &Resources,
     group: usize,
@@ -158,7 +158,11 @@ fn find_promotable_service(
 }
 
 /// Warns of promotable services that no group promotes.
-fn warn_of_unpromoted_services(sink: &mut Sink<'_>, groups: &Groups, resources: &Resources) {
+fn warn_of_unpromoted_services(
+    sink: &mut DiagnosticSink<'_>,
+    groups: &Groups,
+    resources: &Resources,
+) {
     for (name, member) in &resources.names {
         let service = member.service();
         let promotable = service.is_some_and(|at| resources.services[at].promotable);

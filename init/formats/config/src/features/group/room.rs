@@ -4,11 +4,11 @@
 use toml::Spanned;
 
 use super::Groups;
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::node::Nodes;
 
 /// Checks every weight against the nodes that may run the group.
-pub(crate) fn validate(sink: &mut Sink<'_>, nodes: &Nodes, groups: &Groups) {
+pub(crate) fn validate(sink: &mut DiagnosticSink<'_>, nodes: &Nodes, groups: &Groups) {
     let mut sum = 0u32;
     for (group, places) in groups.list.iter().zip(&groups.places) {
         let Some(place) = &places.weight else {

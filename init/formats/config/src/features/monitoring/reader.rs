@@ -4,12 +4,12 @@ use core::ops::{Range, RangeInclusive};
 use core::time::Duration;
 
 use kodo_settings::Secret;
-use kodo_settings::monitoring::{Server, Trust};
+use kodo_settings::monitoring::{Server, TrustedAuthorities};
 use toml::Spanned;
 
 use super::server::Host;
 use crate::cluster::Cluster;
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::check::{read_port_number, take_parsed};
 use crate::shared::entry::Entry;
 use crate::shared::password;
@@ -27,7 +27,7 @@ pub(super) const MAX_PASSWORD: usize = 255;
 
 /// Reads the tables of alert channels, and the secrets and certificates that a table names.
 pub(crate) struct ChannelReader<'r, 's> {
-    pub(super) sink: &'r mut Sink<'s>,
+    pub(super) sink: &'r mut DiagnosticSink<'s>,
     cluster: &'r Cluster,
     load: Loader<'r>,
     /// The name of the current table if it has none: `mail-2`.
@@ -38,7 +38,11 @@ pub(crate) struct ChannelReader<'r, 's> {
 }
 
 impl<'r, 's> ChannelReader<'r, 's> {
-    pub(crate) fn new(sink: &'r mut Sink<'s>, cluster: &'r Cluster, load: Loader<'r>) -> Self {
+    pub(crate) fn new(
+        sink: &'r mut DiagnosticSink<'s>,
+        cluster: &'r Cluster,
+        load: Loader<'r>,
+    ) -> Self {
         Self {
             sink,
             cluster,
@@ -185,11 +189,11 @@ impl<'r, 's> ChannelReader<'r, 's> {
         &mut self,
         file: &Option<Spanned<String>>,
         has_tls: bool,
-    ) -> Option<Trust> {
+    ) -> Option<TrustedAuthorities> {
         const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
         const END: &str = "-----END CERTIFICATE-----";
         let Some(file) = file else {
-            return Some(Trust::Public);
+            return Some(TrustedAuthorities::Public);
         };
         if !has_tls {
             self.sink
@@ -210,7 +214,7 @@ impl<'r, 's> ChannelReader<'r, 's> {
                 .error(file, format!("all `ca_file`s together exceed {MAX_CA_BYTES} bytes"))
                 .help("keep only the server's authority; omit `ca_file` for a public one");
         }
-        Some(Trust::Only(pem))
+        Some(TrustedAuthorities::Only(pem))
     }
 
     /// Returns a text that is sent as it is. Reports an error unless it is one line whose length is

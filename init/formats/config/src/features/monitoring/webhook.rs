@@ -127,12 +127,12 @@ pub(super) fn read(reader: &mut ChannelReader<'_, '_>, entry: &Entry<Table>) -> 
 /// Checks an HTTPS URL in the cluster file. Returns the certificate authorities to trust for its
 /// server.
 pub(crate) fn check_https_url(
-    sink: &mut diagnostic::Sink<'_>,
+    sink: &mut diagnostic::DiagnosticSink<'_>,
     cluster: &Cluster,
     load: secrets::Loader<'_>,
     url: &Spanned<String>,
     ca_file: &Option<Spanned<String>>,
-) -> Option<kodo_settings::monitoring::Trust> {
+) -> Option<kodo_settings::monitoring::TrustedAuthorities> {
     if parse_url(url.get_ref()).is_ok_and(|url| !url.has_tls) {
         sink.error(url, "this URL cannot be used: it has no TLS").help(URL_HELP);
     }
@@ -141,12 +141,12 @@ pub(crate) fn check_https_url(
 
 /// As [`check_https_url`], but the URL may be one of plain HTTP.
 pub(crate) fn check_web_url(
-    sink: &mut diagnostic::Sink<'_>,
+    sink: &mut diagnostic::DiagnosticSink<'_>,
     cluster: &Cluster,
     load: secrets::Loader<'_>,
     url: &Spanned<String>,
     ca_file: &Option<Spanned<String>>,
-) -> Option<kodo_settings::monitoring::Trust> {
+) -> Option<kodo_settings::monitoring::TrustedAuthorities> {
     let mut reader = ChannelReader::new(sink, cluster, load);
     let parsed = parse_url(url.get_ref());
     match parsed.and_then(|url| url.login.is_none().then_some(url).ok_or("it has a user name")) {

@@ -5,11 +5,11 @@ use core::time::Duration;
 use kodo_engine::limits;
 
 use super::{Node, Nodes};
-use crate::cluster::{End, Path, PathKind};
-use crate::diagnostic::Sink;
+use crate::cluster::{Path, PathEnd, PathKind};
+use crate::diagnostic::DiagnosticSink;
 
 /// Warns if only some nodes have a state partition.
-pub(crate) fn validate(sink: &mut Sink<'_>, nodes: &Nodes) {
+pub(crate) fn validate(sink: &mut DiagnosticSink<'_>, nodes: &Nodes) {
     let Some(first) = nodes.list.iter().find_map(|node| node.state_partition.as_ref()) else {
         return;
     };
@@ -31,7 +31,7 @@ pub(crate) fn validate(sink: &mut Sink<'_>, nodes: &Nodes) {
 
 /// The heartbeat path between the nodes that name a `heartbeat_partition`.
 pub(crate) fn heartbeat_disk_path(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     nodes: &[Node],
     keepalive: Duration,
 ) -> Option<Path> {
@@ -40,7 +40,7 @@ pub(crate) fn heartbeat_disk_path(
     let mut ends = Vec::new();
     for (node, table) in nodes.iter().enumerate() {
         let Some(own) = &table.heartbeat_partition else { continue };
-        ends.push(End { node, port: table.serial.len() });
+        ends.push(PathEnd { node, port: table.serial.len() });
         if own.get_ref().0 != *name {
             sink.error(own, "the nodes name different heartbeat partitions")
                 .see(first, "the first one")

@@ -14,7 +14,7 @@ use toml::Spanned;
 
 use super::{MAX_LIST, user_of_port};
 use crate::cluster::Cluster;
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::monitoring::mail::MailAddress;
 use crate::features::monitoring::reader::ChannelReader;
 use crate::features::monitoring::webhook;
@@ -72,7 +72,10 @@ pub(crate) struct Table {
 
 /// Checks the host names of one certificate. Returns them sorted, in lower case and without
 /// duplicates, so that rearranging them in the file does not request a new certificate.
-pub(super) fn read_host_names(sink: &mut Sink<'_>, written: Vec<Spanned<String>>) -> Vec<String> {
+pub(super) fn read_host_names(
+    sink: &mut DiagnosticSink<'_>,
+    written: Vec<Spanned<String>>,
+) -> Vec<String> {
     refuse_too_many(sink, "names in this certificate", &written, MAX_LIST);
     if let Some(address) = written.iter().find(|name| name.get_ref().parse::<IpAddr>().is_ok()) {
         sink.error(address, "certificates are ordered for host names only")
@@ -89,7 +92,7 @@ pub(super) fn read_host_names(sink: &mut Sink<'_>, written: Vec<Spanned<String>>
 
 /// The authority and the account, if a proxy needs one. `places` are those of the key `acme`.
 pub(crate) fn read(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     table: Option<Entry<Table>>,
     places: &[Range<usize>],
     cluster: &Cluster,
@@ -156,7 +159,7 @@ pub(crate) fn read(
 }
 
 /// Warns if one of `names` is a name for which Let's Encrypt issues no certificate.
-fn warn_of_private_names(sink: &mut Sink<'_>, names: &[String], place: &Range<usize>) {
+fn warn_of_private_names(sink: &mut DiagnosticSink<'_>, names: &[String], place: &Range<usize>) {
     let is_private = |name: &&String| {
         name.contains('_')
             || name.rsplit_once('.').is_none_or(|(_, top)| PRIVATE_DOMAINS.contains(&top))
@@ -173,7 +176,7 @@ fn warn_of_private_names(sink: &mut Sink<'_>, names: &[String], place: &Range<us
 /// Checks the external account binding. Returns the key id and the HMAC key in URL-safe base64;
 /// `None` if either is missing, or the key cannot be read.
 fn read_account_binding(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     cluster: &Cluster,
     load: Loader<'_>,
     id: Option<Spanned<String>>,

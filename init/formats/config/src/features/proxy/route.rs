@@ -15,14 +15,14 @@ use super::{
 };
 use crate::cluster::proxy::Headers;
 use crate::cluster::{Backend, Cluster, Failover, Member, NicRole, ProxyRoute};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::balancer::check;
 use crate::features::proxy::Syntax;
 use crate::shared::check::{optional_value, suggest, take_parsed};
 use crate::shared::entry::Entry;
 use crate::shared::http::checked_host_name;
 use crate::shared::lists::{UniqueValues, refuse_too_many};
-use crate::shared::schema::{Form, key_types};
+use crate::shared::schema::{ValueForm, key_types};
 use crate::shared::value::{Choice, Name, Parse as _, Parsed, Text};
 use kodo_settings::proxy::{Affinity, ProxyVersion, Schedule};
 
@@ -104,7 +104,7 @@ enum Hosts {
     List(Vec<String>),
 }
 
-key_types!(Hosts => [Form::String, Form::Strings]);
+key_types!(Hosts => [ValueForm::String, ValueForm::Strings]);
 
 /// A server of the preceding route.
 ///
@@ -194,7 +194,7 @@ impl Choice for Schedule {
 
 /// Checks one `[[proxy.route]]` with its servers and health check. `tcp` is set for a TCP proxy.
 pub(super) fn read(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     tables: Tables,
     cluster: &Cluster,
     tcp: bool,
@@ -318,7 +318,7 @@ pub(super) fn read(
 
 /// Checks `redirect` and `status`, and returns both. `None` if the route is not a redirect.
 fn read_redirect(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     url: Option<Spanned<String>>,
     status: Option<Spanned<u16>>,
 ) -> Option<(String, u16)> {
@@ -336,7 +336,7 @@ fn read_redirect(
     Some((checked_text(sink, &url, Syntax::Literal), status.map_or(302, Spanned::into_inner)))
 }
 
-fn read_sticky_by(sink: &mut Sink<'_>, by: &Spanned<String>) -> Option<Affinity> {
+fn read_sticky_by(sink: &mut DiagnosticSink<'_>, by: &Spanned<String>) -> Option<Affinity> {
     Some(match by.get_ref().split_whitespace().collect::<Vec<_>>()[..] {
         ["address"] => Affinity::Address,
         ["login"] => Affinity::Login,
@@ -355,7 +355,7 @@ fn read_sticky_by(sink: &mut Sink<'_>, by: &Spanned<String>) -> Option<Affinity>
 }
 
 /// Returns the server's address and port, or reports that the port is missing.
-fn require_port(sink: &mut Sink<'_>, written: &Spanned<Endpoint>) -> Option<SocketAddr> {
+fn require_port(sink: &mut DiagnosticSink<'_>, written: &Spanned<Endpoint>) -> Option<SocketAddr> {
     let Endpoint { address, port } = *written.get_ref();
     if port.is_none() {
         sink.error(written, "this server has no port")
@@ -367,7 +367,7 @@ fn require_port(sink: &mut Sink<'_>, written: &Spanned<Endpoint>) -> Option<Sock
 
 /// The server of one table, or one for each instance of a service.
 fn read_servers(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     table: Entry<ServerTable>,
     cluster: &Cluster,
 ) -> Option<Vec<Backend>> {
@@ -421,7 +421,7 @@ fn read_servers(
 /// The service's port on the first LAN address of each node that may run it. A service that runs
 /// only with a proxy's own group is reached on loopback, so that no server is always down.
 fn service_addresses(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     name: &Spanned<Name>,
     cluster: &Cluster,
 ) -> Option<Vec<SocketAddr>> {

@@ -8,8 +8,8 @@ use toml::Spanned;
 
 use super::Tables;
 use crate::cluster::service::BUSY_TIMEOUT;
-use crate::cluster::{Member, Origin, Probe, Root, Seccomp, Service, ServiceKind};
-use crate::diagnostic::Sink;
+use crate::cluster::{Member, Probe, Root, RootOrigin, Seccomp, Service, ServiceKind};
+use crate::diagnostic::DiagnosticSink;
 use crate::features::group;
 use crate::features::service::bounds::DEFAULT_PIDS;
 use crate::shared::entry::Entry;
@@ -25,7 +25,7 @@ const SUFFIX: &str = "-proxy";
 
 /// Adds one service for each group that has the VIP of a proxy.
 pub(crate) fn add(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     proxies: &[Tables],
     groups: &mut [Entry<group::Table>],
     all: &mut Resources,
@@ -125,12 +125,12 @@ pub(crate) fn add(
     }
 }
 
-fn haproxy_origin() -> Origin {
-    Origin::Debian(vec!["haproxy".into()])
+fn haproxy_origin() -> RootOrigin {
+    RootOrigin::Debian(vec!["haproxy".into()])
 }
 
 /// The service's root file system, and the command that starts HAProxy in it.
-fn haproxy_root(origin: Spanned<Origin>) -> Root {
+fn haproxy_root(origin: Spanned<RootOrigin>) -> Root {
     let file = format!("{DIRECTORY}/{CONFIGURATION}");
     Root {
         origin,

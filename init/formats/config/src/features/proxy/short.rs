@@ -8,7 +8,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::{Tables, route};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::service::ServiceEntry;
 use crate::features::{group, vip};
 use crate::shared::check::suggest;
@@ -42,7 +42,7 @@ impl<'f> ShortFormExpander<'f> {
     /// error.
     pub(crate) fn expand(
         &mut self,
-        sink: &mut Sink<'_>,
+        sink: &mut DiagnosticSink<'_>,
         table: &mut Table<'_>,
         routes: &mut Vec<route::Tables>,
     ) -> Option<()> {
@@ -68,7 +68,7 @@ impl<'f> ShortFormExpander<'f> {
                 .collect();
             insert_string(&mut keys, &place, "name", &format!("{stem}{SUFFIX}"));
             // The proxy itself reports the mistakes in these keys.
-            let mut unreported = Sink::new("", sink.whole_text());
+            let mut unreported = DiagnosticSink::new("", sink.whole_text());
             let listener = Table { header: table.header, span: table.span.clone(), keys };
             let routes = vec![route::Tables::to_https(&place)];
             self.redirects.extend(listener.read(&mut unreported, &[]).map(|own| (own, routes)));
@@ -102,7 +102,7 @@ impl<'f> ShortFormExpander<'f> {
     /// The only VIP in the group of a service.
     fn vip_of_service(
         &self,
-        sink: &mut Sink<'_>,
+        sink: &mut DiagnosticSink<'_>,
         place: &Range<usize>,
         service: &str,
     ) -> Option<&'f str> {

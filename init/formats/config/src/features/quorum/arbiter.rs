@@ -6,7 +6,7 @@ use toml::Spanned;
 
 use super::witness::CheckedWitness;
 use crate::cluster::{NicRole, SplitBrain};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::general::ClusterSettings;
 use crate::features::node::{Node, Nodes};
 use crate::shared::lists::{UniqueValues, refuse_too_many};
@@ -16,7 +16,7 @@ use crate::shared::words::and;
 /// Checks that `split_brain` has the arbiter that it needs, and that the arbiter's address fits.
 /// `readable` tells whether every table of the file could be read.
 pub(crate) fn validate(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     general: &ClusterSettings,
     witness: Option<&CheckedWitness>,
     nodes: &Nodes,
@@ -84,7 +84,7 @@ const WITNESS: ArbiterMessages = ArbiterMessages {
 
 /// Refuses an address that belongs to the cluster, or that a node cannot reach.
 fn check_arbiter_address(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     words: &ArbiterMessages,
     target: &Spanned<IpAddr>,
     nodes: &Nodes,

@@ -3,12 +3,12 @@
 use toml::Spanned;
 
 use crate::cluster::{Fence, SplitBrain};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::general::ClusterSettings;
 use crate::features::node::{self, Nodes};
 
 /// Checks the BMCs of all nodes against each other, and the routes to them.
-pub(crate) fn validate(sink: &mut Sink<'_>, general: &ClusterSettings, nodes: &Nodes) {
+pub(crate) fn validate(sink: &mut DiagnosticSink<'_>, general: &ClusterSettings, nodes: &Nodes) {
     let all =
         || nodes.list.iter().flat_map(|node| node.fences.iter().map(move |fence| (node, fence)));
     for (at, (node, fence)) in all().enumerate() {
@@ -57,7 +57,7 @@ pub(crate) fn validate(sink: &mut Sink<'_>, general: &ClusterSettings, nodes: &N
 /// Reports the first other node that has no route to `fence`, a BMC of the node `of`. Only warns if
 /// the BMC has a loopback address.
 fn check_bmc_reachable(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     nodes: &Nodes,
     of: &node::Node,
     fence: &Spanned<Fence>,

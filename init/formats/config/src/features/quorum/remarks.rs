@@ -7,7 +7,7 @@ use toml::Spanned;
 use super::split::{TimingAndWatchdog, total_votes};
 use crate::cluster::timing::guarded_release_time;
 use crate::cluster::{EvenSplit, SplitBrain, Timing};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::general::ClusterSettings;
 use crate::features::group::Groups;
 use crate::features::node::Nodes;
@@ -21,7 +21,7 @@ const SPREAD_ADVICE: &str =
 /// Adds notes and warnings on the limits of the split-brain policy, of drills, and of groups that
 /// are not guarded.
 pub(crate) fn add_remarks(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     general: &ClusterSettings,
     nodes: &Nodes,
     groups: &Groups,
@@ -98,7 +98,7 @@ pub(crate) fn add_remarks(
 /// Warns if a profile other than the default does not survive a common stall, and a needless
 /// failover is expensive because the cluster has volumes, roles or fencing.
 pub(crate) fn warn_of_short_stall_tolerance(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     general: &ClusterSettings,
     timing: &Timing,
     has_volumes: bool,
@@ -127,7 +127,7 @@ pub(crate) fn warn_of_short_stall_tolerance(
 }
 
 fn note_accept_policy(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     policy: &Spanned<SplitBrain>,
     general: &ClusterSettings,
     nodes: &Nodes,
@@ -159,7 +159,11 @@ fn note_accept_policy(
         .help(format!("add independent heartbeat paths, or use \"{better}\". {evidence}"));
 }
 
-fn note_ping_policy(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, general: &ClusterSettings) {
+fn note_ping_policy(
+    sink: &mut DiagnosticSink<'_>,
+    policy: &Spanned<SplitBrain>,
+    general: &ClusterSettings,
+) {
     let targets: Vec<_> = general.ping.iter().map(|target| target.get_ref().to_string()).collect();
     sink.note(policy, "in a network partition, the side that reaches the ping targets serves")
         .because(format!(
@@ -177,7 +181,7 @@ fn note_ping_policy(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, general: 
 }
 
 fn note_quorum_policy(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     policy: &Spanned<SplitBrain>,
     general: &ClusterSettings,
     nodes: &Nodes,
@@ -209,7 +213,7 @@ fn note_quorum_policy(
     .help(help);
 }
 
-fn note_fence_policy(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>) {
+fn note_fence_policy(sink: &mut DiagnosticSink<'_>, policy: &Spanned<SplitBrain>) {
     sink.note(policy, "in a network partition, one node powers off the other (STONITH)")
         .because(
             "\"fence\" prevents split brain: a node takes over a group only after the other \
@@ -220,7 +224,7 @@ fn note_fence_policy(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>) {
         .help("give the BMCs a power feed and a switch that do not fail with the nodes");
 }
 
-fn note_witness_policy(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>) {
+fn note_witness_policy(sink: &mut DiagnosticSink<'_>, policy: &Spanned<SplitBrain>) {
     sink.note(policy, "in a network partition, the half that the witness votes for serves")
         .because(
             "\"witness\" prevents split brain: the witness votes for at most one half at a \

@@ -10,7 +10,7 @@ use toml::Spanned;
 use super::witness::CheckedWitness;
 use crate::cluster::timing::guarded_release_time;
 use crate::cluster::{EvenSplit, SplitBrain};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::general::ClusterSettings;
 use crate::features::group::Groups;
 use crate::features::node::{Node, Nodes};
@@ -33,7 +33,7 @@ fn votes_of(node: &Node) -> u32 {
 }
 
 /// Checks the votes, and the rule for two halves.
-pub(crate) fn validate(sink: &mut Sink<'_>, general: &ClusterSettings, nodes: &Nodes) {
+pub(crate) fn validate(sink: &mut DiagnosticSink<'_>, general: &ClusterSettings, nodes: &Nodes) {
     let Some(policy) = &general.split_brain else {
         return;
     };
@@ -57,7 +57,11 @@ pub(crate) fn validate(sink: &mut Sink<'_>, general: &ClusterSettings, nodes: &N
 }
 
 /// Warns of votes that nobody counts.
-fn warn_of_unused_votes(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
+fn warn_of_unused_votes(
+    sink: &mut DiagnosticSink<'_>,
+    policy: &Spanned<SplitBrain>,
+    nodes: &Nodes,
+) {
     let voter = nodes.list.iter().find_map(|node| node.voter.clone());
     let votes =
         nodes.list.iter().find(|node| node.votes.span() != node.span).map(|node| node.votes.span());
@@ -72,7 +76,7 @@ fn warn_of_unused_votes(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes
 }
 
 /// Checks that each of two nodes can switch the other one off.
-fn check_fence_policy(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
+fn check_fence_policy(sink: &mut DiagnosticSink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
     let runners = nodes.list.iter().filter(|node| node.runs_groups()).count();
     if (nodes.list.len(), runners) != (2, 2) {
         sink.error(policy, "`split_brain = \"fence\"` is for two nodes that both run groups")
@@ -92,7 +96,7 @@ fn check_fence_policy(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: 
 }
 
 /// Checks that there are two nodes that run groups, with one vote each.
-fn check_ping_policy(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
+fn check_ping_policy(sink: &mut DiagnosticSink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
     let runners = nodes.list.iter().filter(|node| node.runs_groups()).count();
     if (nodes.list.len(), runners) != (2, 2) {
         let item = sink
@@ -124,7 +128,7 @@ fn check_ping_policy(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &
 
 /// Checks that a majority can survive the loss of a node, and that `even_split` can apply.
 fn check_quorum_policy(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     policy: &Spanned<SplitBrain>,
     general: &ClusterSettings,
     nodes: &Nodes,
@@ -165,7 +169,11 @@ fn check_quorum_policy(
 }
 
 /// Checks that the votes can split into two equal halves.
-fn check_witness_policy(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
+fn check_witness_policy(
+    sink: &mut DiagnosticSink<'_>,
+    policy: &Spanned<SplitBrain>,
+    nodes: &Nodes,
+) {
     let total = total_votes(nodes);
     if total < 2 {
         return refuse_too_few_votes(sink, policy, nodes);
@@ -185,7 +193,11 @@ fn check_witness_policy(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes
 }
 
 /// Refuses a policy that counts votes if there are not two.
-fn refuse_too_few_votes(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes: &Nodes) {
+fn refuse_too_few_votes(
+    sink: &mut DiagnosticSink<'_>,
+    policy: &Spanned<SplitBrain>,
+    nodes: &Nodes,
+) {
     let total = total_votes(nodes);
     let item = sink
         .error(
@@ -203,7 +215,7 @@ fn refuse_too_few_votes(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, nodes
 }
 
 /// Warns of a node without which the others can never decide.
-fn warn_of_indispensable_node(sink: &mut Sink<'_>, node: &Node, total: u32) {
+fn warn_of_indispensable_node(sink: &mut DiagnosticSink<'_>, node: &Node, total: u32) {
     sink.warning(
         &node.votes,
         format!(
@@ -218,7 +230,7 @@ fn warn_of_indispensable_node(sink: &mut Sink<'_>, node: &Node, total: u32) {
 
 /// Checks the timings against the needs of a witness and of guarded groups.
 pub(crate) fn check_timings(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     general: &ClusterSettings,
     witness: Option<&CheckedWitness>,
     groups: &Groups,
@@ -271,7 +283,7 @@ pub(crate) fn check_timings(
 
 /// Checks that a guarded group's data can have only one owner.
 fn check_guarded_group(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     general: &ClusterSettings,
     watchdog: &CheckedWatchdog,
     place: &core::ops::Range<usize>,

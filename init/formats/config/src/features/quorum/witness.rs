@@ -9,7 +9,7 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use crate::cluster::Witness;
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::general::keys::{self, KeyPurpose};
 use crate::shared::check::{read_port_number, take_parsed};
 use crate::shared::entry::Entry;
@@ -48,7 +48,7 @@ pub(crate) struct CheckedWitness {
 
 /// Reads `[witness]`. `keys` are the cluster's.
 pub(crate) fn read(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     table: Entry<Table>,
     keys: &[Key],
     load: Loader<'_>,

@@ -3,7 +3,7 @@
 
 use toml::Spanned;
 
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::check::take_parsed;
 use crate::shared::size::{self, Size};
 use crate::shared::value::{Choice, Text};
@@ -35,7 +35,7 @@ const PIDS_MAX: u32 = 32_768;
 /// The highest `cpu`, in percent of one processor: 64 processors.
 const CPU_MAX: u32 = 6_400;
 
-pub(crate) fn read_memory(sink: &mut Sink<'_>, text: Option<Text<Size>>) -> Option<u64> {
+pub(crate) fn read_memory(sink: &mut DiagnosticSink<'_>, text: Option<Text<Size>>) -> Option<u64> {
     let memory = take_parsed(sink, text?)?;
     let bytes = memory.get_ref().0;
     if bytes < MEMORY_MIN {
@@ -52,18 +52,18 @@ pub(crate) fn read_memory(sink: &mut Sink<'_>, text: Option<Text<Size>>) -> Opti
     Some(bytes)
 }
 
-pub(crate) fn read_pids(sink: &mut Sink<'_>, value: Option<Spanned<u32>>) -> Option<u32> {
+pub(crate) fn read_pids(sink: &mut DiagnosticSink<'_>, value: Option<Spanned<u32>>) -> Option<u32> {
     read_limit(sink, value, "pids", "processes and threads", PIDS_MAX)
 }
 
-pub(crate) fn read_cpu(sink: &mut Sink<'_>, value: Option<Spanned<u32>>) -> Option<u32> {
+pub(crate) fn read_cpu(sink: &mut DiagnosticSink<'_>, value: Option<Spanned<u32>>) -> Option<u32> {
     read_limit(sink, value, "cpu", "percent of one processor", CPU_MAX)
 }
 
 /// Returns the value of the key `word`, and reports an error unless it is from 1 to `most`. `what`
 /// is its unit.
 fn read_limit(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     value: Option<Spanned<u32>>,
     word: &str,
     what: &str,

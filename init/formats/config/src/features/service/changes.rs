@@ -6,7 +6,7 @@ use kodo_settings::Secret;
 use kodo_settings::service::ProbeKind;
 
 use crate::cluster::{
-    Job, Layout, Origin, Probe, Recipe, Root, Seccomp, Service, ServiceKind, User,
+    ApplicationLayout, Job, Probe, Recipe, Root, RootOrigin, Seccomp, Service, ServiceKind, User,
 };
 use crate::shared::changes::{
     self, ChangeCost, NamedTable, Row, comma_list, duration_text, keyword, or_none,
@@ -180,14 +180,14 @@ fn root_rows(root: &Root, old: Option<&Root>) -> Vec<Row> {
         document_root: _,
         lacks_secrets: _,
         check_lacks_hook: _,
-        layout: Layout { whole_packages, places, persistent, writable_size },
+        layout: ApplicationLayout { whole_packages, places, persistent, writable_size },
     } = root;
     let deploy = ChangeCost::Deploy;
     let images = ChangeCost::Images;
     let origin = match origin.get_ref() {
-        Origin::Program(path) => format!("the program {path}"),
-        Origin::Debian(packages) => format!("Debian's {}", packages.join(", ")),
-        Origin::Oci(path) => format!("the container image {path}"),
+        RootOrigin::Program(path) => format!("the program {path}"),
+        RootOrigin::Debian(packages) => format!("Debian's {}", packages.join(", ")),
+        RootOrigin::Oci(path) => format!("the container image {path}"),
     };
     let recipe = recipe.as_ref().map(|recipe| match recipe {
         Recipe::Ready(name) | Recipe::Directory(name) => name,

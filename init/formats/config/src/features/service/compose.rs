@@ -8,15 +8,15 @@ use toml::Spanned;
 
 use super::start;
 use super::words::{Readiness, RootSettings};
-use crate::cluster::{Agent, Origin, Provider, Recipe, Root, ServiceKind};
-use crate::diagnostic::Sink;
+use crate::cluster::{Agent, Provider, Recipe, Root, RootOrigin, ServiceKind};
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::entry::place;
 use crate::shared::place::{AgentName, is_within};
 
 /// What a service runs, by its own settings and those of its recipe. `span` is the place of the
 /// service's table. `own_files_at` tells whether the service itself has `files_at`.
 pub(crate) fn service_kind(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     span: &Range<usize>,
     builtin: Option<Range<usize>>,
     files: Option<&Spanned<String>>,
@@ -34,7 +34,7 @@ pub(crate) fn service_kind(
             .help("remove `kind`, or remove the origin and its related keys");
     }
     let written = &settings.need_origin;
-    if let (Origin::Oci(_), Some(place)) = (origin.get_ref(), place(written, "keep")) {
+    if let (RootOrigin::Oci(_), Some(place)) = (origin.get_ref(), place(written, "keep")) {
         sink.error(place, "a container image is always included completely")
             .because("`keep` selects files that would otherwise be omitted")
             .help("remove `keep`");
@@ -49,7 +49,7 @@ pub(crate) fn service_kind(
         None => (settings.command, settings.arguments),
     };
     match (origin.get_ref(), &command) {
-        (Origin::Debian(_), None) if !has_start_key(written) => {
+        (RootOrigin::Debian(_), None) if !has_start_key(written) => {
             sink.error(&origin, "the service has no program to start")
                 .because("a package may contain many programs")
                 .help(match recipe.as_ref().map(Spanned::get_ref) {
@@ -62,7 +62,7 @@ pub(crate) fn service_kind(
                     _ => "add `command`, the program's absolute path: \"/usr/sbin/nginx\"",
                 });
         }
-        (Origin::Program(_), Some(command)) if agent.is_none() => {
+        (RootOrigin::Program(_), Some(command)) if agent.is_none() => {
             sink.error(command, "`program` is the executable that is started")
                 .see(&origin, "the program")
                 .help("remove `command`, and put its arguments into `arguments`");
@@ -160,10 +160,10 @@ fn has_start_key(words: &[(String, Range<usize>)]) -> bool {
 /// The agent with its parameters. Refuses settings that do not go with an agent. `words` are the
 /// service's own settings.
 fn read_agent(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     named: Option<Spanned<AgentName>>,
     parameters: BTreeMap<String, String>,
-    origin: &Spanned<Origin>,
+    origin: &Spanned<RootOrigin>,
     words: &[(String, Range<usize>)],
 ) -> Option<Agent> {
     let written = |key: &str| place(words, key);
@@ -178,7 +178,7 @@ fn read_agent(
     };
     let AgentName { provider, kind } = named.into_inner();
     let what = provider.description();
-    if let Origin::Program(_) = origin.get_ref() {
+    if let RootOrigin::Program(_) = origin.get_ref() {
         sink.error(origin, "an agent needs more than a single program")
             .because("agents are scripts: they need a shell and the programs that they call")
             .help("write `debian` or `oci` instead, or a recipe that has them");
@@ -229,7 +229,7 @@ fn read_agent(
 /// Refuses the settings that need an origin: a service without one is the built-in web server.
 /// Returns whether there were none.
 fn check_builtin_settings(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     words: &[(String, Range<usize>)],
     recipe: Option<Spanned<Recipe>>,
 ) -> bool {
@@ -267,8 +267,11 @@ fn check_builtin_settings(
 }
 
 /// Refuses a start command and environment that are too long already without the image's part.
-fn check_launch_size(sink: &mut Sink<'_>, span: &Range<usize>, root: &Root) {
-    let stand_in = start::Start { entrypoint: vec![String::new()], ..start::Start::default() };
+fn check_launch_size(sink: &mut DiagnosticSink<'_>, span: &Range<usize>, root: &Root) {
+    let stand_in = start::ImageStartSettings {
+        entrypoint: vec![String::new()],
+        ..start::ImageStartSettings::default()
+    };
     if let Err(why) = root.launch(&stand_in) {
         sink.error(span, why)
             .because("the start parameters of a service must fit into one message of limited size")

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use toml::Spanned;
 
 use super::words::is_variable;
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::secrets::{FileKind, LoadError, Loader};
 
 type Variables = BTreeMap<String, String>;
@@ -18,7 +18,7 @@ const BLANKS: [char; 2] = [' ', '\t'];
 /// Loads and parses the file at `path`. Returns `None` after reporting an error, or if the loader
 /// skips the file on purpose.
 pub(crate) fn read(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     path: &Spanned<String>,
     load: Loader<'_>,
 ) -> Option<Variables> {

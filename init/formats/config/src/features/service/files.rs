@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use toml::Spanned;
 
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::place::RootPath;
-use crate::shared::schema::{Form, key_types};
+use crate::shared::schema::{ValueForm, key_types};
 use crate::shared::value::Parse as _;
 
 #[derive(Clone, Debug, Deserialize)]
@@ -20,12 +20,12 @@ pub(super) enum Files {
     Places(BTreeMap<String, String>),
 }
 
-key_types!(Files => [Form::String, Form::Map]);
+key_types!(Files => [ValueForm::String, ValueForm::Map]);
 
 /// Validates `files`. Returns the source directory, and a map from paths in the root to their
 /// sources. For a string the map is empty; for a table the directory is `.`.
 pub(super) fn read(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     files: Spanned<Files>,
 ) -> (Spanned<String>, BTreeMap<String, String>) {
     let span = files.span();

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use crate::cluster::{Group, Job, Member};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::check::{duration_at_least, take_parsed};
 use crate::shared::entry::Entry;
 use crate::shared::lists::{UniqueValues, refuse_too_many};
@@ -52,7 +52,10 @@ pub(crate) struct Table {
 }
 
 /// Parses a schedule, or reports why it is not valid.
-pub(crate) fn read_schedule(sink: &mut Sink<'_>, text: &Spanned<String>) -> Option<Schedule> {
+pub(crate) fn read_schedule(
+    sink: &mut DiagnosticSink<'_>,
+    text: &Spanned<String>,
+) -> Option<Schedule> {
     let why = match Schedule::parse(text.get_ref()) {
         Ok(times) if times.is_ever_due() => return Some(times),
         Ok(_) => "no date matches it".to_owned(),
@@ -67,7 +70,7 @@ pub(crate) fn read_schedule(sink: &mut Sink<'_>, text: &Spanned<String>) -> Opti
 /// Reads a `max_age`, and refuses one with which a job of this `schedule` would regularly be
 /// overdue.
 pub(crate) fn read_max_age(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     text: Option<Text<Duration>>,
     schedule: &str,
 ) -> Option<Duration> {
@@ -83,7 +86,11 @@ pub(crate) fn read_max_age(
 }
 
 /// Looks up the rule of a time zone.
-fn zone_rule(sink: &mut Sink<'_>, name: &Spanned<String>, load: Loader<'_>) -> Option<String> {
+fn zone_rule(
+    sink: &mut DiagnosticSink<'_>,
+    name: &Spanned<String>,
+    load: Loader<'_>,
+) -> Option<String> {
     let rule =
         load(FileKind::Recipe, &format!("{TIME_ZONE}{}", name.get_ref())).map_err(String::from);
     let checked = rule.and_then(|rule| Schedule::parse("@daily")?.in_zone(&rule).map(|_| rule));
@@ -93,7 +100,7 @@ fn zone_rule(sink: &mut Sink<'_>, name: &Spanned<String>, load: Loader<'_>) -> O
 }
 
 /// Warns of an argument that only a shell would understand.
-fn warn_of_shell_syntax(sink: &mut Sink<'_>, command: &Spanned<Vec<String>>) {
+fn warn_of_shell_syntax(sink: &mut DiagnosticSink<'_>, command: &Spanned<Vec<String>>) {
     let is_operator = |word: &&String| {
         let word = word.trim_start_matches(['1', '2']);
         ["|", "||", "&&", "<"].contains(&word) || word.starts_with('>') || word.starts_with("&>")
@@ -106,7 +113,7 @@ fn warn_of_shell_syntax(sink: &mut Sink<'_>, command: &Spanned<Vec<String>>) {
 
 /// Reads the jobs of a service. `has_cron_tz`: it has that variable.
 pub(super) fn read(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     tables: Vec<Entry<Table>>,
     has_cron_tz: bool,
     load: Loader<'_>,
@@ -157,7 +164,11 @@ pub(super) fn read(
 }
 
 /// Refuses jobs of a clone unless one of its instances is promoted, which then runs them.
-pub(crate) fn refuse_in_clones(sink: &mut Sink<'_>, groups: &[Group], resources: &Resources) {
+pub(crate) fn refuse_in_clones(
+    sink: &mut DiagnosticSink<'_>,
+    groups: &[Group],
+    resources: &Resources,
+) {
     for (at, clone) in groups.iter().enumerate().filter(|(_, group)| group.clones.is_some()) {
         let is_promoted = groups.iter().any(|group| group.promotes == Some(at));
         for position in clone.members.iter().filter_map(|member| member.service()) {

@@ -10,7 +10,7 @@ use toml::Spanned;
 use super::words;
 use crate::cluster::service::BUSY_TIMEOUT;
 use crate::cluster::{Probe, Provider};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::check::{duration_at_least, optional_value, take_parsed};
 use crate::shared::entry::Entry;
 use crate::shared::http::{self, checked_body, checked_path, checked_status};
@@ -99,7 +99,7 @@ impl Choice for ProbeKeyword {
 /// Reads a probe. The recipe's probe provides what the service leaves out. An `agent` is checked by
 /// its own action, as often as in Pacemaker's examples.
 pub(crate) fn read(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     own: Option<Entry<Table>>,
     of_recipe: Option<Table>,
     agent: Option<&Provider>,
@@ -153,7 +153,10 @@ pub(crate) fn read(
 
 /// Reads a worker's `[service.probe]`, which must run a command. Without that table, only the
 /// worker's process is watched.
-pub(super) fn read_for_worker(sink: &mut Sink<'_>, own: Option<Entry<Table>>) -> Option<Probe> {
+pub(super) fn read_for_worker(
+    sink: &mut DiagnosticSink<'_>,
+    own: Option<Entry<Table>>,
+) -> Option<Probe> {
     let place = own.as_ref().map(|table| table.span.clone());
     let mut probe = read(sink, own, None, None)?;
     match (&probe.kind, place) {
@@ -169,7 +172,7 @@ pub(super) fn read_for_worker(sink: &mut Sink<'_>, own: Option<Entry<Table>>) ->
 
 /// Refuses all settings about the kind of check: the agent's own action does it.
 fn agent_probe_kind(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     agent: &Provider,
     [own, _]: [Option<Text<ProbeKeyword>>; 2],
     written: Vec<(&str, Range<usize>)>,
@@ -194,7 +197,7 @@ fn agent_probe_kind(
 /// The kind of check. `kinds` are those of the service and of the recipe. `written` are the
 /// service's other settings about it.
 fn choose_probe_kind(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     kinds: [Option<Text<ProbeKeyword>>; 2],
     written: &[(&str, Range<usize>)],
     table: Table,

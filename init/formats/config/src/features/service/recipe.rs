@@ -10,8 +10,8 @@ use toml::Spanned;
 
 use super::probe;
 use super::words::{self, RootSettings};
-use crate::cluster::{Origin, Recipe, Seccomp};
-use crate::diagnostic::{Severity, Sink};
+use crate::cluster::{Recipe, RootOrigin, Seccomp};
+use crate::diagnostic::{DiagnosticSink, Severity};
 use crate::shared::entry::Entry;
 use crate::shared::secrets::{FileKind, Loader};
 use crate::shared::table::Table;
@@ -23,7 +23,7 @@ macro_rules! built_in {
         pub const READY: [(&str, &str); [$($name),+].len()] = [$(
             ($name, include_str!(concat!("../../../../../../image/recipes/", $name, "/recipe.toml")))
         ),+];
-        /// The same recipes in their [`Edition::Hashed`].
+        /// The same recipes in their [`RecipeEdition::Hashed`].
         const HASHED: [(&str, &str); READY.len()] =
             [$(($name, include_str!(concat!("../../../hashed-recipes/", $name, ".toml")))),+];
     };
@@ -50,7 +50,7 @@ built_in!(
 
 /// Which text of a built-in recipe is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Edition {
+pub(crate) enum RecipeEdition {
     /// The text by which services run.
     Current,
     /// The text of the recipe's first release, which never changes. [`crate::Cluster::file_hash`]
@@ -82,10 +82,10 @@ impl Recipe {
     }
 
     /// The text of the recipe, and the name of its file for messages.
-    fn text(&self, edition: Edition, load: Loader<'_>) -> Result<(String, String), String> {
+    fn text(&self, edition: RecipeEdition, load: Loader<'_>) -> Result<(String, String), String> {
         match self {
             Self::Ready(name) => {
-                let all = if edition == Edition::Hashed { &HASHED } else { &READY };
+                let all = if edition == RecipeEdition::Hashed { &HASHED } else { &READY };
                 let ready = all.iter().find(|(known, _)| known == name);
                 let text = ready.map_or("", |(_, text)| text);
                 Ok((text.to_owned(), format!("{name}/{FILE}")))
@@ -119,9 +119,9 @@ pub(crate) struct LoadedRecipe {
 
 /// Loads and checks the recipe that a service names. Its errors are reported at that name.
 pub(crate) fn load_recipe(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     named: &Spanned<String>,
-    edition: Edition,
+    edition: RecipeEdition,
     load: Loader<'_>,
 ) -> Option<LoadedRecipe> {
     let place = named.span();
@@ -147,7 +147,7 @@ pub(crate) fn load_recipe(
             return None;
         }
     };
-    let mut inner = Sink::new(&file, &text);
+    let mut inner = DiagnosticSink::new(&file, &text);
     inner.vocabulary = sink.vocabulary;
     let read = read_tables(&mut inner).map(|(entry, probe)| {
         let words = words::check(&mut inner, &entry.keys, entry.value);
@@ -170,9 +170,9 @@ pub(crate) fn load_recipe(
         |path: Spanned<String>| Spanned::new(place.clone(), recipe.resolve_path(path.into_inner()));
     words.origin = words.origin.map(|origin| {
         let origin = match origin.into_inner() {
-            Origin::Program(path) => Origin::Program(recipe.resolve_path(path)),
-            Origin::Oci(path) => Origin::Oci(recipe.resolve_path(path)),
-            packages @ Origin::Debian(_) => packages,
+            RootOrigin::Program(path) => RootOrigin::Program(recipe.resolve_path(path)),
+            RootOrigin::Oci(path) => RootOrigin::Oci(recipe.resolve_path(path)),
+            packages @ RootOrigin::Debian(_) => packages,
         };
         Spanned::new(place.clone(), origin)
     });
@@ -196,7 +196,7 @@ pub(crate) type RecipeEntry = (Entry<words::Table>, Option<Entry<probe::Table>>)
 
 /// Parses the sink's text as a recipe: the keys of a `[[service]]` without that header, and an
 /// optional `[probe]`.
-pub(crate) fn read_tables(sink: &mut Sink<'_>) -> Option<RecipeEntry> {
+pub(crate) fn read_tables(sink: &mut DiagnosticSink<'_>) -> Option<RecipeEntry> {
     let mut root = Table::root(sink, "the recipe")?;
     let probe = root.read_one(sink, "probe", "[probe]");
     Some((root.read(sink, &["probe"])?, probe))

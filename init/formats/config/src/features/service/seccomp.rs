@@ -17,7 +17,7 @@ use serde::{Deserialize, Deserializer};
 use syscalls::{Errno, x86_64};
 
 use crate::cluster::{Cluster, Seccomp, ServiceKind};
-use crate::diagnostic::{Diagnostic, Severity, Sink};
+use crate::diagnostic::{Diagnostic, DiagnosticSink, Severity};
 use crate::shared::text;
 use crate::shared::value::closest_match;
 
@@ -69,7 +69,7 @@ pub fn filters(
 ) -> Result<(Filters, Vec<Diagnostic>), Vec<Diagnostic>> {
     let file = path.display().to_string();
     let base = path.parent().unwrap_or(Path::new(""));
-    let mut sink = Sink::new(&file, text);
+    let mut sink = DiagnosticSink::new(&file, text);
     let mut all = Filters::new();
     for service in &cluster.services {
         let ServiceKind::Root(root) = &service.kind else {
@@ -112,7 +112,7 @@ pub fn filters(
 }
 
 fn warn_of_unknown_syscall(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     place: core::ops::Range<usize>,
     path: &str,
     name: &str,
@@ -171,8 +171,8 @@ struct Rule {
     errno_ret: Option<u16>,
     errno: Option<ErrnoName>,
     args: Option<Vec<Condition>>,
-    includes: Option<Circumstances>,
-    excludes: Option<Circumstances>,
+    includes: Option<RuleConditions>,
+    excludes: Option<RuleConditions>,
     #[serde(rename = "comment")]
     _comment: Option<IgnoredAny>,
 }
@@ -265,7 +265,7 @@ enum Compare {
 /// Conditions on the node and the service for a rule.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-struct Circumstances {
+struct RuleConditions {
     arches: Option<Vec<String>>,
     caps: Option<Vec<String>>,
     #[serde(default, deserialize_with = "deserialize_kernel_version")]

@@ -2,8 +2,8 @@
 //!
 //! Some values are only known once the root is built: the number of a user name in its
 //! `/etc/passwd`, and the command and environment of a container image. The image builder stores
-//! them as a [`Start`] beside the cluster file. PID 1 joins both. The cluster file takes
-//! precedence, so that a changed file has its effect.
+//! them as a [`ImageStartSettings`] beside the cluster file. PID 1 joins both. The cluster file
+//! takes precedence, so that a changed file has its effect.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,8 @@ pub(crate) fn complete_haproxy_command(command: &mut Vec<String>, port: u16) {
     command.extend(["-S".to_owned(), format!("{CONTROL},level,admin")]);
 }
 
-/// The directory of an image that has the [`Start`] of each service, by the service's name.
+/// The directory of an image that has the [`ImageStartSettings`] of each service, by the service's
+/// name.
 pub const DIRECTORY: &str = "/etc/kodo/start";
 /// The directory of an image that has the seccomp filters of services with a profile, by the
 /// service's name.
@@ -49,7 +50,7 @@ pub const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:
 
 /// What an image knows about the start of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Start {
+pub struct ImageStartSettings {
     /// The entry point of the container image, or the program. The first part is an absolute path
     /// in the root.
     pub entrypoint: Vec<String>,
@@ -65,7 +66,7 @@ pub struct Start {
 
 /// A service with all values for its start.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Launch {
+pub struct ResolvedStart {
     /// The program, as an absolute path in the root.
     pub command: String,
     /// The arguments. The zeroth is the command.
@@ -78,7 +79,7 @@ pub struct Launch {
     pub identity: Option<Identity>,
 }
 
-impl Start {
+impl ImageStartSettings {
     /// Encodes the values for an image.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
@@ -134,7 +135,7 @@ impl Root {
     ///
     /// # Errors
     /// If neither has a command, or if the result is too long.
-    pub fn launch(&self, start: &Start) -> Result<Launch, String> {
+    pub fn launch(&self, start: &ImageStartSettings) -> Result<ResolvedStart, String> {
         let own = self.command.iter().cloned();
         let (mut arguments, known): (Vec<String>, &[String]) = match &self.command {
             Some(_) => (own.collect(), &[]),
@@ -148,7 +149,7 @@ impl Root {
             self.environment.iter().map(|(name, value)| (name.clone(), value.expose().to_owned())),
         );
         environment.extend(self.parameters());
-        let launch = Launch {
+        let launch = ResolvedStart {
             command,
             arguments,
             environment: environment
@@ -181,7 +182,7 @@ impl Service {
     ///
     /// # Errors
     /// As [`Root::launch`], and if it has no root.
-    pub fn launch(&self, start: &Start) -> Result<Launch, String> {
+    pub fn launch(&self, start: &ImageStartSettings) -> Result<ResolvedStart, String> {
         let mut launch = self.kind.root().ok_or("the service is built in")?.launch(start)?;
         if self.proxies_of.is_some() {
             complete_haproxy_command(&mut launch.arguments, self.port);
@@ -195,7 +196,10 @@ impl Service {
     ///
     /// # Errors
     /// As [`Service::launch`].
-    pub fn check_command(&self, start: &Start) -> Result<Option<Launch>, String> {
+    pub fn check_command(
+        &self,
+        start: &ImageStartSettings,
+    ) -> Result<Option<ResolvedStart>, String> {
         let Some(root) = self.kind.root().filter(|_| self.has_check()) else { return Ok(None) };
         let mut launch = self.launch(start)?;
         launch.arguments.extend(root.check_arguments.iter().flatten().cloned());

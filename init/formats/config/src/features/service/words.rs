@@ -9,8 +9,8 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use super::bounds;
-use crate::cluster::{Layout, Origin, Provider, Seccomp, User};
-use crate::diagnostic::Sink;
+use crate::cluster::{ApplicationLayout, Provider, RootOrigin, Seccomp, User};
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::check::{optional_value, take_all, take_parsed};
 use crate::shared::place::{
     AgentName, InitScript, Package, Pattern, ResourceScript, RootPath, is_within,
@@ -168,7 +168,7 @@ const NODE_DIRECTORIES: [&str; 3] = ["/dev", "/proc", "/sys"];
 /// The checked settings of a service or a recipe.
 #[derive(Debug, Default)]
 pub(crate) struct RootSettings {
-    pub(crate) origin: Option<Spanned<Origin>>,
+    pub(crate) origin: Option<Spanned<RootOrigin>>,
     pub(crate) keep: Vec<String>,
     pub(crate) links: BTreeMap<String, String>,
     pub(crate) agent: Option<Spanned<AgentName>>,
@@ -192,7 +192,7 @@ pub(crate) struct RootSettings {
     pub(crate) cpu: Option<u32>,
     pub(crate) stop_signal: Option<Signal>,
     pub(crate) reload_signal: Option<Signal>,
-    pub(crate) layout: Layout,
+    pub(crate) layout: ApplicationLayout,
     pub(crate) lacks_secrets: bool,
     pub(crate) check_lacks_hook: bool,
     /// The service's own settings that need an origin, with their places.
@@ -210,7 +210,7 @@ impl RootSettings {
     /// does not inherit `check_arguments`: the hashes of earlier releases depend on that.
     pub(crate) fn merge_with_recipe(
         self,
-        sink: &mut Sink<'_>,
+        sink: &mut DiagnosticSink<'_>,
         base: Self,
         keeps_check: bool,
     ) -> Self {
@@ -245,7 +245,7 @@ impl RootSettings {
             cpu: self.cpu.or(base.cpu),
             stop_signal: self.stop_signal.or(base.stop_signal),
             reload_signal: self.reload_signal.or(base.reload_signal),
-            layout: Layout {
+            layout: ApplicationLayout {
                 whole_packages: [base.layout.whole_packages, self.layout.whole_packages].concat(),
                 places: self.layout.places,
                 persistent: both(base.layout.persistent, self.layout.persistent),
@@ -259,21 +259,21 @@ impl RootSettings {
 
 /// The origin of the service, or else of its recipe. Debian packages of both are joined.
 fn merge_origins(
-    sink: &mut Sink<'_>,
-    own: Option<Spanned<Origin>>,
-    base: Option<Spanned<Origin>>,
-) -> Option<Spanned<Origin>> {
+    sink: &mut DiagnosticSink<'_>,
+    own: Option<Spanned<RootOrigin>>,
+    base: Option<Spanned<RootOrigin>>,
+) -> Option<Spanned<RootOrigin>> {
     let (own, base) = match (own, base) {
         (Some(own), Some(base)) => (own, base),
         (own, base) => return own.or(base),
     };
     match (own.get_ref(), base.get_ref()) {
-        (Origin::Debian(more), Origin::Debian(packages)) => {
+        (RootOrigin::Debian(more), RootOrigin::Debian(packages)) => {
             let mut all = packages.clone();
             all.extend(more.iter().filter(|name| !packages.contains(name)).cloned());
-            Some(Spanned::new(own.span(), Origin::Debian(all)))
+            Some(Spanned::new(own.span(), RootOrigin::Debian(all)))
         }
-        (Origin::Debian(_), _) | (_, Origin::Debian(_)) => {
+        (RootOrigin::Debian(_), _) | (_, RootOrigin::Debian(_)) => {
             sink.error(&own, "the service has two origins")
                 .see(&base, "this recipe sets the other origin")
                 .help("remove one of them");
@@ -290,7 +290,7 @@ const KEYS_WITHOUT_ORIGIN: [&str; 7] =
 
 /// Checks the settings of a service or a recipe. `keys` are all keys of its table.
 pub(crate) fn check(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     keys: &[(String, Range<usize>)],
     table: Table,
 ) -> RootSettings {
@@ -315,7 +315,7 @@ pub(crate) fn check(
         all
     });
     RootSettings {
-        layout: Layout {
+        layout: ApplicationLayout {
             whole_packages,
             places: BTreeMap::new(),
             persistent: table.persistent.map(|all| read_links(sink, all)).unwrap_or_default(),
@@ -352,7 +352,11 @@ pub(crate) fn check(
 }
 
 /// Reads the size of a tmpfs. Refuses 0, which the kernel takes for no limit.
-fn read_tmpfs_size(sink: &mut Sink<'_>, text: Option<Text<Size>>, key: &str) -> Option<u64> {
+fn read_tmpfs_size(
+    sink: &mut DiagnosticSink<'_>,
+    text: Option<Text<Size>>,
+    key: &str,
+) -> Option<u64> {
     let size = take_parsed(sink, text?)?;
     if size.get_ref().0 == 0 {
         sink.error(&size, format!("`{key}` cannot be 0")).help("write a size such as \"256M\"");
@@ -360,14 +364,17 @@ fn read_tmpfs_size(sink: &mut Sink<'_>, text: Option<Text<Size>>, key: &str) -> 
     Some(size.into_inner().0)
 }
 
-fn take_path(sink: &mut Sink<'_>, text: Option<Text<RootPath>>) -> Option<Spanned<String>> {
+fn take_path(
+    sink: &mut DiagnosticSink<'_>,
+    text: Option<Text<RootPath>>,
+) -> Option<Spanned<String>> {
     let place = take_parsed(sink, text?)?;
     Some(Spanned::new(place.span(), place.into_inner().0))
 }
 
 /// Reads `ocf`, `lsb` and `resource_d`, and refuses more than one of them.
 fn read_agent_name(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     ocf: Option<Text<AgentName>>,
     lsb: Option<Text<InitScript>>,
     resource_d: Option<Text<ResourceScript>>,
@@ -390,15 +397,16 @@ fn read_agent_name(
 
 /// Reads the origin, and refuses more than one.
 fn read_origin(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     program: Option<Spanned<String>>,
     debian: Option<Spanned<Vec<String>>>,
     oci: Option<Spanned<String>>,
-) -> Option<Spanned<Origin>> {
-    let mut found: Vec<Spanned<Origin>> = Vec::new();
-    for (word, path, make) in
-        [("program", program, Origin::Program as fn(String) -> Origin), ("oci", oci, Origin::Oci)]
-    {
+) -> Option<Spanned<RootOrigin>> {
+    let mut found: Vec<Spanned<RootOrigin>> = Vec::new();
+    for (word, path, make) in [
+        ("program", program, RootOrigin::Program as fn(String) -> RootOrigin),
+        ("oci", oci, RootOrigin::Oci),
+    ] {
         let Some(path) = path else { continue };
         if path.get_ref().is_empty() || path.get_ref().contains('\0') {
             sink.error(&path, format!("`{word}` is empty"))
@@ -406,8 +414,9 @@ fn read_origin(
         }
         found.push(Spanned::new(path.span(), make(path.into_inner())));
     }
-    found
-        .extend(debian.map(|names| Spanned::new(names.span(), Origin::Debian(names.into_inner()))));
+    found.extend(
+        debian.map(|names| Spanned::new(names.span(), RootOrigin::Debian(names.into_inner()))),
+    );
     found.sort_by_key(|origin| origin.span().start);
     if let [first, second, ..] = &found[..] {
         sink.error(second, "the service has two origins")
@@ -419,7 +428,7 @@ fn read_origin(
 }
 
 fn read_packages(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     written: Spanned<Vec<Text<Package>>>,
     key: &str,
 ) -> Spanned<Vec<String>> {
@@ -434,7 +443,7 @@ fn read_packages(
 
 /// Returns the valid entries of the key `word`, and reports an error if it has more than `limit`.
 fn read_list<T>(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     texts: Option<Spanned<Vec<Text<T>>>>,
     word: &str,
     limit: usize,
@@ -449,7 +458,10 @@ fn read_list<T>(
     take_all(sink, Some(texts.into_inner()))
 }
 
-fn read_arguments(sink: &mut Sink<'_>, list: Spanned<Vec<Spanned<String>>>) -> Vec<String> {
+fn read_arguments(
+    sink: &mut DiagnosticSink<'_>,
+    list: Spanned<Vec<Spanned<String>>>,
+) -> Vec<String> {
     for argument in list.get_ref() {
         if argument.get_ref().contains('\0') {
             sink.error(argument, "an argument cannot contain a null byte")
@@ -461,7 +473,7 @@ fn read_arguments(sink: &mut Sink<'_>, list: Spanned<Vec<Spanned<String>>>) -> V
 
 /// A program of the root that runs beside a service, with its arguments.
 pub(crate) fn read_command(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     list: Spanned<Vec<Spanned<String>>>,
 ) -> Vec<String> {
     let first = list.get_ref().first();
@@ -486,7 +498,7 @@ pub(super) fn is_variable(name: &str) -> bool {
 }
 
 fn read_environment(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     table: Spanned<BTreeMap<String, Spanned<String>>>,
 ) -> BTreeMap<String, String> {
     for (name, value) in table.get_ref() {
@@ -508,7 +520,7 @@ fn read_environment(
 
 /// Checks links. Both ends must be paths in the root.
 fn read_links(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     table: Spanned<BTreeMap<String, Spanned<String>>>,
 ) -> BTreeMap<String, String> {
     let mut all = BTreeMap::new();
@@ -531,7 +543,7 @@ fn read_links(
 }
 
 fn read_parameters(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     table: Spanned<BTreeMap<String, Spanned<String>>>,
 ) -> BTreeMap<String, String> {
     for (name, value) in table.get_ref() {
@@ -562,7 +574,7 @@ fn read_parameters(
 }
 
 fn read_writable(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     texts: Option<Spanned<Vec<Text<RootPath>>>>,
 ) -> Vec<Spanned<String>> {
     let places = read_list(sink, texts, "writable", WRITABLE_MAX);
@@ -586,7 +598,7 @@ fn read_writable(
 }
 
 /// Reads `seccomp`. The profile itself is read when the image is built; see [`crate::seccomp`].
-fn read_seccomp(sink: &mut Sink<'_>, word: Spanned<String>) -> Seccomp {
+fn read_seccomp(sink: &mut DiagnosticSink<'_>, word: Spanned<String>) -> Seccomp {
     if word.get_ref() == "none" {
         return Seccomp::None;
     }

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use crate::cluster::{Cluster, Profile, Watchdog};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::changes::{ChangeCost, ChangeList, duration_text, or_none};
 use crate::shared::check::take_parsed;
 use crate::shared::entry::Entry;
@@ -45,7 +45,7 @@ pub(crate) struct CheckedWatchdog {
 
 /// Reads `[watchdog]`. Drivers count whole seconds.
 pub(crate) fn read(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     table: Option<Entry<Table>>,
     timing: Option<&super::CheckedTiming>,
 ) -> Option<CheckedWatchdog> {

@@ -4,7 +4,7 @@ use kodo_settings::network::Cidr;
 use toml::Spanned;
 
 use crate::cluster::NicRole;
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::node::network::nic::Nic;
 use crate::features::node::network::transport::shares_network;
 use crate::features::node::{Node, Nodes};
@@ -16,7 +16,7 @@ const WHY_ONE_NETWORK: &str =
 /// Finds the LAN of a VIP: the `written` one, or the one whose network contains its addresses on
 /// every node that runs groups.
 pub(super) fn find(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     name: &str,
     list: &[Spanned<AddressRange>],
     written: Option<&Spanned<u8>>,
@@ -62,7 +62,11 @@ fn ports<'n>(nodes: &[&'n Node], lan: usize) -> impl Iterator<Item = (&'n Node, 
 
 /// Converts the `lan` key, counted from 1, to a position from 0. Reports an error and returns
 /// `None` if a node lacks that LAN.
-pub(super) fn lan_index(sink: &mut Sink<'_>, lan: &Spanned<u8>, nodes: &Nodes) -> Option<usize> {
+pub(super) fn lan_index(
+    sink: &mut DiagnosticSink<'_>,
+    lan: &Spanned<u8>,
+    nodes: &Nodes,
+) -> Option<usize> {
     let count = nodes
         .list
         .iter()
@@ -80,7 +84,7 @@ pub(super) fn lan_index(sink: &mut Sink<'_>, lan: &Spanned<u8>, nodes: &Nodes) -
 /// Returns `at` if the ports of all nodes on that LAN are in one network. Otherwise reports that
 /// ARP cannot move the VIP `name`.
 fn require_one_network(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     name: &str,
     lan: &Spanned<u8>,
     at: usize,
@@ -102,7 +106,7 @@ fn require_one_network(
 
 /// The LAN whose network contains an address on all these nodes.
 fn lan_containing(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     name: &str,
     vip: &Spanned<Cidr>,
     nodes: &[&Node],

@@ -4,7 +4,7 @@
 use toml::Spanned;
 
 use crate::cluster::{Member, Recipe};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::resources::Resources;
 
 /// Each recipe, the variable with its first password, and the user who gets that.
@@ -27,7 +27,11 @@ fn find_recipe(recipe: Option<&Recipe>) -> Option<[&'static str; 3]> {
 }
 
 /// Warns of a database that has no volume at `/data`, or no password for its first start.
-pub(super) fn check(sink: &mut Sink<'_>, members: &[Spanned<Member>], resources: &Resources) {
+pub(super) fn check(
+    sink: &mut DiagnosticSink<'_>,
+    members: &[Spanned<Member>],
+    resources: &Resources,
+) {
     let volume = members.iter().find_map(|member| member.get_ref().volume());
     for service in members.iter().filter_map(|member| member.get_ref().service()) {
         let Some(root) = resources.services[service].kind.root() else { continue };

@@ -10,8 +10,10 @@ use toml::Spanned;
 
 use super::{PROGRAM_DIRECTORIES, database, persistent};
 use crate::cluster::timing::guarded_release_time;
-use crate::cluster::{Link, Member, NicRole, Origin, Service, ServiceKind, SplitBrain};
-use crate::diagnostic::Sink;
+use crate::cluster::{
+    Member, NicRole, ReplicationLink, RootOrigin, Service, ServiceKind, SplitBrain,
+};
+use crate::diagnostic::DiagnosticSink;
 use crate::features::general::ClusterSettings;
 use crate::features::group::{self, Groups};
 use crate::features::node::{Node, Nodes};
@@ -28,7 +30,7 @@ const MAX_WRITE_STALL: Duration = Duration::from_secs(30);
 
 /// Checks the members and settings of a group, if it has a volume. `stop` is its `on_stop_failure`.
 pub(crate) fn check_group_members(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     table: &Entry<group::Table>,
     members: &[Spanned<Member>],
     stop: OnStopFailure,
@@ -95,7 +97,12 @@ pub(crate) fn check_group_members(
 }
 
 /// Checks the volume against the root of a service that sees it.
-fn check_service_root(sink: &mut Sink<'_>, resources: &Resources, volume: usize, service: usize) {
+fn check_service_root(
+    sink: &mut DiagnosticSink<'_>,
+    resources: &Resources,
+    volume: usize,
+    service: usize,
+) {
     let mount = &resources.volumes[volume].mount;
     let place = &resources.volume_mounts[volume];
     let service_name = resources.name(Member::Service(service));
@@ -125,7 +132,7 @@ fn check_service_root(sink: &mut Sink<'_>, resources: &Resources, volume: usize,
             .help("write a dedicated data directory, such as \"/data\"");
     }
     let is_on_disk = resources.volumes[volume].partition().is_some();
-    if is_on_disk && root.user.is_none() && !matches!(root.origin.get_ref(), Origin::Oci(_)) {
+    if is_on_disk && root.user.is_none() && !matches!(root.origin.get_ref(), RootOrigin::Oci(_)) {
         sink.warning(service_name, format!("`{name}` may lose access to its data"))
             .see(place, "its data is here")
             .because(
@@ -140,7 +147,7 @@ fn check_service_root(sink: &mut Sink<'_>, resources: &Resources, volume: usize,
 
 /// Checks who decides in a split, the timings, and the nodes that have a replica.
 pub(crate) fn validate(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     general: &ClusterSettings,
     nodes: &Nodes,
     groups: &Groups,
@@ -201,7 +208,7 @@ pub(crate) fn validate(
 
 /// Warns if a node whose LAN is dead would keep a group, because its heartbeats pass a crossover.
 fn warn_of_undetected_lan_failure(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     general: &ClusterSettings,
     nodes: &Nodes,
     group: &Range<usize>,
@@ -222,7 +229,7 @@ fn warn_of_undetected_lan_failure(
 
 /// Refuses a policy by which both nodes can own the volume. `volume` is the first one of the file.
 fn require_single_writer(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     general: &ClusterSettings,
     volume: &Spanned<String>,
     shared: bool,
@@ -257,7 +264,7 @@ fn require_single_writer(
 /// Refuses timings with which writes stall for too long after the loss of the other node. They wait
 /// until that node can no longer take over.
 fn check_write_stall(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     volume: &Spanned<String>,
     guarded: bool,
     clocks: TimingAndWatchdog<'_>,
@@ -288,16 +295,16 @@ fn check_write_stall(
 }
 
 /// The addresses of two nodes in a common network, on ports of this role.
-fn link(nodes: [&Node; 2], role: NicRole) -> Option<Link> {
+fn link(nodes: [&Node; 2], role: NicRole) -> Option<ReplicationLink> {
     let [one, other] = nodes.map(|node| {
         let addresses = node.ports(role).flat_map(|nic| &nic.addresses);
         addresses.map(Spanned::get_ref)
     });
-    Link::between(one, other)
+    ReplicationLink::between(one, other)
 }
 
 /// Checks that all nodes of a synced directory reach each other.
-fn check_sync_network(sink: &mut Sink<'_>, directory: &Spanned<String>, nodes: &[&Node]) {
+fn check_sync_network(sink: &mut DiagnosticSink<'_>, directory: &Spanned<String>, nodes: &[&Node]) {
     let mut pairs = (0..nodes.len()).flat_map(|b| (0..b).map(move |a| [nodes[a], nodes[b]]));
     let apart =
         |pair: &[&Node; 2]| link(*pair, NicRole::Lan).or(link(*pair, NicRole::Crossover)).is_none();
@@ -308,7 +315,12 @@ fn check_sync_network(sink: &mut Sink<'_>, directory: &Spanned<String>, nodes: &
 }
 
 /// Checks that two nodes can mirror a volume, and how.
-fn check_mirror_network(sink: &mut Sink<'_>, volume: &Spanned<String>, one: &Node, other: &Node) {
+fn check_mirror_network(
+    sink: &mut DiagnosticSink<'_>,
+    volume: &Spanned<String>,
+    one: &Node,
+    other: &Node,
+) {
     let link = |role| link([one, other], role);
     let cable = [one, other].map(|node| node.ports(NicRole::Crossover).next());
     let name = volume.get_ref();

@@ -5,12 +5,16 @@ use std::collections::BTreeMap;
 use toml::Spanned;
 
 use crate::cluster::{Member, Recipe, Service, Volume};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::place::is_within;
 use crate::shared::resources::Resources;
 
 /// Checks that each `persistent` directory of the group's services links into its volume.
-pub(super) fn check(sink: &mut Sink<'_>, members: &[Spanned<Member>], resources: &Resources) {
+pub(super) fn check(
+    sink: &mut DiagnosticSink<'_>,
+    members: &[Spanned<Member>],
+    resources: &Resources,
+) {
     let volume = members.iter().find_map(|member| member.get_ref().volume());
     let volume = volume.map(|at| &resources.volumes[at]);
     let mut sources = BTreeMap::new();
@@ -40,7 +44,7 @@ pub(super) fn check(sink: &mut Sink<'_>, members: &[Spanned<Member>], resources:
 
 /// Reports a service that has persistent directories, of which none is durable.
 fn warn_unless_durable(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     title: &Spanned<String>,
     service: &Service,
     volume: &Volume,

@@ -4,7 +4,7 @@ use kodo_engine::Key;
 use kodo_sealed::cipher::{derive, hex};
 use kodo_settings::network::Cidr;
 
-use crate::cluster::{Cluster, Link, Member, NicRole, Node, Replication};
+use crate::cluster::{Cluster, Member, NicRole, Node, Replication, ReplicationLink};
 
 /// The TCP port of the first volume, as DRBD's manual has it. Each further volume has the next one.
 const PORT: u16 = 7788;
@@ -27,7 +27,7 @@ impl Replication {
 
 impl Cluster {
     /// The positions of the nodes that have a replica of a volume: those that may run its group.
-    pub fn copies(&self, volume: usize) -> impl Iterator<Item = usize> {
+    pub fn replica_nodes(&self, volume: usize) -> impl Iterator<Item = usize> {
         let mut groups = self.groups.iter();
         let group = groups.find(|group| group.members.contains(&Member::Volume(volume)));
         let nodes = 0..self.nodes.len();
@@ -36,9 +36,9 @@ impl Cluster {
 
     /// How the node at a position reaches each other replica of a volume.
     pub fn replications(&self, volume: usize, own: usize) -> impl Iterator<Item = Replication> {
-        self.copies(volume).filter(move |node| *node != own).map(move |node| {
+        self.replica_nodes(volume).filter(move |node| *node != own).map(move |node| {
             let [own, peer] = [own, node].map(|at| &self.nodes[at]);
-            let link = |role| Link::between(addresses(own, role), addresses(peer, role));
+            let link = |role| ReplicationLink::between(addresses(own, role), addresses(peer, role));
             Replication {
                 node,
                 port: port(volume),

@@ -5,8 +5,8 @@ use kodo_config_derive::Documented;
 use serde::Deserialize;
 
 use super::{DEFAULT_START_TIMEOUT, DEFAULT_STOP_TIMEOUT, add_volume, check_mount_point};
-use crate::cluster::Store;
-use crate::diagnostic::Sink;
+use crate::cluster::VolumeStorage;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::check::take_parsed;
 use crate::shared::entry::Entry;
 use crate::shared::place::RootPath;
@@ -36,7 +36,7 @@ pub(crate) struct Table {
 }
 
 /// Checks all `[[sync]]` tables, and adds each to `all` as a volume in memory.
-pub(super) fn read(sink: &mut Sink<'_>, tables: Vec<Entry<Table>>, all: &mut Resources) {
+pub(super) fn read(sink: &mut DiagnosticSink<'_>, tables: Vec<Entry<Table>>, all: &mut Resources) {
     for Entry { value: table, .. } in tables {
         let name = take_parsed(sink, table.name);
         let mount = take_parsed(sink, table.mount).inspect(|mount| check_mount_point(sink, mount));
@@ -50,7 +50,7 @@ pub(super) fn read(sink: &mut Sink<'_>, tables: Vec<Entry<Table>>, all: &mut Res
             .because("it is kept in the memory of every node, and a booting node copies all of it")
             .help(format!("write \"{least}\" to \"{most}\"; for more, use a `[[volume]]`"));
         }
-        let store = Store::Synced(size.map_or(DEFAULT_SIZE, |size| size.get_ref().0));
+        let store = VolumeStorage::Synced(size.map_or(DEFAULT_SIZE, |size| size.get_ref().0));
         match name.zip(mount) {
             Some((name, mount)) => {
                 _ = add_volume(

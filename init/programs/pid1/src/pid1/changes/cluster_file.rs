@@ -9,14 +9,14 @@ use std::os::fd::OwnedFd;
 
 use kodo_api::{FileRefused, Reason};
 use kodo_engine::surface::Command;
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_node::io::{Input, Request, Token};
 use kodo_node::status::Name;
 use kodo_processes::Process;
 use kodo_processes::admin::{ActiveConfiguration, FileRead, FromNode};
 use kodo_processes::files::ToFiles;
 use kodo_processes::plan::RuntimeSettings;
-use kodo_processes::reader::{FromReader, Part, Read, Source, ToReader};
+use kodo_processes::reader::{ChangeSource, ExtraResult, FromReader, ReadResult, ToReader};
 use kodo_sys::{AsFd, BorrowedFd, clock};
 
 use crate::pid1::processes::send;
@@ -196,15 +196,15 @@ impl Pid1 {
     pub(crate) fn read_change(&mut self, origin: ChangeOrigin, sealed: Option<OwnedFd>) {
         let source = match &origin {
             ChangeOrigin::Request(question) if question.step == RequestAction::CompareImage => {
-                Source::Image
+                ChangeSource::Image
             }
-            ChangeOrigin::Request(question) if !question.is_missed => Source::Operator,
+            ChangeOrigin::Request(question) if !question.is_missed => ChangeSource::Operator,
             // The stored change may revoke the keys of the image.
             ChangeOrigin::Request(question) if self.awaits_stored_change() => {
                 return self.reply_file(question.token, Err(FileRefused::Busy));
             }
-            ChangeOrigin::Request(_) => Source::Peer,
-            ChangeOrigin::Disk(_) => Source::Disk,
+            ChangeOrigin::Request(_) => ChangeSource::Peer,
+            ChangeOrigin::Disk(_) => ChangeSource::Disk,
         };
         let begun = match sealed {
             _ if self.changes.cluster_file.is_busy() => Err(FileRefused::Busy),
@@ -225,7 +225,12 @@ impl Pid1 {
 
     /// Starts the reader process, and sends it the image's configuration, the running one and the
     /// `sealed` change. Its answer arrives later, as a message.
-    fn ask_reader(&mut self, source: Source, by: String, sealed: &OwnedFd) -> Result<(), String> {
+    fn ask_reader(
+        &mut self,
+        source: ChangeSource,
+        by: String,
+        sealed: &OwnedFd,
+    ) -> Result<(), String> {
         let image = self.changes.cluster_file.image.as_ref().map_err(Clone::clone)?;
         let running = self.changes.cluster_file.running.as_ref().map_err(Clone::clone)?;
         let setup = ToReader::Running {
@@ -250,8 +255,8 @@ impl Pid1 {
         if let FromReader::Part(part) = answer {
             let parts = &mut self.changes.cluster_file.parts;
             *match part {
-                Part::Nodes => &mut parts.nodes,
-                Part::Files => &mut parts.files,
+                ExtraResult::Nodes => &mut parts.nodes,
+                ExtraResult::Files => &mut parts.files,
             } = memory;
             return;
         }
@@ -292,7 +297,11 @@ impl Pid1 {
     }
 
     /// Separates the node's configuration from the rest of a change.
-    fn split_change(&mut self, read: Read, running: OwnedFd) -> (kodo_node::Config, StagedChange) {
+    fn split_change(
+        &mut self,
+        read: ReadResult,
+        running: OwnedFd,
+    ) -> (kodo_node::Config, StagedChange) {
         let staged = StagedChange {
             active: read.active,
             duties: read.duties,
@@ -304,7 +313,7 @@ impl Pid1 {
     }
 
     /// Continues a request whose change has been read: answers a comparison, or stages the change.
-    fn compare_or_stage(&mut self, mut question: ReadRequest, read: Read, running: OwnedFd) {
+    fn compare_or_stage(&mut self, mut question: ReadRequest, read: ReadResult, running: OwnedFd) {
         let hash = read.active.file;
         question.found.changes.clone_from(&read.changes);
         question.found.settings = Some(read.settings.clone());
@@ -324,7 +333,7 @@ impl Pid1 {
         let (config, mut staged) = self.split_change(read, running);
         if question.is_missed {
             let text = format!("{} has a newer change than this node: {hash:016x}", question.by);
-            self.log_event(&Class::INFO, &text);
+            self.log_event(&LogClass::INFO, &text);
             match self.activate_at_boot(&config, staged) {
                 Ok(()) => return self.answer_file(&question, hash, ReadOutcome::Staged),
                 // Other nodes count on this one already, so it must change together with them.
@@ -361,7 +370,7 @@ impl Pid1 {
         &mut self,
         config: &kodo_node::Config,
         staged: StagedChange,
-    ) -> Result<(), (kodo_node::Unfit, Box<StagedChange>)> {
+    ) -> Result<(), (kodo_node::NodeStagingError, Box<StagedChange>)> {
         if staged.active.file == self.changes.cluster_file.active.file {
             // Only the service files differ, which do not concern the node.
             self.activate_files_only(staged);
@@ -395,7 +404,7 @@ impl Pid1 {
             }
             Some(question) => {
                 let text = format!("the reader of a cluster file ended without an answer: {why}");
-                self.log_event(&Class::WARN, &text);
+                self.log_event(&LogClass::WARN, &text);
                 self.refuse(question, FileRefused::Unread);
             }
         }
@@ -409,7 +418,7 @@ impl Pid1 {
     pub(crate) fn handle_stage_verdict(
         &mut self,
         token: Token,
-        verdict: Result<u64, kodo_node::Unfit>,
+        verdict: Result<u64, kodo_node::NodeStagingError>,
     ) {
         let Some((question, offered)) = self.changes.cluster_file.offered.take() else {
             panic!("a file that nobody offered was staged");
@@ -549,12 +558,12 @@ impl Pid1 {
         match origin {
             ChangeOrigin::Request(question) => {
                 let text = format!("a cluster file of {} is refused: {why}", question.by);
-                self.log_event(&Class::WARN, &text);
+                self.log_event(&LogClass::WARN, &text);
                 self.reply_file(question.token, Err(refused));
             }
             ChangeOrigin::Disk(slots) => {
                 let text = format!("the cluster file on the state partition is not used: {why}");
-                self.log_event(&Class::WARN, &text);
+                self.log_event(&LogClass::WARN, &text);
                 self.handle_input(Input::StateFound([&slots[0], &slots[1]]));
             }
         }

@@ -12,13 +12,13 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use kodo_api::{Applied, Install, Reason, Storage};
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_node::io::{Action, Input, ServiceId, Token};
-use kodo_node::trial::{Caveat, TrialInput};
+use kodo_node::trial::{HealthCaveat, TrialInput};
 use kodo_processes::Process;
 use kodo_processes::files::{DISK_TIMEOUT, FromFiles, Report, ToFiles};
-use kodo_processes::probe::Routes;
-use kodo_processes::svc::{Readiness, ToSvc};
+use kodo_processes::probe::UnservedRoutes;
+use kodo_processes::svc::{ReloadReadiness, ToSvc};
 use kodo_settings::image::Digests;
 use kodo_sys::{AsFd, clock, seqpacket};
 
@@ -32,7 +32,7 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The state of the services' files in the active change.
 #[derive(Debug, Default)]
-pub(crate) struct Files {
+pub(crate) struct ServiceFilesState {
     /// Counts the changes that became active.
     serial: u64,
     /// The plan of the active change, for a restarted helper, and the device that it was read from.
@@ -57,11 +57,11 @@ struct ServiceObservation {
     /// The same for the certificates among its files.
     days_of_files: Option<i64>,
     /// The routes of a proxy, from that check during a trial.
-    routes: Routes,
+    routes: UnservedRoutes,
     reloader: Reloader,
 }
 
-impl Files {
+impl ServiceFilesState {
     fn service(&mut self, id: ServiceId) -> &mut ServiceObservation {
         self.services.entry(id.0).or_default()
     }
@@ -71,7 +71,7 @@ impl Files {
         let service = self.service(id);
         service.probe = Some(token);
         service.days = None;
-        service.routes = Routes::default();
+        service.routes = UnservedRoutes::default();
         service.reloader.handle_check_start(clock::boottime());
     }
 
@@ -94,7 +94,7 @@ impl Files {
     }
 
     /// Records the routes of a proxy, as its current health check has found them.
-    pub(crate) fn record_routes(&mut self, id: ServiceId, routes: Routes) {
+    pub(crate) fn record_routes(&mut self, id: ServiceId, routes: UnservedRoutes) {
         self.service(id).routes = routes;
     }
 
@@ -305,8 +305,8 @@ impl Pid1 {
                     return;
                 };
                 let is_current = service.reloader.handle_check(clock::boottime(), result.is_ok());
-                let Routes { unserved, unchecked, .. } = service.routes;
-                let caveat = Caveat { is_early: !is_current || unchecked, unserved };
+                let UnservedRoutes { unserved, unchecked, .. } = service.routes;
+                let caveat = HealthCaveat { is_early: !is_current || unchecked, unserved };
                 let days = service.days.into_iter().chain(service.days_of_files).min();
                 // A failed check may not have seen the certificate.
                 if result.is_ok() || days.is_some() {
@@ -319,12 +319,12 @@ impl Pid1 {
     }
 
     /// Handles the svc helper's answer to `Reload`, and warns if the service ignores the signal.
-    pub(crate) fn handle_reloaded(&mut self, id: ServiceId, found: Option<Readiness>) {
+    pub(crate) fn handle_reloaded(&mut self, id: ServiceId, found: Option<ReloadReadiness>) {
         if self.changes.files.service(id).reloader.handle_attempt(clock::boottime(), found)
             && let Some(setup) = self.plan.duties.service(id)
         {
             self.log_event(
-                &Class::WARN,
+                &LogClass::WARN,
                 &format!("service {}: it ignores its `reload_signal`", setup.name),
             );
             self.notify_trial(TrialInput::SignalIgnored(id));
@@ -355,7 +355,7 @@ impl Pid1 {
         if let Some(days) = days {
             known.insert(name.clone(), days);
             let text = format!("service {name}: its certificate {}", kodo_api::expiry(days));
-            self.log_event(&Class::WARN, &text);
+            self.log_event(&LogClass::WARN, &text);
         }
         self.publish_active();
     }

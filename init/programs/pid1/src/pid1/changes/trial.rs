@@ -4,10 +4,12 @@ use std::os::fd::OwnedFd;
 
 use kodo_api::{PeeringTrial, TrialState};
 use kodo_node::io::{Input, ServiceId, Token};
-use kodo_node::trial::{Check, Evidence, Fault, Run, Subject, Task, TrialInput};
+use kodo_node::trial::{
+    CheckResult, DeliveryMethod, TrialEvidence, TrialFault, TrialInput, TrialSubject, TrialTask,
+};
 use kodo_processes::Process;
 use kodo_processes::bgp::ToBgp;
-use kodo_processes::files::{Candidate, Passed, ToFiles};
+use kodo_processes::files::{ToFiles, TrialCandidate, TrialResult};
 use kodo_processes::filter::ToFilter;
 use kodo_processes::plan::RuntimeSettings;
 use kodo_processes::svc::ToSvc;
@@ -19,9 +21,9 @@ use crate::pid1::Pid1;
 #[derive(Debug, Default)]
 pub(super) struct Trial {
     /// The service that was tried last, and the result of its check command.
-    candidate: Option<Candidate>,
-    check: Option<(Token, Check, Vec<String>)>,
-    /// The [`Task::Apply`] that the files helper works on, and why the last one has failed.
+    candidate: Option<TrialCandidate>,
+    check: Option<(Token, CheckResult, Vec<String>)>,
+    /// The [`TrialTask::Apply`] that the files helper works on, and why the last one has failed.
     applying: Option<Token>,
     refusal: Option<String>,
     /// The encoded settings of the staged file.
@@ -36,7 +38,7 @@ impl Pid1 {
     pub(super) fn try_settings(&mut self, staged: &RuntimeSettings, file: u64) {
         if let Some(rules) = staged.settings.get(&Process::Filter) {
             self.changes.trial.rules.clone_from(rules);
-            self.notify_trial(TrialInput::Try(Subject::Filter));
+            self.notify_trial(TrialInput::Try(TrialSubject::Filter));
         }
         // A command stages its file several times.
         let file = kodo_api::hash(file);
@@ -48,24 +50,24 @@ impl Pid1 {
             self.changes.trial.speaker.clone_from(speaker);
             self.changes.trial.peers =
                 Some(PeeringTrial { file, state: TrialState::Running, down: Vec::new() });
-            self.notify_trial(TrialInput::Try(Subject::Peers));
+            self.notify_trial(TrialInput::Try(TrialSubject::Peers));
         }
         self.notify_trial(TrialInput::Reminder);
     }
 
-    /// Tries the [`Candidate`] in `memory`.
+    /// Tries the [`TrialCandidate`] in `memory`.
     pub(crate) fn try_service(&mut self, memory: Option<OwnedFd>) {
         let decoded =
             memory.and_then(|memory| kodo_processes::channel::memory::decode(memory).ok());
-        let Some(candidate): Option<Candidate> = decoded else {
+        let Some(candidate): Option<TrialCandidate> = decoded else {
             return self.log_invalid_message(Process::Files);
         };
         let run = match candidate.versions.iter().find(|version| version.id == candidate.id) {
-            Some(version) => Run::Version { restarts: self.needs_restart_for(version) },
-            None if candidate.reloads => Run::Reload,
-            None => Run::Untouched,
+            Some(version) => DeliveryMethod::Version { restarts: self.needs_restart_for(version) },
+            None if candidate.reloads => DeliveryMethod::Reload,
+            None => DeliveryMethod::Untouched,
         };
-        let subject = Subject::Service(candidate.id, run);
+        let subject = TrialSubject::Service(candidate.id, run);
         self.track_presence(candidate.id);
         self.changes.trial.candidate = Some(candidate);
         self.changes.trial.check = None;
@@ -85,14 +87,14 @@ impl Pid1 {
 
     /// Carries out a task of the trial. A message that a helper does not accept is lost, and the
     /// node's time limits then end the trial.
-    pub(crate) fn perform_trial(&mut self, task: Task) {
+    pub(crate) fn perform_trial(&mut self, task: TrialTask) {
         match task {
-            Task::Check(token, id) => self.start_check(token, id),
-            Task::Apply(token, Subject::Service(id, _)) => {
+            TrialTask::Check(token, id) => self.start_check(token, id),
+            TrialTask::Apply(token, TrialSubject::Service(id, _)) => {
                 self.changes.trial.applying = Some(token);
                 self.processes.try_send(Process::Files, &ToFiles::Apply(token, id));
             }
-            Task::Apply(token, Subject::Peers) => {
+            TrialTask::Apply(token, TrialSubject::Peers) => {
                 let request = ToBgp::Try(Some(self.changes.trial.speaker.clone()));
                 self.answer_trial(TrialInput::Done(
                     token,
@@ -100,27 +102,30 @@ impl Pid1 {
                 ));
                 self.publish_peerings();
             }
-            Task::Apply(token, Subject::Filter) => {
+            TrialTask::Apply(token, TrialSubject::Filter) => {
                 let request = ToFilter::Try(token, self.changes.trial.rules.clone());
                 self.processes.try_send(Process::Filter, &request);
             }
-            Task::Pass(Subject::Service(id, _), probed) => {
+            TrialTask::Pass(TrialSubject::Service(id, _), probed) => {
                 let (checked, notes) = match self.changes.trial.check.take() {
-                    Some((_, Check::Passed, notes)) => (true, notes),
-                    Some((_, Check::Doubtful, lines)) if !probed => {
+                    Some((_, CheckResult::Passed, notes)) => (true, notes),
+                    Some((_, CheckResult::Doubtful, lines)) if !probed => {
                         (false, vec![format!("unproven: {}", lines.join("\n    "))])
                     }
                     _ => (false, Vec::new()),
                 };
-                let passed =
-                    ToFiles::Passed(self.offer_number(), id, Passed { checked, probed, notes });
+                let passed = ToFiles::Passed(
+                    self.offer_number(),
+                    id,
+                    TrialResult { checked, probed, notes },
+                );
                 self.processes.try_send(Process::Files, &passed);
             }
-            Task::Pass(Subject::Peers, _) => self.report_peers(TrialState::Passed),
-            Task::Pass(Subject::Filter, _) => {
+            TrialTask::Pass(TrialSubject::Peers, _) => self.report_peers(TrialState::Passed),
+            TrialTask::Pass(TrialSubject::Filter, _) => {
                 self.processes.try_send(Process::Filter, &ToFilter::EndTrial);
             }
-            Task::Undo(token, fault) => self.undo(token, fault),
+            TrialTask::Undo(token, fault) => self.undo(token, fault),
         }
     }
 
@@ -133,12 +138,12 @@ impl Pid1 {
         let check =
             self.changes.trial.candidate.as_ref().and_then(|candidate| candidate.check.clone());
         let Some(mut check) = check else {
-            return self.answer_trial(TrialInput::Checked(token, Check::Absent));
+            return self.answer_trial(TrialInput::Checked(token, CheckResult::Absent));
         };
         let has_volume = check.setup.root.as_ref().is_some_and(|root| root.volume.is_some());
         // Only the node with the volume can run the whole check.
         check.is_partial |= has_volume && self.node.is_on_other_node(id);
-        self.changes.trial.check = Some((token, Check::Absent, Vec::new()));
+        self.changes.trial.check = Some((token, CheckResult::Absent, Vec::new()));
         let is_sent = kodo_processes::channel::memory::encode(&check).is_ok_and(|memory| {
             let request = ToSvc::Check(token, id);
             self.processes.try_send_with(Process::Svc, &request, Some(memory.as_fd()))
@@ -146,14 +151,15 @@ impl Pid1 {
         if !is_sent {
             self.changes.trial.refusal =
                 Some("the node is too busy to run the check command: repeat the command".into());
-            self.answer_trial(TrialInput::Checked(token, Check::Failed));
+            self.answer_trial(TrialInput::Checked(token, CheckResult::Failed));
         }
     }
 
     /// Handles the result of the check command, unless it belongs to an earlier one.
-    pub(crate) fn handle_checked(&mut self, token: Token, check: Check, lines: Vec<String>) {
+    pub(crate) fn handle_checked(&mut self, token: Token, check: CheckResult, lines: Vec<String>) {
         if let Some(known) = self.changes.trial.check.as_mut().filter(|(own, ..)| *own == token) {
-            self.changes.trial.refusal = (check == Check::Failed).then(|| lines.join("\n    "));
+            self.changes.trial.refusal =
+                (check == CheckResult::Failed).then(|| lines.join("\n    "));
             *known = (token, check, lines);
             self.notify_trial(TrialInput::Checked(token, check));
         }
@@ -180,7 +186,7 @@ impl Pid1 {
     }
 
     /// Passes the state of the BGP peers on trial to the node.
-    pub(crate) fn judge_peers(&mut self, evidence: Evidence, down: Vec<kodo_api::Peering>) {
+    pub(crate) fn judge_peers(&mut self, evidence: TrialEvidence, down: Vec<kodo_api::Peering>) {
         let is_running = |peers: &&mut PeeringTrial| peers.state == TrialState::Running;
         if let Some(peers) = self.changes.trial.peers.as_mut().filter(is_running) {
             peers.down = down;
@@ -194,7 +200,7 @@ impl Pid1 {
     }
 
     /// Undoes all that is on trial: versions, packet filter, BGP peers and files.
-    fn undo(&mut self, token: Token, fault: Option<(Subject, Fault)>) {
+    fn undo(&mut self, token: Token, fault: Option<(TrialSubject, TrialFault)>) {
         self.changes.trial.applying = None;
         self.end_tried_versions();
         self.processes.try_send(Process::Filter, &ToFilter::EndTrial);
@@ -204,7 +210,7 @@ impl Pid1 {
         }
         let why = fault.map(|(subject, fault)| self.explain_fault(subject, fault));
         // The svc helper adds the service's last output.
-        if let Some(((_, Fault::Failed(id, _) | Fault::Unhealthy(id, _)), why)) =
+        if let Some(((_, TrialFault::Failed(id, _) | TrialFault::Unhealthy(id, _)), why)) =
             fault.zip(why.clone())
             && self.processes.try_send(Process::Svc, &ToSvc::Quote(token, id, why))
         {
@@ -223,34 +229,34 @@ impl Pid1 {
     }
 
     /// The reason why a trial has failed, for the operator.
-    fn explain_fault(&mut self, subject: Subject, fault: Fault) -> String {
+    fn explain_fault(&mut self, subject: TrialSubject, fault: TrialFault) -> String {
         let id = match subject {
-            Subject::Service(id, _) => id,
-            Subject::Peers => return "the routers do not accept the new BGP settings".into(),
-            Subject::Filter => return "the new packet filter cannot be loaded".into(),
+            TrialSubject::Service(id, _) => id,
+            TrialSubject::Peers => return "the routers do not accept the new BGP settings".into(),
+            TrialSubject::Filter => return "the new packet filter cannot be loaded".into(),
         };
         let name = |id| self.plan.duties.service(id).map_or("", |setup| &setup.name);
         match fault {
-            Fault::Refused => self.changes.trial.refusal.take().unwrap_or_default(),
-            Fault::Overdue => format!("{} has passed no health check in time", name(id)),
-            Fault::Failed(id, failure) => {
+            TrialFault::Refused => self.changes.trial.refusal.take().unwrap_or_default(),
+            TrialFault::Overdue => format!("{} has passed no health check in time", name(id)),
+            TrialFault::Failed(id, failure) => {
                 format!("with the change, {} has failed: {failure}", name(id))
             }
-            Fault::Unhealthy(id, error) => {
+            TrialFault::Unhealthy(id, error) => {
                 format!("with the change, {} has failed: health check: {error}", name(id))
             }
-            Fault::Unserved => format!(
+            TrialFault::Unserved => format!(
                 "no server of the route {} takes clients: correct its address, start it first, or \
                  give the route an `emergency` server",
                 self.changes.files.unserved_route(id)
             ),
-            Fault::SignalIgnored => {
+            TrialFault::SignalIgnored => {
                 "it ignores its `reload_signal`: name the signal that the program handles".into()
             }
-            Fault::Unmanaged => {
+            TrialFault::Unmanaged => {
                 "the service must restart, but is unmanaged or in maintenance".into()
             }
-            Fault::Interrupted => {
+            TrialFault::Interrupted => {
                 "its group has failed or stopped during the trial: repeat the command".into()
             }
         }

@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use std::mem;
 
 use kodo_api::Install;
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_node::io::ServiceId;
 use kodo_node::trial::TrialInput;
 use kodo_processes::Process;
-use kodo_processes::files::{ToFiles, Version};
+use kodo_processes::files::{ServiceVersion, ToFiles};
 use kodo_processes::plan::RuntimeSettings;
 use kodo_processes::probe::ToProbe;
 use kodo_processes::svc::ServiceSetup;
@@ -23,9 +23,9 @@ use crate::pid1::Pid1;
 #[derive(Debug, Default)]
 pub(super) struct Versions {
     /// The versions of the active change that do not run, by the services' ids.
-    active: BTreeMap<u8, Version>,
+    active: BTreeMap<u8, ServiceVersion>,
     /// The versions on trial, which take precedence over those in `active`.
-    tried: BTreeMap<u8, Version>,
+    tried: BTreeMap<u8, ServiceVersion>,
     /// Whether the active change has new versions, which may repair a banned group.
     lifts_bans: bool,
     /// Whether the files helper has yet to learn which roots it may remove.
@@ -56,7 +56,7 @@ impl Pid1 {
     }
 
     /// Lets services start with these versions.
-    pub(super) fn try_versions(&mut self, versions: &[Version]) {
+    pub(super) fn try_versions(&mut self, versions: &[ServiceVersion]) {
         self.changes.versions.is_unsettled = true;
         for version in versions {
             if let Some(running) = self.plan.duties.version(version.id) {
@@ -64,12 +64,12 @@ impl Pid1 {
                 self.changes
                     .versions
                     .tried
-                    .insert(version.id.0, Version { config: None, ..version.clone() });
+                    .insert(version.id.0, ServiceVersion { config: None, ..version.clone() });
             }
         }
         for version in versions {
             let text = format!("service {}: trying a new version", version.setup.name);
-            self.log_event(&Class::INFO, &text);
+            self.log_event(&LogClass::INFO, &text);
         }
     }
 
@@ -170,7 +170,7 @@ impl Pid1 {
 
     /// The version to switch to: the one on trial, or else the active change's once it is
     /// installed.
-    fn due_version(&self, id: ServiceId) -> Option<&Version> {
+    fn due_version(&self, id: ServiceId) -> Option<&ServiceVersion> {
         let is_installed = self.changes.cluster_file.active.applied.install == Install::Done;
         self.changes.versions.tried.get(&id.0).or(self
             .changes
@@ -181,12 +181,12 @@ impl Pid1 {
     }
 
     /// Whether switching to `version` needs a restart, because it has another root directory.
-    pub(super) fn needs_restart_for(&self, version: &Version) -> bool {
+    pub(super) fn needs_restart_for(&self, version: &ServiceVersion) -> bool {
         self.plan.duties.service(version.id).and_then(ServiceSetup::directory)
             != version.setup.directory()
     }
 
-    fn set_version(&mut self, Version { id, setup, probe, .. }: Version) {
+    fn set_version(&mut self, ServiceVersion { id, setup, probe, .. }: ServiceVersion) {
         self.plan.duties.services[usize::from(id.0)] = Some(setup);
         self.plan.duties.probe.services[usize::from(id.0)] = Some(probe);
     }

@@ -1,6 +1,6 @@
 //! Logs how long the boot has taken.
 
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_sys::clock;
 
 use crate::pid1::Pid1;
@@ -20,7 +20,7 @@ impl Pid1 {
                 "boot: first VIP bound {} ms after PID 1 began, PID 1 has {resident} kB resident",
                 self.since_start()
             );
-            self.log_event(&Class::INFO, &text);
+            self.log_event(&LogClass::INFO, &text);
         }
     }
 }

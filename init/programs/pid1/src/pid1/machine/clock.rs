@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_processes::Process;
 use kodo_processes::admin::FromNode;
 use kodo_processes::dev::ToDev;
@@ -31,7 +31,7 @@ impl Pid1 {
             return;
         };
         if let Some(text) = problem.as_ref().filter(|_| problem != self.machine.clock.problem) {
-            self.log_event(&Class::WARN, text);
+            self.log_event(&LogClass::WARN, text);
         }
         self.machine.clock.problem = problem;
         if let Some(correction) = correction {
@@ -52,7 +52,7 @@ impl Pid1 {
         if is_sent && step {
             self.machine.clock.set_back += Duration::from_micros(micros.min(0).unsigned_abs());
             self.log_event(
-                &Class::INFO,
+                &LogClass::INFO,
                 &format!("the clock is set by NTP: {:+} ms", micros / 1000),
             );
         }

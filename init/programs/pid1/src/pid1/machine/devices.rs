@@ -3,7 +3,7 @@
 use std::os::fd::OwnedFd;
 
 use kodo_api::{Device, DeviceKind, Reason};
-use kodo_node::fact::{Class, EventKind};
+use kodo_node::fact::{EventKind, LogClass};
 use kodo_node::io::{Input, Token};
 use kodo_processes::Process;
 use kodo_processes::admin::FromNode;
@@ -25,7 +25,7 @@ impl Pid1 {
             |device: &&Device| device.kind == DeviceKind::Network && device.driver.is_none();
         for Device { id, place, .. } in devices.iter().filter(lacks_driver) {
             let text = format!("the NIC {id} at {place} has no driver in this image");
-            self.log_event(&Class::WARN, &text);
+            self.log_event(&LogClass::WARN, &text);
         }
         self.machine.devices = devices;
         self.publish_devices();
@@ -68,7 +68,7 @@ impl Pid1 {
                     took.as_millis(),
                     self.since_start()
                 );
-                self.log_event(&Class::INFO, &text);
+                self.log_event(&LogClass::INFO, &text);
                 self.report_missing_nics();
                 self.machine.has_drivers = true;
                 self.find_state_partition();
@@ -79,15 +79,15 @@ impl Pid1 {
             (FromDev::Devices(devices), _) => self.handle_devices(devices),
             (FromDev::Enrolled(token, result), _) => self.answer_done(token, result),
             (FromDev::LastWords { text, is_panic }, _) => {
-                let panic = Class::new(Level::Warn, EventKind::KernelPanic, "");
+                let panic = LogClass::new(Level::Warn, EventKind::KernelPanic, "");
                 self.log_event(
-                    &if is_panic { panic } else { Class::WARN },
+                    &if is_panic { panic } else { LogClass::WARN },
                     &format!("before the last reset: {text}"),
                 );
             }
             (FromDev::Health(health, why), _) => self.handle_input(Input::Health(health, &why)),
             (FromDev::PowerButton, _) => self.handle_input(Input::PowerButton),
-            (FromDev::Trouble(text), _) => self.log_event(&Class::WARN, &text),
+            (FromDev::Trouble(text), _) => self.log_event(&LogClass::WARN, &text),
             (FromDev::Line(_) | FromDev::Watchdog(_), None) => {
                 self.log_invalid_message(Process::Dev);
             }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use kodo_node::fact::{Class, EventKind, Fact};
+use kodo_node::fact::{EventKind, Fact, LogClass};
 use kodo_sys::delays::{SchedStatFiles, SchedTimes};
 
 use crate::pid1::Pid1;
@@ -14,7 +14,7 @@ use crate::pid1::Pid1;
 const TICK: Duration = Duration::from_millis(10);
 
 #[derive(Debug)]
-pub(crate) struct Stalls {
+pub(crate) struct StallDetector {
     accounts: Option<SchedStatFiles>,
     /// The last three regular readings, the oldest first. The newest may be from after a stall.
     readings: [SchedTimes; 3],
@@ -22,11 +22,11 @@ pub(crate) struct Stalls {
     unexplained: Option<(Duration, Duration)>,
 }
 
-impl Stalls {
-    pub(super) fn new() -> Stalls {
+impl StallDetector {
+    pub(super) fn new() -> StallDetector {
         let accounts = SchedStatFiles::open().ok();
         let first = accounts.as_ref().and_then(SchedStatFiles::read).unwrap_or_default();
-        Stalls { accounts, readings: [first; 3], unexplained: None }
+        StallDetector { accounts, readings: [first; 3], unexplained: None }
     }
 
     fn read(&self) -> Option<SchedTimes> {
@@ -57,7 +57,10 @@ impl Pid1 {
         if let Some((late, _)) = self.machine.stalls.unexplained.take_if(|(_, due)| now >= *due)
             && let Some(times) = self.machine.stalls.read()
         {
-            self.log_event(&Class::WARN, &explanation(late, self.machine.stalls.readings, times));
+            self.log_event(
+                &LogClass::WARN,
+                &explanation(late, self.machine.stalls.readings, times),
+            );
         }
     }
 }

@@ -6,7 +6,7 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use kodo_api::Reason;
-use kodo_node::fact::{Class, EventKind};
+use kodo_node::fact::{EventKind, LogClass};
 use kodo_node::io::Input;
 use kodo_processes::Process;
 use kodo_processes::dev::FoundWatchdog;
@@ -32,19 +32,19 @@ pub(super) struct Watchdog {
     found: FoundWatchdog,
     /// `None` if the feeder process owns the device, because the driver may block.
     device: Option<kodo_sys::watchdog::Watchdog>,
-    feedings: Feedings,
+    feedings: FeedResults,
     is_armed: bool,
 }
 
 /// The results of the latest feedings.
 #[derive(Debug, Default)]
-struct Feedings {
+struct FeedResults {
     /// The first feeding that the driver has not accepted.
     unconfirmed_since: Option<Duration>,
     failed_at: Option<Duration>,
 }
 
-impl Feedings {
+impl FeedResults {
     fn record(&mut self, now: Duration, result: FeedResult) {
         match result {
             Ok(()) => self.unconfirmed_since = None,
@@ -70,12 +70,12 @@ impl Pid1 {
     pub(super) fn attach_watchdog(&mut self, found: FoundWatchdog, descriptor: OwnedFd) {
         if found.caused_last_reset {
             let text = format!("the watchdog {} caused the last reset", found.name);
-            self.log_event(&Class::alert(EventKind::WatchdogReset, ""), &text);
+            self.log_event(&LogClass::alert(EventKind::WatchdogReset, ""), &text);
         }
         if found.name == SOFTDOG {
             let text =
                 "the watchdog is a software watchdog (softdog): it cannot reset a dead kernel";
-            self.log_event(&Class::WARN, text);
+            self.log_event(&LogClass::WARN, text);
         }
         let device = if found.through_helper {
             // If this fails, no feeding is confirmed, and the watchdog does not count as armed.
@@ -88,7 +88,7 @@ impl Pid1 {
         let name = found.name.clone();
         let granted = found.granted;
         self.machine.watchdog =
-            Some(Watchdog { found, device, feedings: Feedings::default(), is_armed: true });
+            Some(Watchdog { found, device, feedings: FeedResults::default(), is_armed: true });
         self.handle_input(Input::Watchdog { granted, name: &name, is_armed: true });
     }
 
@@ -163,7 +163,7 @@ mod tests {
     fn lasting_errors_and_silence_count_but_one_error_does_not() {
         let at = Duration::from_millis;
         let timeout = Duration::from_secs(5);
-        let mut feedings = Feedings { unconfirmed_since: Some(at(0)), failed_at: None };
+        let mut feedings = FeedResults { unconfirmed_since: Some(at(0)), failed_at: None };
         assert!(
             !feedings.have_failed(at(4_999), timeout) && feedings.have_failed(at(5_000), timeout)
         );

@@ -4,11 +4,11 @@ use std::os::fd::{AsFd, OwnedFd};
 
 use kodo_node::io::{Input, Token};
 use kodo_processes::Process;
-use kodo_processes::admin::{FromNode, ToNode};
+use kodo_processes::admin::{FromAdmin, FromNode};
 use kodo_processes::admin_setup::AdminConfig;
 use kodo_processes::balancer::ToBalancer;
 use kodo_processes::console::ToConsole;
-use kodo_processes::spec::Start;
+use kodo_processes::spec::StartedBy;
 use kodo_sys::seqpacket;
 
 use crate::pid1::changes::ChangeOrigin;
@@ -22,57 +22,61 @@ impl Pid1 {
             return;
         };
         match message {
-            ToNode::Ask { token, request } if token < OWN_TOKEN => {
+            FromAdmin::Ask { token, request } if token < OWN_TOKEN => {
                 self.handle_input(Input::Operator(token, request));
             }
-            ToNode::File { token, operator, stage } => {
+            FromAdmin::File { token, operator, stage } => {
                 self.read_change(ChangeOrigin::by_operator(token, operator, stage), memory);
             }
-            ToNode::ImageFile { token, operator } => {
+            FromAdmin::ImageFile { token, operator } => {
                 self.read_change(ChangeOrigin::of_image(token, operator), memory);
             }
-            ToNode::Image { token, step } => self.handle_image_step(token, step, memory.as_ref()),
-            ToNode::Volume { token, operator, order } => {
+            FromAdmin::Image { token, step } => {
+                self.handle_image_step(token, step, memory.as_ref());
+            }
+            FromAdmin::Volume { token, operator, order } => {
                 self.relay_volume_command(token, &operator, &order);
             }
-            ToNode::Archive { token, operator, step } => {
+            FromAdmin::Archive { token, operator, step } => {
                 self.relay_archive_step(token, operator, step, memory.as_ref());
             }
-            ToNode::Disks(token) => self.scan_disks(token),
-            ToNode::DiskCommand { token, operator } => {
+            FromAdmin::Disks(token) => self.scan_disks(token),
+            FromAdmin::DiskCommand { token, operator } => {
                 self.relay_disk_command(token, operator, memory.as_ref());
             }
-            ToNode::Note(class, text) => self.log_event(&class, &text),
-            ToNode::Problems => {
+            FromAdmin::Note(class, text) => self.log_event(&class, &text),
+            FromAdmin::Problems => {
                 let memory = memory.as_ref().map(AsFd::as_fd);
                 self.processes.try_send_with(Process::Console, &ToConsole::Problems, memory);
             }
-            ToNode::Journal => self.handle_new_journal(memory),
-            ToNode::Renew { token, proxy } => self.renew_certificate(token, proxy.as_str().into()),
-            ToNode::Enrol(token) => self.enrol(token),
-            ToNode::Offer { token, operator } => {
+            FromAdmin::Journal => self.handle_new_journal(memory),
+            FromAdmin::Renew { token, proxy } => {
+                self.renew_certificate(token, proxy.as_str().into());
+            }
+            FromAdmin::Enrol(token) => self.enrol(token),
+            FromAdmin::Offer { token, operator } => {
                 self.read_change(ChangeOrigin::announced(token, operator), memory);
             }
-            ToNode::Transfer(token) => self.relay_transfer(token, memory.as_ref()),
-            ToNode::Handed { token, node } => {
+            FromAdmin::Transfer(token) => self.relay_transfer(token, memory.as_ref()),
+            FromAdmin::Handed { token, node } => {
                 self.read_change(ChangeOrigin::by_node(token, node), memory);
             }
-            ToNode::Stream(process) => self.pass_stream(process, memory.as_ref()),
-            ToNode::BalancerList if self.processes.is_idle(Process::Balancer) => {
+            FromAdmin::Stream(process) => self.pass_stream(process, memory.as_ref()),
+            FromAdmin::BalancerList if self.processes.is_idle(Process::Balancer) => {
                 self.processes.try_send_with(
                     Process::Balancer,
                     &ToBalancer::List,
                     memory.as_ref().map(AsFd::as_fd),
                 );
             }
-            ToNode::Ask { .. } | ToNode::BalancerList => {}
+            FromAdmin::Ask { .. } | FromAdmin::BalancerList => {}
         }
     }
 
     /// Passes a stream's channel to the process that writes the stream, which is started if
     /// necessary. After a failure, the admin process tries again.
     fn pass_stream(&mut self, process: Process, channel: Option<&OwnedFd>) {
-        if process.spec().start != Start::ForStreams {
+        if process.spec().start != StartedBy::ForStreams {
             return;
         }
         if matches!(self.processes.state(process).phase, Phase::Down) {

@@ -1,7 +1,7 @@
 //! PID 1's side of the notify process, which sends alerts.
 
 use kodo_api::{Fault, Reason};
-use kodo_node::fact::{Class, EventKind};
+use kodo_node::fact::{EventKind, LogClass};
 use kodo_processes::Process;
 use kodo_processes::notify::{Delivery, FromNotify, Outcome};
 
@@ -15,13 +15,13 @@ impl Pid1 {
             Some((FromNotify::Log(class, text), _)) => (class, text),
             Some((FromNotify::Delivery(Delivery { channel, outcome: Outcome::Sent, text }), _)) => {
                 self.faults.remove(|fault| fault.is(Reason::Channel, &channel));
-                (Class::new(Level::Info, EventKind::AlertSent, &channel), text)
+                (LogClass::new(Level::Info, EventKind::AlertSent, &channel), text)
             }
             Some((FromNotify::Delivery(Delivery { channel, outcome, text }), _)) => {
                 if outcome == Outcome::Lost {
                     self.faults.insert(Fault::new(Reason::Channel, &channel, &text));
                 }
-                (Class::new(Level::Warn, EventKind::AlertFailed, &channel), text)
+                (LogClass::new(Level::Warn, EventKind::AlertFailed, &channel), text)
             }
             None => return,
         };

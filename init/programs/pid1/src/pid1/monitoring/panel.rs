@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use kodo_engine::placement::Nodes;
-use kodo_processes::console::Machine;
+use kodo_engine::placement::NodeStates;
+use kodo_processes::console::MachineSummary;
 
 use crate::pid1::Pid1;
 
@@ -19,13 +19,13 @@ pub(crate) struct Panel {
     pub(crate) event_at: Duration,
     drawn_at: Duration,
     /// What an operator can change through another node.
-    shown: (Nodes, bool),
+    shown: (NodeStates, bool),
 }
 
 impl Panel {
     /// Returns whether the panel is due for a redraw, and if so records it as drawn. `new` is the
     /// set of visible nodes, and whether maintenance mode is on.
-    pub(crate) fn claim_redraw(&mut self, now: Duration, new: (Nodes, bool)) -> bool {
+    pub(crate) fn claim_redraw(&mut self, now: Duration, new: (NodeStates, bool)) -> bool {
         let is_due = new != self.shown
             || now < self.event_at + REDRAW_AFTER_EVENT
             || now >= self.drawn_at + IDLE_REDRAW;
@@ -39,9 +39,9 @@ impl Panel {
 
 impl Pid1 {
     /// What the console shows of this machine.
-    pub(crate) fn console_machine_status(&self) -> Machine {
+    pub(crate) fn console_machine_status(&self) -> MachineSummary {
         let vips = self.plan.duties.vips.iter().filter_map(|addresses| addresses.first());
-        Machine {
+        MachineSummary {
             faults: self.faults.all().to_vec(),
             image: self.image_status(),
             ports: self.network.ports.states(&self.plan),
@@ -59,7 +59,8 @@ mod tests {
     fn the_panel_is_drawn_after_events_and_changes_and_rarely_otherwise() {
         let mut panel = Panel { event_at: Duration::from_secs(100), ..Panel::default() };
         let is_drawn = |second: &u64| {
-            panel.claim_redraw(Duration::from_secs(*second), (Nodes::default(), *second >= 150))
+            panel
+                .claim_redraw(Duration::from_secs(*second), (NodeStates::default(), *second >= 150))
         };
         assert_eq!((103..200).filter(is_drawn).collect::<Vec<_>>(), [103, 104, 134, 150, 180]);
     }

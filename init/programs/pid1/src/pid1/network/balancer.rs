@@ -6,11 +6,11 @@
 use std::time::Duration;
 
 use kodo_api::Reason;
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_node::io::{Input, Port, Token, VipIndex};
 use kodo_node::status::Status;
 use kodo_processes::Process;
-use kodo_processes::balancer::{BalancerSetup, FromBalancer, Situation, ToBalancer};
+use kodo_processes::balancer::{BalancerSetup, ClusterState, FromBalancer, ToBalancer};
 use kodo_processes::checker::targets;
 use kodo_sys::clock;
 
@@ -23,7 +23,7 @@ pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 pub(super) struct Balancers {
     /// Until when the node waits before it joins.
     joins_at: Option<Duration>,
-    published: Situation,
+    published: ClusterState,
     /// The link index of the crossover that carries the table.
     crossover: Option<u32>,
 }
@@ -31,7 +31,7 @@ pub(super) struct Balancers {
 impl Balancers {
     pub(super) fn new() -> Balancers {
         let joins_at = Some(clock::boottime() + JOIN_TIMEOUT);
-        Balancers { joins_at, published: Situation::default(), crossover: None }
+        Balancers { joins_at, published: ClusterState::default(), crossover: None }
     }
 
     pub(super) fn delays_join(&self) -> bool {
@@ -87,7 +87,7 @@ impl Pid1 {
         let all = &self.plan.duties.balancers.balancers;
         let balanced =
             status.groups.iter().filter(|group| all.iter().any(|one| *one.group == *group.name));
-        let situation = Situation {
+        let situation = ClusterState {
             active: balanced.filter_map(|group| Some(group.holder.as_ref()?.to_string())).collect(),
             groups: held.map(|group| group.name.to_string()).collect(),
             marks: status.marks.to_vec(),
@@ -139,7 +139,7 @@ impl Pid1 {
             .is_some()
         {
             self.log_event(
-                &Class::WARN,
+                &LogClass::WARN,
                 "balancers: joining without the connection table, or with unchecked servers",
             );
             self.update_loading();
@@ -169,7 +169,7 @@ impl Pid1 {
             FromBalancer::Ready => {
                 balancers.joins_at = None;
                 self.log_event(
-                    &Class::INFO,
+                    &LogClass::INFO,
                     "balancers: all servers are checked, and the connection table is here",
                 );
                 self.update_loading();

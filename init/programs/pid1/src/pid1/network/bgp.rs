@@ -1,8 +1,8 @@
 //! PID 1's side of the bgp helper. The node decides which routes it announces.
 
 use kodo_api::Peering;
-use kodo_node::fact::{Class, EventKind};
-use kodo_node::io::{Input, Speaker, VipIndex};
+use kodo_node::fact::{EventKind, LogClass};
+use kodo_node::io::{Input, SpeakerEvent, VipIndex};
 use kodo_processes::Process;
 use kodo_processes::admin::FromNode;
 use kodo_processes::bgp::{FromBgp, ToBgp};
@@ -67,17 +67,17 @@ impl Pid1 {
                 ),
                 _ => continue,
             };
-            self.log_event(&Class::new(level, kind, &new.peer.to_string()), &text);
+            self.log_event(&LogClass::new(level, kind, &new.peer.to_string()), &text);
         }
     }
 
     /// Receives and handles one message from the bgp helper.
     pub(crate) fn handle_bgp_message(&mut self) {
         match self.receive_from(Process::Bgp) {
-            Some((FromBgp::Done, _)) => self.handle_input(Input::Speaker(Speaker::Done)),
+            Some((FromBgp::Done, _)) => self.handle_input(Input::Speaker(SpeakerEvent::Done)),
             Some((FromBgp::Sessions(sessions), _)) => {
                 self.log_peerings(&sessions.peerings);
-                self.handle_input(Input::Speaker(Speaker::Heard(sessions.is_heard)));
+                self.handle_input(Input::Speaker(SpeakerEvent::Heard(sessions.is_heard)));
                 if let Some((evidence, down)) = sessions.trial.clone() {
                     self.judge_peers(evidence, down);
                 }

@@ -3,9 +3,9 @@
 use std::net::IpAddr;
 
 use kodo_api::Reason;
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_processes::Process;
-use kodo_processes::net::{Lease, Part, PrefixedAddress, Socket, ToNet};
+use kodo_processes::net::{DhcpLease, FailedSetupStep, PrefixedAddress, Socket, ToNet};
 use kodo_settings::network::Cidr;
 
 use crate::pid1::Pid1;
@@ -31,21 +31,22 @@ impl Pid1 {
         let refusal = offered
             .and_then(|lease| refusal(lease, own.chain(self.plan.duties.vips.iter().flatten())));
         let lease = offered.filter(|_| refusal.is_none());
-        let cause = offered.zip(refusal).map(|(Lease { address: (address, prefix), .. }, why)| {
-            format!("the DHCP lease {address}/{prefix} is refused: {why}")
-        });
+        let cause =
+            offered.zip(refusal).map(|(DhcpLease { address: (address, prefix), .. }, why)| {
+                format!("the DHCP lease {address}/{prefix} is refused: {why}")
+            });
         self.set_fault(Reason::Setup, "DHCP", cause.as_deref());
         let (class, text) = match lease.map(|lease| lease.address) {
             _ if lease == self.network.ports.lease => return,
-            Some((address, prefix)) => (Class::INFO, format!("{address}/{prefix} by DHCP")),
-            None => (Class::WARN, "no DHCP lease any more; asking for a new one".to_owned()),
+            Some((address, prefix)) => (LogClass::INFO, format!("{address}/{prefix} by DHCP")),
+            None => (LogClass::WARN, "no DHCP lease any more; asking for a new one".to_owned()),
         };
         self.network.ports.lease = lease;
-        self.set_net_fault(Part::Lease, None);
+        self.set_net_fault(FailedSetupStep::Lease, None);
         // If the helper takes no requests it is stuck, and its overdue answers show that.
         let _ = self.processes.send(Process::Net, &ToNet::Lease(port, lease));
         self.log_event(&class, &format!("{name} port: {text}"));
-        if let Some(Lease { address: (address, _), .. }) = lease
+        if let Some(DhcpLease { address: (address, _), .. }) = lease
             && self.network.ports.leased.replace(address) != Some(address)
         {
             self.restart(Process::Admin);
@@ -56,7 +57,7 @@ impl Pid1 {
 
 /// Why a lease must not be used. A DHCP server must not be able to divert the cluster's traffic.
 fn refusal<'a>(
-    lease: Lease,
+    lease: DhcpLease,
     mut own: impl Iterator<Item = &'a PrefixedAddress>,
 ) -> Option<&'static str> {
     let cidr = |&(address, prefix): &PrefixedAddress| Cidr { address, prefix };
@@ -80,8 +81,10 @@ mod tests {
     fn a_lease_cannot_divert_the_lan() {
         let lan = [("192.168.0.18".parse().unwrap(), 24)];
         let refused = |address: &str, prefix, router: &str| {
-            let lease =
-                Lease { address: (address.parse().unwrap(), prefix), router: router.parse().ok() };
+            let lease = DhcpLease {
+                address: (address.parse().unwrap(), prefix),
+                router: router.parse().ok(),
+            };
             refusal(lease, lan.iter()).is_some()
         };
         assert!(!refused("10.0.0.7", 24, "10.0.0.1") && !refused("10.0.0.7", 24, ""));

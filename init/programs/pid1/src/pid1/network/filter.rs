@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kodo_api::{ForwardedTable, Reason};
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_node::io::{Token, VipIndex};
 use kodo_node::trial::TrialInput;
 use kodo_processes::Process;
@@ -72,7 +72,7 @@ impl Pid1 {
         self.renew_filter();
         if self.network.filter.joins_at.take_if(|at| now >= *at).is_some() {
             self.log_event(
-                &Class::WARN,
+                &LogClass::WARN,
                 "joining without the forwarded connections of another node",
             );
             self.update_loading();

@@ -13,7 +13,7 @@ use kodo_node::limits::VIPS;
 use kodo_processes::Process;
 use kodo_processes::net::ToNet;
 use kodo_sys::gate::{DeferredPort, PEERINGS, Slots};
-use kodo_sys::port_guard::{Port, Use};
+use kodo_sys::port_guard::{Port, PortUse};
 
 use crate::pid1::Pid1;
 
@@ -79,9 +79,9 @@ impl Pid1 {
     pub(crate) fn ports_of(&self, id: ServiceId) -> impl Iterator<Item = u16> {
         let uses = self.plan.duties.service(id).into_iter().flat_map(|setup| &setup.ports.uses);
         uses.filter_map(|granted| match granted {
-            Use::Bind(Port::Tcp(port), None) => Some(*port),
+            PortUse::Bind(Port::Tcp(port), None) => Some(*port),
             // Only a proxy has that address, beside those of its VIPs.
-            Use::Bind(Port::Tcp(port), Some(address)) if *address == Ipv4Addr::UNSPECIFIED => {
+            PortUse::Bind(Port::Tcp(port), Some(address)) if *address == Ipv4Addr::UNSPECIFIED => {
                 Some(*port)
             }
             _ => None,

@@ -1,9 +1,9 @@
 //! Handles the messages of the net helper.
 
-use kodo_node::fact::Class;
-use kodo_node::io::{ActError, Input, Selection, Token, VipIndex};
+use kodo_node::fact::LogClass;
+use kodo_node::io::{ActError, AddressSubset, Input, Token, VipIndex};
 use kodo_processes::Process;
-use kodo_processes::net::{FromNet, Part, ToNet};
+use kodo_processes::net::{FailedSetupStep, FromNet, ToNet};
 use kodo_sys::link::LinkChange;
 
 use crate::pid1::Pid1;
@@ -15,7 +15,7 @@ impl Pid1 {
         &mut self,
         token: Token,
         vip: VipIndex,
-        selection: Selection,
+        selection: AddressSubset,
     ) -> Result<(), ActError> {
         let port = self.node.port_of(vip).ok_or(ActError::Absent)?;
         let link = self.network.ports.link(port).ok_or(ActError::Absent)?;
@@ -61,13 +61,13 @@ impl Pid1 {
                     self.since_start(),
                     if carrier { "on" } else { "off" },
                 );
-                self.log_event(&Class::INFO, &text);
-                self.set_net_fault(Part::Port(role), detail.as_deref());
+                self.log_event(&LogClass::INFO, &text);
+                self.set_net_fault(FailedSetupStep::Port(role), detail.as_deref());
                 self.handle_port_ready(port, index, mac, carrier);
                 self.report_port_to_balancer(port, index);
             }
             FromNet::Unusable(part, why) => self.set_net_fault(part, Some(&why)),
-            FromNet::Warning(text) => self.log_event(&Class::WARN, &text),
+            FromNet::Warning(text) => self.log_event(&LogClass::WARN, &text),
             FromNet::Queues(nic, queues) => {
                 _ = self.processes.try_send(
                     Process::Admin,

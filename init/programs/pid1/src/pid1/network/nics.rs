@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use kodo_api::{DegradedBond, Reason};
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_node::limits;
 use kodo_processes::admin::FromNode;
 use kodo_processes::dev::Nic;
-use kodo_processes::net::{Part, ToNet};
+use kodo_processes::net::{FailedSetupStep, ToNet};
 use kodo_processes::plan::Plan;
 use kodo_processes::{Process, plan};
 use kodo_settings::network::{Mac, NicId};
@@ -88,7 +88,7 @@ impl Pid1 {
             let mac = Mac(nic.mac);
             let text = format!("NIC {name} with MAC address {mac} is not in the cluster file");
             let _ = nics.unused.push(nic);
-            return self.log_event(&Class::INFO, &text);
+            return self.log_event(&LogClass::INFO, &text);
         };
         wanted.index = Some(nic.index);
         let setup = self.plan.wires[wanted.wire].setup.clone();
@@ -96,21 +96,21 @@ impl Pid1 {
         let sent = self.processes.send(Process::Net, &ToNet::Nic(nic.index, setup));
         let cause =
             sent.err().map(|error| format!("the net helper does not take requests: {error}"));
-        self.set_net_fault(Part::Nic(nic.index), cause.as_deref());
+        self.set_net_fault(FailedSetupStep::Nic(nic.index), cause.as_deref());
     }
 
     /// Raises or clears a fault of the net helper. It is cleared before the helper tries again.
-    pub(super) fn set_net_fault(&mut self, part: Part, cause: Option<&str>) {
+    pub(super) fn set_net_fault(&mut self, part: FailedSetupStep, cause: Option<&str>) {
         let subject = match part {
-            Part::Nic(index) => {
+            FailedSetupStep::Nic(index) => {
                 let mut wanted = self.network.ports.nics.wanted.iter();
                 let Some(nic) = wanted.find(|nic| nic.index == Some(index)) else { return };
                 format!("the NIC {}", nic.id)
             }
-            Part::Port(name) => format!("the port {name}"),
-            Part::Link(nic) => format!("the link of {nic}"),
-            Part::Lease => "the address from DHCP".to_owned(),
-            Part::Sysctls => "sysctls".to_owned(),
+            FailedSetupStep::Port(name) => format!("the port {name}"),
+            FailedSetupStep::Link(nic) => format!("the link of {nic}"),
+            FailedSetupStep::Lease => "the address from DHCP".to_owned(),
+            FailedSetupStep::Sysctls => "sysctls".to_owned(),
         };
         self.set_fault(Reason::Setup, &subject, cause);
     }

@@ -12,7 +12,7 @@ use kodo_node::io::{Input, Port};
 use kodo_node::limits;
 use kodo_processes::Process;
 use kodo_processes::console::{Link, PortState};
-use kodo_processes::net::{Lease, Socket, ToNet};
+use kodo_processes::net::{DhcpLease, Socket, ToNet};
 use kodo_processes::plan::Plan;
 use kodo_settings::network::Mac;
 use kodo_sys::clock;
@@ -39,7 +39,7 @@ pub(crate) struct Ports {
     links: heapless::Vec<LinkChange, LINKS>,
     carrier_poll: Option<CarrierPoll>,
     /// The lease of the port that uses DHCP.
-    pub(super) lease: Option<Lease>,
+    pub(super) lease: Option<DhcpLease>,
     /// When it ends, unless it is renewed.
     pub(super) lease_end: Duration,
     /// The latest leased address. The admin process listens on it.

@@ -4,7 +4,7 @@ use kodo_api::Reason;
 use kodo_node::io::{ServiceId, Token};
 use kodo_node::status::{DiskStatus, GroupState, NodeRole, Status};
 use kodo_processes::Process;
-use kodo_processes::proxy::{FromProxy, Situation, ToProxy};
+use kodo_processes::proxy::{FromProxy, ProxyNodeState, ToProxy};
 
 use crate::pid1::Pid1;
 
@@ -42,7 +42,8 @@ impl Pid1 {
         if !self.processes.runs(Process::Proxy) {
             return;
         }
-        let mut situation = Situation { marks: status.marks.clone(), ..Situation::default() };
+        let mut situation =
+            ProxyNodeState { marks: status.marks.clone(), ..ProxyNodeState::default() };
         let mut is_own = false;
         for group in status.groups.iter().filter(|group| group.state == GroupState::Started) {
             situation.groups.push(group.name.as_str().to_owned());

@@ -4,7 +4,7 @@
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::time::Duration;
 
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_node::io::Token;
 use kodo_node::status::{Name, Status};
 use kodo_processes::Process;
@@ -101,7 +101,10 @@ impl Pid1 {
         if disks.blocked_at.is_some() != was_suspended
             && let Err(error) = kernel::panic_on_hung_task(was_suspended)
         {
-            self.log_event(&Class::WARN, &format!("cannot set whether hung tasks panic: {error}"));
+            self.log_event(
+                &LogClass::WARN,
+                &format!("cannot set whether hung tasks panic: {error}"),
+            );
         }
     }
 

@@ -5,38 +5,38 @@ mod trial;
 
 use std::os::fd::OwnedFd;
 
-use kodo_api::{Defect, GroupState, NETWORK, Reason, Rollback, Slots, Trial};
-use kodo_node::fact::{Class, EventKind};
-use kodo_node::io::{Halt, Input, Request, Token};
+use kodo_api::{GroupState, ImageDefect, NETWORK, Reason, Rollback, Slots, Trial};
+use kodo_node::fact::{EventKind, LogClass};
+use kodo_node::io::{HaltAction, Input, Request, Token};
 use kodo_node::status::Status;
 use kodo_processes::Process;
 use kodo_processes::admin::{FromNode, ImageStep};
-use kodo_processes::slots::{Failed, FromSlots, State, ToSlots};
+use kodo_processes::slots::{FromSlots, RolledBackImage, State, ToSlots};
 use kodo_settings::image::Uploads;
 use kodo_sys::{AsFd, clock};
 
-use crate::pid1::storage::image::trial::{ImageJudge, Sample, Verdict};
+use crate::pid1::storage::image::trial::{HealthSample, ImageJudge, Verdict};
 use crate::pid1::{OWN_TOKEN, Pid1};
 
 /// The running image.
-pub(super) struct Image {
+pub(super) struct RunningImage {
     /// Present if this node booted from a `kodo.img`.
-    pub(super) disk: Option<Disk>,
+    pub(super) disk: Option<BootDiskState>,
     /// The image's name, if this node booted from the network.
     served: Option<String>,
     /// What the admin process was last sent.
     published: Option<Slots>,
 }
 
-impl Image {
-    pub(super) fn new(booted: Option<String>, served: Option<String>) -> Image {
-        Image { disk: booted.map(Disk::new), served, published: None }
+impl RunningImage {
+    pub(super) fn new(booted: Option<String>, served: Option<String>) -> RunningImage {
+        RunningImage { disk: booted.map(BootDiskState::new), served, published: None }
     }
 }
 
 /// The disk that this node booted from.
 #[derive(Debug)]
-pub(super) struct Disk {
+pub(super) struct BootDiskState {
     /// The name of the running image.
     image: String,
     state: State,
@@ -48,9 +48,15 @@ pub(super) struct Disk {
     pub(super) output: Vec<String>,
 }
 
-impl Disk {
-    fn new(image: String) -> Disk {
-        Disk { image, state: State::default(), judge: None, verdict: None, output: Vec::new() }
+impl BootDiskState {
+    fn new(image: String) -> BootDiskState {
+        BootDiskState {
+            image,
+            state: State::default(),
+            judge: None,
+            verdict: None,
+            output: Vec::new(),
+        }
     }
 }
 
@@ -73,11 +79,11 @@ impl Pid1 {
             Some((FromSlots::Done(token, result), _)) => self.answer_done(token, result),
             Some((FromSlots::RolledBack, _)) => {
                 let operator = heapless::String::try_from("rollback").unwrap_or_default();
-                let halt = Halt::Reboot;
+                let halt = HaltAction::Reboot;
                 self.handle_input(Input::Operator(OWN_TOKEN, Request::Halt { halt, operator }));
             }
             Some((FromSlots::Trouble(text), _)) => {
-                self.log_event(&Class::alert(EventKind::DiskError, ""), &text);
+                self.log_event(&LogClass::alert(EventKind::DiskError, ""), &text);
             }
             Some((FromSlots::Fault(cause), _)) => {
                 self.set_fault(Reason::BootDisk, "", cause.as_deref());
@@ -100,13 +106,13 @@ impl Pid1 {
         let line = match (state.trial, state.failed) {
             (Trial::Running, _) if found => {
                 disk.judge = Some(ImageJudge::new(clock::boottime() + self.plan.settled));
-                Some((Class::INFO, format!("image {image} is on trial")))
+                Some((LogClass::INFO, format!("image {image} is on trial")))
             }
             (Trial::None, _) if before.trial == Trial::Running => {
-                Some((Class::INFO, format!("image {image} is confirmed")))
+                Some((LogClass::INFO, format!("image {image} is confirmed")))
             }
             (_, Some(failed)) if found => {
-                let Failed { image, reason, .. } = failed;
+                let RolledBackImage { image, reason, .. } = failed;
                 Some((
                     Reason::Rollback.raised(),
                     format!("rolled back from image {image}: {reason}"),
@@ -134,7 +140,7 @@ impl Pid1 {
             None => (self.storage.image.served.clone()?, served),
         };
         let node = self.plan.node.clone();
-        let rollback = state.failed.map(|Failed { image, reason, output }| Rollback {
+        let rollback = state.failed.map(|RolledBackImage { image, reason, output }| Rollback {
             node,
             image,
             reason,
@@ -234,9 +240,9 @@ impl Pid1 {
         };
         let status = kodo_api::Status { image, ..status.into() };
         let started = status.groups.iter().filter(|group| group.state == GroupState::Started);
-        let sample = Sample {
-            defect: Defect::of(&status)
-                .or(self.machine.lacks_named_watchdog().then_some(Defect::NoWatchdog)),
+        let sample = HealthSample {
+            defect: ImageDefect::of(&status)
+                .or(self.machine.lacks_named_watchdog().then_some(ImageDefect::NoWatchdog)),
             started: started.map(|group| group.name.clone()).collect(),
             catching_up: loads_files || status.volumes.iter().any(|volume| volume.resync.is_some()),
             indispensable: self.node.is_indispensable(),
@@ -252,7 +258,7 @@ impl Pid1 {
             Some(Verdict::Keep) => disk.judge = None,
             Some(Verdict::RollBack(defect)) => {
                 let reason = defect.to_string();
-                let output = if matches!(defect, Defect::Failed(_)) {
+                let output = if matches!(defect, ImageDefect::Failed(_)) {
                     disk.output.join(" | ")
                 } else {
                     String::new()

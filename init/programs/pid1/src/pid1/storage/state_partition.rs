@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kodo_node::fact::{Class, EventKind};
+use kodo_node::fact::{EventKind, LogClass};
 use kodo_node::io::Input;
 use kodo_processes::Process;
 use kodo_processes::disk::{FromDisk, ToDisk};
@@ -26,7 +26,7 @@ const _: () = assert!(
 
 /// What is known of the state partition.
 #[derive(Debug, Default)]
-pub(crate) struct Partition {
+pub(crate) struct StatePartition {
     /// The cluster file does not name it, and the node is still waiting for it.
     pub(crate) optional: bool,
     /// It was found at some time since boot.
@@ -37,9 +37,9 @@ pub(crate) struct Partition {
     device: Option<String>,
 }
 
-impl Partition {
-    pub(crate) fn new(plan: &Plan) -> Partition {
-        Partition { optional: plan.state_is_optional, ..Partition::default() }
+impl StatePartition {
+    pub(crate) fn new(plan: &Plan) -> StatePartition {
+        StatePartition { optional: plan.state_is_optional, ..StatePartition::default() }
     }
 
     /// The kernel's name for it, while it is there.
@@ -85,7 +85,7 @@ impl Pid1 {
     /// Whether a stored change may still be loaded: the state partition is being read, or the
     /// search for it has not ended.
     pub(crate) fn awaits_stored_change(&self) -> bool {
-        let Partition { found, overdue, .. } = self.storage.partition;
+        let StatePartition { found, overdue, .. } = self.storage.partition;
         self.changes.cluster_file.is_reading_stored_change()
             || (self.plan.state_partition.is_some() && !found && !overdue)
     }
@@ -98,7 +98,7 @@ impl Pid1 {
         if partition.optional && !partition.found && partition.overdue {
             partition.optional = false;
             self.log_event(
-                &Class::INFO,
+                &LogClass::INFO,
                 "no state partition so far: nothing is kept through a power loss",
             );
             self.handle_input(Input::StateGone);
@@ -113,7 +113,7 @@ impl Pid1 {
             FromDisk::Found { device, slots } => {
                 let name = self.plan.state_partition.as_deref().unwrap_or_default();
                 let text = format!("state partition {name}: it is {device}");
-                self.log_event(&Class::INFO, &text);
+                self.log_event(&LogClass::INFO, &text);
                 let partition = &mut self.storage.partition;
                 partition.device = Some(device);
                 let found_before = core::mem::replace(&mut partition.found, true);
@@ -129,13 +129,13 @@ impl Pid1 {
             FromDisk::Journal => self.handle_stored_journal(kept),
             FromDisk::CleanShutdown => {
                 self.log_event(
-                    &Class::new(Level::Info, EventKind::CleanShutdown, ""),
+                    &LogClass::new(Level::Info, EventKind::CleanShutdown, ""),
                     "the last shutdown was graceful",
                 );
             }
             FromDisk::Gone => self.handle_partition_loss(),
             FromDisk::Trouble(text) => {
-                self.log_event(&Class::alert(EventKind::DiskError, ""), &text);
+                self.log_event(&LogClass::alert(EventKind::DiskError, ""), &text);
             }
         }
     }

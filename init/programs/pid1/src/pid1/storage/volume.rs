@@ -6,7 +6,7 @@ use std::os::fd::{AsFd as _, OwnedFd};
 
 use kodo_api::{ArchiveStep, VolumeAction, VolumeOrder};
 use kodo_engine::surface::PathState;
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_node::io::{Input, Token, VolumeId};
 use kodo_node::limits::VOLUMES;
 use kodo_node::status::{Name, Status};
@@ -14,7 +14,7 @@ use kodo_processes::Process;
 use kodo_processes::net::ToNet;
 use kodo_processes::svc::{JobRecord, ToSvc};
 use kodo_processes::volume::{
-    FromVolume, RelayedArchiveStep, Situation, StoreSetup, ToVolume, VolumeSetup,
+    FromVolume, RelayedArchiveStep, StoreSetup, ToVolume, VolumeGroupState, VolumeSetup,
 };
 
 use crate::pid1::Pid1;
@@ -32,7 +32,7 @@ pub(super) struct Volumes {
     /// The address through which the replication is routed, while it uses the LAN.
     detours: [Option<IpAddr>; VOLUMES],
     /// What the helper was last told about each volume's group.
-    situations: [Situation; VOLUMES],
+    situations: [VolumeGroupState; VOLUMES],
     /// The helper has its setup.
     begun: bool,
 }
@@ -93,7 +93,7 @@ impl Pid1 {
                 log_lines.push(format!("volume {name}: mirrored over {way}"));
             }
         }
-        log_lines.iter().for_each(|text| self.log_event(&Class::INFO, text));
+        log_lines.iter().for_each(|text| self.log_event(&LogClass::INFO, text));
     }
 
     /// Tells the helper what has changed about the volumes' groups. Called regularly.
@@ -108,7 +108,7 @@ impl Pid1 {
             let group = member.and_then(|member| status.groups.get(usize::from(member.group)));
             let elsewhere = group
                 .filter(|group| group.holder.as_ref().is_some_and(|holder| *holder != status.node));
-            let situation = Situation {
+            let situation = VolumeGroupState {
                 is_held: self.node.is_held(id),
                 is_elsewhere: elsewhere.is_some(),
                 is_served_elsewhere: elsewhere.is_some_and(|group| !group.runs_on.is_empty()),
@@ -141,7 +141,7 @@ impl Pid1 {
             Some(id) if self.send_to_volumes(&ToVolume::OperatorCommand(token, id, action)) => {
                 let action = format!("{action:?}").to_lowercase();
                 return self.log_event(
-                    &Class::INFO,
+                    &LogClass::INFO,
                     &format!("operator {operator}: volume {name} {action}"),
                 );
             }

@@ -4,8 +4,8 @@ use kodo_api::{Applied, Install};
 use kodo_config::ChangeSet;
 use kodo_config::files::File;
 use kodo_node::io::{Action, ServiceId};
-use kodo_processes::files::{Candidate, FromFiles, Report, ToFiles};
-use kodo_processes::svc::Readiness;
+use kodo_processes::files::{FromFiles, Report, ToFiles, TrialCandidate};
+use kodo_processes::svc::ReloadReadiness;
 
 use super::*;
 
@@ -26,7 +26,7 @@ impl Fixture {
     /// Sends a file as the admin process does.
     fn send_file(&mut self, admin: &Channel, token: u32, sealed: &[u8]) {
         let memory = memory(sealed);
-        let file = relay::ToNode::File {
+        let file = relay::FromAdmin::File {
             token: Token(token),
             operator: "ada".try_into().unwrap(),
             stage: true,
@@ -111,7 +111,7 @@ fn new_file_is_staged_then_adopted_by_all_processes_and_peers() {
 
     let mut other = Fixture::new();
     let admin = other.take_admin_channel();
-    let handed = relay::ToNode::Handed { token: Token(3), node: "node2".try_into().unwrap() };
+    let handed = relay::FromAdmin::Handed { token: Token(3), node: "node2".try_into().unwrap() };
     send(&admin, &handed, Some(kept.as_fd())).unwrap();
     other.run_until_idle();
     let _reader = run_reader(other.take_child_channel(Process::Reader));
@@ -149,7 +149,7 @@ fn change_of_only_service_files_is_activated_at_once() {
     assert_eq!(active.files["web"], 1, "not installed yet");
 
     // A service that starts now waits for its files.
-    let spawn = Action::Spawn(ServiceId(0), kodo_engine::surface::Reason::Start);
+    let spawn = Action::Spawn(ServiceId(0), kodo_engine::surface::ActionReason::Start);
     assert!(fixture.pid1.hold_for_files(Token(70), &spawn));
     // It waits for as long as they make progress. The stop of another service does not end that.
     assert!(!fixture.pid1.hold_for_files(Token(72), &Action::Kill(ServiceId(1))));
@@ -185,8 +185,11 @@ fn change_of_only_service_files_is_activated_at_once() {
     fixture.run_until_idle();
     assert!(matches!(next(&fixture.svc), Some((ToSvc::Reload(..), None))));
     for (days, reloads) in [(Some(9), true), (None, false)] {
-        send_message(&fixture.svc, &FromSvc::Reloaded(ServiceId(0), Some(Readiness::Handles)))
-            .unwrap();
+        send_message(
+            &fixture.svc,
+            &FromSvc::Reloaded(ServiceId(0), Some(ReloadReadiness::Handles)),
+        )
+        .unwrap();
         fixture.run_until_idle();
         fixture.pid1.changes.files.record_check_start(Token(71), ServiceId(0));
         if let Some(days) = days {
@@ -202,8 +205,13 @@ fn change_of_only_service_files_is_activated_at_once() {
     }
 
     // A trial gets its verdict.
-    let candidate =
-        Candidate { offer: 7, id: ServiceId(0), check: None, versions: Vec::new(), reloads: true };
+    let candidate = TrialCandidate {
+        offer: 7,
+        id: ServiceId(0),
+        check: None,
+        versions: Vec::new(),
+        reloads: true,
+    };
     fixture.pid1.try_service(kodo_processes::channel::memory::encode(&candidate).ok());
     let last = core::iter::from_fn(|| next::<ToFiles>(&files)).last().map(|(message, _)| message);
     assert_eq!(last, Some(ToFiles::Passed(7, ServiceId(0), Default::default())));
@@ -296,7 +304,7 @@ fn stored_change(number: u64, operator: &str) -> (Vec<u8>, u64) {
 }
 
 fn offer_as_peer(fixture: &mut Fixture, admin: &Channel, sealed: &[u8]) {
-    let handed = relay::ToNode::Handed { token: Token(3), node: "node2".try_into().unwrap() };
+    let handed = relay::FromAdmin::Handed { token: Token(3), node: "node2".try_into().unwrap() };
     send(admin, &handed, Some(memory(sealed).as_fd())).unwrap();
     fixture.run_until_idle();
 }

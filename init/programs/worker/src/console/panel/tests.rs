@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kodo_engine::placement::{Nodes, State};
+use kodo_engine::placement::{GroupInput, NodeStates};
 use kodo_engine::{NodeId, NodeSet};
 use kodo_node::status::{Counters, ForeignHost, MemberStatus, PathStatus};
 
@@ -39,7 +39,7 @@ fn status() -> Status {
         state: GroupState::Started,
         failures: 2,
         bar: None,
-        sees: State::default(),
+        sees: GroupInput::default(),
         once: false,
     };
     Status {
@@ -52,7 +52,7 @@ fn status() -> Status {
         view: None,
         next: Default::default(),
         maintenance: false,
-        sees: Nodes::default(),
+        sees: NodeStates::default(),
         nodes: [peer].into_iter().collect(),
         groups: [group].into_iter().collect(),
         members: [vip].into_iter().collect(),
@@ -87,7 +87,12 @@ fn without_colours(text: &str) -> String {
     plain
 }
 
-fn screen(status: &Status, machine: &Machine, recent: &[String], size: (u16, u16)) -> Vec<String> {
+fn screen(
+    status: &Status,
+    machine: &MachineSummary,
+    recent: &[String],
+    size: (u16, u16),
+) -> Vec<String> {
     let text = without_colours(&render(status, machine, &[], recent, Some(size)));
     text.split_terminator("\r\n").map(str::to_owned).collect()
 }
@@ -96,7 +101,7 @@ fn screen(status: &Status, machine: &Machine, recent: &[String], size: (u16, u16
 fn the_screen_shows_addresses_nics_peers_and_groups() {
     let port = |role: &str, link, addresses| PortState { role: role.to_owned(), link, addresses };
     let present = Link::Present { mac: "52:54:00:00:01:01".to_owned(), carrier: true };
-    let machine = Machine {
+    let machine = MachineSummary {
         faults: Vec::new(),
         image: None,
         ports: vec![
@@ -127,7 +132,10 @@ fn the_screen_shows_addresses_nics_peers_and_groups() {
 #[test]
 fn the_screen_names_the_image() {
     let image = serde_json::json!({ "name": "0123abcd", "slot": "b", "trial": "none" });
-    let machine = Machine { image: serde_json::from_value(image).unwrap(), ..Machine::default() };
+    let machine = MachineSummary {
+        image: serde_json::from_value(image).unwrap(),
+        ..MachineSummary::default()
+    };
     let release = format!("release {}  image 0123abcd  slot b", crate::RELEASE);
     assert_eq!(screen(&status(), &machine, &[], (25, 80))[1], release);
 }
@@ -136,7 +144,7 @@ fn the_screen_names_the_image() {
 fn the_surviving_node_of_a_pair_shows_degraded() {
     let mut status = status();
     status.nodes[0].role = NodeRole::Dead;
-    let lines = screen(&status, &Machine::default(), &[], (25, 200));
+    let lines = screen(&status, &MachineSummary::default(), &[], (25, 200));
     assert!(lines.iter().any(|line| line.starts_with("cluster DEGRADED")), "{lines:#?}");
     let mut concerns = kodo_api::Status::from(&status).concerns.into_iter();
     let dead = concerns.find(|why| why.starts_with("node2")).unwrap();
@@ -146,7 +154,7 @@ fn the_surviving_node_of_a_pair_shows_degraded() {
 #[test]
 fn long_lines_are_wrapped_and_the_newest_log_line_is_shown() {
     let recent: Vec<String> = (0..8).map(|n| format!("{}end{n}", "word ".repeat(30))).collect();
-    let lines = screen(&status(), &Machine::default(), &recent, (25, 80));
+    let lines = screen(&status(), &MachineSummary::default(), &recent, (25, 80));
     assert_eq!(lines.len(), 24);
     assert!(lines.iter().all(|line| line.len() < 80) && lines[23].ends_with("end7"), "{lines:#?}");
 }
@@ -181,7 +189,8 @@ fn screen_shows_maintenance_unmanaged_and_waiting_groups() {
     });
     status.groups.push(cache);
     status.members.push(MemberStatus { busy: None, group: 1, ..status.members[0].clone() });
-    let text = without_colours(&render(&status, &Machine::default(), &[], &[], Some((25, 200))));
+    let text =
+        without_colours(&render(&status, &MachineSummary::default(), &[], &[], Some((25, 200))));
     for line in [
         "maintenance: nothing is started, stopped or moved",
         "this node  standby by operator  unhealthy  acpitz has 97 C, its limit is 95 C (hot 95 C)",
@@ -197,7 +206,7 @@ fn screen_shows_maintenance_unmanaged_and_waiting_groups() {
 fn a_small_screen_shows_the_beginning() {
     let text = without_colours(&render(
         &status(),
-        &Machine::default(),
+        &MachineSummary::default(),
         &[],
         &["x".repeat(300)],
         Some((4, 20)),
@@ -209,6 +218,7 @@ fn a_small_screen_shows_the_beginning() {
 #[test]
 fn problem_that_only_the_admin_process_knows_is_shown() {
     let problems = [kodo_api::Reason::NoServer.of("shop", "shop has no server".into())];
-    let text = without_colours(&render(&status(), &Machine::default(), &problems, &[], None));
+    let text =
+        without_colours(&render(&status(), &MachineSummary::default(), &problems, &[], None));
     assert!(text.contains("DEGRADED") && text.contains("- shop has no server"), "{text}");
 }

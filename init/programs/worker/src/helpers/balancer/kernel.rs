@@ -1,6 +1,6 @@
 //! The kernel's modules and settings for balancers.
 
-use kodo_processes::sizes::Sizes;
+use kodo_processes::sizes::MachineLimits;
 use kodo_settings::balancer::{Balancer, ftp_ports, modules};
 use kodo_sys::Result;
 use kodo_sys::ipvs::BUFFER;
@@ -31,7 +31,7 @@ fn set_sysctl(name: &str, value: impl std::fmt::Display) -> Result<()> {
 /// Loads the kernel modules that these balancers need, and sets their table sizes and sysctls.
 pub(super) fn load(balancers: &[Balancer]) -> Result<()> {
     let mut index = ModuleIndex::of_this_kernel();
-    let sizes = Sizes::of_this_machine();
+    let sizes = MachineLimits::of_this_machine();
     index.set_parameters("ip_vs", format!("conn_tab_bits={}", sizes.ipvs_bits()));
     let ftp: Vec<String> = ftp_ports(balancers).iter().map(u16::to_string).collect();
     if !ftp.is_empty() {

@@ -1,5 +1,5 @@
-//! Reads the kernel's connections from `/proc`, for the [`Table`] of a restarted helper. The sync
-//! daemon would never send the idle ones again.
+//! Reads the kernel's connections from `/proc`, for the [`ConnectionTable`] of a restarted helper.
+//! The sync daemon would never send the idle ones again.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Lines};
@@ -9,7 +9,7 @@ use kodo_settings::balancer::Balancer;
 use kodo_sys::Result;
 
 use super::rules::{self, TCP, UDP};
-use super::table::{Connection, Service, TEMPLATE, Table};
+use super::table::{Connection, ConnectionTable, SharedAttributes, TEMPLATE};
 
 /// Lines for one turn of the helper. For each page of them, the kernel walks its table from the
 /// start.
@@ -25,7 +25,12 @@ impl Listing {
 
     /// Reads up to [`BATCH`] lines, and adds their connections to the table. Returns true when the
     /// listing has ended.
-    pub(super) fn advance(&mut self, now: u32, balancers: &[Balancer], table: &mut Table) -> bool {
+    pub(super) fn advance(
+        &mut self,
+        now: u32,
+        balancers: &[Balancer],
+        table: &mut ConnectionTable,
+    ) -> bool {
         let lines: Vec<_> = self.0.by_ref().take(BATCH).map_while(Result::ok).collect();
         for connection in lines.iter().filter_map(|line| parse_connection(line, balancers)) {
             table.adopt(now, &connection);
@@ -106,7 +111,11 @@ fn parse_connection(line: &str, balancers: &[Balancer]) -> Option<Connection> {
         _ => return None,
     };
     Some(Connection {
-        service: Service { address: vip.ip(), mark: balancer.mark().unwrap_or(0), protocol },
+        service: SharedAttributes {
+            address: vip.ip(),
+            mark: balancer.mark().unwrap_or(0),
+            protocol,
+        },
         client,
         port: vip.port(),
         server,

@@ -1,8 +1,9 @@
-//! The newest entries of the sync daemon, which wait here before they enter the [`Table`].
+//! The newest entries of the sync daemon, which wait here before they enter the
+//! [`ConnectionTable`].
 //!
 //! Most connections close within a second. Their entries are replaced or removed here, unparsed.
 
-use super::table::{self, FIXED, IS_IPV6, MARK, PORTS, PROTOCOL, Table};
+use super::table::{self, ConnectionTable, FIXED, IS_IPV6, MARK, PORTS, PROTOCOL};
 
 /// More than a second's open connections at a rate at which the table's cost matters little.
 const SLOTS: usize = 2048;
@@ -39,9 +40,10 @@ impl RecentEntries {
         }
     }
 
-    /// Buffers an entry of a sync message, instead of passing it to [`Table::enter`] at once. The
-    /// entry of a closed connection goes straight to the table, and cancels its buffered entry.
-    pub(super) fn enter(&mut self, now: u32, entry: &[u8], table: &mut Table) {
+    /// Buffers an entry of a sync message, instead of passing it to [`ConnectionTable::enter`] at
+    /// once. The entry of a closed connection goes straight to the table, and cancels its buffered
+    /// entry.
+    pub(super) fn enter(&mut self, now: u32, entry: &[u8], table: &mut ConnectionTable) {
         let length = FIXED + if entry[IS_IPV6] == 0 { 12 } else { 48 };
         let Some(entry) = entry.get(..length) else { return };
         // A hash of the client's port and of the last byte of an IPv4 client's address.
@@ -65,7 +67,7 @@ impl RecentEntries {
     }
 
     /// Moves all entries into the table.
-    pub(super) fn flush(&mut self, table: &mut Table) {
+    pub(super) fn flush(&mut self, table: &mut ConnectionTable) {
         if std::mem::replace(&mut self.is_empty, true) {
             return;
         }
@@ -83,8 +85,8 @@ mod tests {
 
     #[test]
     fn buffering_gives_the_same_table_as_direct_entry() {
-        let mut direct = Table::new(1, 1 << 20);
-        let mut delayed = Table::new(1, 1 << 20);
+        let mut direct = ConnectionTable::new(1, 1 << 20);
+        let mut delayed = ConnectionTable::new(1, 1 << 20);
         let mut recent = RecentEntries::new();
         for step in 0..50_000_u32 {
             // Few enough connections to meet again, and more than there are slots.
@@ -105,7 +107,7 @@ mod tests {
             }
         }
         recent.flush(&mut delayed);
-        let all = |table: &Table| {
+        let all = |table: &ConnectionTable| {
             let mut cursor = table::Key::default();
             std::iter::from_fn(|| table.next_message(50, &mut cursor, |_| true, 0))
                 .collect::<Vec<_>>()

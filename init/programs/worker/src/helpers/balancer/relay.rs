@@ -1,18 +1,18 @@
 //! Copies connections between the nodes: the sockets, and what passes through them.
 //!
-//! The kernel's sending daemon talks to this process over loopback, so that the [`Table`] also gets
-//! the connections that begin while the crossover has no carrier. Its receiving daemon reads the
-//! crossover itself, beside this process.
+//! The kernel's sending daemon talks to this process over loopback, so that the [`ConnectionTable`]
+//! also gets the connections that begin while the crossover has no carrier. Its receiving daemon
+//! reads the crossover itself, beside this process.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use kodo_processes::sizes::Sizes;
+use kodo_processes::sizes::MachineLimits;
 use kodo_sys::ipvs::{
-    self, Daemon, Destination, GROUP, Ipvs, Method, SYNC_PORT, ServiceMatch, multicast,
+    self, Destination, GROUP, Ipvs, Method, SYNC_PORT, ServiceMatch, SyncDaemon, multicast,
 };
-use kodo_sys::netlink::Route;
+use kodo_sys::netlink::RouteSocket;
 use kodo_sys::poll::{Interest, Poller};
 use kodo_sys::{Result, inventory};
 use serde::Serialize;
@@ -22,11 +22,11 @@ use super::listing::Listing;
 use super::peers::Report;
 use super::recent::RecentEntries;
 use super::rules::UDP;
-use super::table::{self, Service, Table};
-use super::transfer::{Control, Transfer};
+use super::table::{self, ConnectionTable, SharedAttributes};
+use super::transfer::{ControlMessage, TableTransfer};
 use super::{KEY_PEERS, TIMEOUT, seconds};
 
-/// The UDP ports of the nodes' reports, of [`Control`], and of the sending daemon.
+/// The UDP ports of the nodes' reports, of [`ControlMessage`], and of the sending daemon.
 const REPORT_PORT: u16 = SYNC_PORT + 1;
 const CONTROL_PORT: u16 = SYNC_PORT + 2;
 const OWN_PORT: u16 = SYNC_PORT + 3;
@@ -57,16 +57,16 @@ pub(super) struct Relay {
     id: u8,
     own: UdpSocket,
     crossover: Option<CrossoverSockets>,
-    table: Table,
+    table: ConnectionTable,
     recent: RecentEntries,
     /// The kernel's connections, while the table still lacks those from before this helper.
     pub(super) listing: Option<Listing>,
     /// The transfer to another node.
-    pub(super) transfer: Option<Transfer>,
+    pub(super) transfer: Option<TableTransfer>,
     /// The datagrams of parts that have arrived, by their tags.
     arrived: BTreeMap<u16, usize>,
     /// An answer that waits until the kernel has worked off what has arrived.
-    answer: Option<Control>,
+    answer: Option<ControlMessage>,
     /// The number of this node's newest flush. The first is random.
     own_flush: u64,
     /// Another node's flush, which is confirmed when the kernel has read all that has arrived.
@@ -125,19 +125,19 @@ impl Relay {
     pub(super) fn start(ipvs: &mut Ipvs, poller: &Poller, id: u8) -> Result<Relay> {
         let own = multicast(LOOPBACK, OWN_PORT)?;
         poller.add(&own, KEY_PEERS, Interest::Read)?;
-        ipvs.start_daemon(Daemon::Sender, "lo", OWN_PORT, id)?;
+        ipvs.start_daemon(SyncDaemon::Sender, "lo", OWN_PORT, id)?;
         let filler = FILLER_SERVICE;
         let scheduler = "rr".to_owned();
         ipvs.set_service(filler, Some(&ipvs::Service { scheduler, persistence: 0 }))?;
         let itself = Destination { method: Method::Route, weight: 1, limit: 0 };
         ipvs.set_server(filler, (FILLER, OWN_PORT).into(), Some(itself))?;
         // The kernel's limit is checked only once a second.
-        let limit = Sizes::of_this_machine().ipvs_entries() * 5 / 4;
+        let limit = MachineLimits::of_this_machine().ipvs_entries() * 5 / 4;
         Ok(Relay {
             id,
             own,
             crossover: None,
-            table: Table::new(id, limit.try_into().unwrap_or(usize::MAX)),
+            table: ConnectionTable::new(id, limit.try_into().unwrap_or(usize::MAX)),
             recent: RecentEntries::new(),
             listing: Some(Listing::open()?),
             transfer: None,
@@ -153,10 +153,10 @@ impl Relay {
     /// and opens this process's sockets there.
     pub(super) fn connect(&mut self, ipvs: &mut Ipvs, poller: &Poller, link: u32) -> Result<()> {
         self.crossover = None;
-        let links = inventory::links(&mut Route::open(TIMEOUT)?)?;
+        let links = inventory::links(&mut RouteSocket::open(TIMEOUT)?)?;
         let found = links.iter().find(|known| known.state.index == link);
         let name = &found.ok_or(std::io::ErrorKind::NotFound)?.name;
-        ipvs.start_daemon(Daemon::Receiver, name, SYNC_PORT, self.id)?;
+        ipvs.start_daemon(SyncDaemon::Receiver, name, SYNC_PORT, self.id)?;
         let open = |port| {
             let socket = multicast(link, port)?;
             poller.add(&socket, KEY_PEERS, Interest::Read).map(|()| socket)
@@ -169,7 +169,7 @@ impl Relay {
     }
 
     /// Moves the buffered recent entries into the table, and returns the table.
-    pub(super) fn table(&mut self) -> &mut Table {
+    pub(super) fn table(&mut self) -> &mut ConnectionTable {
         self.recent.flush(&mut self.table);
         &mut self.table
     }
@@ -193,7 +193,11 @@ impl Relay {
         if let Some(crossover) = &self.crossover {
             // A kernel that has taken this from its socket has entered all messages before it.
             let _ = crossover.sync.send_to(&table::empty_message(self.id), (GROUP, SYNC_PORT));
-            send(&crossover.control, CONTROL_PORT, &Control::Flushed { number: self.own_flush });
+            send(
+                &crossover.control,
+                CONTROL_PORT,
+                &ControlMessage::Flushed { number: self.own_flush },
+            );
         }
     }
 
@@ -246,21 +250,21 @@ impl Relay {
         }
         for control in controls {
             match (control, &mut self.transfer) {
-                (Control::Sent { request: theirs, tag, datagrams }, _) => {
+                (ControlMessage::Sent { request: theirs, tag, datagrams }, _) => {
                     let whole = self.arrived.remove(&tag) >= Some(datagrams);
                     if theirs == request {
-                        self.answer = Some(Control::Got { request, tag, whole });
+                        self.answer = Some(ControlMessage::Got { request, tag, whole });
                         events.loading |= whole;
                     }
                 }
-                (Control::Got { request, tag, whole }, Some(transfer))
+                (ControlMessage::Got { request, tag, whole }, Some(transfer))
                     if transfer.request == request =>
                 {
                     transfer.handle_ack(tag, whole);
                 }
-                (Control::Got { .. }, _) => {}
-                (Control::Flushed { number }, _) => self.other_flush = Some(number),
-                (Control::Confirmed { number }, _) => {
+                (ControlMessage::Got { .. }, _) => {}
+                (ControlMessage::Flushed { number }, _) => self.other_flush = Some(number),
+                (ControlMessage::Confirmed { number }, _) => {
                     events.confirmations += usize::from(number == self.own_flush);
                 }
             }
@@ -270,7 +274,7 @@ impl Relay {
             send(&crossover.control, CONTROL_PORT, &answer);
         }
         if let Some(number) = self.other_flush.take_if(|_| backlog() == 0) {
-            send(&crossover.control, CONTROL_PORT, &Control::Confirmed { number });
+            send(&crossover.control, CONTROL_PORT, &ControlMessage::Confirmed { number });
         }
         events.reports = receive_messages(&crossover.reports);
         events
@@ -282,7 +286,7 @@ impl Relay {
     pub(super) fn send_part(
         &mut self,
         now: Duration,
-        selected: impl Fn(Service) -> bool,
+        selected: impl Fn(SharedAttributes) -> bool,
     ) -> Option<u64> {
         let transfer = self.transfer.as_mut().filter(|transfer| now >= transfer.due)?;
         self.recent.flush(&mut self.table);

@@ -5,16 +5,16 @@ use std::os::fd::AsFd as _;
 use std::time::Duration;
 
 use kodo_api::{Limit, LimitKind};
-use kodo_node::fact::{Class, EventKind};
-use kodo_node::io::Unserved;
+use kodo_node::fact::{EventKind, LogClass};
+use kodo_node::io::UnservedCounts;
 use kodo_node::status::{Name, name};
-use kodo_processes::admin::{Balancing, FromNode};
+use kodo_processes::admin::{BalancerStates, FromNode};
 use kodo_processes::balancer::FromBalancer;
 use kodo_processes::checker::target;
-use kodo_processes::sizes::Sizes;
+use kodo_processes::sizes::MachineLimits;
 use kodo_settings::balancer::Protocol;
 use kodo_settings::network::Mac;
-use kodo_sys::netlink::Route;
+use kodo_sys::netlink::RouteSocket;
 use kodo_sys::{Result, inventory};
 
 use super::{Helper, TIMEOUT, rules};
@@ -56,14 +56,14 @@ impl Helper {
             .map(|server| server.connections)
             .sum();
         self.peers.compare(now, (&self.setup.node, self.connections), &self.situation.active);
-        let most = Sizes::of_this_machine().ipvs_entries();
+        let most = MachineLimits::of_this_machine().ipvs_entries();
         // A full table counts as full until it has shrunk to 98%.
         let is_full = entries >= if self.is_full { most / 100 * 98 } else { most };
         if std::mem::replace(&mut self.is_full, is_full) != is_full {
             self.update_rules()?;
         }
         self.log_outages(&balancers)?;
-        let report = Balancing {
+        let report = BalancerStates {
             entries: Some(Limit::new(LimitKind::IpvsTable, "", entries, most)),
             balancers,
             tables: self.peers.tables(now, &self.setup, self.connections),
@@ -85,10 +85,10 @@ impl Helper {
     /// Reports to PID 1 how many balancers of each group have no regular server that this node
     /// reaches, if that has changed.
     pub(super) fn report_servers(&mut self) -> Result<()> {
-        let mut groups = BTreeMap::<Name, Unserved>::new();
+        let mut groups = BTreeMap::<Name, UnservedCounts>::new();
         for balancer in &self.setup.balancers {
             // Each count stays 1 only if its condition holds for every server.
-            let mut own = Unserved { certainly: 1, possibly: 1, ..Unserved::default() };
+            let mut own = UnservedCounts { certainly: 1, possibly: 1, ..UnservedCounts::default() };
             for server in balancer.servers.iter().filter(|server| {
                 server.weight > 0 && !server.endpoint.is_drained(&self.situation.marks)
             }) {
@@ -99,7 +99,7 @@ impl Helper {
                     .get(&checked)
                     .filter(|_| !self.contradicted.contains(&checked))
                     .map(std::result::Result::is_ok);
-                own = Unserved {
+                own = UnservedCounts {
                     certainly: own.certainly & u16::from(is_up == Some(false)),
                     possibly: own.possibly & u16::from(is_up != Some(true)),
                     ..own.and(unknown_servers(check))
@@ -124,7 +124,7 @@ impl Helper {
         {
             self.unserved.insert(name.clone());
             if !before.contains(name) {
-                self.log(Class::alert(EventKind::NoServer, name), format!("balancer {text}"))?;
+                self.log(LogClass::alert(EventKind::NoServer, name), format!("balancer {text}"))?;
             }
         }
         Ok(())
@@ -137,7 +137,7 @@ impl Helper {
             return Ok(Vec::new());
         }
         let neighbours =
-            Route::open(TIMEOUT).and_then(|mut route| inventory::neighbours(&mut route));
+            RouteSocket::open(TIMEOUT).and_then(|mut route| inventory::neighbours(&mut route));
         let mut found = Vec::new();
         for neighbour in neighbours.unwrap_or_default() {
             let server = neighbour.address;
@@ -153,7 +153,7 @@ impl Helper {
                 let text = format!(
                     "the real server {server} answers ARP for {vip}: set arp_ignore=1 and arp_announce=2 there"
                 );
-                self.log(Class::alert(EventKind::AddressConflict, ""), text)?;
+                self.log(LogClass::alert(EventKind::AddressConflict, ""), text)?;
             }
             found.push((mac, server.to_string()));
         }

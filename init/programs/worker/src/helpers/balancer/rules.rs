@@ -78,7 +78,7 @@ pub(super) fn servers(
 
 /// How an update changed the servers.
 #[derive(Debug, Default)]
-pub(super) struct Changes {
+pub(super) struct ServerChanges {
     pub(super) added: bool,
     /// Each with its balancer's position.
     pub(super) removed: Vec<(usize, SocketAddr)>,
@@ -86,16 +86,16 @@ pub(super) struct Changes {
 
 /// The rules in the kernel.
 #[derive(Debug, Default)]
-pub(super) struct Rules {
+pub(super) struct IpvsRules {
     services: BTreeMap<ServiceMatch, (Service, Servers)>,
     marks: Vec<nftables::Rule>,
 }
 
-impl Rules {
+impl IpvsRules {
     /// Reads the rules that an earlier helper has left in the kernel. Also returns the initial
     /// health, in which the servers found there count as healthy until they are checked.
-    pub(super) fn adopt(ipvs: &mut Ipvs, balancers: &[Balancer]) -> Result<(Rules, Health)> {
-        let mut rules = Rules::default();
+    pub(super) fn adopt(ipvs: &mut Ipvs, balancers: &[Balancer]) -> Result<(IpvsRules, Health)> {
+        let mut rules = IpvsRules::default();
         let mut health = Health::new();
         // These differ from all real settings, so the next update sets or removes each.
         let unknown = Service { scheduler: String::new(), persistence: 0 };
@@ -126,8 +126,8 @@ impl Rules {
         health: &Health,
         drained: &[u32],
         is_full: bool,
-    ) -> Result<Changes> {
-        let mut changes = Changes::default();
+    ) -> Result<ServerChanges> {
+        let mut changes = ServerChanges::default();
         for (position, balancer) in balancers.iter().enumerate() {
             let persistence =
                 balancer.sticky.map_or(0, |time| time.as_secs().try_into().unwrap_or(u32::MAX));

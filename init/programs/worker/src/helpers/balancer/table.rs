@@ -45,12 +45,12 @@ const SWEEPS: usize = 60;
 /// An IPv4 address is mapped.
 type Address = [u8; 16];
 
-/// The result of [`Table::page`]. The last one has no cursor.
+/// The result of [`ConnectionTable::page`]. The last one has no cursor.
 pub(crate) type Page = (Vec<ListedConnection>, Option<Key>);
 
 /// What many entries have in common.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Service {
+pub(super) struct SharedAttributes {
     /// The VIP. A sticky client of a balancer with several ports has the mark here too.
     pub(super) address: IpAddr,
     pub(super) mark: u32,
@@ -60,7 +60,7 @@ pub(super) struct Service {
 /// A connection, or a sticky client.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Connection {
-    pub(super) service: Service,
+    pub(super) service: SharedAttributes,
     pub(super) client: SocketAddr,
     /// The port at the VIP.
     pub(super) port: u16,
@@ -71,7 +71,8 @@ pub(super) struct Connection {
     pub(super) timeout: u32,
 }
 
-/// Identifies a connection, or a sticky client. `service` is a number of [`Table::services`].
+/// Identifies a connection, or a sticky client. `service` is a number of
+/// [`ConnectionTable::services`].
 #[derive(
     Clone,
     Copy,
@@ -96,7 +97,7 @@ struct Entry {
     /// In seconds since the boot.
     expires: u32,
     timeout: u32,
-    /// A number of [`Table::servers`], and the port.
+    /// A number of [`ConnectionTable::servers`], and the port.
     server: [u16; 2],
     flags: u16,
     state: u8,
@@ -128,9 +129,9 @@ impl<T: Copy + Ord> Interner<T> {
 }
 
 #[derive(Debug)]
-pub(super) struct Table {
+pub(super) struct ConnectionTable {
     entries: BTreeMap<Key, Entry>,
-    services: Interner<Service>,
+    services: Interner<SharedAttributes>,
     servers: Interner<IpAddr>,
     /// The most entries.
     limit: usize,
@@ -212,17 +213,24 @@ pub(super) fn empty_message(id: u8) -> [u8; HEADER] {
     header(id, HEADER.try_into().unwrap_or_default(), 0)
 }
 
-/// Reads the tag that [`Table::next_message`] has put into a message. In the kernel's own messages,
-/// the value is below [`FIRST_TAG`].
+/// Reads the tag that [`ConnectionTable::next_message`] has put into a message. In the kernel's own
+/// messages, the value is below [`FIRST_TAG`].
 pub(super) fn tag(message: &[u8]) -> u16 {
     message.get(TAG..).and_then(<[u8]>::first_chunk).map_or(0, |bytes| u16::from_be_bytes(*bytes))
 }
 
-impl Table {
-    pub(super) fn new(id: u8, limit: usize) -> Table {
+impl ConnectionTable {
+    pub(super) fn new(id: u8, limit: usize) -> ConnectionTable {
         let services = Interner::new();
         let servers = Interner::new();
-        Table { entries: BTreeMap::new(), services, servers, limit, id, swept: Key::default() }
+        ConnectionTable {
+            entries: BTreeMap::new(),
+            services,
+            servers,
+            limit,
+            id,
+            swept: Key::default(),
+        }
     }
 
     /// Applies one entry of a sync message: adds or updates its connection, or removes it if it is
@@ -235,7 +243,8 @@ impl Table {
         let flags = u16_at(LOW_FLAGS) & FLAGS;
         let state = bytes[STATE];
         let timeout = u32_at(TIMEOUT);
-        let service = Service { address: address(bytes, 1)?, mark: u32_at(MARK), protocol };
+        let service =
+            SharedAttributes { address: address(bytes, 1)?, mark: u32_at(MARK), protocol };
         let client = mapped(address(bytes, 0)?);
         let service = self.services.intern(service)?;
         let key = Key { ports: u32_at(PORTS), service, client };
@@ -283,7 +292,7 @@ impl Table {
     /// 0 matches every port.
     pub(super) fn remove_server(
         &mut self,
-        selected: impl Fn(Service) -> bool,
+        selected: impl Fn(SharedAttributes) -> bool,
         server: IpAddr,
         port: u16,
     ) {
@@ -302,7 +311,8 @@ impl Table {
         const ENTRIES: usize = 500;
         let part = self.entries.range((Excluded(cursor), Unbounded)).take(ENTRIES);
         let listed = part.clone().filter(|(_, entry)| entry.expires > now).map(|(key, entry)| {
-            let Service { address, protocol, .. } = self.services.values[usize::from(key.service)];
+            let SharedAttributes { address, protocol, .. } =
+                self.services.values[usize::from(key.service)];
             let [client_port, port] =
                 [key.ports >> 16, key.ports & 0xffff].map(|port| port.try_into().unwrap_or(0));
             let state = match (protocol, entry.state) {
@@ -329,7 +339,7 @@ impl Table {
         &self,
         now: u32,
         cursor: &mut Key,
-        selected: impl Fn(Service) -> bool,
+        selected: impl Fn(SharedAttributes) -> bool,
         tag: u16,
     ) -> Option<Vec<u8>> {
         let mut message = vec![0; HEADER];
@@ -352,7 +362,14 @@ impl Table {
     }
 
     /// Appends an entry to a sync message, as `struct ip_vs_sync_v4` or `ip_vs_sync_v6`.
-    fn encode(&self, out: &mut Vec<u8>, now: u32, service: Service, key: &Key, entry: &Entry) {
+    fn encode(
+        &self,
+        out: &mut Vec<u8>,
+        now: u32,
+        service: SharedAttributes,
+        key: &Key,
+        entry: &Entry,
+    ) {
         let ipv6 = service.address.is_ipv6();
         let [server_number, server_port] = entry.server;
         // For IPv4, the first 12 bytes of each mapped address are left out.
@@ -379,7 +396,7 @@ mod tests {
     const ID: u8 = 7;
     const SERVER: [u8; 4] = [10, 1, 0, 21];
 
-    impl Table {
+    impl ConnectionTable {
         pub(crate) fn read(&mut self, now: u32, message: &[u8]) {
             entries(message, self.id).for_each(|entry| _ = self.enter(now, entry));
         }
@@ -393,14 +410,14 @@ mod tests {
         [&head[..], &flags.to_be_bytes(), &rest, &addresses].concat()
     }
 
-    fn all(table: &Table, now: u32) -> Vec<Vec<u8>> {
+    fn all(table: &ConnectionTable, now: u32) -> Vec<Vec<u8>> {
         let mut cursor = Key::default();
         std::iter::from_fn(|| table.next_message(now, &mut cursor, |_| true, 0)).collect()
     }
 
     #[test]
     fn connection_is_sent_with_its_remaining_time_until_it_closes_or_expires() {
-        let mut table = Table::new(ID, 10);
+        let mut table = ConnectionTable::new(ID, 10);
         table.read(100, &message(1, 0, 1));
         assert_eq!(all(&table, 100), [message(1, 0, 1)]);
         assert_eq!(all(&table, 990)[0][28..32], [0, 0, 0, 10]);
@@ -421,16 +438,18 @@ mod tests {
     }
 
     #[test]
-    fn sticky_client_is_sent_with_its_whole_time() {
-        let mut table = Table::new(ID, 10);
-        table.read(100, &message(1, TEMPLATE, 0));
-        assert_eq!(all(&table, 990), [message(1, TEMPLATE, 0)]);
+    fn persistence_template_is_sent_with_its_full_timeout() {
+        let received_at = 100;
+        let sent_at = 990;
+        let mut table = ConnectionTable::new(ID, 10);
+        table.read(received_at, &message(1, TEMPLATE, 0));
+        assert_eq!(all(&table, sent_at), [message(1, TEMPLATE, 0)]);
     }
 
     #[test]
     fn large_table_is_copied_whole_and_keeps_its_limit() {
-        let mut table = Table::new(ID, 50_000);
-        let mut copy = Table::new(ID, 60_000);
+        let mut table = ConnectionTable::new(ID, 50_000);
+        let mut copy = ConnectionTable::new(ID, 60_000);
         (0..60_000).for_each(|client| table.read(0, &message(client, 0, 1)));
         all(&table, 0).iter().for_each(|message| copy.read(0, message));
         assert_eq!(copy.entries.len(), 50_000);
@@ -442,7 +461,7 @@ mod tests {
 
     #[test]
     fn pages_have_each_connection_once() {
-        let mut table = Table::new(ID, 2000);
+        let mut table = ConnectionTable::new(ID, 2000);
         (0..1200).for_each(|client| table.read(0, &message(client, 0, 1)));
         let mut all = Vec::new();
         let mut cursor = Some(Key::default());
@@ -460,7 +479,7 @@ mod tests {
 
     #[test]
     fn cut_and_foreign_messages_are_ignored() {
-        let mut table = Table::new(ID, 10);
+        let mut table = ConnectionTable::new(ID, 10);
         let whole = message(1, 0, 1);
         (0..whole.len()).for_each(|length| table.read(0, &whole[..length]));
         table.read(0, &[&[0, ID + 1], &whole[2..]].concat());

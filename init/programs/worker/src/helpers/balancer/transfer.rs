@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::table::{FIRST_TAG, Key, Service, Table};
+use super::table::{ConnectionTable, FIRST_TAG, Key, SharedAttributes};
 
 /// Datagrams in one part. They fit into a NIC's ring, and into a socket's default buffer.
 const PART_DATAGRAMS: usize = 64;
@@ -18,7 +18,7 @@ const PACE: Duration = Duration::from_millis(50);
 
 /// A message about the part with a tag, or about a flush. A release ignores those that it lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Control {
+pub(super) enum ControlMessage {
     /// Follows its datagrams.
     Sent { request: u64, tag: u16, datagrams: usize },
     /// The answer: whether they all arrived.
@@ -30,7 +30,7 @@ pub(super) enum Control {
 }
 
 #[derive(Debug)]
-pub(super) struct Transfer {
+pub(super) struct TableTransfer {
     pub(super) request: u64,
     /// Where the present part begins and ends.
     begin: Key,
@@ -42,12 +42,12 @@ pub(super) struct Transfer {
     pub(super) due: Duration,
 }
 
-impl Transfer {
-    pub(super) fn new(request: u64) -> Transfer {
+impl TableTransfer {
+    pub(super) fn new(request: u64) -> TableTransfer {
         let [low, high, ..] = request.to_le_bytes();
         let begin = Key::default();
         let tag = u16::from_le_bytes([low, high]);
-        Transfer { request, begin, end: begin, tag, unanswered: Some(0), due: Duration::ZERO }
+        TableTransfer { request, begin, end: begin, tag, unanswered: Some(0), due: Duration::ZERO }
     }
 
     /// Returns the datagrams of the part to send now, and the `Sent` message that follows them. A
@@ -56,9 +56,9 @@ impl Transfer {
     pub(super) fn next_part(
         &mut self,
         now: Duration,
-        table: &Table,
-        selected: impl Fn(Service) -> bool,
-    ) -> Option<(Vec<Vec<u8>>, Control)> {
+        table: &ConnectionTable,
+        selected: impl Fn(SharedAttributes) -> bool,
+    ) -> Option<(Vec<Vec<u8>>, ControlMessage)> {
         let never_answers = self.unanswered == Some(TRIES);
         if never_answers {
             self.begin = self.end;
@@ -69,7 +69,8 @@ impl Transfer {
         self.due = now + if never_answers { PACE } else { RESEND_TIMEOUT };
         let write = || table.next_message(super::seconds(now), &mut self.end, &selected, self.tag);
         let part: Vec<Vec<u8>> = std::iter::from_fn(write).take(PART_DATAGRAMS).collect();
-        let sent = Control::Sent { request: self.request, tag: self.tag, datagrams: part.len() };
+        let sent =
+            ControlMessage::Sent { request: self.request, tag: self.tag, datagrams: part.len() };
         (!part.is_empty()).then_some((part, sent))
     }
 
@@ -94,13 +95,13 @@ mod tests {
     /// Transfers a table while every `lost`-th datagram is lost. Returns the number of distinct
     /// datagrams that arrive, and the time taken.
     fn simulate_transfer(acknowledges: bool, lost: usize) -> (usize, Duration) {
-        let mut table = Table::new(1, usize::MAX);
+        let mut table = ConnectionTable::new(1, usize::MAX);
         for client in 0..32_000_u32 {
             // The header of a sync message, and the beginning of its one UDP entry.
             let head = [0, 1, 0, 44, 1, 1, 0, 0, 0, 17, 0, 36];
             table.read(0, &[&head[..], &[1; 20], &client.to_be_bytes(), &[2; 8]].concat());
         }
-        let mut transfer = Transfer::new(9);
+        let mut transfer = TableTransfer::new(9);
         let mut now = Duration::ZERO;
         let mut arrived = std::collections::BTreeSet::new();
         let mut count = 0;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use kodo_processes::spawn::{filter, give, privileged};
 use kodo_settings::image::BIRD_FILTER;
-use kodo_sys::confine::{Confinement, Files, Identity};
+use kodo_sys::confine::{Confinement, FileScope, Identity};
 use kodo_sys::process::{Child, Spawn};
 use kodo_sys::root::{ChildRoot, Root};
 use kodo_sys::{Result, clock};
@@ -73,7 +73,7 @@ fn spawn() -> Result<Child> {
         low_ports: true,
         network_admin: false,
         foreign_files: false,
-        reach: Files::All,
+        reach: FileScope::All,
         network: true,
         files: 256,
         processes: Some(8),

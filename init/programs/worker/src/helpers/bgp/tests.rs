@@ -5,7 +5,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
 use kodo_generators::bird::configuration;
-use kodo_node::trial::Evidence;
+use kodo_node::trial::TrialEvidence;
 use kodo_settings::bgp::{Announcement, Community, Peer, Session};
 
 use super::*;
@@ -91,8 +91,10 @@ fn bird_as_the_router_gets_the_chosen_routes_with_each_kind_of_session() {
             vec![INTERNAL.into()],
             Announcement { peers: vec![[10, 9, 9, 9].into()], ..Announcement::default() },
         ));
-        let routes =
-            [(INTERNAL.into(), Preference::Tenure(1)), (PUBLIC.into(), Preference::Leaving)];
+        let routes = [
+            (INTERNAL.into(), RoutePreference::Tenure(1)),
+            (PUBLIC.into(), RoutePreference::Leaving),
+        ];
         let own = TestBird::start(&node, &configuration(&speaker, &routes));
         let began = Instant::now();
         let table = loop {
@@ -129,11 +131,11 @@ fn peers_on_trial_are_worse_only_if_something_that_worked_fails() {
     // The staged peers, the sessions before and during the trial, and the result. The active peers
     // are 2 and 3.
     for (staged, before, during, state) in [
-        (&[9][..], &[2, 3][..], &[2, 3][..], Evidence::Worse),
-        (&[2, 3], &[2, 3], &[3], Evidence::Worse),
-        (&[2, 3, 9], &[2, 3], &[2, 3], Evidence::Tolerable),
-        (&[9], &[2], &[2, 9], Evidence::Good),
-        (&[9], &[], &[], Evidence::Tolerable),
+        (&[9][..], &[2, 3][..], &[2, 3][..], TrialEvidence::Worse),
+        (&[2, 3], &[2, 3], &[3], TrialEvidence::Worse),
+        (&[2, 3, 9], &[2, 3], &[2, 3], TrialEvidence::Tolerable),
+        (&[9], &[2], &[2, 9], TrialEvidence::Good),
+        (&[9], &[], &[], TrialEvidence::Tolerable),
     ] {
         let active = of(&[2, 3]);
         let trial = Trial { staged: of(staged), had_session: before.iter().map(address).collect() };

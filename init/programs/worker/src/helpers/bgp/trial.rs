@@ -5,7 +5,7 @@
 use std::net::IpAddr;
 
 use kodo_api::Peering;
-use kodo_node::trial::Evidence;
+use kodo_node::trial::TrialEvidence;
 use kodo_settings::bgp::Speaker;
 
 pub(super) struct Trial {
@@ -33,7 +33,7 @@ impl Trial {
         &self,
         active: &Speaker,
         peerings: &[Peering],
-    ) -> (Evidence, Vec<Peering>) {
+    ) -> (TrialEvidence, Vec<Peering>) {
         let staged = peerings
             .iter()
             .filter(|peering| self.staged.peers.iter().any(|peer| peer.address == peering.peer));
@@ -42,9 +42,9 @@ impl Trial {
             || (active.is_fully_announced_to(&self.had_session)
                 && !self.staged.is_fully_announced_to(&super::established_peers(&up)));
         let evidence = match (is_worse, down.is_empty()) {
-            (true, _) => Evidence::Worse,
-            (false, true) => Evidence::Good,
-            (false, false) => Evidence::Tolerable,
+            (true, _) => TrialEvidence::Worse,
+            (false, true) => TrialEvidence::Good,
+            (false, false) => TrialEvidence::Tolerable,
         };
         (evidence, down)
     }

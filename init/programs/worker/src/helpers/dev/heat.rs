@@ -35,22 +35,22 @@ const DISKS: [&str; 2] = ["nvme", "drivetemp"];
 
 /// A limit: its name in the kernel, the resulting health, and the distance at which it takes
 /// effect.
-struct Limit {
+struct TemperatureLimit {
     name: &'static str,
     health: Health,
     margin: i32,
 }
 
 /// Limits of hwmon sensors, by the ends of their files' names.
-const SENSOR_LIMITS: [Limit; 2] = [
-    Limit { name: "crit", health: Health::Red, margin: MARGIN },
-    Limit { name: "max", health: Health::Yellow, margin: 0 },
+const SENSOR_LIMITS: [TemperatureLimit; 2] = [
+    TemperatureLimit { name: "crit", health: Health::Red, margin: MARGIN },
+    TemperatureLimit { name: "max", health: Health::Yellow, margin: 0 },
 ];
 /// Limits of thermal zones, by the types of their trip points. Active ones only start a fan.
-const ZONE_LIMITS: [Limit; 3] = [
-    Limit { name: "critical", health: Health::Red, margin: MARGIN },
-    Limit { name: "hot", health: Health::Red, margin: 0 },
-    Limit { name: "passive", health: Health::Yellow, margin: 0 },
+const ZONE_LIMITS: [TemperatureLimit; 3] = [
+    TemperatureLimit { name: "critical", health: Health::Red, margin: MARGIN },
+    TemperatureLimit { name: "hot", health: Health::Red, margin: 0 },
+    TemperatureLimit { name: "passive", health: Health::Yellow, margin: 0 },
 ];
 
 pub(super) fn check() -> Option<Finding> {
@@ -108,12 +108,12 @@ fn zone_finding(directory: &Path) -> Option<Finding> {
 fn compare_with_limits<'a>(
     name: &str,
     reading: i32,
-    limits: impl Iterator<Item = (&'a Limit, i32)>,
+    limits: impl Iterator<Item = (&'a TemperatureLimit, i32)>,
 ) -> Option<Finding> {
     let reached = limits.filter(|(limit, at)| {
         READINGS.contains(&reading) && LIMITS.contains(at) && reading >= at - limit.margin
     });
-    let (Limit { name: kind, health, margin }, at) =
+    let (TemperatureLimit { name: kind, health, margin }, at) =
         reached.max_by_key(|(limit, _)| limit.health)?;
     let [reading, limit, at] = [reading, at - margin, at].map(|temperature| temperature / 1000);
     let why = format!("{name} has {reading} C, its limit is {limit} C ({kind} {at} C)");

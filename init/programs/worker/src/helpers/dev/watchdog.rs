@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use kodo_processes::Process;
 use kodo_processes::dev::{FoundWatchdog, FromDev};
-use kodo_processes::spawn::{self, Place};
+use kodo_processes::spawn::{self, SpawnContext};
 use kodo_sys::watchdog::Watchdog;
 use kodo_sys::{AsFd as _, Result, clock, seqpacket};
 
@@ -164,7 +164,7 @@ fn start_feeder(watchdog: Watchdog) -> Result<OwnedFd> {
     spawn::start(
         Process::Feeder,
         &theirs,
-        Place { device: Some(device.as_fd()), ..Place::default() },
+        SpawnContext { device: Some(device.as_fd()), ..SpawnContext::default() },
     )?;
     Ok(ours.into())
 }

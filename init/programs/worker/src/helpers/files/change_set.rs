@@ -12,7 +12,7 @@ use kodo_sys::Result;
 
 use super::plan::Plan;
 use super::store::{Store, Wanted};
-use super::{Host, root};
+use super::{HostResources, root};
 
 pub(super) struct ChangeSet {
     pub(super) plan: Arc<Plan>,
@@ -80,7 +80,7 @@ impl ChangeSet {
     /// Stores the extents that belong to this change.
     pub(super) fn receive(
         &mut self,
-        host: &Host,
+        host: &HostResources,
         store: &mut Store,
         extents: &[Extent],
     ) -> Result<()> {
@@ -95,7 +95,7 @@ impl ChangeSet {
 
     /// Reads the indexes that have arrived, and adds their files to `wanted`. Files that the
     /// service's root in the image already has are linked into the store.
-    pub(super) fn read_indexes(&mut self, host: &Host, store: &mut Store) -> Result<()> {
+    pub(super) fn read_indexes(&mut self, host: &HostResources, store: &mut Store) -> Result<()> {
         while let Some(at) = self.unread.iter().position(|(id, _)| store.has(id)) {
             let (index, service) = self.unread.swap_remove(at);
             self.has_grown = true;

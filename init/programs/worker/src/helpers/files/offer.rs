@@ -10,14 +10,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kodo_api::Install;
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_node::io::ServiceId;
-use kodo_processes::files::{Candidate, FromFiles, Passed};
+use kodo_processes::files::{FromFiles, TrialCandidate, TrialResult};
 use kodo_sealed::transfer::Trial;
 use kodo_sys::{Result, clock};
 
 use super::{ChangeSet, Helper, site};
-use crate::helpers::files::plan::{Delivery, Plan};
+use crate::helpers::files::plan::{Plan, ServiceContent};
 
 /// Time without a request after which the content is dropped. Until then the change can still
 /// become active, which may have to wait for services to stop.
@@ -25,22 +25,22 @@ const OFFER_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// The directory of the root in which a check command runs.
 const STAGED: &str = "staged";
 
-pub(super) struct Offer {
+pub(super) struct OfferedChange {
     pub(super) update: ChangeSet,
     /// Why this node cannot take the files.
     pub(super) refusal: Option<String>,
     /// The time of the operator's latest request.
     pub(super) asked_at: Duration,
     /// The services that the node was asked to try. `None` until one has passed.
-    tried: BTreeMap<ServiceId, Option<Passed>>,
+    tried: BTreeMap<ServiceId, Option<TrialResult>>,
     /// Why the trial has failed.
     failure: Option<String>,
 }
 
-impl Offer {
-    pub(super) fn new(update: ChangeSet, refusal: Option<String>) -> Offer {
+impl OfferedChange {
+    pub(super) fn new(update: ChangeSet, refusal: Option<String>) -> OfferedChange {
         let asked_at = clock::boottime();
-        Offer { update, refusal, asked_at, tried: BTreeMap::new(), failure: None }
+        OfferedChange { update, refusal, asked_at, tried: BTreeMap::new(), failure: None }
     }
 
     /// Whether this offer's `kodo apply` is still running, and began after that of `other`.
@@ -59,7 +59,10 @@ impl Offer {
 
 impl Plan {
     /// The deliveries that are tried together with `own`, which is among them.
-    fn tried_with<'a>(&'a self, own: &'a Delivery) -> impl Iterator<Item = &'a Delivery> {
+    fn tried_with<'a>(
+        &'a self,
+        own: &'a ServiceContent,
+    ) -> impl Iterator<Item = &'a ServiceContent> {
         self.services.iter().filter(|other| {
             let are_new = own.version.is_some() && other.version.is_some();
             other.id == own.id || (are_new && other.group == own.group)
@@ -76,7 +79,8 @@ impl Helper {
         if has_grown {
             self.collect_garbage();
         }
-        let is_short = |offer: &Offer| has_grown && self.check_memory(&offer.update).is_err();
+        let is_short =
+            |offer: &OfferedChange| has_grown && self.check_memory(&offer.update).is_err();
         if self.offer.as_ref().is_some_and(is_short)
             && self.active.as_mut().is_some_and(ChangeSet::drop_previous_versions)
         {
@@ -106,7 +110,7 @@ impl Helper {
         if let Some(why) = &offer.failure {
             return Ok(Trial::Failed(why.clone()));
         }
-        if let Some(Some(Passed { checked, probed, .. })) = offer.tried.get(&delivery.id) {
+        if let Some(Some(TrialResult { checked, probed, .. })) = offer.tried.get(&delivery.id) {
             return Ok(Trial::Passed { checked: *checked, probed: *probed });
         }
         if self.store.missing(&offer.update.wanted).next().is_some() {
@@ -122,7 +126,7 @@ impl Helper {
     }
 
     /// Describes the trial of a service, and makes the root for its check command.
-    fn candidate(&self, plan: &Plan, delivery: &Delivery) -> Result<Candidate> {
+    fn candidate(&self, plan: &Plan, delivery: &ServiceContent) -> Result<TrialCandidate> {
         let site = self.sites.get(&delivery.directory);
         let mut check = delivery.check.clone();
         if let Some((root, site)) =
@@ -136,7 +140,7 @@ impl Helper {
         let has_new_files = delivery.listing.as_ref().is_some_and(|new| Some(new) != active);
         // Without the active change's roots there is nothing to return to.
         let versions = plan.tried_with(delivery).filter(|_| self.applied.install == Install::Done);
-        Ok(Candidate {
+        Ok(TrialCandidate {
             offer: self.offers,
             id: delivery.id,
             check,
@@ -159,7 +163,7 @@ impl Helper {
     }
 
     /// Records that a service has passed its trial in the offer `number`.
-    pub(super) fn handle_passed(&mut self, number: u64, id: ServiceId, passed: Passed) {
+    pub(super) fn handle_passed(&mut self, number: u64, id: ServiceId, passed: TrialResult) {
         if let Some(offer) = self.offer.as_mut().filter(|_| number == self.offers) {
             offer.tried.entry(id).and_modify(|result| *result = Some(passed));
             // What remains is removed before the next check.
@@ -171,7 +175,7 @@ impl Helper {
     pub(super) fn undo(&mut self, number: u64, failure: Option<String>) {
         self.restore_all();
         if let Some(summary) = failure.as_ref().and_then(|why| why.lines().next()) {
-            self.log(Class::WARN, format!("new files refused: {summary}"));
+            self.log(LogClass::WARN, format!("new files refused: {summary}"));
         }
         if let Some(offer) = self.offer.as_mut().filter(|_| number == self.offers) {
             offer.tried.clear();
@@ -205,7 +209,7 @@ impl Helper {
         match self.install(directory, None) {
             Ok(false) => {}
             Ok(true) => {
-                self.log(Class::WARN, format!("service {service}: previous files restored"));
+                self.log(LogClass::WARN, format!("service {service}: previous files restored"));
             }
             Err(error) => self.install_failed(format!("rolling back {service}: {error}")),
         }

@@ -5,11 +5,11 @@
 use std::sync::Arc;
 
 use kodo_api::{Install, Storage};
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_sys::clock;
 
 use super::Helper;
-use crate::helpers::files::plan::{Delivery, Plan};
+use crate::helpers::files::plan::{Plan, ServiceContent};
 
 impl Helper {
     /// Starts reading the files of the change that was found on this device.
@@ -23,7 +23,7 @@ impl Helper {
                 || service.listing.as_ref().is_some_and(|listing| !listing.entries.is_empty())
         }) {
             let text = "loading the applied files from the state partition before services start";
-            self.log(Class::INFO, text.to_owned());
+            self.log(LogClass::INFO, text.to_owned());
         }
     }
 
@@ -65,21 +65,21 @@ impl Helper {
     /// Reports that the active change is on the state partition, or a failure if it lacks a
     /// service's files.
     pub(super) fn handle_stored(&mut self) {
-        let is_left_out = |delivery: &&Delivery| {
+        let is_left_out = |delivery: &&ServiceContent| {
             let sites = self.sites.get(&delivery.directory).zip(self.sites.get(&delivery.service));
             delivery.listing.is_none()
                 && sites.is_some_and(|(site, original)| site.active != original.image)
         };
         match self.active.iter().flat_map(|active| &active.plan.services).find(is_left_out) {
             None => self.set_storage(Storage::Stored),
-            Some(Delivery { service, .. }) => self.storage_failed(format!(
+            Some(ServiceContent { service, .. }) => self.storage_failed(format!(
                 "the change did not include the files of {service}; apply it with a current `kodo`"
             )),
         }
     }
 
     pub(super) fn storage_failed(&mut self, why: String) {
-        self.log(Class::WARN, format!("the change is not kept through a power loss: {why}"));
+        self.log(LogClass::WARN, format!("the change is not kept through a power loss: {why}"));
         self.applied.storage = Storage::Failed;
         self.applied.storage_error = why;
     }

@@ -14,7 +14,7 @@ use kodo_sys::disk::{Disk, PAGE};
 
 use super::{Event, seal, store};
 use crate::helpers::files::plan::Plan;
-use crate::helpers::state_partition::record::{self, Record};
+use crate::helpers::state_partition::record::{self, RecordPosition};
 
 enum Job {
     Load,
@@ -95,7 +95,7 @@ impl Persistence {
 
 /// Reads the newest record, and sends each piece of its content to `events`.
 fn read_change(disk: &Disk, plan: &Plan, events: &SyncSender<Event>) -> Result<()> {
-    let record = Record::newest(disk)?.ok_or(ErrorKind::NotFound)?;
+    let record = RecordPosition::newest(disk)?.ok_or(ErrorKind::NotFound)?;
     record.pieces(disk, |sealed| match Message::open(sealed, &plan.key) {
         Some(Message::Content(extents)) => {
             events.send(Event::Content(extents)).map_err(|_| ErrorKind::BrokenPipe.into())
@@ -120,7 +120,7 @@ fn write_change(
     let pages = |sealed: &[u8]| record::pages(sealed.len() as u64);
 
     if let Some(most) = fits(needed) {
-        return Record::write(
+        return RecordPosition::write(
             disk,
             most,
             &plan.sealed,
@@ -132,7 +132,7 @@ fn write_change(
     let mut smaller = [&plan.sealed, &plan.sealed_without_files].into_iter();
     let smaller = smaller.find_map(|sealed| Some((sealed, fits(pages(sealed))?)));
     let (sealed, most) = smaller.ok_or(ErrorKind::StorageFull)?;
-    Record::write(disk, most, sealed, core::iter::empty())?;
+    RecordPosition::write(disk, most, sealed, core::iter::empty())?;
     let kilobytes = |pages: u64| pages * (PAGE as u64 >> 10);
     Err(Error::other(format!(
         "the files need {} kB, and the state partition has room for {} kB, so only the cluster file \

@@ -2,7 +2,7 @@
 
 use kodo_engine::Key;
 use kodo_node::io::ServiceId;
-use kodo_processes::files::Version;
+use kodo_processes::files::ServiceVersion;
 use kodo_processes::svc::CheckSetup;
 use kodo_sealed::files::{Entry, File, Listing};
 use serde::{Deserialize, Serialize};
@@ -15,7 +15,7 @@ pub(crate) struct Plan {
     /// When the operator's command began, in milliseconds; 0 if that is unknown.
     pub(crate) began_at: u64,
     /// The services that have something to install or to try.
-    pub(crate) services: Vec<Delivery>,
+    pub(crate) services: Vec<ServiceContent>,
     /// Whether the content travels and is stored apart from the change.
     pub(crate) listed: bool,
     /// Content that came with the change itself.
@@ -28,7 +28,7 @@ pub(crate) struct Plan {
 
 /// The root and the files of one service.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Delivery {
+pub(crate) struct ServiceContent {
     pub(crate) service: String,
     pub(crate) id: ServiceId,
     /// The position of its group. The new versions of a group are tried together.
@@ -45,7 +45,7 @@ pub(crate) struct Delivery {
     pub(crate) spare_listing: Option<Listing>,
     /// The new version to try. Set if the service's root, start settings or health check change,
     /// unless it is a proxy or its whole group restarts.
-    pub(crate) version: Option<Version>,
+    pub(crate) version: Option<ServiceVersion>,
     /// The directory of the files, relative to the service's root.
     pub(crate) at: String,
     /// The value of `at` according to the image's cluster file.

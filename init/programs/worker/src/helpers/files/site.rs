@@ -18,8 +18,8 @@ use kodo_sys::Result;
 use kodo_sys::beneath::ConfinedDir;
 use serde::{Deserialize, Serialize};
 
-use super::Host;
-use super::plan::Delivery;
+use super::HostResources;
+use super::plan::ServiceContent;
 use super::store::Store;
 
 /// Stands for a file that is being changed.
@@ -27,7 +27,7 @@ const UNCERTAIN: Id = [0; 32];
 
 /// One service's files in one root, and the state that is needed to replace or restore them.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Site {
+pub(super) struct InstalledFiles {
     pub(super) id: ServiceId,
     /// The file with this state.
     saved: PathBuf,
@@ -44,14 +44,19 @@ pub(super) struct Site {
     pub(super) active: Listing,
 }
 
-impl Site {
+impl InstalledFiles {
     /// A site without files, in the root with this name.
-    pub(super) fn new(host: &Host, id: ServiceId, name: &str, at: &str) -> Result<Site> {
+    pub(super) fn new(
+        host: &HostResources,
+        id: ServiceId,
+        name: &str,
+        at: &str,
+    ) -> Result<InstalledFiles> {
         let [originals, saved] = ["originals", "sites"].map(|kind| host.work.join(kind).join(name));
         fs::create_dir_all(&originals)?;
         fs::create_dir_all(host.work.join("sites"))?;
         let (installed, image, active) = Default::default();
-        Ok(Site {
+        Ok(InstalledFiles {
             id,
             saved,
             root: host.roots.join(name),
@@ -64,20 +69,24 @@ impl Site {
     }
 
     /// Takes over the files of the image, and adds them to the store.
-    pub(super) fn of_image(host: &Host, delivery: &Delivery, store: &mut Store) -> Result<Site> {
+    pub(super) fn of_image(
+        host: &HostResources,
+        delivery: &ServiceContent,
+        store: &mut Store,
+    ) -> Result<InstalledFiles> {
         let image = fs::read(host.listings.join(&delivery.service)).ok();
         let image = image.and_then(|bytes| Listing::from_bytes(&bytes)).unwrap_or_default();
-        let site = Site::new(host, delivery.id, &delivery.service, &delivery.image_at)?;
+        let site = InstalledFiles::new(host, delivery.id, &delivery.service, &delivery.image_at)?;
         let root = ConfinedDir::open(&site.root)?;
         for entry in &image.entries {
             store.adopt(entry.id, |to| root.link_out(&site.at.join(&entry.path), to))?;
         }
         let installed = image.entries.iter().map(|entry| (entry.path.clone(), entry.id)).collect();
-        Ok(Site { installed, active: image.clone(), image, ..site })
+        Ok(InstalledFiles { installed, active: image.clone(), image, ..site })
     }
 
     /// Creates this site's root as a hard-linked copy of the root of `other`.
-    pub(super) fn copy(&mut self, other: &Site) -> Result<()> {
+    pub(super) fn copy(&mut self, other: &InstalledFiles) -> Result<()> {
         self.installed.clone_from(&other.installed);
         discard(&self.originals)?;
         link_tree(&other.originals, &self.originals)?;
@@ -100,9 +109,10 @@ impl Site {
 
     /// Loads the sites that an earlier helper has saved, by their roots' names. Skips files that
     /// cannot be decoded.
-    pub(super) fn all_saved(work: &Path) -> BTreeMap<String, Site> {
+    pub(super) fn all_saved(work: &Path) -> BTreeMap<String, InstalledFiles> {
         let read = |path: PathBuf| {
-            let site: Site = kodo_processes::channel::decode(&fs::read(&path).ok()?).ok()?;
+            let site: InstalledFiles =
+                kodo_processes::channel::decode(&fs::read(&path).ok()?).ok()?;
             (site.saved == path).then_some((path.file_name()?.to_str()?.to_owned(), site))
         };
         crate::helpers::children(&work.join("sites")).into_iter().filter_map(read).collect()
@@ -206,7 +216,9 @@ impl Site {
     pub(super) fn stage(&self, directory: &Path, listing: &Listing, store: &Store) -> Result<()> {
         discard(directory)?;
         link_tree(&self.root, directory)?;
-        Site { root: directory.to_owned(), ..self.clone() }.replace_files(listing, store).map(drop)
+        InstalledFiles { root: directory.to_owned(), ..self.clone() }
+            .replace_files(listing, store)
+            .map(drop)
     }
 }
 

@@ -8,15 +8,15 @@ use std::time::Duration;
 
 use kodo_node::io::{ServiceId, Token};
 use kodo_processes::channel::memory::share;
-use kodo_processes::files::{Candidate, Passed};
+use kodo_processes::files::{TrialCandidate, TrialResult};
 use kodo_processes::svc::{CheckSetup, ServiceSetup};
 use kodo_sealed::files::File as Content;
 use kodo_sealed::transfer::{Range, Trial};
 use kodo_sys::seqpacket;
 
-use super::plan::Delivery;
+use super::plan::ServiceContent;
 use super::*;
-use crate::helpers::state_partition::record::Record;
+use crate::helpers::state_partition::record::RecordPosition;
 use crate::helpers::state_partition::record::tests::partition;
 
 const WEB: ServiceId = ServiceId(0);
@@ -63,7 +63,7 @@ fn plan(key: u8, site: &[Content]) -> Plan {
     let starts =
         cluster.services.iter().map(|service| (service.name.clone(), Default::default())).collect();
     let setup = crate::setup::plan(&cluster, 0, &cluster.node("node1").unwrap(), &starts).unwrap();
-    let web = Delivery {
+    let web = ServiceContent {
         service: "web".into(),
         id: WEB,
         group: None,
@@ -103,7 +103,7 @@ fn start(
     disk_timeout: Duration,
 ) -> Link {
     let [roots, listings, work] = ["roots", "listings", "work"].map(|name| directory.join(name));
-    let host = Host {
+    let host = HostResources {
         roots,
         indexes: listings.clone(),
         blocks: directory.join("blocks"),
@@ -172,7 +172,7 @@ impl Node {
     fn handle_next_message(&mut self) -> Option<std::result::Result<(), String>> {
         let poller = kodo_sys::poll::Poller::new().unwrap();
         poller.add(&self.helper, 0, kodo_sys::poll::Interest::Read).unwrap();
-        let mut ready = kodo_sys::poll::Ready::new();
+        let mut ready = kodo_sys::poll::EventBuffer::new();
         poller.wait(&mut ready, Some(Duration::from_secs(120))).unwrap();
         assert!(ready.iter().next().is_some(), "no message after {:?}", self.report);
         let (message, memory) = self.helper.receive().unwrap().unwrap();
@@ -181,7 +181,7 @@ impl Node {
             FromFiles::Reload(_) => self.reloads += 1,
             FromFiles::Report(report) => self.report = report,
             FromFiles::Try => {
-                let candidate: Candidate =
+                let candidate: TrialCandidate =
                     kodo_processes::channel::memory::decode(memory.unwrap()).unwrap();
                 self.offer = candidate.offer;
                 let next = match check(candidate.check.unwrap().setup) {
@@ -191,7 +191,7 @@ impl Node {
                 self.helper.send(&next).unwrap();
             }
             FromFiles::Applied(Token(2), Ok(())) => {
-                let passed = Passed { checked: true, probed: true, notes: Vec::new() };
+                let passed = TrialResult { checked: true, probed: true, notes: Vec::new() };
                 let next = if self.file("html/index.html").is_some_and(|page| page == b"500") {
                     ToFiles::Undo(Token(3), self.offer, Some("unhealthy".into()))
                 } else {
@@ -396,7 +396,7 @@ fn small_partition_is_reported_and_a_peer_supplies_what_it_could_not_keep() {
     peer.activate(&plan, None);
     assert_eq!(peer.store_and_wait(), Storage::Failed);
     assert!(peer.report.applied.storage_error.contains("has room for 252 kB"));
-    assert_eq!(Record::newest(&disk).unwrap().unwrap().update(&disk).unwrap(), plan.sealed);
+    assert_eq!(RecordPosition::newest(&disk).unwrap().unwrap().update(&disk).unwrap(), plan.sealed);
 
     let mut node = Node::boot(devices.path());
     node.activate(&plan, Some("state"));

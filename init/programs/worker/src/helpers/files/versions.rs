@@ -5,14 +5,14 @@ use std::io::Error;
 
 use kodo_sys::Result;
 
-use super::plan::{Delivery, Plan};
-use super::site::{self, Site};
+use super::plan::{Plan, ServiceContent};
+use super::site::{self, InstalledFiles};
 use super::{Helper, root};
 
 impl Helper {
     /// Creates the missing directories of a change whose content is complete.
     pub(super) fn create_versions(&mut self, plan: &Plan) -> Result<()> {
-        for delivery @ Delivery { service, directory, .. } in &plan.services {
+        for delivery @ ServiceContent { service, directory, .. } in &plan.services {
             if !self.sites.contains_key(directory) {
                 let site = self.create_version(delivery).map_err(|error| {
                     let _ = site::discard(&self.host.roots.join(directory));
@@ -24,7 +24,7 @@ impl Helper {
         Ok(())
     }
 
-    fn create_version(&self, delivery: &Delivery) -> Result<Site> {
+    fn create_version(&self, delivery: &ServiceContent) -> Result<InstalledFiles> {
         let original = self
             .sites
             .get(&delivery.service)
@@ -32,7 +32,8 @@ impl Helper {
         let previous = self.sites.get(&delivery.previous).unwrap_or(original);
         let directory = self.host.roots.join(&delivery.directory);
         site::discard(&directory)?;
-        let mut site = Site::new(&self.host, delivery.id, &delivery.directory, &delivery.at)?;
+        let mut site =
+            InstalledFiles::new(&self.host, delivery.id, &delivery.directory, &delivery.at)?;
         match &delivery.index {
             Some(index) => root::create(
                 &directory,
@@ -53,7 +54,7 @@ impl Helper {
             .flat_map(|update| &update.plan.services)
             .map(|service| &service.directory)
             .collect();
-        let is_unused = |name: &String, _: &mut Site| {
+        let is_unused = |name: &String, _: &mut InstalledFiles| {
             name.contains('@')
                 && !planned.contains(&name)
                 && !used.iter().any(|path| self.host.roots.join(name) == *path)

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kodo_settings::filter::{FORWARDED, Translations};
 use kodo_sys::Result;
-use kodo_sys::conntrack::{Entry, TCP, Table, Tuple};
+use kodo_sys::conntrack::{ConntrackSocket, Entry, TCP, Tuple};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -29,9 +29,9 @@ fn is_stale(flow: Tuple, entry: &Entry, both: [&Translations; 2]) -> bool {
 pub(super) fn remove(old: &Translations, new: &Translations) -> Result<()> {
     // A node without a standby has no spacers yet. Adding fails only while the table is full.
     let _ = crate::conntrack::add_spacers();
-    let mut table = Table::open(TIMEOUT)?;
+    let mut table = ConntrackSocket::open(TIMEOUT)?;
     let mut result = Ok(());
-    Table::open(TIMEOUT)?.dump(0, |(flow, entry)| {
+    ConntrackSocket::open(TIMEOUT)?.dump(0, |(flow, entry)| {
         if flow.protocol != TCP
             && entry.is_some_and(|entry| is_stale(flow, &entry, [old, new]))
             && result.is_ok()

@@ -337,7 +337,7 @@ fn answers_of_name_servers_reach_any_port_and_errors_of_real_servers_their_clien
 fn drops_are_sampled_and_their_counters_survive_other_rules() {
     let Some(site @ Topology { node, outside, .. }) = &Topology::new(FORWARD) else { return };
     let rules = site.load(FORWARD).rules;
-    let group = node.enter(|| nflog::Group::bind(nftables::LOG_GROUP, TICK)).unwrap();
+    let group = node.enter(|| nflog::NflogGroup::bind(nftables::LOG_GROUP, TICK)).unwrap();
     let deciding = rules.iter().position(|rule| rule.reason == "all else").unwrap();
     let name = &nftables::counters(&rules)[deciding];
     let client = socket(outside, "0.0.0.0:9");

@@ -7,7 +7,7 @@
 use kodo_node::io::Port;
 use kodo_processes::channel::Link;
 use kodo_processes::net::{FromNet, PortSetup};
-use kodo_sys::gate::{Addresses, AttachedGate, Deferral, DeferredPort, Gate};
+use kodo_sys::gate::{Addresses, AttachedGate, DeferredPort, DeferredPorts, Gate};
 use kodo_sys::{Result, errno};
 
 use super::ENODEV;
@@ -21,7 +21,7 @@ pub(super) struct Gates {
     tried: bool,
     gate: Option<Gate>,
     attached: Vec<(Port, AttachedGate)>,
-    deferral: Option<Deferral>,
+    deferral: Option<DeferredPorts>,
 }
 
 impl Gates {

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use kodo_processes::net::PrefixedAddress;
 use kodo_settings::network::Cidr;
-use kodo_sys::netlink::{CREATE, REPLACE, Request, Route};
+use kodo_sys::netlink::{CREATE, REPLACE, Request, RouteSocket};
 use kodo_sys::{Result, neighbour};
 use netlink_bindings::traits::{NetlinkRequest, Protocol};
 use netlink_bindings::{rt_addr, rt_route};
@@ -92,7 +92,7 @@ pub(super) fn remove_address(index: u32, prefixed: PrefixedAddress) -> Request {
 }
 
 /// Removes the neighbours of a link, and with them the packets that wait for one to be resolved.
-pub(super) fn forget_neighbours(route: &mut Route, index: u32) -> Result<()> {
+pub(super) fn forget_neighbours(route: &mut RouteSocket, index: u32) -> Result<()> {
     let mut found = Vec::new();
     route.dump(neighbour::GET, &neighbour::ALL, |message| {
         let request = |payload| Request { kind: neighbour::DEL, flags: 0, payload };
@@ -116,7 +116,7 @@ fn static_route(address: IpAddr, prefix: u8) -> rt_route::Rtmsg {
 
 /// Adds a route to one address through a gateway, or with `None` removes it.
 pub(super) fn set_host_route(
-    route: &mut Route,
+    route: &mut RouteSocket,
     address: IpAddr,
     through: Option<IpAddr>,
 ) -> Result<()> {
@@ -134,7 +134,7 @@ pub(super) fn set_host_route(
 /// Adds a route to a network, or a default route, on a link with these addresses. A router outside
 /// their networks is in that of a VIP, which is not always bound.
 pub(super) fn add_route(
-    route: &mut Route,
+    route: &mut RouteSocket,
     (index, own): (u32, &[PrefixedAddress]),
     to: Option<PrefixedAddress>,
     via: IpAddr,

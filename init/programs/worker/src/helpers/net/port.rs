@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use kodo_node::{ETHERTYPE, GROUP_MAC, WITNESS_PORT};
-use kodo_processes::net::{Lease, PortSetup, PrefixedAddress, Socket};
-use kodo_sys::filter::Traffic;
-use kodo_sys::netlink::Route;
+use kodo_processes::net::{DhcpLease, PortSetup, PrefixedAddress, Socket};
+use kodo_sys::filter::FrameClass;
+use kodo_sys::netlink::RouteSocket;
 use kodo_sys::packet::PacketSocket;
 use kodo_sys::{Result, link};
 
@@ -73,7 +73,7 @@ fn link_sysctls<'a>(setup: &PortSetup, link: &'a str) -> Vec<(&'a str, &'a str, 
 /// Sets up a port, and returns its sockets. Fails if it is unusable. Other errors are returned as
 /// text.
 pub(super) fn set_up(
-    route: &mut Route,
+    route: &mut RouteSocket,
     index: u32,
     setup: &PortSetup,
 ) -> Result<(Vec<PacketSocket>, Option<String>)> {
@@ -106,21 +106,21 @@ pub(super) fn set_up(
     Ok((sockets, (!errors.is_empty()).then(|| errors.join("; "))))
 }
 
-fn traffic(setup: &PortSetup, socket: Socket) -> Traffic {
+fn traffic(setup: &PortSetup, socket: Socket) -> FrameClass {
     match socket {
         Socket::Heartbeats => {
-            Traffic::Heartbeats { ethertype: ETHERTYPE, group: GROUP_MAC.0, udp: setup.udp }
+            FrameClass::Heartbeats { ethertype: ETHERTYPE, group: GROUP_MAC.0, udp: setup.udp }
         }
-        Socket::Replies => Traffic::Replies(WITNESS_PORT),
-        Socket::Arp => Traffic::Arp,
-        Socket::Ndp => Traffic::Ndp,
-        Socket::Dhcp => Traffic::Dhcp,
+        Socket::Replies => FrameClass::Replies(WITNESS_PORT),
+        Socket::Arp => FrameClass::Arp,
+        Socket::Ndp => FrameClass::Ndp,
+        Socket::Dhcp => FrameClass::Dhcp,
     }
 }
 
 /// Adds all routes that the kernel takes, and returns the first error.
 fn add_static_routes(
-    route: &mut Route,
+    route: &mut RouteSocket,
     index: u32,
     setup: &PortSetup,
     own: &[PrefixedAddress],
@@ -132,16 +132,16 @@ fn add_static_routes(
 
 /// Replaces a port's lease. The kernel removes the routes together with the old address.
 pub(super) fn replace_lease(
-    route: &mut Route,
+    route: &mut RouteSocket,
     index: u32,
     setup: &PortSetup,
-    old: Option<Lease>,
-    new: Option<Lease>,
+    old: Option<DhcpLease>,
+    new: Option<DhcpLease>,
 ) -> Result<()> {
     if let Some(old) = old {
         route.request_all(&[ip::remove_address(index, old.address)], &ip::ABSENT)?;
     }
-    let Some(Lease { address, router }) = new else { return Ok(()) };
+    let Some(DhcpLease { address, router }) = new else { return Ok(()) };
     route.request_all(&[ip::add_address(index, address, AddressKind::Own)], &[])?;
     if let Some(router) = router {
         ip::add_route(route, (index, &[address]), None, router, DHCP_METRIC)?;

@@ -77,7 +77,7 @@ pub(super) fn set_sizes(nic: &str, wanted: [Option<u32>; 2]) -> Result<()> {
     // Many drivers support none of these requests.
     let _ = ethtool::limit_queues(nic, unreserved.unwrap_or(QUEUES).min(QUEUES));
     let resize = || {
-        let ethtool::Rings { sizes, most } = ethtool::rings(nic)?;
+        let ethtool::RingSizes { sizes, most } = ethtool::rings(nic)?;
         // While the NIC is down, sysfs lists every queue that it could have.
         let queues =
             ethtool::receive_queues(nic).map_or(receive_queues(nic).len() as u64, u64::from);

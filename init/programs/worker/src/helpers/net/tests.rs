@@ -238,7 +238,7 @@ fn a_new_lease_replaces_the_address_and_the_routes_of_the_old_one() {
         for net in ["10.1.0", "10.2.0"] {
             let address = prefixed(&format!("{net}.7/24"));
             let router = format!("{net}.1");
-            let lease = Lease { address, router: router.parse().ok() };
+            let lease = DhcpLease { address, router: router.parse().ok() };
             fixture.helper.handle_request(ToNet::Lease(Port(0), Some(lease))).unwrap();
             assert_eq!(fixture.routes(), [format!("0.0.0.0/0 {router} 100")]);
         }

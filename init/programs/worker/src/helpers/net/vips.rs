@@ -10,7 +10,7 @@ use kodo_node::io::VipIndex;
 use kodo_processes::net::PrefixedAddress;
 use kodo_sys::Result;
 use kodo_sys::gate::Addresses;
-use kodo_sys::netlink::Route;
+use kodo_sys::netlink::RouteSocket;
 
 use super::ip;
 use crate::helpers::net::ip::AddressKind;
@@ -50,7 +50,7 @@ impl BoundVips {
     /// Binds exactly these addresses of a VIP to a link. Calls `renew` when the gate must change.
     pub(super) fn bind(
         &mut self,
-        route: &mut Route,
+        route: &mut RouteSocket,
         (vip, link): (VipIndex, u32),
         addresses: &[PrefixedAddress],
         renew: &mut impl FnMut(Addresses) -> Result<()>,
@@ -77,7 +77,7 @@ impl BoundVips {
 
     /// Removes addresses. Packets from them that wait for a neighbour are dropped too: after a
     /// network partition, they would be sent with an address that belongs to another node by then.
-    fn remove(&mut self, route: &mut Route, stale: &[(IpAddr, Binding)]) -> Result<()> {
+    fn remove(&mut self, route: &mut RouteSocket, stale: &[(IpAddr, Binding)]) -> Result<()> {
         let request =
             |(at, place): &(_, Binding)| ip::remove_address(place.link, (*at, place.prefix));
         route.request_all(&stale.iter().map(request).collect::<Vec<_>>(), &ip::ABSENT)?;

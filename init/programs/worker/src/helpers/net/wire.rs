@@ -5,21 +5,21 @@ use std::io::ErrorKind;
 use kodo_processes::net::{PortSetup, WireSetup};
 use kodo_settings::network::{BOND_MONITOR, DEFAULT_MTU};
 use kodo_sys::inventory::Link;
-use kodo_sys::netlink::{CREATE, Route};
+use kodo_sys::netlink::{CREATE, RouteSocket};
 use kodo_sys::{Result, link};
 
 use super::port::set_link_sysctl;
 use crate::helpers::ModuleIndex;
 
 /// Asks the kernel for one link.
-pub(super) fn link(route: &mut Route, question: &[u8]) -> Result<Link> {
+pub(super) fn link(route: &mut RouteSocket, question: &[u8]) -> Result<Link> {
     let answer = route.get(link::GET, question)?;
     Link::parse(answer.message().payload).ok_or_else(|| ErrorKind::InvalidData.into())
 }
 
 /// Prepares a NIC that has appeared. Returns the index of the link that carries the wire's ports,
 /// unless it existed before.
-pub(super) fn attach(route: &mut Route, nic: u32, wire: &WireSetup) -> Result<Option<u32>> {
+pub(super) fn attach(route: &mut RouteSocket, nic: u32, wire: &WireSetup) -> Result<Option<u32>> {
     let nic = link(route, &link::of(nic))?;
     let lower = match &wire.bond {
         None => nic,
@@ -58,7 +58,11 @@ pub(super) fn attach(route: &mut Route, nic: u32, wire: &WireSetup) -> Result<Op
 }
 
 /// Returns the index of a port's topmost link, and creates that link if it is a VLAN.
-pub(super) fn ensure_top_link(route: &mut Route, lower: u32, port: &PortSetup) -> Result<u32> {
+pub(super) fn ensure_top_link(
+    route: &mut RouteSocket,
+    lower: u32,
+    port: &PortSetup,
+) -> Result<u32> {
     let Some(id) = port.vlan else { return Ok(lower) };
     load_module("8021q")?;
     let name = format!("vlan{}", port.port.0);

@@ -12,9 +12,9 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kodo_node::io::Unserved;
-use kodo_probe::haproxy::{ANSWER, Row, SERVERS, Servers, old_workers};
-use kodo_processes::proxy::{Instance, Situation};
+use kodo_node::io::UnservedCounts;
+use kodo_probe::haproxy::{ANSWER, Row, SERVERS, ServerTable, old_workers};
+use kodo_processes::proxy::{Instance, ProxyNodeState};
 use kodo_settings::balancer::Endpoint;
 use kodo_settings::haproxy::{CONTROL, NO_STATES, SERVER_STATES};
 use kodo_sys::Result;
@@ -43,17 +43,17 @@ const CONFIGURED: u8 = 2;
 const ENABLED: u8 = 4;
 
 /// The path of a master's command socket.
-pub(super) struct Master(PathBuf);
+pub(super) struct MasterSocket(PathBuf);
 
-impl Master {
+impl MasterSocket {
     /// Finds the command socket of a service's HAProxy master. Returns `None` if the service does
     /// not run.
-    pub(super) fn of(service: &str) -> Option<Master> {
+    pub(super) fn of(service: &str) -> Option<MasterSocket> {
         let processes =
             fs::read_to_string(format!("/sys/fs/cgroup/services/{service}/cgroup.procs")).ok()?;
         let mut paths =
             processes.lines().map(|pid| PathBuf::from(format!("/proc/{pid}/root{CONTROL}")));
-        paths.find(|path| path.exists()).map(Master)
+        paths.find(|path| path.exists()).map(MasterSocket)
     }
 
     /// Sends a command to the master over a new connection, and returns its answer.
@@ -69,8 +69,8 @@ impl Master {
 
     /// Queries the table of servers of one worker. `worker` is a command prefix, such as
     /// [`NEWEST`].
-    fn servers(&self, worker: &str) -> Result<Servers> {
-        self.command(&format!("{worker} {SERVERS}")).map(Servers::from)
+    fn servers(&self, worker: &str) -> Result<ServerTable> {
+        self.command(&format!("{worker} {SERVERS}")).map(ServerTable::from)
     }
 
     /// Returns the current server of each route that stays on its server, by route name. A route is
@@ -90,14 +90,14 @@ impl Master {
     }
 
     /// How many routes have no regular server that this node reaches.
-    pub(super) fn unserved(&self, instance: &Instance) -> Result<Unserved> {
+    pub(super) fn unserved(&self, instance: &Instance) -> Result<UnservedCounts> {
         let servers = self.servers(NEWEST)?;
         // A master that reloads answers without a table.
         servers.rows().next().ok_or(std::io::ErrorKind::InvalidData)?;
         let mut routes: BTreeMap<_, _> = instance
             .compared
             .iter()
-            .map(|(route, unknown)| (&**route, Unserved { certainly: 1, ..*unknown }))
+            .map(|(route, unknown)| (&**route, UnservedCounts { certainly: 1, ..*unknown }))
             .collect();
         for ((route, name), row) in servers.rows().filter(|(_, row)| !row.is_drained()) {
             let is_regular = endpoint(name)
@@ -109,15 +109,15 @@ impl Master {
                 unserved.possibly &= u16::from(!["UP", "no check"].contains(&row.get("status")));
             }
         }
-        Ok(routes.into_values().fold(Unserved::default(), Unserved::and))
+        Ok(routes.into_values().fold(UnservedCounts::default(), UnservedCounts::and))
     }
 
     /// Drains or resumes each server of the newest worker, as the marks demand, and suspends the
     /// health check of a route's only server while its clients wait for its restart. Returns the
     /// content of the state file for the next worker, which has the servers that are checked and
     /// not drained.
-    fn apply_drains(&self, instance: &Instance, situation: &Situation) -> Result<String> {
-        let Situation { marks, deferred, .. } = situation;
+    fn apply_drains(&self, instance: &Instance, situation: &ProxyNodeState) -> Result<String> {
+        let ProxyNodeState { marks, deferred, .. } = situation;
         let answer = self.command(&format!("{NEWEST} show servers state"))?;
         let lines = answer.strip_prefix(NO_STATES).ok_or(std::io::ErrorKind::InvalidData)?.lines();
         let mut states = NO_STATES.to_owned();
@@ -237,10 +237,10 @@ fn endpoint(name: &str) -> Option<Endpoint> {
 /// connections to former servers. `master` is `None` if HAProxy does not run. Returns the time
 /// until the next poll.
 pub(super) fn poll(
-    master: Option<&Master>,
+    master: Option<&MasterSocket>,
     directory: &Path,
     instance: &Instance,
-    situation: &Situation,
+    situation: &ProxyNodeState,
 ) -> Duration {
     // A master that reloads does not answer. The file then stays, because the new worker reads it.
     let states =

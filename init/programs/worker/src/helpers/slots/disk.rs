@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use kodo_api::Trial;
-use kodo_processes::slots::{Failed, State};
+use kodo_processes::slots::{RolledBackImage, State};
 use kodo_sealed::slot::{self, IncomingImage, Label, PART, Uploads};
 use kodo_sys::Result;
 use kodo_sys::disk::{Disk, PAGE, Page};
@@ -75,7 +75,7 @@ impl BootDisk {
         self.block.change(|settings| {
             settings.next = None;
             let known = settings.failed.take().filter(|failed| failed.image == image);
-            settings.failed = known.or(Some(Failed {
+            settings.failed = known.or(Some(RolledBackImage {
                 image,
                 reason: NEVER_BOOTED.to_owned(),
                 output: String::new(),
@@ -237,7 +237,7 @@ impl BootDisk {
             settings.good = other;
             settings.next = Some(running);
             settings.left = 0;
-            settings.failed = Some(Failed { image, reason, output });
+            settings.failed = Some(RolledBackImage { image, reason, output });
         })?;
         Ok(true)
     }

@@ -2,7 +2,7 @@
 //!
 //! GRUB reads `good`, `next` and `left`, counts `left` down, and preserves all other variables.
 
-use kodo_processes::slots::Failed;
+use kodo_processes::slots::RolledBackImage;
 use kodo_sys::Result;
 use kodo_sys::disk::{Disk, Page};
 
@@ -22,7 +22,7 @@ pub(super) struct Settings {
     pub(super) next: Option<usize>,
     pub(super) left: u8,
     /// The last rollback.
-    pub(super) failed: Option<Failed>,
+    pub(super) failed: Option<RolledBackImage>,
 }
 
 /// The place of the block, and its content there.
@@ -74,7 +74,11 @@ impl Settings {
             failed: failed.map(|(image, value)| {
                 let (reason, output) = value.split_once(" (").unwrap_or((value, ""));
                 let output = output.strip_suffix(')').unwrap_or(output);
-                Failed { image: image.into(), reason: reason.into(), output: output.into() }
+                RolledBackImage {
+                    image: image.into(),
+                    reason: reason.into(),
+                    output: output.into(),
+                }
             }),
         }
     }
@@ -84,7 +88,7 @@ impl Settings {
         let good = slot(self.good);
         let next = self.next.map_or("", slot);
         let mut text = format!("good={good}\nnext={next}\nleft={}\n", self.left);
-        if let Some(Failed { image, reason, output }) = &self.failed {
+        if let Some(RolledBackImage { image, reason, output }) = &self.failed {
             let reason =
                 if output.is_empty() { reason.clone() } else { format!("{reason} ({output})") };
             // The reason quotes a service. For GRUB a line ends a value, and a backslash escapes.

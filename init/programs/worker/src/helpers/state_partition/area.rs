@@ -16,15 +16,16 @@ use kodo_sys::disk::{Disk, PAGE, Page};
 const ROOM: usize = 29 * PAGE;
 const _: () = assert!(JOURNAL <= ROOM && kodo_processes::proxy::STATE <= ROOM, "they fit");
 
-pub(crate) struct Area {
+pub(crate) struct PartitionArea {
     magic: &'static [u8; 8],
     headers: [u32; 2],
 }
 
-pub(crate) const EVENTS: Area = Area { magic: b"kodo log", headers: [4, 34] };
-pub(crate) const CERTIFICATES: Area = Area { magic: b"kodoacme", headers: [192, 224] };
+pub(crate) const EVENTS: PartitionArea = PartitionArea { magic: b"kodo log", headers: [4, 34] };
+pub(crate) const CERTIFICATES: PartitionArea =
+    PartitionArea { magic: b"kodoacme", headers: [192, 224] };
 
-impl Area {
+impl PartitionArea {
     /// Finds the newest valid header. Returns the number of its write, its page, and the length of
     /// its content; or `None` if neither header is valid.
     fn newest(&self, disk: &Disk) -> Option<(u64, u32, usize)> {

@@ -30,7 +30,7 @@ const BATCH: usize = 256;
 
 /// The position of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Record {
+pub(crate) struct RecordPosition {
     header: usize,
     layout: u8,
     number: u64,
@@ -55,17 +55,18 @@ fn page_count(size: u64) -> u32 {
     u32::try_from(size / PAGE as u64).unwrap_or(u32::MAX)
 }
 
-impl Record {
+impl RecordPosition {
     /// The newest complete record.
-    pub(crate) fn newest(disk: &Disk) -> Result<Option<Record>> {
+    pub(crate) fn newest(disk: &Disk) -> Result<Option<RecordPosition>> {
         let all = [disk.read(HEADERS[0])?, disk.read(HEADERS[1])?];
-        let all = all.iter().enumerate().filter_map(|(header, page)| Record::parse(header, page));
+        let all =
+            all.iter().enumerate().filter_map(|(header, page)| RecordPosition::parse(header, page));
         // Writing layout 2 erases the other header. So a header of layout 1 next to it is newer:
         // an earlier release wrote it, which does not continue the numbers of layout 2.
         Ok(all.max_by_key(|record| (record.layout == 1, record.number)))
     }
 
-    fn parse(header: usize, page: &Page) -> Option<Record> {
+    fn parse(header: usize, page: &Page) -> Option<RecordPosition> {
         let (layout, rest) = page.0.strip_prefix(MAGIC)?.split_first()?;
         let (number, rest) = rest.split_first_chunk()?;
         let field = |n: usize| rest.get(4 * n..)?.first_chunk().copied().map(u32::from_le_bytes);
@@ -78,7 +79,7 @@ impl Record {
         };
         start.checked_add(pages)?;
         let number = u64::from_le_bytes(*number);
-        Some(Record { header, layout: *layout, number, length, start, pages })
+        Some(RecordPosition { header, layout: *layout, number, length, start, pages })
     }
 
     /// Reads the sealed change.
@@ -112,7 +113,7 @@ impl Record {
         update: &[u8],
         pieces: impl Iterator<Item = Result<Vec<u8>>>,
     ) -> Result<()> {
-        let newest = Record::newest(disk)?;
+        let newest = RecordPosition::newest(disk)?;
         let (header, number) =
             newest.map_or((0, 1), |record| (1 - record.header, record.number + 1));
         let is_free = |start: &u32| {
@@ -192,7 +193,7 @@ pub(crate) mod tests {
 
     /// The change, then its pieces.
     fn stored(disk: &Disk) -> Vec<Vec<u8>> {
-        let record = Record::newest(disk).unwrap().unwrap();
+        let record = RecordPosition::newest(disk).unwrap().unwrap();
         let mut all = vec![record.update(disk).unwrap()];
         let take = |piece| {
             all.push(piece);
@@ -206,7 +207,7 @@ pub(crate) mod tests {
         let most: u64 = all.iter().map(|part| pages(4 + part.len() as u64)).sum();
         let failure = power_fails.then(|| Err(ErrorKind::Interrupted.into()));
         let pieces = all[1..].iter().cloned().map(Ok).chain(failure);
-        Record::write(disk, most.try_into().unwrap(), &all[0], pieces)
+        RecordPosition::write(disk, most.try_into().unwrap(), &all[0], pieces)
     }
 
     #[test]
@@ -214,7 +215,10 @@ pub(crate) mod tests {
     fn interrupted_write_keeps_the_previous_record() {
         let directory = tempfile::tempdir().unwrap();
         let Some(disk) = partition(&directory.path().join("state"), 6) else { return };
-        assert_eq!((Record::newest(&disk).unwrap(), capacity(disk.size().unwrap())), (None, 640));
+        assert_eq!(
+            (RecordPosition::newest(&disk).unwrap(), capacity(disk.size().unwrap())),
+            (None, 640)
+        );
         let large = |byte| vec![vec![byte; PAGE + 1], vec![byte; 1 << 20], vec![byte; 1 << 20]];
         let records = [
             vec![vec![1; 9]],

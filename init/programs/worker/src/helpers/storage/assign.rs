@@ -9,7 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use kodo_api::Bytes;
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_partitions::{ALIGNMENT, Table};
 use kodo_processes::volume::{MirrorSetup, StoreSetup, VolumeSetup};
 use kodo_settings::disks::Refusal;
@@ -114,7 +114,7 @@ pub(super) fn retire(helper: &Helper, at_risk: &VolumePartition, name: &str) -> 
     if renamed.recv_timeout(RENAMING) != Ok(true) {
         let device = &at_risk.partition.disk;
         helper.log(
-            Class::WARN,
+            LogClass::WARN,
             format!("{name} on {device} cannot be renamed: remove that disk before the next boot"),
         );
     }

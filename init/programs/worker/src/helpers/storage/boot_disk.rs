@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kodo_api::NodeDisk;
-use kodo_node::fact::{Class, EventKind};
+use kodo_node::fact::{EventKind, LogClass};
 use kodo_node::io::VolumeId;
 use kodo_partitions::{ALIGNMENT, Partition, Table};
 use kodo_processes::volume::StoreSetup;
@@ -80,7 +80,7 @@ impl BootDiskWatcher {
                         let text = format!(
                             "volume {volume}: no partition is made on the boot disk: {why}"
                         );
-                        helper.log(Class::alert(EventKind::DiskError, ""), text);
+                        helper.log(LogClass::alert(EventKind::DiskError, ""), text);
                     }
                 }
             }

@@ -15,11 +15,11 @@ use std::time::Duration;
 use kodo_api::{DiskPartition, EventKind, NodeDisk};
 use kodo_engine::Key;
 use kodo_engine::surface::Level;
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_node::io::VolumeId;
 use kodo_partitions::install::InstallTables;
 use kodo_processes::channel::memory;
-use kodo_processes::storage::Question;
+use kodo_processes::storage::VolumeQuery;
 use kodo_sealed::disks::{
     Action, Answer, Command, LARGEST, Plan, Progress, Refusal, Request, Step,
 };
@@ -203,7 +203,7 @@ impl Helper {
         let mut plan = Plan { ticket: random_ticket()?, ..Plan::default() };
         let seen = match &command {
             Command::Repair(volume) => {
-                self.ask_volume(self.volume(volume)?, Question::CheckRepair).map(|_| None)?
+                self.ask_volume(self.volume(volume)?, VolumeQuery::CheckRepair).map(|_| None)?
             }
             Command::Disk(serial, action) => {
                 let Some(checked) = self.check(serial, action)? else {
@@ -297,7 +297,7 @@ impl Helper {
         for partition in planned.losses {
             let at_risk =
                 VolumePartition { drive: drive_of(&partition.disk)?, partition, may_be_last };
-            at_risk.ask(self, Question::CheckLoss)?;
+            at_risk.ask(self, VolumeQuery::CheckLoss)?;
             partitions_at_risk.push(at_risk);
         }
         Ok(Some(CheckedCommand {
@@ -324,13 +324,13 @@ impl Helper {
         who: &str,
     ) -> Outcome {
         let log = |what: String| {
-            self.log(Class::new(Level::Info, EventKind::Command, ""), format!("{who}: {what}"));
+            self.log(LogClass::new(Level::Info, EventKind::Command, ""), format!("{who}: {what}"));
         };
         let (serial, action) = match command {
             Command::Disk(serial, action) => (serial, action),
             Command::Repair(volume) => {
                 let id = self.volume(volume)?;
-                self.ask_volume(id, Question::Repair)?;
+                self.ask_volume(id, VolumeQuery::Repair)?;
                 lock(&self.commands).add(ticket, JobSubject::Volume(id));
                 log(format!("repair volume {volume}"));
                 return Ok(());
@@ -429,8 +429,8 @@ impl Helper {
     /// Logs the result of a command, and records it for the operator.
     fn finish_job(&self, ticket: u64, what: &str, result: Outcome) {
         match &result {
-            Ok(()) => self.log(Class::INFO, format!("{what}: done")),
-            Err(refusal) => self.log(Class::WARN, format!("{what}: {}", refusal.why)),
+            Ok(()) => self.log(LogClass::INFO, format!("{what}: done")),
+            Err(refusal) => self.log(LogClass::WARN, format!("{what}: {}", refusal.why)),
         }
         self.update_job(ticket, |job| job.step = Step::Ended(result));
         self.survey_soon();
@@ -447,7 +447,7 @@ impl Helper {
             lock(&self.commands).job(ticket).map(|job| (job.subject, job.step.clone()))?;
         match subject {
             JobSubject::Disk(_) => Ok(Progress { step, ..Progress::default() }),
-            JobSubject::Volume(id) => self.ask_volume(id, Question::RepairProgress(line)),
+            JobSubject::Volume(id) => self.ask_volume(id, VolumeQuery::RepairProgress(line)),
         }
     }
 }

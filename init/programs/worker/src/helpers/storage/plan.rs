@@ -1,5 +1,5 @@
 //! Decides from the list of disks what a command would destroy, or why it must not. The volumes
-//! then judge their own partitions: see `losses` in [`Impact`].
+//! then judge their own partitions: see `losses` in [`PartitionImpact`].
 
 use kodo_api::{DiskContent, DiskPartition, NodeDisk};
 use kodo_node::io::VolumeId;
@@ -28,7 +28,7 @@ pub(super) struct AffectedPartition {
 
 /// The partitions that a command keeps, and those of volumes that it destroys or retires.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Impact {
+pub(super) struct PartitionImpact {
     /// The starts of the disk's partitions that are not written.
     pub(super) kept: Vec<u64>,
     pub(super) losses: Vec<AffectedPartition>,
@@ -56,7 +56,7 @@ impl<'a> TargetDisk<'a> {
         Err(Refusal::new(why, "`kodo log --kernel` shows the errors of disks"))
     }
 
-    pub(super) fn erase_disk(&self) -> Outcome<Impact> {
+    pub(super) fn erase_disk(&self) -> Outcome<PartitionImpact> {
         let serial = &self.disk.serial;
         // It may have booted from either of two disks with the image. A USB drive does not count,
         // because it will be removed.
@@ -81,7 +81,10 @@ impl<'a> TargetDisk<'a> {
         Ok(self.impact_if_kept(|_| false))
     }
 
-    pub(super) fn erase_partition(&self, name: &str) -> Outcome<(&'a DiskPartition, Impact)> {
+    pub(super) fn erase_partition(
+        &self,
+        name: &str,
+    ) -> Outcome<(&'a DiskPartition, PartitionImpact)> {
         let serial = &self.disk.serial;
         let named: Vec<_> =
             self.disk.partitions.iter().filter(|partition| partition.name == name).collect();
@@ -97,7 +100,7 @@ impl<'a> TargetDisk<'a> {
     }
 
     /// The impact of making this disk's partition with this name the volume's only one.
-    pub(super) fn retire_others(&self, name: &str) -> Impact {
+    pub(super) fn retire_others(&self, name: &str) -> PartitionImpact {
         let mut planned = self.impact_if_kept(|_| true);
         for other in self.others() {
             let present = other.partitions.iter().filter(|partition| partition.name == name);
@@ -108,7 +111,12 @@ impl<'a> TargetDisk<'a> {
 
     /// The impact of a new partition for this volume: its partitions on other disks are retired,
     /// and those on this disk are dropped. `size` is the largest that any node reports for it.
-    pub(super) fn assign(&self, volume: &VolumeSetup, name: &str, size: u64) -> Outcome<Impact> {
+    pub(super) fn assign(
+        &self,
+        volume: &VolumeSetup,
+        name: &str,
+        size: u64,
+    ) -> Outcome<PartitionImpact> {
         let serial = &self.disk.serial;
         let mut planned = self.impact_if_kept(|partition| {
             partition.name != name && partition.name != retired_name(name)
@@ -138,7 +146,7 @@ impl<'a> TargetDisk<'a> {
     }
 
     /// The impact of an installation that keeps the partitions with these starts.
-    pub(super) fn install(&self, kept: &[u64]) -> Outcome<Impact> {
+    pub(super) fn install(&self, kept: &[u64]) -> Outcome<PartitionImpact> {
         let serial = &self.disk.serial;
         if self.disk.has_running_image && self.other_boot_disks().next().is_none() {
             return Err(Refusal::new(
@@ -164,10 +172,10 @@ impl<'a> TargetDisk<'a> {
         self.others().filter(|other| other.has_running_image && other.error.is_none())
     }
 
-    fn impact_if_kept(&self, is_kept: impl Fn(&DiskPartition) -> bool) -> Impact {
+    fn impact_if_kept(&self, is_kept: impl Fn(&DiskPartition) -> bool) -> PartitionImpact {
         let (kept, lost): (Vec<_>, Vec<_>) =
             self.disk.partitions.iter().partition(|partition| is_kept(partition));
-        Impact {
+        PartitionImpact {
             kept: kept.iter().map(|partition| partition.start).collect(),
             losses: lost
                 .iter()

@@ -32,7 +32,7 @@ const SMARTCTL: &str = "usr/sbin/smartctl";
 const SMART_BYTES: u64 = 32 << 10;
 
 #[derive(Default)]
-pub(super) struct Survey {
+pub(super) struct DiskSurvey {
     /// By their sequence numbers.
     disks: BTreeMap<u64, DiskEntry>,
     /// Disks or partitions have come or gone.
@@ -57,7 +57,7 @@ impl DiskEntry {
     }
 }
 
-impl Survey {
+impl DiskSurvey {
     /// All disks, with serial numbers that differ.
     pub(super) fn list(&self) -> Vec<(Drive, NodeDisk)> {
         let one = |DiskEntry { drive, disk, .. }: &DiskEntry| {
@@ -127,7 +127,7 @@ impl Helper {
                 thread::spawn(move || own.read(&drive));
             }
         }
-        let is_reading = |survey: &mut Survey| {
+        let is_reading = |survey: &mut DiskSurvey| {
             survey.disks.values().any(|entry| entry.is_reading || entry.is_reading_smart)
         };
         let waited = self.changed.wait_timeout_while(survey, TIMEOUT, is_reading);

@@ -1,6 +1,6 @@
 //! Takes partitions away from everything on this node, before they are overwritten or renamed.
 
-use kodo_processes::storage::{PartitionToErase, Question};
+use kodo_processes::storage::{PartitionToErase, VolumeQuery};
 
 use super::inventory::Drive;
 use super::plan::AffectedPartition;
@@ -26,7 +26,7 @@ impl VolumePartition {
     pub(super) fn ask(
         &self,
         helper: &Helper,
-        question: fn(PartitionToErase) -> Question,
+        question: fn(PartitionToErase) -> VolumeQuery,
     ) -> Outcome {
         let device = self.kernel_partition().map(|known| known.device);
         let loss = PartitionToErase {
@@ -41,7 +41,7 @@ impl VolumePartition {
     pub(super) fn give_up(&self, helper: &Helper) -> Outcome {
         let known = self.kernel_partition();
         known.iter().try_for_each(KernelPartition::hide)?;
-        let result = self.ask(helper, Question::GiveUp);
+        let result = self.ask(helper, VolumeQuery::GiveUp);
         if result.is_err() {
             known.iter().try_for_each(|known| known.show(&known.name))?;
         }

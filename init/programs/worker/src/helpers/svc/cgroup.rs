@@ -9,11 +9,11 @@ use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use kodo_processes::Process;
-use kodo_processes::spec::Share;
+use kodo_processes::spec::ResourceShare;
 use kodo_settings::service::ResourceLimits;
 use kodo_sys::{Result, processors};
 
-use super::share::Supply;
+use super::share::NodeCapacity;
 use crate::helpers::children;
 
 /// Bytes that services leave to PID 1, its helpers and the kernel. On a large machine it is a part
@@ -96,13 +96,13 @@ impl CgroupTree {
     }
 
     /// What services can use beside the image's files and the deployed ones, which stay in memory.
-    pub(super) fn available_resources(&self) -> Supply {
+    pub(super) fn available_resources(&self) -> NodeCapacity {
         let meminfo = fs::read_to_string("/proc/meminfo").unwrap_or_default();
         let line = meminfo.lines().find_map(|line| line.strip_prefix("Shmem:"));
         let kilobytes = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
         let of_services = read_number(&self.services(), "memory.stat", "shmem ").unwrap_or(0);
         let files = (kilobytes.unwrap_or(0) << 10).saturating_sub(of_services);
-        Supply {
+        NodeCapacity {
             memory: memory_limit().saturating_sub(files),
             processors: processors::online().len() as u64,
         }
@@ -125,7 +125,7 @@ impl CgroupTree {
     pub(super) fn make_for_child(&self, process: Process) -> Option<Result<Cgroup>> {
         let spec = process.spec();
         let limits = process.spec().limits()?;
-        let listens = matches!(spec.share, Share::Restrained(_));
+        let listens = matches!(spec.share, ResourceShare::Restrained(_));
         let branch = if listens { self.listeners() } else { self.children() };
         let bounds =
             ResourceLimits { memory: Some(limits.memory), pids: limits.threads, cpu: None };

@@ -4,9 +4,9 @@
 use std::collections::VecDeque;
 use std::os::fd::AsFd as _;
 
-use kodo_node::Presence;
+use kodo_node::RunPermission;
 use kodo_node::io::{Exit, ServiceId, Token};
-use kodo_node::trial::Check;
+use kodo_node::trial::CheckResult;
 use kodo_processes::svc::{CheckSetup, FromSvc};
 use kodo_sys::{Result, process};
 
@@ -45,7 +45,7 @@ impl RunningCheck {
                 let notes = self.last.iter().filter_map(|line| line.strip_prefix(NOTE));
                 return FromSvc::Checked(
                     self.token,
-                    Check::Passed,
+                    CheckResult::Passed,
                     notes.map(Into::into).collect(),
                 );
             }
@@ -57,7 +57,7 @@ impl RunningCheck {
         let lines = [format!("`{}` {how}", self.command)].into_iter().chain(self.last).collect();
         FromSvc::Checked(
             self.token,
-            if is_doubtful { Check::Doubtful } else { Check::Failed },
+            if is_doubtful { CheckResult::Doubtful } else { CheckResult::Failed },
             lines,
         )
     }
@@ -80,10 +80,10 @@ impl Helper {
         self.runs.cancel_checks();
         let Some((root, service)) = setup.root.as_mut().zip(self.services.get(usize::from(id.0)))
         else {
-            return self.pid1.send(&FromSvc::Checked(token, Check::Absent, Vec::new()));
+            return self.pid1.send(&FromSvc::Checked(token, CheckResult::Absent, Vec::new()));
         };
         add_temporary_directory(root);
-        let absent = root.volume.take_if(|_| service.presence == Presence::Absent);
+        let absent = root.volume.take_if(|_| service.presence == RunPermission::Absent);
         let absent_volume = absent.map(|(_, mount)| mount);
         root.writable.extend(absent_volume.clone());
         let has_volume = root.volume.is_some();

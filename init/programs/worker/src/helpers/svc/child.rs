@@ -68,7 +68,7 @@ impl OwnChild {
     pub(super) fn start(&mut self, tree: &CgroupTree, channel: &OwnedFd) -> Result<()> {
         self.cgroup = tree.make_for_child(self.which).transpose()?;
         let cgroup = self.cgroup.as_ref().map(|cgroup| cgroup.directory.as_fd());
-        let place = spawn::Place { cgroup, ..spawn::Place::default() };
+        let place = spawn::SpawnContext { cgroup, ..spawn::SpawnContext::default() };
         self.main = Some(spawn::start(self.which, channel, place)?);
         Ok(())
     }

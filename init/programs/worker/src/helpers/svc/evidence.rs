@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use std::time::Duration;
 
-use kodo_node::io::{Finding, Symptom};
+use kodo_node::io::{ProbeSymptom, ServiceDiagnosis};
 use kodo_sys::sockets::{self, Socket, State};
 use kodo_sys::threads::{self, ThreadActivity};
 use kodo_sys::{Result, clock};
@@ -31,7 +31,7 @@ const MANY_THREADS_SPIN_TIME: Duration = Duration::from_secs(10);
 
 /// The counters of a service at one moment.
 #[derive(Debug, Default)]
-pub(super) struct Sample {
+pub(super) struct CounterSample {
     pub(super) at: Duration,
     /// The processor time that it has had.
     pub(super) used: Duration,
@@ -60,13 +60,13 @@ fn sent_datagrams(user: u32) -> Option<u64> {
     Some(sent("snmp", "Udp:", 4)? + sent("snmp6", "Udp6OutDatagrams", 1).unwrap_or(0))
 }
 
-impl Sample {
+impl CounterSample {
     /// Samples the service with this cgroup and user. `checks` is the health checks' cgroup.
-    pub(super) fn take(cgroup: &Path, checks: &Path, user: u32) -> Result<Sample> {
+    pub(super) fn take(cgroup: &Path, checks: &Path, user: u32) -> Result<CounterSample> {
         let time =
             |cgroup, file, key| Duration::from_micros(read_number(cgroup, file, key).unwrap_or(0));
         let waited = |cgroup, file| time(cgroup, file, "full");
-        Ok(Sample {
+        Ok(CounterSample {
             connections: clients(|listener| listener.user == Some(user))?,
             datagrams: sent_datagrams(user),
             at: clock::boottime(),
@@ -127,7 +127,7 @@ pub(super) fn open_requests(selected: impl Fn(&Socket) -> bool) -> Result<u64> {
 
 /// Numbers of connections, by what the service did with them between two samples.
 #[derive(Debug, Default)]
-struct Traffic {
+struct ConnectionCounts {
     /// It wrote to them.
     written: u32,
     /// It read part of an upload from them.
@@ -149,8 +149,8 @@ struct Traffic {
 }
 
 /// Counts a service's connections by what it did with them between two samples.
-fn traffic(before: &Sample, after: &Sample) -> Traffic {
-    let mut count = Traffic::default();
+fn traffic(before: &CounterSample, after: &CounterSample) -> ConnectionCounts {
+    let mut count = ConnectionCounts::default();
     for new in &after.connections {
         let old = before.find(new.cookie);
         let was_gone = old.is_some_and(|old| old.state == State::PeerClosed);
@@ -182,9 +182,9 @@ fn traffic(before: &Sample, after: &Sample) -> Traffic {
 /// Whether a service whose workers were all taken has since let clients go, and accepted others in
 /// their place. That may be the only trace of its answers, because a proxy resets each connection
 /// that it has finished with.
-pub(super) fn has_replaced_clients(before: &Sample, after: &Sample) -> bool {
+pub(super) fn has_replaced_clients(before: &CounterSample, after: &CounterSample) -> bool {
     let is_held = |socket: &&Socket| socket.user.is_some();
-    let has_queue = |sample: &Sample| {
+    let has_queue = |sample: &CounterSample| {
         sample
             .connections
             .iter()
@@ -201,14 +201,14 @@ pub(super) fn has_replaced_clients(before: &Sample, after: &Sample) -> bool {
 /// `cpu_since_served` is the processor time that it has used since it last served a client. The
 /// first matching rule decides.
 pub(super) fn diagnose(
-    symptom: Symptom,
-    before: &Sample,
-    after: &Sample,
+    symptom: ProbeSymptom,
+    before: &CounterSample,
+    after: &CounterSample,
     cpu_since_served: Duration,
-) -> Finding {
+) -> ServiceDiagnosis {
     let count = traffic(before, after);
     let window = after.at.saturating_sub(before.at);
-    let grown = |time: fn(&Sample) -> Duration| time(after).saturating_sub(time(before));
+    let grown = |time: fn(&CounterSample) -> Duration| time(after).saturating_sub(time(before));
     let any = |activity| after.threads.contains(&activity);
     let running =
         after.threads.iter().filter(|activity| **activity == ThreadActivity::Runs).count();
@@ -219,15 +219,17 @@ pub(super) fn diagnose(
     let answers_udp = !grown(|sample| sample.used).is_zero()
         && u128::from(sent) * 1000 > u128::from(DATAGRAMS) * window.as_millis();
     let connections = after.accepted_count();
-    let serving = Finding::Serving { connections };
-    let full = Finding::Full { connections };
+    let serving = ServiceDiagnosis::Serving { connections };
+    let full = ServiceDiagnosis::Full { connections };
     match symptom {
-        Symptom::Closed | Symptom::Unavailable if connections < MANY_CONNECTIONS => Finding::Stuck,
-        Symptom::Closed if count.written > 0 => serving,
+        ProbeSymptom::Closed | ProbeSymptom::Unavailable if connections < MANY_CONNECTIONS => {
+            ServiceDiagnosis::Stuck
+        }
+        ProbeSymptom::Closed if count.written > 0 => serving,
         // A broken server writes its error pages too, so data proves nothing here.
-        Symptom::Closed | Symptom::Unavailable => full,
-        Symptom::Silent if count.written + count.passed > 0 => serving,
-        _ if any(ThreadActivity::Stopped) => Finding::Stopped,
+        ProbeSymptom::Closed | ProbeSymptom::Unavailable => full,
+        ProbeSymptom::Silent if count.written + count.passed > 0 => serving,
+        _ if any(ThreadActivity::Stopped) => ServiceDiagnosis::Stopped,
         _ if count.uploads > 0 && count.abandoned == 0 => serving,
         // The service may read uploads without ever answering, so `busy_timeout` must apply.
         _ if count.uploads > 0 => full,
@@ -238,25 +240,25 @@ pub(super) fn diagnose(
         _ if running.max(started) >= MANY_CONNECTIONS as usize
             && cpu_since_served < MANY_THREADS_SPIN_TIME =>
         {
-            Finding::Starved
+            ServiceDiagnosis::Starved
         }
         // What it writes to a client that has given up leaves no trace, but the end of the
         // connection does.
         _ if is_busy && count.closed > 0 => full,
         _ if is_busy && has_replaced_clients(before, after) => serving,
-        _ if is_busy => Finding::Spinning,
-        _ if grown(|sample| sample.starved) * 2 >= window => Finding::Starved,
-        _ if grown(|sample| sample.stalled) * 2 >= window => Finding::Stalled,
+        _ if is_busy => ServiceDiagnosis::Spinning,
+        _ if grown(|sample| sample.starved) * 2 >= window => ServiceDiagnosis::Starved,
+        _ if grown(|sample| sample.stalled) * 2 >= window => ServiceDiagnosis::Stalled,
         _ if after.threads.iter().all(|activity| *activity == ThreadActivity::Locked) => {
-            Finding::Stuck
+            ServiceDiagnosis::Stuck
         }
         _ if count.slow > 0 => full,
         _ if count.abandoned > 0 || (count.ignored > 0 && !any(ThreadActivity::Polls)) => {
-            Finding::Stuck
+            ServiceDiagnosis::Stuck
         }
         _ if count.idle > 0 && count.queued + count.ignored > 0 => full,
-        _ if grown(|sample| sample.checks_starved) * 2 >= window => Finding::Starved,
-        _ => Finding::Stuck,
+        _ if grown(|sample| sample.checks_starved) * 2 >= window => ServiceDiagnosis::Starved,
+        _ => ServiceDiagnosis::Stuck,
     }
 }
 
@@ -268,7 +270,7 @@ mod tests {
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
-    const FULL: Finding = Finding::Full { connections: 10 };
+    const FULL: ServiceDiagnosis = ServiceDiagnosis::Full { connections: 10 };
 
     /// A server on real sockets, with ten accepted connections and one that waits.
     struct Server {
@@ -286,18 +288,22 @@ mod tests {
             Server { listener, clients, accepted }
         }
 
-        fn sample(&self, thread: ThreadActivity) -> Sample {
+        fn sample(&self, thread: ThreadActivity) -> CounterSample {
             let own = self.listener.local_addr().unwrap();
             let connections = clients(|socket| socket.local == own).unwrap();
-            Sample { connections, threads: vec![thread], ..Sample::default() }
+            CounterSample { connections, threads: vec![thread], ..CounterSample::default() }
         }
 
         /// The finding for a silent health check, if the server does this between two samples.
-        fn finding(&mut self, thread: ThreadActivity, act: impl FnOnce(&mut Server)) -> Finding {
+        fn finding(
+            &mut self,
+            thread: ThreadActivity,
+            act: impl FnOnce(&mut Server),
+        ) -> ServiceDiagnosis {
             let before = self.sample(thread);
             act(self);
-            let after = Sample { at: SECOND, ..self.sample(thread) };
-            diagnose(Symptom::Silent, &before, &after, Duration::ZERO)
+            let after = CounterSample { at: SECOND, ..self.sample(thread) };
+            diagnose(ProbeSymptom::Silent, &before, &after, Duration::ZERO)
         }
 
         fn exchange(&mut self) {
@@ -310,7 +316,7 @@ mod tests {
     fn idle_server_counts_as_full_and_a_writing_one_as_serving() {
         let mut server = Server::new();
         assert_eq!(server.finding(ThreadActivity::Polls, |_| {}), FULL);
-        let serving = Finding::Serving { connections: 10 };
+        let serving = ServiceDiagnosis::Serving { connections: 10 };
         assert_eq!(server.finding(ThreadActivity::Polls, Server::exchange), serving);
     }
 
@@ -328,14 +334,14 @@ mod tests {
     #[test]
     fn clients_do_not_protect_a_stopped_or_deadlocked_server() {
         let mut server = Server::new();
-        assert_eq!(server.finding(ThreadActivity::Stopped, |_| {}), Finding::Stopped);
-        assert_eq!(server.finding(ThreadActivity::Locked, |_| {}), Finding::Stuck);
+        assert_eq!(server.finding(ThreadActivity::Stopped, |_| {}), ServiceDiagnosis::Stopped);
+        assert_eq!(server.finding(ThreadActivity::Locked, |_| {}), ServiceDiagnosis::Stuck);
         server.exchange();
         server.clients[0].write_all(b"?").unwrap();
         server.accepted[0].peek(&mut [0]).unwrap();
         assert_eq!(
             server.finding(ThreadActivity::Sleeps, |_| {}),
-            Finding::Stuck,
+            ServiceDiagnosis::Stuck,
             "a request is ignored"
         );
     }
@@ -345,7 +351,7 @@ mod tests {
         let mut server = Server::new();
         server.clients.remove(0).write_all(b"?").unwrap();
         server.accepted[0].read_to_end(&mut Vec::new()).unwrap();
-        assert_eq!(server.finding(ThreadActivity::Polls, |_| {}), Finding::Stuck);
+        assert_eq!(server.finding(ThreadActivity::Polls, |_| {}), ServiceDiagnosis::Stuck);
     }
 
     #[test]
@@ -354,18 +360,19 @@ mod tests {
         let finding = |used, starved, cpu_since_served| {
             let [used, starved, cpu_since_served] =
                 [used, starved, cpu_since_served].map(Duration::from_millis);
-            let after = Sample { at: SECOND, used, starved, ..server.sample(ThreadActivity::Runs) };
+            let after =
+                CounterSample { at: SECOND, used, starved, ..server.sample(ThreadActivity::Runs) };
             diagnose(
-                Symptom::Silent,
+                ProbeSymptom::Silent,
                 &server.sample(ThreadActivity::Runs),
                 &after,
                 cpu_since_served,
             )
         };
-        assert_eq!(finding(990, 10, 990), Finding::Spinning);
-        assert_eq!(finding(500, 500, 500), Finding::Spinning, "with `cpu = 50`");
-        assert_eq!(finding(50, 950, 50), Finding::Starved);
-        assert_eq!(finding(50, 950, 2000), Finding::Spinning);
+        assert_eq!(finding(990, 10, 990), ServiceDiagnosis::Spinning);
+        assert_eq!(finding(500, 500, 500), ServiceDiagnosis::Spinning, "with `cpu = 50`");
+        assert_eq!(finding(50, 950, 50), ServiceDiagnosis::Starved);
+        assert_eq!(finding(50, 950, 2000), ServiceDiagnosis::Spinning);
     }
 
     #[test]
@@ -375,16 +382,18 @@ mod tests {
         server.accepted[0].read_to_end(&mut Vec::new()).unwrap();
         let before = server.sample(ThreadActivity::Runs);
         server.accepted.remove(0);
-        let after = Sample { at: SECOND, used: SECOND, ..server.sample(ThreadActivity::Runs) };
-        let finding = diagnose(Symptom::Silent, &before, &after, SPIN_TIME);
-        assert_eq!(finding, Finding::Full { connections: 9 });
+        let after =
+            CounterSample { at: SECOND, used: SECOND, ..server.sample(ThreadActivity::Runs) };
+        let finding = diagnose(ProbeSymptom::Silent, &before, &after, SPIN_TIME);
+        assert_eq!(finding, ServiceDiagnosis::Full { connections: 9 });
     }
 
     #[test]
     fn full_server_that_replaces_a_client_does_not_spin() {
-        for (lets_go, expected) in
-            [(false, Finding::Spinning), (true, Finding::Serving { connections: 10 })]
-        {
+        for (lets_go, expected) in [
+            (false, ServiceDiagnosis::Spinning),
+            (true, ServiceDiagnosis::Serving { connections: 10 }),
+        ] {
             let mut server = Server::new();
             server.clients.push(TcpStream::connect(server.listener.local_addr().unwrap()).unwrap());
             let before = server.sample(ThreadActivity::Runs);
@@ -395,15 +404,16 @@ mod tests {
                 server.accepted.remove(0).read(&mut [0]).unwrap_err();
             }
             server.accepted.push(server.listener.accept().unwrap().0);
-            let after = Sample { at: SECOND, used: SECOND, ..server.sample(ThreadActivity::Runs) };
-            assert_eq!(diagnose(Symptom::Silent, &before, &after, SPIN_TIME), expected);
+            let after =
+                CounterSample { at: SECOND, used: SECOND, ..server.sample(ThreadActivity::Runs) };
+            assert_eq!(diagnose(ProbeSymptom::Silent, &before, &after, SPIN_TIME), expected);
         }
     }
 
     #[test]
     fn server_that_takes_an_upload_does_not_spin() {
         for (blocks, expected) in
-            [(1, Finding::Spinning), (16, Finding::Serving { connections: 10 })]
+            [(1, ServiceDiagnosis::Spinning), (16, ServiceDiagnosis::Serving { connections: 10 })]
         {
             let mut server = Server::new();
             let before = server.sample(ThreadActivity::Runs);
@@ -411,8 +421,9 @@ mod tests {
                 server.clients[0].write_all(&[0; 4096]).unwrap();
                 server.accepted[0].read_exact(&mut [0; 4096]).unwrap();
             }
-            let after = Sample { at: SECOND, used: SECOND, ..server.sample(ThreadActivity::Runs) };
-            assert_eq!(diagnose(Symptom::Silent, &before, &after, SPIN_TIME), expected);
+            let after =
+                CounterSample { at: SECOND, used: SECOND, ..server.sample(ThreadActivity::Runs) };
+            assert_eq!(diagnose(ProbeSymptom::Silent, &before, &after, SPIN_TIME), expected);
         }
     }
 
@@ -422,15 +433,19 @@ mod tests {
         let finding = |worker, cpu_since_served| {
             let threads = vec![worker; 25];
             let before = server.sample(ThreadActivity::Runs);
-            let after =
-                Sample { at: SECOND, used: SECOND, threads, ..server.sample(ThreadActivity::Runs) };
-            diagnose(Symptom::Silent, &before, &after, cpu_since_served * SECOND)
+            let after = CounterSample {
+                at: SECOND,
+                used: SECOND,
+                threads,
+                ..server.sample(ThreadActivity::Runs)
+            };
+            diagnose(ProbeSymptom::Silent, &before, &after, cpu_since_served * SECOND)
         };
         assert_eq!(
             [finding(ThreadActivity::Runs, 3), finding(ThreadActivity::Locked, 3)],
-            [Finding::Starved; 2]
+            [ServiceDiagnosis::Starved; 2]
         );
-        assert_eq!(finding(ThreadActivity::Runs, 10), Finding::Spinning);
+        assert_eq!(finding(ThreadActivity::Runs, 10), ServiceDiagnosis::Spinning);
     }
 
     #[test]
@@ -440,8 +455,8 @@ mod tests {
             let before = server.sample(ThreadActivity::Polls);
             diagnose(symptom, &before, &server.sample(ThreadActivity::Polls), Duration::ZERO)
         };
-        assert_eq!(finding(&server, Symptom::Closed), FULL);
+        assert_eq!(finding(&server, ProbeSymptom::Closed), FULL);
         server.accepted.truncate(2);
-        assert_eq!(finding(&server, Symptom::Unavailable), Finding::Stuck);
+        assert_eq!(finding(&server, ProbeSymptom::Unavailable), ServiceDiagnosis::Stuck);
     }
 }

@@ -9,15 +9,15 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::time::Duration;
 
 use kodo_api::{Limit, LimitKind};
-use kodo_node::fact::{Class, EventKind};
-use kodo_node::io::{Finding, ServiceId, Symptom};
+use kodo_node::fact::{EventKind, LogClass};
+use kodo_node::io::{ProbeSymptom, ServiceDiagnosis, ServiceId};
 use kodo_processes::channel::Link;
 use kodo_processes::svc::FromSvc;
 use kodo_sys::threads::{self, ThreadActivity};
 use kodo_sys::{Result, clock};
 
 use super::cgroup::{CgroupTree, read_number};
-use super::evidence::{Sample, diagnose, has_replaced_clients};
+use super::evidence::{CounterSample, diagnose, has_replaced_clients};
 use crate::helpers::ModuleIndex;
 
 /// The shortest time between the two samples of an examination.
@@ -50,7 +50,7 @@ pub(super) enum Task {
     Admin(Option<Link>),
     /// All services, by their ids.
     Setup(Vec<ExaminedService>),
-    Examine(ServiceId, Symptom),
+    Examine(ServiceId, ProbeSymptom),
 }
 
 /// Starts the thread, which sends its results to PID 1.
@@ -71,10 +71,10 @@ struct Examiner {
 
 struct Examination {
     id: ServiceId,
-    sample: Sample,
+    sample: CounterSample,
     /// The service's processor time when it last served a client.
     served: Duration,
-    finding: Finding,
+    finding: ServiceDiagnosis,
 }
 
 impl Examiner {
@@ -116,7 +116,7 @@ impl Examiner {
                 let message = match self.examine(id, symptom) {
                     Ok(finding) => FromSvc::Examined(id, finding),
                     Err(error) => FromSvc::Log(
-                        Class::alert(EventKind::InternalError, "svc"),
+                        LogClass::alert(EventKind::InternalError, "svc"),
                         format!("a service cannot be examined: {error}"),
                     ),
                 };
@@ -133,12 +133,13 @@ impl Examiner {
 
     /// Judges a service by two samples that are at least [`WINDOW`] apart, and sleeps if necessary.
     /// The last sample of a recent examination serves as the first one.
-    fn examine(&mut self, id: ServiceId, symptom: Symptom) -> Result<Finding> {
+    fn examine(&mut self, id: ServiceId, symptom: ProbeSymptom) -> Result<ServiceDiagnosis> {
         let subject = self.subjects.get(usize::from(id.0)).ok_or(std::io::ErrorKind::NotFound)?;
-        let sample = || Sample::take(&subject.cgroup, &self.tree.checks(), subject.user);
+        let sample = || CounterSample::take(&subject.cgroup, &self.tree.checks(), subject.user);
         let last = self.last.iter().position(|last| last.id == id);
-        if let Some(Examination { sample, finding: finding @ Finding::Serving { .. }, .. }) =
-            last.map(|at| &self.last[at])
+        if let Some(Examination {
+            sample, finding: finding @ ServiceDiagnosis::Serving { .. }, ..
+        }) = last.map(|at| &self.last[at])
             && clock::boottime()
                 < sample.at + (VALID_PER_SOCKET * sample.sockets()).min(VALID_AT_MOST)
         {
@@ -158,14 +159,15 @@ impl Examiner {
         clock::sleep((before.at + WINDOW).saturating_sub(clock::boottime()));
         let after = sample()?;
         let finding = match diagnose(symptom, &before, &after, after.used.saturating_sub(served)) {
-            Finding::Spinning
+            ServiceDiagnosis::Spinning
                 if earlier.is_some_and(|earlier| has_replaced_clients(&earlier, &after)) =>
             {
-                Finding::Serving { connections: after.accepted_count() }
+                ServiceDiagnosis::Serving { connections: after.accepted_count() }
             }
             finding => finding,
         };
-        let is_fruitless = matches!(finding, Finding::Starved | Finding::Spinning);
+        let is_fruitless =
+            matches!(finding, ServiceDiagnosis::Starved | ServiceDiagnosis::Spinning);
         let served = if is_fruitless { served } else { after.used };
         self.last.push(Examination { id, sample: after, served, finding });
         Ok(finding)

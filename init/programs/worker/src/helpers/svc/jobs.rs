@@ -13,8 +13,8 @@ use std::os::fd::AsFd as _;
 use std::time::Duration;
 
 use kodo_api::Reason;
-use kodo_node::Presence;
-use kodo_node::fact::Class;
+use kodo_node::RunPermission;
+use kodo_node::fact::LogClass;
 use kodo_node::io::ServiceId;
 use kodo_processes::admin::FromNode;
 use kodo_processes::svc::{FromSvc, JobRecord, JobRecords, ServiceSetup, failure_mark};
@@ -228,12 +228,12 @@ impl Helper {
             let text = format!(
                 "job {title} is not run: its service has just started on this node, and another node may have run the job"
             );
-            self.pid1.send(&FromSvc::Log(Class::WARN, text))?;
+            self.pid1.send(&FromSvc::Log(LogClass::WARN, text))?;
         }
         let is_active = |id: ServiceId| {
             self.services
                 .get(usize::from(id.0))
-                .is_some_and(|service| service.presence == Presence::Active)
+                .is_some_and(|service| service.presence == RunPermission::Active)
         };
         // The group's start goes first.
         let is_missed = |entry: &ScheduledJob| {
@@ -253,7 +253,7 @@ impl Helper {
         let last_success = entry.last_success();
         if self.runs.has_job(service, &job.name) {
             let text = format!("job {} is skipped: its previous run has not ended", entry.title);
-            return self.pid1.send(&FromSvc::Log(Class::WARN, text));
+            return self.pid1.send(&FromSvc::Log(LogClass::WARN, text));
         }
         self.start_job(service, &job, last_success).or_else(|error| {
             let result = Err(format!("it could not be started: {error}"));
@@ -273,8 +273,8 @@ impl Helper {
         let presence = self.services.get(usize::from(service.0)).map(|own| own.presence);
         let all = self.jobs.all.iter_mut();
         for entry in all.filter(|entry| entry.service == service && is_selected(&entry.job)) {
-            let counts = presence >= Some(Presence::Down)
-                || (presence == Some(Presence::Paused) && entry.job.max_age.is_none());
+            let counts = presence >= Some(RunPermission::Down)
+                || (presence == Some(RunPermission::Paused) && entry.job.max_age.is_none());
             let mut record = entry.state.record.clone().unwrap_or_else(new_record);
             record.failure = result.clone().err();
             match result {
@@ -285,7 +285,7 @@ impl Helper {
                 }
                 Err(cause) if !counts => {
                     let text = format!("job {}: {cause}", entry.title);
-                    self.pid1.send(&FromSvc::Log(Class::WARN, text))?;
+                    self.pid1.send(&FromSvc::Log(LogClass::WARN, text))?;
                     continue;
                 }
                 Err(_) => {

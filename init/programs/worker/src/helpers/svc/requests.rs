@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
-use kodo_processes::notify::Requests;
+use kodo_processes::notify::RequestLogBatch;
 use kodo_sys::{Result, process};
 
 /// Bytes that the pipe holds, and bytes that may wait for the notify process.
@@ -83,13 +83,13 @@ impl RequestLog {
         &mut self,
         now: Duration,
         service: &str,
-        mut offer: impl FnMut(&Requests) -> bool,
+        mut offer: impl FnMut(&RequestLogBatch) -> bool,
     ) {
         if self.due_at.take_if(|at| now >= *at).is_none() {
             return;
         }
         while let Some(text) = self.batches.pop_front() {
-            let requests = Requests { service: service.to_owned(), text, lost: self.lost };
+            let requests = RequestLogBatch { service: service.to_owned(), text, lost: self.lost };
             if !offer(&requests) {
                 self.batches.push_front(requests.text);
                 self.due_at = Some(now + DELAY);

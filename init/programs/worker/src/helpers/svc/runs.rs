@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::time::Duration;
 
-use kodo_node::Presence;
-use kodo_node::fact::{Class, EventKind, Level};
+use kodo_node::RunPermission;
+use kodo_node::fact::{EventKind, Level, LogClass};
 use kodo_node::io::{Exit, ServiceId};
 use kodo_processes::channel::Link;
 use kodo_processes::spawn::give;
@@ -29,12 +29,12 @@ use super::{Helper, KEY_ENDED, KEY_RUN};
 const GRACE: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
-pub(super) struct Runs {
-    all: BTreeMap<u64, Run>,
+pub(super) struct OperatorCommands {
+    all: BTreeMap<u64, OperatorCommand>,
     count: u64,
 }
 
-struct Run {
+struct OperatorCommand {
     service: ServiceId,
     owner: Owner,
     command: Vec<String>,
@@ -57,7 +57,7 @@ pub(super) enum Owner {
     Check(RunningCheck),
 }
 
-impl Runs {
+impl OperatorCommands {
     pub(super) fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
@@ -93,8 +93,8 @@ impl Runs {
         run.deadline = clock::boottime() + timeout;
     }
 
-    fn insert(&mut self, service: ServiceId, owner: Owner) -> &mut Run {
-        let run = Run {
+    fn insert(&mut self, service: ServiceId, owner: Owner) -> &mut OperatorCommand {
+        let run = OperatorCommand {
             service,
             owner,
             command: Vec::new(),
@@ -109,7 +109,7 @@ impl Runs {
     }
 }
 
-impl Run {
+impl OperatorCommand {
     /// Sends SIGTERM, records the reason, and schedules SIGKILL. Does nothing if the run has not
     /// started, or is already being stopped.
     fn terminate(&mut self, why: &'static str) {
@@ -137,7 +137,7 @@ impl Helper {
         let Some(mut link) = channel.filter(is_usable).map(Link::from) else {
             return self.pid1.send(&FromSvc::RunEnded(id));
         };
-        if self.service(id).presence > Presence::Paused {
+        if self.service(id).presence > RunPermission::Paused {
             link.offer(&RunEvent::Ready, None);
         }
         self.runs.insert(id, Owner::Operator(link));
@@ -146,15 +146,15 @@ impl Helper {
 
     /// Records a service's presence on this node, notifies waiting operators, and kills the runs
     /// that may not continue. They get no grace period, because a failover waits for the volume.
-    pub(super) fn set_presence(&mut self, id: ServiceId, presence: Presence) {
+    pub(super) fn set_presence(&mut self, id: ServiceId, presence: RunPermission) {
         let Some(service) = self.services.get_mut(usize::from(id.0)) else { return };
-        let arrives = std::mem::replace(&mut service.presence, presence) <= Presence::Paused;
+        let arrives = std::mem::replace(&mut service.presence, presence) <= RunPermission::Paused;
         for run in self.runs.all.values_mut().filter(|run| run.service == id) {
             let needed = match &run.owner {
-                Owner::Job(..) => Presence::Down,
-                Owner::Operator(_) => Presence::Standby,
-                Owner::Check(check) if check.has_volume => Presence::Paused,
-                Owner::Check(_) => Presence::Absent,
+                Owner::Job(..) => RunPermission::Down,
+                Owner::Operator(_) => RunPermission::Standby,
+                Owner::Check(check) if check.has_volume => RunPermission::Paused,
+                Owner::Check(_) => RunPermission::Absent,
             };
             match (&mut run.child, &mut run.owner) {
                 (Some(child), _) if presence < needed => {
@@ -169,13 +169,16 @@ impl Helper {
                 _ => {}
             }
         }
-        self.set_jobs_here(id, presence == Presence::Paused || presence >= Presence::Down);
+        self.set_jobs_here(
+            id,
+            presence == RunPermission::Paused || presence >= RunPermission::Down,
+        );
     }
 
     /// The settings for a job or an operator's command.
     fn present_setup(&self, id: ServiceId) -> Result<ServiceSetup> {
         let Service { presence, setup, .. } = self.service(id);
-        let is_present = *presence > Presence::Paused && setup.root.is_some();
+        let is_present = *presence > RunPermission::Paused && setup.root.is_some();
         let absent =
             || std::io::Error::other("the service has no root file system on this node now");
         is_present.then(|| setup.clone()).ok_or_else(absent)
@@ -278,11 +281,17 @@ impl Helper {
         };
         let text = format!("operator {operator}: run {name} -- {}", words.join(" "))
             .replace(char::is_control, " ");
-        self.pid1.send(&FromSvc::Log(Class::new(Level::Info, EventKind::Command, ""), text))?;
+        self.pid1.send(&FromSvc::Log(LogClass::new(Level::Info, EventKind::Command, ""), text))?;
         match (self.start_command(id, &words), self.runs.all.get_mut(&number)) {
             (
                 Ok((started, pipes)),
-                Some(Run { owner: Owner::Operator(link), child, command, pipes: kept, .. }),
+                Some(OperatorCommand {
+                    owner: Owner::Operator(link),
+                    child,
+                    command,
+                    pipes: kept,
+                    ..
+                }),
             ) => {
                 *child = Some(started);
                 *command = words;
@@ -327,7 +336,8 @@ impl Helper {
 
     /// Removes a run, which kills its remaining processes, and reports its result.
     fn end_run(&mut self, number: u64, result: std::result::Result<Exit, String>) -> Result<()> {
-        let Some(Run { service, owner, command, began_at, .. }) = self.runs.all.remove(&number)
+        let Some(OperatorCommand { service, owner, command, began_at, .. }) =
+            self.runs.all.remove(&number)
         else {
             return Ok(());
         };
@@ -351,7 +361,7 @@ impl Helper {
                 if let Some(program) = command.first() {
                     let text =
                         format!("run {}: {program:?} {how}", self.service(service).setup.name);
-                    self.pid1.send(&FromSvc::Log(Class::INFO, text))?;
+                    self.pid1.send(&FromSvc::Log(LogClass::INFO, text))?;
                 }
                 self.record_job(
                     service,

@@ -11,16 +11,16 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kodo_engine::surface::Reason;
-use kodo_node::Presence;
+use kodo_engine::surface::ActionReason;
+use kodo_node::RunPermission;
 use kodo_node::io::{ActError, Action, ProbeError, Token};
 use kodo_processes::channel::CHANNEL;
 use kodo_processes::spawn::{filter, privileged};
-use kodo_processes::svc::{Readiness, RootSetup, ServiceSetup};
+use kodo_processes::svc::{ReloadReadiness, RootSetup, ServiceSetup};
 use kodo_settings::backup::{MOUNT, PROGRAM};
 use kodo_settings::service::{AGENT_RUNNER, STARTER, Signal};
 use kodo_sys::Result;
-use kodo_sys::confine::{Confinement, Files, Identity};
+use kodo_sys::confine::{Confinement, FileScope, Identity};
 use kodo_sys::process::{self, InheritedFd, Send, Spawn};
 use kodo_sys::ready::{self, Listener};
 use kodo_sys::root::{ChildRoot, Root};
@@ -31,7 +31,7 @@ use super::agent_channel::AgentChannel;
 use super::cgroup::{Cgroup, CgroupTree, read_number};
 use super::output::Output;
 use super::requests::RequestLog;
-use super::share::{Demand, Share};
+use super::share::{ServiceDemand, ServiceShare};
 use crate::backup::lease;
 use crate::helpers::volume::MOUNTED;
 
@@ -50,7 +50,7 @@ pub(super) const KILL_TIME: Duration = Duration::from_millis(400);
 pub(super) struct Service {
     pub(super) setup: ServiceSetup,
     pub(super) cgroup: Cgroup,
-    pub(super) share: Share,
+    pub(super) share: ServiceShare,
     /// Its main process, while it runs.
     pub(super) main: Option<process::Child>,
     /// The kill that is answered when no process can run again, and when to check that next.
@@ -61,7 +61,7 @@ pub(super) struct Service {
     pub(super) next: Option<(Token, Action)>,
     pub(super) output: Output,
     pub(super) requests: RequestLog,
-    pub(super) presence: Presence,
+    pub(super) presence: RunPermission,
     /// The hooks' end of their channel to the main process, if that has a role.
     roles: Option<Channel>,
     /// Channel to the main process, if it runs an agent.
@@ -82,7 +82,7 @@ pub(super) struct Service {
 pub(super) enum CompanionKind {
     /// Tells the main process that it is promoted, for this reason, or demoted. Its end is the
     /// answer.
-    Role(Token, Option<Reason>),
+    Role(Token, Option<ActionReason>),
     /// Checks the service's health. Its end is the answer.
     Probe(Token),
     /// Runs before the service gets its stop signal.
@@ -90,16 +90,16 @@ pub(super) enum CompanionKind {
 }
 
 /// The name of a reason in the service's environment.
-fn reason_name(reason: Reason) -> &'static str {
+fn reason_name(reason: ActionReason) -> &'static str {
     match reason {
-        Reason::Start => "START",
-        Reason::Failover => "FAILOVER",
-        Reason::Failback => "FAILBACK",
-        Reason::Move => "MOVE",
-        Reason::Recover => "RECOVER",
+        ActionReason::Start => "START",
+        ActionReason::Failover => "FAILOVER",
+        ActionReason::Failback => "FAILBACK",
+        ActionReason::Move => "MOVE",
+        ActionReason::Recover => "RECOVER",
         // Only reasons for a stop. No program is started for them.
-        Reason::Yield => "YIELD",
-        Reason::Shutdown => "SHUTDOWN",
+        ActionReason::Yield => "YIELD",
+        ActionReason::Shutdown => "SHUTDOWN",
     }
 }
 
@@ -127,8 +127,8 @@ pub(super) fn descriptors<'fd>(
 }
 
 /// What a service asks of the node's memory and processors.
-pub(super) fn demand(setup: &ServiceSetup) -> Demand {
-    Demand { bounds: setup.bounds, weight: setup.weight.into() }
+pub(super) fn demand(setup: &ServiceSetup) -> ServiceDemand {
+    ServiceDemand { bounds: setup.bounds, weight: setup.weight.into() }
 }
 
 /// The default size of `/dev/shm` for a service that may use this much memory.
@@ -154,14 +154,14 @@ impl Service {
         Ok(Service {
             setup,
             cgroup,
-            share: Share::default(),
+            share: ServiceShare::default(),
             main: None,
             killed: None,
             is_exiting: false,
             next: None,
             output: Output::default(),
             requests: RequestLog::default(),
-            presence: Presence::Absent,
+            presence: RunPermission::Absent,
             roles: None,
             agent_channel: None,
             awaiting_ready: None,
@@ -195,7 +195,7 @@ impl Service {
     /// Starts the service. Returns true if it was started now; `token` may then be in
     /// `awaiting_ready`. Returns false if it runs already. Fails with `EBUSY` if processes of an
     /// earlier run are left.
-    pub(super) fn spawn(&mut self, token: Token, reason: Reason) -> Result<bool> {
+    pub(super) fn spawn(&mut self, token: Token, reason: ActionReason) -> Result<bool> {
         if self.main.is_some() {
             return Ok(false);
         }
@@ -344,9 +344,11 @@ impl Service {
                 foreign_files: backup.is_some(),
                 reach: match (&setup.reads, root) {
                     // It sees only its own root.
-                    (_, Some(_)) => Files::All,
-                    (Some(directory), None) => Files::Below(process::open_directory(directory)?),
-                    (None, None) => Files::Nothing,
+                    (_, Some(_)) => FileScope::All,
+                    (Some(directory), None) => {
+                        FileScope::Below(process::open_directory(directory)?)
+                    }
+                    (None, None) => FileScope::Nothing,
                 },
                 network: true,
                 files: setup.open_files,
@@ -367,7 +369,7 @@ impl Service {
     pub(super) fn send_role(
         &mut self,
         token: Token,
-        promoted: Option<Reason>,
+        promoted: Option<ActionReason>,
     ) -> std::result::Result<Option<BorrowedFd<'_>>, ActError> {
         if let Some(agent_channel) = &mut self.agent_channel {
             return agent_channel.send_role(token, promoted.is_some()).map(|()| None);
@@ -501,13 +503,13 @@ impl Service {
     /// Checks whether the main process handles its reload signal, and sends the signal if that
     /// readiness is at least `needed`. Returns the readiness, or `None` if there is no process or
     /// no reload signal, or if sending fails.
-    pub(super) fn reload(&self, needed: Readiness) -> Option<Readiness> {
+    pub(super) fn reload(&self, needed: ReloadReadiness) -> Option<ReloadReadiness> {
         let (main, signal) =
             self.main.as_ref().zip(self.setup.reload_signal.map(to_system_signal))?;
         let found = match process::disposition(main, signal) {
-            process::Disposition::Ignored => Readiness::Ignores,
-            process::Disposition::Default => Readiness::NoHandler,
-            process::Disposition::Handled => Readiness::Handles,
+            process::Disposition::Ignored => ReloadReadiness::Ignores,
+            process::Disposition::Default => ReloadReadiness::NoHandler,
+            process::Disposition::Handled => ReloadReadiness::Handles,
         };
         if found >= needed {
             process::signal(&main.pidfd, signal).ok()?;

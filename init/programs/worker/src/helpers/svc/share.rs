@@ -20,7 +20,7 @@ const MOST_WORKERS: u64 = 256;
 
 /// What a node has for all its services.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Supply {
+pub(super) struct NodeCapacity {
     pub(super) memory: u64,
     pub(super) processors: u64,
 }
@@ -28,27 +28,27 @@ pub(super) struct Supply {
 /// A service's limits, and its weight in the division of the memory that no limit takes. The weight
 /// is zero if the service never runs on this node.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Demand {
+pub(super) struct ServiceDemand {
     pub(super) bounds: ResourceLimits,
     pub(super) weight: u64,
 }
 
 /// What one service can use while all others are at full load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Share {
+pub(super) struct ServiceShare {
     memory: u64,
     processors: u64,
 }
 
-impl Default for Share {
-    fn default() -> Share {
-        Share { memory: LEAST, processors: 1 }
+impl Default for ServiceShare {
+    fn default() -> ServiceShare {
+        ServiceShare { memory: LEAST, processors: 1 }
     }
 }
 
-impl Supply {
+impl NodeCapacity {
     /// The share of the service with the demand `own`, which is one of `all`.
-    pub(super) fn share(self, own: Demand, all: &[Demand]) -> Share {
+    pub(super) fn share(self, own: ServiceDemand, all: &[ServiceDemand]) -> ServiceShare {
         let present = || all.iter().filter(|demand| demand.weight > 0);
         let limited: u64 = present().filter_map(|demand| demand.bounds.memory).sum();
         let unlimited = || present().filter(|demand| demand.bounds.memory.is_none());
@@ -61,7 +61,7 @@ impl Supply {
             None => part(self.memory - granted, own.weight, weights).max(LEAST),
         };
         let allowed = own.bounds.cpu.map_or(u64::MAX, |percent| u64::from(percent).div_ceil(100));
-        Share { memory, processors: self.processors.min(allowed).max(1) }
+        ServiceShare { memory, processors: self.processors.min(allowed).max(1) }
     }
 }
 
@@ -71,7 +71,7 @@ fn part(whole: u64, own: u64, all: u64) -> u64 {
     u64::try_from(exact).unwrap_or(whole) / MB * MB
 }
 
-impl Share {
+impl ServiceShare {
     fn workers(self) -> u64 {
         let most = (self.processors * WORKERS_PER_PROCESSOR).clamp(USUAL_WORKERS, MOST_WORKERS);
         (self.memory / WORKER).clamp(LEAST_WORKERS, most)
@@ -87,7 +87,7 @@ impl Share {
     }
 }
 
-impl fmt::Display for Share {
+impl fmt::Display for ServiceShare {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let plural = if self.processors == 1 { "" } else { "s" };
         let megabytes = self.memory / MB;
@@ -104,13 +104,13 @@ impl fmt::Display for Share {
 mod tests {
     use super::*;
 
-    fn demand(weight: u64, megabytes: Option<u64>) -> Demand {
+    fn demand(weight: u64, megabytes: Option<u64>) -> ServiceDemand {
         let memory = megabytes.map(|megabytes| megabytes * MB);
-        Demand { bounds: ResourceLimits { memory, pids: 512, cpu: None }, weight }
+        ServiceDemand { bounds: ResourceLimits { memory, pids: 512, cpu: None }, weight }
     }
 
-    fn megabytes<const N: usize>(supply: u64, all: [Demand; N]) -> [u64; N] {
-        let supply = Supply { memory: supply * MB, processors: 1 };
+    fn megabytes<const N: usize>(supply: u64, all: [ServiceDemand; N]) -> [u64; N] {
+        let supply = NodeCapacity { memory: supply * MB, processors: 1 };
         all.map(|own| supply.share(own, &all).memory / MB)
     }
 
@@ -136,7 +136,7 @@ mod tests {
         let workers = |megabytes: u64, processors, cpu| {
             let mut own = demand(4, None);
             own.bounds.cpu = cpu;
-            Supply { memory: megabytes * MB, processors }.share(own, &[own]).workers()
+            NodeCapacity { memory: megabytes * MB, processors }.share(own, &[own]).workers()
         };
         assert_eq!([64, 200, 8000].map(|megabytes| workers(megabytes, 1, None)), [4, 6, 20]);
         assert_eq!([4, 64].map(|processors| workers(64_000, processors, None)), [32, 256]);

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use kodo_config::start::Identity;
-use kodo_engine::surface::Reason;
+use kodo_engine::surface::ActionReason;
 use kodo_node::io::{ActError, Action, Exit, ProbeError, ServiceId, Token};
 use kodo_processes::channel::Link;
-use kodo_processes::svc::{FromSvc, Readiness, ServiceSetup, ToSvc};
+use kodo_processes::svc::{FromSvc, ReloadReadiness, ServiceSetup, ToSvc};
 use kodo_settings::service::{ResourceLimits, Signal};
-use kodo_sys::port_guard::{Port, Restrictions, Use};
+use kodo_sys::port_guard::{Port, PortUse, Restrictions};
 use kodo_sys::seqpacket;
 
 use super::Helper;
@@ -20,7 +20,7 @@ use crate::helpers::has_run_in_own_process;
 
 const EBUSY: i32 = 16;
 const WEB: ServiceId = ServiceId(0);
-const REASON: Reason = Reason::Failover;
+const REASON: ActionReason = ActionReason::Failover;
 /// The longest wait for a message.
 const WAIT_LIMIT: Duration = Duration::from_secs(60);
 
@@ -251,7 +251,7 @@ fn failed_update_of_port_restrictions_keeps_the_old_ones_and_starts_nothing() {
     with_service(&script, |fixture| {
         // The kernel refuses a prefix that is longer than the key.
         let restrict = |fixture: &mut Fixture, prefix| {
-            let uses = vec![Use::Reach(Port::Tcp(port))];
+            let uses = vec![PortUse::Reach(Port::Tcp(port))];
             let networks = vec![([127, 0, 0, 1].into(), 32), ("::1".parse().unwrap(), prefix)];
             let restrictions = Restrictions { uses, networks };
             let setup = kodo_processes::channel::memory::encode(&(
@@ -322,7 +322,7 @@ fn a_service_reads_its_files_again_when_it_is_asked_to() {
     with_service(script, |fixture| {
         fixture.spawn(1);
         fixture.receive_until(|heard| matches!(heard, FromSvc::LastOutput(_)));
-        fixture.send_request(&ToSvc::Reload(WEB, Readiness::Handles));
+        fixture.send_request(&ToSvc::Reload(WEB, ReloadReadiness::Handles));
         fixture.receive_until(is_line("again"));
     });
 }
@@ -338,14 +338,14 @@ fn service_that_is_not_ready_gets_no_reload_signal() {
         return;
     }
     // The signal would end the first, and the second would discard it.
-    for (trap, expected) in [("-", Readiness::NoHandler), ("''", Readiness::Ignores)] {
+    for (trap, expected) in [("-", ReloadReadiness::NoHandler), ("''", ReloadReadiness::Ignores)] {
         let script = format!(
             "trap {trap} HUP; trap 'echo alive' USR1; echo ready; while :; do sleep 0.01; done"
         );
         with_service(&script, |fixture| {
             fixture.spawn(1);
             fixture.receive_until(is_line("ready"));
-            fixture.send_request(&ToSvc::Reload(WEB, Readiness::Handles));
+            fixture.send_request(&ToSvc::Reload(WEB, ReloadReadiness::Handles));
             assert!(
                 matches!(fixture.receive(), FromSvc::Reloaded(WEB, Some(found)) if found == expected)
             );

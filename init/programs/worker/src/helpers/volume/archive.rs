@@ -24,13 +24,13 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, s
 use std::time::Duration;
 
 use kodo_api::{Direction, Reason};
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_processes::svc::JobRecord;
 use kodo_processes::volume::RelayedArchiveStep;
 use kodo_sys::clock;
 use kodo_sys::process::Child;
 
-use self::lease::Lease;
+use self::lease::BackupLease;
 use self::staging::Staging;
 use self::transfer::Transfer;
 use super::hold::Hold;
@@ -56,12 +56,12 @@ pub(super) enum Event {
 
 /// The sender of events to a volume's thread for archives.
 #[derive(Clone)]
-pub(super) struct Archives(SyncSender<Event>);
+pub(super) struct ArchiveHandle(SyncSender<Event>);
 
-impl Archives {
-    pub(super) fn new() -> (Archives, Receiver<Event>) {
+impl ArchiveHandle {
+    pub(super) fn new() -> (ArchiveHandle, Receiver<Event>) {
         let (sender, events) = sync_channel(QUEUE);
-        (Archives(sender), events)
+        (ArchiveHandle(sender), events)
     }
 
     pub(super) fn relay(&self, relayed: RelayedArchiveStep, memory: OwnedFd) {
@@ -80,7 +80,7 @@ impl Archives {
             && staging.finish().map_err(|error| format!("an import cannot be finished: {error}"))?
         {
             volume.log(
-                Class::INFO,
+                LogClass::INFO,
                 "finished an interrupted import: its files have replaced the old ones",
             );
         }
@@ -115,7 +115,7 @@ fn hold_while_erased(volume: &Volume) -> bool {
 
 /// The thread of a volume.
 pub(super) fn serve(volume: &Volume, events: &Receiver<Event>) {
-    let mut server = Server {
+    let mut server = ArchiveServer {
         volume,
         mounted: false,
         process: None,
@@ -140,20 +140,20 @@ pub(super) fn serve(volume: &Volume, events: &Receiver<Event>) {
     }
 }
 
-struct Server<'a> {
+struct ArchiveServer<'a> {
     volume: &'a Volume,
     mounted: bool,
     /// The latest child. After an import it removes the files that are left over.
     process: Option<Child>,
     transfer: Option<Transfer>,
-    lease: Option<Lease>,
+    lease: Option<BackupLease>,
     /// The volume may have a mixture of old and new files, until its next mount.
     is_mixed: bool,
     /// Files were erased for an import, and have not been replaced.
     is_erased: bool,
 }
 
-impl Server<'_> {
+impl ArchiveServer<'_> {
     fn mounted(&mut self) {
         self.mounted = true;
         self.is_erased = hold_while_erased(self.volume);
@@ -202,7 +202,7 @@ impl Server<'_> {
         if self.mounted
             && let Err(error) = job_records::store(&top, title, record)
         {
-            self.volume.log(Class::WARN, &format!("a job's result cannot be stored: {error}"));
+            self.volume.log(LogClass::WARN, &format!("a job's result cannot be stored: {error}"));
         }
     }
 }

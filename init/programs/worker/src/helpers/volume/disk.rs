@@ -133,7 +133,7 @@ pub(super) mod tests {
 
     #[test]
     #[ignore = "needs e2fsprogs and xfsprogs"]
-    fn only_an_empty_partition_or_a_copy_is_used() {
+    fn only_an_empty_partition_or_a_replica_is_used() {
         let Some(image) = Image::new(8 << 20) else { return };
         let found = || content(&image.disk).unwrap();
         assert_eq!(found(), Content::Nothing);

@@ -4,10 +4,10 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_settings::volume::FileSystem;
 use kodo_sys::clock;
-use kodo_sys::mount::{self, Guard};
+use kodo_sys::mount::{self, MountRestrictions};
 
 use super::tools::{run, run_with_timeout};
 use super::{MOUNTED, Outcome, Volume, durable, format, partition};
@@ -30,7 +30,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 pub(super) fn prepare() -> kodo_sys::Result<()> {
     let directory = Path::new(MOUNTED);
     std::fs::create_dir_all(directory)?;
-    mount::mount("tmpfs", directory, "mode=0755,size=64k", Guard::Strict)
+    mount::mount("tmpfs", directory, "mode=0755,size=64k", MountRestrictions::Strict)
 }
 
 /// Bounds the age of data that is not on the disks yet, and the time that an unmount takes.
@@ -60,14 +60,14 @@ pub(super) fn mount(device: &Path, kind: FileSystem, volume: &Volume) -> Outcome
     let timeout = volume.start_timeout.saturating_sub(AFTER_CHECK);
     let deadline = clock::boottime() + timeout;
     let with_remedy = |why| format!("{why}. Try `kodo volume {} repair`", volume.name);
-    let found = format::ensure(device, kind, |text| volume.log(Class::INFO, text))?;
+    let found = format::ensure(device, kind, |text| volume.log(LogClass::INFO, text))?;
     if found.sector < partition::sector_size(device) {
-        return Err(kodo_node::io::Problem::SectorSize.text().to_owned());
+        return Err(kodo_node::io::MirrorProblem::SectorSize.text().to_owned());
     }
     if kind == FileSystem::Ext4
         && let Some(repair) = run_e2fsck(device, timeout).map_err(with_remedy)?
     {
-        volume.log(Class::INFO, &format!("e2fsck repaired the file system: {repair}"));
+        volume.log(LogClass::INFO, &format!("e2fsck repaired the file system: {repair}"));
     }
     let place = mount_point(&volume.name);
     let mounted = || {
@@ -119,7 +119,7 @@ pub(super) fn grow(device: &Path, kind: FileSystem, volume: &Volume) {
     let grown = mapped.and_then(|()| run(program, &[&path.to_string_lossy()]));
     let size = kodo_api::Bytes(partition::size(device));
     match grown {
-        Ok(()) => volume.log(Class::INFO, &format!("its file system has {size} now")),
+        Ok(()) => volume.log(LogClass::INFO, &format!("its file system has {size} now")),
         Err(why) => volume.alert(&format!("its file system has not grown: {why}")),
     }
 }

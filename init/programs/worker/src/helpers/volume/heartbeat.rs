@@ -10,12 +10,12 @@ use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use kodo_node::fact::{Class, EventKind};
+use kodo_node::fact::{EventKind, LogClass};
 use kodo_processes::volume::{FromVolume, HeartbeatSetup};
 use kodo_sys::disk::{Disk, PAGE, Page};
 use kodo_sys::{Result, clock};
 
-use super::Node;
+use super::SharedContext;
 use super::partition::{self, APPEAR_TIMEOUT};
 use super::superblock::has_backup;
 
@@ -27,7 +27,7 @@ const READS: u32 = 4;
 /// Time until a disk that is missing or has failed is tried again.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-pub(super) fn run(setup: &HeartbeatSetup, node: &Node) {
+pub(super) fn run(setup: &HeartbeatSetup, node: &SharedContext) {
     let alert_from = clock::boottime() + APPEAR_TIMEOUT;
     let mut alerted = String::new();
     let mut announced = false;
@@ -36,14 +36,14 @@ pub(super) fn run(setup: &HeartbeatSetup, node: &Node) {
             if !std::mem::replace(&mut announced, true) {
                 let text =
                     format!("writing heartbeats to {}, which holds no other data", setup.partition);
-                node.report(&FromVolume::Log(Class::INFO, text));
+                node.report(&FromVolume::Log(LogClass::INFO, text));
             }
             relay_heartbeats(&disk, setup, node)
         });
         let text = format!("no heartbeats over the disk: {why}");
         if text != alerted && clock::boottime() >= alert_from {
             node.report(&FromVolume::Log(
-                Class::alert(EventKind::DiskError, &setup.partition),
+                LogClass::alert(EventKind::DiskError, &setup.partition),
                 text.clone(),
             ));
             alerted = text;
@@ -78,7 +78,11 @@ fn holds_only_heartbeats(disk: &Disk) -> Result<bool> {
 }
 
 /// Carries heartbeats until the disk fails. PID 1 then sees its line hang up.
-fn relay_heartbeats(disk: &Disk, setup: &HeartbeatSetup, node: &Node) -> Result<Infallible> {
+fn relay_heartbeats(
+    disk: &Disk,
+    setup: &HeartbeatSetup,
+    node: &SharedContext,
+) -> Result<Infallible> {
     // Heartbeats that are there already are old.
     let pages = setup.others.iter().map(|other| Ok((other, disk.read(other.0.into())?)));
     let mut known = pages.collect::<Result<Vec<_>>>()?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_processes::volume::FromVolume;
 
 use super::Volume;
@@ -32,7 +32,7 @@ impl Volume {
         let wanted = !reasons.is_empty();
         if wanted != was_wanted {
             let text = if wanted { "stopping its services" } else { "releasing its services" };
-            self.log(Class::INFO, text);
+            self.log(LogClass::INFO, text);
             self.node.report(&FromVolume::Hold(self.id, wanted));
         }
     }

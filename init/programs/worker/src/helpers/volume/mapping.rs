@@ -20,7 +20,7 @@ const DEVICES: u8 = 3;
 const TICK: Duration = Duration::from_millis(10);
 
 #[derive(Clone)]
-pub(super) struct Mapping {
+pub(super) struct DeviceMapping {
     device: Device,
     state: Arc<Mutex<State>>,
     /// The bytes of the volume that a snapshot uses. It can be read while a freeze holds `state`.
@@ -30,24 +30,24 @@ pub(super) struct Mapping {
 #[derive(Default)]
 struct State {
     /// `None` while the mapping does not exist.
-    origin: Option<Origin>,
+    origin: Option<OriginDevice>,
     has_snapshot: bool,
 }
 
 /// The volume's own device.
 #[derive(Clone)]
-pub(super) struct Origin {
+pub(super) struct OriginDevice {
     pub(super) number: String,
     pub(super) sectors: u64,
 }
 
 impl State {
-    fn origin(&self) -> Result<Origin> {
+    fn origin(&self) -> Result<OriginDevice> {
         self.origin.clone().ok_or_else(|| ErrorKind::NotFound.into())
     }
 
     fn table(&self) -> Result<[Target; 1]> {
-        let Origin { number, sectors } = self.origin()?;
+        let OriginDevice { number, sectors } = self.origin()?;
         Ok([if self.has_snapshot {
             Target { sectors, kind: "snapshot-origin", parameters: number }
         } else {
@@ -56,10 +56,10 @@ impl State {
     }
 }
 
-impl Mapping {
-    pub(super) fn of(volume: VolumeId) -> Mapping {
+impl DeviceMapping {
+    pub(super) fn of(volume: VolumeId) -> DeviceMapping {
         let device = Device(volume.0 * DEVICES);
-        Mapping { device, state: Arc::default(), borrowed: Arc::default() }
+        DeviceMapping { device, state: Arc::default(), borrowed: Arc::default() }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -76,14 +76,16 @@ impl Mapping {
         (!self.state().has_snapshot).then(|| [1, 2].map(|offset| Device(self.device.0 + offset)))
     }
 
-    pub(super) fn origin(&self) -> Result<Origin> {
+    pub(super) fn origin(&self) -> Result<OriginDevice> {
         self.state().origin()
     }
 
     /// Maps all of `origin`, which may have grown since the last call.
     pub(super) fn map(&self, origin: &Path) -> Result<()> {
-        let origin =
-            Origin { number: mapper::number(origin)?, sectors: partition::size(origin) / SECTOR };
+        let origin = OriginDevice {
+            number: mapper::number(origin)?,
+            sectors: partition::size(origin) / SECTOR,
+        };
         let mut state = self.state();
         if state.origin.is_none() {
             self.device.create()?;
@@ -101,7 +103,7 @@ impl Mapping {
     }
 
     /// Starts a snapshot whose table is loaded, while the file system is frozen. Whatever the
-    /// result, [`Mapping::end_snapshot`] must follow.
+    /// result, [`DeviceMapping::end_snapshot`] must follow.
     pub(super) fn begin_snapshot(&self, snapshot: Device, borrowed: u64) -> Result<()> {
         let mut state = self.state();
         state.has_snapshot = true;

@@ -24,20 +24,20 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use kodo_engine::surface::Reason;
-use kodo_node::io::{Problem, ReplicaState, ReplicaStatus, Token, VolumeFacts};
+use kodo_engine::surface::ActionReason;
+use kodo_node::io::{MirrorProblem, ReplicaState, ReplicaStatus, Token, VolumeFacts};
 use kodo_processes::volume::{FromVolume, MirrorSetup};
 use kodo_settings::disks::Progress;
 use kodo_sys::clock;
 
 use self::attachment::Attachment;
 use self::drbd::Drbd;
-use self::question::Question;
-use self::replica::Replica;
+use self::question::PendingQuestion;
+use self::replica::DrbdState;
 use super::disk::Metadata;
 use super::trim::Trim;
 use super::usage::UsageMonitor;
-use super::{FAILED, Outcome, Task, Volume, file_system, partition, repair};
+use super::{FAILED, Outcome, Volume, VolumeTask, file_system, partition, repair};
 use crate::helpers::volume::mirror::question::FenceAnswer;
 
 /// The time for DRBD to learn that the other replica is no longer the primary, after its node has
@@ -61,7 +61,7 @@ pub(super) struct Mirror {
 struct State {
     /// The device that DRBD has, or had last.
     partition: PathBuf,
-    replica: Replica,
+    replica: DrbdState,
     usability: ReplicaState,
     /// What the disk said when it was last read.
     metadata: Option<Metadata>,
@@ -71,7 +71,7 @@ struct State {
     /// For how long the local disk has had requests, and has completed none.
     silence: Duration,
     /// Questions of the kernel that wait for an answer, and the number of the newest one.
-    questions: Vec<Question>,
+    questions: Vec<PendingQuestion>,
     number: u32,
     /// The disk was detached by a read of the resync, and the events of its return have not
     /// arrived.
@@ -98,11 +98,11 @@ impl State {
     }
 
     fn is_refused(&self) -> bool {
-        matches!(self.facts.problem, Some(Problem::Damaged | Problem::SectorSize))
+        matches!(self.facts.problem, Some(MirrorProblem::Damaged | MirrorProblem::SectorSize))
     }
 
     fn is_disputed(&self) -> bool {
-        self.facts.diverged || self.facts.problem == Some(Problem::Unrelated)
+        self.facts.diverged || self.facts.problem == Some(MirrorProblem::Unrelated)
     }
 
     /// Whether a resync would overwrite blocks that may be the right ones.
@@ -113,7 +113,7 @@ impl State {
     fn may_connect(&self) -> bool {
         !self.is_refused()
             && !self.awaits_choice()
-            && self.facts.problem != Some(Problem::Unreadable)
+            && self.facts.problem != Some(MirrorProblem::Unreadable)
     }
 }
 
@@ -150,7 +150,7 @@ impl Mirror {
     }
 
     /// Sets the replica up as soon as its partition exists, and carries out commands.
-    pub(super) fn serve(self: &Arc<Mirror>, tasks: &Receiver<Task>) {
+    pub(super) fn serve(self: &Arc<Mirror>, tasks: &Receiver<VolumeTask>) {
         let kind = self.setup.partition.file_system;
         let interval = self.setup.compare.map_or(Duration::MAX, |days| days * DAY);
         let mut compare_at = clock::boottime().saturating_add(interval);
@@ -169,19 +169,21 @@ impl Mirror {
             self.state().facts.usage = usage.flatten();
             let wait = if self.volume.repair.step().is_some() { PAUSE } else { EXAMINE_INTERVAL };
             match tasks.recv_timeout(wait) {
-                Ok(Task::DisksChanged) => attachment.handle_disk_change(),
-                Ok(Task::Mount(token, why)) => {
+                Ok(VolumeTask::DisksChanged) => attachment.handle_disk_change(),
+                Ok(VolumeTask::Mount(token, why)) => {
                     mounted = self.handle_mount(token, why, attachment.path());
                 }
-                Ok(Task::Unmount(token)) => {
+                Ok(VolumeTask::Unmount(token)) => {
                     let unmount = |_| file_system::unmount(&self.volume, || self.drbd.demote());
                     let done = attachment.path().map_or(Ok(()), unmount);
                     self.state().refuses_promotion = false;
                     mounted &= done.is_err();
                     self.volume.done(token, done);
                 }
-                Ok(Task::Operator(token, action)) => self.execute_command(token, action, mounted),
-                Ok(Task::Ask(question, asker)) => asker.reply(|| {
+                Ok(VolumeTask::Operator(token, action)) => {
+                    self.execute_command(token, action, mounted);
+                }
+                Ok(VolumeTask::Ask(question, asker)) => asker.reply(|| {
                     self.reply(&question, &mut attachment, mounted).map(|()| Progress::default())
                 }),
                 Err(RecvTimeoutError::Timeout) if wait == EXAMINE_INTERVAL => {
@@ -206,7 +208,7 @@ impl Mirror {
     }
 
     /// Answers a command to mount. Returns whether the volume is mounted.
-    fn handle_mount(&self, token: Token, reason: Reason, partition: Option<PathBuf>) -> bool {
+    fn handle_mount(&self, token: Token, reason: ActionReason, partition: Option<PathBuf>) -> bool {
         let partition = partition.ok_or_else(|| "this node has no replica".to_owned());
         let mounted = partition.and_then(|path| self.mount(reason, &path));
         if mounted.is_err() && self.state().refuses_promotion {
@@ -239,12 +241,12 @@ impl Mirror {
     }
 
     /// Returns whether the file system should grow.
-    fn mount(&self, reason: Reason, partition: &Path) -> Outcome<bool> {
+    fn mount(&self, reason: ActionReason, partition: &Path) -> Outcome<bool> {
         // Before the promotion, which may mark the other replica as outdated.
         self.require_sound(partition)?;
         self.state().went_alone = false;
         // After a failover, the other replica rarely gives up that role by itself.
-        self.disconnect_if_peer_is_primary(if reason == Reason::Failover {
+        self.disconnect_if_peer_is_primary(if reason == ActionReason::Failover {
             PAUSE
         } else {
             HANDOVER_TIMEOUT
@@ -276,7 +278,7 @@ impl Mirror {
     }
 
     /// Handles a call of DRBD's usermode helper: `fence-peer` or `split-brain`.
-    fn handle_kernel_call(&self, command: &str, question: Question) {
+    fn handle_kernel_call(&self, command: &str, question: PendingQuestion) {
         let mut state = self.state();
         match command {
             "fence-peer" if state.refuses_promotion && !state.replica.is_primary() => {

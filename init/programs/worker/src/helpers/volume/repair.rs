@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_settings::disks::{Progress, Refusal, Step};
 use kodo_settings::volume::FileSystem;
 use kodo_sys::disk::{self, Disk};
@@ -147,7 +147,7 @@ pub(super) fn run_if_due(
     volume.set_hold(Hold::Repair, false);
     let result = result.and_then(|_| verify());
     match &result {
-        Ok(()) => volume.log(Class::INFO, "its file system is repaired"),
+        Ok(()) => volume.log(LogClass::INFO, "its file system is repaired"),
         Err(refusal) => volume.alert(&format!("its repair has failed: {}", refusal.why)),
     }
     volume.repair.set_step(Step::Ended(result));

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use kodo_api::VolumeAction;
 use kodo_engine::{NodeId, NodeSet, limits};
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_node::io::{VolumeFacts, VolumeKind};
-use kodo_processes::storage::Question;
+use kodo_processes::storage::VolumeQuery;
 use kodo_processes::volume::SharedSetup;
 use kodo_settings::disks::{Progress, Refusal, Step};
 use kodo_sys::clock;
@@ -23,7 +23,7 @@ use kodo_sys::reservation::Reservations;
 use super::partition::{self, APPEAR_TIMEOUT, Partition};
 use super::trim::Trim;
 use super::usage::UsageMonitor;
-use super::{Outcome, Task, Volume, file_system, format, repair};
+use super::{Outcome, Volume, VolumeTask, file_system, format, repair};
 
 /// Interval at which the disk is checked, and on the holder its reservation.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -38,7 +38,7 @@ struct ReservedDisk {
 
 /// Runs the thread of a shared volume: checks the disk every second, reports its state, and carries
 /// out tasks.
-pub(super) fn serve(volume: &Volume, setup: &SharedSetup, tasks: &Receiver<Task>) {
+pub(super) fn serve(volume: &Volume, setup: &SharedSetup, tasks: &Receiver<VolumeTask>) {
     let kind = setup.partition.file_system;
     let alert_from = clock::boottime() + APPEAR_TIMEOUT;
     let mut held = None::<ReservedDisk>;
@@ -69,11 +69,11 @@ pub(super) fn serve(volume: &Volume, setup: &SharedSetup, tasks: &Receiver<Task>
         });
         volume.report_usable(found.is_ok());
         match tasks.recv_timeout(CHECK_INTERVAL) {
-            Ok(Task::Mount(token, _)) => {
+            Ok(VolumeTask::Mount(token, _)) => {
                 let done = find(setup).and_then(ReservedDisk::open).and_then(|new| {
                     let held = held.insert(new);
                     take_reservation(&held.disk, setup, &volume.wanted, |text| {
-                        volume.log(Class::INFO, text);
+                        volume.log(LogClass::INFO, text);
                     })?;
                     // It may have grown on another node.
                     held.partition.reread()?;
@@ -86,7 +86,7 @@ pub(super) fn serve(volume: &Volume, setup: &SharedSetup, tasks: &Receiver<Task>
                     file_system::grow(&held.partition.path(), kind, volume);
                 }
             }
-            Ok(Task::Unmount(token)) => {
+            Ok(VolumeTask::Unmount(token)) => {
                 let done = file_system::unmount(volume, || {
                     held.iter().try_for_each(|reservation| reservation.release(setup))
                 });
@@ -96,7 +96,7 @@ pub(super) fn serve(volume: &Volume, setup: &SharedSetup, tasks: &Receiver<Task>
                 }
                 volume.done(token, done);
             }
-            Ok(Task::Operator(token, VolumeAction::Grow)) => {
+            Ok(VolumeTask::Operator(token, VolumeAction::Grow)) => {
                 // The disk refuses this while another node has it reserved.
                 let grown = found.and_then(|found| found.enlarge().map(|()| found));
                 if volume.answer_operator(token, grown.clone().map(drop))
@@ -105,17 +105,17 @@ pub(super) fn serve(volume: &Volume, setup: &SharedSetup, tasks: &Receiver<Task>
                     file_system::grow(&found.path(), kind, volume);
                 }
             }
-            Ok(Task::Operator(token, _)) => {
+            Ok(VolumeTask::Operator(token, _)) => {
                 volume.answer_operator(
                     token,
                     Err("the only action for a shared volume is grow".to_owned()),
                 );
             }
-            Ok(Task::Ask(question, asker)) => asker.reply(|| {
+            Ok(VolumeTask::Ask(question, asker)) => asker.reply(|| {
                 reply(volume, &question, mounted, found.err()).map(|()| Progress::default())
             }),
             Err(RecvTimeoutError::Timeout) => trim.advance(volume, mounted.then_some(size)),
-            Ok(Task::DisksChanged) => {}
+            Ok(VolumeTask::DisksChanged) => {}
             Err(RecvTimeoutError::Disconnected) => return,
         }
     }
@@ -124,31 +124,33 @@ pub(super) fn serve(volume: &Volume, setup: &SharedSetup, tasks: &Receiver<Task>
 /// Replies to the storage helper. `trouble` is why the partition cannot be used.
 fn reply(
     volume: &Volume,
-    question: &Question,
+    question: &VolumeQuery,
     mounted: bool,
     trouble: Option<String>,
 ) -> Result<(), Refusal> {
     match question {
-        Question::CheckLoss(_) | Question::GiveUp(_) if mounted => {
+        VolumeQuery::CheckLoss(_) | VolumeQuery::GiveUp(_) if mounted => {
             Err(volume.in_use_refusal("this node"))
         }
-        Question::CheckLoss(_) | Question::GiveUp(_) if volume.situation().is_elsewhere => {
+        VolumeQuery::CheckLoss(_) | VolumeQuery::GiveUp(_) if volume.situation().is_elsewhere => {
             Err(volume.in_use_refusal("another node"))
         }
-        Question::CheckLoss(loss) | Question::GiveUp(loss)
+        VolumeQuery::CheckLoss(loss) | VolumeQuery::GiveUp(loss)
             if loss.has_data && !loss.may_be_last =>
         {
             Err(volume.last_replica_refusal())
         }
-        Question::CheckRepair | Question::Repair => {
+        VolumeQuery::CheckRepair | VolumeQuery::Repair => {
             trouble.map_or(Ok(()), Err)?;
             volume.repair.require_idle()?;
-            if *question == Question::Repair {
+            if *question == VolumeQuery::Repair {
                 volume.repair.begin(Step::AwaitingGroup);
             }
             Ok(())
         }
-        Question::CheckLoss(_) | Question::GiveUp(_) | Question::RepairProgress(_) => Ok(()),
+        VolumeQuery::CheckLoss(_) | VolumeQuery::GiveUp(_) | VolumeQuery::RepairProgress(_) => {
+            Ok(())
+        }
     }
 }
 
@@ -172,8 +174,10 @@ fn adopt_if_blank(partition: &Partition, volume: &Volume) -> Outcome {
         if !format::is_blank(&disk)? {
             return Ok(());
         }
-        volume
-            .log(Class::INFO, &format!("{} is blank: using it as a new volume", partition.device));
+        volume.log(
+            LogClass::INFO,
+            &format!("{} is blank: using it as a new volume", partition.device),
+        );
         format::mark_new(&disk)
     });
     adopted.map_err(|error| format!("I/O error on {}: {error}", partition.device))

@@ -11,13 +11,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kodo_api::Bytes;
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_settings::volume::FileSystem;
 use kodo_sys::extents::{self, BorrowedBlocks};
 use kodo_sys::mapper::{self, Device, SECTOR, Target};
 use kodo_sys::{clock, disk, memory, mount};
 
-use super::mapping::Origin;
+use super::mapping::OriginDevice;
 use super::{Outcome, Volume, file_system};
 
 /// The unit of copying, in bytes. A database's log pays for one copy in this many bytes.
@@ -39,7 +39,7 @@ pub(super) struct Snapshot {
     place: PathBuf,
     device: Device,
     store: Device,
-    origin: Origin,
+    origin: OriginDevice,
     /// `None` on a full volume. The snapshot then lasts until the first write.
     borrowed: Option<BorrowedBlocks>,
     has_begun: bool,
@@ -93,7 +93,7 @@ impl Snapshot {
     }
 
     fn begin(&mut self) -> Result<()> {
-        let Origin { number, sectors } = &self.origin;
+        let OriginDevice { number, sectors } = &self.origin;
         self.store.create()?;
         self.store.load(&store_table(number, self.extents()))?;
         self.store.resume()?;
@@ -119,7 +119,7 @@ impl Snapshot {
         let pause = clock::boottime().saturating_sub(began).as_millis();
         let room = Bytes(self.size());
         let text = format!("snapshot taken, with {room} for changes; writes paused for {pause} ms");
-        self.volume.log(Class::INFO, &text);
+        self.volume.log(LogClass::INFO, &text);
         Ok(())
     }
 

@@ -26,12 +26,12 @@ pub(super) struct Superblock {
     pub(super) size: u64,
     /// The smallest unit in which it writes, in bytes.
     pub(super) sector: u64,
-    root: Root,
+    root: RootInodeLocation,
 }
 
 /// The way to the inode of the root directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Root {
+enum RootInodeLocation {
     /// It is the second inode of the table that the first group descriptor names.
     Ext4 {
         inode_size: u64,
@@ -72,7 +72,7 @@ impl Superblock {
             kind: FileSystem::Ext4,
             size: blocks.checked_mul(block)?,
             sector: block,
-            root: Root::Ext4 { inode_size: u16_at(0x58).into(), wide },
+            root: RootInodeLocation::Ext4 { inode_size: u16_at(0x58).into(), wide },
         })
     }
 
@@ -86,7 +86,7 @@ impl Superblock {
             kind: FileSystem::Xfs,
             size: u64_at(8).checked_mul(u32::from_be_bytes(field(page, 4)).into())?,
             sector: u16_at(102),
-            root: Root::Xfs { offset: u64_at(56).checked_mul(u16_at(104))? },
+            root: RootInodeLocation::Xfs { offset: u64_at(56).checked_mul(u16_at(104))? },
         })
     }
 
@@ -94,8 +94,8 @@ impl Superblock {
     /// rewrites its superblock, so that alone may have survived damage to the start of the disk.
     pub(super) fn has_root(&self, disk: &Disk) -> Result<bool> {
         let offset = match self.root {
-            Root::Xfs { offset } => offset,
-            Root::Ext4 { inode_size, wide } => {
+            RootInodeLocation::Xfs { offset } => offset,
+            RootInodeLocation::Ext4 { inode_size, wide } => {
                 let descriptor = self.sector.max(2 * EXT4_AT);
                 let half = |at| read(disk, descriptor + at).map(u32::from_le_bytes).map(u64::from);
                 let table = half(0x08)? | if wide { half(0x28)? << 32 } else { 0 };

@@ -10,21 +10,21 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
-use kodo_engine::surface::Reason;
-use kodo_node::fact::Class;
+use kodo_engine::surface::ActionReason;
+use kodo_node::fact::LogClass;
 use kodo_node::io::{VolumeFacts, VolumeKind};
 use kodo_processes::Process;
 use kodo_processes::channel::Link;
-use kodo_processes::spawn::{self, Place};
+use kodo_processes::spawn::{self, SpawnContext};
 use kodo_processes::volume::SyncSetup;
 use kodo_sync::{CURRENT, Replica, Round};
 use kodo_sys::confine::Identity;
-use kodo_sys::mount::{Guard, mount};
+use kodo_sys::mount::{MountRestrictions, mount};
 use kodo_sys::process::Child;
 use kodo_sys::root::Root;
 use kodo_sys::{Result, clock, seqpacket};
 
-use super::{MOUNTED, Outcome, Task, Volume, file_system};
+use super::{MOUNTED, Outcome, Volume, VolumeTask, file_system};
 
 /// Time between two rounds.
 const ROUND: Duration = Duration::from_secs(1);
@@ -64,7 +64,7 @@ pub(crate) fn child(mut parent: Link) -> Result<()> {
 }
 
 /// Runs the thread of a synced directory: carries out tasks, and runs a round every second.
-pub(super) fn serve(volume: &Volume, setup: &SyncSetup, tasks: &Receiver<Task>) {
+pub(super) fn serve(volume: &Volume, setup: &SyncSetup, tasks: &Receiver<VolumeTask>) {
     let apart_since = Some(Duration::ZERO);
     let facts = VolumeFacts { kind: VolumeKind::Synced, apart_since, ..VolumeFacts::default() };
     volume.report_facts(facts);
@@ -78,12 +78,12 @@ pub(super) fn serve(volume: &Volume, setup: &SyncSetup, tasks: &Receiver<Task>) 
     let mut regular = Round::Follow;
     loop {
         match tasks.recv_timeout(ROUND) {
-            Ok(Task::Mount(token, why)) => {
+            Ok(VolumeTask::Mount(token, why)) => {
                 let taken = synced.take_over(why);
                 regular = if taken.is_ok() { Round::Own } else { Round::Follow };
                 volume.done(token, taken);
             }
-            Ok(Task::Unmount(token)) => {
+            Ok(VolumeTask::Unmount(token)) => {
                 if std::mem::replace(&mut regular, Round::Follow) == Round::Own
                     && let Err(why) = synced.release()
                 {
@@ -91,15 +91,15 @@ pub(super) fn serve(volume: &Volume, setup: &SyncSetup, tasks: &Receiver<Task>) 
                 }
                 volume.done(token, Ok(()));
             }
-            Ok(Task::Operator(token, _)) => {
+            Ok(VolumeTask::Operator(token, _)) => {
                 volume.answer_operator(
                     token,
                     Err("a synced directory has no such action".to_owned()),
                 );
             }
-            Ok(Task::Ask(..)) => {}
+            Ok(VolumeTask::Ask(..)) => {}
             // The round has counted its failure.
-            Ok(Task::DisksChanged) | Err(RecvTimeoutError::Timeout) => {
+            Ok(VolumeTask::DisksChanged) | Err(RecvTimeoutError::Timeout) => {
                 drop(synced.run_round(regular));
             }
             Err(RecvTimeoutError::Disconnected) => return,
@@ -119,7 +119,7 @@ fn prepare(name: &str, setup: &SyncSetup) -> Result<PathBuf> {
     let (user, group) = setup.owner;
     let size = 2 * setup.size + (64 << 10);
     let options = format!("mode=0700,uid={user},gid={group},size={size}");
-    mount("tmpfs", &home, &options, Guard::Strict)?;
+    mount("tmpfs", &home, &options, MountRestrictions::Strict)?;
     std::os::unix::fs::symlink(home.join(CURRENT), file_system::mount_point(name))?;
     Ok(home)
 }
@@ -139,8 +139,10 @@ struct SyncedDirectory<'a> {
 impl SyncedDirectory<'_> {
     /// Makes this node the owner of the directory, after fetching the last files for a planned
     /// move.
-    fn take_over(&mut self, why: Reason) -> Outcome {
-        if matches!(why, Reason::Move | Reason::Failback) && self.facts.apart_since.is_some() {
+    fn take_over(&mut self, why: ActionReason) -> Outcome {
+        if matches!(why, ActionReason::Move | ActionReason::Failback)
+            && self.facts.apart_since.is_some()
+        {
             // The last holder lives, and would lose its files to the ones here.
             self.run_round(Round::Follow)?;
         }
@@ -166,7 +168,7 @@ impl SyncedDirectory<'_> {
             self.child.take().into_iter().for_each(|(process, _)| process.end());
             let why = format!("its process failed: {error}");
             if self.failures == 0 {
-                self.volume.log(Class::WARN, &why);
+                self.volume.log(LogClass::WARN, &why);
             }
             Err(why)
         });
@@ -175,7 +177,7 @@ impl SyncedDirectory<'_> {
                 self.facts.size = *size;
                 self.facts.apart_since = None;
                 if std::mem::take(&mut self.failures) >= FAILURES {
-                    self.volume.log(Class::INFO, "in sync again");
+                    self.volume.log(LogClass::INFO, "in sync again");
                 }
             }
             Err(why) => {
@@ -213,8 +215,10 @@ impl SyncedDirectory<'_> {
         };
         if let Some(source) = source.filter(is_news) {
             self.logged = Some((source, now));
-            self.volume
-                .log(Class::INFO, &format!("replacing its files with the version from {source}"));
+            self.volume.log(
+                LogClass::INFO,
+                &format!("replacing its files with the version from {source}"),
+            );
         }
     }
 
@@ -236,7 +240,11 @@ impl SyncedDirectory<'_> {
         };
         let (user, group) = self.setup.owner;
         let owner = Some((&root, Identity { user, group, groups: Vec::new() }));
-        let process = spawn::start(Process::Sync, &theirs, Place { owner, ..Place::default() })?;
+        let process = spawn::start(
+            Process::Sync,
+            &theirs,
+            SpawnContext { owner, ..SpawnContext::default() },
+        )?;
         Ok((process, link))
     }
 }

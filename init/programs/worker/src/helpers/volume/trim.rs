@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use kodo_api::Bytes;
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_settings::volume::FileSystem;
 use kodo_sys::disk::PAGE;
 use kodo_sys::{Result, clock};
@@ -67,7 +67,7 @@ impl Trim {
         // It fails on a disk without discards, and behind the end of the file system.
         if step.is_err() || self.offset >= size {
             if self.trimmed > 0 {
-                volume.log(Class::INFO, &format!("trimmed {}", Bytes(self.trimmed)));
+                volume.log(LogClass::INFO, &format!("trimmed {}", Bytes(self.trimmed)));
             }
             *self = Trim { due: Some(now + INTERVAL), ..Trim::default() };
         }

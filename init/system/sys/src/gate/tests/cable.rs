@@ -46,14 +46,15 @@ impl Cable {
     }
 
     pub(super) fn mac(&self) -> [u8; 6] {
-        let route = &mut crate::netlink::Route::open(std::time::Duration::from_secs(5)).unwrap();
+        let route =
+            &mut crate::netlink::RouteSocket::open(std::time::Duration::from_secs(5)).unwrap();
         let links = crate::inventory::links(route).unwrap();
         links.iter().find(|link| link.state.index == self.nic()).unwrap().mac
     }
 
     /// A packet socket like PID 1's for ARP and NDP.
     pub(super) fn pid1_socket(&self) -> PacketSocket {
-        PacketSocket::open(self.nic(), crate::filter::Traffic::Arp).unwrap()
+        PacketSocket::open(self.nic(), crate::filter::FrameClass::Arp).unwrap()
     }
 
     pub(super) fn unplug(&self) {

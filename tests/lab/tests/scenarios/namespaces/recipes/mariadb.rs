@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use kodo_image::root::Built;
+use kodo_image::root::BuiltRoot;
 
 use super::PASSWORD;
 use super::node::{RootShell, example_root, wait_for};
@@ -24,7 +24,7 @@ fn sql(password: &str, statements: &str) -> Result<String, String> {
 }
 
 /// Starts the server after these assignments, and waits until it passes its health check.
-fn serve(node: &mut RootShell, built: &Built, variables: &str) {
+fn serve(node: &mut RootShell, built: &BuiltRoot, variables: &str) {
     assert_eq!(node.run(&format!("{variables} {PREPARE}")).0, "0");
     node.run(&format!("{} & server=$!", built.launch.arguments.join(" ")));
     wait_for("the server", || node.run(&format!("{CHECK} > /dev/null")).0 == "0");

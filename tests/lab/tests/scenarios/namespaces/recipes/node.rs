@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use kodo_image::root::{Built, Wanted};
-use kodo_sys::confine::{Confinement, Files, Identity};
+use kodo_image::root::{BuiltRoot, RootRequest};
+use kodo_sys::confine::{Confinement, FileScope, Identity};
 use kodo_sys::process::{self, Child, InheritedFd, Send, Spawn};
 use kodo_sys::root::{ChildRoot, Root};
 use kodo_tests_lab::brought;
@@ -19,7 +19,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Builds the root of an example's service, and enters a new network namespace.
-pub(crate) fn example_root(name: &str, client: &str) -> Option<(Wanted, Built)> {
+pub(crate) fn example_root(name: &str, client: &str) -> Option<(RootRequest, BuiltRoot)> {
     service_root(
         &Path::new(env!("CARGO_MANIFEST_DIR")).join("../../image/examples").join(name),
         client,
@@ -28,7 +28,7 @@ pub(crate) fn example_root(name: &str, client: &str) -> Option<(Wanted, Built)> 
 
 /// Builds the root of a cluster file's first service, and enters a new network namespace. `None` if
 /// the test must be skipped: it needs root and the program `client`.
-pub(crate) fn service_root(file: &Path, client: &str) -> Option<(Wanted, Built)> {
+pub(crate) fn service_root(file: &Path, client: &str) -> Option<(RootRequest, BuiltRoot)> {
     if !kodo_tests_support::skip::require_root() {
         return None;
     }
@@ -54,7 +54,7 @@ pub(crate) struct RootShell {
 impl RootShell {
     /// `prepare` may change the root's files.
     pub(crate) fn start(
-        (wanted, built): &(Wanted, Built),
+        (wanted, built): &(RootRequest, BuiltRoot),
         variables: &[String],
         prepare: impl Fn(&Path),
     ) -> RootShell {
@@ -95,7 +95,7 @@ impl RootShell {
                 low_ports: true,
                 network_admin: false,
                 foreign_files: false,
-                reach: Files::All,
+                reach: FileScope::All,
                 network: true,
                 files: 4096,
                 processes: Some(2048),

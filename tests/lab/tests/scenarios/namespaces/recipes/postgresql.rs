@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use kodo_image::root::Built;
+use kodo_image::root::BuiltRoot;
 use kodo_settings::service::AGENT_RUNNER;
 
 use super::PASSWORD;
@@ -187,7 +187,7 @@ const PREPARE: &str = "/usr/bin/prepare-database";
 
 /// Starts the recipe `postgresql-volume` after these assignments, and waits until it accepts
 /// clients.
-fn serve(node: &mut RootShell, built: &Built, variables: &str) {
+fn serve(node: &mut RootShell, built: &BuiltRoot, variables: &str) {
     assert_eq!(node.run(&format!("{variables} {PREPARE}")).0, "0");
     node.run(&format!("{} & server=$!", built.launch.arguments.join(" ")));
     wait_for("the server", || {

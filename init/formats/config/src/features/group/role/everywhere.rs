@@ -12,7 +12,7 @@ use toml::Spanned;
 
 use super::Promotions;
 use crate::cluster::{Group, Member};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::group::{GroupSpans, Groups, clones};
 use crate::shared::lists::refuse_too_many;
 use crate::shared::resources::Resources;
@@ -20,7 +20,7 @@ use crate::shared::value::Clones;
 
 /// Moves the services that run everywhere from each group to a new clone.
 pub(crate) fn split_into_clones(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     resources: &Resources,
     groups: &mut Groups,
     promotes: &mut Promotions,
@@ -90,7 +90,12 @@ pub(crate) fn split_into_clones(
 }
 
 /// Refuses `requires_services = false` for a group with a service that starts and stops with it.
-fn refuse_required_service(sink: &mut Sink<'_>, resources: &Resources, groups: &Groups, at: usize) {
+fn refuse_required_service(
+    sink: &mut DiagnosticSink<'_>,
+    resources: &Resources,
+    groups: &Groups,
+    at: usize,
+) {
     let group = &groups.list[at];
     let place = &groups.places[at].requires_services;
     let mut services = group.members.iter().filter_map(|member| member.service());
@@ -110,7 +115,7 @@ fn refuse_required_service(sink: &mut Sink<'_>, resources: &Resources, groups: &
 
 /// Reports why services of a group cannot run everywhere. Returns whether there was a reason.
 fn refuse_if_impossible(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     resources: &Resources,
     groups: &Groups,
     at: usize,

@@ -5,12 +5,12 @@ use kodo_settings::network::NicId;
 
 use super::wires::is_further_vlan;
 use crate::cluster::NicRole;
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::node::Node;
 use crate::shared::lists::UniqueValues;
 
 /// Refuses names, hardware addresses and IP addresses that are used twice.
-pub(crate) fn refuse_duplicates(sink: &mut Sink<'_>, nodes: &[Node]) {
+pub(crate) fn refuse_duplicates(sink: &mut DiagnosticSink<'_>, nodes: &[Node]) {
     let mut names = UniqueValues::new();
     let mut macs = UniqueValues::new();
     let mut addresses = UniqueValues::new();
@@ -78,7 +78,7 @@ pub(crate) fn refuse_duplicates(sink: &mut Sink<'_>, nodes: &[Node]) {
 }
 
 /// Refuses two ports of one node in the same network: the kernel would answer on either.
-pub(crate) fn refuse_overlapping_networks(sink: &mut Sink<'_>, node: &Node) {
+pub(crate) fn refuse_overlapping_networks(sink: &mut DiagnosticSink<'_>, node: &Node) {
     for (position, nic) in node.nics.iter().enumerate() {
         for address in &nic.addresses {
             let clash =
@@ -100,7 +100,7 @@ pub(crate) fn refuse_overlapping_networks(sink: &mut Sink<'_>, node: &Node) {
 }
 
 /// Checks that the n-th LAN is one network: its prefix length must be the same on all nodes.
-pub(crate) fn check_prefix_lengths(sink: &mut Sink<'_>, nodes: &[Node]) {
+pub(crate) fn check_prefix_lengths(sink: &mut DiagnosticSink<'_>, nodes: &[Node]) {
     let [first, others @ ..] = nodes else { return };
     for other in others {
         for role in [NicRole::Lan, NicRole::Crossover] {

@@ -10,8 +10,8 @@ use toml::Spanned;
 use super::paths::{numbered_name, report_missing_end};
 use super::serial::Serial;
 use crate::cluster::node::serial_bits;
-use crate::cluster::{End, Path, PathKind};
-use crate::diagnostic::Sink;
+use crate::cluster::{Path, PathEnd, PathKind};
+use crate::diagnostic::DiagnosticSink;
 use crate::features::node::Node;
 use crate::features::timing;
 use crate::shared::value::closest_match;
@@ -36,7 +36,11 @@ const _: () = assert!(codec::floor(MAX_GROUPS, ECHOES) + GOSSIP_BYTES <= limits:
 
 /// Refuses serial links and heartbeat disks in a file with too many groups for them. Returns
 /// whether the groups fit.
-pub(super) fn check_group_count(sink: &mut Sink<'_>, nodes: &[Node], groups: usize) -> bool {
+pub(super) fn check_group_count(
+    sink: &mut DiagnosticSink<'_>,
+    nodes: &[Node],
+    groups: usize,
+) -> bool {
     let mut places = nodes.iter().flat_map(|node| {
         let links = node.serial.iter().map(|line| line.span.clone());
         links.chain(node.heartbeat_partition.iter().map(Spanned::span))
@@ -56,14 +60,14 @@ fn min_keepalive(budget: usize, baud: u32) -> Duration {
 
 /// One end of a line: its node, its position on that node, and the node at the other end.
 struct LineEnd<'a> {
-    end: End,
+    end: PathEnd,
     peer: usize,
     table: &'a Serial,
 }
 
 /// Pairs the two ends of every serial link into a path. Clears `is_complete` if an end is missing.
 pub(crate) fn serial_paths(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     nodes: &[Node],
     timing: &timing::CheckedTiming,
     groups: usize,
@@ -75,7 +79,7 @@ pub(crate) fn serial_paths(
     for (node, table) in nodes.iter().enumerate() {
         for (port, line) in table.serial.iter().enumerate() {
             match find_peer(sink, nodes, node, line) {
-                Some(peer) => all.push(LineEnd { end: End { node, port }, peer, table: line }),
+                Some(peer) => all.push(LineEnd { end: PathEnd { node, port }, peer, table: line }),
                 None => has_unknown_peer = true,
             }
         }
@@ -140,7 +144,12 @@ pub(crate) fn serial_paths(
 }
 
 /// The node at the other end of a line.
-fn find_peer(sink: &mut Sink<'_>, nodes: &[Node], node: usize, line: &Serial) -> Option<usize> {
+fn find_peer(
+    sink: &mut DiagnosticSink<'_>,
+    nodes: &[Node],
+    node: usize,
+    line: &Serial,
+) -> Option<usize> {
     let others: Vec<_> = (0..nodes.len()).filter(|other| *other != node).collect();
     let titles: Vec<_> = others.iter().map(|other| nodes[*other].display_name()).collect();
     let Some(peer) = &line.peer else {
@@ -182,7 +191,7 @@ fn find_peer(sink: &mut Sink<'_>, nodes: &[Node], node: usize, line: &Serial) ->
 
 /// The keepalive of one serial line: as written, or as long as the line needs.
 fn choose_keepalive(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     ends: [&Serial; 2],
     timing: &timing::CheckedTiming,
     budget: usize,

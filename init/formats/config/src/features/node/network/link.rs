@@ -7,7 +7,7 @@ use kodo_settings::network::LinkSettings;
 use toml::Spanned;
 
 use super::nic::Table;
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::changes::comma_list;
 
 /// In Mbit/s.
@@ -16,7 +16,7 @@ const FEC_MODES: [&str; 4] = ["auto", "off", "rs", "baser"];
 const OFFLOADS: [&str; 9] = ["rx", "tx", "sg", "tso", "gso", "gro", "lro", "rxvlan", "txvlan"];
 
 /// Removes the link settings from a port's table, and checks them.
-pub(super) fn read(sink: &mut Sink<'_>, raw: &mut Table) -> LinkSettings {
+pub(super) fn read(sink: &mut DiagnosticSink<'_>, raw: &mut Table) -> LinkSettings {
     if let Some(speed) = raw.speed.as_ref().filter(|speed| !SPEEDS.contains(speed.get_ref())) {
         sink.error(speed, format!("{} is not a speed in Mbit/s", speed.get_ref()))
             .help("write 1000 for 1 Gbit/s");

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use crate::cluster::{self, Bond, BondMode, NicRole, Route, Transport, Tuning};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::check::{take_all, take_parsed, without_spans};
 use crate::shared::entry::Entry;
 use crate::shared::lists::refuse_too_many;
@@ -176,7 +176,7 @@ impl Nic {
 /// Checks one `[[node.nic]]` table; `None` if its role is invalid. Clears `complete` if a value is
 /// invalid or a LAN port has no static address, so that later checks do not rely on this port.
 pub(crate) fn read_port(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     entry: Entry<Table>,
     complete: &mut bool,
 ) -> Option<Nic> {
@@ -236,7 +236,7 @@ pub(crate) fn read_port(
 }
 
 /// Checks a port's `rx_ring`, `tx_ring` and `bond_hash`.
-fn read_tuning(sink: &mut Sink<'_>, raw: &mut Table, bond: Option<BondMode>) -> Tuning {
+fn read_tuning(sink: &mut DiagnosticSink<'_>, raw: &mut Table, bond: Option<BondMode>) -> Tuning {
     let rings = [&raw.rx_ring, &raw.tx_ring].map(|entries| {
         check_range(sink, entries.as_ref(), "the size of a ring", RINGS);
         entries.as_ref().map(|entries| *entries.get_ref())
@@ -251,7 +251,7 @@ fn read_tuning(sink: &mut Sink<'_>, raw: &mut Table, bond: Option<BondMode>) -> 
 
 /// Reads the one way in which the port's NICs are identified.
 fn read_nic_ids(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     span: &Range<usize>,
     raw: &mut Table,
 ) -> (Vec<Spanned<NicId>>, Option<BondMode>) {
@@ -309,7 +309,7 @@ fn read_nic_ids(
 
 /// Reports an error if `value` is outside `range`. `what` names the kind of value.
 fn check_range(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     value: Option<&Spanned<u16>>,
     what: &str,
     range: RangeInclusive<u16>,
@@ -324,7 +324,7 @@ fn check_range(
 }
 
 /// Checks that a port has the keys that its role needs, and none that contradict it.
-fn check_keys_for_role(sink: &mut Sink<'_>, nic: &Nic, has_address: bool) {
+fn check_keys_for_role(sink: &mut DiagnosticSink<'_>, nic: &Nic, has_address: bool) {
     let role = *nic.role.get_ref();
     match role {
         NicRole::Lan if !has_address => {
@@ -366,7 +366,7 @@ fn check_keys_for_role(sink: &mut Sink<'_>, nic: &Nic, has_address: bool) {
 }
 
 /// Refuses an address that no host may have. Returns whether a host may have it.
-pub(crate) fn check_host_address(sink: &mut Sink<'_>, address: &Spanned<Cidr>) -> bool {
+pub(crate) fn check_host_address(sink: &mut DiagnosticSink<'_>, address: &Spanned<Cidr>) -> bool {
     let Cidr { address: ip, prefix } = *address.get_ref();
     let problem = match ip {
         _ if ip.is_unspecified() => Some("is the unspecified address"),

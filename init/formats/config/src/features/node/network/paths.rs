@@ -6,15 +6,15 @@ use core::time::Duration;
 use kodo_engine::{codec, limits, operator};
 
 use super::{lines, transport};
-use crate::cluster::{self, Cluster, End, NicRole, Path, PathKind, Transport};
-use crate::diagnostic::Sink;
+use crate::cluster::{self, Cluster, NicRole, Path, PathEnd, PathKind, Transport};
+use crate::diagnostic::DiagnosticSink;
 use crate::features::node::{Node, Nodes, disks};
 use crate::features::timing;
 use crate::shared::words::and;
 
 /// Finds the ends of every path; `None` if something about them could not be read.
 pub(crate) fn derive_paths(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     nodes: &Nodes,
     timing: Option<&timing::CheckedTiming>,
     groups: usize,
@@ -59,7 +59,7 @@ pub(crate) fn derive_paths(
 /// Marks the paths whose carrier tells whether clients reach the VIPs. Refuses a VIP on a LAN that
 /// has none. `places` are those of the VIPs.
 pub(crate) fn mark_public_paths(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     cluster: &mut Cluster,
     places: &[Range<usize>],
 ) {
@@ -119,21 +119,21 @@ pub(crate) fn numbered_name(word: &str, index: usize) -> String {
 /// The networks of one role: the first ports of all nodes, the second ports, and so on. Every node
 /// must be on every LAN; a crossover needs two ends or more.
 fn pair_ports(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     nodes: &[Node],
     role: NicRole,
     is_complete: &mut bool,
-) -> Vec<Vec<End>> {
+) -> Vec<Vec<PathEnd>> {
     let mut networks = Vec::new();
     for index in 0.. {
-        let ends: Vec<(End, Range<usize>)> = nodes
+        let ends: Vec<(PathEnd, Range<usize>)> = nodes
             .iter()
             .enumerate()
             .filter_map(|(node, table)| {
                 let ports = table.nics.iter().enumerate();
                 let mut ports = ports.filter(|(_, nic)| *nic.role.get_ref() == role);
                 let (port, nic) = ports.nth(index)?;
-                Some((End { node, port }, nic.span.clone()))
+                Some((PathEnd { node, port }, nic.span.clone()))
             })
             .collect();
         let Some((end, place)) = ends.first() else {
@@ -164,7 +164,7 @@ fn pair_ports(
 
 /// Reports a port or line that has no other end.
 pub(crate) fn report_missing_end(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     (place, here): (&Range<usize>, &Node),
     without: &[&Node],
     (noun, why): (&str, &str),
@@ -191,7 +191,7 @@ pub(crate) fn report_missing_end(
 }
 
 /// Refuses two paths with the same hash: heartbeats name a path by a short hash of its name.
-fn check_path_names(sink: &mut Sink<'_>, paths: &[Path], nodes: &[Node]) {
+fn check_path_names(sink: &mut DiagnosticSink<'_>, paths: &[Path], nodes: &[Node]) {
     for (at, path) in paths.iter().enumerate() {
         let same_tag = paths[..at]
             .iter()
@@ -231,7 +231,12 @@ fn check_path_names(sink: &mut Sink<'_>, paths: &[Path], nodes: &[Node]) {
 }
 
 /// Refuses too many paths, and warns of nodes that have only one.
-fn check_path_count(sink: &mut Sink<'_>, paths: &[Path], nodes: &[Node], deadtime: Duration) {
+fn check_path_count(
+    sink: &mut DiagnosticSink<'_>,
+    paths: &[Path],
+    nodes: &[Node],
+    deadtime: Duration,
+) {
     let Some(first) = nodes.first() else { return };
     if paths.len() > limits::PATHS {
         sink.error(&first.span, format!("there are {} heartbeat paths", paths.len()))

@@ -9,12 +9,12 @@ use toml::Spanned;
 
 use super::nic::Nic;
 use crate::cluster::{NicRole, Vip};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::node::{Node, Nodes};
 use crate::shared::lists::{UniqueValues, refuse_too_many};
 
 /// Checks the gateways and static routes of every node.
-pub(crate) fn validate(sink: &mut Sink<'_>, nodes: &Nodes, vips: &[Vip]) {
+pub(crate) fn validate(sink: &mut DiagnosticSink<'_>, nodes: &Nodes, vips: &[Vip]) {
     for node in &nodes.list {
         // Counts the LAN ports.
         let mut lans = 0..;
@@ -28,7 +28,7 @@ pub(crate) fn validate(sink: &mut Sink<'_>, nodes: &Nodes, vips: &[Vip]) {
 }
 
 /// Checks that the routers of a port are its neighbours, or those of its VIPs.
-fn check_port_routers(sink: &mut Sink<'_>, nic: &Nic, vips: &[&Cidr]) {
+fn check_port_routers(sink: &mut DiagnosticSink<'_>, nic: &Nic, vips: &[&Cidr]) {
     refuse_too_many(sink, "routes on one port", &nic.routes, limits::ROUTES);
     let gateways = match nic.role.get_ref() {
         // Its gateways are refused anyway.
@@ -58,7 +58,7 @@ fn check_port_routers(sink: &mut Sink<'_>, nic: &Nic, vips: &[&Cidr]) {
 
 /// Refuses a router that is the port's own address, or is not in a network of the port or its VIPs.
 fn check_router(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     nic: &Nic,
     vips: &[&Cidr],
     place: Range<usize>,
@@ -89,7 +89,7 @@ fn is_link_local(own: &Cidr, router: IpAddr) -> bool {
 }
 
 /// Reports routes of one node that compete.
-fn check_competing_routes(sink: &mut Sink<'_>, node: &Node) {
+fn check_competing_routes(sink: &mut DiagnosticSink<'_>, node: &Node) {
     let mut families = UniqueValues::new();
     let mut networks = UniqueValues::new();
     for nic in &node.nics {

@@ -7,7 +7,7 @@ use kodo_config_derive::Documented;
 use serde::Deserialize;
 use toml::Spanned;
 
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::features::node::spanned_string;
 use crate::shared::check::take_parsed;
 use crate::shared::entry::Entry;
@@ -52,7 +52,7 @@ pub(crate) struct Serial {
 
 /// Checks one `[[node.serial]]`. Clears `complete` if its device, peer or keepalive is invalid.
 pub(crate) fn read_serial_link(
-    sink: &mut Sink<'_>,
+    sink: &mut DiagnosticSink<'_>,
     entry: Entry<Table>,
     complete: &mut bool,
 ) -> Option<Serial> {

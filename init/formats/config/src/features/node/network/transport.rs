@@ -1,17 +1,21 @@
 //! Whether heartbeats can arrive on the network paths.
 
 use super::nic::Nic;
-use crate::cluster::{End, Path, PathKind, Transport};
-use crate::diagnostic::Sink;
+use crate::cluster::{Path, PathEnd, PathKind, Transport};
+use crate::diagnostic::DiagnosticSink;
 use crate::features::node::Node;
 use crate::shared::value::Choice as _;
 
-fn port_at(nodes: &[Node], end: End) -> &Nic {
+fn port_at(nodes: &[Node], end: PathEnd) -> &Nic {
     &nodes[end.node].nics[end.port]
 }
 
 /// The transport of the ports of one network. They must agree on it.
-pub(super) fn common_transport(sink: &mut Sink<'_>, nodes: &[Node], ends: &[End]) -> Transport {
+pub(super) fn common_transport(
+    sink: &mut DiagnosticSink<'_>,
+    nodes: &[Node],
+    ends: &[PathEnd],
+) -> Transport {
     let [first, others @ ..] = ends else { return Transport::None };
     let title = nodes[first.node].display_name();
     let first = port_at(nodes, *first);
@@ -43,7 +47,7 @@ pub(super) fn common_transport(sink: &mut Sink<'_>, nodes: &[Node], ends: &[End]
 }
 
 /// Refuses UDP heartbeats without a route.
-fn check_udp_routes(sink: &mut Sink<'_>, nodes: &[Node], ends: &[End]) {
+fn check_udp_routes(sink: &mut DiagnosticSink<'_>, nodes: &[Node], ends: &[PathEnd]) {
     let ports: Vec<_> =
         ends.iter().filter_map(|end| Some((*end, port_at(nodes, *end).without_spans()?))).collect();
     for (here, own) in &ports {
@@ -67,7 +71,11 @@ pub(crate) fn shares_network(one: &Nic, other: &Nic) -> bool {
 }
 
 /// Warns of two nodes whose only paths are Ethernet heartbeats between different IP networks.
-pub(super) fn warn_of_unroutable_heartbeats(sink: &mut Sink<'_>, nodes: &[Node], paths: &[Path]) {
+pub(super) fn warn_of_unroutable_heartbeats(
+    sink: &mut DiagnosticSink<'_>,
+    nodes: &[Node],
+    paths: &[Path],
+) {
     let ports = |path: &Path, pair: [usize; 2]| {
         let [one, other] = pair.map(|node| path.ends.iter().find(|end| end.node == node));
         Some([*one?, *other?])

@@ -6,12 +6,12 @@ use toml::Spanned;
 
 use super::nic::Nic;
 use crate::cluster::{NicRole, Transport};
-use crate::diagnostic::Sink;
+use crate::diagnostic::DiagnosticSink;
 use crate::shared::lists::refuse_too_many;
 
 /// Checks the ports against each other, and decides which of them carry heartbeats by default: a
 /// second path on the same cable would add little.
-pub(crate) fn check_shared_nics(sink: &mut Sink<'_>, nics: &mut [Nic]) {
+pub(crate) fn check_shared_nics(sink: &mut DiagnosticSink<'_>, nics: &mut [Nic]) {
     for at in 0..nics.len() {
         let earlier = &nics[..at];
         let nic = &nics[at];

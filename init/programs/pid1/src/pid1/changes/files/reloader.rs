@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use kodo_processes::svc::Readiness;
+use kodo_processes::svc::ReloadReadiness;
 
 /// The longest time for which a signal waits.
 const LIMIT: Duration = Duration::from_secs(30);
@@ -39,7 +39,7 @@ pub(super) struct Reloader {
 /// A signal without an answer.
 #[derive(Debug)]
 struct Attempt {
-    needs: Readiness,
+    needs: ReloadReadiness,
     /// `None` once its process has been stopped.
     wanted_since: Option<Duration>,
 }
@@ -65,7 +65,7 @@ impl Reloader {
     /// Handles the result of a signal, and schedules a retry if the process was not
     /// ready. `found` is its readiness, or `None` if there was nothing to signal. Returns true if
     /// the service ignores the signal and no retry follows.
-    pub(super) fn handle_attempt(&mut self, now: Duration, found: Option<Readiness>) -> bool {
+    pub(super) fn handle_attempt(&mut self, now: Duration, found: Option<ReloadReadiness>) -> bool {
         let Some(Attempt { needs, wanted_since: Some(since) }) = self.attempt.take() else {
             return false;
         };
@@ -76,11 +76,11 @@ impl Reloader {
         }
         self.loaded_at = now + RELOADING;
         match found {
-            Some(Readiness::Handles) => self.expects_handler_until = Duration::MAX,
+            Some(ReloadReadiness::Handles) => self.expects_handler_until = Duration::MAX,
             Some(_) => self.expects_handler_until = Duration::ZERO,
             None => self.is_stale = false,
         }
-        found == Some(Readiness::Ignores)
+        found == Some(ReloadReadiness::Ignores)
     }
 
     /// Schedules a retry of a signal that could not be sent to the svc helper.
@@ -112,19 +112,19 @@ impl Reloader {
         if waits { self.retry_at } else { Duration::MAX }
     }
 
-    /// Returns the [`Readiness`] with which the process is to be signalled now. Answer with
+    /// Returns the [`ReloadReadiness`] with which the process is to be signalled now. Answer with
     /// [`Reloader::handle_attempt`].
-    pub(super) fn poll(&mut self, now: Duration) -> Option<Readiness> {
+    pub(super) fn poll(&mut self, now: Duration) -> Option<ReloadReadiness> {
         if self.attempt.is_some() || now < self.retry_at {
             return None;
         }
         let since = self.wanted_since.take()?;
         let needs = if now >= since + LIMIT {
-            Readiness::Ignores
+            ReloadReadiness::Ignores
         } else if self.is_starting || now < self.expects_handler_until {
-            Readiness::Handles
+            ReloadReadiness::Handles
         } else {
-            Readiness::NoHandler
+            ReloadReadiness::NoHandler
         };
         self.is_stale |= self.is_starting;
         self.attempt = Some(Attempt { needs, wanted_since: Some(since) });

@@ -1,13 +1,14 @@
 //! The trial of a new image: when to confirm it, and when to roll it back. No I/O.
 //!
-//! An image is confirmed once the node has had no [`Defect`] for [`HEALTHY`]. A standby node cannot
-//! show that its services start, so a probation follows: the image is still rolled back if a group
-//! fails that has never run with it. That is what happens when the next node hands its groups over.
+//! An image is confirmed once the node has had no [`ImageDefect`] for [`HEALTHY`]. A standby node
+//! cannot show that its services start, so a probation follows: the image is still rolled back if a
+//! group fails that has never run with it. That is what happens when the next node hands its groups
+//! over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use kodo_api::Defect;
+use kodo_api::ImageDefect;
 
 /// Time without a defect that confirms an image. A group that ran for as long works with it.
 const HEALTHY: Duration = Duration::from_secs(20);
@@ -20,8 +21,8 @@ const PROBATION: Duration = Duration::from_secs(60 * 60);
 
 /// The state of the node at one moment.
 #[derive(Debug, Default)]
-pub(super) struct Sample {
-    pub(super) defect: Option<Defect>,
+pub(super) struct HealthSample {
+    pub(super) defect: Option<ImageDefect>,
     /// The groups that run on this node.
     pub(super) started: Vec<String>,
     /// A replica is being resynchronised, which may take hours, or files are being loaded.
@@ -33,7 +34,7 @@ pub(super) struct Sample {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Confirm,
-    RollBack(Defect),
+    RollBack(ImageDefect),
     /// The probation is over.
     Keep,
 }
@@ -64,7 +65,7 @@ impl ImageJudge {
     }
 
     /// Takes a sample, about once a second. Only [`Verdict::Confirm`] is followed by another one.
-    pub(super) fn observe(&mut self, now: Duration, sample: Sample) -> Option<Verdict> {
+    pub(super) fn observe(&mut self, now: Duration, sample: HealthSample) -> Option<Verdict> {
         self.started_since.retain(|group, _| sample.started.contains(group));
         for group in sample.started {
             if now >= *self.started_since.entry(group.clone()).or_insert(now) + HEALTHY {
@@ -74,7 +75,7 @@ impl ImageJudge {
         if sample.catching_up {
             self.deadline = self.deadline.max(now + TIMEOUT);
         }
-        let barred = matches!(&sample.defect, Some(Defect::Failed(failure)) if !self.proven.contains(failure));
+        let barred = matches!(&sample.defect, Some(ImageDefect::Failed(failure)) if !self.proven.contains(failure));
         // Tracks since when a condition holds, and returns whether it has held for `time`.
         let lasts = |since: &mut Option<Duration>, holds: bool, time: Duration| {
             *since = holds.then(|| since.unwrap_or(now));
@@ -102,7 +103,7 @@ mod tests {
     use crate::pid1::storage::image::trial::*;
 
     /// Simulates two hours, and returns each verdict with its second.
-    fn verdicts(sample: impl Fn(u64) -> Sample) -> Vec<(u64, Verdict)> {
+    fn verdicts(sample: impl Fn(u64) -> HealthSample) -> Vec<(u64, Verdict)> {
         let mut judge = ImageJudge::new(Duration::from_secs(20));
         let mut all: Vec<(u64, Verdict)> = Vec::new();
         for second in 0..7200 {
@@ -114,30 +115,32 @@ mod tests {
         all
     }
 
-    fn with(defect: Option<Defect>) -> Sample {
-        Sample { defect, ..Sample::default() }
+    fn with(defect: Option<ImageDefect>) -> HealthSample {
+        HealthSample { defect, ..HealthSample::default() }
     }
 
-    fn failed() -> Defect {
-        Defect::Failed("www".to_owned())
+    fn failed() -> ImageDefect {
+        ImageDefect::Failed("www".to_owned())
     }
 
     #[test]
     fn a_confirmed_image_survives_the_loss_of_its_network() {
-        let found = verdicts(|at| with((!(5..60).contains(&at)).then_some(Defect::NoNetwork)));
+        let found = verdicts(|at| with((!(5..60).contains(&at)).then_some(ImageDefect::NoNetwork)));
         assert_eq!(found, [(25, Verdict::Confirm), (3625, Verdict::Keep)]);
     }
 
     #[test]
     fn a_node_that_never_joins_rolls_back() {
-        let found = verdicts(|_| with(Some(Defect::NoMember)));
-        assert_eq!(found, [(140, Verdict::RollBack(Defect::NoMember))]);
+        let found = verdicts(|_| with(Some(ImageDefect::NoMember)));
+        assert_eq!(found, [(140, Verdict::RollBack(ImageDefect::NoMember))]);
     }
 
     #[test]
     fn a_resync_extends_the_trial() {
-        let syncing =
-            |at| Sample { catching_up: at < 900, ..with((at < 900).then_some(Defect::NoMember)) };
+        let syncing = |at| HealthSample {
+            catching_up: at < 900,
+            ..with((at < 900).then_some(ImageDefect::NoMember))
+        };
         assert_eq!(verdicts(syncing)[0], (920, Verdict::Confirm));
     }
 
@@ -149,7 +152,7 @@ mod tests {
 
     #[test]
     fn a_group_that_has_run_does_not_end_the_probation() {
-        let found = verdicts(|at| Sample {
+        let found = verdicts(|at| HealthSample {
             started: (at < 100).then(|| "www".to_owned()).into_iter().collect(),
             ..with((at >= 100).then(failed))
         });
@@ -158,7 +161,7 @@ mod tests {
 
     #[test]
     fn the_only_node_that_serves_postpones_its_rollback() {
-        let found = verdicts(|at| Sample { indispensable: at < 500, ..with(Some(failed())) });
+        let found = verdicts(|at| HealthSample { indispensable: at < 500, ..with(Some(failed())) });
         assert_eq!(found, [(500, Verdict::RollBack(failed()))]);
     }
 }

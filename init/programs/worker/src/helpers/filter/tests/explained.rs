@@ -91,7 +91,8 @@ fn explanations_agree_with_nftables() {
                     if to_port == 0 { 0 } else { identifier },
                 );
                 let to = SocketAddrV4::new(to.parse().unwrap(), to_port);
-                node.enter(|| kodo_sys::conntrack::Table::open(TICK)?.flush(0, 0)).unwrap();
+                node.enter(|| kodo_sys::conntrack::ConntrackSocket::open(TICK)?.flush(0, 0))
+                    .unwrap();
                 let packet = Packet { protocol, from: from.into(), to: to.into() };
                 let journey = follow(&cluster, &cluster.nodes[0], packet, Some(port)).unwrap();
                 for matched in &journey.rules {

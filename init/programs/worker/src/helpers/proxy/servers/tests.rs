@@ -117,8 +117,8 @@ server = [{{ address = "10.9.9.1:3306" }}, {{ address = "10.9.9.2:3306", backup 
         })
     }
 
-    fn master(&self) -> Master {
-        Master(self.home.path().join("master"))
+    fn master(&self) -> MasterSocket {
+        MasterSocket(self.home.path().join("master"))
     }
 
     /// Does the helper's work until `seen` returns a value.
@@ -134,7 +134,8 @@ server = [{{ address = "10.9.9.1:3306" }}, {{ address = "10.9.9.2:3306", backup 
                 ReloadProgress::Loaded,
                 "no reload"
             );
-            let situation = Situation { marks: self.marks.clone(), ..Situation::default() };
+            let situation =
+                ProxyNodeState { marks: self.marks.clone(), ..ProxyNodeState::default() };
             poll(Some(&self.master()), self.home.path(), &self.instance, &situation);
             if let Some(seen) = seen(self) {
                 return seen;

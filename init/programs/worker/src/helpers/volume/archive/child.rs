@@ -16,7 +16,7 @@ use kodo_engine::Key;
 use kodo_processes::channel::Link;
 use kodo_processes::channel::memory::content;
 use kodo_sealed::archive::{Answer, LARGEST, NEW, PIECE, Paths, Plan, Request, Summary};
-use kodo_sys::confine::Access;
+use kodo_sys::confine::FileAccessRights;
 use kodo_sys::{Result, durable, machine, mount};
 use serde::{Deserialize, Serialize};
 
@@ -82,7 +82,11 @@ pub(super) type Reply = Outcome<ChildNeed>;
 
 pub(crate) fn run(mut parent: Link) -> Result<()> {
     let Some((setup, _)) = parent.receive::<Setup>()? else { return Ok(()) };
-    let access = if setup.direction == Direction::Import { Access::Write } else { Access::Read };
+    let access = if setup.direction == Direction::Import {
+        FileAccessRights::Write
+    } else {
+        FileAccessRights::Read
+    };
     kodo_processes::spawn::jail(access)?;
     let mut session = Session::new(setup, "/".into());
     while let Some((step, Some(memory))) = parent.receive::<Step>()? {

@@ -6,15 +6,15 @@ use std::os::unix::net::UnixDatagram;
 use std::path::PathBuf;
 use std::sync::mpsc::channel;
 
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_processes::channel::Link;
-use kodo_sys::mount::{self, Guard};
+use kodo_sys::mount::{self, MountRestrictions};
 use kodo_sys::seqpacket::Channel;
 use kodo_sys::{Result, machine};
 
 use super::staging::Staging;
-use super::view::View;
-use super::{Event, Server};
+use super::view::MountedView;
+use super::{ArchiveServer, Event};
 use crate::backup::lease::{Denial, FILES, LIVE, Reply, Request, SOCKET, directory};
 use crate::helpers::volume::own_files::OwnFiles;
 use crate::helpers::volume::snapshot::Snapshot;
@@ -26,22 +26,22 @@ const SERIES: &str = "series-1";
 
 /// What the current run has.
 #[derive(Default)]
-pub(super) struct Lease {
-    view: Option<View>,
+pub(super) struct BackupLease {
+    view: Option<MountedView>,
     /// Why it must not go on.
     revoked: Option<String>,
     /// Why its snapshot is gone.
     overflow: Option<String>,
 }
 
-impl Lease {
+impl BackupLease {
     pub(super) fn revoke(&mut self, why: &str) {
         self.view = None;
         self.revoked.get_or_insert_with(|| why.to_owned());
     }
 
     pub(super) fn check(&mut self) -> std::result::Result<(), Denial> {
-        if let Err(why) = View::check(&mut self.view) {
+        if let Err(why) = MountedView::check(&mut self.view) {
             self.overflow = Some(why);
         }
         let overflow = self.overflow.clone().map(Denial::Overflow);
@@ -57,7 +57,7 @@ fn backup_directory(volume: &Volume) -> PathBuf {
 pub(in crate::helpers::volume) fn listen(volume: &Volume) -> Result<()> {
     let place = backup_directory(volume);
     std::fs::create_dir(&place)?;
-    mount::mount("tmpfs", &place, "mode=0755,size=4k", Guard::Strict)?;
+    mount::mount("tmpfs", &place, "mode=0755,size=4k", MountRestrictions::Strict)?;
     [FILES, LIVE].iter().try_for_each(|name| std::fs::create_dir(place.join(name)))?;
     let socket = Channel::from_fd(OwnedFd::from(UnixDatagram::bind(place.join(SOCKET))?));
     mount::publish(&place)?;
@@ -80,7 +80,7 @@ pub(in crate::helpers::volume) fn listen(volume: &Volume) -> Result<()> {
     Ok(())
 }
 
-impl Server<'_> {
+impl ArchiveServer<'_> {
     /// Handles a request of the backup program.
     pub(super) fn answer_backup(&mut self, request: Request) -> Reply {
         let volume = self.volume;
@@ -107,16 +107,17 @@ impl Server<'_> {
                     add_series(volume, kodo_sealed::cipher::hex(&id))?;
                 }
                 let snapshot = Snapshot::take(volume, &backup_directory(volume).join(FILES))?;
-                lease.view = Some(View::Snapshot(Box::new(snapshot)));
+                lease.view = Some(MountedView::Snapshot(Box::new(snapshot)));
             }
             Request::Live => {
                 let top = file_system::mount_point(&volume.name);
-                lease.view = Some(View::read_only(&top, backup_directory(volume).join(LIVE))?);
+                lease.view =
+                    Some(MountedView::read_only(&top, backup_directory(volume).join(LIVE))?);
             }
             Request::Release => lease.view = None,
             Request::Adopt(id) => {
                 add_series(volume, id)?;
-                volume.log(Class::INFO, "it continues the backups in the repository");
+                volume.log(LogClass::INFO, "it continues the backups in the repository");
                 // A backup that has failed for lack of that is repeated at once.
                 job_records::announce(volume);
             }
@@ -143,8 +144,9 @@ impl Server<'_> {
         let is_expected = self.transfer.as_ref().is_some_and(super::Transfer::awaits_backup);
         let staging = Staging::find(&file_system::mount_point(&self.volume.name));
         let staging = staging.filter(|_| is_expected).ok_or("use `kodo backup restore`")?;
-        let view = View::bind(&staging.workplace(), backup_directory(self.volume).join(FILES))?;
-        self.lease = Some(Lease { view: Some(view), ..Lease::default() });
+        let view =
+            MountedView::bind(&staging.workplace(), backup_directory(self.volume).join(FILES))?;
+        self.lease = Some(BackupLease { view: Some(view), ..BackupLease::default() });
         Ok(())
     }
 }

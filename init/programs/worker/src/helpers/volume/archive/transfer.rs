@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kodo_api::Direction;
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_processes::Process;
 use kodo_processes::channel::Link;
-use kodo_processes::spawn::{self, Place};
+use kodo_processes::spawn::{self, SpawnContext};
 use kodo_processes::volume::RelayedArchiveStep;
 use kodo_sealed::archive::Plan;
 use kodo_sys::process::Child;
@@ -16,8 +16,8 @@ use kodo_sys::{Result, clock, seqpacket};
 
 use super::child::{ChildNeed, FILES, HelperStage, Reply, Setup, Step};
 use super::staging::Staging;
-use super::view::View;
-use super::{Server, TRANSFER_TIMEOUT, hold_while_erased};
+use super::view::MountedView;
+use super::{ArchiveServer, TRANSFER_TIMEOUT, hold_while_erased};
 use crate::helpers::volume::hold::Hold;
 use crate::helpers::volume::snapshot::Snapshot;
 use crate::helpers::volume::{Outcome, Volume, durable, file_system, job_records};
@@ -31,7 +31,7 @@ pub(super) struct Transfer {
     plan: Plan,
     stage: HelperStage,
     /// The files of an export.
-    view: Option<View>,
+    view: Option<MountedView>,
     /// It lists the files before an import, so its end is not logged as that of an export.
     is_list: bool,
     /// The services are being held down.
@@ -51,12 +51,12 @@ impl Transfer {
     }
 
     pub(super) fn has_snapshot(&self) -> bool {
-        matches!(self.view, Some(View::Snapshot(_)))
+        matches!(self.view, Some(MountedView::Snapshot(_)))
     }
 
     /// Lets an export fail if its snapshot has overflowed.
     pub(super) fn check(&mut self) {
-        if let Err(why) = View::check(&mut self.view) {
+        if let Err(why) = MountedView::check(&mut self.view) {
             self.stage.prepared = Some(Err(why));
         }
     }
@@ -84,7 +84,7 @@ fn export_home(volume: &Volume) -> PathBuf {
     file_system::mount_point(&format!("{}.export", volume.name))
 }
 
-impl Server<'_> {
+impl ArchiveServer<'_> {
     pub(super) fn is_importing(&self) -> bool {
         let transfer = self.transfer.as_ref();
         transfer
@@ -139,7 +139,7 @@ impl Server<'_> {
         let title = transfer.title();
         if before == ChildNeed::Unproven && need != before {
             let what = if transfer.is_list { "files listed" } else { &title };
-            self.volume.log(Class::INFO, &format!("{what} by operator {}", relayed.operator));
+            self.volume.log(LogClass::INFO, &format!("{what} by operator {}", relayed.operator));
         }
         match &need {
             ChildNeed::End(_) if need == before || transfer.is_list => {}
@@ -155,15 +155,16 @@ impl Server<'_> {
         let is_quiet = transfer.holds && transfer.stage.is_held;
         let is_new = transfer.stage.prepared.is_none();
         let files = export_home(self.volume).join(FILES);
-        let mut show = |view: Outcome<View>| Some(view.map(|view| transfer.view = Some(view)));
+        let mut show =
+            |view: Outcome<MountedView>| Some(view.map(|view| transfer.view = Some(view)));
         match (transfer.direction, &transfer.need) {
             (Direction::Export, ChildNeed::Snapshot) if is_new => {
                 let snapshot = Snapshot::take(self.volume, &files);
-                transfer.stage.prepared = show(snapshot.map(Box::new).map(View::Snapshot));
+                transfer.stage.prepared = show(snapshot.map(Box::new).map(MountedView::Snapshot));
             }
             (Direction::Export, ChildNeed::Hold | ChildNeed::List) if is_new => {
                 transfer.stage.prepared =
-                    show(View::bind(&file_system::mount_point(&self.volume.name), files));
+                    show(MountedView::bind(&file_system::mount_point(&self.volume.name), files));
             }
             (Direction::Import, ChildNeed::Prepare(_)) if is_new && is_quiet => {
                 transfer.stage.prepared = Some(self.erase(&transfer.plan));
@@ -223,14 +224,14 @@ impl Server<'_> {
             keys: self.volume.node.secrets().archive.clone(),
             durable: self.volume.durable.clone(),
         })?;
-        let place = Place { directory: Some(&home), ..Place::default() };
+        let place = SpawnContext { directory: Some(&home), ..SpawnContext::default() };
         self.process = Some(spawn::start(Process::Archive, &theirs, place)?);
         Ok(link)
     }
 
     /// Takes the old files away, to make room for the new ones.
     fn erase(&mut self, plan: &Plan) -> Outcome {
-        self.volume.log(Class::INFO, &format!("erasing {}, to make room", plan.paths));
+        self.volume.log(LogClass::INFO, &format!("erasing {}, to make room", plan.paths));
         let erased = durable::detach(self.volume)
             .and_then(|()| Staging::create(&file_system::mount_point(&self.volume.name)))
             .and_then(|staging| staging.erase(&plan.paths));
@@ -249,7 +250,7 @@ impl Server<'_> {
         if let Some(why) = staging.reason_to_refuse(paths, &self.volume.durable) {
             return Err(format!("{why}, so nothing was replaced"));
         }
-        self.volume.log(Class::INFO, &format!("replacing {paths}"));
+        self.volume.log(LogClass::INFO, &format!("replacing {paths}"));
         let done = durable::detach(self.volume)
             .and_then(|()| staging.commit(paths))
             .and_then(|()| staging.finish());
@@ -295,11 +296,11 @@ impl Server<'_> {
 
     fn log_end(&self, title: &str, result: &Outcome) {
         match result {
-            Ok(()) => self.volume.log(Class::INFO, &format!("{title} complete")),
+            Ok(()) => self.volume.log(LogClass::INFO, &format!("{title} complete")),
             Err(why) if self.is_mixed || self.is_erased => {
                 self.volume.alert(&format!("{title} failed: {why}"));
             }
-            Err(why) => self.volume.log(Class::WARN, &format!("{title} failed: {why}")),
+            Err(why) => self.volume.log(LogClass::WARN, &format!("{title} failed: {why}")),
         }
     }
 }

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kodo_node::fact::Class;
-use kodo_node::io::{Problem, ReplicaState, VolumeFacts};
+use kodo_node::fact::LogClass;
+use kodo_node::io::{MirrorProblem, ReplicaState, VolumeFacts};
 use kodo_sys::clock;
 use kodo_sys::disk::Disk;
 
@@ -50,7 +50,7 @@ impl<'m> Attachment<'m> {
             retry_at: Duration::ZERO,
             pause: REATTACH[0],
         };
-        mirror.set_problem(Some(Problem::NoPartition));
+        mirror.set_problem(Some(MirrorProblem::NoPartition));
         attachment.handle_disk_change();
         attachment
     }
@@ -92,9 +92,9 @@ impl<'m> Attachment<'m> {
             skip_foreign_partitions(&mut found);
         }
         match (found.pop(), found.is_empty()) {
-            (None, _) => mirror.set_problem(Some(Problem::NoPartition)),
+            (None, _) => mirror.set_problem(Some(MirrorProblem::NoPartition)),
             (Some(partition), true) => self.set_up(partition),
-            (Some(_), false) => mirror.refuse(Problem::SeveralPartitions),
+            (Some(_), false) => mirror.refuse(MirrorProblem::SeveralPartitions),
         }
     }
 
@@ -104,7 +104,9 @@ impl<'m> Attachment<'m> {
         let mirror = self.mirror;
         let now = clock::boottime();
         let Some(used) = self.used.clone() else {
-            if mirror.state().facts.problem == Some(Problem::Unattached) && self.may_retry(now) {
+            if mirror.state().facts.problem == Some(MirrorProblem::Unattached)
+                && self.may_retry(now)
+            {
                 // The next scan tries again. The kernel may still have been releasing the old disk.
                 self.seen.clear();
             }
@@ -112,7 +114,7 @@ impl<'m> Attachment<'m> {
                 let text = partition::absent_message(&mirror.setup.partition.name);
                 // The storage helper may be making it.
                 match mirror.setup.boot_disk {
-                    Some(_) => mirror.volume.log(Class::WARN, &text),
+                    Some(_) => mirror.volume.log(LogClass::WARN, &text),
                     None => mirror.volume.alert(&text),
                 }
             }
@@ -128,7 +130,9 @@ impl<'m> Attachment<'m> {
             }
         } else if now >= self.retry_at && has_returned(&path) && self.may_retry(now) {
             match self.attach(&used) {
-                Ok(()) => mirror.volume.log(Class::WARN, "the disk answers, and is attached again"),
+                Ok(()) => {
+                    mirror.volume.log(LogClass::WARN, "the disk answers, and is attached again");
+                }
                 Err(why) => {
                     mirror.volume.alert(&format!("its disk cannot be attached again: {why}"));
                 }
@@ -170,7 +174,7 @@ impl<'m> Attachment<'m> {
             VolumeFacts { apart_since: Some(clock::boottime()), ..VolumeFacts::default() };
         mirror.publish(&mut state);
         drop(state);
-        mirror.set_problem(Some(Problem::NoPartition));
+        mirror.set_problem(Some(MirrorProblem::NoPartition));
     }
 
     /// Creates the DRBD device if necessary, attaches this partition, and starts the threads that
@@ -178,7 +182,7 @@ impl<'m> Attachment<'m> {
     fn set_up(&mut self, partition: Partition) {
         let mirror = self.mirror;
         self.expected_by = None;
-        mirror.set_problem(Some(Problem::Unattached));
+        mirror.set_problem(Some(MirrorProblem::Unattached));
         let added = if self.has_device { Ok(()) } else { mirror.drbd.add() };
         self.has_device = added.is_ok();
         let attached = added.and_then(|()| self.attach(&partition));
@@ -188,7 +192,7 @@ impl<'m> Attachment<'m> {
         if attached.is_err() && (!self.has_device || status::read(mirror.volume.id.0).is_diskless) {
             return;
         }
-        if mirror.state().facts.problem == Some(Problem::Unattached) {
+        if mirror.state().facts.problem == Some(MirrorProblem::Unattached) {
             mirror.set_problem(None);
         }
         self.used = Some(partition);
@@ -214,13 +218,13 @@ impl<'m> Attachment<'m> {
             Content::Copy(_) => drop(disk),
             Content::Nothing => {
                 let text = format!("{} is blank: creating a new replica", path.display());
-                mirror.volume.log(Class::INFO, &text);
+                mirror.volume.log(LogClass::INFO, &text);
                 format::mark_new(&disk).map_err(failed)?;
                 drop(disk);
                 mirror.drbd.create(path)?;
             }
             Content::Foreign(why) => {
-                mirror.set_problem(Some(Problem::ForeignPartition));
+                mirror.set_problem(Some(MirrorProblem::ForeignPartition));
                 return Err(format!("{why}. Nothing was written to it; see `kodo disk`"));
             }
         }
@@ -261,7 +265,7 @@ impl Mirror {
         replica.is_diskless() && replica.is_standalone() && !replica.is_primary() && !reattaches
     }
 
-    fn set_problem(&self, problem: Option<Problem>) {
+    fn set_problem(&self, problem: Option<MirrorProblem>) {
         let mut state = self.state();
         state.facts.problem = problem;
         self.volume.report_facts(state.facts);

@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use kodo_node::io::{Problem, ReplicaState};
+use kodo_node::io::{MirrorProblem, ReplicaState};
 use kodo_sys::disk::Disk;
 
 use super::Mirror;
@@ -19,7 +19,7 @@ pub(super) enum ReplicaVerdict {
     /// It is damaged, and the other replica has every acknowledged write.
     Rebuild,
     /// It is neither used nor overwritten.
-    Refuse(Problem),
+    Refuse(MirrorProblem),
 }
 
 /// Decides what to do with a replica that has this content. `sector` is the logical sector size of
@@ -27,13 +27,15 @@ pub(super) enum ReplicaVerdict {
 fn verdict(metadata: Metadata, found: VolumeContent, sector: u64) -> ReplicaVerdict {
     match found {
         VolumeContent::FileSystem(superblock) if superblock.sector < sector => {
-            ReplicaVerdict::Refuse(Problem::SectorSize)
+            ReplicaVerdict::Refuse(MirrorProblem::SectorSize)
         }
         VolumeContent::FileSystem(_) | VolumeContent::Unformatted => ReplicaVerdict::Sound,
         // Only this replica has the writes since it began to run degraded.
         VolumeContent::Damaged if !metadata.alone => ReplicaVerdict::Rebuild,
         VolumeContent::Unknown if !metadata.consistent => ReplicaVerdict::Rebuild,
-        VolumeContent::Damaged | VolumeContent::Unknown => ReplicaVerdict::Refuse(Problem::Damaged),
+        VolumeContent::Damaged | VolumeContent::Unknown => {
+            ReplicaVerdict::Refuse(MirrorProblem::Damaged)
+        }
     }
 }
 
@@ -60,7 +62,7 @@ impl Mirror {
         self.refuse(if let ReplicaVerdict::Refuse(problem) = verdict {
             problem
         } else {
-            Problem::Damaged
+            MirrorProblem::Damaged
         });
         // This fails only if there is no connection.
         let _ = self.drbd.disconnect(&self.setup);
@@ -93,14 +95,14 @@ impl Mirror {
             let _ = self.require_sound(partition);
         } else if usability == ReplicaState::Synced {
             // As after a disk failure, the node resets itself, and the other one takes over.
-            self.refuse(Problem::Damaged);
-        } else if self.state().facts.problem.replace(Problem::DamagedInUse).is_none() {
-            self.volume.alert(Problem::DamagedInUse.text());
+            self.refuse(MirrorProblem::Damaged);
+        } else if self.state().facts.problem.replace(MirrorProblem::DamagedInUse).is_none() {
+            self.volume.alert(MirrorProblem::DamagedInUse.text());
         }
     }
 
     /// Reports the replica as unusable. It stays disconnected from now on.
-    pub(super) fn refuse(&self, problem: Problem) {
+    pub(super) fn refuse(&self, problem: MirrorProblem) {
         let mut state = self.state();
         state.facts.problem = Some(problem);
         state.usability = ReplicaState::Unusable;
@@ -141,7 +143,10 @@ mod tests {
         };
         assert_eq!(verdicts(), [ReplicaVerdict::Sound; 2]);
         image.write(0, &vec![0; 1 << 20]);
-        assert_eq!(verdicts(), [ReplicaVerdict::Rebuild, ReplicaVerdict::Refuse(Problem::Damaged)]);
+        assert_eq!(
+            verdicts(),
+            [ReplicaVerdict::Rebuild, ReplicaVerdict::Refuse(MirrorProblem::Damaged)]
+        );
     }
 
     #[test]
@@ -150,7 +155,7 @@ mod tests {
         let Some(image) = Image::new(8 << 20) else { return };
         image.write(512, b"LABELONE");
         add_metadata(&image, IN_SYNC);
-        assert_eq!(examine(image.path()), Ok(ReplicaVerdict::Refuse(Problem::Damaged)));
+        assert_eq!(examine(image.path()), Ok(ReplicaVerdict::Refuse(MirrorProblem::Damaged)));
     }
 
     #[test]
@@ -170,6 +175,6 @@ mod tests {
         assert_eq!(on_4kn(), ReplicaVerdict::Sound);
         // `sb_sectsize`, as `mkfs.xfs` sets it by default on a disk with small sectors.
         image.write(102, &512_u16.to_be_bytes());
-        assert_eq!(on_4kn(), ReplicaVerdict::Refuse(Problem::SectorSize));
+        assert_eq!(on_4kn(), ReplicaVerdict::Refuse(MirrorProblem::SectorSize));
     }
 }

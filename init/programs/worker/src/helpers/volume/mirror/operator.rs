@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kodo_api::VolumeAction;
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_node::io::{ReplicaState, Token, VolumeFacts};
 use kodo_sys::clock;
 
@@ -64,7 +64,7 @@ impl Mirror {
                 if facts.contested && (in_use || usability == ReplicaState::Alone) =>
             {
                 self.volume
-                    .log(Class::INFO, "overwriting the blocks that differ on the other node");
+                    .log(LogClass::INFO, "overwriting the blocks that differ on the other node");
                 self.state().facts.contested = false;
                 // The next connection copies the blocks that the comparison has marked.
                 if link.connected { self.drbd.disconnect(&self.setup) } else { Ok(()) }

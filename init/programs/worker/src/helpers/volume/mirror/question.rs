@@ -46,7 +46,7 @@ pub(crate) fn ask(arguments: &[String]) -> ExitCode {
 
 /// A question that waits for its answer. Without one the kernel changes nothing.
 #[derive(Debug)]
-pub(super) struct Question(UnixStream);
+pub(super) struct PendingQuestion(UnixStream);
 
 /// The answer to DRBD's question.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +55,7 @@ pub(super) enum FenceAnswer {
     Stay,
 }
 
-impl Question {
+impl PendingQuestion {
     pub(super) fn answer(mut self, verdict: FenceAnswer) {
         // If this fails, the program was killed, and the kernel changes nothing.
         let _ = self.0.write_all(&[if verdict == FenceAnswer::GoAlone { GO_ALONE } else { STAY }]);
@@ -79,7 +79,7 @@ pub(in crate::helpers::volume) fn listen(mirrors: Vec<Arc<Mirror>>) -> Result<()
                 object == mirror.drbd.name || object == format!("minor-{}", mirror.volume.id.0)
             };
             if let Some(mirror) = mirrors.iter().find(is) {
-                mirror.handle_kernel_call(command, Question(stream));
+                mirror.handle_kernel_call(command, PendingQuestion(stream));
             }
         }
     });

@@ -12,7 +12,7 @@ use kodo_node::io::ReplicaState;
 
 /// The latest values, in DRBD's words. Empty until they are known.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Replica {
+pub(super) struct DrbdState {
     /// The role of this replica.
     role: String,
     disk: String,
@@ -23,7 +23,7 @@ pub(super) struct Replica {
     sends: bool,
 }
 
-impl Replica {
+impl DrbdState {
     /// Applies one line of `drbdsetup events2`.
     pub(super) fn apply_event(&mut self, line: &str) {
         let mut words = line.split_ascii_whitespace();
@@ -50,7 +50,7 @@ impl Replica {
                 "Off".clone_into(&mut self.replication);
                 "DUnknown".clone_into(&mut self.peer_disk);
             }
-            (Some("destroy"), _) => *self = Replica::default(),
+            (Some("destroy"), _) => *self = DrbdState::default(),
             _ => {}
         }
     }
@@ -131,7 +131,7 @@ mod tests {
 
     /// The states after each line, for the flag on the disk that the kernel has at that time.
     fn states(lines: &[(&str, bool)]) -> Vec<Option<ReplicaState>> {
-        let mut replica = Replica::default();
+        let mut replica = DrbdState::default();
         let step = |(line, alone): &(&str, bool)| {
             replica.apply_event(line);
             replica.state(*alone)
@@ -179,7 +179,7 @@ mod tests {
 
     #[test]
     fn role_of_the_peer_is_not_taken_for_the_local_one() {
-        let mut replica = Replica::default();
+        let mut replica = DrbdState::default();
         replica.apply_event("exists resource name:r0 role:Secondary suspended:no");
         replica.apply_event("change connection name:r0 conn-name:peer role:Primary");
         assert!(!replica.is_primary());
@@ -189,7 +189,7 @@ mod tests {
 
     #[test]
     fn end_of_a_connection_keeps_the_local_disk_state() {
-        let mut replica = Replica::default();
+        let mut replica = DrbdState::default();
         replica.apply_event("exists device name:r0 disk:UpToDate");
         replica.apply_event("exists connection name:r0 connection:Connected");
         replica
@@ -203,7 +203,7 @@ mod tests {
 
     #[test]
     fn source_of_an_aborted_resync_is_remembered() {
-        let mut replica = Replica::default();
+        let mut replica = DrbdState::default();
         replica.apply_event("change peer-device replication:SyncSource peer-disk:Inconsistent");
         replica.apply_event("change device disk:Failed");
         replica.apply_event("change peer-device replication:Established");
@@ -214,7 +214,7 @@ mod tests {
 
     #[test]
     fn two_inconsistent_replicas_count_as_new() {
-        let mut replica = Replica::default();
+        let mut replica = DrbdState::default();
         replica.apply_event("create device name:r0 disk:Inconsistent");
         replica.apply_event("change peer-device replication:Established peer-disk:Inconsistent");
         assert!(replica.both_new() && replica.peer_is_old());

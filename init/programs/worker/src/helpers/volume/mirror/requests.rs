@@ -2,7 +2,7 @@
 //! begin.
 
 use kodo_node::io::ReplicaState;
-use kodo_processes::storage::{PartitionToErase, Question};
+use kodo_processes::storage::{PartitionToErase, VolumeQuery};
 use kodo_settings::disks::{Refusal, Step};
 
 use super::attachment::Attachment;
@@ -11,12 +11,12 @@ use super::{Mirror, State, status};
 impl Mirror {
     pub(super) fn reply(
         &self,
-        question: &Question,
+        question: &VolumeQuery,
         attachment: &mut Attachment<'_>,
         mounted: bool,
     ) -> Result<(), Refusal> {
         match question {
-            Question::CheckLoss(loss) | Question::GiveUp(loss) => {
+            VolumeQuery::CheckLoss(loss) | VolumeQuery::GiveUp(loss) => {
                 let is_attached = attachment.uses_device(loss.device.as_deref());
                 if is_attached && (mounted || self.state().replica.is_primary()) {
                     return Err(self.volume.in_use_refusal("this node"));
@@ -30,13 +30,13 @@ impl Mirror {
                 if is_attached && !loss.may_be_last {
                     self.require_primary_peer()?;
                 }
-                if is_attached && matches!(question, Question::GiveUp(_)) {
+                if is_attached && matches!(question, VolumeQuery::GiveUp(_)) {
                     attachment.release();
                 }
                 Ok(())
             }
-            Question::CheckRepair => self.check_repair().map(drop),
-            Question::Repair => {
+            VolumeQuery::CheckRepair => self.check_repair().map(drop),
+            VolumeQuery::Repair => {
                 let first = self.check_repair()?;
                 if first != Step::AwaitingGroup {
                     self.drbd.compare()?;
@@ -44,7 +44,7 @@ impl Mirror {
                 self.volume.repair.begin(first);
                 Ok(())
             }
-            Question::RepairProgress(_) => Ok(()),
+            VolumeQuery::RepairProgress(_) => Ok(()),
         }
     }
 

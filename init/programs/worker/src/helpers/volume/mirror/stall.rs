@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use kodo_node::fact::Class;
+use kodo_node::fact::LogClass;
 use kodo_node::io::ReplicaState;
 use kodo_sys::clock;
 
@@ -76,9 +76,10 @@ impl Mirror {
             // Writes that wait for permission have their own messages.
             if readings == LOG_READINGS && state.questions.is_empty() {
                 is_logged = true;
-                self.volume.log(Class::WARN, "requests wait for a disk, here or on the other node");
+                self.volume
+                    .log(LogClass::WARN, "requests wait for a disk, here or on the other node");
             } else if !waits && std::mem::take(&mut is_logged) {
-                self.volume.log(Class::INFO, "requests no longer wait for a disk");
+                self.volume.log(LogClass::INFO, "requests no longer wait for a disk");
             }
             // A request that a blocked SAN path holds back is not yet in flight.
             let read_waits =

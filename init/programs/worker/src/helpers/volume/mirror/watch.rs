@@ -5,13 +5,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use kodo_api::{Bytes, Resync};
-use kodo_node::fact::Class;
-use kodo_node::io::{Problem, ReplicaState, VolumeFacts};
+use kodo_node::fact::LogClass;
+use kodo_node::io::{MirrorProblem, ReplicaState, VolumeFacts};
 use kodo_sys::clock;
 use kodo_sys::kmsg::Records;
-use kodo_sys::poll::{Interest, Poller, Ready};
+use kodo_sys::poll::{EventBuffer, Interest, Poller};
 
-use super::replica::Replica;
+use super::replica::DrbdState;
 use super::{Mirror, State, refusal, status};
 use crate::helpers::volume::disk::metadata;
 use crate::helpers::volume::mirror::question::FenceAnswer;
@@ -42,10 +42,10 @@ impl Mirror {
         let (mut child, mut output) = spawn_piped(SETUP, &["events2", &self.drbd.name])?;
         let poller = Poller::new()?;
         poller.add(&output, 0, Interest::Read)?;
-        let mut ready = Ready::new();
+        let mut ready = EventBuffer::new();
         let mut text = Vec::new();
         let mut buffer = [0; 4096];
-        self.state().replica = Replica::default();
+        self.state().replica = DrbdState::default();
         let mut wait = None;
         let mut refused = 0;
         // Without the kernel's log only the reasons of refusals are missing.
@@ -103,12 +103,11 @@ impl Mirror {
         {
             state.facts.diverged = false;
             state.discards = None;
-            state
-                .facts
-                .problem
-                .take_if(|problem| matches!(problem, Problem::PeerTooSmall | Problem::Unrelated));
+            state.facts.problem.take_if(|problem| {
+                matches!(problem, MirrorProblem::PeerTooSmall | MirrorProblem::Unrelated)
+            });
         }
-        let is_first = state.facts.problem != Some(Problem::Unreadable) && !state.is_released;
+        let is_first = state.facts.problem != Some(MirrorProblem::Unreadable) && !state.is_released;
         let must_stop_resync =
             diskless && is_first && state.replica.is_source() && !self.has_timed_out(&state);
         state.reattaches = diskless && (must_stop_resync || state.reattaches);
@@ -139,7 +138,9 @@ impl Mirror {
         drop(state);
         if new && self.setup.first {
             match self.drbd.skip_first_sync() {
-                Ok(()) => self.volume.log(Class::INFO, "both replicas are new: no initial resync"),
+                Ok(()) => {
+                    self.volume.log(LogClass::INFO, "both replicas are new: no initial resync");
+                }
                 Err(why) => {
                     self.volume.alert(&format!("the first resync cannot be skipped: {why}"));
                 }
@@ -171,8 +172,8 @@ impl Mirror {
     /// requests wait meanwhile.
     fn stop_resync(&self, partition: &Path) {
         let _exclusive = self.connecting();
-        self.state().facts.problem = Some(Problem::Unreadable);
-        self.volume.alert(Problem::Unreadable.text());
+        self.state().facts.problem = Some(MirrorProblem::Unreadable);
+        self.volume.alert(MirrorProblem::Unreadable.text());
         let attach = || {
             self.drbd.attach_disk(partition, false).inspect_err(|_| clock::sleep(SETTLE_INTERVAL))
         };
@@ -229,12 +230,12 @@ impl Mirror {
                 "resync {direction} the other node: {} to copy, {progress}",
                 Bytes(differing)
             );
-            self.volume.log(Class::INFO, &text);
+            self.volume.log(LogClass::INFO, &text);
         } else if in_sync && old.apart_since.is_some() {
-            self.volume.log(Class::INFO, "both replicas are in sync");
+            self.volume.log(LogClass::INFO, "both replicas are in sync");
         } else if in_sync && old.comparison.is_some() && comparison.is_none() {
             match differing {
-                0 => self.volume.log(Class::INFO, "compared: the replicas are identical"),
+                0 => self.volume.log(LogClass::INFO, "compared: the replicas are identical"),
                 _ => self
                     .volume
                     .alert(&format!("compared: the replicas differ in {}", Bytes(differing))),

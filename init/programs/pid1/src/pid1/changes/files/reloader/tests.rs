@@ -27,8 +27,8 @@ struct Simulation {
     service: Service,
     /// The files in the service's directory, by the tick of their installation.
     installed: u64,
-    to_svc: Option<Readiness>,
-    from_svc: Option<Readiness>,
+    to_svc: Option<ReloadReadiness>,
+    from_svc: Option<ReloadReadiness>,
     /// The files that have answered the check under way, and when its result arrives.
     check: Option<(Option<u64>, Duration)>,
     /// The good results that were those of the present files.
@@ -61,12 +61,15 @@ impl Simulation {
     fn signal(&mut self) {
         let Some(needs) = self.to_svc.take() else { return };
         let found = match self.now {
-            now if now < self.service.handler_at => Readiness::NoHandler,
-            now if now < self.service.ignores_until => Readiness::Ignores,
-            _ => Readiness::Handles,
+            now if now < self.service.handler_at => ReloadReadiness::NoHandler,
+            now if now < self.service.ignores_until => ReloadReadiness::Ignores,
+            _ => ReloadReadiness::Handles,
         };
         self.from_svc = Some(found);
-        assert!(found < needs || found == Readiness::Handles, "signalled in the state {found:?}");
+        assert!(
+            found < needs || found == ReloadReadiness::Handles,
+            "signalled in the state {found:?}"
+        );
         if found >= needs && self.now >= self.service.ready_at {
             let done = self.within(2);
             self.service.loading = Some((self.installed, done));
@@ -132,7 +135,7 @@ fn ignored_signal_is_reported_and_requests_do_not_extend_its_wait() {
     for now in [Duration::ZERO, LIMIT / 2, LIMIT] {
         reloader.handle_request(now);
         assert!(reloader.poll(now).is_some());
-        assert_eq!(reloader.handle_attempt(now, Some(Readiness::Ignores)), now == LIMIT);
+        assert_eq!(reloader.handle_attempt(now, Some(ReloadReadiness::Ignores)), now == LIMIT);
     }
 }
 
@@ -140,9 +143,9 @@ fn ignored_signal_is_reported_and_requests_do_not_extend_its_wait() {
 fn handler_is_awaited_only_if_there_was_one_and_not_after_a_stop() {
     let mut reloader = Reloader::default();
     for (needs, found) in [
-        (Readiness::NoHandler, Readiness::NoHandler),
-        (Readiness::NoHandler, Readiness::Handles),
-        (Readiness::Handles, Readiness::NoHandler),
+        (ReloadReadiness::NoHandler, ReloadReadiness::NoHandler),
+        (ReloadReadiness::NoHandler, ReloadReadiness::Handles),
+        (ReloadReadiness::Handles, ReloadReadiness::NoHandler),
     ] {
         reloader.handle_request(START);
         assert_eq!(reloader.poll(START), Some(needs));

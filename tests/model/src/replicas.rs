@@ -57,14 +57,14 @@ enum ReplicationLink {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct ReplicaPair {
-    copies: [Replica; 2],
+    replicas: [Replica; 2],
     link: ReplicationLink,
 }
 
 impl ReplicaPair {
     /// Two blank disks.
     pub(crate) fn new() -> ReplicaPair {
-        let copy = Replica {
+        let replica = Replica {
             flag: DiskFlag::Pair,
             has_all_writes: true,
             is_overtaken: false,
@@ -73,25 +73,25 @@ impl ReplicaPair {
             is_unmount_pending: false,
             last_reported: ReplicaStatus::default(),
         };
-        ReplicaPair { copies: [copy; 2], link: ReplicationLink::Down }
+        ReplicaPair { replicas: [replica; 2], link: ReplicationLink::Down }
     }
 
     /// Resets a node's replica to what is on its disk, and breaks the connection.
     pub(crate) fn lose_memory(&mut self, n: usize) {
-        let Some(copy) = self.copies.get_mut(n) else { return };
-        *copy = Replica {
-            flag: copy.flag,
-            has_all_writes: copy.has_all_writes,
-            ..ReplicaPair::new().copies[0]
+        let Some(replica) = self.replicas.get_mut(n) else { return };
+        *replica = Replica {
+            flag: replica.flag,
+            has_all_writes: replica.has_all_writes,
+            ..ReplicaPair::new().replicas[0]
         };
         self.disconnect();
     }
 
     /// Breaks the connection. A primary that was in sync freezes its writes.
     fn disconnect(&mut self) {
-        for copy in &mut self.copies {
-            if copy.role == DrbdRole::Primary && self.link == ReplicationLink::Synced {
-                copy.role = DrbdRole::Frozen;
+        for replica in &mut self.replicas {
+            if replica.role == DrbdRole::Primary && self.link == ReplicationLink::Synced {
+                replica.role = DrbdRole::Frozen;
             }
         }
         self.link = ReplicationLink::Down;
@@ -99,9 +99,9 @@ impl ReplicaPair {
 
     /// The state of a node's replica, as its helper would report it.
     fn status(&self, n: usize) -> ReplicaStatus {
-        let copy = &self.copies[n];
+        let replica = &self.replicas[n];
         let target = matches!(self.link, ReplicationLink::From(source) if source != n);
-        let state = match copy.flag {
+        let state = match replica.flag {
             DiskFlag::Partial => ReplicaState::Unusable,
             _ if target => ReplicaState::Unusable,
             DiskFlag::Alone => ReplicaState::Alone,
@@ -109,33 +109,33 @@ impl ReplicaPair {
             DiskFlag::Pair => ReplicaState::Unsure,
         };
         let asks =
-            matches!(copy.role, DrbdRole::Frozen | DrbdRole::Waiting) && !copy.is_going_alone;
+            matches!(replica.role, DrbdRole::Frozen | DrbdRole::Waiting) && !replica.is_going_alone;
         ReplicaStatus { state, asks, ..ReplicaStatus::default() }
     }
 
     /// Whether the other node has begun to take a node's volume over. Only that explains a reset.
     pub(crate) fn is_overtaken(&self, n: usize) -> bool {
-        self.copies.get(n).is_some_and(|copy| copy.is_overtaken)
+        self.replicas.get(n).is_some_and(|replica| replica.is_overtaken)
     }
 }
 
 impl World<'_> {
     /// Does everything that the two kernels do in one tick.
     pub(crate) fn replicate(&mut self) {
-        let Some(mut disks) = self.state.copies else { return };
+        let Some(mut disks) = self.state.replicas else { return };
         let can_replicate = self.can_replicate();
         match disks.link {
             ReplicationLink::Synced | ReplicationLink::From(_) if !can_replicate => {
                 disks.disconnect();
             }
             ReplicationLink::Synced => {
-                for copy in &mut disks.copies {
-                    copy.flag = DiskFlag::Pair;
+                for replica in &mut disks.replicas {
+                    replica.flag = DiskFlag::Pair;
                 }
             }
             ReplicationLink::From(source) => {
-                disks.copies[1 - source].has_all_writes = disks.copies[source].has_all_writes;
-                disks.copies[1 - source].flag = DiskFlag::Pair;
+                disks.replicas[1 - source].has_all_writes = disks.replicas[source].has_all_writes;
+                disks.replicas[1 - source].flag = DiskFlag::Pair;
                 disks.link = ReplicationLink::Synced;
                 self.state.judge.mark(CoverageMark::Resynced);
             }
@@ -143,24 +143,24 @@ impl World<'_> {
             ReplicationLink::Down => {}
         }
         for n in 0..2 {
-            let copy = &mut disks.copies[n];
-            if core::mem::take(&mut copy.is_going_alone) && disks.link == ReplicationLink::Down {
-                copy.flag = DiskFlag::Alone;
-                if copy.role == DrbdRole::Waiting {
+            let replica = &mut disks.replicas[n];
+            if core::mem::take(&mut replica.is_going_alone) && disks.link == ReplicationLink::Down {
+                replica.flag = DiskFlag::Alone;
+                if replica.role == DrbdRole::Waiting {
                     self.state.judge.mark(CoverageMark::TookAlone);
                     self.report_volume(n, ResourceOutcome::Started);
                 } else {
                     self.state.judge.mark(CoverageMark::WentAlone);
                 }
-                copy.role = DrbdRole::Primary;
-            } else if copy.role == DrbdRole::Waiting && disks.link == ReplicationLink::Synced {
-                copy.role = DrbdRole::Primary;
+                replica.role = DrbdRole::Primary;
+            } else if replica.role == DrbdRole::Waiting && disks.link == ReplicationLink::Synced {
+                replica.role = DrbdRole::Primary;
                 self.report_volume(n, ResourceOutcome::Started);
             }
         }
-        self.state.copies = Some(disks);
+        self.state.replicas = Some(disks);
         for n in 0..2 {
-            if disks.copies[n].is_unmount_pending && disks.copies[n].role == DrbdRole::Primary {
+            if disks.replicas[n].is_unmount_pending && disks.replicas[n].role == DrbdRole::Primary {
                 self.unmount(n);
             }
         }
@@ -178,16 +178,16 @@ impl World<'_> {
 
     /// Tells each engine what changed about its replica.
     fn report_replicas(&mut self) {
-        let Some(mut disks) = self.state.copies else { return };
+        let Some(mut disks) = self.state.replicas else { return };
         for n in 0..2 {
             let status = disks.status(n);
-            if self.state.nodes[n].instance.is_some() && disks.copies[n].last_reported != status {
-                disks.copies[n].last_reported = status;
+            if self.state.nodes[n].instance.is_some() && disks.replicas[n].last_reported != status {
+                disks.replicas[n].last_reported = status;
                 let incarnation = self.state.nodes[n].incarnations;
                 self.deliver_later(n, LATENCY, Payload::ReplicaStatus { status, incarnation });
             }
         }
-        self.state.copies = Some(disks);
+        self.state.replicas = Some(disks);
     }
 
     /// Sends a node the outcome of a mount or an unmount.
@@ -198,64 +198,64 @@ impl World<'_> {
 
     /// Makes a node's replica the primary, or lets it wait for that. Fails during a resync.
     pub(crate) fn mount(&mut self, n: usize) {
-        let Some(mut disks) = self.state.copies else { return };
-        let other = disks.copies[1 - n].role;
+        let Some(mut disks) = self.state.replicas else { return };
+        let other = disks.replicas[1 - n].role;
         if disks.link == ReplicationLink::Synced && other != DrbdRole::Secondary {
             // The other engine is gone, but its kernel still replicates. This freezes it.
             disks.disconnect();
         }
-        disks.copies[1 - n].is_overtaken = other != DrbdRole::Secondary;
-        let copy = &mut disks.copies[n];
-        copy.is_overtaken = false;
-        if copy.flag == DiskFlag::Partial {
+        disks.replicas[1 - n].is_overtaken = other != DrbdRole::Secondary;
+        let replica = &mut disks.replicas[n];
+        replica.is_overtaken = false;
+        if replica.flag == DiskFlag::Partial {
             return self.report_volume(n, ResourceOutcome::StartFailed);
         }
-        copy.role = match (disks.link, copy.flag) {
+        replica.role = match (disks.link, replica.flag) {
             (ReplicationLink::Down, DiskFlag::Pair) => DrbdRole::Waiting,
             _ => DrbdRole::Primary,
         };
-        if copy.role == DrbdRole::Primary {
+        if replica.role == DrbdRole::Primary {
             self.report_volume(n, ResourceOutcome::Started);
         }
-        self.state.copies = Some(disks);
+        self.state.replicas = Some(disks);
         self.report_replicas();
     }
 
     /// Demotes a node's replica. A frozen replica is demoted once its writes continue.
     pub(crate) fn unmount(&mut self, n: usize) {
-        let Some(mut disks) = self.state.copies else { return };
-        disks.copies[n].is_unmount_pending = disks.copies[n].role == DrbdRole::Frozen;
-        if !disks.copies[n].is_unmount_pending {
-            disks.copies[n].role = DrbdRole::Secondary;
-            disks.copies[n].is_going_alone = false;
+        let Some(mut disks) = self.state.replicas else { return };
+        disks.replicas[n].is_unmount_pending = disks.replicas[n].role == DrbdRole::Frozen;
+        if !disks.replicas[n].is_unmount_pending {
+            disks.replicas[n].role = DrbdRole::Secondary;
+            disks.replicas[n].is_going_alone = false;
             let answers = |payload: &Payload| matches!(payload, Payload::Volume { .. });
             self.state.messages.retain(|message| message.to != n || !answers(&message.payload));
             self.report_volume(n, ResourceOutcome::Stopped);
         }
-        self.state.copies = Some(disks);
+        self.state.replicas = Some(disks);
         self.report_replicas();
     }
 
     /// Lets a disconnected replica write alone, if it has asked for that.
     pub(crate) fn go_alone(&mut self, n: usize) {
-        if let Some(disks) = &mut self.state.copies
+        if let Some(disks) = &mut self.state.replicas
             && disks.link == ReplicationLink::Down
             && disks.status(n).asks
         {
-            disks.copies[n].is_going_alone = true;
+            disks.replicas[n].is_going_alone = true;
         }
     }
 
     /// Writes once to every replica that accepts writes, and checks the promises about the data.
     pub(crate) fn write_to_primaries(&mut self) {
         let can_replicate = self.can_replicate();
-        let Some(disks) = &mut self.state.copies else { return };
+        let Some(disks) = &mut self.state.replicas else { return };
         let accepts = |n: &usize| {
-            let copy = &disks.copies[*n];
+            let replica = &disks.replicas[*n];
             let node = &self.state.nodes[*n];
-            let alone = copy.flag == DiskFlag::Alone && disks.link != ReplicationLink::Synced;
+            let alone = replica.flag == DiskFlag::Alone && disks.link != ReplicationLink::Synced;
             let runs = node.instance.is_some() && node.paused.is_none();
-            copy.role == DrbdRole::Primary
+            replica.role == DrbdRole::Primary
                 && runs
                 && (alone || (disks.link == ReplicationLink::Synced && can_replicate))
         };
@@ -264,18 +264,18 @@ impl World<'_> {
             self.state.judge.record_violation(BrokenPromise::TwoCopies);
         }
         for n in writers {
-            if !disks.copies[n].has_all_writes {
+            if !disks.replicas[n].has_all_writes {
                 self.state.judge.record_violation(BrokenPromise::OldCopy);
             }
-            disks.copies[1 - n].has_all_writes &= disks.link == ReplicationLink::Synced;
+            disks.replicas[1 - n].has_all_writes &= disks.link == ReplicationLink::Synced;
         }
     }
 }
 
 /// Connects both replicas. The kernels compare the generations of their data.
 fn connect(disks: &mut ReplicaPair) {
-    let both = disks.copies;
-    let source = match both.map(|copy| copy.flag) {
+    let both = disks.replicas;
+    let source = match both.map(|replica| replica.flag) {
         [DiskFlag::Alone, DiskFlag::Alone] | [DiskFlag::Partial, DiskFlag::Partial] => return,
         [DiskFlag::Alone, _] | [_, DiskFlag::Partial] => Some(0),
         [_, DiskFlag::Alone] | [DiskFlag::Partial, _] => Some(1),
@@ -286,13 +286,13 @@ fn connect(disks: &mut ReplicaPair) {
     if (primary(0) && primary(1)) || source.is_some_and(|source| primary(1 - source)) {
         return;
     }
-    for (n, copy) in disks.copies.iter_mut().enumerate() {
-        copy.is_going_alone = false;
-        if copy.role == DrbdRole::Frozen {
-            copy.role = DrbdRole::Primary;
+    for (n, replica) in disks.replicas.iter_mut().enumerate() {
+        replica.is_going_alone = false;
+        if replica.role == DrbdRole::Frozen {
+            replica.role = DrbdRole::Primary;
         }
-        copy.flag = match source {
-            None => copy.flag,
+        replica.flag = match source {
+            None => replica.flag,
             Some(source) if source == n => DiskFlag::Alone,
             Some(_) => DiskFlag::Partial,
         };
